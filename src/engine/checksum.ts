@@ -14,7 +14,7 @@ export const SEAL_BYTES = 4;
 
 const KEY_BYTES_IN_ERROR_MAX = 64;
 
-function checksumOf(key: Uint8Array, payload: Uint8Array): number {
+export function checksumOf(key: Uint8Array, payload: Uint8Array): number {
   const keyCrc = crc32(key, key.length);
   // zlib returns 0 instead of the running value for an empty buffer, depending on where it lies in memory.
   return payload.length === 0 ? keyCrc : crc32(payload, keyCrc);
@@ -23,10 +23,24 @@ function checksumOf(key: Uint8Array, payload: Uint8Array): number {
 /** A new buffer with the checksum in front of `value`. */
 export function seal(key: Uint8Array, value: Uint8Array): Uint8Array {
   const out = new Uint8Array(SEAL_BYTES + value.length);
-  writeChecksum(out, 0, checksumOf(key, value));
-  out.set(value, SEAL_BYTES);
+  sealInto(out, 0, key, value);
   return out;
 }
+
+export function sealInto(out: Uint8Array, at: number, key: Uint8Array, value: Uint8Array): void {
+  writeChecksum(out, at, checksumOf(key, value));
+  out.set(value, at + SEAL_BYTES);
+}
+
+const readChecksum = (sealed: Uint8Array): number =>
+  ((sealed[0] as number) |
+    ((sealed[1] as number) << 8) |
+    ((sealed[2] as number) << 16) |
+    ((sealed[3] as number) << 24)) >>>
+  0;
+
+export const isSealed = (key: Uint8Array, sealed: Uint8Array): boolean =>
+  sealed.length >= SEAL_BYTES && checksumOf(key, sealed.subarray(SEAL_BYTES)) === readChecksum(sealed);
 
 function writeChecksum(out: Uint8Array, at: number, crc: number): void {
   out[at] = crc;
@@ -75,13 +89,7 @@ export function unseal(key: Uint8Array, sealed: Uint8Array): Uint8Array {
   }
   // Not `subarray`: LevelDB hands out Buffers, and a Buffer's views are Buffers again.
   const payload = new Uint8Array(sealed.buffer, sealed.byteOffset + SEAL_BYTES, sealed.length - SEAL_BYTES);
-  const stored =
-    ((sealed[0] as number) |
-      ((sealed[1] as number) << 8) |
-      ((sealed[2] as number) << 16) |
-      ((sealed[3] as number) << 24)) >>>
-    0;
-  if (checksumOf(key, payload) !== stored) {
+  if (checksumOf(key, payload) !== readChecksum(sealed)) {
     throw corruption(key, 'the stored value does not match its checksum');
   }
   return payload;

@@ -179,12 +179,16 @@ export const wholeRaftLogRange = (region: RegionId): KeyRange => ({
   end: localKey(region, RAFT_LOG_KIND + 1),
 });
 
+export const isRaftLogKey = (key: Uint8Array): boolean =>
+  key[0] === REGION_LOCAL_PREFIX && key.length === RAFT_LOG_KEY_BYTES && key[1 + ID_BYTES] === RAFT_LOG_KIND;
+
+/** Of a log entry or of a raft state. */
+export const isRaftKey = (key: Uint8Array): boolean =>
+  key[0] === REGION_LOCAL_PREFIX &&
+  (isRaftLogKey(key) || (key.length === LOCAL_KEY_BYTES && key[1 + ID_BYTES] === RAFT_STATE_KIND));
+
 export function logIndexOfKey(key: Uint8Array): LogIndex {
-  assert(
-    key.length === RAFT_LOG_KEY_BYTES && key[0] === REGION_LOCAL_PREFIX && key[1 + ID_BYTES] === RAFT_LOG_KIND,
-    'not a raft log key',
-    { length: key.length, first: key[0] },
-  );
+  assert(isRaftLogKey(key), 'not a raft log key', { length: key.length, first: key[0] });
   return logIndex(readUint64(key, LOCAL_KEY_BYTES));
 }
 
@@ -322,6 +326,8 @@ export function dataKey(userKey: Uint8Array): Uint8Array {
   out.set(userKey, DATA_KEY_OVERHEAD_BYTES);
   return out;
 }
+
+export const isDataKey = (key: Uint8Array): boolean => key[0] === DATA_PREFIX;
 
 /** The user key inside a {@link dataKey}; a view of the same memory. */
 export function userKeyOf(key: Uint8Array): Uint8Array {

@@ -1,7 +1,7 @@
 /** The write batch of every engine: operations in order, collected as plain references until the queue takes them. */
 import { assert } from '../base/assert.ts';
 import type { WriteBatch } from '../env/engine.ts';
-import { ENGINE_PREFIX } from './keyspace.ts';
+import { ENGINE_PREFIX, isRaftKey } from './keyspace.ts';
 
 export class EngineWriteBatch implements WriteBatch {
   /** Keys in order; {@link values} has the same length. */
@@ -9,6 +9,8 @@ export class EngineWriteBatch implements WriteBatch {
   /** Values by position; undefined deletes the key. */
   readonly values: (Uint8Array | undefined)[] = [];
   #bytes = 0;
+  #raftKeys = 0;
+  #deletes = false;
   #taken = false;
 
   put(key: Uint8Array, value: Uint8Array): void {
@@ -17,6 +19,7 @@ export class EngineWriteBatch implements WriteBatch {
 
   del(key: Uint8Array): void {
     this.#add(key, undefined);
+    this.#deletes = true;
   }
 
   get count(): number {
@@ -27,9 +30,22 @@ export class EngineWriteBatch implements WriteBatch {
     return this.#bytes;
   }
 
+  /** Operations on log entries and raft states. */
+  get raftKeys(): number {
+    return this.#raftKeys;
+  }
+
+  get isAppend(): boolean {
+    return this.#raftKeys > 0 && this.#raftKeys === this.keys.length && !this.#deletes;
+  }
+
+  assertUnwritten(): void {
+    assert(!this.#taken, 'a batch is written twice');
+  }
+
   /** Called by the write queue: from now on the batch must not change, and it cannot be written again. */
   take(): void {
-    assert(!this.#taken, 'a batch is written twice');
+    this.assertUnwritten();
     this.#taken = true;
   }
 
@@ -38,6 +54,7 @@ export class EngineWriteBatch implements WriteBatch {
     assert(key.length > 0 && key[0] !== ENGINE_PREFIX, 'a key is empty or lies in the room of the engine', {
       length: key.length,
     });
+    this.#raftKeys += isRaftKey(key) ? 1 : 0;
     this.keys.push(key);
     this.values.push(value);
     this.#bytes += key.length + (value === undefined ? 0 : value.length);

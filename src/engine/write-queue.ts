@@ -38,6 +38,8 @@ interface Waiter {
 class Group {
   /** Opened with the first operation: one that is never committed would never be released. */
   physical: WriteGroup | undefined;
+  /** What has to be durable first. */
+  behind: Promise<void> | undefined;
   readonly waiters: Waiter[] = [];
   operations = 0;
   bytes = 0;
@@ -54,7 +56,7 @@ export class WriteQueue {
   readonly #gate: EngineGate;
   readonly #openGroup: () => WriteGroup;
   readonly #nowMs: () => number;
-  readonly #syncs = new LatencyHistogram();
+  readonly #syncs: LatencyHistogram;
   #syncStartMs = 0;
   /** Groups in order; the last one takes further batches unless it is in flight. */
   #groups: Group[] = [];
@@ -66,14 +68,20 @@ export class WriteQueue {
   #idleListeners: (() => void)[] = [];
 
   /** @param nowMs for the figures alone */
-  constructor(gate: EngineGate, openGroup: () => WriteGroup, nowMs: () => number = () => 0) {
+  constructor(
+    gate: EngineGate,
+    openGroup: () => WriteGroup,
+    nowMs: () => number = () => 0,
+    syncs: LatencyHistogram = new LatencyHistogram(),
+  ) {
+    this.#syncs = syncs;
     this.#nowMs = nowMs;
     this.#gate = gate;
     this.#openGroup = openGroup;
   }
 
-  /** Appends a batch; see `Engine.write`. */
-  write(batch: EngineWriteBatch): Promise<void> {
+  /** Appends a batch; see `Engine.write`. @param behind the last write so far of another queue, if that comes first */
+  write(batch: EngineWriteBatch, behind?: Promise<void>): Promise<void> {
     const refusal = this.#gate.refusal();
     if (refusal !== undefined) {
       return Promise.reject(refusal);
@@ -84,6 +92,7 @@ export class WriteQueue {
       try {
         const group = this.#groupFor(batch);
         group.waiters.push({ resolve, reject });
+        group.behind = behind;
         this.#waiting++;
         if (batch.count > 0) {
           group.physical ??= this.#openGroup();
@@ -97,6 +106,20 @@ export class WriteQueue {
         reject(this.#fail('a write batch could not be built', error));
         return;
       }
+      this.#start();
+    });
+  }
+
+  /** Runs `commit` in the place of a group. */
+  alone(commit: () => Promise<void>): Promise<void> {
+    return new Promise((resolve, reject) => {
+      this.#gate.check();
+      const group = new Group();
+      group.physical = { append: () => assert(false, 'a batch joins work that runs alone'), commit };
+      group.operations = Infinity;
+      group.waiters.push({ resolve, reject });
+      this.#waiting++;
+      this.#groups.push(group);
       this.#start();
     });
   }
@@ -139,12 +162,18 @@ export class WriteQueue {
     // Writes of the same turn of the event loop share the first group.
     await Promise.resolve();
     for (let group = this.#groups[0]; group !== undefined; group = this.#groups[0]) {
-      if (group.physical !== undefined) {
+      if (group.physical !== undefined || group.behind !== undefined) {
         this.#inFlight = group;
         try {
           this.#syncStartMs = this.#nowMs();
-          await group.physical.commit();
-          this.#syncs.observe(this.#nowMs() - this.#syncStartMs);
+          if (group.behind !== undefined) {
+            await group.behind;
+            this.#syncStartMs = this.#nowMs();
+          }
+          if (group.physical !== undefined) {
+            await group.physical.commit();
+            this.#syncs.observe(this.#nowMs() - this.#syncStartMs);
+          }
         } catch (error) {
           this.#fail('a write to the database failed', error);
           break;

@@ -1,7 +1,7 @@
 /**
  * The only storage interface. Semantics every implementation must have (and the contract suite checks):
  * - a batch is atomic and, once its promise resolves, durable against power loss;
- * - batches become visible and durable in the order of the `write` calls, however many are waiting;
+ * - batches become visible and durable in the order of the `write` calls, however many are waiting, unless one yields;
  * - reads see every batch whose promise has resolved; a batch still in flight may or may not be visible;
  * - every value carries a checksum bound to its key, verified on every read;
  * - after any write, sync or open error the engine is poisoned: all later calls reject and `onPoisoned` fires once.
@@ -18,7 +18,12 @@ export interface WriteBatch {
   readonly count: number;
   /** Sum of key and value lengths so far. */
   readonly bytes: number;
+  /** It puts Raft entries or promises, and does nothing else. */
+  readonly isAppend: boolean;
 }
+
+/** A batch that `yields` may become durable behind later appends; never before an earlier batch. */
+export type WriteOrder = 'ordered' | 'yields';
 
 /** How the disk keeps up. */
 export interface WriteFigures {
@@ -29,7 +34,7 @@ export interface WriteFigures {
   readonly waiting: number;
 }
 
-/** A frozen view of the engine. Must be closed; pins disk space until then. */
+/** A frozen view of all but Raft entries and promises. Must be closed; pins disk space until then. */
 export interface EngineSnapshot {
   close(): void;
 }
@@ -58,7 +63,9 @@ export type EngineHealth = { readonly type: 'ok' } | { readonly type: 'poisoned'
 export interface Engine {
   createBatch(): WriteBatch;
   /** Enqueues a batch behind all earlier ones; resolves when it is durable. An empty batch resolves in order, too. */
-  write(batch: WriteBatch): Promise<void>;
+  write(batch: WriteBatch, order?: WriteOrder): Promise<void>;
+  /** Changes to the newest format, which earlier programs refuse. Undefined if the engine has only one. */
+  raiseFormat?(): Promise<void>;
   /** Blocking read of one small record; about 6 µs when cached. Not for user-facing bulk reads. */
   getSync(key: Uint8Array): Uint8Array | undefined;
   get(key: Uint8Array, snapshot?: EngineSnapshot): Promise<Uint8Array | undefined>;
@@ -67,7 +74,7 @@ export interface Engine {
   /** One bounded page in key order, a consistent view of the moment of the call or of the snapshot. */
   scan(options: ScanOptions): Promise<ScanPage>;
   snapshot(): EngineSnapshot;
-  /** Estimated bytes on disk in a key range; recent writes may be missing. */
+  /** Estimated bytes on disk in a key range; recent writes may be missing. Files beside the database count only for the whole. */
   approximateSize(range: KeyRange): Promise<number>;
   /**
    * Frees the disk of what was deleted or replaced in a key range. Writes are slower meanwhile: call it for small ranges.

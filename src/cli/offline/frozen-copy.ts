@@ -30,8 +30,8 @@ const LMDB_OWNER = 'owner';
 const SCRATCH_PREFIX = 'braid-offline-';
 /** Files whose content changes while the database is in use. */
 const COPIED = /^(?:CURRENT|SUSPECT|MANIFEST-\d+|\d+\.log)$/;
-/** Written once, under a name that is never used again. */
-const LINKED = /^\d+\.(?:ldb|sst)$/;
+/** No open changes what is in them. */
+const LINKED = /^\d+\.(?:ldb|sst|values|raft)$/;
 
 /** A process uses the directory. */
 export class DirectoryInUseError extends AppError {
@@ -204,7 +204,10 @@ async function copyFiles(from: string, to: string): Promise<DatabaseFiles> {
 
 async function openCopy(path: string, copy: string, opened: Engine[]): Promise<FrozenState> {
   try {
-    const engine = await createLevelEngineFactory().open({ path: copy, createIfMissing: false });
+    const engine = await createLevelEngineFactory({ patrolRestMs: Infinity }).open({
+      path: copy,
+      createIfMissing: false,
+    });
     opened.push(engine);
     return { type: 'sound', engine };
   } catch (error) {

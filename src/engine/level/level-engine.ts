@@ -1,6 +1,7 @@
 /**
  * The engine on LevelDB. Owns the database handle, its iterators and snapshots; adds what LevelDB lacks: order of
- * writes, group commit, fail-stop, checksums and a check of the log at open.
+ * writes, group commit, fail-stop, checksums and a check of the log at open. In the second format Raft's entries and
+ * promises lie in a journal beside the database, and large values in files of their own.
  *
  * LevelDB runs on libuv's thread pool, four threads by default and shared with file system and name lookups. The
  * process should start with `UV_THREADPOOL_SIZE` at {@link THREAD_POOL_SIZE_RECOMMENDED} or set the variable before
@@ -8,8 +9,7 @@
  */
 import { AppError } from '../../base/app-error.ts';
 import { assert } from '../../base/assert.ts';
-import { EMPTY_BYTES } from '../../base/bytes.ts';
-import { isEmptyRange, type KeyRange } from '../../base/key-range.ts';
+import { FULL_RANGE, isEmptyRange, type KeyRange, rangeCovers } from '../../base/key-range.ts';
 import {
   EngineReadError,
   type Engine,
@@ -21,42 +21,38 @@ import {
   type ScanPage,
   type WriteBatch,
   type WriteFigures,
+  type WriteOrder,
 } from '../../env/engine.ts';
-import { addSealed, corruption, unseal } from '../checksum.ts';
+import { corruption, unseal } from '../checksum.ts';
 import { EngineGate } from '../engine-gate.ts';
 import { SCAN_BYTES_DEFAULT, userScanRange } from '../scan-range.ts';
 import { EngineWriteBatch } from '../write-batch.ts';
-import { WriteQueue, type WriteGroup } from '../write-queue.ts';
-import {
-  nativeErrorCode,
-  nativeErrorMessage,
-  type NativeDatabase,
-  type NativeIterator,
-  type NativeSnapshot,
-  type ReusableBatch,
-} from './native.ts';
-import { BatchPool } from './batch-pool.ts';
-import { openChecked } from './open.ts';
-import { ringRecord } from './ring.ts';
+import { dataRange, regionLocalRoom } from '../keyspace.ts';
+import { type FileSettings, LevelWriter } from './level-writer.ts';
+import { nativeErrorCode, nativeErrorMessage, type NativeDatabase, type NativeSnapshot } from './native.ts';
+import { openChecked, type OpenedDatabase } from './open.ts';
+import { journalPage, mergePages, readPage } from './page.ts';
+import { decodePointer } from './values/pointer.ts';
+import type { Generation, ValueReaders } from './values/readers.ts';
 import { BLOCK_CACHE_BYTES_DEFAULT, BLOCK_CACHE_BYTES_MAX } from '../settings.ts';
 
-/** Entries that one native call may return; keeps a call in the thread pool short. */
-const PAGE_ENTRIES_MAX = 1024;
 const PAGE_BYTES_MAX = 1024 * 1024;
 /** Above every key: keys of users are compared with it only for size estimates. */
 const LAST_KEY: Uint8Array = new Uint8Array(64).fill(0xff);
 
-export interface LevelEngineConfig {
+export interface LevelEngineConfig extends FileSettings {
   /** Bytes of cached table blocks per database. Default {@link BLOCK_CACHE_BYTES_DEFAULT}. */
   readonly blockCacheBytes?: number;
 }
 
 class LevelSnapshot implements EngineSnapshot {
+  readonly generation: Generation;
   readonly #onClose: (snapshot: LevelSnapshot) => void;
   #native: NativeSnapshot | undefined;
 
-  constructor(native: NativeSnapshot, onClose: (snapshot: LevelSnapshot) => void) {
+  constructor(native: NativeSnapshot, generation: Generation, onClose: (snapshot: LevelSnapshot) => void) {
     this.#native = native;
+    this.generation = generation;
     this.#onClose = onClose;
   }
 
@@ -83,139 +79,121 @@ const readOptions = (snapshot: EngineSnapshot | undefined): { snapshot: NativeSn
   return { snapshot: snapshot.native };
 };
 
-/** Physical batches are numbered over the whole life of a database. */
-interface WriteNumbers {
-  last: number;
-  acknowledged: number;
-}
-
-/** One physical batch: filled while the one before it is being synced. */
-class LevelGroup implements WriteGroup {
-  readonly #pool: BatchPool;
-  readonly #batch: ReusableBatch;
-  readonly #numbers: WriteNumbers;
-  #operations = 0;
-  #bytes = 0;
-
-  constructor(pool: BatchPool, numbers: WriteNumbers) {
-    this.#pool = pool;
-    this.#batch = pool.take();
-    this.#numbers = numbers;
-  }
-
-  append(batch: EngineWriteBatch): void {
-    const { keys, values } = batch;
-    for (let i = 0; i < keys.length; i++) {
-      addSealed(this.#batch, keys[i] as Uint8Array, values[i]);
-    }
-    this.#operations += batch.count;
-    this.#bytes += batch.bytes;
-  }
-
-  async commit(): Promise<void> {
-    const number = ++this.#numbers.last;
-    const [key, value] = ringRecord(number, this.#operations, this.#bytes);
-    this.#batch.put(key, value);
-    await this.#batch.write({ sync: true });
-    this.#numbers.acknowledged = number;
-    this.#pool.giveBack(this.#batch, this.#bytes);
-  }
-}
-
 class LevelEngine implements Engine {
   readonly reusesSpace = false;
   readonly #database: NativeDatabase;
   readonly #gate = new EngineGate();
-  readonly #queue: WriteQueue;
+  readonly #writer: LevelWriter;
+  readonly #readers: ValueReaders;
   readonly #snapshots = new Set<LevelSnapshot>();
-  readonly #numbers: WriteNumbers;
   #running = 0;
   #onIdle: (() => void) | undefined;
   #closing: Promise<void> | undefined;
 
-  constructor(database: NativeDatabase, lastNumber: number) {
-    this.#database = database;
-    this.#numbers = { last: lastNumber, acknowledged: lastNumber };
-    const pool = new BatchPool(database);
-    this.#queue = new WriteQueue(
-      this.#gate,
-      () => new LevelGroup(pool, this.#numbers),
-      () => performance.now(),
-    );
+  constructor(opened: OpenedDatabase, settings: FileSettings) {
+    this.#database = opened.database;
+    this.#writer = new LevelWriter(opened, this.#gate, settings);
+    this.#readers = this.#writer.values.readers;
   }
 
   createBatch(): WriteBatch {
     return new EngineWriteBatch();
   }
 
-  write(batch: WriteBatch): Promise<void> {
+  write(batch: WriteBatch, order: WriteOrder = 'ordered'): Promise<void> {
     assert(batch instanceof EngineWriteBatch, 'a batch of another engine');
-    return this.#queue.write(batch);
+    const refusal = this.#gate.refusal();
+    return refusal === undefined ? this.#writer.write(batch, order) : Promise.reject(refusal);
+  }
+
+  raiseFormat(): Promise<void> {
+    return this.#writer.raiseFormat();
   }
 
   getSync(key: Uint8Array): Uint8Array | undefined {
     this.#gate.check();
-    let stored: Uint8Array | undefined;
     try {
-      stored = this.#database.getSync(key);
+      const stored = this.#writer.journal?.read(key) ?? this.#database.getSync(key);
+      const pointer = stored && decodePointer(key, stored);
+      return stored && unseal(key, pointer === undefined ? stored : this.#readers.readSync(pointer));
     } catch (error) {
       throw readError(key, error);
     }
-    return stored === undefined ? undefined : unseal(key, stored);
   }
 
-  get(key: Uint8Array, snapshot?: EngineSnapshot): Promise<Uint8Array | undefined> {
-    return this.#read(async () => {
-      const stored = await this.#database.get(key, readOptions(snapshot)).catch((error: unknown) => {
-        throw readError(key, error);
-      });
-      return stored === undefined ? undefined : unseal(key, stored);
-    });
+  async get(key: Uint8Array, snapshot?: EngineSnapshot): Promise<Uint8Array | undefined> {
+    return (await this.getMany([key], snapshot))[0];
   }
 
   getMany(keys: readonly Uint8Array[], snapshot?: EngineSnapshot): Promise<(Uint8Array | undefined)[]> {
     return this.#read(async () => {
-      if (keys.length === 0) {
-        return [];
-      }
-      const stored = await this.#database.getMany(keys, readOptions(snapshot)).catch((error: unknown) => {
+      try {
+        return keys.length === 0 ? [] : await this.#values(keys, snapshot);
+      } catch (error) {
         throw readError(keys[0] as Uint8Array, error);
-      });
-      return stored.map((value, i) => (value === undefined ? undefined : unseal(keys[i] as Uint8Array, value)));
+      }
+    }, snapshot);
+  }
+
+  async #values(
+    keys: readonly Uint8Array[],
+    snapshot: EngineSnapshot | undefined,
+  ): Promise<(Uint8Array | undefined)[]> {
+    const { journal } = this.#writer;
+    const newer = keys.map((key) => journal?.read(key));
+    const sealed = await this.#database.getMany(keys, readOptions(snapshot));
+    const large: Promise<unknown>[] = [];
+    keys.forEach((key, i) => {
+      const stored = newer[i] ?? sealed[i];
+      const pointer = stored && decodePointer(key, stored);
+      sealed[i] = stored;
+      if (pointer !== undefined) {
+        large.push(this.#readers.read(pointer).then((bytes) => (sealed[i] = bytes)));
+      }
     });
+    if (large.length > 0) {
+      await Promise.all(large);
+    }
+    return sealed.map((value, i) => value && unseal(keys[i] as Uint8Array, value));
   }
 
   scan(options: ScanOptions): Promise<ScanPage> {
     return this.#read(async () => {
-      assert(options.limit >= 1, 'a scan page needs room for one entry', { limit: options.limit });
+      const { limit, maxBytes = SCAN_BYTES_DEFAULT, keysOnly = false, reverse = false } = options;
+      assert(limit >= 1, 'a scan page needs room for one entry', { limit });
       const range = userScanRange(options.range);
       if (isEmptyRange(range)) {
         return { entries: [], more: false };
       }
-      const maxBytes = options.maxBytes ?? SCAN_BYTES_DEFAULT;
-      const keysOnly = options.keysOnly ?? false;
+      const shape = { limit, maxBytes, keysOnly, reverse };
       const iterator = this.#database.iterator({
         gte: range.start,
         ...(range.end.length === 0 ? {} : { lt: range.end }),
-        reverse: options.reverse ?? false,
+        reverse,
         values: !keysOnly,
         highWaterMarkBytes: Math.min(maxBytes, PAGE_BYTES_MAX),
         fillCache: true,
         ...readOptions(options.snapshot),
       });
       try {
-        return await readPage(iterator, options.limit, maxBytes, keysOnly);
+        const { journal } = this.#writer;
+        const newer = journal && journalPage(journal, journal.keysOf(range), shape);
+        const page = await readPage(iterator, shape, this.#readers);
+        return newer === undefined || newer.entries.length === 0 ? page : mergePages(newer, page, shape);
       } catch (error) {
         throw readError(range.start, error);
       } finally {
         await iterator.close();
       }
-    });
+    }, options.snapshot);
   }
 
   snapshot(): EngineSnapshot {
     this.#gate.check();
-    const snapshot = new LevelSnapshot(this.#database.snapshot(), (closed) => this.#snapshots.delete(closed));
+    const snapshot = new LevelSnapshot(this.#database.snapshot(), this.#readers.enter(), (closed) => {
+      this.#snapshots.delete(closed);
+      this.#readers.leave(closed.generation);
+    });
     this.#snapshots.add(snapshot);
     return snapshot;
   }
@@ -226,7 +204,10 @@ class LevelEngine implements Engine {
       if (isEmptyRange({ start, end })) {
         return 0;
       }
-      return this.#database.approximateSize(start, end.length === 0 ? LAST_KEY : end);
+      const { journal, values } = this.#writer;
+      const isWhole = rangeCovers(range, regionLocalRoom()) && rangeCovers(range, dataRange(FULL_RANGE));
+      const beside = isWhole ? (journal?.fileBytes ?? 0) + values.bytes : 0;
+      return beside + (await this.#database.approximateSize(start, end.length === 0 ? LAST_KEY : end));
     });
   }
 
@@ -247,15 +228,15 @@ class LevelEngine implements Engine {
   }
 
   get writes(): WriteFigures {
-    return this.#queue.figures;
+    return this.#writer.figures;
   }
 
   get bytesWritten(): number {
-    return this.#queue.bytesWritten;
+    return this.#writer.bytesWritten;
   }
 
   get lastWrite(): number {
-    return this.#numbers.acknowledged;
+    return this.#writer.lastWrite;
   }
 
   health(): EngineHealth {
@@ -272,8 +253,7 @@ class LevelEngine implements Engine {
   }
 
   async #close(): Promise<void> {
-    this.#gate.startClosing();
-    await this.#queue.whenIdle();
+    await this.#writer.stop();
     if (this.#running > 0) {
       await new Promise<void>((resolve) => {
         this.#onIdle = resolve;
@@ -282,17 +262,20 @@ class LevelEngine implements Engine {
     for (const snapshot of this.#snapshots) {
       snapshot.close();
     }
+    await this.#writer.close();
     await this.#database.close();
     this.#gate.finishClosing();
   }
 
   /** Runs a read and counts it, so that close can wait. The call into the database happens before this returns. */
-  async #read<T>(body: () => Promise<T>): Promise<T> {
+  async #read<T>(body: () => Promise<T>, snapshot?: EngineSnapshot): Promise<T> {
     this.#gate.check();
     this.#running++;
+    const generation = this.#readers.enter(snapshot instanceof LevelSnapshot ? snapshot.generation : undefined);
     try {
       return await body();
     } finally {
+      this.#readers.leave(generation);
       this.#running--;
       if (this.#running === 0) {
         this.#onIdle?.();
@@ -301,37 +284,13 @@ class LevelEngine implements Engine {
   }
 }
 
-async function readPage(
-  iterator: NativeIterator,
-  limit: number,
-  maxBytes: number,
-  keysOnly: boolean,
-): Promise<ScanPage> {
-  const entries: [Uint8Array, Uint8Array][] = [];
-  let bytes = 0;
-  for (;;) {
-    const found = await iterator.nextv(Math.min(limit - entries.length, PAGE_ENTRIES_MAX));
-    if (found.length === 0) {
-      return { entries, more: false };
-    }
-    for (const [nativeKey, stored] of found) {
-      const key = new Uint8Array(nativeKey.buffer, nativeKey.byteOffset, nativeKey.length);
-      const value = keysOnly ? EMPTY_BYTES : unseal(key, stored);
-      entries.push([key, value]);
-      bytes += key.length + value.length;
-      if (entries.length >= limit || bytes >= maxBytes) {
-        return { entries, more: true };
-      }
-    }
-  }
-}
-
 /** Read faults do not poison the engine: only the replica that owns the key has to stop. */
 function readError(key: Uint8Array, error: unknown): unknown {
   const code = nativeErrorCode(error);
-  if (code === 'LEVEL_CORRUPTION' || code === 'LEVEL_IO_ERROR') {
+  const isRefused = code === 'LEVEL_IO_ERROR' || code === 'EIO';
+  if (isRefused || code === 'LEVEL_CORRUPTION' || code === 'ENOENT') {
     const what = `the database cannot read its files: ${nativeErrorMessage(error)}`;
-    return corruption(key, what, code === 'LEVEL_IO_ERROR' ? 'backoff' : 'never');
+    return corruption(key, what, isRefused ? 'backoff' : 'never');
   }
   return error instanceof AppError ? error : new EngineReadError(nativeErrorMessage(error), error);
 }
@@ -344,8 +303,7 @@ export function createLevelEngineFactory(config: LevelEngineConfig = {}): Engine
   });
   return {
     async open(options: EngineOptions): Promise<Engine> {
-      const opened = await openChecked(options, blockCacheBytes);
-      return new LevelEngine(opened.database, opened.lastNumber);
+      return new LevelEngine(await openChecked(options, blockCacheBytes), config);
     },
   };
 }

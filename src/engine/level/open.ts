@@ -5,16 +5,22 @@
 import { readdir, readFile, rm, stat } from 'node:fs/promises';
 import { dirname, join, resolve } from 'node:path';
 import { CorruptionError, EngineOpenError, type EngineOptions } from '../../env/engine.ts';
-import { seal, unseal } from '../checksum.ts';
+import { addSealed, type CopyingBatch, unseal } from '../checksum.ts';
 import { ENGINE_PREFIX } from '../keyspace.ts';
 import { nativeErrorCode, nativeErrorMessage, openNative, type NativeDatabase, type NativeOptions } from './native.ts';
 import { checkRing, WRITE_BUFFER_BYTES } from './ring.ts';
 import { readSuspectMark, SuspectDatabaseError, syncDirectory, writeSuspectMark } from './suspect.ts';
+import type { Head } from './journal/head.ts';
+import { recoverJournal } from './journal/recover.ts';
+import { findValueFiles } from './values/value-files.ts';
 import { scanWal } from './wal-scan.ts';
 import { makeDirectories } from '../../env/real/directories.ts';
 
-/** Version of what this room writes: sealed values, the ring, the room byte 0x00. */
-const FORMAT_VERSION = 1;
+/**
+ * Versions of what this room writes. 1: sealed values, the ring, the room byte 0x00. 2: a journal and files of large values,
+ * too. A database begins with the first, which every release reads.
+ */
+const FORMATS = [1, 2] as const;
 const FORMAT_KIND = 0x00;
 const FORMAT_MAGIC = 'braid-engine';
 /** LevelDB keeps this many table files open. */
@@ -23,9 +29,13 @@ const TABLE_FILE_BYTES = 8 * 1024 * 1024;
 const LOG_LINES_IN_ERROR_MAX = 3;
 
 export interface OpenedDatabase {
+  readonly path: string;
   readonly database: NativeDatabase;
   /** Number of the last physical batch; 0 in a new database. */
   readonly lastNumber: number;
+  /** Undefined without a journal. */
+  readonly head: Head | undefined;
+  readonly valueFiles: Map<number, number>;
 }
 
 type DirectoryState =
@@ -183,6 +193,9 @@ async function checkTextLog(path: string): Promise<void> {
 
 const formatKey = (): Uint8Array => Uint8Array.of(ENGINE_PREFIX, FORMAT_KIND);
 
+export const putFormat = (batch: CopyingBatch, version: 1 | 2): void =>
+  addSealed(batch, formatKey(), Buffer.from(`${FORMAT_MAGIC} ${version}`, 'latin1'));
+
 async function checkFormat(database: NativeDatabase, options: EngineOptions): Promise<void> {
   const { path } = options;
   const key = formatKey();
@@ -210,9 +223,9 @@ async function checkFormat(database: NativeDatabase, options: EngineOptions): Pr
       error,
     );
   }
-  if (text !== `${FORMAT_MAGIC} ${FORMAT_VERSION}`) {
+  if (!FORMATS.some((version) => text === `${FORMAT_MAGIC} ${version}`)) {
     throw new EngineOpenError(
-      `the database at ${path} has the format "${text}", this program needs "${FORMAT_MAGIC} ${FORMAT_VERSION}"`,
+      `the database at ${path} has the format "${text}", this program reads up to "${FORMAT_MAGIC} ${FORMATS.length}"`,
       'start the version of the program that wrote this directory',
     );
   }
@@ -228,9 +241,8 @@ async function isDatabaseEmpty(database: NativeDatabase): Promise<boolean> {
 }
 
 async function writeFormat(database: NativeDatabase, path: string): Promise<void> {
-  const key = formatKey();
   const batch = database.batch();
-  batch.put(key, seal(key, Buffer.from(`${FORMAT_MAGIC} ${FORMAT_VERSION}`, 'latin1')));
+  putFormat(batch, 1);
   await batch.write({ sync: true });
   await syncDirectory(path);
   await syncDirectory(dirname(resolve(path)));
@@ -320,7 +332,9 @@ async function checkOpened(
       await checkTextLog(path);
     }
     await checkFormat(database, options);
-    return { database, lastNumber: await checkRing(database, path) };
+    const lastNumber = await checkRing(database, path);
+    const head = await recoverJournal(database, path, lastNumber);
+    return { path, database, lastNumber, head, valueFiles: await findValueFiles(database, path) };
   } catch (error) {
     if (error instanceof SuspectDatabaseError) {
       await writeSuspectMark(path, error.finding);

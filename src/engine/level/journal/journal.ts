@@ -1,0 +1,197 @@
+/**
+ * The store's own log for Raft entries and promises; the file to read first. Most entries are deleted within seconds and
+ * never read, so they do not pass through the database.
+ *
+ * ```text
+ * a batch of nothing but entries and promises ─► one record, one synced write ─► places, in memory
+ * any other batch with such keys (split, snapshot, destruction, cut of a log) ─► the database, atomically with a note:
+ *                                                           "records up to number n do not count for these keys"
+ * the oldest segment ─► what still counts goes to the database ─► the head moves ─► the file is used again
+ * ```
+ */
+import type { KeyRange } from '../../../base/key-range.ts';
+import { MIB } from '../../../base/units.ts';
+import { addSealed, type CopyingBatch } from '../../checksum.ts';
+import { isRaftKey } from '../../keyspace.ts';
+import type { DatabaseBatch, Exclusively } from '../numbered-writes.ts';
+import { numberInKey, ownKey, packList } from '../own-records.ts';
+import { readPart } from '../synced-file.ts';
+import { WriteMemory } from '../write-memory.ts';
+import { type Head, putHead } from './head.ts';
+import { Places } from './places.ts';
+import { type Puts, recordBytes, writeRecord } from './record.ts';
+import { type Segment, Segments, withZerosAhead } from './segments.ts';
+
+/** They bound the time of a start, and memory. Beyond them the oldest segment goes, however much of it counts. */
+const SEGMENTS_MAX = 16;
+const PLACES_MAX = 100_000;
+/** A segment of which no more counts goes at once. */
+const LIVE_SHARE_MAX = 1 / 32;
+/** Without a new segment for so long, all but the last one give their space back. */
+const QUIET_MS = 10_000;
+const STEP_BYTES: number = 2 * MIB;
+const STEP_KEYS = 2048;
+
+export interface JournalOptions {
+  readonly path: string;
+  readonly head: Head;
+  readonly segmentBytes: number;
+  readonly exclusively: Exclusively;
+  readonly onFailure: (error: unknown) => void;
+}
+
+export class Journal {
+  readonly #options: JournalOptions;
+  readonly #segments: Segments;
+  readonly #places = new Places();
+  readonly #memory = new WriteMemory();
+  readonly #quietTimer: NodeJS.Timeout;
+  /** Keys of the notes in the database. */
+  readonly #notes: Uint8Array[] = [];
+  #noteCount = 0;
+  #first: number;
+  #last: number;
+  #isQuiet = false;
+  #tidying: Promise<void> | undefined;
+
+  constructor(options: JournalOptions) {
+    this.#options = options;
+    this.#segments = new Segments(options.path);
+    this.#first = options.head.first;
+    this.#last = options.head.last;
+    this.#quietTimer = setTimeout(() => {
+      this.#isQuiet = true;
+      this.#tidy();
+    }, QUIET_MS).unref();
+  }
+
+  /** Number of the last durable record. */
+  get last(): number {
+    return this.#last;
+  }
+
+  get fileBytes(): number {
+    return this.#segments.fileBytes;
+  }
+
+  /** Segments come faster than they go. */
+  get isFull(): boolean {
+    return this.#segments.inUse.length > 2 * SEGMENTS_MAX;
+  }
+
+  /** One call at a time. */
+  async append(batches: readonly Puts[], databaseBatch: number): Promise<void> {
+    const number = this.#last + 1;
+    let segment = this.#segments.inUse.at(-1);
+    if (segment === undefined || segment.end >= this.#options.segmentBytes) {
+      segment = await this.#segments.begin(number);
+      this.#isQuiet = false;
+      this.#quietTimer.refresh();
+      this.#tidy();
+    }
+    const bytes = recordBytes(batches);
+    const out = this.#memory.take(withZerosAhead(segment, bytes));
+    const items = writeRecord(out, this.#options.head.salt, { number, databaseBatch }, batches);
+    await segment.file.write(out, segment.end);
+    for (const { key, offset, length } of items) {
+      this.#places.set(key, { segment, offset: segment.end + offset, length });
+    }
+    segment.fileBytes = Math.max(segment.fileBytes, segment.end + out.length);
+    segment.end += bytes;
+    this.#last = number;
+  }
+
+  /** The sealed value; undefined if the database is to be asked. */
+  read(key: Uint8Array): Uint8Array | undefined {
+    const place = isRaftKey(key) ? this.#places.get(key) : undefined;
+    return place && readPart(place.segment.file.descriptor, place.offset, place.length);
+  }
+
+  keysOf(range: KeyRange): Uint8Array[] {
+    return this.#places.keysOf(range);
+  }
+
+  /** Commits a batch that puts or deletes `raftKeys`. If there are any, nothing may be appended meanwhile. */
+  async commitBeside(batch: DatabaseBatch, raftKeys: readonly Uint8Array[]): Promise<void> {
+    const superseded = raftKeys.filter((key) => this.#places.get(key) !== undefined);
+    if (superseded.length > 0) {
+      const note = ownKey('superseded', this.#last, this.#noteCount++);
+      this.#notes.push(note);
+      addSealed(batch, note, packList(superseded));
+    }
+    this.#putHead(batch);
+    await batch.commit();
+    if (superseded.length > 0) {
+      superseded.forEach((key) => this.#places.delete(key));
+      this.#tidy();
+    }
+  }
+
+  /** Once the engine takes no more writes. */
+  async close(): Promise<void> {
+    clearTimeout(this.#quietTimer);
+    await this.#tidying;
+    await this.#segments.close();
+  }
+
+  #putHead(batch: CopyingBatch): void {
+    putHead(batch, { salt: this.#options.head.salt, first: this.#first, last: this.#last });
+  }
+
+  #tidy(): void {
+    this.#tidying ??= this.#retireDue()
+      .catch(this.#options.onFailure)
+      .finally(() => {
+        this.#tidying = undefined;
+      });
+  }
+
+  async #retireDue(): Promise<void> {
+    const { inUse } = this.#segments;
+    for (let [oldest, next] = inUse; oldest !== undefined && next !== undefined; [oldest, next] = inUse) {
+      const isUrged = this.#isQuiet || inUse.length > SEGMENTS_MAX || this.#places.count > PLACES_MAX;
+      if (!isUrged && oldest.liveBytes > oldest.end * LIVE_SHARE_MAX) {
+        return;
+      }
+      await this.#retire(oldest, next);
+    }
+    if (this.#isQuiet) {
+      await this.#segments.removeSpares(0);
+    }
+  }
+
+  async #retire(segment: Segment, next: Segment): Promise<void> {
+    const keys = this.#places.keysIn(segment);
+    const counts = (key: Uint8Array): boolean => this.#places.get(key)?.segment === segment;
+    const rest = keys.toReversed();
+    do {
+      await this.#options.exclusively((batch) => {
+        for (let bytes = 0, taken = 0; rest.length > 0 && bytes < STEP_BYTES && taken < STEP_KEYS; taken++) {
+          const key = rest.pop() as Uint8Array;
+          // With its seal: damage is found by whoever reads it.
+          const sealed = counts(key) ? this.read(key) : undefined;
+          if (sealed !== undefined) {
+            batch.put(key, sealed);
+            bytes += sealed.length;
+          }
+        }
+        if (rest.length === 0) {
+          this.#beginAt(batch, next.first);
+        }
+        return batch.commit();
+      });
+    } while (rest.length > 0);
+    // Not before the head has moved: until then whoever deletes one of them has to leave a note.
+    keys.filter(counts).forEach((key) => this.#places.delete(key));
+    await this.#segments.retireOldest();
+  }
+
+  #beginAt(batch: CopyingBatch, first: number): void {
+    this.#first = first;
+    this.#putHead(batch);
+    const needed = this.#notes.findIndex((note) => numberInKey(note, 0) >= first);
+    for (const note of this.#notes.splice(0, needed < 0 ? this.#notes.length : needed)) {
+      batch.del(note);
+    }
+  }
+}

@@ -1,0 +1,181 @@
+/** The way of a batch to the disk: into the journal, or into the database with its large values beside it. */
+import { randomInt } from 'node:crypto';
+import { LatencyHistogram } from '../../base/histogram.ts';
+import { EngineClosedError, type WriteFigures, type WriteOrder } from '../../env/engine.ts';
+import { addSealed } from '../checksum.ts';
+import type { EngineGate } from '../engine-gate.ts';
+import { isDataKey, isRaftKey } from '../keyspace.ts';
+import type { EngineWriteBatch } from '../write-batch.ts';
+import { type WriteGroup, WriteQueue } from '../write-queue.ts';
+import { type Head, putHead } from './journal/head.ts';
+import { Journal } from './journal/journal.ts';
+import { SEGMENT_BYTES } from './journal/segments.ts';
+import { Lanes } from './lanes.ts';
+import { nativeErrorMessage } from './native.ts';
+import { type Exclusively, NumberedWrites } from './numbered-writes.ts';
+import { type OpenedDatabase, putFormat } from './open.ts';
+import { Patrol, PATROL_REST_MS } from './values/patrol.ts';
+import { LARGE_VALUE_BYTES, VALUE_FILE_BYTES, ValueFiles } from './values/value-files.ts';
+
+/** Tests make them small, so that files come and go. */
+export interface FileSettings {
+  readonly segmentBytes?: number;
+  readonly valueFileBytes?: number;
+  /** `Infinity`: no value is ever moved. */
+  readonly patrolRestMs?: number;
+}
+
+const nowMs = (): number => performance.now();
+
+export class LevelWriter {
+  readonly values: ValueFiles;
+  readonly #path: string;
+  readonly #segmentBytes: number;
+  readonly #gate: EngineGate;
+  readonly #batch: NumberedWrites;
+  readonly #toDatabase: WriteQueue;
+  readonly #toJournal: WriteQueue;
+  readonly #lanes: Lanes;
+  readonly #patrol: Patrol | undefined;
+  readonly #exclusively: Exclusively = (work) => this.#toDatabase.alone(() => work(this.#batch));
+  #journal: Journal | undefined;
+  #lastAppend: Promise<void> | undefined;
+
+  constructor(
+    { path, database, lastNumber, head, valueFiles }: OpenedDatabase,
+    gate: EngineGate,
+    settings: FileSettings,
+  ) {
+    const { segmentBytes = SEGMENT_BYTES, valueFileBytes = VALUE_FILE_BYTES, patrolRestMs = PATROL_REST_MS } = settings;
+    const syncs = new LatencyHistogram();
+    this.values = new ValueFiles(path, valueFiles, valueFileBytes);
+    this.#path = path;
+    this.#segmentBytes = segmentBytes;
+    this.#gate = gate;
+    this.#batch = new NumberedWrites(database, lastNumber);
+    this.#toDatabase = new WriteQueue(gate, () => this.#databaseGroup(), nowMs, syncs);
+    this.#toJournal = new WriteQueue(gate, () => this.#journalGroup(), nowMs, syncs);
+    this.#lanes = new Lanes({
+      hasJournal: () => this.#journal?.isFull === false,
+      toJournal: (batch) => {
+        this.#lastAppend = this.#toJournal.write(batch);
+        return this.#lastAppend;
+      },
+      toDatabase: (batch) => this.#toDatabase.write(batch, this.#lastAppend),
+    });
+    const ctx = { database, files: this.values, exclusively: this.#exclusively };
+    this.#patrol = patrolRestMs === Infinity ? undefined : new Patrol(ctx, patrolRestMs);
+    this.#journal = head && this.#openJournal(head);
+  }
+
+  /** Undefined in the first format. */
+  get journal(): Journal | undefined {
+    return this.#journal;
+  }
+
+  get figures(): WriteFigures {
+    const [database, journal] = [this.#toDatabase.figures, this.#toJournal.figures];
+    return {
+      syncs: database.syncs,
+      pendingMs: Math.max(database.pendingMs, journal.pendingMs),
+      waiting: database.waiting + journal.waiting + this.#lanes.held,
+    };
+  }
+
+  get bytesWritten(): number {
+    return this.#toDatabase.bytesWritten + this.#toJournal.bytesWritten;
+  }
+
+  get lastWrite(): number {
+    return this.#batch.acknowledged + (this.#journal?.last ?? 0);
+  }
+
+  write(batch: EngineWriteBatch, order: WriteOrder): Promise<void> {
+    batch.assertUnwritten();
+    return this.#lanes.write(batch, order);
+  }
+
+  async raiseFormat(): Promise<void> {
+    if (this.#journal !== undefined) {
+      return;
+    }
+    await this.#exclusively(async (batch) => {
+      if (this.#journal === undefined) {
+        const head = { salt: randomInt(2 ** 32), first: 1, last: 0 };
+        putFormat(batch, 2);
+        putHead(batch, head);
+        await batch.commit();
+        this.#journal = this.#openJournal(head);
+      }
+    });
+  }
+
+  /** Closes the gate, and waits for what was accepted. */
+  async stop(): Promise<void> {
+    this.#lanes.flush();
+    this.#gate.startClosing();
+    await Promise.all([this.#patrol?.stop(), this.#toJournal.whenIdle(), this.#toDatabase.whenIdle()]);
+  }
+
+  /** Once nobody reads. */
+  async close(): Promise<void> {
+    await this.#journal?.close();
+    await this.values.close();
+  }
+
+  #openJournal(head: Head): Journal {
+    return new Journal({
+      path: this.#path,
+      head,
+      segmentBytes: this.#segmentBytes,
+      exclusively: this.#exclusively,
+      onFailure: (error) => {
+        if (!(error instanceof EngineClosedError)) {
+          this.#gate.poison(`a file of the journal cannot be given up: ${nativeErrorMessage(error)}`, error);
+        }
+      },
+    });
+  }
+
+  #journalGroup(): WriteGroup {
+    return collecting((batches) => (this.#journal as Journal).append(batches, this.#batch.acknowledged));
+  }
+
+  #databaseGroup(): WriteGroup {
+    return collecting((batches) => this.#commit(batches));
+  }
+
+  async #commit(batches: readonly EngineWriteBatch[]): Promise<void> {
+    const journal = this.#journal;
+    const largeBytes = journal === undefined ? Infinity : LARGE_VALUE_BYTES;
+    let hasData = false;
+    for (const { keys, values } of batches) {
+      for (let i = 0; i < keys.length; i++) {
+        const key = keys[i] as Uint8Array;
+        const value = values[i];
+        hasData ||= isDataKey(key);
+        if (value !== undefined && value.length >= largeBytes && isDataKey(key)) {
+          this.values.add(this.#batch, key, value);
+        } else {
+          addSealed(this.#batch, key, value);
+        }
+      }
+    }
+    if (journal === undefined) {
+      return this.#batch.commit();
+    }
+    await this.values.sync(this.#batch);
+    await journal.commitBeside(
+      this.#batch,
+      batches.flatMap(({ keys, raftKeys }) => (raftKeys > 0 ? keys.filter(isRaftKey) : [])),
+    );
+    if (hasData) {
+      this.#patrol?.noteWrite();
+    }
+  }
+}
+
+function collecting(commit: (batches: readonly EngineWriteBatch[]) => Promise<void>): WriteGroup {
+  const batches: EngineWriteBatch[] = [];
+  return { append: (batch) => void batches.push(batch), commit: () => commit(batches) };
+}

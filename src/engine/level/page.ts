@@ -1,0 +1,84 @@
+/** One page of a scan, from the database, the files of large values and the journal. */
+import { compareBytes, EMPTY_BYTES, equalBytes } from '../../base/bytes.ts';
+import type { ScanPage } from '../../env/engine.ts';
+import { SEAL_BYTES, unseal } from '../checksum.ts';
+import type { Journal } from './journal/journal.ts';
+import type { NativeIterator } from './native.ts';
+import { decodePointer, type Pointer } from './values/pointer.ts';
+import type { ValueReaders } from './values/readers.ts';
+
+/** Entries that one native call may return; keeps a call in the thread pool short. */
+const PAGE_ENTRIES_MAX = 1024;
+
+type Entry = [key: Uint8Array, value: Uint8Array];
+
+export interface PageShape {
+  readonly limit: number;
+  readonly maxBytes: number;
+  readonly keysOnly: boolean;
+  readonly reverse: boolean;
+}
+
+export async function readPage(iterator: NativeIterator, shape: PageShape, readers: ValueReaders): Promise<ScanPage> {
+  const { limit, maxBytes, keysOnly } = shape;
+  const entries: Entry[] = [];
+  const large: [Entry, Pointer][] = [];
+  let bytes = 0;
+  let more = false;
+  while (!more) {
+    const found = await iterator.nextv(Math.min(limit - entries.length, PAGE_ENTRIES_MAX));
+    if (found.length === 0) {
+      break;
+    }
+    for (let i = 0; i < found.length && !more; i++) {
+      const [nativeKey, stored] = found[i] as Entry;
+      const key = new Uint8Array(nativeKey.buffer, nativeKey.byteOffset, nativeKey.length);
+      const pointer = keysOnly ? undefined : decodePointer(key, stored);
+      const entry: Entry = [key, keysOnly || pointer !== undefined ? EMPTY_BYTES : unseal(key, stored)];
+      entries.push(entry);
+      if (pointer !== undefined) {
+        large.push([entry, pointer]);
+      }
+      bytes += key.length + (pointer === undefined ? entry[1].length : pointer.length - SEAL_BYTES);
+      more = entries.length >= limit || bytes >= maxBytes;
+    }
+  }
+  await Promise.all(
+    large.map(async ([entry, pointer]) => {
+      entry[1] = unseal(entry[0], await readers.read(pointer));
+    }),
+  );
+  return { entries, more };
+}
+
+function fill<T>(items: readonly T[], { limit, maxBytes }: PageShape, entryOf: (item: T) => Readonly<Entry>): ScanPage {
+  const entries: Readonly<Entry>[] = [];
+  let bytes = 0;
+  for (const item of items) {
+    const entry = entryOf(item);
+    bytes += entry[0].length + entry[1].length;
+    if (entries.push(entry) >= limit || bytes >= maxBytes) {
+      return { entries, more: true };
+    }
+  }
+  return { entries, more: false };
+}
+
+/** @param keys of the journal, ascending */
+export const journalPage = (journal: Journal, keys: readonly Uint8Array[], shape: PageShape): ScanPage =>
+  fill(shape.reverse ? keys.toReversed() : keys, shape, (key) => [
+    key,
+    shape.keysOnly ? EMPTY_BYTES : unseal(key, journal.read(key) as Uint8Array),
+  ]);
+
+/** Ends where the first of the two ends that has more. */
+export function mergePages(newer: ScanPage, older: ScanPage, shape: PageShape): ScanPage {
+  const order = (a: Readonly<Entry>, b: Readonly<Entry>): number => (shape.reverse ? -1 : 1) * compareBytes(a[0], b[0]);
+  const ends = [newer, older].flatMap(({ entries, more }) => (more ? entries.slice(-1) : []));
+  const known = [...newer.entries, ...older.entries]
+    .filter((entry) => ends.every((end) => order(entry, end) <= 0))
+    .sort(order)
+    .filter(([key], i, all) => i === 0 || !equalBytes(key, (all[i - 1] as Entry)[0]));
+  const { entries, more } = fill(known, shape, (entry) => entry);
+  return { entries, more: more || ends.length > 0 };
+}

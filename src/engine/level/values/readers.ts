@@ -1,0 +1,114 @@
+/** Reads the files of large values, and removes one when nobody can hold a pointer into it any more. */
+import { closeSync, openSync, read } from 'node:fs';
+import { rm } from 'node:fs/promises';
+import { join } from 'node:path';
+import { readPart } from '../synced-file.ts';
+import type { Pointer } from './pointer.ts';
+
+export const VALUE_FILE_NAME: RegExp = /^\d+\.values$/;
+const OPEN_FILES_MAX = 256;
+
+export const valueFilePath = (directory: string, file: number): string =>
+  join(directory, `${String(file).padStart(6, '0')}.values`);
+
+/** The reads and snapshots that began between the ends of two files. */
+export interface Generation {
+  users: number;
+}
+
+interface OpenFile {
+  readonly descriptor: number;
+  reads: number;
+}
+
+export class ValueReaders {
+  readonly #directory: string;
+  readonly #open = new Map<number, OpenFile>();
+  /** Oldest first, each with the last generation that knows it. */
+  readonly #ended: { readonly file: number; readonly generation: Generation }[] = [];
+  #generation: Generation = { users: 0 };
+  #removal: Promise<void> = Promise.resolve();
+
+  constructor(directory: string) {
+    this.#directory = directory;
+  }
+
+  /** Before the database is asked. @param generation of the snapshot that is read */
+  enter(generation: Generation = this.#generation): Generation {
+    generation.users++;
+    return generation;
+  }
+
+  leave(generation: Generation): void {
+    generation.users--;
+    this.#removeUnused();
+  }
+
+  /** The database has no pointer into the file any more. */
+  end(file: number): void {
+    this.#ended.push({ file, generation: this.#generation });
+    this.#generation = { users: 0 };
+    this.#removeUnused();
+  }
+
+  readSync({ file, offset, length }: Pointer): Uint8Array {
+    return readPart(this.#opened(file).descriptor, offset, length);
+  }
+
+  read({ file, offset, length }: Pointer): Promise<Uint8Array> {
+    return new Promise((resolve, reject) => {
+      const opened = this.#opened(file);
+      opened.reads++;
+      read(opened.descriptor, Buffer.allocUnsafe(length), 0, length, offset, (error, count, bytes) => {
+        opened.reads--;
+        if (this.#open.get(file) !== opened) {
+          closeIfUnread(opened);
+        }
+        return error === null ? resolve(bytes.subarray(0, count)) : reject(error);
+      });
+    });
+  }
+
+  close(): Promise<void> {
+    for (const file of this.#open.keys()) {
+      this.#forget(file);
+    }
+    return this.#removal;
+  }
+
+  #opened(file: number): OpenFile {
+    let opened = this.#open.get(file);
+    if (opened === undefined) {
+      if (this.#open.size >= OPEN_FILES_MAX) {
+        this.#forget(this.#open.keys().next().value as number);
+      }
+      opened = { descriptor: openSync(valueFilePath(this.#directory, file), 'r'), reads: 0 };
+      this.#open.set(file, opened);
+    }
+    return opened;
+  }
+
+  #forget(file: number): void {
+    closeIfUnread(this.#open.get(file));
+    this.#open.delete(file);
+  }
+
+  #removeUnused(): void {
+    for (let oldest = this.#ended[0]; oldest?.generation.users === 0; oldest = this.#ended[0]) {
+      const path = valueFilePath(this.#directory, oldest.file);
+      this.#ended.shift();
+      this.#forget(oldest.file);
+      this.#removal = this.#removal
+        .then(() => rm(path))
+        .catch(() => {
+          // The next start removes it.
+        });
+    }
+  }
+}
+
+function closeIfUnread(opened: OpenFile | undefined): void {
+  if (opened?.reads === 0) {
+    closeSync(opened.descriptor);
+  }
+}

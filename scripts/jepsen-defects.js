@@ -5,7 +5,7 @@ const defect = (name, file, find, replace) => ({ name, edits: [{ file, find, rep
 export const JEPSEN_DEFECTS = [
   defect(
     'acknowledged-before-synced',
-    'src/engine/level/level-engine.ts',
+    'src/engine/level/numbered-writes.ts',
     'this.#batch.write({ sync: true })',
     'this.#batch.write({ sync: (globalThis.batches = (globalThis.batches ?? 0) + 1) < 10 })',
   ),
@@ -18,8 +18,8 @@ export const JEPSEN_DEFECTS = [
   defect(
     'applied-index-saved-alone',
     'src/region/apply-batches.ts',
-    'encodeApplyState(applyState));\n    const number',
-    'encodeApplyState(applyState)); const early = this.#ctx.engine.createBatch(); early.put(applyStateKey(this.#regionId), encodeApplyState(applyState)); this.#ctx.write(early, () => {}); const number',
+    'const open = this.#open;',
+    'const early = this.#ctx.engine.createBatch(); early.put(applyStateKey(this.#regionId), encodeApplyState(applyState)); this.#ctx.write(early, () => {}); const open = this.#open;',
   ),
   defect(
     'restart-forgets-revisions',

@@ -415,9 +415,9 @@ const LIST = [
     room: 'storage order',
     profile: 'disk',
     file: 'src/region/apply-batches.ts',
-    find: '    drain(pending);\n    pending.batch.put(applyStateKey(this.#regionId), encodeApplyState(applyState));\n    const number',
+    find: '    const open = this.#open;',
     replace:
-      '    { const early = this.#ctx.engine.createBatch(); early.put(applyStateKey(this.#regionId), encodeApplyState(applyState)); this.#ctx.writeLazily(early, () => {}); }\n    drain(pending);\n    pending.batch.put(applyStateKey(this.#regionId), encodeApplyState(applyState));\n    const number',
+      '    { const early = this.#ctx.engine.createBatch(); early.put(applyStateKey(this.#regionId), encodeApplyState(applyState)); this.#ctx.writeLazily(() => early, () => {}); }\n    const open = undefined;',
   },
   {
     name: 'new-terms-not-persisted',

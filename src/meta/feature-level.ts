@@ -7,13 +7,15 @@
  * | 1 | the first release, which reports none |
  * | 2 | entries carry cluster time; values have revisions and expire to the millisecond |
  * | 3 | regions can be drained, paused, taken away and reloaded |
+ * | 4 | stores keep Raft's log and large values beside their database |
  */
 export const FIRST_FEATURE_LEVEL = 1;
 /** What this program understands. */
-export const FEATURE_LEVEL = 3;
+export const FEATURE_LEVEL = 4;
+export const JOURNAL_LEVEL = 4;
 
 /** The first version of the program with each level, beginning with level 1. */
-const SINCE: readonly string[] = ['0.1.0', '0.2.0', '0.3.0'];
+const SINCE: readonly string[] = ['0.1.0', '0.2.0', '0.3.0', '0.4.0'];
 
 /** The oldest program that has a level, for people who are to install one. */
 export const versionOfLevel = (level: number): string => SINCE[level - 1] ?? `with feature level ${level}`;

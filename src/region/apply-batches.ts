@@ -3,6 +3,7 @@
  * to the disk at once. Later entries read through the buffers of those.
  */
 import type { RegionId } from '../base/ids.ts';
+import { MIB } from '../base/units.ts';
 import { encodeApplyState } from '../codec/raft-records.ts';
 import type { ApplyState } from '../codec/store-record.ts';
 import { applyStateKey } from '../engine/keyspace.ts';
@@ -14,6 +15,8 @@ import { WriteBuffer } from './write/buffer.ts';
 
 /** Batches of plain writes on their way to the disk at once. */
 const FLIGHTS_MAX = 8;
+/** Later plain writes join a batch that has not left yet, until it holds this much. */
+const JOINED_BYTES_MAX: number = MIB;
 
 /** Effects of executed entries that are not handed to the engine yet. */
 export interface Pending {
@@ -40,7 +43,7 @@ export interface Flight {
 }
 
 interface PlainFlight extends Flight {
-  readonly applyState: ApplyState;
+  applyState: ApplyState;
 }
 
 function drain({ writes, changes, batch }: Pending): void {
@@ -55,6 +58,8 @@ export class ApplyBatches {
   readonly #regionId: RegionId;
   /** Plain writes, oldest first. */
   readonly #flights: PlainFlight[] = [];
+  /** The last of them, until it leaves. */
+  #open: PlainFlight | undefined;
   #pending: Pending;
   #number = 0;
 
@@ -119,18 +124,37 @@ export class ApplyBatches {
   /** Hands plain writes over and answers their proposers, without waiting for the disk. */
   sendPlain(applyState: ApplyState): void {
     const pending = this.#pending;
-    drain(pending);
-    pending.batch.put(applyStateKey(this.#regionId), encodeApplyState(applyState));
-    const number = ++this.#number;
-    this.#flights.push({ number, pending, applyState });
+    const open = this.#open;
     this.#pending = this.#newPending();
-    this.#ctx.writeLazily(pending.batch, () => this.#report(number));
-    for (const { proposal, outcome } of pending.outcomes) {
+    if (open !== undefined && open.pending.writes.bytes < JOINED_BYTES_MAX) {
+      open.pending.writes.takeOver(pending.writes);
+      pending.changes.forEach((change) => open.pending.changes.push(change));
+      open.applyState = applyState;
+    } else {
+      const flight = { number: ++this.#number, pending, applyState };
+      this.#flights.push(flight);
+      this.#open = flight;
+      this.#ctx.writeLazily(
+        () => this.#close(flight),
+        () => this.#report(flight.number),
+      );
+    }
+    for (const { proposal, outcome } of pending.outcomes.splice(0)) {
       proposal.complete(outcome);
     }
     if (pending.changes.length > 0) {
       this.#ctx.meta.feeds.wake(this.#regionId);
     }
+  }
+
+  #close(flight: PlainFlight): WriteBatch {
+    const { pending, applyState } = flight;
+    if (this.#open === flight) {
+      this.#open = undefined;
+    }
+    drain(pending);
+    pending.batch.put(applyStateKey(this.#regionId), encodeApplyState(applyState));
+    return pending.batch;
   }
 
   /** Records of executed entries that may not be in the engine yet. */

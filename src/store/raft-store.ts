@@ -54,6 +54,7 @@ import { accept, bodyOfStep, removalOf } from './requests.ts';
 import { restoreReplica } from './restore.ts';
 import { regionStatus, type RegionStatus } from './region-status.ts';
 import { onMessageForUnknown } from './unknown-region.ts';
+import { JOURNAL_LEVEL } from '../meta/feature-level.ts';
 import { StoreWriter } from './writer.ts';
 import { StoreMeta } from '../region/region-map.ts';
 import { Claims } from '../region/split/claims.ts';
@@ -134,7 +135,12 @@ export class RaftStore {
       writer: this.#writer,
       pulses,
       onStoreMsg: (msg) => this.#onStoreMsg(msg),
-      onMaintenance: (nowMs) => this.#maintainRedirects(nowMs),
+      onMaintenance: (nowMs) => {
+        this.#maintainRedirects(nowMs);
+        if (this.#ctx.cluster.featureLevel >= JOURNAL_LEVEL) {
+          this.#writer.raiseFormat();
+        }
+      },
       onConsistencyCheck: () => this.#checkNextRegion(),
     });
     const log = env.log.child({ store: storeId });
@@ -167,7 +173,7 @@ export class RaftStore {
       workers: this.#workers,
       snapshots: this.#workers.snapshots,
       write: (batch, done) => this.#writer.write(batch, done),
-      writeLazily: (batch, done) => this.#writer.writeLazily(batch, done),
+      writeLazily: (close, done) => this.#writer.writeLazily(close, done),
       flushWrites: () => this.#writer.flush(),
       abort: (reason, cause) => this.#loop.abort(reason, cause),
     };

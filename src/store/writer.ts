@@ -1,14 +1,15 @@
 /**
  * The one way of a store's batches to its engine: in order, with their completions in the same order. Batches that
- * nobody waits for are kept back a moment and leave together with the next one that somebody waits for.
+ * nobody waits for are kept back a moment. Only appends to the logs overtake them: what is applied late is applied again
+ * after a crash, and the cut of a log stays behind it.
  */
 import type { Clock, TimerId } from '../env/clock.ts';
-import type { Engine, WriteBatch } from '../env/engine.ts';
+import type { Engine, WriteBatch, WriteOrder } from '../env/engine.ts';
 import type { Failpoints } from '../env/failpoints.ts';
 import { isBiased } from '../region/bias.ts';
 
-/** How long a write that nobody waits for is kept back, to join one that somebody waits for. */
-const LAZY_WRITE_MS = 5;
+/** How long a write that nobody waits for is kept back, so that more can join it. */
+const LAZY_WRITE_MS = 20;
 /** Delay of `bias.ts`, for tests only. */
 const LATE_COMPLETION_MS = 15;
 
@@ -26,7 +27,7 @@ export interface StoreWriterOptions {
 
 export class StoreWriter {
   readonly #options: StoreWriterOptions;
-  #lazy: { readonly batch: WriteBatch; readonly done: () => void }[] = [];
+  #lazy: { readonly close: () => WriteBatch; readonly done: () => void }[] = [];
   #timer: TimerId | undefined;
   /** Completions that a test holds back, in order. */
   readonly #late: (() => void)[] = [];
@@ -39,18 +40,20 @@ export class StoreWriter {
   write(batch: WriteBatch, done: () => void): void {
     const { failpoints } = this.#options;
     failpoints.hit('write::before-flush');
-    this.flush();
+    if (!batch.isAppend) {
+      this.flush();
+    }
     failpoints.hit('write::before-submit');
-    this.#submit(batch, () => {
+    this.#submit(batch, 'ordered', () => {
       failpoints.hit('write::before-done');
       done();
       failpoints.hit('write::after-done');
     });
   }
 
-  /** Writes within a few milliseconds, in order with all other writes. */
-  writeLazily(batch: WriteBatch, done: () => void): void {
-    this.#lazy.push({ batch, done });
+  /** Writes within a few milliseconds what `close` gives then. */
+  writeLazily(close: () => WriteBatch, done: () => void): void {
+    this.#lazy.push({ close, done });
     if (isBiased(this.#options.failpoints, 'bias::write-at-once')) {
       this.flush();
       return;
@@ -63,6 +66,11 @@ export class StoreWriter {
       },
       'lazy-writes',
     );
+  }
+
+  /** Every process of the cluster can read the newest format of the engine. */
+  raiseFormat(): void {
+    this.#options.engine.raiseFormat?.().catch((error: unknown) => this.#fail(error));
   }
 
   /** What is kept back is never written. */
@@ -81,26 +89,28 @@ export class StoreWriter {
       const lazy = this.#lazy;
       this.#lazy = [];
       this.#options.failpoints.hit('lazy::before-submit');
-      for (const { batch, done } of lazy) {
-        this.#submit(batch, done);
+      for (const { close, done } of lazy) {
+        this.#submit(close(), 'yields', done);
       }
     }
   }
 
-  #submit(batch: WriteBatch, done: () => void): void {
-    const { engine, isStopped, onFailure } = this.#options;
-    engine.write(batch).then(
+  #submit(batch: WriteBatch, order: WriteOrder, done: () => void): void {
+    const { engine, isStopped } = this.#options;
+    engine.write(batch, order).then(
       () => {
         if (!isStopped()) {
           this.#complete(done);
         }
       },
-      (error: unknown) => {
-        if (!isStopped()) {
-          onFailure(error);
-        }
-      },
+      (error: unknown) => this.#fail(error),
     );
+  }
+
+  #fail(error: unknown): void {
+    if (!this.#options.isStopped()) {
+      this.#options.onFailure(error);
+    }
   }
 
   /** Hears of a durable batch now or, when a test wants it, a little later; the order of batches stays. */

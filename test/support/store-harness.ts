@@ -238,8 +238,8 @@ export class StoreHarness implements Router {
       write: (batch, done) => {
         void this.engine.write(batch).then(done);
       },
-      writeLazily: (batch, done) => {
-        void this.engine.write(batch).then(done);
+      writeLazily: (close, done) => {
+        void this.engine.write(close()).then(done);
       },
       flushWrites: () => {},
     };

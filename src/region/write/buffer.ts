@@ -116,6 +116,16 @@ export class WriteBuffer implements WriteTarget {
     return this.#newest;
   }
 
+  /** Adds the writes of a later buffer. */
+  takeOver(later: WriteBuffer): void {
+    for (let i = 0; i < later.#keys.length; i++) {
+      this.#keys.push(later.#keys[i] as Uint8Array);
+      this.#values.push(later.#values[i]);
+    }
+    this.#bytes += later.#bytes;
+    this.#deletes += later.#deletes;
+  }
+
   /** Adds everything to `batch` in order. */
   drainTo(batch: WriteBatch): void {
     for (let i = 0; i < this.#keys.length; i++) {

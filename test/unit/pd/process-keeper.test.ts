@@ -126,7 +126,7 @@ describe('feature level', () => {
     expect((await report(machine, node, 2, 0)).featureLevel).toBe(1);
     const [problem] = processProblems(node.processes.status());
     expect(problem?.message).toContain('store 1 runs an older program');
-    expect(problem?.hint).toContain('0.3.0');
+    expect(problem?.hint).toContain('0.4.0');
     // The last old store is upgraded.
     expect(await machine.settle(node.putStore(store(1), 2, FEATURE_LEVEL))).toBeUndefined();
     expect((await report(machine, node, 1, 0)).featureLevel).toBe(FEATURE_LEVEL);
@@ -136,8 +136,8 @@ describe('feature level', () => {
     const refused = await machine.settle(next.putStore(store(2), 3));
     expect(refused).toMatchObject({
       code: 'ProgramTooOld',
-      message: expect.stringMatching(/store 2 runs braid 0\.1\.0 \(feature level 1\).* level 3/),
-      hint: expect.stringContaining('install braidkv 0.3.0 or newer'),
+      message: expect.stringMatching(/store 2 runs braid 0\.1\.0 \(feature level 1\).* level 4/),
+      hint: expect.stringContaining('install braidkv 0.4.0 or newer'),
     });
   });
 

@@ -89,6 +89,8 @@ export interface StorageErrorReport {
   readonly forMs: number;
   /** How often it has tried to open its database since. */
   readonly attempts: number;
+  /** Its files are damaged: it has fenced itself and does not come back. */
+  readonly isDamage?: boolean | undefined;
 }
 
 /** What a process says of itself, so that the cluster can agree on a time and on what everybody understands. */

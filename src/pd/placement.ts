@@ -21,7 +21,7 @@ import {
   maintenanceEvent,
 } from './cluster/events.ts';
 import type { RegionInfo } from './cluster/region-info.ts';
-import type { StoreRecord } from './cluster/store-info.ts';
+import { isFenced, type StoreRecord } from './cluster/store-info.ts';
 import type { StoreSettingsChange } from './cluster/store-settings.ts';
 import type { PlacementConfig } from './defaults.ts';
 import { type Check, firstRefusal, mergeChecks } from './schedule/checker/merge-checks.ts';
@@ -247,6 +247,10 @@ export class Placement {
     }
     if (known.record.store.state === 'tombstone') {
       return storeRemoved(heartbeat.storeId);
+    }
+    if (isFenced(known) && heartbeat.startTimeSeconds === known.stats?.startTimeSeconds) {
+      // The last word of that process has overtaken this report.
+      return undefined;
     }
     const before = known.stats?.damagedPeers ?? [];
     const { storeId, storageError } = heartbeat;

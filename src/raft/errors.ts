@@ -12,6 +12,9 @@ export class RaftInvariantError extends InvariantError {
   }
 }
 
+/** The leader counts on entries that this member has acknowledged and no longer has. */
+export class LostLogError extends RaftInvariantError {}
+
 /** Always throws; typed `never` so that callers can use it as an expression. */
 export function raftPanic(what: string, details?: Readonly<Record<string, unknown>>): never {
   throw new RaftInvariantError(what, details);

@@ -28,7 +28,7 @@ export {
   payloadsBytes,
   UNLIMITED,
 } from './entry.ts';
-export { RaftInvariantError } from './errors.ts';
+export { LostLogError, RaftInvariantError } from './errors.ts';
 export { MemoryStorage, type StorageResult } from './memory-storage.ts';
 export { isLocalMessage, isResponseMessage, messageProblem, newMessage, POSITION_MAX } from './message.ts';
 export type { ProgressState } from './progress.ts';

@@ -6,7 +6,7 @@
  * compared, "unknown" must not match.
  */
 import { EMPTY_ENTRIES, entriesSizeBytes, limitSize, UNLIMITED } from './entry.ts';
-import { raftPanic } from './errors.ts';
+import { LostLogError, raftPanic } from './errors.ts';
 import {
   COMPACTED,
   UNAVAILABLE,
@@ -255,7 +255,7 @@ export class RaftLog {
       return;
     }
     if (index > this.lastIndex) {
-      raftPanic(
+      throw new LostLogError(
         `tocommit(${index}) is out of range [lastIndex(${this.lastIndex})]. Was the raft log corrupted, truncated, or lost?`,
       );
     }

@@ -21,7 +21,6 @@ import { epochsEqual, INITIAL_EPOCH, type Region, type Store } from '../meta/reg
 import {
   bootstrapStore,
   clearFirstRegion,
-  countStart,
   firstRegion,
   prepareFirstRegion,
   readStoreIdent,
@@ -58,8 +57,6 @@ export interface OpenedDataDir {
   readonly ident: StoreIdent;
   /** Whether this is the first start. */
   readonly isNew: boolean;
-  /** How often the store has started, this time included. */
-  readonly starts: number;
 }
 
 export interface DataDirOptions {
@@ -138,12 +135,12 @@ async function openAs(
           'restore the directory as a whole, or start an empty store with another --data-dir',
         );
       }
-      return { engine, ident: stored, isNew: false, starts: await countStart(engine) };
+      return { engine, ident: stored, isNew: false };
     }
     const ident = stored ?? (await createIdent(engine, pd));
     await writeIdentFile(path, ident);
     log.info({ path, storeId: ident.storeId, clusterId: String(ident.clusterId) }, 'a new store was created');
-    return { engine, ident, isNew: true, starts: await countStart(engine) };
+    return { engine, ident, isNew: true };
   } catch (cause) {
     await engine.close();
     throw cause;

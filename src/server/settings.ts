@@ -5,7 +5,7 @@
  */
 import { AppError } from '../base/app-error.ts';
 import { assert } from '../base/assert.ts';
-import { GIB, parseDurationMs, parseSizeBytes } from '../base/units.ts';
+import { GIB, MIB, parseDurationMs, parseSizeBytes } from '../base/units.ts';
 import { LOG_LEVELS, type LogLevel } from '../env/log.ts';
 import { BLOCK_CACHE_BYTES_DEFAULT, BLOCK_CACHE_BYTES_MAX, ENGINES, type EngineName } from '../engine/settings.ts';
 import type { StoreLabel } from '../meta/region.ts';
@@ -56,6 +56,9 @@ export interface StorageSettings {
   /** Free space below which the disk counts as full; 0 chooses by its size. */
   readonly reserveBytes: number;
   readonly onFailure: OnFailure;
+  readonly verifyAtStartBytes: number;
+  /** 0 means never. */
+  readonly scrubIntervalMs: number;
 }
 
 /** What a store does when its disk fails: open its database anew in the same process, or end the process. */
@@ -134,6 +137,8 @@ export const DEFAULT_STORE_CONFIG: StoreProcessConfig = Object.freeze({
     capacityBytes: 0,
     reserveBytes: 0,
     onFailure: 'reopen',
+    verifyAtStartBytes: 256 * MIB,
+    scrubIntervalMs: 6 * 3_600_000,
   }),
   raftstore: DEFAULT_RAFTSTORE_CONFIG,
   tls: NO_TLS,
@@ -205,6 +210,8 @@ const MAXIMA: Readonly<Record<string, SettingMax>> = Object.freeze({
 const ZERO_ALLOWED: ReadonlySet<string> = new Set([
   'capacityBytes',
   'reserveBytes',
+  'verifyAtStartBytes',
+  'scrubIntervalMs',
   'gracefulStopMs',
   'consistencyCheckMs',
   'hibernateFromRegions',
@@ -317,6 +324,9 @@ const STORAGE: readonly Setting[] = sectionOf(
       'Free space kept for deletes: a region stores no values while half of its stores have less. 0 means 2 % of the file system, at most 256MiB.',
     onFailure:
       'When the disk fails: reopen closes the database and opens it again, with growing pauses, until that works; exit ends the process.',
+    verifyAtStartBytes:
+      'So much of the newest tables of level is verified before the store serves; the scrub does the rest.',
+    scrubIntervalMs: 'Pause between two passes that verify all tables of level, at 8MiB a second; 0 means no scrub.',
   },
   { engine: ENGINES, onFailure: ON_FAILURE },
 );

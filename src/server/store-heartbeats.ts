@@ -22,7 +22,7 @@ const reserveOf = (setBytes: number, capacityBytes: number): number =>
   setBytes || Math.min(256 * MIB, capacityBytes / 50);
 
 /** Of a store whose disk failed before it could be measured. */
-const NO_FIGURES = {
+export const NO_FIGURES = {
   capacityBytes: 0,
   availableBytes: 0,
   usedBytes: 0,

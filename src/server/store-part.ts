@@ -5,13 +5,15 @@
  */
 import { storeId as brandStoreId } from '../base/ids.ts';
 import { isDamage } from '../engine/index.ts';
-import type { Engine } from '../env/engine.ts';
+import { CorruptionError, type Engine } from '../env/engine.ts';
 import { type Env, StoreEndedError } from '../env/env.ts';
 import type { Store } from '../meta/region.ts';
+import { LostLogError } from '../raft/index.ts';
 import type { ClusterView } from '../region/cluster-view.ts';
 import type { LivingStore } from '../store/life.ts';
 import { RaftStore } from '../store/raft-store.ts';
 import type { ServiceBuilder } from '../rpc/service-builder.ts';
+import type { DamageGuard } from './damage/damage-guard.ts';
 import { joinCluster } from './data-dir.ts';
 import type { StorePd } from './pd-client.ts';
 import { ChangesService } from './service/changes-service.ts';
@@ -39,6 +41,8 @@ export interface StorePartOptions {
   readonly outlives: () => boolean;
   /** The disk has failed, once, in the turn in which that was found. */
   readonly onFailure: (part: StorePart, reason: string) => void;
+  /** Its files are damaged, and it serves no more. The process has to end. */
+  readonly onDamage: (reason: string, cause: unknown) => void;
 }
 
 export class StorePart implements LivingStore {
@@ -50,6 +54,7 @@ export class StorePart implements LivingStore {
   readonly #changes: ChangesService;
   readonly #redirector: Redirector;
   readonly #disk: Disk;
+  readonly #scrubbing = new AbortController();
 
   private constructor({ env, config, engine, identity, pd, metrics }: StorePartOptions, made: MadeFirst) {
     const { store, transport, disk } = made;
@@ -116,6 +121,13 @@ export class StorePart implements LivingStore {
     }
   }
 
+  start(guard: DamageGuard): void {
+    if (this.failure === undefined) {
+      this.store.start();
+      guard.startScrub(this.#scrubbing.signal, (error) => this.#disk.failed(error.message, error));
+    }
+  }
+
   addTo(services: ServiceBuilder): void {
     this.data.addTo(services);
     this.#changes.addTo(services);
@@ -139,6 +151,7 @@ export class StorePart implements LivingStore {
   }
 
   release(): Promise<void> {
+    this.#scrubbing.abort(new Error('the database is closed'));
     return this.engine.close();
   }
 
@@ -169,13 +182,18 @@ class Disk {
     options.engine.onPoisoned((reason, cause) => this.failed(reason, cause));
   }
 
-  /** Returns only if the process outlives the part. */
+  /** Returns only if the process outlives the part, be it just to tell of damage. */
   failed(reason: string, cause: unknown): void {
-    const { env, outlives, onFailure } = this.#options;
+    const { env, outlives, onFailure, onDamage } = this.#options;
     if (this.failure !== undefined) {
       return;
     }
-    if (!outlives() || isDamage(cause)) {
+    if (isDamage(cause)) {
+      this.failure = reason;
+      this.owner?.abandon(reason);
+      return onDamage(reason, cause);
+    }
+    if (!outlives()) {
       return env.abort('storage', reason, cause);
     }
     this.failure = reason;
@@ -186,6 +204,11 @@ class Disk {
 
   /** What code of a part does after its end, nobody sees. */
   abort(kind: 'bug' | 'storage', reason: string, cause: unknown): never {
+    if (cause instanceof LostLogError) {
+      // At the start this looked like a write that was torn before anybody was told of it.
+      const lost = new CorruptionError(`log entries that were acknowledged are gone: ${reason}`, {});
+      return this.abort('storage', lost.message, lost);
+    }
     if (this.failure === undefined && kind === 'bug') {
       return this.#options.env.abort(kind, reason, cause);
     }

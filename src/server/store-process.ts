@@ -20,7 +20,7 @@ import type { Env } from '../env/env.ts';
 import { type Listener, type Page, textPage } from '../env/net.ts';
 import type { Store } from '../meta/region.ts';
 import { ClusterView } from '../region/cluster-view.ts';
-import { StoreRolledBackError } from '../store/bootstrap.ts';
+import { countStart, StoreRolledBackError } from '../store/bootstrap.ts';
 import { type StorageFault, StoreLife } from '../store/life.ts';
 import type { RaftStore } from '../store/raft-store.ts';
 import { ServiceBuilder } from '../rpc/service-builder.ts';
@@ -32,6 +32,7 @@ import { processMethods } from '../rpc/services/process.ts';
 import { tikvMethods } from '../rpc/services/tikv.ts';
 import { addProcessService, processFacts } from './process-service.ts';
 import { type LoadedConfig, stripScheme } from './config.ts';
+import { DamageGuard } from './damage/damage-guard.ts';
 import { DataDirError, DirectoryClusterMismatchError, openDataDir, reopenDataDir } from './data-dir.ts';
 import { addStoreMetrics } from './figures/store-metrics.ts';
 import { addMaintenanceMetrics } from './figures/maintenance-metrics.ts';
@@ -129,27 +130,37 @@ class Closers {
  *   PlacementRefusedError
  */
 export async function startStore(options: StoreOptions): Promise<StoreProcess> {
+  const { env, config } = options;
+  const startSeconds = Math.floor(env.clock.wallMs() / 1000);
+  const pd = new StorePd({ env, endpoints: config.server.pd.map(stripScheme), version: options.version ?? '' });
+  const guard = new DamageGuard({ env, config, pd, startSeconds });
   const closers = new Closers();
+  closers.add(() => pd.close());
   try {
-    return await open(options, closers);
+    return await open(options, { closers, pd, guard, startSeconds });
   } catch (cause) {
+    await guard.fence(cause);
     await closers.closeAll();
     throw cause;
   }
 }
 
-async function open(options: StoreOptions, closers: Closers): Promise<StoreProcess> {
+/** What a start needs even if it fails. */
+interface Start {
+  readonly closers: Closers;
+  readonly pd: StorePd;
+  readonly guard: DamageGuard;
+  readonly startSeconds: number;
+}
+
+async function open(options: StoreOptions, { closers, pd, guard, startSeconds }: Start): Promise<StoreProcess> {
   const { env, config } = options;
   const { server } = config;
   const { clock } = env;
-  const startSeconds = Math.floor(clock.wallMs() / 1000);
-
-  const pd = new StorePd({ env, endpoints: server.pd.map(stripScheme), version: options.version ?? '' });
-  closers.add(() => pd.close());
   await pd.connect(server.startTimeoutMs, options.signal);
 
-  const directory = { path: server.dataDir, engines: env.engines, pd, log: env.log };
-  const { engine, ident, starts } = await openDataDir(directory);
+  const directory = { path: server.dataDir, engines: guard, pd, log: env.log };
+  const { engine, ident } = await openDataDir(directory);
   // Undefined until the first part serves: a disk that fails before ends the process.
   const living: { life?: StoreLife<StorePart> } = {};
   closers.add(() => (living.life?.store ?? { release: () => engine.close() }).release());
@@ -213,6 +224,10 @@ async function open(options: StoreOptions, closers: Closers): Promise<StoreProce
       metrics: requestMetrics,
       outlives: () => living.life !== undefined && config.storage.onFailure === 'reopen',
       onFailure: (failed, reason) => living.life?.fail(failed, reason),
+      onDamage: (reason, cause) => {
+        void living.life?.stop();
+        void guard.fence(cause).then(() => env.abort('storage', reason, cause));
+      },
     });
   const first = await openPart(engine);
   const part = (): StorePart => living.life?.store ?? first;
@@ -251,7 +266,7 @@ async function open(options: StoreOptions, closers: Closers): Promise<StoreProce
   };
   serve(first);
 
-  await announceStore({ clock, log }, pd, self, starts);
+  await announceStore({ clock, log }, pd, self, await countStart(engine));
   const fault = (): StorageFault | undefined => living.life?.fault;
   const heartbeats = new StoreHeartbeats({
     env: storeEnv,
@@ -273,7 +288,7 @@ async function open(options: StoreOptions, closers: Closers): Promise<StoreProce
         const opened = await reopenDataDir(directory, ident, part().engine.lastWrite);
         const next = await openPart(opened.engine);
         try {
-          await announceStore({ clock, log }, pd, self, opened.starts);
+          await announceStore({ clock, log }, pd, self, await countStart(opened.engine));
         } catch (cause) {
           await next.close();
           await next.release();
@@ -284,9 +299,9 @@ async function open(options: StoreOptions, closers: Closers): Promise<StoreProce
       mayPass,
       onServing: (next) => {
         serve(next);
-        next.store.start();
+        next.start(guard);
       },
-      onEnd: (error) => endWith(error, options),
+      onEnd: (error) => void guard.fence(error).then(() => endWith(error, options)),
       onChange: () => {
         health.isServing = living.life?.isServing === true && !heartbeats.isStopping;
         void heartbeats.send();
@@ -294,7 +309,7 @@ async function open(options: StoreOptions, closers: Closers): Promise<StoreProce
     },
     first,
   );
-  first.store.start();
+  first.start(guard);
   pd.onConnected = () => void heartbeats.send();
   pd.start(ident.storeId);
   heartbeats.start();

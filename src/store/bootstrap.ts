@@ -42,8 +42,9 @@ export async function readStoreIdent(engine: Engine): Promise<StoreIdent | undef
 }
 
 /**
- * Counts a start, durably and before anything else happens. The placement service remembers the largest count of each
- * store: a disk that comes back as it was before an earlier start is told by its smaller count.
+ * Counts a start, durably and before any replica moves. The placement service remembers the largest count of each
+ * store: a disk that comes back as it was before an earlier start is told by its smaller count. Call it right before
+ * the announcement: starts that fail for other reasons must not let such a disk catch up.
  * @returns how often the store has started, this time included
  */
 export async function countStart(engine: Engine): Promise<number> {

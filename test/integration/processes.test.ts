@@ -1,6 +1,6 @@
 /** Clusters of real processes: crashes, restarts, orderly stops. */
 import { randomBytes } from 'node:crypto';
-import { readdirSync, readFileSync, writeFileSync } from 'node:fs';
+import { readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterEach, describe, expect, test } from 'vitest';
 import { EXIT_CODE_STORAGE } from '../../src/base/assert.ts';
@@ -11,6 +11,7 @@ import { all, type Braid } from '../../src/index.ts';
 import { unaryCall } from '../../src/rpc/call.ts';
 import { createGrpcNet } from '../../src/rpc/grpc/grpc-net.ts';
 import { tikvMethods } from '../../src/rpc/services/tikv.ts';
+import { tablesOf } from '../../src/engine/level/tables/manifest.ts';
 import { braid, TestCluster, type TestStore, waitFor } from './cluster.ts';
 
 const KIB = 1024;
@@ -290,8 +291,12 @@ describe('a cluster of processes', () => {
     expect(await fourth.page('/regions/999999')).toMatchObject({ error: 'no region 999999 on this store' });
   });
 
-  test('a store whose disk returns damaged data stops with the exit code for storage faults', async () => {
-    cluster = await TestCluster.start({ stores: 1, pdSettings: ['placement.max-replicas=1'] });
+  test('a store whose disk returns damaged data stops with the exit code for storage faults, and for good', async () => {
+    cluster = await TestCluster.start({
+      stores: 1,
+      pdSettings: ['placement.max-replicas=1'],
+      storeSettings: ['storage.verify-at-start=0', 'storage.scrub-interval=0s'],
+    });
     const client = await cluster.client({ timeoutMs: 20_000 });
     const store = cluster.store(1);
     // Random, so that compression leaves it as it is, and larger than a block, so that no copy refers to another one.
@@ -299,7 +304,7 @@ describe('a cluster of processes', () => {
     await client.put('k', marker);
     // The value is acknowledged with the Raft log; a read waits until it is in its own place as well.
     await client.get('k');
-    // A restart moves the write-ahead log into table files, which are not checked when they are opened.
+    // A restart moves the write-ahead log into table files.
     await store.restart();
     await store.kill();
     damage(store, marker);
@@ -311,6 +316,35 @@ describe('a cluster of processes', () => {
     expect((await store.program.ended).code).toBe(EXIT_CODE_STORAGE);
     expect(await failure).toBe('an error');
     expect(cluster.logs()).toContain('the process stops to protect its data');
+    await expect(store.start()).rejects.toThrow(/has fenced itself: the stored value does not match/);
+  });
+
+  test('a store finds a damaged table that nobody reads, and its replica is replaced without an operator', async () => {
+    cluster = await TestCluster.start({ stores: 3, storeSettings: ['storage.scrub-interval=200ms'] });
+    const client = await cluster.client({ timeoutMs: 60_000 });
+    const voters = async (): Promise<number[]> =>
+      (await client.admin().regions()).regions.flatMap(({ peers }) =>
+        peers.filter(({ role }) => role === 'voter').map(({ storeId }) => storeId),
+      );
+    await waitFor('three voters', async () => (await voters()).length === 3);
+    await client.put('k', 'v');
+    const store = cluster.store(1);
+    await store.restart();
+    const [table] = await tablesOf(join(store.dataDir, 'db'));
+    writeFileSync(table?.path ?? '', 'rot', { flag: 'r+' });
+    expect((await store.program.ended).code).toBe(EXIT_CODE_STORAGE);
+
+    rmSync(join(store.dataDir, 'DAMAGED'));
+    await expect(store.start()).rejects.toThrow(/is damaged: the table \d+\.ldb has a block at byte 0/);
+    expect((await client.admin().status()).problems).toContainEqual(
+      expect.objectContaining({ code: 'StoreDown', message: expect.stringContaining('has damaged files') }),
+    );
+    const spare = await cluster.addStore();
+    await waitFor('the replacement', async () => {
+      const ids = await voters();
+      return ids.length === 3 && ids.includes(spare.id) && !ids.includes(store.id);
+    });
+    expect(text(await client.get('k'))).toBe('v');
   });
 
   test('the command line reads and writes', async () => {

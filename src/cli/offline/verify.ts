@@ -5,6 +5,8 @@ import { FULL_RANGE } from '../../base/key-range.ts';
 import { formatBytes } from '../../base/units.ts';
 import type { Engine } from '../../env/engine.ts';
 import { loadGroup, loadGroupRegions } from '../../pd/group/group-disk.ts';
+import { tablesOf } from '../../engine/level/tables/manifest.ts';
+import { damageOf } from '../../engine/level/tables/verify.ts';
 import { type App, addCommand } from '../command.ts';
 import { EXIT_DONE, EXIT_NO, type ExitCode } from '../exit-code.ts';
 import { LIST_MODES } from '../output/mode.ts';
@@ -12,7 +14,7 @@ import { section, type Single } from '../output/printer.ts';
 import { ProgressLine } from '../output/progress.ts';
 import type { Session } from '../session.ts';
 import { formatCount, formatKey } from '../text-form.ts';
-import { type OpenDirectory, openDirectory } from './data-directory.ts';
+import { directoryKind, type OpenDirectory, openDirectory } from './data-directory.ts';
 import type { FrozenCopy } from './frozen-copy.ts';
 import { filesObject } from './inspect.ts';
 import { walkRecords } from './record-walk.ts';
@@ -53,7 +55,7 @@ async function verify(session: Session, dir: string): Promise<ExitCode> {
         ? await verifyRegions(session, opened, state.engine)
         : await verifyPlacement(state.engine, opened);
   }
-  findings.push(...done.findings);
+  findings.push(...done.findings, ...(await tableFindings(session, dir)));
   await session.printer.single(reportSingle(opened, { ...done, findings }, state.type === 'sound'));
   return findings.length === 0 ? EXIT_DONE : EXIT_NO;
 }
@@ -70,6 +72,18 @@ const logFindings = ({ files }: FrozenCopy): Finding[] =>
         ]
       : [],
   );
+
+async function tableFindings({ signal }: Session, dir: string): Promise<Finding[]> {
+  const findings: Finding[] = [];
+  for (const table of await tablesOf((await directoryKind(dir)).databasePath)) {
+    signal.throwIfAborted();
+    const detail = await damageOf(table);
+    if (detail !== undefined) {
+      findings.push({ code: 'DamagedDatabase', regionId: 0, detail });
+    }
+  }
+  return findings;
+}
 
 async function verifyRegions(
   session: Session,

@@ -87,10 +87,12 @@ async function runPd(app: App, flags: PdFlags): Promise<ExitCode> {
   const { createRealProcess } = await import('./real-process.ts');
   const { processFacts } = await import('../../server/process-service.ts');
   const { MemberRemovedError, startPd } = await import('../../server/pd/pd-process.ts');
+  const { verifyBeforeOpen } = await import('../../server/damage/scrub.ts');
   const real = createRealProcess({ log: config.log, fields: { role: 'pd' }, tls: config.tls });
   const stops = new StopRequests(app.io.signal, () => real.log.reopen());
   try {
     makeDirectories(pd.dataDir, DIRECTORY_MODE);
+    await verifyBeforeOpen(pd.dataDir);
     await using service = await startPd({
       env: real.env,
       metrics: real.metrics,

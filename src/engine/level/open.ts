@@ -83,6 +83,7 @@ function refuseDirectory(state: DirectoryState, options: EngineOptions): EngineO
     return new EngineOpenError(
       `the database at ${path} is damaged: ${state.finding}`,
       `do not start a store on this directory: restore it completely, or move it away and start an empty store under a new id`,
+      new CorruptionError(state.finding, {}),
     );
   }
   if (state.type === 'database' || options.createIfMissing) {

@@ -233,6 +233,16 @@ function problemsOfStore(store: StoreInfo, cluster: Cluster, nowMs: number): Pro
   }
   const failed = store.stats?.storageError;
   const silentMs = nowMs - store.seenAtMs;
+  if (failed?.isDamage === true) {
+    return [
+      {
+        code: 'StoreDown',
+        message: `store ${storeId} at ${store.record.store.address} has damaged files and serves nothing: ${failed.reason}`,
+        hint: `check its disk, give it up with "braid ctl store drain ${storeId} --destroyed", and start an empty store`,
+        storeId,
+      },
+    ];
+  }
   if (failed !== undefined && silentMs < cluster.config.storeDisconnectedMs) {
     return [
       {

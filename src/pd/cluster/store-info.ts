@@ -82,11 +82,18 @@ export type StoreLiveness = 'up' | 'disconnected' | 'down';
 export const absentMs = (info: StoreInfo, nowMs: number): number =>
   nowMs - info.seenAtMs + (info.stats?.storageError?.forMs ?? 0);
 
+/** It found its files damaged and said so as its last word. */
+export const isFenced = (info: StoreInfo): boolean => info.stats?.storageError?.isDamage === true;
+
 /** A store that reports that it cannot use its disk is as good as disconnected, and after a while as good as lost. */
 export function livenessOf(info: StoreInfo, config: PlacementConfig, nowMs: number): StoreLiveness {
   const silentMs = nowMs - info.seenAtMs;
   const hasFailed = info.stats?.storageError !== undefined;
-  if (silentMs >= config.storeDownMs || (hasFailed && absentMs(info, nowMs) >= config.errorReplaceAfterMs)) {
+  if (
+    isFenced(info) ||
+    silentMs >= config.storeDownMs ||
+    (hasFailed && absentMs(info, nowMs) >= config.errorReplaceAfterMs)
+  ) {
     return 'down';
   }
   return hasFailed || info.stats?.isClosed === true || silentMs >= config.storeDisconnectedMs ? 'disconnected' : 'up';

@@ -115,6 +115,21 @@ describe('replica checker', () => {
     expect(world.placement.cluster.isUsable(S(3), world.time.monoMs())).toBe(true);
   });
 
+  test('replaces the peer on a damaged store at once, although an operator waits for that store', () => {
+    const world = new World(WARM, [1, 2, 3, 4]);
+    world.region({ id: 1, on: ['1', '2', '3'] });
+    world.placement.transferLeader(R(1), S(3), { actor: 'test' });
+    expect(world.take()).toHaveLength(1);
+    world.beat(3, { storageError: { reason: 'a damaged table', forMs: 0, attempts: 0, isDamage: true } });
+    // A report of the same process that was overtaken.
+    world.beat(3);
+    world.report(1);
+    repair(world, [3]);
+    expect(world.shape(1)).toBe('1 2 4');
+    world.beat(3, { startTimeSeconds: 60 });
+    expect(world.placement.cluster.isUsable(S(3), world.time.monoMs())).toBe(true);
+  });
+
   test('keeps the peer on a down store while there is no replacement', () => {
     const world = new World(WARM, [1, 2, 3]);
     world.region({ id: 1, on: ['1', '2', '3'] });

@@ -256,7 +256,7 @@ test('damaged data end the process', async () => {
     WAIT,
   );
   await expect(db.get('first', { timeoutMs: 500 })).rejects.toBeDefined();
-  expect(store.ends[0]).toBe('storage: the stored value does not match its checksum');
+  await vi.waitFor(() => expect(store.ends).toEqual(['storage: the stored value does not match its checksum']), WAIT);
   expect(store.engines).toHaveLength(1);
 });
 

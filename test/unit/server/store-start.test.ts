@@ -13,6 +13,8 @@ import { realClock } from '../../../src/env/real/index.ts';
 import { createRng } from '../../../src/env/rng.ts';
 import type { RegionHeartbeat, RegionHeartbeatReply, StoreHeartbeat } from '../../../src/meta/heartbeat.ts';
 import type { Region, Store } from '../../../src/meta/region.ts';
+import { DEFAULT_STORE_CONFIG } from '../../../src/server/settings.ts';
+import { startStore } from '../../../src/server/store-process.ts';
 import { readStoreIdent, StoreRolledBackError, recordedRegions } from '../../../src/store/bootstrap.ts';
 import { type GrpcNet, createGrpcNet } from '../../../src/rpc/grpc/grpc-net.ts';
 import { joinCluster, openDataDir, reopenDataDir } from '../../../src/server/data-dir.ts';
@@ -149,7 +151,6 @@ describe('the data directory', () => {
     cpSync(directory, older, { recursive: true });
     const again = await reopenDataDir(options, ident, engine.lastWrite);
     await again.engine.close();
-    expect(again.starts).toBe(2);
     const other = { ...ident, storeId: storeId(ident.storeId + 1) };
     await expect(reopenDataDir(options, other)).rejects.toMatchObject({ code: 'DataDir', retryable: false });
     rmSync(directory, { recursive: true });
@@ -363,6 +364,24 @@ describe('the placement service as seen by a store', () => {
       StoreRolledBackError,
     );
     await service.putStore({ ...storeOf(5), startTimestamp: 20 }, 4);
+  });
+
+  test('an older copy does not catch up by starts that fail or are refused', async () => {
+    const service = await bootstrapped();
+    const { engine, ident } = await openDir(service);
+    await engine.close();
+    await service.putStore(storeOf(ident.storeId), 1);
+    const codes: string[] = [];
+    for (const addr of [pd.address, '127.0.0.1:0', '127.0.0.1:0']) {
+      const server = { ...DEFAULT_STORE_CONFIG.server, addr, statusAddr: '', dataDir: directory, pd: [pd.address] };
+      const starting = startStore({
+        env: envOn(disk),
+        config: { ...DEFAULT_STORE_CONFIG, server },
+        onFatal: () => undefined,
+      });
+      codes.push(await codeOf(starting.then((store) => store.close({ graceful: false }))));
+    }
+    expect(codes).toEqual(['Listen', 'StoreRolledBack', 'EngineOpen']);
   });
 
   test('a removed store is told so', async () => {

@@ -10,7 +10,11 @@ export const STATUS_CODES: readonly CodeEntry[] = entriesOf('ctl status', 'none 
     'A store cannot use its disk and serves nothing; the other replicas do.',
     'Check its disk; the store comes back by itself when the disk works.',
   ],
-  ['StoreDown', 'A store has been silent for so long that its replicas are replaced.', 'Bring it back, or remove it.'],
+  [
+    'StoreDown',
+    'A store is damaged, or has long been silent: its replicas are replaced.',
+    'Bring it back, or remove it.',
+  ],
   ['StoreDisconnected', 'A store is silent; nothing is repaired yet.', 'Bring it back.'],
   ['StoreLowOnSpace', 'A store is low on space and gets no more replicas.', 'Free space or add a store.'],
   ['RegionWithoutLeader', 'Keys of a region are neither read nor written.', 'Start the stores of its replicas.'],

@@ -12,7 +12,7 @@ import type { RegionHeartbeatReply, RegionStep } from '../../../meta/heartbeat.t
 import { epochsEqual } from '../../../meta/region.ts';
 import type { StepRefusal } from '../../../meta/step-refusal.ts';
 import type { Cluster } from '../../cluster/cluster.ts';
-import { absentMs, livenessOf, settingsOf } from '../../cluster/store-info.ts';
+import { absentMs, isFenced, livenessOf, settingsOf } from '../../cluster/store-info.ts';
 import type { RegionInfo } from '../../cluster/region-info.ts';
 import type { PlacementConfig } from '../../defaults.ts';
 import { type Refusal, refuse, regionNotFound } from '../verdict.ts';
@@ -85,6 +85,10 @@ export class OperatorController {
       },
       silentMs: (id) => {
         const store = this.#cluster.store(id);
+        if (store !== undefined && isFenced(store)) {
+          // No step waits for it, which would hold up the repair of its region.
+          return cluster.config.stepStoreSilentMs + 1;
+        }
         return store === undefined ? undefined : absentMs(store, this.#clock.monoMs());
       },
     };

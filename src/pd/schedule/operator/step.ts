@@ -210,7 +210,7 @@ function checkStoreAlive(store: StoreId, view: StepView): EndReason | undefined 
     ? undefined
     : {
         code: 'StoreDisconnected',
-        text: `store ${store} has been silent for ${Math.floor(silentMs / 1000)} s`,
+        text: `store ${store} has been silent for ${Math.floor(silentMs / 1000)} s, or is damaged`,
         hint: `bring store ${store} back or choose another one`,
       };
 }

@@ -168,6 +168,8 @@ export interface StorageError {
   forMs: number;
   /** How often it has tried to open its database since. */
   attempts: number;
+  /** Its files are damaged: it has fenced itself and does not come back. */
+  isDamage?: boolean | undefined;
 }
 
 /** What a process says of itself, so that the cluster can agree on a time and on what everybody understands. */
@@ -1390,7 +1392,7 @@ export const StoreReport: MessageFns<StoreReport> = {
 };
 
 function createBaseStorageError(): StorageError {
-  return { reason: "", forMs: 0, attempts: 0 };
+  return { reason: "", forMs: 0, attempts: 0, isDamage: undefined };
 }
 
 export const StorageError: MessageFns<StorageError> = {
@@ -1403,6 +1405,9 @@ export const StorageError: MessageFns<StorageError> = {
     }
     if (message.attempts !== 0) {
       writer.uint32(24).uint32(message.attempts);
+    }
+    if (message.isDamage !== undefined) {
+      writer.uint32(32).bool(message.isDamage);
     }
     return writer;
   },
@@ -1444,6 +1449,14 @@ export const StorageError: MessageFns<StorageError> = {
             message.attempts = reader.uint32();
             continue;
           }
+          case 4: {
+            if (tag !== 32) {
+              break;
+            }
+
+            message.isDamage = reader.bool();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -1464,6 +1477,7 @@ export const StorageError: MessageFns<StorageError> = {
     message.reason = object.reason ?? "";
     message.forMs = object.forMs ?? 0;
     message.attempts = object.attempts ?? 0;
+    message.isDamage = object.isDamage ?? undefined;
     return message;
   },
 };

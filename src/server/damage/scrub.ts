@@ -1,0 +1,59 @@
+/** When tables are verified: the newest before their database is opened, and all of them slowly while it serves. */
+import { MIB } from '../../base/units.ts';
+import { type Clock, sleep } from '../../env/clock.ts';
+import { CorruptionError, EngineOpenError } from '../../env/engine.ts';
+import { type Table, tablesOf } from '../../engine/level/tables/manifest.ts';
+import { damageOf, STEP_BYTES } from '../../engine/level/tables/verify.ts';
+
+const SCRUB_BYTES_PER_SECOND = 8 * MIB;
+
+/**
+ * Afterwards would be too late: the open may begin a compaction, which gives damaged records fresh checksums.
+ * @returns the tables beyond the limit
+ * @throws EngineOpenError
+ */
+export async function verifyBeforeOpen(directory: string, bytesMax: number = Infinity): Promise<Table[]> {
+  const tables = await tablesOf(directory);
+  let bytes = 0;
+  for (const [i, table] of tables.entries()) {
+    if (bytes >= bytesMax) {
+      return tables.slice(i);
+    }
+    bytes += table.bytes;
+    const damage = await damageOf(table);
+    if (damage !== undefined) {
+      throw new EngineOpenError(
+        `the database at ${directory} is damaged: ${damage}`,
+        'check the disk, keep the directory aside, and replace this member of the cluster by an empty one',
+        new CorruptionError(damage, {}),
+      );
+    }
+  }
+  return [];
+}
+
+export interface ScrubOptions {
+  readonly clock: Clock;
+  readonly directory: string;
+  /** Verified without waiting for the interval. */
+  readonly first: readonly Table[];
+  /** From the end of a pass to the start of the next. */
+  readonly intervalMs: number;
+  readonly signal: AbortSignal;
+}
+
+/** Goes on until it finds damage. @throws the reason of the signal */
+export async function scrub({ clock, directory, first, intervalMs, signal }: ScrubOptions): Promise<CorruptionError> {
+  const pause = (): Promise<void> => sleep(clock, (1000 * STEP_BYTES) / SCRUB_BYTES_PER_SECOND, 'scrub-step', signal);
+  for (let tables = first; ; tables = await tablesOf(directory)) {
+    for (const table of tables) {
+      await pause();
+      const damage = await damageOf(table, pause);
+      if (damage !== undefined) {
+        signal.throwIfAborted();
+        return new CorruptionError(damage, {});
+      }
+    }
+    await sleep(clock, intervalMs, 'scrub', signal);
+  }
+}

@@ -1,6 +1,6 @@
 /** The directory of one member, with the sync ledger that knows which of its bytes would survive a loss of power. */
 import { spawnSync } from 'node:child_process';
-import { existsSync, readdirSync, readFileSync, rmSync, statSync, writeFileSync } from 'node:fs';
+import { existsSync, readdirSync, readFileSync, rmSync, statSync, truncateSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import type { Rng } from '../../src/env/rng.ts';
 import { cutPower, parseLedger } from '../../test/support/sync-ledger.ts';
@@ -36,7 +36,7 @@ export class Disk {
   /** Files of the database that hold something. */
   files(): { readonly path: string; readonly bytes: number }[] {
     return readdirSync(this.directory, { recursive: true, encoding: 'utf8' })
-      .filter((name) => /(\.log|\.ldb|MANIFEST-\d+|CURRENT|data\.mdb)$/.test(name))
+      .filter((name) => /(\.log|\.ldb|\.raft|\.values|MANIFEST-\d+|CURRENT|data\.mdb)$/.test(name))
       .toSorted()
       .map((name) => join(this.directory, name))
       .map((path) => ({ path, bytes: statSync(path).size }))
@@ -47,14 +47,21 @@ export class Disk {
   losePower(rng: Rng): number {
     const size = (): number => this.files().reduce((sum, { bytes }) => sum + bytes, 0);
     const before = size();
-    cutPower(this.directory, parseLedger(this.#ledgerText()), rng.chance(0.5) ? rng : 'nothing more');
+    const takenBack = cutPower(this.directory, parseLedger(this.#ledgerText()), rng.chance(0.5) ? rng : 'nothing more');
     this.settle();
-    return before - size();
+    return before - size() + takenBack;
   }
 
   /** Whatever is in the directory of a dead process counts as durable from now on. */
   settle(): void {
     rmSync(this.#ledger, { force: true });
+  }
+
+  /** Before a start: a process that was killed may have left half a line in the ledger. */
+  mount(): void {
+    if (existsSync(this.#ledger)) {
+      truncateSync(this.#ledger, readFileSync(this.#ledger).lastIndexOf('\n') + 1);
+    }
   }
 
   wipe(): void {

@@ -43,6 +43,7 @@ export class Member extends Service {
   override async start(env: NodeJS.ProcessEnv = {}): Promise<void> {
     const { name, args, network, directory } = this.#options;
     let isReady = false;
+    this.disk.mount();
     this.launch({
       command: [
         ...network.prefixOf(name),

@@ -3,6 +3,7 @@ import { cpSync, readFileSync, renameSync, rmSync, truncateSync, writeFileSync }
 import { basename } from 'node:path';
 import type { Rng } from '../../src/env/rng.ts';
 import type { Member } from '../cluster/member.ts';
+import { REPLICAS } from '../run/plan.ts';
 import { RunFailure } from '../run/verdict.ts';
 import { demand, within } from '../run/waiting.ts';
 import { aReplica, type Effect, type Fault, stakeOf, type Strike } from './fault.ts';
@@ -10,8 +11,14 @@ import { aReplica, type Effect, type Fault, stakeOf, type Strike } from './fault
 /** How long a damaged store that has started is given leads and requests. */
 const EXPOSURE_MS = 5000;
 
+const madeAnew = ({ layout }: Strike, storeId: number): Promise<boolean> =>
+  demand(`the replicas of store ${storeId} to be made anew`, () =>
+    layout.look().then(() => layout.heldBy(storeId).length === 0),
+  );
+
 /** As the manual says for a disk that is gone. */
-async function replace({ admin, layout }: Strike, store: Member): Promise<void> {
+async function replace(strike: Strike, store: Member): Promise<void> {
+  const { admin } = strike;
   const { storeId } = store;
   await store.kill();
   await demand(`store ${storeId} to be given up`, () =>
@@ -24,9 +31,20 @@ async function replace({ admin, layout }: Strike, store: Member): Promise<void> 
   store.isDamaged = false;
   store.mayEnd = false;
   await store.start();
-  await demand(`the replicas of store ${storeId} to be made anew`, () =>
-    layout.look().then(() => layout.heldBy(storeId).length === 0),
-  );
+  await madeAnew(strike, storeId);
+}
+
+/** Where a store has fenced itself and another one has room, the cluster must mend its regions before any operator comes. */
+async function aftermath(strike: Strike, { storeId }: Member): Promise<string> {
+  const { state, storageError } = await demand(`news of store ${storeId}`, () => strike.admin.store(storeId));
+  if (state !== 'down' || storageError === undefined) {
+    return 'and an operator replaced it';
+  }
+  if (strike.plan.stores === REPLICAS) {
+    return 'fenced itself, and an operator replaced it';
+  }
+  await madeAnew(strike, storeId);
+  return 'fenced itself, and the cluster replaced its replicas';
 }
 
 /** Starts a damaged store and has it lead, so that whatever it does not notice reaches clients. @returns what it did */
@@ -63,20 +81,23 @@ const damage = (name: string, about: string, harm: (path: string, bytes: number,
     }
     const files = victim.disk.files();
     const { path, bytes } = rng.pick(
-      files.flatMap((file) => (/\.(log|ldb)$/.test(file.path) ? [file, file, file, file] : [file])),
+      files.flatMap((file) => (/\.(log|ldb|raft|values)$/.test(file.path) ? [file, file, file, file] : [file])),
     );
     const deed = `${basename(path)}: ${harm(path, bytes, rng)}`;
     // A log without its end looks like one that was torn. That is harmless only once the others have gone on without it.
     await layout.writable();
     const reaction = await expose(strike, victim);
+    const sequel = await aftermath(strike, victim);
     await replace(strike, victim);
-    return `${deed}; the store ${reaction} and was replaced`;
+    return `${deed}; the store ${reaction}, ${sequel}`;
   },
 });
 
 function flipBytes(path: string, bytes: number, rng: Rng): string {
   const content = readFileSync(path);
-  const places = new Set(Array.from({ length: rng.pick([1, 4, 32]) }, () => rng.below(bytes)));
+  // Most of a journal is padding, which nobody reads.
+  const used = [...content.keys()].filter((at) => at === 0 || content[at] !== 0 || !path.endsWith('.raft'));
+  const places = new Set(Array.from({ length: rng.pick([1, 4, 32]) }, () => rng.pick(used)));
   for (const at of places) {
     content[at] = (content[at] as number) ^ (1 + rng.below(255));
   }
@@ -85,7 +106,13 @@ function flipBytes(path: string, bytes: number, rng: Rng): string {
 }
 
 function truncate(path: string, bytes: number, rng: Rng): string {
-  const lost = 1 + rng.below(rng.pick([bytes, Math.min(bytes, 1024)]));
+  const used =
+    1 +
+    Math.max(
+      0,
+      readFileSync(path).findLastIndex((byte) => byte !== 0),
+    );
+  const lost = bytes - used + 1 + rng.below(rng.pick([used, Math.min(used, 1024)]));
   truncateSync(path, bytes - lost);
   return `${lost} of ${bytes} bytes cut off`;
 }
@@ -106,12 +133,19 @@ async function rollBack(strike: Strike): Promise<Effect> {
   await victim.kill();
   victim.disk.wipe();
   renameSync(`${directory}.copy`, directory);
-  const reaction = await expose(strike, victim);
-  if (!reaction.startsWith('refused')) {
-    throw new RunFailure('wrong-result', `${victim.name} started from an older copy of its directory, and ${reaction}`);
+  // Whatever supervises a store starts it again.
+  for (const attempt of ['first', 'second']) {
+    const reaction = await expose(strike, victim);
+    if (!reaction.startsWith('refused')) {
+      throw new RunFailure(
+        'wrong-result',
+        `${victim.name} started from an older copy of its directory at the ${attempt} attempt, and ${reaction}`,
+      );
+    }
   }
+  const sequel = await aftermath(strike, victim);
   await replace(strike, victim);
-  return `the store ${reaction} and was replaced`;
+  return `the store refused to start twice, ${sequel}`;
 }
 
 async function loseDisk(strike: Strike): Promise<Effect> {

@@ -7,7 +7,7 @@
  *     └── history.jsonl, nemesis.jsonl, notes.jsonl ──► judge ──► summary.json, report.html
  * ```
  *
- * Each of the two cleans up when the other one dies, so even SIGKILL leaves no process and no database behind.
+ * Each of the two cleans up when the other one dies, and a shell when both do, so even SIGKILL leaves no process and no database behind.
  */
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
@@ -56,6 +56,7 @@ export async function runGroup(
   command: readonly string[],
   { signal, say }: Surroundings,
   output: number | 'inherit' = 'inherit',
+  scratch: string = '',
 ): Promise<number | null> {
   signal.throwIfAborted();
   const child = spawn(command[0] as string, command.slice(1), {
@@ -73,10 +74,25 @@ export async function runGroup(
   };
   child.on('message', (line) => typeof line === 'string' && say(line));
   const forget = onAbort(signal, killGroup);
+  const dismiss = cleanAfterDeath(child.pid as number, scratch);
   await once(child, 'exit');
   forget();
   killGroup();
+  dismiss();
   return child.exitCode;
+}
+
+/** Should this process die before it has called the result, a shell ends the group and removes the directory. */
+function cleanAfterDeath(group: number, directory: string): () => void {
+  const shell = spawn(
+    '/bin/sh',
+    ['-c', 'read -r _ || { kill -9 "-$0"; sleep 1; rm -rf -- "$1"; }', String(group), directory],
+    {
+      detached: true,
+      stdio: ['pipe', 'ignore', 'ignore'],
+    },
+  ).on('error', () => undefined);
+  return () => void shell.kill('SIGKILL');
 }
 
 /** @throws RunFailure if the plan cannot be carried out here; nothing was started then */
@@ -92,7 +108,12 @@ export async function supervise(
   writeFileSync(join(directory, 'plan.json'), `${JSON.stringify(plan, undefined, 2)}\n`);
   surroundings.say(`the record of this run is kept in ${directory}`);
   const prefix = plan.network === 'namespaces' ? ISOLATED : [];
-  await runGroup([...prefix, process.execPath, '--import', 'tsx', CONDUCTOR, directory], surroundings);
+  await runGroup(
+    [...prefix, process.execPath, '--import', 'tsx', CONDUCTOR, directory],
+    surroundings,
+    'inherit',
+    dataOf(directory),
+  );
   const run = recheck(directory);
   if (!blamesProduct(run.verdict) || plan.defect !== undefined) {
     rmSync(dataOf(directory), { recursive: true, force: true, maxRetries: 5 });

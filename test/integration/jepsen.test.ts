@@ -111,11 +111,17 @@ test.runIf(hasProc).each([
   ['SIGINT', 'main.ts', 130],
   ['SIGKILL', 'main.ts', null],
   ['SIGKILL', 'conductor.ts', 5],
+  ['SIGKILL', 'main.ts and conductor.ts', null],
 ])('%s of %s leaves nothing behind, not even a store that stands still', async (signal, victim, code) => {
   const run = jepsen(...LIGHT, '--stores', '3', '--kill-every', '0s');
   const store = await waitFor('the last store', () => processes('store-3')[0], 120_000);
   process.kill(store, 'SIGSTOP');
-  process.kill(victim === 'main.ts' ? (child.pid as number) : (processes(victim)[0] as number), signal);
+  const pids = victim.split(' and ').map((name) => (name === 'main.ts' ? child.pid : processes(name)[0]) as number);
+  if (pids.length > 1) {
+    // Neither gets the time to clean up after the other.
+    process.kill(pids[0] as number, 'SIGSTOP');
+  }
+  pids.toReversed().forEach((pid) => process.kill(pid, signal));
   expect(await run, output).toBe(code);
   await expectNothingLeft();
 });

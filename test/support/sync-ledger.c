@@ -4,8 +4,11 @@
  * in the order in which they happened.
  *
  *   open PATH | flush PATH SIZE | sync PATH SIZE | syncdir PATH | rename OLD NEW | unlink PATH | fail CALL PATH
+ *   overwrite PATH START END SIZE OLD | written PATH START END
  *
  * SIZE of a sync is what the file held before the call: the bytes that the call has made durable.
+ * The journal and the files of values are written at positions: "overwrite" comes first, with the size of the file and the bytes
+ * that were there (hex, without zeros at the end); "written" follows if the descriptor makes writes durable by itself.
  *
  * SYNC_LEDGER       file of the ledger
  * SYNC_LEDGER_DIR   only paths that begin with this are noted
@@ -28,18 +31,20 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
+#define SLOW_US 200000
 #define REAL(result, name, ...) static result (*real)(__VA_ARGS__); if (!real) *(void **)&real = dlsym(RTLD_NEXT, name)
 
 static void note(const char *format, ...) {
   static int ledger = -1;
-  char line[3 * PATH_MAX];
+  char *line;
   const char *file = getenv("SYNC_LEDGER");
   va_list args;
   if (ledger < 0 && (file == NULL || (ledger = open(file, O_WRONLY | O_CREAT | O_APPEND | O_CLOEXEC, 0600)) < 0)) return;
   va_start(args, format);
-  int length = vsnprintf(line, sizeof line, format, args);
+  int length = vasprintf(&line, format, args);
   va_end(args);
-  if (length > 0 && write(ledger, line, (size_t)length) != length) abort();
+  if (length < 0 || write(ledger, line, (size_t)length) != length) abort();
+  free(line);
   static int lines;
   const char *last = getenv("SYNC_LEDGER_KILL");
   if (__atomic_add_fetch(&lines, 1, __ATOMIC_SEQ_CST) == (last == NULL ? -1 : atoi(last))) kill(getpid(), SIGKILL);
@@ -50,9 +55,13 @@ static int watched(const char *path) {
   return dir != NULL && path != NULL && strncmp(path, dir, strlen(dir)) == 0;
 }
 
+static int has_extension(const char *path, const char *extension) {
+  const char *dot = strrchr(path, '.');
+  return dot != NULL && strcmp(dot, extension) == 0;
+}
+
 static int is_log(const char *path) {
-  size_t length = strlen(path);
-  return length > 4 && strcmp(path + length - 4, ".log") == 0;
+  return has_extension(path, ".log");
 }
 
 /* The watched path behind a descriptor, or 0. */
@@ -94,7 +103,7 @@ static int synced(int fd, int (*real)(int)) {
     errno = EIO;
     return -1;
   }
-  if (is_log(path) && troubled("slow", path)) usleep(200000);
+  if (is_log(path) && troubled("slow", path)) usleep(SLOW_US);
   int result = real(fd);
   if (result == 0 && S_ISDIR(before.st_mode)) note("syncdir %s\n", path);
   else if (result == 0) note("sync %s %lld\n", path, (long long)before.st_size);
@@ -109,6 +118,39 @@ int fdatasync(int fd) {
 int fsync(int fd) {
   REAL(int, "fsync", int);
   return synced(fd, real);
+}
+
+static void note_overwrite(int fd, const char *path, long long start, size_t count) {
+  struct stat before;
+  unsigned char *old = malloc(count + 1);
+  char *hex = calloc(2 * count + 1, 1);
+  ssize_t length = old == NULL ? -1 : pread64(fd, old, count, start);
+  if (hex == NULL || length < 0 || fstat(fd, &before) != 0) abort();
+  while (length > 0 && old[length - 1] == 0) length--;
+  for (ssize_t i = 0; i < 2 * length; i++) hex[i] = "0123456789abcdef"[old[i / 2] >> (i % 2 ? 0 : 4) & 15];
+  note("overwrite %s %lld %lld %lld %s\n", path, start, start + (long long)count, (long long)before.st_size, hex);
+  free(old);
+  free(hex);
+}
+
+ssize_t pwrite64(int fd, const void *bytes, size_t count, off64_t start) {
+  REAL(ssize_t, "pwrite64", int, const void *, size_t, off64_t);
+  char path[PATH_MAX];
+  if (!path_of(fd, path) || !(has_extension(path, ".raft") || has_extension(path, ".values"))) return real(fd, bytes, count, start);
+  if (troubled("flush", path)) {
+    errno = ENOSPC;
+    return -1;
+  }
+  note_overwrite(fd, path, start, count);
+  ssize_t done = real(fd, bytes, count, start);
+  if (done <= 0 || (fcntl(fd, F_GETFL) & O_DSYNC) == 0) return done;
+  if (troubled("fdatasync", path)) {
+    errno = EIO;
+    return -1;
+  }
+  if (troubled("slow", path)) usleep(SLOW_US);
+  note("written %s %lld %lld\n", path, (long long)start, (long long)start + done);
+  return done;
 }
 
 FILE *fopen64(const char *path, const char *mode) {

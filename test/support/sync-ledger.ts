@@ -3,7 +3,7 @@
  * which bytes of which file hold a batch, and cuts the power of a dead process's files.
  */
 import { execFileSync } from 'node:child_process';
-import { readdirSync, readFileSync, rmSync, statSync, truncateSync } from 'node:fs';
+import { readdirSync, readFileSync, rmSync, statSync, truncateSync, writeFileSync } from 'node:fs';
 import { basename, join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import type { Rng } from '../../src/env/rng.ts';
@@ -17,6 +17,7 @@ const FIRST = 2;
 const LAST = 4;
 const BATCH_HEADER_BYTES = 12;
 const TAG_PUT = 1;
+const SECTOR_BYTES = 512;
 
 /** Builds the library into the directory. Undefined, with a notice, where there is no C compiler or no Linux. */
 export function buildLedger(directory: string): string | undefined {
@@ -35,7 +36,17 @@ export function buildLedger(directory: string): string | undefined {
   return library;
 }
 
+interface Span {
+  readonly path: string;
+  readonly start: number;
+  readonly end: number;
+}
+
+type Overwrite = Span & { readonly type: 'overwrite'; readonly fileBytes: number; readonly oldHex: string };
+
 export type LedgerEvent =
+  | Overwrite
+  | (Span & { readonly type: 'written' })
   | { readonly type: 'open' | 'unlink' | 'syncdir'; readonly path: string }
   | { readonly type: 'flush' | 'sync'; readonly path: string; readonly bytes: number }
   | { readonly type: 'rename'; readonly from: string; readonly to: string }
@@ -48,7 +59,7 @@ export function parseLedger(text: string): LedgerEvent[] {
     .split('\n')
     .filter((line) => line !== '')
     .map((line): LedgerEvent => {
-      const [type, a = '', b = ''] = line.split(' ');
+      const [type, a = '', b = '', end, fileBytes, oldHex = ''] = line.split(' ');
       switch (type) {
         case 'open':
         case 'unlink':
@@ -57,6 +68,10 @@ export function parseLedger(text: string): LedgerEvent[] {
         case 'flush':
         case 'sync':
           return { type, path: a, bytes: Number(b) };
+        case 'overwrite':
+          return { type, path: a, start: Number(b), end: Number(end), fileBytes: Number(fileBytes), oldHex };
+        case 'written':
+          return { type, path: a, start: Number(b), end: Number(end) };
         case 'rename':
           return { type, from: a, to: b };
         case 'fail':
@@ -161,35 +176,80 @@ export function durableAtAck(
   return acks;
 }
 
+/** Of a file: how long it is for certain, and the writes into it that may not have reached the disk. */
+interface Durable {
+  readonly bytes: number;
+  readonly open: readonly Overwrite[];
+}
+
+const NOTHING: Durable = { bytes: 0, open: [] };
+
+function durableOf(events: readonly LedgerEvent[]): Map<string, Durable> {
+  const files = new Map<string, Durable>();
+  for (const event of events) {
+    if (event.type === 'open') {
+      files.set(event.path, NOTHING);
+    } else if (event.type === 'sync') {
+      files.set(event.path, { bytes: event.bytes, open: [] });
+    } else if (event.type === 'overwrite') {
+      const { bytes, open } = files.get(event.path) ?? { bytes: event.fileBytes, open: [] };
+      files.set(event.path, { bytes, open: [...open, event] });
+    } else if (event.type === 'written') {
+      const { bytes, open } = files.get(event.path) ?? NOTHING;
+      files.set(event.path, {
+        bytes: Math.max(bytes, event.end),
+        open: open.filter(({ start, end }) => end <= event.start || start >= event.end),
+      });
+    } else if (event.type === 'rename') {
+      files.set(event.to, files.get(event.from) ?? NOTHING);
+      files.delete(event.from);
+    }
+  }
+  return files;
+}
+
+/** Sectors reach a disk in any order. @returns how many bytes changed */
+function takeBack(path: string, open: readonly Overwrite[], rest: Rng | 'nothing more'): number {
+  const content = readFileSync(path);
+  let changed = 0;
+  for (const { start, end, oldHex } of open.toReversed()) {
+    const old = Buffer.from(oldHex, 'hex');
+    for (let at = start, isLost = true; at < Math.min(end, content.length); at++) {
+      if (rest !== 'nothing more' && (at === start || at % SECTOR_BYTES === 0)) {
+        isLost = rest.chance(0.5);
+      }
+      if (isLost && content[at] !== (old[at - start] ?? 0)) {
+        content[at] = old[at - start] ?? 0;
+        changed++;
+      }
+    }
+  }
+  writeFileSync(path, content);
+  return changed;
+}
+
 /**
  * What a power cut leaves of the files of a dead process: each keeps the bytes that were synced and a random part of the
  * rest, or nothing more; one that was never synced is empty, cut, or gone. Directory entries count as durable.
+ * @returns how many bytes within the files are as they were before a write
  */
-export function cutPower(directory: string, events: readonly LedgerEvent[], rest: Rng | 'nothing more'): void {
-  const synced = new Map<string, number>();
-  for (const event of events) {
-    if (event.type === 'open') {
-      synced.set(event.path, 0);
-    } else if (event.type === 'sync') {
-      synced.set(event.path, event.bytes);
-    } else if (event.type === 'rename') {
-      synced.set(event.to, synced.get(event.from) ?? 0);
-      synced.delete(event.from);
-    }
-  }
+export function cutPower(directory: string, events: readonly LedgerEvent[], rest: Rng | 'nothing more'): number {
+  const durable = durableOf(events);
   const files = readdirSync(directory, { recursive: true, withFileTypes: true }).filter((entry) => entry.isFile());
+  let takenBack = 0;
   for (const path of files.map(({ parentPath, name }) => join(parentPath, name))) {
-    const kept = synced.get(path);
-    if (kept === undefined) {
+    const known = durable.get(path);
+    if (known === undefined) {
       continue;
     }
-    const unsynced = Math.max(0, statSync(path).size - kept);
-    if (rest === 'nothing more') {
-      truncateSync(path, kept);
-    } else if (kept === 0 && rest.chance(0.5)) {
+    const { size } = statSync(path);
+    const kept = Math.min(size, known.bytes);
+    if (rest !== 'nothing more' && kept === 0 && rest.chance(0.5)) {
       rmSync(path);
-    } else {
-      truncateSync(path, kept + rest.pick([0, unsynced, rest.below(unsynced + 1)]));
+      continue;
     }
+    truncateSync(path, kept + (rest === 'nothing more' ? 0 : rest.pick([0, size - kept, rest.below(size - kept + 1)])));
+    takenBack += known.open.length > 0 ? takeBack(path, known.open, rest) : 0;
   }
+  return takenBack;
 }

@@ -30,8 +30,9 @@ const BATCH_HEADER_BYTES = 12;
 const CRC32C_POLYNOMIAL = 0x82f63b78;
 const CRC_MASK_DELTA = 0xa282ead8;
 
-function crc32cTable(): Uint32Array {
-  const table = new Uint32Array(256);
+/** Row `n` is for a byte that `n` more follow, so that eight can be taken in one step. */
+function crc32cTable(): Int32Array {
+  const table = new Int32Array(8 * 256);
   for (let i = 0; i < 256; i++) {
     let c = i;
     for (let bit = 0; bit < 8; bit++) {
@@ -39,15 +40,30 @@ function crc32cTable(): Uint32Array {
     }
     table[i] = c;
   }
+  for (let i = 256; i < table.length; i++) {
+    const above = table[i - 256] as number;
+    table[i] = (above >>> 8) ^ (table[above & 0xff] as number);
+  }
   return table;
 }
 
-const TABLE: Uint32Array = crc32cTable();
+const TABLE: Int32Array = crc32cTable();
+
+const ofWord = (word: number, rowAt: number): number =>
+  (TABLE[rowAt + 768 + (word & 0xff)] as number) ^
+  (TABLE[rowAt + 512 + ((word >>> 8) & 0xff)] as number) ^
+  (TABLE[rowAt + 256 + ((word >>> 16) & 0xff)] as number) ^
+  (TABLE[rowAt + (word >>> 24)] as number);
 
 /** The checksum that the log stores for `bytes`: CRC-32C, rotated and shifted so that it can be stored beside data. */
 export function maskedCrc32c(bytes: Uint8Array): number {
-  let c = 0xffffffff;
-  for (let i = 0; i < bytes.length; i++) {
+  const view = new DataView(bytes.buffer, bytes.byteOffset, bytes.length);
+  let c = -1;
+  let i = 0;
+  for (; i + 8 <= bytes.length; i += 8) {
+    c = ofWord(c ^ view.getInt32(i, true), 1024) ^ ofWord(view.getInt32(i + 4, true), 0);
+  }
+  for (; i < bytes.length; i++) {
     c = (c >>> 8) ^ (TABLE[(c ^ (bytes[i] as number)) & 0xff] as number);
   }
   c = ~c >>> 0;

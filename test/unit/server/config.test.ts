@@ -97,6 +97,8 @@ describe('values', () => {
       capacityBytes: 0,
       reserveBytes: 0,
       onFailure: 'reopen',
+      verifyAtStartBytes: 256 * 2 ** 20,
+      scrubIntervalMs: 21_600_000,
     });
     expect(config.server).toMatchObject({ labels: ['zone=a', 'host=h1'], pd: ['b:1', 'c:2'] });
     expect(loadPdConfig({ flags: { 'placement.low-space-ratio': '0.5' } }).config.placement.lowSpaceRatio).toBe(0.5);

@@ -15,7 +15,7 @@ import type { RegionHeartbeat, RegionHeartbeatReply, StoreHeartbeat } from '../.
 import type { Region, Store } from '../../../src/meta/region.ts';
 import { DEFAULT_STORE_CONFIG } from '../../../src/server/settings.ts';
 import { startStore } from '../../../src/server/store-process.ts';
-import { readStoreIdent, StoreRolledBackError, recordedRegions } from '../../../src/store/bootstrap.ts';
+import { countStart, readStoreIdent, StoreRolledBackError, recordedRegions } from '../../../src/store/bootstrap.ts';
 import { type GrpcNet, createGrpcNet } from '../../../src/rpc/grpc/grpc-net.ts';
 import { joinCluster, openDataDir, reopenDataDir } from '../../../src/server/data-dir.ts';
 import { startPd, type PdProcess } from '../../../src/server/pd/pd-process.ts';
@@ -150,6 +150,7 @@ describe('the data directory', () => {
     const older = `${directory}-older`;
     cpSync(directory, older, { recursive: true });
     const again = await reopenDataDir(options, ident, engine.lastWrite);
+    await countStart(again.engine);
     await again.engine.close();
     const other = { ...ident, storeId: storeId(ident.storeId + 1) };
     await expect(reopenDataDir(options, other)).rejects.toMatchObject({ code: 'DataDir', retryable: false });

@@ -40,8 +40,8 @@ test('a damaged key, which LevelDB takes for an absent one, keeps the database f
   writeFileSync(path, readFileSync(path, 'latin1').replace('balance', 'balancd'), 'latin1');
   await expect(verifyBeforeOpen(directory)).rejects.toThrow(/is damaged: the table .* has a block at byte 0/);
   expect(await verifyBeforeOpen(directory, 0)).toMatchObject([{ path }]);
-  const db = new Level(directory);
-  expect(await db.get('balance').finally(() => db.close())).toBeUndefined();
+  await using db = new Level(directory);
+  expect(await db.get('balance')).toBeUndefined();
 });
 
 test('any flipped byte outside the padding of the footer is found, and any lost end', async () => {

@@ -212,6 +212,8 @@ async function checkFormat(database: NativeDatabase, options: EngineOptions): Pr
         ? `the database at ${path} was never completely created`
         : `${path} is a LevelDB database of another program`,
       isEmpty ? `delete ${path} and bootstrap the store again` : 'choose another data directory',
+      // Whoever expects a database here has lost its only log.
+      isEmpty ? new CorruptionError('the database is empty', {}) : undefined,
     );
   }
   let text: string;

@@ -1,8 +1,8 @@
 /** Which tables belong to a LevelDB database. Its directory also holds unfinished ones, which may look like anything. */
 import { readFile } from 'node:fs/promises';
 import { join } from 'node:path';
-import { BinaryReader } from '@bufbuild/protobuf/wire';
 import { maskedCrc32c } from '../wal-scan.ts';
+import { Cursor } from './cursor.ts';
 
 export interface Table {
   readonly path: string;
@@ -33,23 +33,22 @@ function* recordsOf(manifest: Buffer): Generator<Buffer> {
 }
 
 /** @param sizes by the number of the table */
-function applyEdit(edit: BinaryReader, sizes: Map<number, number>): void {
-  const number = (): number => Number(edit.uint64());
-  while (edit.pos < edit.len) {
-    const tag = number();
+function applyEdit(edit: Cursor, sizes: Map<number, number>): void {
+  while (edit.hasMore) {
+    const tag = edit.varint();
     if (tag !== Tag.Comparator) {
       // A level or a counter.
-      number();
+      edit.varint();
     }
     if (tag === Tag.Comparator || tag === Tag.CompactPointer) {
-      edit.bytes();
+      edit.take(edit.varint());
     } else if (tag === Tag.DeletedFile) {
-      sizes.delete(number());
+      sizes.delete(edit.varint());
     } else if (tag === Tag.NewFile) {
-      sizes.set(number(), number());
+      sizes.set(edit.varint(), edit.varint());
       // Its first and its last key.
-      edit.bytes();
-      edit.bytes();
+      edit.take(edit.varint());
+      edit.take(edit.varint());
     }
   }
 }
@@ -61,7 +60,7 @@ export async function tablesOf(directory: string): Promise<Table[]> {
     .catch(() => Buffer.alloc(0));
   const sizes = new Map<number, number>();
   for (const record of recordsOf(manifest)) {
-    applyEdit(new BinaryReader(record), sizes);
+    applyEdit(new Cursor(record), sizes);
   }
   return [...sizes]
     .toSorted(([a], [b]) => b - a)

@@ -9,8 +9,8 @@
  */
 import { readFile } from 'node:fs/promises';
 import { basename } from 'node:path';
-import { BinaryReader } from '@bufbuild/protobuf/wire';
 import { maskedCrc32c } from '../wal-scan.ts';
+import { Cursor } from './cursor.ts';
 import type { Table } from './manifest.ts';
 import { uncompress } from './snappy.ts';
 
@@ -26,15 +26,15 @@ interface Block {
   readonly end: number;
 }
 
-function readBlock(reader: BinaryReader): Block {
-  const start = Number(reader.uint64());
-  return { start, end: start + Number(reader.uint64()) };
+function readBlock(reader: Cursor): Block {
+  const start = reader.varint();
+  return { start, end: start + reader.varint() };
 }
 
 /** Undefined if the footer is damaged. */
 function indexesOf(file: Buffer): Block[] | undefined {
   try {
-    const footer = new BinaryReader(file.subarray(-FOOTER_BYTES));
+    const footer = new Cursor(file.subarray(-FOOTER_BYTES));
     return file.readBigUInt64LE(file.length - 8) === MAGIC ? [readBlock(footer), readBlock(footer)] : undefined;
   } catch {
     return undefined;
@@ -48,10 +48,10 @@ function* blocksOf(file: Buffer, indexes: readonly Block[]): Generator<Block> {
     const stored = file.subarray(index.start, index.end);
     const content = file[index.end] === 0 ? stored : uncompress(stored);
     const restarts = content.readUInt32LE(content.length - 4);
-    const entries = new BinaryReader(content.subarray(0, -4 * (restarts + 1)));
-    while (entries.pos < entries.len) {
-      const [, ownKeyBytes] = [entries.uint32(), entries.uint32(), entries.uint32()];
-      entries.pos += ownKeyBytes;
+    const entries = new Cursor(content.subarray(0, -4 * (restarts + 1)));
+    while (entries.hasMore) {
+      const [, ownKeyBytes] = [entries.varint(), entries.varint(), entries.varint()];
+      entries.take(ownKeyBytes);
       yield readBlock(entries);
     }
   }

@@ -269,12 +269,13 @@ function writeEnvelope(w: WireWriter, tag: number, message: PeerMessage): void {
   w.section(tag, before);
 }
 
-/** One frame with all messages, in order. */
-export function encodeFrame(messages: readonly PeerMessage[]): Uint8Array {
+/** One frame with all messages, in order, behind `front`. */
+export function encodeFrame(messages: readonly PeerMessage[], front: Uint8Array = EMPTY_BYTES): Uint8Array {
   const w = new WireWriter(messages.reduce((sum, message) => sum + sizeGuess(message), 0));
   for (let i = messages.length - 1; i >= 0; i--) {
     writeEnvelope(w, FRAME_ENVELOPE, messages[i] as PeerMessage);
   }
+  w.raw(front);
   return w.finish();
 }
 

@@ -84,12 +84,18 @@ export interface CallOptions {
   readonly metadata?: Readonly<Record<string, string>>;
 }
 
+export interface StreamOptions {
+  readonly metadata?: Readonly<Record<string, string>>;
+  /** It lives long and is busy: worth a connection of its own, where the network has a leaner way. Its caller cannot pause it. */
+  readonly isDirect?: boolean;
+}
+
 export interface Channel {
   readonly address: string;
   /** @param method full name such as `/pdpb.PD/GetRegion`. Rejects with {@link RpcError}. */
   unary(method: string, request: Uint8Array, call: CallOptions): Promise<Uint8Array>;
   /** Opens a stream; connection failures arrive through `onEnd`. */
-  stream(method: string, options?: { readonly metadata?: Readonly<Record<string, string>> }): ByteStream;
+  stream(method: string, options?: StreamOptions): ByteStream;
   /** Breaks all calls and streams. Idempotent. */
   close(): void;
 }

@@ -1,6 +1,6 @@
 /** Typed calls over the network seam, seen from the caller. */
 import { BadMessageError } from '../codec/bad-message-error.ts';
-import type { ByteStream, CallOptions, Channel, StreamEnd } from '../env/net.ts';
+import type { ByteStream, CallOptions, Channel, StreamEnd, StreamOptions } from '../env/net.ts';
 import { RpcStatus, type RpcStatusCode } from '../env/net.ts';
 import { type MessageCodec, type StreamMethod, type UnaryMethod, decodeMessage } from './method.ts';
 
@@ -97,7 +97,7 @@ export class TypedStream<Out, In> {
 export function openStream<Request, Reply>(
   channel: Channel,
   method: StreamMethod<Request, Reply>,
-  options: { readonly metadata?: Readonly<Record<string, string>> } = {},
+  options: StreamOptions = {},
 ): TypedStream<Request, Reply> {
   return new TypedStream(channel.stream(method.path, options), {
     out: method.request,

@@ -9,13 +9,19 @@ import type { MessageCodec } from './method.ts';
 const TAG: number = (15 << 3) | 5;
 const FIELD_BYTES = 5;
 
-export const checksummed = <T>(codec: MessageCodec<T>): MessageCodec<T> => ({
+const ROOM: Uint8Array = new Uint8Array(FIELD_BYTES);
+
+/** @param encodeBehind for a codec that can put bytes in front of a message without copying it */
+export const checksummed = <T>(
+  codec: MessageCodec<T>,
+  encodeBehind: (message: T, front: Uint8Array) => Uint8Array = (message, front) =>
+    Buffer.concat([front, codec.encode(message)]),
+): MessageCodec<T> => ({
   encode(message) {
-    const body = codec.encode(message);
-    const bytes = Buffer.allocUnsafe(FIELD_BYTES + body.length);
+    const bytes = encodeBehind(message, ROOM);
+    const body = bytes.subarray(FIELD_BYTES);
     bytes[0] = TAG;
-    bytes.writeUInt32LE(crc32(body), 1);
-    bytes.set(body, FIELD_BYTES);
+    new DataView(bytes.buffer, bytes.byteOffset).setUint32(1, crc32(body), true);
     return bytes;
   },
   decode(bytes) {

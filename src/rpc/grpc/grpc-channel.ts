@@ -19,7 +19,9 @@ import {
   RpcStatus,
   type RpcStatusCode,
   type StreamEnd,
+  type StreamOptions,
 } from '../../env/net.ts';
+import { DirectCall, isDialable } from './direct/dial.ts';
 import { GrpcStream } from './grpc-stream.ts';
 import { Liveness } from './liveness.ts';
 import { type ResolvedGrpcNetOptions, channelSettings } from './options.ts';
@@ -87,6 +89,8 @@ export class GrpcChannel implements Channel {
   readonly #resets: ResetBudget = new ResetBudget(nowMs);
   /** Breaks each running call or stream. */
   readonly #running = new Set<Breaker>();
+  /** Each watches its own connection. */
+  readonly #direct = new Set<DirectCall>();
   readonly #onClosed: (channel: GrpcChannel) => void;
   #diagnosis: Promise<TlsFailure | undefined> | undefined;
   #isClosed = false;
@@ -237,9 +241,12 @@ export class GrpcChannel implements Channel {
     });
   }
 
-  stream(method: string, options: { readonly metadata?: Readonly<Record<string, string>> } = {}): ByteStream {
+  stream(method: string, options: StreamOptions = {}): ByteStream {
     if (this.#isClosed) {
       return endedStream({ status: RpcStatus.CANCELLED, message: `the channel to ${this.address} is closed` });
+    }
+    if (options.isDirect === true && isDialable(this.address)) {
+      return this.#directStream(method, options.metadata ?? {});
     }
     this.#renewIfDisconnected();
     const call: ClientDuplexStream<Uint8Array, Uint8Array> = this.#client.makeBidiStreamRequest(
@@ -286,6 +293,18 @@ export class GrpcChannel implements Channel {
     return stream;
   }
 
+  #directStream(method: string, metadata: Readonly<Record<string, string>>): ByteStream {
+    const call: DirectCall = new DirectCall({
+      address: this.address,
+      opening: { method, metadata },
+      options: this.#options,
+      overGrpc: () => this.stream(method, { metadata }),
+      onOver: () => this.#direct.delete(call),
+    });
+    this.#direct.add(call);
+    return call;
+  }
+
   /** Why TLS stood in the way, if it did. Takes no time unless it may have. */
   #explain(details: string): Promise<TlsFailure | undefined> {
     if (this.#isClosed || !mayBeTls(details)) {
@@ -303,9 +322,11 @@ export class GrpcChannel implements Channel {
       return;
     }
     this.#isClosed = true;
+    const why = `the channel to ${this.address} was closed`;
     for (const breakCall of [...this.#running]) {
-      breakCall(RpcStatus.CANCELLED, `the channel to ${this.address} was closed`);
+      breakCall(RpcStatus.CANCELLED, why);
     }
+    this.#direct.forEach((call) => call.cancel(RpcStatus.CANCELLED, why));
     this.#liveness.rest();
     this.#client.close();
     this.#onClosed(this);

@@ -25,6 +25,7 @@ import {
   type StreamHandler,
   type UnaryHandler,
 } from '../../env/net.ts';
+import { serveDirect } from './direct/serve.ts';
 import { GrpcStream } from './grpc-stream.ts';
 import { type ResolvedGrpcNetOptions, serverSettings } from './options.ts';
 import { servePages } from './pages.ts';
@@ -133,6 +134,13 @@ export async function listenGrpc(
       servers.set(role, served);
       served.connections.injectConnection(socket);
     },
+    onDirect: (socket, role) => {
+      const handlerOf = (path: string): StreamHandler | undefined => {
+        const handler = services.stream.get(path);
+        return handler && cancelsAtError(guarded(role, path, handler), options);
+      };
+      serveDirect(socket, role, handlerOf, options);
+    },
     onHttp1: servePages(services.pages),
     tls: options.tls,
     onTlsRefused: options.onTlsRefused,
@@ -156,21 +164,22 @@ interface RoleServer {
   readonly connections: ConnectionInjector;
 }
 
+function guarded<Handler>(role: CallerRole, path: string, handler: Handler): Handler | (() => never) {
+  const denial = denialOfMethod(role, path);
+  return denial === undefined
+    ? handler
+    : () => {
+        throw new RpcError(RpcStatus.PERMISSION_DENIED, denial);
+      };
+}
+
 function serverFor(role: CallerRole, services: ServiceTable, options: ResolvedGrpcNetOptions): RoleServer {
-  const guarded = <Handler>(path: string, handler: Handler): Handler | (() => never) => {
-    const denial = denialOfMethod(role, path);
-    return denial === undefined
-      ? handler
-      : () => {
-          throw new RpcError(RpcStatus.PERMISSION_DENIED, denial);
-        };
-  };
   const server = new Server(serverSettings(options));
   for (const [path, handler] of services.unary) {
-    server.register(path, serveUnary(guarded(path, handler), role, options), toBuffer, fromBuffer, 'unary');
+    server.register(path, serveUnary(guarded(role, path, handler), role, options), toBuffer, fromBuffer, 'unary');
   }
   for (const [path, handler] of services.stream) {
-    server.register(path, serveStream(guarded(path, handler), role, options), toBuffer, fromBuffer, 'bidi');
+    server.register(path, serveStream(guarded(role, path, handler), role, options), toBuffer, fromBuffer, 'bidi');
   }
   const connections = server.createConnectionInjector(ServerCredentials.createInsecure());
   widenWindows(server, options.receiveWindowBytes);
@@ -222,8 +231,14 @@ function serveStream(handler: StreamHandler, role: CallerRole, options: Resolved
     );
     // Clients wait for the initial metadata before they count a stream as open.
     call.sendMetadata(toMetadata(undefined));
+    cancelsAtError(handler, options)(stream, new GrpcServerCall(call, role));
+  };
+}
+
+function cancelsAtError(handler: StreamHandler, options: ResolvedGrpcNetOptions): StreamHandler {
+  return (stream, call) => {
     try {
-      handler(stream, new GrpcServerCall(call, role));
+      handler(stream, call);
     } catch (error) {
       if (isInvariantError(error)) {
         options.onInvariantError(error);

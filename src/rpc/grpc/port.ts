@@ -1,5 +1,5 @@
 /**
- * One TCP port. HTTP/2 connections go to the gRPC server; those that do not start with the HTTP/2 preface are served as
+ * One TCP port. HTTP/2 connections go to the gRPC server, direct streams to theirs; all others are served as
  * HTTP/1.1. With certificates every connection is TLS first, and only those whose certificate is accepted go on. Owns
  * every socket, so that closing really closes.
  */
@@ -18,6 +18,7 @@ import type { TlsCredentials } from './tls-credentials.ts';
 import { lastWords } from './pages.ts';
 import { refusalFrames, refusalOf, refusalPage } from './tls-refusal.ts';
 import { denialOf } from '../roles.ts';
+import { Kind } from './direct/frames.ts';
 import { roleOf } from './certificate-role.ts';
 
 /** How long a client that is turned away may take to read why. */
@@ -28,7 +29,7 @@ const KEEPALIVE_MS = 30_000;
 
 const HTTP2_PREFACE_START = 'PRI';
 /** A connection that says nothing for so long is dropped; a handshake may take as long. */
-const FIRST_BYTES_TIMEOUT_MS = 10_000;
+export const FIRST_BYTES_TIMEOUT_MS = 10_000;
 /** So is one for pages on which nothing moves for so long. */
 const HTTP1_SILENCE_MS = 30_000;
 /** First byte of a TLS handshake. */
@@ -36,6 +37,7 @@ const TLS_HANDSHAKE = 0x16;
 
 export interface PortHandlers {
   readonly onHttp2: (socket: Socket, role: CallerRole) => void;
+  readonly onDirect: (socket: Socket, role: CallerRole) => void;
   readonly onHttp1: (request: IncomingMessage, response: ServerResponse) => void;
   /** Undefined serves plain text. */
   readonly tls: TlsCredentials | undefined;
@@ -182,6 +184,8 @@ export class Port {
     this.#peek(socket, (first) => {
       if (isHttp2(first)) {
         this.#handlers.onHttp2(socket, role);
+      } else if (first[0] === Kind.OPEN) {
+        this.#handlers.onDirect(socket, role);
       } else if (pagesDenied !== undefined) {
         end(socket, lastWords('403 Forbidden', pagesDenied));
       } else {
@@ -241,4 +245,4 @@ function secureSettings({ ca, own }: TlsCredentials): SecureSettings {
 }
 
 /** Who is at the other end, for logs. */
-const peerOf = (socket: Socket): string => `${socket.remoteAddress ?? 'unknown'}:${socket.remotePort ?? 0}`;
+export const peerOf = (socket: Socket): string => `${socket.remoteAddress ?? 'unknown'}:${socket.remotePort ?? 0}`;

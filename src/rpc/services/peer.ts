@@ -19,7 +19,7 @@ export const peerMethods: {
 } = {
   raftStream: {
     ...generated.raftStream,
-    request: checksummed<readonly PeerMessage[]>({ encode: encodeFrame, decode: decodeFrame }),
+    request: checksummed<readonly PeerMessage[]>({ encode: encodeFrame, decode: decodeFrame }, encodeFrame),
     reply: checksummed(generated.raftStream.reply),
   },
   snapshot: {

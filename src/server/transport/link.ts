@@ -189,6 +189,7 @@ export class Link {
     const channel = env.net.dial(address);
     const stream = openStream(channel, peerMethods.raftStream, {
       metadata: callMetadata(self, toStore, featureLevel()),
+      isDirect: true,
     });
     const sinceMs = env.clock.monoMs();
     const state: Extract<LinkState, { type: 'open' }> = {

@@ -1,0 +1,45 @@
+/** The serving side of a direct stream: the handlers are those of gRPC. */
+import type { Socket } from 'node:net';
+import { type CallerRole, RpcStatus, type StreamHandler } from '../../../env/net.ts';
+import type { ResolvedGrpcNetOptions } from '../options.ts';
+import { FIRST_BYTES_TIMEOUT_MS, peerOf } from '../port.ts';
+import { DirectStream } from './direct-stream.ts';
+import { Kind } from './frames.ts';
+
+export interface Opening {
+  readonly method: string;
+  readonly metadata: Readonly<Record<string, string>>;
+}
+
+function openingOf(body: Buffer): Opening | undefined {
+  try {
+    const { method, metadata } = JSON.parse(body.toString()) as Opening;
+    return [method, ...Object.values(metadata)].every((text) => typeof text === 'string')
+      ? { method, metadata }
+      : undefined;
+  } catch {
+    return undefined;
+  }
+}
+
+/** @param handlerOf one that has checked the role, and does not throw */
+export function serveDirect(
+  socket: Socket,
+  role: CallerRole,
+  handlerOf: (method: string) => StreamHandler | undefined,
+  options: ResolvedGrpcNetOptions,
+): void {
+  const stream = new DirectStream(socket, 'server', options);
+  const timer = setTimeout(() => socket.destroy(), FIRST_BYTES_TIMEOUT_MS).unref();
+  stream.onOpen = (body) => {
+    clearTimeout(timer);
+    stream.write(Kind.ACCEPTED);
+    const opening = openingOf(body);
+    const handler = opening && handlerOf(opening.method);
+    if (opening === undefined || handler === undefined) {
+      stream.cancel(RpcStatus.UNIMPLEMENTED, 'this port serves no such stream');
+    } else {
+      handler(stream, { role, peer: peerOf(socket), metadata: opening.metadata, timeoutMs: undefined });
+    }
+  };
+}

@@ -11,6 +11,7 @@
  * again. Other bits are never set, so that a reader stops at a form it would misunderstand.
  */
 import { assert } from '../base/assert.ts';
+import { Slab } from '../base/slab.ts';
 
 const EXPIRES = 1;
 const REVISED = 2;
@@ -22,6 +23,7 @@ const EXPIRY_MAX: number = 2 ** 48 - 1;
 
 /** A view of each value would cost more than copying eight bytes. */
 const revisionView = new DataView(new ArrayBuffer(REVISION_BYTES));
+const slab = new Slab();
 
 /** The last moment at which a value can end, in the year 10889. */
 export const EXPIRY_MS_MAX: number = EXPIRY_MAX;
@@ -48,16 +50,25 @@ export function encodeDataValue(value: Uint8Array, expireAtMs: number, revision:
   const expiryAt = 1;
   const revisionAt = expiryAt + (expireAtMs === 0 ? 0 : EXPIRY_BYTES);
   const valueAt = revisionAt + (isRevised ? REVISION_BYTES : 0);
-  const out = Buffer.allocUnsafe(valueAt + value.length);
+  const out = slab.take(valueAt + value.length);
   out[0] = (expireAtMs === 0 ? 0 : EXPIRES) | (isRevised ? REVISED : 0);
   if (expireAtMs !== 0) {
     const expiry = isRevised ? expireAtMs : toExpirySeconds(expireAtMs);
     assert(expiry > 0, 'expiry out of range', { expireAtMs });
     // A log may hold a later time from when nobody checked: what ends in thousands of years is stored as the latest.
-    out.writeUIntBE(Math.min(expiry, EXPIRY_MAX), expiryAt, EXPIRY_BYTES);
+    for (
+      let at = revisionAt - 1, rest = Math.min(expiry, EXPIRY_MAX);
+      at >= expiryAt;
+      at--, rest = Math.floor(rest / 256)
+    ) {
+      out[at] = rest % 256;
+    }
   }
   if (isRevised) {
-    out.writeBigUInt64BE(revision, revisionAt);
+    revisionView.setBigUint64(0, revision);
+    for (let i = 0; i < REVISION_BYTES; i++) {
+      out[revisionAt + i] = revisionView.getUint8(i);
+    }
   }
   out.set(value, valueAt);
   return out;

@@ -49,6 +49,8 @@ export interface ScanOptions {
   readonly maxBytes?: number;
   /** Values come back empty and are not read. Default false. */
   readonly keysOnly?: boolean;
+  /** Values have their lengths, but may hold zeros. Default false. */
+  readonly lengthsOnly?: boolean;
   readonly snapshot?: EngineSnapshot;
 }
 

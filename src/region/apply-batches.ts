@@ -60,13 +60,13 @@ export class ApplyBatches {
   readonly #flights: PlainFlight[] = [];
   /** The last of them, until it leaves. */
   #open: PlainFlight | undefined;
-  #pending: Pending;
+  /** Made when it is needed: most regions rest. */
+  #pending: Pending | undefined;
   #number = 0;
 
   constructor(ctx: StoreContext, regionId: RegionId) {
     this.#ctx = ctx;
     this.#regionId = regionId;
-    this.#pending = this.#newPending();
   }
 
   #newPending(): Pending {
@@ -85,18 +85,22 @@ export class ApplyBatches {
 
   /** What executed entries add to. */
   get pending(): Pending {
+    this.#pending ??= this.#newPending();
     return this.#pending;
   }
 
   /** Nothing executed is waiting for the disk. */
   get isFlushed(): boolean {
-    const { entries, batch, writes, outcomes, results } = this.#pending;
+    if (this.#pending === undefined) {
+      return true;
+    }
+    const { entries, batch, writes, outcomes, results } = this.pending;
     return entries === 0 && batch.count === 0 && writes.count === 0 && outcomes.length === 0 && results.length === 0;
   }
 
   /** Nobody has to wait for what is pending. */
   get isPlain(): boolean {
-    const { results, cleanTasks, batch } = this.#pending;
+    const { results, cleanTasks, batch } = this.pending;
     return results.length === 0 && cleanTasks.length === 0 && batch.count === 0;
   }
 
@@ -123,9 +127,9 @@ export class ApplyBatches {
 
   /** Hands plain writes over and answers their proposers, without waiting for the disk. */
   sendPlain(applyState: ApplyState): void {
-    const pending = this.#pending;
+    const { pending } = this;
     const open = this.#open;
-    this.#pending = this.#newPending();
+    this.#pending = undefined;
     if (open !== undefined && open.pending.writes.bytes < JOINED_BYTES_MAX) {
       open.pending.writes.takeOver(pending.writes);
       pending.changes.forEach((change) => open.pending.changes.push(change));
@@ -169,14 +173,14 @@ export class ApplyBatches {
 
   /** Hands over a batch to wait for. @param applyState undefined for a page of a delete-range, which moves no index */
   send(applyState: ApplyState | undefined): Flight {
-    const pending = this.#pending;
+    const { pending } = this;
     if (applyState === undefined) {
       // The buffered effects of the entry itself wait for the last page.
       this.#pending = { ...this.#newPending(), writes: pending.writes, changes: pending.changes };
     } else {
       drain(pending);
       pending.batch.put(applyStateKey(this.#regionId), encodeApplyState(applyState));
-      this.#pending = this.#newPending();
+      this.#pending = undefined;
     }
     const number = ++this.#number;
     this.#ctx.write(pending.batch, () => this.#report(number));

@@ -159,13 +159,13 @@ class LevelEngine implements Engine {
 
   scan(options: ScanOptions): Promise<ScanPage> {
     return this.#read(async () => {
-      const { limit, maxBytes = SCAN_BYTES_DEFAULT, keysOnly = false, reverse = false } = options;
+      const { limit, maxBytes = SCAN_BYTES_DEFAULT, keysOnly = false, lengthsOnly = false, reverse = false } = options;
       assert(limit >= 1, 'a scan page needs room for one entry', { limit });
       const range = userScanRange(options.range);
       if (isEmptyRange(range)) {
         return { entries: [], more: false };
       }
-      const shape = { limit, maxBytes, keysOnly, reverse };
+      const shape = { limit, maxBytes, keysOnly, lengthsOnly, reverse };
       const iterator = this.#database.iterator({
         gte: range.start,
         ...(range.end.length === 0 ? {} : { lt: range.end }),
@@ -178,7 +178,7 @@ class LevelEngine implements Engine {
       try {
         const { journal } = this.#writer;
         const newer = journal && journalPage(journal, journal.keysOf(range), shape);
-        const page = await readPage(iterator, shape, this.#readers);
+        const page = await readPage(iterator, shape, this.#writer.values);
         return newer === undefined || newer.entries.length === 0 ? page : mergePages(newer, page, shape);
       } catch (error) {
         throw readError(range.start, error);

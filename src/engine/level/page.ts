@@ -5,10 +5,12 @@ import { SEAL_BYTES, unseal } from '../checksum.ts';
 import type { Journal } from './journal/journal.ts';
 import type { NativeIterator } from './native.ts';
 import { decodePointer, type Pointer } from './values/pointer.ts';
-import type { ValueReaders } from './values/readers.ts';
+import type { ValueFiles } from './values/value-files.ts';
 
 /** Entries that one native call may return; keeps a call in the thread pool short. */
 const PAGE_ENTRIES_MAX = 1024;
+/** The database cannot tell how much its pointers stand for: so many show how many will fill the page. */
+const TRIAL_ENTRIES = 16;
 
 type Entry = [key: Uint8Array, value: Uint8Array];
 
@@ -16,17 +18,22 @@ export interface PageShape {
   readonly limit: number;
   readonly maxBytes: number;
   readonly keysOnly: boolean;
+  readonly lengthsOnly: boolean;
   readonly reverse: boolean;
 }
 
-export async function readPage(iterator: NativeIterator, shape: PageShape, readers: ValueReaders): Promise<ScanPage> {
+export async function readPage(iterator: NativeIterator, shape: PageShape, files: ValueFiles): Promise<ScanPage> {
   const { limit, maxBytes, keysOnly } = shape;
+  const hasPointers = !keysOnly && files.lengths.size > 0;
   const entries: Entry[] = [];
   const large: [Entry, Pointer][] = [];
   let bytes = 0;
   let more = false;
   while (!more) {
-    const found = await iterator.nextv(Math.min(limit - entries.length, PAGE_ENTRIES_MAX));
+    const fitting = bytes === 0 ? TRIAL_ENTRIES : Math.ceil(((maxBytes - bytes) * entries.length) / bytes);
+    const found = await iterator.nextv(
+      Math.min(limit - entries.length, PAGE_ENTRIES_MAX, hasPointers ? fitting : Infinity),
+    );
     if (found.length === 0) {
       break;
     }
@@ -43,12 +50,25 @@ export async function readPage(iterator: NativeIterator, shape: PageShape, reade
       more = entries.length >= limit || bytes >= maxBytes;
     }
   }
-  await Promise.all(
-    large.map(async ([entry, pointer]) => {
-      entry[1] = unseal(entry[0], await readers.read(pointer));
-    }),
-  );
+  if (large.length > 0) {
+    await fillIn(large, shape, files);
+  }
   return { entries, more };
+}
+
+async function fillIn(
+  large: readonly [Entry, Pointer][],
+  { lengthsOnly }: PageShape,
+  files: ValueFiles,
+): Promise<void> {
+  const pointers = large.map(([, pointer]) => pointer);
+  if (lengthsOnly) {
+    const zeros = new Uint8Array(pointers.reduce((most, { length }) => Math.max(most, length), 0));
+    large.forEach(([entry, { length }]) => (entry[1] = zeros.subarray(SEAL_BYTES, length)));
+  } else {
+    const sealed = await files.readers.readMany(pointers);
+    large.forEach(([entry], i) => (entry[1] = unseal(entry[0], sealed[i] as Uint8Array)));
+  }
 }
 
 function fill<T>(items: readonly T[], { limit, maxBytes }: PageShape, entryOf: (item: T) => Readonly<Entry>): ScanPage {

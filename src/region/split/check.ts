@@ -136,7 +136,12 @@ export async function measureRegion(
     if ([...meta.overlapping(region.range)].some(isTakenAway)) {
       return undefined;
     }
-    const page = await engine.scan({ range: { start, end: range.end }, limit: PAGE_KEYS, maxBytes: PAGE_BYTES });
+    const page = await engine.scan({
+      range: { start, end: range.end },
+      limit: PAGE_KEYS,
+      maxBytes: PAGE_BYTES,
+      lengthsOnly: true,
+    });
     for (const [stored, value] of page.entries) {
       const key = userKeyOf(stored);
       const bytes = stored.length + value.length;

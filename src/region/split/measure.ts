@@ -43,10 +43,16 @@ export function lookAtSize(replica: Replica): void {
   if (continuePlan(replica)) {
     return;
   }
-  const isDue = size.isDue(ctx.config.regionSplitSizeBytes / 8);
+  const isDue = size.isDue(bytesBetweenLooks(replica));
   if (isDue || size.bytes === 0) {
     measure(replica);
   }
+}
+
+/** Measuring reads all of a region, so a large one is looked at seldom, unless it may have outgrown a limit. */
+function bytesBetweenLooks({ size: { bytes, keys }, ctx: { config } }: Replica): number {
+  const roomForKeys = ((config.regionMaxKeys - keys) * bytes) / Math.max(1, keys);
+  return Math.max(config.regionSplitSizeBytes / 8, Math.min(bytes / 2, config.regionMaxSizeBytes - bytes, roomForKeys));
 }
 
 function lookAsFollower(replica: Replica): void {

@@ -67,9 +67,8 @@ export async function liveShare(ctx: ValueContext, { values, bytes }: Contents):
 
 async function move(ctx: ValueContext, values: readonly Listed[]): Promise<void> {
   const { files, exclusively } = ctx;
-  const read = await Promise.all(
-    values.map(async (one) => ({ ...one, value: unseal(one.key, await files.readers.read(one)) })),
-  );
+  const sealed = await files.readers.readMany(values);
+  const read = values.map((one, i) => ({ ...one, value: unseal(one.key, sealed[i] as Uint8Array) }));
   await exclusively(async (batch) => {
     // Only now can nobody replace them.
     for (const { key, value } of await living(ctx, read)) {

@@ -7,6 +7,8 @@ import type { Pointer } from './pointer.ts';
 
 export const VALUE_FILE_NAME: RegExp = /^\d+\.values$/;
 const OPEN_FILES_MAX = 256;
+/** Reading so much in vain is cheaper than another trip to the thread pool. */
+const GAP_BYTES_MAX = 20_000;
 
 export const valueFilePath = (directory: string, file: number): string =>
   join(directory, `${String(file).padStart(6, '0')}.values`);
@@ -67,6 +69,28 @@ export class ValueReaders {
         return error === null ? resolve(bytes.subarray(0, count)) : reject(error);
       });
     });
+  }
+
+  /** Neighbours in a file share one read. */
+  async readMany(pointers: readonly Pointer[]): Promise<Uint8Array[]> {
+    const runs: { file: number; offset: number; length: number; readonly parts: Pointer[] }[] = [];
+    for (const pointer of pointers) {
+      const { file, offset, length } = pointer;
+      const run = runs.at(-1);
+      const gap = run?.file === file ? offset - run.offset - run.length : -1;
+      if (run !== undefined && gap >= 0 && gap <= GAP_BYTES_MAX) {
+        run.length += gap + length;
+        run.parts.push(pointer);
+      } else {
+        runs.push({ file, offset, length, parts: [pointer] });
+      }
+    }
+    const found = await Promise.all(runs.map((run) => this.read(run)));
+    return runs.flatMap((run, i) =>
+      run.parts.map(({ offset, length }) =>
+        (found[i] as Uint8Array).subarray(offset - run.offset, offset - run.offset + length),
+      ),
+    );
   }
 
   close(): Promise<void> {

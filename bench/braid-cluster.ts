@@ -1,5 +1,5 @@
 /** A placement service and three stores, or as many as wanted, as processes of the built program, with default settings, for one measurement. */
-import { existsSync } from 'node:fs';
+import { existsSync, mkdirSync } from 'node:fs';
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { connect, connectAdmin } from '../src/client/real.ts';
@@ -15,6 +15,8 @@ export interface BraidCluster extends AsyncDisposable {
   readonly pd: string;
   /** The placement service, then the stores. */
   readonly children: readonly BenchChild[];
+  /** Kills a store; resolves when its successor, the last of the children, is ready. */
+  restart(store: BenchChild): Promise<void>;
   stop(): Promise<void>;
 }
 
@@ -28,6 +30,7 @@ export interface BraidClusterOptions {
   /** Settings as `section.key=value` for every store. */
   readonly storeSettings?: readonly string[];
   readonly pdSettings?: readonly string[];
+  readonly nodeFlags?: readonly string[];
   /** Every process leaves a CPU profile with its name in this directory when it is stopped. */
   readonly profiles?: string | undefined;
 }
@@ -37,6 +40,7 @@ export async function startBraid(options: BraidClusterOptions): Promise<BraidClu
   if (!existsSync(PROGRAM)) {
     throw new Error('dist/cli/main.js is missing; run "npm run build" first');
   }
+  mkdirSync(options.directory, { recursive: true });
   const children: BenchChild[] = [];
   const { stores = STORES_DEFAULT, replicas = REPLICAS_DEFAULT, storeProgram = PROGRAM } = options;
   const stop = async (): Promise<void> => {
@@ -54,6 +58,7 @@ export async function startBraid(options: BraidClusterOptions): Promise<BraidClu
       process.execPath,
       [
         ...profiling,
+        ...(options.nodeFlags ?? []),
         name === 'pd' ? PROGRAM : storeProgram,
         ...args,
         '--log-file',
@@ -77,23 +82,28 @@ export async function startBraid(options: BraidClusterOptions): Promise<BraidClu
       join(options.directory, 'pd'),
       ...set([`placement.max-replicas=${replicas}`, ...(options.pdSettings ?? [])]),
     ]);
-    await Promise.all(
-      Array.from({ length: stores }, (_, i) =>
-        start(`store-${i + 1}`, [
-          'server',
-          ...['--pd', pd],
-          ...['--addr', '127.0.0.1:0'],
-          ...['--status-addr', ''],
-          ...['--data-dir', join(options.directory, `store-${i + 1}`)],
-          ...set(options.storeSettings),
-        ]),
-      ),
-    );
+    const startStore = (name: string, address: string): Promise<string> =>
+      start(name, [
+        'server',
+        ...['--pd', pd],
+        ...['--addr', address],
+        ...['--status-addr', ''],
+        ...['--data-dir', join(options.directory, name)],
+        ...set(options.storeSettings),
+      ]);
+    const names = Array.from({ length: stores }, (_, i) => `store-${i + 1}`);
+    const addresses = await Promise.all(names.map((name) => startStore(name, '127.0.0.1:0')));
+    const restart = async (store: BenchChild): Promise<void> => {
+      store.process.kill('SIGKILL');
+      await store.exited;
+      children.splice(children.indexOf(store), 1);
+      await startStore(store.name, addresses[names.indexOf(store.name)] as string);
+    };
     await using db = await connect({ pd, timeoutMs: READY_LIMIT_MS, connectTimeoutMs: READY_LIMIT_MS });
     await db.get('ready?');
     await using admin = await connectAdmin({ pd, timeoutMs: READY_LIMIT_MS });
     await waitFor('a full set of replicas', READY_LIMIT_MS, async () => {
-      const { regions } = await admin.regions();
+      const { regions } = await admin.regions({ limit: 1 });
       const isFull = regions.every(
         (region) =>
           region.peers.length === Math.min(stores, replicas) &&
@@ -102,7 +112,7 @@ export async function startBraid(options: BraidClusterOptions): Promise<BraidClu
       );
       return isFull && regions.length > 0 ? true : undefined;
     });
-    return { pd, children, stop, [Symbol.asyncDispose]: stop };
+    return { pd, children, restart, stop, [Symbol.asyncDispose]: stop };
   } catch (error) {
     await stop();
     throw error;

@@ -2,19 +2,17 @@
  * What one operation costs each process in CPU time, and what regions cost that nobody uses.
  * Linux only: the figures come from /proc.
  */
-import { readdirSync, readFileSync } from 'node:fs';
 import { setTimeout as pause } from 'node:timers/promises';
 import { Command } from 'commander';
 import { BraidTarget } from '../src/cli/bench/braid-target.ts';
 import { type PlanFlags, planFlags, planOf } from '../src/cli/bench/command.ts';
 import { runWorkload } from '../src/cli/bench/driver.ts';
 import { DataSet, preload } from '../src/cli/bench/workload.ts';
-import { formatTable } from '../src/cli/output/table.ts';
 import { connect } from '../src/client/real.ts';
 import { type BraidCluster, startBraid } from './braid-cluster.ts';
-import { residentMib } from './child-process.ts';
 import { cutIntoRegions, regionsFlag } from './regions.ts';
 import { interruption, scratchDirectory } from './scratch.ts';
+import { printCost } from './usage.ts';
 
 interface CostFlags extends PlanFlags {
   readonly regions: number;
@@ -22,53 +20,6 @@ interface CostFlags extends PlanFlags {
   readonly stream?: true;
   readonly profiles?: string;
   readonly set?: readonly string[];
-}
-
-interface Usage {
-  readonly name: string;
-  readonly loopUs: number;
-  /** Thread pool, compaction, compiler and garbage collector. */
-  readonly othersUs: number;
-  readonly residentMib: number;
-}
-
-function usageOf(name: string, pid: number | undefined): Usage {
-  const us = (thread: string): number =>
-    Number.parseInt(readFileSync(`/proc/${pid}/task/${thread}/schedstat`, 'latin1'), 10) / 1000;
-  const others = readdirSync(`/proc/${pid}/task`).filter((thread) => thread !== String(pid));
-  return {
-    name,
-    loopUs: us(String(pid)),
-    othersUs: others.reduce((sum, thread) => sum + us(thread), 0),
-    residentMib: residentMib(pid),
-  };
-}
-
-/** Prints the CPU time that `work` took, divided by what it returns. */
-async function printCost(cluster: BraidCluster, unit: string, work: () => Promise<number>): Promise<void> {
-  const look = (): Usage[] => [
-    usageOf('client', process.pid),
-    ...cluster.children.map((child) => usageOf(child.name, child.process.pid)),
-  ];
-  const before = look();
-  const divisor = await work();
-  const rows = look().map((after, i) => ({
-    ...after,
-    loopUs: (after.loopUs - (before[i] as Usage).loopUs) / divisor,
-    othersUs: (after.othersUs - (before[i] as Usage).othersUs) / divisor,
-  }));
-  const table = formatTable<Usage>(
-    [
-      { head: 'process', cell: (row) => row.name },
-      { head: 'event-loop', cell: (row) => row.loopUs.toFixed(1), align: 'right' },
-      { head: 'other-threads', cell: (row) => row.othersUs.toFixed(1), align: 'right' },
-      { head: 'resident-MiB', cell: (row) => row.residentMib.toFixed(0), align: 'right' },
-    ],
-    rows,
-    true,
-  );
-  const total = rows.reduce((sum, row) => sum + row.loopUs + row.othersUs, 0);
-  process.stdout.write(`${table}together ${total.toFixed(1)} ${unit}\n\n`);
 }
 
 async function measure(cluster: BraidCluster, names: string[], flags: CostFlags, signal: AbortSignal): Promise<void> {

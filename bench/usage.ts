@@ -1,0 +1,52 @@
+/** CPU time and memory of every process of a cluster. Linux only: the figures come from /proc. */
+import { readdirSync, readFileSync } from 'node:fs';
+import { formatTable } from '../src/cli/output/table.ts';
+import type { BraidCluster } from './braid-cluster.ts';
+import { residentMib } from './child-process.ts';
+
+interface Usage {
+  readonly name: string;
+  readonly loopUs: number;
+  /** Thread pool, compaction, compiler and garbage collector. */
+  readonly othersUs: number;
+  readonly residentMib: number;
+}
+
+export function usageOf(name: string, pid: number | undefined): Usage {
+  const us = (thread: string): number =>
+    Number.parseInt(readFileSync(`/proc/${pid}/task/${thread}/schedstat`, 'latin1'), 10) / 1000;
+  const others = readdirSync(`/proc/${pid}/task`).filter((thread) => thread !== String(pid));
+  return {
+    name,
+    loopUs: us(String(pid)),
+    othersUs: others.reduce((sum, thread) => sum + us(thread), 0),
+    residentMib: residentMib(pid),
+  };
+}
+
+/** Prints the CPU time that `work` took, divided by what it returns. */
+export async function printCost(cluster: BraidCluster, unit: string, work: () => Promise<number>): Promise<void> {
+  const look = (): Usage[] => [
+    usageOf('client', process.pid),
+    ...cluster.children.map((child) => usageOf(child.name, child.process.pid)),
+  ];
+  const before = look();
+  const divisor = await work();
+  const rows = look().map((after, i) => ({
+    ...after,
+    loopUs: (after.loopUs - (before[i] as Usage).loopUs) / divisor,
+    othersUs: (after.othersUs - (before[i] as Usage).othersUs) / divisor,
+  }));
+  const table = formatTable<Usage>(
+    [
+      { head: 'process', cell: (row) => row.name },
+      { head: 'event-loop', cell: (row) => row.loopUs.toFixed(1), align: 'right' },
+      { head: 'other-threads', cell: (row) => row.othersUs.toFixed(1), align: 'right' },
+      { head: 'resident-MiB', cell: (row) => row.residentMib.toFixed(0), align: 'right' },
+    ],
+    rows,
+    true,
+  );
+  const total = rows.reduce((sum, row) => sum + row.loopUs + row.othersUs, 0);
+  process.stdout.write(`${table}together ${total.toFixed(1)} ${unit}\n\n`);
+}

@@ -2,8 +2,9 @@
  * Which parts of the history there are. Each is listed by the region that holds its start key now, and the placement service
  * knows that region: so no table of tokens has to follow splits, merges and moves, and no redirect is needed.
  */
-import { compareEnds, type KeyRange, rangesOverlap } from '../base/key-range.ts';
+import { type KeyRange, rangesOverlap } from '../base/key-range.ts';
 import { type HistoryAccess, type HistoryPart, type KnownPart, nameOf, type ReplyOfType } from './history.ts';
+import { LANES, visitAll } from './lanes.ts';
 
 export interface Survey {
   /** Oldest first. `lagMs` of those that are being written. */
@@ -35,6 +36,10 @@ export class Catalogue {
   ): Promise<ReadonlyMap<string, KnownPart | undefined>> {
     const found = new Map<string, KnownPart | undefined>();
     const open = [...parts];
+    const unlisted = parts.filter((part) => !this.#listed.has(nameOf(part)));
+    while (unlisted.length >= LANES) {
+      await Promise.all(unlisted.splice(-LANES).map(({ start }) => this.#list(start)));
+    }
     for (let part = open.pop(); part !== undefined; part = open.pop()) {
       const name = nameOf(part);
       if (!found.has(name)) {
@@ -53,16 +58,16 @@ export class Catalogue {
   async survey(): Promise<Survey> {
     const lags = new Map<string, number>();
     let unrecorded = 0;
-    for (let key: Uint8Array | undefined = this.#range.start; key !== undefined; ) {
-      const { parts, end, lagMs }: ReplyOfType<'parts'> = await this.#list(key);
+    await visitAll({ access: this.#access, range: this.#range, signal: this.#signal }, async (key) => {
+      const { parts, end, lagMs } = await this.#list(key);
       const written = parts.find(({ endTs }) => endTs === undefined);
       if (written === undefined) {
         unrecorded++;
       } else {
         lags.set(nameOf(written), lagMs);
       }
-      key = compareEnds(end, this.#range.end) >= 0 ? undefined : end;
-    }
+      return end;
+    });
     const all = await this.lineage([...this.#listed.values()]);
     const parts = [...all].flatMap(([name, part]) => (part === undefined ? [] : { ...part, lagMs: lags.get(name) }));
     return { parts: parts.sort((a, b) => Number(a.openTs - b.openTs) || a.regionId - b.regionId), unrecorded };

@@ -61,6 +61,8 @@ export type ReplyOfType<T extends HistoryReply['type']> = Extract<HistoryReply, 
 /** How readers reach the region of a key. Every call ends by a deadline, or with its signal. */
 export interface HistoryAccess {
   readonly clock: Clock;
+  /** Where the region of a key ends, as far as that is known without asking its store. */
+  regionEnd(key: Uint8Array, signal?: AbortSignal): Promise<Uint8Array>;
   capture(key: Uint8Array, terms: CaptureTerms, signal?: AbortSignal): Promise<ReplyOfType<'captured'>>;
   parts(key: Uint8Array, signal?: AbortSignal): Promise<ReplyOfType<'parts'>>;
   page(

@@ -4,14 +4,8 @@ import { compareEnds, intersectRanges, isCovered, type KeyRange, rangesOverlap }
 import { earlierTs, laterTs } from '../meta/commit-ts.ts';
 import { Catalogue } from './catalogue.ts';
 import { behind } from './change.ts';
-import {
-  type CaptureTerms,
-  type Closing,
-  type HistoryAccess,
-  type HistoryPart,
-  type KnownPart,
-  nameOf,
-} from './history.ts';
+import { type CaptureTerms, type Closing, type HistoryPart, type KnownPart, nameOf } from './history.ts';
+import { LANES, lanesOf, visitAll, type Walk } from './lanes.ts';
 import type { Reached } from './position.ts';
 import type { StartPoint } from './source.ts';
 
@@ -32,23 +26,52 @@ export interface Beginning {
   readonly recordedTs: bigint;
 }
 
-export interface LayoutContext {
-  readonly access: HistoryAccess;
-  readonly range: KeyRange;
+export interface LayoutContext extends Walk {
   readonly terms: CaptureTerms;
-  readonly signal: AbortSignal | undefined;
 }
 
-/** Sees to it that every region of the range records its changes; answers where their history stands now. */
-export async function captureAll({ access, range, terms, signal }: LayoutContext): Promise<readonly Reached[]> {
-  const parts: Reached[] = [];
+/** Sees to it that every region of the range records its changes. */
+export const recordAll = ({ terms, ...walk }: LayoutContext): Promise<void> =>
+  visitAll(walk, async (key) => (await walk.access.capture(key, terms, walk.signal)).part.end);
+
+/** As {@link recordAll}; answers where the history of the regions stands now. */
+export async function captureAll(context: LayoutContext): Promise<readonly Reached[]> {
+  const { range } = context;
+  const parts = await captureOn(context, [], LANES);
+  const { end: start } = parts.at(-1) as Reached;
+  if (compareEnds(start, range.end) >= 0) {
+    return parts;
+  }
+  const lanes = await lanesOf({ ...context, range: { start, end: range.end } });
+  const found = await Promise.all(lanes.map((lane) => captureOn({ ...context, range: lane }, [])));
+  for (const [i, { end }] of lanes.entries()) {
+    const lane = found[i] as Reached[];
+    const seam = [parts.at(-1), lane[0]] as [Reached, Reached];
+    // Either may have been asked first: only if both are still written did they stand side by side.
+    const fits =
+      equalBytes(seam[0].end, seam[1].start) &&
+      (await Promise.all(seam.map((part) => isWritten(context, part)))).every(Boolean);
+    if (fits) {
+      parts.push(...lane);
+    } else {
+      await captureOn({ ...context, range: { start: range.start, end } }, parts);
+    }
+  }
+  return parts;
+}
+
+const isWritten = async ({ access, terms, signal }: LayoutContext, part: HistoryPart): Promise<boolean> =>
+  nameOf((await access.capture(part.start, terms, signal)).part) === nameOf(part);
+
+/** Adds to `parts` region by region, up to the end of the range or until they are `most`. */
+async function captureOn(context: LayoutContext, parts: Reached[], most: number = Infinity): Promise<Reached[]> {
+  const { access, range, terms, signal } = context;
   // Neighbours may have merged between two questions, and even split again at the same key.
   const isBeside = async (last: Reached, next: HistoryPart): Promise<boolean> =>
-    equalBytes(next.start, last.end) &&
-    (next.openTs <= last.after.ts || nameOf((await access.capture(last.start, terms, signal)).part) === nameOf(last));
+    equalBytes(next.start, last.end) && (next.openTs <= last.after.ts || (await isWritten(context, last)));
   for (let setbacks = 0; setbacks < SETBACKS_MAX; ) {
     const last = parts.at(-1);
-    if (last !== undefined && compareEnds(last.end, range.end) >= 0) {
+    if (last !== undefined && (parts.length >= most || compareEnds(last.end, range.end) >= 0)) {
       return parts;
     }
     const { part, ts } = await access.capture(last?.end ?? range.start, terms, signal);

@@ -10,13 +10,13 @@ import { behind, type ChangePosition, clip, type RawChange } from './change.ts';
 import { type Closing, type HistoryAccess, nameOf, type ReplyOfType, tokenOf } from './history.ts';
 import {
   type Beginning,
-  captureAll,
   type Child,
   childrenIn,
   continues,
   findBeginning,
   type Known,
   type LayoutContext,
+  recordAll,
 } from './layout.ts';
 import { decodePosition, type Expected, markOf, type Reached, stillAhead } from './position.ts';
 import { type Moment, NO_SETTING, ProgressLog, type Setting } from './progress-log.ts';
@@ -183,7 +183,7 @@ export class RawWatch {
   }
 
   #renew(failures: number = 0): void {
-    captureAll(this.#layout).then(
+    recordAll(this.#layout).then(
       () => this.#later(RENEW_MS, () => this.#renew()),
       (cause: unknown) => this.#retry(cause, failures, () => this.#renew(failures + 1)),
     );

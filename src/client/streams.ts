@@ -4,7 +4,7 @@ import { FULL_RANGE, type KeyRange } from '../base/key-range.ts';
 import { Catalogue } from '../changestream/catalogue.ts';
 import { type HistoryAccess, tokenOf } from '../changestream/history.ts';
 import type { ChangeSource, Partition, StreamInfo } from '../changestream/index.ts';
-import { captureAll } from '../changestream/layout.ts';
+import { recordAll } from '../changestream/layout.ts';
 import { layoutOf } from '../changestream/partitions.ts';
 import { fromWirePart } from '../codec/listed-part-wire.ts';
 import { tsMs } from '../meta/commit-ts.ts';
@@ -109,7 +109,7 @@ export class Streams {
     }
     const [result] = await this.#documents.apply(documents, limits);
     const stream = summaryOf(result?.after as DocumentInfo);
-    await captureAll(layoutOf(this.#access(limits), stream, limits.signal));
+    await recordAll(layoutOf(this.#access(limits), stream, limits.signal));
     return stream;
   }
 

@@ -36,6 +36,9 @@ export function historyAccess(core: ClientCore, timeoutMs: number, read: ReadMod
   };
   return {
     clock: core.env.clock,
+    regionEnd: async (key, signal) =>
+      (await core.locate(key, { dueMs: core.env.clock.monoMs() + timeoutMs, timeoutMs, signal, read: 'leader' })).region
+        .range.end,
     capture: (key, terms, signal) => run({ type: 'data-capture', key, ...terms }, timeoutMs, signal),
     parts: (key, signal) => run({ type: 'data-parts', key }, timeoutMs, signal),
     page: (part, after, waitMs, signal) =>

@@ -3,7 +3,13 @@ import { describe, expect, test } from 'vitest';
 import { utf8 } from '../../../src/base/bytes.ts';
 import { rangeContains } from '../../../src/base/key-range.ts';
 import { type HistoryAccess, type KnownPart, nameOf } from '../../../src/changestream/history.ts';
-import { captureAll, findBeginning, type Known, type LayoutContext } from '../../../src/changestream/layout.ts';
+import {
+  captureAll,
+  findBeginning,
+  type Known,
+  type LayoutContext,
+  recordAll,
+} from '../../../src/changestream/layout.ts';
 import { RawWatch } from '../../../src/changestream/watch.ts';
 import { ManualClock } from '../../support/manual-clock.ts';
 
@@ -105,6 +111,45 @@ test('neighbours that merge and split again between two questions are not taken 
     return { type: 'captured', part: found, ts: found.openTs + 1n };
   };
   expect((await captureAll(everything({ capture }))).map(nameOf)).toEqual(['/40', 'm/40']);
+});
+
+describe('many regions', () => {
+  const border = (i: number): string => (i % 256 === 0 ? '' : String(1000 + i));
+
+  /** Behind so many questions, region `at` merges with the next, and may split from it again. */
+  function changing(questions: number, at: number, splitsAgain: boolean) {
+    const first = Array.from({ length: 256 }, (_, i) => part(border(i), border(i + 1), 10n));
+    const fresh = splitsAgain
+      ? [at, at + 1].map((i) => part(border(i), border(i + 1), 40n))
+      : [part(border(at), border(at + 2), 30n)];
+    const second = first.toSpliced(at, 2, ...fresh);
+    const asked = { all: 0, now: 0, most: 0 };
+    const context = everything({
+      regionEnd: async (key) => holding(first, key).end,
+      capture: async (key) => {
+        asked.most = Math.max(asked.most, ++asked.now);
+        const found = await Promise.resolve(holding(asked.all++ < questions ? first : second, key));
+        asked.now--;
+        return { type: 'captured', part: found, ts: found.openTs + 1n };
+      },
+    });
+    return { context, asked, layouts: [first, second].map((parts) => parts.map(nameOf)) };
+  }
+
+  test('are asked side by side, and once', async () => {
+    const { context, asked } = changing(Infinity, 0, false);
+    await recordAll(context);
+    expect(asked).toEqual({ all: 256, now: 0, most: 64 });
+  });
+
+  test.each([63, 99, 100, 101])('are found as they stood at one time, whenever region %i changes', async (at) => {
+    for (const questions of [64, 128, 192, 256]) {
+      for (const splitsAgain of [false, true]) {
+        const { context, layouts } = changing(questions, at, splitsAgain);
+        expect(layouts).toContainEqual((await captureAll(context)).map(nameOf));
+      }
+    }
+  });
 });
 
 test('a watch does not go on in a merged part of whose keys some had ceased to be recorded', async () => {

@@ -6,11 +6,11 @@ import { engineOf } from '../engine/index.ts';
 import type { TimerId } from '../env/clock.ts';
 import type { Env } from '../env/env.ts';
 import type { StoreHeartbeat } from '../meta/heartbeat.ts';
-import { HistoryRoom } from '../region/changes/room.ts';
 import type { ClusterView } from '../region/cluster-view.ts';
 import type { StoreLife } from '../store/life.ts';
 import { DATABASE, fileSystemSpace } from './data-dir.ts';
 import type { ClusterAnswer, StorePd } from './pd-client.ts';
+import { RoomWatch } from './room-watch.ts';
 import type { StoreProcessConfig } from './settings.ts';
 import type { StorePart } from './store-part.ts';
 
@@ -55,11 +55,18 @@ export class StoreHeartbeats {
   /** What was true before the disk failed. */
   #last: StoreHeartbeat | undefined;
   #engine: string | undefined;
-  #room: HistoryRoom | undefined;
+  readonly #room: RoomWatch;
 
   constructor(options: HeartbeatSource) {
     this.#options = options;
     options.pd.onCluster = (answer) => this.#onCluster(answer);
+    this.#room = new RoomWatch({
+      env: options.env,
+      cluster: options.cluster,
+      engine: () => options.part().engine,
+      capacityBytes: () => (options.life()?.isServing === false ? undefined : this.#last?.capacityBytes),
+      report: () => this.send(),
+    });
   }
 
   get last(): StoreHeartbeat | undefined {
@@ -67,13 +74,18 @@ export class StoreHeartbeats {
   }
 
   start(): void {
+    this.#room.start();
+    this.#repeat();
+  }
+
+  #repeat(): void {
     const { env, config, cluster } = this.#options;
     const { storeHeartbeatMs } = config.raftstore;
     void this.send().then(() => {
       if (!this.#isStopped) {
         const isWaiting = this.#keepsTime === true && cluster.nowMs() === undefined;
         const pauseMs = isWaiting ? Math.min(TIME_UNKNOWN_MS, storeHeartbeatMs) : storeHeartbeatMs;
-        this.#timer = env.clock.setTimer(pauseMs, () => this.start(), 'store-heartbeat');
+        this.#timer = env.clock.setTimer(pauseMs, () => this.#repeat(), 'store-heartbeat');
       }
     });
   }
@@ -94,6 +106,7 @@ export class StoreHeartbeats {
 
   stop(): void {
     this.#isStopped = true;
+    this.#room.stop();
     if (this.#timer !== undefined) {
       this.#options.env.clock.clearTimer(this.#timer);
     }
@@ -141,28 +154,6 @@ export class StoreHeartbeats {
     };
   }
 
-  /** As it was last measured: a report does not wait for that, but another one follows at once when room runs out. */
-  #historyCutMs(capacityBytes: number): number {
-    const { env, part, cluster } = this.#options;
-    const { engine } = part();
-    const room = this.#room?.engine === engine ? this.#room : new HistoryRoom(engine);
-    this.#room = room;
-    const { cutMs } = room;
-    const nowMs = cluster.nowMs();
-    if (nowMs !== undefined) {
-      room.measure(capacityBytes, nowMs).then(
-        () => {
-          if (cutMs === 0 && room.cutMs > 0 && !this.#isStopped) {
-            env.log.warn({ keptMs: nowMs - room.cutMs }, 'history nears a tenth of the disk: the oldest changes go');
-            void this.send();
-          }
-        },
-        (cause: unknown) => env.log.debug({ cause }, 'the history was not measured'),
-      );
-    }
-    return cutMs;
-  }
-
   async #figures(): Promise<StoreHeartbeat> {
     const { config, part, startSeconds } = this.#options;
     const { engine, store, transport } = part();
@@ -182,7 +173,7 @@ export class StoreHeartbeats {
       usedBytes,
       isFull: space.availableBytes < reserveOf(config.storage.reserveBytes, space.capacityBytes),
       ...(this.#engine === undefined ? {} : { engine: this.#engine }),
-      historyCutMs: this.#historyCutMs(capacityBytes),
+      historyCutMs: this.#room.cutMs,
       regionCount: store.regionCount(),
       sendingSnapshots: transport.sendingSnapshots,
       receivingSnapshots: receiving,

@@ -24,6 +24,7 @@ import type { AdminRequest } from '../messages.ts';
 import { adminRefused } from '../refusal.ts';
 import type { Replica } from '../replica.ts';
 import { wishOfStreams } from './due.ts';
+import { carryListing } from './listing.ts';
 import type { ToldOrders } from './outdated.ts';
 import { proposeUpkeep } from './propose.ts';
 
@@ -77,6 +78,7 @@ function serves(now: CaptureWish, wanted: CaptureWish, nowMs: number): boolean {
 
 /** The region is recorded in another way from now on. */
 export function onCaptureApplied(replica: Replica, region: Region): void {
+  carryListing(replica, region);
   replica.region = region;
   replica.ctx.meta.regions.set(replica.regionId, region);
   replica.ctx.meta.feeds.wake(replica.regionId);

@@ -32,7 +32,7 @@ export function isLookDue(replica: Replica, orders: ToldOrders, capture: Capture
   return ctx.clock.monoMs() - history.lookedAtMs >= pauseMs || crowdedCutMs(orders, region) > history.crowdedCutMs;
 }
 
-/** A leader that sleeps is asked with each of its reports. */
+/** A leader that sleeps is asked whenever it is time for reports. */
 export function hasHistoryWork(replica: Replica): boolean {
   const { region } = replica;
   const orders = replica.ctx.cluster.history;

@@ -1,5 +1,6 @@
 /** The parts that a region holds, as its leader tells them to the catalogue of the placement service. */
 import { type ListedPart, tokenOf } from '../../meta/capture.ts';
+import type { Region } from '../../meta/region.ts';
 import { stopOnReadFailure } from '../jobs/engine-failure.ts';
 import type { Replica } from '../replica.ts';
 import { listParts } from './parts.ts';
@@ -14,6 +15,14 @@ export const isListed = (replica: Replica): boolean => historyOf(replica).listin
 /** Empty while they are not read yet. */
 export const listedParts = (replica: Replica): readonly ListedPart[] =>
   isListed(replica) ? (historyOf(replica).listing?.parts ?? []) : [];
+
+/** A recording is renewed: another descriptor, the same parts. */
+export function carryListing(replica: Replica, renewed: Region): void {
+  const { listing } = historyOf(replica);
+  if (listing?.of === replica.region) {
+    listing.of = renewed;
+  }
+}
 
 /** Reads the list anew if it is outdated, and has it reported. */
 export function keepListed(replica: Replica): void {

@@ -11,8 +11,9 @@ import type { Replica } from '../replica.ts';
 import { captureForStreams } from './capture.ts';
 import { isLookDue } from './due.ts';
 import { droppedKeys, shortenedKeys } from './leftovers.ts';
-import { keepListed } from './listing.ts';
-import { crowdedCutMs, findOutdated } from './outdated.ts';
+import { keepListed, listedParts } from './listing.ts';
+import { crowdedCutMs, findOutdated, isUnwanted } from './outdated.ts';
+import { recordedBytes } from './parts.ts';
 import { proposeUpkeep } from './propose.ts';
 import { historyOf } from './state.ts';
 
@@ -31,6 +32,12 @@ export function attendHistory(replica: Replica): void {
     return;
   }
   const { maxTs } = replica.storage.applyState;
+  const [only, other] = listedParts(replica);
+  const isUnwritten = only !== undefined && other === undefined && recordedBytes(ctx.engine, only) === 0;
+  if (isUnwritten && !isUnwanted(orders, region.range, capture)) {
+    history.bareTs = maxTs;
+    return;
+  }
   const cutMs = crowdedCutMs(orders, region);
   history.isLooking = true;
   history.lookedAtMs = ctx.clock.monoMs();

@@ -15,7 +15,7 @@ export class History implements HistoryView {
   /** The latest entry of its upkeep. */
   proposed: { readonly term: number; readonly index: number } | undefined;
   /** The parts that it held under a descriptor. */
-  listing: { readonly of: Region; parts: readonly ListedPart[] } | undefined;
+  listing: { of: Region; parts: readonly ListedPart[] } | undefined;
 }
 
 /** The state to write to; for this folder alone. */

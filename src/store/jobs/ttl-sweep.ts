@@ -29,7 +29,7 @@ export interface SweepChoice {
 }
 
 export interface SweepPace {
-  /** Pause between two pages. */
+  /** Pause behind a full page. */
   readonly pageIntervalMs: number;
   /** Pause between two passes over the store. */
   readonly passIntervalMs: number;
@@ -52,6 +52,7 @@ export const TTL_SWEEP_DEFAULTS: SweepPace = Object.freeze({
 });
 
 const PAGE_BYTES: number = 256 * KIB;
+const PAGE_SHARE_MIN = 0.1;
 
 type SweepContext = Pick<StoreContext, 'engine' | 'clock' | 'cluster' | 'meta' | 'abort'>;
 
@@ -108,8 +109,9 @@ export class TtlSweeper {
       this.#endPass();
       return;
     }
+    let share: number;
     try {
-      await this.#readPage(region);
+      share = await this.#readPage(region);
     } catch (cause) {
       stopOnReadFailure(this.#ctx, `values of region ${region.id}`, cause);
       return;
@@ -117,7 +119,7 @@ export class TtlSweeper {
     if (this.#from.length === 0) {
       this.#endPass();
     } else {
-      this.#arm(this.#options.pageIntervalMs);
+      this.#arm(Math.ceil(share * this.#options.pageIntervalMs));
     }
   }
 
@@ -135,7 +137,8 @@ export class TtlSweeper {
     return undefined;
   }
 
-  async #readPage(region: Region): Promise<void> {
+  /** @returns how much of a full page it was: many small regions take no longer than a large one */
+  async #readPage(region: Region): Promise<number> {
     const { engine, cluster } = this.#ctx;
     const page = await engine.scan({
       range: dataRange({ start: this.#from, end: region.range.end }),
@@ -158,5 +161,6 @@ export class TtlSweeper {
     if (expired.length > 0 && !this.#isStopped) {
       this.#options.onExpired(region, expired);
     }
+    return page.more ? 1 : Math.max(PAGE_SHARE_MIN, page.entries.length / this.#options.pageKeys);
   }
 }

@@ -229,11 +229,19 @@ describe('of 10 kB written at each of 100, 200 … 1000 ms', () => {
     const s = await written();
     const room = new HistoryRoom(s.engine);
     const cutMs = (capacityBytes: number): Promise<number> =>
-      s.wait(room.measure(capacityBytes, 2_000)).then(() => room.cutMs);
+      s.wait(room.measure(capacityBytes, 20_000)).then(() => room.cutMs);
     expect(await cutMs(2_000_000)).toBe(0);
     expect(await cutMs(550_000)).toBe(601);
     s.apply(1, [drop(17, 2_000, { shortened: [{ ...partAt(50), upToTs: tsAt(600) }] })]);
     await s.run();
     expect(await cutMs(550_000)).toBe(0);
+  });
+
+  test('room is made ahead for as much as has just been written', async () => {
+    const s = await written();
+    const [calm, rushed] = [new HistoryRoom(s.engine), new HistoryRoom(s.engine)];
+    await s.wait(calm.measure(1_500_000, 20_000));
+    await s.wait(rushed.measure(1_500_000, 2_000));
+    expect([calm.cutMs, rushed.cutMs]).toEqual([0, 701]);
   });
 });

@@ -49,7 +49,7 @@ export class BoundedQueue<T> {
 
   /** Removes and returns everything. */
   drain(): T[] {
-    const items = this.#items.slice(this.#head) as T[];
+    const items = (this.#head === 0 ? this.#items : this.#items.slice(this.#head)) as T[];
     this.#items = [];
     this.#head = 0;
     return items;

@@ -19,6 +19,7 @@ import {
   type Entry,
   type HardState,
   type Message,
+  type RaftLogger,
   type Snapshot,
 } from './types.ts';
 
@@ -205,18 +206,52 @@ export type MemberOptions = Pick<
   | 'voteGraceTicks'
 > & { readonly log: MemberLog };
 
+/** What the core calls information is detail here. */
+class CoreLog implements RaftLogger {
+  readonly #log: MemberLog;
+  readonly debugEnabled: boolean;
+  readonly infoEnabled: boolean;
+
+  constructor(log: MemberLog) {
+    this.#log = log;
+    this.debugEnabled = log.debugEnabled;
+    this.infoEnabled = log.debugEnabled;
+  }
+
+  debug(line: string): void {
+    this.#log.debug({}, line);
+  }
+
+  info(line: string): void {
+    this.#log.debug({}, line);
+  }
+
+  warn(line: string): void {
+    this.#log.warn({}, line);
+  }
+
+  error(line: string): void {
+    this.#log.error({}, line);
+  }
+}
+
 /** The core of a member in the mode that {@link Driver} drives. */
-export function createMember({ log, ...options }: MemberOptions): RawNode {
+export function createMember(options: MemberOptions): RawNode {
+  // A spread would give the configuration of every group a shape of its own, and slow down all code that reads it.
   return new RawNode({
-    ...options,
-    logger: {
-      debugEnabled: log.debugEnabled,
-      infoEnabled: log.debugEnabled,
-      debug: (line) => log.debug({}, line),
-      info: (line) => log.debug({}, line),
-      warn: (line) => log.warn({}, line),
-      error: (line) => log.error({}, line),
-    },
+    id: options.id,
+    electionTick: options.electionTick,
+    heartbeatTick: options.heartbeatTick,
+    storage: options.storage,
+    applied: options.applied,
+    random: options.random,
+    maxSizePerMsg: options.maxSizePerMsg,
+    maxInflightMsgs: options.maxInflightMsgs,
+    maxInflightBytes: options.maxInflightBytes,
+    maxUncommittedBytes: options.maxUncommittedBytes,
+    maxCommittedSizePerReady: options.maxCommittedSizePerReady,
+    voteGraceTicks: options.voteGraceTicks,
+    logger: new CoreLog(options.log),
     asyncStorageWrites: true,
     preVote: true,
     checkQuorum: true,

@@ -31,6 +31,9 @@ const activityOf = (p: Progress): Ballot => (p.recentActive ? Ballot.Granted : B
 const NO_PROGRESS: readonly Progress[] = Object.freeze([]) as readonly Progress[];
 
 function pick(progress: readonly Progress[], ids: readonly number[]): readonly Progress[] {
+  if (ids.length === progress.length) {
+    return progress;
+  }
   return ids.length === 0 ? NO_PROGRESS : progress.filter((p) => ids.includes(p.id));
 }
 

@@ -28,7 +28,7 @@ import { initialRaftState } from '../region/log/storage.ts';
 /** Records read per page. */
 const PAGE_RECORDS = 512;
 /** Left-over log entries deleted per batch. */
-const DELETE_BATCH_MAX = 4096;
+const DELETE_BATCH_MAX = 1024;
 
 export interface LoadedPeer {
   readonly state: Exclude<PeerState, 'tombstone'>;
@@ -52,6 +52,7 @@ export async function loadRegions(engine: Engine, storeId: number): Promise<Load
   for (;;) {
     const page = await engine.scan({ range, limit: PAGE_RECORDS });
     const first = peers.length;
+    const tombstones: Region[] = [];
     for (const [key, value] of page.entries) {
       const id = regionIdOfStateKey(key);
       const record = decodeRegionLocalState(value);
@@ -59,7 +60,7 @@ export async function loadRegions(engine: Engine, storeId: number): Promise<Load
         if (record.mergeState !== undefined) {
           merged.set(id, record.mergeState.target.id);
         }
-        await wipeLeftovers(engine, record.region);
+        tombstones.push(record.region);
         continue;
       }
       const peer = findPeerOnStore(record.region, storeId as Peer['storeId']);
@@ -74,18 +75,22 @@ export async function loadRegions(engine: Engine, storeId: number): Promise<Load
         mergeState: record.mergeState,
       });
     }
-    await Promise.all(
-      peers
-        .slice(first)
-        .map(({ region, applyState }) =>
-          deleteRange(engine, raftLogRange(region.id, logIndex(0), logIndex(applyState.truncatedIndex + 1))),
-        ),
-    );
+    await Promise.all([
+      ...tombstones.map((region) => wipeLeftovers(engine, region)),
+      ...peers.slice(first).map((peer) => finishCut(engine, peer)),
+    ]);
     const last = page.entries[page.entries.length - 1];
     if (!page.more || last === undefined) {
       return { peers, merged };
     }
     range = { start: afterKey(last[0]), end: range.end };
+  }
+}
+
+/** What is cut off a log is deleted from its beginning: if a crash has left anything, then the entry at the cut. */
+async function finishCut(engine: Engine, { region, applyState: { truncatedIndex } }: LoadedPeer): Promise<void> {
+  if (engine.getSync(raftLogKey(region.id, logIndex(truncatedIndex))) !== undefined) {
+    await deleteRange(engine, raftLogRange(region.id, logIndex(0), logIndex(truncatedIndex + 1)));
   }
 }
 

@@ -14,24 +14,20 @@ import type { TimerId } from '../env/clock.ts';
 import { isStorageFault, type Engine } from '../env/engine.ts';
 import { type Env, StoreEndedError } from '../env/env.ts';
 import { isBiased } from '../region/bias.ts';
+import type { ClusterView } from '../region/cluster-view.ts';
 import type { RaftstoreConfig } from '../region/config.ts';
 import type { PeerTransport } from '../region/context.ts';
 import type { Pulses } from '../region/hibernation/pulses.ts';
-import { needsNoLook } from '../region/hibernation/sleep.ts';
 import type { StoreMsg } from '../region/messages.ts';
 import type { Stages } from '../region/counters.ts';
 import { APPLY_POINTS, PEER_POINTS, STORE_POINTS } from './crash-points.ts';
 import type { Mailboxes, ReplicaSlot } from './mailboxes.ts';
 import { PeriodicWork } from './periodic-work.ts';
+import { Ticks } from './ticks.ts';
 import type { StoreWriter } from './writer.ts';
 
 /** Delay of `bias.ts`, for tests only. */
 const DEFERRED_ROUND_MS = 3;
-/**
- * Sleepers that one tick tells of a store that fell silent or came back. Thousands of elections at once would delay the pulses
- * of this store, and wake everybody else. A region that a client asks for does not wait for its turn.
- */
-const TOLD_PER_TICK = 200;
 
 export interface StoreLoopOptions {
   readonly env: Env;
@@ -42,6 +38,7 @@ export interface StoreLoopOptions {
   readonly mailboxes: Mailboxes;
   readonly writer: StoreWriter;
   readonly pulses: Pulses;
+  readonly cluster: ClusterView;
   readonly onStoreMsg: (msg: StoreMsg) => void;
   /** Periodic work of the store itself, behind the ticks that its replicas get for theirs. */
   readonly onMaintenance: (nowMs: number) => void;
@@ -62,6 +59,7 @@ function endsWithStore(run: () => void): void {
 export class StoreLoop {
   readonly #options: StoreLoopOptions;
   readonly #periodic: PeriodicWork;
+  readonly #ticks: Ticks;
   #isRunning = false;
   #isRoundScheduled = false;
   #timer: TimerId | undefined;
@@ -69,6 +67,7 @@ export class StoreLoop {
   constructor(options: StoreLoopOptions) {
     this.#options = options;
     const { config } = options;
+    this.#ticks = new Ticks(options);
     this.#periodic = new PeriodicWork({
       maintenance: config.maintenanceTickMs,
       heartbeat: config.pdHeartbeatMs,
@@ -211,14 +210,7 @@ export class StoreLoop {
       if (readyNumber !== undefined) {
         written.push({ region: replica.regionId, peerId: replica.peer.id, readyNumber });
       }
-      const isAwaited =
-        replica.held.count > 0 ||
-        replica.reads.pending.length > 0 ||
-        (replica.proposals.count > 0 && !replica.isLeader);
-      const { isAsleep, ticksLeft } = replica.hibernation;
-      slot.dueIn = isAwaited ? 1 : Math.max(1, isAsleep ? ticksLeft : replica.node.ticksToNextEvent());
-      slot.seenChanges = isAsleep ? (slot.seenChanges ?? this.#options.pulses.changes) : undefined;
-      slot.needsNoLook = needsNoLook(replica);
+      this.#ticks.settle(slot);
       if (fsm.hasMore) {
         mailboxes.schedule(slot);
       }
@@ -274,40 +266,17 @@ export class StoreLoop {
 
   /** One tick, however late: a stall must not look like silence of the leader. */
   #onTick(): void {
-    const { env, mailboxes, pulses, onMaintenance, onConsistencyCheck } = this.#options;
+    const { env, cluster, pulses, onMaintenance, onConsistencyCheck } = this.#options;
     env.failpoints.hit('round::before-tick');
     const nowMs = env.clock.monoMs();
     const maintain = this.#periodic.take('maintenance', nowMs);
-    const heartbeat = this.#periodic.take('heartbeat', nowMs);
+    const report = this.#periodic.take('heartbeat', nowMs);
     const splitCheck = this.#periodic.take('split-check', nowMs);
     if (pulses.tick()) {
       this.schedule();
     }
-    const { changes } = pulses;
-    let told = 0;
-    for (const slot of mailboxes.replicas.values()) {
-      const { mailbox } = slot;
-      slot.owedTicks++;
-      if (slot.seenChanges !== undefined && slot.seenChanges !== changes && told++ < TOLD_PER_TICK) {
-        slot.seenChanges = changes;
-        slot.dueIn = 0;
-      }
-      if (slot.needsNoLook && slot.owedTicks < slot.dueIn && !(heartbeat && slot.fsm.replica.isLeader)) {
-        continue;
-      }
-      if (maintain) {
-        mailbox.forcePush({ type: 'maintenance-tick' });
-      }
-      if (heartbeat) {
-        mailbox.forcePush({ type: 'pd-heartbeat-tick' });
-      }
-      if (splitCheck) {
-        mailbox.forcePush({ type: 'split-check-tick' });
-      }
-      if (maintain || heartbeat || splitCheck || slot.owedTicks >= slot.dueIn) {
-        mailboxes.schedule(slot);
-      }
-    }
+    // History that takes too much room does not wait for the next reports.
+    this.#ticks.tick(nowMs, { maintain, report, splitCheck }, maintain && (cluster.history?.crowded.size ?? 0) > 0);
     if (maintain) {
       onMaintenance(nowMs);
     }

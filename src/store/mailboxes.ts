@@ -31,6 +31,8 @@ export interface ReplicaSlot {
   seenChanges: number | undefined;
   /** Periodic work leaves it out. */
   needsNoLook: boolean;
+  /** Whether it takes turns with the others, or waits for one (`ticks.ts`). */
+  turn: 'none' | 'takes' | 'waits';
 }
 
 export interface ApplySlot {
@@ -200,6 +202,7 @@ export class Mailboxes implements Router {
       dueIn: 1,
       seenChanges: undefined,
       needsNoLook: false,
+      turn: 'none',
     };
     this.#replicas.set(replica.regionId, slot);
     this.schedule(slot);

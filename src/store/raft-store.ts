@@ -61,6 +61,9 @@ import { Claims } from '../region/split/claims.ts';
 
 export type { RegionStatus } from './region-status.ts';
 
+/** Leaders that sleep hand over so many at a time, behind those that clients use. */
+const HANDOVERS_MAX = 128;
+
 export interface RaftStoreOptions {
   readonly env: Env;
   readonly config: RaftstoreConfig;
@@ -134,6 +137,7 @@ export class RaftStore {
       mailboxes: this.mailboxes,
       writer: this.#writer,
       pulses,
+      cluster: this.cluster,
       onStoreMsg: (msg) => this.#onStoreMsg(msg),
       onMaintenance: (nowMs) => {
         this.#maintainRedirects(nowMs);
@@ -480,9 +484,14 @@ export class RaftStore {
 
   /** Asks every leader here to hand over; call repeatedly until {@link movableLeaderCount} is zero. */
   transferAllLeaders(): void {
-    for (const slot of this.mailboxes.replicas.values()) {
-      evacuate(slot.fsm.replica);
-      this.mailboxes.schedule(slot);
+    const slots = [...this.mailboxes.replicas.values()];
+    let awake = slots.filter(({ fsm: { replica } }) => replica.isLeader && !replica.hibernation.isAsleep).length;
+    for (const slot of slots) {
+      const { replica } = slot.fsm;
+      if (!replica.hibernation.isAsleep || (replica.isLeader && awake++ < HANDOVERS_MAX)) {
+        evacuate(replica);
+        this.mailboxes.schedule(slot);
+      }
     }
   }
 

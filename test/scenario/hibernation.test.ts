@@ -1,5 +1,7 @@
 /** Idle regions sleep, and whatever needs them wakes them long before they would wake by themselves. */
 import { describe, expect } from 'vitest';
+import { utf8 } from '../../src/base/bytes.ts';
+import type { RegionStatus } from '../../src/store/region-status.ts';
 import { type Scenario, scenario } from './support/scenario.ts';
 
 const SLEEP_MS_MAX = 60_000;
@@ -13,6 +15,12 @@ const SLEEPY = {
     abnormalLeaderMissingMs: SLEEP_MS_MAX,
     maxLeaderMissingMs: 2 * SLEEP_MS_MAX,
   },
+};
+/** With so few ticks to choose from, many regions time out in each. */
+const CROWD = {
+  ...SLEEPY,
+  seedsMax: 1,
+  config: { ...SLEEPY.config, electionTicks: 4, heartbeatTicks: 1, leaderLeaseMs: 20 },
 };
 const SOON_MS = 8_000;
 
@@ -84,6 +92,53 @@ describe('sleeping regions', () => {
     await s.cluster.advance(5_000);
     heal();
     await s.cluster.until('it has all', () => s.status(3, 1)?.appliedIndex === s.status(1, 1)?.lastIndex, SOON_MS);
+  });
+
+  scenario(
+    'cost one heartbeat a sleep, and a report now and then',
+    { ...SLEEPY, config: { ...SLEEPY.config, pdHeartbeatMs: 10_000 } },
+    async (s) => {
+      await s.cluster.advance(25_000);
+      const sent = s.capture(({ to, body }) => to.storeId === 2 && body.type !== 'pulse');
+      let reports = 0;
+      s.cluster.onRegionHeartbeat = () => reports++;
+      await s.cluster.advance(2 * SLEEP_MS_MAX);
+      const sleeps = sent.filter(({ body }) => body.type === 'sleep').length;
+      expect(sleeps).toBeGreaterThanOrEqual(2);
+      // A check of the quorum just behind a heartbeat asks for another one.
+      expect(sent.length - sleeps).toBeLessThanOrEqual(sleeps + 1);
+      expect(reports).toBeGreaterThanOrEqual(3);
+      expect(reports).toBeLessThanOrEqual(8);
+    },
+  );
+
+  scenario('wake and elect in turns, and all come to rest', CROWD, async (s) => {
+    const keys = Array.from({ length: 79 }, (_, i) => utf8(`k${100 + i}`));
+    await s.cluster.mustAdmin(1, () => ({ type: 'split', keys }));
+    await s.cluster.advance(1_000);
+    const firstOnes = async (store: number, stirs: (status: RegionStatus) => boolean): Promise<number> => {
+      const count = (): number => s.cluster.store(store).status().filter(stirs).length;
+      await s.cluster.until('some stir', () => count() > 0, SOON_MS);
+      return count();
+    };
+    s.cluster.crash(1);
+    s.cluster.crash(2);
+    expect(await firstOnes(3, ({ isAsleep }) => !isAsleep)).toBeLessThan(50);
+    await s.restart(1);
+    expect(await firstOnes(1, ({ role }) => role !== 'follower')).toBeLessThanOrEqual(16);
+    await s.restart(2);
+    await s.cluster.advance(3_000);
+    await asleep(s);
+  });
+
+  scenario('send those who wait for changes away from a leader that is cut off', SLEEPY, async (s) => {
+    await asleep(s);
+    let isWoken = false;
+    s.cluster.store(1).awaitChange(s.region(1).id, () => {
+      isWoken = true;
+    });
+    s.cluster.isolate(1);
+    await s.cluster.until('the reader looks again', () => isWoken, SOON_MS);
   });
 
   scenario('hand the lead over at once, and merge', SLEEPY, async (s) => {

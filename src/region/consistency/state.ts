@@ -12,11 +12,13 @@ export interface ConsistencyView {
   readonly fence: Fence | undefined;
 }
 
+const NOBODY: ReadonlySet<number> = new Set();
+
 export class Consistency implements ConsistencyView {
   /** The comparison that this leader has under way. */
   running: RunningCheck | undefined;
   finished: FinishedCheck | undefined;
-  divergent: ReadonlySet<number> = new Set();
+  divergent: ReadonlySet<number> = NOBODY;
   fence: Fence | undefined;
 }
 

@@ -21,6 +21,7 @@ import type { Peer } from '../../meta/region.ts';
 import { MsgType } from '../../raft/types.ts';
 import type { ReplicaMsg } from '../messages.ts';
 import type { Replica } from '../replica.ts';
+import { mustReportAsleep } from '../report/heartbeat.ts';
 import { sleepTicksMax } from './pulses.ts';
 import { hibernationOf } from './state.ts';
 import { hasHistoryWork } from '../changes/due.ts';
@@ -48,15 +49,26 @@ export function stir(replica: Replica, msg: ReplicaMsg): void {
       stirByPeer(replica, msg.message);
       return;
     default:
-      wake(replica);
+      if (replica.isLeader && isOfWatcher(msg)) {
+        // It confirms the lead and sleeps on. An entry that follows comes back as mail of its own.
+        openEyes(replica, false);
+      } else {
+        wake(replica);
+      }
   }
 }
+
+const isOfWatcher = (msg: ReplicaMsg): boolean =>
+  (msg.type === 'read' && msg.request.isHistory === true) ||
+  (msg.type === 'admin' && msg.request.body.type === 'capture');
 
 function stirByPeer(replica: Replica, { from, body }: PeerMessage): void {
   const type = body.type === 'raft' ? body.message.type : undefined;
   if (type === MsgType.HeartbeatResp && replica.isLeader) {
     // Whoever answers is awake, and has to be told again; the region is as idle as before.
     hibernationOf(replica).isAsleep = false;
+  } else if (type === MsgType.Heartbeat && from.id === replica.lead) {
+    openEyes(replica, true);
   } else if (body.type !== 'sleep') {
     wake(replica, type !== undefined && from.id === replica.lead);
   }
@@ -65,6 +77,13 @@ function stirByPeer(replica: Replica, { from, body }: PeerMessage): void {
 export function wake(replica: Replica, isByLeader: boolean = false): void {
   const state = hibernationOf(replica);
   state.idleTicks = 0;
+  state.unchangedTicks = 0;
+  openEyes(replica, isByLeader);
+}
+
+/** Ends the sleep of a region that is as idle as before. */
+function openEyes(replica: Replica, isByLeader: boolean): void {
+  const state = hibernationOf(replica);
   if (!state.isAsleep) {
     return;
   }
@@ -86,29 +105,42 @@ export function wake(replica: Replica, isByLeader: boolean = false): void {
 export function sleepsThrough(replica: Replica, ticks: number): boolean {
   const state = hibernationOf(replica);
   state.idleTicks += ticks;
+  state.unchangedTicks += ticks;
   if (!state.isAsleep) {
     return replica.isLeader && tryToSleep(replica);
   }
   state.sleptTicks += ticks;
   state.ticksLeft -= ticks;
-  if (state.ticksLeft <= 0 || !isUndisturbed(replica, state.changes)) {
-    wake(replica);
-  } else if (replica.isLeader) {
+  const isOver = state.ticksLeft <= 0;
+  if (!replica.isLeader) {
+    // A silence that has ended before its turn came is no reason: the same process still leads, or will say so.
+    if (isOver || replica.ctx.pulses.lifeOf(replica.leaderPeer()?.storeId ?? 0) !== state.leaderLife) {
+      wake(replica);
+    }
+  } else if (isOver || !isUndisturbed(replica, state.changes)) {
+    // One heartbeat finds out whether it still leads, and who lacks something.
+    openEyes(replica, false);
+    replica.node.advanceTicks(replica.ctx.config.heartbeatTicks);
+  } else {
     hearPulses(replica);
   }
   return true;
 }
 
-/** Whether periodic work would find nothing to do. It looks again whenever the replica has been awake. */
+/** Whether periodic work would find nothing to do. It looks again at the end of every sleep. */
 export function needsNoLook(replica: Replica): boolean {
-  const { isAsleep, idleTicks } = hibernationOf(replica);
+  const { isAsleep, unchangedTicks } = hibernationOf(replica);
   const { tickMs, splitCheckMs, maintenanceTickMs } = replica.ctx.config;
-  if (!isAsleep || idleTicks * tickMs < LOOKS_AFTER_WORK * Math.max(splitCheckMs, maintenanceTickMs)) {
+  if (!isAsleep || unchangedTicks * tickMs < LOOKS_AFTER_WORK * Math.max(splitCheckMs, maintenanceTickMs)) {
     return false;
   }
   const { region } = replica;
   return !replica.isLeader || (!hasHistoryWork(replica) && maintenanceOf(region).mode === 'available');
 }
+
+/** Whether a sleeper that needed no look has something to do by now. */
+export const hasErrand = (replica: Replica): boolean =>
+  replica.isLeader && (mustReportAsleep(replica) || hasHistoryWork(replica));
 
 /** The leader has gone to sleep. */
 export function onSleep(replica: Replica, from: Peer, body: Extract<PeerMessageBody, { type: 'sleep' }>): void {
@@ -117,6 +149,7 @@ export function onSleep(replica: Replica, from: Peer, body: Extract<PeerMessageB
   ctx.pulses.need(from.storeId);
   if (agrees && isAtRest(replica) && ctx.pulses.lifeOf(from.storeId) === body.life) {
     fallAsleep(replica, sleepTicksMax(ctx.config));
+    hibernationOf(replica).leaderLife = body.life;
   } else {
     replica.send(from, { type: 'wake-up' });
   }
@@ -189,12 +222,9 @@ function areAllDone(replica: Replica): boolean {
   });
 }
 
-/** Whether the stores on which a sleep rests are as they were when the pulses had seen so many changes. */
+/** Whether the stores on which a leader's sleep rests are as they were when the pulses had seen so many changes. */
 function isUndisturbed(replica: Replica, changes: number): boolean {
   const { pulses } = replica.ctx;
-  if (!replica.isLeader) {
-    return pulses.isSteady(replica.leaderPeer()?.storeId ?? 0, changes);
-  }
   let surplus = 0;
   for (const { id, storeId, role } of replica.region.peers) {
     const isThere = id === replica.peer.id || pulses.isSteady(storeId, changes);

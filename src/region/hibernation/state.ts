@@ -12,10 +12,14 @@ export class Hibernation implements HibernationView {
   ticksLeft = 0;
   /** Ticks since anything but heartbeats and periodic work happened. */
   idleTicks = 0;
+  /** Ticks since anything happened that may have left something to do for periodic work. */
+  unchangedTicks = 0;
   /** Ticks that the Raft core was not told of. */
   sleptTicks = 0;
   /** `Pulses.changes` when it fell asleep. */
   changes = 0;
+  /** Of the process that led a follower then. */
+  leaderLife = 0;
 }
 
 /** The state to write to; for this folder alone. */

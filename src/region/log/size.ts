@@ -26,7 +26,7 @@ export class LogSize {
   /** @param first index of the first entry of the stored log @param last of the last one, `first - 1` if it is empty */
   constructor(first: number, last: number) {
     if (last >= first) {
-      this.#spans.push({ first, last, bytes: 0 });
+      this.#spans = [{ first, last, bytes: 0 }];
       this.#unknownTo = last;
     }
   }
@@ -72,7 +72,8 @@ export class LogSize {
       last = this.#spans.at(-1);
     }
     if (last === undefined || last.last <= this.#unknownTo || last.bytes + bytes > SPAN_BYTES) {
-      this.#spans.push({ first: index, last: index, bytes });
+      // A push would reserve room for seventeen, in every idle region.
+      this.#spans = this.#spans.concat({ first: index, last: index, bytes });
     } else {
       last.last = index;
       last.bytes += bytes;

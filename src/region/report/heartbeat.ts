@@ -17,7 +17,14 @@ import type { FinishedCheck } from '../consistency/check.ts';
 import { listedParts } from '../changes/listing.ts';
 import { isBiased } from '../bias.ts';
 import type { Replica } from '../replica.ts';
-import { reportOf } from './state.ts';
+import { type Report, reportOf } from './state.ts';
+
+/** A sleeper with nothing new reports at every third interval, but well before anybody calls its silence suspect. */
+const QUIET_INTERVALS = 2.5;
+const QUIET_MS_MAX = 25_000;
+
+const hasTraffic = (report: Report): boolean =>
+  report.bytesWritten + report.keysWritten + report.bytesRead + report.keysRead > 0;
 
 const checkReport = ({ index, wallMs, result }: FinishedCheck): ConsistencyReport => ({ index, wallMs, result });
 
@@ -63,6 +70,7 @@ export function regionHeartbeat(replica: Replica): RegionHeartbeat {
     intervalStartSeconds: wallSeconds - Math.floor((nowMs - report.lastMs) / 1000),
     intervalEndSeconds: wallSeconds,
   };
+  report.hadNews = hasTraffic(report) || pending.length + down.length > 0;
   report.bytesWritten = 0;
   report.keysWritten = 0;
   report.bytesRead = 0;
@@ -116,6 +124,13 @@ export function askForReport(replica: Replica): void {
 export function onReportTick(replica: Replica): void {
   reportOf(replica).isDue =
     replica.isLeader && !isBiased(replica.ctx.failpoints, 'bias::skip-heartbeat', replica.regionId);
+}
+
+export function mustReportAsleep(replica: Replica): boolean {
+  const report = reportOf(replica);
+  const { clock, config } = replica.ctx;
+  const quietMs = Math.min(QUIET_INTERVALS * config.pdHeartbeatMs, QUIET_MS_MAX);
+  return report.hadNews || hasTraffic(report) || clock.monoMs() - report.lastMs >= quietMs;
 }
 
 export function countWritten(replica: Replica, keys: number, bytes: number): void {

@@ -10,6 +10,8 @@ export class Report implements ReportView {
   isDue = false;
   /** The last one named pending peers. */
   hadPending = false;
+  /** The last one told of traffic, or of peers that lag or are down. */
+  hadNews = false;
   /** Monotonic time of the last one. */
   lastMs = 0;
   /** The last step of an operator that was refused and not reported yet. */

@@ -32,7 +32,13 @@ export class WaitingQueue {
   }
 
   countOf(maker: string): number {
-    return this.groups().filter(([first]) => first.maker === maker).length;
+    let count = 0;
+    for (const bucket of this.#buckets.values()) {
+      for (const [first] of bucket) {
+        count += Number(first.maker === maker);
+      }
+    }
+    return count;
   }
 
   /** All entries, urgent ones last. */

@@ -1,0 +1,152 @@
+/**
+ * Which replicas hear of a tick. Most only have it counted, and learn of the time with their next mail.
+ *
+ * Sleepers and replicas without a leader take turns. Thousands of them have the same reason to stir when a store starts, falls
+ * silent or comes back; all at once they would delay each other's heartbeats and the pulses of the store, and never come to
+ * rest. A region that a client asks for does not wait for its turn.
+ */
+import type { RaftstoreConfig } from '../region/config.ts';
+import type { Pulses } from '../region/hibernation/pulses.ts';
+import { hasErrand, needsNoLook } from '../region/hibernation/sleep.ts';
+import type { Mailboxes, ReplicaSlot } from './mailboxes.ts';
+
+/** Turns in one tick: the more replicas are awake already, the fewer. */
+const TURNS_MAX = 100;
+const TURNS_MIN = 16;
+const AWAKE_PER_TURN = 5;
+/** More with every tick that used them up, half as many after one that was late by half its length. */
+const TURNS_STEP = 4;
+const LATE_FACTOR = 1.5;
+
+/** Periodic work that is due with a tick. */
+export interface Chores {
+  readonly maintain: boolean;
+  readonly report: boolean;
+  readonly splitCheck: boolean;
+}
+
+const ALL_CHORES: Chores = { maintain: true, report: true, splitCheck: true };
+
+export interface TicksOptions {
+  readonly config: RaftstoreConfig;
+  readonly mailboxes: Mailboxes;
+  readonly pulses: Pulses;
+}
+
+export class Ticks {
+  readonly #options: TicksOptions;
+  /** In the order of their turns. Who had mail meanwhile and has to wait again keeps the place. */
+  readonly #waiting: Set<ReplicaSlot> = new Set();
+  #count = 0;
+  #awake = 0;
+  #turns: number = TURNS_MIN;
+  #lastMs = 0;
+
+  constructor(options: TicksOptions) {
+    this.#options = options;
+  }
+
+  /** Notes at the end of a replica's round what it needs of the ticks to come. */
+  settle(slot: ReplicaSlot): void {
+    const { replica } = slot.fsm;
+    const isAwaited =
+      replica.held.count > 0 || replica.reads.pending.length > 0 || (replica.proposals.count > 0 && !replica.isLeader);
+    const { isAsleep, ticksLeft } = replica.hibernation;
+    slot.dueIn = isAwaited ? 1 : Math.max(1, isAsleep ? this.#toPulse(ticksLeft) : replica.node.ticksToNextEvent());
+    slot.seenChanges = isAsleep ? (slot.seenChanges ?? this.#options.pulses.changes) : undefined;
+    slot.needsNoLook = needsNoLook(replica);
+    slot.turn = isAsleep || (replica.lead === 0 && !isAwaited) ? 'takes' : 'none';
+  }
+
+  /** @param isUrgent sleepers are asked for their errands now, not only when it is time for reports */
+  tick(nowMs: number, chores: Chores, isUrgent: boolean): void {
+    const { mailboxes, pulses } = this.#options;
+    const { changes } = pulses;
+    const hasChores = chores.maintain || chores.report || chores.splitCheck;
+    const asksSleepers = chores.report || isUrgent;
+    let turns = this.#serveWaiting(this.#allowance(nowMs));
+    this.#count++;
+    this.#awake = 0;
+    for (const slot of mailboxes.replicas.values()) {
+      const isAsleep = slot.seenChanges !== undefined;
+      if (slot.turn === 'waits') {
+        // For one without a leader time stands still: the request for a vote must not make it a rival.
+        slot.owedTicks += Number(isAsleep);
+        continue;
+      }
+      const isDue = ++slot.owedTicks >= slot.dueIn || (isAsleep && slot.seenChanges !== changes);
+      if (slot.turn === 'none') {
+        this.#awake++;
+        if (isDue || hasChores) {
+          this.#post(slot, chores);
+        }
+      } else if (isDue || (asksSleepers && slot.needsNoLook && hasErrand(slot.fsm.replica))) {
+        if (turns-- > 0) {
+          this.#giveTurn(slot, slot.needsNoLook ? ALL_CHORES : chores);
+        } else {
+          slot.owedTicks--;
+          slot.turn = 'waits';
+          this.#waiting.add(slot);
+        }
+      } else if (hasChores && !slot.needsNoLook) {
+        this.#post(slot, chores);
+      }
+    }
+  }
+
+  #allowance(nowMs: number): number {
+    const isLate = nowMs - this.#lastMs > LATE_FACTOR * this.#options.config.tickMs;
+    this.#lastMs = nowMs;
+    if (this.#waiting.size > 0) {
+      const most = Math.max(TURNS_MIN, TURNS_MAX - Math.floor(this.#awake / AWAKE_PER_TURN));
+      this.#turns = isLate ? Math.max(TURNS_STEP, this.#turns >> 1) : Math.min(most, this.#turns + TURNS_STEP);
+    } else {
+      this.#turns = Math.max(TURNS_MIN, this.#turns);
+    }
+    return this.#turns;
+  }
+
+  /** @returns the turns that are left */
+  #serveWaiting(turns: number): number {
+    let left = turns;
+    for (const slot of this.#waiting) {
+      if (left === 0) {
+        break;
+      }
+      this.#waiting.delete(slot);
+      if (slot.turn === 'waits') {
+        left--;
+        this.#giveTurn(slot, ALL_CHORES);
+      }
+    }
+    return left;
+  }
+
+  #giveTurn(slot: ReplicaSlot, chores: Chores): void {
+    slot.turn = 'none';
+    slot.seenChanges = undefined;
+    this.#post(slot, chores);
+  }
+
+  #post(slot: ReplicaSlot, { maintain, report, splitCheck }: Chores): void {
+    const { mailbox } = slot;
+    if (maintain) {
+      mailbox.forcePush({ type: 'maintenance-tick' });
+    }
+    if (report) {
+      mailbox.forcePush({ type: 'pd-heartbeat-tick' });
+    }
+    if (splitCheck) {
+      mailbox.forcePush({ type: 'split-check-tick' });
+    }
+    this.#options.mailboxes.schedule(slot);
+  }
+
+  /** Sleeps end together, with a tick that sends pulses anyway: a frame costs more than the messages in it. */
+  #toPulse(ticks: number): number {
+    const { heartbeatTicks, electionTicks } = this.#options.config;
+    const step = electionTicks - (electionTicks % heartbeatTicks);
+    const grid = ticks > 10 * step ? step : 1;
+    return Math.ceil((this.#count + ticks) / grid) * grid - this.#count;
+  }
+}

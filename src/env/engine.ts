@@ -78,6 +78,8 @@ export interface Engine {
   snapshot(): EngineSnapshot;
   /** Estimated bytes on disk in a key range; recent writes may be missing. Files beside the database count only for the whole. */
   approximateSize(range: KeyRange): Promise<number>;
+  /** Bytes of the values of a range that lie beside the database. Slow: it walks the range. */
+  bytesBeside?(range: KeyRange): Promise<number>;
   /**
    * Frees the disk of what was deleted or replaced in a key range. Writes are slower meanwhile: call it for small ranges.
    * False, with nothing done, while a snapshot is open that may still need it.

@@ -211,6 +211,14 @@ describe('large values', () => {
     expect(await engine.get(userKey(28))).toEqual(large(28));
   });
 
+  test('are measured without their files', async () => {
+    await rm(join(path, '000001.values'));
+    const range = { start: userKey(2), end: userKey(5) };
+    const { entries } = await engine.scan({ range, limit: 9, lengthsOnly: true });
+    expect(entries.map(([, value]) => value.length)).toEqual([5000, 5000, 5000]);
+    expect(await engine.bytesBeside?.(range)).toBe(3 * 5004);
+  });
+
   test('that are damaged or gone are errors of their keys alone', async () => {
     await flip('000001.values', 100);
     await truncate(join(path, '000002.values'), 100);

@@ -96,9 +96,9 @@ test('below admin only these methods have a name that does not say that they loo
 });
 
 /** With a message that cannot be decoded: a call that is let in changes nothing. On the wire every call is a stream. */
-function statusOf(channel: Channel, path: string): Promise<number> {
+function statusOf(channel: Channel, path: string, isDirect = false): Promise<number> {
   return new Promise((resolve) => {
-    const stream = channel.stream(path);
+    const stream = channel.stream(path, { isDirect });
     stream.onMessage = () => stream.cancel(RpcStatus.CANCELLED, 'it answers');
     stream.onEnd = ({ status }) => resolve(status);
     stream.send(Uint8Array.of(0xff));
@@ -117,6 +117,9 @@ test.each<[string, readonly Role[]]>([
   expect(METHODS.length).toBeGreaterThan(130);
   for (const path of METHODS) {
     const statuses = await Promise.all(ports.map((port) => statusOf(port, path)));
+    if (path.endsWith('/RaftStream')) {
+      expect(await Promise.all(ports.map((port) => statusOf(port, path, true)))).toEqual(statuses);
+    }
     if (granted.includes(roleNeededFor(path))) {
       expect(statuses, path).not.toContain(RpcStatus.PERMISSION_DENIED);
       expect(statuses, path).not.toContain(RpcStatus.UNAVAILABLE);

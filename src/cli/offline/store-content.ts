@@ -218,8 +218,9 @@ export async function readRegion(engine: Engine, id: RegionId): Promise<RegionFa
     bad.push({ what: `the state of region ${id}`, reason: `it is that of region ${local.region.id}` });
   }
   const state: ReplicaState = isUnreadable ? 'unreadable' : (local?.state ?? 'uninitialized');
+  const data = local !== undefined && hasData(state) ? dataRange(local.region.range) : undefined;
   const approximateBytes =
-    local !== undefined && hasData(state) ? await engine.approximateSize(dataRange(local.region.range)) : 0;
+    data === undefined ? 0 : (await engine.approximateSize(data)) + ((await engine.bytesBeside?.(data)) ?? 0);
   return {
     id,
     state,

@@ -32,7 +32,7 @@ import { type FileSettings, LevelWriter } from './level-writer.ts';
 import { nativeErrorCode, nativeErrorMessage, type NativeDatabase, type NativeSnapshot } from './native.ts';
 import { openChecked, type OpenedDatabase } from './open.ts';
 import { journalPage, mergePages, readPage } from './page.ts';
-import { decodePointer } from './values/pointer.ts';
+import { decodePointer, pointedBytes } from './values/pointer.ts';
 import type { Generation, ValueReaders } from './values/readers.ts';
 import { BLOCK_CACHE_BYTES_DEFAULT, BLOCK_CACHE_BYTES_MAX } from '../settings.ts';
 
@@ -209,6 +209,10 @@ class LevelEngine implements Engine {
       const beside = isWhole ? (journal?.fileBytes ?? 0) + values.bytes : 0;
       return beside + (await this.#database.approximateSize(start, end.length === 0 ? LAST_KEY : end));
     });
+  }
+
+  bytesBeside(range: KeyRange): Promise<number> {
+    return this.#read(async () => (this.#writer.values.lengths.size === 0 ? 0 : pointedBytes(this.#database, range)));
   }
 
   compact(range: KeyRange): Promise<boolean> {

@@ -3,6 +3,10 @@
  * imports it. All keys and values are byte strings.
  */
 import { Level } from 'level';
+import type { KeyRange } from '../../base/key-range.ts';
+import { MIB } from '../../base/units.ts';
+
+const WALK_PAGE_ENTRIES = 1000;
 
 /** Options of the embedded LevelDB that matter here; sizes in bytes. */
 export interface NativeOptions {
@@ -83,6 +87,31 @@ export function reusableBatch(database: NativeDatabase): ReusableBatch {
     clear: () => batch._clear(),
     close: () => batch.close(),
   };
+}
+
+/** Shows all records of a range in order, and leaves the cache alone. */
+export async function walk(
+  database: NativeDatabase,
+  { start, end }: KeyRange,
+  visit: (key: Uint8Array, stored: Uint8Array) => void,
+): Promise<void> {
+  const bounds = end.length === 0 ? { gte: start } : { gte: start, lt: end };
+  const iterator = database.iterator({
+    ...bounds,
+    reverse: false,
+    values: true,
+    highWaterMarkBytes: MIB,
+    fillCache: false,
+  });
+  try {
+    for (let more = true; more; ) {
+      const page = await iterator.nextv(WALK_PAGE_ENTRIES);
+      page.forEach(([key, stored]) => visit(key, stored));
+      more = page.length > 0;
+    }
+  } finally {
+    await iterator.close();
+  }
 }
 
 /** Opens a database. Rejects with the package's own error; see {@link nativeErrorCode}. */

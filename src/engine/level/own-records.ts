@@ -1,15 +1,13 @@
 /** What the engine notes in the database about its files beside it. Kinds 0 and 1 of its room are the format and the ring. */
 import { prefixEnd } from '../../base/bytes.ts';
-import { MIB } from '../../base/units.ts';
 import { unseal } from '../checksum.ts';
 import { ENGINE_PREFIX } from '../keyspace.ts';
-import type { NativeDatabase } from './native.ts';
+import { type NativeDatabase, walk } from './native.ts';
 
 const KINDS = { 'journal-head': 0x02, superseded: 0x03, 'value-file': 0x04, 'value-list': 0x05 } as const;
 const KIND_BYTES = 2;
 const NUMBER_BYTES = 8;
 const LENGTH_BYTES = 4;
-const PAGE_ENTRIES = 1000;
 
 export const bufferOf = (bytes: Uint8Array): Buffer => Buffer.from(bytes.buffer, bytes.byteOffset, bytes.length);
 
@@ -55,21 +53,9 @@ export interface OwnRecord {
 
 /** All whose keys begin with `prefix`, in order. @throws CorruptionError */
 export async function readOwnRecords(database: NativeDatabase, prefix: Uint8Array): Promise<OwnRecord[]> {
-  const iterator = database.iterator({
-    gte: prefix,
-    lt: prefixEnd(prefix),
-    reverse: false,
-    values: true,
-    highWaterMarkBytes: MIB,
-    fillCache: false,
-  });
   const records: OwnRecord[] = [];
-  try {
-    for (let page = await iterator.nextv(PAGE_ENTRIES); page.length > 0; page = await iterator.nextv(PAGE_ENTRIES)) {
-      records.push(...page.map(([key, sealed]) => ({ key, value: unseal(key, sealed) })));
-    }
-  } finally {
-    await iterator.close();
-  }
+  await walk(database, { start: prefix, end: prefixEnd(prefix) }, (key, sealed) =>
+    records.push({ key, value: unseal(key, sealed) }),
+  );
   return records;
 }

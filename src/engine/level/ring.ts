@@ -11,7 +11,7 @@
 import { assert } from '../../base/assert.ts';
 import { seal, SEAL_BYTES, unseal } from '../checksum.ts';
 import { ENGINE_PREFIX } from '../keyspace.ts';
-import type { NativeDatabase } from './native.ts';
+import { type NativeDatabase, walk } from './native.ts';
 import { SuspectDatabaseError } from './suspect.ts';
 
 /** Size of a memtable; LevelDB keeps at most two, each with its own log. */
@@ -26,8 +26,6 @@ const NUMBER_BYTES = 8;
 const OPERATION_MEMORY_BYTES = 24;
 /** Least memory of a physical batch. One slot in sixteen is spare for batches that straddle a memtable switch. */
 const BATCH_MEMORY_BYTES_MIN = 136;
-const RING_PAGE_ENTRIES = 1000;
-const RING_PAGE_BYTES = 1024 * 1024;
 
 assert(RING_SLOTS * BATCH_MEMORY_BYTES_MIN > 2 * WRITE_BUFFER_BYTES, 'the ring is shorter than two memtables');
 
@@ -58,31 +56,14 @@ export function ringRecord(n: number, operations: number, bytes: number): readon
 export async function checkRing(database: NativeDatabase, path: string): Promise<number> {
   const numbers = new Float64Array(RING_SLOTS);
   let last = 0;
-  const iterator = database.iterator({
-    gte: Uint8Array.of(ENGINE_PREFIX, RING_KIND),
-    lt: Uint8Array.of(ENGINE_PREFIX, RING_KIND + 1),
-    reverse: false,
-    values: true,
-    highWaterMarkBytes: RING_PAGE_BYTES,
-    fillCache: false,
+  const range = { start: Uint8Array.of(ENGINE_PREFIX, RING_KIND), end: Uint8Array.of(ENGINE_PREFIX, RING_KIND + 1) };
+  await walk(database, range, (key, value) => {
+    const payload = unseal(key, value);
+    const n = new DataView(payload.buffer, payload.byteOffset, NUMBER_BYTES).getFloat64(0);
+    const slot = ((key[2] as number) << 16) | ((key[3] as number) << 8) | (key[4] as number);
+    numbers[slot] = n;
+    last = Math.max(last, n);
   });
-  try {
-    for (;;) {
-      const page = await iterator.nextv(RING_PAGE_ENTRIES);
-      if (page.length === 0) {
-        break;
-      }
-      for (const [key, value] of page) {
-        const payload = unseal(key, value);
-        const n = new DataView(payload.buffer, payload.byteOffset, NUMBER_BYTES).getFloat64(0);
-        const slot = ((key[2] as number) << 16) | ((key[3] as number) << 8) | (key[4] as number);
-        numbers[slot] = n;
-        last = Math.max(last, n);
-      }
-    }
-  } finally {
-    await iterator.close();
-  }
   let missing = 0;
   let firstMissing = 0;
   for (let n = Math.max(1, last - RING_SLOTS + 1); n <= last; n++) {

@@ -12,6 +12,9 @@
  *  a store is back or a majority silent: wakes       the leader's store is silent or has restarted: wakes, campaigns
  * ```
  *
+ * A region that only clients keep busy *naps* instead of sending the next heartbeat: the same sleep, but short, and before the
+ * followers know that the last write is committed. With few writes a second, heartbeats would cost more than they do.
+ *
  * Safety rests on none of these messages. Leases run out by the clock, and a follower that sleeps only keeps its promise not to
  * vote for longer. A lost message leaves somebody awake, whose pre-election wakes the others.
  */
@@ -23,11 +26,16 @@ import type { ReplicaMsg } from '../messages.ts';
 import type { Replica } from '../replica.ts';
 import { mustReportAsleep } from '../report/heartbeat.ts';
 import { sleepTicksMax } from './pulses.ts';
+import { isEveryday, isPlainlyApplied } from './everyday.ts';
 import { hibernationOf } from './state.ts';
 import { hasHistoryWork } from '../changes/due.ts';
 
 /** Older stores neither sleep nor send pulses. */
 const HIBERNATION_LEVEL = 3;
+/** Older followers do not sleep before they have applied all. */
+const NAP_LEVEL = 4;
+/** In election timeouts. So long followers may lack the data of the last write, unless somebody asks them. */
+const NAP_TIMEOUTS = 5;
 /** The first heartbeat of an idle leader tells what is committed, the answers to the second what is applied. */
 const IDLE_HEARTBEATS = 2;
 /** Deletions are noticed by the second look at the size that finds no new ones. */
@@ -35,6 +43,13 @@ const LOOKS_AFTER_WORK = 3;
 
 /** Before any mail is handled: everything but routine ends the sleep. */
 export function stir(replica: Replica, msg: ReplicaMsg): void {
+  const state = hibernationOf(replica);
+  if (isPlainlyApplied(msg) && state.isAsleep) {
+    return;
+  }
+  if (!isEveryday(msg)) {
+    state.everydayTicks = 0;
+  }
   switch (msg.type) {
     case 'raft-tick':
     case 'maintenance-tick':
@@ -106,8 +121,9 @@ export function sleepsThrough(replica: Replica, ticks: number): boolean {
   const state = hibernationOf(replica);
   state.idleTicks += ticks;
   state.unchangedTicks += ticks;
+  state.everydayTicks += ticks;
   if (!state.isAsleep) {
-    return replica.isLeader && tryToSleep(replica);
+    return replica.isLeader && tryToSleep(replica, ticks);
   }
   state.sleptTicks += ticks;
   state.ticksLeft -= ticks;
@@ -147,7 +163,8 @@ export function onSleep(replica: Replica, from: Peer, body: Extract<PeerMessageB
   const { node, ctx } = replica;
   const agrees = node.lead === from.id && node.term === body.term && node.lastIndex === body.index;
   ctx.pulses.need(from.storeId);
-  if (agrees && isAtRest(replica) && ctx.pulses.lifeOf(from.storeId) === body.life) {
+  const isDone = replica.appliedIndex === node.lastIndex || node.committed < node.lastIndex;
+  if (agrees && isDone && isAtRest(replica) && ctx.pulses.lifeOf(from.storeId) === body.life) {
     fallAsleep(replica, sleepTicksMax(ctx.config));
     hibernationOf(replica).leaderLife = body.life;
   } else {
@@ -155,11 +172,14 @@ export function onSleep(replica: Replica, from: Peer, body: Extract<PeerMessageB
   }
 }
 
-function tryToSleep(replica: Replica): boolean {
+function tryToSleep(replica: Replica, ticks: number): boolean {
   const { ctx, node, region } = replica;
   const { config, pulses } = ctx;
+  const state = hibernationOf(replica);
+  const isIdle = state.idleTicks >= IDLE_HEARTBEATS * config.heartbeatTicks && replica.appliedIndex === node.lastIndex;
+  const naps = !isIdle && isNapDue(replica, ticks);
   const isWanted =
-    hibernationOf(replica).idleTicks >= IDLE_HEARTBEATS * config.heartbeatTicks &&
+    (isIdle || naps) &&
     config.hibernateFromRegions !== 0 &&
     ctx.meta.regions.size >= config.hibernateFromRegions &&
     ctx.cluster.featureLevel >= HIBERNATION_LEVEL;
@@ -171,13 +191,28 @@ function tryToSleep(replica: Replica): boolean {
       pulses.need(storeId);
     }
   }
-  if (!isUndisturbed(replica, pulses.changes) || !areAllDone(replica)) {
+  if (!isUndisturbed(replica, pulses.changes) || !areAllDone(replica, naps)) {
     return false;
   }
   replica.broadcast({ type: 'sleep', term: node.term, index: node.lastIndex, life: pulses.life });
   // Before its followers, and not together with the other regions.
-  fallAsleep(replica, Math.ceil(sleepTicksMax(config) * (0.5 + 0.4 * ctx.rng.float())));
+  const longest = Math.min(sleepTicksMax(config), naps ? NAP_TIMEOUTS * config.electionTicks : Infinity);
+  fallAsleep(replica, Math.ceil(longest * (0.5 + 0.4 * ctx.rng.float())));
+  state.sleptAtIndex = node.lastIndex;
   return true;
+}
+
+/** Once for each new end of the log: requests that write nothing must not keep the commit index from the followers. */
+function isNapDue(replica: Replica, ticks: number): boolean {
+  const { node, ctx } = replica;
+  const { everydayTicks, sleptAtIndex } = hibernationOf(replica);
+  return (
+    ticks >= node.ticksToNextEvent() &&
+    node.committed === node.lastIndex &&
+    sleptAtIndex !== node.lastIndex &&
+    everydayTicks >= ctx.config.electionTicks &&
+    ctx.cluster.featureLevel >= NAP_LEVEL
+  );
 }
 
 function fallAsleep(replica: Replica, ticks: number): void {
@@ -194,7 +229,7 @@ function isAtRest(replica: Replica): boolean {
   const { node } = replica;
   return (
     replica.isInitialized &&
-    replica.appliedIndex === node.lastIndex &&
+    replica.progress.handedTo === node.committed &&
     replica.fence === undefined &&
     !replica.isMerging &&
     replica.snapshots.installing.type === 'none' &&
@@ -208,17 +243,17 @@ function isAtRest(replica: Replica): boolean {
   );
 }
 
-/** Every follower has applied the whole log. One whose store is away keeps nobody awake: its return wakes the leader. */
-function areAllDone(replica: Replica): boolean {
+/** Every follower has applied the whole log, or stored it for a nap. One whose store is away keeps nobody awake: its return wakes the leader. */
+function areAllDone(replica: Replica, isNap: boolean): boolean {
   const { node, contacts } = replica;
   const { pulses, clock, config } = replica.ctx;
-  return node.progress().every(({ id, committed, recentActive, state }) => {
+  return node.progress().every(({ id, match, committed, recentActive, state }) => {
     if (id === replica.peer.id) {
       return true;
     }
     return pulses.lifeOf(replica.findPeer(id)?.storeId ?? 0) === 0
       ? contacts.silentMs(id, clock.monoMs()) >= config.electionTicks * config.tickMs
-      : committed === node.lastIndex && recentActive && state === 'replicate';
+      : (isNap ? match : committed) === node.lastIndex && recentActive && state === 'replicate';
   });
 }
 

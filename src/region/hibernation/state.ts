@@ -20,6 +20,10 @@ export class Hibernation implements HibernationView {
   changes = 0;
   /** Of the process that led a follower then. */
   leaderLife = 0;
+  /** Ticks since there was mail about anything but requests of clients and periodic work. */
+  everydayTicks = 0;
+  /** End of the log when it fell asleep last, as leader. */
+  sleptAtIndex = 0;
 }
 
 /** The state to write to; for this folder alone. */

@@ -28,8 +28,13 @@ export function advance(state: ApplyState, index: number, term: number, maxTs: b
  * With the commit position a task of the peer FSM brought along. After a restart the log is handed over again in
  * smaller pieces, whose positions may lie below the one on disk; that one stays until they pass it.
  */
-export const withCommit = (state: ApplyState, index: number, term: number): ApplyState =>
-  index > state.commitIndex ? { ...state, commitIndex: index, commitTerm: term } : state;
+export function withCommit(state: ApplyState, index: number, term: number): ApplyState {
+  // No spread: its copies have shapes of their own, which slows down everybody who reads them.
+  const { appliedIndex, appliedTerm, truncatedIndex, truncatedTerm, maxTs } = state;
+  return index > state.commitIndex
+    ? { appliedIndex, appliedTerm, commitIndex: index, commitTerm: term, truncatedIndex, truncatedTerm, maxTs }
+    : state;
+}
 
 /** After compacting the log up to and including `index`. */
 export function truncate(state: ApplyState, index: number, term: number): ApplyState {

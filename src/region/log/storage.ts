@@ -244,7 +244,8 @@ export class ReplicaStorage implements LogStorage {
 
   /** A commit index alone is written with whatever comes next; apply persists it as well. */
   noteCommit(commit: number): void {
-    this.raftState = { ...this.raftState, commit: Math.max(this.raftState.commit, commit) };
+    const { peerId, term, vote, lastIndex } = this.raftState;
+    this.raftState = { peerId, term, vote, commit: Math.max(this.raftState.commit, commit), lastIndex };
   }
 
   putRaftState(batch: WriteBatch): void {

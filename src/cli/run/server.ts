@@ -88,6 +88,8 @@ async function runServer(app: App, flags: ServerFlags): Promise<ExitCode> {
     engine: { engine: config.storage.engine, blockCacheBytes: config.storage.blockCacheBytes },
   });
   const { keepHeapHeadroom } = await import('../../env/real/heap-headroom.ts');
+  const { tuneYoungCollections } = await import('../../env/real/young-collections.ts');
+  tuneYoungCollections();
   const endHeadroom = keepHeapHeadroom();
   const stops = new StopRequests(app.io.signal, () => real.log.reopen());
   let fatal: AppError | undefined;

@@ -12,13 +12,11 @@ export interface ConsistencyView {
   readonly fence: Fence | undefined;
 }
 
-const NOBODY: ReadonlySet<number> = new Set();
-
 export class Consistency implements ConsistencyView {
   /** The comparison that this leader has under way. */
   running: RunningCheck | undefined;
   finished: FinishedCheck | undefined;
-  divergent: ReadonlySet<number> = NOBODY;
+  divergent: ReadonlySet<number> = new Set();
   fence: Fence | undefined;
 }
 

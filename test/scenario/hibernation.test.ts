@@ -2,6 +2,7 @@
 import { describe, expect } from 'vitest';
 import { utf8 } from '../../src/base/bytes.ts';
 import type { RegionStatus } from '../../src/store/region-status.ts';
+import { MsgType } from '../../src/raft/types.ts';
 import { type Scenario, scenario } from './support/scenario.ts';
 
 const SLEEP_MS_MAX = 60_000;
@@ -150,5 +151,45 @@ describe('sleeping regions', () => {
     await asleep(s);
     await s.cluster.mustMerge(left.id, right.id);
     await asleep(s);
+  });
+});
+
+describe('regions that nap behind a write', () => {
+  async function napping(s: Scenario) {
+    await asleep(s);
+    await s.cluster.advance(3_000);
+    await s.put('b', 'last');
+    await asleep(s);
+    expect(await s.cluster.valueOn(2, 'b')).not.toBe('last');
+  }
+
+  scenario(
+    'send no heartbeats between writes, and all apply the last one soon',
+    { ...SLEEPY, isExact: true },
+    async (s) => {
+      await napping(s);
+      const sent = s.capture(({ body }) => body.type === 'raft' && body.message.type === MsgType.Heartbeat);
+      for (let i = 0; i < 3; i++) {
+        await s.put('c', String(i));
+        await asleep(s);
+        await s.cluster.advance(200);
+      }
+      expect(sent).toEqual([]);
+      await s.cluster.until('it has all', () => s.status(3, 1)?.appliedIndex === s.status(1, 1)?.lastIndex, SOON_MS);
+    },
+  );
+
+  scenario('show it to whoever reads at a follower', { ...SLEEPY, isExact: true }, async (s) => {
+    await napping(s);
+    expect(await s.answer(s.askRead(2, s.region(1), 'b', true))).toBe('ok');
+    expect(await s.cluster.valueOn(2, 'b')).toBe('last');
+  });
+
+  scenario('keep it when the leader dies', { ...SLEEPY, isExact: true }, async (s) => {
+    await napping(s);
+    s.cluster.crash(1);
+    await s.cluster.until('another leads', () => leads(s, 2) || leads(s, 3), SOON_MS);
+    await asleep(s, [2, 3]);
+    expect(await s.cluster.valueOn(2, 'b')).toBe('last');
   });
 });

@@ -123,7 +123,7 @@ export function sleepsThrough(replica: Replica, ticks: number): boolean {
   state.unchangedTicks += ticks;
   state.everydayTicks += ticks;
   if (!state.isAsleep) {
-    return replica.isLeader && tryToSleep(replica, ticks);
+    return replica.isLeader && (tryToSleep(replica, ticks) || awaitsNextNap(replica, ticks));
   }
   state.sleptTicks += ticks;
   state.ticksLeft -= ticks;
@@ -199,6 +199,7 @@ function tryToSleep(replica: Replica, ticks: number): boolean {
   const longest = Math.min(sleepTicksMax(config), naps ? NAP_TIMEOUTS * config.electionTicks : Infinity);
   fallAsleep(replica, Math.ceil(longest * (0.5 + 0.4 * ctx.rng.float())));
   state.sleptAtIndex = node.lastIndex;
+  state.graceTicks = naps ? config.heartbeatTicks : 0;
   return true;
 }
 
@@ -213,6 +214,13 @@ function isNapDue(replica: Replica, ticks: number): boolean {
     everydayTicks >= ctx.config.electionTicks &&
     ctx.cluster.featureLevel >= NAP_LEVEL
   );
+}
+
+/** The entry that ended a nap stands for a heartbeat, and has as long to be answered. */
+function awaitsNextNap(replica: Replica, ticks: number): boolean {
+  const state = hibernationOf(replica);
+  state.graceTicks = Math.max(-1, state.graceTicks - ticks);
+  return state.graceTicks >= 0 && state.sleptAtIndex !== replica.node.lastIndex;
 }
 
 function fallAsleep(replica: Replica, ticks: number): void {

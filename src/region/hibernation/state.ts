@@ -24,6 +24,8 @@ export class Hibernation implements HibernationView {
   everydayTicks = 0;
   /** End of the log when it fell asleep last, as leader. */
   sleptAtIndex = 0;
+  /** Ticks behind a nap that the Raft core need not hear of. */
+  graceTicks = 0;
 }
 
 /** The state to write to; for this folder alone. */

@@ -133,7 +133,12 @@ export class ApplyBatches {
     if (open !== undefined && open.pending.writes.bytes < JOINED_BYTES_MAX) {
       open.pending.writes.takeOver(pending.writes);
       pending.changes.forEach((change) => open.pending.changes.push(change));
+      open.pending.entries += pending.entries;
       open.applyState = applyState;
+      if (open.pending.entries > this.#ctx.config.mergeMaxLogGap) {
+        // A region does not merge while a replica has twice as many to apply.
+        this.#ctx.flushWrites();
+      }
     } else {
       const flight = { number: ++this.#number, pending, applyState };
       this.#flights.push(flight);

@@ -247,6 +247,9 @@ export class ApplyFsm {
     this.#batches.sendPlain(this.#applyState);
     if (this.#batches.isFull) {
       this.#drain();
+    } else if (this.#applyState.appliedTerm > this.#durable.appliedTerm) {
+      // A new leader uses no lease and takes no command before an entry of its term is applied.
+      this.#ctx.flushWrites();
     }
   }
 

@@ -143,12 +143,12 @@ describe('M-53 merge: crash table', () => {
         s.crashAt(store, 'apply::before-prepare-merge', left);
       }
       s.askAdmin(1, s.region(left), { type: 'merge', target: s.region(right) });
-      for (const store of victims) {
-        await s.untilDown(store);
-      }
-      for (const store of victims) {
-        await s.cluster.restart(store);
-      }
+      // The last of three may never hear that it is committed; it stops with the entry in its log all the same.
+      const dead = () => victims.filter((store) => !s.cluster.isUp(store)).length;
+      await s.cluster.until('they die', () => dead() >= Math.min(2, victims.length), 120_000);
+      await s.cluster.advance(victims.length > 1 ? 1_000 : 0);
+      s.cluster.failpoints.clear();
+      await s.restart(...victims);
       await s.mergeAway(left, right);
     });
 

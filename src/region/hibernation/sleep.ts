@@ -206,9 +206,9 @@ function tryToSleep(replica: Replica, ticks: number): boolean {
 /** Once for each new end of the log: requests that write nothing must not keep the commit index from the followers. */
 function isNapDue(replica: Replica, ticks: number): boolean {
   const { node, ctx } = replica;
-  const { everydayTicks, sleptAtIndex } = hibernationOf(replica);
+  const { everydayTicks, idleTicks, sleptAtIndex } = hibernationOf(replica);
   return (
-    ticks >= node.ticksToNextEvent() &&
+    (ticks >= node.ticksToNextEvent() || idleTicks >= ctx.config.heartbeatTicks) &&
     node.committed === node.lastIndex &&
     sleptAtIndex !== node.lastIndex &&
     everydayTicks >= ctx.config.electionTicks &&

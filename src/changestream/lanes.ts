@@ -30,15 +30,22 @@ async function visitSome(
   return { start: key, end };
 }
 
-/** They cover the range, in its order. Their borders are those of regions unless these have changed. */
-export async function lanesOf({ access, range, signal }: Walk): Promise<readonly KeyRange[]> {
+/** A key of each region of the range, or of the first so many. */
+export async function regionKeys({ access, range, signal }: Walk, most?: number): Promise<readonly Uint8Array[]> {
   const keys: Uint8Array[] = [];
-  await visitSome(range, (key) => {
+  const visit: Visit = (key) => {
     keys.push(key);
     return access.regionEnd(key, signal);
-  });
+  };
+  await visitSome(range, visit, most);
+  return keys;
+}
+
+/** They cover the range, in its order. Their borders are those of regions unless these have changed. */
+export async function lanesOf(walk: Walk): Promise<readonly KeyRange[]> {
+  const keys = await regionKeys(walk);
   const starts = keys.filter((_, i) => i % Math.ceil(keys.length / LANES) === 0);
-  return starts.map((start, i) => ({ start, end: starts[i + 1] ?? range.end }));
+  return starts.map((start, i) => ({ start, end: starts[i + 1] ?? walk.range.end }));
 }
 
 /** Leaves no key of the range out; a region that merges meanwhile may be visited twice. */

@@ -8,6 +8,7 @@ import type { KeyRange } from '../base/key-range.ts';
 import type { TimerId } from '../env/clock.ts';
 import { behind, type ChangePosition, clip, type RawChange } from './change.ts';
 import { type Closing, type HistoryAccess, nameOf, type ReplyOfType, tokenOf } from './history.ts';
+import { regionKeys, type Walk } from './lanes.ts';
 import {
   type Beginning,
   type Child,
@@ -18,19 +19,11 @@ import {
   type LayoutContext,
   recordAll,
 } from './layout.ts';
+import { type Pace, paceOf, WIDE_FROM_PARTS, waitMsOf } from './pace.ts';
 import { decodePosition, type Expected, markOf, type Reached, stillAhead } from './position.ts';
 import { type Moment, NO_SETTING, ProgressLog, type Setting } from './progress-log.ts';
 import { passScanned, type Scanned } from './scanned.ts';
 import type { StartPoint } from './source.ts';
-
-/** How long a store holds an answer back while nothing happens: longer with many parts, so that quiet ones cost little. */
-const WAIT_MS_MIN = 5_000;
-const WAIT_MS_MAX = 60_000;
-const WAIT_MS_PER_PART = 100;
-const RETENTION_MS = 600_000;
-const RENEW_MS = 120_000;
-/** Stores renew when a quarter of it is used up, which leaves the whole retention behind the last sign of life. */
-const RECORDING_MS = 960_000;
 
 export type WatchStart = StartPoint | { readonly type: 'position'; readonly position: string };
 
@@ -64,7 +57,9 @@ interface Fetched {
 const expectedOf = ({ parents, ...part }: Child): Expected => ({ ...part, missing: parents.map(nameOf) });
 
 export class RawWatch {
-  readonly #layout: LayoutContext;
+  readonly #walk: Walk;
+  readonly #keepsPrevious: boolean;
+  #pace: Pace = paceOf(1);
   readonly #parts: Map<string, Reading> = new Map();
   /** In the order of their turns. */
   readonly #fetched: Fetched[] = [];
@@ -81,8 +76,8 @@ export class RawWatch {
   readonly ready: Promise<void>;
 
   constructor({ access, range, start, keepsPrevious, signal }: WatchOptions) {
-    const terms = { keepsPrevious, retentionMs: RETENTION_MS, forMs: RECORDING_MS };
-    this.#layout = { access, range, terms, signal: this.#stopped.signal };
+    this.#walk = { access, range, signal: this.#stopped.signal };
+    this.#keepsPrevious = keepsPrevious;
     this.#forgetSignal =
       signal === undefined ? undefined : onAbort(signal, () => this.#fail(access.error('aborted', signal.reason)));
     // While one waits for the signal, those who come and go with every page cost next to nothing.
@@ -132,7 +127,7 @@ export class RawWatch {
   #onEnded(): void {
     this.#forgetSignal?.();
     for (const timer of this.#timers) {
-      this.#layout.access.clock.clearTimer(timer);
+      this.#walk.access.clock.clearTimer(timer);
     }
     this.#wake();
   }
@@ -151,18 +146,23 @@ export class RawWatch {
 
   // ------------------------------------------------------------------------------------------------- beginning
 
+  get #layout(): LayoutContext {
+    const { retentionMs, forMs } = this.#pace;
+    return { ...this.#walk, terms: { keepsPrevious: this.#keepsPrevious, retentionMs, forMs } };
+  }
+
   async #begin(start: WatchStart): Promise<void> {
     if (start.type === 'position') {
       await this.#resume(start.position);
     } else {
       const { reached, waiting, recordedTs } = await this.#find(start);
-      this.#readAll(reached, { expected: waiting.map(expectedOf), recordedTs, rangeMark: markOf(this.#layout.range) });
+      this.#readAll(reached, { expected: waiting.map(expectedOf), recordedTs, rangeMark: markOf(this.#walk.range) });
     }
-    this.#later(RENEW_MS, () => this.#renew());
+    this.#later(this.#pace.renewMs, () => this.#renew());
   }
 
   async #resume(position: string): Promise<void> {
-    const { access, range } = this.#layout;
+    const { access, range } = this.#walk;
     const progress = decodePosition(position);
     const rangeMark = markOf(range);
     if (progress === undefined || (progress.rangeMark ?? rangeMark) !== rangeMark) {
@@ -175,22 +175,24 @@ export class RawWatch {
   }
 
   async #find(from: StartPoint, known?: Known): Promise<Beginning> {
+    this.#pace = paceOf((await regionKeys(this.#walk, WIDE_FROM_PARTS)).length);
     const found = await findBeginning(this.#layout, from, known);
     if (found === 'gap') {
-      throw this.#layout.access.error('gap');
+      throw this.#walk.access.error('gap');
     }
     return found;
   }
 
   #renew(failures: number = 0): void {
+    this.#pace = paceOf(this.#parts.size);
     recordAll(this.#layout).then(
-      () => this.#later(RENEW_MS, () => this.#renew()),
+      () => this.#later(this.#pace.renewMs, () => this.#renew()),
       (cause: unknown) => this.#retry(cause, failures, () => this.#renew(failures + 1)),
     );
   }
 
   #retry(cause: unknown, failures: number, again: () => void): void {
-    const delayMs = this.#layout.access.retryMs(cause, failures);
+    const delayMs = this.#walk.access.retryMs(cause, failures);
     if (delayMs === undefined) {
       this.#fail(cause);
     } else {
@@ -199,7 +201,7 @@ export class RawWatch {
   }
 
   #later(delayMs: number, run: () => void): void {
-    const { clock } = this.#layout.access;
+    const { clock } = this.#walk.access;
     if (this.#isEnded) {
       return;
     }
@@ -217,22 +219,25 @@ export class RawWatch {
   // ------------------------------------------------------------------------------------------------- reading
 
   #readAll(parts: readonly Reached[], changed: Partial<Setting>): void {
-    for (const part of parts) {
+    const readings = parts.map((part) => {
       // A spread would give every reading a shape of its own.
       const { start, end, openTs, regionId, after } = part;
       const reading: Reading = { start, end, openTs, regionId, after, name: nameOf(part), token: tokenOf(part) };
       this.#parts.set(reading.name, reading);
+      return reading;
+    });
+    for (const reading of readings) {
       this.#ask(reading);
     }
     this.#note(changed);
   }
 
   #ask(part: Reading, failures: number = 0): void {
-    const { access } = this.#layout;
+    const { access } = this.#walk;
     if (this.#isEnded) {
       return;
     }
-    const waitMs = Math.min(WAIT_MS_MAX, Math.max(WAIT_MS_MIN, this.#parts.size * WAIT_MS_PER_PART));
+    const waitMs = waitMsOf(this.#pace, this.#parts.size, part.regionId);
     access.page(part, part.after, waitMs, this.ended).then(
       (page) => {
         if (page.type === 'forgotten') {
@@ -252,7 +257,7 @@ export class RawWatch {
     for (let fetched = this.#fetched.shift(); fetched !== undefined; fetched = this.#fetched.shift()) {
       const { part, page } = fetched;
       const change = page.changes[fetched.next++] as RawChange;
-      const seen = clip(change, this.#layout.range);
+      const seen = clip(change, this.#walk.range);
       const scanned = seen === undefined ? undefined : passScanned(this.#setting.scanned, seen);
       if (scanned !== undefined && scanned !== this.#setting.scanned) {
         this.#note({ scanned });
@@ -276,14 +281,14 @@ export class RawWatch {
         this.#advance(part, behind(page.throughTs));
       }
       // First the change is delivered, to all watches that share the page.
-      this.#layout.access.clock.defer(() => this.#ask(part), 'client-watch');
+      this.#walk.access.clock.defer(() => this.#ask(part), 'client-watch');
     } else {
       this.#finish(part.name, page.closing);
     }
   }
 
   #finish(own: string, closing: Closing): void {
-    const { access, range } = this.#layout;
+    const { access, range } = this.#walk;
     const { expected, recordedTs } = this.#setting;
     const children = childrenIn(range, closing);
     // A neighbour whose recording has ended is no parent. Its own reading tells the gap, too, but perhaps behind later changes.

@@ -42,6 +42,10 @@ export function collectReady(replica: Replica, batch: WriteBatch): number | unde
     } else if (replica.role !== 'leader' && wasLeader) {
       onStepDown(replica);
     }
+    if (replica.lead === 0) {
+      // It may be cut off: those who wait for changes here look for the next leader.
+      replica.ctx.meta.feeds.wake(replica.regionId);
+    }
   }
   const committedBefore = replica.progress.commit(node.committed);
   if (committedBefore !== undefined) {

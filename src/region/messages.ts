@@ -71,6 +71,8 @@ export interface ReadRequest {
   readonly scanEnd?: Uint8Array;
   /** Only the history is read, which a paused region still shows. */
   readonly isHistory?: boolean;
+  /** The reader waits for what follows, and so is content with what a sleeper has: that need not wake for it. */
+  readonly isPatient?: boolean;
   /** Of a scan that goes on: the version of the epoch in which the region gave it its first page. */
   readonly openedAt?: number;
   /** Called exactly once. */

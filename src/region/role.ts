@@ -22,6 +22,4 @@ export function onStepDown(replica: Replica): void {
   replica.epochChecker.reset(replica.node.term);
   onLeadChanged(replica);
   dropGenerated(replica);
-  // It may be cut off: those who wait for changes here ask the next leader.
-  replica.ctx.meta.feeds.wake(replica.regionId);
 }

@@ -56,7 +56,7 @@ const STREAM_PAUSE_MAX_MS = 2_000;
 /** Reports that a slow service has not taken yet; more wait here, the latest of each region. */
 const STREAM_BUFFER_MAX_BYTES: number = 4 * 1024 * 1024;
 /** Reports older than this are not repeated on a new connection: the region may have a leader elsewhere by now. */
-const REPEAT_AGE_MAX_MS = 40_000;
+const REPEAT_AGE_MAX_MS = 45_000;
 
 /** The placement service answered, and the answer is no. */
 export class PlacementRefusedError extends AppError {

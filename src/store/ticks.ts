@@ -8,6 +8,7 @@
 import type { RaftstoreConfig } from '../region/config.ts';
 import type { Pulses } from '../region/hibernation/pulses.ts';
 import { hasErrand, needsNoLook } from '../region/hibernation/sleep.ts';
+import { mustReportAsleep } from '../region/report/heartbeat.ts';
 import type { Mailboxes, ReplicaSlot } from './mailboxes.ts';
 
 /** Turns in one tick: the more replicas are awake already, the fewer. */
@@ -25,7 +26,12 @@ export interface Chores {
   readonly splitCheck: boolean;
 }
 
-const ALL_CHORES: Chores = { maintain: true, report: true, splitCheck: true };
+/** Of one that was left out of the regular ones. */
+const missedChores = (slot: ReplicaSlot): Chores => ({
+  maintain: true,
+  report: !slot.needsNoLook || mustReportAsleep(slot.fsm.replica),
+  splitCheck: true,
+});
 
 export interface TicksOptions {
   readonly config: RaftstoreConfig;
@@ -82,7 +88,7 @@ export class Ticks {
         }
       } else if (isDue || (asksSleepers && slot.needsNoLook && hasErrand(slot.fsm.replica))) {
         if (turns-- > 0) {
-          this.#giveTurn(slot, slot.needsNoLook ? ALL_CHORES : chores);
+          this.#giveTurn(slot, slot.needsNoLook ? missedChores(slot) : chores);
         } else {
           slot.owedTicks--;
           slot.turn = 'waits';
@@ -116,7 +122,7 @@ export class Ticks {
       this.#waiting.delete(slot);
       if (slot.turn === 'waits') {
         left--;
-        this.#giveTurn(slot, ALL_CHORES);
+        this.#giveTurn(slot, missedChores(slot));
       }
     }
     return left;

@@ -108,8 +108,8 @@ describe('sleeping regions', () => {
       expect(sleeps).toBeGreaterThanOrEqual(2);
       // A check of the quorum just behind a heartbeat asks for another one.
       expect(sent.length - sleeps).toBeLessThanOrEqual(sleeps + 1);
-      expect(reports).toBeGreaterThanOrEqual(3);
-      expect(reports).toBeLessThanOrEqual(8);
+      expect(reports).toBeGreaterThanOrEqual(2);
+      expect(reports).toBeLessThanOrEqual(4);
     },
   );
 

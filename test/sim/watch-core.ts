@@ -2,6 +2,7 @@
  * What a watch needs of its client, in the lite world: its calls reach the store's own service as bytes, after a network delay.
  * Which store is asked is chosen without knowing better, as for other clients, and followers are asked, too.
  */
+import { FULL_RANGE } from '../../src/base/key-range.ts';
 import { storeId } from '../../src/base/ids.ts';
 import type { CallLimits } from '../../src/client/call.ts';
 import type { Answer, Command } from '../../src/client/command.ts';
@@ -62,6 +63,11 @@ export class WatchCore {
     this.#host = host;
     this.#rng = rng;
     this.env = { clock: new SimClock(host.cluster.scheduler, 0, rng.fork('clock')), rng };
+  }
+
+  /** Like a cache that knows of no split yet. */
+  locate(): Promise<{ readonly region: Pick<Region, 'range'> }> {
+    return Promise.resolve({ region: { range: FULL_RANGE } });
   }
 
   /** As the client's own parts take it. */

@@ -64,6 +64,9 @@ export function stir(replica: Replica, msg: ReplicaMsg): void {
       stirByPeer(replica, msg.message);
       return;
     default:
+      if (msg.type === 'read' && msg.request.isPatient === true && maintenanceOf(replica.region).mode === 'available') {
+        return;
+      }
       if (replica.isLeader && isOfWatcher(msg)) {
         // It confirms the lead and sleeps on. An entry that follows comes back as mail of its own.
         openEyes(replica, false);

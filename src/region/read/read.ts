@@ -88,6 +88,10 @@ export function addRead(replica: Replica, request: ReadRequest, again: boolean):
     }
     return;
   }
+  if (request.isPatient === true && replica.hibernation.isAsleep) {
+    request.respond({ type: 'ok', region: replica.region });
+    return;
+  }
   const leaseNowMs = replica.ctx.leaseClock.nowMs();
   if (mayUseLease(replica, leaseNowMs) && !isBiased(replica.ctx.failpoints, 'bias::skip-lease', replica.regionId)) {
     replica.ctx.failpoints.hit('lease::before-serve', replica.regionId);

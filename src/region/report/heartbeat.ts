@@ -19,9 +19,9 @@ import { isBiased } from '../bias.ts';
 import type { Replica } from '../replica.ts';
 import { type Report, reportOf } from './state.ts';
 
-/** A sleeper with nothing new reports at every third interval, but well before anybody calls its silence suspect. */
-const QUIET_INTERVALS = 2.5;
-const QUIET_MS_MAX = 25_000;
+/** A sleeper with nothing new reports at every fourth interval, but well before anybody calls its silence suspect. */
+const QUIET_INTERVALS = 3.5;
+const QUIET_MS_MAX = 35_000;
 
 const hasTraffic = (report: Report): boolean =>
   report.bytesWritten + report.keysWritten + report.bytesRead + report.keysRead > 0;

@@ -36,7 +36,7 @@ import type { RequestMetrics } from './request-metrics.ts';
 import { NotNowError } from './stored-value.ts';
 
 /** Longest time an answer waits for a change. */
-const WAIT_MS_MAX = 60_000;
+const WAIT_MS_MAX = 300_000;
 /** Pages that are read from the disk at a time. Whoever else is behind is told to ask again. */
 const CATCHING_UP_MAX = 64;
 
@@ -166,7 +166,13 @@ export class ChangesService {
     };
     const fail: Fail = (regionError, error) => answer({ ...NO_PAGE, regionError, error });
     const look = (): void =>
-      this.#access.read(context, call, { keys: [start], isPointRead: false, isHistory: true }, fail, lookAt);
+      this.#access.read(
+        context,
+        call,
+        { keys: [start], isPointRead: false, isHistory: true, isPatient: !isDue },
+        fail,
+        lookAt,
+      );
     const lookAt = ({ id }: Region): void => {
       const tail = history.historyTail(id);
       if (tail === undefined) {

@@ -64,6 +64,8 @@ export interface ReadWish {
   readonly scanEnd?: Uint8Array | undefined;
   /** Only the history is read, which a paused region still shows. */
   readonly isHistory?: boolean;
+  /** The reader waits for what follows, and so is content with what a sleeper has: that need not wake for it. */
+  readonly isPatient?: boolean;
   /** See {@link ReadRequest.openedAt}. */
   readonly openedAt?: number | undefined;
 }
@@ -115,7 +117,7 @@ export class RegionAccess {
   read(
     context: Context | undefined,
     call: CallInfo,
-    { keys, isPointRead, scanEnd, isHistory, openedAt }: ReadWish,
+    { keys, isPointRead, scanEnd, isHistory, isPatient = false, openedAt }: ReadWish,
     fail: Fail,
     allowed: (region: Region) => void,
   ): void {
@@ -124,7 +126,7 @@ export class RegionAccess {
       keys,
       isPointRead,
       ...(scanEnd === undefined ? {} : { scanEnd }),
-      ...(isHistory === true ? { isHistory } : {}),
+      ...(isHistory === true ? { isHistory, isPatient } : {}),
       ...(openedAt === undefined ? {} : { openedAt }),
       replicaRead: context?.replicaRead ?? false,
       respond: (outcome) => {

@@ -142,6 +142,29 @@ describe('many regions', () => {
     expect(asked).toEqual({ all: 256, now: 0, most: 64 });
   });
 
+  test('are troubled seldom by a watch, and not at once, while their history is kept longer', async () => {
+    const wide = (key: Uint8Array): KnownPart => {
+      const id = Number(Buffer.from(key).toString() || 1_000);
+      return { ...part('', id === 3_999 ? '' : String(id + 1), 10n), start: key, regionId: 4 * id };
+    };
+    const [retentions, waits] = [new Set<number>(), new Set<number>()];
+    const { access, range } = everything({
+      clock: new ManualClock(),
+      regionEnd: async (key) => wide(key).end,
+      capture: async (key, { retentionMs }) => {
+        retentions.add(retentionMs);
+        return { type: 'captured', part: wide(key), ts: 11n };
+      },
+      page: (_part, _after, waitMs) => new Promise<never>(() => void waits.add(waitMs)),
+    });
+    const watch = new RawWatch({ access, range, start: { type: 'now' }, keepsPrevious: false, signal: undefined });
+    await watch.ready;
+    watch.close();
+    expect([...retentions]).toEqual([40 * 60_000]);
+    expect(waits.size).toBeGreaterThan(100);
+    expect(Math.min(...waits)).toBeGreaterThan(150_000);
+  });
+
   test.each([63, 99, 100, 101])('are found as they stood at one time, whenever region %i changes', async (at) => {
     for (const questions of [64, 128, 192, 256]) {
       for (const splitsAgain of [false, true]) {
@@ -156,6 +179,7 @@ test('a watch does not go on in a merged part of whose keys some had ceased to b
   const closing = { endTs: 30n, parents: [low], children: [part('', '', 30n)] };
   const { access, range } = everything({
     clock: new ManualClock(),
+    regionEnd: async (key) => holding([low, high], key).end,
     capture: async (key) => ({ type: 'captured', part: holding([low, high], key), ts: 21n }),
     page: async (asked) => {
       expect(asked.openTs).toBe(20n);

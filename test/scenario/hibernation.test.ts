@@ -132,6 +132,14 @@ describe('sleeping regions', () => {
     await asleep(s);
   });
 
+  scenario('do not keep the last write from those who wait for changes at a follower', SLEEPY, async (s) => {
+    await s.cluster.advance(5_000);
+    s.cluster.store(2).awaitChange(s.region(1).id, () => {});
+    await s.put('b', '1');
+    await s.cluster.advance(s.cluster.config.electionTicks * s.cluster.config.tickMs);
+    expect(s.status(2, 1)?.appliedIndex).toBe(s.status(1, 1)?.lastIndex);
+  });
+
   scenario('send those who wait for changes away from a leader that is cut off', SLEEPY, async (s) => {
     await asleep(s);
     let isWoken = false;

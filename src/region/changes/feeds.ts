@@ -17,6 +17,10 @@ export class Feeds {
     };
   }
 
+  isAwaited(region: RegionId): boolean {
+    return this.#waiting.has(region);
+  }
+
   wake(region: RegionId): void {
     const waiting = this.#waiting.get(region);
     if (waiting !== undefined) {

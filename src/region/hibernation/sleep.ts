@@ -64,7 +64,7 @@ export function stir(replica: Replica, msg: ReplicaMsg): void {
       stirByPeer(replica, msg.message);
       return;
     default:
-      if (msg.type === 'read' && msg.request.isPatient === true && maintenanceOf(replica.region).mode === 'available') {
+      if (msg.type === 'read' && msg.request.isPatient === true && showsAll(replica)) {
         return;
       }
       if (replica.isLeader && isOfWatcher(msg)) {
@@ -75,6 +75,9 @@ export function stir(replica: Replica, msg: ReplicaMsg): void {
       }
   }
 }
+
+const showsAll = ({ appliedIndex, node, region }: Replica): boolean =>
+  appliedIndex === node.lastIndex && maintenanceOf(region).mode === 'available';
 
 const isOfWatcher = (msg: ReplicaMsg): boolean =>
   (msg.type === 'read' && msg.request.isHistory === true) ||
@@ -166,7 +169,9 @@ export function onSleep(replica: Replica, from: Peer, body: Extract<PeerMessageB
   const { node, ctx } = replica;
   const agrees = node.lead === from.id && node.term === body.term && node.lastIndex === body.index;
   ctx.pulses.need(from.storeId);
-  const isDone = replica.appliedIndex === node.lastIndex || node.committed < node.lastIndex;
+  // Who reads changes here would get the last one only behind the nap.
+  const mayNap = node.committed < node.lastIndex && !ctx.meta.feeds.isAwaited(replica.regionId);
+  const isDone = replica.appliedIndex === node.lastIndex || mayNap;
   if (agrees && isDone && isAtRest(replica) && ctx.pulses.lifeOf(from.storeId) === body.life) {
     fallAsleep(replica, sleepTicksMax(ctx.config));
     hibernationOf(replica).leaderLife = body.life;

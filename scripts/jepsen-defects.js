@@ -5,10 +5,11 @@ const defect = (name, file, find, replace) => ({ name, edits: [{ file, find, rep
 export const JEPSEN_DEFECTS = [
   defect(
     'acknowledged-before-synced',
-    'src/engine/level/numbered-writes.ts',
-    'this.#batch.write({ sync: true })',
-    'this.#batch.write({ sync: (globalThis.batches = (globalThis.batches ?? 0) + 1) < 10 })',
+    'src/store/writer.ts',
+    'engine.write(batch, order).then(',
+    'Promise.race([engine.write(batch, order), ...(batch.isAppend ? [undefined] : [])]).then(',
   ),
+  defect('journal-not-synced', 'src/engine/level/synced-file.ts', 'constants.O_DSYNC', '0'),
   defect(
     'lease-on-the-wall-clock',
     'src/raft/lease.ts',

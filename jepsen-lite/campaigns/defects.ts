@@ -19,6 +19,7 @@ export interface Trial {
 
 export const TRIALS: readonly Trial[] = [
   { name: 'acknowledged-before-synced', workload: 'set', fault: 'power-all' },
+  { name: 'journal-not-synced', workload: 'set', fault: 'power-all' },
   { name: 'lease-on-the-wall-clock', workload: 'lease', fault: 'oversleep' },
   { name: 'merge-ignores-lagging-replicas', workload: 'set', fault: 'delay-one', strikes: 12 },
   { name: 'leader-commits-alone', workload: 'append', fault: 'cut' },

@@ -12,6 +12,8 @@ import { FULL_RANGE } from '../../src/base/key-range.ts';
 import { FrozenCopy } from '../../src/cli/offline/frozen-copy.ts';
 import { createLevelEngineFactory, dataKey, raftLogKey } from '../../src/engine/index.ts';
 import { CorruptionError, type Engine } from '../../src/env/engine.ts';
+import { createRng } from '../../src/env/rng.ts';
+import { buildLedger, cutPower, parseLedger } from '../support/sync-ledger.ts';
 import { applyStep, LAST_APPEND, LAST_OTHER, openBusyEngine, stepOf, writeStep } from '../support/journal-script.ts';
 import { bundled } from '../../bench/child-process.ts';
 
@@ -95,13 +97,20 @@ test('holds what a map holds: in the first format, over the change, and over res
   expect(await files('')).toEqual(before);
 }, 120_000);
 
-test('a writer that is killed, or whose disk is full, leaves all it acknowledged, in an order that may be', async () => {
+test('a writer that is killed, loses its power, or whose disk is full, leaves all it acknowledged, in an order that may be', async () => {
   const program = await bundled('test/support/journal-writer.ts');
   const model = new Map<string, string>();
+  const [library, ledger] = [buildLedger(root), join(root, 'ledger')];
   for (let run = 0; run < Number(process.env['JOURNAL_KILLS'] ?? 8); run++) {
     const first = run * 10_000;
     const shell = `ulimit -f ${['unlimited', 'unlimited', 300, 'unlimited', 200][run % 5]}; exec "$0" "$@"`;
-    const child = spawn('bash', ['-c', shell, process.execPath, program, path, String(first)]);
+    const losesPower = library !== undefined && run % 5 < 2;
+    const child = spawn('bash', ['-c', shell, process.execPath, program, path, String(first)], {
+      env: {
+        ...process.env,
+        ...(losesPower ? { LD_PRELOAD: library, SYNC_LEDGER: ledger, SYNC_LEDGER_DIR: path } : {}),
+      },
+    });
     const ended = once(child, 'exit');
     const acknowledged: number[] = [];
     for await (const line of createInterface({ input: child.stdout })) {
@@ -110,6 +119,10 @@ test('a writer that is killed, or whose disk is full, leaves all it acknowledged
       }
     }
     await ended;
+    if (losesPower) {
+      cutPower(path, parseLedger(await readFile(ledger, 'utf8')), createRng(run));
+      await rm(ledger);
+    }
     engine = await open();
     const numberAt = (key: Uint8Array) => Number.parseInt(fromUtf8(engine.getSync(key) as Uint8Array), 10);
     const [lastAppend, lastOther] = [numberAt(LAST_APPEND), numberAt(LAST_OTHER)];

@@ -54,10 +54,11 @@ export type LedgerEvent =
   | { readonly type: 'ack'; readonly batch: number; readonly isSynced: boolean }
   | { readonly type: 'end'; readonly health: string };
 
+/** Without half a line at the end, which a killed process may leave. */
 export function parseLedger(text: string): LedgerEvent[] {
   return text
     .split('\n')
-    .filter((line) => line !== '')
+    .slice(0, -1)
     .map((line): LedgerEvent => {
       const [type, a = '', b = '', end, fileBytes, oldHex = ''] = line.split(' ');
       switch (type) {

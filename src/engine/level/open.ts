@@ -74,17 +74,27 @@ async function inspectDirectory(path: string): Promise<DirectoryState> {
   return { type: hasCurrent ? 'database' : 'empty' };
 }
 
+/** LevelDB takes this for an error of the disk, which might pass. */
+const lacksManifest = (path: string): Promise<boolean> =>
+  Promise.all([readFile(join(path, 'CURRENT'), 'latin1'), readdir(path)]).then(
+    ([current, names]) => !names.includes(current.slice(0, -1)),
+    () => false,
+  );
+
+const damaged = (path: string, finding: string): EngineOpenError =>
+  new EngineOpenError(
+    `the database at ${path} is damaged: ${finding}`,
+    'do not start a store on this directory: restore it completely, or move it away and start an empty store under a new id',
+    new CorruptionError(finding, {}),
+  );
+
 function refuseDirectory(state: DirectoryState, options: EngineOptions): EngineOpenError | undefined {
   const { path } = options;
   if (state.type === 'suspect') {
     return new SuspectDatabaseError(path, state.finding);
   }
   if (state.type === 'damaged') {
-    return new EngineOpenError(
-      `the database at ${path} is damaged: ${state.finding}`,
-      `do not start a store on this directory: restore it completely, or move it away and start an empty store under a new id`,
-      new CorruptionError(state.finding, {}),
-    );
+    return damaged(path, state.finding);
   }
   if (state.type === 'database' || options.createIfMissing) {
     return undefined;
@@ -318,7 +328,11 @@ export async function openChecked(options: EngineOptions, cacheBytes: number): P
     const database = await openOrCreate(path, { ...nativeOptions(cacheBytes), createIfMissing });
     return await checkOpened(database, options, logs);
   } catch (error) {
-    throw error instanceof EngineOpenError ? error : openError(path, error);
+    if (error instanceof EngineOpenError) {
+      throw error;
+    }
+    const isLost = nativeErrorCode(error) !== 'LEVEL_LOCKED' && (await lacksManifest(path));
+    throw isLost ? damaged(path, 'CURRENT names a manifest that is not there') : openError(path, error);
   }
 }
 

@@ -4,6 +4,7 @@ import { tmpdir } from 'node:os';
 import { basename, join } from 'node:path';
 import { Level } from 'level';
 import { afterEach, beforeEach, expect, test, vi } from 'vitest';
+import { createLevelEngineFactory, isDamage } from '../../../src/engine/index.ts';
 import { createRng } from '../../../src/env/rng.ts';
 import { verifyBeforeOpen } from '../../../src/server/damage/scrub.ts';
 import { type Table, tablesOf } from '../../../src/engine/level/tables/manifest.ts';
@@ -42,6 +43,13 @@ test('a damaged key, which LevelDB takes for an absent one, keeps the database f
   expect(await verifyBeforeOpen(directory, 0)).toMatchObject([{ path }]);
   await using db = new Level(directory);
   expect(await db.get('balance')).toBeUndefined();
+});
+
+test.each([/^CURRENT/, /^MANIFEST/, /\.log$/])('a lost file %s is damage, not a fault that may pass', async (lost) => {
+  const engines = createLevelEngineFactory();
+  await (await engines.open({ path: directory, createIfMissing: true })).close();
+  rmSync(join(directory, readdirSync(directory).find((name) => lost.test(name)) ?? ''));
+  await expect(engines.open({ path: directory, createIfMissing: false })).rejects.toSatisfy(isDamage);
 });
 
 test('any flipped byte outside the padding of the footer is found, and any lost end', async () => {

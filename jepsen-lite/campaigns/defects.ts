@@ -15,6 +15,7 @@ export interface Trial {
   readonly fault: string;
   /** Where a strike shows the defect only now and then. */
   readonly strikes?: number;
+  readonly settings?: readonly string[];
 }
 
 export const TRIALS: readonly Trial[] = [
@@ -24,7 +25,7 @@ export const TRIALS: readonly Trial[] = [
   { name: 'merge-ignores-lagging-replicas', workload: 'set', fault: 'delay-one', strikes: 12 },
   { name: 'leader-commits-alone', workload: 'append', fault: 'cut' },
   { name: 'read-index-not-awaited', workload: 'register', fault: 'disk-slow' },
-  { name: 'snapshot-loses-first-chunk', workload: 'set', fault: 'pause' },
+  { name: 'snapshot-loses-first-chunk', workload: 'set', fault: 'pause', settings: ['raftstore.snapshot-chunk=1KiB'] },
   { name: 'frames-unchecked', workload: 'set', fault: 'flip-bits' },
   { name: 'deletes-not-recorded', workload: 'watch', fault: 'pause' },
   { name: 'client-repeats-lost-writes', workload: 'append', fault: 'reset-clients', strikes: 6 },
@@ -34,12 +35,13 @@ export const TRIALS: readonly Trial[] = [
 
 /** The run that should show a defect, without that defect. */
 export function trialPlan(base: Plan, defect: string): Plan {
-  const { workload, fault, strikes = STRIKES } = named('trial', TRIALS, defect);
+  const { workload, fault, strikes = STRIKES, settings = [] } = named('trial', TRIALS, defect);
   return {
     ...base,
     workloads: [workload],
     faults: every(STRIKE_EVERY_MS, [fault]),
     times: strikes,
+    settings: [...settings, ...base.settings],
     program: undefined,
   };
 }

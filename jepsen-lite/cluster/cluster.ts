@@ -19,7 +19,7 @@ const STORE_SETTINGS = [
   'raftstore.store-heartbeat=1s',
   'raftstore.pd-heartbeat=1s',
   'raftstore.consistency-check=1s',
-  'raftstore.snapshot-chunk=1KiB',
+  'raftstore.snapshot-chunk=32KiB',
   'raftstore.log-gc-threshold=64',
   'raftstore.log-gc-count-limit=128',
 ];

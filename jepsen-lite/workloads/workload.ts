@@ -42,7 +42,7 @@ export interface Workload {
 const VALUE_BYTES = 100;
 /** A store keeps such values in files of their own. */
 const LARGE_BYTES = 4096;
-const LARGE_SHARE = 0.05;
+const LARGE_SHARE = 0.02;
 
 export const freshValue = ({ unique, rng }: Turn): string =>
   unique().padEnd(rng.chance(LARGE_SHARE) ? LARGE_BYTES + rng.below(LARGE_BYTES) : VALUE_BYTES, '.');

@@ -144,9 +144,9 @@ describe('maintenance', () => {
     await s.lead(left, 1);
     const heal = s.cluster.isolate(3);
     await s.fill('b', 20);
+    await s.cluster.until('the log is cut', () => (s.status(1, left)?.firstIndex ?? 0) > 10);
     await s.cluster.mustAdmin(left.id, () => changeTo({ changeId: 'away', to: 'unavailable' }));
     const copies = (): number => s.cluster.snapshotsSent.get(`${left.id}>3`) ?? 0;
-    await s.cluster.until('the log is cut', () => (s.status(1, left)?.firstIndex ?? 0) > 10);
     await s.cluster.advance(1_000);
     s.cluster.crash(2);
     heal();
@@ -160,8 +160,8 @@ describe('maintenance', () => {
     await s.lead(left, 1);
     const heal = s.cluster.isolate(3);
     await s.fill('b', 20);
-    await s.cluster.mustAdmin(left.id, () => changeTo({ to: 'unavailable' }));
     await s.cluster.until('the log is cut', () => (s.status(1, left)?.firstIndex ?? 0) > 10);
+    await s.cluster.mustAdmin(left.id, () => changeTo({ to: 'unavailable' }));
     heal();
     for (let i = 0; i < 40; i++) {
       await s.cluster.mustAdmin(left.id, () => changeTo({ to: 'unavailable', resumeAtMs: 2 ** 50 + i }));

@@ -11,7 +11,7 @@ import { DataSet, preload } from '../src/cli/bench/workload.ts';
 import { connect } from '../src/client/real.ts';
 import { type BraidCluster, startBraid } from './braid-cluster.ts';
 import { cutIntoRegions, regionsFlag } from './regions.ts';
-import { interruption, scratchDirectory } from './scratch.ts';
+import { endAtUsage, interruption, scratchDirectory } from './scratch.ts';
 import { printCost } from './usage.ts';
 
 interface CostFlags extends PlanFlags {
@@ -87,4 +87,4 @@ program.action(async (names: string[], flags: CostFlags) => {
   });
   await measure(cluster, names, flags, interruption());
 });
-await program.parseAsync();
+await program.parseAsync().catch(endAtUsage);

@@ -32,7 +32,7 @@ import { formatCount } from '../src/cli/text-form.ts';
 import { BRAID, findPeers, peersFlag, runningBraid } from './contenders.ts';
 import { goalsOf } from './goals.ts';
 import { regionsFlag } from './regions.ts';
-import { interruption, scratchDirectory } from './scratch.ts';
+import { endAtUsage, interruption, scratchDirectory } from './scratch.ts';
 
 const ROUNDS_DEFAULT = 3;
 const root: string = fileURLToPath(new URL('..', import.meta.url));
@@ -189,4 +189,4 @@ program
     }
     process.stdout.write(formatTable(ratioShape('before', 'after').columns, ratiosBetween(before, after), true));
   });
-await program.parseAsync();
+await program.parseAsync().catch(endAtUsage);

@@ -98,7 +98,7 @@ class Load {
 /** Flips a bit of the last copy of `marker` in the table files of a store that is not running. Data lies behind the Raft log. */
 function damage(store: TestStore, marker: Uint8Array): void {
   const places = readdirSync(join(store.dataDir, 'db'))
-    .filter((name) => name.endsWith('.ldb'))
+    .filter((name) => /\.(ldb|values)$/.test(name))
     .map((name) => join(store.dataDir, 'db', name))
     .map((path) => ({ path, bytes: readFileSync(path) }))
     .map(({ path, bytes }) => ({ path, bytes, at: bytes.lastIndexOf(marker) }))

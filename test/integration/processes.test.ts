@@ -95,10 +95,13 @@ class Load {
   }
 }
 
-/** Flips a bit of the last copy of `marker` in the table files of a store that is not running. Data lies behind the Raft log. */
+/** Flips a bit of the last copy of `marker` in the files of a store that is not running. Data lies behind the Raft log. */
 function damage(store: TestStore, marker: Uint8Array): void {
-  const places = readdirSync(join(store.dataDir, 'db'))
-    .filter((name) => /\.(ldb|values)$/.test(name))
+  const names = readdirSync(join(store.dataDir, 'db'));
+  // In its first second a store keeps large values in tables.
+  const ending = names.some((name) => name.endsWith('.values')) ? '.values' : '.ldb';
+  const places = names
+    .filter((name) => name.endsWith(ending))
     .map((name) => join(store.dataDir, 'db', name))
     .map((path) => ({ path, bytes: readFileSync(path) }))
     .map(({ path, bytes }) => ({ path, bytes, at: bytes.lastIndexOf(marker) }))

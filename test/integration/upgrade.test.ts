@@ -2,6 +2,7 @@
  * A cluster of the released package becomes one of this build while clients write and read: placement members first, then
  * stores. Skipped with a notice where the package is absent.
  */
+import { readdir } from 'node:fs/promises';
 import { spawnSync } from 'node:child_process';
 import { existsSync, writeFileSync } from 'node:fs';
 import { resolve } from 'node:path';
@@ -177,10 +178,12 @@ describe('a rolling upgrade', () => {
     const member = new Program([...late('pd'), '--name', 'late', '--join', cluster.pdAddress], { main: released });
     expect(await member.ended).toMatchObject({ code: 1, stderr: expect.stringMatching(refusal) });
     // One that has replicas, too: it sees by itself that a newer program has written its directory.
+    const database = `${cluster.store(3).dataDir}/db`;
+    await waitFor('its journal', async () => (await readdir(database)).some((name) => name.endsWith('.raft')));
     await cluster.store(3).stop();
     await load.progress();
     cluster.main = released;
-    await expect(cluster.store(3).start()).rejects.toThrow(/written by a newer version/);
+    await expect(cluster.store(3).start()).rejects.toThrow(/has the format "braid-engine 2"/);
     expect(cluster.store(3).program.child.exitCode).toBe(1);
     cluster.main = undefined;
     await cluster.store(3).start();

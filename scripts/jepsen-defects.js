@@ -28,7 +28,7 @@ export const JEPSEN_DEFECTS = [
     'decodeApplyState(applyBytes);',
     '{ ...decodeApplyState(applyBytes), maxTs: 0n };',
   ),
-  defect('frames-unchecked', 'src/rpc/checksummed.ts', '    return bytes;', '    return body;'),
+  defect('frames-unchecked', 'src/rpc/checksummed.ts', '  return bytes;', '  return body;'),
   defect(
     'rollback-votes-outlive-their-attempt',
     'src/region/merge/rollback.ts',

@@ -55,7 +55,7 @@ async function delayOne(strike: Strike): Promise<Effect> {
   return disturb(strike, [pair.join(' '), oneWay(pair, pair)], { type: 'delay', ms: 500 });
 }
 
-/** The links of Raft. The others speak TiKV's protocol, which has no checksums and relies on TLS. */
+/** The links of Raft, on which stores also pass requests on. The others speak TiKV's protocol, which has no checksums and relies on TLS. */
 function amongPeers({ cluster }: Strike): Shape {
   const groups = [namesOf(cluster.stores), namesOf(cluster.placement)];
   return ['links of Raft', groups.flatMap((group) => oneWay(group, group))];

@@ -9,7 +9,7 @@ import { type MessageCodec, type StreamMethod, type UnaryMethod, decodeMessage }
  * byte fields are views of the received message.
  */
 export async function unaryCall<Request, Reply>(
-  channel: Channel,
+  channel: Pick<Channel, 'unary'>,
   method: UnaryMethod<Request, Reply>,
   request: Request,
   options: CallOptions,

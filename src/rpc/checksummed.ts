@@ -4,6 +4,7 @@
  * CRC-32 of all that follows: versions that do not know it skip it, and what they send is taken unchecked.
  */
 import { crc32 } from 'node:zlib';
+import { type Channel, RpcError, RpcStatus, type UnaryHandler } from '../env/net.ts';
 import type { MessageCodec } from './method.ts';
 
 const TAG: number = (15 << 3) | 5;
@@ -11,32 +12,57 @@ const FIELD_BYTES = 5;
 
 const ROOM: Uint8Array = new Uint8Array(FIELD_BYTES);
 
+/** @param bytes begin with room for the field */
+function sealed(bytes: Uint8Array, seed: number): Uint8Array {
+  const body = bytes.subarray(FIELD_BYTES);
+  bytes[0] = TAG;
+  new DataView(bytes.buffer, bytes.byteOffset).setUint32(1, crc32(body, seed), true);
+  return bytes;
+}
+
+/** The message without the field; the very same bytes if they have none. */
+function unsealed(bytes: Uint8Array, seed: number): Uint8Array {
+  const body = bytes.subarray(FIELD_BYTES);
+  // Whatever the tag says, because it can be damaged, too.
+  const matches =
+    bytes.length >= FIELD_BYTES &&
+    new DataView(bytes.buffer, bytes.byteOffset).getUint32(1, true) === crc32(body, seed);
+  if (matches !== (bytes[0] === TAG)) {
+    throw new RpcError(RpcStatus.INTERNAL, 'it was damaged on its way: the checksum does not match');
+  }
+  return matches ? body : bytes;
+}
+
 /** @param encodeBehind for a codec that can put bytes in front of a message without copying it */
 export const checksummed = <T>(
   codec: MessageCodec<T>,
   encodeBehind: (message: T, front: Uint8Array) => Uint8Array = (message, front) =>
     Buffer.concat([front, codec.encode(message)]),
 ): MessageCodec<T> => ({
-  encode(message) {
-    const bytes = encodeBehind(message, ROOM);
-    const body = bytes.subarray(FIELD_BYTES);
-    bytes[0] = TAG;
-    new DataView(bytes.buffer, bytes.byteOffset).setUint32(1, crc32(body), true);
-    return bytes;
-  },
-  decode(bytes) {
-    const body = bytes.subarray(FIELD_BYTES);
-    // Whatever the tag says, because it can be damaged, too.
-    if (
-      bytes.length >= FIELD_BYTES &&
-      new DataView(bytes.buffer, bytes.byteOffset).getUint32(1, true) === crc32(body)
-    ) {
-      if (bytes[0] === TAG) {
-        return codec.decode(body);
-      }
-    } else if (bytes[0] !== TAG) {
-      return codec.decode(bytes);
-    }
-    throw new Error('it was damaged on its way: the checksum does not match');
+  encode: (message) => sealed(encodeBehind(message, ROOM), 0),
+  decode: (bytes) => codec.decode(unsealed(bytes, 0)),
+});
+
+/**
+ * For calls of clients that one store passes on to another. A request's checksum begins with its method, and a reply's with
+ * its request: one bit in the framing of HTTP/2 makes a delete of a get, or gives a reply to another call.
+ */
+export const checkedCalls = (channel: Pick<Channel, 'unary'>): Pick<Channel, 'unary'> => ({
+  async unary(path, body, options) {
+    const request = sealed(Buffer.concat([ROOM, body]), crc32(path));
+    const seed = crc32(request.subarray(0, FIELD_BYTES));
+    return unsealed(await channel.unary(path, request, options), seed);
   },
 });
+
+/** The other end of {@link checkedCalls}. @param mark metadata of such calls; those of clients pass untouched */
+export function checkedHandler(path: string, mark: string, handler: UnaryHandler): UnaryHandler {
+  const checked: UnaryHandler = async (request, call) => {
+    const body = unsealed(request, crc32(path));
+    const seed = crc32(request.subarray(0, FIELD_BYTES));
+    const reply = await handler(body, call);
+    return body === request ? reply : sealed(Buffer.concat([ROOM, reply]), seed);
+  };
+  return (request, call) =>
+    (request[0] === TAG || call.metadata[mark] !== undefined ? checked : handler)(request, call);
+}

@@ -36,20 +36,24 @@ export function toRpcError(error: unknown): RpcError {
   return new RpcError(RpcStatus.UNKNOWN, error instanceof Error ? error.message : String(error), { cause: error });
 }
 
+export const unaryHandler =
+  <Request, Reply>(method: UnaryMethod<Request, Reply>, handler: TypedUnaryHandler<Request, Reply>): UnaryHandler =>
+  async (bytes, call) => {
+    try {
+      const request = decodeMessage(method.request, bytes, method.path);
+      return method.reply.encode(await handler(request, call));
+    } catch (error) {
+      throw toRpcError(error);
+    }
+  };
+
 /** Collects handlers; each method may be given once. */
 export class ServiceBuilder {
   readonly #unary = new Map<string, UnaryHandler>();
   readonly #stream = new Map<string, StreamHandler>();
 
   unary<Request, Reply>(method: UnaryMethod<Request, Reply>, handler: TypedUnaryHandler<Request, Reply>): this {
-    return this.rawUnary(method.path, async (bytes, call) => {
-      try {
-        const request = decodeMessage(method.request, bytes, method.path);
-        return method.reply.encode(await handler(request, call));
-      } catch (error) {
-        throw toRpcError(error);
-      }
-    });
+    return this.rawUnary(method.path, unaryHandler(method, handler));
   }
 
   /** For client-stream methods: send the one reply, then `end()`. For server-stream methods: one message arrives. */

@@ -1,8 +1,9 @@
 /** Serves unary calls whose handlers answer through a callback, and counts and times them. */
 import type { Clock } from '../../env/clock.ts';
 import type { ServerCall } from '../../env/net.ts';
+import { checkedHandler } from '../../rpc/checksummed.ts';
 import type { UnaryMethod } from '../../rpc/method.ts';
-import type { ServiceBuilder } from '../../rpc/service-builder.ts';
+import { type ServiceBuilder, unaryHandler } from '../../rpc/service-builder.ts';
 import { FORWARDED } from './redirector.ts';
 import type { CallInfo, Respond } from './region-access.ts';
 import type { RequestMetrics, RequestType } from './request-metrics.ts';
@@ -21,7 +22,7 @@ export function addMeasuredCall<Request, Reply extends { readonly regionError?: 
   type: RequestType,
   handle: (request: Request, call: CallInfo, respond: Respond<Reply>) => void,
 ): void {
-  builder.unary(
+  const handler = unaryHandler(
     method,
     (request: Request, serverCall: ServerCall) =>
       new Promise<Reply>((resolve) => {
@@ -34,4 +35,5 @@ export function addMeasuredCall<Request, Reply extends { readonly regionError?: 
         });
       }),
   );
+  builder.rawUnary(method.path, checkedHandler(method.path, FORWARDED, handler));
 }

@@ -19,6 +19,7 @@ import type { RequestHeader } from '../../region/messages.ts';
 import type { StoreCounters } from '../../region/counters.ts';
 import type { RedirectDecision, RequestSpan } from '../../region/redirect/records.ts';
 import { unaryCall } from '../../rpc/call.ts';
+import { checkedCalls } from '../../rpc/checksummed.ts';
 import type { UnaryMethod } from '../../rpc/method.ts';
 import type { CallInfo, Respond } from './region-access.ts';
 import { headerOf } from './request-context.ts';
@@ -215,7 +216,7 @@ export class Redirector {
     timeoutMs: number,
   ): Promise<Reply> {
     const channel = await this.#channelTo(decision.peer.storeId);
-    return unaryCall(channel, plan.method, rewritten(plan, work, decision), {
+    return unaryCall(checkedCalls(channel), plan.method, rewritten(plan, work, decision), {
       timeoutMs,
       metadata: { [FORWARDED]: '1' },
     });

@@ -1,15 +1,17 @@
 /** What replicas send each other may be damaged on its way, in its content or in its length. */
 import { describe, expect, test } from 'vitest';
-import { utf8 } from '../../../src/base/bytes.ts';
+import { fromUtf8, utf8 } from '../../../src/base/bytes.ts';
 import { peerId, regionId, storeId } from '../../../src/base/ids.ts';
 import type { PeerMessage } from '../../../src/codec/peer-message.ts';
 import { decodeFrame, encodeFrame } from '../../../src/codec/peer-wire.ts';
 import { sleep } from '../../../src/env/clock.ts';
 import { SILENT_LOGGER } from '../../../src/env/log.ts';
+import type { ServerCall } from '../../../src/env/net.ts';
 import { createRng } from '../../../src/env/rng.ts';
 import { EMPTY_MEMBERSHIP } from '../../../src/pd/group/membership.ts';
 import { newMessage } from '../../../src/raft/message.ts';
 import { MsgType } from '../../../src/raft/types.ts';
+import { checkedCalls, checkedHandler } from '../../../src/rpc/checksummed.ts';
 import type { MessageCodec } from '../../../src/rpc/method.ts';
 import { ServiceBuilder } from '../../../src/rpc/service-builder.ts';
 import { groupMethods } from '../../../src/rpc/services/group.ts';
@@ -30,12 +32,14 @@ const message: PeerMessage = {
   body: { type: 'raft', message: raft },
 };
 
+const flipped = (bytes: Uint8Array, bit: number): Uint8Array =>
+  bytes.map((byte, at) => (at === bit >> 3 ? byte ^ (1 << (bit & 7)) : byte));
+
 function flipEveryBit<T>(codec: MessageCodec<T>, sent: T): void {
   const bytes = codec.encode(sent);
   expect(codec.encode(codec.decode(bytes))).toEqual(bytes);
   for (let bit = 0; bit < 8 * bytes.length; bit++) {
-    const damaged = bytes.map((byte, at) => (at === bit >> 3 ? byte ^ (1 << (bit & 7)) : byte));
-    expect(() => codec.decode(damaged), `bit ${bit}`).toThrow('checksum');
+    expect(() => codec.decode(flipped(bytes, bit)), `bit ${bit}`).toThrow('checksum');
   }
 }
 
@@ -45,6 +49,38 @@ test('every flipped bit of a message between replicas is noticed', () => {
   flipEveryBit(peerMethods.snapshot.request, { type: 'message', message });
   flipEveryBit(groupMethods.raft.request, { messages: [raft], sender: undefined });
   flipEveryBit(groupMethods.installSnapshot.request, { messages: [raft], sender: undefined });
+});
+
+describe('a call that a store passes on', () => {
+  type Way = (bytes: Uint8Array) => Uint8Array;
+  const sound: Way = (bytes) => bytes;
+  const serverCall = { metadata: { passed: '1' } } as unknown as ServerCall;
+  const echo = checkedHandler('/Get', 'passed', (bytes) => Promise.resolve(bytes));
+  const call = async (there: Way, back: Way, text = 'key', path = '/Get'): Promise<string> => {
+    const channel = checkedCalls({ unary: async (_, bytes) => back(await echo(there(bytes), serverCall)) });
+    return fromUtf8(await channel.unary(path, utf8(text), { timeoutMs: 1 }));
+  };
+
+  test('fails with an open outcome at any flipped bit, in either direction', async () => {
+    for (let bit = 0; bit < 64; bit++) {
+      const flip: Way = (bytes) => flipped(bytes, bit);
+      await expect(call(flip, sound)).rejects.toThrow('checksum');
+      await expect(call(sound, flip)).rejects.toMatchObject({ sent: true });
+    }
+  });
+
+  test('reaches no other method, and takes no reply to another request', async () => {
+    let earlier: Uint8Array | undefined;
+    const first: Way = (bytes) => (earlier ??= bytes);
+    expect(await call(sound, first)).toBe('key');
+    await expect(call(sound, first, 'other')).rejects.toThrow('checksum');
+    await expect(call(sound, sound, 'key', '/Delete')).rejects.toThrow('checksum');
+  });
+
+  test('may be empty, or go without checksums as between older versions', async () => {
+    expect(await call(sound, sound, '')).toBe('');
+    expect(await call(() => utf8('plain'), sound)).toBe('plain');
+  });
 });
 
 test('versions with and without checksums understand each other', () => {

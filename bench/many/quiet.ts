@@ -119,10 +119,13 @@ export async function measureQuiet(
   if (steps.includes('restart')) {
     await pause(warmup, undefined, { signal });
     const restarted = cluster.restart(cluster.children.at(-1) as BenchChild);
-    const written = timed(restarted.then(writeSamples));
-    const ready = await timed(restarted);
-    const { loopUs, othersUs } = usageOf('store', cluster.children.at(-1)?.process.pid);
+    const usage = restarted.then(() => usageOf('store', cluster.children.at(-1)?.process.pid));
+    const [ready, written, { loopUs, othersUs }] = await Promise.all([
+      timed(restarted),
+      timed(restarted.then(writeSamples)),
+      usage,
+    ]);
     say(`a killed store serves after ${ready}, with ${((loopUs + othersUs) / 1e6).toFixed(1)} s of CPU`);
-    say(`puts to ${SAMPLES} regions, sent then, are answered ${await written} after the kill`);
+    say(`puts to ${SAMPLES} regions, sent then, are answered ${written} after the kill`);
   }
 }

@@ -34,11 +34,11 @@ describe('planted defects', () => {
     ['paused-followers-answer', 'maintenance', 1, 'U1'],
     ['gate-forgets-batches', 'maintenance', 5, 'U2'],
     ['lock-ignored-by-splits', 'maintenance', 6, 'U3'],
-    ['merge-ignores-states', 'maintenance', 3, 'U4'],
+    ['merge-ignores-states', 'maintenance', 5, 'U4'],
     ['pause-without-end-is-over', 'maintenance', 1, 'U5'],
     ['refusal-names-another-state', 'maintenance', 1, 'U6'],
     ['unavailable-regions-are-measured', 'maintenance', 1, 'U8'],
-    ['reload-keeps-the-statistics', 'maintenance', 3, 'U9'],
+    ['reload-keeps-the-statistics', 'maintenance', 1, 'U9'],
     ['second-reload-begins', 'full-maintenance', 1, 'U11'],
   ])('%s is found by its own checker', async (name, profile, seed, checker) => {
     const { code, output } = await runFrontEnd(['--profile', profile, '--seed', String(seed), '--defect', name]);

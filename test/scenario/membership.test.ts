@@ -300,8 +300,13 @@ describe('joint membership', () => {
 
   /** Elections may have been won by one that is to go: it is no leader for the time after. */
   async function finish(scene: Scenario): Promise<void> {
-    await scene.cluster.mustTransferLeader(1, scene.rng.pick([1, 4, 5]));
-    await scene.cluster.settle();
+    const leader = scene.rng.pick([1, 4, 5]);
+    await scene.cluster.mustTransferLeader(1, leader);
+    // Clients may be writing: a moment of rest would come only by chance.
+    const end = scene.status(leader, 1)?.lastIndex ?? Infinity;
+    await scene.cluster.until('all have caught up', () =>
+      [1, 2, 3, 4, 5].every((store) => (scene.status(store, 1)?.appliedIndex ?? 0) >= end),
+    );
     await scene.cluster.until('the joint membership is left', () => {
       if (scene.cluster.scheduler.steps % 500 === 0) {
         void scene.cluster.admin(1, change());

@@ -29,7 +29,13 @@ import { SCAN_BYTES_DEFAULT, userScanRange } from '../scan-range.ts';
 import { EngineWriteBatch } from '../write-batch.ts';
 import { dataRange, regionLocalRoom } from '../keyspace.ts';
 import { type FileSettings, LevelWriter } from './level-writer.ts';
-import { nativeErrorCode, nativeErrorMessage, type NativeDatabase, type NativeSnapshot } from './native.ts';
+import {
+  nativeErrorCode,
+  nativeErrorMessage,
+  type NativeDatabase,
+  type NativeReadOptions,
+  type NativeSnapshot,
+} from './native.ts';
 import { openChecked, type OpenedDatabase } from './open.ts';
 import { journalPage, mergePages, readPage } from './page.ts';
 import { decodePointer, pointedBytes } from './values/pointer.ts';
@@ -127,8 +133,12 @@ class LevelEngine implements Engine {
 
   getMany(keys: readonly Uint8Array[], snapshot?: EngineSnapshot): Promise<(Uint8Array | undefined)[]> {
     return this.#read(async () => {
+      if (keys.length === 0) {
+        return [];
+      }
+      const options = readOptions(snapshot);
       try {
-        return keys.length === 0 ? [] : await this.#values(keys, snapshot);
+        return await this.#values(keys, options);
       } catch (error) {
         throw readError(keys[0] as Uint8Array, error);
       }
@@ -137,11 +147,11 @@ class LevelEngine implements Engine {
 
   async #values(
     keys: readonly Uint8Array[],
-    snapshot: EngineSnapshot | undefined,
+    options: NativeReadOptions | undefined,
   ): Promise<(Uint8Array | undefined)[]> {
     const { journal } = this.#writer;
     const newer = keys.map((key) => journal?.read(key));
-    const sealed = await this.#database.getMany(keys, readOptions(snapshot));
+    const sealed = await this.#database.getMany(keys, options);
     const large: Promise<unknown>[] = [];
     keys.forEach((key, i) => {
       const stored = newer[i] ?? sealed[i];

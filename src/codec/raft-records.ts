@@ -8,6 +8,7 @@ import type { Peer, PeerRole, Region, RegionEpoch } from '../meta/region.ts';
 import type { Entry, EntryType } from '../raft/types.ts';
 import type { AdminCommand, Expectation, RaftCommand, SplitChild, WriteOp, WriteStamp } from './command.ts';
 import { toExpirySeconds } from './data-value.ts';
+import { decodePlainPuts, encodePlainPuts, KIND_WRITE, OP_PUT, VERSION, VERSION_TS } from './put-records.ts';
 import {
   RecordError,
   decodeRecord,
@@ -30,9 +31,8 @@ import type {
   StoreIdent,
 } from './store-record.ts';
 
-const VERSION = 1;
-/** Of records that know commit timestamps; those without any are written as before, for programs that know none. */
-const VERSION_TS = 2;
+export { encodeApplyState, encodeEntry, encodeRaftLocalState } from './put-records.ts';
+
 /** Of descriptors of regions that are recorded, or that somebody has rested, drained, reloaded or taken away. */
 const VERSION_STATES = 3;
 
@@ -216,12 +216,6 @@ export function decodeRegionLocalState(bytes: Uint8Array): RegionLocalState {
   };
 }
 
-export function encodeApplyState(state: ApplyState): Uint8Array {
-  const { appliedIndex, appliedTerm, commitIndex, commitTerm, truncatedIndex, truncatedTerm, maxTs } = state;
-  const fields = [appliedIndex, appliedTerm, commitIndex, commitTerm, truncatedIndex, truncatedTerm];
-  return maxTs === 0n ? encodeRecord(VERSION, fields) : encodeRecord(VERSION_TS, [...fields, maxTs]);
-}
-
 export function decodeApplyState(bytes: Uint8Array): ApplyState {
   const { fields: f } = decodeRecord(bytes, 'apply state', VERSION_TS, 6);
   return {
@@ -286,10 +280,6 @@ export function decodeFence(bytes: Uint8Array): Fence {
   };
 }
 
-export function encodeRaftLocalState(state: RaftLocalState): Uint8Array {
-  return encodeRecord(VERSION, [state.peerId, state.term, state.vote, state.commit, state.lastIndex]);
-}
-
 export function decodeRaftLocalState(bytes: Uint8Array): RaftLocalState {
   const { fields: f } = decodeRecord(bytes, 'raft state', VERSION, 5);
   return {
@@ -344,14 +334,11 @@ function unpackEntry(value: unknown): Entry {
   };
 }
 
-export const encodeEntry = (entry: Entry): Uint8Array => encodeRecord(VERSION, packEntry(entry));
-
 export const decodeEntry = (bytes: Uint8Array): Entry =>
   unpackEntry(decodeRecord(bytes, 'log entry', VERSION, 4).fields);
 
 // ------------------------------------------------------------------------------------------------ commands
 
-const OP_PUT = 0;
 const OP_DELETE = 1;
 const OP_DELETE_RANGE = 2;
 const OP_CAS = 3;
@@ -568,7 +555,6 @@ function unpackAdmin(value: unknown): AdminCommand {
   }
 }
 
-const KIND_WRITE = 0;
 const KIND_ADMIN = 1;
 /** Behind one byte each for the length of the record and its version. */
 const KIND_AT = 2;
@@ -580,6 +566,10 @@ export function encodeRaftCommand(command: RaftCommand): Uint8Array {
     assert(stamp !== undefined || !needsStamp(command.command), 'a merge of a stamped source is stamped itself');
     const fields = [KIND_ADMIN, epoch.confVer, epoch.version, packAdmin(command.command)];
     return encodeRecord(version, stamp === undefined ? fields : [...fields, stamp.nowMs]);
+  }
+  const plain = encodePlainPuts(command);
+  if (plain !== undefined) {
+    return plain;
   }
   const unit = stamp === undefined ? SECONDS : MILLISECONDS;
   const fields = [KIND_WRITE, epoch.confVer, epoch.version, command.ops.map((op) => packOp(op, unit))];
@@ -612,6 +602,10 @@ function unpackRequests(value: unknown, ops: number): readonly number[] {
  */
 export function decodeRaftCommand(bytes: Uint8Array, writesAsViews: boolean = false): RaftCommand {
   const asViews = writesAsViews && bytes[KIND_AT] === KIND_WRITE;
+  const plain = asViews ? decodePlainPuts(bytes) : undefined;
+  if (plain !== undefined) {
+    return plain;
+  }
   const { version, fields: f } = decodeRecord(bytes, 'command', VERSION_TS, 4, asViews);
   const epoch = unpackEpoch(f[1], f[2]);
   const isStamped = version >= VERSION_TS;

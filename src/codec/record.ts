@@ -1,5 +1,5 @@
 /**
- * The one place that packs what is stored or replicated. Records are fixed-position msgpack arrays whose first element
+ * Packs what is stored or replicated. Records are fixed-position msgpack arrays whose first element
  * is a format version; unknown trailing elements are ignored, so that newer stores may add fields. Bytes in a decoded
  * record are copies and may be kept, unless views are asked for.
  */

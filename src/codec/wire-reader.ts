@@ -20,6 +20,8 @@ const VIEW_BYTES_MIN: number = 64 * 1024;
 
 export class WireReader {
   readonly #buf: Uint8Array;
+  /** Asking a view for it is a call into the runtime. */
+  readonly #memory: ArrayBufferLike;
   readonly #end: number;
   #pos = 0;
   /** Upper 32 bits of the varint read last. */
@@ -34,6 +36,7 @@ export class WireReader {
 
   constructor(bytes: Uint8Array) {
     this.#buf = bytes;
+    this.#memory = bytes.buffer;
     this.#end = bytes.length;
   }
 
@@ -121,7 +124,7 @@ export class WireReader {
     const start = this.#pos;
     this.#pos = end;
     // Half the cost of subarray, which for Buffers runs through a subclass.
-    return end === start ? EMPTY_BYTES : new Uint8Array(this.#buf.buffer, this.#buf.byteOffset + start, end - start);
+    return end === start ? EMPTY_BYTES : new Uint8Array(this.#memory, this.#buf.byteOffset + start, end - start);
   }
 
   /** Bytes that keep at most as much again alive. Small ones share blocks with each other: allocating each costs more. */

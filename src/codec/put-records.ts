@@ -1,0 +1,91 @@
+/**
+ * The records that a plain put makes on every replica, written and read without lists in between. The bytes are those of
+ * `record.ts`, whose general packer takes a tenth of a store's time; `test/property/codec-put-records.test.ts` holds the two
+ * against each other.
+ */
+import type { Entry } from '../raft/types.ts';
+import type { WriteCommand, WriteOp } from './command.ts';
+import { FIELD_BYTES_MAX, PackReader, PackWriter } from './pack.ts';
+import type { ApplyState, RaftLocalState } from './store-record.ts';
+
+export const VERSION = 1;
+/** Of records that know commit timestamps; those without any are written as before, for programs that know none. */
+export const VERSION_TS = 2;
+export const KIND_WRITE = 0;
+export const OP_PUT = 0;
+
+const WRITE_FIELDS = 7;
+const PUT_FIELDS = 3;
+/** Room for all numbers of a record. */
+const NUMBERS_BYTES: number = 9 * FIELD_BYTES_MAX;
+/** Around a key and a value. */
+const PUT_BYTES = 12;
+
+type Put = Extract<WriteOp, { type: 'put' }>;
+
+const writer = new PackWriter();
+
+const isPlainPut = (op: WriteOp): op is Put => op.type === 'put' && op.expireAtMs === 0;
+
+export function encodeEntry({ type, term, index, data }: Entry): Uint8Array {
+  const w = writer.begin(NUMBERS_BYTES + data.length);
+  return w.list(5).number(VERSION).number(type).number(term).number(index).bytes(data).end();
+}
+
+export function encodeRaftLocalState({ peerId, term, vote, commit, lastIndex }: RaftLocalState): Uint8Array {
+  const w = writer.begin(NUMBERS_BYTES);
+  return w.list(6).number(VERSION).number(peerId).number(term).number(vote).number(commit).number(lastIndex).end();
+}
+
+export function encodeApplyState(state: ApplyState): Uint8Array {
+  const hasTs = state.maxTs !== 0n;
+  const w = writer.begin(NUMBERS_BYTES);
+  w.list(hasTs ? 8 : 7).number(hasTs ? VERSION_TS : VERSION);
+  w.number(state.appliedIndex).number(state.appliedTerm);
+  w.number(state.commitIndex).number(state.commitTerm);
+  w.number(state.truncatedIndex).number(state.truncatedTerm);
+  return (hasTs ? w.bigint(state.maxTs) : w).end();
+}
+
+/** Undefined for any other write. */
+export function encodePlainPuts({ epoch, ops, stamp }: WriteCommand): Uint8Array | undefined {
+  if (stamp === undefined || !ops.every(isPlainPut)) {
+    return undefined;
+  }
+  const { nowMs, requests } = stamp;
+  const bytes = ops.reduce((sum, { key, value }) => sum + PUT_BYTES + key.length + value.length, NUMBERS_BYTES);
+  const w = writer.begin(bytes + requests.length * FIELD_BYTES_MAX);
+  w.list(WRITE_FIELDS).number(VERSION_TS).number(KIND_WRITE).number(epoch.confVer).number(epoch.version);
+  w.list(ops.length);
+  for (const { key, value } of ops) {
+    w.list(PUT_FIELDS).number(OP_PUT).bytes(key).bytes(value);
+  }
+  w.number(nowMs);
+  if (requests.length === 1) {
+    return w.nil().end();
+  }
+  w.list(requests.length);
+  requests.forEach((count) => w.number(count));
+  return w.end();
+}
+
+/** Keys and values are views. Undefined for anything else, damaged bytes included. */
+export function decodePlainPuts(bytes: Uint8Array): WriteCommand | undefined {
+  const r = new PackReader(bytes);
+  if (r.list() !== WRITE_FIELDS || r.number() !== VERSION_TS || r.number() !== KIND_WRITE) {
+    return undefined;
+  }
+  const epoch = { confVer: r.number(), version: r.number() };
+  const ops: WriteOp[] = [];
+  for (let left = r.list(); left > 0; left--) {
+    if (r.list() !== PUT_FIELDS || r.number() !== OP_PUT) {
+      return undefined;
+    }
+    ops.push({ type: 'put', key: r.bytes(), value: r.bytes(), expireAtMs: 0 });
+  }
+  const nowMs = r.number();
+  const requests = r.takeNil() ? [ops.length] : r.numbers();
+  return r.isWhole && requests.reduce((sum, count) => sum + count, 0) === ops.length
+    ? { type: 'write', epoch, ops, stamp: { nowMs, requests } }
+    : undefined;
+}

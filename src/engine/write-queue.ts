@@ -1,6 +1,6 @@
 /**
- * The one ordered writer of an engine. Un-awaited calls to LevelDB may overtake each other, so every write goes
- * through this queue: exactly one synced physical batch is in flight, and whatever arrives meanwhile is appended to
+ * The ordered writer of a database or a journal. Un-awaited writes may overtake each other, so all go
+ * through such a queue: exactly one synced physical batch is in flight, and whatever arrives meanwhile is appended to
  * the next one (group commit). Any failure poisons the engine; nothing is ever tried again.
  *
  * ```text

@@ -51,6 +51,8 @@ export interface ScanOptions {
   readonly keysOnly?: boolean;
   /** Values have their lengths, but may hold zeros. Default false. */
   readonly lengthsOnly?: boolean;
+  /** User data for a client: the page may come from memory, and stay there. Its bytes must not be changed. Default false. */
+  readonly isCacheable?: boolean;
   readonly snapshot?: EngineSnapshot;
 }
 
@@ -80,6 +82,8 @@ export interface Engine {
   approximateSize(range: KeyRange): Promise<number>;
   /** Bytes of the values of a range that lie beside the database. Slow: it walks the range. */
   bytesBeside?(range: KeyRange): Promise<number>;
+  /** Reads all such values against their checksums, and yields the bytes of each step. @throws CorruptionError */
+  verifyBeside?(): AsyncIterable<number>;
   /**
    * Frees the disk of what was deleted or replaced in a key range. Writes are slower meanwhile: call it for small ranges.
    * False, with nothing done, while a snapshot is open that may still need it.

@@ -124,7 +124,7 @@ export class StorePart implements LivingStore {
   start(guard: DamageGuard): void {
     if (this.failure === undefined) {
       this.store.start();
-      guard.startScrub(this.#scrubbing.signal, (error) => this.#disk.failed(error.message, error));
+      guard.startScrub(this.engine, this.#scrubbing.signal, (error) => this.#disk.failed(error.message, error));
     }
   }
 

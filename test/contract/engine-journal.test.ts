@@ -63,6 +63,14 @@ async function expectContent(model: Map<string, string>, from = engine) {
   expect(keys.map((key) => fromUtf8(from.getSync(key) as Uint8Array))).toEqual(values);
 }
 
+async function verifiedBytes() {
+  let bytes = 0;
+  for await (const step of engine.verifyBeside?.() ?? []) {
+    bytes += step;
+  }
+  return bytes;
+}
+
 async function flip(name: string | undefined, at: number) {
   const bytes = await readFile(join(path, name as string));
   bytes[at] = (bytes[at] as number) ^ 1;
@@ -82,7 +90,8 @@ test('holds what a map holds: in the first format, over the change, and over res
       expect((await files('.values')).length > 0).toBe(round > 30);
       engine = await openBusyEngine(path);
     }
-    await written;
+    // Files come and go meanwhile.
+    await Promise.all([written, round % 5 === 0 && verifiedBytes()]);
     if (round % 10 === 0) {
       await expectContent(model);
     }
@@ -243,4 +252,17 @@ describe('large values', () => {
     }
     expect(await engine.get(userKey(1))).toEqual(large(1));
   });
+});
+
+test('damage to a large value that nobody reads is found, also to a replaced one', async () => {
+  engine = await createLevelEngineFactory({ patrolRestMs: Infinity }).open({ path, createIfMissing: true });
+  await engine.raiseFormat?.();
+  await write(userKey(1), large(1));
+  await write(userKey(1), large(2));
+  expect(await verifiedBytes()).toBe(10_000);
+  await flip((await files('.values'))[0], 100);
+  expect(await engine.get(userKey(1))).toEqual(large(2));
+  await expect(verifiedBytes()).rejects.toThrow(CorruptionError);
+  await truncate(join(path, (await files('.values'))[0] as string), 0);
+  await expect(verifiedBytes()).rejects.toThrow(CorruptionError);
 });

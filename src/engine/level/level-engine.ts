@@ -37,11 +37,16 @@ import {
   type NativeSnapshot,
 } from './native.ts';
 import { openChecked, type OpenedDatabase } from './open.ts';
-import { journalPage, mergePages, readPage } from './page.ts';
+import { journalPage, mergePages, type PageShape, readPage } from './page.ts';
+import { RowCache } from './row-cache.ts';
 import { decodePointer, pointedBytes } from './values/pointer.ts';
 import type { Generation, ValueReaders } from './values/readers.ts';
+import { verifyValues } from './values/verify.ts';
 import { BLOCK_CACHE_BYTES_DEFAULT, BLOCK_CACHE_BYTES_MAX } from '../settings.ts';
 
+/** Of the cache of blocks, on top of it. */
+const ROW_CACHE_SHARE = 1 / 4;
+const DATA_ROOM: KeyRange = dataRange(FULL_RANGE);
 const PAGE_BYTES_MAX = 1024 * 1024;
 /** Above every key: keys of users are compared with it only for size estimates. */
 const LAST_KEY: Uint8Array = new Uint8Array(64).fill(0xff);
@@ -53,12 +58,20 @@ export interface LevelEngineConfig extends FileSettings {
 
 class LevelSnapshot implements EngineSnapshot {
   readonly generation: Generation;
+  /** See {@link RowCache}. */
+  readonly mark: number;
   readonly #onClose: (snapshot: LevelSnapshot) => void;
   #native: NativeSnapshot | undefined;
 
-  constructor(native: NativeSnapshot, generation: Generation, onClose: (snapshot: LevelSnapshot) => void) {
+  constructor(
+    native: NativeSnapshot,
+    generation: Generation,
+    mark: number,
+    onClose: (snapshot: LevelSnapshot) => void,
+  ) {
     this.#native = native;
     this.generation = generation;
+    this.mark = mark;
     this.#onClose = onClose;
   }
 
@@ -91,14 +104,16 @@ class LevelEngine implements Engine {
   readonly #gate = new EngineGate();
   readonly #writer: LevelWriter;
   readonly #readers: ValueReaders;
+  readonly #rows: RowCache;
   readonly #snapshots = new Set<LevelSnapshot>();
   #running = 0;
   #onIdle: (() => void) | undefined;
   #closing: Promise<void> | undefined;
 
-  constructor(opened: OpenedDatabase, settings: FileSettings) {
+  constructor(opened: OpenedDatabase, settings: FileSettings, rows: RowCache) {
+    this.#rows = rows;
     this.#database = opened.database;
-    this.#writer = new LevelWriter(opened, this.#gate, settings);
+    this.#writer = new LevelWriter(opened, this.#gate, settings, rows);
     this.#readers = this.#writer.values.readers;
   }
 
@@ -176,31 +191,45 @@ class LevelEngine implements Engine {
         return { entries: [], more: false };
       }
       const shape = { limit, maxBytes, keysOnly, lengthsOnly, reverse };
-      const iterator = this.#database.iterator({
-        gte: range.start,
-        ...(range.end.length === 0 ? {} : { lt: range.end }),
-        reverse,
-        values: !keysOnly,
-        highWaterMarkBytes: Math.min(maxBytes, PAGE_BYTES_MAX),
-        fillCache: true,
-        ...readOptions(options.snapshot),
-      });
-      try {
-        const { journal } = this.#writer;
-        const newer = journal && journalPage(journal, journal.keysOf(range), shape);
-        const page = await readPage(iterator, shape, this.#writer.values);
-        return newer === undefined || newer.entries.length === 0 ? page : mergePages(newer, page, shape);
-      } catch (error) {
-        throw readError(range.start, error);
-      } finally {
-        await iterator.close();
+      const view = readOptions(options.snapshot);
+      if (options.isCacheable !== true || keysOnly || lengthsOnly || !rangeCovers(DATA_ROOM, range)) {
+        return this.#page(range, shape, view);
       }
+      const { mark } = options.snapshot instanceof LevelSnapshot ? options.snapshot : this.#rows;
+      let page = this.#rows.read(range, shape, mark);
+      if (page === undefined) {
+        page = await this.#page(range, shape, view);
+        this.#rows.keep(range, page, reverse, mark);
+      }
+      return page;
     }, options.snapshot);
+  }
+
+  async #page(range: KeyRange, shape: PageShape, view: NativeReadOptions | undefined): Promise<ScanPage> {
+    const iterator = this.#database.iterator({
+      gte: range.start,
+      ...(range.end.length === 0 ? {} : { lt: range.end }),
+      reverse: shape.reverse,
+      values: !shape.keysOnly,
+      highWaterMarkBytes: Math.min(shape.maxBytes, PAGE_BYTES_MAX),
+      fillCache: true,
+      ...view,
+    });
+    try {
+      const { journal } = this.#writer;
+      const newer = journal && journalPage(journal, journal.keysOf(range), shape);
+      const page = await readPage(iterator, shape, this.#writer.values);
+      return newer === undefined || newer.entries.length === 0 ? page : mergePages(newer, page, shape);
+    } catch (error) {
+      throw readError(range.start, error);
+    } finally {
+      await iterator.close();
+    }
   }
 
   snapshot(): EngineSnapshot {
     this.#gate.check();
-    const snapshot = new LevelSnapshot(this.#database.snapshot(), this.#readers.enter(), (closed) => {
+    const snapshot = new LevelSnapshot(this.#database.snapshot(), this.#readers.enter(), this.#rows.mark, (closed) => {
       this.#snapshots.delete(closed);
       this.#readers.leave(closed.generation);
     });
@@ -215,7 +244,7 @@ class LevelEngine implements Engine {
         return 0;
       }
       const { journal, values } = this.#writer;
-      const isWhole = rangeCovers(range, regionLocalRoom()) && rangeCovers(range, dataRange(FULL_RANGE));
+      const isWhole = rangeCovers(range, regionLocalRoom()) && rangeCovers(range, DATA_ROOM);
       const beside = isWhole ? (journal?.fileBytes ?? 0) + values.bytes : 0;
       return beside + (await this.#database.approximateSize(start, end.length === 0 ? LAST_KEY : end));
     });
@@ -223,6 +252,14 @@ class LevelEngine implements Engine {
 
   bytesBeside(range: KeyRange): Promise<number> {
     return this.#read(async () => (this.#writer.values.lengths.size === 0 ? 0 : pointedBytes(this.#database, range)));
+  }
+
+  async *verifyBeside(): AsyncGenerator<number> {
+    try {
+      yield* verifyValues({ database: this.#database, files: this.#writer.values }, (body) => this.#read(body));
+    } catch (error) {
+      throw readError(DATA_ROOM.start, error);
+    }
   }
 
   compact(range: KeyRange): Promise<boolean> {
@@ -317,7 +354,11 @@ export function createLevelEngineFactory(config: LevelEngineConfig = {}): Engine
   });
   return {
     async open(options: EngineOptions): Promise<Engine> {
-      return new LevelEngine(await openChecked(options, blockCacheBytes), config);
+      return new LevelEngine(
+        await openChecked(options, blockCacheBytes),
+        config,
+        new RowCache(blockCacheBytes * ROW_CACHE_SHARE),
+      );
     },
   };
 }

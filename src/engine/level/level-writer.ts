@@ -14,6 +14,7 @@ import { Lanes } from './lanes.ts';
 import { nativeErrorMessage } from './native.ts';
 import { type Exclusively, NumberedWrites } from './numbered-writes.ts';
 import { type OpenedDatabase, putFormat } from './open.ts';
+import type { RowCache } from './row-cache.ts';
 import { Patrol, PATROL_REST_MS } from './values/patrol.ts';
 import { LARGE_VALUE_BYTES, VALUE_FILE_BYTES, ValueFiles } from './values/value-files.ts';
 
@@ -32,6 +33,7 @@ export class LevelWriter {
   readonly #path: string;
   readonly #segmentBytes: number;
   readonly #gate: EngineGate;
+  readonly #rows: RowCache;
   readonly #batch: NumberedWrites;
   readonly #toDatabase: WriteQueue;
   readonly #toJournal: WriteQueue;
@@ -45,6 +47,7 @@ export class LevelWriter {
     { path, database, lastNumber, head, valueFiles }: OpenedDatabase,
     gate: EngineGate,
     settings: FileSettings,
+    rows: RowCache,
   ) {
     const { segmentBytes = SEGMENT_BYTES, valueFileBytes = VALUE_FILE_BYTES, patrolRestMs = PATROL_REST_MS } = settings;
     const syncs = new LatencyHistogram();
@@ -52,6 +55,7 @@ export class LevelWriter {
     this.#path = path;
     this.#segmentBytes = segmentBytes;
     this.#gate = gate;
+    this.#rows = rows;
     this.#batch = new NumberedWrites(database, lastNumber);
     this.#toDatabase = new WriteQueue(gate, () => this.#databaseGroup(), nowMs, syncs);
     this.#toJournal = new WriteQueue(gate, () => this.#journalGroup(), nowMs, syncs);
@@ -142,7 +146,10 @@ export class LevelWriter {
   }
 
   #databaseGroup(): WriteGroup {
-    return collecting((batches) => this.#commit(batches));
+    return collecting(async (batches) => {
+      await this.#commit(batches);
+      this.#rows.settle();
+    });
   }
 
   async #commit(batches: readonly EngineWriteBatch[]): Promise<void> {
@@ -153,7 +160,10 @@ export class LevelWriter {
       for (let i = 0; i < keys.length; i++) {
         const key = keys[i] as Uint8Array;
         const value = values[i];
-        hasData ||= isDataKey(key);
+        if (isDataKey(key)) {
+          hasData = true;
+          this.#rows.noteWrite(key);
+        }
         if (value !== undefined && value.length >= largeBytes && isDataKey(key)) {
           this.values.add(this.#batch, key, value);
         } else {

@@ -62,18 +62,18 @@ export class DamageGuard implements EngineFactory {
   }
 
   /** Of the database that was opened last, until the signal. */
-  startScrub(signal: AbortSignal, onDamage: (error: CorruptionError) => void): void {
+  startScrub(engine: Engine, signal: AbortSignal, onDamage: (error: CorruptionError) => void): void {
     const { env, config } = this.#options;
     const intervalMs = config.storage.scrubIntervalMs;
     if (intervalMs === 0) {
       return;
     }
     const directory = join(config.server.dataDir, DATABASE);
-    scrub({ clock: env.clock, directory, first: this.#unverified, intervalMs, signal }).then(
+    scrub({ clock: env.clock, directory, engine, first: this.#unverified, intervalMs, signal }).then(
       onDamage,
       (cause: unknown) => {
         if (!signal.aborted) {
-          env.log.warn({ cause }, 'the tables cannot be verified');
+          env.log.warn({ cause }, 'the files cannot be verified');
         }
       },
     );

@@ -1,7 +1,7 @@
-/** When tables are verified: the newest before their database is opened, and all of them slowly while it serves. */
+/** When files are verified: the newest tables before their database is opened, all tables and large values slowly while it serves. */
 import { MIB } from '../../base/units.ts';
 import { type Clock, sleep } from '../../env/clock.ts';
-import { CorruptionError, EngineOpenError } from '../../env/engine.ts';
+import { CorruptionError, type Engine, EngineOpenError } from '../../env/engine.ts';
 import { type Table, tablesOf } from '../../engine/level/tables/manifest.ts';
 import { damageOf, STEP_BYTES } from '../../engine/level/tables/verify.ts';
 
@@ -35,6 +35,7 @@ export async function verifyBeforeOpen(directory: string, bytesMax: number = Inf
 export interface ScrubOptions {
   readonly clock: Clock;
   readonly directory: string;
+  readonly engine: Pick<Engine, 'verifyBeside'>;
   /** Verified without waiting for the interval. */
   readonly first: readonly Table[];
   /** From the end of a pass to the start of the next. */
@@ -43,8 +44,10 @@ export interface ScrubOptions {
 }
 
 /** Goes on until it finds damage. @throws the reason of the signal */
-export async function scrub({ clock, directory, first, intervalMs, signal }: ScrubOptions): Promise<CorruptionError> {
-  const pause = (): Promise<void> => sleep(clock, (1000 * STEP_BYTES) / SCRUB_BYTES_PER_SECOND, 'scrub-step', signal);
+export async function scrub(options: ScrubOptions): Promise<CorruptionError> {
+  const { clock, directory, engine, first, intervalMs, signal } = options;
+  const pause = (bytes: number = STEP_BYTES): Promise<void> =>
+    sleep(clock, (1000 * bytes) / SCRUB_BYTES_PER_SECOND, 'scrub-step', signal);
   for (let tables = first; ; tables = await tablesOf(directory)) {
     for (const table of tables) {
       await pause();
@@ -53,6 +56,17 @@ export async function scrub({ clock, directory, first, intervalMs, signal }: Scr
         signal.throwIfAborted();
         return new CorruptionError(damage, {});
       }
+    }
+    try {
+      for await (const bytes of engine.verifyBeside?.() ?? []) {
+        await pause(bytes);
+      }
+    } catch (error) {
+      signal.throwIfAborted();
+      if (error instanceof CorruptionError) {
+        return error;
+      }
+      throw error;
     }
     await sleep(clock, intervalMs, 'scrub', signal);
   }

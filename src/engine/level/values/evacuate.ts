@@ -28,7 +28,7 @@ export interface Contents {
   readonly bytes: number;
 }
 
-export async function contentsOf({ database }: ValueContext, file: number): Promise<Contents> {
+export async function contentsOf({ database }: Pick<ValueContext, 'database'>, file: number): Promise<Contents> {
   const records = await readOwnRecords(database, ownKey('value-list', file));
   const values: Listed[] = [];
   let bytes = 0;
@@ -42,6 +42,19 @@ export async function contentsOf({ database }: ValueContext, file: number): Prom
     }
   }
   return { lists: records.map(({ key }) => key), values, bytes };
+}
+
+export function* inSteps(values: readonly Listed[], stepBytes: number): Generator<Listed[]> {
+  let from = 0;
+  let bytes = 0;
+  for (const [i, { length }] of values.entries()) {
+    bytes += length;
+    if (bytes >= stepBytes || i === values.length - 1) {
+      yield values.slice(from, i + 1);
+      from = i + 1;
+      bytes = 0;
+    }
+  }
 }
 
 async function living<T extends Listed>({ database }: ValueContext, values: readonly T[]): Promise<T[]> {
@@ -87,16 +100,8 @@ export async function evacuate(ctx: ValueContext, file: number): Promise<void> {
   if (bytes !== files.lengths.get(file)) {
     throw corruption(ownKey('value-list', file), 'a list of large values is missing');
   }
-  const live = await living(ctx, values);
-  let from = 0;
-  let stepBytes = 0;
-  for (const [i, { length }] of live.entries()) {
-    stepBytes += length;
-    if (stepBytes >= STEP_BYTES || i === live.length - 1) {
-      await move(ctx, live.slice(from, i + 1));
-      from = i + 1;
-      stepBytes = 0;
-    }
+  for (const step of inSteps(await living(ctx, values), STEP_BYTES)) {
+    await move(ctx, step);
   }
   await exclusively((batch) => files.drop(batch, file, lists));
 }

@@ -1,0 +1,19 @@
+/** Reads the files of large values against their checksums. Dead values count, too: they tell of the same disk. */
+import { MIB } from '../../../base/units.ts';
+import { unseal } from '../../checksum.ts';
+import { contentsOf, inSteps, type ValueContext } from './evacuate.ts';
+
+/** Runs a read in such a way that no file goes meanwhile. */
+export type Reading = <T>(body: () => Promise<T>) => Promise<T>;
+
+/** Newest first. Yields the bytes of each step, and holds nothing between steps. */
+export async function* verifyValues(ctx: Omit<ValueContext, 'exclusively'>, reading: Reading): AsyncGenerator<number> {
+  const { lengths, readers } = ctx.files;
+  for (const file of [...lengths.keys()].toReversed()) {
+    const { values } = await reading(() => contentsOf(ctx, file));
+    for (const step of inSteps(values, MIB)) {
+      const sealed = await reading(async () => (lengths.has(file) ? readers.readMany(step) : []));
+      yield sealed.reduce((sum, bytes, i) => sum + unseal(step[i]?.key as Uint8Array, bytes).length, 0);
+    }
+  }
+}

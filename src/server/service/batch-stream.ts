@@ -1,8 +1,8 @@
 /**
  * tikvpb.Tikv/BatchCommands: many independent commands a message, answered in any order. Everything that completes in
- * one turn of the event loop leaves in one message.
+ * one turn of the event loop leaves together.
  */
-import { MIB } from '../../base/units.ts';
+import { KIB, MIB } from '../../base/units.ts';
 import { decodeBatchRequest, encodeBatchResponse } from '../../codec/batch-commands.ts';
 import type { Clock } from '../../env/clock.ts';
 import { type ByteStream, RpcStatus } from '../../env/net.ts';
@@ -19,6 +19,8 @@ import { refuseTransactional } from './transactional-calls.ts';
 
 /** Commands per reply message, as TiKV does. */
 export const REPLIES_PER_MESSAGE_MAX = 128;
+/** A message ends behind the reply that reaches this: the client reads while the next is made, and memory is used again. */
+const MESSAGE_BYTES_TARGET: number = 96 * KIB;
 /** Commands of one stream that are not answered yet; more break the stream, whose client does not keep to any limit. */
 const UNANSWERED_MAX = 131_072;
 /** A client that does not read its replies is cut off at this many waiting bytes. */
@@ -197,7 +199,7 @@ export class BatchCommandsStream {
     let at = 0;
     const { length } = this.#ids;
     while (at < length && !this.#isBlocked) {
-      const to = Math.min(at + REPLIES_PER_MESSAGE_MAX, length);
+      const to = this.#endOfMessage(at);
       const isAll = at === 0 && to === length;
       const message = encodeBatchResponse({
         responses: isAll ? this.#replies : this.#replies.slice(at, to),
@@ -211,6 +213,15 @@ export class BatchCommandsStream {
     this.#ids = at === length ? [] : this.#ids.slice(at);
     this.#replies = at === length ? [] : this.#replies.slice(at);
     this.#endIfDone();
+  }
+
+  #endOfMessage(from: number): number {
+    const last = Math.min(from + REPLIES_PER_MESSAGE_MAX, this.#replies.length);
+    let to = from;
+    for (let bytes = 0; to < last && bytes < MESSAGE_BYTES_TARGET; to++) {
+      bytes += sizeOf((this.#replies[to] as BatchCommandsResponse_Response).cmd);
+    }
+    return to;
   }
 
   #endIfDone(): void {

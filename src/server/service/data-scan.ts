@@ -278,13 +278,20 @@ class DataScan {
 
   async #read(
     range: KeyRange,
-    { reverse, keysOnly }: ScanRequest,
+    { reverse, keysOnly, limit: wanted }: ScanRequest,
     limit: number,
     time: ReadTime,
     snapshot: EngineSnapshot,
   ): Promise<PageRead> {
     const { engine } = this.#call.kv;
-    const page = await engine.scan({ range: dataRange(range), reverse, limit, maxBytes: PAGE_BYTES, snapshot });
+    const page = await engine.scan({
+      range: dataRange(range),
+      reverse,
+      limit,
+      maxBytes: PAGE_BYTES,
+      isCacheable: wanted !== 0,
+      snapshot,
+    });
     const entries: Entry[] = [];
     let bytes = 0;
     let last: Uint8Array | undefined;

@@ -110,9 +110,9 @@ async function pairsOf(works: readonly ScanWork[], view: ScanView): Promise<KvPa
     let rest: KeyRange | undefined = isEmptyRange(range) ? undefined : range;
     while (rest !== undefined && pairs.length < until) {
       const page = await view.page(rest, reverse, until - pairs.length);
-      for (const { key, value } of page.pairs) {
-        pairs.push({ key, value: keyOnly ? EMPTY_BYTES : value });
-        bytes += key.length + (keyOnly ? 0 : value.length);
+      for (const pair of page.pairs) {
+        pairs.push(keyOnly ? { key: pair.key, value: EMPTY_BYTES } : pair);
+        bytes += pair.key.length + (keyOnly ? 0 : pair.value.length);
       }
       if (bytes > SCAN_REPLY_BYTES_MAX) {
         throw new RequestRefused(`the scan has more than ${SCAN_REPLY_BYTES_MAX} bytes of pairs; use a smaller limit`);

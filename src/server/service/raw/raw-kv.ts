@@ -11,7 +11,7 @@ export class RawKv implements RawCalls {
   readonly #store: RawStore;
 
   constructor(options: KvOptions) {
-    const { engine, backend } = options;
+    const { clock, engine, backend } = options;
     const access = new RegionAccess(options);
     const times = new TimesToLive(options);
     this.#store = {
@@ -20,7 +20,7 @@ export class RawKv implements RawCalls {
       backend,
       times,
       reads: new ReadBatcher(engine),
-      views: new ScanViews({ engine, access, times }),
+      views: new ScanViews({ clock, engine, access, times }),
       feedbacks: new HealthFeedbacks(),
     };
   }

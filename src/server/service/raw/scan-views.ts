@@ -4,6 +4,7 @@ import { isEmptyRange, type KeyRange } from '../../../base/key-range.ts';
 import { MIB } from '../../../base/units.ts';
 import { toWireRegionError } from '../../../codec/error-wire.ts';
 import { dataRange, userKeyOf } from '../../../engine/keyspace.ts';
+import type { Clock } from '../../../env/clock.ts';
 import type { Engine, EngineSnapshot } from '../../../env/engine.ts';
 import type { Context } from '../../../gen/kvrpcpb.ts';
 import { type CallInfo, type Ended, type Fail, type RegionAccess } from '../region-access.ts';
@@ -12,6 +13,8 @@ import type { TimesToLive } from './times-to-live.ts';
 
 /** Scans, checksums and batch scans that read at a time; each holds a view of the engine. */
 export const SCANS_RUNNING_MAX = 512;
+/** Begun in one turn of the event loop: the first answers leave early, and Raft's messages get in between. */
+const SCANS_PER_TURN = 8;
 /** Pairs and bytes of one engine page; bounds the work between two turns of the event loop. */
 const SCAN_PAGE_PAIRS = 1024;
 const SCAN_PAGE_BYTES: number = 1 * MIB;
@@ -30,6 +33,7 @@ interface ScanPage {
 }
 
 export interface ScanViewsOptions {
+  readonly clock: Clock;
   readonly engine: Engine;
   readonly access: RegionAccess;
   readonly times: TimesToLive;
@@ -37,6 +41,8 @@ export interface ScanViewsOptions {
 
 export class ScanViews {
   readonly #options: ScanViewsOptions;
+  /** Have their views, and wait for a later turn of the event loop. */
+  readonly #waiting: (() => void)[] = [];
   #scansRunning = 0;
 
   constructor(options: ScanViewsOptions) {
@@ -69,20 +75,41 @@ export class ScanViews {
       this.#scansRunning--;
       snapshot.close();
     };
-    work(new ScanView(engine, snapshot, times, (values) => access.ended(context, call, values))).then(
-      (result) => {
-        release();
-        done(result);
-      },
-      (failure: unknown) => {
-        release();
-        if (failure instanceof RequestRefused) {
-          fail(undefined, failure.message);
-        } else {
-          fail(access.readFailure(failure), '');
-        }
-      },
+    this.#inTurn(
+      () =>
+        void work(new ScanView(engine, snapshot, times, (values) => access.ended(context, call, values))).then(
+          (result) => {
+            release();
+            done(result);
+          },
+          (failure: unknown) => {
+            release();
+            if (failure instanceof RequestRefused) {
+              fail(undefined, failure.message);
+            } else {
+              fail(access.readFailure(failure), '');
+            }
+          },
+        ),
     );
+  }
+
+  #inTurn(begin: () => void): void {
+    if (this.#scansRunning <= SCANS_PER_TURN) {
+      begin();
+    } else if (this.#waiting.push(begin) === 1) {
+      this.#awaitTurn();
+    }
+  }
+
+  #awaitTurn(): void {
+    this.#options.clock.defer(() => {
+      const due = this.#waiting.splice(0, SCANS_PER_TURN);
+      if (this.#waiting.length > 0) {
+        this.#awaitTurn();
+      }
+      due.forEach((begin) => begin());
+    }, 'scan-turn');
   }
 }
 
@@ -112,6 +139,8 @@ export class ScanView {
       reverse,
       limit: Math.min(SCAN_PAGE_PAIRS, pairsMax),
       maxBytes: SCAN_PAGE_BYTES,
+      // Neither the question whether a key exists, nor a checksum, which is to tell of the disk.
+      isCacheable: pairsMax > 1 && Number.isFinite(pairsMax),
       snapshot: this.#snapshot,
     });
     const pairs: StoredPair[] = [];

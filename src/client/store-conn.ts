@@ -431,7 +431,7 @@ export class StoreConn {
     if (this.#stream !== undefined) {
       return this.#stream;
     }
-    const stream = channel.stream(BATCH_METHOD);
+    const stream = channel.stream(BATCH_METHOD, { isDirect: true });
     this.#stream = stream;
     stream.onMessage = (message) => {
       if (this.#stream === stream) {

@@ -145,9 +145,13 @@ export class GrpcChannel implements Channel {
     this.#isOutdated = true;
   }
 
+  get #isConnected(): boolean {
+    return this.#client.getChannel().getConnectivityState(false) === connectivityState.READY;
+  }
+
   /** gRPC keeps the certificates of a client for all its connections, so a new connection needs a new client. */
   #renewIfDisconnected(): void {
-    if (this.#isOutdated && this.#client.getChannel().getConnectivityState(false) !== connectivityState.READY) {
+    if (this.#isOutdated && !this.#isConnected) {
       const outdated = this.#client;
       this.#client = this.#createClient();
       outdated.close();
@@ -299,6 +303,7 @@ export class GrpcChannel implements Channel {
       opening: { method, metadata },
       options: this.#options,
       overGrpc: () => this.stream(method, { metadata }),
+      isGrpcConnected: () => !this.#isClosed && this.#isConnected,
       onOver: () => this.#direct.delete(call),
     });
     this.#direct.add(call);

@@ -86,6 +86,16 @@ test('an end that only speaks HTTP gets each message once, over gRPC', async () 
   expect(firsts).toEqual([Kind.OPEN, 'P'.charCodeAt(0)]);
 });
 
+test('so does one that answers over gRPC and says nothing to anything else', async () => {
+  const { address } = await serve(echo, {}, (first) => first[0] !== Kind.OPEN);
+  const channel = netOf().dial(address);
+  const greeting = (isDirect: boolean) =>
+    new Promise<Uint8Array>(
+      (resolve) => (channel.stream(METHOD, { isDirect, metadata: { who: 'me' } }).onMessage = resolve),
+    );
+  expect([await greeting(false), await greeting(true)].map(fromUtf8)).toEqual(['me', 'me']);
+});
+
 test('refusals arrive with their words', async () => {
   const { address } = await serve(() => {
     throw new RpcError(RpcStatus.FAILED_PRECONDITION, 'another cluster');

@@ -14,6 +14,8 @@ import { Kind } from './frames.ts';
 import type { Opening } from './serve.ts';
 
 const PORT_MAX = 65_535;
+/** For a proxy that neither accepts nor refuses. */
+const ACCEPT_MS_MAX = 2_000;
 const ignore = (): void => undefined;
 
 /** gRPC takes more forms of addresses than a socket does. */
@@ -35,6 +37,7 @@ export interface DirectCallOptions {
   readonly opening: Opening;
   readonly options: ResolvedGrpcNetOptions;
   readonly overGrpc: () => ByteStream;
+  readonly isGrpcConnected: () => boolean;
   readonly onOver: () => void;
 }
 
@@ -50,7 +53,7 @@ export class DirectCall implements ByteStream {
   #hasEnded = false;
   #mayFallBack = false;
 
-  constructor({ address, opening, options, overGrpc, onOver }: DirectCallOptions) {
+  constructor({ address, opening, options, overGrpc, isGrpcConnected, onOver }: DirectCallOptions) {
     const socket = socketTo(address, options);
     const direct = new DirectStream(socket, 'caller', options);
     const liveness = new Liveness({
@@ -60,11 +63,19 @@ export class DirectCall implements ByteStream {
       onDead: (ms) => this.cancel(RpcStatus.UNAVAILABLE, `${address} has not answered for ${Math.round(ms / 1000)} s`),
       nowMs: () => performance.now(),
     });
+    const patience = setTimeout(() => {
+      if (this.#early !== undefined && isGrpcConnected()) {
+        socket.destroy();
+      }
+    }, ACCEPT_MS_MAX).unref();
     this.#onOver = onOver;
     this.#stream = direct;
     liveness.watch();
     socket.on('data', () => liveness.heard());
-    socket.once('close', () => liveness.rest());
+    socket.once('close', () => {
+      liveness.rest();
+      clearTimeout(patience);
+    });
     socket.once('connect', () => (this.#mayFallBack = true));
     direct.onOpen = () => this.#use(direct);
     direct.onEnd = (end) => (this.#mayFallBack ? this.#use(overGrpc()) : this.#finish(end));

@@ -102,7 +102,7 @@ export type CommandType = Command['type'];
 
 export type Entry = readonly [key: Uint8Array, value: Uint8Array];
 
-/** A store's answer to one command. Bytes are owned by the receiver. */
+/** A store's answer to one command. Bytes are owned by the receiver; those of a `scan` are views of the message. */
 export type Reply =
   | { readonly type: 'refused'; readonly error: RegionError }
   /** The store will not run the command wherever it is sent. */

@@ -126,6 +126,11 @@ export interface ScanOptions<K> extends ReadOptions {
   /** Go on behind this key, the last one an earlier scan returned. */
   readonly resume?: Input<K>;
   /**
+   * False is faster: the bytes of keys and values are views of the received message, and any that is kept keeps all of it in
+   * memory. Default true.
+   */
+  readonly copy?: boolean;
+  /**
    * Called for each entry that the codecs cannot read, which the scan then leaves out. Without it such an entry ends the
    * scan with a CodecError.
    */

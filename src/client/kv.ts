@@ -92,6 +92,7 @@ const SCAN_OPTIONS = [
   'resume',
   'details',
   'onBadEntry',
+  'copy',
 ] as const;
 const WATCH_OPTIONS = [...CALL_OPTIONS, 'from', 'initial', 'previous', 'read'] as const;
 const CLOSE_OPTIONS = ['drainMs'] as const;
@@ -378,6 +379,7 @@ export class Braid<K = Uint8Array, V = Uint8Array> implements AsyncDisposable {
       reverse,
       keysOnly,
       hasDetails: options.details === true,
+      copies: options.copy !== false,
       limit: options.limit === 0 ? 0 : requireCount(options.limit, 'limit'),
       pageSize: requireCount(options.pageSize, 'pageSize', SCAN_PAGE_MAX) ?? SCAN_PAGE_DEFAULT,
       limits: () => this.#limits(options, 'scan', SCAN_OPTIONS),

@@ -5,7 +5,7 @@
  * store checked it by epoch. So whatever splits or merges meanwhile, a key that was there all the time is returned
  * once, in order.
  */
-import { compareBytes, keyAfter } from '../base/bytes.ts';
+import { compareBytes, copyBytes, keyAfter } from '../base/bytes.ts';
 import { type KeyRange, compareEnds, isEmptyRange } from '../base/key-range.ts';
 import type { CallLimits } from './call.ts';
 import type { Entry, StoredEntry } from './command.ts';
@@ -24,6 +24,8 @@ export interface ScanPlan<T> {
   readonly keysOnly: boolean;
   /** Entries come with revision and expiry. */
   readonly hasDetails: boolean;
+  /** Every key and value gets memory of its own. */
+  readonly copies: boolean;
   /** Entries in all; undefined = all there are. */
   readonly limit: number | undefined;
   readonly pageSize: number;
@@ -77,7 +79,7 @@ export class Scan<T extends { readonly key: K }, K> implements AsyncIterable<T> 
 
   /** Pages as they come from the stores: at most `pageSize` entries, never over a region's border; none is empty. */
   async *pages(): AsyncGenerator<ScanPage<T, K>, void, undefined> {
-    const { reverse, limit } = this.#plan;
+    const { core, reverse, limit, copies } = this.#plan;
     let left = limit ?? Infinity;
     let ask = this.#plan.pageSize;
     const range = this.#plan.range;
@@ -93,7 +95,11 @@ export class Scan<T extends { readonly key: K }, K> implements AsyncIterable<T> 
       next = page.rest === undefined || left <= 0 ? undefined : this.#page(page.rest, Math.min(ask, left), page.cursor);
       // A page that is read ahead and then not wanted must not become an unhandled rejection.
       next?.catch(() => {});
-      const entries = this.#decode(page.entries);
+      if (next !== undefined) {
+        // Its request leaves at the end of this turn; then the store works while this page is read.
+        await new Promise<void>((resolve) => core.env.clock.defer(resolve, 'client-scan'));
+      }
+      const entries = this.#decode(copies ? page.entries.map(copied) : page.entries);
       if (entries.length > 0) {
         yield { entries, resume: page.rest === undefined ? undefined : (entries.at(-1) as T).key };
       }
@@ -169,6 +175,10 @@ export class Scan<T extends { readonly key: K }, K> implements AsyncIterable<T> 
     }
   }
 }
+
+/** Entries with details have been copied on their way. */
+const copied = (entry: ScannedEntry): ScannedEntry =>
+  entry[2] === undefined ? [copyBytes(entry[0]), copyBytes(entry[1])] : entry;
 
 function restAbove(
   range: KeyRange,

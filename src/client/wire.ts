@@ -1,6 +1,6 @@
 /**
  * The SDK's end of the store protocol: commands to request messages, replies back. Owns the rule that bytes handed to
- * users never pin a whole received message.
+ * users never pin a whole received message; scans see to that themselves.
  */
 import { EMPTY_BYTES } from '../base/bytes.ts';
 import { intersectRanges } from '../base/key-range.ts';
@@ -167,9 +167,12 @@ function replyOf(cmd: BatchReply | undefined, messageBytes: number): Reply {
       return refusal(regionError, error) ?? { type: 'value', value: notFound ? undefined : owned(value, messageBytes) };
     }
     case 'RawBatchGet':
-      return refusal(cmd.value.regionError, '') ?? entriesReply(cmd.value.pairs, messageBytes);
+      return (
+        refusal(cmd.value.regionError, '') ??
+        entriesReply(cmd.value.pairs, ({ key, value }) => [owned(key, messageBytes), owned(value, messageBytes)])
+      );
     case 'RawScan':
-      return refusal(cmd.value.regionError, '') ?? entriesReply(cmd.value.kvs, messageBytes);
+      return refusal(cmd.value.regionError, '') ?? entriesReply(cmd.value.kvs, ({ key, value }) => [key, value]);
     case 'RawPut':
     case 'RawBatchPut':
     case 'RawDelete':
@@ -187,15 +190,12 @@ interface WirePair {
   readonly error?: { readonly retryable: string; readonly abort: string } | undefined;
 }
 
-function entriesReply(pairs: readonly WirePair[], messageBytes: number): Reply {
+function entriesReply(pairs: readonly WirePair[], entryOf: (pair: WirePair) => Entry): Reply {
   const failed = pairs.find((pair) => pair.error !== undefined)?.error;
   if (failed !== undefined) {
     return { type: 'failed', message: failed.abort === '' ? failed.retryable : failed.abort };
   }
-  return {
-    type: 'entries',
-    entries: pairs.map(({ key, value }): Entry => [owned(key, messageBytes), owned(value, messageBytes)]),
-  };
+  return { type: 'entries', entries: pairs.map(entryOf) };
 }
 
 export function refusal(regionError: WireError | undefined, error: string): Reply | undefined {

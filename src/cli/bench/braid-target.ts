@@ -21,7 +21,7 @@ export class BraidTarget implements BenchTarget {
 
   async scan(start: Uint8Array, end: Uint8Array, limit: number): Promise<number> {
     let found = 0;
-    for await (const page of this.#db.scan(range(start, end), { limit, pageSize: limit }).pages()) {
+    for await (const page of this.#db.scan(range(start, end), { limit, pageSize: limit, copy: false }).pages()) {
       found += page.entries.length;
     }
     return found;

@@ -30,6 +30,15 @@ describe('forward scans', () => {
     expect(text(entries[7]?.value as Uint8Array)).toBe('v7');
   });
 
+  test.each([undefined, false])('keys and values have memory of their own unless copy is false: %s', async (copy) => {
+    const cluster = filled(3);
+    const db = await open(cluster);
+    const entries = await cluster.clock.drive(db.scan(all(), copy === undefined ? {} : { copy }).toArray());
+    const parts = entries.flatMap(({ key, value }) => [key, value]);
+    expect(parts.map(text)).toEqual(['k0000', 'v0', 'k0001', 'v1', 'k0002', 'v2']);
+    expect(parts.filter((part) => part.buffer.byteLength === part.length)).toHaveLength(copy === false ? 0 : 6);
+  });
+
   test('a page with more than a store puts into one answer is asked for in smaller ones', async () => {
     const cluster = filled(600);
     const raftEntryTooLarge = { regionId: 1, entrySize: 1 };

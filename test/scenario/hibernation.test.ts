@@ -187,6 +187,28 @@ describe('regions that nap behind a write', () => {
     },
   );
 
+  scenario(
+    'are measured and cut their logs, although they are never idle',
+    {
+      ...SLEEPY,
+      isExact: true,
+      config: { ...SLEEPY.config, logGcThreshold: 30, regionSplitSizeBytes: 80_000, regionMaxSizeBytes: 100_000 },
+    },
+    async (s) => {
+      await napping(s);
+      const putSlowly = async (times: number, value: string) => {
+        for (let i = 0; i < times; i++) {
+          await s.put(`c${i}`, value);
+          await s.cluster.advance(400);
+        }
+      };
+      await putSlowly(40, 'v');
+      expect(s.status(3, 1)?.firstIndex).toBeGreaterThan(30);
+      await putSlowly(40, 'v'.repeat(4000));
+      expect(s.cluster.store(1).status().length).toBeGreaterThan(1);
+    },
+  );
+
   scenario('show it to whoever reads at a follower', { ...SLEEPY, isExact: true }, async (s) => {
     await napping(s);
     expect(await s.answer(s.askRead(2, s.region(1), 'b', true))).toBe('ok');

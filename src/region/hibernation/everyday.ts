@@ -25,3 +25,11 @@ export function isEveryday(msg: ReplicaMsg): boolean {
       return isPlainlyApplied(msg);
   }
 }
+
+/** What such a leader sends. An entry that is no plain write shows when it is applied. */
+export function isFollowing(msg: ReplicaMsg): boolean {
+  const body = msg.type === 'peer-message' ? msg.message.body : undefined;
+  return body?.type === 'raft'
+    ? body.message.type === MsgType.App || body.message.type === MsgType.Heartbeat
+    : body?.type === 'sleep';
+}

@@ -26,7 +26,7 @@ import type { ReplicaMsg } from '../messages.ts';
 import type { Replica } from '../replica.ts';
 import { mustReportAsleep } from '../report/heartbeat.ts';
 import { sleepTicksMax } from './pulses.ts';
-import { isEveryday, isPlainlyApplied } from './everyday.ts';
+import { isEveryday, isFollowing, isPlainlyApplied } from './everyday.ts';
 import { hibernationOf } from './state.ts';
 import { hasHistoryWork } from '../changes/due.ts';
 
@@ -36,10 +36,14 @@ const HIBERNATION_LEVEL = 3;
 const NAP_LEVEL = 4;
 /** In election timeouts. So long followers may lack the data of the last write, unless somebody asks them. */
 const NAP_TIMEOUTS = 5;
+/** With more regions each is written more seldom, and naps are longer: most are to end by a write, which costs no heartbeat. */
+const REGIONS_PER_NAP_TIMEOUT = 250;
 /** The first heartbeat of an idle leader tells what is committed, the answers to the second what is applied. */
 const IDLE_HEARTBEATS = 2;
 /** Deletions are noticed by the second look at the size that finds no new ones. */
 const LOOKS_AFTER_WORK = 3;
+/** Of the limits of a region and of its log. */
+const LITTLE_SHARE = 1 / 16;
 
 /** Before any mail is handled: everything but routine ends the sleep. */
 export function stir(replica: Replica, msg: ReplicaMsg): void {
@@ -49,6 +53,9 @@ export function stir(replica: Replica, msg: ReplicaMsg): void {
   }
   if (!isEveryday(msg)) {
     state.everydayTicks = 0;
+  }
+  if (!isEveryday(msg) && !isFollowing(msg)) {
+    state.unchangedTicks = 0;
   }
   switch (msg.type) {
     case 'raft-tick':
@@ -96,9 +103,7 @@ function stirByPeer(replica: Replica, { from, body }: PeerMessage): void {
 }
 
 export function wake(replica: Replica, isByLeader: boolean = false): void {
-  const state = hibernationOf(replica);
-  state.idleTicks = 0;
-  state.unchangedTicks = 0;
+  hibernationOf(replica).idleTicks = 0;
   openEyes(replica, isByLeader);
 }
 
@@ -151,13 +156,27 @@ export function sleepsThrough(replica: Replica, ticks: number): boolean {
 
 /** Whether periodic work would find nothing to do. It looks again at the end of every sleep. */
 export function needsNoLook(replica: Replica): boolean {
-  const { isAsleep, unchangedTicks } = hibernationOf(replica);
+  const { isAsleep, idleTicks, unchangedTicks } = hibernationOf(replica);
   const { tickMs, splitCheckMs, maintenanceTickMs } = replica.ctx.config;
-  if (!isAsleep || unchangedTicks * tickMs < LOOKS_AFTER_WORK * Math.max(splitCheckMs, maintenanceTickMs)) {
+  const ticks = (LOOKS_AFTER_WORK * Math.max(splitCheckMs, maintenanceTickMs)) / tickMs;
+  if (!isAsleep || (idleTicks < ticks && (unchangedTicks < ticks || !hasGrownLittle(replica)))) {
     return false;
   }
   const { region } = replica;
   return !replica.isLeader || (!hasHistoryWork(replica) && maintenanceOf(region).mode === 'available');
+}
+
+/** Neither a measurement nor a cut of the log is near. */
+function hasGrownLittle({ size, storage, isLeader, ctx: { config } }: Replica): boolean {
+  const bytesMax = Math.min(config.regionSplitSizeBytes, config.logGcSizeLimitBytes) * LITTLE_SHARE;
+  if (size.hasShrunk || !isLeader) {
+    return !size.hasShrunk && size.written < config.regionSplitSizeBytes;
+  }
+  return (
+    size.bytes > 0 &&
+    Math.max(size.written, storage.logSize.bytes) < bytesMax &&
+    storage.lastIndex() - storage.firstIndex() < Math.min(config.logGcThreshold, config.logGcCountLimit)
+  );
 }
 
 /** Whether a sleeper that needed no look has something to do by now. */
@@ -204,7 +223,8 @@ function tryToSleep(replica: Replica, ticks: number): boolean {
   }
   replica.broadcast({ type: 'sleep', term: node.term, index: node.lastIndex, life: pulses.life });
   // Before its followers, and not together with the other regions.
-  const longest = Math.min(sleepTicksMax(config), naps ? NAP_TIMEOUTS * config.electionTicks : Infinity);
+  const timeouts = Math.max(NAP_TIMEOUTS, ctx.meta.regions.size / REGIONS_PER_NAP_TIMEOUT);
+  const longest = Math.min(sleepTicksMax(config), naps ? timeouts * config.electionTicks : Infinity);
   fallAsleep(replica, Math.ceil(longest * (0.5 + 0.4 * ctx.rng.float())));
   state.sleptAtIndex = node.lastIndex;
   state.graceTicks = naps ? config.heartbeatTicks : 0;

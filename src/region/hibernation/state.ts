@@ -12,7 +12,7 @@ export class Hibernation implements HibernationView {
   ticksLeft = 0;
   /** Ticks since anything but heartbeats and periodic work happened. */
   idleTicks = 0;
-  /** Ticks since anything happened that may have left something to do for periodic work. */
+  /** Ticks since anything but plain writes happened that may have left something to do for periodic work. */
   unchangedTicks = 0;
   /** Ticks that the Raft core was not told of. */
   sleptTicks = 0;

@@ -29,6 +29,10 @@ export class DeletionWatch {
     return deleted > 0 && deleted >= SHARE * (isQuiet ? keys : keys + this.#onDisk);
   }
 
+  isNear(keys: number): boolean {
+    return this.#sinceMeasured > 0 && this.#sinceMeasured >= SHARE * keys;
+  }
+
   measured(): void {
     this.#sinceMeasured = 0;
     this.#seen = 0;

@@ -28,6 +28,11 @@ export class RegionSize {
     return this.#written;
   }
 
+  /** So much was deleted that a look may find it due. */
+  get hasShrunk(): boolean {
+    return this.#deletions.isNear(this.#keys);
+  }
+
   set(bytes: number, keys: number, written: number = this.#written): void {
     this.#bytes = bytes;
     this.#keys = keys;

@@ -417,7 +417,7 @@ const LIST = [
     file: 'src/region/apply-batches.ts',
     find: '    const open = this.#open;',
     replace:
-      '    { const early = this.#ctx.engine.createBatch(); early.put(applyStateKey(this.#regionId), encodeApplyState(applyState)); this.#ctx.writeLazily(() => early, () => {}); }\n    const open = undefined;',
+      '    { const early = this.#ctx.engine.createBatch(); early.put(applyStateKey(this.#regionId), encodeApplyState(applyState)); this.#ctx.write(early, () => {}); }\n    const open = undefined;',
   },
   {
     name: 'new-terms-not-persisted',

@@ -1,9 +1,10 @@
 /** A FIFO with a fixed limit. The caller names what happens on overflow by looking at the result of `push`. */
 import { assert } from './assert.ts';
+import { NO_ITEMS, withItem } from './short-list.ts';
 
 export class BoundedQueue<T> {
   readonly #limit: number;
-  #items: (T | undefined)[] = [];
+  #items: readonly (T | undefined)[] = NO_ITEMS;
   #head = 0;
 
   constructor(limit: number) {
@@ -24,13 +25,13 @@ export class BoundedQueue<T> {
     if (this.isFull) {
       return false;
     }
-    this.#items.push(item);
+    this.#items = withItem(this.#items, item);
     return true;
   }
 
   /** Appends even beyond the limit. Only for messages that the protocol forbids to drop. */
   forcePush(item: T): void {
-    this.#items.push(item);
+    this.#items = withItem(this.#items, item);
   }
 
   shift(): T | undefined {
@@ -38,9 +39,12 @@ export class BoundedQueue<T> {
       return undefined;
     }
     const item = this.#items[this.#head];
-    this.#items[this.#head] = undefined;
+    (this.#items as unknown[])[this.#head] = undefined;
     this.#head++;
-    if (this.#head > 64 && this.#head * 2 > this.#items.length) {
+    if (this.#head === this.#items.length) {
+      this.#items = NO_ITEMS;
+      this.#head = 0;
+    } else if (this.#head > 64 && this.#head * 2 > this.#items.length) {
       this.#items = this.#items.slice(this.#head);
       this.#head = 0;
     }
@@ -48,9 +52,9 @@ export class BoundedQueue<T> {
   }
 
   /** Removes and returns everything. */
-  drain(): T[] {
+  drain(): readonly T[] {
     const items = (this.#head === 0 ? this.#items : this.#items.slice(this.#head)) as T[];
-    this.#items = [];
+    this.#items = NO_ITEMS;
     this.#head = 0;
     return items;
   }

@@ -4,6 +4,7 @@
  * docs/raft.md. Source of the protocol: Raft paper and thesis; shapes follow etcd-io/raft: rawnode.go.
  */
 import { EMPTY_BYTES } from '../base/bytes.ts';
+import { withItem } from '../base/short-list.ts';
 import { encodeConfChangeV2 } from './conf-change.ts';
 import { configProblem, type RaftConfig } from './config.ts';
 import { EMPTY_ENTRIES, entriesSizeBytes } from './entry.ts';
@@ -339,26 +340,26 @@ export class RawNode {
     let { messages } = r;
     if (this.#async) {
       if (entries.length > 0 || hardState !== null || snapshot !== null || afterAppend.length > 0) {
-        messages = push(messages, this.#storageAppend(r, entries, hardState, snapshot, afterAppend, attests));
+        messages = withItem(messages, this.#storageAppend(r, entries, hardState, snapshot, afterAppend, attests));
       }
       if (committedEntries.length > 0) {
-        messages = push(messages, storageApply(r.id, committedEntries));
+        messages = withItem(messages, storageApply(r.id, committedEntries));
       }
     } else {
       let onAdvance: readonly Message[] = EMPTY_MESSAGES;
       for (let i = 0; i < afterAppend.length; i++) {
         const m = afterAppend[i] as Message;
         if (m.to === r.id) {
-          onAdvance = push(onAdvance, m);
+          onAdvance = withItem(onAdvance, m);
         } else {
-          messages = push(messages, m);
+          messages = withItem(messages, m);
         }
       }
       if (attests) {
-        onAdvance = push(onAdvance, storageAppendResp(r, snapshot));
+        onAdvance = withItem(onAdvance, storageAppendResp(r, snapshot));
       }
       if (committedEntries.length > 0) {
-        onAdvance = push(onAdvance, storageApplyResp(r.id, committedEntries));
+        onAdvance = withItem(onAdvance, storageApplyResp(r.id, committedEntries));
       }
       this.#onAdvance = onAdvance;
     }
@@ -406,7 +407,7 @@ export class RawNode {
     m.entries = entries;
     m.snapshot = snapshot;
     // The own acknowledgements come first: they commit while the terms are still in memory.
-    m.responses = attests ? push(afterAppend, storageAppendResp(r, snapshot)) : afterAppend;
+    m.responses = attests ? withItem(afterAppend, storageAppendResp(r, snapshot)) : afterAppend;
     return m;
   }
 
@@ -620,15 +621,6 @@ function newView(): ProgressView {
     isLearner: false,
     pendingSnapshot: 0,
   };
-}
-
-/** Adds to a list that is the shared empty one or our own. */
-function push(list: readonly Message[], m: Message): readonly Message[] {
-  if (list.length === 0) {
-    return [m];
-  }
-  (list as Message[]).push(m);
-  return list;
 }
 
 /**

@@ -8,6 +8,7 @@
  * ```
  * Lists that were handed out are never changed: handing out copies, truncating replaces.
  */
+import { NO_ITEMS, withItem } from '../base/short-list.ts';
 import { EMPTY_ENTRIES } from './entry.ts';
 import type { Entry, RaftLogger, Snapshot } from './types.ts';
 
@@ -20,7 +21,7 @@ export class Unstable {
   snapshotInProgress = false;
   offset: number;
   offsetInProgress: number;
-  #entries: Entry[] = [];
+  #entries: readonly Entry[] = NO_ITEMS;
   #head = 0;
 
   constructor(offset: number, logger: RaftLogger) {
@@ -106,7 +107,7 @@ export class Unstable {
     this.offsetInProgress = Math.max(this.offsetInProgress, this.offset);
     const dead = this.#head;
     if (dead === this.#entries.length) {
-      this.#entries = [];
+      this.#entries = NO_ITEMS;
       this.#head = 0;
     } else if (dead > COMPACT_SLOTS && dead * 2 > this.#entries.length) {
       this.#entries = this.#entries.slice(dead);
@@ -129,7 +130,7 @@ export class Unstable {
   restore(snapshot: Snapshot): void {
     this.offset = snapshot.metadata.index + 1;
     this.offsetInProgress = this.offset;
-    this.#entries = [];
+    this.#entries = NO_ITEMS;
     this.#head = 0;
     this.snapshot = snapshot;
     this.snapshotInProgress = false;
@@ -140,7 +141,7 @@ export class Unstable {
     const first = (entries[0] as Entry).index;
     if (first === this.end) {
       for (let i = 0; i < entries.length; i++) {
-        this.#entries.push(entries[i] as Entry);
+        this.#entries = withItem(this.#entries, entries[i] as Entry);
       }
       return;
     }

@@ -46,7 +46,7 @@ interface PlainFlight extends Flight {
   applyState: ApplyState;
 }
 
-function drain({ writes, changes, batch }: Pending): void {
+function drain({ writes, changes }: Pending, batch: WriteBatch): void {
   writes.drainTo(batch);
   for (const [key, value] of changes) {
     batch.put(key, value);
@@ -144,7 +144,7 @@ export class ApplyBatches {
       this.#flights.push(flight);
       this.#open = flight;
       this.#ctx.writeLazily(
-        () => this.#close(flight),
+        (batch) => this.#close(flight, batch),
         () => this.#report(flight.number),
       );
     }
@@ -156,14 +156,13 @@ export class ApplyBatches {
     }
   }
 
-  #close(flight: PlainFlight): WriteBatch {
+  #close(flight: PlainFlight, batch: WriteBatch): void {
     const { pending, applyState } = flight;
     if (this.#open === flight) {
       this.#open = undefined;
     }
-    drain(pending);
-    pending.batch.put(applyStateKey(this.#regionId), encodeApplyState(applyState));
-    return pending.batch;
+    drain(pending, batch);
+    batch.put(applyStateKey(this.#regionId), encodeApplyState(applyState));
   }
 
   /** Records of executed entries that may not be in the engine yet. */
@@ -183,7 +182,7 @@ export class ApplyBatches {
       // The buffered effects of the entry itself wait for the last page.
       this.#pending = { ...this.#newPending(), writes: pending.writes, changes: pending.changes };
     } else {
-      drain(pending);
+      drain(pending, pending.batch);
       pending.batch.put(applyStateKey(this.#regionId), encodeApplyState(applyState));
       this.#pending = undefined;
     }

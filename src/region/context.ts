@@ -162,10 +162,10 @@ export interface StoreContext {
   /** Writes a batch in order with all other writes of the store; `done` runs when it is durable. A failed write stops the process. */
   write(batch: WriteBatch, done: () => void): void;
   /**
-   * As `write`, but nobody waits for it soon: `close` gives the batch when it leaves, after some milliseconds or with the next
+   * As `write`, but nobody waits for it soon: `fill` adds to a batch when that leaves, after some milliseconds or with the next
    * write. Only appends to the logs overtake it.
    */
-  writeLazily(close: () => WriteBatch, done: () => void): void;
+  writeLazily(fill: (batch: WriteBatch) => void, done: () => void): void;
   /** Lets lazy writes leave now. */
   flushWrites(): void;
   /** Fail-stop. */

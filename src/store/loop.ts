@@ -21,7 +21,7 @@ import type { Pulses } from '../region/hibernation/pulses.ts';
 import type { StoreMsg } from '../region/messages.ts';
 import type { Stages } from '../region/counters.ts';
 import { APPLY_POINTS, PEER_POINTS, STORE_POINTS } from './crash-points.ts';
-import type { Mailboxes, ReplicaSlot } from './mailboxes.ts';
+import { type Mailboxes, type ReplicaSlot, takeTasks } from './mailboxes.ts';
 import { PeriodicWork } from './periodic-work.ts';
 import { Ticks } from './ticks.ts';
 import type { StoreWriter } from './writer.ts';
@@ -173,10 +173,9 @@ export class StoreLoop {
     const { fsm } = slot;
     const { regionId } = fsm.replica;
     slot.isScheduled = false;
-    if (slot.owedTicks > 0 && !fsm.isDead) {
+    const ticks = this.#ticks.takeOwed(slot);
+    if (ticks > 0 && !fsm.isDead) {
       // Before any message the group is brought to the current tick: lease checks read its counters.
-      const ticks = slot.owedTicks;
-      slot.owedTicks = 0;
       const { before, after } = PEER_POINTS['raft-tick'];
       failpoints.hit(before, regionId);
       fsm.handle({ type: 'raft-tick', ticks });
@@ -238,7 +237,7 @@ export class StoreLoop {
     const startMs = clock.monoMs();
     for (const slot of slots) {
       slot.isScheduled = false;
-      for (const task of slot.mailbox.splice(0)) {
+      for (const task of takeTasks(slot)) {
         const { before, after } = APPLY_POINTS[task.type];
         failpoints.hit(before, slot.fsm.regionId);
         slot.fsm.handle(task);

@@ -9,6 +9,7 @@
  */
 import { BoundedQueue } from '../base/bounded-queue.ts';
 import type { RegionId } from '../base/ids.ts';
+import { NO_ITEMS, withItem } from '../base/short-list.ts';
 import type { RegionError } from '../codec/region-error.ts';
 import { ApplyFsm } from '../region/apply-fsm.ts';
 import type { ApplyRegistration, Router, StoreContext } from '../region/context.ts';
@@ -18,13 +19,17 @@ import { ReplicaFsm } from '../region/replica-fsm.ts';
 import type { HistoryTail } from '../region/changes/read.ts';
 import type { Replica } from '../region/replica.ts';
 import { answerLost } from './answer-lost.ts';
+import type { Booked } from './tick-wheel.ts';
 
-export interface ReplicaSlot {
+export interface ReplicaSlot extends Booked {
+  /** In the order in which they were made. */
+  readonly number: number;
   readonly fsm: ReplicaFsm;
   readonly mailbox: BoundedQueue<ReplicaMsg>;
   isScheduled: boolean;
-  /** Ticks of the store that the group has not been told of. */
+  /** Ticks of the store that the group has not been told of, up to the tick `countedTo`. */
   owedTicks: number;
+  countedTo: number | undefined;
   /** Ticks until the group needs one by itself. */
   dueIn: number;
   /** Of a sleeper: the changes of other stores' pulses that it knows of. Here, so that a tick need not touch the replica. */
@@ -37,8 +42,14 @@ export interface ReplicaSlot {
 
 export interface ApplySlot {
   readonly fsm: ApplyFsm;
-  readonly mailbox: ApplyTask[];
+  mailbox: readonly ApplyTask[];
   isScheduled: boolean;
+}
+
+export function takeTasks(slot: ApplySlot): readonly ApplyTask[] {
+  const tasks = slot.mailbox;
+  slot.mailbox = NO_ITEMS;
+  return tasks;
 }
 
 export interface MailboxesOptions {
@@ -54,6 +65,7 @@ export class Mailboxes implements Router {
   readonly #options: MailboxesOptions;
   readonly #replicas: Map<RegionId, ReplicaSlot> = new Map();
   readonly #appliers: Map<RegionId, ApplySlot> = new Map();
+  #slotsMade = 0;
   #forStore: StoreMsg[] = [];
   #scheduledReplicas: ReplicaSlot[] = [];
   #scheduledAppliers: ApplySlot[] = [];
@@ -151,7 +163,7 @@ export class Mailboxes implements Router {
       }
       return false;
     }
-    slot.mailbox.push(task);
+    slot.mailbox = withItem(slot.mailbox, task);
     if (!slot.isScheduled) {
       slot.isScheduled = true;
       this.#scheduledAppliers.push(slot);
@@ -184,7 +196,7 @@ export class Mailboxes implements Router {
   registerApply(registration: ApplyRegistration): void {
     this.#appliers.set(registration.region.id, {
       fsm: new ApplyFsm(this.#options.ctx(), registration),
-      mailbox: [],
+      mailbox: NO_ITEMS,
       isScheduled: false,
     });
   }
@@ -195,10 +207,13 @@ export class Mailboxes implements Router {
 
   addReplica(replica: Replica): void {
     const slot: ReplicaSlot = {
+      number: this.#slotsMade++,
       fsm: new ReplicaFsm(replica),
       mailbox: new BoundedQueue(this.#options.limit),
       isScheduled: false,
       owedTicks: 0,
+      countedTo: undefined,
+      bookedFor: Infinity,
       dueIn: 1,
       seenChanges: undefined,
       needsNoLook: false,

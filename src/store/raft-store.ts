@@ -48,7 +48,7 @@ import {
   type RequestSpan,
 } from '../region/redirect/records.ts';
 import { StoreLoop } from './loop.ts';
-import { Mailboxes } from './mailboxes.ts';
+import { Mailboxes, takeTasks } from './mailboxes.ts';
 import { answerLost } from './answer-lost.ts';
 import { accept, bodyOfStep, removalOf } from './requests.ts';
 import { restoreReplica } from './restore.ts';
@@ -177,7 +177,7 @@ export class RaftStore {
       workers: this.#workers,
       snapshots: this.#workers.snapshots,
       write: (batch, done) => this.#writer.write(batch, done),
-      writeLazily: (close, done) => this.#writer.writeLazily(close, done),
+      writeLazily: (fill, done) => this.#writer.writeLazily(fill, done),
       flushWrites: () => this.#writer.flush(),
       abort: (reason, cause) => this.#loop.abort(reason, cause),
     };
@@ -258,8 +258,8 @@ export class RaftStore {
   }
 
   #answerAll(errorOf: (region: RegionId) => RegionError): void {
-    for (const { fsm, mailbox } of this.mailboxes.appliers.values()) {
-      fsm.abandon(mailbox.splice(0));
+    for (const slot of this.mailboxes.appliers.values()) {
+      slot.fsm.abandon(takeTasks(slot));
     }
     for (const [region, { fsm, mailbox }] of this.mailboxes.replicas) {
       const error = errorOf(region);

@@ -1,5 +1,6 @@
 /**
- * Which replicas hear of a tick. Most only have it counted, and learn of the time with their next mail.
+ * Which replicas hear of a tick. Most wait in a timer wheel, and learn of the time with their next mail. All are looked at only
+ * for periodic work, and while stores come and go.
  *
  * Sleepers and replicas without a leader take turns. Thousands of them have the same reason to stir when a store starts, falls
  * silent or comes back; all at once they would delay each other's heartbeats and the pulses of the store, and never come to
@@ -10,6 +11,7 @@ import type { Pulses } from '../region/hibernation/pulses.ts';
 import { hasErrand, needsNoLook } from '../region/hibernation/sleep.ts';
 import { mustReportAsleep } from '../region/report/heartbeat.ts';
 import type { Mailboxes, ReplicaSlot } from './mailboxes.ts';
+import { TickWheel } from './tick-wheel.ts';
 
 /** Turns in one tick: the more replicas are awake already, the fewer. */
 const TURNS_MAX = 100;
@@ -33,6 +35,10 @@ const missedChores = (slot: ReplicaSlot): Chores => ({
   splitCheck: true,
 });
 
+/** As they come when all are looked at. */
+const inOrder = (slots: readonly ReplicaSlot[]): ReplicaSlot[] =>
+  slots.filter(({ fsm }) => !fsm.isDead).sort((a, b) => a.number - b.number);
+
 export interface TicksOptions {
   readonly config: RaftstoreConfig;
   readonly mailboxes: Mailboxes;
@@ -43,13 +49,22 @@ export class Ticks {
   readonly #options: TicksOptions;
   /** In the order of their turns. Who had mail meanwhile and has to wait again keeps the place. */
   readonly #waiting: Set<ReplicaSlot> = new Set();
-  #count = 0;
+  readonly #wheel = new TickWheel<ReplicaSlot>();
+  /** Of the pulses, at the last tick. */
+  #changes = 0;
   #awake = 0;
   #turns: number = TURNS_MIN;
   #lastMs = 0;
 
   constructor(options: TicksOptions) {
     this.#options = options;
+  }
+
+  /** The ticks that a replica has not been told of; it is now. */
+  takeOwed(slot: ReplicaSlot): number {
+    const ticks = slot.owedTicks + this.#uncounted(slot, 0);
+    slot.owedTicks = 0;
+    return ticks;
   }
 
   /** Notes at the end of a replica's round what it needs of the ticks to come. */
@@ -62,6 +77,7 @@ export class Ticks {
     slot.seenChanges = isAsleep ? (slot.seenChanges ?? this.#options.pulses.changes) : undefined;
     slot.needsNoLook = needsNoLook(replica);
     slot.turn = isAsleep || (replica.lead === 0 && !isAwaited) ? 'takes' : 'none';
+    this.#wheel.book(slot, slot.dueIn);
   }
 
   /** @param isUrgent sleepers are asked for their errands now, not only when it is time for reports */
@@ -70,19 +86,25 @@ export class Ticks {
     const { changes } = pulses;
     const hasChores = chores.maintain || chores.report || chores.splitCheck;
     const asksSleepers = chores.report || isUrgent;
+    const concernsAll = hasChores || changes !== this.#changes || this.#waiting.size > 0;
     let turns = this.#serveWaiting(this.#allowance(nowMs));
-    this.#count++;
-    this.#awake = 0;
-    for (const slot of mailboxes.replicas.values()) {
+    const booked = this.#wheel.advance();
+    let awake = 0;
+    for (const slot of concernsAll ? mailboxes.replicas.values() : inOrder(booked)) {
+      const ticks = this.#uncounted(slot, 1);
       const isAsleep = slot.seenChanges !== undefined;
       if (slot.turn === 'waits') {
         // For one without a leader time stands still: the request for a vote must not make it a rival.
-        slot.owedTicks += Number(isAsleep);
+        slot.owedTicks += isAsleep ? ticks : 0;
         continue;
       }
-      const isDue = ++slot.owedTicks >= slot.dueIn || (isAsleep && slot.seenChanges !== changes);
+      slot.owedTicks += ticks;
+      const isDue = slot.owedTicks >= slot.dueIn || (isAsleep && slot.seenChanges !== changes);
+      if (!isDue) {
+        this.#wheel.book(slot, slot.dueIn - slot.owedTicks);
+      }
       if (slot.turn === 'none') {
-        this.#awake++;
+        awake++;
         if (isDue || hasChores) {
           this.#post(slot, chores);
         }
@@ -98,6 +120,15 @@ export class Ticks {
         this.#post(slot, chores);
       }
     }
+    this.#changes = changes;
+    this.#awake = concernsAll ? awake : this.#awake;
+  }
+
+  #uncounted(slot: ReplicaSlot, ifNew: number): number {
+    const { now } = this.#wheel;
+    const ticks = slot.countedTo === undefined ? ifNew : now - slot.countedTo;
+    slot.countedTo = now;
+    return ticks;
   }
 
   #allowance(nowMs: number): number {
@@ -153,6 +184,6 @@ export class Ticks {
     const { heartbeatTicks, electionTicks } = this.#options.config;
     const step = electionTicks - (electionTicks % heartbeatTicks);
     const grid = ticks > 10 * step ? step : 1;
-    return Math.ceil((this.#count + ticks) / grid) * grid - this.#count;
+    return Math.ceil((this.#wheel.now + ticks) / grid) * grid - this.#wheel.now;
   }
 }

@@ -3,6 +3,7 @@
  * nobody waits for are kept back a moment. Only appends to the logs overtake them: what is applied late is applied again
  * after a crash, and the cut of a log stays behind it.
  */
+import { KIB } from '../base/units.ts';
 import type { Clock, TimerId } from '../env/clock.ts';
 import type { Engine, WriteBatch, WriteOrder } from '../env/engine.ts';
 import type { Failpoints } from '../env/failpoints.ts';
@@ -10,6 +11,9 @@ import { isBiased } from '../region/bias.ts';
 
 /** How long a write that nobody waits for is kept back, so that more can join it. */
 const LAZY_WRITE_MS = 20;
+/** Such writes share a batch until it has this size. */
+const SHARED_OPERATIONS = 256;
+const SHARED_BYTES: number = 128 * KIB;
 /** Delay of `bias.ts`, for tests only. */
 const LATE_COMPLETION_MS = 15;
 
@@ -27,7 +31,7 @@ export interface StoreWriterOptions {
 
 export class StoreWriter {
   readonly #options: StoreWriterOptions;
-  #lazy: { readonly close: () => WriteBatch; readonly done: () => void }[] = [];
+  #lazy: { readonly fill: (batch: WriteBatch) => void; readonly done: () => void }[] = [];
   #timer: TimerId | undefined;
   /** Completions that a test holds back, in order. */
   readonly #late: (() => void)[] = [];
@@ -51,9 +55,9 @@ export class StoreWriter {
     });
   }
 
-  /** Writes within a few milliseconds what `close` gives then. */
-  writeLazily(close: () => WriteBatch, done: () => void): void {
-    this.#lazy.push({ close, done });
+  /** Writes within a few milliseconds what `fill` adds to a batch then. */
+  writeLazily(fill: (batch: WriteBatch) => void, done: () => void): void {
+    this.#lazy.push({ fill, done });
     if (isBiased(this.#options.failpoints, 'bias::write-at-once')) {
       this.flush();
       return;
@@ -89,8 +93,14 @@ export class StoreWriter {
       const lazy = this.#lazy;
       this.#lazy = [];
       this.#options.failpoints.hit('lazy::before-submit');
-      for (const { close, done } of lazy) {
-        this.#submit(close(), 'yields', done);
+      for (let at = 0; at < lazy.length; ) {
+        const batch = this.#options.engine.createBatch();
+        const from = at;
+        while (at < lazy.length && batch.count < SHARED_OPERATIONS && batch.bytes < SHARED_BYTES) {
+          lazy[at++]?.fill(batch);
+        }
+        const written = lazy.slice(from, at);
+        this.#submit(batch, 'yields', () => written.forEach(({ done }) => done()));
       }
     }
   }

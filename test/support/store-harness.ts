@@ -238,8 +238,10 @@ export class StoreHarness implements Router {
       write: (batch, done) => {
         void this.engine.write(batch).then(done);
       },
-      writeLazily: (close, done) => {
-        void this.engine.write(close()).then(done);
+      writeLazily: (fill, done) => {
+        const batch = this.engine.createBatch();
+        fill(batch);
+        void this.engine.write(batch).then(done);
       },
       flushWrites: () => {},
     };

@@ -3,10 +3,11 @@
  * Always a contiguous tail of the stored log (written or being written); evicting drops from the front.
  */
 import { assert } from '../../base/assert.ts';
+import { NO_ITEMS, withItem } from '../../base/short-list.ts';
 import type { Entry } from '../../raft/types.ts';
 
 export class EntryCache {
-  #entries: Entry[] = [];
+  #entries: readonly Entry[] = NO_ITEMS;
   #head = 0;
   #bytes = 0;
 
@@ -46,13 +47,13 @@ export class EntryCache {
         for (let i = this.#head + keep; i < this.#entries.length; i++) {
           this.#bytes -= (this.#entries[i] as Entry).data.length;
         }
-        this.#entries.length = this.#head + keep;
+        this.#entries = this.#entries.slice(0, this.#head + keep);
       } else {
         assert(this.#head + keep === this.#entries.length, 'entry cache would get a hole', { first: first.index });
       }
     }
     for (const entry of entries) {
-      this.#entries.push(entry);
+      this.#entries = withItem(this.#entries, entry);
       this.#bytes += entry.data.length;
     }
   }
@@ -77,7 +78,7 @@ export class EntryCache {
   }
 
   clear(): void {
-    this.#entries = [];
+    this.#entries = NO_ITEMS;
     this.#head = 0;
     this.#bytes = 0;
   }

@@ -8,6 +8,7 @@
  * ```
  */
 import { assert } from '../../base/assert.ts';
+import { NO_ITEMS, withItem } from '../../base/short-list.ts';
 import type { Entry, Message } from '../../raft/types.ts';
 
 export class LogProgress {
@@ -15,7 +16,7 @@ export class LogProgress {
   #handedTo: number;
   #storedFrom: number;
   /** What the core is told when the entries up to an index are applied. */
-  readonly #unacknowledged: { readonly lastIndex: number; readonly response: Message }[] = [];
+  #unacknowledged: readonly { readonly lastIndex: number; readonly response: Message }[] = NO_ITEMS;
 
   constructor({ appliedIndex, truncatedIndex }: { readonly appliedIndex: number; readonly truncatedIndex: number }) {
     this.#handedTo = appliedIndex;
@@ -52,17 +53,17 @@ export class LogProgress {
     });
     this.#handedTo = last.index;
     for (const response of responses) {
-      this.#unacknowledged.push({ lastIndex: last.index, response });
+      this.#unacknowledged = withItem(this.#unacknowledged, { lastIndex: last.index, response });
     }
     return last;
   }
 
   /** What the core is to be told now that everything up to `index` is applied. */
   takeApplied(index: number): Message[] {
-    const count = this.#unacknowledged.findIndex(({ lastIndex }) => lastIndex > index);
-    return this.#unacknowledged
-      .splice(0, count === -1 ? this.#unacknowledged.length : count)
-      .map(({ response }) => response);
+    const all = this.#unacknowledged;
+    const count = all.findIndex(({ lastIndex }) => lastIndex > index);
+    this.#unacknowledged = count < 0 ? NO_ITEMS : all.slice(count);
+    return (count < 0 ? all : all.slice(0, count)).map(({ response }) => response);
   }
 
   deletedTo(index: number): void {
@@ -73,6 +74,6 @@ export class LogProgress {
   restartBehind(index: number): void {
     this.#handedTo = index;
     this.#storedFrom = index + 1;
-    this.#unacknowledged.length = 0;
+    this.#unacknowledged = NO_ITEMS;
   }
 }

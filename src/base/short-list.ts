@@ -1,0 +1,15 @@
+/**
+ * Lists that thousands of regions each fill for a moment. An empty list of their own would grow old while it waits; thrown away,
+ * it would keep what it held alive until the next full collection.
+ */
+
+export const NO_ITEMS: readonly never[] = Object.freeze([]);
+
+/** @param list empty, or the caller's own */
+export function withItem<T>(list: readonly T[], item: T): readonly T[] {
+  if (list.length === 0) {
+    return [item];
+  }
+  (list as T[]).push(item);
+  return list;
+}

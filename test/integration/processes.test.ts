@@ -1,6 +1,6 @@
 /** Clusters of real processes: crashes, restarts, orderly stops. */
 import { randomBytes } from 'node:crypto';
-import { readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import { cpSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterEach, describe, expect, test } from 'vitest';
 import { EXIT_CODE_STORAGE } from '../../src/base/assert.ts';
@@ -348,6 +348,34 @@ describe('a cluster of processes', () => {
       return ids.length === 3 && ids.includes(spare.id) && !ids.includes(store.id);
     });
     expect(text(await client.get('k'))).toBe('v');
+  });
+
+  test('a store that has lost entries which its leader counts on fences itself', async () => {
+    cluster = await TestCluster.start({ stores: 3 });
+    const client = await cluster.client({ timeoutMs: 60_000 });
+    await cluster.waitReplicated(3);
+    const leader = await cluster.leaderOf(client, 'k');
+    const store = cluster.stores.find((one) => one !== leader) as TestStore;
+    const appliedOn = async (one: TestStore) => (await one.regions())[0]?.appliedIndex;
+    const putEverywhere = async (value: string) => {
+      await client.put('k', value);
+      await client.get('k');
+      await waitFor('the follower', async () => (await appliedOn(store)) === (await appliedOn(leader)));
+    };
+    const copy = cluster.directory.join('copy');
+    await waitFor('a journal', async () => {
+      await putEverywhere('early');
+      return readdirSync(join(store.dataDir, 'db')).some((name) => name.endsWith('.raft'));
+    });
+    cpSync(store.dataDir, copy, { recursive: true });
+    await putEverywhere('late');
+    await store.kill();
+    rmSync(store.dataDir, { recursive: true });
+    cpSync(copy, store.dataDir, { recursive: true });
+    await store.start().catch(() => undefined);
+    expect((await store.program.ended).code).toBe(EXIT_CODE_STORAGE);
+    await expect(store.start()).rejects.toThrow(/has fenced itself: log entries that were acknowledged are gone/);
+    expect(text(await client.get('k'))).toBe('late');
   });
 
   test('the command line reads and writes', async () => {

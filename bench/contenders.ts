@@ -2,7 +2,7 @@
 import { InvalidArgumentError, Option } from 'commander';
 import { BraidTarget } from '../src/cli/bench/braid-target.ts';
 import type { TargetInfo } from '../src/cli/bench/report.ts';
-import { type BenchTarget, type DataSet, WORKLOAD_NAMES, type WorkloadName } from '../src/cli/bench/workload.ts';
+import { type BenchTarget, DataSet, WORKLOAD_NAMES, type WorkloadName } from '../src/cli/bench/workload.ts';
 import { words } from '../src/cli/common-options.ts';
 import { packageVersion } from '../src/cli/package-version.ts';
 import { connect } from '../src/client/real.ts';
@@ -22,6 +22,8 @@ export interface Setup {
   readonly replicas: number;
   /** Only braid has them. */
   readonly regions: number;
+  /** Further ones without keys. */
+  readonly idle?: number;
 }
 
 export interface Contender {
@@ -54,9 +56,10 @@ export const BRAID: Contender = {
     setup: 'stores and a placement service on loopback, default settings',
   },
   workloads: WORKLOAD_NAMES,
-  async open(directory, { data, replicas, regions }) {
+  async open(directory, { data, replicas, regions, idle = 0 }) {
     const cluster = await startBraid({ directory, stores: replicas, replicas });
     try {
+      await cutIntoRegions(cluster.pd, new DataSet({ ...data.settings, keyPrefix: 'idle/', keys: idle + 1 }), idle + 1);
       await cutIntoRegions(cluster.pd, data, regions);
       return ending(await braidAt(cluster.pd), cluster);
     } catch (error) {

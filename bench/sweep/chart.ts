@@ -11,7 +11,7 @@ export interface Bar {
 
 const COLOURS: Readonly<Record<string, string>> = { braid: '#0072b2', etcd: '#e69f00', nats: '#009e73', bare: '#999' };
 const COLUMN_WIDTH = 440;
-const LABEL_WIDTH = 70;
+const LABEL_WIDTH = 84;
 const BAR_WIDTH_MAX = 250;
 const LINE = 14;
 const GAP = 8;

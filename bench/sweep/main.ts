@@ -16,6 +16,8 @@ import { type Mix, MIXES, mixOperation } from './ycsb.ts';
 interface Point {
   readonly label: string;
   readonly regions?: number;
+  /** Further regions, which nobody uses. */
+  readonly idle?: number;
   readonly valueBytes?: number;
   readonly clients?: number;
   readonly replicas?: number;
@@ -34,7 +36,10 @@ const DIMENSIONS: Readonly<Record<string, readonly (readonly Point[])[]>> = {
   clients: [[1024, 256, 64, 16, 1].map((clients) => ({ label: formatCount(clients), clients }))],
   values: [16, KIB, 4 * KIB, 16 * KIB, 64 * KIB].map((valueBytes) => [{ label: formatBytes(valueBytes), valueBytes }]),
   ycsb: [MIXES.map((mix) => ({ label: mix, mix }))],
-  regions: [1, 50, 1300, 10_000].map((regions) => [{ label: formatCount(regions), regions }]),
+  regions: [
+    ...[1, 50, 1300, 10_000].map((regions) => [{ label: formatCount(regions), regions }]),
+    [{ label: '50 of 10,000', regions: 50, idle: 9950 }],
+  ],
   replicas: [3, 5].map((replicas) => [{ label: String(replicas), replicas }]),
 };
 const KEYS_MAX = 10_000;
@@ -55,11 +60,11 @@ async function* measure(
   if (points[0] === undefined) {
     return;
   }
-  const { valueBytes = 256, regions = 1, replicas = 3 } = points[0];
+  const { valueBytes = 256, regions = 1, idle = 0, replicas = 3 } = points[0];
   const keys = Math.min(KEYS_MAX, DATA_BYTES_MAX / valueBytes);
   const data = new DataSet({ keys, valueBytes, scanLimit: 50, keyPrefix: BENCH_PREFIX, seed: 1 });
   using directory = scratchDirectory();
-  const target = await contender.open(directory.path, { data, regions, replicas });
+  const target = await contender.open(directory.path, { data, regions, idle, replicas });
   try {
     await preload(target, data, signal);
     for (const point of points) {

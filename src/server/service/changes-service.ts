@@ -23,12 +23,14 @@ import {
 } from '../../region/changes/read.ts';
 import { openPart } from '../../region/changes/boundary.ts';
 import type { AdminOutcome } from '../../region/messages.ts';
+import { sleep } from '../../env/clock.ts';
 import { RpcError, RpcStatus, type ServerCall } from '../../env/net.ts';
 import { denialOf } from '../../rpc/roles.ts';
 import type { ServiceBuilder } from '../../rpc/service-builder.ts';
 import { changesMethods } from '../../rpc/services/changes.ts';
-import { busyReply, NO_PAGE, partToWire, replyOf } from './changes-wire.ts';
+import { busyReply, bytesOf, NO_PAGE, partToWire, replyOf } from './changes-wire.ts';
 import { addMeasuredCall } from './measured-call.ts';
+import { Pace } from './pace.ts';
 import { ReadStreams } from './read-streams.ts';
 import { type CallInfo, type Fail, type KvOptions, RegionAccess, type Respond } from './region-access.ts';
 import { headerOf, NO_CONTEXT } from './request-context.ts';
@@ -69,6 +71,7 @@ export class ChangesService {
   readonly #options: ChangesServiceOptions;
   readonly #access: RegionAccess;
   readonly #streams: ReadStreams;
+  readonly #pace = new Pace();
   #catchingUp = 0;
 
   constructor(options: ChangesServiceOptions) {
@@ -208,7 +211,7 @@ export class ChangesService {
   }
 
   async #page(tail: HistoryTail, part: PartName, after: ChangePosition): Promise<HistoryPage> {
-    const { engine } = this.#options;
+    const { clock, engine } = this.#options;
     const recent = readRecent(engine, tail, part, after);
     if (recent !== undefined) {
       return recent;
@@ -219,7 +222,12 @@ export class ChangesService {
     }
     this.#catchingUp++;
     try {
-      return await readHistory(engine, tail, part, after);
+      const page = await readHistory(engine, tail, part, after);
+      const delayMs = this.#pace.delayMs(bytesOf(page), clock.monoMs());
+      if (delayMs > 0) {
+        await sleep(clock, delayMs, 'changes-pace');
+      }
+      return page;
     } finally {
       this.#catchingUp--;
     }

@@ -48,6 +48,15 @@ export function replyOf(page: HistoryPage, quietTs: bigint): ReadReply {
   };
 }
 
+const bytesOfChange = (change: Change): number =>
+  change.type === 'delete-range'
+    ? change.start.length + change.end.length
+    : change.key.length + (change.previous?.length ?? 0) + (change.type === 'put' ? change.value.length : 0);
+
+/** Of keys and values. */
+export const bytesOf = (page: HistoryPage): number =>
+  page.type === 'page' ? page.changes.reduce((sum, { change }) => sum + bytesOfChange(change), 0) : 0;
+
 const TYPES: Readonly<Record<Change['type'], Change_Type>> = {
   put: Change_Type.PUT,
   delete: Change_Type.DELETE,

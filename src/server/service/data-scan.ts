@@ -12,13 +12,14 @@ import { toWireRegionError } from '../../codec/error-wire.ts';
 import { decodeApplyState } from '../../codec/raft-records.ts';
 import type { RegionError } from '../../codec/region-error.ts';
 import { applyStateKey, dataRange, userKeyOf } from '../../engine/keyspace.ts';
-import type { TimerId } from '../../env/clock.ts';
+import { sleep, type TimerId } from '../../env/clock.ts';
 import type { EngineSnapshot } from '../../env/engine.ts';
 import { RpcStatus, type RpcStatusCode, type ServerCall } from '../../env/net.ts';
 import type { Entry, ScanPage, ScanRequest } from '../../gen/braid/data/v1/data.ts';
 import { hasGrace, refusedRead } from '../../region/maintenance/gate.ts';
 import type { TypedStream } from '../../rpc/call.ts';
 import { entryOf } from './data-kv.ts';
+import { Pace } from './pace.ts';
 import { type Fail, type KvOptions, RegionAccess } from './region-access.ts';
 import { type ReadTime, readStored } from './stored-value.ts';
 
@@ -44,6 +45,7 @@ const NO_PAGE: ScanPage = Object.freeze({
 export class DataScans {
   readonly #options: KvOptions;
   readonly #access: RegionAccess;
+  readonly #pace = new Pace();
   readonly #scans = new Set<DataScan>();
 
   constructor(options: KvOptions) {
@@ -58,10 +60,13 @@ export class DataScans {
   /** @param done called once, when the stream is over */
   serve(stream: Stream, call: ServerCall, done: (isFailed: boolean) => void): void {
     const isBusy = this.#scans.size >= DATA_SCANS_MAX;
-    const scan = new DataScan({ kv: this.#options, access: this.#access, stream, call, isBusy }, (isFailed) => {
-      this.#scans.delete(scan);
-      done(isFailed);
-    });
+    const scan = new DataScan(
+      { kv: this.#options, access: this.#access, pace: this.#pace, stream, call, isBusy },
+      (isFailed) => {
+        this.#scans.delete(scan);
+        done(isFailed);
+      },
+    );
     this.#scans.add(scan);
   }
 
@@ -76,6 +81,8 @@ export class DataScans {
 interface ScanCall {
   readonly kv: KvOptions;
   readonly access: RegionAccess;
+  /** For scans without a limit: backfills and backups. */
+  readonly pace: Pace;
   readonly stream: Stream;
   readonly call: ServerCall;
   /** Too many others run: it will be refused. */
@@ -193,7 +200,7 @@ class DataScan {
 
   /** Never rejects. */
   async #run(request: ScanRequest, region: RegionId, range: KeyRange, snapshot: EngineSnapshot): Promise<void> {
-    const { kv, access, stream } = this.#call;
+    const { kv, access, pace, stream } = this.#call;
     const nowMs = kv.cluster.passedMs();
     const isAwaited = kv.cluster.awaitsTime();
     const time: ReadTime = { passedMs: () => nowMs, awaitsTime: () => isAwaited };
@@ -222,6 +229,10 @@ class DataScan {
         return;
       }
       kv.backend.noteBytesRead?.(region, read.bytes);
+      const delayMs = request.limit === 0 ? pace.delayMs(read.bytes, kv.clock.monoMs()) : 0;
+      if (delayMs > 0) {
+        await sleep(kv.clock, delayMs, 'data-scan-pace');
+      }
       left -= read.entries.length;
       ({ rest } = read);
       page = { ...page, entries: read.entries };

@@ -7,6 +7,7 @@ import { DISK_FAULTS } from './disks.ts';
 import type { Fault, Need } from './fault.ts';
 import { LINK_FAULTS } from './links.ts';
 import { MAINTENANCE_FAULTS } from './maintenance.ts';
+import { OVERLOAD } from './overload.ts';
 import { PLACEMENT_FAULTS } from './placement.ts';
 import { PROCESS_FAULTS } from './processes.ts';
 
@@ -19,6 +20,7 @@ export const FAULTS: readonly Fault[] = [
   ...PLACEMENT_FAULTS,
   ...MAINTENANCE_FAULTS,
   ...CONSUMER_FAULTS,
+  OVERLOAD,
 ];
 
 /** @throws RunFailure */

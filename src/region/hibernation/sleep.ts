@@ -24,7 +24,7 @@ import type { Peer } from '../../meta/region.ts';
 import { MsgType } from '../../raft/types.ts';
 import type { ReplicaMsg } from '../messages.ts';
 import type { Replica } from '../replica.ts';
-import { mustReportAsleep } from '../report/heartbeat.ts';
+import { makeUpForReport, mustReportAsleep } from '../report/heartbeat.ts';
 import { sleepTicksMax } from './pulses.ts';
 import { isEveryday, isFollowing, isPlainlyApplied } from './everyday.ts';
 import { hibernationOf } from './state.ts';
@@ -228,6 +228,9 @@ function tryToSleep(replica: Replica, ticks: number): boolean {
   fallAsleep(replica, Math.ceil(longest * (0.5 + 0.4 * ctx.rng.float())));
   state.sleptAtIndex = node.lastIndex;
   state.graceTicks = naps ? config.heartbeatTicks : 0;
+  if (naps) {
+    makeUpForReport(replica);
+  }
   return true;
 }
 

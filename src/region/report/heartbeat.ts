@@ -22,6 +22,7 @@ import { type Report, reportOf } from './state.ts';
 /** A sleeper with nothing new reports at every fourth interval, but well before anybody calls its silence suspect. */
 const QUIET_INTERVALS = 3.5;
 const QUIET_MS_MAX = 35_000;
+const OVERDUE_INTERVALS = 2;
 
 const hasTraffic = (report: Report): boolean =>
   report.bytesWritten + report.keysWritten + report.bytesRead + report.keysRead > 0;
@@ -124,6 +125,14 @@ export function askForReport(replica: Replica): void {
 export function onReportTick(replica: Replica): void {
   reportOf(replica).isDue =
     replica.isLeader && !isBiased(replica.ctx.failpoints, 'bias::skip-heartbeat', replica.regionId);
+}
+
+/** A napper that is written while it waits for its turn to report loses that turn. */
+export function makeUpForReport(replica: Replica): void {
+  const { clock, config } = replica.ctx;
+  if (clock.monoMs() - reportOf(replica).lastMs >= OVERDUE_INTERVALS * config.pdHeartbeatMs) {
+    askForReport(replica);
+  }
 }
 
 export function mustReportAsleep(replica: Replica): boolean {

@@ -130,7 +130,7 @@ export const FAMOUS_FAULTS: readonly FamousFault[] = [
     promise: 'a read sees every acknowledged write',
     guard: 'read indexes wait for a commit in the term of the leader',
     defect: 'read-before-own-term-commits',
-    scenario: ['reads', 'read indexes', 'R-10 new leaders and their followers show everything from before'],
+    scenario: ['reads', 'read indexes', 'a new leader that does not know the last commit shows nothing until it does'],
   },
   {
     name: 'answer-before-disk',

@@ -209,6 +209,38 @@ describe('regions that nap behind a write', () => {
     },
   );
 
+  scenario(
+    'all report, although writes come before their turns',
+    { ...SLEEPY, seedsMax: 1, isExact: true, config: { ...SLEEPY.config, pdHeartbeatMs: 1000 } },
+    async (s) => {
+      const keys = Array.from({ length: 60 }, (_, i) => `k${100 + i}`);
+      const { cluster } = s;
+      await cluster.mustAdmin(1, () => ({ type: 'split', keys: keys.map(utf8) }));
+      await cluster.advance(5_000);
+      const putAll = () =>
+        cluster.run(
+          Promise.all(
+            keys.map((key) =>
+              cluster.writeOnce([{ type: 'put', key: utf8(key), value: utf8('v'), expireAtMs: 0 }], key),
+            ),
+          ),
+        );
+      const reported = new Set<number>();
+      let reports = 0;
+      cluster.onRegionHeartbeat = ({ region }) => {
+        reported.add(region.id);
+        reports++;
+      };
+      for (let round = 0; round < 4; round++) {
+        await putAll();
+        await asleep(s);
+        const before = reports;
+        await cluster.until('the first turns', () => reports > before, SOON_MS);
+      }
+      expect(keys.filter((key) => !reported.has(s.regionAt(key).id))).toEqual([]);
+    },
+  );
+
   scenario('show it to whoever reads at a follower', { ...SLEEPY, isExact: true }, async (s) => {
     await napping(s);
     expect(await s.answer(s.askRead(2, s.region(1), 'b', true))).toBe('ok');

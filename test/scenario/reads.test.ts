@@ -247,6 +247,32 @@ describe('read indexes', () => {
     }
   });
 
+  scenario(
+    'a new leader that does not know the last commit shows nothing until it does',
+    { isExact: true },
+    async (scene) => {
+      const { cluster } = scene;
+      await cluster.settle();
+      const known = scene.status(1, 1)?.lastIndex as number;
+      const heal = cluster.drop(
+        ({ from, body }) =>
+          body.type === 'raft' &&
+          (from.storeId === 1 ? body.message.commit > known : body.message.type === MsgType.App),
+      );
+      await scene.put('a', 'new');
+      const region = scene.region(1);
+      cluster.crash(1);
+      const leader = () => [2, 3].find((store) => scene.status(store, 1)?.role === 'leader');
+      await cluster.until('another leads', () => leader() !== undefined);
+      const store = leader() as number;
+      expect(scene.status(store, 1)?.commitIndex).toBe(known);
+      const reading = cluster.readAt(store, region, scene.peerOn(1, store).id, 'a', false);
+      await cluster.advance(100);
+      heal();
+      expect(await cluster.run(reading)).toEqual({ value: 'new' });
+    },
+  );
+
   scenario('a leader does not show less than a follower has shown', async (scene) => {
     const cluster = await scene.start();
     const resume = scene.pause(1, 'apply::before-write', 1);

@@ -31,3 +31,9 @@ export const nextIndex = (index: LogIndex): LogIndex => logIndex(index + 1);
 
 /** Whether a number from outside may become an id, term or index. */
 export const isSafeId = (value: number): boolean => Number.isSafeInteger(value) && value >= 0;
+
+/**
+ * A number from its upper and lower 32 bits. V8 takes the result of arithmetic with 2^32 for a fraction, however small it is,
+ * and from then on keeps that field in a box of its own, in all objects of the shape.
+ */
+export const fromHalves = (high: number, low: number): number => (high === 0 ? low : high * 2 ** 32 + low);

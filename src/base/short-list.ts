@@ -3,7 +3,11 @@
  * it would keep what it held alive until the next full collection.
  */
 
-export const NO_ITEMS: readonly never[] = Object.freeze([]);
+/**
+ * To V8 a frozen list is of another kind than a list of objects, and so is one that never held any. Code that meets two kinds
+ * is not inlined, so only the type keeps this one empty.
+ */
+export const NO_ITEMS: readonly never[] = [{} as never].slice(1);
 
 /** @param list empty, or the caller's own */
 export function withItem<T>(list: readonly T[], item: T): readonly T[] {

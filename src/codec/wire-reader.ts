@@ -7,10 +7,10 @@
  * decodes names that repeat from command to command each time. Nor does it notice a field that reaches beyond its message.
  */
 import { EMPTY_BYTES, fromUtf8 } from '../base/bytes.ts';
+import { fromHalves } from '../base/ids.ts';
 
 export const WireType = { Varint: 0, Fixed64: 1, Bytes: 2, Fixed32: 5 } as const;
 
-const TWO_32: number = 2 ** 32;
 /** Upper halves of numbers up to 2^53-1 fit in so many bits. */
 const SAFE_HIGH_MAX: number = 2 ** 21 - 1;
 const VARINT_BYTES_MAX = 10;
@@ -86,13 +86,13 @@ export class WireReader {
     if (this.#high > SAFE_HIGH_MAX) {
       throw new Error('a number is larger than 2^53-1');
     }
-    return this.#high * TWO_32 + low;
+    return fromHalves(this.#high, low);
   }
 
   /** For amounts where anything above 2^53-1 means the same as 2^53-1. */
   uint64Saturated(): number {
     const low = this.uint32();
-    return this.#high > SAFE_HIGH_MAX ? Number.MAX_SAFE_INTEGER : this.#high * TWO_32 + low;
+    return this.#high > SAFE_HIGH_MAX ? Number.MAX_SAFE_INTEGER : fromHalves(this.#high, low);
   }
 
   /** All 64 bits as a decimal number. */
@@ -103,7 +103,7 @@ export class WireReader {
       this.#textLow = low;
       this.#textHigh = high;
       this.#text =
-        high <= SAFE_HIGH_MAX ? String(high * TWO_32 + low) : ((BigInt(high) << 32n) | BigInt(low)).toString();
+        high <= SAFE_HIGH_MAX ? String(fromHalves(high, low)) : ((BigInt(high) << 32n) | BigInt(low)).toString();
     }
     return this.#text;
   }

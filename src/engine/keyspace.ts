@@ -24,7 +24,7 @@
  */
 import { assert } from '../base/assert.ts';
 import { EMPTY_BYTES } from '../base/bytes.ts';
-import { logIndex, regionId, type LogIndex, type RegionId } from '../base/ids.ts';
+import { fromHalves, logIndex, regionId, type LogIndex, type RegionId } from '../base/ids.ts';
 import type { KeyRange } from '../base/key-range.ts';
 
 /** First byte of the engine's own records; users of the engine must not touch it. */
@@ -77,7 +77,7 @@ function readUint64(bytes: Uint8Array, at: number): number {
     high = high * 256 + (bytes[at + i] as number);
     low = low * 256 + (bytes[at + 4 + i] as number);
   }
-  return high * 2 ** 32 + low;
+  return fromHalves(high, low);
 }
 
 function numberedKey(prefix: number, value: number): Uint8Array {

@@ -7,6 +7,7 @@
  * differ, so a leader tries a change out with these functions before it proposes it.
  */
 import { copyBytes, EMPTY_BYTES } from '../base/bytes.ts';
+import { fromHalves } from '../base/ids.ts';
 import { RaftInvariantError } from './errors.ts';
 import type { InflightLimits } from './inflights.ts';
 import { Progress } from './progress.ts';
@@ -84,7 +85,7 @@ export function tryDecodeConfChangeV2(data: Uint8Array): ConfChangeV2 | undefine
   const changes: ConfChangeSingle[] = [];
   for (let at = HEAD_BYTES; at < end; at += CHANGE_BYTES) {
     const type = data[at] as ConfChangeType;
-    const nodeId = view.getUint32(at + 1) * 2 ** 32 + view.getUint32(at + 5);
+    const nodeId = fromHalves(view.getUint32(at + 1), view.getUint32(at + 5));
     if (type > ConfChangeType.AddLearnerNode || !Number.isSafeInteger(nodeId)) {
       return undefined;
     }

@@ -1,8 +1,9 @@
 /** Sizes and ranges of log entries. Entries are immutable; nothing here changes one. */
+import { NO_ITEMS } from '../base/short-list.ts';
 import type { Entry } from './types.ts';
 
 /** Shared empty list; never written to. */
-export const EMPTY_ENTRIES: readonly Entry[] = Object.freeze([]) as readonly Entry[];
+export const EMPTY_ENTRIES: readonly Entry[] = NO_ITEMS;
 
 /** Number that means "no limit" for sizes and counts. Compared only, never added to. */
 export const UNLIMITED: number = Number.MAX_SAFE_INTEGER;

@@ -2,12 +2,13 @@
  * Making and judging messages. Every message has all fields (one hidden class); what comes from outside is checked
  * here before any rule of the protocol sees it, and a message that fails is refused without any effect.
  */
+import { NO_ITEMS } from '../base/short-list.ts';
 import { EMPTY_BYTES } from '../base/bytes.ts';
 import { EMPTY_ENTRIES } from './entry.ts';
 import { LOCAL_APPEND_THREAD, LOCAL_APPLY_THREAD, MsgType, type Entry, type Message, type Snapshot } from './types.ts';
 
 /** Shared empty list; never written to. */
-export const EMPTY_MESSAGES: readonly Message[] = Object.freeze([]) as readonly Message[];
+export const EMPTY_MESSAGES: readonly Message[] = NO_ITEMS;
 
 /** Largest term, index and id taken from a message: far beyond any real one, and still safe to add to. */
 export const POSITION_MAX: number = 2 ** 52;

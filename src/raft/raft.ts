@@ -6,6 +6,7 @@
  * Two out-boxes: `messages` may leave at once (as far as `Ready.leaderMessages` allows), `messagesAfterAppend` holds
  * acknowledgements, also those to the node itself, that promise the durability of everything unstable at that moment.
  */
+import { NO_ITEMS } from '../base/short-list.ts';
 import { stepCandidate } from './candidate.ts';
 import { changeMembership, isLeaveJoint, LEAVE_JOINT, restoreMembership } from './conf-change.ts';
 import { orUnlimited, type RaftConfig } from './config.ts';
@@ -46,7 +47,7 @@ export type CampaignKind = 'pre-election' | 'election' | 'transfer';
 /** Marks vote requests of a leadership transfer: leases of other voters do not hold them back. */
 export const TRANSFER_CONTEXT: Uint8Array = new TextEncoder().encode('CampaignTransfer');
 
-const NO_READ_STATES: readonly ReadState[] = Object.freeze([]) as readonly ReadState[];
+const NO_READ_STATES: readonly ReadState[] = NO_ITEMS;
 
 function isTransfer(context: Uint8Array): boolean {
   return context.length === TRANSFER_CONTEXT.length && context.every((byte, i) => byte === TRANSFER_CONTEXT[i]);

@@ -4,6 +4,7 @@
  * confirms every read up to it. Numbers come from the leader and only grow, so neither a duplicated message nor a
  * context used twice can confirm the wrong read.
  */
+import { fromHalves } from '../base/ids.ts';
 import { EMPTY_BYTES } from '../base/bytes.ts';
 import type { Message } from './types.ts';
 
@@ -24,7 +25,7 @@ export function contextToPosition(context: Uint8Array): number {
     return 0;
   }
   const view = new DataView(context.buffer, context.byteOffset, CONTEXT_BYTES);
-  const position = view.getUint32(0) * 2 ** 32 + view.getUint32(4);
+  const position = fromHalves(view.getUint32(0), view.getUint32(4));
   return Number.isSafeInteger(position) ? position : 0;
 }
 

@@ -2,6 +2,7 @@
  * The members of a group as one node sees them: the configuration it has applied and a progress per member. Lists are
  * sorted by id and replaced as a whole when the configuration changes, so iteration order never depends on history.
  */
+import { NO_ITEMS } from '../base/short-list.ts';
 import type { InflightLimits } from './inflights.ts';
 import type { Progress } from './progress.ts';
 import { Ballot, jointQuorumValue, jointVote, type VoteResult } from './quorum.ts';
@@ -28,7 +29,7 @@ const readAckOf = (p: Progress): number => p.readAck;
 const ballotOf = (p: Progress): Ballot => p.ballot;
 const activityOf = (p: Progress): Ballot => (p.recentActive ? Ballot.Granted : Ballot.Rejected);
 
-const NO_PROGRESS: readonly Progress[] = Object.freeze([]) as readonly Progress[];
+const NO_PROGRESS: readonly Progress[] = NO_ITEMS;
 
 function pick(progress: readonly Progress[], ids: readonly number[]): readonly Progress[] {
   if (ids.length === progress.length) {

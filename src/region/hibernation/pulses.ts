@@ -46,7 +46,7 @@ export class Pulses {
 
   /** Tells this start of the store from every other: after a restart it leads nothing, however quickly it was back. */
   get life(): number {
-    this.#life ||= 1 + this.#options.rng.below(2 ** 32);
+    this.#life ||= 1 + this.#options.rng.below(2 ** 30);
     return this.#life;
   }
 

@@ -108,7 +108,7 @@ export function addRead(replica: Replica, request: ReadRequest, again: boolean):
     if (waitFor > replica.appliedIndex) {
       // What must be seen was answered or may have been shown already; the engine shows it in a moment.
       reads.pending.push({
-        id: reads.nextId++,
+        question: reads.nextId++,
         term: replica.node.term,
         sentAtMs: leaseNowMs,
         requests: [request],
@@ -166,7 +166,7 @@ function askReadIndex(replica: Replica, requests: readonly ReadRequest[]): void 
   const result = replica.node.readIndex(contextOf(id));
   if (result.type === 'ok') {
     // The confirmation comes with the next ready, even from a single voter.
-    reads.pending.push({ id, term: replica.node.term, sentAtMs, requests, index: 0, askedAtMs });
+    reads.pending.push({ question: id, term: replica.node.term, sentAtMs, requests, index: 0, askedAtMs });
     return;
   }
   const error =
@@ -212,7 +212,7 @@ export function repeatReadIndex(replica: Replica): void {
       nowMs - read.askedAtMs >= READ_INDEX_REPEAT_HEARTBEATS * heartbeatTicks * tickMs
     ) {
       read.askedAtMs = nowMs;
-      replica.node.readIndex(contextOf(read.id));
+      replica.node.readIndex(contextOf(read.question));
     }
   }
 }
@@ -225,7 +225,7 @@ export function onReadState(replica: Replica, context: Uint8Array, index: number
     return;
   }
   const id = new DataView(context.buffer, context.byteOffset, context.byteLength).getFloat64(0);
-  const read = readsOf(replica).pending.find((r) => r.id === id);
+  const read = readsOf(replica).pending.find((r) => r.question === id);
   if (read === undefined || read.index !== 0) {
     // The second answer to a question that was asked twice says nothing that the first did not.
     return;

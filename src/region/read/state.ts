@@ -3,7 +3,8 @@ import type { ReadRequest } from '../messages.ts';
 
 /** A read waiting for a read index or for apply. */
 export interface PendingRead {
-  readonly id: number;
+  /** Beyond 32 bits. Not called `id`: V8 would then box the ids of all regions and peers, which share its shapes. */
+  readonly question: number;
   readonly term: number;
   /** On the lease clock. */
   readonly sentAtMs: number;

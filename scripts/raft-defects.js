@@ -175,7 +175,7 @@ export const RAFT_DEFECTS = [
     'log.entriesFrom(progress.next, r.config.maxSizePerMsg)',
     'log.entriesFrom(progress.next, Number.MAX_SAFE_INTEGER)',
   ),
-  one('raft.ts', 'uncommitted-size-ignored', 'orUnlimited(config.maxUncommittedBytes)', 'orUnlimited(0)'),
+  one('leader.ts', 'uncommitted-size-ignored', 'orUnlimited(r.config.maxUncommittedBytes)', 'orUnlimited(0)'),
   one('raft.ts', 'inflight-bytes-ignored', 'maxBytes: config.maxInflightBytes,', 'maxBytes: 0,'),
   one(
     'leader.ts',

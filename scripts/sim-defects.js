@@ -100,8 +100,8 @@ const LIST = [
     name: 'read-ids-repeat',
     room: 'reads',
     profile: 'membership',
-    file: 'src/region/replica.ts',
-    find: 'new Reads(ctx.rng.below(2 ** 32) * 2 ** 20 + 1)',
+    file: 'src/region/read/state.ts',
+    find: 'new Reads(replica.ctx.rng.below(2 ** 32) * 2 ** 20 + 1)',
     replace: 'new Reads(1)',
   },
   {
@@ -744,8 +744,8 @@ const LIST = [
     room: 'apply',
     profile: 'lite',
     file: 'src/region/write/propose.ts',
-    find: '  writes.collected.push(request);',
-    replace: '  writes.collected.push(ops.length > 5 ? { ...request, ops: ops.slice(0, 5) } : request);',
+    find: 'withItem(writes.collected, request);',
+    replace: 'withItem(writes.collected, ops.length > 5 ? { ...request, ops: ops.slice(0, 5) } : request);',
   },
 ];
 

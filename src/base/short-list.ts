@@ -17,3 +17,12 @@ export function withItem<T>(list: readonly T[], item: T): readonly T[] {
   (list as T[]).push(item);
   return list;
 }
+
+/** @param list not empty, and the caller's own */
+export function withoutFirst<T>(list: readonly T[]): readonly T[] {
+  if (list.length <= 1) {
+    return NO_ITEMS;
+  }
+  (list as T[]).shift();
+  return list;
+}

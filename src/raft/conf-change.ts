@@ -8,6 +8,7 @@
  */
 import { copyBytes, EMPTY_BYTES } from '../base/bytes.ts';
 import { fromHalves } from '../base/ids.ts';
+import { NO_ITEMS } from '../base/short-list.ts';
 import { RaftInvariantError } from './errors.ts';
 import type { InflightLimits } from './inflights.ts';
 import { Progress } from './progress.ts';
@@ -119,7 +120,10 @@ interface Draft {
 
 const error = (message: string): ConfChangeResult => ({ type: 'error', message });
 
-const sorted = (ids: Iterable<number>): number[] => [...ids].sort((a, b) => a - b);
+function sorted(ids: Iterable<number>): readonly number[] {
+  const list = [...ids].sort((a, b) => a - b);
+  return list.length === 0 ? NO_ITEMS : list;
+}
 
 function draftOf(base: Membership, lastIndex: number, limits: InflightLimits): Draft {
   const { config } = base;

@@ -1,22 +1,31 @@
 /** Configuration of one group member and its checks. Deviations from etcd-io/raft (D1 to D13) are explained in docs/raft.md. */
 import { UNLIMITED } from './entry.ts';
+import type { InflightLimits } from './inflights.ts';
 import { POSITION_MAX } from './message.ts';
 import type { LogStorage, RaftLogger } from './types.ts';
 
-/** All ids, terms and indexes are safe integers. */
-export interface RaftConfig {
+export interface RaftConfig extends MemberConfig, RaftSettings {}
+
+/** What belongs to one member. All ids, terms and indexes are safe integers. */
+export interface MemberConfig {
   /** This member's id; never 0, never used before by a member whose disk is gone. */
   readonly id: number;
+  readonly storage: LogStorage;
+  /** Last index the state machine has applied durably; 0 takes the position before the first entry. */
+  readonly applied: number;
+  readonly logger: RaftLogger;
+  /** D13: after construction no votes and no own campaigns for this many ticks. Election timeout after a restart, else 0. */
+  readonly voteGraceTicks: number;
+}
+
+/** What the members of thousands of groups have in common. */
+export interface RaftSettings {
   /** Ticks without a leader before an election; the real timeout is drawn from [n, 2n) at every change of role. */
   readonly electionTick: number;
   /** Ticks between a leader's heartbeats; smaller than `electionTick`. */
   readonly heartbeatTick: number;
-  readonly storage: LogStorage;
-  /** Last index the state machine has applied durably; 0 takes the position before the first entry. */
-  readonly applied: number;
   /** Uniform integer in [0, n). The only source of chance. */
   readonly random: (n: number) => number;
-  readonly logger: RaftLogger;
   /** True: storage messages and their responses instead of `advance`. The production mode. */
   readonly asyncStorageWrites: boolean;
   readonly preVote: boolean;
@@ -41,8 +50,6 @@ export interface RaftConfig {
   readonly reportCommit: boolean;
   /** D11: vote traffic carries commit positions, and a non-leader learns from them. */
   readonly commitByVote: boolean;
-  /** D13: after construction no votes and no own campaigns for this many ticks. Election timeout after a restart, else 0. */
-  readonly voteGraceTicks: number;
   /** Followers learn a new commit index with the next append or heartbeat instead of by a message of its own. */
   readonly skipBcastCommit: boolean;
   /** D1: leadership needs the own vote recorded, hence durable. Default true; false only to show why. */
@@ -57,8 +64,8 @@ export interface RaftConfig {
 export const PENDING_READS_MAX = 4096;
 
 /** First problem of a configuration as a sentence, or undefined. */
-export function configProblem(config: RaftConfig): string | undefined {
-  const { id, electionTick, heartbeatTick } = config;
+export function configProblem({ id }: MemberConfig, config: RaftSettings): string | undefined {
+  const { electionTick, heartbeatTick } = config;
   if (!Number.isSafeInteger(id) || id <= 0 || id >= POSITION_MAX) {
     return `id ${id} is not a positive integer in range`;
   }
@@ -85,3 +92,14 @@ export function configProblem(config: RaftConfig): string | undefined {
 
 /** 0 means unlimited for this setting. */
 export const orUnlimited = (bytes: number): number => (bytes === 0 ? UNLIMITED : bytes);
+
+const sharedLimits: WeakMap<RaftSettings, InflightLimits> = new WeakMap();
+
+export function inflightLimitsOf(settings: RaftSettings): InflightLimits {
+  const limits = sharedLimits.get(settings) ?? {
+    maxMsgs: settings.maxInflightMsgs,
+    maxBytes: settings.maxInflightBytes,
+  };
+  sharedLimits.set(settings, limits);
+  return limits;
+}

@@ -10,7 +10,8 @@
  * Batches reach the disk in the order of the calls, and so do the reports that they are durable.
  */
 import { assert } from '../base/assert.ts';
-import type { RaftConfig } from './config.ts';
+import { NO_ITEMS, withItem, withoutFirst } from '../base/short-list.ts';
+import type { MemberConfig, RaftSettings } from './config.ts';
 import { RawNode } from './raw-node.ts';
 import type { Ready } from './ready.ts';
 import {
@@ -58,7 +59,7 @@ interface Unsent {
 export class Driver {
   readonly #id: number;
   readonly #node: RawNode;
-  readonly #unsent: Unsent[] = [];
+  #unsent: readonly Unsent[] = NO_ITEMS;
   #number = 0;
 
   constructor(id: number, node: RawNode) {
@@ -106,7 +107,7 @@ export class Driver {
     const messages = held.length === 0 ? (append?.responses ?? held) : [...held, ...(append?.responses ?? [])];
     if (needsDisk || messages.length > 0) {
       const snapshot = append?.snapshot ?? null;
-      this.#unsent.push({ number: ++this.#number, needsDisk, messages, snapshot, onDurable: undefined });
+      this.#enqueue({ number: ++this.#number, needsDisk, messages, snapshot, onDurable: undefined });
       if (!needsDisk) {
         this.#releaseUnwritten(owner, effects);
       }
@@ -116,7 +117,7 @@ export class Driver {
 
   /** Runs `onDurable` when the batch is durable. @returns the number to report then */
   afterBatch(onDurable: () => void): number {
-    this.#unsent.push({ number: ++this.#number, needsDisk: true, messages: [], snapshot: null, onDurable });
+    this.#enqueue({ number: ++this.#number, needsDisk: true, messages: [], snapshot: null, onDurable });
     return this.#number;
   }
 
@@ -133,7 +134,11 @@ export class Driver {
 
   /** Nothing is sent any more. */
   abandon(): void {
-    this.#unsent.length = 0;
+    this.#unsent = NO_ITEMS;
+  }
+
+  #enqueue(unsent: Unsent): void {
+    this.#unsent = withItem(this.#unsent, unsent);
   }
 
   /** What needs no disk itself leaves as soon as nothing stands before it. */
@@ -144,8 +149,9 @@ export class Driver {
   }
 
   #release<Owner, Batch>(owner: Owner, effects: Effects<Owner, Batch>): void {
-    const unsent = this.#unsent.shift();
+    const unsent = this.#unsent[0];
     assert(unsent !== undefined, 'nothing is waiting to be sent');
+    this.#unsent = withoutFirst(this.#unsent);
     unsent.onDurable?.();
     for (const message of unsent.messages) {
       if (message.to === this.#id) {
@@ -189,22 +195,20 @@ interface MemberLog {
   error(fields: Readonly<Record<string, unknown>>, message: string): void;
 }
 
-/** What differs between groups. */
-export type MemberOptions = Pick<
-  RaftConfig,
-  | 'id'
+/** What differs between kinds of groups. */
+export type GroupOptions = Pick<
+  RaftSettings,
   | 'electionTick'
   | 'heartbeatTick'
-  | 'storage'
-  | 'applied'
   | 'random'
   | 'maxSizePerMsg'
   | 'maxInflightMsgs'
   | 'maxInflightBytes'
   | 'maxUncommittedBytes'
   | 'maxCommittedSizePerReady'
-  | 'voteGraceTicks'
-> & { readonly log: MemberLog };
+>;
+
+export type MemberOptions = Omit<MemberConfig, 'logger'> & { readonly log: MemberLog };
 
 /** What the core calls information is detail here. */
 class CoreLog implements RaftLogger {
@@ -235,31 +239,22 @@ class CoreLog implements RaftLogger {
   }
 }
 
-/** The core of a member in the mode that {@link Driver} drives. */
-export function createMember(options: MemberOptions): RawNode {
-  // A spread would give the configuration of every group a shape of its own, and slow down all code that reads it.
-  return new RawNode({
-    id: options.id,
-    electionTick: options.electionTick,
-    heartbeatTick: options.heartbeatTick,
-    storage: options.storage,
-    applied: options.applied,
-    random: options.random,
-    maxSizePerMsg: options.maxSizePerMsg,
-    maxInflightMsgs: options.maxInflightMsgs,
-    maxInflightBytes: options.maxInflightBytes,
-    maxUncommittedBytes: options.maxUncommittedBytes,
-    maxCommittedSizePerReady: options.maxCommittedSizePerReady,
-    voteGraceTicks: options.voteGraceTicks,
-    logger: new CoreLog(options.log),
-    asyncStorageWrites: true,
-    preVote: true,
-    checkQuorum: true,
-    stepDownOnRemoval: true,
-    disableProposalForwarding: true,
-    disableConfChangeValidation: false,
-    reportCommit: true,
-    commitByVote: true,
-    skipBcastCommit: false,
-  });
-}
+/** The mode that {@link Driver} drives. Any number of members may share the result. */
+export const drivenSettings = (options: GroupOptions): RaftSettings => ({
+  ...options,
+  asyncStorageWrites: true,
+  preVote: true,
+  checkQuorum: true,
+  stepDownOnRemoval: true,
+  disableProposalForwarding: true,
+  disableConfChangeValidation: false,
+  reportCommit: true,
+  commitByVote: true,
+  skipBcastCommit: false,
+});
+
+/** @param settings of {@link drivenSettings} */
+export const createMember = (
+  settings: RaftSettings,
+  { id, storage, applied, voteGraceTicks, log }: MemberOptions,
+): RawNode => new RawNode({ id, storage, applied, voteGraceTicks, logger: new CoreLog(log) }, settings);

@@ -14,7 +14,7 @@ export interface InflightLimits {
 /** Rings up to this many messages are kept when empty; larger ones are released. */
 const KEEP_SLOTS = 8;
 
-const NO_RING: number[] = Object.freeze([]) as unknown as number[];
+const NO_RING: number[] = [];
 
 export class Inflights {
   readonly #limits: InflightLimits;

@@ -4,7 +4,7 @@
  */
 import { EMPTY_BYTES } from '../base/bytes.ts';
 import { changeMembership, isLeaveJoint, LEAVE_JOINT, tryDecodeConfChangeV2 } from './conf-change.ts';
-import { PENDING_READS_MAX } from './config.ts';
+import { orUnlimited, PENDING_READS_MAX } from './config.ts';
 import { EMPTY_ENTRIES, payloadsBytes, UNLIMITED } from './entry.ts';
 import { raftPanic } from './errors.ts';
 import { configText, confChangeText, hexId, progressText } from './log-text.ts';
@@ -135,7 +135,7 @@ export function propose(r: Raft, proposed: readonly Entry[]): DropReason | undef
 /** Gives the entries term and index and appends them; false if the limit of uncommitted payload forbids it. */
 export function appendAsLeader(r: Raft, proposed: readonly Entry[]): boolean {
   const bytes = payloadsBytes(proposed);
-  if (r.uncommittedBytes > 0 && bytes > 0 && r.uncommittedBytes + bytes > r.maxUncommittedBytes) {
+  if (r.uncommittedBytes > 0 && bytes > 0 && r.uncommittedBytes + bytes > orUnlimited(r.config.maxUncommittedBytes)) {
     r.logger.warn(
       `${hexId(r.id)} appending new entries to log would exceed uncommitted entry size limit; dropping proposal`,
     );

@@ -105,7 +105,7 @@ export class Progress {
     this.flowPaused = false;
     this.pendingSnapshot = 0;
     this.state = state;
-    this.#inflights?.reset();
+    this.#inflights = null;
   }
 
   becomeProbe(): void {
@@ -165,6 +165,10 @@ export class Progress {
 
   freeInflights(index: number): void {
     this.#inflights?.freeLE(index);
+    if (this.#inflights?.count === 0) {
+      // Most groups rest.
+      this.#inflights = null;
+    }
   }
 
   /**

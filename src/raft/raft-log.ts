@@ -26,7 +26,7 @@ export interface RaftLogOptions {
 }
 
 export class RaftLog {
-  readonly #options: RaftLogOptions;
+  readonly #maxApplyingBytes: number;
   readonly #storage: LogStorage;
   readonly #logger: RaftLogger;
   readonly unstable: Unstable;
@@ -41,7 +41,7 @@ export class RaftLog {
   #applyingPaused = false;
 
   constructor(options: RaftLogOptions) {
-    this.#options = options;
+    this.#maxApplyingBytes = options.maxApplyingBytes;
     this.#storage = options.storage;
     this.#logger = options.logger;
     const first = options.storage.firstIndex();
@@ -269,7 +269,7 @@ export class RaftLog {
     this.applied = index;
     this.applying = Math.max(this.applying, index);
     this.#applyingBytes = Math.max(0, this.#applyingBytes - bytes);
-    this.#applyingPaused = this.#applyingBytes >= this.#options.maxApplyingBytes;
+    this.#applyingPaused = this.#applyingBytes >= this.#maxApplyingBytes;
   }
 
   /** Entries up to `index` of `bytes` encoding size were handed out. */
@@ -280,8 +280,7 @@ export class RaftLog {
     this.applying = index;
     this.#applyingBytes += bytes;
     // The second condition: the next entry was left out because it would have crossed the limit.
-    this.#applyingPaused =
-      this.#applyingBytes >= this.#options.maxApplyingBytes || index < this.#maxAppliable(allowUnstable);
+    this.#applyingPaused = this.#applyingBytes >= this.#maxApplyingBytes || index < this.#maxAppliable(allowUnstable);
   }
 
   #maxAppliable(allowUnstable: boolean): number {
@@ -299,7 +298,7 @@ export class RaftLog {
     if (!this.hasNextCommitted(allowUnstable)) {
       return EMPTY_ENTRIES;
     }
-    const room = this.#options.maxApplyingBytes - this.#applyingBytes;
+    const room = this.#maxApplyingBytes - this.#applyingBytes;
     const entries = this.slice(this.applying + 1, this.#maxAppliable(allowUnstable) + 1, room);
     return typeof entries === 'number'
       ? raftPanic('committed entries that are not applied were compacted', { from: this.applying + 1 })

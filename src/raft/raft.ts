@@ -9,7 +9,7 @@
 import { NO_ITEMS } from '../base/short-list.ts';
 import { stepCandidate } from './candidate.ts';
 import { changeMembership, isLeaveJoint, LEAVE_JOINT, restoreMembership } from './conf-change.ts';
-import { orUnlimited, type RaftConfig } from './config.ts';
+import { inflightLimitsOf, type MemberConfig, type RaftSettings } from './config.ts';
 import { EMPTY_ENTRIES, entriesSizeBytes, payloadsBytes, UNLIMITED } from './entry.ts';
 import { raftPanic } from './errors.ts';
 import { stepFollower } from './follower.ts';
@@ -55,11 +55,10 @@ function isTransfer(context: Uint8Array): boolean {
 
 export class Raft {
   readonly id: number;
-  readonly config: RaftConfig;
+  readonly config: RaftSettings;
   readonly logger: RaftLogger;
   readonly log: RaftLog;
   readonly tracker: Tracker;
-  readonly maxUncommittedBytes: number;
 
   term = 0;
   vote = 0;
@@ -90,22 +89,17 @@ export class Raft {
   messagesAfterAppend: readonly Message[] = EMPTY_MESSAGES;
   readStates: readonly ReadState[] = NO_READ_STATES;
 
-  constructor(config: RaftConfig) {
-    this.id = config.id;
+  constructor({ id, storage, applied, logger, voteGraceTicks }: MemberConfig, config: RaftSettings) {
+    this.id = id;
     this.config = config;
-    this.logger = config.logger;
-    this.maxUncommittedBytes = orUnlimited(config.maxUncommittedBytes);
-    this.graceTicks = config.voteGraceTicks;
-    const { storage } = config;
+    this.logger = logger;
+    this.graceTicks = voteGraceTicks;
     this.log = new RaftLog({
       storage,
-      logger: config.logger,
+      logger,
       maxApplyingBytes: config.maxCommittedSizePerReady === 0 ? config.maxSizePerMsg : config.maxCommittedSizePerReady,
     });
-    this.tracker = new Tracker({
-      maxMsgs: config.maxInflightMsgs,
-      maxBytes: config.maxInflightBytes,
-    });
+    this.tracker = new Tracker(inflightLimitsOf(config));
     const { hardState, confState } = storage.initialState();
     this.#restoreConfig(confState, this.log.lastIndex);
     if (hardState.term !== 0 || hardState.vote !== 0 || hardState.commit !== 0) {
@@ -121,8 +115,8 @@ export class Raft {
       this.term = hardState.term;
       this.vote = hardState.vote;
     }
-    if (config.applied > 0) {
-      this.log.appliedTo(config.applied, 0);
+    if (applied > 0) {
+      this.log.appliedTo(applied, 0);
     }
     this.becomeFollower(this.term, 0);
     if (this.infoOn) {

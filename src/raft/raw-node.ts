@@ -6,7 +6,7 @@
 import { EMPTY_BYTES } from '../base/bytes.ts';
 import { withItem } from '../base/short-list.ts';
 import { encodeConfChangeV2 } from './conf-change.ts';
-import { configProblem, type RaftConfig } from './config.ts';
+import { configProblem, type MemberConfig, type RaftConfig, type RaftSettings } from './config.ts';
 import { EMPTY_ENTRIES, entriesSizeBytes } from './entry.ts';
 import { raftPanic } from './errors.ts';
 import { forgetLeader } from './follower.ts';
@@ -57,7 +57,6 @@ const EMPTY_HARD_STATE: HardState = Object.freeze({ term: 0, vote: 0, commit: 0 
 
 export class RawNode {
   readonly #raft: Raft;
-  readonly #async: boolean;
   /** Set while a method runs, and for good if one of them threw: a broken member must not be used any more. */
   #busy = false;
   #lastLead: number;
@@ -69,13 +68,14 @@ export class RawNode {
   #onAdvance: readonly Message[] = EMPTY_MESSAGES;
 
   /** @throws RaftInvariantError for a configuration or stored state that contradicts itself. */
-  constructor(config: RaftConfig) {
-    const problem = configProblem(config);
+  constructor(config: RaftConfig);
+  constructor(member: MemberConfig, shared: RaftSettings);
+  constructor(member: MemberConfig, config: RaftSettings = member as RaftConfig) {
+    const problem = configProblem(member, config);
     if (problem !== undefined) {
       raftPanic(`raft configuration: ${problem}`);
     }
-    this.#raft = new Raft(config);
-    this.#async = config.asyncStorageWrites;
+    this.#raft = new Raft(member, config);
     this.#lastLead = this.#raft.lead;
     this.#lastRole = this.#raft.role;
     this.#lastTerm = this.#raft.term;
@@ -309,6 +309,10 @@ export class RawNode {
       log.hasNextCommitted(this.#appliesUnstable) ||
       log.unstable.nextSnapshot() !== null
     );
+  }
+
+  get #async(): boolean {
+    return this.#raft.config.asyncStorageWrites;
   }
 
   get #appliesUnstable(): boolean {

@@ -3,6 +3,7 @@
  * to the disk at once. Later entries read through the buffers of those.
  */
 import type { RegionId } from '../base/ids.ts';
+import { NO_ITEMS, withItem, withoutFirst } from '../base/short-list.ts';
 import { MIB } from '../base/units.ts';
 import { encodeApplyState } from '../codec/raft-records.ts';
 import type { ApplyState } from '../codec/store-record.ts';
@@ -57,7 +58,7 @@ export class ApplyBatches {
   readonly #ctx: StoreContext;
   readonly #regionId: RegionId;
   /** Plain writes, oldest first. */
-  readonly #flights: PlainFlight[] = [];
+  #flights: readonly PlainFlight[] = NO_ITEMS;
   /** The last of them, until it leaves. */
   #open: PlainFlight | undefined;
   /** Made when it is needed: most regions rest. */
@@ -141,7 +142,7 @@ export class ApplyBatches {
       }
     } else {
       const flight = { number: ++this.#number, pending, applyState };
-      this.#flights.push(flight);
+      this.#flights = withItem(this.#flights, flight);
       this.#open = flight;
       this.#ctx.writeLazily(
         (batch) => this.#close(flight, batch),
@@ -197,6 +198,11 @@ export class ApplyBatches {
 
   /** The oldest plain writes, if it is their batch that is durable. */
   takeWritten(number: number): PlainFlight | undefined {
-    return this.#flights[0]?.number === number ? this.#flights.shift() : undefined;
+    const oldest = this.#flights[0];
+    if (oldest?.number !== number) {
+      return undefined;
+    }
+    this.#flights = withoutFirst(this.#flights);
+    return oldest;
   }
 }

@@ -1,5 +1,6 @@
 /** What a committed entry turns out to be, and who proposed it. */
 import { assert } from '../base/assert.ts';
+import { NO_ITEMS } from '../base/short-list.ts';
 import type { RaftCommand } from '../codec/command.ts';
 import { decodeRaftCommand } from '../codec/raft-records.ts';
 import { decodeConfChangeV2 } from '../raft/conf-change.ts';
@@ -25,13 +26,14 @@ export function decodePayload(entry: Entry): Payload {
 /**
  * Takes the proposal of `entry` out of the queue and notes its outcome. Older proposals that were waiting have lost their
  * place in the log.
+ * @returns the rest of the queue
  */
 export function takeProposal(
-  queue: PendingProposal[],
+  queue: readonly PendingProposal[],
   entry: Entry,
   outcome: EntryOutcome,
   outcomes: { readonly proposal: PendingProposal; readonly outcome: EntryOutcome }[],
-): void {
+): readonly PendingProposal[] {
   let taken = 0;
   for (const proposal of queue) {
     if (proposal.term > entry.term || (proposal.term === entry.term && proposal.index > entry.index)) {
@@ -44,7 +46,5 @@ export function takeProposal(
     }
     outcomes.push({ proposal, outcome: { type: 'overwritten' } });
   }
-  if (taken > 0) {
-    queue.splice(0, taken);
-  }
+  return taken === queue.length ? NO_ITEMS : taken === 0 ? queue : queue.slice(taken);
 }

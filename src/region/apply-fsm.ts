@@ -15,6 +15,7 @@
 import { assert, unreachable } from '../base/assert.ts';
 import { BoundedQueue } from '../base/bounded-queue.ts';
 import type { PeerId, RegionId } from '../base/ids.ts';
+import { NO_ITEMS } from '../base/short-list.ts';
 import { MIB } from '../base/units.ts';
 import { STAMPED_LEVEL, type AdminCommand, type AdminType, type RaftCommand } from '../codec/command.ts';
 import type { ApplyState } from '../codec/store-record.ts';
@@ -109,7 +110,7 @@ export class ApplyFsm {
   /** Position inside the current apply task. */
   #next = 0;
   #payload: { readonly index: number; readonly payload: Payload } | undefined;
-  #proposals: PendingProposal[] = [];
+  #proposals: readonly PendingProposal[] = NO_ITEMS;
   /** Source of the CommitMerge about to run its second pass; 0 if none. */
   #releasedBy = 0;
   readonly #hash: OwnHash;
@@ -212,7 +213,7 @@ export class ApplyFsm {
     const waiting = [...written, ...this.#batches.pending.outcomes].map(({ proposal }) => proposal);
     const tasks = [...this.#tasks.drain(), ...mail];
     const queued = tasks.flatMap((task) => (task.type === 'apply' ? task.proposals : []));
-    for (const proposal of [...waiting, ...this.#proposals.splice(0), ...queued]) {
+    for (const proposal of [...waiting, ...this.#takeProposals(), ...queued]) {
       proposal.complete({ type: 'lead-lost' });
     }
   }
@@ -355,11 +356,17 @@ export class ApplyFsm {
       });
       this.#lastCommitIndex = task.commitIndex;
       this.#applyState = withCommit(this.#applyState, task.commitIndex, task.commitTerm);
-      this.#proposals.push(...task.proposals);
+      this.#proposals = this.#proposals.length === 0 ? task.proposals : [...this.#proposals, ...task.proposals];
       this.#next = 0;
     }
     this.#task = task;
     return task;
+  }
+
+  #takeProposals(): readonly PendingProposal[] {
+    const proposals = this.#proposals;
+    this.#proposals = NO_ITEMS;
+    return proposals;
   }
 
   /** Runs a task as far as possible; true when it is finished. False with a state that says what it waits for. */
@@ -453,7 +460,7 @@ export class ApplyFsm {
     });
     this.#state = { type: 'stopped' };
     this.#hash.stop();
-    for (const proposal of this.#proposals.splice(0)) {
+    for (const proposal of this.#takeProposals()) {
       proposal.complete({ type: 'region-removed' });
     }
     for (const task of this.#tasks.drain()) {
@@ -497,7 +504,7 @@ export class ApplyFsm {
     }
     if (this.#isRemoved) {
       // The proposals of the entries that are not applied; answered with the batch that holds the removal.
-      for (const proposal of this.#proposals.splice(0)) {
+      for (const proposal of this.#takeProposals()) {
         this.#batches.pending.outcomes.push({ proposal, outcome: { type: 'region-removed' } });
       }
     }
@@ -547,7 +554,7 @@ export class ApplyFsm {
     this.#payload = undefined;
     this.#next++;
     this.#batches.pending.entries++;
-    takeProposal(this.#proposals, entry, outcome, this.#batches.pending.outcomes);
+    this.#proposals = takeProposal(this.#proposals, entry, outcome, this.#batches.pending.outcomes);
   }
 
   // -------------------------------------------------------------------------------------------------- data

@@ -23,6 +23,7 @@ import type { SplitCause } from './counters.ts';
 import type { RedirectOrders } from './redirect/records.ts';
 import type { StoreMeta } from './region-map.ts';
 import type { Claims } from './split/claims.ts';
+import type { RaftSettings } from '../raft/config.ts';
 import type { Pulses } from './hibernation/pulses.ts';
 import type { EndingView } from './ending/state.ts';
 import type { ReplicaStorage } from './log/storage.ts';
@@ -154,6 +155,9 @@ export interface StoreContext {
   readonly meta: StoreMeta;
   readonly claims: Claims;
   readonly pulses: Pulses;
+  readonly raft: RaftSettings;
+  /** Chance for samples of keys, apart from that of the protocol. */
+  readonly sampling: Rng;
   readonly router: Router;
   readonly transport: PeerTransport;
   readonly pd: PdClient;

@@ -6,6 +6,7 @@
  * So that few commands fail that way, the leader proposes none whose counters are about to move: {@link EpochChecker}.
  */
 import { assert } from '../base/assert.ts';
+import { NO_ITEMS, withItem, withoutFirst } from '../base/short-list.ts';
 import type { AdminType, RaftCommand } from '../codec/command.ts';
 import type { RegionError } from '../codec/region-error.ts';
 import type { Region } from '../meta/region.ts';
@@ -85,7 +86,7 @@ interface InFlight {
  */
 export class EpochChecker {
   #term = 0;
-  #inFlight: InFlight[] = [];
+  #inFlight: readonly InFlight[] = NO_ITEMS;
 
   /** The command in flight that a request with these checks conflicts with. */
   conflict(checks: EpochChecks, term: number): AdminType | undefined {
@@ -117,7 +118,7 @@ export class EpochChecker {
       this.reset(term);
     }
     if (checks.changesVersion || checks.changesConfVer) {
-      this.#inFlight.push({ type, index, checks, waiting: [] });
+      this.#inFlight = withItem(this.#inFlight, { type, index, checks, waiting: [] });
     }
   }
 
@@ -129,7 +130,8 @@ export class EpochChecker {
   /** Everything up to `appliedIndex` took effect or failed: answer who waited. */
   applied(appliedIndex: number): void {
     while (this.#inFlight.length > 0 && (this.#inFlight[0] as InFlight).index <= appliedIndex) {
-      const done = this.#inFlight.shift() as InFlight;
+      const done = this.#inFlight[0] as InFlight;
+      this.#inFlight = withoutFirst(this.#inFlight);
       for (const answer of done.waiting) {
         answer('applied');
       }
@@ -139,7 +141,7 @@ export class EpochChecker {
   /** A new term: what was in flight may or may not commit, nobody here knows. */
   reset(term: number): void {
     const dropped = this.#inFlight;
-    this.#inFlight = [];
+    this.#inFlight = NO_ITEMS;
     this.#term = term;
     for (const command of dropped) {
       for (const answer of command.waiting) {

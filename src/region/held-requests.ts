@@ -2,6 +2,7 @@
  * Requests for data that a replica keeps for a moment instead of refusing them: the region has no leader just now, or is
  * being merged. Most of that is over before a client would have tried again.
  */
+import { NO_ITEMS, withItem } from '../base/short-list.ts';
 import { MIB } from '../base/units.ts';
 import type { ReadRequest, RequestHeader, WriteRequest } from './messages.ts';
 import type { StoreContext } from './context.ts';
@@ -22,7 +23,7 @@ export interface HeldRequest {
 }
 
 export class HeldRequests {
-  #items: HeldRequest[] = [];
+  #items: readonly HeldRequest[] = NO_ITEMS;
   #bytes = 0;
 
   get count(): number {
@@ -37,12 +38,14 @@ export class HeldRequests {
 
   add(item: HeldRequest): void {
     this.#bytes += item.bytes;
-    this.#items.push(item);
+    this.#items = withItem(this.#items, item);
   }
 
-  takeAll(): HeldRequest[] {
+  takeAll(): readonly HeldRequest[] {
+    const items = this.#items;
+    this.#items = NO_ITEMS;
     this.#bytes = 0;
-    return this.#items.splice(0);
+    return items;
   }
 }
 

@@ -2,6 +2,7 @@
  * What this replica has proposed, as leader, and not handed to apply yet: writes and admin commands in the order of the log.
  * Whoever takes a proposal out completes it, or passes it to somebody who does.
  */
+import { NO_ITEMS, withItem } from '../base/short-list.ts';
 import type { PendingProposal } from './messages.ts';
 
 export interface QueuedProposal extends PendingProposal {
@@ -10,14 +11,14 @@ export interface QueuedProposal extends PendingProposal {
 }
 
 export class Proposals {
-  readonly #queue: QueuedProposal[] = [];
+  #queue: readonly QueuedProposal[] = NO_ITEMS;
 
   get count(): number {
     return this.#queue.length;
   }
 
   add(proposal: QueuedProposal): void {
-    this.#queue.push(proposal);
+    this.#queue = withItem(this.#queue, proposal);
   }
 
   /**
@@ -26,12 +27,19 @@ export class Proposals {
    * the others from their entries.
    * @param term of the entry; 0 if that is not to count
    */
-  takeUpTo(index: number, term: number): QueuedProposal[] {
+  takeUpTo(index: number, term: number): readonly QueuedProposal[] {
     const kept = this.#queue.findIndex((one) => one.index > index && one.term >= term);
-    return this.#queue.splice(0, kept < 0 ? this.#queue.length : kept);
+    if (kept < 0) {
+      return this.takeAll();
+    }
+    const taken = this.#queue.slice(0, kept);
+    this.#queue = this.#queue.slice(kept);
+    return taken;
   }
 
-  takeAll(): QueuedProposal[] {
-    return this.#queue.splice(0);
+  takeAll(): readonly QueuedProposal[] {
+    const all = this.#queue;
+    this.#queue = NO_ITEMS;
+    return all;
   }
 }

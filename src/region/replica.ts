@@ -1,6 +1,9 @@
 /**
  * One replica of a region on this store: who it is, its member of the Raft group, its durable storage, and one object for each
  * subject, which the folder of that subject alone writes to. Its messages are handled one by one (`replica-fsm.ts`).
+ *
+ * A store has thousands of these, and every object of one is a miss of the processor's caches. So a subject in which nothing has
+ * happened has a frozen state that all replicas share, until its folder asks for one to write to.
  */
 import { assert } from '../base/assert.ts';
 import type { RegionId } from '../base/ids.ts';
@@ -10,30 +13,31 @@ import type { Logger } from '../env/log.ts';
 import { findPeer, type Peer, type Region, type RegionEpoch } from '../meta/region.ts';
 import { createMember, Driver } from '../raft/driver.ts';
 import type { RawNode } from '../raft/raw-node.ts';
-import type { Role } from '../raft/types.ts';
+import type { Role, Snapshot } from '../raft/types.ts';
 import type { StoreContext } from './context.ts';
-import { History, type HistoryView } from './changes/state.ts';
-import { Consistency, type ConsistencyView } from './consistency/state.ts';
+import { NO_HISTORY, type HistoryView } from './changes/state.ts';
+import { NO_CHECKS, type ConsistencyView } from './consistency/state.ts';
 import { EpochChecker } from './epoch.ts';
 import { snapshotFor } from './snapshot/ready.ts';
-import { Snapshots, type SnapshotsView } from './snapshot/state.ts';
+import { NO_SNAPSHOTS, type SnapshotsView } from './snapshot/state.ts';
 import { Lease } from '../raft/lease.ts';
 import { LoadWatch } from './split/load-watch.ts';
 import { RegionSize } from './split/size.ts';
-import { Splits, type SplitsView } from './split/state.ts';
+import { NO_SPLITS, type SplitsView } from './split/state.ts';
 import { HeldRequests } from './held-requests.ts';
 import { Hibernation, type HibernationView } from './hibernation/state.ts';
 import { Contacts } from './membership/contacts.ts';
 import { LeadTransfers } from './membership/lead-transfers.ts';
-import { Ending, type EndingView } from './ending/state.ts';
-import { Upkeep, type UpkeepView } from './maintenance/state.ts';
-import { Merge, type MergeView } from './merge/state.ts';
+import { NO_ENDING, type EndingView } from './ending/state.ts';
+import { NO_UPKEEP, type UpkeepView } from './maintenance/state.ts';
+import { Merge, type MergeView, NO_MERGE } from './merge/state.ts';
 import { LogProgress } from './log/progress.ts';
 import { ReplicaStorage } from './log/storage.ts';
 import { Proposals } from './proposal-queue.ts';
-import { Reads, type ReadsView } from './read/state.ts';
+import { NO_READS, type ReadsView } from './read/state.ts';
+import { ReplicaLog } from './replica-log.ts';
 import { Report, type ReportView } from './report/state.ts';
-import { Writes, type WritesView } from './write/state.ts';
+import { NO_WRITES, type WritesView } from './write/state.ts';
 
 export interface ReplicaOptions {
   readonly ctx: StoreContext;
@@ -57,28 +61,28 @@ export class Replica {
   readonly node: RawNode;
   readonly driver: Driver;
 
-  readonly ending: EndingView = new Ending();
-  readonly snapshots: SnapshotsView = new Snapshots();
+  ending: EndingView = NO_ENDING;
+  snapshots: SnapshotsView = NO_SNAPSHOTS;
 
   // --- ready and persistence
   role: Role = 'follower';
   lead = 0;
 
   // --- proposals
-  readonly writes: WritesView = new Writes();
+  writes: WritesView = NO_WRITES;
   readonly proposals: Proposals = new Proposals();
   readonly epochChecker: EpochChecker = new EpochChecker();
   readonly held: HeldRequests = new HeldRequests();
 
   // --- reads
   readonly lease: Lease;
-  readonly reads: ReadsView;
+  reads: ReadsView = NO_READS;
 
   // --- merge
-  readonly merge: MergeView;
+  merge: MergeView;
 
   // --- split
-  readonly splits: SplitsView = new Splits();
+  splits: SplitsView = NO_SPLITS;
   readonly size: RegionSize = new RegionSize();
   readonly load: LoadWatch;
 
@@ -91,13 +95,13 @@ export class Replica {
   readonly hibernation: HibernationView = new Hibernation();
 
   // --- history
-  readonly history: HistoryView = new History();
+  history: HistoryView = NO_HISTORY;
 
   // --- maintenance
-  readonly upkeep: UpkeepView = new Upkeep();
+  upkeep: UpkeepView = NO_UPKEEP;
 
   // --- consistency
-  readonly consistency: ConsistencyView = new Consistency();
+  consistency: ConsistencyView = NO_CHECKS;
 
   constructor(options: ReplicaOptions) {
     const { ctx, peer, region, raftState, applyState, mergeState, restarted } = options;
@@ -105,32 +109,23 @@ export class Replica {
     this.ctx = ctx;
     this.regionId = region.id;
     this.peer = peer;
-    this.log = ctx.log.child({ region: region.id, peer: peer.id });
-    this.merge = new Merge(mergeState);
+    this.log = new ReplicaLog(ctx.log, region.id, peer.id);
+    this.merge = mergeState === undefined ? NO_MERGE : new Merge(mergeState);
     this.lease = new Lease(config.leaderLeaseMs);
-    this.load = new LoadWatch(config, ctx.rng.fork(`load-${region.id}`));
-    this.reads = new Reads(ctx.rng.below(2 ** 32) * 2 ** 20 + 1);
+    this.load = new LoadWatch(config, ctx.sampling);
     this.progress = new LogProgress(applyState);
     this.storage = new ReplicaStorage({
       engine: ctx.engine,
       region,
       raftState,
       applyState,
-      snapshotFor: (to) => snapshotFor(this, to),
+      source: this,
     });
-    this.node = createMember({
+    this.node = createMember(ctx.raft, {
       id: peer.id,
-      electionTick: config.electionTicks,
-      heartbeatTick: config.heartbeatTicks,
       storage: this.storage,
       applied: applyState.appliedIndex,
-      random: (n) => ctx.rng.below(n),
       log: this.log,
-      maxSizePerMsg: config.maxSizePerMsgBytes,
-      maxInflightMsgs: config.maxInflightMsgs,
-      maxInflightBytes: config.maxInflightBytes,
-      maxUncommittedBytes: config.maxUncommittedBytes,
-      maxCommittedSizePerReady: config.maxCommittedPerReadyBytes,
       voteGraceTicks: restarted ? config.electionTicks : 0,
     });
     this.driver = new Driver(peer.id, this.node);
@@ -143,9 +138,7 @@ export class Replica {
 
   set region(region: Region) {
     this.storage.region = region;
-    for (const peer of region.peers) {
-      this.contacts.remember(peer);
-    }
+    this.contacts.rememberAll(region.peers);
     const self = findPeer(region, this.peer.id);
     if (self !== undefined) {
       this.peer = self;
@@ -200,6 +193,11 @@ export class Replica {
   leaderPeer(): Peer | undefined {
     const { lead } = this.node;
     return lead === 0 ? undefined : this.findPeer(lead);
+  }
+
+  /** For the storage of the log. */
+  snapshotFor(to: number): Snapshot | null {
+    return snapshotFor(this, to);
   }
 
   /** Wraps a body into an envelope. */

@@ -28,6 +28,7 @@ import type {
 } from '../region/messages.ts';
 import { abandonLead, evacuate } from '../region/membership/transfer-leader.ts';
 import { nextToCheck } from '../region/consistency/compare.ts';
+import { raftSettingsOf } from '../region/log/settings.ts';
 import { Pulses } from '../region/hibernation/pulses.ts';
 import { failEverything } from '../region/ending/fail-everything.ts';
 import type { Replica } from '../region/replica.ts';
@@ -170,6 +171,8 @@ export class RaftStore {
       engine,
       meta,
       claims: new Claims(),
+      raft: raftSettingsOf(config, rng),
+      sampling: rng.fork('sampling'),
       pulses,
       router: this.mailboxes,
       transport: biased,

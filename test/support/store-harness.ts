@@ -2,6 +2,7 @@
  * A store without peers, network or Raft: apply FSMs, workers and the region map over the memory engine, with every
  * message to the outside recorded. Tests decide when rounds happen and at which write the machine dies.
  */
+import { raftSettingsOf } from '../../src/region/log/settings.ts';
 import { Pulses } from '../../src/region/hibernation/pulses.ts';
 import { Claims } from '../../src/region/split/claims.ts';
 import { LeaseClock } from '../../src/raft/lease.ts';
@@ -223,6 +224,8 @@ export class StoreHarness implements Router {
       storeId: STORE,
       rng: createRng(1),
       claims: new Claims(),
+      raft: raftSettingsOf(env.config, createRng(3)),
+      sampling: createRng(4),
       pulses: new Pulses({ storeId: STORE, config: env.config, rng: createRng(2), send: () => {} }),
       transport: { send: () => {}, sendSnapshot: () => {}, flush: () => {} },
       pd: {

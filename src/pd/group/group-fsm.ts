@@ -16,7 +16,7 @@ import { assert } from '../../base/assert.ts';
 import type { WriteBatch } from '../../env/engine.ts';
 import type { Logger } from '../../env/log.ts';
 import { decodeConfChangeV2 } from '../../raft/conf-change.ts';
-import { createMember, Driver, type Effects } from '../../raft/driver.ts';
+import { createMember, drivenSettings, Driver, type Effects } from '../../raft/driver.ts';
 import type { RawNode } from '../../raft/raw-node.ts';
 import type { ProgressView } from '../../raft/ready.ts';
 import {
@@ -192,19 +192,21 @@ export class GroupFsm {
       truncated: saved.truncated,
       entries: saved.entries,
     });
-    this.#node = createMember({
-      id,
+    const settings = drivenSettings({
       electionTick: config.electionTicks,
       heartbeatTick: config.heartbeatTicks,
-      storage: this.#storage,
-      applied: saved.applied.index,
       random,
-      log,
       maxSizePerMsg: APPEND_BYTES_MAX,
       maxInflightMsgs: APPEND_INFLIGHT_MAX,
       maxInflightBytes: 0,
       maxUncommittedBytes: UNCOMMITTED_BYTES_MAX,
       maxCommittedSizePerReady: 0,
+    });
+    this.#node = createMember(settings, {
+      id,
+      storage: this.#storage,
+      applied: saved.applied.index,
+      log,
       voteGraceTicks: options.restarted && !isSoleVoter(saved.membership, id) ? config.electionTicks : 0,
     });
     this.#driver = new Driver(id, this.#node);

@@ -27,10 +27,10 @@ export function carryListing(replica: Replica, renewed: Region): void {
 /** Reads the list anew if it is outdated, and has it reported. */
 export function keepListed(replica: Replica): void {
   const { ctx, region } = replica;
-  const history = historyOf(replica);
   if (region.capture === undefined || isListed(replica)) {
     return;
   }
+  const history = historyOf(replica);
   const listing: typeof history.listing = { of: region, parts: [] };
   history.listing = listing;
   listParts(ctx.engine, region.range).then(

@@ -20,9 +20,8 @@ import { historyOf } from './state.ts';
 /** Called regularly. */
 export function attendHistory(replica: Replica): void {
   const { ctx, region } = replica;
-  const history = historyOf(replica);
   const orders = ctx.cluster.history;
-  if (!replica.isLeader || !replica.isActive || orders === undefined || history.isLooking) {
+  if (!replica.isLeader || !replica.isActive || orders === undefined || replica.history.isLooking) {
     return;
   }
   captureForStreams(replica, orders);
@@ -31,6 +30,7 @@ export function attendHistory(replica: Replica): void {
   if (capture === undefined || !isLookDue(replica, orders, capture)) {
     return;
   }
+  const history = historyOf(replica);
   const { maxTs } = replica.storage.applyState;
   const [only, other] = listedParts(replica);
   const isUnwritten = only !== undefined && other === undefined && recordedBytes(ctx.engine, only) === 0;

@@ -2,8 +2,10 @@
 import type { ListedPart } from '../../meta/capture.ts';
 import type { Region } from '../../meta/region.ts';
 
-/** What other subjects may see: nothing. */
-export type HistoryView = object;
+/** What other subjects may see. */
+export interface HistoryView {
+  readonly isLooking: boolean;
+}
 
 export class History implements HistoryView {
   isLooking = false;
@@ -18,5 +20,13 @@ export class History implements HistoryView {
   listing: { of: Region; parts: readonly ListedPart[] } | undefined;
 }
 
+/** Shared by all replicas that have had nothing to note. */
+export const NO_HISTORY: HistoryView = Object.freeze(new History());
+
 /** The state to write to; for this folder alone. */
-export const historyOf = (replica: { readonly history: HistoryView }): History => replica.history as History;
+export function historyOf(replica: { history: HistoryView }): History {
+  if (replica.history === NO_HISTORY) {
+    replica.history = new History();
+  }
+  return replica.history as History;
+}

@@ -47,7 +47,7 @@ export function nextToCheck(peers: readonly Replica[], last: number): RegionId |
   let first: RegionId | undefined;
   let next: RegionId | undefined;
   for (const replica of peers) {
-    if (consistencyOf(replica).running !== undefined) {
+    if (replica.consistency.running !== undefined) {
       return undefined;
     }
     const { regionId } = replica;
@@ -121,7 +121,7 @@ export function onHashReport(replica: Replica, from: number, index: number, hash
 
 /** Gives up waiting for replicas that never report. Called regularly. */
 export function tickConsistencyCheck(replica: Replica): void {
-  const { running: check } = consistencyOf(replica);
+  const { running: check } = replica.consistency;
   if (check === undefined) {
     return;
   }

@@ -1,6 +1,7 @@
 /** A replica's part in a consistency check: its applier hashes the region at one log index and compares with the verdict. */
 import { EMPTY_BYTES } from '../../base/bytes.ts';
 import type { RegionId } from '../../base/ids.ts';
+import { NO_ITEMS } from '../../base/short-list.ts';
 import { decodeRegionLocalState, encodeRegionLocalState } from '../../codec/raft-records.ts';
 import { regionStateKey } from '../../engine/keyspace.ts';
 import type { Region } from '../../meta/region.ts';
@@ -16,7 +17,7 @@ export class OwnHash {
   /** The newest check. */
   #job: HashJob | undefined;
   /** Results of a check whose command is not durable yet. */
-  #early: ExecResult[] = [];
+  #early: readonly ExecResult[] = NO_ITEMS;
 
   constructor(ctx: StoreContext, regionId: RegionId) {
     this.#ctx = ctx;
@@ -73,8 +74,10 @@ export class OwnHash {
   }
 
   /** What was computed before its command was durable, which it is now. */
-  takeEarly(): ExecResult[] {
-    return this.#early.splice(0);
+  takeEarly(): readonly ExecResult[] {
+    const early = this.#early;
+    this.#early = NO_ITEMS;
+    return early;
   }
 
   /** Compares the verdict's hash with the own one for the same index, now or when it is ready; other indexes are ignored. */
@@ -89,6 +92,6 @@ export class OwnHash {
   stop(): void {
     this.#job?.cancel();
     this.#job = undefined;
-    this.#early = [];
+    this.#early = NO_ITEMS;
   }
 }

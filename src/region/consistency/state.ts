@@ -4,6 +4,7 @@ import type { FinishedCheck, RunningCheck } from './check.ts';
 
 /** What other subjects may see. */
 export interface ConsistencyView {
+  readonly running: Readonly<RunningCheck> | undefined;
   /** The latest comparison that this replica led. */
   readonly finished: FinishedCheck | undefined;
   /** Peers whose data differed from the majority's then. */
@@ -12,14 +13,23 @@ export interface ConsistencyView {
   readonly fence: Fence | undefined;
 }
 
+const NOBODY: ReadonlySet<number> = new Set();
+
 export class Consistency implements ConsistencyView {
   /** The comparison that this leader has under way. */
   running: RunningCheck | undefined;
   finished: FinishedCheck | undefined;
-  divergent: ReadonlySet<number> = new Set();
+  divergent: ReadonlySet<number> = NOBODY;
   fence: Fence | undefined;
 }
 
+/** Shared by all replicas that have had nothing to note. */
+export const NO_CHECKS: ConsistencyView = Object.freeze(new Consistency());
+
 /** The state to write to; for this folder alone. */
-export const consistencyOf = (replica: { readonly consistency: ConsistencyView }): Consistency =>
-  replica.consistency as Consistency;
+export function consistencyOf(replica: { consistency: ConsistencyView }): Consistency {
+  if (replica.consistency === NO_CHECKS) {
+    replica.consistency = new Consistency();
+  }
+  return replica.consistency as Consistency;
+}

@@ -13,11 +13,15 @@ export type ReplicaLife =
 
 /** What other subjects may see. */
 export interface EndingView {
+  readonly leaderMissingSinceMs: number | undefined;
+  readonly wasForgotten: boolean;
   readonly life: ReplicaLife;
 }
 
+const ACTIVE: ReplicaLife = { type: 'active' };
+
 export class Ending implements EndingView {
-  life: ReplicaLife = { type: 'active' };
+  life: ReplicaLife = ACTIVE;
   /** It was to end while it took a snapshot in; that has to be finished first. */
   isDueAfterInstall = false;
   leaderMissingSinceMs: number | undefined;
@@ -26,5 +30,13 @@ export class Ending implements EndingView {
   wasForgotten = false;
 }
 
+/** Shared by all replicas that have had nothing to note. */
+export const NO_ENDING: EndingView = Object.freeze(new Ending());
+
 /** The state to write to; for this folder alone. */
-export const endingOf = (replica: { readonly ending: EndingView }): Ending => replica.ending as Ending;
+export function endingOf(replica: { ending: EndingView }): Ending {
+  if (replica.ending === NO_ENDING) {
+    replica.ending = new Ending();
+  }
+  return replica.ending as Ending;
+}

@@ -14,7 +14,6 @@ import { endingOf } from './state.ts';
 /** Regular look at the leader: asks fellow peers, then the placement service, whether this replica still counts. */
 export function checkStale(replica: Replica): void {
   const { ctx } = replica;
-  const ending = endingOf(replica);
   const nowMs = ctx.clock.monoMs();
   const { abnormalLeaderMissingMs, maxLeaderMissingMs } = ctx.config;
   // A learner never campaigns and so never forgets a leader: one that is silent for long is as good as none.
@@ -30,10 +29,13 @@ export function checkStale(replica: Replica): void {
     replica.isLeader ||
     (isLed && replica.isInitialized)
   ) {
-    ending.leaderMissingSinceMs = undefined;
-    ending.wasForgotten = false;
+    if (replica.ending.leaderMissingSinceMs !== undefined || replica.ending.wasForgotten) {
+      endingOf(replica).leaderMissingSinceMs = undefined;
+      endingOf(replica).wasForgotten = false;
+    }
     return;
   }
+  const ending = endingOf(replica);
   ending.leaderMissingSinceMs ??= heardMs ?? nowMs;
   const missingMs = nowMs - ending.leaderMissingSinceMs;
   if (missingMs < abnormalLeaderMissingMs || nowMs - ending.lastStaleCheckMs < abnormalLeaderMissingMs) {

@@ -109,18 +109,22 @@ export interface SnapshotPosition {
   readonly maxTs: bigint;
 }
 
+export interface SnapshotMaker {
+  /** Asked by the core when a follower needs a snapshot; null means later. */
+  snapshotFor(peer: number): Snapshot | null;
+}
+
 export interface PeerStorageOptions {
   readonly engine: Engine;
   readonly region: Region;
   readonly raftState: RaftLocalState;
   readonly applyState: ApplyState;
-  /** Asked by the core when a follower needs a snapshot; null means later. */
-  readonly snapshotFor: (peer: number) => Snapshot | null;
+  readonly source: SnapshotMaker;
 }
 
 export class ReplicaStorage implements LogStorage {
   readonly #engine: Engine;
-  readonly #snapshotFor: (peer: number) => Snapshot | null;
+  readonly #source: SnapshotMaker;
   readonly regionId: RegionId;
   /** Current descriptor; replaced, never changed. */
   region: Region;
@@ -134,7 +138,7 @@ export class ReplicaStorage implements LogStorage {
 
   constructor(options: PeerStorageOptions) {
     this.#engine = options.engine;
-    this.#snapshotFor = options.snapshotFor;
+    this.#source = options.source;
     this.regionId = options.region.id;
     this.region = options.region;
     this.raftState = options.raftState;
@@ -204,7 +208,7 @@ export class ReplicaStorage implements LogStorage {
   }
 
   snapshot(forPeer: number): Snapshot | null {
-    return this.#snapshotFor(forPeer);
+    return this.#source.snapshotFor(forPeer);
   }
 
   /** Adds entries (replacing the stored suffix from their first index on) and the new Raft state to `batch`. */

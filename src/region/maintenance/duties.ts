@@ -139,9 +139,11 @@ function propose(replica: Replica, change: MaintenanceChange): void {
 /** Whether the keys of a region that drains have to be counted: who drains it wants to see how far it is. */
 export function mustCount(replica: Replica): boolean {
   const { region, size } = replica;
+  if (maintenanceOf(region).mode !== 'draining') {
+    return false;
+  }
   const { countedVersion, drainedVersion } = upkeepOf(replica);
   return (
-    maintenanceOf(region).mode === 'draining' &&
     drainedVersion !== region.epoch.version &&
     (countedVersion !== region.epoch.version || size.isDue(Number.POSITIVE_INFINITY))
   );
@@ -153,9 +155,12 @@ export function mustCount(replica: Replica): boolean {
  */
 export function noteCounted(replica: Replica, version: number, keys: number): void {
   const { region } = replica;
+  if (maintenanceOf(region).mode !== 'draining') {
+    return;
+  }
   const upkeep = upkeepOf(replica);
   upkeep.countedVersion = version;
-  if (keys === 0 && version === region.epoch.version && maintenanceOf(region).mode === 'draining') {
+  if (keys === 0 && version === region.epoch.version) {
     // Whatever was stored before the region began to drain was on this disk when that was applied.
     upkeep.drainedVersion = version;
     askForReport(replica);

@@ -17,5 +17,13 @@ export class Upkeep implements UpkeepView {
   stalledAt: number | undefined;
 }
 
+/** Shared by all replicas that have had nothing to note. */
+export const NO_UPKEEP: UpkeepView = Object.freeze(new Upkeep());
+
 /** The state to write to; for this folder alone. */
-export const upkeepOf = (replica: { readonly upkeep: UpkeepView }): Upkeep => replica.upkeep as Upkeep;
+export function upkeepOf(replica: { upkeep: UpkeepView }): Upkeep {
+  if (replica.upkeep === NO_UPKEEP) {
+    replica.upkeep = new Upkeep();
+  }
+  return replica.upkeep as Upkeep;
+}

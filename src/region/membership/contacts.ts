@@ -3,26 +3,36 @@
  * included, and when they were last heard from.
  */
 import type { KeyRange } from '../../base/key-range.ts';
+import { NO_ITEMS } from '../../base/short-list.ts';
 import type { PeerMessage } from '../../codec/peer-message.ts';
 import { isEpochStale, type Peer, type RegionEpoch } from '../../meta/region.ts';
 
+const NO_EPOCH: RegionEpoch = { confVer: 0, version: 0 };
+
 export class Contacts {
-  readonly #known: Map<number, Peer> = new Map();
-  readonly #heardMs: Map<number, number> = new Map();
-  #epoch: RegionEpoch = { confVer: 0, version: 0 };
+  /** Mostly the very list of the region's descriptor. */
+  #known: readonly Peer[] = NO_ITEMS;
+  /** Id and time in turns: a map of three takes three times the memory, and as many misses of the cache. */
+  #heard: number[] | undefined;
+  #epoch: RegionEpoch = NO_EPOCH;
   #range: { readonly range: KeyRange; readonly epoch: RegionEpoch } | undefined;
 
   /** Everybody ever known, this replica included if it was a member. */
   all(): Iterable<Peer> {
-    return this.#known.values();
+    return this.#known;
   }
 
   find(id: number): Peer | undefined {
-    return this.#known.get(id);
+    return this.#known.find((peer) => peer.id === id);
   }
 
   remember(peer: Peer): void {
-    this.#known.set(peer.id, peer);
+    this.rememberAll([peer]);
+  }
+
+  rememberAll(peers: readonly Peer[]): void {
+    const others = this.#known.filter(({ id }) => !peers.some((peer) => peer.id === id));
+    this.#known = others.length === 0 ? peers : [...others, ...peers];
   }
 
   /** What a member says to a replica without data. */
@@ -48,35 +58,43 @@ export class Contacts {
 
   /** Monotonic time of the last message; undefined if there was none in this leadership. */
   heardMs(id: number): number | undefined {
-    return this.#heardMs.get(id);
+    const at = this.#placeOf(id);
+    return at < 0 ? undefined : this.#heard?.[at];
   }
 
   /** Who was never heard from is not called silent. */
   silentMs(id: number, nowMs: number): number {
-    return nowMs - (this.#heardMs.get(id) ?? nowMs);
+    return nowMs - (this.heardMs(id) ?? nowMs);
   }
 
   noteHeard(id: number, nowMs: number): void {
-    this.#heardMs.set(id, nowMs);
+    const at = this.#placeOf(id);
+    if (this.#heard === undefined || at < 0) {
+      this.#heard = (this.#heard ?? []).concat([id, nowMs]);
+    } else {
+      this.#heard[at] = nowMs;
+    }
   }
 
   /** A leadership begins: everybody gets time to answer. */
   restart(members: readonly Peer[], nowMs: number): void {
-    this.#heardMs.clear();
+    this.#heard = undefined;
     this.follow(members, nowMs);
   }
 
   /** The leader's members are these now. */
   follow(members: readonly Peer[], nowMs: number): void {
-    for (const { id } of members) {
-      if (!this.#heardMs.has(id)) {
-        this.#heardMs.set(id, nowMs);
+    const none: number[] = [];
+    this.#heard = none.concat(...members.map(({ id }) => [id, this.heardMs(id) ?? nowMs]));
+  }
+
+  #placeOf(id: number): number {
+    const heard = this.#heard;
+    for (let at = 0; heard !== undefined && at < heard.length; at += 2) {
+      if (heard[at] === id) {
+        return at + 1;
       }
     }
-    for (const id of this.#heardMs.keys()) {
-      if (!members.some((member) => member.id === id)) {
-        this.#heardMs.delete(id);
-      }
-    }
+    return -1;
   }
 }

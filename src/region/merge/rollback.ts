@@ -13,17 +13,16 @@ import { askForReport } from '../report/heartbeat.ts';
 import type { Replica } from '../replica.ts';
 import { beforePrepare } from './descriptors.ts';
 import { stopCheckingMerge } from './notices.ts';
-import { mergeOf } from './state.ts';
+import { mergeOf, NO_VOTES } from './state.ts';
 
 /** This peer has seen a permanent reason. */
 export function voteForRollback(replica: Replica): void {
-  const { pending, rollbackVotes } = mergeOf(replica);
+  const { pending } = replica.merge;
   if (pending === undefined || !isVoterRole(replica.peer.role)) {
     return;
   }
   if (replica.isLeader) {
-    rollbackVotes.add(replica.peer.id);
-    maybeRollback(replica);
+    countVote(replica, replica.peer.id);
     return;
   }
   const leader = replica.leaderPeer();
@@ -41,7 +40,12 @@ export function onWantRollbackMerge(replica: Replica, from: number, commit: numb
   if (voter === undefined || !isVoterRole(voter.role)) {
     return;
   }
-  mergeOf(replica).rollbackVotes.add(from);
+  countVote(replica, from);
+}
+
+function countVote(replica: Replica, voter: number): void {
+  const merge = mergeOf(replica);
+  merge.rollbackVotes = new Set(merge.rollbackVotes).add(voter);
   maybeRollback(replica);
 }
 
@@ -77,7 +81,7 @@ export function onRollbackMergeApplied(replica: Replica, region: Region): void {
   replica.ctx.meta.regions.set(replica.regionId, region);
   const merge = mergeOf(replica);
   merge.pending = undefined;
-  merge.rollbackVotes.clear();
+  merge.rollbackVotes = NO_VOTES;
   merge.committedPrepareIndex = 0;
   stopCheckingMerge(replica);
   askForReport(replica);

@@ -22,10 +22,12 @@ export interface MergeView {
   readonly checkTimer: TimerId | undefined;
 }
 
+export const NO_VOTES: ReadonlySet<number> = new Set();
+
 export class Merge implements MergeView {
   pending: MergeState | undefined;
   catchUp: CatchUpRequest | undefined;
-  readonly rollbackVotes: Set<number> = new Set();
+  rollbackVotes: ReadonlySet<number> = NO_VOTES;
   committedPrepareIndex = 0;
   lastSentSnapshotIndex = 0;
   checkTimer: TimerId | undefined;
@@ -36,5 +38,13 @@ export class Merge implements MergeView {
   }
 }
 
+/** Shared by all replicas that have had nothing to note. */
+export const NO_MERGE: MergeView = Object.freeze(new Merge(undefined));
+
 /** The state to write to; for this folder alone. */
-export const mergeOf = (replica: { readonly merge: MergeView }): Merge => replica.merge as Merge;
+export function mergeOf(replica: { merge: MergeView }): Merge {
+  if (replica.merge === NO_MERGE) {
+    replica.merge = new Merge(undefined);
+  }
+  return replica.merge as Merge;
+}

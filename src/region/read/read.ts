@@ -13,6 +13,7 @@
  * (Ongaro, "Consensus: Bridging Theory and Practice", section 6.4.)
  */
 import { rangeContains } from '../../base/key-range.ts';
+import { NO_ITEMS, withItem } from '../../base/short-list.ts';
 import type { RegionError } from '../../codec/region-error.ts';
 import { isBiased } from '../bias.ts';
 import type { ReadRequest } from '../messages.ts';
@@ -107,7 +108,7 @@ export function addRead(replica: Replica, request: ReadRequest, again: boolean):
     const waitFor = isShared ? Math.max(answered, replica.node.committed) : answered;
     if (waitFor > replica.appliedIndex) {
       // What must be seen was answered or may have been shown already; the engine shows it in a moment.
-      reads.pending.push({
+      reads.pending = withItem(reads.pending, {
         question: reads.nextId++,
         term: replica.node.term,
         sentAtMs: leaseNowMs,
@@ -123,12 +124,12 @@ export function addRead(replica: Replica, request: ReadRequest, again: boolean):
     maybeRenew(replica, leaseNowMs);
     return;
   }
-  const { fresh } = readsOf(replica);
-  if (fresh.length >= PENDING_READS_MAX) {
+  const reads = readsOf(replica);
+  if (reads.fresh.length >= PENDING_READS_MAX) {
     request.respond({ type: 'refused', error: readIndexNotReady(replica.regionId, 'too many reads are waiting') });
     return;
   }
-  fresh.push(request);
+  reads.fresh = withItem(reads.fresh, request);
 }
 
 /** Renews the lease in the background before it runs out, so that a steady stream of reads never waits. */
@@ -166,7 +167,14 @@ function askReadIndex(replica: Replica, requests: readonly ReadRequest[]): void 
   const result = replica.node.readIndex(contextOf(id));
   if (result.type === 'ok') {
     // The confirmation comes with the next ready, even from a single voter.
-    reads.pending.push({ question: id, term: replica.node.term, sentAtMs, requests, index: 0, askedAtMs });
+    reads.pending = withItem(reads.pending, {
+      question: id,
+      term: replica.node.term,
+      sentAtMs,
+      requests,
+      index: 0,
+      askedAtMs,
+    });
     return;
   }
   const error =
@@ -180,9 +188,9 @@ function askReadIndex(replica: Replica, requests: readonly ReadRequest[]): void 
 
 /** One read index for all reads of this round that the lease could not serve. */
 export function sendReadIndex(replica: Replica): void {
-  const { fresh } = readsOf(replica);
-  if (fresh.length > 0) {
-    const requests = fresh.splice(0);
+  const requests = replica.reads.fresh;
+  if (requests.length > 0) {
+    readsOf(replica).fresh = NO_ITEMS;
     if (!replica.isLeader && replica.lead === 0) {
       for (const request of requests) {
         request.respond({ type: 'refused', error: notLeader(replica.regionId, undefined) });
@@ -199,13 +207,12 @@ export function sendReadIndex(replica: Replica): void {
  * large as what was acknowledged when they came. A leader asks nobody; its heartbeats repeat what waits.
  */
 export function repeatReadIndex(replica: Replica): void {
-  const { pending } = readsOf(replica);
-  if (replica.isLeader || replica.lead === 0 || pending.length === 0) {
+  if (replica.isLeader || replica.lead === 0 || replica.reads.pending.length === 0) {
     return;
   }
   const nowMs = replica.ctx.clock.monoMs();
   const { heartbeatTicks, tickMs } = replica.ctx.config;
-  for (const read of pending) {
+  for (const read of readsOf(replica).pending) {
     if (
       read.index === 0 &&
       read.term === replica.node.term &&
@@ -239,14 +246,14 @@ export function onReadState(replica: Replica, context: Uint8Array, index: number
 
 /** Answers confirmed reads whose index is applied, and gives up on those that lost their leader. */
 export function serveReads(replica: Replica): void {
-  const { pending } = readsOf(replica);
+  const { pending } = replica.reads;
   if (pending.length === 0 || !replica.isActive) {
     // A replica on its way out shows nothing more: its range may be cleaned. What waits is answered at its end.
     return;
   }
   const nowMs = replica.ctx.clock.monoMs();
   const leaseNowMs = replica.ctx.leaseClock.nowMs();
-  const rest: PendingRead[] = [];
+  let rest: readonly PendingRead[] = NO_ITEMS;
   for (const read of pending) {
     if (read.term !== replica.node.term && read.index === 0) {
       for (const request of read.requests) {
@@ -277,7 +284,7 @@ export function serveReads(replica: Replica): void {
         waiting.length > 0 ||
         (read.requests.length === 0 && leaseNowMs - read.sentAtMs < replica.ctx.config.leaderLeaseMs)
       ) {
-        rest.push({ ...read, requests: waiting });
+        rest = withItem(rest, { ...read, requests: waiting });
         if (waiting.length > 0 && read.index > replica.appliedIndex) {
           // What the read must see may be held back only because nobody waited for it so far.
           replica.ctx.flushWrites();
@@ -285,8 +292,7 @@ export function serveReads(replica: Replica): void {
       }
     }
   }
-  pending.length = 0;
-  pending.push(...rest);
+  readsOf(replica).pending = rest;
 }
 
 /** A follower asked this leader for a read index: it may show anything committed from now on. */
@@ -296,13 +302,16 @@ export function noteSharedRead(replica: Replica): void {
 
 /** Answers everything that waits; the replica is on its way out. */
 export function refuseReads(replica: Replica, error: RegionError): void {
-  const { fresh, pending } = readsOf(replica);
-  for (const read of pending.splice(0)) {
+  const reads = readsOf(replica);
+  const { fresh, pending } = reads;
+  reads.fresh = NO_ITEMS;
+  reads.pending = NO_ITEMS;
+  for (const read of pending) {
     for (const request of read.requests) {
       request.respond({ type: 'refused', error });
     }
   }
-  for (const request of fresh.splice(0)) {
+  for (const request of fresh) {
     request.respond({ type: 'refused', error });
   }
 }

@@ -1,4 +1,6 @@
 /** The reads of one replica that wait, and what it remembers of read indexes. */
+import { NO_ITEMS } from '../../base/short-list.ts';
+import type { Rng } from '../../env/rng.ts';
 import type { ReadRequest } from '../messages.ts';
 
 /** A read waiting for a read index or for apply. */
@@ -23,8 +25,8 @@ export interface ReadsView {
 }
 
 export class Reads implements ReadsView {
-  readonly fresh: ReadRequest[] = [];
-  readonly pending: PendingRead[] = [];
+  fresh: readonly ReadRequest[] = NO_ITEMS;
+  pending: readonly PendingRead[] = NO_ITEMS;
   nextId: number;
   /** Term in which this leader gave a read index to a follower; 0 if in none. */
   sharedTerm = 0;
@@ -40,5 +42,13 @@ export class Reads implements ReadsView {
   }
 }
 
+/** Shared by all replicas that have had nothing to note. */
+export const NO_READS: ReadsView = Object.freeze(new Reads(0));
+
 /** The state to write to; for this folder alone. */
-export const readsOf = (replica: { readonly reads: ReadsView }): Reads => replica.reads as Reads;
+export function readsOf(replica: { reads: ReadsView; readonly ctx: { readonly rng: Rng } }): Reads {
+  if (replica.reads === NO_READS) {
+    replica.reads = new Reads(replica.ctx.rng.below(2 ** 32) * 2 ** 20 + 1);
+  }
+  return replica.reads as Reads;
+}

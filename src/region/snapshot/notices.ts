@@ -4,10 +4,10 @@ import { snapshotsOf } from './state.ts';
 
 /** Nobody will ask for the snapshot that is ready. */
 export function dropGenerated(replica: Replica): void {
-  const state = snapshotsOf(replica);
-  if (state.generating.type === 'ready') {
-    replica.ctx.snapshots.dropOf(state.generating.snapshot);
-    state.generating = { type: 'none' };
+  const { generating } = replica.snapshots;
+  if (generating.type === 'ready') {
+    replica.ctx.snapshots.dropOf(generating.snapshot);
+    snapshotsOf(replica).generating = { type: 'none' };
   }
 }
 

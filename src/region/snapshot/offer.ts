@@ -8,9 +8,9 @@ import { snapshotsOf } from './state.ts';
 
 /** Asks the applier for a snapshot behind everything handed to it so far. */
 export function requestWanted(replica: Replica): void {
-  const state = snapshotsOf(replica);
-  if (state.generating.type === 'wanted') {
-    const { toPeer } = state.generating;
+  if (replica.snapshots.generating.type === 'wanted') {
+    const { toPeer } = replica.snapshots.generating;
+    const state = snapshotsOf(replica);
     const requestId = state.nextRequestId++;
     state.generating = { type: 'waiting', requestId, toPeer };
     if (!replica.ctx.router.toApply(replica.regionId, { type: 'gen-snapshot', requestId, toPeer })) {

@@ -49,12 +49,21 @@ export interface SnapshotsView {
   readonly generating: Generating;
 }
 
+const NONE = { type: 'none' } as const;
+
 export class Snapshots implements SnapshotsView {
-  installing: Installing = { type: 'none' };
-  generating: Generating = { type: 'none' };
+  installing: Installing = NONE;
+  generating: Generating = NONE;
   nextRequestId = 1;
 }
 
+/** Shared by all replicas that have had nothing to note. */
+export const NO_SNAPSHOTS: SnapshotsView = Object.freeze(new Snapshots());
+
 /** The state to write to; for this folder alone. */
-export const snapshotsOf = (replica: { readonly snapshots: SnapshotsView }): Snapshots =>
-  replica.snapshots as Snapshots;
+export function snapshotsOf(replica: { snapshots: SnapshotsView }): Snapshots {
+  if (replica.snapshots === NO_SNAPSHOTS) {
+    replica.snapshots = new Snapshots();
+  }
+  return replica.snapshots as Snapshots;
+}

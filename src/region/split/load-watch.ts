@@ -4,6 +4,7 @@
  * `components/raftstore/src/store/worker/split_controller.rs`, scores "balance" and "contained"). One number is
  * counted down per key; everything else happens for a sampled key or once per look.
  */
+import { NO_ITEMS } from '../../base/short-list.ts';
 import { compareBytes, copyBytes, equalBytes } from '../../base/bytes.ts';
 import { type KeyRange, rangeContains } from '../../base/key-range.ts';
 import type { Rng } from '../../env/rng.ts';
@@ -42,7 +43,7 @@ export class LoadWatch {
   #bytes = 0;
   #skip = 1;
   #drawn = 0;
-  #samples: Sample[] = [];
+  #samples: readonly Sample[] = NO_ITEMS;
   #lookedAtMs: number | undefined;
   #hotSinceMs: number | undefined;
 
@@ -76,7 +77,8 @@ export class LoadWatch {
     this.#drawn++;
     const at = this.#samples.length < SAMPLES_MAX ? this.#samples.length : this.#rng.below(this.#drawn);
     if (at < SAMPLES_MAX) {
-      this.#samples[at] = { key: copyBytes(key), end: end === undefined ? undefined : copyBytes(end) };
+      const sample = { key: copyBytes(key), end: end === undefined ? undefined : copyBytes(end) };
+      this.#samples = this.#samples.toSpliced(at, 1, sample);
     }
   }
 
@@ -90,7 +92,7 @@ export class LoadWatch {
 
   #forget(): void {
     this.#hotSinceMs = undefined;
-    this.#samples = [];
+    this.#samples = NO_ITEMS;
     this.#drawn = 0;
     this.#skip = 1;
   }

@@ -11,12 +11,11 @@ import { isOwnMaster, isTakenAway } from '../maintenance/gate.ts';
 import { askForReport } from '../report/heartbeat.ts';
 import type { Replica } from '../replica.ts';
 import { continuePlan, startSplit } from './propose.ts';
-import { splitsOf } from './state.ts';
+import { splitsOf, takeHalfSplits } from './state.ts';
 
 /** Looks at intervals: splits a busy region, goes on with a plan, or measures if enough was written since the last time. */
 export function lookAtSize(replica: Replica): void {
-  const { ctx, load, size } = replica;
-  const splits = splitsOf(replica);
+  const { ctx, load, size, splits } = replica;
   const mayNotSplit =
     !replica.isLeader ||
     !replica.isActive ||
@@ -56,7 +55,7 @@ function bytesBetweenLooks({ size: { bytes, keys }, ctx: { config } }: Replica):
 }
 
 function lookAsFollower(replica: Replica): void {
-  const { isMeasuring } = splitsOf(replica);
+  const { isMeasuring } = replica.splits;
   if (
     isTakenAway(replica.region) ||
     replica.isLeader ||
@@ -85,7 +84,7 @@ export function startHalfSplit(replica: Replica, request: AdminRequest): void {
     request.respond(refusal);
     return;
   }
-  splitsOf(replica).halfSplits.push(request);
+  splitsOf(replica).halfSplits = [...replica.splits.halfSplits, request];
   replica.ctx.workers.checkSplit(replica.region, true);
 }
 
@@ -109,7 +108,7 @@ export function onMeasured(replica: Replica, msg: Extract<ReplicaMsg, { type: 's
   if (!msg.forced && isBiased(failpoints, 'bias::split-check-again', replica.regionId)) {
     size.noteWritten(config.regionSplitSizeBytes, 0);
   }
-  const requests = msg.forced ? splits.halfSplits.splice(0) : [];
+  const requests = msg.forced ? takeHalfSplits(splits) : [];
   if (!isCurrent) {
     for (const request of requests) {
       request.respond({ type: 'refused', error: epochNotMatchOf(replica) });

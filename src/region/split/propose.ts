@@ -24,7 +24,7 @@ import type { Replica } from '../replica.ts';
 import type { SplitCause } from '../counters.ts';
 import { createChild } from './birth.ts';
 import { followPlan, nextOfPlan } from './plan.ts';
-import { splitsOf } from './state.ts';
+import { splitsOf, takeHalfSplits } from './state.ts';
 
 function checkKeys(replica: Replica, keys: readonly Uint8Array[]): AdminRefusal | undefined {
   const { range } = replica.region;
@@ -163,7 +163,7 @@ export function onSplitCommitted(replica: Replica, index: number): void {
 /** Answers who waits for a split; the replica is on its way out. */
 export function refuseSplits(replica: Replica, error: RegionError): void {
   const splits = splitsOf(replica);
-  for (const request of [...splits.halfSplits.splice(0), ...(splits.pending?.requests ?? [])]) {
+  for (const request of [...takeHalfSplits(splits), ...(splits.pending?.requests ?? [])]) {
     request.respond({ type: 'refused', error });
   }
   splits.pending = undefined;

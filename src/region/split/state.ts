@@ -1,4 +1,5 @@
 /** What a leader remembers of the splits of its region. */
+import { NO_ITEMS } from '../../base/short-list.ts';
 import type { SplitCause } from '../counters.ts';
 import type { AdminRequest } from '../messages.ts';
 import type { MeasuredPart } from './size.ts';
@@ -23,6 +24,7 @@ export interface PendingSplit {
 
 /** What other subjects may see. */
 export interface SplitsView {
+  readonly isMeasuring: boolean;
   readonly pending: PendingSplit | undefined;
   /** Wait for the middle of the region to be found. */
   readonly halfSplits: readonly AdminRequest[];
@@ -32,7 +34,7 @@ export interface SplitsView {
 
 export class Splits implements SplitsView {
   pending: PendingSplit | undefined;
-  readonly halfSplits: AdminRequest[] = [];
+  halfSplits: readonly AdminRequest[] = NO_ITEMS;
   committedIndex = 0;
   /** Numbers what was asked for, so that a late answer is not taken for another one's. */
   attempt = 0;
@@ -40,5 +42,19 @@ export class Splits implements SplitsView {
   isMeasuring = false;
 }
 
+/** Shared by all replicas that have had nothing to note. */
+export const NO_SPLITS: SplitsView = Object.freeze(new Splits());
+
 /** The state to write to; for this folder alone. */
-export const splitsOf = (replica: { readonly splits: SplitsView }): Splits => replica.splits as Splits;
+export function splitsOf(replica: { splits: SplitsView }): Splits {
+  if (replica.splits === NO_SPLITS) {
+    replica.splits = new Splits();
+  }
+  return replica.splits as Splits;
+}
+
+export function takeHalfSplits(splits: Splits): readonly AdminRequest[] {
+  const requests = splits.halfSplits;
+  splits.halfSplits = NO_ITEMS;
+  return requests;
+}

@@ -54,5 +54,12 @@ export function checkOpsInRegion(ops: readonly WriteOp[], region: Region): Regio
 }
 
 /** The ranges that the entry deletes, without empty ones. */
-export const deletedRanges = (ops: readonly WriteOp[]): KeyRange[] =>
-  ops.flatMap((op) => (op.type === 'delete-range' && !isEmptyRange(op.range) ? [op.range] : []));
+export function deletedRanges(ops: readonly WriteOp[]): KeyRange[] {
+  const ranges: KeyRange[] = [];
+  for (const op of ops) {
+    if (op.type === 'delete-range' && !isEmptyRange(op.range)) {
+      ranges.push(op.range);
+    }
+  }
+  return ranges;
+}

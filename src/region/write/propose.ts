@@ -15,6 +15,7 @@
  * The answer does not wait for the data to be on this disk: the entry is in the logs of a majority, and every replica comes to
  * the same outcome, after a crash once more. Only reads must take care: see `conflictIndex` of the applier.
  */
+import { withItem } from '../../base/short-list.ts';
 import { STAMPED_LEVEL, type WriteOp } from '../../codec/command.ts';
 import { encodeRaftCommand } from '../../codec/raft-records.ts';
 import type { RegionError } from '../../codec/region-error.ts';
@@ -37,7 +38,7 @@ import { refusedWrite } from '../maintenance/gate.ts';
 import { droppedError, propose, stampOf } from '../proposals.ts';
 import type { Replica } from '../replica.ts';
 import { checkOpsInRegion, opBytes, singleValueBytes } from './operations.ts';
-import { writesOf } from './state.ts';
+import { takeCollected, writesOf } from './state.ts';
 import { refusedForRoom } from '../maintenance/room.ts';
 
 /** Takes a write into this round's batch, or answers it. `again` is true when a held request is tried a second time. */
@@ -128,7 +129,7 @@ export function addWrite(replica: Replica, request: WriteRequest, again: boolean
     proposeBatch(replica);
     writes.version = replica.region.epoch.version;
   }
-  writes.collected.push(request);
+  writes.collected = withItem(writes.collected, request);
   writes.operations += ops.length;
   writes.bytes += bytes;
   if (deletesRange || isBiased(replica.ctx.failpoints, 'bias::small-proposals', replica.regionId)) {
@@ -179,7 +180,7 @@ export function answerWrites(replica: Replica, requests: readonly WriteRequest[]
 
 /** Answers what was collected; the replica is on its way out. */
 export function refuseWrites(replica: Replica, error: RegionError): void {
-  answerAll(writesOf(replica).collected.splice(0), { type: 'refused', error });
+  answerAll(takeCollected(writesOf(replica)), { type: 'refused', error });
 }
 
 function answerAll(requests: readonly WriteRequest[], outcome: WriteOutcome): void {
@@ -190,13 +191,11 @@ function answerAll(requests: readonly WriteRequest[], outcome: WriteOutcome): vo
 
 /** Proposes the writes collected in this round as one entry. */
 export function proposeBatch(replica: Replica): void {
-  const writes = writesOf(replica);
-  if (writes.collected.length === 0) {
+  if (replica.writes.collected.length === 0) {
     return;
   }
-  const requests = writes.collected.splice(0);
-  writes.operations = 0;
-  writes.bytes = 0;
+  const writes = writesOf(replica);
+  const requests = takeCollected(writes);
   if (writes.version !== replica.region.epoch.version) {
     // A split or PrepareMerge of an earlier leader became applied in this very round. Under its epoch the writes would
     // pass the check at apply, and those behind PrepareMerge would be lost with the source.

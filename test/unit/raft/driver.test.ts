@@ -1,6 +1,6 @@
 /** What leaves a member at once, and what waits for the disk. */
 import { describe, expect, test } from 'vitest';
-import { createMember, Driver, type Effects } from '../../../src/raft/driver.ts';
+import { createMember, drivenSettings, Driver, type Effects } from '../../../src/raft/driver.ts';
 import { MemoryStorage, type Message, MsgType } from '../../../src/raft/index.ts';
 import type { RawNode } from '../../../src/raft/raw-node.ts';
 import { SILENT_LOGGER } from '../../../src/env/log.ts';
@@ -16,19 +16,21 @@ class Owner {
 
   constructor(id = 1) {
     this.storage.applySnapshot(snapshotAt(5, 1, confState([1, 2, 3])));
-    this.node = createMember({
-      id,
+    const settings = drivenSettings({
       electionTick: 10,
       heartbeatTick: 1,
-      storage: this.storage,
-      applied: 5,
       random: () => 0,
-      log: SILENT_LOGGER,
       maxSizePerMsg: 0,
       maxInflightMsgs: 16,
       maxInflightBytes: 0,
       maxUncommittedBytes: 0,
       maxCommittedSizePerReady: 0,
+    });
+    this.node = createMember(settings, {
+      id,
+      storage: this.storage,
+      applied: 5,
+      log: SILENT_LOGGER,
       voteGraceTicks: 0,
     });
     this.driver = new Driver(id, this.node);

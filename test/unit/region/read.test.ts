@@ -12,17 +12,16 @@ import { type PendingRead, Reads } from '../../../src/region/read/state.ts';
 const REGION = regionId(2);
 
 /** A peer that takes itself for the leader, with one read that the lease could not serve. */
-function peerWithRead(answer: StepResult): { replica: Replica; answers: ReadOutcome[]; pending: PendingRead[] } {
+function peerWithRead(answer: StepResult): { replica: Replica; answers: ReadOutcome[]; reads: Reads } {
   const answers: ReadOutcome[] = [];
   const reads = new Reads(7);
-  const { pending } = reads;
   const request: ReadRequest = {
     header: { regionId: REGION, epoch: { confVer: 1, version: 1 }, peerId: peerId(3), term: 0, deadlineMonoMs: 60_000 },
     keys: [utf8('k')],
     replicaRead: false,
     respond: (result) => answers.push(result),
   };
-  reads.fresh.push(request);
+  reads.fresh = [request];
   const replica = {
     regionId: REGION,
     isLeader: true,
@@ -31,37 +30,37 @@ function peerWithRead(answer: StepResult): { replica: Replica; answers: ReadOutc
     node: { term: 5, readIndex: () => answer },
     ctx: { clock: { monoMs: () => 100 }, leaseClock: { nowMs: () => 100 } },
   } as unknown as Replica;
-  return { replica, answers, pending };
+  return { replica, answers, reads };
 }
 
 describe('a read that needs a read index', () => {
   test('waits for the confirmation when the core took the question', () => {
-    const { replica, answers, pending } = peerWithRead(OK);
+    const { replica, answers, reads } = peerWithRead(OK);
     sendReadIndex(replica);
     expect(answers).toEqual([]);
-    expect(pending).toMatchObject([{ id: 7, term: 5, sentAtMs: 100, index: 0 }]);
+    expect(reads.pending).toMatchObject([{ question: 7, term: 5, sentAtMs: 100, index: 0 }]);
   });
 
   test('is refused at once when the core has just lost the leadership', () => {
-    const { replica, answers, pending } = peerWithRead(dropped('no-leader'));
+    const { replica, answers, reads } = peerWithRead(dropped('no-leader'));
     sendReadIndex(replica);
     expect(answers).toMatchObject([{ type: 'refused', error: { type: 'not-leader', regionId: REGION } }]);
-    expect(pending).toEqual([]);
+    expect(reads.pending).toEqual([]);
   });
 
   test('is refused at once when too many reads wait in the core', () => {
-    const { replica, answers, pending } = peerWithRead(dropped('too-many-reads'));
+    const { replica, answers, reads } = peerWithRead(dropped('too-many-reads'));
     sendReadIndex(replica);
     expect(answers).toMatchObject([{ type: 'refused', error: { type: 'read-index-not-ready' } }]);
-    expect(pending).toEqual([]);
+    expect(reads.pending).toEqual([]);
   });
 });
 
 describe('a follower whose question or answer was lost', () => {
-  function follower(): { replica: Replica; asked: number[]; clock: { nowMs: number }; pending: PendingRead[] } {
+  function follower(): { replica: Replica; asked: number[]; clock: { nowMs: number }; reads: Reads } {
     const clock = { nowMs: 100 };
     const asked: number[] = [];
-    const { replica, pending } = peerWithRead(OK);
+    const { replica, reads } = peerWithRead(OK);
     Object.assign(replica, {
       isLeader: false,
       node: {
@@ -77,11 +76,11 @@ describe('a follower whose question or answer was lost', () => {
         config: { heartbeatTicks: 2, tickMs: 100 },
       },
     });
-    return { replica, asked, clock, pending };
+    return { replica, asked, clock, reads };
   }
 
   test('asks again with the same id, not too often, until it is answered', () => {
-    const { replica, asked, clock, pending } = follower();
+    const { replica, asked, clock, reads } = follower();
     sendReadIndex(replica);
     clock.nowMs += 399;
     repeatReadIndex(replica);
@@ -97,7 +96,7 @@ describe('a follower whose question or answer was lost', () => {
     new DataView(context.buffer).setFloat64(0, 7);
     onReadState(replica, context, 40);
     onReadState(replica, context, 50);
-    expect(pending).toMatchObject([{ id: 7, index: 40 }]);
+    expect(reads.pending).toMatchObject([{ question: 7, index: 40 }]);
     clock.nowMs += 4000;
     repeatReadIndex(replica);
     expect(asked).toHaveLength(3);
@@ -117,9 +116,9 @@ describe('a follower whose question or answer was lost', () => {
 
 describe('a confirmed read', () => {
   const served = (isActive: boolean): ReadOutcome[] => {
-    const { replica, answers, pending } = peerWithRead(OK);
+    const { replica, answers, reads } = peerWithRead(OK);
     sendReadIndex(replica);
-    (pending[0] as PendingRead).index = 40;
+    (reads.pending[0] as PendingRead).index = 40;
     Object.assign(replica, {
       isActive,
       isMerging: false,

@@ -20,11 +20,13 @@ function answerTo(result: ProposeResult, leader: Peer | undefined): WriteOutcome
   const answers: WriteOutcome[] = [];
   const writes = new Writes();
   writes.version = EPOCH.version;
-  writes.collected.push({
-    header: { regionId: REGION, epoch: EPOCH, peerId: SELF.id, term: 0, deadlineMonoMs: 60_000 },
-    ops: [{ type: 'put', key: utf8('k'), value: utf8('v'), expireAtMs: 0 }],
-    respond: (outcome) => answers.push(outcome),
-  });
+  writes.collected = [
+    {
+      header: { regionId: REGION, epoch: EPOCH, peerId: SELF.id, term: 0, deadlineMonoMs: 60_000 },
+      ops: [{ type: 'put', key: utf8('k'), value: utf8('v'), expireAtMs: 0 }],
+      respond: (outcome) => answers.push(outcome),
+    },
+  ];
   proposeBatch({
     regionId: REGION,
     region: { id: REGION, epoch: EPOCH },

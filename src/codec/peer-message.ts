@@ -18,7 +18,7 @@ export type PeerMessageBody =
   /** From the leader: no heartbeats come while its log ends at `index` and its store sends pulses of this life. */
   | { readonly type: 'sleep'; readonly term: number; readonly index: number; readonly life: number }
   /** From store to store, of no region: "this process runs". `asks`: "tell me the same." */
-  | { readonly type: 'pulse'; readonly life: number; readonly asks: boolean }
+  | { readonly type: 'pulse'; readonly life: number; readonly asks: boolean; readonly dozes: boolean }
   /** Start ticking and campaign if there is no leader. */
   | { readonly type: 'wake-up' };
 

@@ -247,6 +247,7 @@ function writeBody(w: WireWriter, body: PeerMessageBody): void {
       w.section(ENVELOPE_SLEEP, before);
       return;
     case 'pulse':
+      w.optionalBool(FIELD_3_VARINT, body.dozes);
       w.optionalBool(FIELD_2_VARINT, body.asks);
       w.optionalNumber(FIELD_1_VARINT, body.life);
       w.section(ENVELOPE_PULSE, before);

@@ -30,6 +30,9 @@ export interface WriteGroup {
   commit(): Promise<void>;
 }
 
+/** Whether writes of one turn of the event loop share the first group, or the disk works while the caller goes on. */
+export type Beginning = 'gathers' | 'at-once';
+
 interface Waiter {
   readonly resolve: () => void;
   readonly reject: (error: Error) => void;
@@ -57,6 +60,7 @@ export class WriteQueue {
   readonly #openGroup: () => WriteGroup;
   readonly #nowMs: () => number;
   readonly #syncs: LatencyHistogram;
+  readonly #beginning: Beginning;
   #syncStartMs = 0;
   /** Groups in order; the last one takes further batches unless it is in flight. */
   #groups: Group[] = [];
@@ -73,7 +77,9 @@ export class WriteQueue {
     openGroup: () => WriteGroup,
     nowMs: () => number = () => 0,
     syncs: LatencyHistogram = new LatencyHistogram(),
+    beginning: Beginning = 'gathers',
   ) {
+    this.#beginning = beginning;
     this.#syncs = syncs;
     this.#nowMs = nowMs;
     this.#gate = gate;
@@ -159,8 +165,9 @@ export class WriteQueue {
 
   /** Writes group after group. Never rejects: a failure ends in {@link #fail}. */
   async #run(): Promise<void> {
-    // Writes of the same turn of the event loop share the first group.
-    await Promise.resolve();
+    if (this.#beginning === 'gathers') {
+      await Promise.resolve();
+    }
     for (let group = this.#groups[0]; group !== undefined; group = this.#groups[0]) {
       if (group.physical !== undefined || group.behind !== undefined) {
         this.#inFlight = group;

@@ -20,7 +20,7 @@ import { onPeerMessage } from './handle-message.ts';
 import { collectReady, mustWait, onPersisted } from './handle-ready.ts';
 import { continueDestroy, onApplyDestroyed, onDestroyedOnDisk, startDestroy } from './ending/life-cycle.ts';
 import { checkStale, onPdRegion } from './ending/still-wanted.ts';
-import { sleepsThrough, stir, wake } from './hibernation/sleep.ts';
+import { reviewSleep, sleepsThrough, stir } from './hibernation/sleep.ts';
 import { attendMaintenance } from './maintenance/duties.ts';
 import { maybeCompactLog } from './log/compaction.ts';
 import { answerForgotten } from './proposals.ts';
@@ -182,9 +182,7 @@ export class ReplicaFsm {
     const { replica: peer } = this;
     proposeBatch(peer);
     sendReadIndex(peer);
-    if (peer.hibernation.isAsleep && peer.node.hasReady()) {
-      wake(peer);
-    }
+    reviewSleep(peer);
     const written = collectReady(peer, batch);
     serveReads(peer);
     reportIfDue(peer);

@@ -3,9 +3,9 @@
  * and whatever it leaves for the disk goes there in one batch.
  *
  * ```text
- * one round:  store mail ─► replicas with mail: handle, propose, take readies ─► ONE log batch ─► write queue
+ * one round:  store mail ─► replicas with mail: handle, propose, take readies ─► their messages leave together
+ *                                                                            ├─► ONE log batch ─► write queue
  *                                                                            └─► appliers with tasks ─► their batches
- *             then messages to other stores collected in the round leave together
  * ```
  */
 import { assert } from '../base/assert.ts';
@@ -215,6 +215,8 @@ export class StoreLoop {
       }
     }
     failpoints.hit('round::after-peers');
+    // Other stores work on them while this one writes and applies.
+    this.#options.transport.flush();
     if (written.length > 0) {
       failpoints.hit('round::before-log-write');
       const startMs = clock.monoMs();

@@ -338,7 +338,7 @@ export class RaftStore {
       return;
     }
     if (message.body.type === 'pulse') {
-      this.#ctx.pulses.hear(message.from.storeId, message.body.life, message.body.asks);
+      this.#ctx.pulses.hear(message.from.storeId, message.body);
       return;
     }
     const slot = this.mailboxes.replicas.get(message.regionId);

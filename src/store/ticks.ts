@@ -72,11 +72,12 @@ export class Ticks {
     const { replica } = slot.fsm;
     const isAwaited =
       replica.held.count > 0 || replica.reads.pending.length > 0 || (replica.proposals.count > 0 && !replica.isLeader);
-    const { isAsleep, ticksLeft } = replica.hibernation;
-    slot.dueIn = isAwaited ? 1 : Math.max(1, isAsleep ? this.#toPulse(ticksLeft) : replica.node.ticksToNextEvent());
+    const { isAsleep, ticksLeft, ackTicks } = replica.hibernation;
+    const ticks = isAsleep ? ackTicks || this.#toPulse(ticksLeft) : replica.node.ticksToNextEvent();
+    slot.dueIn = isAwaited ? 1 : Math.max(1, ticks);
     slot.seenChanges = isAsleep ? (slot.seenChanges ?? this.#options.pulses.changes) : undefined;
     slot.needsNoLook = needsNoLook(replica);
-    slot.turn = isAsleep || (replica.lead === 0 && !isAwaited) ? 'takes' : 'none';
+    slot.turn = (isAsleep && ackTicks === 0) || (replica.lead === 0 && !isAwaited) ? 'takes' : 'none';
     this.#wheel.book(slot, slot.dueIn);
   }
 

@@ -134,7 +134,7 @@ const body: fc.Arbitrary<PeerMessageBody> = fc.oneof(
   fc.record({ type: fc.constant('want-rollback-merge' as const), commit: safeInt }),
   fc.record({ type: fc.constant('wake-up' as const) }),
   fc.record({ type: fc.constant('sleep' as const), term: safeInt, index: safeInt, life: safeInt }),
-  fc.record({ type: fc.constant('pulse' as const), life: safeInt, asks: fc.boolean() }),
+  fc.record({ type: fc.constant('pulse' as const), life: safeInt, asks: fc.boolean(), dozes: fc.boolean() }),
   fc.record({ type: fc.constant('hash-report' as const), index: safeInt, hash: fc.uint8Array({ maxLength: 16 }) }),
 );
 

@@ -58,7 +58,7 @@ export class LevelWriter {
     this.#rows = rows;
     this.#batch = new NumberedWrites(database, lastNumber);
     this.#toDatabase = new WriteQueue(gate, () => this.#databaseGroup(), nowMs, syncs);
-    this.#toJournal = new WriteQueue(gate, () => this.#journalGroup(), nowMs, syncs);
+    this.#toJournal = new WriteQueue(gate, () => this.#journalGroup(), nowMs, syncs, 'at-once');
     this.#lanes = new Lanes({
       hasJournal: () => this.#journal?.isFull === false,
       toJournal: (batch) => {

@@ -3,7 +3,7 @@
  * stood still does not take the others for dead.
  */
 import { peerId, regionId, storeId } from '../../base/ids.ts';
-import type { PeerMessage } from '../../codec/peer-message.ts';
+import type { PeerMessage, PeerMessageBody } from '../../codec/peer-message.ts';
 import type { Rng } from '../../env/rng.ts';
 import type { Peer } from '../../meta/region.ts';
 import type { RaftstoreConfig } from '../config.ts';
@@ -14,6 +14,7 @@ interface Other {
   /** {@link Pulses.changes} when this life was first heard, or heard again. */
   since: number;
   heardTick: number;
+  dozes: boolean;
   /** Somebody here depends on its pulses until this tick … */
   neededUntil: number;
   /** … and somebody there on ours. */
@@ -39,6 +40,7 @@ export class Pulses {
   #life = 0;
   #tick = 0;
   #changes = 0;
+  #allDoze = false;
 
   constructor(options: PulsesOptions) {
     this.#options = options;
@@ -53,6 +55,11 @@ export class Pulses {
   /** Grows whenever a store falls silent, is heard again or has restarted. */
   get changes(): number {
     return this.#changes;
+  }
+
+  /** Every store that sleepers here depend on is heard, and its followers sleep through writes (`doze.ts`). */
+  get allDoze(): boolean {
+    return this.#allDoze;
   }
 
   /** 0 for a silent store. */
@@ -75,8 +82,10 @@ export class Pulses {
     this.#other(store).neededUntil = this.#tick + sleepTicksMax(this.#options.config);
   }
 
-  hear(store: number, life: number, asks: boolean): void {
+  hear(store: number, { life, asks, dozes }: Extract<PeerMessageBody, { type: 'pulse' }>): void {
     const other = this.#other(store);
+    other.dozes = dozes;
+    this.#allDoze &&= dozes;
     other.heardTick = this.#tick;
     if (asks) {
       other.askedUntil = this.#tick + this.#options.config.electionTicks;
@@ -92,12 +101,14 @@ export class Pulses {
     const { electionTicks, heartbeatTicks } = this.#options.config;
     const tick = ++this.#tick;
     let hasSent = false;
+    this.#allDoze = true;
     for (const [store, other] of this.#others) {
       if (other.life !== 0 && tick - other.heardTick >= electionTicks) {
         other.life = 0;
         this.#changes++;
       }
       const asks = tick <= other.neededUntil;
+      this.#allDoze &&= !asks || (other.life !== 0 && other.dozes);
       if (tick % heartbeatTicks === 0 && (asks || tick <= other.askedUntil)) {
         this.#send(store, asks);
         hasSent = true;
@@ -113,14 +124,14 @@ export class Pulses {
       to: wholeStore(store),
       epoch: { confVer: 0, version: 0 },
       range: undefined,
-      body: { type: 'pulse', life: this.life, asks },
+      body: { type: 'pulse', life: this.life, asks, dozes: true },
     });
   }
 
   #other(store: number): Other {
     let other = this.#others.get(store);
     if (other === undefined) {
-      other = { life: 0, since: 0, heardTick: 0, neededUntil: 0, askedUntil: 0 };
+      other = { life: 0, since: 0, heardTick: 0, dozes: false, neededUntil: 0, askedUntil: 0 };
       this.#others.set(store, other);
     }
     return other;

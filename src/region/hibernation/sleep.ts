@@ -7,13 +7,14 @@
  *  idle, all have applied all ── 'sleep' ─────────►  same term and log, and hears the leader's store: sleeps
  *  sleeps                     ◄── 'wake-up' ───────  otherwise
  *        its store ◄══ 'pulse', one for all regions ══► its store
- *  a request, or slept long   ── entries, heartbeat ►  wakes
+ *  a read, or slept long      ── heartbeat ─────────►  wakes
  *  wakes                      ◄── 'wake-up' ───────  woken by anything else
  *  a store is back or a majority silent: wakes       the leader's store is silent or has restarted: wakes, campaigns
  * ```
  *
  * A region that only clients keep busy *naps* instead of sending the next heartbeat: the same sleep, but short, and before the
- * followers know that the last write is committed. With few writes a second, heartbeats would cost more than they do.
+ * followers know that the last write is committed. With few writes a second, heartbeats would cost more than they do. Further
+ * writes end no sleep (`doze.ts`).
  *
  * Safety rests on none of these messages. Leases run out by the clock, and a follower that sleeps only keeps its promise not to
  * vote for longer. A lost message leaves somebody awake, whose pre-election wakes the others.
@@ -26,14 +27,13 @@ import type { ReplicaMsg } from '../messages.ts';
 import type { Replica } from '../replica.ts';
 import { makeUpForReport, mustReportAsleep } from '../report/heartbeat.ts';
 import { sleepTicksMax } from './pulses.ts';
+import { dozesThrough, isOnlyWriting, NAP_LEVEL } from './doze.ts';
 import { isEveryday, isFollowing, isPlainlyApplied } from './everyday.ts';
 import { hibernationOf } from './state.ts';
 import { hasHistoryWork } from '../changes/due.ts';
 
 /** Older stores neither sleep nor send pulses. */
 const HIBERNATION_LEVEL = 3;
-/** Older followers do not sleep before they have applied all. */
-const NAP_LEVEL = 4;
 /** In election timeouts. So long followers may lack the data of the last write, unless somebody asks them. */
 const NAP_TIMEOUTS = 5;
 /** With more regions each is written more seldom, and naps are longer: most are to end by a write, which costs no heartbeat. */
@@ -56,6 +56,11 @@ export function stir(replica: Replica, msg: ReplicaMsg): void {
   }
   if (!isEveryday(msg) && !isFollowing(msg)) {
     state.unchangedTicks = 0;
+  }
+  if (state.isAsleep && dozesThrough(replica, msg)) {
+    state.idleTicks = 0;
+    state.isDozing = true;
+    return;
   }
   switch (msg.type) {
     case 'raft-tick':
@@ -95,10 +100,36 @@ function stirByPeer(replica: Replica, { from, body }: PeerMessage): void {
   if (type === MsgType.HeartbeatResp && replica.isLeader) {
     // Whoever answers is awake, and has to be told again; the region is as idle as before.
     hibernationOf(replica).isAsleep = false;
+  } else if (type === MsgType.App && from.id === replica.lead && replica.hibernation.isAsleep) {
+    // The leader may be sleeping on.
+    wake(replica, true);
+    replica.send(from, { type: 'wake-up' });
   } else if (type === MsgType.Heartbeat && from.id === replica.lead) {
     openEyes(replica, true);
   } else if (body.type !== 'sleep') {
     wake(replica, type !== undefined && from.id === replica.lead);
+  }
+}
+
+/** At the end of a round, before the ready is taken: work for the Raft core ends a sleep, unless it is that of writes. */
+export function reviewSleep(replica: Replica): void {
+  const state = hibernationOf(replica);
+  const { isDozing } = state;
+  state.isDozing = false;
+  if (!state.isAsleep) {
+    return;
+  }
+  const { node } = replica;
+  if (isDozing ? !isOnlyWriting(replica) : node.hasReady()) {
+    wake(replica);
+  } else if (isDozing && replica.isLeader) {
+    if (node.lastIndex !== state.sleptAtIndex) {
+      needFollowers(replica);
+      beginNap(replica);
+      state.ackTicks ||= replica.ctx.config.heartbeatTicks;
+    } else if (node.matchedByAll === node.lastIndex) {
+      state.ackTicks = 0;
+    }
   }
 }
 
@@ -138,13 +169,14 @@ export function sleepsThrough(replica: Replica, ticks: number): boolean {
   }
   state.sleptTicks += ticks;
   state.ticksLeft -= ticks;
-  const isOver = state.ticksLeft <= 0;
+  const isOver = state.ticksLeft <= 0 || (state.ackTicks > 0 && state.ackTicks <= ticks);
+  state.ackTicks = Math.max(0, state.ackTicks - ticks);
   if (!replica.isLeader) {
     // A silence that has ended before its turn came is no reason: the same process still leads, or will say so.
     if (isOver || replica.ctx.pulses.lifeOf(replica.leaderPeer()?.storeId ?? 0) !== state.leaderLife) {
       wake(replica);
     }
-  } else if (isOver || !isUndisturbed(replica, state.changes)) {
+  } else if (isOver || (state.changes !== replica.ctx.pulses.changes && !isUndisturbed(replica, state.changes))) {
     // One heartbeat finds out whether it still leads, and who lacks something.
     openEyes(replica, false);
     replica.node.advanceTicks(replica.ctx.config.heartbeatTicks);
@@ -192,7 +224,7 @@ export function onSleep(replica: Replica, from: Peer, body: Extract<PeerMessageB
   const mayNap = node.committed < node.lastIndex && !ctx.meta.feeds.isAwaited(replica.regionId);
   const isDone = replica.appliedIndex === node.lastIndex || mayNap;
   if (agrees && isDone && isAtRest(replica) && ctx.pulses.lifeOf(from.storeId) === body.life) {
-    fallAsleep(replica, sleepTicksMax(ctx.config));
+    fallAsleep(replica);
     hibernationOf(replica).leaderLife = body.life;
   } else {
     replica.send(from, { type: 'wake-up' });
@@ -200,7 +232,7 @@ export function onSleep(replica: Replica, from: Peer, body: Extract<PeerMessageB
 }
 
 function tryToSleep(replica: Replica, ticks: number): boolean {
-  const { ctx, node, region } = replica;
+  const { ctx, node } = replica;
   const { config, pulses } = ctx;
   const state = hibernationOf(replica);
   const isIdle = state.idleTicks >= IDLE_HEARTBEATS * config.heartbeatTicks && replica.appliedIndex === node.lastIndex;
@@ -213,25 +245,41 @@ function tryToSleep(replica: Replica, ticks: number): boolean {
   if (!isWanted || !isAtRest(replica)) {
     return false;
   }
-  for (const { id, storeId } of region.peers) {
-    if (id !== replica.peer.id) {
-      pulses.need(storeId);
-    }
-  }
+  needFollowers(replica);
   if (!isUndisturbed(replica, pulses.changes) || !areAllDone(replica, naps)) {
     return false;
   }
   replica.broadcast({ type: 'sleep', term: node.term, index: node.lastIndex, life: pulses.life });
-  // Before its followers, and not together with the other regions.
-  const timeouts = Math.max(NAP_TIMEOUTS, ctx.meta.regions.size / REGIONS_PER_NAP_TIMEOUT);
-  const longest = Math.min(sleepTicksMax(config), naps ? timeouts * config.electionTicks : Infinity);
-  fallAsleep(replica, Math.ceil(longest * (0.5 + 0.4 * ctx.rng.float())));
-  state.sleptAtIndex = node.lastIndex;
-  state.graceTicks = naps ? config.heartbeatTicks : 0;
+  fallAsleep(replica);
   if (naps) {
-    makeUpForReport(replica);
+    beginNap(replica);
+  } else {
+    setAlarm(replica, sleepTicksMax(config), 0);
   }
   return true;
+}
+
+function needFollowers({ ctx, peer, region }: Replica): void {
+  for (const { id, storeId } of region.peers) {
+    if (id !== peer.id) {
+      ctx.pulses.need(storeId);
+    }
+  }
+}
+
+function beginNap(replica: Replica): void {
+  const { config, meta } = replica.ctx;
+  const timeouts = Math.max(NAP_TIMEOUTS, meta.regions.size / REGIONS_PER_NAP_TIMEOUT);
+  setAlarm(replica, Math.min(sleepTicksMax(config), timeouts * config.electionTicks), config.heartbeatTicks);
+  makeUpForReport(replica);
+}
+
+/** A leader wakes before its followers, and not together with the other regions. */
+function setAlarm(replica: Replica, longestTicks: number, graceTicks: number): void {
+  const state = hibernationOf(replica);
+  state.ticksLeft = Math.ceil(longestTicks * (0.5 + 0.4 * replica.ctx.rng.float()));
+  state.sleptAtIndex = replica.node.lastIndex;
+  state.graceTicks = graceTicks;
 }
 
 /** Once for each new end of the log: requests that write nothing must not keep the commit index from the followers. */
@@ -254,10 +302,11 @@ function awaitsNextNap(replica: Replica, ticks: number): boolean {
   return state.graceTicks >= 0 && state.sleptAtIndex !== replica.node.lastIndex;
 }
 
-function fallAsleep(replica: Replica, ticks: number): void {
+function fallAsleep(replica: Replica): void {
   const state = hibernationOf(replica);
   state.isAsleep = true;
-  state.ticksLeft = ticks;
+  state.ticksLeft = sleepTicksMax(replica.ctx.config);
+  state.ackTicks = 0;
   state.sleptTicks = 0;
   state.changes = replica.ctx.pulses.changes;
   replica.storage.cache.evictTo(replica.appliedIndex);

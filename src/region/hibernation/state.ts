@@ -5,11 +5,16 @@ export interface HibernationView {
   readonly isAsleep: boolean;
   /** Of a sleeper: ticks until it wakes by itself. */
   readonly ticksLeft: number;
+  /** Of a sleeping leader: ticks that its last write has left to reach all replicas; 0 when it has. */
+  readonly ackTicks: number;
 }
 
 export class Hibernation implements HibernationView {
   isAsleep = false;
   ticksLeft = 0;
+  ackTicks = 0;
+  /** It has had mail of a write in this round, and slept on. */
+  isDozing = false;
   /** Ticks since anything but heartbeats and periodic work happened. */
   idleTicks = 0;
   /** Ticks since anything but plain writes happened that may have left something to do for periodic work. */

@@ -11,6 +11,6 @@ export function evictCache(replica: Replica): void {
   // A leader keeps what a follower still lacks, within its share of the store's memory.
   const isFull = storage.cache.bytes * ctx.meta.regions.size > ctx.config.entryCacheMaxBytes;
   const needless = Math.min(replica.appliedIndex, node.stableIndex, isFull ? Infinity : node.matchedByAll);
-  // The core still asks for the term of that one.
-  storage.cache.evictTo(needless - 1);
+  // A busy core still asks for the term of that one.
+  storage.cache.evictTo(replica.hibernation.isAsleep ? needless : needless - 1);
 }

@@ -18,7 +18,7 @@ import { numberInKey, ownKey, packList } from '../own-records.ts';
 import { readPart } from '../synced-file.ts';
 import { WriteMemory } from '../write-memory.ts';
 import { type Head, putHead } from './head.ts';
-import { Places } from './places.ts';
+import { keyOf, type Place, Places } from './places.ts';
 import { type Puts, recordBytes, writeRecord } from './record.ts';
 import { type Segment, Segments, withZerosAhead } from './segments.ts';
 
@@ -93,9 +93,7 @@ export class Journal {
     const out = this.#memory.take(withZerosAhead(segment, bytes));
     const items = writeRecord(out, this.#options.head.salt, { number, databaseBatch }, batches);
     await segment.file.write(out, segment.end);
-    for (const { key, offset, length } of items) {
-      this.#places.set(key, { segment, offset: segment.end + offset, length });
-    }
+    this.#places.add(segment, segment.end, items);
     segment.fileBytes = Math.max(segment.fileBytes, segment.end + out.length);
     segment.end += bytes;
     this.#last = number;
@@ -122,7 +120,7 @@ export class Journal {
     this.#putHead(batch);
     await batch.commit();
     if (superseded.length > 0) {
-      superseded.forEach((key) => this.#places.delete(key));
+      superseded.forEach((key) => this.#places.delete(this.#places.get(key)));
       this.#tidy();
     }
   }
@@ -161,20 +159,10 @@ export class Journal {
   }
 
   async #retire(segment: Segment, next: Segment): Promise<void> {
-    const keys = this.#places.keysIn(segment);
-    const counts = (key: Uint8Array): boolean => this.#places.get(key)?.segment === segment;
-    const rest = keys.toReversed();
+    const rest = this.#places.of(segment).reverse();
     do {
       await this.#options.exclusively((batch) => {
-        for (let bytes = 0, taken = 0; rest.length > 0 && bytes < STEP_BYTES && taken < STEP_KEYS; taken++) {
-          const key = rest.pop() as Uint8Array;
-          // With its seal: damage is found by whoever reads it.
-          const sealed = counts(key) ? this.read(key) : undefined;
-          if (sealed !== undefined) {
-            batch.put(key, sealed);
-            bytes += sealed.length;
-          }
-        }
+        moveStep(rest, batch);
         if (rest.length === 0) {
           this.#beginAt(batch, next.first);
         }
@@ -182,7 +170,7 @@ export class Journal {
       });
     } while (rest.length > 0);
     // Not before the head has moved: until then whoever deletes one of them has to leave a note.
-    keys.filter(counts).forEach((key) => this.#places.delete(key));
+    this.#places.forget(segment);
     await this.#segments.retireOldest();
   }
 
@@ -192,6 +180,32 @@ export class Journal {
     const needed = this.#notes.findIndex((note) => numberInKey(note, 0) >= first);
     for (const note of this.#notes.splice(0, needed < 0 ? this.#notes.length : needed)) {
       batch.del(note);
+    }
+  }
+}
+
+/**
+ * Adds to the batch what still counts of the places that come next, with one read for all of them.
+ * @param rest of one segment, the first one last
+ */
+function moveStep(rest: Place[], batch: CopyingBatch): void {
+  const step: Place[] = [];
+  for (let place = rest.at(-1); place !== undefined && step.length < STEP_KEYS; place = rest.at(-1)) {
+    if (place.offset - (step[0] ?? place).offset >= STEP_BYTES) {
+      break;
+    }
+    rest.pop();
+    if (place.length > 0) {
+      step.push(place);
+    }
+  }
+  const [first, last] = [step[0], step.at(-1)];
+  if (first !== undefined && last !== undefined) {
+    const bytes = readPart(first.segment.file.descriptor, first.offset, last.offset + last.length - first.offset);
+    for (const place of step) {
+      const at = place.offset - first.offset;
+      // With its seal: damage is found by whoever reads it.
+      batch.put(keyOf(place), bytes.subarray(at, at + place.length));
     }
   }
 }

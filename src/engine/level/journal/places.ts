@@ -11,6 +11,7 @@ import {
   regionLocalRange,
   regionLocalRoom,
 } from '../../keyspace.ts';
+import type { Item } from './record.ts';
 import type { Segment } from './segments.ts';
 
 /** In the place of an index. */
@@ -18,17 +19,33 @@ const RAFT_STATE = -1;
 const ROOM: KeyRange = regionLocalRoom();
 
 export interface Place {
+  readonly region: RegionId;
+  readonly index: number;
   readonly segment: Segment;
   readonly offset: number;
-  readonly length: number;
+  /** 0 once the value does not count any more. */
+  length: number;
+}
+
+interface OfRegion {
+  state: Place | undefined;
+  readonly entries: Map<number, Place>;
 }
 
 const indexOf = (key: Uint8Array): number => (isRaftLogKey(key) ? logIndexOfKey(key) : RAFT_STATE);
-const keyOf = (region: RegionId, index: number): Uint8Array =>
+
+export const keyOf = ({ region, index }: Place): Uint8Array =>
   index === RAFT_STATE ? raftStateKey(region) : raftLogKey(region, logIndex(index));
 
+const placeIn = (places: OfRegion | undefined, index: number): Place | undefined =>
+  index === RAFT_STATE ? places?.state : places?.entries.get(index);
+
+const allOf = ({ state, entries }: OfRegion): Place[] => [...(state === undefined ? [] : [state]), ...entries.values()];
+
 export class Places {
-  readonly #regions = new Map<RegionId, Map<number, Place>>();
+  readonly #regions = new Map<RegionId, OfRegion>();
+  /** In the order of their offsets, with those that do not count any more. */
+  readonly #segments = new Map<Segment, Place[]>();
   #count = 0;
 
   get count(): number {
@@ -36,43 +53,56 @@ export class Places {
   }
 
   get(key: Uint8Array): Place | undefined {
-    return this.#regions.get(regionIdOfLocalKey(key))?.get(indexOf(key));
+    return placeIn(this.#regions.get(regionIdOfLocalKey(key)), indexOf(key));
   }
 
-  set(key: Uint8Array, place: Place): void {
-    const region = regionIdOfLocalKey(key);
-    const index = indexOf(key);
-    let places = this.#regions.get(region);
-    if (places === undefined) {
-      places = new Map();
-      this.#regions.set(region, places);
+  /** @param items of a record that begins at `start` */
+  add(segment: Segment, start: number, items: readonly Item[]): void {
+    const inSegment = this.#segments.get(segment) ?? [];
+    this.#segments.set(segment, inSegment);
+    for (const { key, offset, length } of items) {
+      const place = { region: regionIdOfLocalKey(key), index: indexOf(key), segment, offset: start + offset, length };
+      let places = this.#regions.get(place.region);
+      if (places === undefined) {
+        places = { state: undefined, entries: new Map() };
+        this.#regions.set(place.region, places);
+      }
+      this.#uncount(placeIn(places, place.index));
+      if (place.index === RAFT_STATE) {
+        places.state = place;
+      } else {
+        places.entries.set(place.index, place);
+      }
+      inSegment.push(place);
+      segment.liveBytes += length;
+      this.#count++;
     }
-    this.#uncount(places.get(index));
-    places.set(index, place);
-    place.segment.liveBytes += place.length;
-    this.#count++;
   }
 
-  delete(key: Uint8Array): void {
-    const region = regionIdOfLocalKey(key);
-    const index = indexOf(key);
-    const places = this.#regions.get(region);
-    this.#uncount(places?.get(index));
-    if (places?.delete(index) === true && places.size === 0) {
-      this.#regions.delete(region);
+  delete(place: Place | undefined): void {
+    const places = place !== undefined && place.length > 0 ? this.#regions.get(place.region) : undefined;
+    if (place === undefined || places === undefined) {
+      return;
+    }
+    this.#uncount(place);
+    if (place.index === RAFT_STATE) {
+      places.state = undefined;
+    } else {
+      places.entries.delete(place.index);
+    }
+    if (places.state === undefined && places.entries.size === 0) {
+      this.#regions.delete(place.region);
     }
   }
 
-  keysIn(segment: Segment): Uint8Array[] {
-    const keys: Uint8Array[] = [];
-    for (const [region, places] of this.#regions) {
-      places.forEach((place, index) => {
-        if (place.segment === segment) {
-          keys.push(keyOf(region, index));
-        }
-      });
-    }
-    return keys;
+  /** Those that count, in the order of their offsets. */
+  of(segment: Segment): Place[] {
+    return (this.#segments.get(segment) ?? []).filter(({ length }) => length > 0);
+  }
+
+  forget(segment: Segment): void {
+    this.#segments.get(segment)?.forEach((place) => this.delete(place));
+    this.#segments.delete(segment);
   }
 
   /** In ascending order. Slow, because logs are walked only at a start, when the journal is empty. */
@@ -82,7 +112,7 @@ export class Places {
     }
     return [...this.#regions]
       .filter(([region]) => rangesOverlap(range, regionLocalRange(region)))
-      .flatMap(([region, places]) => Array.from(places.keys(), (index) => keyOf(region, index)))
+      .flatMap(([, places]) => allOf(places).map(keyOf))
       .filter((key) => rangeContains(range, key))
       .sort(compareBytes);
   }
@@ -90,6 +120,7 @@ export class Places {
   #uncount(place: Place | undefined): void {
     if (place !== undefined) {
       place.segment.liveBytes -= place.length;
+      place.length = 0;
       this.#count--;
     }
   }

@@ -105,6 +105,8 @@ export interface Pulse {
   life: number;
   /** The sender wants pulses in return. */
   asks: boolean;
+  /** Its followers sleep on when entries come, or say that they have woken. */
+  dozes: boolean;
 }
 
 export interface Entry {
@@ -1032,7 +1034,7 @@ export const Sleep: MessageFns<Sleep> = {
 };
 
 function createBasePulse(): Pulse {
-  return { life: 0, asks: false };
+  return { life: 0, asks: false, dozes: false };
 }
 
 export const Pulse: MessageFns<Pulse> = {
@@ -1042,6 +1044,9 @@ export const Pulse: MessageFns<Pulse> = {
     }
     if (message.asks !== false) {
       writer.uint32(16).bool(message.asks);
+    }
+    if (message.dozes !== false) {
+      writer.uint32(24).bool(message.dozes);
     }
     return writer;
   },
@@ -1075,6 +1080,14 @@ export const Pulse: MessageFns<Pulse> = {
             message.asks = reader.bool();
             continue;
           }
+          case 3: {
+            if (tag !== 24) {
+              break;
+            }
+
+            message.dozes = reader.bool();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -1094,6 +1107,7 @@ export const Pulse: MessageFns<Pulse> = {
     const message = createBasePulse();
     message.life = object.life ?? 0;
     message.asks = object.asks ?? false;
+    message.dozes = object.dozes ?? false;
     return message;
   },
 };

@@ -1,0 +1,55 @@
+/**
+ * Plain writes pass through a sleeping region without waking it. Among thousands of regions each is written seldom, and waking
+ * and falling asleep again would cost a fifth of every write.
+ *
+ * ```text
+ * leader, asleep                                        follower, asleep
+ *  'write' ─► begins a nap anew ── entries ───────────►  stores them, and begins its sleep anew
+ *  all have it: sleeps on       ◄── acknowledgement ───
+ *  not within a heartbeat: wakes
+ * ```
+ */
+import { MsgType } from '../../raft/types.ts';
+import type { ReplicaMsg } from '../messages.ts';
+import type { Replica } from '../replica.ts';
+import { sleepTicksMax } from './pulses.ts';
+import { hibernationOf } from './state.ts';
+
+/** Older followers do not sleep before they have applied all. */
+export const NAP_LEVEL = 4;
+
+/** Whether a sleeper sleeps on through this mail. */
+export function dozesThrough(replica: Replica, msg: ReplicaMsg): boolean {
+  const { ctx, node } = replica;
+  if (msg.type === 'write') {
+    return replica.isLeader && ctx.pulses.allDoze && ctx.cluster.featureLevel >= NAP_LEVEL;
+  }
+  if (msg.type !== 'peer-message') {
+    return msg.type === 'persisted';
+  }
+  const { from, body } = msg.message;
+  if (body.type !== 'raft' || body.message.term !== node.term) {
+    return false;
+  }
+  if (replica.isLeader) {
+    return body.message.type === MsgType.AppResp && !body.message.reject;
+  }
+  const state = hibernationOf(replica);
+  const isPassing =
+    body.message.type === MsgType.App &&
+    from.id === replica.lead &&
+    ctx.pulses.lifeOf(from.storeId) === state.leaderLife &&
+    // Who reads changes here would get this one only behind the nap.
+    !ctx.meta.feeds.isAwaited(replica.regionId);
+  if (isPassing) {
+    // The leader's lease counts from this message, so the promise not to vote has to.
+    state.sleptTicks = 0;
+    state.ticksLeft = sleepTicksMax(ctx.config);
+    ctx.pulses.need(from.storeId);
+  }
+  return isPassing;
+}
+
+/** Whether the round of a dozer has begun nothing but writes. Whatever else the log brings shows when it is applied. */
+export const isOnlyWriting = ({ node, held, lead }: Replica): boolean =>
+  held.count === 0 && node.leadTransferee === 0 && node.lead === lead;

@@ -56,6 +56,8 @@ export const REGIONS_PAGE = 256;
 
 /** Entries a scan asks for at a time. */
 export const SCAN_PAGE_DEFAULT = 256;
+/** Without a page size of the user's, a long scan asks for ever more pages at a time, up to so many entries. */
+export const SCAN_ASK_MAX = 2048;
 export const SCAN_PAGE_MAX = 10_240;
 /** A scan asks for fewer entries after a page with more bytes than this. */
 export const SCAN_PAGE_BYTES_TARGET: number = 2 * MIB;

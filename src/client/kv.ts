@@ -17,6 +17,7 @@ import {
   ENTRY_BYTES_MAX,
   KEY_BYTES_MAX,
   REGIONS_PAGE,
+  SCAN_ASK_MAX,
   SCAN_PAGE_DEFAULT,
   SCAN_PAGE_MAX,
 } from './defaults.ts';
@@ -382,6 +383,7 @@ export class Braid<K = Uint8Array, V = Uint8Array> implements AsyncDisposable {
       copies: options.copy !== false,
       limit: options.limit === 0 ? 0 : requireCount(options.limit, 'limit'),
       pageSize: requireCount(options.pageSize, 'pageSize', SCAN_PAGE_MAX) ?? SCAN_PAGE_DEFAULT,
+      askMax: options.pageSize ?? SCAN_ASK_MAX,
       limits: () => this.#limits(options, 'scan', SCAN_OPTIONS),
       decode: (entry) => decodeEntry(view, entry, keysOnly),
       onBadEntry: options.onBadEntry === undefined ? undefined : badEntryHandler(view.prefix, options.onBadEntry),

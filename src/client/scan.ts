@@ -1,5 +1,5 @@
 /**
- * Ordered reading of a range, page by page. A page is one command to one region and therefore one moment of that
+ * Ordered reading of a range, page by page. A page comes from one command to one region and is therefore one moment of that
  * region; the next page goes on behind the last key returned. Only when a store returned fewer entries than asked for,
  * which it does only when its region has no more, does the scan step over to the end of exactly that region, as the
  * store checked it by epoch. So whatever splits or merges meanwhile, a key that was there all the time is returned
@@ -29,6 +29,8 @@ export interface ScanPlan<T> {
   /** Entries in all; undefined = all there are. */
   readonly limit: number | undefined;
   readonly pageSize: number;
+  /** Entries that a long scan comes to ask a store for at a time; not below `pageSize`. */
+  readonly askMax: number;
   /** Bounds of each page, made when the page is asked for. */
   readonly limits: () => CallLimits;
   readonly decode: (entry: ScannedEntry) => T;
@@ -63,7 +65,7 @@ interface Cursor {
   readonly isPaused: boolean;
 }
 
-/** Entries one at a time, in order. Reading ahead by one page; ends only at the end of the range, else it throws. */
+/** Entries one at a time, in order. Reading ahead by one request; ends only at the end of the range, else it throws. */
 export class Scan<T extends { readonly key: K }, K> implements AsyncIterable<T> {
   readonly #plan: ScanPlan<T>;
 
@@ -77,11 +79,11 @@ export class Scan<T extends { readonly key: K }, K> implements AsyncIterable<T> 
     }
   }
 
-  /** Pages as they come from the stores: at most `pageSize` entries, never over a region's border; none is empty. */
+  /** Pages of at most `pageSize` entries, never over a region's border; none is empty. */
   async *pages(): AsyncGenerator<ScanPage<T, K>, void, undefined> {
-    const { core, reverse, limit, copies } = this.#plan;
+    const { core, reverse, limit, copies, pageSize } = this.#plan;
     let left = limit ?? Infinity;
-    let ask = this.#plan.pageSize;
+    let ask = pageSize;
     const range = this.#plan.range;
     const first: KeyRange = reverse && range.end.length === 0 ? { start: range.start, end: ABOVE_ALL_KEYS } : range;
     if (left <= 0 || isEmptyRange(first)) {
@@ -91,7 +93,7 @@ export class Scan<T extends { readonly key: K }, K> implements AsyncIterable<T> 
     while (next !== undefined) {
       const page: RawPage = await next;
       left -= page.entries.length;
-      ask = adaptPage(ask, page.entries, this.#plan.pageSize);
+      ask = adaptPage(ask, page.entries, this.#plan.askMax);
       next = page.rest === undefined || left <= 0 ? undefined : this.#page(page.rest, Math.min(ask, left), page.cursor);
       // A page that is read ahead and then not wanted must not become an unhandled rejection.
       next?.catch(() => {});
@@ -99,9 +101,13 @@ export class Scan<T extends { readonly key: K }, K> implements AsyncIterable<T> 
         // Its request leaves at the end of this turn; then the store works while this page is read.
         await new Promise<void>((resolve) => core.env.clock.defer(resolve, 'client-scan'));
       }
-      const entries = this.#decode(copies ? page.entries.map(copied) : page.entries);
-      if (entries.length > 0) {
-        yield { entries, resume: page.rest === undefined ? undefined : (entries.at(-1) as T).key };
+      for (let at = 0; at < page.entries.length; at += pageSize) {
+        const part = page.entries.slice(at, at + pageSize);
+        const entries = this.#decode(copies ? part.map(copied) : part);
+        const isLast = page.rest === undefined && at + pageSize >= page.entries.length;
+        if (entries.length > 0) {
+          yield { entries, resume: isLast ? undefined : (entries.at(-1) as T).key };
+        }
       }
     }
   }
@@ -206,8 +212,8 @@ function restBelow(
 
 const nonEmpty = (range: KeyRange): KeyRange | undefined => (isEmptyRange(range) ? undefined : range);
 
-/** Fewer entries after a heavy page, slowly more after a light one, never above what the user asked for. */
-function adaptPage(ask: number, entries: readonly ScannedEntry[], pageSize: number): number {
+/** Fewer entries after a heavy page, slowly more after a light one, never above `askMax`. */
+function adaptPage(ask: number, entries: readonly ScannedEntry[], askMax: number): number {
   let bytes = 0;
   for (const [key, value] of entries) {
     bytes += key.length + value.length;
@@ -215,7 +221,7 @@ function adaptPage(ask: number, entries: readonly ScannedEntry[], pageSize: numb
   if (bytes > SCAN_PAGE_BYTES_TARGET) {
     return Math.max(1, Math.floor((entries.length * SCAN_PAGE_BYTES_TARGET) / bytes));
   }
-  return bytes * 2 <= SCAN_PAGE_BYTES_TARGET ? Math.min(pageSize, ask * 2) : ask;
+  return bytes * 2 <= SCAN_PAGE_BYTES_TARGET ? Math.min(askMax, ask * 2) : ask;
 }
 
 /** What is left of a range behind `resume`, the last key read. */

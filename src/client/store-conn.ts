@@ -46,6 +46,12 @@ import {
 /** Calls taken back while queued are swept out once there are more of them than this and than calls still wanted. */
 const RELEASED_MAX = 256;
 
+/**
+ * So many reads leave for an idle store before the turn is over, or client and store would only ever work in turns. Writes
+ * stay together: each message of them costs a sync on every replica.
+ */
+const READS_AHEAD = 32;
+
 /** Time by which the transport's deadline of a unary call lies behind the call's own. */
 const UNARY_MARGIN_MS = 100;
 
@@ -103,6 +109,8 @@ export class StoreConn {
   /** Calls in the queue that their owner took back, at most. */
   #released = 0;
   #flushScheduled = false;
+  /** Queued since the last write or flush. */
+  #readsInRow = 0;
   #lastHeardMs = 0;
   #stallTimer: TimerId | undefined;
   #stallProbeRuns = false;
@@ -150,6 +158,10 @@ export class StoreConn {
     this.#queue.forcePush(call);
     if (this.#state.type === 'open') {
       this.#scheduleFlush();
+      this.#readsInRow = call.isWrite ? 0 : this.#readsInRow + 1;
+      if (this.#readsInRow >= READS_AHEAD && this.#busy === 0) {
+        this.#flush();
+      }
     } else if (this.#state.type === 'idle') {
       this.#state = { type: 'connecting' };
       void this.#connect(0);
@@ -384,6 +396,7 @@ export class StoreConn {
 
   #flush(): void {
     const state = this.#state;
+    this.#readsInRow = 0;
     if (state.type !== 'open') {
       return;
     }

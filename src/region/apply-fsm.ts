@@ -156,6 +156,23 @@ export class ApplyFsm {
     return this.#peerId;
   }
 
+  /** All that a new applier needs to take the place of this one; undefined while it has work, or knows more than that. */
+  get rest(): ApplyRegistration | undefined {
+    const isIdle =
+      this.#state.type === 'running' &&
+      this.#task === undefined &&
+      this.#tasks.length === 0 &&
+      this.#proposals.length === 0 &&
+      this.#batches.isFlushed &&
+      !this.#batches.isFlying &&
+      this.#applyState === this.#durable;
+    const knowsMore =
+      this.#isRemoved || this.#releasedBy !== 0 || this.#hash.isInUse || this.#region.capture !== undefined;
+    return isIdle && !knowsMore
+      ? { peerId: this.#peerId, region: this.#region, applyState: this.#durable, isMerging: this.#isMerging }
+      : undefined;
+  }
+
   /** Handles one task of the mailbox. Batches are collected until {@link endRound}. */
   handle(task: ApplyTask): void {
     switch (task.type) {

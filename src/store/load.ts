@@ -4,6 +4,7 @@
  */
 import { assert } from '../base/assert.ts';
 import { logIndex, type RegionId } from '../base/ids.ts';
+import { KeyMap } from '../base/key-map.ts';
 import { decodeApplyState, decodeEntry, decodeRaftLocalState, decodeRegionLocalState } from '../codec/raft-records.ts';
 import {
   INIT_LOG_INDEX,
@@ -48,6 +49,7 @@ export interface LoadedStore {
 export async function loadRegions(engine: Engine, storeId: number): Promise<LoadedStore> {
   const peers: LoadedPeer[] = [];
   const merged = new Map<RegionId, RegionId>();
+  const borders = new KeyMap<Uint8Array>();
   let range = regionStateRange();
   for (;;) {
     const page = await engine.scan({ range, limit: PAGE_RECORDS });
@@ -65,6 +67,7 @@ export async function loadRegions(engine: Engine, storeId: number): Promise<Load
       }
       const peer = findPeerOnStore(record.region, storeId as Peer['storeId']);
       assert(peer !== undefined, 'a live region record does not list this store', { region: id, storeId });
+      shareBorders(record.region.range, borders);
       const { raftState, applyState } = loadLog(engine, id, peer);
       peers.push({
         state: record.state,
@@ -84,6 +87,14 @@ export async function loadRegions(engine: Engine, storeId: number): Promise<Load
       return { peers, merged };
     }
     range = { start: afterKey(last[0]), end: range.end };
+  }
+}
+
+/** A byte string takes 200 bytes however short it is, so neighbours get the same one. @param range just decoded */
+function shareBorders(range: { start: Uint8Array; end: Uint8Array }, known: KeyMap<Uint8Array>): void {
+  for (const side of ['start', 'end'] as const) {
+    range[side] = known.get(range[side]) ?? range[side];
+    known.set(range[side], range[side]);
   }
 }
 

@@ -21,7 +21,7 @@ import type { Pulses } from '../region/hibernation/pulses.ts';
 import type { StoreMsg } from '../region/messages.ts';
 import type { Stages } from '../region/counters.ts';
 import { APPLY_POINTS, PEER_POINTS, STORE_POINTS } from './crash-points.ts';
-import { type Mailboxes, type ReplicaSlot, takeTasks } from './mailboxes.ts';
+import type { Mailboxes, ReplicaSlot } from './mailboxes.ts';
 import { PeriodicWork } from './periodic-work.ts';
 import { Ticks } from './ticks.ts';
 import type { StoreWriter } from './writer.ts';
@@ -238,14 +238,15 @@ export class StoreLoop {
     }
     const startMs = clock.monoMs();
     for (const slot of slots) {
-      slot.isScheduled = false;
-      for (const task of takeTasks(slot)) {
+      const { fsm } = slot;
+      for (const task of slot.takeTasks()) {
         const { before, after } = APPLY_POINTS[task.type];
-        failpoints.hit(before, slot.fsm.regionId);
-        slot.fsm.handle(task);
-        failpoints.hit(after, slot.fsm.regionId);
+        failpoints.hit(before, fsm.regionId);
+        fsm.handle(task);
+        failpoints.hit(after, fsm.regionId);
       }
-      slot.fsm.endRound();
+      fsm.endRound();
+      slot.restIfIdle();
     }
     this.#options.stages.apply.observe(clock.monoMs() - startMs);
   }

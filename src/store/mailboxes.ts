@@ -9,9 +9,7 @@
  */
 import { BoundedQueue } from '../base/bounded-queue.ts';
 import type { RegionId } from '../base/ids.ts';
-import { NO_ITEMS, withItem } from '../base/short-list.ts';
 import type { RegionError } from '../codec/region-error.ts';
-import { ApplyFsm } from '../region/apply-fsm.ts';
 import type { ApplyRegistration, Router, StoreContext } from '../region/context.ts';
 import type { ApplyTask, ReplicaMsg, StoreMsg } from '../region/messages.ts';
 import { epochNotMatch, regionNotFound } from '../region/refusal.ts';
@@ -19,6 +17,7 @@ import { ReplicaFsm } from '../region/replica-fsm.ts';
 import type { HistoryTail } from '../region/changes/read.ts';
 import type { Replica } from '../region/replica.ts';
 import { answerLost } from './answer-lost.ts';
+import { ApplySlot } from './apply-slot.ts';
 import type { Booked } from './tick-wheel.ts';
 
 export interface ReplicaSlot extends Booked {
@@ -38,18 +37,6 @@ export interface ReplicaSlot extends Booked {
   needsNoLook: boolean;
   /** Whether it takes turns with the others, or waits for one (`ticks.ts`). */
   turn: 'none' | 'takes' | 'waits';
-}
-
-export interface ApplySlot {
-  readonly fsm: ApplyFsm;
-  mailbox: readonly ApplyTask[];
-  isScheduled: boolean;
-}
-
-export function takeTasks(slot: ApplySlot): readonly ApplyTask[] {
-  const tasks = slot.mailbox;
-  slot.mailbox = NO_ITEMS;
-  return tasks;
 }
 
 export interface MailboxesOptions {
@@ -163,9 +150,7 @@ export class Mailboxes implements Router {
       }
       return false;
     }
-    slot.mailbox = withItem(slot.mailbox, task);
-    if (!slot.isScheduled) {
-      slot.isScheduled = true;
+    if (slot.post(task)) {
       this.#scheduledAppliers.push(slot);
     }
     this.#options.onMail();
@@ -186,7 +171,7 @@ export class Mailboxes implements Router {
   }
 
   applyConflict(region: RegionId, keys: readonly Uint8Array[] | undefined): number {
-    return this.#appliers.get(region)?.fsm.conflictIndex(keys) ?? 0;
+    return this.#appliers.get(region)?.busy?.conflictIndex(keys) ?? 0;
   }
 
   historyTail(region: RegionId): HistoryTail | undefined {
@@ -194,11 +179,7 @@ export class Mailboxes implements Router {
   }
 
   registerApply(registration: ApplyRegistration): void {
-    this.#appliers.set(registration.region.id, {
-      fsm: new ApplyFsm(this.#options.ctx(), registration),
-      mailbox: NO_ITEMS,
-      isScheduled: false,
-    });
+    this.#appliers.set(registration.region.id, new ApplySlot(this.#options.ctx(), registration));
   }
 
   replicaOf(region: RegionId): Replica | undefined {

@@ -49,7 +49,7 @@ import {
   type RequestSpan,
 } from '../region/redirect/records.ts';
 import { StoreLoop } from './loop.ts';
-import { Mailboxes, takeTasks } from './mailboxes.ts';
+import { Mailboxes } from './mailboxes.ts';
 import { answerLost } from './answer-lost.ts';
 import { accept, bodyOfStep, removalOf } from './requests.ts';
 import { restoreReplica } from './restore.ts';
@@ -262,7 +262,7 @@ export class RaftStore {
 
   #answerAll(errorOf: (region: RegionId) => RegionError): void {
     for (const slot of this.mailboxes.appliers.values()) {
-      slot.fsm.abandon(takeTasks(slot));
+      slot.fsm.abandon(slot.takeTasks());
     }
     for (const [region, { fsm, mailbox }] of this.mailboxes.replicas) {
       const error = errorOf(region);

@@ -24,6 +24,11 @@ export class OwnHash {
     this.#regionId = regionId;
   }
 
+  /** A verdict may still ask for its hash. */
+  get isInUse(): boolean {
+    return this.#job !== undefined;
+  }
+
   /** Hashes the region as of exactly `index`, from an engine snapshot, while later entries go on. Everything before is durable. */
   start(index: number, region: Region): void {
     const { engine, router } = this.#ctx;

@@ -24,6 +24,7 @@ export interface Setup {
   readonly regions: number;
   /** Further ones without keys. */
   readonly idle?: number;
+  readonly storeSettings?: readonly string[];
 }
 
 export interface Contender {
@@ -56,8 +57,8 @@ export const BRAID: Contender = {
     setup: 'stores and a placement service on loopback, default settings',
   },
   workloads: WORKLOAD_NAMES,
-  async open(directory, { data, replicas, regions, idle = 0 }) {
-    const cluster = await startBraid({ directory, stores: replicas, replicas });
+  async open(directory, { data, replicas, regions, idle = 0, storeSettings = [] }) {
+    const cluster = await startBraid({ directory, stores: replicas, replicas, storeSettings });
     try {
       await cutIntoRegions(cluster.pd, new DataSet({ ...data.settings, keyPrefix: 'idle/', keys: idle + 1 }), idle + 1);
       await cutIntoRegions(cluster.pd, data, regions);

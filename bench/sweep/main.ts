@@ -42,6 +42,8 @@ const DIMENSIONS: Readonly<Record<string, readonly (readonly Point[])[]>> = {
   ],
   replicas: [3, 5].map((replicas) => [{ label: String(replicas), replicas }]),
 };
+/** With many regions three stores compile three times as much code on busy cores, and have leads to share out. */
+const REGIONS_WARMUPS = 3;
 const KEYS_MAX = 10_000;
 /** Below the size at which a region splits. */
 const DATA_BYTES_MAX: number = 64 * MIB;
@@ -63,8 +65,10 @@ async function* measure(
   const { valueBytes = 256, regions = 1, idle = 0, replicas = 3 } = points[0];
   const keys = Math.min(KEYS_MAX, DATA_BYTES_MAX / valueBytes);
   const data = new DataSet({ keys, valueBytes, scanLimit: 50, keyPrefix: BENCH_PREFIX, seed: 1 });
+  // A region that is split for its load is not one region any more.
+  const storeSettings = points[0].regions === undefined ? [] : ['raftstore.load-split-qps=0'];
   using directory = scratchDirectory();
-  const target = await contender.open(directory.path, { data, regions, idle, replicas });
+  const target = await contender.open(directory.path, { data, regions, idle, replicas, storeSettings });
   try {
     await preload(target, data, signal);
     for (const point of points) {
@@ -74,7 +78,7 @@ async function* measure(
         workload: workloadOf(point),
         operation,
         clients,
-        warmupMs: flags.warmup,
+        warmupMs: flags.warmup * (point.regions === undefined ? 1 : REGIONS_WARMUPS),
         durationMs: flags.duration,
       };
       const { perSecond, errors } = await runWorkload(target, data, settings, 1, signal, (code, error) => {
@@ -113,7 +117,7 @@ await new Command('bench:sweep')
   .description('Measures one dimension at a time and draws all of them; about half an hour.')
   .addArgument(new Argument('[dimensions...]', 'all without a name').choices(Object.keys(DIMENSIONS)))
   .addOption(peersFlag())
-  .option('--warmup <duration>', 'before each point', duration, 8000)
+  .option('--warmup <duration>', `before each point; ${REGIONS_WARMUPS} times as long for regions`, duration, 8000)
   .option('--duration <duration>', 'of each point', duration, 12_000)
   .option('--out <file>', 'the picture', '.tmp/sweep.svg')
   .addHelpText('after', '\nExample:\n  npm run bench:sweep -- values regions --peers etcd --duration 5s')

@@ -121,7 +121,7 @@ export interface ScanOptions<K> extends ReadOptions {
   readonly keysOnly?: boolean;
   /** Entries in all. */
   readonly limit?: number;
-  /** Entries fetched at a time, 1 to 10240. Default 256; fewer when values are large. */
+  /** Entries fetched at a time, 1 to 10240. Fewer when values are large. Default: pages of 256, of which a long scan fetches up to eight at a time. */
   readonly pageSize?: number;
   /** Go on behind this key, the last one an earlier scan returned. */
   readonly resume?: Input<K>;

@@ -20,6 +20,8 @@ export class SendWindow {
   #spanEndMs = 0;
   #slowestMs = 0;
   #slowestBeforeMs = 0;
+  /** Until then the store counts as overloaded, because a call was left unsent. */
+  #shedsUntilMs = 0;
 
   constructor(callsMax: number) {
     this.#callsMax = callsMax;
@@ -48,8 +50,13 @@ export class SendWindow {
    * @param waiting calls behind it: as long as they all have room, nobody gains by that
    */
   isTooLate({ dueMs, timeoutMs }: Call, nowMs: number, inFlight: number, waiting: number): boolean {
-    const neededMs = 2 * Math.max(this.#slowestMs, this.#slowestBeforeMs);
+    // While calls are lost anyway it is better those that have waited: the others keep time for a stall of the store.
+    const neededMs = nowMs < this.#shedsUntilMs ? Infinity : 2 * Math.max(this.#slowestMs, this.#slowestBeforeMs);
     // Fresh calls always leave, however slow the store was.
-    return dueMs - nowMs < Math.min(neededMs, 0.75 * timeoutMs) && !this.hasRoom(inFlight + waiting);
+    const isLate = dueMs - nowMs < Math.min(neededMs, 0.75 * timeoutMs) && !this.hasRoom(inFlight + waiting);
+    if (isLate) {
+      this.#shedsUntilMs = nowMs + MEMORY_MS;
+    }
+    return isLate;
   }
 }

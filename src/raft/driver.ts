@@ -214,12 +214,14 @@ export type MemberOptions = Omit<MemberConfig, 'logger'> & { readonly log: Membe
 class CoreLog implements RaftLogger {
   readonly #log: MemberLog;
   readonly debugEnabled: boolean;
-  readonly infoEnabled: boolean;
 
   constructor(log: MemberLog) {
     this.#log = log;
     this.debugEnabled = log.debugEnabled;
-    this.infoEnabled = log.debugEnabled;
+  }
+
+  get infoEnabled(): boolean {
+    return this.debugEnabled;
   }
 
   debug(line: string): void {

@@ -254,6 +254,13 @@ export class RawNode {
     this.#busy = false;
   }
 
+  /** A follower that will be left alone for long gives up memory; nothing else changes. */
+  fold(): void {
+    if (this.#raft.role === 'follower') {
+      this.#raft.tracker.fold();
+    }
+  }
+
   /** A follower that knows from elsewhere that its leader is gone stops protecting it. */
   forgetLeader(): void {
     forgetLeader(this.#enter());

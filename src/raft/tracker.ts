@@ -4,7 +4,7 @@
  */
 import { NO_ITEMS } from '../base/short-list.ts';
 import type { InflightLimits } from './inflights.ts';
-import type { Progress } from './progress.ts';
+import { Progress } from './progress.ts';
 import { Ballot, jointQuorumValue, jointVote, type VoteResult } from './quorum.ts';
 import type { ConfState } from './types.ts';
 
@@ -42,9 +42,8 @@ export class Tracker {
   readonly limits: InflightLimits;
   config: ConfState = EMPTY_CONF_STATE;
   /** All members, ascending id. */
-  progress: readonly Progress[] = NO_PROGRESS;
-  #incoming: readonly Progress[] = NO_PROGRESS;
-  #outgoing: readonly Progress[] = NO_PROGRESS;
+  /** Undefined while it is folded. */
+  #progress: readonly Progress[] | undefined = NO_PROGRESS;
 
   constructor(limits: InflightLimits) {
     this.limits = limits;
@@ -52,9 +51,32 @@ export class Tracker {
 
   install(membership: Membership): void {
     this.config = membership.config;
-    this.progress = membership.progress;
-    this.#incoming = pick(membership.progress, membership.config.voters);
-    this.#outgoing = pick(membership.progress, membership.config.votersOutgoing);
+    this.#progress = membership.progress;
+  }
+
+  get progress(): readonly Progress[] {
+    return this.#progress ?? this.#unfold();
+  }
+
+  /** For a follower, which knows nothing of the members but the configuration. Their next use makes them anew. */
+  fold(): void {
+    this.#progress = undefined;
+  }
+
+  #unfold(): readonly Progress[] {
+    const { config, limits } = this;
+    const ids = [...new Set([...config.voters, ...config.votersOutgoing, ...config.learners])].sort((a, b) => a - b);
+    const progress = ids.map((id) => new Progress(id, 1, config.learners.includes(id), limits));
+    this.#progress = progress;
+    return progress;
+  }
+
+  get #incoming(): readonly Progress[] {
+    return pick(this.progress, this.config.voters);
+  }
+
+  get #outgoing(): readonly Progress[] {
+    return pick(this.progress, this.config.votersOutgoing);
   }
 
   get membership(): Membership {

@@ -21,13 +21,13 @@ import { EpochChecker } from './epoch.ts';
 import { snapshotFor } from './snapshot/ready.ts';
 import { NO_SNAPSHOTS, type SnapshotsView } from './snapshot/state.ts';
 import { Lease } from '../raft/lease.ts';
-import { LoadWatch } from './split/load-watch.ts';
+import type { LoadWatch } from './split/load-watch.ts';
 import { RegionSize } from './split/size.ts';
 import { NO_SPLITS, type SplitsView } from './split/state.ts';
 import { HeldRequests } from './held-requests.ts';
 import { Hibernation, type HibernationView } from './hibernation/state.ts';
 import { Contacts } from './membership/contacts.ts';
-import { LeadTransfers } from './membership/lead-transfers.ts';
+import type { LeadTransfers } from './membership/lead-transfers.ts';
 import { NO_ENDING, type EndingView } from './ending/state.ts';
 import { NO_UPKEEP, type UpkeepView } from './maintenance/state.ts';
 import { Merge, type MergeView, NO_MERGE } from './merge/state.ts';
@@ -36,7 +36,7 @@ import { ReplicaStorage } from './log/storage.ts';
 import { Proposals } from './proposal-queue.ts';
 import { NO_READS, type ReadsView } from './read/state.ts';
 import { ReplicaLog } from './replica-log.ts';
-import { Report, type ReportView } from './report/state.ts';
+import { NO_REPORT, type ReportView } from './report/state.ts';
 import { NO_WRITES, type WritesView } from './write/state.ts';
 
 export interface ReplicaOptions {
@@ -84,14 +84,16 @@ export class Replica {
   // --- split
   splits: SplitsView = NO_SPLITS;
   readonly size: RegionSize = new RegionSize();
-  readonly load: LoadWatch;
+  /** Of a leader. */
+  load: LoadWatch | undefined;
 
   // --- liveness
   /** Monotonic time of the last end of a leadership; undefined if this replica never led in this process. */
   lostLeadAtMs: number | undefined;
-  readonly transfers: LeadTransfers = new LeadTransfers();
+  /** From the first one on. */
+  transfers: LeadTransfers | undefined;
   readonly contacts: Contacts = new Contacts();
-  readonly report: ReportView = new Report();
+  report: ReportView = NO_REPORT;
   readonly hibernation: HibernationView = new Hibernation();
 
   // --- history
@@ -112,7 +114,6 @@ export class Replica {
     this.log = new ReplicaLog(ctx.log, region.id, peer.id);
     this.merge = mergeState === undefined ? NO_MERGE : new Merge(mergeState);
     this.lease = new Lease(config.leaderLeaseMs);
-    this.load = new LoadWatch(config, ctx.sampling);
     this.progress = new LogProgress(applyState);
     this.storage = new ReplicaStorage({
       engine: ctx.engine,

@@ -1,6 +1,7 @@
 /** What changes when this peer wins or loses the leadership of its region. */
 import { onLeadChanged } from './merge/notices.ts';
 import { retryHeld } from './retry-held.ts';
+import { LoadWatch } from './split/load-watch.ts';
 import { dropGenerated } from './snapshot/notices.ts';
 import { askForReport } from './report/heartbeat.ts';
 import type { Replica } from './replica.ts';
@@ -10,6 +11,7 @@ export function onBecomeLeader(replica: Replica): void {
   replica.epochChecker.reset(replica.node.term);
   replica.lease.suspect(replica.ctx.leaseClock.nowMs());
   onLeadChanged(replica);
+  replica.load = new LoadWatch(replica.ctx.config, replica.ctx.sampling);
   replica.contacts.restart(replica.region.peers, replica.ctx.clock.monoMs());
   askForReport(replica);
   retryHeld(replica);
@@ -22,4 +24,5 @@ export function onStepDown(replica: Replica): void {
   replica.epochChecker.reset(replica.node.term);
   onLeadChanged(replica);
   dropGenerated(replica);
+  replica.load = undefined;
 }

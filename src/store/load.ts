@@ -5,6 +5,7 @@
 import { assert } from '../base/assert.ts';
 import { logIndex, type RegionId } from '../base/ids.ts';
 import { KeyMap } from '../base/key-map.ts';
+import { Slab } from '../base/slab.ts';
 import { decodeApplyState, decodeEntry, decodeRaftLocalState, decodeRegionLocalState } from '../codec/raft-records.ts';
 import {
   INIT_LOG_INDEX,
@@ -50,6 +51,7 @@ export async function loadRegions(engine: Engine, storeId: number): Promise<Load
   const peers: LoadedPeer[] = [];
   const merged = new Map<RegionId, RegionId>();
   const borders = new KeyMap<Uint8Array>();
+  const slab = new Slab();
   let range = regionStateRange();
   for (;;) {
     const page = await engine.scan({ range, limit: PAGE_RECORDS });
@@ -67,7 +69,7 @@ export async function loadRegions(engine: Engine, storeId: number): Promise<Load
       }
       const peer = findPeerOnStore(record.region, storeId as Peer['storeId']);
       assert(peer !== undefined, 'a live region record does not list this store', { region: id, storeId });
-      shareBorders(record.region.range, borders);
+      shareBorders(record.region.range, borders, slab);
       const { raftState, applyState } = loadLog(engine, id, peer);
       peers.push({
         state: record.state,
@@ -90,11 +92,19 @@ export async function loadRegions(engine: Engine, storeId: number): Promise<Load
   }
 }
 
-/** A byte string takes 200 bytes however short it is, so neighbours get the same one. @param range just decoded */
-function shareBorders(range: { start: Uint8Array; end: Uint8Array }, known: KeyMap<Uint8Array>): void {
+/**
+ * A byte string of its own takes 200 bytes however short it is: neighbours get the same one, in memory that all share.
+ * @param range just decoded
+ */
+function shareBorders(range: { start: Uint8Array; end: Uint8Array }, known: KeyMap<Uint8Array>, slab: Slab): void {
   for (const side of ['start', 'end'] as const) {
-    range[side] = known.get(range[side]) ?? range[side];
-    known.set(range[side], range[side]);
+    let key = known.get(range[side]);
+    if (key === undefined) {
+      key = slab.take(range[side].length);
+      key.set(range[side]);
+      known.set(key, key);
+    }
+    range[side] = key;
   }
 }
 

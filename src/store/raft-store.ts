@@ -300,7 +300,7 @@ export class RaftStore {
     const replica = this.mailboxes.replicaOf(region);
     if (replica !== undefined) {
       countBytesRead(replica, bytes);
-      replica.load.noteBytes(bytes);
+      replica.load?.noteBytes(bytes);
     }
   }
 

@@ -77,6 +77,20 @@ async function flip(name: string | undefined, at: number) {
   await writeFile(join(path, name as string), bytes);
 }
 
+test('a quiet journal gives up its last segment if thousands of regions have something in it', async () => {
+  engine = await createLevelEngineFactory({ quietMs: 20 }).open({ path, createIfMissing: true });
+  await engine.raiseFormat?.();
+  const keys = Array.from({ length: 3000 }, (_, i) => raftLogKey(regionId(i + 1), logIndex(7)));
+  await writeStep(engine, { kind: 'ordered', operations: keys.map((key) => [key, utf8('old')]) });
+  await expect.poll(() => files('.raft'), PATIENCE).toEqual(['0000000000000002.raft']);
+  await write(entryKey(7), utf8('new'));
+  await write(raftLogKey(regionId(2), logIndex(7)));
+  await engine.close();
+  engine = await open();
+  const values = (await engine.getMany(keys)).map((value) => value && fromUtf8(value));
+  expect(values).toEqual(['new', undefined, ...keys.slice(2).map(() => 'old')]);
+});
+
 test('holds what a map holds: in the first format, over the change, and over restarts', async () => {
   const model = new Map<string, string>();
   engine = await open();

@@ -79,6 +79,7 @@ describe('sleeping regions', () => {
     await asleep(s);
     const heal = s.cluster.isolate(3);
     await s.put('b', '1');
+    await s.cluster.until('the leader misses an answer', () => s.status(1, 1)?.isAsleep === false, SOON_MS);
     await asleep(s, [1, 2]);
     s.cluster.drop(({ from, range }) => from.storeId === 3 && range !== undefined);
     heal();
@@ -186,6 +187,50 @@ describe('regions that nap behind a write', () => {
       await s.cluster.until('it has all', () => s.status(3, 1)?.appliedIndex === s.status(1, 1)?.lastIndex, SOON_MS);
     },
   );
+
+  scenario(
+    'sleep on through further writes, which cost an entry and its answer',
+    { ...SLEEPY, isExact: true },
+    async (s) => {
+      await napping(s);
+      const sent = s.capture(({ from, to, body }) => (from.storeId === 2 || to.storeId === 2) && body.type !== 'pulse');
+      for (let i = 0; i < 3; i++) {
+        await s.put('c', String(i));
+        expect([1, 2, 3].map((store) => s.status(store, 1)?.isAsleep)).toEqual([true, true, true]);
+        await s.cluster.advance(300);
+      }
+      const kinds = sent.map(({ body }) => (body.type === 'raft' ? body.message.type : body.type));
+      expect(kinds).toEqual([1, 2, 3].flatMap(() => [MsgType.App, MsgType.AppResp]));
+    },
+  );
+
+  scenario(
+    'wake when a write does not reach a follower, long before the nap ends',
+    { ...SLEEPY, isExact: true },
+    async (s) => {
+      await napping(s);
+      const heal = s.cluster.drop(({ to, body }) => to.storeId === 3 && body.type === 'raft');
+      await s.put('c', '1');
+      heal();
+      const { heartbeatTicks, tickMs } = s.cluster.config;
+      const hasAll = () => s.status(3, 1)?.lastIndex === s.status(1, 1)?.lastIndex;
+      await s.cluster.until('it has all', hasAll, 3 * heartbeatTicks * tickMs);
+    },
+  );
+
+  scenario('wake for every write beside a store of an earlier release', { ...SLEEPY, isExact: true }, async (s) => {
+    const store = s.cluster.store(1);
+    const receive = store.receive.bind(store);
+    store.receive = (message) => {
+      const { from, body } = message;
+      receive(from.storeId === 3 && body.type === 'pulse' ? { ...message, body: { ...body, dozes: false } } : message);
+    };
+    await napping(s);
+    const sent = s.capture(({ to, body }) => to.storeId === 3 && body.type === 'sleep');
+    await s.put('c', '1');
+    await asleep(s);
+    expect(sent).toHaveLength(1);
+  });
 
   scenario(
     'are measured and cut their logs, although they are never idle',

@@ -8,7 +8,7 @@ import { isDataKey, isRaftKey } from '../keyspace.ts';
 import type { EngineWriteBatch } from '../write-batch.ts';
 import { type WriteGroup, WriteQueue } from '../write-queue.ts';
 import { type Head, putHead } from './journal/head.ts';
-import { Journal } from './journal/journal.ts';
+import { Journal, QUIET_MS } from './journal/journal.ts';
 import { SEGMENT_BYTES } from './journal/segments.ts';
 import { Lanes } from './lanes.ts';
 import { nativeErrorMessage } from './native.ts';
@@ -21,6 +21,7 @@ import { LARGE_VALUE_BYTES, VALUE_FILE_BYTES, ValueFiles } from './values/value-
 /** Tests make them small, so that files come and go. */
 export interface FileSettings {
   readonly segmentBytes?: number;
+  readonly quietMs?: number;
   readonly valueFileBytes?: number;
   /** `Infinity`: no value is ever moved. */
   readonly patrolRestMs?: number;
@@ -32,6 +33,7 @@ export class LevelWriter {
   readonly values: ValueFiles;
   readonly #path: string;
   readonly #segmentBytes: number;
+  readonly #quietMs: number;
   readonly #gate: EngineGate;
   readonly #rows: RowCache;
   readonly #batch: NumberedWrites;
@@ -54,6 +56,7 @@ export class LevelWriter {
     this.values = new ValueFiles(path, valueFiles, valueFileBytes);
     this.#path = path;
     this.#segmentBytes = segmentBytes;
+    this.#quietMs = settings.quietMs ?? QUIET_MS;
     this.#gate = gate;
     this.#rows = rows;
     this.#batch = new NumberedWrites(database, lastNumber);
@@ -132,7 +135,9 @@ export class LevelWriter {
       path: this.#path,
       head,
       segmentBytes: this.#segmentBytes,
+      quietMs: this.#quietMs,
       exclusively: this.#exclusively,
+      betweenAppends: (work) => this.#toJournal.alone(work),
       onFailure: (error) => {
         if (!(error instanceof EngineClosedError)) {
           this.#gate.poison(`a file of the journal cannot be given up: ${nativeErrorMessage(error)}`, error);

@@ -13,8 +13,6 @@ export type ReplicaLife =
 
 /** What other subjects may see. */
 export interface EndingView {
-  readonly leaderMissingSinceMs: number | undefined;
-  readonly wasForgotten: boolean;
   readonly life: ReplicaLife;
 }
 
@@ -39,4 +37,17 @@ export function endingOf(replica: { ending: EndingView }): Ending {
     replica.ending = new Ending();
   }
   return replica.ending as Ending;
+}
+
+/** It has a leader, or other worries than that. */
+export function forgetDoubts(replica: { ending: EndingView }): void {
+  if (replica.ending === NO_ENDING) {
+    return;
+  }
+  const ending = endingOf(replica);
+  ending.leaderMissingSinceMs = undefined;
+  ending.wasForgotten = false;
+  if (ending.life.type === 'active' && !ending.isDueAfterInstall) {
+    replica.ending = NO_ENDING;
+  }
 }

@@ -9,7 +9,7 @@ import type { Replica } from '../replica.ts';
 import { lastKnownRange, onForgotten } from './forgotten.ts';
 import { startDestroy } from './life-cycle.ts';
 import { askAboutRegion } from './region-owners.ts';
-import { endingOf } from './state.ts';
+import { endingOf, forgetDoubts } from './state.ts';
 
 /** Regular look at the leader: asks fellow peers, then the placement service, whether this replica still counts. */
 export function checkStale(replica: Replica): void {
@@ -29,10 +29,7 @@ export function checkStale(replica: Replica): void {
     replica.isLeader ||
     (isLed && replica.isInitialized)
   ) {
-    if (replica.ending.leaderMissingSinceMs !== undefined || replica.ending.wasForgotten) {
-      endingOf(replica).leaderMissingSinceMs = undefined;
-      endingOf(replica).wasForgotten = false;
-    }
+    forgetDoubts(replica);
     return;
   }
   const ending = endingOf(replica);

@@ -310,6 +310,7 @@ function fallAsleep(replica: Replica): void {
   state.sleptTicks = 0;
   state.changes = replica.ctx.pulses.changes;
   replica.storage.cache.evictTo(replica.appliedIndex);
+  replica.node.fold();
 }
 
 /** Nothing is under way here that time would have to end. */

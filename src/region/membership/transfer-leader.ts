@@ -1,4 +1,5 @@
 /** Leader transfer: which target is acceptable, and the request to the core, which brings it up to date and lets it campaign. */
+import { LeadTransfers } from './lead-transfers.ts';
 import type { Peer } from '../../meta/region.ts';
 import { newMessage } from '../../raft/message.ts';
 import { MsgType } from '../../raft/types.ts';
@@ -22,7 +23,7 @@ function silenceOf(replica: Replica, target: Peer): AdminRefusal | undefined {
   }
   // The one under way is not a failed one.
   const resting =
-    replica.node.leadTransferee === 0 ? replica.transfers.resting(target.id, replica.node.term, nowMs) : undefined;
+    replica.node.leadTransferee === 0 ? replica.transfers?.resting(target.id, replica.node.term, nowMs) : undefined;
   return resting === undefined
     ? undefined
     : {
@@ -90,6 +91,7 @@ export function transferLeader(replica: Replica, request: AdminRequest, target: 
   }
   if (replica.node.leadTransferee !== target.id) {
     replica.log.info({ to: target.id, toStore: target.storeId }, 'transferring the leadership');
+    replica.transfers ??= new LeadTransfers();
     replica.transfers.note(target.id, replica.node.term, replica.ctx.clock.monoMs());
     replica.node.transferLeader(target.id);
   }

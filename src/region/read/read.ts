@@ -324,7 +324,7 @@ function noteRead(replica: Replica, { keys, scanEnd, isHistory }: ReadRequest): 
   countKeysRead(replica, keys.length);
   if (replica.isLeader) {
     for (const key of keys) {
-      replica.load.noteKey(key, scanEnd);
+      replica.load?.noteKey(key, scanEnd);
     }
   }
 }

@@ -9,6 +9,7 @@
  * ```
  */
 import { term } from '../../base/ids.ts';
+import { NO_ITEMS } from '../../base/short-list.ts';
 import type { ConsistencyReport, RegionHeartbeat } from '../../meta/heartbeat.ts';
 import { epochsEqual, type Peer } from '../../meta/region.ts';
 import { stepRefusal, type RefusedStep } from '../../meta/step-refusal.ts';
@@ -35,8 +36,8 @@ export function regionHeartbeat(replica: Replica): RegionHeartbeat {
   const { ctx, node, region } = replica;
   const nowMs = ctx.clock.monoMs();
   const wallSeconds = Math.floor(ctx.clock.wallMs() / 1000);
-  const pending: Peer[] = [];
-  const down: { peer: Peer; downSeconds: number }[] = [];
+  let pending: readonly Peer[] = NO_ITEMS;
+  let down: RegionHeartbeat['downPeers'] = NO_ITEMS;
   const views = new Map(node.progress().map((view) => [view.id, view]));
   for (const member of region.peers) {
     if (member.id === replica.peer.id) {
@@ -44,11 +45,11 @@ export function regionHeartbeat(replica: Replica): RegionHeartbeat {
     }
     const view = views.get(member.id);
     if (view === undefined || view.match === 0 || view.match < node.firstIndex - 1 || view.state === 'snapshot') {
-      pending.push(member);
+      pending = [...pending, member];
     }
     const silentMs = replica.contacts.silentMs(member.id, nowMs);
     if (silentMs >= ctx.config.maxPeerDownMs) {
-      down.push({ peer: member, downSeconds: Math.floor(silentMs / 1000) });
+      down = [...down, { peer: member, downSeconds: Math.floor(silentMs / 1000) }];
     }
   }
   const heartbeat: RegionHeartbeat = {
@@ -104,10 +105,10 @@ export function noteObstacle(replica: Replica, step: RefusedStep, refusal: Admin
 
 /** Reports now if something changed that the placement service waits for, e.g. a pending peer that caught up. */
 export function reportIfDue(replica: Replica): void {
-  const report = reportOf(replica);
-  if (!replica.isActive || !replica.isLeader || !replica.isInitialized) {
+  if (!replica.isLeader || !replica.isActive || !replica.isInitialized) {
     return;
   }
+  const report = reportOf(replica);
   if (report.hadPending && !report.isDue) {
     report.isDue = replica.node.progress().every((view) => view.match > 0 && view.state !== 'snapshot');
   }
@@ -118,13 +119,16 @@ export function reportIfDue(replica: Replica): void {
 
 /** Something changed that the placement service should hear of at once. */
 export function askForReport(replica: Replica): void {
-  reportOf(replica).isDue ||= replica.isLeader;
+  if (replica.isLeader) {
+    reportOf(replica).isDue = true;
+  }
 }
 
 /** It is time for a regular one. */
 export function onReportTick(replica: Replica): void {
-  reportOf(replica).isDue =
-    replica.isLeader && !isBiased(replica.ctx.failpoints, 'bias::skip-heartbeat', replica.regionId);
+  if (replica.isLeader) {
+    reportOf(replica).isDue = !isBiased(replica.ctx.failpoints, 'bias::skip-heartbeat', replica.regionId);
+  }
 }
 
 /** A napper that is written while it waits for its turn to report loses that turn. */
@@ -136,6 +140,9 @@ export function makeUpForReport(replica: Replica): void {
 }
 
 export function mustReportAsleep(replica: Replica): boolean {
+  if (!replica.isLeader) {
+    return false;
+  }
   const report = reportOf(replica);
   const { clock, config } = replica.ctx;
   const quietMs = Math.min(QUIET_INTERVALS * config.pdHeartbeatMs, QUIET_MS_MAX);
@@ -143,9 +150,11 @@ export function mustReportAsleep(replica: Replica): boolean {
 }
 
 export function countWritten(replica: Replica, keys: number, bytes: number): void {
-  const report = reportOf(replica);
-  report.keysWritten += keys;
-  report.bytesWritten += bytes;
+  if (replica.isLeader) {
+    const report = reportOf(replica);
+    report.keysWritten += keys;
+    report.bytesWritten += bytes;
+  }
 }
 
 export function countKeysRead(replica: Replica, keys: number): void {

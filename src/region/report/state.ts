@@ -25,5 +25,13 @@ export class Report implements ReportView {
   keysRead = 0;
 }
 
+/** Shared by all replicas that have never led. */
+export const NO_REPORT: ReportView = Object.freeze(new Report());
+
 /** The state to write to; for this folder alone. */
-export const reportOf = (replica: { readonly report: ReportView }): Report => replica.report as Report;
+export function reportOf(replica: { report: ReportView }): Report {
+  if (replica.report === NO_REPORT) {
+    replica.report = new Report();
+  }
+  return replica.report as Report;
+}

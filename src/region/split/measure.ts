@@ -23,18 +23,18 @@ export function lookAtSize(replica: Replica): void {
     replica.merge.pending !== undefined ||
     splits.pending !== undefined;
   if (mayNotSplit) {
-    load.reset();
+    load?.reset();
     lookAsFollower(replica);
     return;
   }
   if (!isOwnMaster(replica.region)) {
-    load.reset();
+    load?.reset();
     if (mustCount(replica)) {
       measure(replica);
     }
     return;
   }
-  const hotKey = load.look(ctx.clock.monoMs(), replica.region.range);
+  const hotKey = load?.look(ctx.clock.monoMs(), replica.region.range);
   if (hotKey !== undefined) {
     startSplit(replica, [hotKey], [], 'load');
     return;

@@ -182,7 +182,7 @@ export function onSplitApplied(
   meta.redirects.changed(before, replica.regionId, ctx.clock.monoMs());
   meta.removeRange(before);
   replica.region = derived;
-  replica.load.reset();
+  replica.load?.reset();
   meta.regions.set(replica.regionId, derived);
   meta.insertRange(derived);
   const measured = followPlan(replica, before, regions);

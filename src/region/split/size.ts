@@ -12,7 +12,8 @@ export class RegionSize {
   #keys = 0;
   /** Bytes written since the region was last measured. */
   #written = 0;
-  readonly #deletions: DeletionWatch = new DeletionWatch();
+  /** From the first one on. */
+  #deletions: DeletionWatch | undefined;
 
   /** 0 if unknown. */
   get bytes(): number {
@@ -30,7 +31,7 @@ export class RegionSize {
 
   /** So much was deleted that a look may find it due. */
   get hasShrunk(): boolean {
-    return this.#deletions.isNear(this.#keys);
+    return this.#deletions?.isNear(this.#keys) === true;
   }
 
   set(bytes: number, keys: number, written: number = this.#written): void {
@@ -46,17 +47,20 @@ export class RegionSize {
 
   noteWritten(bytes: number, keysDeleted: number): void {
     this.#written += bytes;
-    this.#deletions.note(keysDeleted);
+    if (keysDeleted > 0) {
+      this.#deletions ??= new DeletionWatch();
+      this.#deletions.note(keysDeleted);
+    }
   }
 
   /** Looks, at intervals, whether so much was written, or much deleted, that the region is another one now. */
   isDue(writtenBytes: number): boolean {
-    return this.#deletions.isDue(this.#keys) || this.#written >= writtenBytes;
+    return this.#deletions?.isDue(this.#keys) === true || this.#written >= writtenBytes;
   }
 
   /** It is being measured from now on. */
   measure(): void {
     this.#written = 0;
-    this.#deletions.measured();
+    this.#deletions?.measured();
   }
 }

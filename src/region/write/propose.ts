@@ -77,10 +77,10 @@ export function addWrite(replica: Replica, request: WriteRequest, again: boolean
     }
     bytes += opBytes(op);
     if (op.type !== 'delete-range') {
-      replica.load.noteKey(op.key);
+      replica.load?.noteKey(op.key);
     }
   }
-  replica.load.noteBytes(bytes);
+  replica.load?.noteBytes(bytes);
   if (bytes > config.entrySizeMaxBytes && (singleValueBytes(ops) ?? bytes) > config.entrySizeMaxBytes) {
     refuse(entryTooLarge(replica.regionId, bytes));
     return;

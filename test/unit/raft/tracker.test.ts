@@ -1,4 +1,6 @@
-import { describe, expect, test } from 'vitest';
+import { assert, describe, expect, test } from 'vitest';
+import { restoreMembership } from '../../../src/raft/conf-change.ts';
+import { Tracker } from '../../../src/raft/tracker.ts';
 import { Inflights } from '../../../src/raft/inflights.ts';
 import { RaftInvariantError } from '../../../src/raft/errors.ts';
 import { Progress } from '../../../src/raft/progress.ts';
@@ -182,4 +184,18 @@ describe('progress', () => {
     copy.match = 4;
     expect(p.match).toBe(3);
   });
+});
+
+test('a folded tracker has the same members, and no quorum without them', () => {
+  const state = { voters: [1, 2, 4], votersOutgoing: [1, 2, 3], learners: [5], learnersNext: [3], autoLeave: false };
+  const restored = restoreMembership(state, 9, LIMITS);
+  assert(restored.type === 'ok');
+  const tracker = new Tracker(LIMITS);
+  tracker.install(restored.membership);
+  const members = () => tracker.progress.map(({ id, isLearner }) => [id, isLearner]);
+  const before = members();
+  tracker.fold();
+  expect(tracker.voteResult()).toBe('pending');
+  expect(tracker.committed()).toBe(0);
+  expect(members()).toEqual(before);
 });

@@ -28,7 +28,9 @@ const PLACES_MAX = 100_000;
 /** A segment of which no more counts goes at once. */
 const LIVE_SHARE_MAX = 1 / 32;
 /** Without a new segment for so long, all but the last one give their space back. */
-const QUIET_MS = 10_000;
+export const QUIET_MS = 10_000;
+/** The last one stays then, unless it has more places than this: every region of thousands would keep one in memory. */
+const QUIET_PLACES_MAX = 2048;
 const STEP_BYTES: number = 2 * MIB;
 const STEP_KEYS = 2048;
 
@@ -36,7 +38,10 @@ export interface JournalOptions {
   readonly path: string;
   readonly head: Head;
   readonly segmentBytes: number;
+  readonly quietMs: number;
   readonly exclusively: Exclusively;
+  /** Runs `work` in the place of an append. */
+  readonly betweenAppends: (work: () => Promise<void>) => Promise<void>;
   readonly onFailure: (error: unknown) => void;
 }
 
@@ -59,10 +64,7 @@ export class Journal {
     this.#segments = new Segments(options.path);
     this.#first = options.head.first;
     this.#last = options.head.last;
-    this.#quietTimer = setTimeout(() => {
-      this.#isQuiet = true;
-      this.#tidy();
-    }, QUIET_MS).unref();
+    this.#quietTimer = setInterval(() => this.#onQuiet(), options.quietMs).unref();
   }
 
   /** Number of the last durable record. */
@@ -127,9 +129,24 @@ export class Journal {
 
   /** Once the engine takes no more writes. */
   async close(): Promise<void> {
-    clearTimeout(this.#quietTimer);
+    clearInterval(this.#quietTimer);
     await this.#tidying;
     await this.#segments.close();
+  }
+
+  #onQuiet(): void {
+    this.#isQuiet = true;
+    this.#tidy();
+    if (this.#places.count > QUIET_PLACES_MAX) {
+      this.#options.betweenAppends(() => this.#endSegment()).catch(this.#options.onFailure);
+    }
+  }
+
+  async #endSegment(): Promise<void> {
+    if ((this.#segments.inUse.at(-1)?.end ?? 0) > 0) {
+      await this.#segments.begin(this.#last + 1);
+      this.#tidy();
+    }
   }
 
   #putHead(batch: CopyingBatch): void {

@@ -83,6 +83,7 @@ describe('sleeping regions', () => {
     await asleep(s, [1, 2]);
     s.cluster.drop(({ from, range }) => from.storeId === 3 && range !== undefined);
     heal();
+    await s.cluster.until('it has all', () => s.status(3, 1)?.appliedIndex === s.status(1, 1)?.lastIndex, SOON_MS);
     await asleep(s);
     expect(await s.cluster.valueOn(3, 'b')).toBe('1');
   });

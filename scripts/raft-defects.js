@@ -176,7 +176,7 @@ export const RAFT_DEFECTS = [
     'log.entriesFrom(progress.next, Number.MAX_SAFE_INTEGER)',
   ),
   one('leader.ts', 'uncommitted-size-ignored', 'orUnlimited(r.config.maxUncommittedBytes)', 'orUnlimited(0)'),
-  one('raft.ts', 'inflight-bytes-ignored', 'maxBytes: config.maxInflightBytes,', 'maxBytes: 0,'),
+  one('raft.ts', 'inflight-bytes-ignored', 'new Tracker(config)', 'new Tracker({ ...config, maxInflightBytes: 0 })'),
   one(
     'leader.ts',
     'snapshot-status-ignored',
@@ -217,7 +217,7 @@ export const RAFT_DEFECTS = [
     '  confirmReads(r);\n  if (r.leadTransferee !== 0',
     '  if (r.leadTransferee !== 0',
   ),
-  one('raft.ts', 'restart-votes-inside-lease', 'this.graceTicks = config.voteGraceTicks;', 'this.graceTicks = 0;'),
+  one('raft.ts', 'restart-votes-inside-lease', 'this.graceTicks = voteGraceTicks;', 'this.graceTicks = 0;'),
 ];
 
 /** The texts of one of them, for lists that plant it in larger worlds. */

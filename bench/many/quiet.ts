@@ -96,7 +96,7 @@ export async function measureQuiet(
     await pause(warmup, undefined, { signal });
     say(`${regions} ${what}`);
     await printCost(cluster, '% of a core', () => pause(duration, (duration * 1000) / 100, { signal }));
-    say(`heap of a store: ${(((await liveHeapBytes(cluster)) - bareBytes) / regions / KIB).toFixed(1)} KiB a region\n`);
+    say(`heap of a store: ${(((await liveHeapBytes(cluster)) - bareBytes) / regions / KIB).toFixed(2)} KiB a region\n`);
   };
   const writeSamples = (): Promise<unknown> =>
     Promise.all(

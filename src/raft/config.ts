@@ -1,6 +1,5 @@
 /** Configuration of one group member and its checks. Deviations from etcd-io/raft (D1 to D13) are explained in docs/raft.md. */
 import { UNLIMITED } from './entry.ts';
-import type { InflightLimits } from './inflights.ts';
 import { POSITION_MAX } from './message.ts';
 import type { LogStorage, RaftLogger } from './types.ts';
 
@@ -92,14 +91,3 @@ export function configProblem({ id }: MemberConfig, config: RaftSettings): strin
 
 /** 0 means unlimited for this setting. */
 export const orUnlimited = (bytes: number): number => (bytes === 0 ? UNLIMITED : bytes);
-
-const sharedLimits: WeakMap<RaftSettings, InflightLimits> = new WeakMap();
-
-export function inflightLimitsOf(settings: RaftSettings): InflightLimits {
-  const limits = sharedLimits.get(settings) ?? {
-    maxMsgs: settings.maxInflightMsgs,
-    maxBytes: settings.maxInflightBytes,
-  };
-  sharedLimits.set(settings, limits);
-  return limits;
-}

@@ -6,15 +6,15 @@ import { raftPanic } from './errors.ts';
 
 /** Limits shared by all windows of a group. */
 export interface InflightLimits {
-  readonly maxMsgs: number;
+  readonly maxInflightMsgs: number;
   /** Payload bytes; 0 means unlimited. Soft: the message that crosses it is still allowed. */
-  readonly maxBytes: number;
+  readonly maxInflightBytes: number;
 }
 
 /** Rings up to this many messages are kept when empty; larger ones are released. */
 const KEEP_SLOTS = 8;
 
-const NO_RING: number[] = [];
+const NO_RING: number[] = Object.freeze([]) as unknown as number[];
 
 export class Inflights {
   readonly #limits: InflightLimits;
@@ -38,8 +38,8 @@ export class Inflights {
   }
 
   get full(): boolean {
-    const { maxMsgs, maxBytes } = this.#limits;
-    return this.#count >= maxMsgs || (maxBytes !== 0 && this.#bytes >= maxBytes);
+    const { maxInflightMsgs, maxInflightBytes } = this.#limits;
+    return this.#count >= maxInflightMsgs || (maxInflightBytes !== 0 && this.#bytes >= maxInflightBytes);
   }
 
   /** Records a message whose last entry is `lastIndex`. Must not be called when full. */
@@ -89,7 +89,7 @@ export class Inflights {
   }
 
   #grow(slots: number): void {
-    const wanted = Math.min(slots === 0 ? 2 : slots * 2, Math.max(this.#limits.maxMsgs, 1));
+    const wanted = Math.min(slots === 0 ? 2 : slots * 2, Math.max(this.#limits.maxInflightMsgs, 1));
     const ring: number[] = [];
     for (let i = 0; i < this.#count; i++) {
       let slot = this.#start + i;

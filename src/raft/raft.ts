@@ -9,7 +9,7 @@
 import { NO_ITEMS } from '../base/short-list.ts';
 import { stepCandidate } from './candidate.ts';
 import { changeMembership, isLeaveJoint, LEAVE_JOINT, restoreMembership } from './conf-change.ts';
-import { inflightLimitsOf, type MemberConfig, type RaftSettings } from './config.ts';
+import type { MemberConfig, RaftSettings } from './config.ts';
 import { EMPTY_ENTRIES, entriesSizeBytes, payloadsBytes, UNLIMITED } from './entry.ts';
 import { raftPanic } from './errors.ts';
 import { stepFollower } from './follower.ts';
@@ -99,7 +99,7 @@ export class Raft {
       logger,
       maxApplyingBytes: config.maxCommittedSizePerReady === 0 ? config.maxSizePerMsg : config.maxCommittedSizePerReady,
     });
-    this.tracker = new Tracker(inflightLimitsOf(config));
+    this.tracker = new Tracker(config);
     const { hardState, confState } = storage.initialState();
     this.#restoreConfig(confState, this.log.lastIndex);
     if (hardState.term !== 0 || hardState.vote !== 0 || hardState.commit !== 0) {

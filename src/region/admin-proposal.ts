@@ -5,7 +5,7 @@
 import { assert } from '../base/assert.ts';
 import type { AdminCommand } from '../codec/command.ts';
 import { encodeRaftCommand } from '../codec/raft-records.ts';
-import { epochChecks } from './epoch.ts';
+import { EpochChecker, epochChecks } from './epoch.ts';
 import { adminProblem } from './log/gate.ts';
 import { refusedCommand } from './maintenance/gate.ts';
 import type { AdminRequest, EntryOutcome } from './messages.ts';
@@ -76,8 +76,8 @@ export function checkAdmin(replica: Replica, type: AdminCommand['type']): AdminO
   }
   // A membership change does not check the version, so behind a lock that is in the log already it would take effect.
   const isLocking =
-    type === 'change-peer' && replica.epochChecker.proposedIndex('set-maintenance', replica.node.term) !== undefined;
-  const conflict = isLocking ? 'set-maintenance' : replica.epochChecker.conflict(checks, replica.node.term);
+    type === 'change-peer' && replica.epochChecker?.proposedIndex('set-maintenance', replica.node.term) !== undefined;
+  const conflict = isLocking ? 'set-maintenance' : replica.epochChecker?.conflict(checks, replica.node.term);
   if (conflict !== undefined) {
     return adminRefused('CommandInFlight', `${conflict} of region ${replica.regionId} is in flight`);
   }
@@ -127,6 +127,7 @@ export function proposeAdmin(
       droppedError(replica, result),
     );
   }
+  replica.epochChecker ??= new EpochChecker();
   replica.epochChecker.proposed(command.type, epochChecks(command.type), result.index, result.term);
   return { type: 'proposed', index: result.index };
 }

@@ -55,7 +55,7 @@ export function onApplied(replica: Replica, result: ApplyResult): void {
   if (result.applyState.truncatedIndex > truncatedBefore) {
     onCompactLogApplied(replica, result.applyState.truncatedIndex);
   }
-  replica.epochChecker.applied(replica.appliedIndex);
+  replica.epochChecker?.applied(replica.appliedIndex);
   acknowledgeApplied(replica);
   evictCache(replica);
   retryHeld(replica);

@@ -123,11 +123,11 @@ function handToApply(replica: Replica, message: Message): void {
 /** The commit index moved; runs before any message of the ready leaves. */
 function onCommit(replica: Replica, oldCommit: number, newCommit: number): void {
   const { term } = replica.node;
-  const merge = replica.epochChecker.proposedIndex('prepare-merge', term);
+  const merge = replica.epochChecker?.proposedIndex('prepare-merge', term);
   if (merge !== undefined && merge > oldCommit && merge <= newCommit) {
     onPrepareMergeCommitted(replica, merge);
   }
-  const split = replica.epochChecker.proposedIndex('batch-split', term);
+  const split = replica.epochChecker?.proposedIndex('batch-split', term);
   if (split !== undefined && split > oldCommit && split <= newCommit) {
     onSplitCommitted(replica, split);
   }

@@ -17,7 +17,7 @@ import type { Role, Snapshot } from '../raft/types.ts';
 import type { StoreContext } from './context.ts';
 import { NO_HISTORY, type HistoryView } from './changes/state.ts';
 import { NO_CHECKS, type ConsistencyView } from './consistency/state.ts';
-import { EpochChecker } from './epoch.ts';
+import type { EpochChecker } from './epoch.ts';
 import { snapshotFor } from './snapshot/ready.ts';
 import { NO_SNAPSHOTS, type SnapshotsView } from './snapshot/state.ts';
 import { Lease } from '../raft/lease.ts';
@@ -71,7 +71,8 @@ export class Replica {
   // --- proposals
   writes: WritesView = NO_WRITES;
   readonly proposals: Proposals = new Proposals();
-  readonly epochChecker: EpochChecker = new EpochChecker();
+  /** From the first admin command on that this replica proposes. */
+  epochChecker: EpochChecker | undefined;
   readonly held: HeldRequests = new HeldRequests();
 
   // --- reads

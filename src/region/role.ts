@@ -8,7 +8,7 @@ import type { Replica } from './replica.ts';
 
 export function onBecomeLeader(replica: Replica): void {
   replica.log.info({ term: replica.node.term, region: replica.regionId }, 'became leader');
-  replica.epochChecker.reset(replica.node.term);
+  replica.epochChecker?.reset(replica.node.term);
   replica.lease.suspect(replica.ctx.leaseClock.nowMs());
   onLeadChanged(replica);
   replica.load = new LoadWatch(replica.ctx.config, replica.ctx.sampling);
@@ -21,7 +21,7 @@ export function onStepDown(replica: Replica): void {
   replica.log.info({ term: replica.node.term, lead: replica.lead }, 'lost the leadership');
   replica.lease.expire();
   replica.lostLeadAtMs = replica.ctx.clock.monoMs();
-  replica.epochChecker.reset(replica.node.term);
+  replica.epochChecker?.reset(replica.node.term);
   onLeadChanged(replica);
   dropGenerated(replica);
   replica.load = undefined;

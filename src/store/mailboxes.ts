@@ -194,7 +194,7 @@ export class Mailboxes implements Router {
       isScheduled: false,
       owedTicks: 0,
       countedTo: undefined,
-      bookedFor: Infinity,
+      bookedFor: 0,
       dueIn: 1,
       seenChanges: undefined,
       needsNoLook: false,

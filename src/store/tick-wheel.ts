@@ -7,7 +7,7 @@
 export const WHEEL_TICKS = 1024;
 
 export interface Booked {
-  /** The tick of the next call; `Infinity` without one. For the wheel alone. */
+  /** The tick of the next call; 0 without one. For the wheel alone. */
   bookedFor: number;
 }
 
@@ -24,7 +24,7 @@ export class TickWheel<T extends Booked> {
   /** @param ticks from now, at the latest */
   book(item: T, ticks: number): void {
     const tick = this.#now + Math.max(1, Math.min(ticks, WHEEL_TICKS));
-    if (tick < item.bookedFor) {
+    if (item.bookedFor === 0 || tick < item.bookedFor) {
       item.bookedFor = tick;
       (this.#spokes[tick % WHEEL_TICKS] ??= []).push(item);
     }
@@ -36,7 +36,7 @@ export class TickWheel<T extends Booked> {
     const due: T[] = [];
     for (const item of this.#spokes[spoke] ?? []) {
       if (item.bookedFor === this.#now) {
-        item.bookedFor = Infinity;
+        item.bookedFor = 0;
         due.push(item);
       }
     }

@@ -12,7 +12,7 @@ import { EMPTY_MEMBERSHIP, type Membership } from '../../src/raft/tracker.ts';
 import { parseChangeTokens } from './change-tokens.ts';
 import { type Directive, HarnessError, onlyValue, parseBoolean } from './datadriven.ts';
 
-const LIMITS = { maxMsgs: 10, maxBytes: 0 };
+const LIMITS = { maxInflightMsgs: 10, maxInflightBytes: 0 };
 
 /** A handler with the state of one file. */
 export function confChangeHandler(): (directive: Directive) => string {

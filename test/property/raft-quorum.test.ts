@@ -16,7 +16,7 @@ import { EMPTY_MEMBERSHIP, type Membership } from '../../src/raft/tracker.ts';
 import type { ConfChangeSingle, ConfChangeTransition, ConfChangeType, ConfState } from '../../src/raft/types.ts';
 
 const RUNS = 2000;
-const LIMITS = { maxMsgs: 10, maxBytes: 0 };
+const LIMITS = { maxInflightMsgs: 10, maxInflightBytes: 0 };
 
 const values = fc.array(fc.integer({ min: 0, max: 12 }), { maxLength: 9 });
 const ballots = fc.array(fc.constantFrom(Ballot.None, Ballot.Granted, Ballot.Rejected), { maxLength: 9 });

@@ -7,7 +7,7 @@ test('everybody is called once, at the earliest tick booked, and within a turn o
   fc.assert(
     fc.property(fc.array(fc.tuple(ticks, fc.nat(700))), (steps) => {
       const wheel = new TickWheel();
-      const item = { bookedFor: Infinity };
+      const item = { bookedFor: 0 };
       let due = Infinity;
       for (const [after, rest] of steps) {
         wheel.book(item, after);

@@ -13,13 +13,11 @@ export interface ConsistencyView {
   readonly fence: Fence | undefined;
 }
 
-const NOBODY: ReadonlySet<number> = new Set();
-
 export class Consistency implements ConsistencyView {
   /** The comparison that this leader has under way. */
   running: RunningCheck | undefined;
   finished: FinishedCheck | undefined;
-  divergent: ReadonlySet<number> = NOBODY;
+  divergent: ReadonlySet<number> = new Set();
   fence: Fence | undefined;
 }
 
@@ -31,5 +29,5 @@ export function consistencyOf(replica: { consistency: ConsistencyView }): Consis
   if (replica.consistency === NO_CHECKS) {
     replica.consistency = new Consistency();
   }
-  return replica.consistency as Consistency;
+  return replica.consistency;
 }

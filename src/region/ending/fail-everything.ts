@@ -16,5 +16,5 @@ export function failEverything(replica: Replica, error: RegionError): void {
   }
   refuseReads(replica, error);
   refuseSplits(replica, error);
-  replica.epochChecker.reset(0);
+  replica.epochChecker?.reset(0);
 }

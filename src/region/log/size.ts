@@ -10,14 +10,23 @@ interface Span {
   first: number;
   last: number;
   bytes: number;
+  /** The one that ends right before it. A chain takes less than a list in the thousands of regions that have one or two. */
+  older: Span | undefined;
 }
 
 const shareOf = (span: Span, entries: number): number =>
   Math.floor((span.bytes * entries) / (span.last - span.first + 1));
 
+function oldestOf(newest: Span | undefined): Span | undefined {
+  let span = newest;
+  while (span?.older !== undefined) {
+    span = span.older;
+  }
+  return span;
+}
+
 export class LogSize {
-  /** Contiguous, in order. */
-  #spans: Span[] = [];
+  #newest: Span | undefined;
   #bytes = 0;
   /** Last entry of an earlier process whose size is not known yet. */
   #unknownTo = 0;
@@ -26,7 +35,7 @@ export class LogSize {
   /** @param first index of the first entry of the stored log @param last of the last one, `first - 1` if it is empty */
   constructor(first: number, last: number) {
     if (last >= first) {
-      this.#spans = [{ first, last, bytes: 0 }];
+      this.#newest = { first, last, bytes: 0, older: undefined };
       this.#unknownTo = last;
     }
   }
@@ -38,8 +47,8 @@ export class LogSize {
 
   /** The entries that have to be estimated; says it once. */
   takeUnknown(): { readonly first: number; readonly last: number } | undefined {
-    const [span] = this.#spans;
-    if (this.#isAsked || span === undefined || span.first > this.#unknownTo) {
+    const span = this.#isAsked || this.#unknownTo === 0 ? undefined : oldestOf(this.#newest);
+    if (span === undefined || span.first > this.#unknownTo) {
       return undefined;
     }
     this.#isAsked = true;
@@ -48,7 +57,7 @@ export class LogSize {
 
   /** What the entries of {@link takeUnknown} take. */
   estimate(bytes: number): void {
-    const [span] = this.#spans;
+    const span = oldestOf(this.#newest);
     if (span !== undefined && span.first <= this.#unknownTo) {
       this.#bytes += bytes - span.bytes;
       span.bytes = bytes;
@@ -58,22 +67,21 @@ export class LogSize {
 
   /** An entry is written; whatever stood at its index and behind goes. */
   append(index: number, bytes: number): void {
-    let last = this.#spans.at(-1);
+    let last = this.#newest;
     while (last !== undefined && last.last >= index) {
       if (last.first >= index) {
         this.#bytes -= last.bytes;
-        this.#spans.pop();
+        this.#newest = last.older;
       } else {
         const gone = shareOf(last, last.last - index + 1);
         last.last = index - 1;
         last.bytes -= gone;
         this.#bytes -= gone;
       }
-      last = this.#spans.at(-1);
+      last = this.#newest;
     }
     if (last === undefined || last.last <= this.#unknownTo || last.bytes + bytes > SPAN_BYTES) {
-      // A push would reserve room for seventeen, in every idle region.
-      this.#spans = this.#spans.concat({ first: index, last: index, bytes });
+      this.#newest = { first: index, last: index, bytes, older: last };
     } else {
       last.last = index;
       last.bytes += bytes;
@@ -84,30 +92,26 @@ export class LogSize {
   /** The log is cut up to and including `index`; returns what that took. */
   cutTo(index: number): number {
     const before = this.#bytes;
-    let gone = 0;
-    for (const span of this.#spans) {
-      if (span.last > index) {
-        const share = span.first > index ? 0 : shareOf(span, index - span.first + 1);
-        span.first = Math.max(span.first, index + 1);
-        span.bytes -= share;
-        this.#bytes -= share;
-        break;
-      }
-      this.#bytes -= span.bytes;
-      gone++;
+    let kept: Span | undefined;
+    this.#bytes = 0;
+    for (let span = this.#newest; span !== undefined && span.last > index; span = span.older) {
+      span.bytes -= span.first > index ? 0 : shareOf(span, index - span.first + 1);
+      span.first = Math.max(span.first, index + 1);
+      this.#bytes += span.bytes;
+      kept = span;
     }
-    this.#spans.splice(0, gone);
+    if (kept === undefined) {
+      this.#newest = undefined;
+    } else {
+      kept.older = undefined;
+    }
     return before - this.#bytes;
   }
 
   /** Bytes of the entries behind `index`. */
   behind(index: number): number {
     let bytes = 0;
-    for (let i = this.#spans.length - 1; i >= 0; i--) {
-      const span = this.#spans[i] as Span;
-      if (span.last <= index) {
-        break;
-      }
+    for (let span = this.#newest; span !== undefined && span.last > index; span = span.older) {
       bytes += span.first > index ? span.bytes : shareOf(span, span.last - index);
     }
     return bytes;
@@ -116,14 +120,13 @@ export class LogSize {
   /** The smallest index behind which the log takes at most `bytes`. */
   indexLeaving(bytes: number): number {
     let left = bytes;
-    for (let i = this.#spans.length - 1; i >= 0; i--) {
-      const span = this.#spans[i] as Span;
+    for (let span = this.#newest; span !== undefined; span = span.older) {
       if (span.bytes > left) {
         const entries = span.last - span.first + 1;
         return span.last - Math.floor((left * entries) / span.bytes);
       }
       left -= span.bytes;
     }
-    return (this.#spans[0]?.first ?? 1) - 1;
+    return (oldestOf(this.#newest)?.first ?? 1) - 1;
   }
 }

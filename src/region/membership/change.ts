@@ -22,7 +22,7 @@ import { onMembersChanged } from '../snapshot/notices.ts';
 import { askForReport } from '../report/heartbeat.ts';
 import type { Replica } from '../replica.ts';
 import { adminRefused } from '../refusal.ts';
-import { epochChecks } from '../epoch.ts';
+import { EpochChecker, epochChecks } from '../epoch.ts';
 import { changePeers } from './change-peers.ts';
 
 const RAFT_TYPES: Readonly<Record<PeerChange['type'], ConfChangeV2['changes'][number]['type']>> = {
@@ -139,6 +139,7 @@ export function proposeChangePeer(replica: Replica, request: AdminRequest, chang
     );
     return;
   }
+  replica.epochChecker ??= new EpochChecker();
   replica.epochChecker.proposed('change-peer', epochChecks('change-peer'), result.index, result.term);
   replica.log.info(
     { index: result.index, changes: changes.map((c) => `${c.type} ${c.peer.id}@${c.peer.storeId}`).join(', ') },

@@ -1,6 +1,7 @@
 /** What other subjects tell a region's merge: its log, its leadership, its snapshots and its end go on without it. */
+import { NO_ITEMS } from '../../base/short-list.ts';
 import type { Replica } from '../replica.ts';
-import { mergeOf, NO_VOTES } from './state.ts';
+import { mergeOf } from './state.ts';
 
 /**
  * Once followers know that PrepareMerge is committed the target may take writes for this range elsewhere: no read may be
@@ -15,7 +16,7 @@ export function onPrepareMergeCommitted(replica: Replica, index: number): void {
 export function onLeadChanged(replica: Replica): void {
   const merge = mergeOf(replica);
   merge.lastSentSnapshotIndex = replica.node.lastIndex;
-  merge.rollbackVotes = NO_VOTES;
+  merge.rollbackVotes = NO_ITEMS;
 }
 
 /** A follower may start from this snapshot, without the entries before it. */
@@ -29,7 +30,7 @@ export function onSnapshotReplacedSource(replica: Replica): void {
   const merge = mergeOf(replica);
   if (merge.pending !== undefined) {
     merge.pending = undefined;
-    merge.rollbackVotes = NO_VOTES;
+    merge.rollbackVotes = NO_ITEMS;
   }
 }
 

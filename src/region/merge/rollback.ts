@@ -7,13 +7,14 @@
  * replica that sees it ── want-rollback-merge (index of PrepareMerge) ──▶ leader: a quorum? RollbackMerge ──▶ all replicas
  * ```
  */
+import { NO_ITEMS } from '../../base/short-list.ts';
 import { isVoterRole, type Region } from '../../meta/region.ts';
 import { checkAdmin, proposeAdmin } from '../admin-proposal.ts';
 import { askForReport } from '../report/heartbeat.ts';
 import type { Replica } from '../replica.ts';
 import { beforePrepare } from './descriptors.ts';
 import { stopCheckingMerge } from './notices.ts';
-import { mergeOf, NO_VOTES } from './state.ts';
+import { mergeOf } from './state.ts';
 
 /** This peer has seen a permanent reason. */
 export function voteForRollback(replica: Replica): void {
@@ -45,7 +46,7 @@ export function onWantRollbackMerge(replica: Replica, from: number, commit: numb
 
 function countVote(replica: Replica, voter: number): void {
   const merge = mergeOf(replica);
-  merge.rollbackVotes = new Set(merge.rollbackVotes).add(voter);
+  merge.rollbackVotes = [...new Set([...merge.rollbackVotes, voter])];
   maybeRollback(replica);
 }
 
@@ -60,7 +61,7 @@ export function hasVoterQuorum(region: Region, votes: ReadonlySet<number>): bool
 
 function maybeRollback(replica: Replica): void {
   const { pending, rollbackVotes } = replica.merge;
-  if (pending === undefined || !hasVoterQuorum(replica.region, rollbackVotes)) {
+  if (pending === undefined || !hasVoterQuorum(replica.region, new Set(rollbackVotes))) {
     return;
   }
   if (checkAdmin(replica, 'rollback-merge') !== undefined) {
@@ -81,7 +82,7 @@ export function onRollbackMergeApplied(replica: Replica, region: Region): void {
   replica.ctx.meta.regions.set(replica.regionId, region);
   const merge = mergeOf(replica);
   merge.pending = undefined;
-  merge.rollbackVotes = NO_VOTES;
+  merge.rollbackVotes = NO_ITEMS;
   merge.committedPrepareIndex = 0;
   stopCheckingMerge(replica);
   askForReport(replica);

@@ -2,6 +2,7 @@
  * What a replica remembers of its region's merge. A source (the region that disappears) uses all of it, a target (the
  * one that takes over the keys) nothing: for it a merge is one entry of its log.
  */
+import { NO_ITEMS } from '../../base/short-list.ts';
 import type { MergeState } from '../../codec/store-record.ts';
 import type { TimerId } from '../../env/clock.ts';
 import type { CatchUpRequest } from './messages.ts';
@@ -13,7 +14,7 @@ export interface MergeView {
   /** The target on this store waits until this replica has applied up to PrepareMerge. */
   readonly catchUp: CatchUpRequest | undefined;
   /** Voters that have seen for good that the merge cannot succeed (leader only). */
-  readonly rollbackVotes: ReadonlySet<number>;
+  readonly rollbackVotes: readonly number[];
   /** Where this leader's latest PrepareMerge stands; committed, and perhaps not applied yet. */
   readonly committedPrepareIndex: number;
   /** Highest index of a snapshot sent in this leadership; the last index on becoming leader. */
@@ -22,12 +23,10 @@ export interface MergeView {
   readonly checkTimer: TimerId | undefined;
 }
 
-export const NO_VOTES: ReadonlySet<number> = new Set();
-
 export class Merge implements MergeView {
   pending: MergeState | undefined;
   catchUp: CatchUpRequest | undefined;
-  rollbackVotes: ReadonlySet<number> = NO_VOTES;
+  rollbackVotes: readonly number[] = NO_ITEMS;
   committedPrepareIndex = 0;
   lastSentSnapshotIndex = 0;
   checkTimer: TimerId | undefined;
@@ -46,5 +45,5 @@ export function mergeOf(replica: { merge: MergeView }): Merge {
   if (replica.merge === NO_MERGE) {
     replica.merge = new Merge(undefined);
   }
-  return replica.merge as Merge;
+  return replica.merge;
 }

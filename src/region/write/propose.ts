@@ -107,7 +107,7 @@ export function addWrite(replica: Replica, request: WriteRequest, again: boolean
     return;
   }
   const { term } = replica.node;
-  if (replica.epochChecker.conflict(DATA_CHECKS, term) !== undefined) {
+  if (replica.epochChecker?.conflict(DATA_CHECKS, term) !== undefined) {
     replica.epochChecker.wait(DATA_CHECKS, term, (outcome) => {
       refuse(outcome === 'applied' ? epochNotMatchOf(replica) : staleCommand());
     });

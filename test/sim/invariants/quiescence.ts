@@ -20,7 +20,7 @@ const listsOf = (replica: Replica): Readonly<Record<string, number>> => ({
   'waiting split': (replica.splits.pending === undefined ? 0 : 1) + replica.splits.halfSplits.length,
   'catch-up request': replica.merge.catchUp === undefined ? 0 : 1,
   'merge under way': replica.merge.pending === undefined ? 0 : 1,
-  'vote for a rollback': replica.merge.rollbackVotes.size,
+  'vote for a rollback': replica.merge.rollbackVotes.length,
   'timer of a merge': replica.merge.checkTimer === undefined ? 0 : 1,
 });
 

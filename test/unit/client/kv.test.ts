@@ -230,8 +230,17 @@ describe('batches', () => {
     const db = await open(cluster);
     await cluster.clock.drive(db.get('warm'));
     cluster.batchSizes.length = 0;
-    await cluster.clock.drive(Promise.all(Array.from({ length: 300 }, (_, i) => db.get(`k${i}`))));
+    await cluster.clock.drive(Promise.all(Array.from({ length: 300 }, (_, i) => db.put(`k${i}`, 'v'))));
     expect(cluster.batchSizes).toEqual([128, 128, 44]);
+  });
+
+  test('the first of many reads leave for an idle store while the others are made', async () => {
+    const cluster = new FakeCluster();
+    const db = await open(cluster);
+    await cluster.clock.drive(db.get('warm'));
+    cluster.batchSizes.length = 0;
+    await cluster.clock.drive(Promise.all(Array.from({ length: 300 }, (_, i) => db.get(`k${i}`))));
+    expect(cluster.batchSizes).toEqual([32, 128, 128, 12]);
   });
 
   test('no more commands than allowed are in flight at one store', async () => {

@@ -561,29 +561,37 @@ describe('deadlines', () => {
     ]);
   });
 
-  test('twice the load that a store takes: it stays busy with calls that succeed, the others are not applied', async () => {
-    const cluster = new FakeCluster();
-    const { clock } = cluster;
-    const db = await clock.drive(connectWith(cluster.env, { pd: 'pd:1', maxInFlightPerStore: 4, timeoutMs: 100 }));
-    await clock.drive(db.get('warm'));
-    const roundTripMs = 10;
-    cluster.net.delayMs = roundTripMs / 2;
-    const puts: Promise<string>[] = [];
-    for (let round = 0; round < 60; round++) {
-      for (let i = 0; i < 8; i++) {
-        puts.push(
-          db.put('k', 'v').then(
-            () => 'stored',
-            (error: { outcome: string; retryable: boolean }) => `${error.outcome} ${error.retryable}`,
-          ),
-        );
+  test.each([
+    ['steadily', 0],
+    ['with a stall of half the deadline', 50],
+  ])(
+    'twice the load that a store takes, %s: it stays busy with calls that succeed, the others are not applied',
+    async (_, stallMs) => {
+      const cluster = new FakeCluster();
+      const { clock } = cluster;
+      const db = await clock.drive(connectWith(cluster.env, { pd: 'pd:1', maxInFlightPerStore: 4, timeoutMs: 100 }));
+      await clock.drive(db.get('warm'));
+      const roundTripMs = 10;
+      const puts: Promise<string>[] = [];
+      for (let round = 0; round < 60; round++) {
+        cluster.net.delayMs = roundTripMs / 2 + (round === 40 ? stallMs : 0);
+        for (let i = 0; i < 8; i++) {
+          puts.push(
+            db.put('k', 'v').then(
+              () => 'stored',
+              (error: { outcome: string; retryable: boolean }) => `${error.outcome} ${error.retryable}`,
+            ),
+          );
+        }
+        await clock.advance(roundTripMs);
       }
-      await clock.advance(roundTripMs);
-    }
-    const endings = await clock.drive(Promise.all(puts));
-    expect(new Set(endings)).toEqual(new Set(['stored', 'not-applied true']));
-    expect(endings.filter((ending) => ending === 'stored').length).toBeGreaterThanOrEqual(4 * 60);
-  });
+      const endings = await clock.drive(Promise.all(puts));
+      expect(new Set(endings)).toEqual(new Set(['stored', 'not-applied true']));
+      expect(endings.filter((ending) => ending === 'stored').length).toBeGreaterThanOrEqual(
+        4 * (60 - stallMs / roundTripMs),
+      );
+    },
+  );
 
   test('calls that expire while queued do not pile up', async () => {
     const cluster = new FakeCluster();

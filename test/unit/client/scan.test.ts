@@ -30,6 +30,25 @@ describe('forward scans', () => {
     expect(text(entries[7]?.value as Uint8Array)).toBe('v7');
   });
 
+  test('a long scan asks for ever more at a time, and still gives pages of 256 that can be resumed', async () => {
+    const cluster = filled(5000);
+    const db = await open(cluster);
+    const pages: { keys: string[]; resume: string | undefined }[] = [];
+    const read = async () => {
+      for await (const { entries, resume } of db.scan(all()).pages()) {
+        pages.push({ keys: entries.map(({ key }) => text(key)), resume: resume && text(resume) });
+      }
+    };
+    await cluster.clock.drive(read());
+    expect(cluster.receivedKinds('RawScan')).toHaveLength(5);
+    expect(pages.map(({ keys }) => keys.length)).toEqual([...Array.from({ length: 19 }, () => 256), 136]);
+    expect(pages.flatMap(({ keys }) => keys)).toEqual(names(5000));
+    expect(pages.map(({ resume }) => resume)).toEqual([
+      ...pages.slice(0, -1).map(({ keys }) => keys.at(-1)),
+      undefined,
+    ]);
+  });
+
   test.each([undefined, false])('keys and values have memory of their own unless copy is false: %s', async (copy) => {
     const cluster = filled(3);
     const db = await open(cluster);

@@ -129,7 +129,7 @@ describe('printers', () => {
   });
 
   test('progress shows state, pause, snapshot, activity and window', () => {
-    const p = new Progress(11, 5, true, { maxMsgs: 1, maxBytes: 0 });
+    const p = new Progress(11, 5, true, { maxInflightMsgs: 1, maxInflightBytes: 0 });
     p.match = 4;
     expect(describeProgressMap([p])).toBe('11: StateProbe match=4 next=5 learner inactive\n');
     p.recentActive = true;

@@ -31,7 +31,7 @@ import {
 } from './lab.ts';
 
 const TRIO: NodeOptions = { voters: [1, 2, 3] };
-const LIMITS = { maxMsgs: 10, maxBytes: 0 };
+const LIMITS = { maxInflightMsgs: 10, maxInflightBytes: 0 };
 
 function leader(options: NodeOptions): LabNode {
   const node = new LabNode(1, options);

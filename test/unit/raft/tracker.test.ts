@@ -5,7 +5,7 @@ import { Inflights } from '../../../src/raft/inflights.ts';
 import { RaftInvariantError } from '../../../src/raft/errors.ts';
 import { Progress } from '../../../src/raft/progress.ts';
 
-const LIMITS = { maxMsgs: 256, maxBytes: 0 };
+const LIMITS = { maxInflightMsgs: 256, maxInflightBytes: 0 };
 
 function progress(parts: Partial<Progress>): Progress {
   return Object.assign(new Progress(1, 1, false, LIMITS), parts);
@@ -13,7 +13,7 @@ function progress(parts: Partial<Progress>): Progress {
 
 describe('the inflight window', () => {
   test('adds at the end, also around the ring', () => {
-    const window = new Inflights({ maxMsgs: 10, maxBytes: 0 });
+    const window = new Inflights({ maxInflightMsgs: 10, maxInflightBytes: 0 });
     for (let i = 0; i < 10; i++) {
       window.add(i, 100);
     }
@@ -29,7 +29,7 @@ describe('the inflight window', () => {
   });
 
   test('frees up to an index, nothing for a smaller one', () => {
-    const window = new Inflights({ maxMsgs: 10, maxBytes: 0 });
+    const window = new Inflights({ maxInflightMsgs: 10, maxInflightBytes: 0 });
     for (let i = 0; i < 10; i++) {
       window.add(i, i);
     }
@@ -53,19 +53,19 @@ describe('the inflight window', () => {
       [10, 6, 2, 3],
       [10, 1, 100, 1],
     ];
-    for (const [maxMsgs, maxBytes, bytes, fit] of cases) {
-      const window = new Inflights({ maxMsgs, maxBytes });
+    for (const [maxInflightMsgs, maxInflightBytes, bytes, fit] of cases) {
+      const window = new Inflights({ maxInflightMsgs, maxInflightBytes });
       for (let i = 0; i < fit; i++) {
         expect(window.full).toBe(false);
         window.add(i, bytes);
       }
-      expect(window.full, `${maxMsgs} ${maxBytes}`).toBe(true);
+      expect(window.full, `${maxInflightMsgs} ${maxInflightBytes}`).toBe(true);
       expect(() => window.add(100, bytes)).toThrow(RaftInvariantError);
     }
   });
 
   test('a reset forgets messages and bytes', () => {
-    const window = new Inflights({ maxMsgs: 20, maxBytes: 100 });
+    const window = new Inflights({ maxInflightMsgs: 20, maxInflightBytes: 100 });
     for (let i = 0; i < 10; i++) {
       window.add(i, 10);
     }

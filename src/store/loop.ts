@@ -23,6 +23,7 @@ import type { Stages } from '../region/counters.ts';
 import { APPLY_POINTS, PEER_POINTS, STORE_POINTS } from './crash-points.ts';
 import type { Mailboxes, ReplicaSlot } from './mailboxes.ts';
 import { PeriodicWork } from './periodic-work.ts';
+import { prefetch } from './prefetch.ts';
 import { Ticks } from './ticks.ts';
 import type { StoreWriter } from './writer.ts';
 
@@ -63,6 +64,8 @@ export class StoreLoop {
   #isRunning = false;
   #isRoundScheduled = false;
   #timer: TimerId | undefined;
+  /** See {@link prefetch}. */
+  prefetched = 0;
 
   constructor(options: StoreLoopOptions) {
     this.#options = options;
@@ -155,6 +158,7 @@ export class StoreLoop {
       failpoints.hit(after);
     }
     const replicas = mailboxes.takeReplicas();
+    this.prefetched = prefetch(replicas, mailboxes.replicas.size);
     for (const slot of replicas) {
       this.#handleMail(slot);
     }

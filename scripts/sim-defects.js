@@ -97,6 +97,15 @@ const LIST = [
     replace: 'void replica.lease;',
   },
   {
+    name: 'dozers-forget-their-promise',
+    room: 'reads',
+    profile: 'idle',
+    test: 'test/scenario/hibernation.test.ts',
+    file: 'src/region/hibernation/doze.ts',
+    find: '    state.sleptTicks = 0;\n',
+    replace: '',
+  },
+  {
     name: 'read-ids-repeat',
     room: 'reads',
     profile: 'membership',

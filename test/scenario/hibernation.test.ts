@@ -234,6 +234,25 @@ describe('regions that nap behind a write', () => {
   });
 
   scenario(
+    'keep the promise that a write gives, although the pulses ended before it',
+    { ...SLEEPY, isExact: true },
+    async (s) => {
+      const { electionTicks, tickMs, leaderLeaseMs } = s.cluster.config;
+      await napping(s);
+      await s.cluster.advance(electionTicks * tickMs);
+      s.cluster.drop(({ from, body }) => from.storeId === 1 && body.type === 'pulse');
+      await s.cluster.advance((electionTicks - 4) * tickMs);
+      await s.put('c', '1');
+      s.cluster.isolate(1);
+      await s.cluster.advance(leaderLeaseMs - tickMs);
+      expect([2, 3].map((store) => s.status(store, 1))).toMatchObject([
+        { role: 'follower', isAsleep: false },
+        { role: 'follower', isAsleep: false },
+      ]);
+    },
+  );
+
+  scenario(
     'are measured and cut their logs, although they are never idle',
     {
       ...SLEEPY,

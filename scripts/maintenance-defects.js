@@ -117,8 +117,8 @@ const LIST = [
   {
     name: 'lock-overtaken-by-membership',
     file: 'src/region/admin-proposal.ts',
-    find: "type === 'change-peer' && replica.epochChecker.proposedIndex",
-    replace: "type === 'commit-merge' && replica.epochChecker.proposedIndex",
+    find: "type === 'change-peer' && replica.epochChecker?.proposedIndex",
+    replace: "type === 'commit-merge' && replica.epochChecker?.proposedIndex",
   },
   {
     name: 'anybody-unlocks',

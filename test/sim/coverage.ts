@@ -74,7 +74,7 @@ export class Coverage {
       const why = fields['reason'] ?? fields['code'];
       const name = typeof why === 'string' ? `${message}: ${withoutNumbers(why)}` : message;
       this.#marks.add(name);
-      this.onLine?.(name, origin);
+      this.onLine?.(name, { ...origin, ...fields });
     };
     return {
       debug: () => {},

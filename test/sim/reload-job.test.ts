@@ -82,7 +82,7 @@ test('a reload that is canceled gives its region back and takes no other', () =>
   CalmCluster.run(BORDERS, async (calm) => {
     slowReads(calm);
     await calm.admin.maintenance.reload([all()]);
-    await calm.sleep(100);
+    await calm.until(async () => (await statesOf(calm))[0] === 'unavailable 1');
     expect(await calm.admin.maintenance.cancelReload()).toMatchObject({ state: 'canceled', done: 0 });
     await calm.sleep(3_000);
     expect(await statesOf(calm)).toEqual(['available 2', 'available 0', 'available 0', 'available 0']);

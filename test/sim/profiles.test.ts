@@ -11,13 +11,13 @@ const folder = mkdtempSync(join(tmpdir(), 'sim-'));
 afterAll(() => rmSync(folder, { recursive: true }));
 
 const RUNS: readonly (readonly [profile: string, seeds: number])[] = [
-  ['lite', 40],
+  ['lite', 60],
   ['merge-storm', 15],
   ['move-storm', 12],
   ['membership', 12],
   ['clock', 15],
   ['disk', 15],
-  ['overload', 5],
+  ['overload', 11],
   ['lossy', 8],
   ['disaster', 8],
   ['unsafe-clock', 6],

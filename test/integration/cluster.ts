@@ -4,6 +4,7 @@
  *
  * The program is built once per run if a source file is newer than the last build.
  */
+import { randomInt } from 'node:crypto';
 import { type ChildProcess, spawn, spawnSync } from 'node:child_process';
 import { existsSync, mkdirSync, mkdtempSync, readdirSync, readFileSync, rmSync, statSync } from 'node:fs';
 import { createServer } from 'node:net';
@@ -185,6 +186,9 @@ export async function freePort(): Promise<number> {
   return bound.port;
 }
 
+/** Below those that systems give to outgoing connections, which could take one before its program listens. */
+const PORT_BASES = [21_000, 32_000] as const;
+
 /** A first port with `count` free ones behind it. */
 export async function freePortBase(count: number): Promise<number> {
   const isFree = (port: number): Promise<boolean> =>
@@ -195,8 +199,8 @@ export async function freePortBase(count: number): Promise<number> {
     });
   const TRIES_MAX = 50;
   for (let i = 0; i < TRIES_MAX; i++) {
-    const base = await freePort();
-    let free = base + count < 65_000;
+    const base = randomInt(...PORT_BASES);
+    let free = true;
     for (let port = base; free && port < base + count; port++) {
       free = await isFree(port);
     }

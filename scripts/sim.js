@@ -78,6 +78,7 @@ const PROFILES = [
   'maintenance',
   'history',
   'idle',
+  'deputies',
   'sweep',
   'pd-chaos',
   'full-maintenance',

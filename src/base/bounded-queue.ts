@@ -51,9 +51,14 @@ export class BoundedQueue<T> {
     return item;
   }
 
+  /** Everything, until the queue changes. */
+  peek(): readonly T[] {
+    return (this.#head === 0 ? this.#items : this.#items.slice(this.#head)) as T[];
+  }
+
   /** Removes and returns everything. */
   drain(): readonly T[] {
-    const items = (this.#head === 0 ? this.#items : this.#items.slice(this.#head)) as T[];
+    const items = this.peek();
     this.#items = NO_ITEMS;
     this.#head = 0;
     return items;

@@ -137,6 +137,7 @@ export const FAILPOINT_NAMES = [
   'bias::no-campaign-after-split',
   'bias::ignore-first-message',
   'bias::split-check-again',
+  'bias::relieve-deputy',
   /** Start of a store, and the steps of background work. */
   'boot::before-load',
   'boot::after-load',

@@ -17,6 +17,7 @@ import type { Ready } from './ready.ts';
 import {
   LOCAL_APPEND_THREAD,
   LOCAL_APPLY_THREAD,
+  MsgType,
   type Entry,
   type HardState,
   type Message,
@@ -56,6 +57,9 @@ interface Unsent {
   readonly onDurable: (() => void) | undefined;
 }
 
+const isAcknowledgement = ({ type, reject }: Message): boolean =>
+  type === MsgType.StorageAppendResp || (type === MsgType.AppResp && !reject);
+
 export class Driver {
   readonly #id: number;
   readonly #node: RawNode;
@@ -74,6 +78,14 @@ export class Driver {
 
   get isWriting(): boolean {
     return this.#unsent.some(({ needsDisk }) => needsDisk);
+  }
+
+  /** Nothing waits but acknowledgements of entries, which the next one would make superfluous. */
+  get isOnlyAppending(): boolean {
+    return this.#unsent.every(
+      ({ snapshot, onDurable, messages }) =>
+        snapshot === null && onDurable === undefined && messages.every(isAcknowledgement),
+    );
   }
 
   /** The newest number that `carryOut` or `afterBatch` gave out. */
@@ -118,6 +130,13 @@ export class Driver {
   /** Runs `onDurable` when the batch is durable. @returns the number to report then */
   afterBatch(onDurable: () => void): number {
     this.#enqueue({ number: ++this.#number, needsDisk: true, messages: [], snapshot: null, onDurable });
+    return this.#number;
+  }
+
+  /** A stretch ends with entries on their way to the disk. @returns the number to report when they are there */
+  afterStretch(): number {
+    const messages = this.#node.whenStored();
+    this.#enqueue({ number: ++this.#number, needsDisk: true, messages, snapshot: null, onDurable: undefined });
     return this.#number;
   }
 

@@ -316,6 +316,12 @@ export class RaftLog {
     this.unstable.stableSnapTo(index);
   }
 
+  /** Somebody else has appended: the storage is durable up to `stable`, and `unstable` is being written. */
+  resumeAt(stable: number, unstable: readonly Entry[]): void {
+    this.unstable.resumeAt(stable + 1, unstable);
+    this.#termBeforeUnstable = -1;
+  }
+
   /** A snapshot replaces everything, a divergent tail included. */
   restore(snapshot: Snapshot): void {
     const { index, term } = snapshot.metadata;

@@ -3,7 +3,6 @@
  * its own; same inputs give the same outputs. How to drive it, and what must be durable before what is sent, is in
  * docs/raft.md. Source of the protocol: Raft paper and thesis; shapes follow etcd-io/raft: rawnode.go.
  */
-import { EMPTY_BYTES } from '../base/bytes.ts';
 import { withItem } from '../base/short-list.ts';
 import { encodeConfChangeV2 } from './conf-change.ts';
 import { configProblem, type MemberConfig, type RaftConfig, type RaftSettings } from './config.ts';
@@ -28,6 +27,7 @@ import {
   POSITION_JUMP_MAX,
   POSITION_MAX,
 } from './message.ts';
+import { storageAppendResp, storageApply, storageApplyResp } from './local-messages.ts';
 import { Raft } from './raft.ts';
 import {
   LOCAL_MESSAGE,
@@ -39,10 +39,10 @@ import {
   type StepResult,
 } from './ready.ts';
 import type { Progress } from './progress.ts';
+import { isSteady, passStretch, type Stretch, whenApplied, whenStored } from './stretch.ts';
 import {
   EntryType,
   LOCAL_APPEND_THREAD,
-  LOCAL_APPLY_THREAD,
   MsgType,
   type ConfChangeV2,
   type ConfState,
@@ -295,6 +295,26 @@ export class RawNode {
   appendCommitted(entries: readonly Entry[], commit: number): void {
     this.#enter().appendCommitted(entries, commit);
     this.#busy = false;
+  }
+
+  // ---------------------------------------------------------------------------------------------- stretches (`stretch.ts`)
+
+  get isSteady(): boolean {
+    return !this.hasReady() && isSteady(this.#raft);
+  }
+
+  passStretch(stretch: Stretch): void {
+    passStretch(this.#enter(), stretch);
+    this.#lastCommit = stretch.committed;
+    this.#busy = false;
+  }
+
+  whenStored(): readonly Message[] {
+    return whenStored(this.#raft);
+  }
+
+  whenApplied(): Message {
+    return whenApplied(this.#raft);
   }
 
   // ---------------------------------------------------------------------------------------------- output
@@ -632,32 +652,4 @@ function newView(): ProgressView {
     isLearner: false,
     pendingSnapshot: 0,
   };
-}
-
-/**
- * Says that everything unstable now is durable. It names the last log position, not that of its own batch: after a
- * change of term earlier responses are ignored, and this one then attests the whole tail.
- */
-function storageAppendResp(r: Raft, snapshot: Snapshot | null): Message {
-  const m = newMessage(MsgType.StorageAppendResp, r.id, LOCAL_APPEND_THREAD, r.term);
-  if (r.log.unstable.length > 0) {
-    m.index = r.log.lastIndex;
-    m.logTerm = r.log.lastTerm;
-  }
-  m.snapshot = snapshot;
-  return m;
-}
-
-function storageApply(id: number, entries: readonly Entry[]): Message {
-  const m = newMessage(MsgType.StorageApply, LOCAL_APPLY_THREAD, id, 0);
-  m.entries = entries;
-  m.responses = [storageApplyResp(id, entries)];
-  return m;
-}
-
-function storageApplyResp(id: number, entries: readonly Entry[]): Message {
-  const m = newMessage(MsgType.StorageApplyResp, id, LOCAL_APPLY_THREAD, 0);
-  m.entries = entries;
-  m.context = EMPTY_BYTES;
-  return m;
 }

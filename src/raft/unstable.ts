@@ -126,6 +126,14 @@ export class Unstable {
     return true;
   }
 
+  /** Holds just these entries, all in progress. */
+  resumeAt(offset: number, entries: readonly Entry[]): void {
+    this.offset = offset;
+    this.offsetInProgress = offset + entries.length;
+    this.#entries = entries.length === 0 ? NO_ITEMS : entries.slice();
+    this.#head = 0;
+  }
+
   /** A snapshot replaces the log. */
   restore(snapshot: Snapshot): void {
     this.offset = snapshot.metadata.index + 1;

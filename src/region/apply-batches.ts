@@ -64,6 +64,7 @@ export class ApplyBatches {
   /** Made when it is needed: most regions rest. */
   #pending: Pending | undefined;
   #number = 0;
+  #isGivenUp = false;
 
   constructor(ctx: StoreContext, regionId: RegionId) {
     this.#ctx = ctx;
@@ -145,8 +146,8 @@ export class ApplyBatches {
       this.#flights = withItem(this.#flights, flight);
       this.#open = flight;
       this.#ctx.writeLazily(
-        (batch) => this.#close(flight, batch),
-        () => this.#report(flight.number),
+        (batch) => this.#isGivenUp || this.#close(flight, batch),
+        () => this.#isGivenUp || this.#report(flight.number),
       );
     }
     for (const { proposal, outcome } of pending.outcomes.splice(0)) {
@@ -164,6 +165,16 @@ export class ApplyBatches {
     }
     drain(pending, batch);
     batch.put(applyStateKey(this.#regionId), encodeApplyState(applyState));
+  }
+
+  /** Of plain writes that are not known to be durable, oldest first. */
+  get unwritten(): readonly WriteBuffer[] {
+    return this.#flights.map(({ pending }) => pending.writes);
+  }
+
+  /** Somebody else writes those: they neither leave from here any more, nor are they reported. */
+  giveUp(): void {
+    this.#isGivenUp = true;
   }
 
   /** Records of executed entries that may not be in the engine yet. */

@@ -39,7 +39,7 @@ import { advance, withCommit } from './log/apply-state.ts';
 import type { AdminExecution, AdminInput } from './admin-execution.ts';
 import { execAdmin } from './exec-admin.ts';
 import { execChangePeer } from './membership/execute.ts';
-import type { WriteTarget } from './write/buffer.ts';
+import type { WriteBuffer, WriteTarget } from './write/buffer.ts';
 import { RangeDeletion } from './write/delete-range.ts';
 import { executeWrite, type WriteResult } from './write/execute.ts';
 import { checkOpsInRegion, deletedRanges } from './write/operations.ts';
@@ -89,6 +89,15 @@ const ADMIN_FAILPOINTS: Readonly<Record<AdminType, FailpointName>> = Object.free
   'drop-history': 'apply::before-drop-history',
 });
 
+/** Where an applier stands that has nothing to do but to wait for the disk. */
+export interface Legacy {
+  /** With the durable state. */
+  readonly rest: ApplyRegistration;
+  /** What is executed, and its effects beyond the durable state. */
+  readonly applyState: ApplyState;
+  readonly unwritten: readonly WriteBuffer[];
+}
+
 export class ApplyFsm {
   readonly #ctx: StoreContext;
   readonly regionId: RegionId;
@@ -116,7 +125,7 @@ export class ApplyFsm {
   readonly #hash: OwnHash;
 
   constructor(ctx: StoreContext, registration: ApplyRegistration) {
-    const { region, peerId, applyState, isMerging } = registration;
+    const { region, peerId, applyState, isMerging, hash } = registration;
     assert(findPeer(region, peerId) !== undefined, 'apply FSM for a peer that is not a member', {
       region: region.id,
       peerId,
@@ -133,7 +142,7 @@ export class ApplyFsm {
     this.#applyState = applyState;
     this.#durable = applyState;
     this.#isMerging = isMerging;
-    this.#hash = new OwnHash(ctx, region.id);
+    this.#hash = hash ?? new OwnHash(ctx, region.id);
     this.#batches = new ApplyBatches(ctx, region.id);
     this.#recording = new Recording(ctx.engine, applyState.maxTs);
     if (applyState.maxTs !== 0n) {
@@ -158,19 +167,38 @@ export class ApplyFsm {
 
   /** All that a new applier needs to take the place of this one; undefined while it has work, or knows more than that. */
   get rest(): ApplyRegistration | undefined {
+    return this.#isOnlyWriting && !this.#batches.isFlying && this.#applyState === this.#durable
+      ? this.#registration
+      : undefined;
+  }
+
+  /** The same for a deputy, which also sees to plain writes that are not durable yet. */
+  get legacy(): Legacy | undefined {
+    return this.#isOnlyWriting
+      ? { rest: this.#registration, applyState: this.#applyState, unwritten: this.#batches.unwritten }
+      : undefined;
+  }
+
+  get #registration(): ApplyRegistration {
+    const hash = this.#hash.isInUse ? this.#hash : undefined;
+    return { peerId: this.#peerId, region: this.#region, applyState: this.#durable, isMerging: this.#isMerging, hash };
+  }
+
+  get #isOnlyWriting(): boolean {
     const isIdle =
       this.#state.type === 'running' &&
       this.#task === undefined &&
       this.#tasks.length === 0 &&
       this.#proposals.length === 0 &&
-      this.#batches.isFlushed &&
-      !this.#batches.isFlying &&
-      this.#applyState === this.#durable;
+      this.#batches.isFlushed;
     const knowsMore =
-      this.#isRemoved || this.#releasedBy !== 0 || this.#hash.isInUse || this.#region.capture !== undefined;
-    return isIdle && !knowsMore
-      ? { peerId: this.#peerId, region: this.#region, applyState: this.#durable, isMerging: this.#isMerging }
-      : undefined;
+      this.#isRemoved || this.#releasedBy !== 0 || this.#hash.isBusy || this.#region.capture !== undefined;
+    return isIdle && !knowsMore;
+  }
+
+  /** A deputy has its {@link legacy}. */
+  giveUp(): void {
+    this.#batches.giveUp();
   }
 
   /** Handles one task of the mailbox. Batches are collected until {@link endRound}. */
@@ -213,6 +241,15 @@ export class ApplyFsm {
         unreachable(task);
     }
     this.#run();
+  }
+
+  /** Goes on where a deputy has stopped: what it has executed up to `applyState` is written once more, in case it was not. */
+  takeOver(writes: readonly WriteBuffer[], applyState: ApplyState): void {
+    const { pending } = this.#batches;
+    writes.forEach((each) => pending.writes.takeOver(each));
+    pending.entries = applyState.appliedIndex - this.#durable.appliedIndex;
+    this.#applyState = applyState;
+    this.#batches.sendPlain(applyState);
   }
 
   /** The store loop has handed over everything of this round: what was collected goes to the engine. */

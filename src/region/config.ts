@@ -13,6 +13,8 @@ export interface RaftstoreConfig {
   readonly leaderLeaseMs: number;
   /** Idle regions sleep on a store that has at least so many; 0 = never. */
   readonly hibernateFromRegions: number;
+  /** From so many replicas on a store lets deputies take their plain writes; 0 = never. */
+  readonly deputyFromRegions: number;
   /** Largest encoded command. */
   readonly entrySizeMaxBytes: number;
   /** Most operations merged into one Raft entry, and their most bytes. */
@@ -83,6 +85,7 @@ export const DEFAULT_RAFTSTORE_CONFIG: RaftstoreConfig = Object.freeze({
   electionTicks: 10,
   leaderLeaseMs: 800,
   hibernateFromRegions: 64,
+  deputyFromRegions: 4,
   entrySizeMaxBytes: 8 * MIB,
   proposalBatchOpsMax: 1024,
   proposalBatchBytesMax: 1 * MIB,

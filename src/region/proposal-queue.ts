@@ -17,6 +17,10 @@ export class Proposals {
     return this.#queue.length;
   }
 
+  get all(): readonly QueuedProposal[] {
+    return this.#queue;
+  }
+
   add(proposal: QueuedProposal): void {
     this.#queue = withItem(this.#queue, proposal);
   }

@@ -10,7 +10,7 @@ import { messageOnly, notLeader, serverIsBusy, undetermined } from './refusal.ts
 import type { Replica } from './replica.ts';
 
 /** The time an entry carries from now on; undefined while some process of the cluster could not read it. */
-export function stampOf({ ctx: { cluster } }: Replica): Stamp | undefined {
+export function stampOf({ ctx: { cluster } }: Pick<Replica, 'ctx'>): Stamp | undefined {
   return cluster.featureLevel >= STAMPED_LEVEL ? { nowMs: Math.min(cluster.nowMs() ?? 0, STAMP_MS_MAX) } : undefined;
 }
 

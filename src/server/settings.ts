@@ -215,6 +215,7 @@ const ZERO_ALLOWED: ReadonlySet<string> = new Set([
   'gracefulStopMs',
   'consistencyCheckMs',
   'hibernateFromRegions',
+  'deputyFromRegions',
   'loadSplitQps',
   'loadSplitFlowBytes',
   'proxyThresholdMs',
@@ -378,6 +379,8 @@ const RAFTSTORE: readonly Setting[] = sectionOf('raftstore', DEFAULT_RAFTSTORE_C
   proxyHoldMs: 'How long such a request waits while its region is in the middle of a merge or has no leader.',
   consistencyCheckMs:
     'Time between two comparisons of replicas that a store starts, one region after the other; 0 switches it off.',
+  deputyFromRegions:
+    'On a store with at least so many regions, plain puts and deletes take a shorter way through Raft; 0 = they never do.',
   hibernateFromRegions:
     'On a store with at least so many regions, idle ones send no heartbeats of their own; 0 = they always do.',
   leaderTransferMaxLogLag: 'Leadership never moves to a replica that lags by more entries.',

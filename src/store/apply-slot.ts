@@ -4,9 +4,11 @@
  */
 import { assert } from '../base/assert.ts';
 import { NO_ITEMS, withItem } from '../base/short-list.ts';
-import { ApplyFsm } from '../region/apply-fsm.ts';
+import type { ApplyState } from '../codec/store-record.ts';
+import { ApplyFsm, type Legacy } from '../region/apply-fsm.ts';
 import type { ApplyRegistration, StoreContext } from '../region/context.ts';
 import type { ApplyTask } from '../region/messages.ts';
+import type { WriteBuffer } from '../region/write/buffer.ts';
 
 export class ApplySlot {
   readonly #ctx: StoreContext;
@@ -23,6 +25,34 @@ export class ApplySlot {
   /** Undefined while it rests: all that it has executed is on disk then. */
   get busy(): ApplyFsm | undefined {
     return this.#fsm;
+  }
+
+  /** Undefined while no deputy can take its place. */
+  get legacy(): Legacy | undefined {
+    const rest = this.#rest;
+    if (this.#mailbox.length > 0) {
+      return undefined;
+    }
+    return this.#fsm === undefined
+      ? rest && { rest, applyState: rest.applyState, unwritten: NO_ITEMS }
+      : this.#fsm.legacy;
+  }
+
+  /** A deputy takes its place. */
+  giveUp({ rest }: Legacy): void {
+    this.#fsm?.giveUp();
+    this.#fsm = undefined;
+    this.#rest = rest;
+  }
+
+  /** A deputy has left, with `durable` on the disk. */
+  resume(durable: ApplyState, applyState: ApplyState, unwritten: readonly WriteBuffer[]): void {
+    assert(this.#fsm === undefined && this.#rest !== undefined, 'an applier works beside a deputy');
+    const { peerId, region, isMerging, hash } = this.#rest;
+    this.#rest = { peerId, region, applyState: durable, isMerging, hash };
+    if (applyState.appliedIndex > durable.appliedIndex) {
+      this.fsm.takeOver(unwritten, applyState);
+    }
   }
 
   get fsm(): ApplyFsm {

@@ -12,6 +12,7 @@ export interface Census {
 export function censusOf(mailboxes: Mailboxes): Census {
   const queues = { mailbox: 0, proposals: 0, reads: 0, held: 0, apply: 0 };
   const census: Census = { queues, leaderless: 0, asleep: 0, merges: [] };
+  mailboxes.informAll();
   for (const { fsm, mailbox } of mailboxes.replicas.values()) {
     const { replica } = fsm;
     queues.mailbox += mailbox.length;

@@ -3,7 +3,7 @@
  * and whatever it leaves for the disk goes there in one batch.
  *
  * ```text
- * one round:  store mail ─► replicas with mail: handle, propose, take readies ─► their messages leave together
+ * one round:  store mail ─► deputies, replicas: handle, propose, take readies ─► their messages leave together
  *                                                                            ├─► ONE log batch ─► write queue
  *                                                                            └─► appliers with tasks ─► their batches
  * ```
@@ -11,19 +11,20 @@
 import { assert } from '../base/assert.ts';
 import type { RegionId } from '../base/ids.ts';
 import type { TimerId } from '../env/clock.ts';
-import { isStorageFault, type Engine } from '../env/engine.ts';
+import { isStorageFault, type Engine, type WriteBatch } from '../env/engine.ts';
 import { type Env, StoreEndedError } from '../env/env.ts';
 import { isBiased } from '../region/bias.ts';
 import type { ClusterView } from '../region/cluster-view.ts';
 import type { RaftstoreConfig } from '../region/config.ts';
-import type { PeerTransport } from '../region/context.ts';
+import type { PeerTransport, StoreContext } from '../region/context.ts';
 import type { Pulses } from '../region/hibernation/pulses.ts';
 import type { StoreMsg } from '../region/messages.ts';
 import type { Stages } from '../region/counters.ts';
 import { APPLY_POINTS, PEER_POINTS, STORE_POINTS } from './crash-points.ts';
+import { type Appended, Deputies } from './deputies.ts';
 import type { Mailboxes, ReplicaSlot } from './mailboxes.ts';
 import { PeriodicWork } from './periodic-work.ts';
-import { prefetch } from './prefetch.ts';
+import { prefetch, prefetchDeputies } from './prefetch.ts';
 import { Ticks } from './ticks.ts';
 import type { StoreWriter } from './writer.ts';
 
@@ -32,6 +33,7 @@ const DEFERRED_ROUND_MS = 3;
 
 export interface StoreLoopOptions {
   readonly env: Env;
+  readonly ctx: () => StoreContext;
   readonly config: RaftstoreConfig;
   readonly stages: Stages;
   readonly engine: Engine;
@@ -61,6 +63,7 @@ export class StoreLoop {
   readonly #options: StoreLoopOptions;
   readonly #periodic: PeriodicWork;
   readonly #ticks: Ticks;
+  readonly #deputies: Deputies;
   #isRunning = false;
   #isRoundScheduled = false;
   #timer: TimerId | undefined;
@@ -71,6 +74,7 @@ export class StoreLoop {
     this.#options = options;
     const { config } = options;
     this.#ticks = new Ticks(options);
+    this.#deputies = new Deputies(options.ctx, options.mailboxes, this.#ticks);
     this.#periodic = new PeriodicWork({
       maintenance: config.maintenanceTickMs,
       heartbeat: config.pdHeartbeatMs,
@@ -148,7 +152,7 @@ export class StoreLoop {
   // -------------------------------------------------------------------------------------------- one round
 
   #round(): void {
-    const { env, transport, mailboxes } = this.#options;
+    const { env, engine, transport, mailboxes } = this.#options;
     const { failpoints } = env;
     failpoints.hit('round::before-round');
     for (const msg of mailboxes.takeForStore()) {
@@ -157,13 +161,17 @@ export class StoreLoop {
       this.#options.onStoreMsg(msg);
       failpoints.hit(after);
     }
-    const replicas = mailboxes.takeReplicas();
-    this.prefetched = prefetch(replicas, mailboxes.replicas.size);
+    const batch = engine.createBatch();
+    const slots = mailboxes.takeReplicas();
+    this.prefetched = prefetchDeputies(slots, mailboxes.replicas.size);
+    const { rest: replicas, appended } = this.#deputies.serve(slots, batch);
+    this.prefetched ^= prefetch(replicas, mailboxes.replicas.size);
     for (const slot of replicas) {
       this.#handleMail(slot);
     }
-    this.#writeLogs(replicas);
+    this.#writeLogs(batch, replicas, appended);
     failpoints.hit('round::before-applies');
+    this.#deputies.execute(appended);
     this.#runAppliers();
     failpoints.hit('round::after-applies');
     failpoints.hit('round::before-flush');
@@ -177,6 +185,7 @@ export class StoreLoop {
     const { fsm } = slot;
     const { regionId } = fsm.replica;
     slot.isScheduled = false;
+    slot.isCalled = false;
     const ticks = this.#ticks.takeOwed(slot);
     if (ticks > 0 && !fsm.isDead) {
       // Before any message the group is brought to the current tick: lease checks read its counters.
@@ -198,10 +207,9 @@ export class StoreLoop {
   }
 
   /** Takes the readies of all replicas; what they want on disk shares one batch. */
-  #writeLogs(replicas: readonly ReplicaSlot[]): void {
-    const { engine, mailboxes, writer, stages } = this.#options;
+  #writeLogs(batch: WriteBatch, replicas: readonly ReplicaSlot[], appended: readonly Appended[]): void {
+    const { transport, mailboxes, writer, stages } = this.#options;
     const { failpoints, clock } = this.#options.env;
-    const batch = engine.createBatch();
     const written: { readonly region: RegionId; readonly peerId: number; readonly readyNumber: number }[] = [];
     for (const slot of replicas) {
       const { fsm } = slot;
@@ -220,8 +228,8 @@ export class StoreLoop {
     }
     failpoints.hit('round::after-peers');
     // Other stores work on them while this one writes and applies.
-    this.#options.transport.flush();
-    if (written.length > 0) {
+    transport.flush();
+    if (written.length + appended.length > 0) {
       failpoints.hit('round::before-log-write');
       const startMs = clock.monoMs();
       writer.write(batch, () => {
@@ -229,6 +237,10 @@ export class StoreLoop {
         failpoints.hit('round::after-log-write');
         for (const { region, peerId, readyNumber } of written) {
           mailboxes.toReplica(region, { type: 'persisted', peerId, readyNumber });
+        }
+        if (appended.length > 0) {
+          this.#deputies.onStored(appended);
+          transport.flush();
         }
       });
     }

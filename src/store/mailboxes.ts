@@ -11,6 +11,8 @@ import { BoundedQueue } from '../base/bounded-queue.ts';
 import type { RegionId } from '../base/ids.ts';
 import type { RegionError } from '../codec/region-error.ts';
 import type { ApplyRegistration, Router, StoreContext } from '../region/context.ts';
+import type { Deputy } from '../region/deputy/deputy.ts';
+import { dismiss, inform } from '../region/deputy/handover.ts';
 import type { ApplyTask, ReplicaMsg, StoreMsg } from '../region/messages.ts';
 import { epochNotMatch, regionNotFound } from '../region/refusal.ts';
 import { ReplicaFsm } from '../region/replica-fsm.ts';
@@ -26,6 +28,12 @@ export interface ReplicaSlot extends Booked {
   readonly fsm: ReplicaFsm;
   readonly mailbox: BoundedQueue<ReplicaMsg>;
   isScheduled: boolean;
+  /** The replica itself is wanted in the next round, whatever mail there is. */
+  isCalled: boolean;
+  /** While there is one the replica may be out of date: see {@link Mailboxes.relieve}. */
+  deputy: Deputy | undefined;
+  /** The last tick in which it had work that is not for a deputy. */
+  unfitAt: number;
   /** Ticks of the store that the group has not been told of, up to the tick `countedTo`. */
   owedTicks: number;
   countedTo: number | undefined;
@@ -76,13 +84,48 @@ export class Mailboxes implements Router {
   offer(slot: ReplicaSlot, msg: ReplicaMsg): boolean {
     const isTaken = slot.mailbox.push(msg);
     if (isTaken) {
-      this.schedule(slot);
+      this.#enlist(slot);
     }
     return isTaken;
   }
 
   /** Lets a replica take part in the next round. */
   schedule(slot: ReplicaSlot): void {
+    slot.isCalled = true;
+    this.#enlist(slot);
+  }
+
+  /** The replica takes over from its deputy, if it has one. It has to take part in a round afterwards. */
+  relieve(slot: ReplicaSlot): void {
+    const { deputy } = slot;
+    if (deputy === undefined) {
+      return;
+    }
+    slot.deputy = undefined;
+    dismiss(deputy);
+    const { durable, applyState, flying, waiting } = deputy;
+    const unwritten = [flying, waiting].flatMap((each) => (each === undefined ? [] : [each.writes]));
+    this.#appliers.get(deputy.regionId)?.resume(durable, applyState, unwritten);
+  }
+
+  /** For whoever acts on a replica, or on its applier, between two rounds. */
+  recall(slot: ReplicaSlot | undefined): void {
+    if (slot?.deputy !== undefined) {
+      this.relieve(slot);
+      this.schedule(slot);
+    }
+  }
+
+  /** For whoever only looks at the logs and counters of replicas. */
+  informAll(): void {
+    for (const { deputy } of this.#replicas.values()) {
+      if (deputy !== undefined) {
+        inform(deputy);
+      }
+    }
+  }
+
+  #enlist(slot: ReplicaSlot): void {
     if (!slot.isScheduled) {
       slot.isScheduled = true;
       this.#scheduledReplicas.push(slot);
@@ -141,6 +184,7 @@ export class Mailboxes implements Router {
   }
 
   toApply(region: RegionId, task: ApplyTask): boolean {
+    this.recall(this.#replicas.get(region));
     const slot = this.#appliers.get(region);
     if (slot === undefined) {
       if (task.type === 'apply') {
@@ -175,6 +219,7 @@ export class Mailboxes implements Router {
   }
 
   historyTail(region: RegionId): HistoryTail | undefined {
+    this.recall(this.#replicas.get(region));
     return this.#appliers.get(region)?.fsm.historyTail();
   }
 
@@ -182,6 +227,7 @@ export class Mailboxes implements Router {
     this.#appliers.set(registration.region.id, new ApplySlot(this.#options.ctx(), registration));
   }
 
+  /** Its log and its counters may be out of date. */
   replicaOf(region: RegionId): Replica | undefined {
     return this.#replicas.get(region)?.fsm.replica;
   }
@@ -192,6 +238,9 @@ export class Mailboxes implements Router {
       fsm: new ReplicaFsm(replica),
       mailbox: new BoundedQueue(this.#options.limit),
       isScheduled: false,
+      isCalled: false,
+      deputy: undefined,
+      unfitAt: -1,
       owedTicks: 0,
       countedTo: undefined,
       bookedFor: 0,

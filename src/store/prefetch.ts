@@ -57,3 +57,31 @@ export function prefetch(slots: readonly ReplicaSlot[], replicasOnStore: number)
   }
   return bits;
 }
+
+/** The same for the slots that have a deputy. */
+export function prefetchDeputies(slots: readonly ReplicaSlot[], replicasOnStore: number): number {
+  if (replicasOnStore < REPLICAS_MIN) {
+    return 0;
+  }
+  let bits = 0;
+  for (const { deputy } of slots) {
+    bits ^= deputy === undefined ? 0 : deputy.term ^ deputy.durable.appliedIndex ^ deputy.entriesLeft;
+  }
+  for (const { deputy } of slots) {
+    if (deputy !== undefined) {
+      const { sleep, peer, leader, region, others, slips } = deputy;
+      bits ^= sleep.ackTicks ^ peer.id ^ leader.id ^ region.epoch.version ^ others.length ^ slips.length;
+      bits ^= region.range.start.length ^ region.range.end.length;
+    }
+  }
+  for (const { deputy } of slots) {
+    if (deputy !== undefined) {
+      const { region, others, slips } = deputy;
+      bits ^= (region.range.start[0] ?? 0) ^ (region.range.end[0] ?? 0) ^ (slips[0]?.entry.data[0] ?? 0);
+      for (const { peer } of others) {
+        bits ^= peer.storeId;
+      }
+    }
+  }
+  return bits;
+}

@@ -131,6 +131,7 @@ export class RaftStore {
     const pulses = new Pulses({ storeId, config, rng, send: (message) => biased.send(message) });
     this.#loop = new StoreLoop({
       env,
+      ctx: () => this.#ctx,
       config,
       stages: meta.counters.stages,
       engine,
@@ -231,6 +232,7 @@ export class RaftStore {
     }
     this.#isStopped = true;
     this.#loop.stop();
+    this.#recallAll();
     this.#answerAll(regionNotFound);
     this.#writer.flush();
     await Promise.all(this.#sweepers.map((sweeper) => sweeper.stop()));
@@ -249,6 +251,7 @@ export class RaftStore {
     this.#isStopped = true;
     this.#failure = reason;
     this.#loop.stop();
+    this.#recallAll();
     this.#writer.drop();
     for (const { fsm } of this.mailboxes.replicas.values()) {
       abandonLead(fsm.replica);
@@ -258,6 +261,12 @@ export class RaftStore {
     // A job that waits for a failed write never ends.
     void Promise.all(this.#sweepers.map((sweeper) => sweeper.stop()));
     void this.#workers.stop();
+  }
+
+  #recallAll(): void {
+    for (const slot of this.mailboxes.replicas.values()) {
+      this.mailboxes.recall(slot);
+    }
   }
 
   #answerAll(errorOf: (region: RegionId) => RegionError): void {
@@ -297,10 +306,13 @@ export class RaftStore {
 
   /** What a read that was allowed found. */
   noteBytesRead(region: RegionId, bytes: number): void {
-    const replica = this.mailboxes.replicaOf(region);
-    if (replica !== undefined) {
-      countBytesRead(replica, bytes);
-      replica.load?.noteBytes(bytes);
+    const slot = this.mailboxes.replicas.get(region);
+    if (slot?.deputy !== undefined) {
+      slot.deputy.bytesRead += bytes;
+      slot.deputy.load?.noteBytes(bytes);
+    } else if (slot !== undefined) {
+      countBytesRead(slot.fsm.replica, bytes);
+      slot.fsm.replica.load?.noteBytes(bytes);
     }
   }
 
@@ -315,6 +327,7 @@ export class RaftStore {
 
   /** See {@link quietThroughTs}. */
   quietThroughTs(region: RegionId): bigint {
+    this.mailboxes.recall(this.mailboxes.replicas.get(region));
     const replica = this.mailboxes.replicaOf(region);
     return replica === undefined ? 0n : quietThroughTs(replica);
   }
@@ -492,6 +505,7 @@ export class RaftStore {
     for (const slot of slots) {
       const { replica } = slot.fsm;
       if (!replica.hibernation.isAsleep || (replica.isLeader && awake++ < HANDOVERS_MAX)) {
+        this.mailboxes.recall(slot);
         evacuate(replica);
         this.mailboxes.schedule(slot);
       }
@@ -500,6 +514,7 @@ export class RaftStore {
 
   /** See {@link StoreInside}. */
   inspect(): StoreInside {
+    this.mailboxes.informAll();
     return {
       replicas: this.mailboxes.replicas,
       meta: this.#ctx.meta,
@@ -509,6 +524,7 @@ export class RaftStore {
   }
 
   status(): RegionStatus[] {
+    this.mailboxes.informAll();
     return Array.from(this.mailboxes.replicas.values(), ({ fsm }) => regionStatus(fsm.replica));
   }
 

@@ -9,6 +9,7 @@
 import type { RaftstoreConfig } from '../region/config.ts';
 import type { Pulses } from '../region/hibernation/pulses.ts';
 import { hasErrand, needsNoLook } from '../region/hibernation/sleep.ts';
+import type { HibernationView } from '../region/hibernation/state.ts';
 import { mustReportAsleep } from '../region/report/heartbeat.ts';
 import type { Mailboxes, ReplicaSlot } from './mailboxes.ts';
 import { TickWheel } from './tick-wheel.ts';
@@ -31,7 +32,7 @@ export interface Chores {
 /** Of one that was left out of the regular ones. */
 const missedChores = (slot: ReplicaSlot): Chores => ({
   maintain: true,
-  report: !slot.needsNoLook || mustReportAsleep(slot.fsm.replica),
+  report: !slot.needsNoLook || slot.deputy !== undefined || mustReportAsleep(slot.fsm.replica),
   splitCheck: true,
 });
 
@@ -81,6 +82,34 @@ export class Ticks {
     this.#wheel.book(slot, slot.dueIn);
   }
 
+  /** The same behind a deputy, which may leave ticks owed. */
+  settleSleeper(slot: ReplicaSlot, { ticksLeft, ackTicks }: HibernationView): void {
+    const owed = this.takeOwed(slot);
+    slot.turn = ackTicks === 0 ? 'takes' : 'none';
+    this.#book(slot, owed, ackTicks || owed + this.#toPulse(ticksLeft - owed));
+  }
+
+  settleAwake(slot: ReplicaSlot, dueIn: number): void {
+    this.#book(slot, this.takeOwed(slot), dueIn);
+  }
+
+  #book(slot: ReplicaSlot, owedTicks: number, dueIn: number): void {
+    slot.owedTicks = owedTicks;
+    slot.dueIn = dueIn;
+    this.#wheel.book(slot, dueIn - owedTicks);
+  }
+
+  /** Whether a timer of the replica has run out, and it only waits for its turn. */
+  isDue(slot: ReplicaSlot): boolean {
+    slot.owedTicks = this.takeOwed(slot);
+    return slot.owedTicks >= slot.dueIn;
+  }
+
+  /** Ticks so far. */
+  get now(): number {
+    return this.#wheel.now;
+  }
+
   /** @param isUrgent sleepers are asked for their errands now, not only when it is time for reports */
   tick(nowMs: number, chores: Chores, isUrgent: boolean): void {
     const { mailboxes, pulses } = this.#options;
@@ -106,10 +135,10 @@ export class Ticks {
       }
       if (slot.turn === 'none') {
         awake++;
-        if (isDue || hasChores) {
+        if (isDue || (slot.deputy !== undefined && slot.needsNoLook ? chores.report : hasChores)) {
           this.#post(slot, chores);
         }
-      } else if (isDue || (asksSleepers && slot.needsNoLook && hasErrand(slot.fsm.replica))) {
+      } else if (isDue || (asksSleepers && slot.needsNoLook && (slot.deputy?.leads ?? hasErrand(slot.fsm.replica)))) {
         if (turns-- > 0) {
           this.#giveTurn(slot, slot.needsNoLook ? missedChores(slot) : chores);
         } else {

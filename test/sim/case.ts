@@ -26,6 +26,7 @@ export const PROFILES = [
   'maintenance',
   'history',
   'idle',
+  'deputies',
   'sweep',
 ] as const;
 export type ProfileName = (typeof PROFILES)[number];
@@ -178,6 +179,9 @@ export interface SimConfig {
   readonly splitCheckMs?: number;
   /** Idle regions sleep, however few there are. */
   readonly hibernates?: boolean;
+  readonly hasDeputies?: boolean;
+  /** Share of writes that are drawn among puts and deletes alone. */
+  readonly plainShare?: number;
   /** Set where people watch ranges. */
   readonly history?: HistoryConfig;
 }
@@ -521,6 +525,14 @@ const SPECS: Readonly<Record<Exclude<ProfileName, 'sweep'>, ProfileSpec>> = {
     stores: [3, 3, 4, 5],
     always: ['split', 'merge', 'crash', 'isolate'],
   },
+  // Mostly plain puts, for sleepers and for regions that are awake: faults meet deputies with entries under way.
+  deputies: {
+    weights: { ...REGION_WORK, ...MACHINE_FAULTS, ...NETWORK_FAULTS, ...SCHEDULING, depose: 3, lag: 1, 'disk-slow': 2 },
+    meanActionMs: [200, 900],
+    durationMs: 9_000,
+    stores: [3, 3, 4, 5],
+    always: ['split', 'merge', 'crash', 'isolate'],
+  },
   // People watch ranges, and go on where they stopped, while regions come and go.
   history: {
     weights: {
@@ -573,10 +585,14 @@ const CROWDS_MAX = 4;
 
 const between = (rng: Rng, [low, high]: readonly [number, number]): number => low + rng.float() * (high - low);
 
+/** Stores have deputies in every fourth history of any profile. */
+const DEPUTIES_EVERY = 4;
+
 export function drawCase(profile: Exclude<ProfileName, 'sweep'>, seed: number): SimCase {
   const spec = SPECS[profile];
   const rng = createRng(seed).fork(`case-${profile}`);
-  const config = withGround(drawConfig(profile, spec, rng.fork('config')), rng.fork('ground'));
+  const drawn = withGround(drawConfig(profile, spec, rng.fork('config')), rng.fork('ground'));
+  const config = seed % DEPUTIES_EVERY === DEPUTIES_EVERY - 1 ? { ...drawn, hasDeputies: true } : drawn;
   const schedule = drawSchedule(spec, config, rng.fork('nemesis'));
   const crowded = withCrowds(schedule, config, rng.fork('crowds'));
   const simCase: SimCase = { seed, profile, config, schedule: crowded };
@@ -587,6 +603,8 @@ export function drawCase(profile: Exclude<ProfileName, 'sweep'>, seed: number): 
       return withUpkeep(simCase, rng.fork('upkeep'));
     case 'idle':
       return { ...simCase, config: withSleep(config, rng.fork('sleep')) };
+    case 'deputies':
+      return { ...simCase, config: withDeputies(config, rng.fork('deputies')) };
     case 'history':
       return withHistory(shaped(simCase, rng.fork('shape')), rng.fork('history'));
     default:
@@ -686,6 +704,24 @@ function withSleep(config: SimConfig, rng: Rng): SimConfig {
     consistencyCheckMs: rng.pick([0, 3_000]),
     regionsMax: 8,
     splitAtStart: 4,
+  };
+}
+
+function withDeputies(config: SimConfig, rng: Rng): SimConfig {
+  return {
+    ...config,
+    hasDeputies: true,
+    hibernates: rng.chance(0.6),
+    levelAtMs: 0,
+    plainShare: rng.pick([0.5, 0.95, 0.95]),
+    thinkMs: rng.pick([10, 40, 150, 400]),
+    reads: rng.pick([0.1, 0.3, 0.5]),
+    lossChance: rng.pick([0, 0, 0, 0.01, 0.05]),
+    maxSizePerMsgBytes: rng.pick([200, MIB, MIB, MIB]),
+    logGcThreshold: rng.pick([5, 20, 200]),
+    logGcCountLimit: Math.max(config.logGcCountLimit, rng.pick([0, 500])),
+    splitCheckMs: 300,
+    consistencyCheckMs: rng.pick([0, 3_000]),
   };
 }
 

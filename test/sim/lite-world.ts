@@ -112,6 +112,7 @@ export async function runLite(simCase: SimCase, options: RunOptions = {}): Promi
       leaderLeaseMs: config.leaderLeaseMs,
       consistencyCheckMs: config.consistencyCheckMs,
       entrySizeMaxBytes: ENTRY_MAX_BYTES,
+      deputyFromRegions: config.hasDeputies === true ? 1 : 0,
       hibernateFromRegions: config.hibernates === true ? 1 : 0,
     },
   });
@@ -720,7 +721,8 @@ export class LiteWorld {
         isAtomic: true,
       };
     }
-    const kind = rng.float();
+    const isPlain = config.plainShare !== undefined && rng.chance(config.plainShare);
+    const kind = rng.float() * (isPlain ? 0.65 : 1);
     if (kind < 0.55) {
       return { f: 'put', key, value: this.#value(n) };
     }

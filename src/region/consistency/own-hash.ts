@@ -29,6 +29,11 @@ export class OwnHash {
     return this.#job !== undefined;
   }
 
+  /** Something is still to be computed or reported. */
+  get isBusy(): boolean {
+    return this.#job?.isFinished === false || this.#early.length > 0;
+  }
+
   /** Hashes the region as of exactly `index`, from an engine snapshot, while later entries go on. Everything before is durable. */
   start(index: number, region: Region): void {
     const { engine, router } = this.#ctx;

@@ -9,20 +9,37 @@
  *  not within a heartbeat: wakes
  * ```
  */
+import type { RegionId } from '../../base/ids.ts';
 import { MsgType } from '../../raft/types.ts';
+import type { StoreContext } from '../context.ts';
 import type { ReplicaMsg } from '../messages.ts';
 import type { Replica } from '../replica.ts';
 import { sleepTicksMax } from './pulses.ts';
-import { hibernationOf } from './state.ts';
+import { type Hibernation, hibernationOf } from './state.ts';
 
 /** Older followers do not sleep before they have applied all. */
 export const NAP_LEVEL = 4;
+
+/** Whether leaders here sleep on through a write. */
+export const leadersDoze = ({ pulses, cluster }: StoreContext): boolean =>
+  pulses.allDoze && cluster.featureLevel >= NAP_LEVEL;
+
+/** Whether a follower sleeps on through entries of its leader. Who reads changes here would get the last one only behind the nap. */
+export const followerDozes = (state: Hibernation, ctx: StoreContext, region: RegionId, leaderStore: number): boolean =>
+  ctx.pulses.lifeOf(leaderStore) === state.leaderLife && !ctx.meta.feeds.isAwaited(region);
+
+/** The leader's lease counts from the message with these entries, so the promise not to vote has to. */
+export function sleepAnew(state: Hibernation, ctx: StoreContext, leaderStore: number): void {
+  state.sleptTicks = 0;
+  state.ticksLeft = sleepTicksMax(ctx.config);
+  ctx.pulses.need(leaderStore);
+}
 
 /** Whether a sleeper sleeps on through this mail. */
 export function dozesThrough(replica: Replica, msg: ReplicaMsg): boolean {
   const { ctx, node } = replica;
   if (msg.type === 'write') {
-    return replica.isLeader && ctx.pulses.allDoze && ctx.cluster.featureLevel >= NAP_LEVEL;
+    return replica.isLeader && leadersDoze(ctx);
   }
   if (msg.type !== 'peer-message') {
     return msg.type === 'persisted';
@@ -38,14 +55,9 @@ export function dozesThrough(replica: Replica, msg: ReplicaMsg): boolean {
   const isPassing =
     body.message.type === MsgType.App &&
     from.id === replica.lead &&
-    ctx.pulses.lifeOf(from.storeId) === state.leaderLife &&
-    // Who reads changes here would get this one only behind the nap.
-    !ctx.meta.feeds.isAwaited(replica.regionId);
+    followerDozes(state, ctx, replica.regionId, from.storeId);
   if (isPassing) {
-    // The leader's lease counts from this message, so the promise not to vote has to.
-    state.sleptTicks = 0;
-    state.ticksLeft = sleepTicksMax(ctx.config);
-    ctx.pulses.need(from.storeId);
+    sleepAnew(state, ctx, from.storeId);
   }
   return isPassing;
 }

@@ -26,6 +26,7 @@ import { MsgType } from '../../raft/types.ts';
 import type { ReplicaMsg } from '../messages.ts';
 import type { Replica } from '../replica.ts';
 import { makeUpForReport, mustReportAsleep } from '../report/heartbeat.ts';
+import { countTicks, ringsWithin, setAlarm, setNapAlarm } from './alarm.ts';
 import { sleepTicksMax } from './pulses.ts';
 import { dozesThrough, isOnlyWriting, NAP_LEVEL } from './doze.ts';
 import { isEveryday, isFollowing, isPlainlyApplied } from './everyday.ts';
@@ -34,10 +35,6 @@ import { hasHistoryWork } from '../changes/due.ts';
 
 /** Older stores neither sleep nor send pulses. */
 const HIBERNATION_LEVEL = 3;
-/** In election timeouts. So long followers may lack the data of the last write, unless somebody asks them. */
-const NAP_TIMEOUTS = 5;
-/** With more regions each is written more seldom, and naps are longer: most are to end by a write, which costs no heartbeat. */
-const REGIONS_PER_NAP_TIMEOUT = 250;
 /** The first heartbeat of an idle leader tells what is committed, the answers to the second what is applied. */
 const IDLE_HEARTBEATS = 2;
 /** Deletions are noticed by the second look at the size that finds no new ones. */
@@ -161,16 +158,11 @@ function openEyes(replica: Replica, isByLeader: boolean): void {
 /** Time has passed. @returns whether the Raft core is to hear nothing of it */
 export function sleepsThrough(replica: Replica, ticks: number): boolean {
   const state = hibernationOf(replica);
-  state.idleTicks += ticks;
-  state.unchangedTicks += ticks;
-  state.everydayTicks += ticks;
+  const isOver = ringsWithin(state, ticks);
+  countTicks(state, ticks);
   if (!state.isAsleep) {
     return replica.isLeader && (tryToSleep(replica, ticks) || awaitsNextNap(replica, ticks));
   }
-  state.sleptTicks += ticks;
-  state.ticksLeft -= ticks;
-  const isOver = state.ticksLeft <= 0 || (state.ackTicks > 0 && state.ackTicks <= ticks);
-  state.ackTicks = Math.max(0, state.ackTicks - ticks);
   if (!replica.isLeader) {
     // A silence that has ended before its turn came is no reason: the same process still leads, or will say so.
     if (isOver || replica.ctx.pulses.lifeOf(replica.leaderPeer()?.storeId ?? 0) !== state.leaderLife) {
@@ -199,16 +191,23 @@ export function needsNoLook(replica: Replica): boolean {
 }
 
 /** Neither a measurement nor a cut of the log is near. */
-function hasGrownLittle({ size, storage, isLeader, ctx: { config } }: Replica): boolean {
-  const bytesMax = Math.min(config.regionSplitSizeBytes, config.logGcSizeLimitBytes) * LITTLE_SHARE;
-  if (size.hasShrunk || !isLeader) {
-    return !size.hasShrunk && size.written < config.regionSplitSizeBytes;
+function hasGrownLittle(replica: Replica): boolean {
+  const { size, isLeader } = replica;
+  const { entries, bytes } = roomToGrow(replica);
+  return !size.hasShrunk && (size.bytes > 0 || !isLeader) && entries > 0 && bytes > 0;
+}
+
+/** What may still be written until one of them is. */
+export function roomToGrow({ size, storage, isLeader, ctx }: Replica): { entries: number; bytes: number } {
+  const { regionSplitSizeBytes, logGcSizeLimitBytes, logGcThreshold, logGcCountLimit } = ctx.config;
+  if (!isLeader) {
+    return { entries: logGcCountLimit, bytes: regionSplitSizeBytes - Math.min(size.written, regionSplitSizeBytes) };
   }
-  return (
-    size.bytes > 0 &&
-    Math.max(size.written, storage.logSize.bytes) < bytesMax &&
-    storage.lastIndex() - storage.firstIndex() < Math.min(config.logGcThreshold, config.logGcCountLimit)
-  );
+  const bytesMax = Math.ceil(Math.min(regionSplitSizeBytes, logGcSizeLimitBytes) * LITTLE_SHARE);
+  return {
+    entries: Math.min(logGcThreshold, logGcCountLimit) - (storage.lastIndex() - storage.firstIndex()),
+    bytes: bytesMax - Math.min(bytesMax, Math.max(size.written, storage.logSize.bytes)),
+  };
 }
 
 /** Whether a sleeper that needed no look has something to do by now. */
@@ -254,7 +253,7 @@ function tryToSleep(replica: Replica, ticks: number): boolean {
   if (naps) {
     beginNap(replica);
   } else {
-    setAlarm(replica, sleepTicksMax(config), 0);
+    setAlarm(state, ctx, node.lastIndex, sleepTicksMax(config));
   }
   return true;
 }
@@ -268,18 +267,8 @@ function needFollowers({ ctx, peer, region }: Replica): void {
 }
 
 function beginNap(replica: Replica): void {
-  const { config, meta } = replica.ctx;
-  const timeouts = Math.max(NAP_TIMEOUTS, meta.regions.size / REGIONS_PER_NAP_TIMEOUT);
-  setAlarm(replica, Math.min(sleepTicksMax(config), timeouts * config.electionTicks), config.heartbeatTicks);
+  setNapAlarm(hibernationOf(replica), replica.ctx, replica.node.lastIndex);
   makeUpForReport(replica);
-}
-
-/** A leader wakes before its followers, and not together with the other regions. */
-function setAlarm(replica: Replica, longestTicks: number, graceTicks: number): void {
-  const state = hibernationOf(replica);
-  state.ticksLeft = Math.ceil(longestTicks * (0.5 + 0.4 * replica.ctx.rng.float()));
-  state.sleptAtIndex = replica.node.lastIndex;
-  state.graceTicks = graceTicks;
 }
 
 /** Once for each new end of the log: requests that write nothing must not keep the commit index from the followers. */

@@ -58,6 +58,12 @@ export class LogProgress {
     return last;
   }
 
+  /** A deputy has executed the entries up to `index`. @param response for the core, once they are applied */
+  passTo(index: number, response?: Message): void {
+    this.#handedTo = index;
+    this.#unacknowledged = response === undefined ? NO_ITEMS : [{ lastIndex: index, response }];
+  }
+
   /** What the core is to be told now that everything up to `index` is applied. */
   takeApplied(index: number): Message[] {
     const all = this.#unacknowledged;

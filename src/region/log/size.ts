@@ -65,8 +65,8 @@ export class LogSize {
     this.#unknownTo = 0;
   }
 
-  /** An entry is written; whatever stood at its index and behind goes. */
-  append(index: number, bytes: number): void {
+  /** The entries from `index` to `lastIndex` are written; whatever stood there and behind goes. */
+  append(index: number, bytes: number, lastIndex: number = index): void {
     let last = this.#newest;
     while (last !== undefined && last.last >= index) {
       if (last.first >= index) {
@@ -81,9 +81,9 @@ export class LogSize {
       last = this.#newest;
     }
     if (last === undefined || last.last <= this.#unknownTo || last.bytes + bytes > SPAN_BYTES) {
-      this.#newest = { first: index, last: index, bytes, older: last };
+      this.#newest = { first: index, last: lastIndex, bytes, older: last };
     } else {
-      last.last = index;
+      last.last = lastIndex;
       last.bytes += bytes;
     }
     this.#bytes += bytes;

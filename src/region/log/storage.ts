@@ -30,6 +30,18 @@ const ENTRY_OVERHEAD_BYTES = 16;
 
 export const entrySizeBytes = (entry: Entry): number => entry.data.length + ENTRY_OVERHEAD_BYTES;
 
+/** @returns the bytes that it takes */
+export function putEntry(batch: WriteBatch, region: RegionId, entry: Entry): number {
+  const key = raftLogKey(region, logIndex(entry.index));
+  const stored = encodeEntry(entry);
+  batch.put(key, stored);
+  return key.length + stored.length;
+}
+
+export function putRaftState(batch: WriteBatch, region: RegionId, state: RaftLocalState): void {
+  batch.put(raftStateKey(region), encodeRaftLocalState(state));
+}
+
 /** Membership of a region as the Raft core sees it. */
 export function confStateOf(region: Region): ConfState {
   const voters: number[] = [];
@@ -223,10 +235,7 @@ export class ReplicaStorage implements LogStorage {
       });
       const newLast = entries[entries.length - 1] as Entry;
       for (const entry of entries) {
-        const key = raftLogKey(this.regionId, logIndex(entry.index));
-        const stored = encodeEntry(entry);
-        batch.put(key, stored);
-        this.logSize.append(entry.index, key.length + stored.length);
+        this.logSize.append(entry.index, putEntry(batch, this.regionId, entry));
       }
       for (let stale = newLast.index + 1; stale <= lastIndex; stale++) {
         batch.del(raftLogKey(this.regionId, logIndex(stale)));
@@ -253,7 +262,21 @@ export class ReplicaStorage implements LogStorage {
   }
 
   putRaftState(batch: WriteBatch): void {
-    batch.put(raftStateKey(this.regionId), encodeRaftLocalState(this.raftState));
+    putRaftState(batch, this.regionId, this.raftState);
+  }
+
+  /**
+   * A deputy has added entries of the present term.
+   * @param tail the end of the log, with all that is not durable yet
+   * @param bytes of the entries that are new here
+   */
+  noteAppended(raftState: RaftLocalState, tail: readonly Entry[], bytes: number): void {
+    if (raftState.lastIndex > this.raftState.lastIndex) {
+      this.logSize.append(this.raftState.lastIndex + 1, bytes, raftState.lastIndex);
+    }
+    this.raftState = raftState;
+    this.cache.clear();
+    this.cache.append(tail);
   }
 
   /** Replaces everything by an accepted snapshot; the caller deletes the old log entries. */

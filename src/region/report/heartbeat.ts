@@ -131,10 +131,13 @@ export function onReportTick(replica: Replica): void {
   }
 }
 
+/** On the monotonic clock. */
+export const reportOverdueAtMs = (replica: Replica): number =>
+  reportOf(replica).lastMs + OVERDUE_INTERVALS * replica.ctx.config.pdHeartbeatMs;
+
 /** A napper that is written while it waits for its turn to report loses that turn. */
 export function makeUpForReport(replica: Replica): void {
-  const { clock, config } = replica.ctx;
-  if (clock.monoMs() - reportOf(replica).lastMs >= OVERDUE_INTERVALS * config.pdHeartbeatMs) {
+  if (replica.ctx.clock.monoMs() >= reportOverdueAtMs(replica)) {
     askForReport(replica);
   }
 }

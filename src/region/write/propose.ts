@@ -15,10 +15,11 @@
  * The answer does not wait for the data to be on this disk: the entry is in the logs of a majority, and every replica comes to
  * the same outcome, after a crash once more. Only reads must take care: see `conflictIndex` of the applier.
  */
-import { withItem } from '../../base/short-list.ts';
-import { STAMPED_LEVEL, type WriteOp } from '../../codec/command.ts';
+import { NO_ITEMS, withItem } from '../../base/short-list.ts';
+import { type Stamp, STAMPED_LEVEL, type WriteCommand, type WriteOp } from '../../codec/command.ts';
 import { encodeRaftCommand } from '../../codec/raft-records.ts';
 import type { RegionError } from '../../codec/region-error.ts';
+import type { RegionEpoch } from '../../meta/region.ts';
 import { isBiased } from '../bias.ts';
 import type { EntryOutcome, OpResult, WriteOutcome, WriteRequest } from '../messages.ts';
 import {
@@ -137,21 +138,24 @@ export function addWrite(replica: Replica, request: WriteRequest, again: boolean
   }
 }
 
+/** @param all the results of all operations of their entry */
+function answerApplied(requests: readonly WriteRequest[], all: readonly OpResult[], firstTs: bigint): void {
+  let at = 0;
+  let commitTs = firstTs;
+  for (const request of requests) {
+    const results = requests.length === 1 ? all : all.slice(at, at + request.ops.length);
+    at += request.ops.length;
+    request.respond({ type: 'ok', results, commitTs });
+    commitTs += commitTs === 0n ? 0n : 1n;
+  }
+}
+
 /** Answers the requests of one write entry from the outcome of its entry. */
 export function answerWrites(replica: Replica, requests: readonly WriteRequest[], outcome: EntryOutcome): void {
   switch (outcome.type) {
-    case 'write-applied': {
-      let at = 0;
-      let commitTs = outcome.firstTs;
-      for (const request of requests) {
-        const results: readonly OpResult[] =
-          requests.length === 1 ? outcome.results : outcome.results.slice(at, at + request.ops.length);
-        at += request.ops.length;
-        request.respond({ type: 'ok', results, commitTs });
-        commitTs += commitTs === 0n ? 0n : 1n;
-      }
+    case 'write-applied':
+      answerApplied(requests, outcome.results, outcome.firstTs);
       return;
-    }
     case 'refused':
       answerAll(requests, { type: 'refused', error: outcome.error });
       return;
@@ -189,6 +193,23 @@ function answerAll(requests: readonly WriteRequest[], outcome: WriteOutcome): vo
   }
 }
 
+/** One entry for all of them. */
+export function commandOf(
+  requests: readonly WriteRequest[],
+  epoch: RegionEpoch,
+  stamp: Stamp | undefined,
+): WriteCommand {
+  let ops: readonly WriteOp[] = NO_ITEMS;
+  for (const request of requests) {
+    for (const op of request.ops) {
+      ops = withItem(ops, op);
+    }
+  }
+  return stamp === undefined
+    ? { type: 'write', epoch, ops }
+    : { type: 'write', epoch, ops, stamp: { nowMs: stamp.nowMs, requests: requests.map((r) => r.ops.length) } };
+}
+
 /** Proposes the writes collected in this round as one entry. */
 export function proposeBatch(replica: Replica): void {
   if (replica.writes.collected.length === 0) {
@@ -202,19 +223,7 @@ export function proposeBatch(replica: Replica): void {
     answerAll(requests, { type: 'refused', error: epochNotMatchOf(replica) });
     return;
   }
-  const ops: WriteOp[] = [];
-  for (const request of requests) {
-    for (const op of request.ops) {
-      ops.push(op);
-    }
-  }
-  const stamp = stampOf(replica);
-  const { epoch } = replica.region;
-  const data = encodeRaftCommand(
-    stamp === undefined
-      ? { type: 'write', epoch, ops }
-      : { type: 'write', epoch, ops, stamp: { nowMs: stamp.nowMs, requests: requests.map((r) => r.ops.length) } },
-  );
+  const data = encodeRaftCommand(commandOf(requests, replica.region.epoch, stampOf(replica)));
   const result = propose(replica, data, (outcome) => answerWrites(replica, requests, outcome), true);
   if (result.type !== 'proposed') {
     answerAll(requests, { type: 'refused', error: droppedError(replica, result) });

@@ -3,11 +3,11 @@
  * is stored as `crc32 (4 bytes, little-endian) ‖ payload`. The checksum covers the length of the key, the key and the
  * payload: a value that ends up under another key does not pass.
  */
-import { crc32 } from 'node:zlib';
 import type { RetryKind } from '../base/app-error.ts';
 import { toHex } from '../base/bytes.ts';
 import { MIB } from '../base/units.ts';
 import { CorruptionError } from '../env/engine.ts';
+import { crcOf } from './crc.ts';
 
 /** Bytes that {@link seal} puts in front of a value. */
 export const SEAL_BYTES = 4;
@@ -15,9 +15,7 @@ export const SEAL_BYTES = 4;
 const KEY_BYTES_IN_ERROR_MAX = 64;
 
 export function checksumOf(key: Uint8Array, payload: Uint8Array): number {
-  const keyCrc = crc32(key, key.length);
-  // zlib returns 0 instead of the running value for an empty buffer, depending on where it lies in memory.
-  return payload.length === 0 ? keyCrc : crc32(payload, keyCrc);
+  return crcOf(payload, crcOf(key, key.length));
 }
 
 /** A new buffer with the checksum in front of `value`. */
@@ -75,8 +73,14 @@ export function addSealed(batch: CopyingBatch, key: Uint8Array, value: Uint8Arra
   scratch.set(key, valueAt - key.length);
   scratch.set(value, valueAt);
   const both = new Uint8Array(scratchMemory, valueAt - key.length, key.length + value.length);
-  writeChecksum(scratch, valueAt - SEAL_BYTES, crc32(both, key.length));
+  writeChecksum(scratch, valueAt - SEAL_BYTES, crcOf(both, key.length));
   batch.put(ownKey, new Uint8Array(scratchMemory, valueAt - SEAL_BYTES, SEAL_BYTES + value.length));
+}
+
+/** Adds a value that has its seal. Native code would have memory outside the heap made for a small key. */
+export function addAsItIs(batch: CopyingBatch, key: Uint8Array, sealed: Uint8Array): void {
+  scratch.set(key);
+  batch.put(new Uint8Array(scratchMemory, 0, key.length), sealed);
 }
 
 /**

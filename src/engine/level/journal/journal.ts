@@ -11,14 +11,15 @@
  */
 import type { KeyRange } from '../../../base/key-range.ts';
 import { MIB } from '../../../base/units.ts';
-import { addSealed, type CopyingBatch } from '../../checksum.ts';
+import { addAsItIs, addSealed, type CopyingBatch } from '../../checksum.ts';
 import { isRaftKey } from '../../keyspace.ts';
 import type { DatabaseBatch, Exclusively } from '../numbered-writes.ts';
 import { numberInKey, ownKey, packList } from '../own-records.ts';
 import { readPart } from '../synced-file.ts';
 import { WriteMemory } from '../write-memory.ts';
 import { type Head, putHead } from './head.ts';
-import { keyOf, type Place, Places } from './places.ts';
+import type { Place } from './place-table.ts';
+import { keyOf, Places } from './places.ts';
 import { type Puts, recordBytes, writeRecord } from './record.ts';
 import { type Segment, Segments, withZerosAhead } from './segments.ts';
 
@@ -176,16 +177,15 @@ export class Journal {
   }
 
   async #retire(segment: Segment, next: Segment): Promise<void> {
-    const rest = this.#places.of(segment).reverse();
-    do {
+    const rest = this.#places.of(segment);
+    while (this.#first < next.first) {
       await this.#options.exclusively((batch) => {
-        moveStep(rest, batch);
-        if (rest.length === 0) {
+        if (!moveStep(rest, batch)) {
           this.#beginAt(batch, next.first);
         }
         return batch.commit();
       });
-    } while (rest.length > 0);
+    }
     // Not before the head has moved: until then whoever deletes one of them has to leave a note.
     this.#places.forget(segment);
     await this.#segments.retireOldest();
@@ -203,26 +203,28 @@ export class Journal {
 
 /**
  * Adds to the batch what still counts of the places that come next, with one read for all of them.
- * @param rest of one segment, the first one last
+ * @param rest of one segment
+ * @returns whether more may be left
  */
-function moveStep(rest: Place[], batch: CopyingBatch): void {
+function moveStep(rest: Iterator<Place, undefined>, batch: CopyingBatch): boolean {
   const step: Place[] = [];
-  for (let place = rest.at(-1); place !== undefined && step.length < STEP_KEYS; place = rest.at(-1)) {
-    if (place.offset - (step[0] ?? place).offset >= STEP_BYTES) {
-      break;
-    }
-    rest.pop();
-    if (place.length > 0) {
-      step.push(place);
-    }
+  let isFull = false;
+  for (let place = rest.next().value; place !== undefined; place = isFull ? undefined : rest.next().value) {
+    step.push(place);
+    isFull = step.length >= STEP_KEYS || place.offset - (step[0] as Place).offset >= STEP_BYTES;
   }
   const [first, last] = [step[0], step.at(-1)];
   if (first !== undefined && last !== undefined) {
-    const bytes = readPart(first.segment.file.descriptor, first.offset, last.offset + last.length - first.offset);
+    const { buffer, byteOffset } = readPart(
+      first.segment.file.descriptor,
+      first.offset,
+      last.offset + last.length - first.offset,
+    );
     for (const place of step) {
       const at = place.offset - first.offset;
       // With its seal: damage is found by whoever reads it.
-      batch.put(keyOf(place), bytes.subarray(at, at + place.length));
+      addAsItIs(batch, keyOf(place), new Uint8Array(buffer, byteOffset + at, place.length));
     }
   }
+  return isFull;
 }

@@ -11,6 +11,7 @@ import {
   regionLocalRange,
   regionLocalRoom,
 } from '../../keyspace.ts';
+import { type Place, PlaceTable } from './place-table.ts';
 import type { Item } from './record.ts';
 import type { Segment } from './segments.ts';
 
@@ -18,18 +19,22 @@ import type { Segment } from './segments.ts';
 const RAFT_STATE = -1;
 const ROOM: KeyRange = regionLocalRoom();
 
-export interface Place {
-  readonly region: RegionId;
-  readonly index: number;
-  readonly segment: Segment;
-  readonly offset: number;
-  /** 0 once the value does not count any more. */
-  length: number;
+/** So many entries in a row share a list. */
+const RUN_ENTRIES = 16;
+const NO_PLACES: readonly number[] = Array.from({ length: RUN_ENTRIES }, () => 0);
+
+/** Numbers of places; 0 for none. */
+interface Run {
+  readonly number: number;
+  readonly places: number[];
+  count: number;
 }
 
 interface OfRegion {
-  state: Place | undefined;
-  readonly entries: Map<number, Place>;
+  state: number;
+  readonly runs: Map<number, Run>;
+  /** Where the next entry is likely to go. */
+  newest: Run | undefined;
 }
 
 const indexOf = (key: Uint8Array): number => (isRaftLogKey(key) ? logIndexOfKey(key) : RAFT_STATE);
@@ -37,72 +42,97 @@ const indexOf = (key: Uint8Array): number => (isRaftLogKey(key) ? logIndexOfKey(
 export const keyOf = ({ region, index }: Place): Uint8Array =>
   index === RAFT_STATE ? raftStateKey(region) : raftLogKey(region, logIndex(index));
 
-const placeIn = (places: OfRegion | undefined, index: number): Place | undefined =>
-  index === RAFT_STATE ? places?.state : places?.entries.get(index);
+function runOf({ newest, runs }: OfRegion, index: number): Run | undefined {
+  const number = Math.floor(index / RUN_ENTRIES);
+  return newest?.number === number ? newest : runs.get(number);
+}
 
-const allOf = ({ state, entries }: OfRegion): Place[] => [...(state === undefined ? [] : [state]), ...entries.values()];
+const numberIn = (places: OfRegion, index: number): number =>
+  index === RAFT_STATE ? places.state : (runOf(places, index)?.places[index % RUN_ENTRIES] ?? 0);
+
+/** @param number 0 removes the place that is there */
+function setNumber(places: OfRegion, index: number, number: number): void {
+  if (index === RAFT_STATE) {
+    places.state = number;
+    return;
+  }
+  let run = runOf(places, index);
+  if (run === undefined) {
+    run = { number: Math.floor(index / RUN_ENTRIES), places: NO_PLACES.slice(), count: 0 };
+    places.runs.set(run.number, run);
+    places.newest = run;
+  }
+  const at = index % RUN_ENTRIES;
+  run.count += Number(number !== 0) - Number(run.places[at] !== 0);
+  run.places[at] = number;
+  if (run.count === 0) {
+    places.runs.delete(run.number);
+    places.newest = places.newest === run ? undefined : places.newest;
+  }
+}
 
 export class Places {
   readonly #regions = new Map<RegionId, OfRegion>();
-  /** In the order of their offsets, with those that do not count any more. */
-  readonly #segments = new Map<Segment, Place[]>();
-  #count = 0;
+  readonly #table = new PlaceTable();
 
   get count(): number {
-    return this.#count;
+    return this.#table.count;
   }
 
   get(key: Uint8Array): Place | undefined {
-    return placeIn(this.#regions.get(regionIdOfLocalKey(key)), indexOf(key));
+    const places = this.#regions.get(regionIdOfLocalKey(key));
+    return places && this.#table.at(numberIn(places, indexOf(key)));
   }
 
   /** @param items of a record that begins at `start` */
   add(segment: Segment, start: number, items: readonly Item[]): void {
-    const inSegment = this.#segments.get(segment) ?? [];
-    this.#segments.set(segment, inSegment);
     for (const { key, offset, length } of items) {
-      const place = { region: regionIdOfLocalKey(key), index: indexOf(key), segment, offset: start + offset, length };
-      let places = this.#regions.get(place.region);
+      const region = regionIdOfLocalKey(key);
+      const index = indexOf(key);
+      let places = this.#regions.get(region);
       if (places === undefined) {
-        places = { state: undefined, entries: new Map() };
-        this.#regions.set(place.region, places);
+        places = { state: 0, runs: new Map(), newest: undefined };
+        this.#regions.set(region, places);
       }
-      this.#uncount(placeIn(places, place.index));
-      if (place.index === RAFT_STATE) {
-        places.state = place;
-      } else {
-        places.entries.set(place.index, place);
+      const before = numberIn(places, index);
+      if (before !== 0) {
+        this.#table.strike(before);
       }
-      inSegment.push(place);
-      segment.liveBytes += length;
-      this.#count++;
+      setNumber(places, index, this.#table.add(segment, region, index, start + offset, length));
     }
   }
 
+  /** @param place as it is now */
   delete(place: Place | undefined): void {
-    const places = place !== undefined && place.length > 0 ? this.#regions.get(place.region) : undefined;
+    const places = place && this.#regions.get(place.region);
     if (place === undefined || places === undefined) {
       return;
     }
-    this.#uncount(place);
-    if (place.index === RAFT_STATE) {
-      places.state = undefined;
-    } else {
-      places.entries.delete(place.index);
-    }
-    if (places.state === undefined && places.entries.size === 0) {
+    this.#table.strike(place.number);
+    setNumber(places, place.index, 0);
+    if (places.state === 0 && places.runs.size === 0) {
       this.#regions.delete(place.region);
     }
   }
 
-  /** Those that count, in the order of their offsets. */
-  of(segment: Segment): Place[] {
-    return (this.#segments.get(segment) ?? []).filter(({ length }) => length > 0);
+  /** Those that count when they are reached, in the order of their offsets. */
+  *of(segment: Segment): Generator<Place, undefined> {
+    const { from, to } = this.#table.numbersOf(segment);
+    for (let number = from; number < to; number++) {
+      const place = this.#table.at(number);
+      if (place !== undefined) {
+        yield place;
+      }
+    }
+    return undefined;
   }
 
+  /** @param segment the oldest */
   forget(segment: Segment): void {
-    this.#segments.get(segment)?.forEach((place) => this.delete(place));
-    this.#segments.delete(segment);
+    for (const place of this.of(segment)) {
+      this.delete(place);
+    }
+    this.#table.drop(segment);
   }
 
   /** In ascending order. Slow, because logs are walked only at a start, when the journal is empty. */
@@ -112,16 +142,10 @@ export class Places {
     }
     return [...this.#regions]
       .filter(([region]) => rangesOverlap(range, regionLocalRange(region)))
-      .flatMap(([, places]) => allOf(places).map(keyOf))
+      .flatMap(([, { state, runs }]) => [state, ...[...runs.values()].flatMap(({ places }) => places)])
+      .flatMap((number) => this.#table.at(number) ?? [])
+      .map(keyOf)
       .filter((key) => rangeContains(range, key))
       .sort(compareBytes);
-  }
-
-  #uncount(place: Place | undefined): void {
-    if (place !== undefined) {
-      place.segment.liveBytes -= place.length;
-      place.length = 0;
-      this.#count--;
-    }
   }
 }

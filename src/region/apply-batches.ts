@@ -64,6 +64,8 @@ export class ApplyBatches {
   /** Made when it is needed: most regions rest. */
   #pending: Pending | undefined;
   #number = 0;
+  /** Of the newest batch whose end was reported. */
+  #reported = 0;
   #isGivenUp = false;
 
   constructor(ctx: StoreContext, regionId: RegionId) {
@@ -167,9 +169,10 @@ export class ApplyBatches {
     batch.put(applyStateKey(this.#regionId), encodeApplyState(applyState));
   }
 
-  /** Of plain writes that are not known to be durable, oldest first. */
-  get unwritten(): readonly WriteBuffer[] {
-    return this.#flights.map(({ pending }) => pending.writes);
+  /** Of plain writes that are not durable, oldest first. Undefined while the news that some are is on its way. */
+  get unwritten(): readonly WriteBuffer[] | undefined {
+    const isNewsDue = (this.#flights[0]?.number ?? Infinity) <= this.#reported;
+    return isNewsDue ? undefined : this.#flights.map(({ pending }) => pending.writes);
   }
 
   /** Somebody else writes those: they neither leave from here any more, nor are they reported. */
@@ -204,6 +207,7 @@ export class ApplyBatches {
   }
 
   #report(batchNumber: number): void {
+    this.#reported = batchNumber;
     this.#ctx.router.toApply(this.#regionId, { type: 'batch-written', batchNumber });
   }
 

@@ -174,9 +174,8 @@ export class ApplyFsm {
 
   /** The same for a deputy, which also sees to plain writes that are not durable yet. */
   get legacy(): Legacy | undefined {
-    return this.#isOnlyWriting
-      ? { rest: this.#registration, applyState: this.#applyState, unwritten: this.#batches.unwritten }
-      : undefined;
+    const unwritten = this.#isOnlyWriting ? this.#batches.unwritten : undefined;
+    return unwritten && { rest: this.#registration, applyState: this.#applyState, unwritten };
   }
 
   get #registration(): ApplyRegistration {

@@ -85,7 +85,7 @@ export const DEFAULT_RAFTSTORE_CONFIG: RaftstoreConfig = Object.freeze({
   electionTicks: 10,
   leaderLeaseMs: 800,
   hibernateFromRegions: 64,
-  deputyFromRegions: 4,
+  deputyFromRegions: 1,
   entrySizeMaxBytes: 8 * MIB,
   proposalBatchOpsMax: 1024,
   proposalBatchBytesMax: 1 * MIB,

@@ -194,6 +194,10 @@ describe('regions that nap behind a write', () => {
     { ...SLEEPY, isExact: true },
     async (s) => {
       await napping(s);
+      await s.cluster.until('all have the last write', () => {
+        const { node } = s.cluster.store(1).inspect().replicas.values().next().value!.fsm.replica;
+        return node.matchedByAll === node.lastIndex;
+      });
       const sent = s.capture(({ from, to, body }) => (from.storeId === 2 || to.storeId === 2) && body.type !== 'pulse');
       for (let i = 0; i < 3; i++) {
         await s.put('c', String(i));

@@ -27,6 +27,7 @@ import type { StoreContext } from '../context.ts';
 import { roomToGrow } from '../hibernation/sleep.ts';
 import { type Hibernation, hibernationOf } from '../hibernation/state.ts';
 import { putEntry, putRaftState } from '../log/storage.ts';
+import type { ReadRequest } from '../messages.ts';
 import type { QueuedProposal } from '../proposal-queue.ts';
 import type { Replica } from '../replica.ts';
 import { reportOverdueAtMs } from '../report/heartbeat.ts';
@@ -91,6 +92,8 @@ export class Deputy {
   readonly untilMs: number;
   /** Followers may have shown all that is committed. */
   readonly sharesReads: boolean;
+  /** Allowed by the lease; each waits until its index is applied. */
+  reads: readonly { readonly request: ReadRequest; readonly index: number }[] = NO_ITEMS;
   sentCommit = 0;
   /** What all are to have within a heartbeat, and the monotonic time from which that counts. */
   awaited = 0;

@@ -13,6 +13,7 @@ import { WriteBuffer } from '../write/buffer.ts';
 import { executeWrite } from '../write/execute.ts';
 import { checkOpsInRegion } from '../write/operations.ts';
 import type { Deputy, Slip } from './deputy.ts';
+import { serveReads } from './reads.ts';
 
 /** It reads nothing, so it need not see what is on its way to the disk. */
 export const isBlind = (op: WriteOp): boolean => op.type === 'put' || op.type === 'delete';
@@ -100,5 +101,6 @@ function onWritten(deputy: Deputy): void {
     deputy.keysDeleted += writes.deletes;
     deputy.bytesWritten += writes.bytes;
     writeSoon(deputy);
+    serveReads(deputy);
   }
 }

@@ -3,6 +3,7 @@ import { NO_ITEMS, withItem } from '../../base/short-list.ts';
 import { STAMPED_LEVEL } from '../../codec/command.ts';
 import type { Legacy } from '../apply-fsm.ts';
 import { isOwnMaster } from '../maintenance/gate.ts';
+import { serveOnceApplied } from '../read/read.ts';
 import type { Replica } from '../replica.ts';
 import { countBytesRead, countKeysRead, countWritten } from '../report/heartbeat.ts';
 import { WriteBuffer } from '../write/buffer.ts';
@@ -128,6 +129,9 @@ export function dismiss(deputy: Deputy): void {
     if (proposal !== undefined) {
       replica.proposals.add(proposal);
     }
+  }
+  for (const { request, index } of deputy.reads) {
+    serveOnceApplied(replica, request, index);
   }
   for (const { id } of deputy.others) {
     replica.contacts.noteHeard(id, Math.max(deputy.awaitedFromMs, replica.contacts.heardMs(id) ?? 0));

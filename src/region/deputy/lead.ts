@@ -1,5 +1,4 @@
-/** The deputy of a leader: proposes blind writes, counts acknowledgements, and answers reads under the lease. */
-import { rangeContains } from '../../base/key-range.ts';
+/** The deputy of a leader: proposes blind writes and counts acknowledgements. */
 import { NO_ITEMS, withItem } from '../../base/short-list.ts';
 import type { Stamp } from '../../codec/command.ts';
 import type { PeerMessage } from '../../codec/peer-message.ts';
@@ -14,6 +13,7 @@ import { checkOpsInRegion, opBytes } from '../write/operations.ts';
 import { answerWrites, commandOf } from '../write/propose.ts';
 import type { Deputy, Other } from './deputy.ts';
 import { executeCommitted, isBlind } from './effects.ts';
+import { addRead, takesRead } from './reads.ts';
 import { roomOf } from './room.ts';
 
 /** The clocks, read once before the deputies of a round send anything. */
@@ -37,26 +37,6 @@ function takesWrite(deputy: Deputy, { header, ops }: WriteRequest, now: Moment):
     }
   }
   return isAddressed(deputy, header, now) && ops.length > 0 && checkOpsInRegion(ops, deputy.region) === undefined;
-}
-
-/** Only if the engine shows all that the reader has to see. */
-function takesRead(deputy: Deputy, request: ReadRequest, now: Moment): boolean {
-  const { region, flying, waiting } = deputy;
-  const { keys, isPointRead, isHistory, isPatient } = request;
-  const isShown =
-    deputy.committed === deputy.durable.appliedIndex ||
-    (isPointRead === true &&
-      !deputy.sharesReads &&
-      flying?.writes.touches(keys) !== true &&
-      waiting?.writes.touches(keys) !== true);
-  return (
-    isShown &&
-    deputy.lease.isValid(now.leaseMs) &&
-    isHistory !== true &&
-    isPatient !== true &&
-    isAddressed(deputy, request.header, now) &&
-    keys.every((key) => rangeContains(region.range, key))
-  );
 }
 
 function otherOf({ others }: Deputy, id: number): Other | undefined {
@@ -97,7 +77,11 @@ export function leaderTakes(deputy: Deputy, mail: readonly ReplicaMsg[], now: Mo
       }
     } else if (
       !(msg.type === 'peer-message' && takesAcknowledgement(deputy, msg.message)) &&
-      !(msg.type === 'read' && takesRead(deputy, msg.request, now)) &&
+      !(
+        msg.type === 'read' &&
+        isAddressed(deputy, msg.request.header, now) &&
+        takesRead(deputy, msg.request, now.leaseMs)
+      ) &&
       msg.type !== 'persisted'
     ) {
       return false;
@@ -113,7 +97,7 @@ export function leaderTakes(deputy: Deputy, mail: readonly ReplicaMsg[], now: Mo
   );
 }
 
-/** Handles mail that it takes. Reads come first: they were taken for the state as it was. */
+/** Handles mail that it takes. Reads come before acknowledgements: they were taken for the commit index as it was. */
 export function lead(deputy: Deputy, mail: readonly ReplicaMsg[], now: Moment, batch: WriteBatch): void {
   let requests: readonly WriteRequest[] = NO_ITEMS;
   let reads: readonly ReadRequest[] = NO_ITEMS;
@@ -128,7 +112,11 @@ export function lead(deputy: Deputy, mail: readonly ReplicaMsg[], now: Moment, b
     propose(deputy, requests, now, batch);
   }
   for (const request of reads) {
-    answerRead(deputy, request);
+    if (deputy.isOver) {
+      deputy.ctx.router.toReplica(deputy.regionId, { type: 'read', request });
+    } else {
+      addRead(deputy, request);
+    }
   }
   // A reader may have called the replica; to that one the acknowledgements are lost messages.
   if (requests.length + reads.length < mail.length && !deputy.isOver) {
@@ -146,15 +134,6 @@ function hear(deputy: Deputy, mail: readonly ReplicaMsg[]): void {
       other.applied = Math.max(other.applied, reportedCommit);
     }
   }
-}
-
-function answerRead(deputy: Deputy, request: ReadRequest): void {
-  deputy.ctx.failpoints.hit('lease::before-serve', deputy.regionId);
-  deputy.keysRead += request.keys.length;
-  for (const key of request.keys) {
-    deputy.load?.noteKey(key, request.scanEnd);
-  }
-  request.respond({ type: 'ok', region: deputy.region });
 }
 
 function propose(deputy: Deputy, requests: readonly WriteRequest[], now: Moment, batch: WriteBatch): void {
@@ -183,13 +162,13 @@ function propose(deputy: Deputy, requests: readonly WriteRequest[], now: Moment,
 }
 
 function hasMajority({ others, stored }: Deputy, index: number): boolean {
-  let surplus = 1;
+  let surplus = stored >= index ? 1 : -1;
   for (const { votes, match } of others) {
     if (votes) {
       surplus += match >= index ? 1 : -1;
     }
   }
-  return stored >= index && surplus > 0;
+  return surplus > 0;
 }
 
 /** After news from a disk or a follower. All entries of a deputy are of its term, so counting commits them. */

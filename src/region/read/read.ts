@@ -108,15 +108,7 @@ export function addRead(replica: Replica, request: ReadRequest, again: boolean):
     const waitFor = isShared ? Math.max(answered, replica.node.committed) : answered;
     if (waitFor > replica.appliedIndex) {
       // What must be seen was answered or may have been shown already; the engine shows it in a moment.
-      reads.pending = withItem(reads.pending, {
-        question: reads.nextId++,
-        term: replica.node.term,
-        sentAtMs: leaseNowMs,
-        requests: [request],
-        index: waitFor,
-        askedAtMs: nowMs,
-      });
-      replica.ctx.flushWrites();
+      serveOnceApplied(replica, request, waitFor);
       return;
     }
     noteRead(replica, request);
@@ -130,6 +122,21 @@ export function addRead(replica: Replica, request: ReadRequest, again: boolean):
     return;
   }
   reads.fresh = withItem(reads.fresh, request);
+}
+
+/** For a read that the lease has allowed. */
+export function serveOnceApplied(replica: Replica, request: ReadRequest, index: number): void {
+  const { ctx, node } = replica;
+  const reads = readsOf(replica);
+  reads.pending = withItem(reads.pending, {
+    question: reads.nextId++,
+    term: node.term,
+    sentAtMs: ctx.leaseClock.nowMs(),
+    requests: [request],
+    index,
+    askedAtMs: ctx.clock.monoMs(),
+  });
+  ctx.flushWrites();
 }
 
 /** Renews the lease in the background before it runs out, so that a steady stream of reads never waits. */

@@ -2,10 +2,14 @@
  * Writes are buffered on top of the engine until the apply batch is handed over, so that later operations of the same batch
  * read them, and those of later batches while it is on its way to the disk.
  */
+import { equalBytes } from '../../base/bytes.ts';
 import { type KeyRange, rangeContains } from '../../base/key-range.ts';
 import { KeyMap } from '../../base/key-map.ts';
 import { dataKey } from '../../engine/keyspace.ts';
 import type { Engine, WriteBatch } from '../../env/engine.ts';
+
+/** Up to here looking at all keys takes less than to sort them. */
+const COMPARISONS_MAX = 16;
 
 /** What operations are executed on. */
 export interface WriteTarget {
@@ -99,6 +103,9 @@ export class WriteBuffer implements WriteTarget {
 
   /** Whether the buffer writes one of the keys. */
   touches(keys: readonly Uint8Array[]): boolean {
+    if (keys.length * this.#keys.length <= COMPARISONS_MAX) {
+      return keys.some((key) => this.#keys.some((written) => equalBytes(key, written)));
+    }
     const index = this.#index();
     return keys.some((key) => index.has(key));
   }

@@ -6,7 +6,7 @@
  *   npm run bench -- --pd 127.0.0.1:2379               a running cluster instead of one of its own
  *   npm run bench -- compare before.json after.json
  *
- * Each round starts all clusters anew, one after the other, with three members and empty data directories.
+ * Each round starts all clusters anew, with three members and empty data directories, and measures them in turns.
  */
 import { mkdirSync, statfsSync } from 'node:fs';
 import { join, resolve } from 'node:path';
@@ -24,15 +24,16 @@ import {
   ratiosWithin,
 } from '../src/cli/bench/report.ts';
 import { CELL_SHAPE, formatUs, ratioShape } from '../src/cli/bench/shapes.ts';
-import { type Plan, type SuiteEvents, commitOf, machineInfo, measureRound } from '../src/cli/bench/suite.ts';
-import type { RunResult } from '../src/cli/bench/driver.ts';
+import { type Plan, commitOf, machineInfo } from '../src/cli/bench/suite.ts';
+import type { OnError, RunResult } from '../src/cli/bench/driver.ts';
 import { DataSet } from '../src/cli/bench/workload.ts';
 import { formatTable } from '../src/cli/output/table.ts';
 import { formatCount } from '../src/cli/text-form.ts';
 import { BRAID, findPeers, peersFlag, runningBraid } from './contenders.ts';
 import { goalsOf } from './goals.ts';
 import { regionsFlag } from './regions.ts';
-import { endAtUsage, interruption, scratchDirectory } from './scratch.ts';
+import { endAtUsage, interruption } from './scratch.ts';
+import { measureInTurns, sideBySide } from './turns.ts';
 
 const ROUNDS_DEFAULT = 3;
 const root: string = fileURLToPath(new URL('..', import.meta.url));
@@ -51,14 +52,13 @@ const note = (text: string): void => {
   process.stderr.write(`${text}\n`);
 };
 
-const EVENTS: SuiteEvents = {
-  onStart: note,
-  onResult: (result: RunResult) =>
-    note(
-      `  ${formatCount(result.perSecond)} ops/s, p50 ${formatUs(result.latency.p50Us)} ms, p99 ${formatUs(result.latency.p99Us)} ms, client CPU ${Math.round(result.clientCpu * 100)}%`,
-    ),
-  onError: (code, error) => note(`  first ${code}: ${error instanceof Error ? error.message : String(error)}`),
-};
+const noteResult = ({ target, perSecond, latency, clientCpu }: RunResult): void =>
+  note(
+    `  ${target}: ${formatCount(perSecond)} ops/s, p50 ${formatUs(latency.p50Us)} ms, p99 ${formatUs(latency.p99Us)} ms, client CPU ${Math.round(clientCpu * 100)}%`,
+  );
+
+const onError: OnError = (code, error) =>
+  note(`  first ${code}: ${error instanceof Error ? error.message : String(error)}`);
 
 /** A cluster of somebody else is left without the benchmark's keys. */
 async function clean(pd: string): Promise<void> {
@@ -91,19 +91,21 @@ async function measure(plan: Plan, flags: RunFlags, signal: AbortSignal): Promis
   const startedAt = new Date().toISOString();
   const runs: RunResult[] = [];
   for (let round = 1; round <= plan.rounds; round++) {
-    for (const contender of [braid, ...peers]) {
-      const workloads = plan.workloads.filter((name) => contender.workloads.includes(name));
-      if (workloads.length === 0) {
-        continue;
+    const contenders = [braid, ...peers].filter(({ workloads }) => plan.workloads.some((w) => workloads.includes(w)));
+    note(`round ${round} of ${plan.rounds}: writing ${plan.data.keys} keys of ${plan.data.valueBytes} bytes`);
+    const entrants = contenders.map((contender) => ({ contender, setup }));
+    await sideBySide(entrants, flags.dir, signal, async (targets) => {
+      for (const workload of plan.workloads) {
+        const able = targets.filter((_, i) => contenders[i]?.workloads.includes(workload) === true);
+        for (const clients of plan.clients) {
+          note(`round ${round} of ${plan.rounds}: ${workload}, ${clients} clients`);
+          const subjects = able.map((target) => ({ target, data: setup.data, workload, clients, round }));
+          const results = await measureInTurns(subjects, plan, signal, onError);
+          results.forEach(noteResult);
+          runs.push(...results);
+        }
       }
-      using directory = scratchDirectory(flags.dir);
-      const target = await contender.open(directory.path, setup);
-      try {
-        runs.push(...(await measureRound(target, { ...plan, workloads }, round, signal, EVENTS)));
-      } finally {
-        await target.close();
-      }
-    }
+    });
   }
   if (flags.pd !== undefined) {
     await clean(flags.pd);

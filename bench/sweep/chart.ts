@@ -9,10 +9,16 @@ export interface Bar {
   readonly errors: number;
 }
 
-const COLOURS: Readonly<Record<string, string>> = { braid: '#0072b2', etcd: '#e69f00', nats: '#009e73', bare: '#999' };
+const COLOURS: Readonly<Record<string, string>> = {
+  braid: '#0072b2',
+  'braid, one region': '#56b4e9',
+  etcd: '#e69f00',
+  nats: '#009e73',
+  bare: '#999',
+};
 const COLUMN_WIDTH = 440;
 const LABEL_WIDTH = 84;
-const BAR_WIDTH_MAX = 250;
+const BAR_WIDTH_MAX = 220;
 const LINE = 14;
 const GAP = 8;
 

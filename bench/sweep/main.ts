@@ -4,12 +4,12 @@ import { availableParallelism } from 'node:os';
 import { Argument, Command } from 'commander';
 import { formatBytes, KIB, MIB } from '../../src/base/units.ts';
 import { BENCH_PREFIX } from '../../src/cli/bench/command.ts';
-import { runWorkload } from '../../src/cli/bench/driver.ts';
-import { DataSet, preload, type WorkloadName } from '../../src/cli/bench/workload.ts';
+import { type BenchTarget, DataSet, type WorkloadName } from '../../src/cli/bench/workload.ts';
 import { duration } from '../../src/cli/common-options.ts';
 import { formatCount } from '../../src/cli/text-form.ts';
 import { BRAID, type Contender, findPeers, peersFlag } from '../contenders.ts';
-import { interruption, scratchDirectory } from '../scratch.ts';
+import { interruption } from '../scratch.ts';
+import { measureInTurns, sideBySide } from '../turns.ts';
 import { type Bar, sweepChart } from './chart.ts';
 import { type Mix, MIXES, mixOperation } from './ycsb.ts';
 
@@ -37,7 +37,7 @@ const DIMENSIONS: Readonly<Record<string, readonly (readonly Point[])[]>> = {
   values: [16, KIB, 4 * KIB, 16 * KIB, 64 * KIB].map((valueBytes) => [{ label: formatBytes(valueBytes), valueBytes }]),
   ycsb: [MIXES.map((mix) => ({ label: mix, mix }))],
   regions: [
-    ...[1, 50, 1300, 10_000].map((regions) => [{ label: formatCount(regions), regions }]),
+    ...[50, 1300, 10_000].map((regions) => [{ label: formatCount(regions), regions }]),
     [{ label: '50 of 10,000', regions: 50, idle: 9950 }],
   ],
   replicas: [3, 5].map((replicas) => [{ label: String(replicas), replicas }]),
@@ -50,45 +50,51 @@ const DATA_BYTES_MAX: number = 64 * MIB;
 
 const workloadOf = ({ mix }: Point): WorkloadName => (mix === undefined ? 'put' : mix === 'E' ? 'scan' : 'mixed');
 
-const takesPart = (contender: Contender, point: Point): boolean =>
-  contender.workloads.includes(workloadOf(point)) && (point.regions === undefined || contender === BRAID);
+/** Regions are braid's alone: its peers, and braid with one region, are measured beside them as they are. */
+const ONE_REGION = 'braid, one region';
 
-async function* measure(
-  contender: Contender,
+async function measure(
+  contenders: readonly Contender[],
   points: readonly Point[],
   flags: SweepFlags,
   signal: AbortSignal,
-): AsyncGenerator<Omit<Bar, 'dimension'>> {
-  if (points[0] === undefined) {
-    return;
-  }
-  const { valueBytes = 256, regions = 1, idle = 0, replicas = 3 } = points[0];
+): Promise<Omit<Bar, 'dimension'>[]> {
+  const { valueBytes = 256, regions, idle = 0, replicas = 3 } = points[0] as Point;
   const keys = Math.min(KEYS_MAX, DATA_BYTES_MAX / valueBytes);
   const data = new DataSet({ keys, valueBytes, scanLimit: 50, keyPrefix: BENCH_PREFIX, seed: 1 });
   // A region that is split for its load is not one region any more.
-  const storeSettings = points[0].regions === undefined ? [] : ['raftstore.load-split-qps=0'];
-  using directory = scratchDirectory();
-  const target = await contender.open(directory.path, { data, regions, idle, replicas, storeSettings });
-  try {
-    await preload(target, data, signal);
+  const storeSettings = regions === undefined ? [] : ['raftstore.load-split-qps=0'];
+  const setup = { data, regions: regions ?? 1, idle, replicas, storeSettings };
+  const entrants = contenders
+    .filter(({ workloads }) => points.some((point) => workloads.includes(workloadOf(point))))
+    .filter(({ info }) => regions === undefined || info.name !== 'bare')
+    .map((contender) => ({ contender, setup, name: contender.info.name }));
+  if (regions !== undefined) {
+    entrants.push({ contender: BRAID, setup: { ...setup, regions: 1, idle: 0 }, name: ONE_REGION });
+  }
+  const times = { warmupMs: flags.warmup * (regions === undefined ? 1 : REGIONS_WARMUPS), durationMs: flags.duration };
+  return sideBySide(entrants, undefined, signal, async (targets) => {
+    const bars: Omit<Bar, 'dimension'>[] = [];
     for (const point of points) {
       const { label, mix, clients = 256 } = point;
-      const operation = mix === undefined ? undefined : mixOperation(mix, target, data);
-      const settings = {
-        workload: workloadOf(point),
-        operation,
-        clients,
-        warmupMs: flags.warmup * (point.regions === undefined ? 1 : REGIONS_WARMUPS),
-        durationMs: flags.duration,
-      };
-      const { perSecond, errors } = await runWorkload(target, data, settings, 1, signal, (code, error) => {
+      const workload = workloadOf(point);
+      const subjects = entrants.flatMap(({ contender, name }, i) => {
+        const target = targets[i] as BenchTarget;
+        const operation = mix === undefined ? undefined : mixOperation(mix, target, data);
+        return contender.workloads.includes(workload)
+          ? [{ name, target, data, workload, operation, clients, round: 1 }]
+          : [];
+      });
+      const results = await measureInTurns(subjects, times, signal, (code, error) => {
         process.stderr.write(`first ${code}: ${String(error)}\n`);
       });
-      yield { value: label, target: target.name, perSecond, errors: Object.values(errors).reduce((a, b) => a + b, 0) };
+      for (const [i, { perSecond, errors }] of results.entries()) {
+        const failed = Object.values(errors).reduce((a, b) => a + b, 0);
+        bars.push({ value: label, target: subjects[i]?.name ?? '', perSecond, errors: failed });
+      }
     }
-  } finally {
-    await target.close();
-  }
+    return bars;
+  });
 }
 
 async function sweep(named: readonly string[], flags: SweepFlags): Promise<void> {
@@ -99,15 +105,12 @@ async function sweep(named: readonly string[], flags: SweepFlags): Promise<void>
   const bars: Bar[] = [];
   for (const dimension of named.length === 0 ? Object.keys(DIMENSIONS) : named) {
     for (const points of DIMENSIONS[dimension] ?? []) {
-      for (const contender of contenders) {
-        const own = points.filter((point) => takesPart(contender, point));
-        for await (const bar of measure(contender, own, flags, signal)) {
-          process.stdout.write(`${dimension} ${bar.value}: ${bar.target} ${formatCount(bar.perSecond)}/s\n`);
-          bars.push({ dimension, ...bar });
-          // An interrupted sweep leaves what it has.
-          writeFileSync(flags.out, sweepChart(caption, bars));
-        }
+      for (const bar of await measure(contenders, points, flags, signal)) {
+        process.stdout.write(`${dimension} ${bar.value}: ${bar.target} ${formatCount(bar.perSecond)}/s\n`);
+        bars.push({ dimension, ...bar });
       }
+      // An interrupted sweep leaves what it has.
+      writeFileSync(flags.out, sweepChart(caption, bars));
     }
   }
   process.exitCode = bars.some(({ errors }) => errors > 0) ? 2 : 0;

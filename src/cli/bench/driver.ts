@@ -54,6 +54,107 @@ export interface RunResult {
 /** The first message per error code is kept for the user. */
 export type OnError = (code: string, error: unknown) => void;
 
+/** What is measured, in one piece or in several turns. */
+export interface Subject extends Pick<RunSettings, 'workload' | 'operation' | 'clients'> {
+  readonly target: BenchTarget;
+  readonly data: DataSet;
+  readonly round: number;
+}
+
+export class Measurement {
+  readonly #subject: Subject;
+  readonly #onError: OnError;
+  readonly #operation: Operation;
+  readonly #randoms: readonly (() => number)[];
+  readonly #histogram = new Histogram();
+  readonly #errors = new Map<string, number>();
+  /** Operations in each whole second. */
+  readonly #seconds: number[] = [];
+  #durationMs = 0;
+  #cpuMs = 0;
+  #passedMs = 0;
+
+  constructor(subject: Subject, onError: OnError) {
+    const { target, data, workload, operation, clients, round } = subject;
+    this.#subject = subject;
+    this.#onError = onError;
+    this.#operation = operation ?? operationOf(workload, target, data);
+    this.#randoms = Array.from({ length: clients }, (_, i) =>
+      seededRandom(data.settings.seed + 7919 * (i + 1) + 104_729 * round),
+    );
+  }
+
+  async turn(warmupMs: number, durationMs: number, signal: AbortSignal): Promise<void> {
+    const countFromMs = performance.now() + warmupMs;
+    const endMs = countFromMs + durationMs;
+    const perSecond = new Array<number>(Math.ceil(durationMs / 1000)).fill(0);
+    let cpuAtStart: NodeJS.CpuUsage | undefined;
+
+    const client = async (random: () => number): Promise<void> => {
+      for (let beganMs = performance.now(); beganMs < endMs && !signal.aborted; beganMs = performance.now()) {
+        const isCounted = beganMs >= countFromMs;
+        if (isCounted) {
+          cpuAtStart ??= process.cpuUsage();
+        }
+        try {
+          await this.#operation(random);
+          const doneMs = performance.now();
+          if (isCounted && doneMs < endMs) {
+            this.#histogram.record((doneMs - beganMs) * 1000);
+            const second = Math.floor((doneMs - countFromMs) / 1000);
+            perSecond[second] = (perSecond[second] as number) + 1;
+          }
+        } catch (error) {
+          this.#noteError(error, isCounted);
+          // An operation that fails at once must not keep the event loop from everything else.
+          await new Promise((resolve) => {
+            setImmediate(resolve);
+          });
+        }
+      }
+    };
+    await Promise.all(this.#randoms.map(client));
+    signal.throwIfAborted();
+
+    this.#durationMs += durationMs;
+    perSecond.slice(0, Math.floor(durationMs / 1000)).forEach((count) => this.#seconds.push(count));
+    if (cpuAtStart !== undefined) {
+      const { user, system } = process.cpuUsage(cpuAtStart);
+      this.#cpuMs += (user + system) / 1000;
+      this.#passedMs += performance.now() - countFromMs;
+    }
+  }
+
+  get result(): RunResult {
+    const { target, workload, clients, round } = this.#subject;
+    const seconds = this.#durationMs / 1000;
+    const operations = this.#histogram.count;
+    const whole = this.#seconds.length === 0 ? [operations / seconds] : this.#seconds;
+    return {
+      target: target.name,
+      workload,
+      clients,
+      round,
+      operations,
+      errors: Object.fromEntries([...this.#errors].filter(([, n]) => n > 0)),
+      seconds,
+      perSecond: operations / seconds,
+      perSecondMin: Math.min(...whole),
+      perSecondMax: Math.max(...whole),
+      latency: summarize(this.#histogram),
+      clientCpu: this.#passedMs === 0 ? 0 : this.#cpuMs / this.#passedMs,
+    };
+  }
+
+  #noteError(error: unknown, isCounted: boolean): void {
+    const code = errorCode(error);
+    if (!this.#errors.has(code)) {
+      this.#onError(code, error);
+    }
+    this.#errors.set(code, (this.#errors.get(code) ?? 0) + Number(isCounted));
+  }
+}
+
 export async function runWorkload(
   target: BenchTarget,
   data: DataSet,
@@ -62,71 +163,9 @@ export async function runWorkload(
   signal: AbortSignal,
   onError: OnError,
 ): Promise<RunResult> {
-  const operation = settings.operation ?? operationOf(settings.workload, target, data);
-  const histogram = new Histogram();
-  const errors = new Map<string, number>();
-  const startMs = performance.now();
-  const countFromMs = startMs + settings.warmupMs;
-  const endMs = countFromMs + settings.durationMs;
-  const perSecond = new Array<number>(Math.ceil(settings.durationMs / 1000)).fill(0);
-  let cpuAtStart: NodeJS.CpuUsage | undefined;
-
-  const client = async (index: number): Promise<void> => {
-    const random = seededRandom(data.settings.seed + 7919 * (index + 1) + 104_729 * round);
-    for (;;) {
-      const beganMs = performance.now();
-      if (beganMs >= endMs || signal.aborted) {
-        return;
-      }
-      const isCounted = beganMs >= countFromMs;
-      if (isCounted) {
-        cpuAtStart ??= process.cpuUsage();
-      }
-      try {
-        await operation(random);
-        const doneMs = performance.now();
-        if (isCounted && doneMs < endMs) {
-          histogram.record((doneMs - beganMs) * 1000);
-          const second = Math.floor((doneMs - countFromMs) / 1000);
-          perSecond[second] = (perSecond[second] as number) + 1;
-        }
-      } catch (error) {
-        const code = errorCode(error);
-        if (!errors.has(code)) {
-          onError(code, error);
-        }
-        if (isCounted) {
-          errors.set(code, (errors.get(code) ?? 0) + 1);
-        } else {
-          errors.set(code, errors.get(code) ?? 0);
-        }
-        // An operation that fails at once must not keep the event loop from everything else.
-        await new Promise((resolve) => {
-          setImmediate(resolve);
-        });
-      }
-    }
-  };
-  await Promise.all(Array.from({ length: settings.clients }, (_, i) => client(i)));
-  signal.throwIfAborted();
-
-  const seconds = settings.durationMs / 1000;
-  const cpu = process.cpuUsage(cpuAtStart);
-  const whole = perSecond.slice(0, Math.floor(seconds));
-  return {
-    target: target.name,
-    workload: settings.workload,
-    clients: settings.clients,
-    round,
-    operations: histogram.count,
-    errors: Object.fromEntries([...errors].filter(([, n]) => n > 0)),
-    seconds,
-    perSecond: histogram.count / seconds,
-    perSecondMin: whole.length === 0 ? histogram.count / seconds : Math.min(...whole),
-    perSecondMax: whole.length === 0 ? histogram.count / seconds : Math.max(...whole),
-    latency: summarize(histogram),
-    clientCpu: cpuAtStart === undefined ? 0 : (cpu.user + cpu.system) / 1000 / (performance.now() - countFromMs),
-  };
+  const measurement = new Measurement({ ...settings, target, data, round }, onError);
+  await measurement.turn(settings.warmupMs, settings.durationMs, signal);
+  return measurement.result;
 }
 
 export function summarize(histogram: Histogram): LatencySummary {

@@ -2,12 +2,13 @@
  * Planted defects: one small wrong change of the product's source each, made only in the bundle that the simulator
  * runs (`npm run sim -- --defects`, or `--defect NAME` for one). They measure what the simulator can find. See
  * `planting.js`; those of the consensus core stand in `raft-defects.js`, those of maintenance in `maintenance-defects.js`, those of
- * watched changes in `history-defects.js`.
+ * watched changes in `history-defects.js`, those of deputies in `deputy-defects.js`.
  *
  * A defect that another guard makes harmless proves nothing: it has to remove every line that keeps the same promise.
  * Three minutes of seeds seldom find `merge-behind-a-snapshot`, which a scripted scenario covers, and
  * `split-replaces-accepted-snapshot`.
  */
+import { DEPUTY_DEFECTS } from './deputy-defects.js';
 import { GROUP_DEFECTS } from './group-defects.js';
 import { HISTORY_DEFECTS } from './history-defects.js';
 import { JEPSEN_DEFECTS } from './jepsen-defects.js';
@@ -102,7 +103,7 @@ const LIST = [
     profile: 'idle',
     test: 'test/scenario/hibernation.test.ts',
     file: 'src/region/hibernation/doze.ts',
-    find: '    state.sleptTicks = 0;\n',
+    find: '  state.sleptTicks = 0;\n',
     replace: '',
   },
   {
@@ -758,7 +759,7 @@ const LIST = [
   },
 ];
 
-export const DEFECTS = [...LIST, ...MAINTENANCE_DEFECTS, ...HISTORY_DEFECTS, ...GROUP_DEFECTS].map(
+export const DEFECTS = [...LIST, ...MAINTENANCE_DEFECTS, ...HISTORY_DEFECTS, ...DEPUTY_DEFECTS, ...GROUP_DEFECTS].map(
   ({ name, room, profile, test, edits, file, find, replace }) => ({
     name,
     room,

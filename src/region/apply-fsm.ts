@@ -242,7 +242,7 @@ export class ApplyFsm {
     this.#run();
   }
 
-  /** Goes on where a deputy has stopped: what it has executed up to `applyState` is written once more, in case it was not. */
+  /** Goes on where a deputy has stopped: with the effects of what it has executed up to `applyState`, which are not durable yet. */
   takeOver(writes: readonly WriteBuffer[], applyState: ApplyState): void {
     const { pending } = this.#batches;
     writes.forEach((each) => pending.writes.takeOver(each));

@@ -179,6 +179,7 @@ export interface SimConfig {
   readonly splitCheckMs?: number;
   /** Idle regions sleep, however few there are. */
   readonly hibernates?: boolean;
+  /** As in the product; half of the histories go without, so that replicas meet plain writes as often. */
   readonly hasDeputies?: boolean;
   /** Share of writes that are drawn among puts and deletes alone. */
   readonly plainShare?: number;
@@ -585,14 +586,11 @@ const CROWDS_MAX = 4;
 
 const between = (rng: Rng, [low, high]: readonly [number, number]): number => low + rng.float() * (high - low);
 
-/** Stores have deputies in every fourth history of any profile. */
-const DEPUTIES_EVERY = 4;
-
 export function drawCase(profile: Exclude<ProfileName, 'sweep'>, seed: number): SimCase {
   const spec = SPECS[profile];
   const rng = createRng(seed).fork(`case-${profile}`);
   const drawn = withGround(drawConfig(profile, spec, rng.fork('config')), rng.fork('ground'));
-  const config = seed % DEPUTIES_EVERY === DEPUTIES_EVERY - 1 ? { ...drawn, hasDeputies: true } : drawn;
+  const config = seed % 2 === 0 ? { ...drawn, hasDeputies: true } : drawn;
   const schedule = drawSchedule(spec, config, rng.fork('nemesis'));
   const crowded = withCrowds(schedule, config, rng.fork('crowds'));
   const simCase: SimCase = { seed, profile, config, schedule: crowded };

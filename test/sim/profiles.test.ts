@@ -29,6 +29,7 @@ const RUNS: readonly (readonly [profile: string, seeds: number])[] = [
   ['maintenance', 20],
   ['history', 20],
   ['idle', 15],
+  ['deputies', 20],
   ['full', 4],
   ['full-maintenance', 3],
   ['full-history', 2],
@@ -62,6 +63,7 @@ describe('random histories', () => {
       for (const name of [
         ...(profile === 'lossy' || profile === 'disaster' ? ['refused-damaged', 'refused-rolled-back'] : ['split']),
         ...(profile === 'idle' ? ['sleep', 'wake-up'] : []),
+        ...(profile === 'deputies' ? ['sleep', 'bias::relieve-deputy'] : []),
         'status',
         'replicas',
         // Where damage is beyond what can be borne, the rules about single entries are not looked at.

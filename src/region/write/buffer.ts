@@ -38,6 +38,8 @@ export class WriteBuffer implements WriteTarget {
   readonly #deletedRanges: KeyRange[] = [];
   #bytes = 0;
   #deletes = 0;
+  /** So many, from the first on, are in a batch already. */
+  #drained = 0;
 
   constructor(engine: Engine, below: () => readonly WriteBuffer[] = () => []) {
     this.#engine = engine;
@@ -125,6 +127,7 @@ export class WriteBuffer implements WriteTarget {
 
   /** Adds the writes of a later buffer. */
   takeOver(later: WriteBuffer): void {
+    this.#drained += this.#drained === this.#keys.length ? later.#drained : 0;
     for (let i = 0; i < later.#keys.length; i++) {
       this.#keys.push(later.#keys[i] as Uint8Array);
       this.#values.push(later.#values[i]);
@@ -133,9 +136,11 @@ export class WriteBuffer implements WriteTarget {
     this.#deletes += later.#deletes;
   }
 
-  /** Adds everything to `batch` in order. */
+  /** Adds to `batch`, in order, what is in no earlier one. */
   drainTo(batch: WriteBatch): void {
-    for (let i = 0; i < this.#keys.length; i++) {
+    const from = this.#drained;
+    this.#drained = this.#keys.length;
+    for (let i = from; i < this.#keys.length; i++) {
       const key = dataKey(this.#keys[i] as Uint8Array);
       const value = this.#values[i];
       if (value === undefined) {

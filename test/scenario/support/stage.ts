@@ -112,7 +112,8 @@ export class Stage {
       stores: 3,
       ...options,
       seed,
-      config: { ...CONFIG, ...options.config },
+      // Every third seed takes the long way for plain writes too.
+      config: { ...CONFIG, deputyFromRegions: seed % 3 === 0 ? 0 : 1, ...options.config },
       network: isCalm
         ? { ...options.network }
         : { delayMs: rng.pick(delays), duplicateChance: rng.pick([0, 0.05]), ...options.network },

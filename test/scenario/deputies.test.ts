@@ -1,0 +1,147 @@
+/** Deputies take plain writes in the place of replicas, and nobody outside a store can tell. */
+import { describe, expect } from 'vitest';
+import { utf8 } from '../../src/base/bytes.ts';
+import { regionId } from '../../src/base/ids.ts';
+import { MsgType } from '../../src/raft/types.ts';
+import { type Scenario, scenario } from './support/scenario.ts';
+
+/** No periodic work calls the replicas within a script. */
+const QUIET = { deputyFromRegions: 1, consistencyCheckMs: 0, maintenanceTickMs: 5_000, pdHeartbeatMs: 5_000 };
+const AWAKE = { levelAtMs: 0, isExact: true, seedsMax: 4, config: QUIET };
+
+const deputyOn = (s: Scenario, store: number) => s.cluster.store(store).mailboxes.replicas.get(regionId(1))?.deputy;
+const allDeputize = (s: Scenario) => [1, 2, 3].every((store) => deputyOn(s, store) !== undefined);
+
+async function writeFor(s: Scenario, ms: number) {
+  for (let passed = 0; passed < ms; passed += 30) {
+    await s.put('w', String(passed));
+    await s.cluster.advance(30);
+  }
+}
+
+async function deputized(s: Scenario) {
+  await s.cluster.advance(1_200);
+  await writeFor(s, 400);
+  expect(allDeputize(s)).toBe(true);
+}
+
+describe('deputies', () => {
+  scenario('take the writes, whose entries stand for heartbeats', AWAKE, async (s) => {
+    await deputized(s);
+    const before = s.cluster.hits.get('peer::before-write')?.times;
+    const others = s.capture(
+      ({ body }) => body.type === 'raft' && body.message.type !== MsgType.App && body.message.type !== MsgType.AppResp,
+    );
+    const { lastIndex = 0, term } = s.status(1, 1) ?? {};
+    await writeFor(s, 1_500);
+    expect(s.cluster.hits.get('peer::before-write')?.times).toBe(before);
+    expect(others).toEqual([]);
+    expect(s.status(1, 1)).toMatchObject({ term, commitIndex: lastIndex + 50, lastIndex: lastIndex + 50 });
+    await s.cluster.advance(1_000);
+    expect(others).not.toEqual([]);
+    expect(await Promise.all([1, 2, 3].map((store) => s.cluster.valueOn(store, 'w')))).toEqual([
+      '1470',
+      '1470',
+      '1470',
+    ]);
+  });
+
+  scenario(
+    'are not there when they are switched off',
+    { ...AWAKE, config: { ...QUIET, deputyFromRegions: 0 } },
+    async (s) => {
+      await writeFor(s, 1_500);
+      expect([1, 2, 3].map((store) => deputyOn(s, store))).toEqual([undefined, undefined, undefined]);
+    },
+  );
+
+  scenario('show a write that was answered, although it is not on the disk', AWAKE, async (s) => {
+    await deputized(s);
+    const deputy = deputyOn(s, 1);
+    await s.put('b', 'fresh');
+    expect(await s.cluster.valueOn(1, 'b')).toBeUndefined();
+    expect(await s.cluster.mustGet('b')).toBe('fresh');
+    expect(deputyOn(s, 1)).toBe(deputy);
+  });
+
+  scenario('leave a condition to the replica, which sees what they have not written yet', AWAKE, async (s) => {
+    await deputized(s);
+    await s.put('b', 'one');
+    const swap = { key: utf8('b'), expected: utf8('one'), value: utf8('two'), expireAtMs: 0, deletes: false, nowMs: 0 };
+    expect(await s.cluster.mustWrite({ type: 'compare-and-swap', ...swap }, 'b')).toMatchObject({ swapped: true });
+    s.expectRow('b', 'two');
+    expect(deputyOn(s, 1)).toBeUndefined();
+  });
+
+  scenario('hand over at any moment of a write, which is answered once', AWAKE, async (s) => {
+    await deputized(s);
+    const met = new Set<string>();
+    for (let step = 0; step < 40; step++) {
+      await writeFor(s, 240);
+      const tickets = [s.askWrite(1, s.region(1), 'b', String(step)), s.askRead(1, s.region(1), 'w')];
+      await s.cluster.advance(step * 0.2);
+      for (const store of [1, 2, 3]) {
+        const deputy = deputyOn(s, store);
+        if (deputy !== undefined) {
+          const isUnwritten = deputy.applyState !== deputy.durable;
+          const state = deputy.stored < deputy.last ? 'unstored' : isUnwritten ? 'unwritten' : 'stored';
+          met.add(`${deputy.leads ? 'leader' : 'follower'} ${state}`);
+        }
+        s.cluster.store(store).mailboxes.wake(regionId(1));
+      }
+      expect(await Promise.all(tickets.map((ticket) => s.answer(ticket)))).toEqual(['ok', 'ok']);
+      s.expectRow('b', String(step));
+    }
+    expect([...met]).toEqual(
+      expect.arrayContaining(['leader unstored', 'leader unwritten', 'follower unstored', 'follower unwritten']),
+    );
+  });
+
+  scenario('call the leader when a follower has lost an entry', AWAKE, async (s) => {
+    await deputized(s);
+    const heal = s.cluster.drop(({ to }) => to.storeId === 3);
+    await s.put('b', 'lost');
+    await s.cluster.advance(20);
+    heal();
+    await writeFor(s, 900);
+    expect(await s.cluster.valueOn(3, 'b')).toBe('lost');
+    expect(allDeputize(s)).toBe(true);
+  });
+
+  scenario('do not keep a leader in office that is cut off, however much it is asked to write', AWAKE, async (s) => {
+    await deputized(s);
+    s.cluster.isolate(1);
+    const region = s.region(1);
+    const tickets = [];
+    for (let i = 0; i < 25; i++) {
+      tickets.push(s.askWrite(1, region, 'x', String(i)));
+      await s.cluster.advance(100);
+    }
+    expect(s.status(1, 1)?.role).not.toBe('leader');
+    expect(tickets.flatMap(({ answers }) => answers)).not.toContain('ok');
+  });
+
+  scenario('keep the promise of a follower, which counts from the last entry', AWAKE, async (s) => {
+    const { electionTicks, tickMs } = s.cluster.config;
+    await s.cluster.advance(1_200);
+    const heal = s.cluster.drop(({ body }) => body.type === 'raft' && body.message.type === MsgType.Heartbeat);
+    await s.cluster.advance((electionTicks - 5) * tickMs);
+    await writeFor(s, 300);
+    expect(allDeputize(s)).toBe(true);
+    heal();
+    s.cluster.isolate(1);
+    const asked = s.capture(({ body }) => body.type === 'raft' && body.message.type === MsgType.PreVote);
+    await s.cluster.advance((electionTicks - 2) * tickMs);
+    expect([2, 3].map((store) => s.status(store, 1)?.role)).toEqual(['follower', 'follower']);
+    expect(asked).toEqual([]);
+    await s.cluster.until('another leads', () => s.cluster.leaderStore(1) !== 1, 5_000);
+  });
+
+  scenario('come back behind a comparison of the replicas', AWAKE, async (s) => {
+    await deputized(s);
+    await s.cluster.mustAdmin(1, () => ({ type: 'compute-hash' }));
+    await writeFor(s, 900);
+    expect(s.status(1, 1)?.check?.result).toBe('consistent');
+    expect(allDeputize(s)).toBe(true);
+  });
+});

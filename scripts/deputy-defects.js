@@ -19,12 +19,19 @@ const LIST = [
   { name: 'deputy-takes-any-index', file: FOLLOW, find: 'message?.index !== last ||', replace: '!message ||' },
   {
     name: 'deputy-ignores-the-epoch',
+    test: SCRIPTS,
     file: LEAD,
     find: 'isAddressed(deputy, header, now) && ops.length > 0 && checkOpsInRegion(ops, deputy.region) === undefined',
     replace: 'true',
   },
   { name: 'deputy-reads-past-its-writes', file: READS, find: 'if (awaited === undefined) {', replace: 'if (true) {' },
-  { name: 'deputy-reads-without-lease', file: READS, find: 'deputy.lease.isValid(leaseNowMs) &&', replace: '' },
+  {
+    name: 'deputy-reads-without-lease',
+    test: SCRIPTS,
+    file: READS,
+    find: 'deputy.lease.isValid(leaseNowMs) &&',
+    replace: '',
+  },
   {
     name: 'deputy-takes-no-unwritten-data',
     file: HANDOVER,

@@ -25,6 +25,12 @@ async function deputized(s: Scenario) {
   expect(allDeputize(s)).toBe(true);
 }
 
+/** Their cores hear of the time that has passed. */
+async function callFollowers(s: Scenario) {
+  [2, 3].forEach((store) => s.cluster.store(store).mailboxes.wake(regionId(1)));
+  await s.cluster.advance(10);
+}
+
 describe('deputies', () => {
   scenario('take the writes, whose entries stand for heartbeats', AWAKE, async (s) => {
     await deputized(s);
@@ -125,17 +131,49 @@ describe('deputies', () => {
     const { electionTicks, tickMs } = s.cluster.config;
     await s.cluster.advance(1_200);
     const heal = s.cluster.drop(({ body }) => body.type === 'raft' && body.message.type === MsgType.Heartbeat);
-    await s.cluster.advance((electionTicks - 5) * tickMs);
+    await s.cluster.advance((electionTicks - 3) * tickMs);
+    await callFollowers(s);
     await writeFor(s, 300);
     expect(allDeputize(s)).toBe(true);
     heal();
     s.cluster.isolate(1);
     const asked = s.capture(({ body }) => body.type === 'raft' && body.message.type === MsgType.PreVote);
     await s.cluster.advance((electionTicks - 2) * tickMs);
+    await callFollowers(s);
     expect([2, 3].map((store) => s.status(store, 1)?.role)).toEqual(['follower', 'follower']);
     expect(asked).toEqual([]);
     await s.cluster.until('another leads', () => s.cluster.leaderStore(1) !== 1, 5_000);
   });
+
+  scenario('leave writes for the region as it was to the replica, which refuses them', AWAKE, async (s) => {
+    const old = s.region(1);
+    await s.cluster.mustSplit('m');
+    for (const [region, key, answer] of [
+      [old, 'x', 'epoch-not-match'],
+      [s.region(1), 'b', 'key-not-in-region'],
+    ] as const) {
+      await deputized(s);
+      expect(await s.answer(s.askWrite(1, region, key, '1'))).toBe(answer);
+    }
+  });
+
+  scenario(
+    'answer no read when the lease has run out',
+    { ...AWAKE, config: { ...QUIET, hibernateFromRegions: 1, leaderLeaseMs: 200, abnormalLeaderMissingMs: 4_000 } },
+    async (s) => {
+      await s.cluster.advance(2_000);
+      await s.put('b', '1');
+      await s.cluster.until('it naps', () => s.status(1, 1)?.isAsleep === true);
+      await s.put('b', '2');
+      await s.cluster.advance(50);
+      s.cluster.isolate(1);
+      await s.cluster.advance(200);
+      expect(deputyOn(s, 1)).toBeDefined();
+      const { answers } = s.askRead(1, s.region(1), 'b');
+      await s.cluster.advance(100);
+      expect(answers).toEqual([]);
+    },
+  );
 
   scenario('come back behind a comparison of the replicas', AWAKE, async (s) => {
     await deputized(s);

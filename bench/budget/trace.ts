@@ -12,16 +12,14 @@ type Step = readonly [stage: string, who: 'leader' | 'follower', endsAt: string]
 const WAY: readonly Step[] = [
   ['client: route, encode, network', 'leader', 'client-in'],
   ['leader: decode, route', 'leader', 'client-in-done'],
-  ['leader: wait for the round', 'leader', 'peer::before-write'],
-  ['leader: propose', 'leader', 'round::before-log-write'],
-  ['leader: begin to persist, send', 'leader', 'round::after-flush'],
-  ['network to a follower', 'follower', 'peer-in'],
+  ['leader: wait for the round', 'leader', 'deputy::before-mail'],
+  ['leader: propose', 'leader', 'round::after-peers'],
+  ['send, network to a follower', 'follower', 'peer-in'],
   ['follower: decode, append', 'follower', 'round::before-log-write'],
   ['follower: persist', 'follower', 'round::after-log-write'],
-  ['follower: acknowledge', 'follower', 'round::after-flush'],
-  ['network to the leader', 'leader', 'peer-in'],
+  ['acknowledge, network to the leader', 'leader', 'peer-in'],
   ['leader: commit', 'leader', 'apply::before-write'],
-  ['leader: execute', 'leader', 'round::after-applies'],
+  ['leader: execute', 'leader', 'deputy::after-execute'],
   ['leader: answer', 'leader', 'client-out'],
 ];
 

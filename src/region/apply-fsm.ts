@@ -179,8 +179,8 @@ export class ApplyFsm {
   }
 
   get #registration(): ApplyRegistration {
-    const hash = this.#hash.isInUse ? this.#hash : undefined;
-    return { peerId: this.#peerId, region: this.#region, applyState: this.#durable, isMerging: this.#isMerging, hash };
+    const rest = { peerId: this.#peerId, region: this.#region, applyState: this.#durable, isMerging: this.#isMerging };
+    return this.#hash.isInUse ? { ...rest, hash: this.#hash } : rest;
   }
 
   get #isOnlyWriting(): boolean {

@@ -48,7 +48,7 @@ export interface ApplyRegistration {
   /** The region is `merging` on disk: log compaction is suspended. */
   readonly isMerging: boolean;
   /** Of an earlier applier of this replica, if a verdict may still ask for it. */
-  readonly hash?: OwnHash | undefined;
+  readonly hash?: OwnHash;
 }
 
 /** Mailboxes. Messages are handled in a later round of the store loop, in order. */

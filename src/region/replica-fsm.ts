@@ -75,7 +75,7 @@ export class ReplicaFsm {
         checkMerge(peer);
         return;
       case 'maintenance-tick':
-        this.#maintain();
+        maintain(peer);
         return;
       case 'pd-heartbeat-tick':
         onReportTick(peer);
@@ -111,7 +111,7 @@ export class ReplicaFsm {
         onMergeResult(peer, msg.targetRegionId, msg.targetPeer, msg.kind);
         return;
       case 'region-overlapped':
-        this.#onOverlapped();
+        onOverlapped(peer);
         return;
       case 'destroy':
         if (msg.peerId === peer.peer.id && peer.isActive) {
@@ -194,29 +194,27 @@ export class ReplicaFsm {
   get hasMore(): boolean {
     return !mustWait(this.replica) && this.replica.node.hasReady();
   }
+}
 
-  #maintain(): void {
-    const { replica: peer } = this;
-    if (isBiased(peer.ctx.failpoints, 'bias::skip-maintenance', peer.regionId)) {
-      return;
-    }
-    checkStale(peer);
-    maybeCompactLog(peer);
-    tickConsistencyCheck(peer);
-    leaveLead(peer);
-    resumeMerge(peer);
-    attendMaintenance(peer);
-    attendHistory(peer);
+function maintain(peer: Replica): void {
+  if (isBiased(peer.ctx.failpoints, 'bias::skip-maintenance', peer.regionId)) {
+    return;
   }
+  checkStale(peer);
+  maybeCompactLog(peer);
+  tickConsistencyCheck(peer);
+  leaveLead(peer);
+  resumeMerge(peer);
+  attendMaintenance(peer);
+  attendHistory(peer);
+}
 
-  /** A snapshot elsewhere needs this range: find out whether this replica still belongs to a group. */
-  #onOverlapped(): void {
-    const { replica: peer } = this;
-    if (!peer.isActive) {
-      return;
-    }
-    // It must not campaign before its time: candidates forget their leader, and with it the promise not to elect another
-    // while that leader's lease may last. Two followers that did so at once would depose a leader that still serves.
-    peer.broadcast({ type: 'check-stale-peer' });
+/** A snapshot elsewhere needs this range: find out whether this replica still belongs to a group. */
+function onOverlapped(peer: Replica): void {
+  if (!peer.isActive) {
+    return;
   }
+  // It must not campaign before its time: candidates forget their leader, and with it the promise not to elect another
+  // while that leader's lease may last. Two followers that did so at once would depose a leader that still serves.
+  peer.broadcast({ type: 'check-stale-peer' });
 }

@@ -49,7 +49,8 @@ export class ApplySlot {
   resume(durable: ApplyState, applyState: ApplyState, unwritten: readonly WriteBuffer[]): void {
     assert(this.#fsm === undefined && this.#rest !== undefined, 'an applier works beside a deputy');
     const { peerId, region, isMerging, hash } = this.#rest;
-    this.#rest = { peerId, region, applyState: durable, isMerging, hash };
+    const rest = { peerId, region, applyState: durable, isMerging };
+    this.#rest = hash === undefined ? rest : { ...rest, hash };
     if (applyState.appliedIndex > durable.appliedIndex) {
       this.fsm.takeOver(unwritten, applyState);
     }

@@ -133,6 +133,7 @@ export class Deputies {
     const before = deputy.last;
     const mail = slot.mailbox.drain();
     slot.isScheduled = false;
+    deputy.ctx.failpoints.hit('deputy::before-mail', deputy.regionId);
     if (deputy.leads) {
       lead(deputy, mail, now, batch);
     } else {
@@ -146,6 +147,7 @@ export class Deputies {
       }
     }
     this.#settle(slot, deputy);
+    deputy.ctx.failpoints.hit('deputy::after-mail', deputy.regionId);
   }
 
   #settle(slot: ReplicaSlot, deputy: Deputy): void {

@@ -171,8 +171,7 @@ export class StoreLoop {
     }
     this.#writeLogs(batch, replicas, appended);
     failpoints.hit('round::before-applies');
-    this.#deputies.execute(appended);
-    this.#runAppliers();
+    this.#runAppliers(appended);
     failpoints.hit('round::after-applies');
     failpoints.hit('round::before-flush');
     transport.flush();
@@ -241,18 +240,20 @@ export class StoreLoop {
         if (appended.length > 0) {
           this.#deputies.onStored(appended);
           transport.flush();
+          failpoints.hit('deputy::after-stored');
         }
       });
     }
   }
 
-  #runAppliers(): void {
+  #runAppliers(appended: readonly Appended[]): void {
     const { failpoints, clock } = this.#options.env;
     const slots = this.#options.mailboxes.takeAppliers();
-    if (slots.length === 0) {
+    if (slots.length + appended.length === 0) {
       return;
     }
     const startMs = clock.monoMs();
+    this.#deputies.execute(appended);
     for (const slot of slots) {
       const { fsm } = slot;
       for (const task of slot.takeTasks()) {

@@ -68,6 +68,7 @@ function execute(deputy: Deputy, { entry, proposal }: Slip, command: WriteComman
   } else {
     waiting.applyState = applyState;
   }
+  ctx.failpoints.hit('deputy::after-execute', deputy.regionId);
   proposal?.complete({ type: 'write-applied', results, firstTs });
 }
 

@@ -177,7 +177,9 @@ export function commit(deputy: Deputy): void {
     if (entry.index > deputy.committed && hasMajority(deputy, entry.index)) {
       deputy.committed = entry.index;
       if (proposal !== undefined) {
+        const { meta, leaseClock } = deputy.ctx;
         deputy.lease.renew(proposal.proposedAtMs, deputy.term);
+        meta.counters.stages.commit.observe(leaseClock.sinceMs(proposal.proposedAtMs));
       }
     }
   }

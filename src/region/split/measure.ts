@@ -11,7 +11,7 @@ import { isOwnMaster, isTakenAway } from '../maintenance/gate.ts';
 import { askForReport } from '../report/heartbeat.ts';
 import type { Replica } from '../replica.ts';
 import { continuePlan, startSplit } from './propose.ts';
-import { splitsOf, takeHalfSplits } from './state.ts';
+import { shareIfBlank, splitsOf, takeHalfSplits } from './state.ts';
 
 /** Looks at intervals: splits a busy region, goes on with a plan, or measures if enough was written since the last time. */
 export function lookAtSize(replica: Replica): void {
@@ -88,7 +88,14 @@ export function startHalfSplit(replica: Replica, request: AdminRequest): void {
   replica.ctx.workers.checkSplit(replica.region, true);
 }
 
-export function onMeasured(replica: Replica, msg: Extract<ReplicaMsg, { type: 'split-checked' }>): void {
+type Measured = Extract<ReplicaMsg, { type: 'split-checked' }>;
+
+export function onMeasured(replica: Replica, msg: Measured): void {
+  takeMeasure(replica, msg);
+  shareIfBlank(replica);
+}
+
+function takeMeasure(replica: Replica, msg: Measured): void {
   const { size, region } = replica;
   const { config, failpoints } = replica.ctx;
   const splits = splitsOf(replica);

@@ -53,6 +53,14 @@ export function splitsOf(replica: { splits: SplitsView }): Splits {
   return replica.splits as Splits;
 }
 
+/** Every leader measures its region once, and few ever split it. */
+export function shareIfBlank(replica: { splits: SplitsView }): void {
+  const { attempt, committedIndex, plan, isMeasuring, halfSplits } = replica.splits as Splits;
+  if (attempt + committedIndex + halfSplits.length === 0 && plan === undefined && !isMeasuring) {
+    replica.splits = NO_SPLITS;
+  }
+}
+
 export function takeHalfSplits(splits: Splits): readonly AdminRequest[] {
   const requests = splits.halfSplits;
   splits.halfSplits = NO_ITEMS;

@@ -62,7 +62,9 @@ export function addRead(replica: Replica, request: ReadRequest, again: boolean):
   }
   const nowMs = replica.ctx.clock.monoMs();
   if (nowMs >= header.deadlineMonoMs) {
-    request.respond({ type: 'refused', error: messageOnly('deadline is exceeded') });
+    // One that was held until now hears what it has waited for.
+    const obstacle = again ? refusedRead(replica.region, request.isHistory) : undefined;
+    request.respond({ type: 'refused', error: obstacle ?? messageOnly('deadline is exceeded') });
     return;
   }
   if (isBiased(replica.ctx.failpoints, 'bias::refuse-read', replica.regionId)) {

@@ -55,7 +55,8 @@ export function addWrite(replica: Replica, request: WriteRequest, again: boolean
     return;
   }
   if (replica.ctx.clock.monoMs() >= header.deadlineMonoMs) {
-    refuse(messageOnly('deadline is exceeded'));
+    // One that was held until now hears what it has waited for.
+    refuse((again ? refusedWrite(replica.region, ops) : undefined) ?? messageOnly('deadline is exceeded'));
     return;
   }
   if (isBiased(replica.ctx.failpoints, 'bias::refuse-write', replica.regionId)) {

@@ -251,8 +251,8 @@ export class RaftStore {
     this.#isStopped = true;
     this.#failure = reason;
     this.#loop.stop();
-    this.#recallAll();
     this.#writer.drop();
+    this.#recallAll();
     for (const { fsm } of this.mailboxes.replicas.values()) {
       abandonLead(fsm.replica);
     }

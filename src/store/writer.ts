@@ -33,6 +33,7 @@ export class StoreWriter {
   readonly #options: StoreWriterOptions;
   #lazy: { readonly fill: (batch: WriteBatch) => void; readonly done: () => void }[] = [];
   #timer: TimerId | undefined;
+  #isDropping = false;
   /** Completions that a test holds back, in order. */
   readonly #late: (() => void)[] = [];
 
@@ -57,6 +58,9 @@ export class StoreWriter {
 
   /** Writes within a few milliseconds what `fill` adds to a batch then. */
   writeLazily(fill: (batch: WriteBatch) => void, done: () => void): void {
+    if (this.#isDropping) {
+      return;
+    }
     this.#lazy.push({ fill, done });
     if (isBiased(this.#options.failpoints, 'bias::write-at-once')) {
       this.flush();
@@ -77,8 +81,9 @@ export class StoreWriter {
     this.#options.engine.raiseFormat?.().catch((error: unknown) => this.#fail(error));
   }
 
-  /** What is kept back is never written. */
+  /** What is kept back, now or later, is never written. */
   drop(): void {
+    this.#isDropping = true;
     this.#lazy = [];
     this.flush();
   }

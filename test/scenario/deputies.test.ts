@@ -1,5 +1,5 @@
 /** Deputies take plain writes in the place of replicas, and nobody outside a store can tell. */
-import { describe, expect } from 'vitest';
+import { describe, expect, vi } from 'vitest';
 import { utf8 } from '../../src/base/bytes.ts';
 import { regionId } from '../../src/base/ids.ts';
 import { MsgType } from '../../src/raft/types.ts';
@@ -174,6 +174,20 @@ describe('deputies', () => {
       expect(answers).toEqual([]);
     },
   );
+
+  scenario('answer whoever waits when the disk of their store fails, and write nothing more', AWAKE, async (s) => {
+    await deputized(s);
+    await s.put('b', 'answered');
+    const { engine } = deputyOn(s, 1)!.ctx;
+    const tickets = [s.askRead(1, s.region(1), 'b'), s.askWrite(1, s.region(1), 'x', '1')];
+    await s.cluster.until('the read waits', () => deputyOn(s, 1)?.reads.length === 1);
+    const write = vi.spyOn(engine, 'write');
+    s.cluster.store(1).abandon('a test says so');
+    expect(tickets.map(({ answers }) => answers)).toEqual([['maintenance'], ['undetermined']]);
+    await s.cluster.advance(100);
+    expect(write).not.toHaveBeenCalled();
+    s.cluster.crash(1);
+  });
 
   scenario('come back behind a comparison of the replicas', AWAKE, async (s) => {
     await deputized(s);

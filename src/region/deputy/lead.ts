@@ -65,26 +65,30 @@ function takesAcknowledgement(deputy: Deputy, { from, to, body }: PeerMessage): 
   );
 }
 
+function takes(deputy: Deputy, msg: ReplicaMsg, now: Moment): boolean {
+  switch (msg.type) {
+    case 'write':
+      return takesWrite(deputy, msg.request, now);
+    case 'read':
+      return isAddressed(deputy, msg.request.header, now) && takesRead(deputy, msg.request, now.leaseMs);
+    case 'peer-message':
+      return takesAcknowledgement(deputy, msg.message);
+    default:
+      return msg.type === 'persisted';
+  }
+}
+
 /** Whether all of a round's mail is for the deputy. */
 export function leaderTakes(deputy: Deputy, mail: readonly ReplicaMsg[], now: Moment): boolean {
   let operations = 0;
   let bytes = 0;
   for (const msg of mail) {
-    if (msg.type === 'write' && takesWrite(deputy, msg.request, now)) {
-      for (const op of msg.request.ops) {
-        operations++;
-        bytes += opBytes(op);
-      }
-    } else if (
-      !(msg.type === 'peer-message' && takesAcknowledgement(deputy, msg.message)) &&
-      !(
-        msg.type === 'read' &&
-        isAddressed(deputy, msg.request.header, now) &&
-        takesRead(deputy, msg.request, now.leaseMs)
-      ) &&
-      msg.type !== 'persisted'
-    ) {
+    if (!takes(deputy, msg, now)) {
       return false;
+    }
+    for (const op of msg.type === 'write' ? msg.request.ops : NO_ITEMS) {
+      operations++;
+      bytes += opBytes(op);
     }
   }
   const { ctx } = deputy;

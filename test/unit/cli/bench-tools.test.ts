@@ -17,14 +17,14 @@ test('a budget adds up to the put, and passes over a follower that came too late
   const marks = (fromUs: number, points: string) =>
     points.split(' ').map((point, i) => ({ point, atUs: fromUs + 10 * i }));
   const leader = [
-    ...marks(100, 'client-in client-in-done peer::before-write round::before-log-write round::after-flush'),
-    ...marks(500, 'peer-in apply::before-write round::after-applies client-out'),
+    ...marks(100, 'client-in client-in-done deputy::before-mail round::after-peers'),
+    ...marks(500, 'peer-in apply::before-write deputy::after-execute client-out'),
   ];
-  const following = 'peer-in round::before-log-write round::after-flush round::after-log-write round::after-flush';
+  const following = 'peer-in round::before-log-write round::after-log-write';
   const spans = stagesOf(0, 600, { leader, follower: marks(200, following) });
-  expect(spans).toEqual([100, 10, 10, 10, 10, 60, 10, 20, 10, 260, 10, 10, 10, 70]);
+  expect(spans).toEqual([100, 10, 10, 10, 70, 10, 10, 280, 10, 10, 10, 70]);
   expect(spans).toHaveLength(STAGES.length);
-  expect(stagesOf(0, 600, { leader, follower: marks(480, following) })).toBeUndefined();
+  expect(stagesOf(0, 600, { leader, follower: marks(490, following) })).toBeUndefined();
 });
 
 test('bars of a sweep are in proportion, and name failed operations', () => {
@@ -33,7 +33,7 @@ test('bars of a sweep are in proportion, and name failed operations', () => {
     { ...bar, target: 'braid', perSecond: 500 },
     { ...bar, target: 'etcd', perSecond: 1000, errors: 3 },
   ]);
-  expect([...chart.matchAll(/<rect x.*? width="(\d+)"/g)].map(([, width]) => width)).toEqual(['125', '250']);
+  expect([...chart.matchAll(/<rect x.*? width="(\d+)"/g)].map(([, width]) => width)).toEqual(['110', '220']);
   expect(chart).toContain('etcd 1,000, 3 failed');
   expect(chart).toContain('a &lt; b');
 });

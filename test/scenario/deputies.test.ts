@@ -183,7 +183,7 @@ describe('deputies', () => {
     await s.cluster.until('the read waits', () => deputyOn(s, 1)?.reads.length === 1);
     const write = vi.spyOn(engine, 'write');
     s.cluster.store(1).abandon('a test says so');
-    expect(tickets.map(({ answers }) => answers)).toEqual([['maintenance'], ['undetermined']]);
+    expect(tickets.map(({ answers }) => answers)).toEqual([['maintenance'], ['undetermined-result']]);
     await s.cluster.advance(100);
     expect(write).not.toHaveBeenCalled();
     s.cluster.crash(1);

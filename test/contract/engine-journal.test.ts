@@ -11,6 +11,7 @@ import { logIndex, regionId } from '../../src/base/ids.ts';
 import { FULL_RANGE } from '../../src/base/key-range.ts';
 import { FrozenCopy } from '../../src/cli/offline/frozen-copy.ts';
 import { createLevelEngineFactory, dataKey, raftLogKey } from '../../src/engine/index.ts';
+import { Journal } from '../../src/engine/level/journal/journal.ts';
 import { CorruptionError, type Engine } from '../../src/env/engine.ts';
 import { createRng } from '../../src/env/rng.ts';
 import { buildLedger, cutPower, parseLedger } from '../support/sync-ledger.ts';
@@ -162,6 +163,29 @@ test('a writer that is killed, loses its power, or whose disk is full, leaves al
     await engine.close();
   }
 }, 600_000);
+
+test('a segment stays if the write that would move the head behind it fails', async () => {
+  engine = await open();
+  const failures: unknown[] = [];
+  const fullDisk = { put() {}, del() {}, commit: () => Promise.reject(new Error('no space left')) };
+  const journal = new Journal({
+    path: root,
+    head: { salt: 1, first: 1, last: 0 },
+    segmentBytes: 1,
+    quietMs: 60_000,
+    exclusively: (work) => work(fullDisk),
+    betweenAppends: (work) => work(),
+    onFailure: (error) => failures.push(error),
+  });
+  // Each record has a segment of its own, and leaves nothing that counts in the one before.
+  for (let i = 0; i < 5; i++) {
+    await journal.append([{ keys: [entryKey(1)], values: [utf8('x')], bytes: entryKey(1).length + 1 }], 0);
+  }
+  await journal.close();
+  expect(failures.length).toBeGreaterThan(1);
+  const segments = (await readdir(root)).filter((name) => name.endsWith('.raft'));
+  expect(segments.map(Number.parseFloat).sort()).toEqual([1, 2, 3, 4, 5]);
+});
 
 describe('a journal of three records', () => {
   let segment: string;

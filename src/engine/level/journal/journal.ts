@@ -55,6 +55,7 @@ export class Journal {
   /** Keys of the notes in the database. */
   readonly #notes: Uint8Array[] = [];
   #noteCount = 0;
+  /** As the database has it. */
   #first: number;
   #last: number;
   #isQuiet = false;
@@ -120,7 +121,7 @@ export class Journal {
       this.#notes.push(note);
       addSealed(batch, note, packList(superseded));
     }
-    this.#putHead(batch);
+    this.#putHead(batch, this.#first);
     await batch.commit();
     if (superseded.length > 0) {
       superseded.forEach((key) => this.#places.delete(this.#places.get(key)));
@@ -150,8 +151,8 @@ export class Journal {
     }
   }
 
-  #putHead(batch: CopyingBatch): void {
-    putHead(batch, { salt: this.#options.head.salt, first: this.#first, last: this.#last });
+  #putHead(batch: CopyingBatch, first: number): void {
+    putHead(batch, { salt: this.#options.head.salt, first, last: this.#last });
   }
 
   #tidy(): void {
@@ -179,25 +180,24 @@ export class Journal {
   async #retire(segment: Segment, next: Segment): Promise<void> {
     const rest = this.#places.of(segment);
     while (this.#first < next.first) {
-      await this.#options.exclusively((batch) => {
-        if (!moveStep(rest, batch)) {
-          this.#beginAt(batch, next.first);
-        }
-        return batch.commit();
-      });
+      await this.#options.exclusively((batch) =>
+        moveStep(rest, batch) ? batch.commit() : this.#beginAt(batch, next.first),
+      );
     }
     // Not before the head has moved: until then whoever deletes one of them has to leave a note.
     this.#places.forget(segment);
     await this.#segments.retireOldest();
   }
 
-  #beginAt(batch: CopyingBatch, first: number): void {
-    this.#first = first;
-    this.#putHead(batch);
+  async #beginAt(batch: DatabaseBatch, first: number): Promise<void> {
+    this.#putHead(batch, first);
     const needed = this.#notes.findIndex((note) => numberInKey(note, 0) >= first);
     for (const note of this.#notes.splice(0, needed < 0 ? this.#notes.length : needed)) {
       batch.del(note);
     }
+    await batch.commit();
+    // Not before: behind a failed write appends that were accepted still go on, and would use the file again.
+    this.#first = first;
   }
 }
 

@@ -89,10 +89,16 @@ const ADMIN_FAILPOINTS: Readonly<Record<AdminType, FailpointName>> = Object.free
   'drop-history': 'apply::before-drop-history',
 });
 
+/** What is left of an applier that has nothing to do. */
+export interface ApplyRest extends ApplyRegistration {
+  /** If a verdict may still ask for it. */
+  readonly hash?: OwnHash;
+}
+
 /** Where an applier stands that has nothing to do but to wait for the disk. */
 export interface Legacy {
   /** With the durable state. */
-  readonly rest: ApplyRegistration;
+  readonly rest: ApplyRest;
   /** What is executed, and its effects beyond the durable state. */
   readonly applyState: ApplyState;
   readonly unwritten: readonly WriteBuffer[];
@@ -124,7 +130,7 @@ export class ApplyFsm {
   #releasedBy = 0;
   readonly #hash: OwnHash;
 
-  constructor(ctx: StoreContext, registration: ApplyRegistration) {
+  constructor(ctx: StoreContext, registration: ApplyRest) {
     const { region, peerId, applyState, isMerging, hash } = registration;
     assert(findPeer(region, peerId) !== undefined, 'apply FSM for a peer that is not a member', {
       region: region.id,
@@ -166,7 +172,7 @@ export class ApplyFsm {
   }
 
   /** All that a new applier needs to take the place of this one; undefined while it has work, or knows more than that. */
-  get rest(): ApplyRegistration | undefined {
+  get rest(): ApplyRest | undefined {
     return this.#isOnlyWriting && !this.#batches.isFlying && this.#applyState === this.#durable
       ? this.#registration
       : undefined;
@@ -178,7 +184,7 @@ export class ApplyFsm {
     return unwritten && { rest: this.#registration, applyState: this.#applyState, unwritten };
   }
 
-  get #registration(): ApplyRegistration {
+  get #registration(): ApplyRest {
     const rest = { peerId: this.#peerId, region: this.#region, applyState: this.#durable, isMerging: this.#isMerging };
     return this.#hash.isInUse ? { ...rest, hash: this.#hash } : rest;
   }

@@ -17,7 +17,6 @@ import type { Peer, Region } from '../meta/region.ts';
 import type { Snapshot } from '../raft/types.ts';
 import type { HistoryTail } from './changes/read.ts';
 import type { ClusterView } from './cluster-view.ts';
-import type { OwnHash } from './consistency/own-hash.ts';
 import type { RaftstoreConfig } from './config.ts';
 import type { ApplyTask, ReplicaMsg, SplitIdsResult, StagedSnapshot, StoreMsg } from './messages.ts';
 import type { SplitCause } from './counters.ts';
@@ -47,8 +46,6 @@ export interface ApplyRegistration {
   readonly applyState: ApplyState;
   /** The region is `merging` on disk: log compaction is suspended. */
   readonly isMerging: boolean;
-  /** Of an earlier applier of this replica, if a verdict may still ask for it. */
-  readonly hash?: OwnHash;
 }
 
 /** Mailboxes. Messages are handled in a later round of the store loop, in order. */

@@ -5,7 +5,7 @@
 import { assert } from '../base/assert.ts';
 import { NO_ITEMS, withItem } from '../base/short-list.ts';
 import type { ApplyState } from '../codec/store-record.ts';
-import { ApplyFsm, type Legacy } from '../region/apply-fsm.ts';
+import { ApplyFsm, type ApplyRest, type Legacy } from '../region/apply-fsm.ts';
 import type { ApplyRegistration, StoreContext } from '../region/context.ts';
 import type { ApplyTask } from '../region/messages.ts';
 import type { WriteBuffer } from '../region/write/buffer.ts';
@@ -13,7 +13,7 @@ import type { WriteBuffer } from '../region/write/buffer.ts';
 export class ApplySlot {
   readonly #ctx: StoreContext;
   #fsm: ApplyFsm | undefined;
-  #rest: ApplyRegistration | undefined;
+  #rest: ApplyRest | undefined;
   #mailbox: readonly ApplyTask[] = NO_ITEMS;
 
   constructor(ctx: StoreContext, registration: ApplyRegistration) {

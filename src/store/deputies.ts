@@ -154,10 +154,10 @@ export class Deputies {
     if (deputy.isOver || slot.isCalled) {
       return;
     }
-    if (deputy.sleep.isAsleep) {
+    if (deputy.hibernation.isAsleep) {
       noteAnswers(deputy);
       slot.needsNoLook &&= deputy.entriesLeft > 0 && deputy.bytesLeft > 0 && deputy.keysDeleted === 0;
-      this.#ticks.settleSleeper(slot, deputy.sleep);
+      this.#ticks.settleSleeper(slot, deputy.hibernation);
     } else {
       this.#ticks.settleAwake(slot, ticksAwake(deputy));
     }

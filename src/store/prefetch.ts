@@ -69,8 +69,8 @@ export function prefetchDeputies(slots: readonly ReplicaSlot[], replicasOnStore:
   }
   for (const { deputy } of slots) {
     if (deputy !== undefined) {
-      const { sleep, peer, leader, region, others, slips } = deputy;
-      bits ^= sleep.ackTicks ^ peer.id ^ leader.id ^ region.epoch.version ^ others.length ^ slips.length;
+      const { hibernation, peer, leader, region, others, slips } = deputy;
+      bits ^= hibernation.ackTicks ^ peer.id ^ leader.id ^ region.epoch.version ^ others.length ^ slips.length;
       bits ^= region.range.start.length ^ region.range.end.length;
     }
   }

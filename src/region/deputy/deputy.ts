@@ -25,7 +25,7 @@ import type { Lease } from '../../raft/lease.ts';
 import type { Entry, Message } from '../../raft/types.ts';
 import type { StoreContext } from '../context.ts';
 import { roomToGrow } from '../hibernation/sleep.ts';
-import { type Hibernation, hibernationOf } from '../hibernation/state.ts';
+import type { HibernationView } from '../hibernation/state.ts';
 import { putEntry, putRaftState } from '../log/storage.ts';
 import type { ReadRequest } from '../messages.ts';
 import type { QueuedProposal } from '../proposal-queue.ts';
@@ -69,7 +69,7 @@ export class Deputy {
   readonly leads: boolean;
   readonly term: number;
   readonly vote: number;
-  readonly sleep: Hibernation;
+  readonly hibernation: HibernationView;
 
   // --- the log: durable.appliedIndex ≤ executed ≤ stored, committed ≤ last
   last: number;
@@ -129,7 +129,7 @@ export class Deputy {
     this.leads = isLeader;
     this.term = node.term;
     this.vote = node.vote;
-    this.sleep = hibernationOf(replica);
+    this.hibernation = replica.hibernation;
     this.last = node.lastIndex;
     this.stored = node.stableIndex;
     this.committed = node.committed;

@@ -35,8 +35,8 @@ export function followerTakes(deputy: Deputy, mail: readonly ReplicaMsg[]): bool
     }
     last += message.entries.length;
   }
-  const { sleep, ctx, regionId, leader } = deputy;
-  return roomOf(deputy) >= 0 && (!sleep.isAsleep || followerDozes(sleep, ctx, regionId, leader.storeId));
+  const { hibernation, ctx, regionId, leader } = deputy;
+  return roomOf(deputy) >= 0 && (!hibernation.isAsleep || followerDozes(hibernation, ctx, regionId, leader.storeId));
 }
 
 /** Handles mail that it takes. */

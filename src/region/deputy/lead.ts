@@ -96,7 +96,7 @@ export function leaderTakes(deputy: Deputy, mail: readonly ReplicaMsg[], now: Mo
     operations === 0 ||
     (operations <= ctx.config.proposalBatchOpsMax &&
       bytes <= roomOf(deputy) &&
-      (!deputy.sleep.isAsleep || (leadersDoze(ctx) && now.monoMs < deputy.untilMs)) &&
+      (!deputy.hibernation.isAsleep || (leadersDoze(ctx) && now.monoMs < deputy.untilMs)) &&
       ctx.cluster.fullStores.length === 0)
   );
 }

@@ -5,8 +5,7 @@
  * Awake, an entry stands for a heartbeat, as long as all have answered the one that did so before. Asleep, it begins the sleep anew,
  * as in `../hibernation/doze.ts`.
  */
-import { countTicks, setNapAlarm } from '../hibernation/alarm.ts';
-import { sleepAnew } from '../hibernation/doze.ts';
+import { noteAllAnswered, noteFollowerAppend, noteLeaderAppend } from '../hibernation/deputized.ts';
 import type { Deputy } from './deputy.ts';
 
 function matchedByAll({ stored, others }: Deputy): number {
@@ -23,38 +22,32 @@ function matchedByAll({ stored, others }: Deputy): number {
  * @returns whether the timers begin anew, so that it never has to
  */
 export function restartTimers(deputy: Deputy, ticks: number, nowMs: number): boolean {
-  const { ctx, sleep, leads } = deputy;
+  const { ctx, hibernation, leads } = deputy;
   const isAnswered = !leads || matchedByAll(deputy) >= deputy.awaited;
-  if (!sleep.isAsleep && !isAnswered) {
+  if (!hibernation.isAsleep && !isAnswered) {
     return false;
   }
-  countTicks(sleep, ticks);
-  sleep.idleTicks = 0;
   if (!leads) {
-    sleep.everydayTicks = 0;
-    if (sleep.isAsleep) {
-      sleepAnew(sleep, ctx, deputy.leader.storeId);
-    }
+    noteFollowerAppend(deputy, ticks, deputy.leader.storeId);
     return true;
   }
   if (isAnswered) {
     deputy.awaited = deputy.last;
     deputy.awaitedFromMs = Math.floor(nowMs);
   }
-  if (sleep.isAsleep) {
+  if (hibernation.isAsleep) {
     for (const { peer } of deputy.others) {
       ctx.pulses.need(peer.storeId);
     }
-    setNapAlarm(sleep, ctx, deputy.last);
-    sleep.ackTicks = isAnswered ? ctx.config.heartbeatTicks : sleep.ackTicks;
   }
+  noteLeaderAppend(deputy, ticks, deputy.last, isAnswered);
   return true;
 }
 
 /** Behind news from a disk or a follower. */
 export function noteAnswers(deputy: Deputy): void {
-  if (deputy.sleep.ackTicks > 0 && matchedByAll(deputy) === deputy.last) {
-    deputy.sleep.ackTicks = 0;
+  if (deputy.hibernation.ackTicks > 0 && matchedByAll(deputy) === deputy.last) {
+    noteAllAnswered(deputy);
   }
 }
 

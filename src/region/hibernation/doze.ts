@@ -15,7 +15,7 @@ import type { StoreContext } from '../context.ts';
 import type { ReplicaMsg } from '../messages.ts';
 import type { Replica } from '../replica.ts';
 import { sleepTicksMax } from './pulses.ts';
-import { type Hibernation, hibernationOf } from './state.ts';
+import { type Hibernation, type HibernationView, hibernationOf } from './state.ts';
 
 /** Older followers do not sleep before they have applied all. */
 export const NAP_LEVEL = 4;
@@ -25,8 +25,12 @@ export const leadersDoze = ({ pulses, cluster }: StoreContext): boolean =>
   pulses.allDoze && cluster.featureLevel >= NAP_LEVEL;
 
 /** Whether a follower sleeps on through entries of its leader. Who reads changes here would get the last one only behind the nap. */
-export const followerDozes = (state: Hibernation, ctx: StoreContext, region: RegionId, leaderStore: number): boolean =>
-  ctx.pulses.lifeOf(leaderStore) === state.leaderLife && !ctx.meta.feeds.isAwaited(region);
+export const followerDozes = (
+  state: HibernationView,
+  ctx: StoreContext,
+  region: RegionId,
+  leaderStore: number,
+): boolean => ctx.pulses.lifeOf(leaderStore) === state.leaderLife && !ctx.meta.feeds.isAwaited(region);
 
 /** The leader's lease counts from the message with these entries, so the promise not to vote has to. */
 export function sleepAnew(state: Hibernation, ctx: StoreContext, leaderStore: number): void {

@@ -7,6 +7,8 @@ export interface HibernationView {
   readonly ticksLeft: number;
   /** Of a sleeping leader: ticks that its last write has left to reach all replicas; 0 when it has. */
   readonly ackTicks: number;
+  /** Of the process that led a follower when it fell asleep. */
+  readonly leaderLife: number;
 }
 
 export class Hibernation implements HibernationView {
@@ -23,7 +25,6 @@ export class Hibernation implements HibernationView {
   sleptTicks = 0;
   /** `Pulses.changes` when it fell asleep. */
   changes = 0;
-  /** Of the process that led a follower then. */
   leaderLife = 0;
   /** Ticks since there was mail about anything but requests of clients and periodic work. */
   everydayTicks = 0;

@@ -280,9 +280,9 @@ test(
       LIMIT_MS,
     );
 
-    // Too large together.
+    // Too large together, also without the last 128 KiB, which may never be measured.
     const big = new Uint8Array(8 * 1024).fill(7);
-    for (let i = 0; i < 40; i++) {
+    for (let i = 0; i < 52; i++) {
       await client.put(`a${String(i).padStart(3, '0')}`, big);
     }
     await refusalShown(one, two, 'MergedTooLarge');

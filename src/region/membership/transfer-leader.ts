@@ -148,6 +148,7 @@ export function abandonLead(replica: Replica): void {
     return;
   }
   wake(replica);
+  replica.lease.forbid(replica.node.term);
   const successor = successorOf(replica, replica.consistency.divergent);
   const peer = successor === undefined ? undefined : replica.findPeer(successor);
   if (peer !== undefined) {

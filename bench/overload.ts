@@ -1,4 +1,5 @@
 /** Offers a cluster more puts than it can take, whatever it answers, and prints what becomes of them. Linux only. */
+import { monitorEventLoopDelay } from 'node:perf_hooks';
 import { setTimeout as pause } from 'node:timers/promises';
 import { Command } from 'commander';
 import { BraidTarget } from '../src/cli/bench/braid-target.ts';
@@ -66,6 +67,8 @@ async function overload(flags: OverloadFlags): Promise<void> {
 
   const put = operationOf('put', target, data);
   const random = seededRandom(1);
+  const delays = monitorEventLoopDelay();
+  delays.enable();
   let tally = new Tally();
   const arrive = (): void => {
     const calledMs = performance.now();
@@ -84,7 +87,10 @@ async function overload(flags: OverloadFlags): Promise<void> {
     }
     const stores = cluster.children.slice(1).map((store) => residentMib(store.process.pid).toFixed(0));
     const memory = `client ${residentMib(process.pid).toFixed(0)} MiB, stores ${stores.join(' ')} MiB`;
-    process.stdout.write(`${tally.describe((performance.now() - fromMs) / 1000)}; ${memory}\n`);
+    // No deadline is kept while this process is kept from its timers.
+    const turn = `longest turn here ${formatCount(delays.max / 1e6)} ms`;
+    process.stdout.write(`${tally.describe((performance.now() - fromMs) / 1000)}, ${turn}; ${memory}\n`);
+    delays.reset();
     tally = new Tally();
   }
 }

@@ -332,3 +332,15 @@ export function briefOf(error: unknown): string {
   }
   return String(error);
 }
+
+/** For errors that come by the thousand while time is short. Their stack would show nothing but the event loop. */
+export function withoutStack<T extends Error>(make: () => T): T {
+  const limit = Error.stackTraceLimit;
+  // Not an assignment, which throws where the built-ins are frozen.
+  Reflect.set(Error, 'stackTraceLimit', 0);
+  try {
+    return make();
+  } finally {
+    Reflect.set(Error, 'stackTraceLimit', limit);
+  }
+}

@@ -43,6 +43,7 @@ import {
   regionErrorCode,
   serverRefusal,
   tlsErrorOf,
+  withoutStack,
 } from './errors.ts';
 import type { PdClient } from './pd-client.ts';
 import { type CachedRegion, RegionCache } from './region-cache.ts';
@@ -332,6 +333,18 @@ export class RequestRouter implements StoreConnOwner {
 
   onUnsent(call: Call, cause: unknown): void {
     this.#retryAfterFailure(call, cause);
+  }
+
+  /** Ends it as its deadline would, but now: the caller can do something else, and its memory is free. */
+  onTooLate(call: Call): void {
+    const { phase, attempts, timeoutMs, cause } = call;
+    const text = `${call.describe()} would take longer than ${timeoutMs} ms and was not sent: ${call.where()} is overloaded`;
+    const details = { phase, attempts, timeoutMs, regionId: call.entry?.region.id };
+    const hint = 'wait before trying again, or keep fewer calls under way';
+    this.#fail(
+      call,
+      withoutStack(() => new DeadlineExceededError(text, { cause, details, hint })),
+    );
   }
 
   onLost(call: Call, cause: unknown): void {

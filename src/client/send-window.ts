@@ -13,6 +13,10 @@ const IN_FLIGHT_MIN = 256;
 const SIZE_SAMPLES = 64;
 /** A slow answer counts for one to two such spans. */
 const MEMORY_MS = 2_000;
+/** Of its deadline: an answer that takes longer shows that too much waits in the store. */
+const SLOW_SHARE = 1 / 4;
+const OPENING_MIN = 1 / 16;
+const OPENING_GROWTH = 1.25;
 
 export class SendWindow {
   readonly #callsMax: number;
@@ -22,13 +26,19 @@ export class SendWindow {
   #slowestBeforeMs = 0;
   /** Until then the store counts as overloaded, because a call was left unsent. */
   #shedsUntilMs = 0;
+  /** The share of the limits that is used, and when it was last halved. */
+  #opening = 1;
+  #narrowedMs = 0;
 
   constructor(callsMax: number) {
     this.#callsMax = callsMax;
   }
 
   hasRoom(inFlight: number): boolean {
-    return inFlight < this.#callsMax && (inFlight < IN_FLIGHT_MIN || inFlight * this.#meanBytes < IN_FLIGHT_BYTES);
+    const weight = inFlight / this.#opening;
+    return inFlight < IN_FLIGHT_MIN
+      ? inFlight < this.#callsMax
+      : weight < this.#callsMax && weight * this.#meanBytes < IN_FLIGHT_BYTES;
   }
 
   noteSent(bytes: number): void {
@@ -41,12 +51,24 @@ export class SendWindow {
       this.#slowestBeforeMs = nowMs < this.#spanEndMs + MEMORY_MS ? this.#slowestMs : 0;
       this.#slowestMs = 0;
       this.#spanEndMs = nowMs + MEMORY_MS;
+      this.#opening = Math.min(1, this.#opening * OPENING_GROWTH);
     }
     this.#slowestMs = Math.max(this.#slowestMs, nowMs - sentMs);
   }
 
   /**
-   * Whether a call is better left to its deadline, unsent, because its answer might come too late.
+   * An answer has come while others wait for room; the window is halved at most once in a round trip. Calls that got no answer
+   * say nothing about load: their region may have no majority.
+   */
+  noteAnsweredInCrowd({ sentMs, timeoutMs }: Call, nowMs: number): void {
+    if (nowMs - sentMs > SLOW_SHARE * timeoutMs && sentMs >= this.#narrowedMs) {
+      this.#opening = Math.max(OPENING_MIN, this.#opening / 2);
+      this.#narrowedMs = nowMs;
+    }
+  }
+
+  /**
+   * Whether a call is better given up, unsent, because its answer might come too late.
    * @param waiting calls behind it: as long as they all have room, nobody gains by that
    */
   isTooLate({ dueMs, timeoutMs }: Call, nowMs: number, inFlight: number, waiting: number): boolean {

@@ -14,6 +14,7 @@
  */
 import { BoundedQueue } from '../base/bounded-queue.ts';
 import type { StoreId } from '../base/ids.ts';
+import { NO_ITEMS } from '../base/short-list.ts';
 import type { TimerId } from '../env/clock.ts';
 import type { Env } from '../env/env.ts';
 import { type ByteStream, type Channel, RpcError, RpcStatus, type StreamEnd } from '../env/net.ts';
@@ -64,6 +65,8 @@ export interface StoreConnOwner {
   onUnsent(call: Call, cause: unknown): void;
   /** The call was sent and no answer will come. */
   onLost(call: Call, cause: unknown): void;
+  /** The store gets more than it can take, and the call is not sent because the answer would come too late. */
+  onTooLate(call: Call): void;
   /** `host:port` of the store; `refresh` says that the one given last time did not work. */
   addressOf(store: StoreId, refresh: boolean): Promise<string>;
 }
@@ -400,6 +403,7 @@ export class StoreConn {
     if (state.type !== 'open') {
       return;
     }
+    let late: Call[] | undefined;
     while (this.#queue.length > 0 && this.#hasRoom && !this.#streamIsFull) {
       const batch: Call[] = [];
       let bytes = 0;
@@ -414,7 +418,8 @@ export class StoreConn {
         }
         const nowMs = this.#env.clock.monoMs();
         if (this.#window.isTooLate(call, nowMs, this.#busy, this.#queue.length)) {
-          // Its deadline ends it as queued, which is certainly not applied.
+          call.conn = undefined;
+          (late ??= []).push(call);
           continue;
         }
         const size = payloadBytes(call.command);
@@ -438,6 +443,12 @@ export class StoreConn {
       }
     }
     this.#watchForStall();
+    for (const call of late ?? NO_ITEMS) {
+      // A handler of an earlier call may have ended this one.
+      if (call.phase !== 'done') {
+        this.#owner.onTooLate(call);
+      }
+    }
   }
 
   #openStream(channel: Channel): ByteStream {
@@ -485,6 +496,9 @@ export class StoreConn {
     const call = this.#inFlight.get(id);
     if (call !== undefined) {
       this.#noteEnded(call, this.#lastHeardMs);
+      if (this.#queue.length > 0 && call.isWrite && !this.#hasRoom) {
+        this.#window.noteAnsweredInCrowd(call, this.#lastHeardMs);
+      }
       this.#inFlight.delete(id);
       call.conn = undefined;
       this.#owner.onReply(call, reply);

@@ -573,13 +573,18 @@ describe('deadlines', () => {
       await clock.drive(db.get('warm'));
       const roundTripMs = 10;
       const puts: Promise<string>[] = [];
+      const refusedAfterMs: number[] = [];
       for (let round = 0; round < 60; round++) {
+        const calledMs = clock.monoMs();
         cluster.net.delayMs = roundTripMs / 2 + (round === 40 ? stallMs : 0);
         for (let i = 0; i < 8; i++) {
           puts.push(
             db.put('k', 'v').then(
               () => 'stored',
-              (error: { outcome: string; retryable: boolean }) => `${error.outcome} ${error.retryable}`,
+              (error: { outcome: string; retryable: boolean }) => {
+                refusedAfterMs.push(clock.monoMs() - calledMs);
+                return `${error.outcome} ${error.retryable}`;
+              },
             ),
           );
         }
@@ -587,6 +592,8 @@ describe('deadlines', () => {
       }
       const endings = await clock.drive(Promise.all(puts));
       expect(new Set(endings)).toEqual(new Set(['stored', 'not-applied true']));
+      expect(Math.min(...refusedAfterMs)).toBeLessThan(50);
+      expect(Math.max(...refusedAfterMs)).toBeLessThanOrEqual(104);
       expect(endings.filter((ending) => ending === 'stored').length).toBeGreaterThanOrEqual(
         4 * (60 - stallMs / roundTripMs),
       );

@@ -128,7 +128,13 @@ export class RaftStore {
     });
     const biased = biasedTransport(transport, env.failpoints);
     const rng = env.rng.fork(`store-${storeId}`);
-    const pulses = new Pulses({ storeId, config, rng, send: (message) => biased.send(message) });
+    const pulses = new Pulses({
+      storeId,
+      config,
+      rng,
+      regions: () => meta.regions.size,
+      send: (message) => biased.send(message),
+    });
     this.#loop = new StoreLoop({
       env,
       ctx: () => this.#ctx,

@@ -226,7 +226,7 @@ export class StoreHarness implements Router {
       claims: new Claims(),
       raft: raftSettingsOf(env.config, createRng(3)),
       sampling: createRng(4),
-      pulses: new Pulses({ storeId: STORE, config: env.config, rng: createRng(2), send: () => {} }),
+      pulses: new Pulses({ storeId: STORE, config: env.config, rng: createRng(2), regions: () => 1, send: () => {} }),
       transport: { send: () => {}, sendSnapshot: () => {}, flush: () => {} },
       pd: {
         regionHeartbeat: () => {},

@@ -1,6 +1,5 @@
 /** When a sleep ends by itself. */
 import type { StoreContext } from '../context.ts';
-import { sleepTicksMax } from './pulses.ts';
 import type { Hibernation } from './state.ts';
 
 /** In election timeouts. So long followers may lack the data of the last write, unless somebody asks them. */
@@ -16,9 +15,9 @@ export function setAlarm(state: Hibernation, { rng }: StoreContext, lastIndex: n
 }
 
 export function setNapAlarm(state: Hibernation, ctx: StoreContext, lastIndex: number): void {
-  const { config, meta } = ctx;
+  const { config, meta, pulses } = ctx;
   const timeouts = Math.max(NAP_TIMEOUTS, meta.regions.size / REGIONS_PER_NAP_TIMEOUT);
-  setAlarm(state, ctx, lastIndex, Math.min(sleepTicksMax(config), timeouts * config.electionTicks));
+  setAlarm(state, ctx, lastIndex, Math.min(pulses.sleepTicksMax, timeouts * config.electionTicks));
   state.graceTicks = config.heartbeatTicks;
 }
 

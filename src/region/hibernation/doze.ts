@@ -14,7 +14,6 @@ import { MsgType } from '../../raft/types.ts';
 import type { StoreContext } from '../context.ts';
 import type { ReplicaMsg } from '../messages.ts';
 import type { Replica } from '../replica.ts';
-import { sleepTicksMax } from './pulses.ts';
 import { type Hibernation, type HibernationView, hibernationOf } from './state.ts';
 
 /** Older followers do not sleep before they have applied all. */
@@ -35,7 +34,7 @@ export const followerDozes = (
 /** The leader's lease counts from the message with these entries, so the promise not to vote has to. */
 export function sleepAnew(state: Hibernation, ctx: StoreContext, leaderStore: number): void {
   state.sleptTicks = 0;
-  state.ticksLeft = sleepTicksMax(ctx.config);
+  state.ticksLeft = ctx.pulses.sleepTicksMax;
   ctx.pulses.need(leaderStore);
 }
 

@@ -25,12 +25,14 @@ export interface PulsesOptions {
   readonly storeId: number;
   readonly config: RaftstoreConfig;
   readonly rng: Rng;
+  /** On this store. */
+  readonly regions: () => number;
   readonly send: (message: PeerMessage) => void;
 }
 
-/** No replica sleeps longer: by then one without a leader has to ask whether it is still wanted. */
-export const sleepTicksMax = ({ abnormalLeaderMissingMs, tickMs }: RaftstoreConfig): number =>
-  Math.ceil(abnormalLeaderMissingMs / tickMs);
+/** Beyond so many regions sleeps grow with their number, so that no more of them end in a second; up to a limit. */
+const REGIONS_OF_SHORTEST_SLEEP = 2000;
+const SLEEP_GROWTH_MAX = 10;
 
 const wholeStore = (id: number): Peer => ({ id: peerId(0), storeId: storeId(id), role: 'voter' });
 
@@ -62,6 +64,13 @@ export class Pulses {
     return this.#allDoze;
   }
 
+  /** No replica sleeps longer: one that was removed without hearing of it has to ask some time whether it is still wanted. */
+  get sleepTicksMax(): number {
+    const { config, regions } = this.#options;
+    const growth = Math.min(SLEEP_GROWTH_MAX, Math.max(1, regions() / REGIONS_OF_SHORTEST_SLEEP));
+    return Math.ceil((growth * config.abnormalLeaderMissingMs) / config.tickMs);
+  }
+
   /** 0 for a silent store. */
   lifeOf(store: number): number {
     return this.#others.get(store)?.life ?? 0;
@@ -79,7 +88,8 @@ export class Pulses {
 
   /** Asks for the pulses of a store for as long as a replica may sleep. */
   need(store: number): void {
-    this.#other(store).neededUntil = this.#tick + sleepTicksMax(this.#options.config);
+    const other = this.#other(store);
+    other.neededUntil = Math.max(other.neededUntil, this.#tick + this.sleepTicksMax);
   }
 
   hear(store: number, { life, asks, dozes }: Extract<PeerMessageBody, { type: 'pulse' }>): void {

@@ -27,7 +27,6 @@ import type { ReplicaMsg } from '../messages.ts';
 import type { Replica } from '../replica.ts';
 import { makeUpForReport, mustReportAsleep } from '../report/heartbeat.ts';
 import { countTicks, ringsWithin, setAlarm, setNapAlarm } from './alarm.ts';
-import { sleepTicksMax } from './pulses.ts';
 import { dozesThrough, isOnlyWriting, NAP_LEVEL } from './doze.ts';
 import { isEveryday, isFollowing, isPlainlyApplied } from './everyday.ts';
 import { hibernationOf } from './state.ts';
@@ -253,7 +252,7 @@ function tryToSleep(replica: Replica, ticks: number): boolean {
   if (naps) {
     beginNap(replica);
   } else {
-    setAlarm(state, ctx, node.lastIndex, sleepTicksMax(config));
+    setAlarm(state, ctx, node.lastIndex, pulses.sleepTicksMax);
   }
   return true;
 }
@@ -294,7 +293,7 @@ function awaitsNextNap(replica: Replica, ticks: number): boolean {
 function fallAsleep(replica: Replica): void {
   const state = hibernationOf(replica);
   state.isAsleep = true;
-  state.ticksLeft = sleepTicksMax(replica.ctx.config);
+  state.ticksLeft = replica.ctx.pulses.sleepTicksMax;
   state.ackTicks = 0;
   state.sleptTicks = 0;
   state.changes = replica.ctx.pulses.changes;

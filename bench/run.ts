@@ -33,6 +33,7 @@ import { BRAID, findPeers, peersFlag, runningBraid } from './contenders.ts';
 import { goalsOf } from './goals.ts';
 import { regionsFlag } from './regions.ts';
 import { endAtUsage, interruption } from './scratch.ts';
+import { watchSteal } from './steal.ts';
 import { measureInTurns, sideBySide } from './turns.ts';
 
 const ROUNDS_DEFAULT = 3;
@@ -93,6 +94,7 @@ async function measure(plan: Plan, flags: RunFlags, signal: AbortSignal): Promis
   for (let round = 1; round <= plan.rounds; round++) {
     const contenders = [braid, ...peers].filter(({ workloads }) => plan.workloads.some((w) => workloads.includes(w)));
     note(`round ${round} of ${plan.rounds}: writing ${plan.data.keys} keys of ${plan.data.valueBytes} bytes`);
+    const stolen = watchSteal();
     const entrants = contenders.map((contender) => ({ contender, setup }));
     await sideBySide(entrants, flags.dir, signal, async (targets) => {
       for (const workload of plan.workloads) {
@@ -106,6 +108,7 @@ async function measure(plan: Plan, flags: RunFlags, signal: AbortSignal): Promis
         }
       }
     });
+    note(`round ${round} of ${plan.rounds} is over${stolen()}`);
   }
   if (flags.pd !== undefined) {
     await clean(flags.pd);

@@ -9,6 +9,7 @@ import { duration } from '../../src/cli/common-options.ts';
 import { formatCount } from '../../src/cli/text-form.ts';
 import { BRAID, type Contender, findPeers, peersFlag } from '../contenders.ts';
 import { interruption } from '../scratch.ts';
+import { watchSteal } from '../steal.ts';
 import { measureInTurns, sideBySide } from '../turns.ts';
 import { type Bar, sweepChart } from './chart.ts';
 import { type Mix, MIXES, mixOperation } from './ycsb.ts';
@@ -102,6 +103,7 @@ async function sweep(named: readonly string[], flags: SweepFlags): Promise<void>
   const contenders = [BRAID, ...findPeers(flags.peers)];
   const versions = contenders.map(({ info }) => `${info.name} ${info.version}`).join(', ');
   const caption = `Operations a second over ${flags.duration / 1000} s on ${availableParallelism()} cores: ${versions}`;
+  const stolen = watchSteal();
   const bars: Bar[] = [];
   for (const dimension of named.length === 0 ? Object.keys(DIMENSIONS) : named) {
     for (const points of DIMENSIONS[dimension] ?? []) {
@@ -110,7 +112,7 @@ async function sweep(named: readonly string[], flags: SweepFlags): Promise<void>
         bars.push({ dimension, ...bar });
       }
       // An interrupted sweep leaves what it has.
-      writeFileSync(flags.out, sweepChart(caption, bars));
+      writeFileSync(flags.out, sweepChart(caption + stolen(), bars));
     }
   }
   process.exitCode = bars.some(({ errors }) => errors > 0) ? 2 : 0;

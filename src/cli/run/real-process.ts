@@ -44,6 +44,19 @@ function refusalLogger(log: RealLogger): (peer: string, why: string) => void {
   };
 }
 
+const DETOUR_LOG_INTERVAL_MS = 60_000;
+
+function detourLogger(log: RealLogger): (address: string) => void {
+  const lastMs = new Map<string, number>();
+  return (address) => {
+    const nowMs = performance.now();
+    if (nowMs - (lastMs.get(address) ?? -Infinity) >= DETOUR_LOG_INTERVAL_MS) {
+      lastMs.set(address, nowMs);
+      log.info({ address }, 'a direct stream was not accepted and goes over gRPC, as to an earlier release or a proxy');
+    }
+  };
+}
+
 /** @throws TlsFailure */
 export function createRealProcess(options: {
   readonly log: LogSettings;
@@ -60,6 +73,7 @@ export function createRealProcess(options: {
   const net: GrpcNet = createGrpcNet({
     tls: options.tls === undefined ? undefined : credentialsOf(options.tls),
     onTlsRefused: refusalLogger(log),
+    onNotDirect: detourLogger(log),
     onInvariantError: (error) => onInvariantError(error),
   });
   const env = realEnv({

@@ -302,7 +302,10 @@ export class GrpcChannel implements Channel {
       address: this.address,
       opening: { method, metadata },
       options: this.#options,
-      overGrpc: () => this.stream(method, { metadata }),
+      overGrpc: () => {
+        this.#options.onNotDirect(this.address);
+        return this.stream(method, { metadata });
+      },
       isGrpcConnected: () => !this.#isClosed && this.#isConnected,
       onOver: () => this.#direct.delete(call),
     });

@@ -23,13 +23,18 @@ export interface GrpcNetOptions {
   readonly tls?: TlsCredentials | undefined;
   /** Told about connections that were turned away because of TLS; `peer` is `host:port`. Default: nobody. */
   readonly onTlsRefused?: (peer: string, why: string) => void;
+  /** Told when a stream that was to skip HTTP/2 goes over gRPC, which is slower. Default: nobody. */
+  readonly onNotDirect?: (address: string) => void;
   /** Told about broken invariants in handlers, so that the owner can stop the process. Default: rethrown as uncaught. */
   readonly onInvariantError?: (error: unknown) => void;
 }
 
 export type ResolvedGrpcNetOptions = Required<GrpcNetOptions>;
 
-export const GRPC_NET_DEFAULTS: Omit<ResolvedGrpcNetOptions, 'onInvariantError' | 'tls' | 'onTlsRefused'> = {
+export const GRPC_NET_DEFAULTS: Omit<
+  ResolvedGrpcNetOptions,
+  'onInvariantError' | 'tls' | 'onTlsRefused' | 'onNotDirect'
+> = {
   keepaliveTimeMs: 10_000,
   keepaliveTimeoutMs: 5_000,
   reconnectBackoffMinMs: 50,
@@ -43,6 +48,7 @@ export function resolveGrpcNetOptions(options: GrpcNetOptions): ResolvedGrpcNetO
   return {
     tls: undefined,
     onTlsRefused: (): void => undefined,
+    onNotDirect: (): void => undefined,
     onInvariantError: (error): void => {
       setImmediate(() => {
         throw error;

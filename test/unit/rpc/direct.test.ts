@@ -82,7 +82,9 @@ test('an end that only speaks HTTP gets each message once, over gRPC', async () 
     }
     return !socket.writableEnded;
   });
-  expect(await talk(address)).toEqual(ECHOED);
+  const detours: string[] = [];
+  expect(await talk(address, { onNotDirect: (to) => detours.push(to) })).toEqual(ECHOED);
+  expect(detours).toEqual([address]);
   expect(firsts).toEqual([Kind.OPEN, 'P'.charCodeAt(0)]);
 });
 

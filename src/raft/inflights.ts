@@ -1,6 +1,6 @@
 /**
  * Sliding window of append messages sent to one peer and not acknowledged (thesis 10.2.1). Holds (last index, payload
- * bytes) per message in one ring that grows by doubling and is given back when the window runs empty.
+ * bytes) per message in one ring that grows by doubling. Its owner drops a window that has run empty.
  */
 import { raftPanic } from './errors.ts';
 
@@ -10,9 +10,6 @@ export interface InflightLimits {
   /** Payload bytes; 0 means unlimited. Soft: the message that crosses it is still allowed. */
   readonly maxInflightBytes: number;
 }
-
-/** Rings up to this many messages are kept when empty; larger ones are released. */
-const KEEP_SLOTS = 8;
 
 const NO_RING: number[] = Object.freeze([]) as unknown as number[];
 
@@ -69,22 +66,6 @@ export class Inflights {
       this.#bytes -= this.#ring[this.#start * 2 + 1] as number;
       this.#start = this.#start + 1 === size ? 0 : this.#start + 1;
       this.#count--;
-    }
-    if (this.#count === 0) {
-      this.#release();
-    }
-  }
-
-  reset(): void {
-    this.#count = 0;
-    this.#bytes = 0;
-    this.#release();
-  }
-
-  #release(): void {
-    this.#start = 0;
-    if (this.#ring.length > KEEP_SLOTS * 2) {
-      this.#ring = NO_RING;
     }
   }
 

@@ -64,13 +64,13 @@ describe('the inflight window', () => {
     }
   });
 
-  test('a reset forgets messages and bytes', () => {
+  test('the last acknowledgement frees all messages and bytes', () => {
     const window = new Inflights({ maxInflightMsgs: 20, maxInflightBytes: 100 });
     for (let i = 0; i < 10; i++) {
       window.add(i, 10);
     }
     expect(window.full).toBe(true);
-    window.reset();
+    window.freeLE(9);
     expect([window.count, window.bytes, window.full]).toEqual([0, 0, false]);
     window.add(1, 5);
     expect([window.count, window.bytes]).toEqual([1, 5]);

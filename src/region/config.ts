@@ -15,6 +15,8 @@ export interface RaftstoreConfig {
   readonly hibernateFromRegions: number;
   /** From so many replicas on a store lets deputies take their plain writes; 0 = never. */
   readonly deputyFromRegions: number;
+  /** From so many regions on, one with little traffic reports as seldom as an idle one; 0 = never. */
+  readonly sparseReportsFromRegions: number;
   /** Largest encoded command. */
   readonly entrySizeMaxBytes: number;
   /** Most operations merged into one Raft entry, and their most bytes. */
@@ -86,6 +88,7 @@ export const DEFAULT_RAFTSTORE_CONFIG: RaftstoreConfig = Object.freeze({
   leaderLeaseMs: 800,
   hibernateFromRegions: 64,
   deputyFromRegions: 1,
+  sparseReportsFromRegions: 2000,
   entrySizeMaxBytes: 8 * MIB,
   proposalBatchOpsMax: 1024,
   proposalBatchBytesMax: 1 * MIB,

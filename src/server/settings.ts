@@ -216,6 +216,7 @@ const ZERO_ALLOWED: ReadonlySet<string> = new Set([
   'consistencyCheckMs',
   'hibernateFromRegions',
   'deputyFromRegions',
+  'sparseReportsFromRegions',
   'loadSplitQps',
   'loadSplitFlowBytes',
   'proxyThresholdMs',
@@ -379,6 +380,8 @@ const RAFTSTORE: readonly Setting[] = sectionOf('raftstore', DEFAULT_RAFTSTORE_C
   proxyHoldMs: 'How long such a request waits while its region is in the middle of a merge or has no leader.',
   consistencyCheckMs:
     'Time between two comparisons of replicas that a store starts, one region after the other; 0 switches it off.',
+  sparseReportsFromRegions:
+    'On a store with so many regions, those with little traffic report as seldom as idle ones; 0 = never.',
   deputyFromRegions:
     'On a store with at least so many regions, plain puts and deletes take a shorter way through Raft; 0 = they never do.',
   hibernateFromRegions:

@@ -7,6 +7,7 @@
  * rest. A region that a client asks for does not wait for its turn.
  */
 import type { RaftstoreConfig } from '../region/config.ts';
+import { hasErrandFor } from '../region/deputy/timers.ts';
 import type { Pulses } from '../region/hibernation/pulses.ts';
 import { hasErrand, needsNoLook } from '../region/hibernation/sleep.ts';
 import type { HibernationView } from '../region/hibernation/state.ts';
@@ -35,6 +36,9 @@ const missedChores = (slot: ReplicaSlot): Chores => ({
   report: !slot.needsNoLook || slot.deputy !== undefined || mustReportAsleep(slot.fsm.replica),
   splitCheck: true,
 });
+
+const isWanted = ({ deputy, fsm }: ReplicaSlot): boolean =>
+  deputy === undefined ? hasErrand(fsm.replica) : hasErrandFor(deputy);
 
 /** As they come when all are looked at. */
 const inOrder = (slots: readonly ReplicaSlot[]): ReplicaSlot[] =>
@@ -138,7 +142,7 @@ export class Ticks {
         if (isDue || (slot.deputy !== undefined && slot.needsNoLook ? chores.report : hasChores)) {
           this.#post(slot, chores);
         }
-      } else if (isDue || (asksSleepers && slot.needsNoLook && (slot.deputy?.leads ?? hasErrand(slot.fsm.replica)))) {
+      } else if (isDue || (asksSleepers && slot.needsNoLook && isWanted(slot))) {
         if (turns-- > 0) {
           this.#giveTurn(slot, slot.needsNoLook ? missedChores(slot) : chores);
         } else {

@@ -310,6 +310,35 @@ describe('regions that nap behind a write', () => {
     },
   );
 
+  scenario(
+    'report little traffic seldom among many regions, and much at once; none is left out',
+    { ...SLEEPY, isExact: true, config: { ...SLEEPY.config, pdHeartbeatMs: 1000, sparseReportsFromRegions: 2 } },
+    async (s) => {
+      const { cluster } = s;
+      await cluster.mustSplit('m');
+      await cluster.advance(5_000);
+      await s.put('z', 'v');
+      await cluster.advance(5_000);
+      const { id } = s.regionAt('z');
+      const told: number[] = [];
+      cluster.onRegionHeartbeat = ({ region, keysWritten }) => region.id === id && told.push(keysWritten);
+      for (let i = 0; i < 40; i++) {
+        await s.put('z', 'v');
+        await cluster.advance(400);
+      }
+      expect(told.length).toBeGreaterThanOrEqual(3);
+      expect(told.length).toBeLessThanOrEqual(8);
+      await cluster.advance(5_000);
+      expect(told.reduce((sum, keys) => sum + keys)).toBe(40);
+
+      const seen = told.length;
+      await cluster.until('a report', () => told.length > seen, SOON_MS);
+      await s.put('z', 'v'.repeat(70_000));
+      await s.put('z', 'v');
+      await cluster.until('the report of much', () => (told.at(-1) ?? 0) > 0, 1_500);
+    },
+  );
+
   scenario('show it to whoever reads at a follower', { ...SLEEPY, isExact: true }, async (s) => {
     await napping(s);
     expect(await s.answer(s.askRead(2, s.region(1), 'b', true))).toBe('ok');

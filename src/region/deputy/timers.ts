@@ -6,6 +6,8 @@
  * as in `../hibernation/doze.ts`.
  */
 import { noteAllAnswered, noteFollowerAppend, noteLeaderAppend } from '../hibernation/deputized.ts';
+import { hasErrand } from '../hibernation/sleep.ts';
+import { areReportsSparse, isNotable } from '../report/heartbeat.ts';
 import type { Deputy } from './deputy.ts';
 
 function matchedByAll({ stored, others }: Deputy): number {
@@ -50,6 +52,10 @@ export function noteAnswers(deputy: Deputy): void {
     noteAllAnswered(deputy);
   }
 }
+
+/** Of a sleeper: whether its replica is wanted when it is time for reports. */
+export const hasErrandFor = (deputy: Deputy): boolean =>
+  deputy.leads && (!areReportsSparse(deputy.ctx) || isNotable(deputy.ctx, deputy) || hasErrand(deputy.replica));
 
 /** Of a replica that is awake: ticks from the beginning of its timers until it has to look. */
 export const ticksAwake = ({ leads, ctx: { config } }: Deputy): number =>

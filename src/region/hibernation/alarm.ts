@@ -21,6 +21,15 @@ export function setNapAlarm(state: Hibernation, ctx: StoreContext, lastIndex: nu
   state.graceTicks = config.heartbeatTicks;
 }
 
+/**
+ * What a write of a sleeping leader has to reach all replicas. Among many regions that is more than a heartbeat: a hitch of one
+ * store would else wake hundreds at once, and their heartbeats would cause the next.
+ */
+export function ticksToAcknowledge({ config, meta }: StoreContext): number {
+  const heartbeats = Math.ceil(meta.regions.size / REGIONS_PER_NAP_TIMEOUT);
+  return Math.min(config.electionTicks, heartbeats * config.heartbeatTicks);
+}
+
 /** Whether the sleep is over after so many more ticks. */
 export const ringsWithin = ({ ticksLeft, ackTicks }: Hibernation, ticks: number): boolean =>
   ticksLeft <= ticks || (ackTicks > 0 && ackTicks <= ticks);

@@ -1,6 +1,6 @@
 /** What the writes of a replica's deputy do to its sleep: the same as in `doze.ts`, without a visit to the replica. */
 import type { StoreContext } from '../context.ts';
-import { countTicks, setNapAlarm } from './alarm.ts';
+import { countTicks, setNapAlarm, ticksToAcknowledge } from './alarm.ts';
 import { sleepAnew } from './doze.ts';
 import { type HibernationView, hibernationOf } from './state.ts';
 
@@ -27,7 +27,7 @@ export function noteLeaderAppend(deputy: Deputized, ticks: number, lastIndex: nu
   state.idleTicks = 0;
   if (state.isAsleep) {
     setNapAlarm(state, deputy.ctx, lastIndex);
-    state.ackTicks = isAnswered ? deputy.ctx.config.heartbeatTicks : state.ackTicks;
+    state.ackTicks = isAnswered ? ticksToAcknowledge(deputy.ctx) : state.ackTicks;
   }
 }
 

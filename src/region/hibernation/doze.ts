@@ -6,7 +6,7 @@
  * leader, asleep                                        follower, asleep
  *  'write' ─► begins a nap anew ── entries ───────────►  stores them, and begins its sleep anew
  *  all have it: sleeps on       ◄── acknowledgement ───
- *  not within a heartbeat: wakes
+ *  not in time: wakes
  * ```
  */
 import type { RegionId } from '../../base/ids.ts';

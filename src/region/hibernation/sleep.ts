@@ -26,7 +26,7 @@ import { MsgType } from '../../raft/types.ts';
 import type { ReplicaMsg } from '../messages.ts';
 import type { Replica } from '../replica.ts';
 import { makeUpForReport, mustReportAsleep } from '../report/heartbeat.ts';
-import { countTicks, ringsWithin, setAlarm, setNapAlarm } from './alarm.ts';
+import { countTicks, ringsWithin, setAlarm, setNapAlarm, ticksToAcknowledge } from './alarm.ts';
 import { dozesThrough, isOnlyWriting, NAP_LEVEL } from './doze.ts';
 import { isEveryday, isFollowing, isPlainlyApplied } from './everyday.ts';
 import { hibernationOf } from './state.ts';
@@ -122,7 +122,7 @@ export function reviewSleep(replica: Replica): void {
     if (node.lastIndex !== state.sleptAtIndex) {
       needFollowers(replica);
       beginNap(replica);
-      state.ackTicks ||= replica.ctx.config.heartbeatTicks;
+      state.ackTicks ||= ticksToAcknowledge(replica.ctx);
     } else if (node.matchedByAll === node.lastIndex) {
       state.ackTicks = 0;
     }

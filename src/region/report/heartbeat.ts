@@ -10,6 +10,7 @@
  */
 import { term } from '../../base/ids.ts';
 import { NO_ITEMS } from '../../base/short-list.ts';
+import { KIB } from '../../base/units.ts';
 import type { ConsistencyReport, RegionHeartbeat } from '../../meta/heartbeat.ts';
 import { epochsEqual, type Peer } from '../../meta/region.ts';
 import { stepRefusal, type RefusedStep } from '../../meta/step-refusal.ts';
@@ -17,16 +18,32 @@ import type { AdminRefusal } from '../messages.ts';
 import type { FinishedCheck } from '../consistency/check.ts';
 import { listedParts } from '../changes/listing.ts';
 import { isBiased } from '../bias.ts';
+import type { StoreContext } from '../context.ts';
 import type { Replica } from '../replica.ts';
 import { type Report, reportOf } from './state.ts';
 
 /** A sleeper with nothing new reports at every fourth interval, but well before anybody calls its silence suspect. */
 const QUIET_INTERVALS = 3.5;
 const QUIET_MS_MAX = 35_000;
-const OVERDUE_INTERVALS = 2;
 
-const hasTraffic = (report: Report): boolean =>
-  report.bytesWritten + report.keysWritten + report.bytesRead + report.keysRead > 0;
+/** Far below what makes a region hot. Among thousands of regions, reports of less would cost more than the traffic itself. */
+const NOTABLE_KEYS = 64;
+const NOTABLE_BYTES: number = 64 * KIB;
+
+type Traffic = Pick<Report, 'bytesWritten' | 'keysWritten' | 'bytesRead' | 'keysRead'>;
+
+export const areReportsSparse = ({ config, meta }: StoreContext): boolean =>
+  config.sparseReportsFromRegions !== 0 && meta.regions.size >= config.sparseReportsFromRegions;
+
+/** Whether a sleeper has to report for it. What is less is told with the next report. */
+export function isNotable(ctx: StoreContext, traffic: Traffic): boolean {
+  const keys = traffic.keysWritten + traffic.keysRead;
+  const bytes = traffic.bytesWritten + traffic.bytesRead;
+  return areReportsSparse(ctx) ? keys >= NOTABLE_KEYS || bytes >= NOTABLE_BYTES : keys + bytes > 0;
+}
+
+const hasNews = (ctx: StoreContext, report: Report): boolean => report.hadNews || isNotable(ctx, report);
+const quietMs = ({ config }: StoreContext): number => Math.min(QUIET_INTERVALS * config.pdHeartbeatMs, QUIET_MS_MAX);
 
 const checkReport = ({ index, wallMs, result }: FinishedCheck): ConsistencyReport => ({ index, wallMs, result });
 
@@ -72,7 +89,7 @@ export function regionHeartbeat(replica: Replica): RegionHeartbeat {
     intervalStartSeconds: wallSeconds - Math.floor((nowMs - report.lastMs) / 1000),
     intervalEndSeconds: wallSeconds,
   };
-  report.hadNews = hasTraffic(report) || pending.length + down.length > 0;
+  report.hadNews = isNotable(ctx, report) || pending.length + down.length > 0;
   report.bytesWritten = 0;
   report.keysWritten = 0;
   report.bytesRead = 0;
@@ -132,8 +149,13 @@ export function onReportTick(replica: Replica): void {
 }
 
 /** On the monotonic clock. */
-export const reportOverdueAtMs = (replica: Replica): number =>
-  reportOf(replica).lastMs + OVERDUE_INTERVALS * replica.ctx.config.pdHeartbeatMs;
+export function reportOverdueAtMs(replica: Replica): number {
+  const { ctx } = replica;
+  const report = reportOf(replica);
+  const { pdHeartbeatMs } = ctx.config;
+  const dueMs = areReportsSparse(ctx) && !hasNews(ctx, report) ? Math.max(quietMs(ctx), pdHeartbeatMs) : pdHeartbeatMs;
+  return report.lastMs + dueMs + pdHeartbeatMs;
+}
 
 /** A napper that is written while it waits for its turn to report loses that turn. */
 export function makeUpForReport(replica: Replica): void {
@@ -147,9 +169,8 @@ export function mustReportAsleep(replica: Replica): boolean {
     return false;
   }
   const report = reportOf(replica);
-  const { clock, config } = replica.ctx;
-  const quietMs = Math.min(QUIET_INTERVALS * config.pdHeartbeatMs, QUIET_MS_MAX);
-  return report.hadNews || hasTraffic(report) || clock.monoMs() - report.lastMs >= quietMs;
+  const { ctx } = replica;
+  return hasNews(ctx, report) || ctx.clock.monoMs() - report.lastMs >= quietMs(ctx);
 }
 
 export function countWritten(replica: Replica, keys: number, bytes: number): void {

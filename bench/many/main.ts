@@ -12,7 +12,7 @@ await new Command('bench:regions')
   .description('Prints what it costs to make many regions, to keep them, to record and watch them, and to restart.')
   .argument('[steps...]', `${STEPS.join(', ')}; all of them without a name`)
   .option('--regions <count>', 'of every step but cut', count(100, 1_000_000), 10_000)
-  .option('--warmup <time>', 'for the regions to come to rest', duration, 30_000)
+  .option('--warmup <time>', 'for the regions to come to rest, and their first sleeps to end', duration, 150_000)
   .option('--duration <time>', 'of each measurement at rest', duration, 60_000)
   .option('--keep <directory>', 'holds the regions, so that the next run need not make them')
   .addHelpText(

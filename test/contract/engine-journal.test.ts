@@ -184,7 +184,7 @@ test('a segment stays if the write that would move the head behind it fails', as
   await journal.close();
   expect(failures.length).toBeGreaterThan(1);
   const segments = (await readdir(root)).filter((name) => name.endsWith('.raft'));
-  expect(segments.map(Number.parseFloat).sort()).toEqual([1, 2, 3, 4, 5]);
+  expect(segments.map(Number.parseFloat).sort((a, b) => a - b)).toEqual([1, 2, 3, 4, 5]);
 });
 
 describe('a journal of three records', () => {

@@ -42,7 +42,10 @@ import { checkOpsInRegion, opBytes, singleValueBytes } from './operations.ts';
 import { takeCollected, writesOf } from './state.ts';
 import { refusedForRoom } from '../maintenance/room.ts';
 
-/** Takes a write into this round's batch, or answers it. `again` is true when a held request is tried a second time. */
+/**
+ * Takes a write into this round's batch, or answers it. `again` is true when a held request is tried a second time.
+ * Whatever is refused or held here, a deputy has to leave to the replica (`../deputy/lead.ts`, `../deputy/handover.ts`).
+ */
 export function addWrite(replica: Replica, request: WriteRequest, again: boolean): void {
   const refuse = (error: RegionError): void => request.respond({ type: 'refused', error });
   const { header, ops } = request;

@@ -2,6 +2,8 @@
 import { expect, test } from 'vitest';
 import { createRng } from '../../../src/env/rng.ts';
 import { DEFAULT_RAFTSTORE_CONFIG as config } from '../../../src/region/config.ts';
+import type { StoreContext } from '../../../src/region/context.ts';
+import { ticksToAcknowledge } from '../../../src/region/hibernation/alarm.ts';
 import { Pulses } from '../../../src/region/hibernation/pulses.ts';
 
 const pulsesOf = (regions: () => number) =>
@@ -14,6 +16,15 @@ test.each([
   [1_000_000, 600],
 ])('with %i regions a sleep lasts %i seconds at most', (regions, seconds) => {
   expect(pulsesOf(() => regions).sleepTicksMax * config.tickMs).toBe(1000 * seconds);
+});
+
+test.each([
+  [1, 200],
+  [250, 200],
+  [251, 400],
+  [10_000, 1000],
+])('with %i regions a sleeping leader waits %i ms for its followers', (size, ms) => {
+  expect(ticksToAcknowledge({ config, meta: { regions: { size } } } as StoreContext) * config.tickMs).toBe(ms);
 });
 
 test('pulses are asked for until the longest sleep is over, also if regions have gone since', () => {

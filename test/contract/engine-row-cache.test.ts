@@ -43,7 +43,8 @@ test.each([40_000, 4_000_000])(
       hits += Number(page.entries.some(([key, value]) => key.buffer === value.buffer));
     };
     const snapshots = [engine.snapshot(), engine.snapshot(), engine.snapshot()];
-    for (let round = 0; round < 200; round++) {
+    // How many scans come from memory depends on how they race the writes and each other.
+    for (let round = 0; round < (hits > 100 ? 200 : 1000); round++) {
       const written = write(round % 100 === 0 ? 3000 : rng.below(3));
       await compare({ snapshot: snapshots[0] as EngineSnapshot });
       snapshots.splice(rng.below(3), 1, engine.snapshot())[0]?.close();

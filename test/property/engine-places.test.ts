@@ -68,7 +68,7 @@ test('places are those of a map, whatever is overwritten, deleted and retired', 
 
 test('short checksums are those of zlib', () => {
   fc.assert(
-    fc.property(fc.uint8Array({ minLength: 1, maxLength: 64, size: 'max' }), fc.nat(2 ** 32 - 1), (bytes, before) => {
+    fc.property(fc.uint8Array({ minLength: 1, maxLength: 160, size: 'max' }), fc.nat(2 ** 32 - 1), (bytes, before) => {
       expect(crcOf(bytes, before)).toBe(crc32(bytes, before));
       expect(crcOf(bytes.subarray(0, 0), before)).toBe(before);
     }),

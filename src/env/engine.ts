@@ -73,7 +73,7 @@ export interface Engine {
   /** Blocking read of one small record; about 6 µs when cached. Not for user-facing bulk reads. */
   getSync(key: Uint8Array): Uint8Array | undefined;
   get(key: Uint8Array, snapshot?: EngineSnapshot): Promise<Uint8Array | undefined>;
-  /** Reads as of the moment of the call; results in the order of `keys`. */
+  /** Reads as of the moment of the call; results in the order of `keys`. Without a snapshot user data may come from memory. */
   getMany(keys: readonly Uint8Array[], snapshot?: EngineSnapshot): Promise<(Uint8Array | undefined)[]>;
   /** One bounded page in key order, a consistent view of the moment of the call or of the snapshot. */
   scan(options: ScanOptions): Promise<ScanPage>;

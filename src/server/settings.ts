@@ -321,7 +321,7 @@ const STORAGE: readonly Setting[] = sectionOf(
     engine:
       'What keeps the data: lmdb reads faster and needs no compaction, level copes with more data than memory. Must not change after the first start.',
     blockCacheBytes:
-      'Memory of level for uncompressed blocks of the database, at most 4095MiB; scanned rows take a quarter more.',
+      'Memory of level for uncompressed blocks of the database, at most 4095MiB; rows and values that clients have read take three eighths more.',
     capacityBytes: 'Capacity reported to the placement service; 0 means the size of the file system.',
     reserveBytes:
       'Free space kept for deletes: a region stores no values while half of its stores have less. 0 means 2 % of the file system, at most 256MiB.',

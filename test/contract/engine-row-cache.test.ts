@@ -3,7 +3,7 @@ import { mkdtemp, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { expect, onTestFinished, test } from 'vitest';
-import { toHex, utf8 } from '../../src/base/bytes.ts';
+import { keyAfter, toHex, utf8 } from '../../src/base/bytes.ts';
 import { createLevelEngineFactory, dataKey } from '../../src/engine/index.ts';
 import { RowCache } from '../../src/engine/level/row-cache.ts';
 import type { EngineSnapshot, ScanPage } from '../../src/env/engine.ts';
@@ -75,4 +75,25 @@ test('a long scan stays within the limit, and leaves rows that are in use', () =
     expect(cache.read(rangeOf(0, 1), SHAPE, 0)).toEqual(pageOf(0));
     expect(cache.bytes).toBeLessThanOrEqual(10_000);
   }
+});
+
+test('a snapshot may be closed while its scan waits for a page that is read ahead', async () => {
+  const path = await mkdtemp(join(tmpdir(), 'braid-rows-'));
+  const engine = await createLevelEngineFactory().open({ path, createIfMissing: true });
+  onTestFinished(() => engine.close().then(() => rm(path, { recursive: true })));
+  const batch = engine.createBatch();
+  for (let i = 0; i < 9000; i++) {
+    batch.put(keyOf(i), utf8(String(i)));
+  }
+  await engine.write(batch);
+  const scan = (start: Uint8Array, limit: number) => {
+    const snapshot = engine.snapshot();
+    const page = engine.scan({ range: { start, end: keyOf(9000) }, limit, isCacheable: true, snapshot });
+    snapshot.close();
+    return page;
+  };
+  await scan(keyOf(0), 4096);
+  // More than was read ahead, so the database has to be asked after all.
+  const { entries } = await scan(keyAfter(keyOf(4095)), 5000);
+  expect(entries).toHaveLength(9000 - 4096);
 });

@@ -28,24 +28,17 @@ import { EngineGate } from '../engine-gate.ts';
 import { SCAN_BYTES_DEFAULT, userScanRange } from '../scan-range.ts';
 import { EngineWriteBatch } from '../write-batch.ts';
 import { dataRange, regionLocalRoom } from '../keyspace.ts';
+import { CachedReads } from './cached-reads.ts';
 import { type FileSettings, LevelWriter } from './level-writer.ts';
-import {
-  nativeErrorCode,
-  nativeErrorMessage,
-  type NativeDatabase,
-  type NativeReadOptions,
-  type NativeSnapshot,
-} from './native.ts';
+import { nativeErrorCode, nativeErrorMessage, type NativeDatabase, type NativeReadOptions } from './native.ts';
 import { openChecked, type OpenedDatabase } from './open.ts';
 import { journalPage, mergePages, type PageShape, readPage } from './page.ts';
-import { RowCache } from './row-cache.ts';
+import { LevelSnapshot, readOptions } from './snapshot.ts';
 import { decodePointer, pointedBytes } from './values/pointer.ts';
-import type { Generation, ValueReaders } from './values/readers.ts';
+import type { ValueReaders } from './values/readers.ts';
 import { verifyValues } from './values/verify.ts';
 import { BLOCK_CACHE_BYTES_DEFAULT, BLOCK_CACHE_BYTES_MAX } from '../settings.ts';
 
-/** Of the cache of blocks, on top of it. */
-const ROW_CACHE_SHARE = 1 / 4;
 const DATA_ROOM: KeyRange = dataRange(FULL_RANGE);
 const PAGE_BYTES_MAX = 1024 * 1024;
 /** Above every key: keys of users are compared with it only for size estimates. */
@@ -56,64 +49,28 @@ export interface LevelEngineConfig extends FileSettings {
   readonly blockCacheBytes?: number;
 }
 
-class LevelSnapshot implements EngineSnapshot {
-  readonly generation: Generation;
-  /** See {@link RowCache}. */
-  readonly mark: number;
-  readonly #onClose: (snapshot: LevelSnapshot) => void;
-  #native: NativeSnapshot | undefined;
-
-  constructor(
-    native: NativeSnapshot,
-    generation: Generation,
-    mark: number,
-    onClose: (snapshot: LevelSnapshot) => void,
-  ) {
-    this.#native = native;
-    this.generation = generation;
-    this.mark = mark;
-    this.#onClose = onClose;
-  }
-
-  get native(): NativeSnapshot {
-    assert(this.#native !== undefined, 'a snapshot is read after it was closed');
-    return this.#native;
-  }
-
-  close(): void {
-    if (this.#native !== undefined) {
-      // Ends once reads that use it have finished; releasing a snapshot does no I/O and cannot fail.
-      void this.#native.close();
-      this.#native = undefined;
-      this.#onClose(this);
-    }
-  }
-}
-
-const readOptions = (snapshot: EngineSnapshot | undefined): { snapshot: NativeSnapshot } | undefined => {
-  if (snapshot === undefined) {
-    return undefined;
-  }
-  assert(snapshot instanceof LevelSnapshot, 'a snapshot of another engine');
-  return { snapshot: snapshot.native };
-};
-
 class LevelEngine implements Engine {
   readonly reusesSpace = false;
   readonly #database: NativeDatabase;
   readonly #gate = new EngineGate();
   readonly #writer: LevelWriter;
   readonly #readers: ValueReaders;
-  readonly #rows: RowCache;
+  readonly #cached: CachedReads;
   readonly #snapshots = new Set<LevelSnapshot>();
   #running = 0;
   #onIdle: (() => void) | undefined;
   #closing: Promise<void> | undefined;
 
-  constructor(opened: OpenedDatabase, settings: FileSettings, rows: RowCache) {
-    this.#rows = rows;
+  constructor(opened: OpenedDatabase, settings: FileSettings, blockCacheBytes: number) {
+    this.#cached = new CachedReads(
+      {
+        values: (keys) => this.#values(keys, undefined),
+        page: (range, shape) => this.#read(() => this.#page(range, shape, undefined)),
+      },
+      blockCacheBytes,
+    );
     this.#database = opened.database;
-    this.#writer = new LevelWriter(opened, this.#gate, settings, rows);
+    this.#writer = new LevelWriter(opened, this.#gate, settings, this.#cached);
     this.#readers = this.#writer.values.readers;
   }
 
@@ -143,17 +100,25 @@ class LevelEngine implements Engine {
   }
 
   async get(key: Uint8Array, snapshot?: EngineSnapshot): Promise<Uint8Array | undefined> {
-    return (await this.getMany([key], snapshot))[0];
+    return (await this.#lookUp([key], snapshot, false))[0];
   }
 
   getMany(keys: readonly Uint8Array[], snapshot?: EngineSnapshot): Promise<(Uint8Array | undefined)[]> {
+    return this.#lookUp(keys, snapshot, snapshot === undefined);
+  }
+
+  #lookUp(
+    keys: readonly Uint8Array[],
+    snapshot: EngineSnapshot | undefined,
+    isCacheable: boolean,
+  ): Promise<(Uint8Array | undefined)[]> {
     return this.#read(async () => {
       if (keys.length === 0) {
         return [];
       }
       const options = readOptions(snapshot);
       try {
-        return await this.#values(keys, options);
+        return await (isCacheable ? this.#cached.values(keys) : this.#values(keys, options));
       } catch (error) {
         throw readError(keys[0] as Uint8Array, error);
       }
@@ -195,13 +160,12 @@ class LevelEngine implements Engine {
       if (options.isCacheable !== true || keysOnly || lengthsOnly || !rangeCovers(DATA_ROOM, range)) {
         return this.#page(range, shape, view);
       }
-      const { mark } = options.snapshot instanceof LevelSnapshot ? options.snapshot : this.#rows;
-      let page = this.#rows.read(range, shape, mark);
-      if (page === undefined) {
-        page = await this.#page(range, shape, view);
-        this.#rows.keep(range, page, reverse, mark);
+      const { snapshot } = options;
+      if (!(snapshot instanceof LevelSnapshot)) {
+        return this.#cached.page(range, shape, undefined);
       }
-      return page;
+      const page = (): Promise<ScanPage> => this.#page(range, shape, view);
+      return snapshot.hold(() => this.#cached.page(range, shape, { mark: snapshot.mark, page }));
     }, options.snapshot);
   }
 
@@ -229,10 +193,15 @@ class LevelEngine implements Engine {
 
   snapshot(): EngineSnapshot {
     this.#gate.check();
-    const snapshot = new LevelSnapshot(this.#database.snapshot(), this.#readers.enter(), this.#rows.mark, (closed) => {
-      this.#snapshots.delete(closed);
-      this.#readers.leave(closed.generation);
-    });
+    const snapshot = new LevelSnapshot(
+      this.#database.snapshot(),
+      this.#readers.enter(),
+      this.#cached.mark,
+      (closed) => {
+        this.#snapshots.delete(closed);
+        this.#readers.leave(closed.generation);
+      },
+    );
     this.#snapshots.add(snapshot);
     return snapshot;
   }
@@ -354,11 +323,7 @@ export function createLevelEngineFactory(config: LevelEngineConfig = {}): Engine
   });
   return {
     async open(options: EngineOptions): Promise<Engine> {
-      return new LevelEngine(
-        await openChecked(options, blockCacheBytes),
-        config,
-        new RowCache(blockCacheBytes * ROW_CACHE_SHARE),
-      );
+      return new LevelEngine(await openChecked(options, blockCacheBytes), config, blockCacheBytes);
     },
   };
 }

@@ -7,6 +7,7 @@ import type { EngineGate } from '../engine-gate.ts';
 import { isDataKey, isRaftKey } from '../keyspace.ts';
 import type { EngineWriteBatch } from '../write-batch.ts';
 import { type WriteGroup, WriteQueue } from '../write-queue.ts';
+import type { CachedReads } from './cached-reads.ts';
 import { type Head, putHead } from './journal/head.ts';
 import { Journal, QUIET_MS } from './journal/journal.ts';
 import { SEGMENT_BYTES } from './journal/segments.ts';
@@ -14,7 +15,6 @@ import { Lanes } from './lanes.ts';
 import { nativeErrorMessage } from './native.ts';
 import { type Exclusively, NumberedWrites } from './numbered-writes.ts';
 import { type OpenedDatabase, putFormat } from './open.ts';
-import type { RowCache } from './row-cache.ts';
 import { Patrol, PATROL_REST_MS } from './values/patrol.ts';
 import { LARGE_VALUE_BYTES, VALUE_FILE_BYTES, ValueFiles } from './values/value-files.ts';
 
@@ -35,7 +35,7 @@ export class LevelWriter {
   readonly #segmentBytes: number;
   readonly #quietMs: number;
   readonly #gate: EngineGate;
-  readonly #rows: RowCache;
+  readonly #cached: CachedReads;
   readonly #batch: NumberedWrites;
   readonly #toDatabase: WriteQueue;
   readonly #toJournal: WriteQueue;
@@ -49,7 +49,7 @@ export class LevelWriter {
     { path, database, lastNumber, head, valueFiles }: OpenedDatabase,
     gate: EngineGate,
     settings: FileSettings,
-    rows: RowCache,
+    cached: CachedReads,
   ) {
     const { segmentBytes = SEGMENT_BYTES, valueFileBytes = VALUE_FILE_BYTES, patrolRestMs = PATROL_REST_MS } = settings;
     const syncs = new LatencyHistogram();
@@ -58,7 +58,7 @@ export class LevelWriter {
     this.#segmentBytes = segmentBytes;
     this.#quietMs = settings.quietMs ?? QUIET_MS;
     this.#gate = gate;
-    this.#rows = rows;
+    this.#cached = cached;
     this.#batch = new NumberedWrites(database, lastNumber);
     this.#toDatabase = new WriteQueue(gate, () => this.#databaseGroup(), nowMs, syncs);
     this.#toJournal = new WriteQueue(gate, () => this.#journalGroup(), nowMs, syncs, 'at-once');
@@ -153,7 +153,7 @@ export class LevelWriter {
   #databaseGroup(): WriteGroup {
     return collecting(async (batches) => {
       await this.#commit(batches);
-      this.#rows.settle();
+      this.#cached.settle();
     });
   }
 
@@ -167,7 +167,7 @@ export class LevelWriter {
         const value = values[i];
         if (isDataKey(key)) {
           hasData = true;
-          this.#rows.noteWrite(key);
+          this.#cached.noteWrite(key);
         }
         if (value !== undefined && value.length >= largeBytes && isDataKey(key)) {
           this.values.add(this.#batch, key, value);

@@ -46,8 +46,8 @@ export class RowCache {
     return this.#bytes;
   }
 
-  /** Before the database may show the change. */
-  noteWrite(key: Uint8Array): void {
+  /** Before the database may show the change. @returns the count */
+  noteWrite(key: Uint8Array): number {
     if (this.#written < this.#recentUntil) {
       this.#recent[this.#written++ % RECENT_KEYS] = key;
     } else {
@@ -57,6 +57,7 @@ export class RowCache {
     if (run !== undefined) {
       this.#drop(run);
     }
+    return this.#written;
   }
 
   /** The database shows all that was noted. */
@@ -70,9 +71,8 @@ export class RowCache {
     let { start, end } = range;
     let bytes = 0;
     while (compareBytes(start, end) < 0) {
-      const run = reverse ? this.#runBefore(end) : this.#runAt(start);
-      if (run === undefined || run.mark > mark) {
-        this.#recentUntil = this.#written + RECENT_KEYS;
+      const run = this.firstRun({ start, end }, reverse, mark);
+      if (run === undefined) {
         return undefined;
       }
       this.#ages.delete(run);
@@ -91,16 +91,33 @@ export class RowCache {
     return { entries, more: false };
   }
 
-  /** Takes a copy of what is new in a page that the database gave for `asked`. */
-  keep(asked: KeyRange, { entries, more }: ScanPage, reverse: boolean, mark: number): void {
+  /** With which a page of the range begins. Undefined is a miss: the database is about to be asked. */
+  firstRun({ start, end }: KeyRange, reverse: boolean, mark: number): RowRun | undefined {
+    const run = reverse ? this.#runBefore(end) : this.#runAt(start);
+    if (run === undefined || run.mark > mark) {
+      this.#recentUntil = this.#written + RECENT_KEYS;
+      return undefined;
+    }
+    return run;
+  }
+
+  /**
+   * Takes a copy of what is new in a page that the database gave for `asked`.
+   * @param mark of the view that it was read from, or an earlier one
+   * @returns whether the page is here now
+   */
+  keep(asked: KeyRange, { entries, more }: ScanPage, reverse: boolean, mark: number): boolean {
     const last = more ? entries.at(-1)?.[0] : undefined;
     const start = reverse ? (last ?? asked.start) : asked.start;
     const end = reverse || last === undefined ? asked.end : keyAfter(last);
     const bytes = entries.reduce((sum, row) => sum + row[0].length + row[1].length, 0);
-    if (bytes <= entries.length * MEAN_ROW_BYTES_MAX && this.#isUnchanged({ start, end }, mark)) {
-      this.#fillGaps({ start, end }, reverse ? entries.toReversed() : entries, mark);
-      this.#makeRoom();
+    if (bytes > entries.length * MEAN_ROW_BYTES_MAX || !this.#isUnchanged({ start, end }, mark)) {
+      return false;
     }
+    this.#fillGaps({ start, end }, reverse ? entries.toReversed() : entries, mark);
+    this.#makeRoom();
+    // What had to go for it went from its beginning on.
+    return this.#runAt(start) !== undefined;
   }
 
   #isUnchanged(range: KeyRange, mark: number): boolean {

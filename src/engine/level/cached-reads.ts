@@ -1,0 +1,99 @@
+/** Clients' reads of user data: from memory as far as it has them, else from the database, and then kept. */
+import type { KeyRange } from '../../base/key-range.ts';
+import type { ScanPage } from '../../env/engine.ts';
+import { isDataKey } from '../keyspace.ts';
+import type { PageShape } from './page.ts';
+import { PointCache, UNKNOWN } from './point-cache.ts';
+import { ReadAhead } from './read-ahead.ts';
+import { RowCache } from './row-cache.ts';
+
+/** Of the cache of blocks, on top of it. */
+const ROW_CACHE_SHARE = 1 / 4;
+const POINT_CACHE_SHARE = 1 / 8;
+
+type Values = (Uint8Array | undefined)[];
+
+/** Both show the database as of the moment of the call. */
+export interface Source {
+  readonly values: (keys: readonly Uint8Array[]) => Promise<Values>;
+  readonly page: (range: KeyRange, shape: PageShape) => Promise<ScanPage>;
+}
+
+/** The database as it was earlier. */
+export interface View {
+  readonly mark: number;
+  readonly page: Source['page'];
+}
+
+export class CachedReads {
+  readonly #source: Source;
+  readonly #rows: RowCache;
+  readonly #points: PointCache;
+  readonly #ahead = new ReadAhead((range, shape, mark) =>
+    this.#rows.firstRun(range, shape.reverse, mark) === undefined ? this.#fetch(range, shape, mark) : undefined,
+  );
+
+  constructor(source: Source, blockCacheBytes: number) {
+    this.#source = source;
+    this.#rows = new RowCache(blockCacheBytes * ROW_CACHE_SHARE);
+    this.#points = new PointCache(blockCacheBytes * POINT_CACHE_SHARE);
+  }
+
+  /** Of a view that is taken now. */
+  get mark(): number {
+    return this.#rows.mark;
+  }
+
+  /** Before the database may show the change. */
+  noteWrite(key: Uint8Array): void {
+    this.#points.noteWrite(key, this.#rows.noteWrite(key));
+  }
+
+  /** The database shows all that was noted. */
+  settle(): void {
+    this.#rows.settle();
+  }
+
+  /** As of the moment of the call. What memory has was not written since, so it fits whatever the database shows now. */
+  async values(keys: readonly Uint8Array[]): Promise<Values> {
+    const values = keys.map((key) => this.#points.read(key));
+    if (values.includes(UNKNOWN)) {
+      const { mark } = this;
+      const found = await this.#source.values(keys.filter((_, i) => values[i] === UNKNOWN));
+      for (let i = 0, next = 0; i < keys.length; i++) {
+        if (values[i] === UNKNOWN) {
+          const key = keys[i] as Uint8Array;
+          const value = found[next++];
+          values[i] = value;
+          if (isDataKey(key)) {
+            this.#points.keep(key, value, mark);
+          }
+        }
+      }
+    }
+    return values as Values;
+  }
+
+  /** @param range of user data, with an end @param view undefined for the moment of the call */
+  async page(range: KeyRange, shape: PageShape, view: View | undefined): Promise<ScanPage> {
+    const walk = this.#ahead.take(range, shape.reverse);
+    if (walk?.ahead !== undefined && view !== undefined) {
+      await walk.ahead;
+    }
+    const { mark } = view ?? this;
+    let page = this.#rows.read(range, shape, mark);
+    let isKept = true;
+    if (page === undefined) {
+      page = await (view ?? this.#source).page(range, shape);
+      isKept = this.#rows.keep(range, page, shape.reverse, mark);
+    }
+    if (isKept) {
+      this.#ahead.noteRead(range, shape, page, mark, walk);
+    }
+    return page;
+  }
+
+  async #fetch(range: KeyRange, shape: PageShape, mark: number): Promise<void> {
+    this.#rows.keep(range, await this.#source.page(range, shape), shape.reverse, mark);
+  }
+}

@@ -1,0 +1,153 @@
+/**
+ * Small values of user data that were read by their keys, and keys that were found missing. From here a read needs neither a
+ * thread of the pool nor a buffer of the `level` package. The collector sees none of it: records lie in a ring of bytes, where
+ * new ones replace the oldest, and a table of numbers finds them by the hash of their keys.
+ *
+ * A write empties the bucket of its key and leaves its number there. Marks are those of `row-cache.ts`.
+ */
+
+const VALUE_BYTES_MAX = 2048;
+/** A record is the lengths of key and value, 16 bits each, then both. */
+const HEAD_BYTES = 4;
+const RECORD_BYTES_MAX = 4096;
+/** In the place of a value's length. */
+const MISSING = 0xffff;
+/** A bucket is the number of its last write, then the positions of records, newest first; 0 for none. */
+const BUCKET_CELLS = 4;
+const RING_BYTES_PER_BUCKET = 256;
+
+const FNV_BASIS = 0x811c_9dc5 | 0;
+const FNV_PRIME = 0x0100_0193;
+
+/** The database has to be asked. */
+export const UNKNOWN = null;
+
+class Table {
+  readonly ring: Uint8Array;
+  readonly cells: Float64Array;
+  /** Bytes that the ring has taken; begins a lap ahead, so that position 0 is one that was overwritten. */
+  end: number;
+  readonly #buckets: number;
+
+  /** @param written writes that were not noted here */
+  constructor(bytes: number, written: number) {
+    this.ring = new Uint8Array(bytes);
+    this.#buckets = Math.ceil(bytes / RING_BYTES_PER_BUCKET);
+    this.cells = new Float64Array(this.#buckets * BUCKET_CELLS);
+    this.end = 2 * bytes;
+    for (let bucket = 0; bucket < this.cells.length; bucket += BUCKET_CELLS) {
+      this.cells[bucket] = written;
+    }
+  }
+
+  bucketOf(key: Uint8Array): number {
+    let hash = FNV_BASIS;
+    for (let i = 0; i < key.length; i++) {
+      hash = Math.imul(hash ^ (key[i] as number), FNV_PRIME);
+    }
+    return (((hash ^ (hash >>> 15)) & 0x3fff_ffff) % this.#buckets) * BUCKET_CELLS;
+  }
+
+  /** Where in the ring the record of a key lies; -1 without one. */
+  find(bucket: number, key: Uint8Array): number {
+    const { ring, cells } = this;
+    for (let cell = bucket + 1; cell < bucket + BUCKET_CELLS; cell++) {
+      const position = cells[cell] as number;
+      if (position < this.end - ring.length) {
+        break;
+      }
+      const at = position % ring.length;
+      if (hasKey(ring, at, key)) {
+        return at;
+      }
+    }
+    return -1;
+  }
+
+  add(bucket: number, key: Uint8Array, value: Uint8Array | undefined): void {
+    const { ring, cells } = this;
+    const bytes = HEAD_BYTES + key.length + (value?.length ?? 0);
+    const room = ring.length - (this.end % ring.length);
+    const position = bytes <= room ? this.end : this.end + room;
+    const at = position % ring.length;
+    this.end = position + bytes;
+    writeLength(ring, at, key.length);
+    writeLength(ring, at + 2, value?.length ?? MISSING);
+    ring.set(key, at + HEAD_BYTES);
+    if (value !== undefined) {
+      ring.set(value, at + HEAD_BYTES + key.length);
+    }
+    for (let cell = bucket + BUCKET_CELLS - 1; cell > bucket + 1; cell--) {
+      cells[cell] = cells[cell - 1] as number;
+    }
+    cells[bucket + 1] = position;
+  }
+}
+
+const readLength = (ring: Uint8Array, at: number): number => (ring[at] as number) | ((ring[at + 1] as number) << 8);
+
+function writeLength(ring: Uint8Array, at: number, length: number): void {
+  ring[at] = length;
+  ring[at + 1] = length >>> 8;
+}
+
+function hasKey(ring: Uint8Array, at: number, key: Uint8Array): boolean {
+  let i = readLength(ring, at) === key.length ? 0 : Infinity;
+  while (i < key.length && ring[at + HEAD_BYTES + i] === key[i]) {
+    i++;
+  }
+  return i === key.length;
+}
+
+export class PointCache {
+  readonly #bytes: number;
+  /** Made by the first read: followers need none. */
+  #table: Table | undefined;
+  #written = 0;
+
+  constructor(bytes: number) {
+    this.#bytes = Math.floor(bytes);
+  }
+
+  /** Before the database may show the change. @param number counts the writes */
+  noteWrite(key: Uint8Array, number: number): void {
+    const table = this.#table;
+    this.#written = number;
+    if (table !== undefined) {
+      const bucket = table.bucketOf(key);
+      table.cells[bucket] = number;
+      // Older ones are behind it, and are not looked at.
+      table.cells[bucket + 1] = 0;
+    }
+  }
+
+  /** A copy of what the database has now; undefined if it has no such key. */
+  read(key: Uint8Array): Uint8Array | undefined | typeof UNKNOWN {
+    const table = this.#table;
+    const at = table === undefined ? -1 : table.find(table.bucketOf(key), key);
+    if (table === undefined || at < 0) {
+      return UNKNOWN;
+    }
+    const length = readLength(table.ring, at + 2);
+    if (length === MISSING) {
+      return undefined;
+    }
+    const { buffer, byteOffset } = Buffer.allocUnsafe(length);
+    const value = new Uint8Array(buffer, byteOffset, length);
+    value.set(new Uint8Array(table.ring.buffer, at + HEAD_BYTES + key.length, length));
+    return value;
+  }
+
+  /** Takes a copy of what a view with this mark has shown, unless the key may have been written since. */
+  keep(key: Uint8Array, value: Uint8Array | undefined, mark: number): void {
+    const length = value?.length ?? 0;
+    if (length > VALUE_BYTES_MAX || HEAD_BYTES + key.length + length > Math.min(RECORD_BYTES_MAX, this.#bytes)) {
+      return;
+    }
+    const table = (this.#table ??= new Table(this.#bytes, this.#written));
+    const bucket = table.bucketOf(key);
+    if ((table.cells[bucket] as number) <= mark && table.find(bucket, key) < 0) {
+      table.add(bucket, key, value);
+    }
+  }
+}

@@ -1,0 +1,68 @@
+/** A frozen view of the database, with what it pins of the value files and what the caches have to know of it. */
+import { assert } from '../../base/assert.ts';
+import type { EngineSnapshot } from '../../env/engine.ts';
+import type { NativeSnapshot } from './native.ts';
+import type { Generation } from './values/readers.ts';
+
+export class LevelSnapshot implements EngineSnapshot {
+  readonly generation: Generation;
+  /** See `row-cache.ts`. */
+  readonly mark: number;
+  readonly #onClose: (snapshot: LevelSnapshot) => void;
+  #native: NativeSnapshot | undefined;
+  /** Reads that may still turn to the database. */
+  #holds = 0;
+
+  constructor(
+    native: NativeSnapshot,
+    generation: Generation,
+    mark: number,
+    onClose: (snapshot: LevelSnapshot) => void,
+  ) {
+    this.#native = native;
+    this.generation = generation;
+    this.mark = mark;
+    this.#onClose = onClose;
+  }
+
+  get native(): NativeSnapshot {
+    assert(this.#native !== undefined, 'a snapshot is read after it was closed');
+    return this.#native;
+  }
+
+  close(): void {
+    if (this.#native !== undefined) {
+      const native = this.#native;
+      this.#native = undefined;
+      this.#release(native);
+      this.#onClose(this);
+    }
+  }
+
+  /** Keeps it readable for `work`, even if it is closed meanwhile. */
+  async hold<T>(work: () => Promise<T>): Promise<T> {
+    const { native } = this;
+    this.#holds++;
+    try {
+      return await work();
+    } finally {
+      this.#holds--;
+      this.#release(native);
+    }
+  }
+
+  #release(native: NativeSnapshot): void {
+    if (this.#native === undefined && this.#holds === 0) {
+      // Ends once reads that use it have finished; releasing a snapshot does no I/O and cannot fail.
+      void native.close();
+    }
+  }
+}
+
+export const readOptions = (snapshot: EngineSnapshot | undefined): { snapshot: NativeSnapshot } | undefined => {
+  if (snapshot === undefined) {
+    return undefined;
+  }
+  assert(snapshot instanceof LevelSnapshot, 'a snapshot of another engine');
+  return { snapshot: snapshot.native };
+};

@@ -170,6 +170,8 @@ export interface StoreContext {
    * write. Only appends to the logs overtake it.
    */
   writeLazily(fill: (batch: WriteBatch) => void, done: () => void): void;
+  /** Lets lazy writes leave as early as they would on a quiet store. */
+  hurryWrites(): void;
   /** Lets lazy writes leave now. */
   flushWrites(): void;
   /** Fail-stop. */

@@ -188,6 +188,7 @@ export class RaftStore {
       snapshots: this.#workers.snapshots,
       write: (batch, done) => this.#writer.write(batch, done),
       writeLazily: (fill, done) => this.#writer.writeLazily(fill, done),
+      hurryWrites: () => this.#writer.hurry(),
       flushWrites: () => this.#writer.flush(),
       abort: (reason, cause) => this.#loop.abort(reason, cause),
     };

@@ -10,7 +10,10 @@ import type { Failpoints } from '../env/failpoints.ts';
 import { isBiased } from '../region/bias.ts';
 
 /** How long a write that nobody waits for is kept back, so that more can join it. */
-const LAZY_WRITE_MS = 20;
+export const LAZY_WRITE_MS = 20;
+/** Each region's write brings an apply state of its own, so those of a crowd are kept back several times, unless one is in a hurry. */
+export const CROWD_WRITES = 8;
+export const CROWD_WAITS_MAX = 5;
 /** Such writes share a batch until it has this size. */
 const SHARED_OPERATIONS = 256;
 const SHARED_BYTES: number = 128 * KIB;
@@ -33,6 +36,7 @@ export class StoreWriter {
   readonly #options: StoreWriterOptions;
   #lazy: { readonly fill: (batch: WriteBatch) => void; readonly done: () => void }[] = [];
   #timer: TimerId | undefined;
+  #waitsLeft = 0;
   #isDropping = false;
   /** Completions that a test holds back, in order. */
   readonly #late: (() => void)[] = [];
@@ -56,7 +60,7 @@ export class StoreWriter {
     });
   }
 
-  /** Writes within a few milliseconds what `fill` adds to a batch then. */
+  /** Writes within a tenth of a second what `fill` adds to a batch then. */
   writeLazily(fill: (batch: WriteBatch) => void, done: () => void): void {
     if (this.#isDropping) {
       return;
@@ -66,14 +70,27 @@ export class StoreWriter {
       this.flush();
       return;
     }
-    this.#timer ??= this.#options.clock.setTimer(
-      LAZY_WRITE_MS,
-      () => {
-        this.#timer = undefined;
+    if (this.#timer === undefined) {
+      this.#waitsLeft = CROWD_WAITS_MAX;
+      this.#wait();
+    }
+  }
+
+  /** What is kept back does not wait for a crowd. */
+  hurry(): void {
+    this.#waitsLeft = 0;
+  }
+
+  #wait(): void {
+    const decide = (): void => {
+      this.#timer = undefined;
+      if (--this.#waitsLeft > 0 && this.#lazy.length >= CROWD_WRITES) {
+        this.#wait();
+      } else {
         this.flush();
-      },
-      'lazy-writes',
-    );
+      }
+    };
+    this.#timer = this.#options.clock.setTimer(LAZY_WRITE_MS, decide, 'lazy-writes');
   }
 
   /** Every process of the cluster can read the newest format of the engine. */

@@ -246,6 +246,7 @@ export class StoreHarness implements Router {
         fill(batch);
         void this.engine.write(batch).then(done);
       },
+      hurryWrites: () => {},
       flushWrites: () => {},
     };
   }

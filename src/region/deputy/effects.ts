@@ -68,6 +68,10 @@ function execute(deputy: Deputy, { entry, proposal }: Slip, command: WriteComman
   } else {
     waiting.applyState = applyState;
   }
+  if (index - deputy.durable.appliedIndex > ctx.config.mergeMaxLogGap) {
+    // A region does not merge while a replica has twice as many to apply.
+    ctx.hurryWrites();
+  }
   ctx.failpoints.hit('deputy::after-execute', deputy.regionId);
   proposal?.complete({ type: 'write-applied', results, firstTs });
 }

@@ -9,6 +9,7 @@ import { by, Metrics } from '../../server/metrics.ts';
 import { packageVersion } from '../package-version.ts';
 import type { LogSettings, TlsSettings } from '../../server/settings.ts';
 import { watchCertificates } from './certificate-watch.ts';
+import { detourLogger, refusalLogger } from './connection-log.ts';
 
 /** Failpoints of a process under test, as `name=action;…`. */
 const FAILPOINTS_VARIABLE = 'BRAID_FAILPOINTS';
@@ -25,38 +26,6 @@ export interface RealProcess {
 export const credentialsOf = (tls: TlsSettings): TlsCredentials | undefined =>
   tls.ca === '' ? undefined : loadServerTls(tls);
 
-/** Connections that are turned away because of TLS are logged no more often than this. */
-const REFUSAL_LOG_INTERVAL_MS = 1_000;
-
-/** One line for many refusals: whoever dials wrongly dials again and again. */
-function refusalLogger(log: RealLogger): (peer: string, why: string) => void {
-  let lastMs = -Infinity;
-  let unlogged = 0;
-  return (peer, why) => {
-    const nowMs = performance.now();
-    if (nowMs - lastMs < REFUSAL_LOG_INTERVAL_MS) {
-      unlogged++;
-      return;
-    }
-    log.warn({ peer, why, ...(unlogged === 0 ? {} : { unlogged }) }, 'a connection was turned away by TLS');
-    lastMs = nowMs;
-    unlogged = 0;
-  };
-}
-
-const DETOUR_LOG_INTERVAL_MS = 60_000;
-
-function detourLogger(log: RealLogger): (address: string) => void {
-  const lastMs = new Map<string, number>();
-  return (address) => {
-    const nowMs = performance.now();
-    if (nowMs - (lastMs.get(address) ?? -Infinity) >= DETOUR_LOG_INTERVAL_MS) {
-      lastMs.set(address, nowMs);
-      log.info({ address }, 'a direct stream was not accepted and goes over gRPC, as to an earlier release or a proxy');
-    }
-  };
-}
-
 /** @throws TlsFailure */
 export function createRealProcess(options: {
   readonly log: LogSettings;
@@ -70,10 +39,11 @@ export function createRealProcess(options: {
   const log = createPinoLogger({ level, fields: options.fields, ...(file === '' ? {} : { destination: file }) });
   const failpoints = process.env[FAILPOINTS_VARIABLE];
   let onInvariantError: (error: unknown) => void = () => undefined;
+  const monoMs = (): number => performance.now();
   const net: GrpcNet = createGrpcNet({
     tls: options.tls === undefined ? undefined : credentialsOf(options.tls),
-    onTlsRefused: refusalLogger(log),
-    onNotDirect: detourLogger(log),
+    onTlsRefused: refusalLogger(log, monoMs),
+    onNotDirect: detourLogger(log, monoMs),
     onInvariantError: (error) => onInvariantError(error),
   });
   const env = realEnv({

@@ -1,5 +1,5 @@
 /**
- * Test projects, each named after the folder that it runs. `scripts/verify.js` runs them one after the other;
+ * Test projects, named after the folder that they run. `scripts/verify.js` runs them one after the other;
  * `npx vitest run --project unit` runs one, and `npm run replay` a single case.
  */
 import { defineConfig, type Plugin, type ViteUserConfig } from 'vitest/config';
@@ -34,6 +34,27 @@ const project = (name: string, limitMs: number, more: Project = {}): ViteUserCon
 });
 const properties = ['test/support/property-seed.ts'];
 
+/** They run one short program after the other, which keeps one core busy, and none of them races a clock. */
+const PAIRED: string[] = [
+  'backup',
+  'bad-input',
+  'cli',
+  'dashboard-access',
+  'dev',
+  'documents',
+  'documents-refused',
+  'documents-settings',
+  'engines',
+  'migration',
+  'packages/packages',
+  'readme',
+  'real-data',
+  'reload',
+  'roles',
+  'streams',
+  'tls',
+].map((name) => `test/integration/${name}.test.ts`);
+
 const config: ViteUserConfig = defineConfig({
   test: {
     // Two cores: more workers only make timing tests wait for each other.
@@ -50,8 +71,13 @@ const config: ViteUserConfig = defineConfig({
       project('conformance', 60 * SECOND_MS),
       project('scenario', 60 * SECOND_MS),
       project('sim', 600 * SECOND_MS, { hookTimeout: 60 * SECOND_MS }),
-      // Real processes and ports: one file at a time.
-      project('integration', 180 * SECOND_MS, { hookTimeout: 120 * SECOND_MS, fileParallelism: false }),
+      project('integration-paired', 180 * SECOND_MS, { hookTimeout: 120 * SECOND_MS, include: PAIRED }),
+      // Real processes under load and faults: one file at a time.
+      project('integration', 180 * SECOND_MS, {
+        hookTimeout: 120 * SECOND_MS,
+        fileParallelism: false,
+        exclude: PAIRED,
+      }),
     ],
   },
 });

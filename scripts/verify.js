@@ -56,7 +56,8 @@ function gates() {
     vitest('scenario', 16 * MINUTE_MS, false),
     vitest('sim', 22 * MINUTE_MS, true),
     check('build', () => ['scripts/build.js'], false),
-    vitest('integration', 48 * MINUTE_MS, false),
+    vitest('integration-paired', 24 * MINUTE_MS, false),
+    vitest('integration', 36 * MINUTE_MS, false),
     { name: 'releases', type: 'script', path: RELEASES_CHECK, limitMs: 10 * MINUTE_MS, isQuick: false },
   );
   return list;

@@ -186,8 +186,12 @@ export async function freePort(): Promise<number> {
   return bound.port;
 }
 
-/** Below those that systems give to outgoing connections, which could take one before its program listens. */
-const PORT_BASES = [21_000, 32_000] as const;
+/**
+ * Below those that systems give to outgoing connections, which could take one before its program listens. So could the other of two
+ * workers: each has a range of its own.
+ */
+const PORT_BASES: readonly [number, number] =
+  Number(process.env['VITEST_POOL_ID']) % 2 === 0 ? [21_000, 26_000] : [27_000, 32_000];
 
 /** A first port with `count` free ones behind it. */
 export async function freePortBase(count: number): Promise<number> {

@@ -18,6 +18,7 @@ import type { Refusal, Result } from '../verdict.ts';
 import { type MergeCheckContext, firstRefusal, mergeChecks } from './merge-checks.ts';
 import { chooseSurplus, chooseTarget, findBetterPlace } from './placement-choice.ts';
 import { checkRules } from './rule-checker.ts';
+import { standIn } from './stand-in.ts';
 
 export interface CheckerContext {
   readonly cluster: Cluster;
@@ -81,21 +82,25 @@ const splitChecker: Checker = {
   },
 };
 
-/** A learner left behind becomes a voter if one is missing, and is removed if not. */
+/** A learner left behind becomes a voter if one is missing or lost, and is removed if not. */
 const learnerChecker: Checker = {
   name: 'learner-checker',
   kind: 'replica',
-  check: (info, { cluster, factory, nowMs }) => {
+  check: (info, context) => {
+    const { cluster, factory, nowMs } = context;
     const maker: Maker = { name: 'learner-checker', kind: 'replica', priority: 'medium' };
     if (!cluster.rulesOf(info).isDefault) {
       return NOTHING;
     }
     for (const learner of learnersOf(info.region)) {
-      if (votersOf(info.region).length >= cluster.config.maxReplicas) {
+      const voters = votersOf(info.region);
+      if (voters.length >= cluster.config.maxReplicas) {
         if (cluster.claims.protects(info, learner.storeId)) {
           continue;
         }
-        return verdictOf(factory.removePeer(info, learner.storeId, maker));
+        const lost = voters.find((peer) => voters.length === cluster.config.maxReplicas && isLost(info, peer, context));
+        const repair = lost && standIn(info, learner, lost, context, { ...maker, priority: 'high' });
+        return verdictOf(repair ?? factory.removePeer(info, learner.storeId, maker));
       }
       if (!isPending(info, learner) && cluster.isUsable(learner.storeId, nowMs)) {
         return verdictOf(factory.addPeer(info, learner.storeId, 'voter', maker));

@@ -15,6 +15,7 @@ import { isVoting, meetsConstraints, ruleName } from '../placement/rule.ts';
 import { type Refusal, type Result, ok, refuse, refused } from '../verdict.ts';
 import type { CheckerContext } from './checkers.ts';
 import { chooseTarget, stayingStores } from './placement-choice.ts';
+import { standIn } from './stand-in.ts';
 
 /** What the rule checker needs from its caller: which peers are lost, and which stores have room for another one. */
 export interface RuleCheckerView {
@@ -99,6 +100,15 @@ function replaceLost(info: RegionInfo, fit: Fit, context: CheckerContext, view: 
   // A voter that is to become a learner leaves its vote to a missing voter first.
   const missingVoter = fit.slots.find(({ peer, rule }) => peer === undefined && isVoting(rule.role));
   const goal = isVoting(slot.rule.role) || missingVoter === undefined ? slot : missingVoter;
+  const leftover = fit.orphans.find(
+    (peer) =>
+      peer.role === 'learner' && isAllowed(goal, peer, context) && !context.cluster.claims.protects(info, peer.storeId),
+  );
+  if (leftover !== undefined) {
+    // If it is of no use it goes first: its store may be the only one that could take the new replica.
+    const repair = isVoting(goal.rule.role) ? standIn(info, leftover, slot.peer, context, view.maker) : undefined;
+    return repair ?? context.factory.removePeer(info, leftover.storeId, view.maker);
+  }
   const target = placeFor(info, fit, goal, slot.peer, context, view);
   if (target.type === 'refused') {
     return target;

@@ -252,6 +252,7 @@ export interface RegionView {
   readonly state: string;
   readonly leaderPeerId: number;
   readonly appliedIndex: number;
+  readonly lastIndex: number;
   readonly peers: readonly { readonly id: number; readonly storeId: number; readonly role: string }[];
 }
 
@@ -478,13 +479,21 @@ export class TestCluster implements AsyncDisposable {
     await Promise.all(this.stores.map((store) => store.start()));
   }
 
-  /** Every region of the running stores has `replicas` voters, a leader, and no replica behind. */
+  /**
+   * Every region of the running stores has `replicas` voters and a leader, and each has the rows of all writes before the call.
+   * That their applied indexes agree would not do: a write is answered before its rows are on any disk.
+   */
   async waitReplicated(replicas: number): Promise<void> {
+    // The shortest log that a leader has shown, so that writers who go on are not waited for.
+    const goals = new Map<number, number>();
     await waitFor(`${replicas} replicas of every region`, async () => {
       const views = await Promise.all(this.stores.filter((store) => store.isRunning).map((store) => store.regions()));
       const byRegion = new Map<number, RegionView[]>();
       for (const view of views.flat()) {
         byRegion.set(view.id, [...(byRegion.get(view.id) ?? []), view]);
+        if (view.role === 'leader') {
+          goals.set(view.id, Math.min(view.lastIndex, goals.get(view.id) ?? Infinity));
+        }
       }
       return (
         byRegion.size > 0 &&
@@ -497,7 +506,7 @@ export class TestCluster implements AsyncDisposable {
                 copy.state === 'normal' &&
                 copy.peers.length === replicas &&
                 copy.peers.every((peer) => peer.role === 'voter') &&
-                copy.appliedIndex === copies[0]?.appliedIndex,
+                copy.appliedIndex >= (goals.get(copy.id) ?? Infinity),
             ),
         )
       );

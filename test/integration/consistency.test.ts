@@ -34,6 +34,7 @@ test('planted divergence on one of three stores', async () => {
   if (victim === undefined || oldPeer === undefined) {
     throw new Error('three stores have a follower');
   }
+  await cluster.waitReplicated(3);
   await victim.stop();
   await changeOffline(victim, 'key-7', 'not what was written');
   await victim.start();

@@ -37,11 +37,7 @@ test(
     await added.restart();
     await client.put('after', 'the kill');
     written.set('after', 'the kill');
-    await waitFor('the new store to have everything', async () => {
-      const [region] = await added.page<readonly { readonly appliedIndex: number }[]>('/regions');
-      const [other] = await cluster.store(2).page<readonly { readonly appliedIndex: number }[]>('/regions');
-      return region !== undefined && region.appliedIndex === other?.appliedIndex;
-    });
+    await cluster.waitReplicated(3);
     let found = 0;
     for await (const _ of client.scan(all())) {
       found++;

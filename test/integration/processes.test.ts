@@ -356,11 +356,10 @@ describe('a cluster of processes', () => {
     await cluster.waitReplicated(3);
     const leader = await cluster.leaderOf(client, 'k');
     const store = cluster.stores.find((one) => one !== leader) as TestStore;
-    const appliedOn = async (one: TestStore) => (await one.regions())[0]?.appliedIndex;
+    const running = cluster;
     const putEverywhere = async (value: string) => {
       await client.put('k', value);
-      await client.get('k');
-      await waitFor('the follower', async () => (await appliedOn(store)) === (await appliedOn(leader)));
+      await running.waitReplicated(3);
     };
     const copy = cluster.directory.join('copy');
     await waitFor('a journal', async () => {

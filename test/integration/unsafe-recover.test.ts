@@ -48,6 +48,9 @@ test(
     expect(split.code, split.stderr).toBe(0);
     for (let i = 0; i < ROWS; i++) {
       await client.put(`key-${String(i).padStart(3, '0')}`, `value-${i}`);
+      if (i === ROWS / 2) {
+        await cluster.waitReplicated(3);
+      }
     }
 
     const [survivor, ...lost] = cluster.stores as [TestStore, TestStore, TestStore];
@@ -65,7 +68,7 @@ test(
     expect(verified.code, verified.stdout).toBe(0);
     const before = await braid(['offline', 'dump', survivor.dataDir]);
     const had = rowsOf(before.stdout);
-    // Each row was acknowledged by two of three stores; this one may lack the last of them, not more.
+    // Each row was acknowledged by two of three stores; this one may lack those that came behind the wait.
     expect(had.length).toBeGreaterThan(ROWS / 2);
 
     const planned = await recover('--dry-run');

@@ -189,6 +189,36 @@ describe('deputies', () => {
     s.cluster.crash(1);
   });
 
+  scenario('let a hot region merge, although a crowd keeps their writes back', AWAKE, async (s) => {
+    const crowd = [...'bcdefghijklmnopq'];
+    for (const key of [...crowd, 'v']) {
+      await s.cluster.mustSplit(key);
+    }
+    await s.cluster.advance(1_200);
+    const write = (key: string, step: number) => {
+      const region = s.regionAt(key);
+      s.expectRow(key, String(step));
+      return s.askWrite(s.cluster.leaderStore(region.id)!, region, key, String(step));
+    };
+    const tickets = [];
+    const gaps = [];
+    for (let step = 0; step < 200; step++) {
+      tickets.push(write('w', step), ...crowd.filter((_, i) => (i + step) % 4 === 0).map((key) => write(key, step)));
+      await s.cluster.advance(4);
+      const [last = 0, ...applied] = [
+        s.status(1, 1)?.lastIndex,
+        ...[1, 2, 3].map((store) => s.status(store, 1)?.appliedIndex ?? 0),
+      ];
+      gaps.push(last - Math.min(...applied));
+    }
+    expect(allDeputize(s)).toBe(true);
+    expect(Math.max(...gaps)).toBeLessThanOrEqual(2 * s.cluster.config.mergeMaxLogGap);
+    const merge = s.cluster.admin(1, { type: 'merge', target: s.regionAt('q') });
+    expect(await s.cluster.run(merge)).toMatchObject({ type: 'ok' });
+    await s.cluster.until('the merge', () => s.cluster.regionOf('w')?.id === s.cluster.regionOf('q')?.id);
+    expect(new Set(tickets.flatMap(({ answers }) => answers))).toEqual(new Set(['ok']));
+  });
+
   scenario('come back behind a comparison of the replicas', AWAKE, async (s) => {
     await deputized(s);
     await s.cluster.mustAdmin(1, () => ({ type: 'compute-hash' }));

@@ -1,6 +1,7 @@
 /** Structured logging seam. Fields first, then one short constant sentence. Never log values of user keys. */
 
-export type LogFields = Readonly<Record<string, unknown>>;
+/** Every line has a level, a time and a message of its own. */
+export type LogFields = Readonly<Record<string, unknown> & Partial<Record<'level' | 'time' | 'message', never>>>;
 
 export interface Logger {
   debug(fields: LogFields, message: string): void;

@@ -30,10 +30,13 @@ const STDERR = 2;
 class PinoLogger implements RealLogger {
   readonly #pino: pino.Logger;
   readonly #stream: LogFile;
+  /** Not pino's bindings: it writes a name as often as it is given, and strict readers of JSON refuse such a line. */
+  readonly #fields: LogFields;
 
-  constructor(logger: pino.Logger, stream: LogFile) {
+  constructor(logger: pino.Logger, stream: LogFile, fields: LogFields) {
     this.#pino = logger;
     this.#stream = stream;
+    this.#fields = fields;
   }
 
   get debugEnabled(): boolean {
@@ -41,23 +44,23 @@ class PinoLogger implements RealLogger {
   }
 
   debug(fields: LogFields, message: string): void {
-    this.#pino.debug(fields, message);
+    this.#write('debug', fields, message);
   }
 
   info(fields: LogFields, message: string): void {
-    this.#pino.info(fields, message);
+    this.#write('info', fields, message);
   }
 
   warn(fields: LogFields, message: string): void {
-    this.#pino.warn(fields, message);
+    this.#write('warn', fields, message);
   }
 
   error(fields: LogFields, message: string): void {
-    this.#pino.error(fields, message);
+    this.#write('error', fields, message);
   }
 
   child(fields: LogFields): RealLogger {
-    return new PinoLogger(this.#pino.child(fields), this.#stream);
+    return new PinoLogger(this.#pino, this.#stream, { ...this.#fields, ...fields });
   }
 
   flush(): void {
@@ -67,6 +70,12 @@ class PinoLogger implements RealLogger {
   reopen(): void {
     this.#stream.reopen();
   }
+
+  #write(level: 'debug' | 'info' | 'warn' | 'error', fields: LogFields, message: string): void {
+    if (this.#pino.isLevelEnabled(level)) {
+      this.#pino[level]({ ...this.#fields, ...fields }, message);
+    }
+  }
 }
 
 /** A logger on pino. @throws if the destination cannot be opened for appending. */
@@ -75,7 +84,7 @@ export function createPinoLogger(options: RealLoggerOptions = {}): RealLogger {
   const logger = pino(
     {
       level: options.level ?? 'info',
-      base: options.fields ?? {},
+      base: {},
       timestamp: pino.stdTimeFunctions.isoTime,
       messageKey: 'message',
       errorKey: 'error',
@@ -84,5 +93,5 @@ export function createPinoLogger(options: RealLoggerOptions = {}): RealLogger {
     },
     stream,
   );
-  return new PinoLogger(logger, stream);
+  return new PinoLogger(logger, stream, options.fields ?? {});
 }

@@ -109,7 +109,7 @@ export function onSplitIds(
   splits.pending = undefined;
   const { keys, requests, cause } = pending;
   const reject = (code: StepRefusalCode, message: string): void => {
-    replica.log.info({ code, message }, 'split not carried out');
+    replica.log.info({ code, reason: message }, 'split not carried out');
     for (const request of requests) {
       request.respond({ type: 'rejected', refusal: { code, message } });
     }

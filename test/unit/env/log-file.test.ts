@@ -113,6 +113,15 @@ describe('the file of a log', () => {
     log.flush();
   });
 
+  test('a line names each field once, with its innermost value', () => {
+    const path = join(root, 'logs', 'fields.log');
+    const log = createPinoLogger({ destination: path, fields: { store: 1, pid: 7 } });
+    log.child({ store: 2 }).child({ store: 3, region: 4 }).warn({ region: 5 }, 'once');
+    expect(readFileSync(path, 'utf8')).toMatch(
+      /^\{"level":"warn","time":"[^"]+","store":3,"pid":7,"region":5,"message":"once"\}\n$/,
+    );
+  });
+
   test('a renamed file is let go when the log is opened anew', () => {
     const path = join(root, 'logs', 'store.log');
     const log = createPinoLogger({ destination: path });

@@ -19,6 +19,8 @@ import { applyStep, LAST_APPEND, LAST_OTHER, openBusyEngine, stepOf, writeStep }
 import { bundled } from '../../bench/child-process.ts';
 
 const PATIENCE = { timeout: 30_000, interval: 10 };
+const KILLS = Number(process.env['JOURNAL_KILLS'] ?? 8);
+const KILLS_LIMIT_MS = KILLS * 75_000;
 let root: string;
 let path: string;
 let engine: Engine;
@@ -121,48 +123,52 @@ test('holds what a map holds: in the first format, over the change, and over res
   expect(await files('')).toEqual(before);
 }, 120_000);
 
-test('a writer that is killed, loses its power, or whose disk is full, leaves all it acknowledged, in an order that may be', async () => {
-  const program = await bundled('test/support/journal-writer.ts');
-  const model = new Map<string, string>();
-  const [library, ledger] = [buildLedger(root), join(root, 'ledger')];
-  for (let run = 0; run < Number(process.env['JOURNAL_KILLS'] ?? 8); run++) {
-    const first = run * 10_000;
-    const shell = `ulimit -f ${['unlimited', 'unlimited', 300, 'unlimited', 200][run % 5]}; exec "$0" "$@"`;
-    const losesPower = library !== undefined && run % 5 < 2;
-    const child = spawn('bash', ['-c', shell, process.execPath, program, path, String(first)], {
-      env: {
-        ...process.env,
-        ...(losesPower ? { LD_PRELOAD: library, SYNC_LEDGER: ledger, SYNC_LEDGER_DIR: path } : {}),
-      },
-    });
-    const ended = once(child, 'exit');
-    const acknowledged: number[] = [];
-    for await (const line of createInterface({ input: child.stdout })) {
-      if (acknowledged.push(Number(line)) === 100 + ((run * 337) % 900)) {
-        child.kill('SIGKILL');
+test(
+  'a writer that is killed, loses its power, or whose disk is full, leaves all it acknowledged, in an order that may be',
+  async () => {
+    const program = await bundled('test/support/journal-writer.ts');
+    const model = new Map<string, string>();
+    const [library, ledger] = [buildLedger(root), join(root, 'ledger')];
+    for (let run = 0; run < KILLS; run++) {
+      const first = run * 10_000;
+      const shell = `ulimit -f ${['unlimited', 'unlimited', 300, 'unlimited', 200][run % 5]}; exec "$0" "$@"`;
+      const losesPower = library !== undefined && run % 5 < 2;
+      const child = spawn('bash', ['-c', shell, process.execPath, program, path, String(first)], {
+        env: {
+          ...process.env,
+          ...(losesPower ? { LD_PRELOAD: library, SYNC_LEDGER: ledger, SYNC_LEDGER_DIR: path } : {}),
+        },
+      });
+      const ended = once(child, 'exit');
+      const acknowledged: number[] = [];
+      for await (const line of createInterface({ input: child.stdout })) {
+        if (acknowledged.push(Number(line)) === 100 + ((run * 337) % 900)) {
+          child.kill('SIGKILL');
+        }
       }
-    }
-    await ended;
-    if (losesPower) {
-      cutPower(path, parseLedger(await readFile(ledger, 'utf8')), createRng(run));
-      await rm(ledger);
-    }
-    engine = await open();
-    const numberAt = (key: Uint8Array) => Number.parseInt(fromUtf8(engine.getSync(key) as Uint8Array), 10);
-    const [lastAppend, lastOther] = [numberAt(LAST_APPEND), numberAt(LAST_OTHER)];
-    for (let number = first; number <= Math.max(lastAppend, lastOther, ...acknowledged); number++) {
-      const step = stepOf(number);
-      if (number <= (step.kind === 'append' ? lastAppend : lastOther)) {
-        applyStep(model, step);
-      } else {
-        expect(step.kind).toBe('yields');
-        expect(acknowledged).not.toContain(number);
+      await ended;
+      if (losesPower) {
+        cutPower(path, parseLedger(await readFile(ledger, 'utf8')), createRng(run));
+        await rm(ledger);
       }
+      engine = await open();
+      const numberAt = (key: Uint8Array) => Number.parseInt(fromUtf8(engine.getSync(key) as Uint8Array), 10);
+      const [lastAppend, lastOther] = [numberAt(LAST_APPEND), numberAt(LAST_OTHER)];
+      for (let number = first; number <= Math.max(lastAppend, lastOther, ...acknowledged); number++) {
+        const step = stepOf(number);
+        if (number <= (step.kind === 'append' ? lastAppend : lastOther)) {
+          applyStep(model, step);
+        } else {
+          expect(step.kind).toBe('yields');
+          expect(acknowledged).not.toContain(number);
+        }
+      }
+      await expectContent(model);
+      await engine.close();
     }
-    await expectContent(model);
-    await engine.close();
-  }
-}, 600_000);
+  },
+  KILLS_LIMIT_MS,
+);
 
 test('a segment stays if the write that would move the head behind it fails', async () => {
   engine = await open();

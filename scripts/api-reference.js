@@ -1,6 +1,6 @@
 /**
  * The API reference, made from the declaration files of a build: everything that an entry exports, with its comments and
- * examples, and the types that those mention. TypeDoc cannot do it, because it needs the API of compilers before version 7.
+ * examples, and nothing else. TypeDoc cannot do it, because it needs the API of compilers before version 7.
  */
 import { readFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
@@ -9,16 +9,13 @@ import { parse } from '@babel/parser';
 const FENCE = '```';
 const INTRODUCTION = `# API reference
 
-Generated from the sources. In the examples \`db\` is a connection, \`pd\` the endpoints of its cluster, and the other names are imported
-from the package. \`// →\` is what a line prints.`;
+Generated from the sources. In the examples, \`db\` is a connection and \`pd\` holds the endpoints of its cluster. All other names are
+imported from the package. A comment that starts with \`// →\` shows what the line prints.`;
 const KINDS = {
   ClassDeclaration: 'Classes',
   TSDeclareFunction: 'Functions and values',
   VariableDeclaration: 'Functions and values',
 };
-
-/** The seams for the simulator, which would bring the insides of a store along. */
-const UNLISTED = ['Env'];
 
 const modules = new Map();
 
@@ -98,7 +95,7 @@ function membersOf({ nodes: [node], text }) {
   return members;
 }
 
-/** @param titles the heading of each item; types that are mentioned and have none yet are added */
+/** @param titles the heading of each exported item */
 function sectionOf(item, titles) {
   const block = (heading, nodes, comment) => {
     const code = nodes
@@ -113,8 +110,7 @@ function sectionOf(item, titles) {
     const words = new Set(code.replaceAll(/\/\*[\s\S]*?\*\//g, '').match(/\b[A-Z]\w+/g));
     const mentioned = [...words]
       .map((word) => find(item.path, word))
-      .filter((other) => other !== undefined && other !== item && !UNLISTED.includes(other.name));
-    mentioned.forEach((other) => titles.set(other, titles.get(other) ?? other.name));
+      .filter((other) => other !== item && titles.has(other));
     const links = mentioned.map((other) => `[${titles.get(other)}](#${anchorOf(titles.get(other))})`);
     return [
       heading,
@@ -143,7 +139,6 @@ export function apiReference(entries) {
     [...moduleOf(path).exported].map((name) => [find(path, name), name]),
   ]);
   const titles = new Map(exported.flatMap(([, items]) => items));
-  const isExported = new Set(titles.keys());
   const parts = [INTRODUCTION];
   for (const [entry, items] of exported) {
     const kinds = ['Functions and values', 'Classes', 'Errors', 'Types']
@@ -156,10 +151,6 @@ export function apiReference(entries) {
       ),
       ...kinds.flatMap(([, ofKind]) => ofKind.flatMap(([item]) => sectionOf(item, titles))),
     );
-  }
-  parts.push('## Mentioned above, but not exported');
-  for (const item of titles.keys()) {
-    parts.push(...(isExported.has(item) ? [] : sectionOf(item, titles)));
   }
   return `${parts.join('\n\n')}\n`;
 }

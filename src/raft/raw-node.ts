@@ -1,7 +1,7 @@
 /**
  * The face of one Raft group member: inputs are method calls, outputs come in Readies. No I/O, no time, no chance of
  * its own; same inputs give the same outputs. How to drive it, and what must be durable before what is sent, is in
- * docs/raft.md. Source of the protocol: Raft paper and thesis; shapes follow etcd-io/raft: rawnode.go.
+ * docs/internals/raft.md. Source of the protocol: Raft paper and thesis; shapes follow etcd-io/raft: rawnode.go.
  */
 import { withItem } from '../base/short-list.ts';
 import { encodeConfChangeV2 } from './conf-change.ts';

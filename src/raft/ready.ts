@@ -34,7 +34,7 @@ export type ProposeResult =
   | { readonly type: 'forwarded'; readonly reason: string; readonly to: number };
 
 /**
- * The changes since the previous Ready. What must happen with it, and in which order, is in docs/raft.md.
+ * The changes since the previous Ready. What must happen with it, and in which order, is in docs/internals/raft.md.
  */
 export interface Ready {
   /** Role or leader, if one of them changed. */

@@ -73,7 +73,7 @@ test('the commands and the document of the manual work', async () => {
   await streams.create('early', { range: prefix('order/') });
   await vi.waitUntil(async () => (await streams.partitions('early')).length > 0, PATIENTLY);
   await streams.drop('early');
-  const page = readFileSync(new URL('../../docs/changes.md', import.meta.url), 'utf8');
+  const page = readFileSync(new URL('../../docs/developing/changes.md', import.meta.url), 'utf8');
   for (const [, line = ''] of page.matchAll(/^braid (.*?)(?: +#.*)?$/gm)) {
     const isWatch = line.startsWith('watch');
     let isOver = false;

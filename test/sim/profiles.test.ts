@@ -1,4 +1,4 @@
-/** A bounded run of every profile, and the proof that seeds replay. Longer runs: docs/testing.md. */
+/** A bounded run of every profile, and the proof that seeds replay. Longer runs: docs/internals/testing.md. */
 import { mkdtempSync, readFileSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';

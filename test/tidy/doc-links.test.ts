@@ -1,12 +1,11 @@
-/** Links between the pages lead to pages and headings that exist, and the README lists every page. */
-import { existsSync, readdirSync } from 'node:fs';
-import { dirname, join } from 'node:path';
+/** Links between the pages lead to pages and headings that exist, and the index of the manual lists every page. */
+import { existsSync } from 'node:fs';
+import { dirname, join, relative } from 'node:path';
 import { expect, test } from 'vitest';
-import { ROOT, readText } from './source-tree.ts';
+import { listFiles, ROOT, readText } from './source-tree.ts';
 
-const DOCS = readdirSync(join(ROOT, 'docs'))
-  .filter((name) => name.endsWith('.md'))
-  .map((name) => `docs/${name}`);
+const DOCS = listFiles('docs').filter((path) => path.endsWith('.md'));
+const INDEX = 'docs/README.md';
 
 /** Anchors as GitHub makes them of headings. */
 const anchorsOf = (path: string): readonly string[] =>
@@ -17,7 +16,7 @@ const anchorsOf = (path: string): readonly string[] =>
       .replaceAll(' ', '-'),
   );
 
-test.each(['README.md', 'CHANGELOG.md', ...DOCS])('links of %s lead somewhere', (path) => {
+test.each(['README.md', 'CHANGELOG.md', 'observability/runbook.md', ...DOCS])('links of %s lead somewhere', (path) => {
   for (const [, target] of readText(path).matchAll(/\]\((?!https?:)([^)\s]+)\)/g)) {
     const [file, anchor] = (target as string).split('#') as [string, string | undefined];
     const page = file === '' ? path : join(dirname(path), file);
@@ -28,7 +27,7 @@ test.each(['README.md', 'CHANGELOG.md', ...DOCS])('links of %s lead somewhere', 
   }
 });
 
-test('the README lists every page', () => {
-  const readme = readText('README.md');
-  expect(DOCS.filter((path) => !readme.includes(`(${path})`))).toEqual([]);
+test('the index lists every page', () => {
+  const index = readText(INDEX);
+  expect(DOCS.filter((path) => path !== INDEX && !index.includes(`(${relative('docs', path)})`))).toEqual([]);
 });

@@ -1,8 +1,8 @@
-/** `docs/merge.md` names the script that covers each line; every name must be the title of a test. */
+/** `docs/internals/merge.md` names the script that covers each line; every name must be the title of a test. */
 import { describe, expect, test } from 'vitest';
 import { listFiles, readText } from './source-tree.ts';
 
-const DOC = 'docs/merge.md';
+const DOC = 'docs/internals/merge.md';
 
 /** Titles of all tests, as patterns: parts that a template fills in match anything. */
 function titles(): RegExp[] {

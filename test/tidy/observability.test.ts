@@ -10,8 +10,8 @@ const inSource = metricsIn(
     .join(),
 );
 
-test('docs/metrics.md has every metric and no other', () => {
-  expect(metricsIn(readText('docs/metrics.md'))).toEqual(inSource);
+test('docs/operating/metrics.md has every metric and no other', () => {
+  expect(metricsIn(readText('docs/operating/metrics.md'))).toEqual(inSource);
 });
 
 test.each(['alerts.yml', 'grafana.json'])('%s names only metrics that exist', (name) => {

@@ -7,10 +7,9 @@ const folders = readdirSync('src/region', { withFileTypes: true }).flatMap((entr
   entry.isDirectory() ? [entry.name] : [],
 );
 const firstFiles = new Map(
-  [...readText('docs/architecture.md').matchAll(/^\| [^|]+ \| `(\w+)\/([\w-]+\.ts)` \|$/gm)].map(([, folder, file]) => [
-    folder,
-    `src/region/${folder}/${file}`,
-  ]),
+  [...readText('docs/internals/architecture.md').matchAll(/^\| [^|]+ \| `(\w+)\/([\w-]+\.ts)` \|$/gm)].map(
+    ([, folder, file]) => [folder, `src/region/${folder}/${file}`],
+  ),
 );
 
 test('all subjects are on the page', () => {

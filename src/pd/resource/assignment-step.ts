@@ -14,7 +14,7 @@ import {
 } from './resource.ts';
 import type { ResourceView } from './resource-store.ts';
 
-/** What stores do about requests for regions that are gone; see the redirects of `docs/merge.md`. */
+/** What stores do about requests for regions that are gone; see the redirects of `docs/internals/merge.md`. */
 export interface Redirects {
   /** Asks all live stores, or one, to forget their redirects of these regions. Idempotent. */
   retire(regions: readonly number[], on?: StoreId): void;

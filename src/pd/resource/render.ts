@@ -1,4 +1,4 @@
-/** Documents as they are shown: the fields of docs/documents.md, nothing more. Details go beside the status. */
+/** Documents as they are shown: the fields of docs/operating/documents.md, nothing more. Details go beside the status. */
 import { fromUtf8, toHex } from '../../base/bytes.ts';
 import type { KeyRange } from '../../base/key-range.ts';
 import type { Assignment, AssignmentSpec, KeyEncoding, Partition, PartitionSpec, Resource } from './resource.ts';

@@ -24,7 +24,7 @@
  *
  * If the target changes before CommitMerge takes effect, a quorum of the source's voters sees that and rolls back
  * (rollback.ts). A store that was away for long gets a snapshot of the target, which takes its source along
- * (`snapshot/accept.ts`). `docs/merge.md` explains why this is safe.
+ * (`snapshot/accept.ts`). `docs/internals/merge.md` explains why this is safe.
  */
 import type { RegionId } from '../../base/ids.ts';
 import type { AdminCommand } from '../../codec/command.ts';

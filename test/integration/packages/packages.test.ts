@@ -135,6 +135,8 @@ test('the client alone brings neither servers nor storage engines', async () => 
 test('the API reference names every export, and its examples compile and print what they say', () => {
   const reference = readFileSync(join(fromTarball, 'node_modules/braidkv/dist/api.md'), 'utf8');
   expect(Object.keys(sdk).filter((name) => !reference.includes(`</a>${name}\n`))).toEqual([]);
+  const indexed = new Set(reference.match(/^\*\*[\w ]+:\*\* .*/gm)?.flatMap((line) => line.match(/(?<=\[)\w+/g) ?? []));
+  expect(reference.match(/(?<=<\/a>)\w+/g)?.filter((name) => !indexed.has(name))).toEqual([]);
   const examples = reference.match(/(?<=^```ts example\n)[\s\S]*?(?=^```)/gm) ?? [];
   expect(examples.length).toBeGreaterThan(15);
   const program = `

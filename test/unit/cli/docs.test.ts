@@ -1,17 +1,19 @@
 /** Every command that the README and the pages under docs/ show exists, with the flags that it is shown with. */
-import { readFileSync, readdirSync } from 'node:fs';
+import { readFileSync } from 'node:fs';
 import type { Command } from 'commander';
 import { expect, test } from 'vitest';
+import { REFERENCE_PAGES } from '../../../scripts/reference-pages.ts';
 import { buildProgram } from '../../../src/cli/program.ts';
 import { registerOfflineCommands } from '../../../src/cli/offline/index.ts';
 import { registerRunCommands } from '../../../src/cli/run/index.ts';
+import { listFiles } from '../../tidy/source-tree.ts';
 import { CLUSTER_COMMANDS, MemorySink } from './harness.ts';
 
 const ROOT = new URL('../../../', import.meta.url);
 const PAGES = [
   'README.md',
   'observability/runbook.md',
-  ...readdirSync(new URL('docs/', ROOT)).map((name) => `docs/${name}`),
+  ...listFiles('docs').filter((path) => !REFERENCE_PAGES.has(path)),
 ].filter((path) => path.endsWith('.md'));
 
 const program = buildProgram(

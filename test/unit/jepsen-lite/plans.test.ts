@@ -52,7 +52,7 @@ test('planted defects fit the source, and famous faults have their scripts', () 
 });
 
 test('the manual names every workload and fault', () => {
-  const manual = readFileSync('docs/jepsen.md', 'utf8');
+  const manual = readFileSync('docs/internals/jepsen.md', 'utf8');
   expect([...WORKLOADS, ...FAULTS].map(({ name }) => name).filter((name) => !manual.includes(`\`${name}\``))).toEqual(
     [],
   );

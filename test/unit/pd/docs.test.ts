@@ -1,11 +1,11 @@
-/** docs/documents.md explains the words of documents, and shows examples that exist. */
+/** docs/operating/documents.md explains the words of documents, and shows examples that exist. */
 import { readFileSync } from 'node:fs';
 import { describe, expect, test } from 'vitest';
 import { ASSIGNMENT_TYPES } from '../../../src/pd/resource/resource.ts';
 
-const documents = readFileSync(new URL('../../../docs/documents.md', import.meta.url), 'utf8');
+const documents = readFileSync(new URL('../../../docs/operating/documents.md', import.meta.url), 'utf8');
 
-describe('docs/documents.md', () => {
+describe('docs/operating/documents.md', () => {
   test('explains every type of Assignment and status of a pod', () => {
     const words = [...ASSIGNMENT_TYPES, 'starting', 'follower', 'primary', 'proxy', 'unassigning'];
     expect(words.filter((word) => !documents.includes(`\`${word}\``))).toEqual([]);

@@ -1,4 +1,4 @@
-/** What each state of a region lets through, every cell of the table in docs/maintenance.md. */
+/** What each state of a region lets through, every cell of the table in docs/operating/maintenance.md. */
 import { describe, expect, test } from 'vitest';
 import { utf8 } from '../../../src/base/bytes.ts';
 import type { AdminType, WriteOp } from '../../../src/codec/command.ts';

@@ -15458,7 +15458,7 @@ export const AdminDefinition = {
       responseStream: false,
       options: {},
     },
-    /** Documents of all kinds (docs/documents.md). All documents of one request, or none. */
+    /** Documents of all kinds (docs/operating/documents.md). All documents of one request, or none. */
     applyDocuments: {
       name: "ApplyDocuments",
       requestType: ApplyDocumentsRequest as typeof ApplyDocumentsRequest,
@@ -15584,7 +15584,7 @@ export const AdminDefinition = {
       responseStream: false,
       options: {},
     },
-    /** Placement rules: how many replicas of which role a key range has, and on which stores (docs/placement.md). */
+    /** Placement rules: how many replicas of which role a key range has, and on which stores (docs/operating/placement.md). */
     listRules: {
       name: "ListRules",
       requestType: ListRulesRequest as typeof ListRulesRequest,

@@ -9,7 +9,7 @@ export const JEPSEN_DEFECTS = [
     'engine.write(batch, order).then(',
     'Promise.race([engine.write(batch, order), ...(batch.isAppend ? [undefined] : [])]).then(',
   ),
-  defect('journal-not-synced', 'src/engine/level/synced-file.ts', 'constants.O_DSYNC', '0'),
+  defect('journal-not-synced', 'src/env/real/real-files.ts', 'constants.O_DSYNC', '0'),
   defect(
     'lease-on-the-wall-clock',
     'src/raft/lease.ts',

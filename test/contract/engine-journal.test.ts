@@ -11,7 +11,10 @@ import { logIndex, regionId } from '../../src/base/ids.ts';
 import { FULL_RANGE } from '../../src/base/key-range.ts';
 import { FrozenCopy } from '../../src/cli/offline/frozen-copy.ts';
 import { createLevelEngineFactory, dataKey, raftLogKey } from '../../src/engine/index.ts';
+import { Directory } from '../../src/engine/level/directory.ts';
 import { Journal } from '../../src/engine/level/journal/journal.ts';
+import { DEFAULT_LIMITS } from '../../src/engine/level/limits.ts';
+import { realPlatform } from '../../src/engine/level/platform.ts';
 import { CorruptionError, type Engine } from '../../src/env/engine.ts';
 import { createRng } from '../../src/env/rng.ts';
 import { buildLedger, cutPower, parseLedger } from '../support/sync-ledger.ts';
@@ -174,11 +177,12 @@ test('a segment stays if the write that would move the head behind it fails', as
   engine = await open();
   const failures: unknown[] = [];
   const fullDisk = { put() {}, del() {}, commit: () => Promise.reject(new Error('no space left')) };
+  const { files: realFiles, clock } = realPlatform();
   const journal = new Journal({
-    path: root,
+    directory: new Directory(realFiles, root),
+    clock,
     head: { salt: 1, first: 1, last: 0 },
-    segmentBytes: 1,
-    quietMs: 60_000,
+    limits: { ...DEFAULT_LIMITS, segmentBytes: 1, quietMs: 60_000 },
     exclusively: (work) => work(fullDisk),
     betweenAppends: (work) => work(),
     onFailure: (error) => failures.push(error),

@@ -7,14 +7,12 @@
  * Batches that took turns would each need a sync of their own. So those that still wait for the journal when the next
  * ordered one comes go to the database with it.
  */
-import { MIB } from '../../base/units.ts';
 import type { WriteOrder } from '../../env/engine.ts';
 import type { EngineWriteBatch } from '../write-batch.ts';
 
-/** How far the journal gets ahead of a batch that yields. A follower would else take entries faster than it applies them. */
-export const LEAD_BYTES_MAX: number = 8 * MIB;
-
 export interface LaneOptions {
+  /** See `Limits`. */
+  readonly leadBytesMax: number;
   readonly hasJournal: () => boolean;
   readonly toJournal: (batch: EngineWriteBatch) => Promise<void>;
   /** Has to wait for what the journal was given so far. */
@@ -70,7 +68,7 @@ export class Lanes {
   #release(): void {
     for (let held = this.#held[0]; held !== undefined; held = this.#held[0]) {
       const lead = this.#journalBytes - (this.#marks[0] ?? this.#journalBytes);
-      if (held.kind === 'journal' && (this.#ordered > 0 || lead > LEAD_BYTES_MAX)) {
+      if (held.kind === 'journal' && (this.#ordered > 0 || lead > this.#options.leadBytesMax)) {
         return;
       }
       this.#held.shift();

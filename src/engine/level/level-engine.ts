@@ -29,10 +29,12 @@ import { SCAN_BYTES_DEFAULT, userScanRange } from '../scan-range.ts';
 import { EngineWriteBatch } from '../write-batch.ts';
 import { dataRange, regionLocalRoom } from '../keyspace.ts';
 import { CachedReads } from './cached-reads.ts';
-import { type FileSettings, LevelWriter } from './level-writer.ts';
+import { LevelWriter } from './level-writer.ts';
+import { DEFAULT_LIMITS, type Limits } from './limits.ts';
 import { nativeErrorCode, nativeErrorMessage, type NativeDatabase, type NativeReadOptions } from './native.ts';
-import { openChecked, type OpenedDatabase } from './open.ts';
+import { openChecked } from './open.ts';
 import { journalPage, mergePages, type PageShape, readPage } from './page.ts';
+import type { OpenedDatabase } from './recovery.ts';
 import { LevelSnapshot, readOptions } from './snapshot.ts';
 import { decodePointer, pointedBytes } from './values/pointer.ts';
 import type { ValueReaders } from './values/readers.ts';
@@ -44,12 +46,12 @@ const PAGE_BYTES_MAX = 1024 * 1024;
 /** Above every key: keys of users are compared with it only for size estimates. */
 const LAST_KEY: Uint8Array = new Uint8Array(64).fill(0xff);
 
-export interface LevelEngineConfig extends FileSettings {
+export interface LevelEngineConfig extends Partial<Limits> {
   /** Bytes of cached table blocks per database. Default {@link BLOCK_CACHE_BYTES_DEFAULT}. */
   readonly blockCacheBytes?: number;
 }
 
-class LevelEngine implements Engine {
+export class LevelEngine implements Engine {
   readonly reusesSpace = false;
   readonly #database: NativeDatabase;
   readonly #gate = new EngineGate();
@@ -61,7 +63,7 @@ class LevelEngine implements Engine {
   #onIdle: (() => void) | undefined;
   #closing: Promise<void> | undefined;
 
-  constructor(opened: OpenedDatabase, settings: FileSettings, blockCacheBytes: number) {
+  constructor(opened: OpenedDatabase, limits: Limits, blockCacheBytes: number) {
     this.#cached = new CachedReads(
       {
         values: (keys) => this.#values(keys, undefined),
@@ -70,7 +72,7 @@ class LevelEngine implements Engine {
       blockCacheBytes,
     );
     this.#database = opened.database;
-    this.#writer = new LevelWriter(opened, this.#gate, settings, this.#cached);
+    this.#writer = new LevelWriter(opened, this.#gate, limits, this.#cached);
     this.#readers = this.#writer.values.readers;
   }
 
@@ -323,7 +325,11 @@ export function createLevelEngineFactory(config: LevelEngineConfig = {}): Engine
   });
   return {
     async open(options: EngineOptions): Promise<Engine> {
-      return new LevelEngine(await openChecked(options, blockCacheBytes), config, blockCacheBytes);
+      return new LevelEngine(
+        await openChecked(options, blockCacheBytes),
+        { ...DEFAULT_LIMITS, ...config },
+        blockCacheBytes,
+      );
     },
   };
 }

@@ -1,5 +1,4 @@
 /** The way of a batch to the disk: into the journal, or into the database with its large values beside it. */
-import { randomInt } from 'node:crypto';
 import { LatencyHistogram } from '../../base/histogram.ts';
 import { EngineClosedError, type WriteFigures, type WriteOrder } from '../../env/engine.ts';
 import { addSealed } from '../checksum.ts';
@@ -8,32 +7,24 @@ import { isDataKey, isRaftKey } from '../keyspace.ts';
 import type { EngineWriteBatch } from '../write-batch.ts';
 import { type WriteGroup, WriteQueue } from '../write-queue.ts';
 import type { CachedReads } from './cached-reads.ts';
+import type { Directory } from './directory.ts';
 import { type Head, putHead } from './journal/head.ts';
-import { Journal, QUIET_MS } from './journal/journal.ts';
-import { SEGMENT_BYTES } from './journal/segments.ts';
+import { Journal } from './journal/journal.ts';
 import { Lanes } from './lanes.ts';
+import type { Limits } from './limits.ts';
 import { nativeErrorMessage } from './native.ts';
 import { type Exclusively, NumberedWrites } from './numbered-writes.ts';
-import { type OpenedDatabase, putFormat } from './open.ts';
-import { Patrol, PATROL_REST_MS } from './values/patrol.ts';
-import { LARGE_VALUE_BYTES, VALUE_FILE_BYTES, ValueFiles } from './values/value-files.ts';
-
-/** Tests make them small, so that files come and go. */
-export interface FileSettings {
-  readonly segmentBytes?: number;
-  readonly quietMs?: number;
-  readonly valueFileBytes?: number;
-  /** `Infinity`: no value is ever moved. */
-  readonly patrolRestMs?: number;
-}
-
-const nowMs = (): number => performance.now();
+import { putFormat } from './open.ts';
+import type { Platform } from './platform.ts';
+import type { OpenedDatabase } from './recovery.ts';
+import { Patrol } from './values/patrol.ts';
+import { ValueFiles } from './values/value-files.ts';
 
 export class LevelWriter {
   readonly values: ValueFiles;
-  readonly #path: string;
-  readonly #segmentBytes: number;
-  readonly #quietMs: number;
+  readonly #platform: Platform;
+  readonly #directory: Directory;
+  readonly #limits: Limits;
   readonly #gate: EngineGate;
   readonly #cached: CachedReads;
   readonly #batch: NumberedWrites;
@@ -46,23 +37,24 @@ export class LevelWriter {
   #lastAppend: Promise<void> | undefined;
 
   constructor(
-    { path, database, lastNumber, head, valueFiles }: OpenedDatabase,
+    { platform, directory, database, lastNumber, head, valueFiles }: OpenedDatabase,
     gate: EngineGate,
-    settings: FileSettings,
+    limits: Limits,
     cached: CachedReads,
   ) {
-    const { segmentBytes = SEGMENT_BYTES, valueFileBytes = VALUE_FILE_BYTES, patrolRestMs = PATROL_REST_MS } = settings;
+    const nowMs = (): number => platform.clock.monoMs();
     const syncs = new LatencyHistogram();
-    this.values = new ValueFiles(path, valueFiles, valueFileBytes);
-    this.#path = path;
-    this.#segmentBytes = segmentBytes;
-    this.#quietMs = settings.quietMs ?? QUIET_MS;
+    this.values = new ValueFiles(directory, valueFiles, limits.valueFileBytes);
+    this.#platform = platform;
+    this.#directory = directory;
+    this.#limits = limits;
     this.#gate = gate;
     this.#cached = cached;
     this.#batch = new NumberedWrites(database, lastNumber);
     this.#toDatabase = new WriteQueue(gate, () => this.#databaseGroup(), nowMs, syncs);
     this.#toJournal = new WriteQueue(gate, () => this.#journalGroup(), nowMs, syncs, 'at-once');
     this.#lanes = new Lanes({
+      leadBytesMax: limits.leadBytesMax,
       hasJournal: () => this.#journal?.isFull === false,
       toJournal: (batch) => {
         this.#lastAppend = this.#toJournal.write(batch);
@@ -70,8 +62,8 @@ export class LevelWriter {
       },
       toDatabase: (batch) => this.#toDatabase.write(batch, this.#lastAppend),
     });
-    const ctx = { database, files: this.values, exclusively: this.#exclusively };
-    this.#patrol = patrolRestMs === Infinity ? undefined : new Patrol(ctx, patrolRestMs);
+    const ctx = { database, files: this.values, exclusively: this.#exclusively, stepBytes: limits.rewriteStepBytes };
+    this.#patrol = limits.patrolRestMs === Infinity ? undefined : new Patrol(ctx, platform.clock, limits.patrolRestMs);
     this.#journal = head && this.#openJournal(head);
   }
 
@@ -108,7 +100,7 @@ export class LevelWriter {
     }
     await this.#exclusively(async (batch) => {
       if (this.#journal === undefined) {
-        const head = { salt: randomInt(2 ** 32), first: 1, last: 0 };
+        const head = { salt: this.#platform.newSalt(), first: 1, last: 0 };
         putFormat(batch, 2);
         putHead(batch, head);
         await batch.commit();
@@ -132,10 +124,10 @@ export class LevelWriter {
 
   #openJournal(head: Head): Journal {
     return new Journal({
-      path: this.#path,
+      directory: this.#directory,
+      clock: this.#platform.clock,
+      limits: this.#limits,
       head,
-      segmentBytes: this.#segmentBytes,
-      quietMs: this.#quietMs,
       exclusively: this.#exclusively,
       betweenAppends: (work) => this.#toJournal.alone(work),
       onFailure: (error) => {
@@ -159,7 +151,7 @@ export class LevelWriter {
 
   async #commit(batches: readonly EngineWriteBatch[]): Promise<void> {
     const journal = this.#journal;
-    const largeBytes = journal === undefined ? Infinity : LARGE_VALUE_BYTES;
+    const largeBytes = journal === undefined ? Infinity : this.#limits.largeValueBytes;
     let hasData = false;
     for (const { keys, values } of batches) {
       for (let i = 0; i < keys.length; i++) {

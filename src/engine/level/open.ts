@@ -8,11 +8,10 @@ import { CorruptionError, EngineOpenError, type EngineOptions } from '../../env/
 import { addSealed, type CopyingBatch, unseal } from '../checksum.ts';
 import { ENGINE_PREFIX } from '../keyspace.ts';
 import { nativeErrorCode, nativeErrorMessage, openNative, type NativeDatabase, type NativeOptions } from './native.ts';
-import { checkRing, WRITE_BUFFER_BYTES } from './ring.ts';
+import { realPlatform } from './platform.ts';
+import { type OpenedDatabase, recover } from './recovery.ts';
+import { WRITE_BUFFER_BYTES } from './ring.ts';
 import { readSuspectMark, SuspectDatabaseError, syncDirectory, writeSuspectMark } from './suspect.ts';
-import type { Head } from './journal/head.ts';
-import { recoverJournal } from './journal/recover.ts';
-import { findValueFiles } from './values/value-files.ts';
 import { scanWal } from './wal-scan.ts';
 import { makeDirectories } from '../../env/real/directories.ts';
 
@@ -27,16 +26,6 @@ const FORMAT_MAGIC = 'braid-engine';
 const OPEN_FILES_MAX = 1000;
 const TABLE_FILE_BYTES = 8 * 1024 * 1024;
 const LOG_LINES_IN_ERROR_MAX = 3;
-
-export interface OpenedDatabase {
-  readonly path: string;
-  readonly database: NativeDatabase;
-  /** Number of the last physical batch; 0 in a new database. */
-  readonly lastNumber: number;
-  /** Undefined without a journal. */
-  readonly head: Head | undefined;
-  readonly valueFiles: Map<number, number>;
-}
 
 type DirectoryState =
   | { readonly type: 'missing' }
@@ -349,9 +338,7 @@ async function checkOpened(
       await checkTextLog(path);
     }
     await checkFormat(database, options);
-    const lastNumber = await checkRing(database, path);
-    const head = await recoverJournal(database, path, lastNumber);
-    return { path, database, lastNumber, head, valueFiles: await findValueFiles(database, path) };
+    return await recover(realPlatform(), database, path);
   } catch (error) {
     if (error instanceof SuspectDatabaseError) {
       await writeSuspectMark(path, error.finding);

@@ -22,7 +22,12 @@ export interface RealClock extends Clock {
 
 class PlatformClock implements RealClock {
   readonly #handles = new Map<TimerId, Handle>();
+  readonly #keepsAlive: boolean;
   #lastId = 0;
+
+  constructor(keepsAlive: boolean) {
+    this.#keepsAlive = keepsAlive;
+  }
 
   monoMs(): number {
     return performance.now();
@@ -79,9 +84,15 @@ class PlatformClock implements RealClock {
       delayMs <= 0
         ? { type: 'immediate', immediate: setImmediate(fire) }
         : { type: 'timeout', timeout: setTimeout(fire, Math.min(Math.ceil(delayMs), TIMEOUT_MS_MAX)) };
+    if (!this.#keepsAlive && handle.type === 'timeout') {
+      handle.timeout.unref();
+    }
     this.#handles.set(id, handle);
   }
 }
 
 /** A clock on real time. Its timers keep the process alive until they fire or are cleared. */
-export const realClock = (): RealClock => new PlatformClock();
+export const realClock = (): RealClock => new PlatformClock(true);
+
+/** A clock on real time for background work. Its timers do not keep the process alive. */
+export const backgroundClock = (): Clock => new PlatformClock(false);

@@ -3,13 +3,15 @@ import { setImmediate } from 'node:timers/promises';
 import { expect, test } from 'vitest';
 import { regionId } from '../../../src/base/ids.ts';
 import { applyStateKey, raftStateKey } from '../../../src/engine/keyspace.ts';
-import { Lanes, LEAD_BYTES_MAX } from '../../../src/engine/level/lanes.ts';
+import { Lanes } from '../../../src/engine/level/lanes.ts';
+import { DEFAULT_LIMITS } from '../../../src/engine/level/limits.ts';
 import { EngineWriteBatch } from '../../../src/engine/write-batch.ts';
 
 function bench() {
   const ways: string[] = [];
   const pending: (() => void)[] = [];
   const lanes = new Lanes({
+    leadBytesMax: DEFAULT_LIMITS.leadBytesMax,
     hasJournal: () => true,
     toJournal: () => Promise.resolve(void ways.push('journal')),
     toDatabase: () => {
@@ -34,7 +36,7 @@ function bench() {
 test('appends overtake a batch that yields, but not without end', async () => {
   const { write, syncOne } = bench();
   expect(write('yields')).toEqual(['database']);
-  expect(write('append', LEAD_BYTES_MAX)).toEqual(['journal']);
+  expect(write('append', DEFAULT_LIMITS.leadBytesMax)).toEqual(['journal']);
   expect(write('append')).toEqual([]);
   expect(await syncOne()).toEqual(['journal']);
 });

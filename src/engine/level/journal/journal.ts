@@ -11,35 +11,29 @@
  */
 import type { KeyRange } from '../../../base/key-range.ts';
 import { MIB } from '../../../base/units.ts';
+import type { Clock, TimerId } from '../../../env/clock.ts';
 import { addAsItIs, addSealed, type CopyingBatch } from '../../checksum.ts';
 import { isRaftKey } from '../../keyspace.ts';
+import type { Directory } from '../directory.ts';
+import type { Limits } from '../limits.ts';
 import type { DatabaseBatch, Exclusively } from '../numbered-writes.ts';
 import { numberInKey, ownKey, packList } from '../own-records.ts';
-import { readPart } from '../synced-file.ts';
 import { WriteMemory } from '../write-memory.ts';
 import { type Head, putHead } from './head.ts';
 import type { Place } from './place-table.ts';
 import { keyOf, Places } from './places.ts';
 import { type Puts, recordBytes, writeRecord } from './record.ts';
-import { type Segment, Segments, withZerosAhead } from './segments.ts';
+import { type Segment, Segments } from './segments.ts';
 
-/** They bound the time of a start, and memory. Beyond them the oldest segment goes, however much of it counts. */
-const SEGMENTS_MAX = 16;
-const PLACES_MAX = 100_000;
 /** A segment of which no more counts goes at once. */
 const LIVE_SHARE_MAX = 1 / 32;
-/** Without a new segment for so long, all but the last one give their space back. */
-export const QUIET_MS = 10_000;
-/** The last one stays then, unless it has more places than this: every region of thousands would keep one in memory. */
-const QUIET_PLACES_MAX = 2048;
 const STEP_BYTES: number = 2 * MIB;
-const STEP_KEYS = 2048;
 
 export interface JournalOptions {
-  readonly path: string;
+  readonly directory: Directory;
+  readonly clock: Clock;
+  readonly limits: Limits;
   readonly head: Head;
-  readonly segmentBytes: number;
-  readonly quietMs: number;
   readonly exclusively: Exclusively;
   /** Runs `work` in the place of an append. */
   readonly betweenAppends: (work: () => Promise<void>) => Promise<void>;
@@ -51,9 +45,9 @@ export class Journal {
   readonly #segments: Segments;
   readonly #places = new Places();
   readonly #memory = new WriteMemory();
-  readonly #quietTimer: NodeJS.Timeout;
   /** Keys of the notes in the database. */
   readonly #notes: Uint8Array[] = [];
+  #quietTimer: TimerId;
   #noteCount = 0;
   /** As the database has it. */
   #first: number;
@@ -63,10 +57,10 @@ export class Journal {
 
   constructor(options: JournalOptions) {
     this.#options = options;
-    this.#segments = new Segments(options.path);
+    this.#segments = new Segments(options.directory, options.limits);
     this.#first = options.head.first;
     this.#last = options.head.last;
-    this.#quietTimer = setInterval(() => this.#onQuiet(), options.quietMs).unref();
+    this.#quietTimer = this.#setQuietTimer();
   }
 
   /** Number of the last durable record. */
@@ -80,21 +74,22 @@ export class Journal {
 
   /** Segments come faster than they go. */
   get isFull(): boolean {
-    return this.#segments.inUse.length > 2 * SEGMENTS_MAX;
+    return this.#segments.inUse.length > 2 * this.#options.limits.segmentsMax;
   }
 
   /** One call at a time. */
   async append(batches: readonly Puts[], databaseBatch: number): Promise<void> {
     const number = this.#last + 1;
     let segment = this.#segments.inUse.at(-1);
-    if (segment === undefined || segment.end >= this.#options.segmentBytes) {
+    if (segment === undefined || segment.end >= this.#options.limits.segmentBytes) {
       segment = await this.#segments.begin(number);
       this.#isQuiet = false;
-      this.#quietTimer.refresh();
+      this.#options.clock.clearTimer(this.#quietTimer);
+      this.#quietTimer = this.#setQuietTimer();
       this.#tidy();
     }
     const bytes = recordBytes(batches);
-    const out = this.#memory.take(withZerosAhead(segment, bytes));
+    const out = this.#memory.take(this.#segments.withZerosAhead(segment, bytes));
     const items = writeRecord(out, this.#options.head.salt, { number, databaseBatch }, batches);
     await segment.file.write(out, segment.end);
     this.#places.add(segment, segment.end, items);
@@ -106,7 +101,7 @@ export class Journal {
   /** The sealed value; undefined if the database is to be asked. */
   read(key: Uint8Array): Uint8Array | undefined {
     const place = isRaftKey(key) ? this.#places.get(key) : undefined;
-    return place && readPart(place.segment.file.descriptor, place.offset, place.length);
+    return place && place.segment.file.readSync(place.offset, place.length);
   }
 
   keysOf(range: KeyRange): Uint8Array[] {
@@ -131,15 +126,20 @@ export class Journal {
 
   /** Once the engine takes no more writes. */
   async close(): Promise<void> {
-    clearInterval(this.#quietTimer);
+    this.#options.clock.clearTimer(this.#quietTimer);
     await this.#tidying;
     await this.#segments.close();
   }
 
+  #setQuietTimer(): TimerId {
+    return this.#options.clock.setTimer(this.#options.limits.quietMs, () => this.#onQuiet(), 'journal-quiet');
+  }
+
   #onQuiet(): void {
+    this.#quietTimer = this.#setQuietTimer();
     this.#isQuiet = true;
     this.#tidy();
-    if (this.#places.count > QUIET_PLACES_MAX) {
+    if (this.#places.count > this.#options.limits.quietPlacesMax) {
       this.#options.betweenAppends(() => this.#endSegment()).catch(this.#options.onFailure);
     }
   }
@@ -165,8 +165,9 @@ export class Journal {
 
   async #retireDue(): Promise<void> {
     const { inUse } = this.#segments;
+    const { segmentsMax, placesMax } = this.#options.limits;
     for (let [oldest, next] = inUse; oldest !== undefined && next !== undefined; [oldest, next] = inUse) {
-      const isUrged = this.#isQuiet || inUse.length > SEGMENTS_MAX || this.#places.count > PLACES_MAX;
+      const isUrged = this.#isQuiet || inUse.length > segmentsMax || this.#places.count > placesMax;
       if (!isUrged && oldest.liveBytes > oldest.end * LIVE_SHARE_MAX) {
         return;
       }
@@ -181,7 +182,7 @@ export class Journal {
     const rest = this.#places.of(segment);
     while (this.#first < next.first) {
       await this.#options.exclusively((batch) =>
-        moveStep(rest, batch) ? batch.commit() : this.#beginAt(batch, next.first),
+        moveStep(rest, batch, this.#options.limits.retireStepKeys) ? batch.commit() : this.#beginAt(batch, next.first),
       );
     }
     // Not before the head has moved: until then whoever deletes one of them has to leave a note.
@@ -206,20 +207,16 @@ export class Journal {
  * @param rest of one segment
  * @returns whether more may be left
  */
-function moveStep(rest: Iterator<Place, undefined>, batch: CopyingBatch): boolean {
+function moveStep(rest: Iterator<Place, undefined>, batch: CopyingBatch, keysMax: number): boolean {
   const step: Place[] = [];
   let isFull = false;
   for (let place = rest.next().value; place !== undefined; place = isFull ? undefined : rest.next().value) {
     step.push(place);
-    isFull = step.length >= STEP_KEYS || place.offset - (step[0] as Place).offset >= STEP_BYTES;
+    isFull = step.length >= keysMax || place.offset - (step[0] as Place).offset >= STEP_BYTES;
   }
   const [first, last] = [step[0], step.at(-1)];
   if (first !== undefined && last !== undefined) {
-    const { buffer, byteOffset } = readPart(
-      first.segment.file.descriptor,
-      first.offset,
-      last.offset + last.length - first.offset,
-    );
+    const { buffer, byteOffset } = first.segment.file.readSync(first.offset, last.offset + last.length - first.offset);
     for (const place of step) {
       const at = place.offset - first.offset;
       // With its seal: damage is found by whoever reads it.

@@ -2,12 +2,11 @@
  * At the start, whatever counts in the journal moves to the database, and its files go. Nothing is ever written behind a torn
  * record or a failed sync then. A crash in between repeats it: the head moves last.
  */
-import { readdir, readFile, rm } from 'node:fs/promises';
-import { join } from 'node:path';
 import { toHex } from '../../../base/bytes.ts';
 import { MIB } from '../../../base/units.ts';
+import type { Directory } from '../directory.ts';
 import type { NativeDatabase } from '../native.ts';
-import { numberInKey, ownKey, readOwnRecords, unpackList } from '../own-records.ts';
+import { bufferOf, numberInKey, ownKey, readOwnRecords, unpackList } from '../own-records.ts';
 import { SuspectDatabaseError } from '../suspect.ts';
 import { type Head, putHead, readHead } from './head.ts';
 import { readHeader, readRecord, SECTOR_BYTES } from './record.ts';
@@ -41,16 +40,16 @@ function replaySegment(segment: Buffer, salt: number, replay: Replay): boolean {
   return true;
 }
 
-async function replaySegments(path: string, names: readonly string[], head: Head): Promise<Replay> {
+async function replaySegments(directory: Directory, names: readonly string[], head: Head): Promise<Replay> {
   const replay: Replay = { found: new Map(), last: head.first - 1, databaseBatch: 0 };
   const lost = (): Error =>
-    new SuspectDatabaseError(path, `record ${replay.last + 1} of the journal is damaged or gone`);
+    new SuspectDatabaseError(directory.path, `record ${replay.last + 1} of the journal is damaged or gone`);
   for (const name of names) {
     const first = Number.parseInt(name, 10);
     if (first < head.first) {
       continue;
     }
-    if (first !== replay.last + 1 || !replaySegment(await readFile(join(path, name)), head.salt, replay)) {
+    if (first !== replay.last + 1 || !replaySegment(bufferOf(await directory.readFile(name)), head.salt, replay)) {
       throw lost();
     }
   }
@@ -95,10 +94,11 @@ async function moveToDatabase(database: NativeDatabase, { found }: Replay, head:
  */
 export async function recoverJournal(
   database: NativeDatabase,
-  path: string,
+  directory: Directory,
   lastBatch: number,
 ): Promise<Head | undefined> {
-  const names = (await readdir(path)).filter((name) => SEGMENT_NAME.test(name)).toSorted();
+  const { path } = directory;
+  const names = await directory.list(SEGMENT_NAME);
   const found = await readHead(database);
   if (found === undefined) {
     if (names.length > 0) {
@@ -106,7 +106,7 @@ export async function recoverJournal(
     }
     return undefined;
   }
-  const replay = await replaySegments(path, names, found);
+  const replay = await replaySegments(directory, names, found);
   if (replay.databaseBatch > lastBatch) {
     throw new SuspectDatabaseError(path, `the last ${replay.databaseBatch - lastBatch} write batches are missing`);
   }
@@ -114,7 +114,7 @@ export async function recoverJournal(
   // Also if nothing was found: what the database shows may have been written and never synced.
   await moveToDatabase(database, replay, head);
   for (const name of names) {
-    await rm(join(path, name));
+    await directory.remove(name);
   }
   return head;
 }

@@ -1,5 +1,4 @@
 /** Finds out how much of a file of large values lives, and empties one that is mostly dead. */
-import { MIB } from '../../../base/units.ts';
 import { corruption, unseal } from '../../checksum.ts';
 import type { NativeDatabase } from '../native.ts';
 import type { Exclusively } from '../numbered-writes.ts';
@@ -10,12 +9,13 @@ import type { ValueFiles } from './value-files.ts';
 const SAMPLES = 64;
 /** Its multiples fall evenly, and in step with no pattern of writes. */
 const GOLDEN_RATIO: number = (Math.sqrt(5) - 1) / 2;
-const STEP_BYTES: number = 4 * MIB;
 
 export interface ValueContext {
   readonly database: NativeDatabase;
   readonly files: ValueFiles;
   readonly exclusively: Exclusively;
+  /** One batch rewrites about so many bytes. */
+  readonly stepBytes: number;
 }
 
 interface Listed extends Pointer {
@@ -100,7 +100,7 @@ export async function evacuate(ctx: ValueContext, file: number): Promise<void> {
   if (bytes !== files.lengths.get(file)) {
     throw corruption(ownKey('value-list', file), 'a list of large values is missing');
   }
-  for (const step of inSteps(await living(ctx, values), STEP_BYTES)) {
+  for (const step of inSteps(await living(ctx, values), ctx.stepBytes)) {
     await move(ctx, step);
   }
   await exclusively((batch) => files.drop(batch, file, lists));

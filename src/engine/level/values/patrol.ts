@@ -2,9 +2,9 @@
  * Gives back the space of large values that were deleted or replaced. Writes do not read what they replace, so nobody knows
  * where that is: the patrol goes from file to file, and stays at home behind a round during which nothing was written.
  */
+import type { Clock } from '../../../env/clock.ts';
 import { contentsOf, evacuate, liveShare, type ValueContext } from './evacuate.ts';
 
-export const PATROL_REST_MS = 2_000;
 /** So a value is copied less than once for each that dies. */
 const LIVE_SHARE_MIN = 0.45;
 /** The rest behind a file, as a part of that between rounds; many short lists take longer to read. */
@@ -15,14 +15,16 @@ const LOOKS_PER_NEW_FILE = 4;
 
 export class Patrol {
   readonly #ctx: ValueContext;
+  readonly #clock: Clock;
   readonly #restMs: number;
   #rounds: Promise<void> | undefined;
   #wake: (() => void) | undefined;
   #hasNews = false;
   #isStopped = false;
 
-  constructor(ctx: ValueContext, restMs: number) {
+  constructor(ctx: ValueContext, clock: Clock, restMs: number) {
     this.#ctx = ctx;
+    this.#clock = clock;
     this.#restMs = restMs;
     // An earlier process may have ended before its round.
     this.noteWrite();
@@ -77,9 +79,9 @@ export class Patrol {
 
   #rest(share: number): Promise<void> {
     return new Promise((resolve) => {
-      const timer = setTimeout(resolve, share * this.#restMs).unref();
+      const timer = this.#clock.setTimer(share * this.#restMs, resolve, 'value-gc');
       this.#wake = () => {
-        clearTimeout(timer);
+        this.#clock.clearTimer(timer);
         resolve();
       };
       if (this.#isStopped) {

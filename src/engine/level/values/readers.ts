@@ -1,8 +1,6 @@
 /** Reads the files of large values, and removes one when nobody can hold a pointer into it any more. */
-import { closeSync, openSync, read } from 'node:fs';
-import { rm } from 'node:fs/promises';
-import { join } from 'node:path';
-import { readPart } from '../synced-file.ts';
+import type { ReadableFile } from '../../../env/files.ts';
+import type { Directory } from '../directory.ts';
 import type { Pointer } from './pointer.ts';
 
 export const VALUE_FILE_NAME: RegExp = /^\d+\.values$/;
@@ -10,8 +8,7 @@ const OPEN_FILES_MAX = 256;
 /** Reading so much in vain is cheaper than another trip to the thread pool. */
 const GAP_BYTES_MAX = 20_000;
 
-export const valueFilePath = (directory: string, file: number): string =>
-  join(directory, `${String(file).padStart(6, '0')}.values`);
+export const valueFileName = (file: number): string => `${String(file).padStart(6, '0')}.values`;
 
 /** The reads and snapshots that began between the ends of two files. */
 export interface Generation {
@@ -19,19 +16,19 @@ export interface Generation {
 }
 
 interface OpenFile {
-  readonly descriptor: number;
+  readonly handle: ReadableFile;
   reads: number;
 }
 
 export class ValueReaders {
-  readonly #directory: string;
+  readonly #directory: Directory;
   readonly #open = new Map<number, OpenFile>();
   /** Oldest first, each with the last generation that knows it. */
   readonly #ended: { readonly file: number; readonly generation: Generation }[] = [];
   #generation: Generation = { users: 0 };
   #removal: Promise<void> = Promise.resolve();
 
-  constructor(directory: string) {
+  constructor(directory: Directory) {
     this.#directory = directory;
   }
 
@@ -54,21 +51,20 @@ export class ValueReaders {
   }
 
   readSync({ file, offset, length }: Pointer): Uint8Array {
-    return readPart(this.#opened(file).descriptor, offset, length);
+    return this.#opened(file).handle.readSync(offset, length);
   }
 
-  read({ file, offset, length }: Pointer): Promise<Uint8Array> {
-    return new Promise((resolve, reject) => {
-      const opened = this.#opened(file);
-      opened.reads++;
-      read(opened.descriptor, Buffer.allocUnsafe(length), 0, length, offset, (error, count, bytes) => {
-        opened.reads--;
-        if (this.#open.get(file) !== opened) {
-          closeIfUnread(opened);
-        }
-        return error === null ? resolve(bytes.subarray(0, count)) : reject(error);
-      });
-    });
+  async read({ file, offset, length }: Pointer): Promise<Uint8Array> {
+    const opened = this.#opened(file);
+    opened.reads++;
+    try {
+      return await opened.handle.read(offset, length);
+    } finally {
+      opened.reads--;
+      if (this.#open.get(file) !== opened) {
+        closeIfUnread(opened);
+      }
+    }
   }
 
   /** Neighbours in a file share one read. */
@@ -106,7 +102,7 @@ export class ValueReaders {
       if (this.#open.size >= OPEN_FILES_MAX) {
         this.#forget(this.#open.keys().next().value as number);
       }
-      opened = { descriptor: openSync(valueFilePath(this.#directory, file), 'r'), reads: 0 };
+      opened = { handle: this.#directory.openForReading(valueFileName(file)), reads: 0 };
       this.#open.set(file, opened);
     }
     return opened;
@@ -119,11 +115,11 @@ export class ValueReaders {
 
   #removeUnused(): void {
     for (let oldest = this.#ended[0]; oldest?.generation.users === 0; oldest = this.#ended[0]) {
-      const path = valueFilePath(this.#directory, oldest.file);
+      const name = valueFileName(oldest.file);
       this.#ended.shift();
       this.#forget(oldest.file);
       this.#removal = this.#removal
-        .then(() => rm(path))
+        .then(() => this.#directory.remove(name))
         .catch(() => {
           // The next start removes it.
         });
@@ -133,6 +129,6 @@ export class ValueReaders {
 
 function closeIfUnread(opened: OpenFile | undefined): void {
   if (opened?.reads === 0) {
-    closeSync(opened.descriptor);
+    opened.handle.close();
   }
 }

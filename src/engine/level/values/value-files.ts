@@ -8,29 +8,23 @@
  *
  * A crash leaves at most bytes or a file that the database does not know. No file is continued after a start.
  */
-import { readdir, rm } from 'node:fs/promises';
-import { join } from 'node:path';
-import { MIB } from '../../../base/units.ts';
+import type { WritableFile } from '../../../env/files.ts';
 import { addSealed, type CopyingBatch, SEAL_BYTES, sealInto } from '../../checksum.ts';
+import type { Directory } from '../directory.ts';
 import type { NativeDatabase } from '../native.ts';
 import { numberAt, numberInKey, ownKey, packList, packNumbers, readOwnRecords } from '../own-records.ts';
 import type { DatabaseBatch } from '../numbered-writes.ts';
-import { SyncedFile } from '../synced-file.ts';
 import { WriteMemory } from '../write-memory.ts';
 import { encodePointer } from './pointer.ts';
-import { VALUE_FILE_NAME, valueFilePath, ValueReaders } from './readers.ts';
-
-/** Smaller values gain more from lying in order, and compressed, than they cost in compactions. */
-export const LARGE_VALUE_BYTES = 4000;
-export const VALUE_FILE_BYTES: number = 32 * MIB;
+import { VALUE_FILE_NAME, valueFileName, ValueReaders } from './readers.ts';
 
 /** The length of each file that the database knows, by its number; other files are removed. */
-export async function findValueFiles(database: NativeDatabase, path: string): Promise<Map<number, number>> {
+export async function findValueFiles(database: NativeDatabase, directory: Directory): Promise<Map<number, number>> {
   const records = await readOwnRecords(database, ownKey('value-file'));
   const lengths = new Map(records.map(({ key, value }) => [numberInKey(key, 0), numberAt(value, 0)]));
-  for (const name of await readdir(path)) {
-    if (VALUE_FILE_NAME.test(name) && !lengths.has(Number.parseInt(name, 10))) {
-      await rm(join(path, name));
+  for (const name of await directory.list(VALUE_FILE_NAME)) {
+    if (!lengths.has(Number.parseInt(name, 10))) {
+      await directory.remove(name);
     }
   }
   return lengths;
@@ -39,19 +33,19 @@ export async function findValueFiles(database: NativeDatabase, path: string): Pr
 /** Whatever changes something is called by whoever has the database's turn to write. */
 export class ValueFiles {
   readonly readers: ValueReaders;
-  readonly #path: string;
+  readonly #directory: Directory;
   readonly #fileBytes: number;
   readonly #lengths: Map<number, number>;
   readonly #memory = new WriteMemory();
   #added: { readonly key: Uint8Array; readonly value: Uint8Array }[] = [];
   #newest: number;
-  #file: SyncedFile | undefined;
+  #file: WritableFile | undefined;
   /** Of the newest file, with what was added. */
   #end = 0;
 
-  constructor(path: string, lengths: Map<number, number>, fileBytes: number) {
-    this.readers = new ValueReaders(path);
-    this.#path = path;
+  constructor(directory: Directory, lengths: Map<number, number>, fileBytes: number) {
+    this.readers = new ValueReaders(directory);
+    this.#directory = directory;
     this.#lengths = lengths;
     this.#fileBytes = fileBytes;
     this.#newest = ([...lengths.keys()].at(-1) ?? 0) + 1;
@@ -92,7 +86,7 @@ export class ValueFiles {
       sealInto(out, at, key, value);
       at += SEAL_BYTES + value.length;
     }
-    this.#file ??= await SyncedFile.open(valueFilePath(this.#path, this.#newest), 'empty');
+    this.#file ??= await this.#directory.openForWriting(valueFileName(this.#newest), 'empty');
     await this.#file.write(out, start);
     const list = added.flatMap(({ key, value }) => [key, packNumbers(SEAL_BYTES + value.length)]);
     addSealed(batch, ownKey('value-list', this.#newest, start), packList(list));

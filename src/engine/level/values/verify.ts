@@ -7,7 +7,10 @@ import { contentsOf, inSteps, type ValueContext } from './evacuate.ts';
 export type Reading = <T>(body: () => Promise<T>) => Promise<T>;
 
 /** Newest first. Yields the bytes of each step, and holds nothing between steps. */
-export async function* verifyValues(ctx: Omit<ValueContext, 'exclusively'>, reading: Reading): AsyncGenerator<number> {
+export async function* verifyValues(
+  ctx: Pick<ValueContext, 'database' | 'files'>,
+  reading: Reading,
+): AsyncGenerator<number> {
   const { lengths, readers } = ctx.files;
   for (const file of [...lengths.keys()].toReversed()) {
     const { values } = await reading(() => contentsOf(ctx, file));

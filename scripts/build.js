@@ -4,9 +4,11 @@
  * spend its time on finding hundreds of them. What a command does not need stays in files that it does not load.
  * With `--if-possible`, as npm calls it after an installation, missing compilers are a remark and no failure, except
  * where that would make a package without the program.
+ * The build is skipped when `dist/` was made from the same inputs and has not changed since; `--force` builds anyway.
  * The output is replaced as a whole only after the compiler succeeded, so a failed build leaves the last good one.
  */
 import { spawnSync } from 'node:child_process';
+import { createHash } from 'node:crypto';
 import {
   chmodSync,
   cpSync,
@@ -20,7 +22,7 @@ import {
   writeFileSync,
 } from 'node:fs';
 import { createRequire } from 'node:module';
-import { basename, dirname, join } from 'node:path';
+import { basename, dirname, join, relative } from 'node:path';
 import { fileURLToPath } from 'node:url';
 
 const ROOT = dirname(dirname(fileURLToPath(import.meta.url)));
@@ -171,7 +173,55 @@ function makeExecutable(file) {
   chmodSync(file, EXECUTABLE);
 }
 
+/** Everything that the output depends on. The bytecode of the short commands also depends on the runtime. */
+const INPUTS = [
+  'src',
+  'package.json',
+  'package-lock.json',
+  'tsconfig.json',
+  'tsconfig.build.json',
+  ...['api-reference', 'build', 'outlines', 'precompile'].map((name) => `scripts/${name}.js`),
+];
+const STAMP = '.build-stamp';
+
+function filesUnder(path) {
+  if (!existsSync(path)) {
+    return [];
+  }
+  return statSync(path).isDirectory()
+    ? readdirSync(path)
+        .toSorted()
+        .flatMap((name) => filesUnder(join(path, name)))
+    : [path];
+}
+
+/** Hashes contents, because a checkout or a copy changes the times of files that are otherwise the same. */
+function hashInputs() {
+  const hash = createHash('sha256').update(`${process.version} ${process.platform} ${process.arch}`);
+  for (const path of INPUTS.flatMap((input) => filesUnder(join(ROOT, input)))) {
+    hash.update(`\0${relative(ROOT, path)}\0`).update(readFileSync(path));
+  }
+  return hash.digest('hex');
+}
+
+/** The stamp includes the names and sizes of the output, so that a partly deleted build is not taken as current. */
+function stampOf(inputs, directory) {
+  const outputs = filesUnder(directory)
+    .filter((path) => basename(path) !== STAMP)
+    .map((path) => `${relative(directory, path)} ${statSync(path).size}`);
+  return `${inputs} ${createHash('sha256').update(outputs.join('\n')).digest('hex')}\n`;
+}
+
+function isCurrent(inputs) {
+  return existsSync(join(dist, STAMP)) && readFileSync(join(dist, STAMP), 'utf8') === stampOf(inputs, dist);
+}
+
 async function build() {
+  const inputs = hashInputs();
+  if (!process.argv.includes('--force') && isCurrent(inputs)) {
+    return 0;
+  }
+  process.stderr.write('Building braid. This takes a few seconds, and is repeated only when the sources change.\n');
   rmSync(fresh, { recursive: true, force: true });
   mkdirSync(fresh, { recursive: true });
   const compiled = spawnSync(process.execPath, [compilerPath(), '-p', 'tsconfig.build.json', '--outDir', fresh], {
@@ -199,6 +249,7 @@ async function build() {
     }
     makeExecutable(file);
   }
+  writeFileSync(join(fresh, STAMP), stampOf(inputs, fresh));
   rmSync(dist, { recursive: true, force: true });
   renameSync(fresh, dist);
   return 0;

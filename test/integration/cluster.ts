@@ -2,11 +2,11 @@
  * A real cluster for tests: the built program (`dist/`), one child process per member, free loopback ports, a
  * temporary directory. Everything started here is ended by `await using`, or with the test process at the latest.
  *
- * The program is built once per run if a source file is newer than the last build.
+ * The program is built first if its sources have changed.
  */
 import { randomInt } from 'node:crypto';
 import { type ChildProcess, spawn, spawnSync } from 'node:child_process';
-import { existsSync, mkdirSync, mkdtempSync, readdirSync, readFileSync, rmSync, statSync } from 'node:fs';
+import { existsSync, mkdirSync, mkdtempSync, readdirSync, readFileSync, rmSync } from 'node:fs';
 import { createServer } from 'node:net';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
@@ -29,25 +29,14 @@ process.on('exit', () => {
   }
 });
 
-function newestChange(directory: string): number {
-  let newest = 0;
-  for (const entry of readdirSync(directory, { withFileTypes: true })) {
-    const path = join(directory, entry.name);
-    newest = Math.max(newest, entry.isDirectory() ? newestChange(path) : statSync(path).mtimeMs);
-  }
-  return newest;
-}
-
 let isBuilt = false;
 
-/** Compiles the program unless the last build is newer than every source file. */
+/** Builds the program. The build script returns immediately if `dist/` is current. */
 export function ensureBuilt(): void {
   if (!isBuilt) {
-    if (!existsSync(MAIN) || statSync(MAIN).mtimeMs < newestChange(join(ROOT, 'src'))) {
-      const build = spawnSync(process.execPath, [join(ROOT, 'scripts', 'build.js')], { cwd: ROOT, encoding: 'utf8' });
-      if (build.status !== 0) {
-        throw new Error(`the build failed:\n${build.stdout}${build.stderr}`);
-      }
+    const build = spawnSync(process.execPath, [join(ROOT, 'scripts', 'build.js')], { cwd: ROOT, encoding: 'utf8' });
+    if (build.status !== 0) {
+      throw new Error(`the build failed:\n${build.stdout}${build.stderr}`);
     }
     isBuilt = true;
   }

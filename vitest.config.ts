@@ -1,7 +1,8 @@
 /**
- * Test projects, named after the folder that they run. `scripts/verify.js` runs them one after the other;
+ * Test projects, named after the folder that they run. `npm test` and `npm run test:long` run them all;
  * `npx vitest run --project unit` runs one, and `npm run replay` a single case.
  */
+import { readdirSync, readFileSync } from 'node:fs';
 import { defineConfig, type Plugin, type ViteUserConfig } from 'vitest/config';
 import { bundledTests } from './scripts/bundled-tests.js';
 import { plantedSource } from './scripts/planting.js';
@@ -22,38 +23,80 @@ function pluginsOf(name: string): Plugin[] {
   return process.env['CI'] !== undefined && ['scenario', 'sim'].includes(name) ? [bundledTests] : [];
 }
 
+/** The files with real processes that `npm test` runs. The long suite runs the others. */
+const QUICK_INTEGRATION = new Set(
+  ['readme', 'cli', 'sdk-cluster', 'merge-and-move', 'pd-failover', 'watch', 'backup', 'jepsen-smoke'].map(integration),
+);
+
+/** These files run one short program after another, which keeps one core busy, and none of them races a clock. */
+const PAIRED = new Set(
+  [
+    'backup',
+    'bad-input',
+    'cli',
+    'dashboard-access',
+    'dev',
+    'documents',
+    'documents-refused',
+    'documents-settings',
+    'engines',
+    'migration',
+    'packages/packages',
+    'readme',
+    'real-data',
+    'reload',
+    'roles',
+    'streams',
+    'tls',
+  ].map(integration),
+);
+
+function integration(name: string): string {
+  return `test/integration/${name}.test.ts`;
+}
+
+const sourceOf = (path: string): string => readFileSync(new URL(path, import.meta.url), 'utf8');
+
+/** A file that replaces globals or modules cannot share a worker with others. */
+const needsOwnWorker = (path: string): boolean =>
+  /\bvi\.(mock|doMock|spyOn|stub\w+|useFakeTimers)\b|process\.env\[.*\] =|process\.chdir/.test(sourceOf(path));
+
+/**
+ * Whether the suite of the current depth runs a file. The long suite repeats a file of the quick one only if it then
+ * does more. Without `TEST_DEPTH`, and in a replay, every file can be run by name.
+ */
+function isInSuite(path: string): boolean {
+  const depth = process.env['TEST_DEPTH'];
+  if (depth === undefined || process.env['TEST_REPLAY'] !== undefined) {
+    return true;
+  }
+  const isQuick = !path.startsWith('test/integration/') || QUICK_INTEGRATION.has(path);
+  const dependsOnDepth = /support\/(depth|scenario)\.ts'|\brunsOf\(/.test(sourceOf(path));
+  return depth === 'quick' ? isQuick : !isQuick || dependsOnDepth;
+}
+
+const filesIn = (...folders: string[]): string[] =>
+  folders
+    .flatMap((folder) =>
+      readdirSync(new URL(`test/${folder}`, import.meta.url), { recursive: true, encoding: 'utf8' }).map(
+        (name) => `test/${folder}/${name.replaceAll('\\', '/')}`,
+      ),
+    )
+    .filter((path) => path.endsWith('.test.ts') && isInSuite(path));
+
 const project = (name: string, limitMs: number, more: Project = {}): ViteUserConfig => ({
   plugins: pluginsOf(name),
   test: {
     name,
-    include: [`test/${name}/**/*.test.ts`],
+    include: more.include ?? filesIn(name),
     testTimeout: limitMs,
     ...more,
     setupFiles: ['test/support/replay-line.ts', ...(more.setupFiles ?? [])],
   },
 });
 const properties = ['test/support/property-seed.ts'];
-
-/** They run one short program after the other, which keeps one core busy, and none of them races a clock. */
-const PAIRED: string[] = [
-  'backup',
-  'bad-input',
-  'cli',
-  'dashboard-access',
-  'dev',
-  'documents',
-  'documents-refused',
-  'documents-settings',
-  'engines',
-  'migration',
-  'packages/packages',
-  'readme',
-  'real-data',
-  'reload',
-  'roles',
-  'streams',
-  'tls',
-].map((name) => `test/integration/${name}.test.ts`);
+const unitFiles = filesIn('unit', 'tidy');
+const integrationFiles = filesIn('integration');
 
 const config: ViteUserConfig = defineConfig({
   test: {
@@ -62,21 +105,28 @@ const config: ViteUserConfig = defineConfig({
     // A real process does not survive its death; what a simulated one still throws in callbacks of its engine is no error.
     onUnhandledError: (error) => error.name !== 'FailStop',
     projects: [
-      project('unit', 10 * SECOND_MS, {
-        include: ['test/unit/**/*.test.ts', 'test/tidy/**/*.test.ts'],
+      // Loading the modules takes longer than running the tests, so these files share their workers.
+      project('unit', 20 * SECOND_MS, {
+        include: unitFiles.filter((path) => !needsOwnWorker(path)),
+        isolate: false,
         setupFiles: properties,
       }),
+      project('unit-isolated', 20 * SECOND_MS, { include: unitFiles.filter(needsOwnWorker), setupFiles: properties }),
       project('contract', 60 * SECOND_MS, { hookTimeout: 60 * SECOND_MS }),
-      project('property', 120 * SECOND_MS, { setupFiles: properties }),
+      // The limits of tests on virtual time only catch hangs. The long suite runs these tests at low priority.
+      project('property', 600 * SECOND_MS, { setupFiles: properties }),
       project('conformance', 60 * SECOND_MS),
-      project('scenario', 60 * SECOND_MS),
-      project('sim', 600 * SECOND_MS, { hookTimeout: 60 * SECOND_MS }),
-      project('integration-paired', 180 * SECOND_MS, { hookTimeout: 120 * SECOND_MS, include: PAIRED }),
+      project('scenario', 600 * SECOND_MS),
+      project('sim', 900 * SECOND_MS, { hookTimeout: 300 * SECOND_MS }),
+      project('integration-paired', 180 * SECOND_MS, {
+        hookTimeout: 120 * SECOND_MS,
+        include: integrationFiles.filter((path) => PAIRED.has(path)),
+      }),
       // Real processes under load and faults: one file at a time.
       project('integration', 180 * SECOND_MS, {
         hookTimeout: 120 * SECOND_MS,
         fileParallelism: false,
-        exclude: PAIRED,
+        include: integrationFiles.filter((path) => !PAIRED.has(path)),
       }),
     ],
   },

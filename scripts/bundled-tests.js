@@ -6,7 +6,7 @@ import { dirname, resolve } from 'node:path';
 import { build } from 'esbuild';
 
 /** What looks for files beside itself, or shares its state with the setup files. */
-const APART = /[\\/](scripts[\\/][\w-]+\.js|replay\.ts|front-end\.ts|planted\.ts)$/;
+const APART = /[\\/](scripts[\\/][\w-]+\.js|replay\.ts|depth\.ts|front-end\.ts|planted\.ts)$/;
 
 const keepApart = {
   name: 'keep-apart',

@@ -67,7 +67,8 @@ async function bundleTo(output, entry, defect) {
 }
 
 /** Writes `entry` and all it imports to one file, which is ready to be run or imported. */
-export const bundle = (entry, outfile, defect) => bundleTo({ outfile, sourcemap: 'inline' }, entry, defect);
+export const bundle = (entry, outfile, defect) =>
+  bundleTo({ outfile, sourcemap: 'inline', sourcesContent: false }, entry, defect);
 
 /** The same for a program that is started often: what it loads on demand gets files of its own. */
 export const bundleInParts = (entry, outdir, defect) => bundleTo({ outdir, splitting: true }, entry, defect);

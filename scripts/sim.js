@@ -12,7 +12,7 @@
  * one line with the seed, the commit, the profile and the command that replays it; exit code 1.
  */
 import { execFileSync, spawn, spawnSync } from 'node:child_process';
-import { mkdirSync, readFileSync, writeFileSync } from 'node:fs';
+import { mkdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { join, relative, resolve } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { parseArgs } from 'node:util';
@@ -98,9 +98,13 @@ function number(name) {
   return value;
 }
 
+// Each planted defect registers the removal of its bundle.
+process.setMaxListeners(0);
+
 /** Builds the worker; returns its path. */
 async function workerProgram(defect) {
   const outfile = join(cache, `${defect?.name ?? 'main'}-${process.pid}.mjs`);
+  process.once('exit', () => rmSync(outfile, { force: true }));
   await bundle('test/sim/main.ts', outfile, defect);
   return outfile;
 }

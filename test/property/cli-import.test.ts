@@ -5,8 +5,9 @@ import fc from 'fast-check';
 import iconv from 'iconv-lite';
 import { describe, expect, test } from 'vitest';
 import { runAlone } from '../unit/cli/harness.ts';
+import { runsOf } from '../support/replay.ts';
 
-const RUNS = 200;
+const RUNS = runsOf(200);
 
 /** Words of one language, and the code page its files were saved in before UTF-8. */
 const LANGUAGES = [

@@ -19,6 +19,7 @@ import {
   type BatchCommandsResponse_Response,
 } from '../../src/gen/tikvpb.ts';
 import { refuseTransactional } from '../../src/server/service/transactional-calls.ts';
+import { runsOf } from '../support/replay.ts';
 import { bytes, longBytes, regionError, safeInt, uint64 } from './codec-arbitraries.ts';
 
 type Command = NonNullable<BatchCommandsRequest_Request['cmd']>;
@@ -155,7 +156,7 @@ const response: fc.Arbitrary<BatchCommandsResponse> = fc.record({
 
 const hex = (message: Uint8Array): string => Buffer.from(message).toString('hex');
 
-const RUNS = { numRuns: 500 };
+const RUNS = { numRuns: runsOf(500) };
 /** Fields of numbers that no contract uses, one of each wire type. */
 const UNKNOWN = Uint8Array.of(0xc2, 0x3e, 3, 1, 2, 3, 0xc8, 0x3e, 0x96, 0x01, 0xcd, 0x3e, 9, 9, 9, 9);
 

@@ -6,6 +6,7 @@ import { decodeFrame, decodeSnapshotPart, encodeFrame, encodeSnapshotPart } from
 import { RaftEnvelope, RaftFrame, SnapshotChunk } from '../../src/gen/braid/peer/v1/peer.ts';
 import type * as metapb from '../../src/gen/metapb.ts';
 import type { Peer, Region } from '../../src/meta/region.ts';
+import { runsOf } from '../support/replay.ts';
 import { peerMessage } from './codec-arbitraries.ts';
 
 const ROLES = ['voter', 'learner', 'incoming-voter', 'demoting-voter'] as const;
@@ -146,7 +147,7 @@ describe('frames between stores', () => {
           }
         },
       ),
-      { numRuns: 500 },
+      { numRuns: runsOf(500) },
     );
   });
 

@@ -18,6 +18,7 @@ import {
 } from '../../src/codec/raft-records.ts';
 import { decodeDataValue, encodeDataValue, EXPIRY_MS_MAX } from '../../src/codec/data-value.ts';
 import { RecordError } from '../../src/codec/record.ts';
+import { runsOf } from '../support/replay.ts';
 import { commitTs, entry, knownRegion, raftCommand, regionLocalState, safeInt, uint64 } from './codec-arbitraries.ts';
 
 /** Byte strings as plain arrays: what the stored form gives back are Buffers. */
@@ -117,7 +118,7 @@ describe.each(forms)('record of a $name', ({ values, encode, decode }) => {
           expect(error).toBeInstanceOf(RecordError);
         }
       }),
-      { numRuns: 300 },
+      { numRuns: runsOf(300) },
     );
   });
 });

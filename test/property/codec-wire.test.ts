@@ -45,6 +45,7 @@ import {
   StoreStats,
 } from '../../src/gen/pdpb.ts';
 import type { Peer } from '../../src/meta/region.ts';
+import { runsOf } from '../support/replay.ts';
 import {
   epoch,
   heartbeat,
@@ -100,7 +101,7 @@ describe('domain values through protobuf bytes', () => {
         expect(fromWireRegionError(wire)).toEqual(value);
         expect(wire.message).toBe(formatRegionError(value));
       }),
-      { numRuns: 400 },
+      { numRuns: runsOf(400) },
     );
   });
 
@@ -142,7 +143,7 @@ describe('domain values through protobuf bytes', () => {
         const bytes = RegionHeartbeatResponse.encode(toWireReply(toResponseHeader(1n), reply)).finish();
         expect(fromWireReply(RegionHeartbeatResponse.decode(bytes))).toEqual(reply);
       }),
-      { numRuns: 300 },
+      { numRuns: runsOf(300) },
     );
   });
 
@@ -155,7 +156,7 @@ describe('domain values through protobuf bytes', () => {
         const older = fromWireReply(RegionHeartbeatResponse.decode(bytes));
         expect(older).toEqual(value.type === 'set-maintenance' ? undefined : reply);
       }),
-      { numRuns: 200 },
+      { numRuns: runsOf(200) },
     );
   });
 

@@ -8,6 +8,7 @@ import { type RegionInfo, unreportedRegion } from '../../src/pd/cluster/region-i
 import { DEFAULT_PLACEMENT_CONFIG } from '../../src/pd/defaults.ts';
 import { type BuilderView, type WantedRole, buildSteps } from '../../src/pd/schedule/operator/builder.ts';
 import { type Step, checkStep, commandOf, confVerChanged, isFinished } from '../../src/pd/schedule/operator/step.ts';
+import { runsOf } from '../support/replay.ts';
 
 type Roles = ReadonlyMap<number, WantedRole>;
 
@@ -179,7 +180,7 @@ describe('plans from any peer set to any other', () => {
           expect(info.leader?.id).toBe(leading[leaderPick % leading.length]?.id);
         }
       }),
-      { numRuns: 3_000 },
+      { numRuns: runsOf(3_000) },
     );
   });
 });

@@ -10,6 +10,7 @@ import { parseDocument } from '../../src/pd/resource/parse.ts';
 import { type Assignment, type Partition, isActive, isServed } from '../../src/pd/resource/resource.ts';
 import { servingPartitions } from '../../src/pd/resource/resource-store.ts';
 import { DocumentWorld } from '../unit/pd/document-world.ts';
+import { runsOf } from '../support/replay.ts';
 
 const PODS = ['pod1', 'pod2', 'pod3', 'pod4'];
 const BORDERS = ['a', 'c', 'e', 'g', 'j', 'm', 'q'];
@@ -240,7 +241,7 @@ describe('documents', () => {
           }
         }
       }),
-      { numRuns: 100 },
+      { numRuns: runsOf(100) },
     );
     // Histories in which nothing comes to an end would prove little.
     for (const type of ['InWorkerMerge', 'InWorkerSplit', 'InterWorkerMove']) {
@@ -288,7 +289,7 @@ describe('documents', () => {
           expect(parsed.value.name).not.toBe('');
         }
       }),
-      { numRuns: 2_000 },
+      { numRuns: runsOf(2_000) },
     );
   });
 });

@@ -10,6 +10,7 @@ import type { RegionHeartbeat, RegionHeartbeatReply } from '../../src/meta/heart
 import { epochsEqual, isInJointState } from '../../src/meta/region.ts';
 import { isAligned } from '../../src/pd/schedule/operator/merge-pair.ts';
 import { World } from '../unit/pd/world.ts';
+import { runsOf } from '../support/replay.ts';
 
 const STORES = [1, 2, 3, 4, 5];
 const KEYS: readonly Uint8Array[] = Array.from({ length: 14 }, (_unused, i) => Uint8Array.of(i * 16 + 5));
@@ -321,7 +322,7 @@ describe('placement under random faults', () => {
         scenario.heal();
         scenario.checkHealed();
       }),
-      { numRuns: 60 },
+      { numRuns: runsOf(60) },
     );
   });
 });

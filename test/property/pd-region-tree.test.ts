@@ -7,6 +7,7 @@ import { type KeyRange, FULL_RANGE, rangeContains, rangesOverlap } from '../../s
 import type { Region } from '../../src/meta/region.ts';
 import { type RegionInfo, unreportedRegion } from '../../src/pd/cluster/region-info.ts';
 import { RegionTree } from '../../src/pd/cluster/region-tree.ts';
+import { runsOf } from '../support/replay.ts';
 
 const KEYS: readonly Uint8Array[] = Array.from({ length: 16 }, (_unused, i) => Uint8Array.of(i * 16 + 1));
 const PROBES: readonly Uint8Array[] = [
@@ -170,7 +171,7 @@ describe('region tree under reports in any order', () => {
           }
         },
       ),
-      { numRuns: 400 },
+      { numRuns: runsOf(400) },
     );
   });
 
@@ -188,7 +189,7 @@ describe('region tree under reports in any order', () => {
         expect(tree.ofStore(storeId(1)).leaders).toEqual(ids);
         expect(tree.reportedCount).toBe(ids.size);
       }),
-      { numRuns: 100 },
+      { numRuns: runsOf(100) },
     );
   });
 });

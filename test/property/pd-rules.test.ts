@@ -14,6 +14,7 @@ import {
   meetsConstraints,
 } from '../../src/pd/schedule/placement/rule.ts';
 import { R, S, World } from '../unit/pd/world.ts';
+import { runsOf } from '../support/replay.ts';
 
 const ZONES = ['a', 'b', 'c'];
 
@@ -100,7 +101,7 @@ describe('the rule checker', () => {
           }
         },
       ),
-      { numRuns: 300 },
+      { numRuns: runsOf(300) },
     );
   });
 });

@@ -4,6 +4,7 @@
  */
 import { describe, expect, test } from 'vitest';
 import { RAFT_DEFECTS } from '../../scripts/raft-defects.js';
+import { byDepth } from '../support/depth.ts';
 import { importPlanted } from '../support/planted.ts';
 import { forSeeds, seedsOf } from '../support/replay.ts';
 import { runSeed } from './raft-adversary.ts';
@@ -11,7 +12,7 @@ import { runSeed } from './raft-adversary.ts';
 const ADVERSARY = 'test/property/raft-adversary.ts';
 
 /** Seeds of one ordinary run of the tests, in portions so that a failure names a small range. */
-const PORTIONS = 10;
+const PORTIONS = byDepth(2, 10);
 const SEEDS_PER_PORTION = 700;
 
 /** The search for a planted defect gives up after this many seeds behind the one where it starts. */
@@ -87,7 +88,7 @@ describe('the adversary', () => {
 
 describe('a planted defect is noticed', () => {
   const noticed = RAFT_DEFECTS.map(({ name }) => name).filter((name) => NOT_NOTICED[name] === undefined);
-  test.each(noticed)('%s', async (defect) => {
+  test.each(byDepth(noticed.slice(0, 3), noticed))('%s', async (defect) => {
     const planted = await importPlanted<{ runSeed: typeof runSeed }>(ADVERSARY, defect);
     const from = SEARCH_FROM[defect] ?? 1;
     let rule: string | undefined;

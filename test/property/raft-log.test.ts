@@ -5,8 +5,9 @@ import { entriesSizeBytes, entrySizeBytes, UNLIMITED } from '../../src/raft/entr
 import { MemoryStorage } from '../../src/raft/memory-storage.ts';
 import { RaftLog } from '../../src/raft/raft-log.ts';
 import { COMPACTED, type Entry, EntryType, UNAVAILABLE } from '../../src/raft/types.ts';
+import { runsOf } from '../support/replay.ts';
 
-const RUNS = 1500;
+const RUNS = runsOf(1500);
 const silent = { debugEnabled: false, infoEnabled: false, debug() {}, info() {}, warn() {}, error() {} };
 
 type Op =

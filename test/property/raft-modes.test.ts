@@ -4,8 +4,9 @@ import { describe, expect, test } from 'vitest';
 import { fromUtf8 } from '../../src/base/bytes.ts';
 import { EntryType, LEAVE_JOINT } from '../../src/raft/index.ts';
 import { addLearner, addNode, change, Lab, LabNode, type NodeOptions, removeNode } from '../unit/raft/lab.ts';
+import { runsOf } from '../support/replay.ts';
 
-const RUNS = 300;
+const RUNS = runsOf(300);
 const MEMBERS = [1, 2, 3, 4] as const;
 
 type Action =

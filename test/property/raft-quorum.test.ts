@@ -14,8 +14,9 @@ import {
 import { Ballot, jointQuorumValue, jointVote, majorityVote, quorumValue } from '../../src/raft/quorum.ts';
 import { EMPTY_MEMBERSHIP, type Membership } from '../../src/raft/tracker.ts';
 import type { ConfChangeSingle, ConfChangeTransition, ConfChangeType, ConfState } from '../../src/raft/types.ts';
+import { runsOf } from '../support/replay.ts';
 
-const RUNS = 2000;
+const RUNS = runsOf(2000);
 const LIMITS = { maxInflightMsgs: 10, maxInflightBytes: 0 };
 
 const values = fc.array(fc.integer({ min: 0, max: 12 }), { maxLength: 9 });

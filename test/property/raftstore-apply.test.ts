@@ -9,6 +9,7 @@ import type { WriteOp } from '../../src/codec/command.ts';
 import type { Entry } from '../../src/raft/types.ts';
 import type { EntryOutcome } from '../../src/region/messages.ts';
 import { cas, del, delRange, put, sketchRegion, StoreHarness, writeEntry } from '../support/store-harness.ts';
+import { runsOf } from '../support/replay.ts';
 
 const EPOCH = { confVer: 1, version: 1 };
 const region = sketchRegion({ id: 1, start: 'b', end: 'y' });
@@ -187,7 +188,7 @@ describe('apply', () => {
         expect(await contentOf(s)).toEqual(contentOfModel(model));
         expect(s.applyStateOf(1)?.appliedIndex).toBe(5 + commands.length);
       }),
-      { numRuns: 150 },
+      { numRuns: runsOf(150) },
     );
   });
 
@@ -229,7 +230,7 @@ describe('apply', () => {
           expect(s.applyStateOf(1)?.appliedIndex).toBe(5 + commands.length);
         },
       ),
-      { numRuns: 150 },
+      { numRuns: runsOf(150) },
     );
   });
 });

@@ -2,7 +2,8 @@
  * Sweeps over every effect, event and message of short operations; by default a stride keeps them short. `SIM_STRIDE=1`
  * runs all and says how many there are, `SIM_PART=2/5` a fifth of them, `SIM_SWEEP_SEED=12` (or `--seed`) another schedule.
  */
-import { beforeEach, describe, expect, test } from 'vitest';
+import { beforeEach, describe, expect } from 'vitest';
+import { longTest } from '../support/depth.ts';
 import { forFaults, lookAt, seedsOf } from '../support/replay.ts';
 import { bootstrapFaults, measureBootstrap, runBootstrap } from './bootstrap-sweep.ts';
 import { measurePd, pdFaults, runPdFault } from './pd-sweep.ts';
@@ -29,17 +30,23 @@ describe('sweeps', () => {
   beforeEach(() => lookAt({ seed: SEED }));
 
   for (const scenario of SWEEP_SCENARIOS) {
-    test(`${scenario.name}: death at any effect and after any event, any message lost, doubled or late`, async () => {
-      const faults = faultsOf(scenario, await measure(scenario, SEED));
-      await sweep(scenario.name, faults, (fault) => runWithFault(scenario, SEED, fault));
-    });
+    longTest(
+      `${scenario.name}: death at any effect and after any event, any message lost, doubled or late`,
+      async () => {
+        const faults = faultsOf(scenario, await measure(scenario, SEED));
+        await sweep(scenario.name, faults, (fault) => runWithFault(scenario, SEED, fault));
+      },
+    );
   }
 
-  test('a cluster comes into being: death at any effect and after any event, any connection broken', async () => {
+  longTest('a cluster comes into being: death at any effect and after any event, any connection broken', async () => {
     await sweep('bootstrap', bootstrapFaults(await measureBootstrap(SEED)), (fault) => runBootstrap(SEED, fault));
   });
 
-  test('the placement service hands over: death at any effect and after any event, any message lost, doubled or late', async () => {
-    await sweep('placement handover', pdFaults(await measurePd(SEED)), (fault) => runPdFault(SEED, fault));
-  });
+  longTest(
+    'the placement service hands over: death at any effect and after any event, any message lost, doubled or late',
+    async () => {
+      await sweep('placement handover', pdFaults(await measurePd(SEED)), (fault) => runPdFault(SEED, fault));
+    },
+  );
 });

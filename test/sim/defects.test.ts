@@ -3,6 +3,7 @@ import { describe, expect, test } from 'vitest';
 import { misfit } from '../../scripts/planting.js';
 import { RAFT_DEFECTS } from '../../scripts/raft-defects.js';
 import { DEFECTS } from '../../scripts/sim-defects.js';
+import { longTest } from '../support/depth.ts';
 import { runFrontEnd } from './front-end.ts';
 
 describe('planted defects', () => {
@@ -21,7 +22,7 @@ describe('planted defects', () => {
   }
 
   // A checker that has died lets all histories pass: each of these defects is found by the one it is here for.
-  test.each([
+  longTest.each([
     ['leader-commits-alone', 'lite', 1, 'R4'],
     ['pre-votes-count-as-votes', 'lite', 1, 'E1'],
     ['lease-never-expires', 'clock', 1, 'L2'],

@@ -9,7 +9,7 @@ export interface FrontEndResult {
   readonly output: string;
 }
 
-export function runFrontEnd(args: readonly string[], limitMs = 240_000): Promise<FrontEndResult> {
+export function runFrontEnd(args: readonly string[], limitMs = 840_000): Promise<FrontEndResult> {
   return new Promise((resolve, reject) => {
     execFile(
       process.execPath,

@@ -1,11 +1,12 @@
 /** Task groups: some random histories, the complete exploration, and the proof that the checkers are alive. */
 import { expect, test } from 'vitest';
+import { byDepth, longTest } from '../support/depth.ts';
 import { runFrontEnd } from './front-end.ts';
 import { drawGroupCase } from './group/case.ts';
 import { explore } from './group/exploration.ts';
 import { runGroup } from './group/history.ts';
 
-test.each([
+longTest.each([
   ['group', 200],
   ['group-large', 1],
 ])('%s: %i seeds keep G1 to G10', async (profile, seeds) => {
@@ -21,14 +22,14 @@ test('a seed gives the same history again', async () => {
   expect(await hash(7)).toBe(first);
 });
 
-test.each([
+longTest.each([
   ['uneven', 55_137],
   ['offered', 189_059],
 ] as const)('every order of events from the opening %s', (opening, states) => {
   expect(explore(opening, 500_000)).toBe(states);
 });
 
-test.each([
+const DEFECTS: readonly [name: string, seed: number, checker: string][] = [
   ['zombies-deliver', 9, 'G1'],
   ['offers-to-the-dead-stay', 40, 'G2'],
   ['leader-fences-survivors', 1, 'G3'],
@@ -39,7 +40,9 @@ test.each([
   ['anybody-stores-positions', 5, 'G8'],
   ['page-delivered-backwards', 1, 'G9'],
   ['surplus-is-kept', 1, 'G10'],
-])('%s is found by its own checker', async (name, seed, checker) => {
+];
+
+test.each(byDepth(DEFECTS.slice(0, 1), DEFECTS))('%s is found by its own checker', async (name, seed, checker) => {
   const { output } = await runFrontEnd(['--profile', 'group', '--seed', String(seed), '--defect', name]);
   expect(output).toContain(`: ${checker} at `);
 });

@@ -4,22 +4,12 @@
  */
 import { writeFileSync } from 'node:fs';
 import { toJsonl } from '../../jepsen-lite/history.ts';
-import { drawCase, type ProfileName, type SimCase } from './case.ts';
-import { drawFullCase, FULL_PROFILES, type FullCase, type FullProfile } from './full-case.ts';
-import { runFull } from './full-world.ts';
-import { drawGroupCase, GROUP_PROFILES, type GroupCase, type GroupProfile } from './group/case.ts';
-import { runGroup } from './group/history.ts';
-import { runLite } from './lite-world.ts';
-import { drawPdCase, PD_PROFILES, type PdCase, type PdProfile } from './pd-case.ts';
-import { runPd } from './pd-world.ts';
 import type { RunResult } from './run-result.ts';
 import { shrinkCase } from './shrink.ts';
 import { runSweep } from './sweep.ts';
 import { FailStop } from './store-cluster.ts';
 import { tracePage } from './trace-page.ts';
-
-type AnyProfile = ProfileName | FullProfile | PdProfile | GroupProfile;
-type WorldCase = SimCase | FullCase | PdCase | GroupCase;
+import { type AnyProfile, draw, isFullCase, isPdCase, runCase, type WorldCase } from './worlds.ts';
 
 export type Order =
   | {
@@ -44,32 +34,6 @@ process.on('unhandledRejection', (error) => {
 const print = (value: unknown): void => {
   process.stdout.write(`${JSON.stringify(value)}\n`);
 };
-
-const isFull = (profile: string): profile is FullProfile => (FULL_PROFILES as readonly string[]).includes(profile);
-const isPd = (profile: string): profile is PdProfile => (PD_PROFILES as readonly string[]).includes(profile);
-const isGroup = (profile: string): profile is GroupProfile => (GROUP_PROFILES as readonly string[]).includes(profile);
-const isGroupCase = (simCase: WorldCase): simCase is GroupCase => simCase.config.world === 'group';
-const isFullCase = (simCase: WorldCase): simCase is FullCase => simCase.config.world === 'full';
-const isPdCase = (simCase: WorldCase): simCase is PdCase => simCase.config.world === 'pd';
-
-export const draw = (profile: Exclude<AnyProfile, 'sweep'>, seed: number): WorldCase =>
-  isGroup(profile)
-    ? drawGroupCase(profile, seed)
-    : isPd(profile)
-      ? drawPdCase(seed, profile)
-      : isFull(profile)
-        ? drawFullCase(profile, seed)
-        : drawCase(profile, seed);
-
-export function runCase(simCase: WorldCase, options: { readonly trace?: boolean } = {}): Promise<RunResult> {
-  if (isGroupCase(simCase)) {
-    return runGroup(simCase, options);
-  }
-  if (isPdCase(simCase)) {
-    return runPd(simCase, options);
-  }
-  return isFullCase(simCase) ? runFull(simCase, options) : runLite(simCase, options);
-}
 
 /** Processor time of this process; wall time would measure what else the machine does. */
 export const cpuMs = (): number => {

@@ -5,6 +5,7 @@ import { join } from 'node:path';
 import { afterAll, describe, expect, test } from 'vitest';
 import { checkHistory } from '../../jepsen-lite/checkers.ts';
 import { HistoryFormatError, parseJsonl } from '../../jepsen-lite/history.ts';
+import { longTest } from '../support/depth.ts';
 import { runFrontEnd } from './front-end.ts';
 
 const folder = mkdtempSync(join(tmpdir(), 'sim-'));
@@ -49,7 +50,7 @@ describe('random histories', () => {
   let missed: ReadonlySet<string> | undefined;
 
   for (const [profile, seeds] of RUNS) {
-    test(`${profile}: ${seeds} seeds keep every promise`, async () => {
+    longTest(`${profile}: ${seeds} seeds keep every promise`, async () => {
       const { code, output } = await runFrontEnd(['--profile', profile, '--seeds', String(seeds), '--jobs', '2']);
       expect(code, output).toBe(0);
       expect(output).toContain(`${profile}: ${seeds} histories, 0 failed`);
@@ -89,19 +90,19 @@ describe('random histories', () => {
     });
   }
 
-  test('a seed of the sweep runs again, also one in which store 3 led before it was cut off', async () => {
+  longTest('a seed of the sweep runs again, also one in which store 3 led before it was cut off', async () => {
     const { code, output } = await runFrontEnd(['--profile', 'sweep', '--seed', '300008']);
     expect(code, output).toBe(0);
     expect(output).toContain('sweep: 1 histories, 0 failed');
     expect((await runFrontEnd(['--profile', 'sweep', '--seed', '300008', '--shrink'])).code).toBe(2);
   });
 
-  test('a lasting fault is chosen while a replica is on its way out and its log is gone', async () => {
+  longTest('a lasting fault is chosen while a replica is on its way out and its log is gone', async () => {
     const { code, output } = await runFrontEnd(['--profile', 'merge-storm', '--seed', '203086']);
     expect(code, output).toBe(0);
   });
 
-  test('together they pass every failpoint of the program', () => {
+  longTest('together they pass every failpoint of the program', () => {
     expect(
       [...(missed ?? ['no profile has run'])].filter((name) => !UNREACHABLE_POINTS.has(name) && name !== 'none'),
     ).toEqual([]);
@@ -109,7 +110,7 @@ describe('random histories', () => {
 });
 
 describe('the placement service alone', () => {
-  test('pd: 300 seeds keep PD1 and end in order', async () => {
+  longTest('pd: 300 seeds keep PD1 and end in order', async () => {
     const { code, output } = await runFrontEnd(['--profile', 'pd', '--seeds', '300', '--jobs', '2']);
     expect(code, output).toBe(0);
     expect(output).toContain('pd: 300 histories, 0 failed');
@@ -121,7 +122,7 @@ describe('the placement service alone', () => {
 });
 
 describe('several members of the placement service', () => {
-  test('pd-members: 60 seeds keep PD1 and PD2 and end in order', async () => {
+  longTest('pd-members: 60 seeds keep PD1 and PD2 and end in order', async () => {
     const { code, output } = await runFrontEnd(['--profile', 'pd-members', '--seeds', '60', '--jobs', '2']);
     expect(code, output).toBe(0);
     const count = (name: string): number => Number(new RegExp(`\\b${name} (\\d+)`).exec(output)?.[1] ?? 0);
@@ -135,7 +136,7 @@ describe('several members of the placement service', () => {
 });
 
 describe('placement rules', () => {
-  test('pd-rules: 40 seeds end as the rules ask for', async () => {
+  longTest('pd-rules: 40 seeds end as the rules ask for', async () => {
     const { code, output } = await runFrontEnd(['--profile', 'pd-rules', '--seeds', '40', '--jobs', '2']);
     expect(code, output).toBe(0);
     const count = (name: string): number => Number(new RegExp(`\\b${name} (\\d+)`).exec(output)?.[1] ?? 0);
@@ -146,7 +147,7 @@ describe('placement rules', () => {
 });
 
 describe('determinism', () => {
-  test.each([
+  longTest.each([
     ['full', 2],
     ['pd', 60],
     ['pd-members', 12],
@@ -166,7 +167,7 @@ describe('determinism', () => {
     expect(await hashes(2)).toEqual(alone);
   });
 
-  test('200 seeds give the same trace in a fresh process and after other seeds', async () => {
+  longTest('200 seeds give the same trace in a fresh process and after other seeds', async () => {
     const sorted = (byRun: Map<string, string>): string[] =>
       [...byRun].map(([run, hash]) => `${run} ${hash}`).sort((a, b) => (a < b ? -1 : 1));
     const hashes = async (args: readonly string[]): Promise<Map<string, string>> => {

@@ -6,6 +6,7 @@ import { execFile } from 'node:child_process';
 import { fileURLToPath } from 'node:url';
 import { stripVTControlCharacters } from 'node:util';
 import { describe, expect, test } from 'vitest';
+import { longTest } from '../support/depth.ts';
 
 const ROOT = fileURLToPath(new URL('../..', import.meta.url));
 const ENV = Object.fromEntries(
@@ -20,7 +21,7 @@ interface Run {
 /** Runs a command line as somebody would who pasted it. */
 function shell(line: string): Promise<Run> {
   return new Promise((resolve, reject) => {
-    execFile('sh', ['-c', line], { cwd: ROOT, env: ENV, timeout: 240_000, maxBuffer: 1 << 26 }, (error, out, err) => {
+    execFile('sh', ['-c', line], { cwd: ROOT, env: ENV, timeout: 600_000, maxBuffer: 1 << 26 }, (error, out, err) => {
       if (error !== null && typeof error.code !== 'number') {
         reject(new Error(`${line} was ended: ${err}`, { cause: error }));
         return;
@@ -34,7 +35,7 @@ const lineOf = ({ output }: Run): string =>
   /replay: (npm run replay -- .*)/.exec(output)?.[1] ?? `no line in ${output}`;
 
 describe('the line that a failure prints', () => {
-  test.each([
+  longTest.each([
     [
       'a scenario',
       "test/scenario/split.test.ts --test 'split S-02 five keys at once; senseless keys and ids are refused and change nothing' --runs 2 --defect several-children-one-version",
@@ -69,7 +70,7 @@ describe('the line that a failure prints', () => {
 });
 
 describe('a line that names nothing', () => {
-  test.each([
+  longTest.each([
     ['', 'which test?'],
     ['test/sim/none.test.ts', 'there is no test file test/sim/none.test.ts'],
     ['src/index.ts', 'src/index.ts is no test'],

@@ -2,21 +2,24 @@
  * A scripted scenario: the same script over many seeds of message delay, disk delay and actor scheduling, with the
  * invariants watched all the time. At the end everything heals, and the cluster must come to rest with one owner for
  * every key and nothing left over. The first seed is calm (fair actors, quick network), so that a script that fails
- * there fails for its own reason. `SCENARIO_SEEDS` sets the number of seeds, `SCENARIO_FIRST_SEED` the first.
+ * there fails for its own reason. The quick suite runs one seed of each script and the long suite ten.
+ * `SCENARIO_SEEDS` sets the number of seeds, `SCENARIO_FIRST_SEED` the first.
  *
  * A script speaks through one object, whose words lie beside this file by their job: `stage.ts` (the cluster, rows,
  * clients), `looking.ts`, `membership.ts` (members, leaders, splits, merges), `faults.ts`, `requests.ts`. This file
  * judges.
  */
+import { crc32 } from 'node:zlib';
 import { expect, test } from 'vitest';
 import type { RaftstoreConfig } from '../../../src/region/config.ts';
+import { byDepth, longTest } from '../../support/depth.ts';
 import { forSeeds, seedsOf } from '../../support/replay.ts';
 import { Requests } from './requests.ts';
 import type { StageOptions } from './stage.ts';
 
 const SEEDS = 10;
 /** Real time one seed may take on a busy machine. */
-const MS_PER_SEED = 20_000;
+const MS_PER_SEED = 60_000;
 /** How long clients go on after everything has healed. */
 const LAST_TRAFFIC_MS = 1_500;
 /** After that a client that asked in vain has asked again. */
@@ -28,7 +31,7 @@ const CLEANING_MS = 7_000;
 export const EARLY_GC: Partial<RaftstoreConfig> = { logGcThreshold: 2, logGcCountLimit: 5, mergeMaxLogGap: 4 };
 
 export interface ScenarioOptions extends StageOptions {
-  /** At most this many seeds of the bounded run: for scripts that take long. */
+  /** Limits the seeds of a slow script. With fewer than ten, the script runs only in the long suite. */
   readonly seedsMax?: number;
 }
 
@@ -43,11 +46,14 @@ export function scenario(name: string, options: ScenarioOptions, script: Script)
 export function scenario(name: string, ...rest: [Script] | [ScenarioOptions, Script]): void {
   const [options, script] = rest.length === 1 ? [undefined, rest[0]] : rest;
   const { seedsMax = SEEDS, ...stage } = options ?? {};
-  const seeds = seedsOf(Math.min(SEEDS, seedsMax), {
+  const seeds = seedsOf(byDepth(1, Math.min(SEEDS, seedsMax)), {
+    // The title chooses the quick seed, so that calm and rough seeds occur, with and without the fast path.
+    first: byDepth(1 + (crc32(name) % SEEDS), 1),
     firstVariable: 'SCENARIO_FIRST_SEED',
     countVariable: 'SCENARIO_SEEDS',
   });
-  test(name, { timeout: 30_000 + seeds.count * MS_PER_SEED }, async () => {
+  const register = seedsMax < SEEDS ? longTest : test;
+  register(name, { timeout: 30_000 + seeds.count * MS_PER_SEED }, async () => {
     await forSeeds(seeds, async (seed) => {
       const s = new Scenario(seed);
       try {

@@ -1,0 +1,78 @@
+/** The gates of each depth, grouped into stages. Stages run in order, and the gates of a stage run two at a time. */
+import { readFileSync } from 'node:fs';
+import { createRequire } from 'node:module';
+import { dirname, join } from 'node:path';
+import { fileURLToPath } from 'node:url';
+
+export const ROOT: string = fileURLToPath(new URL('../..', import.meta.url));
+const MINUTE_MS = 60_000;
+
+export type Depth = 'quick' | 'long';
+
+export interface Gate {
+  readonly name: string;
+  /** A check only passes or fails. Vitest reports its tests. An optional script is skipped if it does not exist. */
+  readonly type: 'check' | 'vitest' | 'optional-script';
+  readonly command: readonly [program: string, ...args: string[]];
+  /** A gate that hangs is stopped after this time. It is several times what the gate needs on an idle machine. */
+  readonly limitMs: number;
+  /** The gate runs at low priority, so that it uses the processor time that the gate beside it leaves. */
+  readonly isBackground?: boolean;
+}
+
+/** Returns the path of a package's executable, so that it can run under this Node without a shell. */
+function binary(packageName: string, name: string = packageName): string {
+  const manifestPath = createRequire(import.meta.url).resolve(`${packageName}/package.json`);
+  const { bin } = JSON.parse(readFileSync(manifestPath, 'utf8')) as { bin: string | Record<string, string> };
+  return join(dirname(manifestPath), typeof bin === 'string' ? bin : (bin[name] as string));
+}
+
+function check(name: string, ...args: string[]): Gate {
+  return { name, type: 'check', command: [process.execPath, ...args], limitMs: 5 * MINUTE_MS };
+}
+
+function vitest(name: string, projects: readonly string[], limitMinutes: number): Gate {
+  const selection = projects.flatMap((project) => ['--project', project]);
+  const command = [process.execPath, binary('vitest'), 'run', ...selection] as const;
+  return { name, type: 'vitest', command, limitMs: limitMinutes * MINUTE_MS };
+}
+
+const build = check('build', 'scripts/build.js');
+
+/** Checks the build against earlier releases. Their packages and data are beside the project, if they are present. */
+const releases: Gate = {
+  name: 'releases',
+  type: 'optional-script',
+  command: ['bash', join(ROOT, '..', 'shared', 'compat', 'check')],
+  limitMs: 12 * MINUTE_MS,
+};
+
+export function stagesOf(depth: Depth): readonly (readonly Gate[])[] {
+  if (depth === 'quick') {
+    return [
+      [
+        check('lint', binary('oxlint'), '--type-aware', '--deny-warnings'),
+        check('types', binary('typescript', 'tsc'), '--noEmit'),
+        build,
+        check('generated', 'scripts/gen.js', '--check'),
+        check('page-types', binary('typescript', 'tsc'), '-p', 'src/dashboard/page'),
+        check('format', binary('@biomejs/biome', 'biome'), 'format', '.'),
+      ],
+      [vitest('unit', ['unit', 'unit-isolated', 'conformance'], 12)],
+      [vitest('models', ['contract', 'property'], 12)],
+      [vitest('simulation', ['scenario', 'sim'], 12)],
+      [vitest('integration', ['integration-paired', 'integration'], 20)],
+    ];
+  }
+  return [
+    [build],
+    // Tests with real processes wait for timers much of the time. Tests on virtual time use that time, and their
+    // results do not depend on how much of it they get.
+    [
+      vitest('integration', ['integration'], 45),
+      { ...vitest('simulation', ['scenario', 'sim', 'property'], 60), isBackground: true },
+      releases,
+    ],
+    [vitest('integration-paired', ['integration-paired', 'contract', 'unit', 'unit-isolated'], 30)],
+  ];
+}

@@ -1,0 +1,136 @@
+/** Runs one gate as a child process with a time limit, and counts its tests. */
+import { spawn } from 'node:child_process';
+import { once } from 'node:events';
+import { existsSync, readFileSync, writeFileSync } from 'node:fs';
+import { setPriority } from 'node:os';
+import { join, relative } from 'node:path';
+import { type Depth, type Gate, ROOT } from './gates.ts';
+
+const KILL_GRACE_MS = 5000;
+const BACKGROUND_NICENESS = 10;
+
+export interface GateResult {
+  readonly name: string;
+  readonly note: string;
+  readonly seconds: number;
+  readonly passed: number;
+  readonly failed: number;
+  readonly skipped: number;
+  readonly files: readonly { readonly path: string; readonly seconds: number; readonly hasFailed: boolean }[];
+}
+
+interface VitestReport {
+  readonly numPassedTests: number;
+  readonly numFailedTests: number;
+  readonly numPendingTests: number;
+  readonly testResults: readonly { name: string; status: string; startTime: number; endTime: number }[];
+}
+
+/** The process groups of the running gates. */
+const groups = new Set<number>();
+
+function signalGroup(pid: number, signal: NodeJS.Signals): void {
+  try {
+    process.kill(-pid, signal);
+  } catch {
+    // The group has already exited.
+  }
+}
+
+for (const signal of ['SIGINT', 'SIGTERM'] as const) {
+  process.on(signal, () => {
+    groups.forEach((pid) => signalGroup(pid, 'SIGKILL'));
+    process.exit(1);
+  });
+}
+
+function lowerPriority(pid: number): void {
+  setPriority(pid, BACKGROUND_NICENESS);
+  try {
+    // With autogroups, Linux divides the processor between sessions before it looks at the priority of a process.
+    writeFileSync(`/proc/${pid}/autogroup`, String(BACKGROUND_NICENESS));
+  } catch {
+    // This system has no autogroups.
+  }
+}
+
+/** Resolves with the exit code, or with undefined if the gate was stopped at its time limit. */
+async function run(gate: Gate, depth: Depth, moreArgs: readonly string[] = []): Promise<number | undefined> {
+  const [program, ...args] = gate.command;
+  const child = spawn(program, [...args, ...moreArgs], {
+    cwd: ROOT,
+    stdio: ['ignore', 'inherit', 'inherit'],
+    env: { ...process.env, CI: '1', NO_COLOR: '1', TEST_DEPTH: depth },
+    // The gate gets its own process group, so that stopping it also stops the processes it started.
+    detached: true,
+  });
+  await once(child, 'spawn');
+  const pid = child.pid as number;
+  groups.add(pid);
+  if (gate.isBackground === true) {
+    lowerPriority(pid);
+  }
+  let isStopped = false;
+  const timer = setTimeout(() => {
+    isStopped = true;
+    signalGroup(pid, 'SIGTERM');
+    setTimeout(signalGroup, KILL_GRACE_MS, pid, 'SIGKILL').unref();
+  }, gate.limitMs);
+  await once(child, 'close');
+  clearTimeout(timer);
+  groups.delete(pid);
+  return isStopped ? undefined : (child.exitCode ?? 1);
+}
+
+type Outcome = Partial<GateResult> & Pick<GateResult, 'note'>;
+
+const failure = (code: number | undefined, note: string): Outcome => ({
+  failed: 1,
+  note: code === undefined ? 'stopped at its time limit' : note,
+});
+
+async function runVitest(gate: Gate, depth: Depth, scratch: string): Promise<Outcome> {
+  const path = join(scratch, `${gate.name}.json`);
+  const code = await run(gate, depth, ['--reporter=default', '--reporter=json', `--outputFile.json=${path}`]);
+  if (!existsSync(path)) {
+    return failure(code, 'exited without a report');
+  }
+  const report = JSON.parse(readFileSync(path, 'utf8')) as VitestReport;
+  const counts = {
+    passed: report.numPassedTests,
+    failed: report.numFailedTests,
+    skipped: report.numPendingTests,
+    files: report.testResults.map(({ name, status, startTime, endTime }) => ({
+      path: relative(ROOT, name),
+      seconds: (endTime - startTime) / 1000,
+      hasFailed: status === 'failed',
+    })),
+  };
+  if (counts.failed > 0) {
+    return { ...counts, note: 'failed' };
+  }
+  if (counts.passed === 0) {
+    // A run without tests proves nothing.
+    return { ...counts, ...failure(code, 'ran no tests') };
+  }
+  return { ...counts, ...(code === 0 ? { note: 'ok' } : failure(code, 'failed outside its tests')) };
+}
+
+async function outcomeOf(gate: Gate, depth: Depth, scratch: string): Promise<Outcome> {
+  if (gate.type === 'vitest') {
+    return runVitest(gate, depth, scratch);
+  }
+  const isScript = gate.type === 'optional-script';
+  if (isScript && !existsSync(gate.command.at(-1) as string)) {
+    return { skipped: 1, note: 'skipped, because its script is not present' };
+  }
+  const code = await run(gate, depth);
+  return code === 0 ? { passed: Number(isScript), note: 'ok' } : failure(code, `failed with exit code ${code}`);
+}
+
+export async function runGate(gate: Gate, depth: Depth, scratch: string): Promise<GateResult> {
+  const startMs = performance.now();
+  const outcome = await outcomeOf(gate, depth, scratch);
+  const seconds = (performance.now() - startMs) / 1000;
+  return { name: gate.name, passed: 0, failed: 0, skipped: 0, files: [], ...outcome, seconds };
+}

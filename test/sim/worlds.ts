@@ -1,0 +1,41 @@
+/** Maps each profile of the simulator to the world that draws and runs its cases. */
+import { drawCase, PROFILES, type ProfileName, type SimCase } from './case.ts';
+import { drawFullCase, FULL_PROFILES, type FullCase, type FullProfile } from './full-case.ts';
+import { runFull } from './full-world.ts';
+import { drawGroupCase, GROUP_PROFILES, type GroupCase, type GroupProfile } from './group/case.ts';
+import { runGroup } from './group/history.ts';
+import { runLite } from './lite-world.ts';
+import { drawPdCase, PD_PROFILES, type PdCase, type PdProfile } from './pd-case.ts';
+import { runPd } from './pd-world.ts';
+import type { RunResult } from './run-result.ts';
+
+export type AnyProfile = ProfileName | FullProfile | PdProfile | GroupProfile;
+export type WorldCase = SimCase | FullCase | PdCase | GroupCase;
+
+export const ALL_PROFILES: readonly AnyProfile[] = [...PROFILES, ...FULL_PROFILES, ...PD_PROFILES, ...GROUP_PROFILES];
+
+const isFull = (profile: string): profile is FullProfile => (FULL_PROFILES as readonly string[]).includes(profile);
+const isPd = (profile: string): profile is PdProfile => (PD_PROFILES as readonly string[]).includes(profile);
+const isGroup = (profile: string): profile is GroupProfile => (GROUP_PROFILES as readonly string[]).includes(profile);
+const isGroupCase = (simCase: WorldCase): simCase is GroupCase => simCase.config.world === 'group';
+export const isFullCase = (simCase: WorldCase): simCase is FullCase => simCase.config.world === 'full';
+export const isPdCase = (simCase: WorldCase): simCase is PdCase => simCase.config.world === 'pd';
+
+export const draw = (profile: Exclude<AnyProfile, 'sweep'>, seed: number): WorldCase =>
+  isGroup(profile)
+    ? drawGroupCase(profile, seed)
+    : isPd(profile)
+      ? drawPdCase(seed, profile)
+      : isFull(profile)
+        ? drawFullCase(profile, seed)
+        : drawCase(profile, seed);
+
+export function runCase(simCase: WorldCase, options: { readonly trace?: boolean } = {}): Promise<RunResult> {
+  if (isGroupCase(simCase)) {
+    return runGroup(simCase, options);
+  }
+  if (isPdCase(simCase)) {
+    return runPd(simCase, options);
+  }
+  return isFullCase(simCase) ? runFull(simCase, options) : runLite(simCase, options);
+}

@@ -7,4 +7,5 @@ spec:
     partitions:
       - part1
       - part2
-status:
+    # How long clients with outdated routes are still served. The default is 60s.
+    proxyThreshold: 2s

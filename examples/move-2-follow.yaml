@@ -1,3 +1,4 @@
+kind: Partition
 metadata:
   name: part1
 spec:
@@ -9,5 +10,3 @@ spec:
       type: primary
     - name: dstPod
       type: follower
-status:
-  srcPod: primary

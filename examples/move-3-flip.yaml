@@ -1,3 +1,4 @@
+kind: Partition
 metadata:
   name: part1
 spec:
@@ -9,6 +10,3 @@ spec:
       type: proxy
     - name: dstPod
       type: primary
-status:
-  srcPod: primary
-  dstPod: follower

@@ -1,3 +1,4 @@
+kind: Partition
 metadata:
   name: part1
 spec:
@@ -7,6 +8,3 @@ spec:
   assignedPods:
     - name: dstPod
       type: primary
-status:
-  srcPod: proxy
-  dstPod: primary

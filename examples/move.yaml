@@ -1,3 +1,4 @@
+kind: Partition
 metadata:
   name: part1
 spec:
@@ -6,6 +7,4 @@ spec:
     end: o
   assignedPods:
     - name: srcPod
-      status: primary
-status:
-  srcPod: primary
+      type: primary

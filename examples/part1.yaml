@@ -6,5 +6,3 @@ spec:
     start: a
     end: e
   primary: pod1
-status:
-  ready

@@ -6,5 +6,3 @@ spec:
     start: j
     end: o
   primary: pod1
-status:
-  ready

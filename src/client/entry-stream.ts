@@ -56,7 +56,7 @@ export class EntryStream {
         () => {
           this.#waiting = undefined;
           this.close();
-          reject(new RpcError(RpcStatus.DEADLINE_EXCEEDED, `no further entries within ${timeoutMs} ms`));
+          reject(new RpcError(RpcStatus.DEADLINE_EXCEEDED, `no further entries within ${Math.round(timeoutMs)} ms`));
         },
         'client-entries',
       );

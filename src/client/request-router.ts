@@ -338,7 +338,7 @@ export class RequestRouter implements StoreConnOwner {
   /** Ends it as its deadline would, but now: the caller can do something else, and its memory is free. */
   onTooLate(call: Call): void {
     const { phase, attempts, timeoutMs, cause } = call;
-    const text = `${call.describe()} would take longer than ${timeoutMs} ms and was not sent: ${call.where()} is overloaded`;
+    const text = `${call.describe()} would take longer than ${Math.round(timeoutMs)} ms and was not sent: ${call.where()} is overloaded`;
     const details = { phase, attempts, timeoutMs, regionId: call.entry?.region.id };
     const hint = 'wait before trying again, or keep fewer calls under way';
     this.#fail(
@@ -748,11 +748,11 @@ export class RequestRouter implements StoreConnOwner {
     const { phase } = call;
     const wasSent = phase === 'in-flight';
     if (wasSent) {
-      this.#traceRpc(call, 'DEADLINE_EXCEEDED', `no answer within ${call.timeoutMs} ms`);
+      this.#traceRpc(call, 'DEADLINE_EXCEEDED', `no answer within ${Math.round(call.timeoutMs)} ms`);
     }
     const tries = `${call.attempts + (wasSent ? 1 : 0)} ${call.attempts + (wasSent ? 1 : 0) === 1 ? 'try' : 'tries'}`;
     const last = call.cause === undefined ? '' : `; last failure: ${briefOf(call.cause)}`;
-    const text = `${call.describe()} took longer than ${call.timeoutMs} ms (${phase}, ${tries}, ${call.where()})${last}`;
+    const text = `${call.describe()} took longer than ${Math.round(call.timeoutMs)} ms (${phase}, ${tries}, ${call.where()})${last}`;
     const details = { phase, attempts: call.attempts, timeoutMs: call.timeoutMs, regionId: call.entry?.region.id };
     const options = { cause: call.cause, details };
     if (wasSent) {

@@ -201,6 +201,11 @@ export class ProcessKeeper {
     return this.#differenceOf(this.#stores.get(id));
   }
 
+  /** The braid version that the store runs; undefined until the store has reported to this leader. */
+  versionOfStore(id: StoreId): string | undefined {
+    return this.#stores.get(id)?.version;
+  }
+
   #differenceOf(sight: ProcessSight | undefined): number | undefined {
     const timeMs = this.nowMs();
     return sight?.offsetMs === undefined || timeMs === undefined

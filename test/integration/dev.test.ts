@@ -3,6 +3,7 @@ import { gzipSync } from 'node:zlib';
 import { existsSync, readFileSync, renameSync, writeFileSync } from 'node:fs';
 import { createServer } from 'node:net';
 import { afterEach, describe, expect, test } from 'vitest';
+import { packageVersion } from '../../src/cli/package-version.ts';
 import { braid, freePortBase, Program, TemporaryDirectory, waitFor } from './cluster.ts';
 
 /** The placement service, stores and their status pages. */
@@ -77,7 +78,7 @@ describe('braid dev', () => {
     expect(keys.stdout.trimEnd().split('\n')).toHaveLength(ROWS);
 
     const fourth = dev('--add-store');
-    await fourth.line(/^ready: store 4 at/m);
+    await fourth.line(/^ready: store pod4 at/m);
     await waitFor('four stores', async () => {
       const { stdout } = await braid(['ctl', 'store', 'list', '-o', 'json', ...pd]);
       return (JSON.parse(stdout) as { items: unknown[] }).items.length === 4;
@@ -113,9 +114,7 @@ describe('braid dev', () => {
     expect(children).toHaveLength(4);
     // The placement service is started first; any other child is a store.
     process.kill(children[1] as number, 'SIGKILL');
-    await waitFor('the report', () =>
-      /the store \d was ended by SIGKILL; the others keep running/.test(program.stderr),
-    );
+    await waitFor('the report', () => /store pod\d was ended by SIGKILL; the others keep running/.test(program.stderr));
     expect(await braid(['put', 'k', 'v', '--timeout', '20s', '--pd', `127.0.0.1:${base}`])).toMatchObject({
       code: 0,
       stderr: expect.stringContaining('stored k') as string,
@@ -129,11 +128,13 @@ describe('braid dev', () => {
     const base = await freePortBase(PORTS);
     const pd = ['--pd', `127.0.0.1:${base}`];
     const first = dev('--port-base', String(base), '--stores', '4');
-    const [, id] = await first.line(/^store 4 .* id (\d+), pod4/m);
+    const [, id] = await first.line(/^store pod4 .* id (\d+),/m);
     expect(await braid(['put', 'greeting', 'hello', ...pd])).toMatchObject({ code: 0 });
-    expect(await braid(['ctl', 'store', 'drain', String(id), '--yes', ...pd])).toMatchObject({ code: 0 });
+    const shown = await braid(['ctl', 'store', 'show', 'pod4', '-o', 'json', ...pd]);
+    expect(JSON.parse(shown.stdout)).toMatchObject({ id: Number(id), version: packageVersion() });
+    expect(await braid(['ctl', 'store', 'drain', 'pod4', '--yes', ...pd])).toMatchObject({ code: 0 });
     // The store itself says that it was removed, too, before its directory is put aside.
-    await waitFor('the end of the store', () => /the others go on without it/.test(first.stderr));
+    await waitFor('the end of the store', () => /the other stores keep running/.test(first.stderr));
     expect(existsSync(directory.join('data', 'removed-store-4', 'IDENT'))).toBe(true);
     // As a program of the first release left it: the directory lies where the next start looks for stores.
     renameSync(directory.join('data', 'removed-store-4'), directory.join('data', 'store-4'));
@@ -141,14 +142,14 @@ describe('braid dev', () => {
 
     const second = dev();
     await second.line(/^ready: braid put\/get/m);
-    expect(second.stderr).toContain('store 4 was removed from the cluster; the others go on without it');
+    expect(second.stderr).toContain('store pod4 was removed from the cluster; the other stores keep running');
     expect(second.stderr).not.toMatch(/delete/);
     expect(await braid(['get', 'greeting', ...pd])).toMatchObject({ code: 0, stdout: 'hello' });
     expect((await second.kill('SIGINT')).code).toBe(0);
 
     // Whoever asks for four gets a new one.
     const third = dev('--stores', '4');
-    const [, fresh] = await third.line(/^store 4 .* id (\d+), pod4/m);
+    const [, fresh] = await third.line(/^store pod4 .* id (\d+),/m);
     expect(fresh).not.toBe(id);
     expect(existsSync(directory.join('data', 'removed-store-4', 'IDENT'))).toBe(true);
   });

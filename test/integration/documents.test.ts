@@ -102,6 +102,7 @@ describe('the merge of the examples', () => {
     const merged = await program('ctl', 'apply', '-f', example('a1'), '--wait', '--timeout', '60s');
     expect(merged.code, merged.stderr).toBe(0);
     expect(merged.stderr).toMatch(/assignment\/a1: loading.*\n(?:.*\n)*assignment\/a1: completed/);
+    expect(merged.stderr).toMatch(/assignment\/a1: waiting \S+ for clients to refresh their routes/);
     const subParts = (state: string): object => ({ part1: state, part2: state });
     await waitFor('the recording', () => recording.statuses().length >= 5);
     expect(recording.statuses()).toEqual([

@@ -52,6 +52,7 @@ import {
   storeSingle,
   timeText,
 } from './shapes.ts';
+import { resolveStore } from './store-name.ts';
 
 export function registerCtlCommands(program: Command, app: App): void {
   const ctl = program
@@ -230,7 +231,7 @@ function storeCommands(store: Command, app: App): void {
   addCommand<object>(store, app, {
     usage: 'show <id>',
     summary: 'Show one store',
-    arguments: { id: 'store id' },
+    arguments: { id: 'store id or name' },
     examples: ['braid ctl store show 1', 'braid ctl store show 1 -o yaml'],
     modes: LIST_MODES,
     mode: 'table',
@@ -238,7 +239,7 @@ function storeCommands(store: Command, app: App): void {
     isQuestion: true,
     task: ([id]) => `show store ${id}`,
     run: async (session, [id]) => {
-      const storeId = parseId(id as string, 'store');
+      const storeId = await resolveStore(session, id as string);
       const admin = await session.admin();
       await session.printer.single(storeSingle(await admin.store(storeId, session.limits())));
       return EXIT_DONE;
@@ -272,7 +273,7 @@ function regionCommands(region: Command, app: App): void {
     isWatchable: true,
     options: [
       flag('--prefix <prefix>', 'regions with keys that start with this'),
-      flag('--store <id>', 'regions with a replica on this store'),
+      flag('--store <store>', 'regions with a replica on this store'),
       flag('--filter <filter>', `only some: ${REGION_FILTERS.join(', ')}`).argParser(choice(REGION_FILTERS)),
     ],
     task: () => 'list regions',
@@ -283,7 +284,7 @@ function regionCommands(region: Command, app: App): void {
         ...session.limits(),
         start: range.start,
         end: range.end,
-        ...(options.store === undefined ? {} : { storeId: parseId(options.store, 'store') }),
+        ...(options.store === undefined ? {} : { storeId: await resolveStore(session, options.store) }),
         ...(options.filter === undefined ? {} : { filter: options.filter }),
         // What is chosen or ordered here is chosen among all of them.
         ...(options.limit === undefined || session.printer.isChoosy ? {} : { limit: options.limit }),
@@ -400,7 +401,10 @@ function regionCommands(region: Command, app: App): void {
     task: ([id]) => `move region ${id}`,
     run: async (session, [id], options) => {
       const regionId = parseId(id as string, 'region');
-      const move = { fromStore: parseId(options.from, 'store'), toStore: parseId(options.to, 'store') };
+      const move = {
+        fromStore: await resolveStore(session, options.from),
+        toStore: await resolveStore(session, options.to),
+      };
       const request = requestOptions(session, options);
       const admin = await session.admin();
       return finishOperator(session, admin, await admin.moveRegion(regionId, move, request), options);
@@ -455,7 +459,7 @@ function regionCommands(region: Command, app: App): void {
     task: ([id]) => `transfer the leader of region ${id}`,
     run: async (session, [id], options) => {
       const regionId = parseId(id as string, 'region');
-      const toStore = parseId(options.to, 'store');
+      const toStore = await resolveStore(session, options.to);
       const request = requestOptions(session, options);
       const admin = await session.admin();
       return finishOperator(session, admin, await admin.transferLeader(regionId, toStore, request), options);

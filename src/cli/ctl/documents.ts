@@ -1,5 +1,6 @@
 /** `braid ctl apply`, `get`, `describe`, `delete`, `diff`, `export`, `retry`: documents of all kinds. */
 import type { Command } from 'commander';
+import { formatAge } from '../../base/units.ts';
 import type { AdminClient } from '../../client/admin.ts';
 import type { DocumentInfo, DocumentKind, DocumentResult, DocumentsRefusedError } from '../../client/documents.ts';
 import { DeadlineExceededError, RefusedError } from '../../client/errors.ts';
@@ -281,6 +282,11 @@ async function waitSettled(
       if (shown.get(name) !== line && line !== '') {
         shown.set(name, line);
         await session.printer.note(`${name}: ${line}`);
+        if (!isDeleted && (document.remainingMs ?? 0) > 0) {
+          await session.printer.note(
+            `${name}: waiting ${formatAge(document.remainingMs ?? 0)} for clients to refresh their routes (proxyThreshold)`,
+          );
+        }
       }
       const stalled = document.conditions.find(({ type }) => type === 'Stalled');
       if (open.has(name) && stalled !== undefined) {

@@ -6,7 +6,9 @@ import { type App, addCommand } from '../command.ts';
 import { EXIT_DONE, EXIT_NO } from '../exit-code.ts';
 import { COMMON_MODES } from '../output/mode.ts';
 import type { ListShape } from '../output/printer.ts';
+import type { Session } from '../session.ts';
 import { parseId } from '../text-form.ts';
+import { resolveStore } from './store-name.ts';
 
 const FINDING_SHAPE: ListShape<Finding> = {
   kind: 'FindingList',
@@ -26,11 +28,7 @@ interface Subject {
   readonly summary: string;
   readonly details: string;
   readonly examples: readonly [string, string];
-  readonly ask: (
-    admin: AdminClient,
-    name: string,
-    limits: { readonly timeoutMs: number },
-  ) => Promise<readonly Finding[]>;
+  readonly ask: (admin: AdminClient, name: string, session: Session) => Promise<readonly Finding[]>;
 }
 
 const SUBJECTS: readonly Subject[] = [
@@ -40,15 +38,16 @@ const SUBJECTS: readonly Subject[] = [
     summary: 'Say what every checker would do with a region, and why not',
     details: 'Health, the running operator, each checker, and merges with both neighbours.',
     examples: ['braid ctl explain region 2', 'braid ctl explain region 2 -o json'],
-    ask: (admin, name, limits) => admin.explain({ regionId: parseId(name, 'region') }, limits),
+    ask: (admin, name, session) => admin.explain({ regionId: parseId(name, 'region') }, session.limits()),
   },
   {
     word: 'store',
-    argument: 'store id',
+    argument: 'store id or name',
     summary: 'Say what a store may be given and what keeps it from being removed',
     details: 'Whether it takes replicas and leaders, its limits and scores, and the regions that block its removal.',
     examples: ['braid ctl explain store 1', 'braid ctl explain store 1 -o yaml'],
-    ask: (admin, name, limits) => admin.explain({ storeId: parseId(name, 'store') }, limits),
+    ask: async (admin, name, session) =>
+      admin.explain({ storeId: await resolveStore(session, name) }, session.limits()),
   },
   {
     word: 'scheduler',
@@ -56,7 +55,7 @@ const SUBJECTS: readonly Subject[] = [
     summary: 'Say whether a checker or scheduler runs and what it compares',
     details: 'Also the parameters in force. "braid ctl scheduler list" lists the names.',
     examples: ['braid ctl explain scheduler balance-region', 'braid ctl explain scheduler merge-checker -o json'],
-    ask: (admin, name, limits) => admin.explain({ scheduler: name }, limits),
+    ask: (admin, name, session) => admin.explain({ scheduler: name }, session.limits()),
   },
 ];
 
@@ -75,7 +74,7 @@ export function explainObjectCommands(group: Command, app: App): void {
       task: ([name]) => `explain ${word} ${name}`,
       run: async (session, [name]) => {
         const admin = await session.admin();
-        const findings = await ask(admin, name as string, session.limits());
+        const findings = await ask(admin, name as string, session);
         const isFine = findings.every((finding) => finding.passed);
         await session.printer.list(FINDING_SHAPE, findings, { [word]: name, allowed: isFine });
         return isFine ? EXIT_DONE : EXIT_NO;

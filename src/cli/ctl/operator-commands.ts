@@ -12,6 +12,7 @@ import { parseId, parseKey } from '../text-form.ts';
 import { type OperatorFlags, finishOperator, operatorFlags, requestOptions, showOperator } from './operator-request.ts';
 import { watchOperator } from './operator-watch.ts';
 import { operatorShape, operatorSingle } from './shapes.ts';
+import { resolveStore } from './store-name.ts';
 
 interface OperatorFilters {
   readonly kind?: string;
@@ -27,6 +28,8 @@ const filterFlags = (): ReturnType<typeof flag>[] => [
   flag('--region <id>', 'only operators of this region'),
 ];
 
+type Submit = (admin: AdminClient) => Promise<Submission>;
+
 /** What can be asked of one region by name, as pd-ctl names it (tikv/pd tools/pd-ctl/pdctl/command/operator.go). */
 interface Wish {
   /** The arguments in words. */
@@ -34,24 +37,22 @@ interface Wish {
   readonly summary: string;
   /** How many there are behind the region, at least and at most. */
   readonly arguments: readonly [number, number];
-  /** Reads the arguments before anything is asked. */
+  /** Checks the arguments and resolves store names before the request is submitted. */
   readonly prepare: (
     region: number,
     more: readonly string[],
     options: OperatorRequestOptions,
     session: Session,
-  ) => (admin: AdminClient) => Promise<Submission>;
+  ) => Submit | Promise<Submit>;
 }
-
-const storeOf = (more: readonly string[], at: number): number => parseId(more[at] as string, 'store');
 
 const WISHES: Readonly<Record<string, Wish>> = {
   'transfer-leader': {
     usage: 'REGION STORE',
     summary: 'let the replica on a store lead',
     arguments: [1, 1],
-    prepare: (region, more, options) => {
-      const store = storeOf(more, 0);
+    prepare: async (region, more, options, session) => {
+      const store = await resolveStore(session, more[0] as string);
       return (admin) => admin.transferLeader(region, store, options);
     },
   },
@@ -59,8 +60,11 @@ const WISHES: Readonly<Record<string, Wish>> = {
     usage: 'REGION FROM TO',
     summary: 'move the replica of one store to another',
     arguments: [2, 2],
-    prepare: (region, more, options) => {
-      const [from, to] = [storeOf(more, 0), storeOf(more, 1)];
+    prepare: async (region, more, options, session) => {
+      const [from, to] = [
+        await resolveStore(session, more[0] as string),
+        await resolveStore(session, more[1] as string),
+      ];
       return (admin) => admin.moveRegion(region, { fromStore: from, toStore: to }, options);
     },
   },
@@ -68,8 +72,8 @@ const WISHES: Readonly<Record<string, Wish>> = {
     usage: 'REGION STORE',
     summary: 'add a voting replica',
     arguments: [1, 1],
-    prepare: (region, more, options) => {
-      const store = storeOf(more, 0);
+    prepare: async (region, more, options, session) => {
+      const store = await resolveStore(session, more[0] as string);
       return (admin) => admin.addPeer(region, store, options);
     },
   },
@@ -77,8 +81,8 @@ const WISHES: Readonly<Record<string, Wish>> = {
     usage: 'REGION STORE',
     summary: 'add a replica that does not vote',
     arguments: [1, 1],
-    prepare: (region, more, options) => {
-      const store = storeOf(more, 0);
+    prepare: async (region, more, options, session) => {
+      const store = await resolveStore(session, more[0] as string);
       return (admin) => admin.addPeer(region, store, { ...options, learner: true });
     },
   },
@@ -86,8 +90,8 @@ const WISHES: Readonly<Record<string, Wish>> = {
     usage: 'REGION STORE',
     summary: 'remove the replica on a store',
     arguments: [1, 1],
-    prepare: (region, more, options) => {
-      const store = storeOf(more, 0);
+    prepare: async (region, more, options, session) => {
+      const store = await resolveStore(session, more[0] as string);
       return (admin) => admin.removePeer(region, store, options);
     },
   },
@@ -215,7 +219,7 @@ export function operatorCommands(operator: Command, app: App): void {
         );
       }
       const regionId = parseId(region as string, 'region');
-      const submit = wish.prepare(regionId, more, requestOptions(session, options), session);
+      const submit = await wish.prepare(regionId, more, requestOptions(session, options), session);
       const admin = await session.admin();
       return finishOperator(session, admin, await submit(admin), options);
     },

@@ -18,9 +18,9 @@ import { UsageError } from '../failure.ts';
 import { LIST_MODES } from '../output/mode.ts';
 import type { ListShape } from '../output/printer.ts';
 import type { Session } from '../session.ts';
-import { parseId } from '../text-form.ts';
 import { parameterText, parseParameter, rangeText } from './parameter-text.ts';
 import { SWITCH_SHAPE, timeText } from './shapes.ts';
+import { resolveStore } from './store-name.ts';
 
 type Noun = 'scheduler' | 'checker';
 
@@ -235,13 +235,13 @@ function presenceCommands(group: Command, app: App): void {
       examples: [`braid ctl scheduler ${verb} grant-leader --store 2`, `braid ctl scheduler ${verb} shuffle-leader`],
       modes: LIST_MODES,
       mode: 'table',
-      options: [flag('--store <id>', 'the store it is about'), dryRunFlag(), versionFlag(), reasonFlag()],
+      options: [flag('--store <store>', 'the store it is about'), dryRunFlag(), versionFlag(), reasonFlag()],
       task: ([name]) => `${verb} the scheduler ${name}`,
       run: async (session, [name], flags) => {
         const admin = await session.admin();
         const options = {
           ...changeOptions(session, flags),
-          ...(flags.store === undefined ? {} : { storeId: parseId(flags.store, 'store') }),
+          ...(flags.store === undefined ? {} : { storeId: await resolveStore(session, flags.store) }),
         };
         const found = await findScheduler(admin, session, 'scheduler', name as string);
         const changed = await admin.schedulers[verb](found.name, options);

@@ -19,6 +19,7 @@ import type { ListShape, Section, Single } from '../output/printer.ts';
 import { section } from '../output/printer.ts';
 import { isPlainState, modeOf, stateObject, stateText } from './maintenance/state-text.ts';
 import { type KeyFormat, formatAge, formatCount, formatEnd, formatKey, formatStart } from '../text-form.ts';
+import { storeName } from './store-name.ts';
 
 export const timeText = (unixMs: number | undefined): string | undefined =>
   unixMs === undefined ? undefined : new Date(unixMs).toISOString();
@@ -76,6 +77,7 @@ export const STORE_SHAPE: ListShape<StoreInfo> = {
       value: (store) => store.lastHeartbeatAgeMs,
       align: 'right',
     },
+    { head: 'name', cell: (store) => storeName(store) ?? '' },
     {
       head: 'clock',
       cell: (store) => differenceText(store.clockDifferenceMs),

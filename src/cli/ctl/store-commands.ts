@@ -12,9 +12,10 @@ import { EXIT_DONE, type ExitCode } from '../exit-code.ts';
 import { UsageError } from '../failure.ts';
 import { LIST_MODES } from '../output/mode.ts';
 import type { Session } from '../session.ts';
-import { formatAge, parseId } from '../text-form.ts';
+import { formatAge } from '../text-form.ts';
 import { rest } from '../watch.ts';
 import { storeSingle } from './shapes.ts';
+import { resolveStore } from './store-name.ts';
 
 const POLL_MS = 500;
 const LIMIT_MAX = 1_000_000;
@@ -42,7 +43,7 @@ export function storeChangeCommands(store: Command, app: App): void {
     summary: 'Move everything away from a store and remove it',
     details:
       'All replicas move to other stores, then the store is marked as removed. Refused if too few stores would be left. Take it back with cancel-drain while it runs.',
-    arguments: { id: 'store id' },
+    arguments: { id: 'store id or name' },
     examples: ['braid ctl store drain 3', 'braid ctl store drain 3 --yes --wait --timeout 30m'],
     modes: LIST_MODES,
     mode: 'table',
@@ -53,12 +54,12 @@ export function storeChangeCommands(store: Command, app: App): void {
       ...planFlags(),
     ],
     task: ([id]) => `drain store ${id}`,
-    run: (session, [id], options) => drainStore(session, parseId(id as string, 'store'), options),
+    run: async (session, [id], options) => drainStore(session, await resolveStore(session, id as string), options),
   });
   addCommand<ExpectVersionFlag>(store, app, {
     usage: 'cancel-drain <id>',
     summary: 'Stop emptying a store and use it again',
-    arguments: { id: 'store id' },
+    arguments: { id: 'store id or name' },
     examples: ['braid ctl store cancel-drain 3', 'braid ctl store cancel-drain 3 -o json'],
     modes: LIST_MODES,
     mode: 'table',
@@ -67,21 +68,21 @@ export function storeChangeCommands(store: Command, app: App): void {
     run: async (session, [id], options) => {
       const admin = await session.admin();
       const limits = { ...session.limits(), ...expectedVersion(options) };
-      return show(session, await admin.setStoreState(parseId(id as string, 'store'), 'up', limits));
+      return show(session, await admin.setStoreState(await resolveStore(session, id as string), 'up', limits));
     },
   });
   addCommand<DrainFlags>(store, app, {
     usage: 'remove <id>',
     summary: 'Mark a store that is down and empty as removed for good',
     details: 'Its id never comes back. A store that still runs is drained instead.',
-    arguments: { id: 'store id' },
+    arguments: { id: 'store id or name' },
     examples: ['braid ctl store remove 3', 'braid ctl store remove 3 --yes'],
     modes: LIST_MODES,
     mode: 'table',
     options: planFlags(),
     task: ([id]) => `remove store ${id}`,
     run: async (session, [id], options) => {
-      const storeId = parseId(id as string, 'store');
+      const storeId = await resolveStore(session, id as string);
       const admin = await session.admin();
       const expected = expectedVersion(options);
       await admin.setStoreState(storeId, 'removed', { ...session.limits(), ...expected, dryRun: true });
@@ -102,7 +103,7 @@ export function storeChangeCommands(store: Command, app: App): void {
     usage: 'label <id> [labels...]',
     summary: 'Add labels to a store, or replace them',
     details: 'Write labels as key=value; key= removes one. The location labels say which stores fail together.',
-    arguments: { id: 'store id', labels: 'labels as key=value' },
+    arguments: { id: 'store id or name', labels: 'labels as key=value' },
     examples: ['braid ctl store label 1 zone=a host=h1', 'braid ctl store label 1 zone=b --replace'],
     options: [flag('--replace', 'these labels take the place of all others')],
     change: ([, ...labels], flags) => {
@@ -123,7 +124,7 @@ export function storeChangeCommands(store: Command, app: App): void {
     usage: 'weight <id>',
     summary: 'Give a store a larger or smaller share of leaders or data',
     details: 'Weights are relative to other stores, 0.01 to 100; the default is 1.',
-    arguments: { id: 'store id' },
+    arguments: { id: 'store id or name' },
     examples: ['braid ctl store weight 1 --leader 2', 'braid ctl store weight 1 --leader 1 --region 0.5'],
     options: [flag('--leader <weight>', 'share of leaders'), flag('--region <weight>', 'share of data')],
     change: (_, flags) => {
@@ -152,7 +153,7 @@ export function storeChangeCommands(store: Command, app: App): void {
     usage: 'limit <id> <count>',
     summary: 'Bound how many large replicas a store takes or gives up per minute',
     details: '0 = no limit; "default" returns to the setting of the cluster.',
-    arguments: { id: 'store id', count: 'replicas per minute, 0, or default' },
+    arguments: { id: 'store id or name', count: 'replicas per minute, 0, or default' },
     examples: ['braid ctl store limit 1 200', 'braid ctl store limit 1 default'],
     options: [],
     change: ([, count]) => {
@@ -169,7 +170,7 @@ export function storeChangeCommands(store: Command, app: App): void {
     usage: 'evict-leaders <id>',
     summary: 'Move all leaders away from a store and keep them away',
     details: 'It stays so over restarts until you say --off.',
-    arguments: { id: 'store id' },
+    arguments: { id: 'store id or name' },
     examples: ['braid ctl store evict-leaders 2', 'braid ctl store evict-leaders 2 --off'],
     options: [flag('--off', 'let the store lead again')],
     change: (_, flags) => ({ leadersEvicted: flags['off'] !== true }),
@@ -198,7 +199,7 @@ function settingCommand(store: Command, app: App, spec: SettingSpec): void {
     options: [...spec.options, reasonFlag(), expectStore()],
     task: ([id]) => `change store ${id}`,
     run: async (session, args, flags) => {
-      const storeId = parseId(args[0] as string, 'store');
+      const storeId = await resolveStore(session, args[0] as string);
       const change = spec.change(args, flags);
       const admin = await session.admin();
       const limits = { ...session.limits(), ...expectedVersion(flags) };

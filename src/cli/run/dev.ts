@@ -151,7 +151,7 @@ export function registerDev(program: Command, app: App): void {
 function startPdMember(app: App, dataDir: string, record: DevRecord, n: number, dashboard: string): Member {
   const addresses = pdAddresses(record);
   const name = n === 1 ? 'pd' : `pd-${n}`;
-  const title = record.pdMembers === 1 ? 'placement service' : `placement member ${n}`;
+  const title = record.pdMembers === 1 ? 'PD' : `PD member ${name}`;
   return new Member({
     name: title,
     args: [
@@ -168,7 +168,7 @@ function startPdMember(app: App, dataDir: string, record: DevRecord, n: number, 
   });
 }
 
-/** What documents call store `n`. */
+/** The name of store `n` in messages, commands and documents. The number only selects its ports and its directory. */
 const podName = (names: readonly string[], n: number): string => names[n - 1] ?? `pod${n}`;
 
 function checkPodNames(names: readonly string[]): void {
@@ -185,8 +185,9 @@ function checkPodNames(names: readonly string[]): void {
 
 function startStoreMember(app: App, dataDir: string, record: DevRecord, n: number): Member {
   const { portBase, podNames } = record;
+  const name = `store ${podName(podNames, n)}`;
   return new Member({
-    name: `store ${n}`,
+    name,
     args: [
       'server',
       ...['--pd', pdAddresses(record).join(',')],
@@ -198,7 +199,7 @@ function startStoreMember(app: App, dataDir: string, record: DevRecord, n: numbe
       ...memberTlsFlags(dataDir, record),
       ...['--log-file', join(dataDir, 'log', `store-${n}.log`)],
     ],
-    onErrorLine: (line) => void app.io.stderr.write(`store ${n}: ${line}\n`),
+    onErrorLine: (line) => void app.io.stderr.write(`${name}: ${line}\n`),
   });
 }
 
@@ -230,7 +231,7 @@ async function waitReady(member: Member, dataDir: string): Promise<number | unde
   }
   if (result === undefined || !('type' in result)) {
     const why = result === undefined ? `is not ready after ${READY_LIMIT_MS / 1000} s` : describeExit(result);
-    throw new DevError(`the ${member.name} ${why}`, `see its lines above and the log files in ${join(dataDir, 'log')}`);
+    throw new DevError(`${member.name} ${why}`, `see its lines above and the log files in ${join(dataDir, 'log')}`);
   }
   return result.storeId;
 }
@@ -307,10 +308,10 @@ function numbersOf(present: readonly number[], wanted: number): number[] {
   return numbers.sort((a, b) => a - b);
 }
 
-async function reportRemoved(app: App, dataDir: string, n: number): Promise<void> {
+async function reportRemoved(app: App, dataDir: string, n: number, member: Member): Promise<void> {
   const kept = setAside(dataDir, n);
   await app.io.stderr.write(
-    `store ${n} was removed from the cluster; the others go on without it${kept === undefined ? '' : ` (its directory is ${kept} now, nothing uses it)`}\n`,
+    `${member.name} was removed from the cluster; the other stores keep running${kept === undefined ? '' : ` (its unused directory is now ${kept})`}\n`,
   );
 }
 
@@ -368,7 +369,7 @@ async function runCluster(app: App, flags: DevFlags): Promise<ExitCode> {
         stores.push(member);
         const id = await waitReady(member, dataDir);
         if (id === undefined) {
-          await reportRemoved(app, dataDir, n);
+          await reportRemoved(app, dataDir, n, member);
         }
         return { n, id, member };
       };
@@ -387,10 +388,10 @@ async function runCluster(app: App, flags: DevFlags): Promise<ExitCode> {
         void member.exited().then((exit) => {
           const n = running.find((store) => store.member === member)?.n;
           if (exit.isRemoved && n !== undefined) {
-            void reportRemoved(app, dataDir, n);
+            void reportRemoved(app, dataDir, n, member);
           } else if (!isStopping) {
             void app.io.stderr.write(
-              `the ${member.name} ${describeExit(exit)}; the others keep running, see ${join(dataDir, 'log')}\n`,
+              `${member.name} ${describeExit(exit)}; the others keep running, see ${join(dataDir, 'log')}\n`,
             );
           }
         });
@@ -474,7 +475,7 @@ function welcome(
     `placement service  ${pd}`,
     ...stores.map(
       ({ n, id }) =>
-        `store ${n}            ${storeAddress(portBase, n)}  id ${id}, ${podName(podNames, n)}, status http://${statusAddress(portBase, n)}/status`,
+        `store ${podName(podNames, n).padEnd(12)} ${storeAddress(portBase, n)}  id ${id}, status http://${statusAddress(portBase, n)}/status`,
     ),
     `data               ${dataDir}`,
     `dashboard          ${dashboard}`,
@@ -513,15 +514,15 @@ async function addStore(app: App, flags: DevFlags): Promise<ExitCode> {
     }
     await announce(
       app,
-      `ready: store ${n} at ${storeAddress(portBase, n)}, status http://${statusAddress(portBase, n)}/status\nCtrl-C stops it; the next "braid dev" starts it with the others.\n`,
+      `ready: ${member.name} at ${storeAddress(portBase, n)}, status http://${statusAddress(portBase, n)}/status\nCtrl-C stops it; the next "braid dev" starts it with the others.\n`,
     );
     const exit = await Promise.race([stop.then(() => undefined), member.exited()]);
     if (exit?.isRemoved === true) {
-      await reportRemoved(app, dataDir, n);
+      await reportRemoved(app, dataDir, n, member);
       return EXIT_DONE;
     }
     if (exit !== undefined) {
-      throw new DevError(`the ${member.name} ${describeExit(exit)}`, `see ${join(dataDir, 'log', `store-${n}.log`)}`);
+      throw new DevError(`${member.name} ${describeExit(exit)}`, `see ${join(dataDir, 'log', `store-${n}.log`)}`);
     }
     return EXIT_DONE;
   } finally {

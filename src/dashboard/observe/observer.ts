@@ -134,14 +134,7 @@ export class Observer {
       // The next visitor must not be told the health of long ago.
       this.#summary = undefined;
     } else if (this.#summary === undefined || this.#lookMs - this.#summaryMs >= intervalMs) {
-      const [{ members, regions, problems, processes }, listed] = await Promise.all([
-        this.#admin.status(),
-        this.#admin.stores(),
-      ]);
-      // The version of a store is the one that it claims towards TiKV's clients.
-      const versionOf = (id: number): string =>
-        processes?.list.find((one) => one.role === 'store' && one.id === id)?.version ?? '';
-      const stores = listed.map((store) => ({ ...store, version: versionOf(store.id) }));
+      const [{ members, regions, problems }, stores] = await Promise.all([this.#admin.status(), this.#admin.stores()]);
       this.#summary = { members, regions, problems, stores };
       this.#summaryMs = this.#lookMs;
     }

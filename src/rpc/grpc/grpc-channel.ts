@@ -228,7 +228,10 @@ export class GrpcChannel implements Channel {
           finish();
           this.#resets.expire(running);
           reject(
-            new RpcError(RpcStatus.DEADLINE_EXCEEDED, `no answer from ${this.address} within ${call.timeoutMs} ms`),
+            new RpcError(
+              RpcStatus.DEADLINE_EXCEEDED,
+              `no answer from ${this.address} within ${Math.round(call.timeoutMs)} ms`,
+            ),
           );
         }
       };

@@ -198,7 +198,8 @@ export function storeToWire(info: StoreInfo, node: PdNode, nowMs: number): WireS
     statusAddress: store.statusAddress,
     state: storeState(info, placement.cluster.config, nowMs),
     labels: store.labels.map((label) => ({ key: label.key, value: label.value })),
-    version: store.version,
+    // `store.version` is the TiKV version that the store claims to TiKV clients.
+    version: node.processes.versionOfStore(store.id) ?? '',
     capacityBytes: stats?.capacityBytes ?? 0,
     availableBytes: stats?.availableBytes ?? 0,
     usedBytes: stats?.usedBytes ?? 0,

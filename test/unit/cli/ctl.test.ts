@@ -391,10 +391,10 @@ describe('tables', () => {
   test('of stores are golden', async () => {
     expect((await new FakeAdmin().run(['ctl', 'store', 'list'])).stdout).toBe(
       [
-        'ID   ADDRESS           STATE   REGIONS   LEADERS      SIZE       USED     CAPACITY   HEARTBEAT',
-        ' 1   127.0.0.1:20161   up            2         2   2.0 MiB   10.0 MiB   1024.0 GiB       250ms',
-        ' 2   127.0.0.1:20162   up            2         0   2.0 MiB   10.0 MiB   1024.0 GiB       250ms',
-        ' 3   127.0.0.1:20163   up            2         0   2.0 MiB   10.0 MiB   1024.0 GiB       250ms',
+        'ID   ADDRESS           STATE   REGIONS   LEADERS      SIZE       USED     CAPACITY   HEARTBEAT   NAME',
+        ' 1   127.0.0.1:20161   up            2         2   2.0 MiB   10.0 MiB   1024.0 GiB       250ms   -',
+        ' 2   127.0.0.1:20162   up            2         0   2.0 MiB   10.0 MiB   1024.0 GiB       250ms   -',
+        ' 3   127.0.0.1:20163   up            2         0   2.0 MiB   10.0 MiB   1024.0 GiB       250ms   -',
         '',
       ].join('\n'),
     );

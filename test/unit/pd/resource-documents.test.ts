@@ -14,8 +14,9 @@ import { PdState } from '../../../src/pd/state/pd-state.ts';
 import { World } from './world.ts';
 
 const yaml = (text: string): unknown[] => parseAllDocuments(text).map((document) => document.toJS() as unknown);
-const example = (name: string): unknown[] =>
-  yaml(readFileSync(new URL(`../../../examples/${name}.yaml`, import.meta.url), 'utf8'));
+const exampleText = (name: string): string =>
+  readFileSync(new URL(`../../../examples/${name}.yaml`, import.meta.url), 'utf8');
+const example = (name: string): unknown[] => yaml(exampleText(name));
 
 /** Three pods, one region over everything. */
 function world(pods: readonly string[] = ['pod1', 'pod2', 'pod3', 'srcPod', 'dstPod']): World {
@@ -47,9 +48,23 @@ const merge = (name: string, partitions: readonly string[], more: object = {}): 
 });
 
 describe('documents as users write them', () => {
-  test('the examples are taken as they stand, with a warning for a status', () => {
+  test.each([[['part1', 'part2', 'a1']], [['move', 'move-2-follow', 'move-3-flip', 'move-4-end']]])(
+    'the examples %j apply without warnings',
+    (names) => {
+      const made = world();
+      for (const name of names) {
+        expect(apply(made, example(name)).results, name).toMatchObject([{ refusal: undefined, warnings: [] }]);
+      }
+    },
+  );
+
+  test('a status is ignored with a warning', () => {
     const made = world();
-    const plan = apply(made, [...example('part1'), ...example('part2'), ...example('a1')]);
+    const plan = apply(made, [
+      ...yaml(`${exampleText('part1')}status:\n  ready\n`),
+      ...example('part2'),
+      ...yaml(`${exampleText('a1')}status:\n`),
+    ]);
     expect(plan.results.map(({ kind, name, outcome }) => [kind, name, outcome])).toEqual([
       ['Partition', 'part1', 'created'],
       ['Partition', 'part2', 'created'],
@@ -63,7 +78,8 @@ describe('documents as users write them', () => {
 
   test('a missing kind beside a range is a Partition, and status in an entry is its type', () => {
     const made = world();
-    const plan = apply(made, example('move'));
+    const loose = exampleText('move').replace('kind: Partition\n', '').replace('type: primary', 'status: primary');
+    const plan = apply(made, yaml(`${loose}status:\n  srcPod: primary\n`));
     expect(plan.results[0]?.outcome).toBe('created');
     expect(plan.results[0]?.warnings).toHaveLength(2);
     expect(made.placement.resources.store.partition('part1')?.spec.pods).toEqual([{ name: 'srcPod', type: 'primary' }]);

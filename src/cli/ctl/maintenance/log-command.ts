@@ -9,6 +9,7 @@ import { LIST_MODES } from '../../output/mode.ts';
 import type { Session } from '../../session.ts';
 import { moment } from '../moment.ts';
 import { AUDIT_SHAPE } from '../shapes.ts';
+import { resolveStore } from '../store-name.ts';
 
 const LIMIT_DEFAULT = 50;
 /** Answers read for one list; more than the service keeps. */
@@ -18,7 +19,7 @@ interface LogFlags {
   readonly since?: number;
   readonly after?: number;
   readonly region?: number;
-  readonly store?: number;
+  readonly store?: string;
   readonly limit: number;
 }
 
@@ -42,13 +43,14 @@ export function logCommand(maintenance: Command, app: App): void {
       ).argParser(moment),
       flag('--after <sequence>', 'only entries with a greater number').argParser(positive),
       flag('--region <id>', 'only entries about this region').argParser(positive),
-      flag('--store <id>', 'only entries about this store').argParser(positive),
+      flag('--store <store>', 'only entries about this store'),
       flag('--limit <count>', 'only the latest so many').default(LIMIT_DEFAULT).argParser(positive),
     ],
     task: () => 'list the audit log',
     run: async (session, _, options) => {
       const { entries, oldestSequence } = await allAudit(session, await session.admin(), options.after ?? 0);
-      const { since = 0, region, store } = options;
+      const { since = 0, region } = options;
+      const store = options.store === undefined ? undefined : await resolveStore(session, options.store);
       const found = session.printer
         .chosen(
           AUDIT_SHAPE,

@@ -11,11 +11,12 @@ import { UsageError } from '../../failure.ts';
 import { LIST_MODES } from '../../output/mode.ts';
 import type { ListShape } from '../../output/printer.ts';
 import type { Session } from '../../session.ts';
-import { type KeyFormat, parseId } from '../../text-form.ts';
+import { type KeyFormat } from '../../text-form.ts';
 import { rest } from '../../watch.ts';
 import { peersText, rangeObject, rangeText } from '../shapes.ts';
 import { exitCodeOfRows } from './change.ts';
 import { CHOICE_HELP, type ChoiceFlags, choiceFlags, choiceOnStore, chosenRegions } from './choice.ts';
+import { resolveStore } from '../store-name.ts';
 
 interface MigrateFlags extends ChoiceFlags, ExpectEpochFlag {
   readonly store?: string;
@@ -63,9 +64,9 @@ export function migrateCommand(maintenance: Command, app: App): void {
     mode: 'table',
     options: [
       ...choiceFlags(),
-      flag('--store <id>', 'the regions with a replica on this store; with --to-store that one moves'),
-      flag('--to-store <id>', 'one replica moves to this store'),
-      flag('--from-store <id>', 'with --to-store: the replica that moves; without it the one that fits best'),
+      flag('--store <store>', 'the regions with a replica on this store; with --to-store that one moves'),
+      flag('--to-store <store>', 'one replica moves to this store'),
+      flag('--from-store <store>', 'with --to-store: the replica that moves; without it the one that fits best'),
       flag('--to-engine <name>', 'all replicas move to stores with this engine: level or lmdb'),
       flag('--dry-run', 'only show the first move'),
       reasonFlag(),
@@ -73,9 +74,9 @@ export function migrateCommand(maintenance: Command, app: App): void {
     ],
     task: () => 'migrate regions',
     run: async (session, [region], options) => {
-      const goal = goalOf(options);
+      const goal = await goalOf(session, options);
       const choice = choiceOnStore(session, region, options);
-      const storeId = options.store === undefined ? undefined : parseId(options.store, 'store');
+      const storeId = options.store === undefined ? undefined : await resolveStore(session, options.store);
       const admin = await session.admin();
       const regions = await chosenRegions(session, admin, choice, storeId);
       const expected = expectedEpoch(options);
@@ -105,7 +106,7 @@ async function othersIn(session: Session, admin: AdminClient, { id, range }: Reg
   return regions.filter((region) => region.id !== id && rangesOverlap(region.range, range));
 }
 
-function goalOf({ store, toStore, fromStore, toEngine }: MigrateFlags): Goal {
+async function goalOf(session: Session, { store, toStore, fromStore, toEngine }: MigrateFlags): Promise<Goal> {
   if ((toStore === undefined) === (toEngine === undefined)) {
     throw new UsageError('say where the regions are to go', 'give either --to-store or --to-engine');
   }
@@ -117,8 +118,8 @@ function goalOf({ store, toStore, fromStore, toEngine }: MigrateFlags): Goal {
   }
   const from = fromStore ?? store;
   return {
-    toStore: parseId(toStore as string, 'store'),
-    ...(from === undefined ? {} : { fromStore: parseId(from, 'store') }),
+    toStore: await resolveStore(session, toStore as string),
+    ...(from === undefined ? {} : { fromStore: await resolveStore(session, from) }),
   };
 }
 

@@ -14,11 +14,12 @@ import { UsageError } from '../../failure.ts';
 import { LIST_MODES } from '../../output/mode.ts';
 import type { ListShape } from '../../output/printer.ts';
 import type { Session } from '../../session.ts';
-import { type KeyFormat, parseId } from '../../text-form.ts';
+import { type KeyFormat } from '../../text-form.ts';
 import { rest } from '../../watch.ts';
 import { rangeObject, rangeText } from '../shapes.ts';
 import { CHOICE_HELP, type ChoiceFlags, choiceFlags, choiceOf, choiceOnStore, chosenRegions } from './choice.ts';
 import { modeOf, reloadText } from './state-text.ts';
+import { resolveStore } from '../store-name.ts';
 
 const POLL_MS = 100;
 /** Longer than an election of the placement service, which the reload outlives. */
@@ -50,7 +51,7 @@ export function reloadCommand(maintenance: Command, app: App): void {
     mode: 'table',
     options: [
       ...choiceFlags(),
-      flag('--store <id>', 'the regions with a replica on this store: all, or those of them that are named'),
+      flag('--store <store>', 'the regions with a replica on this store: all, or those of them that are named'),
       flag('--authoritative', 'the data of --store are right: replicas that differ from them are replaced'),
       flag('--yes', 'do not ask before that'),
       flag('--keep-paused', 'a region that is paused is paused again afterwards'),
@@ -67,7 +68,7 @@ export function reloadCommand(maintenance: Command, app: App): void {
 
 async function reload(session: Session, ids: readonly string[], flags: ReloadFlags): Promise<ExitCode> {
   const { authoritative = false, keepPaused = false } = flags;
-  const storeId = flags.store === undefined ? undefined : parseId(flags.store, 'store');
+  const storeId = flags.store === undefined ? undefined : await resolveStore(session, flags.store);
   if (authoritative && storeId === undefined) {
     throw new UsageError('--authoritative needs the store whose data are right', 'give --store');
   }

@@ -11,11 +11,12 @@ import { UsageError } from '../../failure.ts';
 import { LIST_MODES } from '../../output/mode.ts';
 import type { ListShape } from '../../output/printer.ts';
 import type { Session } from '../../session.ts';
-import { type KeyFormat, parseId } from '../../text-form.ts';
+import { type KeyFormat } from '../../text-form.ts';
 import { rangeObject, rangeText, timeText } from '../shapes.ts';
 import { type ChoiceFlags, choiceFlags, choiceOf, chosenRegions } from './choice.ts';
 import { allAudit } from './log-command.ts';
 import { drainText, isPlainState, modeOf, reloadText, stateObject } from './state-text.ts';
+import { resolveStore } from '../store-name.ts';
 
 export function statusCommand(maintenance: Command, app: App): void {
   addCommand<ChoiceFlags & { readonly store?: string }>(maintenance, app, {
@@ -29,7 +30,7 @@ export function statusCommand(maintenance: Command, app: App): void {
     isList: true,
     isQuestion: true,
     isWatchable: true,
-    options: [...choiceFlags(), flag('--store <id>', 'this store')],
+    options: [...choiceFlags(), flag('--store <store>', 'this store')],
     task: () => 'show the states of regions',
     run: async (session, [region], options) => {
       const choice = choiceOf(session, region, options);
@@ -40,7 +41,9 @@ export function statusCommand(maintenance: Command, app: App): void {
       const { keyFormat } = session.options;
       const rows =
         options.store !== undefined
-          ? await storeRows(session, admin, [await admin.store(parseId(options.store, 'store'), session.limits())])
+          ? await storeRows(session, admin, [
+              await admin.store(await resolveStore(session, options.store), session.limits()),
+            ])
           : choice === undefined
             ? await unusualRows(session, admin)
             : (await chosenRegions(session, admin, choice)).map((one) => regionRow(one, keyFormat));

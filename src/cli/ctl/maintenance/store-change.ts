@@ -8,10 +8,10 @@ import { WaitEndedError } from '../../ending.ts';
 import { EXIT_DONE, type ExitCode } from '../../exit-code.ts';
 import { UsageError } from '../../failure.ts';
 import type { Session } from '../../session.ts';
-import { parseId } from '../../text-form.ts';
 import { rest } from '../../watch.ts';
 import { storeSingle } from '../shapes.ts';
 import { drainStore } from '../store-commands.ts';
+import { resolveStore } from '../store-name.ts';
 
 const POLL_MS = 250;
 /** How long replicas of other stores may take to catch up. */
@@ -31,13 +31,13 @@ export interface StoreFlags extends ExpectVersionFlag {
   readonly yes?: true;
 }
 
-export const storeFlag = (): Option => flag('--store <id>', 'a whole store, for its restart or removal');
+export const storeFlag = (): Option => flag('--store <store>', 'a whole store, for its restart or removal');
 
 export const STORE_HELP =
   'A store that is paused leads nothing, nothing is begun there, and its replicas are not replaced while it is away. One that is unavailable also closes its database.';
 
 /** Changes the store that --store names. @throws UsageError beside a choice of regions */
-export function changeStore(
+export async function changeStore(
   session: Session,
   to: 'available' | 'draining' | 'paused' | 'unavailable' | 'resume',
   flags: StoreFlags & { readonly store: string },
@@ -46,7 +46,7 @@ export function changeStore(
   if (namesRegions) {
     throw new UsageError('--store and a choice of regions exclude each other', 'leave one of them out');
   }
-  const id = parseId(flags.store, 'store');
+  const id = await resolveStore(session, flags.store);
   switch (to) {
     case 'draining':
       return drainStore(session, id, flags);

@@ -88,6 +88,8 @@ export class PuttingBack {
   readonly #stop = new AbortController();
   readonly #signal: AbortSignal;
   readonly #todo: RangeFile[];
+  /** An entry is compared again if the cluster refuses its write, and must not count twice then. */
+  readonly #conflicting = new WeakSet<BackupEntry>();
   readonly conflictKeys: Uint8Array[] = [];
   readonly counts: RestoreCounts = {
     entries: 0,
@@ -197,16 +199,24 @@ export class PuttingBack {
       this.counts.same++;
       return false;
     }
-    this.counts.conflicts++;
-    if (this.conflictKeys.length < CONFLICT_KEYS_MAX) {
-      this.conflictKeys.push(entry.key);
-    }
+    this.#countConflict(entry);
     const { onConflict } = this.#options;
     if (onConflict === 'replace' || (onConflict === 'newer' && entry.revision > (found.revision ?? 0n))) {
       return true;
     }
     this.counts.kept++;
     return false;
+  }
+
+  #countConflict(entry: BackupEntry): void {
+    if (this.#conflicting.has(entry)) {
+      return;
+    }
+    this.#conflicting.add(entry);
+    this.counts.conflicts++;
+    if (this.conflictKeys.length < CONFLICT_KEYS_MAX) {
+      this.conflictKeys.push(entry.key);
+    }
   }
 
   /** Writes until every entry has an outcome. After a failure whose effect is unknown, the cluster is looked at again. */

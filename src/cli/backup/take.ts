@@ -195,7 +195,10 @@ export class Taking {
   async #openFile(part: RegionPart, start: Uint8Array): Promise<OpenFile> {
     const out = await this.#options.output.openRange();
     const head = { clusterId: this.#options.clusterId, regionId: part.regionId, start, readAtMs: part.nowMs ?? 0 };
-    const writer = await RangeWriter.open((bytes) => out.write(bytes), head);
+    const writer = await RangeWriter.open((bytes) => out.write(bytes), head).catch(async (error: unknown) => {
+      await out.discard();
+      throw error;
+    });
     return {
       out,
       writer,

@@ -1,99 +1,18 @@
 /** `braid backup`, `backup verify` and `restore` as they are typed, against regions in memory and real files. */
 import { mkdtempSync, readFileSync, readdirSync, rmSync, truncateSync, writeFileSync } from 'node:fs';
-import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { afterAll, beforeAll, describe, expect, test } from 'vitest';
+import { describe, expect, test } from 'vitest';
 import { parse } from 'yaml';
 import { fromUtf8, utf8 } from '../../../src/base/bytes.ts';
-import { FULL_RANGE } from '../../../src/base/key-range.ts';
-import type { AdminClient } from '../../../src/client/admin.ts';
-import type { DocumentInfo } from '../../../src/client/documents.ts';
 import { RefusedError, UnavailableError } from '../../../src/client/errors.ts';
 import { StreamOutput } from '../../../src/cli/backup/stream-output.ts';
 import { OutputError } from '../../../src/cli/io.ts';
 import { COMMON_MODES } from '../../../src/cli/output/mode.ts';
 import type { Connector } from '../../../src/cli/session.ts';
-import { RegionFake } from '../../support/region-fake.ts';
-import { type RunOptions, type RunOutcome, runAlone, runWith } from './harness.ts';
+import { backupDirectory, ENTRIES, RULE, World } from './backup-world.ts';
+import { type RunOutcome, runAlone, runWith } from './harness.ts';
 
-let directory = '';
-let count = 0;
-const fresh = (): string => join(directory, `b${++count}`);
-
-beforeAll(() => {
-  directory = mkdtempSync(join(tmpdir(), 'braid-backup-'));
-});
-afterAll(() => {
-  rmSync(directory, { recursive: true, force: true });
-});
-
-const RULE = {
-  kind: 'PlacementRule',
-  metadata: { name: 'g/r', uid: '', generation: 0, resourceVersion: 3 },
-  spec: { role: 'voter', count: 3 },
-} as unknown as DocumentInfo;
-
-/** A cluster as far as these commands ask it. */
-class World {
-  readonly regions: RegionFake;
-  readonly clusterId: bigint;
-  documents: readonly DocumentInfo[] = [];
-  applied: readonly unknown[] = [];
-  refuses = false;
-  regionBytesMax = 1_000_000;
-
-  constructor(entries: Readonly<Record<string, string>> = {}, clusterId = 7n, onStep?: () => void) {
-    this.regions = new RegionFake(onStep === undefined ? {} : { onStep });
-    this.clusterId = clusterId;
-    for (const [key, value] of Object.entries(entries)) {
-      this.regions.put(utf8(key), utf8(value));
-    }
-  }
-
-  run(args: readonly string[], options?: RunOptions): Promise<RunOutcome> {
-    const admin = {
-      withActor: () => admin,
-      status: () => Promise.resolve({ clusterId: this.clusterId, processes: { featureLevel: 2 } }),
-      regions: () => Promise.resolve({ regions: [{ id: 1, range: FULL_RANGE }], holes: [], more: false }),
-      stores: () => Promise.resolve([{ state: 'up', address: 's:1' }]),
-      settings: () =>
-        Promise.resolve({ settings: new Map([['raftstore.region-max-size', { value: this.regionBytesMax }]]) }),
-      splitRegion: (_: number, borders: readonly Uint8Array[]) => {
-        this.regions.borders = borders;
-        return Promise.resolve({ type: 'nothing-to-do' });
-      },
-      regionData: () => this.regions,
-      documents: {
-        list: () => Promise.resolve({ documents: this.documents, version: 1 }),
-        apply: (documents: readonly unknown[], { dryRun }: { readonly dryRun?: boolean }) => {
-          if (this.refuses) {
-            return Promise.reject(new RefusedError('UnknownPod', 'there is no pod pod9'));
-          }
-          this.applied = dryRun === true ? this.applied : documents;
-          return Promise.resolve([]);
-        },
-      },
-      close: () => Promise.resolve(),
-    };
-    const connector: Connector = {
-      data: () => Promise.reject(new Error('not needed')),
-      admin: () => Promise.resolve(admin as unknown as AdminClient),
-    };
-    return runWith(connector, args, options);
-  }
-
-  content(): Readonly<Record<string, string>> {
-    return Object.fromEntries(this.regions.content().map(({ key, value }) => [fromUtf8(key), fromUtf8(value)]));
-  }
-}
-
-const ENTRIES = { a: '1', b: '2', 'user:ada': 'Ada', 'user:bob': 'Bob' };
-
-async function backupOf(world: World, ...more: readonly string[]): Promise<string> {
-  const dir = fresh();
-  expect(await world.run(['backup', dir, ...more])).toMatchObject({ code: 0 });
-  return dir;
-}
+const { directory, fresh, backupOf } = backupDirectory();
 
 describe('every output mode', () => {
   const expectDocument = (mode: string, stdout: string, kind: string): void => {

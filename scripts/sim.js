@@ -79,6 +79,7 @@ const PROFILES = [
   'history',
   'idle',
   'deputies',
+  'storage',
   'sweep',
   'pd-chaos',
   'full-maintenance',

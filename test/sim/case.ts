@@ -6,6 +6,8 @@
 import { createRng, type Rng } from '../../src/env/rng.ts';
 import { MIB } from '../../src/base/units.ts';
 import { MsgType } from '../../src/raft/types.ts';
+import { drawStorage } from './storage/draw.ts';
+import type { StorageConfig } from './storage/level-machine.ts';
 
 export const PROFILES = [
   'lite',
@@ -27,6 +29,7 @@ export const PROFILES = [
   'history',
   'idle',
   'deputies',
+  'storage',
   'sweep',
 ] as const;
 export type ProfileName = (typeof PROFILES)[number];
@@ -111,6 +114,12 @@ export const NEMESIS_KINDS = [
   // Whole courses, for histories that are too short for their steps to meet by chance.
   'miss-merge',
   'relocate',
+  // The product's own storage layer; see `nemesis/storage-faults.ts`.
+  'log-slow',
+  'database-slow',
+  'slow-handover',
+  'slow-reader',
+  'crash-starting',
 ] as const;
 export type NemesisKind = (typeof NEMESIS_KINDS)[number];
 
@@ -185,6 +194,10 @@ export interface SimConfig {
   readonly plainShare?: number;
   /** Set where people watch ranges. */
   readonly history?: HistoryConfig;
+  /** Set where stores run the product's own storage layer. */
+  readonly storage?: StorageConfig;
+  /** Most requests go to so many keys, so that the others are written seldom and their damage is not overwritten. Default: all. */
+  readonly hotKeys?: number;
 }
 
 export interface HistoryConfig {
@@ -534,6 +547,29 @@ const SPECS: Readonly<Record<Exclude<ProfileName, 'sweep'>, ProfileSpec>> = {
     stores: [3, 3, 4, 5],
     always: ['split', 'merge', 'crash', 'isolate'],
   },
+  // The product's own storage layer, in short histories with many crashes.
+  storage: {
+    weights: {
+      split: 3,
+      merge: 3,
+      transfer: 2,
+      move: 2,
+      compact: 3,
+      crash: 8,
+      'crash-all': 2,
+      'crash-point': 2,
+      'disk-stalls': 0.7,
+      'disk-slow-reads': 2,
+      'disk-stuck': 1,
+      'disk-error': 2,
+      isolate: 1.5,
+      depose: 1,
+    },
+    meanActionMs: [100, 300],
+    durationMs: 2_500,
+    stores: [3, 3, 4],
+    always: ['crash', 'split', 'compact'],
+  },
   // People watch ranges, and go on where they stopped, while regions come and go.
   history: {
     weights: {
@@ -575,6 +611,13 @@ const UPKEEP: Readonly<Record<UpkeepKind, number>> = {
   lock: 2,
   reload: 4,
 };
+const STORAGE_FAULTS = {
+  'log-slow': 1,
+  'database-slow': 2,
+  'slow-handover': 3,
+  'slow-reader': 4,
+  'crash-starting': 1,
+} as const satisfies Weights;
 const UPKEEP_MEAN_MS: readonly [number, number] = [120, 700];
 const CAPTURE_MEAN_MS: readonly [number, number] = [200, 1_500];
 /** Clusters that are upgraded in the middle of the history. */
@@ -603,6 +646,8 @@ export function drawCase(profile: Exclude<ProfileName, 'sweep'>, seed: number): 
       return { ...simCase, config: withSleep(config, rng.fork('sleep')) };
     case 'deputies':
       return { ...simCase, config: withDeputies(config, rng.fork('deputies')) };
+    case 'storage':
+      return withStorage(simCase, rng.fork('storage'));
     case 'history':
       return withHistory(shaped(simCase, rng.fork('shape')), rng.fork('history'));
     default:
@@ -690,6 +735,35 @@ function withHistory(simCase: SimCase, rng: Rng): SimCase {
     },
     schedule: [...faults, ...captures].toSorted((x, y) => x.atMs - y.atMs),
   };
+}
+
+/** Faults end soon, and regions hibernate through the checks at rest: both keep a history cheap. */
+function withStorage(simCase: SimCase, rng: Rng): SimCase {
+  const { durationMs } = simCase.config;
+  const config: SimConfig = {
+    ...simCase.config,
+    storage: drawStorage(rng),
+    levelAtMs: rng.chance(UPGRADE_SHARE) ? (rng.float() * durationMs) / 2 : 0,
+    keys: 20,
+    hotKeys: rng.pick([2, 4]),
+    clients: rng.pick([3, 5]),
+    thinkMs: rng.pick([15, 30]),
+    valueBytes: 200,
+    plainShare: rng.pick([0, 0.9]),
+    lossChance: rng.pick([0, 0, 0.02]),
+    lateChance: 0,
+    delayMs: [0.1, rng.pick([1, 3])],
+    writeDelayMs: [0.1, rng.pick([1, 1, 4])],
+    consistencyCheckMs: 0,
+    regionsMax: 3,
+    liveness: 'heal',
+    hibernates: true,
+  };
+  const kinds = Object.entries(STORAGE_FAULTS) as [NemesisKind, number][];
+  const schedule = [...simCase.schedule, ...drawActions(kinds, [150, 400], durationMs, rng)]
+    .filter(({ kind }) => kind !== 'crowd')
+    .map((action) => ({ ...action, forMs: Math.ceil(action.forMs / 4) }));
+  return { ...simCase, config, schedule: schedule.toSorted((x, y) => x.atMs - y.atMs) };
 }
 
 function withSleep(config: SimConfig, rng: Rng): SimConfig {
@@ -832,6 +906,7 @@ const DRAWN_APART: ReadonlySet<NemesisKind> = new Set<NemesisKind>([
   'miss-merge',
   'relocate',
   ...(Object.keys(UPKEEP) as UpkeepKind[]),
+  ...(Object.keys(STORAGE_FAULTS) as NemesisKind[]),
 ]);
 
 function drawSchedule(spec: ProfileSpec, config: SimConfig, rng: Rng): NemesisAction[] {

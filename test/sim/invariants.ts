@@ -34,6 +34,9 @@
  *   U5   a state ends by itself only in time           U9   after a reload the statistics are those of a scan
  *   U10  edited data are fenced before they serve      U11  one reload runs at a time
  *
+ *   D1   the engine shows what it was given            D3   a crash loses nothing that was acknowledged
+ *   D2   it acknowledges batches in their order        (all three in `storage/expected-content.ts`)
+ *
  *   H1   a watch tells every version of a key once, in order, from its first moment on
  *   H2   at rest all replicas hold the same history    H3   what was to be kept is not forgotten
  *   H4   the value before a change is the one that was there

@@ -68,6 +68,8 @@ const AMBUSH_LOOKS = 60;
 const AMBUSH_LOOK_MS = 4;
 /** Old messages delivered once more at the end. */
 const OLD_MAIL_AT_REST = 60;
+/** Requests that choose among all keys, where only some are hot. */
+const COLD_SHARE = 0.25;
 const TIMELINE_MAX = 20_000;
 /** Small enough for large writes to be cheap. */
 const ENTRY_MAX_BYTES = 32_768;
@@ -91,6 +93,7 @@ export async function runLite(simCase: SimCase, options: RunOptions = {}): Promi
     clocksApartMs: CLOCKS_APART_MS,
     levelAtMs: config.levelAtMs ?? levelAtMs(simCase.seed, config.durationMs),
     startAt: config.startAt,
+    storage: config.storage,
     stream: config.history?.stream,
     timesAgree: config.history?.timesAgree,
     firstPeers: Array.from({ length: config.voters ?? 3 }, (_, i) => [i + 1, 'voter'] as const),
@@ -328,6 +331,7 @@ export class LiteWorld {
         actions: this.actions,
         checks: {
           ...this.invariants.counts,
+          ...this.cluster.storageCounts,
           ...Object.fromEntries([...this.cluster.lost].map(([what, count]) => [`lost to ${what}`, count])),
         },
         marks: this.coverage.marks,
@@ -701,13 +705,18 @@ export class LiteWorld {
 
   #value(n: number): string {
     const id = `${n}:${this.#nextValue++}`;
-    const { valueBytes } = this.simCase.config;
+    const { valueBytes, storage } = this.simCase.config;
+    if (storage !== undefined) {
+      // Lengths on both sides of the limit for large values, in no pattern that keys could follow.
+      return id.padEnd((this.#nextValue * 37) % valueBytes, '.');
+    }
     return valueBytes === 0 ? id : id.padEnd(valueBytes, '.');
   }
 
   #draw(rng: Rng, n: number): Request {
     const { config } = this.simCase;
-    const key = keyName(rng.below(config.keys));
+    const { hotKeys = config.keys } = config;
+    const key = keyName(rng.below(hotKeys < config.keys && rng.chance(COLD_SHARE) ? config.keys : hotKeys));
     if (rng.chance(config.reads)) {
       const kind = rng.float();
       if (kind < 0.75) {
@@ -809,8 +818,8 @@ export class LiteWorld {
     const ticket = this.invariants.asking((oracle) => oracle.beginRead(!target.isLeader));
     const result = await this.#read(target, ticket, [utf8(request.key)], true, (engine) =>
       engine
-        .get(dataKey(utf8(request.key)))
-        .then((stored) => (stored === undefined ? undefined : decodeDataValue(stored)?.value)),
+        .getMany([dataKey(utf8(request.key))])
+        .then(([stored]) => (stored === undefined ? undefined : decodeDataValue(stored)?.value)),
     );
     if (result.type === 'refused') {
       return { type: 'fail', error: result.error };
@@ -875,7 +884,7 @@ export class LiteWorld {
       if (clipped === undefined) {
         return { rows: [], coveredTo: request.start };
       }
-      const page = await engine.scan({ range: dataRange(clipped), limit: request.limit });
+      const page = await engine.scan({ range: dataRange(clipped), limit: request.limit, isCacheable: true });
       const rows = page.entries.map(
         ([key, value]) =>
           [fromUtf8(userKeyOf(key)), fromUtf8(decodeDataValue(value)?.value ?? new Uint8Array(0))] as const,

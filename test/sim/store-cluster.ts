@@ -57,12 +57,13 @@ import { SnapshotSender } from '../../src/region/snapshot/send.ts';
 import { bootstrapStore, countStart, prepareFirstRegion, StoreRolledBackError } from '../../src/store/bootstrap.ts';
 import { RaftStore } from '../../src/store/raft-store.ts';
 import { isBiasName } from '../../src/region/bias.ts';
-import { violated } from './invariants/observed.ts';
+import { InvariantError, violated } from './invariants/observed.ts';
 import type { Bias } from './nemesis/bias.ts';
 import { LinkFaults } from './nemesis/links.ts';
 import { changesSince, OldMailbox } from './old-mail.ts';
 import { Scheduler } from './scheduler.ts';
 import { SimClock, WALL_START_MS, type WallShape } from './sim-clock.ts';
+import { LevelMachine, type StorageConfig } from './storage/level-machine.ts';
 import { watchReads } from './watch-reads.ts';
 
 export interface NetworkConfig {
@@ -97,6 +98,8 @@ export class FailStop extends Error {
 interface Machine {
   readonly id: StoreId;
   readonly disk: MemoryDisk;
+  /** Undefined with the engine in memory. */
+  readonly storage: LevelMachine | undefined;
   clock: SimClock;
   engine: Engine | undefined;
   store: RaftStore | undefined;
@@ -155,6 +158,8 @@ export interface ClusterOptions {
    * a cluster that has served for years. Default: a new one.
    */
   readonly startAt?: number | undefined;
+  /** Stores run the product's own storage layer instead of the engine in memory. */
+  readonly storage?: StorageConfig | undefined;
 }
 
 export class StoreCluster {
@@ -245,8 +250,14 @@ export class StoreCluster {
   readonly #isolated: Map<number, number> = new Map();
   /** Messages that faults of a kind kept from arriving. */
   readonly lost: Map<string, number> = new Map();
+  readonly #storage: StorageConfig | undefined;
+  /** What happened in the storage layers, and how often they were checked. */
+  readonly storageCounts: Record<string, number> = {};
+  /** Found in the middle of a store's work; thrown after the event. */
+  #violation: InvariantError | undefined;
 
   private constructor(options: ClusterOptions) {
+    this.#storage = options.storage;
     this.rng = createRng(options.seed);
     this.#logger = options.logger ?? SILENT_LOGGER;
     this.scheduler = new Scheduler(this.rng.fork('sched'));
@@ -298,6 +309,18 @@ export class StoreCluster {
     this.onStop?.(id, cause);
   }
 
+  /** Runs a check whose exception the caller would swallow. */
+  inside(check: () => void): void {
+    try {
+      check();
+    } catch (error) {
+      if (!(error instanceof InvariantError)) {
+        throw error;
+      }
+      this.#violation ??= error;
+    }
+  }
+
   // ------------------------------------------------------------------------------------------ replacing stores
 
   /** A store is gone for ever: its process, its disk and its id. */
@@ -317,9 +340,15 @@ export class StoreCluster {
   }
 
   #addMachine(id: StoreId): void {
+    const disk = new MemoryDisk(this.rng.fork(`disk-${id}`));
+    const host = {
+      count: (what: string) => void (this.storageCounts[what] = (this.storageCounts[what] ?? 0) + 1),
+      inside: (check: () => void) => this.inside(check),
+    };
     this.machines.set(id, {
       id,
-      disk: new MemoryDisk(this.rng.fork(`disk-${id}`)),
+      disk,
+      storage: this.#storage && new LevelMachine(id, disk, this.#storage, this.rng.fork(`storage-${id}`), host),
       clock: new SimClock(this.scheduler, id, this.rng.fork(`clock-${id}`)),
       engine: undefined,
       store: undefined,
@@ -345,16 +374,16 @@ export class StoreCluster {
     machine.deathWatch.push(() => {
       isDead = true;
     });
-    const factory = createMemoryEngineFactory(machine.disk, machine.clock);
+    const factory = machine.storage?.factory(machine.clock) ?? createMemoryEngineFactory(machine.disk, machine.clock);
     const engine = await factory.open({ path: 'db', createIfMissing: machine.incarnation === 1 });
     machine.engine = engine;
     watchReads(engine, (start, end) => this.observer?.onRead?.(id, start, end));
     const write = engine.write.bind(engine);
-    engine.write = (batch) => {
+    engine.write = (batch, order) => {
       if (!isDead) {
         this.#effect(id);
       }
-      return write(batch);
+      return write(batch, order);
     };
     if (machine.incarnation === 1) {
       await bootstrapStore(engine, { clusterId: 1n, storeId: id });
@@ -512,6 +541,7 @@ export class StoreCluster {
     machine.engine = undefined;
     machine.clock.kill();
     machine.disk.crash(kind);
+    machine.storage?.crash(kind);
   }
 
   /** The process of a start that failed is gone, and its lock on the database with it. */
@@ -521,6 +551,7 @@ export class StoreCluster {
     machine.engine = undefined;
     machine.clock.kill();
     machine.disk.crash('kill');
+    machine.storage?.crash('kill');
   }
 
   /** Starts a store that is down and waits until it runs. */
@@ -947,6 +978,9 @@ export class StoreCluster {
   }
 
   #afterEvent(node: number, kind: string): void {
+    if (this.#violation !== undefined) {
+      throw this.#violation;
+    }
     const { nowMs } = this.scheduler;
     if (nowMs === this.#stuckAtMs) {
       if (++this.#stuckSteps > STUCK_STEPS_MAX - 50) {

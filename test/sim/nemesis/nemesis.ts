@@ -11,6 +11,7 @@ import { NetworkFaults } from './network-faults.ts';
 import { Ordeals } from './ordeals.ts';
 import { actOutlive } from './outlive.ts';
 import { RegionActions } from './region-actions.ts';
+import { StorageFaults } from './storage-faults.ts';
 import { UpkeepActions } from './upkeep-actions.ts';
 
 /** Kinds that change who replicates a region. While copies are lost this is left to repairs. */
@@ -40,6 +41,7 @@ export class Nemesis {
   readonly #regions: RegionActions;
   readonly #machines: MachineFaults;
   readonly #disks: DiskFaults;
+  readonly #storage: StorageFaults;
   readonly #network: NetworkFaults;
   readonly #exile: Exile;
   readonly #ordeals: Ordeals;
@@ -52,6 +54,7 @@ export class Nemesis {
     this.#regions = new RegionActions(host);
     this.#machines = new MachineFaults(host);
     this.#disks = new DiskFaults(host, this.atlas);
+    this.#storage = new StorageFaults(host);
     this.#network = new NetworkFaults(host);
     this.#ordeals = new Ordeals(host, (action) => this.act(action));
     this.crowds = new Crowds(host);
@@ -75,6 +78,7 @@ export class Nemesis {
         this.#regions.act(action) ||
         this.#machines.act(action) ||
         this.#network.act(action) ||
+        this.#storage.act(action) ||
         this.#disks.act(action)
       );
     }

@@ -24,7 +24,14 @@ const LIST = [
     find: 'isAddressed(deputy, header, now) && ops.length > 0 && checkOpsInRegion(ops, deputy.region) === undefined',
     replace: 'true',
   },
-  { name: 'deputy-reads-past-its-writes', file: READS, find: 'if (awaited === undefined) {', replace: 'if (true) {' },
+  { name: 'deputy-reads-past-its-writes', file: READS, find: 'if (index === 0) {', replace: 'if (true) {' },
+  {
+    name: 'deputy-reads-past-its-late-log',
+    test: 'test/scenario/read-order.test.ts',
+    file: READS,
+    find: 'lastUnexecuted(deputy, request), ',
+    replace: '',
+  },
   {
     name: 'deputy-reads-without-lease',
     test: SCRIPTS,

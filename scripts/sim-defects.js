@@ -2,7 +2,8 @@
  * Planted defects: one small wrong change of the product's source each, made only in the bundle that the simulator
  * runs (`npm run sim -- --defects`, or `--defect NAME` for one). They measure what the simulator can find. See
  * `planting.js`; those of the consensus core stand in `raft-defects.js`, those of maintenance in `maintenance-defects.js`, those of
- * watched changes in `history-defects.js`, those of deputies in `deputy-defects.js`.
+ * watched changes in `history-defects.js`, those of deputies in `deputy-defects.js`, those of the storage layer in
+ * `storage-defects.js`.
  *
  * A defect that another guard makes harmless proves nothing: it has to remove every line that keeps the same promise.
  * Three minutes of seeds seldom find `merge-behind-a-snapshot`, which a scripted scenario covers, and
@@ -14,6 +15,7 @@ import { HISTORY_DEFECTS } from './history-defects.js';
 import { JEPSEN_DEFECTS } from './jepsen-defects.js';
 import { MAINTENANCE_DEFECTS } from './maintenance-defects.js';
 import { RAFT_DEFECTS, raftEdits } from './raft-defects.js';
+import { STORAGE_DEFECTS } from './storage-defects.js';
 
 const LIST = [
   // ------------------------------------------------------------------------------------------------ raft
@@ -119,8 +121,8 @@ const LIST = [
     room: 'reads',
     profile: 'overload',
     file: 'src/region/read/read.ts',
-    find: 'isShared ? Math.max(answered, replica.node.committed) : answered',
-    replace: 'answered',
+    find: 'progress.announcedCommit > Math.max(answered, appliedIndex)',
+    replace: 'false',
   },
   {
     name: 'read-during-install',
@@ -500,9 +502,8 @@ const LIST = [
     room: 'reads',
     profile: 'lite',
     file: 'src/region/read/read.ts',
-    find: '    const waitFor = isShared',
-    replace:
-      "    if (answered > 0) { noteRead(replica, request); request.respond({ type: 'ok', region: replica.region }); return; }\n    const waitFor = isShared",
+    find: 'return isPointRead === true ? ctx.router.applyConflict(regionId, keys) : answered;',
+    replace: 'return 0;',
   },
   {
     name: 'lease-from-apply-time',
@@ -759,15 +760,20 @@ const LIST = [
   },
 ];
 
-export const DEFECTS = [...LIST, ...MAINTENANCE_DEFECTS, ...HISTORY_DEFECTS, ...DEPUTY_DEFECTS, ...GROUP_DEFECTS].map(
-  ({ name, room, profile, test, edits, file, find, replace }) => ({
-    name,
-    room,
-    profile,
-    test,
-    edits: edits ?? [{ file, find, replace }],
-  }),
-);
+export const DEFECTS = [
+  ...LIST,
+  ...MAINTENANCE_DEFECTS,
+  ...HISTORY_DEFECTS,
+  ...DEPUTY_DEFECTS,
+  ...GROUP_DEFECTS,
+  ...STORAGE_DEFECTS,
+].map(({ name, room, profile, test, edits, file, find, replace }) => ({
+  name,
+  room,
+  profile,
+  test,
+  edits: edits ?? [{ file, find, replace }],
+}));
 
 /** A defect of any list. */
 export const findDefect = (name) =>

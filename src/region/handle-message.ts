@@ -7,7 +7,6 @@ import { onWantRollbackMerge } from './merge/rollback.ts';
 import { startDestroy } from './ending/life-cycle.ts';
 import { onCheckStalePeer, onCheckStalePeerResponse, onGc, onGcWithTarget } from './ending/still-wanted.ts';
 import { onSleep } from './hibernation/sleep.ts';
-import { noteSharedRead } from './read/read.ts';
 import type { Replica } from './replica.ts';
 import { attendReload } from './maintenance/duties.ts';
 
@@ -82,9 +81,6 @@ export function onPeerMessage(replica: Replica, message: PeerMessage): void {
     raftMessage.type !== MsgType.App
   ) {
     return;
-  }
-  if (raftMessage.type === MsgType.ReadIndex && replica.isLeader) {
-    noteSharedRead(replica);
   }
   const result = replica.node.step(raftMessage);
   if (result.type !== 'ok') {

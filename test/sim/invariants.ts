@@ -291,7 +291,7 @@ export class Invariants {
 
   /** Judges what people are told who watch. */
   get watches(): WatchOracle {
-    return new WatchOracle(this.model, this.#tally);
+    return new WatchOracle(this.model, this.#tally, this.#oracle);
   }
 
   /** M1: what still waits; must become empty once the cluster is at rest. */

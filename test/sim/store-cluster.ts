@@ -1178,6 +1178,7 @@ export class StoreCluster {
     peer: PeerId,
     key: string,
     replicaRead: boolean,
+    isPointRead: boolean = false,
   ): Promise<{ readonly value: string | undefined } | { readonly error: RegionError }> {
     const { engine } = this.machine(store);
     return new Promise((resolve) => {
@@ -1191,6 +1192,7 @@ export class StoreCluster {
         },
         keys: [utf8(key)],
         replicaRead,
+        isPointRead,
         respond: (outcome) => {
           if (outcome.type === 'refused' || engine === undefined) {
             resolve({ error: outcome.type === 'refused' ? outcome.error : { type: 'message', message: 'down' } });

@@ -195,7 +195,7 @@ class Watcher {
       if (change === undefined) {
         return;
       }
-      life.seen.push(change);
+      this.#host.oracle.onChange(life, change);
       this.#remembered.push({ moment: watch.moment, count: life.seen.length });
       if (this.#remembered.length > REMEMBERED_MAX) {
         this.#remembered.shift();

@@ -90,8 +90,6 @@ export class Deputy {
   readonly load: LoadWatch | undefined;
   /** Monotonic time from which on a report is overdue. */
   readonly untilMs: number;
-  /** Followers may have shown all that is committed. */
-  readonly sharesReads: boolean;
   /** Allowed by the lease; each waits until its index is applied. */
   reads: readonly { readonly request: ReadRequest; readonly index: number }[] = NO_ITEMS;
   sentCommit = 0;
@@ -140,7 +138,6 @@ export class Deputy {
     this.lease = replica.lease;
     this.load = replica.load;
     this.untilMs = isLeader ? Math.floor(reportOverdueAtMs(replica)) : 0;
-    this.sharesReads = replica.reads.sharedTerm === node.term;
     this.entriesLeft = room.entries;
     this.bytesLeft = room.bytes;
   }

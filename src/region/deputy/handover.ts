@@ -102,6 +102,7 @@ export function inform(deputy: Deputy): void {
   replica.progress.passTo(executed);
   replica.size.noteWritten(deputy.bytesWritten, deputy.keysDeleted);
   if (deputy.leads) {
+    replica.progress.commit(committed);
     countWritten(replica, deputy.keysWritten, deputy.bytesWritten);
     countKeysRead(replica, deputy.keysRead);
     countBytesRead(replica, deputy.bytesRead);

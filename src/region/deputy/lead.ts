@@ -101,7 +101,7 @@ export function leaderTakes(deputy: Deputy, mail: readonly ReplicaMsg[], now: Mo
   );
 }
 
-/** Handles mail that it takes. Reads come before acknowledgements: they were taken for the commit index as it was. */
+/** Handles mail that it takes. Reads come before acknowledgements, so that they need not wait for what those commit. */
 export function lead(deputy: Deputy, mail: readonly ReplicaMsg[], now: Moment, batch: WriteBatch): void {
   let requests: readonly WriteRequest[] = NO_ITEMS;
   let reads: readonly ReadRequest[] = NO_ITEMS;
@@ -188,4 +188,8 @@ export function commit(deputy: Deputy): void {
     }
   }
   executeCommitted(deputy);
+  if (deputy.reads.length > 0 && deputy.flying === undefined) {
+    // They wait for what was executed just now.
+    deputy.ctx.flushWrites();
+  }
 }

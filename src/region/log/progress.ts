@@ -23,6 +23,11 @@ export class LogProgress {
     this.#storedFrom = truncatedIndex + 1;
   }
 
+  /** The highest commit index that a message of this replica may have carried. The core's is ahead of it within a round. */
+  get announcedCommit(): number {
+    return this.#committed;
+  }
+
   /** Last index handed to the applier. */
   get handedTo(): number {
     return this.#handedTo;

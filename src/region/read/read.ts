@@ -1,9 +1,9 @@
 /**
  * Linearizable reads; the file to read first. A read is answered in a synchronous turn in which the engine may be read: it
- * then shows every write acknowledged before.
+ * then shows every write that anybody may have seen before.
  *
  * ```text
- * 'read' ─► addRead ─┬─ a leader whose lease is valid ─► answer at once; or, if a write that the read must see was answered and
+ * 'read' ─► addRead ─┬─ a leader whose lease is valid ─► answer at once; or, if a write that the read must see (`indexToAwait`)
  *                    │                                   is not on disk yet, as soon as it is
  *                    └─ else collected; end of the round: sendReadIndex, one question for all
  *                         a leader asks its followers whether it still leads, a follower asks the leader for its commit index
@@ -98,16 +98,7 @@ export function addRead(replica: Replica, request: ReadRequest, again: boolean):
   const leaseNowMs = replica.ctx.leaseClock.nowMs();
   if (mayUseLease(replica, leaseNowMs) && !isBiased(replica.ctx.failpoints, 'bias::skip-lease', replica.regionId)) {
     replica.ctx.failpoints.hit('lease::before-serve', replica.regionId);
-    // Readers of the history are given what is not on disk yet, too.
-    const answered =
-      request.isHistory === true
-        ? 0
-        : replica.ctx.router.applyConflict(replica.regionId, request.isPointRead === true ? request.keys : undefined);
-    // A follower that was given a read index may show anything committed, even what is not applied here yet: a reader
-    // who saw that must not see less here.
-    const reads = readsOf(replica);
-    const isShared = reads.sharedTerm === replica.node.term && request.isHistory !== true;
-    const waitFor = isShared ? Math.max(answered, replica.node.committed) : answered;
+    const waitFor = indexToAwait(replica, request);
     if (waitFor > replica.appliedIndex) {
       // What must be seen was answered or may have been shown already; the engine shows it in a moment.
       serveOnceApplied(replica, request, waitFor);
@@ -124,6 +115,25 @@ export function addRead(replica: Replica, request: ReadRequest, again: boolean):
     return;
   }
   reads.fresh = withItem(reads.fresh, request);
+}
+
+/**
+ * The index that must be applied before a leader serves a read under its lease. The read must see the writes that were
+ * answered, and also every entry whose commit the other replicas may have been told of. They can apply such an entry while
+ * this leader still waits for its own disk, and show it: to a follower read, to a watcher, or to a read that the previous
+ * leader has allowed and that has waited since.
+ */
+function indexToAwait(replica: Replica, { keys, isHistory, isPointRead }: ReadRequest): number {
+  if (isHistory === true) {
+    // A reader of the history is given what is not on disk yet, and keeps its own position.
+    return 0;
+  }
+  const { ctx, regionId, progress, appliedIndex } = replica;
+  const answered = ctx.router.applyConflict(regionId, undefined);
+  if (progress.announcedCommit > Math.max(answered, appliedIndex)) {
+    return progress.announcedCommit;
+  }
+  return isPointRead === true ? ctx.router.applyConflict(regionId, keys) : answered;
 }
 
 /** For a read that the lease has allowed. */
@@ -302,11 +312,6 @@ export function serveReads(replica: Replica): void {
     }
   }
   readsOf(replica).pending = rest;
-}
-
-/** A follower asked this leader for a read index: it may show anything committed from now on. */
-export function noteSharedRead(replica: Replica): void {
-  readsOf(replica).sharedTerm = replica.node.term;
 }
 
 /** Answers everything that waits; the replica is on its way out. */

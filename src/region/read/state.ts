@@ -22,15 +22,12 @@ export interface ReadsView {
   /** Came in this round and could not be served from the lease. */
   readonly fresh: readonly ReadRequest[];
   readonly pending: readonly Readonly<PendingRead>[];
-  /** Term in which this leader gave a read index to a follower; 0 if in none. */
-  readonly sharedTerm: number;
 }
 
 export class Reads implements ReadsView {
   fresh: readonly ReadRequest[] = NO_ITEMS;
   pending: readonly PendingRead[] = NO_ITEMS;
   nextId: number;
-  sharedTerm = 0;
   /** Monotonic time of the newest read index asked for only to renew the lease. */
   renewAskedAtMs = 0;
 

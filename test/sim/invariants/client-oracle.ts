@@ -248,6 +248,14 @@ export class ClientOracle {
     this.#checkShown(ticket.floors, key, value);
   }
 
+  /** A watcher was handed this value: no later read may show an older one. */
+  onWatched(key: string, value: string): void {
+    const version = this.#byValue.get(nameOf(key, value));
+    if (version !== undefined) {
+      this.#raise(key, version.at);
+    }
+  }
+
   /** Every key of the page counts, absent ones included. */
   endScan(ticket: ReadTicket, start: string, coveredTo: string, rows: readonly (readonly [string, string])[]): void {
     const found = new Map(rows);

@@ -5,6 +5,7 @@
 import { fromUtf8 } from '../../../src/base/bytes.ts';
 import type { RawChange } from '../../../src/changestream/change.ts';
 import { decodeDataValue } from '../../../src/codec/data-value.ts';
+import type { ClientOracle } from './client-oracle.ts';
 import { textOf, type Tally, violated } from './observed.ts';
 import { PartitionOracle } from './partitions.ts';
 import type { RegionModel, Version } from './region-model.ts';
@@ -34,12 +35,22 @@ const nameOf = ({ key, value, ts }: Version): string => `${key} ${value === unde
 export class WatchOracle {
   readonly #model: RegionModel;
   readonly #tally: Tally;
+  readonly #reads: ClientOracle;
   readonly partitions: PartitionOracle;
 
-  constructor(model: RegionModel, tally: Tally) {
+  constructor(model: RegionModel, tally: Tally, reads: ClientOracle) {
+    this.#reads = reads;
     this.#model = model;
     this.#tally = tally;
     this.partitions = new PartitionOracle(model, tally);
+  }
+
+  /** Notes what a watch tells, at the moment it does: reads that begin later must show it (I21). */
+  onChange(life: WatchLife, change: RawChange): void {
+    life.seen.push(change);
+    if (change.type === 'put') {
+      this.#reads.onWatched(textOf(change.key), fromUtf8(change.value));
+    }
   }
 
   /** H1: for each key every version once, in order. @returns what is still missing at the end; undefined if nothing is */

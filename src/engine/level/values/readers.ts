@@ -10,8 +10,9 @@ const GAP_BYTES_MAX = 20_000;
 
 export const valueFileName = (file: number): string => `${String(file).padStart(6, '0')}.values`;
 
-/** The reads and snapshots that began between the ends of two files. */
+/** The reads and snapshots that began while the same files existed. They cannot hold a pointer into any other file. */
 export interface Generation {
+  readonly newestFile: number;
   users: number;
 }
 
@@ -23,13 +24,16 @@ interface OpenFile {
 export class ValueReaders {
   readonly #directory: Directory;
   readonly #open = new Map<number, OpenFile>();
-  /** Oldest first, each with the last generation that knows it. */
-  readonly #ended: { readonly file: number; readonly generation: Generation }[] = [];
-  #generation: Generation = { users: 0 };
+  /** Files that the database has dropped, each with the generations that may still read it. */
+  readonly #ended = new Map<number, readonly Generation[]>();
+  /** Earlier generations that are still in use. */
+  readonly #earlier = new Set<Generation>();
+  #generation: Generation;
   #removal: Promise<void> = Promise.resolve();
 
-  constructor(directory: Directory) {
+  constructor(directory: Directory, newestFile: number) {
     this.#directory = directory;
+    this.#generation = { newestFile, users: 0 };
   }
 
   /** Before the database is asked. @param generation of the snapshot that is read */
@@ -39,14 +43,23 @@ export class ValueReaders {
   }
 
   leave(generation: Generation): void {
-    generation.users--;
-    this.#removeUnused();
+    if (--generation.users === 0 && this.#earlier.delete(generation)) {
+      this.#removeUnused();
+    }
+  }
+
+  /** Call before the database gets the first pointer into the file. */
+  begin(file: number): void {
+    this.#nextGeneration(file);
   }
 
   /** The database has no pointer into the file any more. */
   end(file: number): void {
-    this.#ended.push({ file, generation: this.#generation });
-    this.#generation = { users: 0 };
+    this.#nextGeneration(this.#generation.newestFile);
+    this.#ended.set(
+      file,
+      [...this.#earlier].filter(({ newestFile }) => newestFile >= file),
+    );
     this.#removeUnused();
   }
 
@@ -113,16 +126,24 @@ export class ValueReaders {
     this.#open.delete(file);
   }
 
+  #nextGeneration(newestFile: number): void {
+    if (this.#generation.users > 0) {
+      this.#earlier.add(this.#generation);
+    }
+    this.#generation = { newestFile, users: 0 };
+  }
+
   #removeUnused(): void {
-    for (let oldest = this.#ended[0]; oldest?.generation.users === 0; oldest = this.#ended[0]) {
-      const name = valueFileName(oldest.file);
-      this.#ended.shift();
-      this.#forget(oldest.file);
-      this.#removal = this.#removal
-        .then(() => this.#directory.remove(name))
-        .catch(() => {
-          // The next start removes it.
-        });
+    for (const [file, generations] of this.#ended) {
+      if (generations.every(({ users }) => users === 0)) {
+        this.#ended.delete(file);
+        this.#forget(file);
+        this.#removal = this.#removal
+          .then(() => this.#directory.remove(valueFileName(file)))
+          .catch(() => {
+            // The next start removes it.
+          });
+      }
     }
   }
 }

@@ -44,11 +44,11 @@ export class ValueFiles {
   #end = 0;
 
   constructor(directory: Directory, lengths: Map<number, number>, fileBytes: number) {
-    this.readers = new ValueReaders(directory);
     this.#directory = directory;
     this.#lengths = lengths;
     this.#fileBytes = fileBytes;
     this.#newest = ([...lengths.keys()].at(-1) ?? 0) + 1;
+    this.readers = new ValueReaders(directory, this.#newest - 1);
   }
 
   /** By the numbers of the files, ascending. */
@@ -86,7 +86,10 @@ export class ValueFiles {
       sealInto(out, at, key, value);
       at += SEAL_BYTES + value.length;
     }
-    this.#file ??= await this.#directory.openForWriting(valueFileName(this.#newest), 'empty');
+    if (this.#file === undefined) {
+      this.#file = await this.#directory.openForWriting(valueFileName(this.#newest), 'empty');
+      this.readers.begin(this.#newest);
+    }
     await this.#file.write(out, start);
     const list = added.flatMap(({ key, value }) => [key, packNumbers(SEAL_BYTES + value.length)]);
     addSealed(batch, ownKey('value-list', this.#newest, start), packList(list));

@@ -1,4 +1,5 @@
 /** Who may import whom: the rooms of `src/`, third-party packages, and files that nobody needs. */
+import { createRequire } from 'node:module';
 import { dirname } from 'node:path';
 import { describe, expect, test } from 'vitest';
 import { isIn, listFiles, packageOf, readSources, readText, roomOf, type SourceFile } from './source-tree.ts';
@@ -273,12 +274,23 @@ describe('third-party packages', () => {
     );
   });
 
+  /** The engine calls private methods of these packages, and `level` would accept any later minor version of them. */
+  const BELOW_LEVEL = ['classic-level', 'abstract-level'];
+
+  test('that level loads are the pinned ones', () => {
+    let require = createRequire(createRequire(import.meta.url).resolve('level'));
+    for (const name of BELOW_LEVEL) {
+      require = createRequire(require.resolve(name));
+      expect((require('./package.json') as { version: string }).version, name).toBe(manifest.dependencies[name]);
+    }
+  });
+
   test('are all used', () => {
     const generated = listFiles('src/gen').map(readText).join('\n');
     const unused = Object.keys(manifest.dependencies).filter(
       (name) => !uses.some((use) => use.name === name) && !generated.includes(`"${name}/`),
     );
-    expect(unused).toEqual([]);
+    expect(unused.toSorted()).toEqual(BELOW_LEVEL.toSorted());
   });
 
   test('of Node are imported by their node: names', () => {

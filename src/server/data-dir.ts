@@ -26,7 +26,7 @@ import {
   readStoreIdent,
 } from '../store/bootstrap.ts';
 import type { StorePd } from './pd-client.ts';
-import { makeDirectories } from '../env/real/directories.ts';
+import { makeDirectories, syncDirectory } from '../env/real/directories.ts';
 
 export const IDENT_FILE = 'IDENT';
 export const DATABASE = 'db';
@@ -211,12 +211,7 @@ async function writeIdentFile(path: string, ident: StoreIdent): Promise<void> {
     await handle.close();
   }
   await rename(temporary, join(path, IDENT_FILE));
-  const directory = await open(path, 'r');
-  try {
-    await directory.sync();
-  } finally {
-    await directory.close();
-  }
+  await syncDirectory(path);
 }
 
 // ------------------------------------------------------------------------------------------------- first region

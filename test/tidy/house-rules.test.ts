@@ -38,6 +38,11 @@ describe('sources', () => {
     expect(places(/(?<![.\w])console\.\w+/, silent)).toEqual([]);
   });
 
+  test('sync a directory only through syncDirectory, which knows that Windows cannot', () => {
+    const others = sources.filter(({ path }) => path !== 'src/env/real/directories.ts');
+    expect(places(/open(Sync)?\([^;]*, 'r'\);[^}]*(\.sync|fsyncSync)\(/, others, 'text')).toEqual([]);
+  });
+
   test('export by name', () => {
     const ours = all.filter(({ path }) => path !== 'vitest.config.ts');
     expect(places(/\bexport default\b|\bas default\b/, ours)).toEqual([]);

@@ -5,6 +5,7 @@ import { toHex } from '../../base/bytes.ts';
 import { encodeApplyState, encodeRaftLocalState, encodeRegionLocalState } from '../../codec/raft-records.ts';
 import { applyStateKey, raftStateKey, regionStateKey } from '../../engine/keyspace.ts';
 import type { Engine } from '../../env/engine.ts';
+import { syncDirectory } from '../../env/real/directories.ts';
 import { formatRegion } from '../../meta/region.ts';
 import { initialRaftState } from '../../region/log/storage.ts';
 import type { RegionPlan } from './recover-plan.ts';
@@ -27,12 +28,7 @@ async function writeBackup(directory: string, line: object): Promise<void> {
   } finally {
     await file.close();
   }
-  const parent = await open(directory, 'r');
-  try {
-    await parent.sync();
-  } finally {
-    await parent.close();
-  }
+  await syncDirectory(directory);
 }
 
 /** Regions of the directory that earlier runs made go on alone. */

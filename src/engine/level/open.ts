@@ -11,9 +11,9 @@ import { nativeErrorCode, nativeErrorMessage, openNative, type NativeDatabase, t
 import { realPlatform } from './platform.ts';
 import { type OpenedDatabase, recover } from './recovery.ts';
 import { WRITE_BUFFER_BYTES } from './ring.ts';
-import { readSuspectMark, SuspectDatabaseError, syncDirectory, writeSuspectMark } from './suspect.ts';
+import { readSuspectMark, SuspectDatabaseError, writeSuspectMark } from './suspect.ts';
 import { scanWal } from './wal-scan.ts';
-import { makeDirectories } from '../../env/real/directories.ts';
+import { makeDirectories, syncDirectory } from '../../env/real/directories.ts';
 
 /**
  * Versions of what this room writes. 1: sealed values, the ring, the room byte 0x00. 2: a journal and files of large values,

@@ -3,9 +3,10 @@
  * Its store gave promises (votes, acknowledgements) that it no longer remembers, so it may only come back under a new
  * id. LevelDB drops the damaged part at the first successful open and looks sound afterwards, hence the mark.
  */
-import { open, readFile } from 'node:fs/promises';
+import { open, readFile, rm } from 'node:fs/promises';
 import { join } from 'node:path';
 import { EngineOpenError } from '../../env/engine.ts';
+import { syncDirectory } from '../../env/real/directories.ts';
 
 const MARK_FILE = 'SUSPECT';
 
@@ -40,18 +41,18 @@ export async function writeSuspectMark(path: string, finding: string): Promise<v
   await syncDirectory(path);
 }
 
+/**
+ * Whether a mark was left because LMDB's file was shorter than it claimed. Earlier releases also marked sound files for
+ * that, so such a mark is checked again. Nothing is written to a marked file, so a real loss is found again.
+ */
+export const isLengthFinding = (finding: string): boolean =>
+  /the last \d+ of \d+ bytes of data\.mdb are lost$/.test(finding);
+
+/** If a crash undoes this, the next start checks the mark again. */
+export const removeSuspectMark = (path: string): Promise<void> => rm(join(path, MARK_FILE), { force: true });
+
 /** Leaves the mark and refuses the database. The caller must be the only user of the directory. @throws SuspectDatabaseError */
 export async function refuseForGood(path: string, finding: string): Promise<never> {
   await writeSuspectMark(path, finding);
   throw new SuspectDatabaseError(path, finding);
-}
-
-/** Makes the creation of files in a directory durable; LevelDB does not do it for a new database. */
-export async function syncDirectory(path: string): Promise<void> {
-  const handle = await open(path, 'r');
-  try {
-    await handle.sync();
-  } finally {
-    await handle.close();
-  }
 }

@@ -1,6 +1,6 @@
 /**
- * Opens and checks an LMDB directory. A file that lost its end would kill the process at the first read behind it, so
- * its length is compared with what it says of itself before anything is read.
+ * Opens and checks an LMDB directory. A file that lost its end would kill the process at the first read after it, so
+ * a file that is shorter than it claims is searched for missing pages before anything is read.
  *
  * ```text
  * <path>/data.mdb   the database
@@ -14,10 +14,17 @@ import { EngineOpenError, type EngineOptions } from '../../env/engine.ts';
 import { seal, unseal } from '../checksum.ts';
 import { ENGINE_PREFIX } from '../keyspace.ts';
 import { nativeErrorCode, nativeErrorMessage, openNative as openLevel } from '../level/native.ts';
-import { readSuspectMark, SuspectDatabaseError, syncDirectory, writeSuspectMark } from '../level/suspect.ts';
+import {
+  isLengthFinding,
+  readSuspectMark,
+  removeSuspectMark,
+  SuspectDatabaseError,
+  writeSuspectMark,
+} from '../level/suspect.ts';
 import { isDamage } from '../damage.ts';
 import { type NativeDatabase, openNative } from './native.ts';
-import { makeDirectories } from '../../env/real/directories.ts';
+import { hasAllUsedPages } from './used-pages.ts';
+import { makeDirectories, syncDirectory } from '../../env/real/directories.ts';
 
 export const DATA_FILE = 'data.mdb';
 const OWNER_FOLDER = 'owner';
@@ -32,11 +39,14 @@ export interface OpenedDatabase {
 
 /** @throws EngineOpenError in every case of failure; nothing is left open then. */
 export async function openChecked({ path, createIfMissing }: EngineOptions): Promise<OpenedDatabase> {
-  await checkDirectory(path, createIfMissing);
+  const isMarked = await checkDirectory(path, createIfMissing);
   makeDirectories(path);
   const unlock = await lock(path);
   try {
-    return { database: await openNamed(path, { readOnly: false, createIfMissing }), unlock };
+    return {
+      database: await openNamed(path, { readOnly: false, createIfMissing: createIfMissing && !isMarked }),
+      unlock,
+    };
   } catch (error) {
     await unlock();
     throw error;
@@ -50,13 +60,14 @@ export async function openForReading(path: string): Promise<OpenedDatabase> {
   return { database, unlock: () => Promise.resolve() };
 }
 
-async function checkDirectory(path: string, createIfMissing: boolean): Promise<void> {
+/** @returns whether it has a mark that the check of its pages has to confirm */
+async function checkDirectory(path: string, createIfMissing: boolean): Promise<boolean> {
   const names = await namesIn(path);
   const mark = await readSuspectMark(path, names ?? []);
-  if (mark !== undefined) {
+  const isThere = names?.includes(DATA_FILE) === true;
+  if (mark !== undefined && !(isThere && isLengthFinding(mark))) {
     throw new SuspectDatabaseError(path, mark);
   }
-  const isThere = names?.includes(DATA_FILE) === true;
   if (!isThere && !createIfMissing) {
     throw new EngineOpenError(
       names === undefined ? `there is no directory ${path}` : `the directory ${path} holds no database`,
@@ -66,6 +77,7 @@ async function checkDirectory(path: string, createIfMissing: boolean): Promise<v
       'backoff',
     );
   }
+  return mark !== undefined;
 }
 
 async function openNamed(
@@ -77,6 +89,9 @@ async function openNamed(
     database = openNative(path, readOnly);
     await checkLength(database, path, readOnly);
     await checkFormat(database, path, createIfMissing);
+    if (!readOnly) {
+      await removeSuspectMark(path);
+    }
     return database;
   } catch (error) {
     await database?.close();
@@ -136,7 +151,7 @@ async function checkLength(database: NativeDatabase, path: string, readOnly: boo
   const { pageSize, lastPageNumber } = database.getStats();
   const expected = pageSize * (lastPageNumber + 1);
   const { size } = await stat(join(path, DATA_FILE));
-  if (size < expected) {
+  if (size < expected && !(await hasAllUsedPages(join(path, DATA_FILE), pageSize))) {
     const finding = `the last ${expected - size} of ${expected} bytes of ${DATA_FILE} are lost`;
     if (!readOnly) {
       await writeSuspectMark(path, finding);

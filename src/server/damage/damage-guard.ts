@@ -3,11 +3,11 @@
  * the placement service, which replaces its replicas at once. All of them, because they share the files, and a damaged block
  * does not say whose keys, log entries or votes it held.
  */
-import { readFile, stat, writeFile } from 'node:fs/promises';
+import { readFile, rm, stat, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { storeId } from '../../base/ids.ts';
 import { isDamage } from '../../engine/index.ts';
-import { SuspectDatabaseError, syncDirectory } from '../../engine/level/suspect.ts';
+import { isLengthFinding, SuspectDatabaseError } from '../../engine/level/suspect.ts';
 import { sleep } from '../../env/clock.ts';
 import {
   CorruptionError,
@@ -17,6 +17,7 @@ import {
   type EngineOptions,
 } from '../../env/engine.ts';
 import type { Env } from '../../env/env.ts';
+import { syncDirectory } from '../../env/real/directories.ts';
 import { StoreRolledBackError } from '../../store/bootstrap.ts';
 import { DATABASE, readIdentFile } from '../data-dir.ts';
 import type { StorePd } from '../pd-client.ts';
@@ -50,7 +51,7 @@ export class DamageGuard implements EngineFactory {
   async open(options: EngineOptions): Promise<Engine> {
     const { env, config } = this.#options;
     const finding = (await readFile(this.#mark, 'utf8').catch(() => undefined))?.trim();
-    if (finding !== undefined) {
+    if (finding !== undefined && !isLengthFinding(finding)) {
       throw new EngineOpenError(
         `this store has fenced itself: ${finding}`,
         `keep its directory aside, give it up with "braid ctl store drain ID --destroyed" and start an empty store; if its files were mended or are the last copy, delete ${this.#mark}`,
@@ -58,7 +59,15 @@ export class DamageGuard implements EngineFactory {
       );
     }
     this.#unverified = await verifyBeforeOpen(options.path, config.storage.verifyAtStartBytes);
-    return env.engines.open(options);
+    const engine = await env.engines.open(options);
+    if (finding !== undefined) {
+      await rm(this.#mark, { force: true }).catch(async (error: unknown) => {
+        await engine.close();
+        throw error;
+      });
+      env.log.info({ finding }, 'the store is no longer fenced: its database is complete');
+    }
+    return engine;
   }
 
   /** Of the database that was opened last, until the signal. */

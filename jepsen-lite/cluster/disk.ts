@@ -9,8 +9,8 @@ let isPossible: boolean | undefined;
 export const hasLedger = (): boolean =>
   (isPossible ??= process.platform === 'linux' && spawnSync('cc', ['--version']).status === 0);
 
-/** Syncs fail with EIO; writes fail with ENOSPC; syncs take a fifth of a second. */
-export type Trouble = 'fdatasync' | 'flush' | 'slow';
+/** Syncs fail with EIO; writes fail with ENOSPC; syncs take a fifth of a second; only those of the database do; syncs hang. */
+export type Trouble = 'fdatasync' | 'flush' | 'slow' | 'slow-database' | 'hang';
 
 export class Disk {
   readonly directory: string;

@@ -1,8 +1,12 @@
-/** Machines that lose their power, and disks that are full, failing or slow. */
+/** Machines that lose their power, and disks that are full, failing, slow or hanging. */
 import type { Trouble } from '../cluster/disk.ts';
 import type { Member } from '../cluster/member.ts';
 import { demand } from '../run/waiting.ts';
-import { aLeader, aReplica, type Fault, lineUp, namesOf, type Strike } from './fault.ts';
+import { aLeader, aReplica, type Effect, type Fault, lineUp, namesOf, type Strike } from './fault.ts';
+
+/** A store whose disk hangs has so long to give up its leaders, and the placement service so long again to show it. */
+const HANDOVER_LIMIT_MS = 10_000;
+const TRANSFER_LIMIT_MS = 2_000;
 
 const powerLoss = (name: string, whose: string, choose: (strike: Strike) => readonly Member[]): Fault => ({
   name,
@@ -38,6 +42,47 @@ const troubled = (name: string, about: string, trouble: Trouble, toll: string): 
   },
 });
 
+/** The disk hangs until every region takes writes again and the cluster shows the stall. */
+async function hang(strike: Strike): Promise<Effect> {
+  const { admin, layout } = strike;
+  const victim = aLeader(strike);
+  const led = layout.ledBy(victim.storeId).length;
+  const isStalled = async (): Promise<boolean> => (await admin.store(victim.storeId)).storageError !== undefined;
+  const calls = await victim.disk.troubleWhile('hang', async () => {
+    strike.hit(victim.name);
+    await layout.writable(HANDOVER_LIMIT_MS);
+    await demand(`${victim.name} to report its stalled disk`, isStalled, HANDOVER_LIMIT_MS);
+    await demand(
+      `${victim.name} to lead no region`,
+      async () => (await layout.look()) && layout.ledBy(victim.storeId).length === 0,
+      HANDOVER_LIMIT_MS,
+    );
+    await strike.hold(0, 2000);
+  });
+  await demand(`${victim.name} to recover`, async () => !(await isStalled()));
+  return calls > 0 && `${calls} calls hung; it gave up ${led} leaders`;
+}
+
+/** Reads wait for the database of a leader, whose regions then go to a store whose Raft log is late. */
+async function slowDatabase(strike: Strike): Promise<Effect> {
+  const { admin, layout } = strike;
+  const [victim, successor] = lineUp(strike);
+  const handOver = async (): Promise<void> => {
+    const regions = layout.ledBy(victim.storeId);
+    const options = { timeoutMs: TRANSFER_LIMIT_MS };
+    // A region may have moved, split or merged meanwhile.
+    await Promise.allSettled(regions.map(({ id }) => admin.transferLeader(id, successor.storeId, options)));
+    await strike.hold(0, 100);
+    await successor.disk.troubleWhile('slow', () => strike.hold(500, 1500));
+  };
+  const calls = await victim.disk.troubleWhile('slow-database', async () => {
+    strike.hit(victim.name);
+    await strike.hold(1000, 2000);
+    await handOver();
+  });
+  return calls > 0 && `${calls} syncs of the database were slow`;
+}
+
 export const DISK_FAULTS: readonly Fault[] = [
   powerLoss('power-one', 'a store that leads', (strike) => [aLeader(strike)]),
   powerLoss('power-minority', 'the largest minority of the stores', (strike) =>
@@ -54,4 +99,16 @@ export const DISK_FAULTS: readonly Fault[] = [
   troubled('disk-full', 'writes of a store fail with ENOSPC', 'flush', 'writes failed'),
   troubled('sync-fails', 'syncs of a store fail with EIO', 'fdatasync', 'syncs failed'),
   troubled('disk-slow', 'syncs of a store take 200 ms', 'slow', 'syncs were slow'),
+  {
+    name: 'database-slow',
+    about: "syncs of a leader's database take 200 ms while its Raft log is quick; then its leaders move",
+    needs: ['ledger'],
+    strike: slowDatabase,
+  },
+  {
+    name: 'disk-hangs',
+    about: 'writes of a store that leads neither complete nor fail',
+    needs: ['ledger'],
+    strike: hang,
+  },
 ];

@@ -1,11 +1,12 @@
 /** Members of the placement service die, stand still, are cut off, and are replaced. */
 import type { Member } from '../cluster/member.ts';
 import { demand, within } from '../run/waiting.ts';
-import { type Effect, type Fault, placementLeader, type Strike } from './fault.ts';
+import { aLeader, type Effect, type Fault, placementLeader, stakeOf, type Strike } from './fault.ts';
 import { around, disturb } from './links.ts';
 import { killAndStart } from './processes.ts';
 
 const ELECTION_LIMIT_MS = 10_000;
+const FAILOVER_LIMIT_MS = 20_000;
 
 export async function placementIsWhole({ admin, cluster }: Strike): Promise<void> {
   await demand(
@@ -61,6 +62,23 @@ async function replace(strike: Strike): Promise<Effect> {
   return 'an empty member joined in its place, and votes';
 }
 
+/** The remaining stores have to elect leaders and take writes without the placement service. */
+async function killStoreWithoutPlacement(strike: Strike): Promise<Effect> {
+  const { cluster, layout } = strike;
+  // Until then a move may have left a region with no majority beside the victim. It also shows the probing client every region.
+  await layout.calm();
+  await layout.writable();
+  const victim = aLeader(strike);
+  const stake = stakeOf(strike, [victim]);
+  await Promise.all(cluster.placement.map((member) => member.kill()));
+  await strike.hold(0, 2000);
+  await victim.kill();
+  strike.hit(victim.name);
+  await layout.writable(FAILOVER_LIMIT_MS);
+  await cluster.start();
+  return stake && `died with ${stake} while all placement members were down; the others took writes`;
+}
+
 export const PLACEMENT_FAULTS: readonly Fault[] = [
   { name: 'kill-pd', about: 'kill -9 of the placement leader', strike: kill },
   {
@@ -80,5 +98,10 @@ export const PLACEMENT_FAULTS: readonly Fault[] = [
     about: 'the placement leader loses its disk, is removed, and joins anew',
     needs: ['three placement members'],
     strike: replace,
+  },
+  {
+    name: 'kill-without-pd',
+    about: 'kill -9 of all placement members, and then of a store that leads',
+    strike: killStoreWithoutPlacement,
   },
 ];

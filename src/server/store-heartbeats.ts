@@ -17,6 +17,9 @@ import type { StorePart } from './store-part.ts';
 /** Interval of reports while cluster time is not known: nothing expires here before it is. */
 const TIME_UNKNOWN_MS = 250;
 
+/** Interval of checks for a stalled disk, and of reports while it is. */
+const STALL_CHECK_MS = 500;
+
 /** Without a setting: room for the writes between two reports, but only a small part of a small disk. */
 const reserveOf = (setBytes: number, capacityBytes: number): number =>
   setBytes || Math.min(256 * MIB, capacityBytes / 50);
@@ -51,6 +54,7 @@ export class StoreHeartbeats {
   /** Whether the service said of itself that it keeps a cluster time; undefined before it answered. */
   #keepsTime: boolean | undefined;
   #timer: TimerId | undefined;
+  #stallTimer: TimerId | undefined;
   #isStopped = false;
   /** What was true before the disk failed. */
   #last: StoreHeartbeat | undefined;
@@ -76,6 +80,17 @@ export class StoreHeartbeats {
   start(): void {
     this.#room.start();
     this.#repeat();
+    this.#watchStall(false);
+  }
+
+  /** A regular report measures the disk first, and may hang with it. */
+  #watchStall(wasStalled: boolean): void {
+    const { env, part } = this.#options;
+    const isStalled = part().store.diskStall !== undefined;
+    if (isStalled || wasStalled) {
+      void this.send();
+    }
+    this.#stallTimer = env.clock.setTimer(STALL_CHECK_MS, () => this.#watchStall(isStalled), 'disk-stall-check');
   }
 
   #repeat(): void {
@@ -107,8 +122,10 @@ export class StoreHeartbeats {
   stop(): void {
     this.#isStopped = true;
     this.#room.stop();
-    if (this.#timer !== undefined) {
-      this.#options.env.clock.clearTimer(this.#timer);
+    for (const timer of [this.#timer, this.#stallTimer]) {
+      if (timer !== undefined) {
+        this.#options.env.clock.clearTimer(timer);
+      }
     }
   }
 
@@ -136,10 +153,16 @@ export class StoreHeartbeats {
     const { env, part } = this.#options;
     const life = this.#options.life();
     if (life === undefined || life.isServing) {
-      this.#last = await this.#figures();
-      return this.#last;
+      const figures = part().store.diskStall === undefined ? await this.#figures() : undefined;
+      this.#last = figures ?? this.#last;
+      // The stall may have begun while the disk was measured.
+      if (figures !== undefined && part().store.diskStall === undefined) {
+        return figures;
+      }
     }
-    const { fault, isClosed } = life;
+    const stall = part().store.diskStall;
+    const fault = life?.fault ?? (stall && { ...stall, attempts: 0 });
+    const isClosed = life?.isClosed === true;
     return {
       ...(this.#last ?? NO_FIGURES),
       storeId: brandStoreId(part().store.storeId),

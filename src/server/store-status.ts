@@ -140,8 +140,9 @@ export function routesOf(source: StatusSource): StatusRoutes {
 const noRegions = ({ fault }: StatusSource): ReturnType<typeof jsonPage> | undefined =>
   fault() === undefined ? undefined : jsonPage({ error: 'the store cannot use its disk' }, 503);
 
-function faultJson({ fault, clock }: StatusSource): unknown {
-  const found = fault();
+function faultJson({ fault, part, clock }: StatusSource): unknown {
+  const stall = part().store.diskStall;
+  const found = fault() ?? (stall && { ...stall, attempts: 0 });
   return found === undefined
     ? null
     : {

@@ -43,6 +43,7 @@ export interface StoreLoopOptions {
   readonly pulses: Pulses;
   readonly cluster: ClusterView;
   readonly onStoreMsg: (msg: StoreMsg) => void;
+  readonly onTick: (nowMs: number) => void;
   /** Periodic work of the store itself, behind the ticks that its replicas get for theirs. */
   readonly onMaintenance: (nowMs: number) => void;
   readonly onConsistencyCheck: () => void;
@@ -285,7 +286,7 @@ export class StoreLoop {
 
   /** One tick, however late: a stall must not look like silence of the leader. */
   #onTick(): void {
-    const { env, cluster, pulses, onMaintenance, onConsistencyCheck } = this.#options;
+    const { env, cluster, pulses, onTick, onMaintenance, onConsistencyCheck } = this.#options;
     env.failpoints.hit('round::before-tick');
     const nowMs = env.clock.monoMs();
     const maintain = this.#periodic.take('maintenance', nowMs);
@@ -296,6 +297,7 @@ export class StoreLoop {
     }
     // History that takes too much room does not wait for the next reports.
     this.#ticks.tick(nowMs, { maintain, report, splitCheck }, maintain && (cluster.history?.crowded.size ?? 0) > 0);
+    onTick(nowMs);
     if (maintain) {
       onMaintenance(nowMs);
     }

@@ -48,6 +48,7 @@ import {
   type RedirectOrders,
   type RequestSpan,
 } from '../region/redirect/records.ts';
+import { type DiskStall, DiskWatch } from './disk-watch.ts';
 import { StoreLoop } from './loop.ts';
 import { Mailboxes } from './mailboxes.ts';
 import { answerLost } from './answer-lost.ts';
@@ -94,6 +95,7 @@ export class RaftStore {
   readonly #loop: StoreLoop;
   readonly #writer: StoreWriter;
   readonly #workers: StoreWorkers;
+  readonly #diskWatch: DiskWatch;
   readonly #sweepers: readonly TtlSweeper[];
   #isStopped = false;
   /** Why the store can use its disk no more. */
@@ -147,6 +149,7 @@ export class RaftStore {
       pulses,
       cluster: this.cluster,
       onStoreMsg: (msg) => this.#onStoreMsg(msg),
+      onTick: (nowMs) => this.#watchDisk(nowMs),
       onMaintenance: (nowMs) => {
         this.#maintainRedirects(nowMs);
         if (this.#ctx.cluster.featureLevel >= JOURNAL_LEVEL) {
@@ -156,6 +159,7 @@ export class RaftStore {
       onConsistencyCheck: () => this.#checkNextRegion(),
     });
     const log = env.log.child({ store: storeId });
+    this.#diskWatch = new DiskWatch(log);
     this.#workers = createWorkers({
       engine,
       config,
@@ -458,6 +462,11 @@ export class RaftStore {
     return count;
   }
 
+  /** Set while a write hangs, and for a moment after that. */
+  get diskStall(): DiskStall | undefined {
+    return this.#isStopped ? undefined : this.#diskWatch.stall;
+  }
+
   get counters(): StoreCounters {
     return this.#ctx.meta.counters;
   }
@@ -511,7 +520,7 @@ export class RaftStore {
     let awake = slots.filter(({ fsm: { replica } }) => replica.isLeader && !replica.hibernation.isAsleep).length;
     for (const slot of slots) {
       const { replica } = slot.fsm;
-      if (!replica.hibernation.isAsleep || (replica.isLeader && awake++ < HANDOVERS_MAX)) {
+      if (replica.isLeader && (!replica.hibernation.isAsleep || awake++ < HANDOVERS_MAX)) {
         this.mailboxes.recall(slot);
         evacuate(replica);
         this.mailboxes.schedule(slot);
@@ -570,6 +579,20 @@ export class RaftStore {
         return;
       case 'range-cleaned':
         return;
+    }
+  }
+
+  /** While its disk is stalled, a store hands its leaders over and campaigns for nothing. It goes on as a follower. */
+  #watchDisk(nowMs: number): void {
+    const hasChanged = this.#diskWatch.tick(nowMs, this.#engine.writes);
+    const isStalled = this.#diskWatch.stall !== undefined;
+    if (hasChanged || isStalled) {
+      for (const { fsm } of this.mailboxes.replicas.values()) {
+        fsm.replica.node.barred = isStalled || fsm.replica.fence !== undefined;
+      }
+    }
+    if (isStalled) {
+      this.transferAllLeaders();
     }
   }
 

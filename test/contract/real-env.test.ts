@@ -1,5 +1,6 @@
 /** How a process stops, seen from outside: exit codes, flushed log lines, and deaths without any cleaning up. */
 import { spawn, spawnSync } from 'node:child_process';
+import { once } from 'node:events';
 import { mkdtemp, readFile, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
@@ -8,6 +9,8 @@ import { afterEach, beforeEach, describe, expect, test } from 'vitest';
 import { EXIT_CODE_BUG, EXIT_CODE_STORAGE } from '../../src/base/assert.ts';
 
 const CHILD = fileURLToPath(new URL('../support/env-child.ts', import.meta.url));
+const AS_PROCESS_ONE = ['--user', '--map-root-user', '--pid', '--fork', '--kill-child', '--mount-proc'];
+const hasNamespaces = spawnSync('unshare', [...AS_PROCESS_ONE, 'true']).status === 0;
 
 describe('realEnv', () => {
   let root: string;
@@ -69,6 +72,20 @@ describe('realEnv', () => {
     expect(signal).toBe('SIGKILL');
     expect(told).toEqual([{ type: 'ending', code: EXIT_CODE_STORAGE }]);
   });
+
+  // Not every system lets a user create namespaces.
+  test.runIf(hasNamespaces)(
+    'ends with its code also as process 1, which cannot be killed from inside',
+    async () => {
+      const pipe = join(root, 'pipe');
+      expect(spawnSync('mkfifo', [pipe]).status).toBe(0);
+      const command = [process.execPath, '--import', 'tsx', CHILD, 'stuck', join(root, 'env.log'), pipe];
+      const options = { stdio: 'ignore', timeout: 25_000, killSignal: 'SIGKILL' } as const;
+      const [code] = await once(spawn('unshare', [...AS_PROCESS_ONE, ...command], options), 'exit');
+      expect(code).toBe(EXIT_CODE_STORAGE);
+    },
+    30_000,
+  );
 
   test('is not kept alive by timers once its clock was stopped', async () => {
     const { code } = await run('timer');

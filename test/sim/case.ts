@@ -117,6 +117,7 @@ export const NEMESIS_KINDS = [
   // The product's own storage layer; see `nemesis/storage-faults.ts`.
   'log-slow',
   'database-slow',
+  'disk-hangs',
   'slow-handover',
   'slow-reader',
   'crash-starting',
@@ -198,6 +199,8 @@ export interface SimConfig {
   readonly storage?: StorageConfig;
   /** Most requests go to so many keys, so that the others are written seldom and their damage is not overwritten. Default: all. */
   readonly hotKeys?: number;
+  /** Share of reads that ask a leader; the others ask any replica. Default 0.75. */
+  readonly leaderReadShare?: number;
 }
 
 export interface HistoryConfig {
@@ -614,6 +617,7 @@ const UPKEEP: Readonly<Record<UpkeepKind, number>> = {
 const STORAGE_FAULTS = {
   'log-slow': 1,
   'database-slow': 2,
+  'disk-hangs': 0.2,
   'slow-handover': 3,
   'slow-reader': 4,
   'crash-starting': 1,
@@ -746,6 +750,7 @@ function withStorage(simCase: SimCase, rng: Rng): SimCase {
     levelAtMs: rng.chance(UPGRADE_SHARE) ? (rng.float() * durationMs) / 2 : 0,
     keys: 20,
     hotKeys: rng.pick([2, 4]),
+    leaderReadShare: rng.pick([0.75, 1]),
     clients: rng.pick([3, 5]),
     thinkMs: rng.pick([15, 30]),
     valueBytes: 200,

@@ -751,6 +751,10 @@ export class LiteWorld {
 
   readonly #lastSeen: Map<string, string> = new Map();
 
+  #asksLeader(rng: Rng): boolean {
+    return rng.chance(this.simCase.config.leaderReadShare ?? 0.75);
+  }
+
   /** A peer that might serve the key, as a client with an old map might choose it. */
   #target(
     key: string,
@@ -811,7 +815,7 @@ export class LiteWorld {
   }
 
   async #get(request: Extract<Request, { f: 'get' }>, rng: Rng, pinned: number): Promise<Answer> {
-    const target = this.#target(request.key, rng, pinned, rng.chance(0.75));
+    const target = this.#target(request.key, rng, pinned, this.#asksLeader(rng));
     if (target === undefined || !(await this.#there(target.store, rng))) {
       return { type: 'fail', error: 'nobody to ask' };
     }
@@ -874,7 +878,7 @@ export class LiteWorld {
   }
 
   async #scan(request: Extract<Request, { f: 'scan' }>, rng: Rng, pinned: number): Promise<Answer> {
-    const target = this.#target(request.start, rng, pinned, rng.chance(0.75));
+    const target = this.#target(request.start, rng, pinned, this.#asksLeader(rng));
     if (target === undefined || !(await this.#there(target.store, rng))) {
       return { type: 'fail', error: 'nobody to ask' };
     }

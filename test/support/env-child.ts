@@ -1,8 +1,15 @@
 /** Stops in the way its argument says: `bug`, `storage`, `uncaught`, `unhandled`, `stuck`, `timer` or `failpoint`. */
 import { open } from 'node:fs';
+import { runUnlessFirstProcess } from '../../src/cli/run/thread-pool.ts';
 import { createLevelEngineFactory } from '../../src/engine/index.ts';
 import { abortOnUncaught, createPinoLogger, parseFailpoints, realEnv } from '../../src/env/real/index.ts';
 import type { Net } from '../../src/env/net.ts';
+
+// As a server does.
+const childsCode = await runUnlessFirstProcess();
+if (childsCode !== undefined) {
+  process.exit(childsCode);
+}
 
 const unused = (): never => {
   throw new Error('not used');

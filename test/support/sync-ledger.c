@@ -16,7 +16,9 @@
  * SYNC_LEDGER_FAIL  "fdatasync:12" or "flush:12": this call on a log fails, once, with EIO or ENOSPC
  * SYNC_LEDGER_KILL  the process dies by SIGKILL right after the line of this number
  * SYNC_LEDGER_TROUBLE while a file of this name and ".fdatasync" or ".flush" exists, every such call fails; with ".slow",
- *                   every sync of a log waits first, and is noted as a failure of the call "slow"
+ *                   every sync of a log waits first, and is noted as a failure of the call "slow"; with ".slow-database" the
+ *                   same, but writes to the journal and the files of values do not wait; with ".hang", every sync and every such
+ *                   write waits until the mark is gone
  */
 #define _GNU_SOURCE
 #include <dlfcn.h>
@@ -32,6 +34,7 @@
 #include <unistd.h>
 
 #define SLOW_US 200000
+#define HANG_POLL_US 20000
 #define REAL(result, name, ...) static result (*real)(__VA_ARGS__); if (!real) *(void **)&real = dlsym(RTLD_NEXT, name)
 
 static void note(const char *format, ...) {
@@ -74,12 +77,21 @@ static int path_of(int fd, char *path) {
   return watched(path);
 }
 
-static int troubled(const char *call, const char *path) {
+static int is_marked(const char *call) {
   char mark[PATH_MAX];
   const char *stem = getenv("SYNC_LEDGER_TROUBLE");
-  if (stem == NULL || snprintf(mark, sizeof mark, "%s.%s", stem, call) < 0 || access(mark, F_OK) != 0) return 0;
+  return stem != NULL && snprintf(mark, sizeof mark, "%s.%s", stem, call) >= 0 && access(mark, F_OK) == 0;
+}
+
+static int troubled(const char *call, const char *path) {
+  if (!is_marked(call)) return 0;
   note("fail %s %s\n", call, path);
   return 1;
+}
+
+static void hang_while_marked(const char *path) {
+  if (!troubled("hang", path)) return;
+  while (is_marked("hang")) usleep(HANG_POLL_US);
 }
 
 /* Whether this is the call that was chosen to fail. */
@@ -103,7 +115,8 @@ static int synced(int fd, int (*real)(int)) {
     errno = EIO;
     return -1;
   }
-  if (is_log(path) && troubled("slow", path)) usleep(SLOW_US);
+  hang_while_marked(path);
+  if (is_log(path) && (troubled("slow", path) || troubled("slow-database", path))) usleep(SLOW_US);
   int result = real(fd);
   if (result == 0 && S_ISDIR(before.st_mode)) note("syncdir %s\n", path);
   else if (result == 0) note("sync %s %lld\n", path, (long long)before.st_size);
@@ -141,6 +154,7 @@ ssize_t pwrite64(int fd, const void *bytes, size_t count, off64_t start) {
     errno = ENOSPC;
     return -1;
   }
+  hang_while_marked(path);
   note_overwrite(fd, path, start, count);
   ssize_t done = real(fd, bytes, count, start);
   if (done <= 0 || (fcntl(fd, F_GETFL) & O_DSYNC) == 0) return done;

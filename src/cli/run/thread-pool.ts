@@ -1,4 +1,4 @@
-/** The restart that gives LevelDB enough threads. */
+/** Starts the same command again as a child: to give LevelDB enough threads, and so that it is not process 1. */
 import { spawn } from 'node:child_process';
 import { THREAD_POOL_SIZE_RECOMMENDED } from '../../engine/settings.ts';
 import { isEndingMessage } from '../../env/real/end-process.ts';
@@ -19,10 +19,20 @@ export const storeEnvironment = (env: Readonly<Record<string, string | undefined
  * command is started again as a child with the right size, and this process only passes signals on.
  * @returns the child's exit code, or undefined if this process may go on itself
  */
-export async function runWithThreadPool(): Promise<number | undefined> {
-  if (process.env[POOL_VARIABLE] !== undefined) {
-    return undefined;
-  }
+export function runWithThreadPool(): Promise<number | undefined> {
+  return process.env[POOL_VARIABLE] === undefined ? runAsChild() : runUnlessFirstProcess();
+}
+
+/**
+ * A process whose disk hangs cannot exit and has itself killed (`endProcess`). The kernel ignores that signal for process 1 of
+ * a container, so process 1 only supervises a child.
+ * @returns the child's exit code, or undefined if this process may go on itself
+ */
+export function runUnlessFirstProcess(): Promise<number | undefined> {
+  return process.pid === 1 ? runAsChild() : Promise.resolve(undefined);
+}
+
+async function runAsChild(): Promise<number> {
   const child = spawn(process.execPath, [...process.execArgv, ...process.argv.slice(1)], {
     env: storeEnvironment(process.env),
     // The channel ends with this process, and the child with the channel. Its own process group keeps Ctrl-C from

@@ -13,6 +13,11 @@ export class LeadTransfers {
     this.#last = { to, term, times, atMs: nowMs };
   }
 
+  /** The peer that failed to take over last in this term. */
+  lastFailed(term: number): number | undefined {
+    return this.#last?.term === term ? this.#last.to : undefined;
+  }
+
   /** How long ago the target failed to take over, and how long it is left alone after that; undefined if it may be tried. */
   resting(to: number, term: number, nowMs: number): { readonly agoMs: number; readonly restMs: number } | undefined {
     const failed = this.#last;

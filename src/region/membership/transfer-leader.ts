@@ -125,7 +125,8 @@ function successorOf(replica: Replica, except: ReadonlySet<number>): number | un
 }
 
 /**
- * Moves the leadership to the most advanced other voter, for a store that is about to stop or a replica that is fenced.
+ * Moves the leadership to the most advanced other voter, for a store that is about to stop or whose disk is stalled, and for a
+ * replica that is fenced. A voter that did not take over the last time, perhaps for the same reasons, is chosen last.
  * @param except peers that must not lead
  */
 export function evacuate(replica: Replica, except: ReadonlySet<number> = replica.consistency.divergent): void {
@@ -133,9 +134,13 @@ export function evacuate(replica: Replica, except: ReadonlySet<number> = replica
     return;
   }
   wake(replica);
-  const successor = successorOf(replica, except);
+  const { node, ctx } = replica;
+  const failed = replica.transfers?.lastFailed(node.term) ?? 0;
+  const successor = successorOf(replica, new Set([...except, failed])) ?? successorOf(replica, except);
   if (successor !== undefined) {
-    replica.node.transferLeader(successor);
+    replica.transfers ??= new LeadTransfers();
+    replica.transfers.note(successor, node.term, ctx.clock.monoMs());
+    node.transferLeader(successor);
   }
 }
 

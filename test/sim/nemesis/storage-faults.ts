@@ -1,7 +1,7 @@
 /** Faults that need the product's own storage layer, in which the Raft log and the database can be slow separately. */
 import { keyAfter, utf8 } from '../../../src/base/bytes.ts';
 import type { StoreId } from '../../../src/base/ids.ts';
-import { FULL_RANGE } from '../../../src/base/key-range.ts';
+import { FULL_RANGE, rangeContains } from '../../../src/base/key-range.ts';
 import { dataKey, dataRange } from '../../../src/engine/index.ts';
 import type { Engine, EngineSnapshot } from '../../../src/env/engine.ts';
 import { createRng, type Rng } from '../../../src/env/rng.ts';
@@ -10,6 +10,8 @@ import { violated } from '../invariants/observed.ts';
 import type { Target } from '../storage/device.ts';
 import { type NemesisHost, pick } from './host.ts';
 
+/** A write takes between half of this and all of it, so the store notices a stall. */
+const HANG_MS = 12_000;
 const READS_OF_A_SLOW_READER = 12;
 
 export class StorageFaults {
@@ -32,6 +34,10 @@ export class StorageFaults {
       case 'log-slow':
       case 'database-slow':
         this.#slowDown(store, kind === 'log-slow' ? 'log' : 'database', 20 + (b % 300), forMs);
+        return true;
+      case 'disk-hangs':
+        this.#host.count(kind);
+        this.#slowDown(store, b % 2 === 0 ? 'log' : 'database', HANG_MS, forMs);
         return true;
       case 'slow-handover':
         this.#handOver(action);
@@ -69,12 +75,28 @@ export class StorageFaults {
     if (region === undefined || leader === undefined || peer === undefined || !host.cluster.isUp(peer.storeId)) {
       return;
     }
-    const delayMs = 100 + (c % 200);
-    this.#slowDown(leader, 'database', delayMs, 3 * delayMs);
-    host.soon(delayMs / 2, () => {
-      host.fire(region.id, { type: 'transfer-leader', peer }, 'slow-handover');
-      host.soon(10 + (b % 40), () => this.#slowDown(peer.storeId, 'log', 2 * delayMs, 3 * delayMs));
+    const key = Array.from({ length: host.config.keys }, (_, i) => keyName(i)).findLast((each) =>
+      rangeContains(region.range, utf8(each)),
+    );
+    if (key === undefined) {
+      return;
+    }
+    const delayMs = 200 + (c % 200);
+    const put = (step: number): void => host.ask({ f: 'put', key, value: `handover ${c}.${step}` });
+    const get = (): void => host.ask({ f: 'get', key });
+    this.#slowDown(leader, 'database', delayMs, 2 * delayMs);
+    put(1);
+    host.soon(35, () => put(2));
+    host.soon(50, get);
+    host.soon(55, () => host.fire(region.id, { type: 'transfer-leader', peer }, 'slow-handover'));
+    host.soon(90 + (b % 30), () => {
+      this.#slowDown(peer.storeId, 'log', 4 * delayMs, 2 * delayMs);
+      put(3);
+      host.soon(10, () => put(4));
     });
+    for (let atMs = delayMs; atMs < 3 * delayMs; atMs += delayMs / 4) {
+      host.soon(atMs, get);
+    }
   }
 
   /** Keeps a snapshot open, as a backup does, and reads through it and beside it. The engine's checker judges the results. */

@@ -232,6 +232,8 @@ export type ReplicaMsg =
   | MergeMsg
   | { readonly type: 'raft-tick'; readonly ticks: number }
   | { readonly type: 'maintenance-tick' }
+  /** The hash job of a consistency check has read more pages. */
+  | { readonly type: 'hash-progress' }
   | { readonly type: 'pd-heartbeat-tick' }
   | { readonly type: 'split-check-tick' }
   | { readonly type: 'persisted'; readonly peerId: number; readonly readyNumber: number }

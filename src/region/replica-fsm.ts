@@ -7,7 +7,7 @@ import type { WriteBatch } from '../env/engine.ts';
 import { lookAtSize, onMeasured } from './split/measure.ts';
 import { onSplitIds } from './split/propose.ts';
 import { attendHistory, onHistoryListed } from './changes/retention.ts';
-import { tickConsistencyCheck } from './consistency/compare.ts';
+import { onHashProgress, tickConsistencyCheck } from './consistency/compare.ts';
 import { onCatchUpLogs } from './merge/catch-up.ts';
 import { onMergeResult, onSourceApplyStopped, proposeCommitMerge } from './merge/commit.ts';
 import { checkMerge, resumeMerge } from './merge/schedule.ts';
@@ -141,6 +141,9 @@ export class ReplicaFsm {
         if (msg.peerId === peer.peer.id) {
           onSnapshotInstalled(peer, msg.sizeBytes, msg.keys);
         }
+        return;
+      case 'hash-progress':
+        onHashProgress(peer);
         return;
       case 'log-measured':
         if (msg.peerId === peer.peer.id) {

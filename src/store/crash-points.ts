@@ -18,6 +18,8 @@ export const PEER_POINTS: Readonly<Record<ReplicaMsg['type'], Around>> = {
   'raft-tick': { before: 'peer::before-raft-tick', after: 'peer::after-raft-tick' },
   'check-merge': { before: 'peer::before-check-merge', after: 'peer::after-check-merge' },
   'maintenance-tick': { before: 'peer::before-maintenance-tick', after: 'peer::after-maintenance-tick' },
+  // It changes nothing on disk, so it shares the points of other periodic work.
+  'hash-progress': { before: 'peer::before-maintenance-tick', after: 'peer::after-maintenance-tick' },
   'pd-heartbeat-tick': { before: 'peer::before-pd-heartbeat-tick', after: 'peer::after-pd-heartbeat-tick' },
   'split-check-tick': { before: 'peer::before-split-check-tick', after: 'peer::after-split-check-tick' },
   persisted: { before: 'peer::before-persisted', after: 'peer::after-persisted' },

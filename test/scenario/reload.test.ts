@@ -196,3 +196,47 @@ test.each(['reload', 'check'])('replicas that lost against an import do not outv
   await cluster.advance(2_000);
   expect([fenced(cluster), await cluster.mustGet('a')]).toEqual([[1, 3], 'imported']);
 });
+
+describe('a region that takes far longer to hash than a leader waits for news', () => {
+  const PAGES = 20;
+  const PAGE_MS = 500;
+
+  /** Every store takes ten seconds to read the region, where the leader waits five. */
+  async function large(): Promise<StoreCluster> {
+    const cluster = await new Stage(1).start({ config: { consistencyCheckMs: 0, maintenanceTickMs: 100 } });
+    cluster.observer = undefined;
+    for (let page = 0; page < PAGES; page++) {
+      await cluster.mustPut(`page ${page}`, 'x'.repeat(128 * 1024));
+    }
+    await cluster.settle();
+    for (const store of STORES) {
+      cluster.machine(store).disk.setBehavior({ readDelayMs: [PAGE_MS, PAGE_MS] });
+    }
+    return cluster;
+  }
+
+  test('is reloaded in one pass, without rests', async () => {
+    const cluster = await large();
+    await change(cluster, {});
+    await reload(cluster);
+    await cluster.until('the region serves', () => modeOn(cluster, 1) === 'available', (PAGES + 3) * PAGE_MS);
+    expect(cluster.store(1).counters.checks).toMatchObject({ consistent: 1, incomplete: 0 });
+  });
+
+  test('is compared to the end, also if only a follower is slow', async () => {
+    const cluster = await large();
+    cluster.machine(1).disk.setBehavior({ readDelayMs: [0.1, 0.1] });
+    await cluster.mustAdmin(REGION, () => ({ type: 'compute-hash' }));
+    await cluster.until('the verdict', () => replicaOn(cluster, 1)?.consistency.finished !== undefined);
+    expect(replicaOn(cluster, 1)?.consistency.finished).toMatchObject({ result: 'consistent', silent: [] });
+  });
+
+  test('is judged without a replica whose hash gets on no more', async () => {
+    const cluster = await large();
+    await cluster.mustAdmin(REGION, () => ({ type: 'compute-hash' }));
+    await cluster.advance(3_000);
+    cluster.machine(3).disk.setBehavior({ readDelayMs: [600_000, 600_000] });
+    await cluster.until('the verdict', () => replicaOn(cluster, 1)?.consistency.finished !== undefined);
+    expect(replicaOn(cluster, 1)?.consistency.finished).toMatchObject({ result: 'consistent', silent: [3] });
+  });
+});

@@ -622,6 +622,8 @@ const STORAGE_FAULTS = {
   'slow-reader': 4,
   'crash-starting': 1,
 } as const satisfies Weights;
+/** One of so many seeds of `storage` is about nothing but slow handovers. */
+const HANDOVER_SEEDS = 5;
 const UPKEEP_MEAN_MS: readonly [number, number] = [120, 700];
 const CAPTURE_MEAN_MS: readonly [number, number] = [200, 1_500];
 /** Clusters that are upgraded in the middle of the history. */
@@ -764,11 +766,32 @@ function withStorage(simCase: SimCase, rng: Rng): SimCase {
     liveness: 'heal',
     hibernates: true,
   };
+  if (simCase.seed % HANDOVER_SEEDS === 0) {
+    return withHandovers({ ...simCase, config }, rng);
+  }
   const kinds = Object.entries(STORAGE_FAULTS) as [NemesisKind, number][];
   const schedule = [...simCase.schedule, ...drawActions(kinds, [150, 400], durationMs, rng)]
     .filter(({ kind }) => kind !== 'crowd')
     .map((action) => ({ ...action, forMs: Math.ceil(action.forMs / 4) }));
   return { ...simCase, config, schedule: schedule.toSorted((x, y) => x.atMs - y.atMs) };
+}
+
+/**
+ * Leaders change while the database or the log is slow, and little else happens. Crashes, log compaction and tiny segments all
+ * make the log wait for the database, so that it never gets far ahead.
+ */
+function withHandovers(simCase: SimCase, rng: Rng): SimCase {
+  const storage = drawStorage(rng);
+  const config: SimConfig = {
+    ...simCase.config,
+    storage: { ...storage, limits: { ...storage.limits, segmentBytes: MIB, placesMax: 1_000, leadBytesMax: MIB } },
+    levelAtMs: 0,
+    clients: 2,
+    leaderReadShare: 1,
+    logGcThreshold: 200,
+    logGcCountLimit: 500,
+  };
+  return { ...simCase, config, schedule: drawActions([['slow-handover', 1]], [400, 600], config.durationMs, rng) };
 }
 
 function withSleep(config: SimConfig, rng: Rng): SimConfig {

@@ -3,7 +3,8 @@
 /** What the leader's check under way has gathered. */
 export interface RunningCheck {
   readonly index: number;
-  readonly startedMs: number;
+  /** When the check began, or a replica last reported its hash or that it gets on with it. */
+  progressMs: number;
   /** When the latest hash came. */
   heardMs: number;
   /** By peer. */

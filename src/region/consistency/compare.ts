@@ -30,14 +30,17 @@ import { consistencyOf } from './state.ts';
 import { fence, liftFence } from './fence.ts';
 
 /**
- * A check whose replicas have not all reported is judged by the reports there are after so many intervals, or this time:
- * a replica that restarted meanwhile never reports.
+ * A check lasts as long as some replica gets on with its hash, however large the region is. Without progress for so many
+ * intervals, or this time, it is judged by the reports there are: a replica that restarted meanwhile never reports.
  */
 const REPORTS_WAIT_INTERVALS = 2;
 const REPORTS_WAIT_MIN_MS = 5_000;
 
 const reportsWaitMs = (replica: Replica): number =>
   Math.max(REPORTS_WAIT_MIN_MS, REPORTS_WAIT_INTERVALS * replica.ctx.config.consistencyCheckMs);
+
+/** A hash report for this index says that its sender is still hashing. No check has it, so older leaders ignore the report. */
+const STILL_HASHING = 0;
 
 /** A replica that was silent for so many election timeouts is not waited for. */
 const SILENT_ELECTIONS = 5;
@@ -63,7 +66,7 @@ export function nextToCheck(peers: readonly Replica[], last: number): RegionId |
 export function startConsistencyCheck(replica: Replica): boolean {
   const state = consistencyOf(replica);
   const nowMs = replica.ctx.clock.monoMs();
-  if (state.running !== undefined && nowMs - state.running.startedMs < reportsWaitMs(replica)) {
+  if (state.running !== undefined && nowMs - state.running.progressMs < reportsWaitMs(replica)) {
     return true;
   }
   state.running = undefined;
@@ -73,7 +76,7 @@ export function startConsistencyCheck(replica: Replica): boolean {
   }
   const proposal = proposeAdmin(replica, { type: 'compute-hash' }, () => {});
   if (proposal.type === 'proposed') {
-    state.running = { index: proposal.index, startedMs: nowMs, heardMs: nowMs, hashes: new Map() };
+    state.running = { index: proposal.index, progressMs: nowMs, heardMs: nowMs, hashes: new Map() };
   }
   return proposal.type === 'proposed';
 }
@@ -94,7 +97,15 @@ const abstains = ({ fence: found, region, ctx }: Replica): boolean =>
 
 /** The hash behind `index` is known here. */
 export function onHashComputed(replica: Replica, index: number, computed: Uint8Array): void {
-  const hash = abstains(replica) ? EMPTY_BYTES : computed;
+  report(replica, index, abstains(replica) ? EMPTY_BYTES : computed);
+}
+
+/** This replica has read more of its data, and has not finished. */
+export function onHashProgress(replica: Replica): void {
+  report(replica, STILL_HASHING, EMPTY_BYTES);
+}
+
+function report(replica: Replica, index: number, hash: Uint8Array): void {
   if (replica.isLeader) {
     onHashReport(replica, replica.peer.id, index, hash);
     return;
@@ -109,11 +120,18 @@ export function onHashComputed(replica: Replica, index: number, computed: Uint8A
 export function onHashReport(replica: Replica, from: number, index: number, hash: Uint8Array): void {
   const { region } = replica;
   const { running: check } = consistencyOf(replica);
-  if (!replica.isLeader || check?.index !== index || !region.peers.some((p) => p.id === from)) {
+  if (!replica.isLeader || check === undefined || !region.peers.some((p) => p.id === from)) {
+    return;
+  }
+  if (index !== check.index && index !== STILL_HASHING) {
+    return;
+  }
+  check.progressMs = replica.ctx.clock.monoMs();
+  if (index === STILL_HASHING) {
     return;
   }
   check.hashes.set(from, hash);
-  check.heardMs = replica.ctx.clock.monoMs();
+  check.heardMs = check.progressMs;
   if (region.peers.every((p) => check.hashes.has(p.id))) {
     conclude(replica, check);
   }
@@ -140,7 +158,7 @@ export function tickConsistencyCheck(replica: Replica): void {
     isReloaded(replica.region) &&
     nowMs - check.heardMs >= REPORTS_WAIT_MIN_MS &&
     verdictOf(replica, check).majority !== undefined;
-  if (!isWaiting || isEnough || nowMs - check.startedMs >= reportsWaitMs(replica)) {
+  if (!isWaiting || isEnough || nowMs - check.progressMs >= reportsWaitMs(replica)) {
     conclude(replica, check);
   }
 }

@@ -18,6 +18,9 @@ const PAGE_KEYS = 512;
 const PAGE_BYTES: number = 128 * KIB;
 /** Rest after a page, in times that its page took: hashing takes at most a tenth of the process. */
 const REST_FACTOR = 9;
+const REST_MS_MAX = 1_000;
+/** A job that gets on says so at most this often. */
+const PROGRESS_MS = 1_000;
 
 export interface HashJobOptions {
   readonly ctx: Pick<StoreContext, 'engine' | 'abort' | 'clock'>;
@@ -26,6 +29,10 @@ export interface HashJobOptions {
   readonly range: KeyRange;
   /** Encoded region record at that index. */
   readonly regionState: Uint8Array;
+  /** Clients wait for the result, so the job does not rest between pages. */
+  readonly isUrgent: boolean;
+  /** Called now and then while pages are read. */
+  readonly onProgress: () => void;
   /** Called once unless the job is cancelled. */
   readonly done: (hash: Uint8Array, read: MeasuredPart) => void;
 }
@@ -73,9 +80,10 @@ export class HashJob {
   }
 
   async #run(): Promise<void> {
-    const { ctx, range, regionState, done, index } = this.#options;
+    const { ctx, range, regionState, done, index, isUrgent, onProgress } = this.#options;
     const hash = new Hash64();
     const read = { sizeBytes: 0, keys: 0 };
+    let toldMs = ctx.clock.monoMs();
     try {
       const whole = dataRange(range);
       let { start } = whole;
@@ -94,8 +102,14 @@ export class HashJob {
           start = keyAfter(key);
         }
         more = page.more;
+        const nowMs = ctx.clock.monoMs();
+        if (more && nowMs - toldMs >= PROGRESS_MS && !this.#isCancelled) {
+          toldMs = nowMs;
+          onProgress();
+        }
         if (more) {
-          await sleep(ctx.clock, (ctx.clock.monoMs() - startedMs) * REST_FACTOR, 'consistency-rest');
+          const restMs = isUrgent ? 0 : Math.min((nowMs - startedMs) * REST_FACTOR, REST_MS_MAX);
+          await sleep(ctx.clock, restMs, 'consistency-rest');
         }
       }
     } catch (cause) {

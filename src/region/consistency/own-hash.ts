@@ -48,6 +48,8 @@ export class OwnHash {
       range: region.range,
       // A reload is about the data alone: they stand still, so the same hash can be had at a later index.
       regionState: isReloaded(region) ? EMPTY_BYTES : encodeRegionLocalState(decodeRegionLocalState(bytes)),
+      isUrgent: isReloaded(region),
+      onProgress: () => void router.toReplica(this.#regionId, { type: 'hash-progress' }),
       done: (hash, read) => {
         router.toApply(this.#regionId, { type: 'hash-computed', index, hash, read });
       },

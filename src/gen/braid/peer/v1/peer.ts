@@ -88,6 +88,7 @@ export interface WakeUp {
 
 /** To the leader: what a replica's data and descriptor hash to right behind this log index. */
 export interface HashReport {
+  /** 0: the sender is still hashing and makes progress. */
   index: number;
   hash: Uint8Array;
 }

@@ -8,7 +8,7 @@ groups:
         for: 2m
         labels: { severity: warning }
         annotations:
-          summary: "{{ $labels.instance }} does not answer Prometheus"
+          summary: "{{ $labels.instance }} cannot be scraped by Prometheus"
           runbook: observability/runbook.md#braidprocessdown
       - alert: BraidProcessRestarting
         expr: changes(braid_process_start_time_seconds[15m]) > 2
@@ -22,7 +22,7 @@ groups:
         for: 5m
         labels: { severity: warning }
         annotations:
-          summary: "timers of {{ $labels.instance }} are held up {{ $value | humanizePercentage }} of the time"
+          summary: "the event loop of {{ $labels.instance }} is stalled {{ $value | humanizePercentage }} of the time"
           runbook: observability/runbook.md#braideventloopstalled
       - alert: BraidHeapAlmostFull
         expr: braid_process_memory_bytes{type="heap"} / ignoring (type) braid_process_heap_limit_bytes > 0.85
@@ -45,7 +45,7 @@ groups:
         for: 30s
         labels: { severity: critical }
         annotations:
-          summary: "the disk of {{ $labels.instance }} is full or fails"
+          summary: "the disk of {{ $labels.instance }} is full or failing"
           runbook: observability/runbook.md#braidstorageerror
       - alert: BraidDiskAlmostFull
         expr: braid_disk_available_bytes / braid_disk_capacity_bytes < 0.15
@@ -66,7 +66,7 @@ groups:
         for: 10m
         labels: { severity: warning }
         annotations:
-          summary: "the slowest 1 % of syncs of {{ $labels.instance }} take over {{ $value | humanizeDuration }}"
+          summary: "the slowest 1% of syncs of {{ $labels.instance }} take over {{ $value | humanizeDuration }}"
           runbook: observability/runbook.md#braiddiskslow
   - name: braid-cluster
     rules:
@@ -77,7 +77,7 @@ groups:
         for: 1m
         labels: { severity: critical }
         annotations:
-          summary: "no member of the placement service is seen to lead"
+          summary: "PD has no leader"
           runbook: observability/runbook.md#braidnoplacementleader
       - alert: BraidStoreStalled
         expr: max by (cluster, store, address) (braid_pd_store_silent unless braid_pd_store_paused == 1) == 1
@@ -91,41 +91,41 @@ groups:
         for: 30s
         labels: { severity: critical }
         annotations:
-          summary: "most voters of {{ $value }} regions are on stores that do not answer"
+          summary: "most voters of {{ $value }} regions are on stores that are unreachable"
           runbook: observability/runbook.md#braidmajoritylost
       - alert: BraidMajorityAtRisk
         expr: max by (cluster) (braid_pd_unhealthy_regions{reason="majority_at_risk"}) > 0
         for: 10m
         labels: { severity: warning }
         annotations:
-          summary: "{{ $value }} regions would stop with one more store"
+          summary: "{{ $value }} regions would lose their majority if one more store failed"
           runbook: observability/runbook.md#braidmajorityatrisk
       - alert: BraidRegionWithoutLeader
         expr: braid_raftstore_leaderless_replicas > 0
         for: 5m
         labels: { severity: warning }
         annotations:
-          summary: "{{ $value }} replicas on {{ $labels.instance }} know no leader"
+          summary: "{{ $value }} replicas on {{ $labels.instance }} have no known leader"
           runbook: observability/runbook.md#braidregionwithoutleader
       - alert: BraidApplyBehind
         expr: braid_raftstore_queue_depth{queue="apply"} > 10000
         for: 5m
         labels: { severity: warning }
         annotations:
-          summary: "{{ $value }} committed entries wait on {{ $labels.instance }}"
+          summary: "{{ $value }} committed entries are waiting to be applied on {{ $labels.instance }}"
           runbook: observability/runbook.md#braidapplybehind
       - alert: BraidMergeStuck
         expr: braid_raftstore_merge_frozen_seconds > 60
         for: 1m
         labels: { severity: critical }
         annotations:
-          summary: "a merge has frozen a replica on {{ $labels.instance }} for {{ $value | humanizeDuration }}"
+          summary: "a merge has blocked a replica on {{ $labels.instance }} for {{ $value | humanizeDuration }}"
           runbook: observability/runbook.md#braidmergestuck
       - alert: BraidReplicaDiffers
         expr: max_over_time(braid_raftstore_fenced_replicas[15m]) > 0
         labels: { severity: critical }
         annotations:
-          summary: "a replica on {{ $labels.instance }} held other data than its fellows"
+          summary: "a replica on {{ $labels.instance }} differs from the other replicas"
           runbook: observability/runbook.md#braidreplicadiffers
       - alert: BraidClockDiffers
         expr: max by (cluster, process) (abs(braid_pd_clock_offset_seconds)) > 2
@@ -148,7 +148,7 @@ groups:
         for: 2m
         labels: { severity: warning }
         annotations:
-          summary: "{{ $value }} regions rest longer than was asked for"
+          summary: "{{ $value }} regions are paused for longer than requested"
           runbook: observability/runbook.md#braidpauseoverdue
       - alert: BraidDrainWithoutProgress
         expr: |
@@ -157,7 +157,7 @@ groups:
         for: 10m
         labels: { severity: warning }
         annotations:
-          summary: "draining regions keep {{ $value }} keys"
+          summary: "draining regions still hold {{ $value }} keys"
           runbook: observability/runbook.md#braiddrainwithoutprogress
   - name: braid-changes
     rules:
@@ -173,7 +173,7 @@ groups:
         for: 1m
         labels: { severity: critical }
         annotations:
-          summary: "task group {{ $labels.group }} has a partition that cannot go on"
+          summary: "task group {{ $labels.group }} has a partition that cannot continue"
           runbook: observability/runbook.md#braidgroupdegraded
       - alert: BraidStreamPositionExpiring
         expr: max by (cluster, stream) (braid_stream_pinned_seconds / braid_stream_retention_max_seconds) > 0.8
@@ -186,5 +186,5 @@ groups:
         expr: max_over_time(braid_changes_history_cut[15m]) == 1
         labels: { severity: warning }
         annotations:
-          summary: "{{ $labels.instance }} forgets changes early for lack of space"
+          summary: "{{ $labels.instance }} is deleting change history early for lack of space"
           runbook: observability/runbook.md#braidhistorycut

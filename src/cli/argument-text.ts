@@ -34,11 +34,11 @@ export function requireText(
     }
     const way =
       bytes === undefined
-        ? 'write a key as hexadecimal digits with --key-format hex'
+        ? 'write the key in hexadecimal and add --key-format hex'
         : `write a key as '${escapeKey(bytes)}', or as ${toHex(bytes)} with --key-format hex`;
     throw new UsageError(
-      `argument ${i + 1}, ${JSON.stringify(arg)}, is not UTF-8, and its bytes would be lost`,
-      `${way}; a value may come from stdin: -`,
+      `argument ${i + 1}, ${JSON.stringify(arg)}, is not valid UTF-8, so its bytes would be lost`,
+      `${way}; to read a value from stdin, pass -`,
     );
   }
 }
@@ -47,6 +47,6 @@ export function requireText(
 export function requireTextInEnvironment(env: Readonly<Record<string, string | undefined>>): void {
   const name = Object.keys(env).find((one) => one.startsWith('BRAID_') && env[one]?.includes('\uFFFD') === true);
   if (name !== undefined) {
-    throw new UsageError(`${name} is not UTF-8, and its bytes would be lost`, 'unset it and use its flag');
+    throw new UsageError(`${name} is not valid UTF-8, so its bytes would be lost`, 'unset it and use its flag');
   }
 }

@@ -28,22 +28,25 @@ export const COMMAND_GROUPS: readonly CommandGroup[] = [
     commands: [
       { usage: 'get [options] <key>', summary: 'Print the value of a key' },
       { usage: 'put [options] <key> <value>', summary: 'Store a value under a key' },
-      { usage: 'del [options] <key>', summary: 'Remove a key' },
-      { usage: 'cas [options] <key> <new>', summary: 'Replace a value if it is what you expect' },
+      { usage: 'del [options] <key>', summary: 'Delete a key' },
+      {
+        usage: 'cas [options] <key> <new>',
+        summary: 'Replace a value if it matches the expected one (compare-and-swap)',
+      },
       { usage: 'scan [options] [start] [end]', summary: 'Print the entries of a range in key order' },
       { usage: 'watch [options] [prefix]', summary: 'Print changes as they happen' },
-      { usage: 'ttl [options] <key>', summary: 'Print how long an entry lives on' },
+      { usage: 'ttl [options] <key>', summary: 'Print the remaining time to live of a key' },
     ],
     load: async () => (await import('./kv/commands.ts')).registerKvCommands,
   },
   {
     title: 'Data:',
-    commands: [{ usage: 'stream', summary: 'Keep the changes of a range while nobody listens' }],
+    commands: [{ usage: 'stream', summary: 'Manage streams, which retain the changes of a range for later reading' }],
     load: async () => (await import('./stream/commands.ts')).registerStreamCommands,
   },
   {
     title: 'Data:',
-    commands: [{ usage: 'group', summary: 'Deliver a stream with tasks that share its partitions' }],
+    commands: [{ usage: 'group', summary: 'Consume a stream with a group of tasks that share its partitions' }],
     load: async () => (await import('./group/commands.ts')).registerGroupCommands,
   },
   {
@@ -51,7 +54,7 @@ export const COMMAND_GROUPS: readonly CommandGroup[] = [
     commands: [
       {
         usage: 'import [options] <file>',
-        summary: 'Store the rows of a CSV, TSV or JSON file, or of a dump',
+        summary: 'Import the rows of a CSV, TSV or JSON file, or of a dump',
       },
     ],
     load: async () => (await import('./import/command.ts')).registerImportCommand,
@@ -61,27 +64,27 @@ export const COMMAND_GROUPS: readonly CommandGroup[] = [
     commands: [
       {
         usage: 'backup [options] <dir>',
-        summary: 'Save all entries of a running cluster, with documents and settings',
+        summary: 'Back up the entries, documents and settings of a running cluster',
       },
-      { usage: 'restore [options] <dir>', summary: 'Put a backup back into a cluster, an empty or a filled one' },
+      { usage: 'restore [options] <dir>', summary: 'Restore a backup into an empty or non-empty cluster' },
     ],
     load: async () => (await import('./backup/index.ts')).registerBackupCommands,
   },
   {
     title: 'Cluster:',
-    commands: [{ usage: 'ctl', summary: 'Look at the cluster and change it: stores, regions, operators' }],
+    commands: [{ usage: 'ctl', summary: 'Inspect and administer the cluster: stores, regions, operators' }],
     load: async () => (await import('./ctl/commands.ts')).registerCtlCommands,
   },
   {
     title: 'Measuring:',
-    commands: [{ usage: 'bench', summary: 'Measure a cluster' }],
+    commands: [{ usage: 'bench', summary: 'Benchmark a cluster' }],
     load: async () => (await import('./bench/command.ts')).registerBenchCommands,
   },
   {
     commands: [
-      { usage: 'dev [options]', summary: 'Run a whole cluster on this machine, for trying things out' },
+      { usage: 'dev [options]', summary: 'Run a local cluster for development' },
       { usage: 'server [options]', summary: 'Run one store of a cluster' },
-      { usage: 'pd [options]', summary: 'Run a member of the placement service, or recover one' },
+      { usage: 'pd [options]', summary: 'Run or recover a member of PD (the placement driver)' },
       { usage: 'config', summary: 'Print or check configuration files' },
     ],
     load: async () => (await import('./run/index.ts')).registerRunCommands,
@@ -90,17 +93,17 @@ export const COMMAND_GROUPS: readonly CommandGroup[] = [
     commands: [
       {
         usage: 'offline',
-        summary: 'Look into the data directory of a stopped store, verify, dump or recover it',
+        summary: 'Inspect, verify, dump or recover the data directory of a stopped store',
       },
     ],
     load: async () => (await import('./offline/index.ts')).registerOfflineCommands,
   },
   {
-    commands: [{ usage: 'cert', summary: 'Create certificates of a private authority' }],
+    commands: [{ usage: 'cert', summary: 'Create certificates signed by a private CA' }],
     load: async () => (await import('./cert/command.ts')).registerCertCommands,
   },
   {
-    commands: [{ usage: 'version [options]', summary: 'Print the version of this program' }],
+    commands: [{ usage: 'version [options]', summary: 'Print the version of braid' }],
     load: async () => (await import('./version-command.ts')).registerVersionCommand,
   },
 ];

@@ -63,12 +63,12 @@ export class CommandTrace {
     }
     switch (event.type) {
       case 'leader':
-        this.say(`the placement service is led by ${event.endpoint}`);
+        this.say(`the PD leader is ${event.endpoint}`);
         break;
       case 'retry':
         this.#retryCount++;
         this.say(
-          `${event.what} is tried again ${event.delayMs < 1 ? 'at once' : `in ${milliseconds(event.delayMs)}`} after ${formatNumberOf(event.attempts, 'try', 'tries')}: ${oneLine(event.reason)}`,
+          `retrying ${event.what} ${event.delayMs < 1 ? 'immediately' : `in ${milliseconds(event.delayMs)}`} after ${formatNumberOf(event.attempts, 'try', 'tries')}: ${oneLine(event.reason)}`,
         );
         break;
       case 'rpc':
@@ -100,12 +100,12 @@ export class CommandTrace {
     }
     this.#isFinished = true;
     if (this.#callCount === 0) {
-      this.say('ended without asking anybody');
+      this.say('finished without making a call');
       return;
     }
     const failed = this.#failedCount === 0 ? '' : `, ${this.#failedCount} of them failed`;
     this.say(
-      `ended after ${formatNumberOf(this.#callCount, 'call', 'calls')} to ${formatNumberOf(this.#endpoints.size, 'endpoint', 'endpoints')}${failed}, ${formatNumberOf(this.#retryCount, 'retry', 'retries')}`,
+      `finished after ${formatNumberOf(this.#callCount, 'call', 'calls')} to ${formatNumberOf(this.#endpoints.size, 'endpoint', 'endpoints')}${failed}, ${formatNumberOf(this.#retryCount, 'retry', 'retries')}`,
     );
     if (this.#isDebug) {
       const head =

@@ -67,7 +67,7 @@ export function addCommand<Options extends object>(parent: Command, app: App, sp
     command.addOption(option);
   }
   if (spec.isWatchable === true) {
-    command.addOption(flag('-w, --watch', 'look again every second and print what changed, until Ctrl-C or --timeout'));
+    command.addOption(flag('-w, --watch', 'poll every second and print what changed, until Ctrl-C or --timeout'));
   }
   if (spec.isList === true) {
     for (const option of listFlags().filter(({ long }) => !command.options.some((own) => own.long === long))) {
@@ -124,7 +124,7 @@ async function execute(
   const session = new Session(app.io, options, sources, app.connector);
   try {
     if (options.quiet && options.verbose) {
-      throw new UsageError('--quiet and --verbose exclude each other', 'leave one of them out');
+      throw new UsageError('--quiet and --verbose cannot be used together', 'omit one of them');
     }
     const code = await run(session);
     await session.trace?.finish();

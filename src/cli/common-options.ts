@@ -62,7 +62,7 @@ export function choice<T extends string>(words: readonly T[]): (text: string) =>
     if (found === undefined) {
       const closest = closestName(text, words);
       throw new InvalidArgumentError(
-        `${closest === undefined ? '' : `Did you mean ${closest}? `}Allowed words are ${words.join(', ')}.`,
+        `${closest === undefined ? '' : `Did you mean ${closest}? `}Allowed values are ${words.join(', ')}.`,
       );
     }
     return found;
@@ -94,7 +94,7 @@ export function span(text: string): number {
 export function revision(text: string): bigint {
   const value = /^\d{1,20}$/.test(text) ? BigInt(text) : 0n;
   if (value === 0n || value >= 2n ** 64n) {
-    throw new InvalidArgumentError('Write the number that "braid get KEY --details" shows as revision.');
+    throw new InvalidArgumentError('Write the revision that "braid get KEY --details" prints.');
   }
   return value;
 }
@@ -134,7 +134,7 @@ function conditions(text: string, before: readonly Condition[] | undefined): rea
 
 /** Why something is changed: kept in the list of events and with what is changed. */
 export const reasonFlag = (): Option =>
-  flag('--reason <text>', 'why; kept in the list of events and with what is changed');
+  flag('--reason <text>', 'reason for the change; recorded in the event list and with the changed object');
 
 /** Refuses a change that was made for another version than the present one. @param what whose version */
 export const expectVersionFlag = (what: string): Option =>
@@ -153,7 +153,7 @@ export function epoch(text: string): Epoch {
   if (parts === null) {
     throw new UsageError(
       `${JSON.stringify(text)} is not an epoch`,
-      'write conf-version.version, as the column EPOCH of "braid ctl region list" shows it, for example 5.12',
+      'write conf-version.version, for example 5.12, as in the EPOCH column of "braid ctl region list"',
     );
   }
   return { confVer: Number(parts[1]), version: Number(parts[2]) };
@@ -180,15 +180,13 @@ export const expectedEpoch = ({ expectVersion }: ExpectEpochFlag): { readonly ex
 
 /** Flags of commands that list things: which rows, how many, what of each. */
 export const listFlags = (): Option[] => [
-  flag(
-    '--where <condition>',
-    'only rows for which it holds, for example size<1MiB; may be given several times',
-  ).argParser(conditions),
-  flag('--limit <count>', 'at most so many').argParser(positive),
-  flag(
-    '--fields <names>',
-    'only these fields of each row, separated by commas, for example id,leader.storeId',
-  ).argParser(words),
+  flag('--where <condition>', 'show only rows that match, for example size<1MiB; may be repeated').argParser(
+    conditions,
+  ),
+  flag('--limit <count>', 'maximum number of rows').argParser(positive),
+  flag('--fields <names>', 'show only these fields, separated by commas, for example id,leader.storeId').argParser(
+    words,
+  ),
 ];
 
 const GROUP = 'Common options:';
@@ -196,29 +194,27 @@ const GROUP = 'Common options:';
 /** Adds the flags for reaching a cluster and for output. */
 export function addCommonOptions(command: Command, modes: readonly OutputMode[], mode: OutputMode): void {
   const common = [
-    flag('--pd <endpoints>', 'placement endpoints as host:port, separated by commas').default(PD_DEFAULT),
-    flag('--context <name>', 'cluster to talk to, by the name "braid ctl context add" gave it'),
-    flag('--tls-ca <file>', 'certificate (PEM) of the authority of an encrypted cluster'),
-    flag('--tls-cert <file>', 'your certificate (PEM) for an encrypted cluster'),
+    flag('--pd <endpoints>', 'PD endpoints as host:port, separated by commas').default(PD_DEFAULT),
+    flag('--context <name>', 'cluster to connect to, by the name given in "braid ctl context add"'),
+    flag('--tls-ca <file>', 'CA certificate (PEM) of a cluster that uses TLS'),
+    flag('--tls-cert <file>', 'client certificate (PEM) for a cluster that uses TLS'),
     flag('--tls-key <file>', 'private key (PEM) of --tls-cert'),
-    flag('-o, --output <mode>', `how data is printed: ${modes.join(', ')}`)
+    flag('-o, --output <mode>', `output format: ${modes.join(', ')}`)
       .default(mode)
       .argParser(choice(modes)),
-    flag('--timeout <duration>', 'deadline of the command').default(TIMEOUT_MS_DEFAULT, '10s').argParser(duration),
-    flag('--key-format <format>', `how keys are read and printed: ${KEY_FORMATS.join(', ')}`)
+    flag('--timeout <duration>', 'timeout of the command').default(TIMEOUT_MS_DEFAULT, '10s').argParser(duration),
+    flag('--key-format <format>', `format of keys in arguments and output: ${KEY_FORMATS.join(', ')}`)
       .default(undefined, 'text; escaped in jsonl, raw and name')
       .argParser(choice(KEY_FORMATS)),
-    flag('--value-format <format>', `how values are printed: ${VALUE_FORMATS.join(', ')}`)
+    flag('--value-format <format>', `format of printed values: ${VALUE_FORMATS.join(', ')}`)
       .default('auto')
       .argParser(choice(VALUE_FORMATS)),
-    flag('--no-headers', 'tables without heads'),
-    flag('--columns <heads>', 'columns of a table, separated by commas').argParser(words),
-    flag('--sort-by <head>', 'column or field to sort a list by; -HEAD reverses'),
-    flag('-q, --quiet', 'no remarks on stderr').default(false),
-    flag('-v, --verbose', 'say on stderr what the command does: where it asks, who leads, what is retried').default(
-      false,
-    ),
-    flag('--debug', 'the same, and every call it made and the stack of an error').default(false),
+    flag('--no-headers', 'omit table headers'),
+    flag('--columns <heads>', 'table columns to show, separated by commas').argParser(words),
+    flag('--sort-by <head>', 'column or field to sort by; a leading - reverses the order'),
+    flag('-q, --quiet', 'suppress informational messages on stderr').default(false),
+    flag('-v, --verbose', 'report endpoints, leaders and retries on stderr').default(false),
+    flag('--debug', 'like --verbose, and also print every call and the stack trace of an error').default(false),
   ];
   for (const option of common) {
     // A command may give a flag a meaning of its own.

@@ -188,7 +188,7 @@ export function registerCompletion(ctl: Command, app: App): void {
   addCommand<object>(ctl, app, {
     usage: 'completion <shell>',
     summary: 'Print a completion script for bash, zsh or fish',
-    details: 'It completes commands, flags, values, and ids of the running cluster.',
+    details: 'The script completes commands, flags, values, and the ids in the running cluster.',
     arguments: { shell: 'bash, zsh or fish' },
     examples: ['source <(braid ctl completion bash)', 'braid ctl completion fish | source'],
     modes: ['raw'],

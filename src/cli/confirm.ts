@@ -19,9 +19,9 @@ export async function confirmByName(
     return;
   }
   if (!session.io.isStdinTerminal) {
-    throw new UsageError(`${plan} Nobody can be asked here`, 'add --yes if you mean it, or --dry-run to see the plan');
+    throw new UsageError(`${plan} Confirmation needs a terminal`, 'add --yes to confirm, or --dry-run to see the plan');
   }
-  await session.io.stderr.write(`${plan}\nType ${name} to go on: `);
+  await session.io.stderr.write(`${plan}\nType ${name} to continue: `);
   const lines = createInterface({ input: Readable.from(session.io.stdin) });
   try {
     for await (const line of lines) {

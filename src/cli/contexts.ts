@@ -66,8 +66,8 @@ export function contextsPath(env: Variables): string | undefined {
 export function requireContextName(name: string): string {
   if (!NAME.test(name)) {
     throw new UsageError(
-      `${JSON.stringify(name)} is not a name for a context`,
-      'use letters, digits, "_", "." and "-", at most 63, and begin with a letter or a digit',
+      `${JSON.stringify(name)} is not a valid context name`,
+      'use at most 63 letters, digits, "_", "." and "-", starting with a letter or a digit',
     );
   }
   return name;
@@ -86,9 +86,13 @@ export async function loadContexts(env: Variables): Promise<Contexts> {
     if ((cause as { readonly code?: unknown }).code === 'ENOENT') {
       return NO_CONTEXTS;
     }
-    throw new InputFileError(`${path} cannot be read: ${String(cause)}`, 'mend it, or name another in BRAID_CONTEXTS', {
-      cause,
-    });
+    throw new InputFileError(
+      `${path} cannot be read: ${String(cause)}`,
+      'fix the file, or set BRAID_CONTEXTS to another file',
+      {
+        cause,
+      },
+    );
   }
   try {
     const [content, ...others] = parseYaml(text);
@@ -99,7 +103,9 @@ export async function loadContexts(env: Variables): Promise<Contexts> {
   } catch (cause) {
     const line = cause instanceof YamlError ? `:${cause.line}` : '';
     const why = cause instanceof Error ? cause.message : String(cause);
-    throw new InputFileError(`${path}${line}: ${why}`, 'mend the file, or name another in BRAID_CONTEXTS', { cause });
+    throw new InputFileError(`${path}${line}: ${why}`, 'fix the file, or set BRAID_CONTEXTS to another file', {
+      cause,
+    });
   }
 }
 
@@ -108,12 +114,12 @@ const isObject = (value: unknown): value is Readonly<Record<string, unknown>> =>
 
 function fieldsOf(value: unknown, path: string, known: readonly string[]): Readonly<Record<string, unknown>> {
   if (!isObject(value)) {
-    throw new Error(`${path} must have fields`);
+    throw new Error(`${path} must be a mapping`);
   }
   const unknown = Object.keys(value).find((name) => !known.includes(name));
   if (unknown !== undefined) {
     throw new Error(
-      `${path === 'the file' ? '' : `${path}.`}${unknown} is not known here; fields are ${known.join(', ')}`,
+      `${path === 'the file' ? '' : `${path}.`}${unknown} is an unknown field; valid fields are ${known.join(', ')}`,
     );
   }
   return value;
@@ -134,7 +140,7 @@ function readTls(value: unknown, path: string): TlsFiles {
     throw new Error(`${path}.${wrong[0]} must be an absolute path`);
   }
   if (files['ca'] === undefined || (files['cert'] === undefined) !== (files['key'] === undefined)) {
-    throw new Error(`${path} must name ca, and cert and key together`);
+    throw new Error(`${path} must set ca, and either both cert and key or neither`);
   }
   return files as unknown as TlsFiles;
 }
@@ -142,7 +148,7 @@ function readTls(value: unknown, path: string): TlsFiles {
 function readContexts(content: unknown): Contexts {
   const { current, contexts } = fieldsOf(content, 'the file', ['current', 'contexts']);
   if (!isObject(contexts)) {
-    throw new Error('contexts must have fields');
+    throw new Error('contexts must be a mapping');
   }
   const byName = new Map(
     Object.entries(contexts).map(([name, value]) => {
@@ -156,7 +162,7 @@ function readContexts(content: unknown): Contexts {
     }),
   );
   if (current !== undefined && current !== null && (typeof current !== 'string' || !byName.has(current))) {
-    throw new Error(`current names ${JSON.stringify(current)}, which is no context`);
+    throw new Error(`current is ${JSON.stringify(current)}, but no context has that name`);
   }
   return { current: typeof current === 'string' ? current : undefined, byName };
 }
@@ -165,10 +171,13 @@ function readContexts(content: unknown): Contexts {
 export async function saveContexts(env: Variables, { current, byName }: Contexts): Promise<void> {
   const path = contextsPath(env);
   if (path === undefined) {
-    throw new UsageError('there is no place for contexts: HOME is not set', 'name a file in BRAID_CONTEXTS');
+    throw new UsageError('cannot locate the contexts file: HOME is not set', 'set BRAID_CONTEXTS to a file');
   }
   if (byName.size > CONTEXTS_MAX) {
-    throw new UsageError(`there are ${CONTEXTS_MAX} contexts already`, 'remove one with "braid ctl context remove"');
+    throw new UsageError(
+      `the limit of ${CONTEXTS_MAX} contexts has been reached`,
+      'remove one with "braid ctl context remove"',
+    );
   }
   const content = {
     ...(current === undefined ? {} : { current }),
@@ -190,7 +199,7 @@ export async function saveContexts(env: Variables, { current, byName }: Contexts
   } catch (cause) {
     throw new InputFileError(
       `${path} cannot be written: ${cause instanceof Error ? cause.message : String(cause)}`,
-      'check its permissions, or name another file in BRAID_CONTEXTS',
+      'check its permissions, or set BRAID_CONTEXTS to another file',
       { cause },
     );
   }
@@ -256,7 +265,7 @@ export async function targetOf(wanted: Wanted, env: Variables): Promise<Target> 
     context: undefined,
   });
   if (pdSource === 'flag' && contextSource === 'flag') {
-    throw new UsageError('--pd and --context exclude each other', 'leave one of them out');
+    throw new UsageError('--pd and --context cannot be used together', 'omit one of them');
   }
   if (pdSource === 'flag') {
     return typed('--pd');
@@ -284,8 +293,8 @@ function tlsFiles(given: Partial<TlsFiles> | undefined, known: TlsFiles | undefi
   if (ca === undefined) {
     if (cert !== undefined || key !== undefined) {
       throw new UsageError(
-        `--tls-${cert === undefined ? 'key' : 'cert'} is given without --tls-ca`,
-        'add --tls-ca with the certificate of the authority of the cluster',
+        `--tls-${cert === undefined ? 'key' : 'cert'} requires --tls-ca`,
+        'add --tls-ca with the CA certificate of the cluster',
       );
     }
     return undefined;

@@ -29,14 +29,14 @@ const TASK_CHARS_MAX = 160;
 
 /** What to do when the error itself does not say. */
 const NEXT_STEPS: Readonly<Record<string, string>> = {
-  Unavailable: 'check that the cluster runs and that --pd names it; "braid dev" starts one',
-  DeadlineExceeded: 'try again with a longer --timeout, or look at "braid ctl status"',
-  UndeterminedResult: 'the change may or may not have happened: read it before you try again',
-  EntryTooLarge: 'store large values in several keys',
-  ClusterMismatch: 'name only placement endpoints of one cluster with --pd',
-  Tls: 'look at --tls-ca, --tls-cert and --tls-key',
+  Unavailable: 'check that the cluster is running and that --pd points to it; "braid dev" starts a local one',
+  DeadlineExceeded: 'retry with a longer --timeout, or check "braid ctl status"',
+  UndeterminedResult: 'the change may or may not have been applied: check the current state before you retry',
+  EntryTooLarge: 'split large values across several keys',
+  ClusterMismatch: 'pass --pd the endpoints of a single cluster',
+  Tls: 'check --tls-ca, --tls-cert and --tls-key',
   Refused: 'see "braid ctl status"',
-  Aborted: 'run the command again if you still want it',
+  Aborted: 'run the command again if you still need it',
 };
 
 /**
@@ -53,7 +53,7 @@ export function formatFailure(task: string, error: unknown, debug: boolean): str
     (error instanceof AppError ? error.hint : undefined) ??
     (code === 'Aborted' && (error as AppError).outcome === 'unknown' ? NEXT_STEPS['UndeterminedResult'] : undefined) ??
     NEXT_STEPS[code] ??
-    'run the command again with --debug and report it';
+    'run the command again with --debug and report the output as a bug';
   let text = `error: cannot ${shorten(oneLine(task))}\n`;
   text += `why:   ${oneLine(message)} (${words})\n`;
   text += `next:  ${oneLine(hint)}\n`;

@@ -37,7 +37,7 @@ export interface CliIo {
 /** The reader of stdout went away, as in `braid scan | head`; ends the command without an error. */
 export class ReaderGoneError extends Error {
   constructor() {
-    super('the reader of the output has closed it');
+    super('the output pipe was closed');
     this.name = 'ReaderGoneError';
   }
 }
@@ -48,7 +48,7 @@ export class OutputError extends AppError {
 
   constructor(cause: unknown) {
     super('Output', `standard output could not be written: ${reasonOf(cause)}`, {
-      hint: 'make room there or send the output elsewhere; what the command changed in the cluster stays changed',
+      hint: 'free some space or redirect the output; changes that the command made in the cluster remain in effect',
       cause,
     });
   }

@@ -83,7 +83,7 @@ export async function runCli(
     io.stdout.close?.();
     return app.exitCode;
   } catch (error) {
-    return explain(error, io, help).catch((failure) => endOf(io, 'print the answer', failure, false));
+    return explain(error, io, help).catch((failure) => endOf(io, 'print the output', failure, false));
   }
 }
 

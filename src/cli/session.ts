@@ -151,7 +151,7 @@ export class Session implements AsyncDisposable {
   async #connectorOptions(): Promise<ConnectorOptions> {
     const { pd, tls, from } = await this.target();
     this.trace?.say(
-      `asking ${pd.join(', ')} (${from}), ${tls === undefined ? 'not encrypted' : `encrypted by ${tls.ca}`}`,
+      `connecting to ${pd.join(', ')} (${from}), ${tls === undefined ? 'not encrypted' : `TLS with the CA ${tls.ca}`}`,
     );
     return { pd, tls, timeoutMs: this.leftMs, waits: this.isTimeoutGiven, onTrace: this.trace?.hook };
   }

@@ -61,7 +61,7 @@ export function parseKey(text: string, format: KeyFormat): Uint8Array {
       const key = unescapeKey(text);
       if (key === undefined) {
         throw new UsageError(
-          `the key ${JSON.stringify(text)} has a backslash that starts no escape`,
+          `the key ${JSON.stringify(text)} contains an invalid backslash escape`,
           String.raw`write a backslash as \\ and other bytes as \xNN, or use --key-format hex`,
         );
       }
@@ -121,7 +121,7 @@ export function parseId(text: string, what: string): number {
   if (!Number.isSafeInteger(id) || id < 1) {
     throw new UsageError(
       `${JSON.stringify(text)} is not a ${what} id`,
-      `ids are whole numbers from 1; list them with "braid ctl ${what} list"`,
+      `an id is a positive integer; list the ids with "braid ctl ${what} list"`,
     );
   }
   return id;

@@ -8,7 +8,7 @@ import { packageVersion } from './package-version.ts';
 export function registerVersionCommand(program: Command, app: App): void {
   addCommand<object>(program, app, {
     usage: 'version',
-    summary: 'Print the version of this program',
+    summary: 'Print the version of braid',
     examples: ['braid version', 'braid version -o json'],
     modes: COMMON_MODES,
     mode: 'table',

@@ -48,7 +48,7 @@ export const ACTIONS = {
   split: { title: 'Split', words: 'ctl region split <region> --key=<key>', hasPlan: true },
   merge: { title: 'Merge', words: 'ctl region merge <region> <target>', hasPlan: true },
   move: { title: 'Move a replica', words: 'ctl region move <region> --from=<from> --to=<to>', hasPlan: true },
-  lead: { title: 'Transfer the lead', words: 'ctl region transfer-leader <region> --to=<to>', hasPlan: true },
+  lead: { title: 'Transfer leadership', words: 'ctl region transfer-leader <region> --to=<to>', hasPlan: true },
   cancel: { title: 'Cancel', words: 'ctl operator cancel <operator>' },
   pauseRegion: { title: 'Pause', words: 'ctl maintenance pause <region> --for=<for>', hasPlan: true },
   drainRegion: { title: 'Drain', words: 'ctl maintenance drain <region>', hasPlan: true },

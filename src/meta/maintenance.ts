@@ -156,10 +156,7 @@ export function changeMaintenance(
     change.to !== 'resume' &&
     !releases
   ) {
-    return refused(
-      'InvalidTransition',
-      `region ${regionId} is unavailable; it becomes ${mode} only after it serves again`,
-    );
+    return refused('InvalidTransition', `region ${regionId} is unavailable; resume it before you set it to ${mode}`);
   }
   const isDraining = mode === 'draining' || (mode !== 'available' && current.isDraining);
   const plan = afterDrainOf(isDraining ? (change.afterDrain ?? current.afterDrain) : 'none');

@@ -20,9 +20,9 @@ interface RefusalWord {
 const passing = (hint: string): RefusalWord => ({ outlook: 'passing', hint });
 const lasting = (hint: string): RefusalWord => ({ outlook: 'lasting', hint });
 
-const SOON = 'it is tried again by itself';
+const SOON = 'it is retried automatically';
 /** Found before a merge begins (`NotNeighbours`) or when its target takes over the range (`NotSiblings`). */
-const NO_COMMON_BORDER = lasting('merge neighbour by neighbour: list the regions to see their borders');
+const NO_COMMON_BORDER = lasting('merge adjacent regions one at a time; list the regions to see their boundaries');
 
 export type StepRefusalCode =
   | 'NotLeader'
@@ -95,31 +95,31 @@ export type StepRefusalCode =
 /** Every word, grouped by the command it belongs to; `braid ctl explain code` explains each. */
 export const STEP_REFUSALS: Readonly<Record<StepRefusalCode, RefusalWord>> = {
   // Of any command.
-  NotLeader: passing('wait until the region has a leader; it is tried again there'),
+  NotLeader: passing('wait until the region has a leader; the step is retried there'),
   RegionNotFound: passing('locate the keys of the region: it may have been merged or moved away'),
-  NotInitialized: passing('wait for the first snapshot of the replica'),
+  NotInitialized: passing('wait until the replica has received its first snapshot'),
   InstallingSnapshot: passing(SOON),
   Merging: passing('wait until the merge of the region is committed or rolled back'),
   ApplyNotCaughtUp: passing(SOON),
   CommandInFlight: passing(SOON),
   LeaderTransferring: passing(SOON),
-  EpochNotMatch: passing('look at the region: it changed after the step was planned'),
-  EntryTooLarge: lasting('split or move fewer things at once'),
+  EpochNotMatch: passing('check the region: it changed after the step was planned'),
+  EntryTooLarge: lasting('split or move less in one step'),
   ProposalDropped: passing(SOON),
   Overtaken: passing(SOON),
-  OutcomeUnknown: passing('look at the region: the change may have been made'),
+  OutcomeUnknown: passing('check the region: the change may have been applied'),
   Refused: passing('see the message'),
   // Merges, at the source.
-  JointState: lasting('wait until the membership change has ended, then ask for the merge again'),
-  MergeWithItself: lasting('name a neighbour of the region as the target'),
+  JointState: lasting('wait until the membership change has finished, then request the merge again'),
+  MergeWithItself: lasting('choose an adjacent region as the target'),
   NotNeighbours: NO_COMMON_BORDER,
   NotSiblings: NO_COMMON_BORDER,
-  PeersNotAligned: lasting('ask for the merge again: the peers of the source are aligned first'),
+  PeersNotAligned: lasting('request the merge again; the peers of the source are aligned first'),
   TargetNotHere: passing('wait until the target has a replica on every store of the source'),
   TargetBehind: passing(SOON),
-  TargetChanged: lasting('look at the target and ask for the merge again if it is still wanted'),
+  TargetChanged: lasting('check the target, and request the merge again if you still need it'),
   // Lasting: a merge that waited would keep the placement service from replacing the very replica it waits for.
-  PeerDown: lasting('bring the store back, or wait until its replica was replaced, and ask for the merge again'),
+  PeerDown: lasting('restart the store or wait until its replica is replaced, then request the merge again'),
   PeerNeedsSnapshot: passing('wait until the replica has its snapshot'),
   PeerUnknown: passing('wait until every replica has reported its position'),
   LogGapTooLarge: passing('wait until the slowest replica has caught up; check its store if it does not'),
@@ -131,44 +131,46 @@ export const STEP_REFUSALS: Readonly<Record<StepRefusalCode, RefusalWord>> = {
   NoSplitKeys: lasting('choose keys inside the region, in order'),
   SplitKeyOutOfRange: lasting('choose keys inside the region, in order'),
   SplitKeysNotIncreasing: lasting('choose keys inside the region, in order'),
-  NothingToSplit: lasting('a region needs at least two keys to be split in the middle; name a key to split it anyway'),
-  SplitRunning: passing('wait until the split under way has ended'),
-  NoIds: passing('check that the placement service answers its stores'),
+  NothingToSplit: lasting('a region needs at least two keys to be split in the middle; give a split key instead'),
+  SplitRunning: passing('wait until the current split has finished'),
+  NoIds: passing('check that the stores can reach PD'),
   BadIds: passing(SOON),
   PeerCountMismatch: passing(SOON),
   DuplicateRegionId: passing(SOON),
   // Membership changes.
   RemovesLeader: passing('transfer the leadership to another store first'),
   ConfChangePending: passing(SOON),
-  WouldLoseQuorum: passing('bring silent stores back before more replicas are changed'),
-  WouldLackLog: passing('wait until the replicas behind the compacted log have been restored'),
-  InJointState: lasting('wait until the membership change under way has ended'),
-  NotInJointState: lasting('look at the region: the membership change has ended already'),
-  PeerNotFound: lasting('look at the peers of the region'),
+  WouldLoseQuorum: passing('restart the unreachable stores before you change more replicas'),
+  WouldLackLog: passing('wait until the lagging replicas have been restored from snapshots'),
+  InJointState: lasting('wait until the current membership change has finished'),
+  NotInJointState: lasting('check the region: the membership change has already finished'),
+  PeerNotFound: lasting('check the peers of the region'),
   VoterRemovedInJoint: lasting('demote the voter first'),
-  PeerOnOtherStore: lasting('look at the peers of the region'),
-  StoreHasPeer: lasting('look at the peers of the region: a store takes one replica of it'),
-  RoleUnchanged: lasting('look at the peers of the region: it is as wanted already'),
-  DuplicateChange: lasting('change a store once in one step'),
-  NoVoterLeft: lasting('add a voter before the last one leaves'),
+  PeerOnOtherStore: lasting('check the peers of the region'),
+  StoreHasPeer: lasting('check the peers of the region: a store can hold only one replica of it'),
+  RoleUnchanged: lasting('check the peers of the region: they are already as requested'),
+  DuplicateChange: lasting('change each store at most once in one step'),
+  NoVoterLeft: lasting('add a voter before you remove the last one'),
   CompactBeyondApplied: passing(SOON),
   // Leadership.
-  UnknownPeer: lasting('look at the peers of the region'),
+  UnknownPeer: lasting('check the peers of the region'),
   NotAVoter: lasting('promote the learner first, or choose a voter'),
   SnapshotPending: passing('wait until the replica has its snapshot'),
   TargetLags: passing('wait until the replica has caught up; check its store if it does not'),
   TransferNotStarted: passing(SOON),
-  ReplicaDamaged: passing('wait until the damaged replica was replaced: braid ctl check'),
+  ReplicaDamaged: passing('wait until the corrupt replica has been replaced: braid ctl check'),
   // Maintenance.
-  MaintenanceConflict: lasting('look at the region again: braid ctl maintenance status'),
+  MaintenanceConflict: lasting('check the current state of the region: braid ctl maintenance status'),
   MaintenanceLocked: passing(
-    'wait until whoever holds the region has finished, or end the lock: braid ctl maintenance unlock [--force]',
+    'wait until the lock holder has finished, or release the lock: braid ctl maintenance unlock [--force]',
   ),
-  MaintenanceDiffers: lasting('bring both regions into the same state first: braid ctl maintenance status'),
-  MaintenanceUnchanged: lasting('nothing to do: the region is as you want it already'),
-  MaintenanceUnavailable: lasting('let the region serve again first: braid ctl maintenance resume'),
-  MaintenanceNotReady: passing('upgrade every process of the cluster: older ones do not know these states'),
-  InvalidTransition: lasting('let the region serve again first: braid ctl maintenance resume'),
+  MaintenanceDiffers: lasting('put both regions in the same state first: braid ctl maintenance status'),
+  MaintenanceUnchanged: lasting('nothing to do: the region is already in the requested state'),
+  MaintenanceUnavailable: lasting('resume the region first: braid ctl maintenance resume'),
+  MaintenanceNotReady: passing(
+    'upgrade every process of the cluster: older versions do not support maintenance states',
+  ),
+  InvalidTransition: lasting('resume the region first: braid ctl maintenance resume'),
 };
 
 /** The step as the placement service sends it; `commit-merge` stands for the target's part of a merge. */

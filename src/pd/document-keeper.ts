@@ -296,6 +296,6 @@ const eventsOf = (
     .filter(({ outcome }) => outcome !== 'unchanged')
     .map(({ kind, name, outcome }) => ({
       type: EVENT_OF[kind] ?? 'document',
-      message: `${kind} ${name} was ${outcome === 'ending' ? 'told to end' : outcome}`,
+      message: `${kind} ${name} was ${outcome === 'ending' ? 'marked for deletion' : outcome}`,
       ...author,
     }));

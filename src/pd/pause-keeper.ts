@@ -61,9 +61,14 @@ export class PauseKeeper {
     ]);
     if (result.type === 'refused') {
       return refused(
-        refuse('TooManyPauses', `${PAUSES_MAX} ranges are paused already`, 'resume some regions first', {
-          limit: PAUSES_MAX,
-        }),
+        refuse(
+          'TooManyPauses',
+          `the limit of ${PAUSES_MAX} paused ranges has been reached`,
+          'resume some regions first',
+          {
+            limit: PAUSES_MAX,
+          },
+        ),
       );
     }
     return this.#act((placement) => {
@@ -116,7 +121,7 @@ export class PauseKeeper {
       this.#act((placement) => {
         placement.resources.pauses.set(this.#log.state.pauses);
         for (const { regionId } of over) {
-          placement.event({ type: 'region-paused', message: `the pause of region ${regionId} is over`, regionId });
+          placement.event({ type: 'region-paused', message: `the pause of region ${regionId} has expired`, regionId });
         }
       });
     };

@@ -28,7 +28,7 @@ export interface PdMemberConfig extends PdNodeConfig {
 /** The member was removed from its cluster and cannot come back with this directory. */
 export class MemberRemovedError extends AppError {
   constructor(name: string) {
-    super('MemberRemoved', `the placement member ${name} was removed from the cluster`, {
+    super('MemberRemoved', `the PD member ${name} was removed from the cluster`, {
       hint: 'to join again, start it with --join and an empty data directory',
       details: { member: name },
     });
@@ -128,7 +128,7 @@ export class PdMember {
     if (saved.membership.members.length > 0 && findMember(saved.membership, ident.memberId) === undefined) {
       throw new MemberRemovedError(ident.name);
     }
-    engine.onPoisoned((reason) => env.abort('storage', `the placement service's database failed: ${reason}`));
+    engine.onPoisoned((reason) => env.abort('storage', `the PD database failed: ${reason}`));
     const member = new PdMember(options, saved);
     member.#group.start();
     return member;
@@ -163,7 +163,7 @@ export class PdMember {
   /** The refusal of everything only the serving member does. */
   notLeader(): NotLeaderError {
     const leads = this.#group.leadTerm !== undefined;
-    return this.#group.notLeader(leads ? 'this member is not sure of its lead at the moment' : undefined);
+    return this.#group.notLeader(leads ? 'this member cannot currently confirm its leadership' : undefined);
   }
 
   /** Whether this member is a group of one. */
@@ -228,7 +228,7 @@ export class PdMember {
         return;
       }
       if (!(cause instanceof AppError && cause.retryable)) {
-        this.#env.abort('bug', `the placement service cannot start to serve: ${String(cause)}`, cause);
+        this.#env.abort('bug', `PD cannot start serving: ${String(cause)}`, cause);
       }
       this.#pause(term, START_AGAIN_MS).then(
         () => this.#group.leadTerm === term && this.#isStarting(term) && this.#onLead(term),
@@ -268,7 +268,7 @@ export class PdMember {
       return;
     }
     this.#serving = { type: 'yes', term, node, log };
-    this.#env.log.info({ component: 'pd', member: this.name, term }, 'the placement service serves');
+    this.#env.log.info({ component: 'pd', member: this.name, term }, 'PD is serving');
     this.#events.onServing?.(node);
     this.#wake(node);
     this.#announceAddress();

@@ -447,11 +447,11 @@ export class PdNode {
       return undefined;
     }
     return result.reason === 'exists'
-      ? refuse('AlreadyBootstrapped', 'the cluster exists already', 'join it: drop the prepared first region')
+      ? refuse('AlreadyBootstrapped', 'the cluster already exists', 'join it: drop the prepared first region')
       : refuse(
           'InvalidArgument',
           'the first region must cover everything, with one peer on the first store and ids above 0',
-          'ask for ids first',
+          'allocate ids first',
         );
   }
 
@@ -499,7 +499,7 @@ export class PdNode {
     if (wish?.isUnavailable === true && this.processes.featureLevel < MAINTENANCE_LEVEL) {
       return refuse(
         'MaintenanceNotReady',
-        'some process is too old to know unavailable stores',
+        'a process runs a version that does not support unavailable stores',
         'pause the store and stop it',
       );
     }
@@ -509,8 +509,8 @@ export class PdNode {
     return older.length > 0
       ? refuse(
           'MaintenanceNotReady',
-          `not every member of the placement service has said that it knows stores that rest: ${older.join(', ')}`,
-          'upgrade and start those first; braid ctl status lists what is too old',
+          `not every PD member has reported that it supports paused stores: ${older.join(', ')}`,
+          'upgrade and start those members first; "braid ctl status" lists outdated processes',
         )
       : this.#stores.setPause(id, wish, options);
   }
@@ -553,7 +553,11 @@ export class PdNode {
 
   #checkSplit(region: Region, count: number): Refusal | undefined {
     if (!Number.isSafeInteger(count) || count < 1 || count > SPLIT_COUNT_MAX) {
-      return refuse('InvalidArgument', `${count} is not a number of children`, `ask for 1 to ${SPLIT_COUNT_MAX}`);
+      return refuse(
+        'InvalidArgument',
+        `${count} is not a valid number of new regions`,
+        `ask for 1 to ${SPLIT_COUNT_MAX}`,
+      );
     }
     const known = this.placement.cluster.tree.get(region.id);
     if (known === undefined) {
@@ -562,8 +566,8 @@ export class PdNode {
     if (isEpochStale(region.epoch, known.region.epoch)) {
       return refuse(
         'EpochChanged',
-        `the split of region ${region.id} was asked with an old epoch`,
-        'look at the region again',
+        `the split of region ${region.id} was requested with an outdated epoch`,
+        'check the region and retry',
         {
           region_id: region.id,
         },
@@ -583,7 +587,7 @@ export class PdNode {
       return pinned;
     }
     if (running !== undefined && (running.isMergeSource || running.isMergeTarget)) {
-      return refuse('MergeInProgress', `region ${region.id} is being merged`, 'wait until the merge ended', {
+      return refuse('MergeInProgress', `region ${region.id} is being merged`, 'wait until the merge has finished', {
         region_id: region.id,
         operator_id: running.id,
       });
@@ -597,7 +601,11 @@ export class PdNode {
   async allocIds(count: number): Promise<Result<number>> {
     if (!Number.isSafeInteger(count) || count < 1 || count > IDS_PER_CALL_MAX) {
       return refused(
-        refuse('InvalidArgument', `${count} ids cannot be given out at once`, `ask for 1 to ${IDS_PER_CALL_MAX}`),
+        refuse(
+          'InvalidArgument',
+          `${count} ids cannot be allocated in one request`,
+          `ask for 1 to ${IDS_PER_CALL_MAX}`,
+        ),
       );
     }
     for (;;) {
@@ -700,7 +708,7 @@ export class PdNode {
       return refuse(
         'InvalidArgument',
         `${name} cannot be ${enabled ? 'on' : 'off'} for ${offMs} ms`,
-        `a switch goes off for at most ${SWITCH_OFF_MAX_MS / 86_400_000} days`,
+        `a switch can be turned off for at most ${SWITCH_OFF_MAX_MS / 86_400_000} days`,
       );
     }
     const untilWallMs = Math.floor(this.#env.clock.wallMs()) + offMs;
@@ -742,10 +750,10 @@ export class PdNode {
       );
     }
     const result = await this.auditor.change({ type: 'set-max-replicas', maxReplicas }, [
-      { type: 'replica-count', message: `the cluster is to have ${maxReplicas} replicas of everything` },
+      { type: 'replica-count', message: `the number of replicas per region was set to ${maxReplicas}` },
     ]);
     if (result.type === 'refused') {
-      return refuse('InvalidArgument', `${maxReplicas} is not a number of replicas`, 'give a positive integer');
+      return refuse('InvalidArgument', `${maxReplicas} is not a valid number of replicas`, 'give a positive integer');
     }
     this.placement.cluster.setMaxReplicas(maxReplicas);
     return undefined;
@@ -884,10 +892,10 @@ export class PdNode {
   #useSettings(): void {
     const problem = this.placement.cluster.setSettings(this.#log.state.settings.values);
     if (problem !== undefined) {
-      this.#env.log.warn({ problem }, 'settings made at run time do not fit the configuration and have no effect');
+      this.#env.log.warn({ problem }, 'the run-time settings conflict with the configuration and have no effect');
       this.placement.event({
         type: 'config-changed',
-        message: `what was set at run time does not fit the configuration of this member and has no effect: ${problem}`,
+        message: `the run-time settings conflict with the configuration of this member and have no effect: ${problem}`,
       });
     }
     for (const loop of this.#loops) {
@@ -909,7 +917,7 @@ export class PdNode {
   #background(work: Promise<unknown>): void {
     work.catch((cause: unknown) => {
       if (this.isLeading) {
-        this.#env.log.warn({ cause }, 'a background write of the placement service failed');
+        this.#env.log.warn({ cause }, 'a background write of PD failed');
       }
     });
   }

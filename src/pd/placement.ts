@@ -214,7 +214,11 @@ export class Placement {
     this.cluster.applyStoreRecord(store, this.#clock.monoMs());
     this.cluster.loadRegion(region);
     this.cluster.markBootstrapped();
-    this.event({ type: 'bootstrap', message: `store ${store.store.id} founded the cluster`, storeId: store.store.id });
+    this.event({
+      type: 'bootstrap',
+      message: `store ${store.store.id} bootstrapped the cluster`,
+      storeId: store.store.id,
+    });
   }
 
   /** A leader reports. Accepting a report and all that follows from it is one synchronous act. */
@@ -255,7 +259,7 @@ export class Placement {
     const before = known.stats?.damagedPeers ?? [];
     const { storeId, storageError } = heartbeat;
     if ((storageError === undefined) !== (known.stats?.storageError === undefined) && heartbeat.isClosed !== true) {
-      const message = `store ${storeId} ${storageError === undefined ? 'uses its disk again' : 'cannot use its disk'}`;
+      const message = `store ${storeId} ${storageError === undefined ? 'can use its disk again' : 'cannot use its disk'}`;
       this.event({ type: 'store-state', message, storeId, reason: storageError?.reason ?? '' });
     }
     this.cluster.heartbeatStore(heartbeat, this.#clock.monoMs());
@@ -263,7 +267,7 @@ export class Placement {
       if (!before.some((damaged) => damaged.regionId === regionId && damaged.peerId === peerId)) {
         this.event({
           type: 'replica-damaged',
-          message: `peer ${peerId} of region ${regionId} differs from the others behind log index ${index} and serves nothing`,
+          message: `peer ${peerId} of region ${regionId} differs from the others at log index ${index} and does not serve requests`,
           regionId,
           storeId: heartbeat.storeId,
         });
@@ -598,11 +602,11 @@ export class Placement {
       text: `stopped by ${actor}`,
       hint: operator.isCancelable
         ? ''
-        : 'the merge was already sent to the stores: they commit it or roll it back by themselves',
+        : 'the merge was already sent to the stores: they will commit it or roll it back automatically',
     });
     return canceled
       ? undefined
-      : refuse('OperatorNotFound', `operator ${operator.id} has ended already`, 'show it to see how', {
+      : refuse('OperatorNotFound', `operator ${operator.id} has already ended`, 'show the operator to see its result', {
           operator_id: operator.id,
         });
   }
@@ -635,7 +639,7 @@ export class Placement {
       return refused(
         refuse(
           'InvalidArgument',
-          `${forMs} ms is no length of a pause`,
+          `${forMs} ms is not a valid pause duration`,
           `give at most ${PAUSE_MAX_MS / 86_400_000} days`,
         ),
       );
@@ -687,7 +691,7 @@ export class Placement {
       : refuse(
           'EpochChanged',
           `region ${region.id} has epoch ${formatEpoch(region.epoch)}, not ${formatEpoch(expected)}`,
-          'look at the region again',
+          'check the region and retry',
           { region_id: region.id, epoch: formatEpoch(region.epoch), expected_epoch: formatEpoch(expected) },
         );
   }
@@ -770,12 +774,12 @@ export class Placement {
 const MAINTENANCE_MAKER = 'admin-maintenance';
 
 const mergeInProgress = (id: RegionId): Refusal =>
-  refuse('MergeInProgress', `region ${id} is being merged`, 'wait until the merge ended', { region_id: id });
+  refuse('MergeInProgress', `region ${id} is being merged`, 'wait until the merge has finished', { region_id: id });
 
 const SPLIT_CAUSES: Readonly<Record<SplitCause, string>> = {
-  admin: 'it was asked for',
+  admin: 'it was requested',
   size: 'it was too large or had too many keys',
-  load: 'it had too much to do',
+  load: 'its load was too high',
 };
 
 const admin = (what: string, options: RequestOptions): Maker => ({

@@ -164,7 +164,7 @@ export class ProcessKeeper {
       }
       const done = this.#propose({ type: 'raise-level', level })
         .then(() => {
-          logger.info({ featureLevel: level }, 'every process understands a newer feature level: it is in use');
+          logger.info({ featureLevel: level }, 'every process supports a newer feature level, which is now in use');
           placement.event({ type: 'feature-level', message: `the cluster uses feature level ${level} from now on` });
         })
         .finally(() => {
@@ -244,6 +244,6 @@ export const tooOld = (who: string, level: number, needed: number): Refusal =>
   refuse(
     'ProgramTooOld',
     `${who} runs braid ${versionOfLevel(level)} (feature level ${level}), but this cluster uses feature level ${needed}, which it cannot read`,
-    `install braidkv ${versionOfLevel(needed)} or newer for it, and start it again`,
+    `install braidkv ${versionOfLevel(needed)} or newer for this process, and restart it`,
     { feature_level: level, needed_feature_level: needed },
   );

@@ -129,13 +129,13 @@ export const settingOf = (name: string): RunTimeSetting | undefined =>
 const FIXED: ReadonlyMap<string, string> = new Map([
   [
     nameOf('eventHistoryMax' satisfies FixedKey),
-    'set placement.event-history-max in the configuration of every member of the placement service and restart them one by one',
+    'set placement.event-history-max in the configuration of every PD member, and restart them one at a time',
   ],
   ...(['regionMaxSizeBytes', 'regionMaxKeys'] satisfies FixedKey[]).map(
     (property) =>
       [
         nameOf(property),
-        `stores split by it: set raftstore.${nameOf(property)} of every store and placement.${nameOf(property)} of every member of the placement service, and restart them one by one`,
+        `stores use it for splits: set raftstore.${nameOf(property)} on every store and placement.${nameOf(property)} on every PD member, and restart them one at a time`,
       ] as const,
   ),
   ...(Object.keys(DEFAULT_ALLOCATION_CONFIG) as (keyof AllocationConfig)[]).map(inFile('allocation')),
@@ -145,7 +145,7 @@ const FIXED: ReadonlyMap<string, string> = new Map([
 function inFile(section: string): (property: string) => readonly [string, string] {
   return (property) => [
     nameOf(property),
-    `set ${section}.${nameOf(property)} in the configuration of every member of the placement service and restart them one by one`,
+    `set ${section}.${nameOf(property)} in the configuration of every PD member, and restart them one at a time`,
   ];
 }
 
@@ -324,11 +324,11 @@ function parseLabels(
   const isLabel = (label: unknown): label is string =>
     typeof label === 'string' && label.length > 0 && label.length <= LABEL_CHARS_MAX;
   if (!labels.every(isLabel)) {
-    return no('holds something that is not a label', `labels are text of 1 to ${LABEL_CHARS_MAX} characters`);
+    return no('contains an invalid label', `labels are strings of 1 to ${LABEL_CHARS_MAX} characters`);
   }
   return new Set(labels.map((label) => label.toLowerCase())).size === labels.length
     ? ok([...labels])
-    : no('names a label twice', 'name each label once; upper and lower case do not differ');
+    : no('names a label twice', 'name each label once; labels are case-insensitive');
 }
 
 /** Why values that make sense one by one make none together with the rest; the path of the first one that is involved. */
@@ -340,5 +340,5 @@ export function relationRefusal(base: PlacementConfig, values: RunTimeSettings['
   const named = problem.split(/[\s,]+/).find((word) => values.has(word));
   const path = named === undefined ? 'spec' : `spec.${named}`;
   const text = named !== undefined && problem.startsWith(named) ? `spec.${problem}` : `${path}: ${problem}`;
-  return refuse('InvalidDocument', text, 'see what holds now: braid ctl describe config placement', { path });
+  return refuse('InvalidDocument', text, 'see the current values: braid ctl describe config placement', { path });
 }

@@ -61,7 +61,7 @@ export class StoreKeeper {
         ? { event: { ...event, message: `store ${store.id} joined at ${store.address}` } }
         : before === store.address
           ? {}
-          : { event: { ...event, message: `store ${store.id} is at ${store.address} now, it was at ${before}` } };
+          : { event: { ...event, message: `store ${store.id} is now at ${store.address}; it was at ${before}` } };
     };
     const result = await this.#plan(store.id, (current) => {
       const planned = this.#placement.planPutStore(store, starts);
@@ -77,7 +77,7 @@ export class StoreKeeper {
     const { actor, reason = '' } = options;
     const event: EventInput = {
       type: 'store-state',
-      message: `store ${id} is to be ${target}`,
+      message: `store ${id} was set to ${target}`,
       storeId: id,
       actor,
       reason,
@@ -151,7 +151,7 @@ export class StoreKeeper {
       await this.#plan(id, () => {
         const planned = pausesOver(view).includes(id) ? planStoreResume(view.cluster, id) : undefined;
         const record = planned?.type === 'ok' ? planned.value : undefined;
-        const event: EventInput = { type: 'store-state', message: `the pause of store ${id} is over`, storeId: id };
+        const event: EventInput = { type: 'store-state', message: `the pause of store ${id} has expired`, storeId: id };
         return { type: 'ok', value: record === undefined ? undefined : { record, event } };
       });
     }

@@ -46,7 +46,7 @@ export function planStorePause(
   }
   if (!Number.isSafeInteger(forMs) || forMs < 0 || forMs > PAUSE_MAX_MS) {
     const hint = `give at most ${PAUSE_MAX_MS / 86_400_000} days`;
-    return refused(refuse('InvalidArgument', `${forMs} ms is no length of a pause`, hint));
+    return refused(refuse('InvalidArgument', `${forMs} ms is not a valid pause duration`, hint));
   }
   if (reason.length > PAUSE_REASON_MAX) {
     const hint = `give at most ${PAUSE_REASON_MAX}`;
@@ -150,9 +150,9 @@ function quorumRefusal(cluster: Cluster, id: StoreId, nowMs: number): Refusal | 
   const away = [...missing].sort((a, b) => a - b).join(', ');
   return refuse(
     'WouldLoseQuorum',
-    `without store ${id} ${named} would have no majority${away === '' ? '' : `: replicas on store ${away} are paused, silent or behind`}`,
+    `without store ${id} ${named} would have no majority${away === '' ? '' : `: replicas on store ${away} are paused, unreachable or lagging`}`,
     away === ''
-      ? 'clients of these regions would wait until it is back: if that is all right, use --force'
+      ? 'clients of these regions would wait until the store is resumed: use --force if that is acceptable'
       : 'wait until they are back and have caught up, or use --force',
     // Replicas that are only behind catch up within moments: whoever has the time asks again.
     { store_id: id, regions: ids.slice(0, NAMED_MAX).join(','), ...(isPassing ? { passing: 'true' } : {}) },

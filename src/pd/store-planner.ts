@@ -56,7 +56,7 @@ export class StorePlanner {
    */
   planPutStore(store: Store, starts: number | undefined): Result<StoreRecord> {
     if (store.id === 0) {
-      return refused(refuse('InvalidArgument', 'a store id must not be 0', 'ask for an id first'));
+      return refused(refuse('InvalidArgument', 'a store id must not be 0', 'allocate an id first'));
     }
     const known = this.#view.cluster.store(store.id)?.record;
     if (known?.store.state === 'tombstone') {
@@ -79,7 +79,7 @@ export class StorePlanner {
           refuse(
             'DuplicateAddress',
             `store ${id} already has the address ${store.address}`,
-            `use another address; if store ${id} is somewhere else now, start it there first or wait until it counts as silent`,
+            `use another address; if store ${id} has moved, start it at its new address first or wait until it is disconnected`,
             { store_id: id },
           ),
         );
@@ -93,7 +93,7 @@ export class StorePlanner {
           refuse(
             'DuplicatePod',
             `store ${id} already has the label ${POD_LABEL}=${pod}`,
-            'documents name stores by this label: give every store another one',
+            'documents identify stores by this label: give every store a unique name',
             { store_id: id },
           ),
         );
@@ -230,8 +230,8 @@ export class StorePlanner {
       return refused(
         refuse(
           'LeadersGranted',
-          `grant-leader brings leaders to store ${id}`,
-          `end that first: braid ctl scheduler remove grant-leader --store ${id}`,
+          `grant-leader moves leaders to store ${id}`,
+          `remove that first: braid ctl scheduler remove grant-leader --store ${id}`,
           { store_id: id },
         ),
       );
@@ -249,8 +249,8 @@ export class StorePlanner {
         return refused(
           refuse(
             'TooFewStores',
-            `no other store could lead the regions of store ${id}`,
-            'let another store lead first',
+            `no other store could hold the leaders of store ${id}`,
+            'allow leaders on another store first',
             {
               store_id: id,
             },
@@ -268,7 +268,9 @@ export class StorePlanner {
     }
     if (livenessOf(info, this.#view.cluster.config, this.#view.clock.monoMs()) !== 'down') {
       return refused(
-        refuse('StoreNotDown', `store ${id} still reports`, 'let it be emptied: set it to removing', { store_id: id }),
+        refuse('StoreNotDown', `store ${id} is still sending heartbeats`, 'drain it instead: set it to removing', {
+          store_id: id,
+        }),
       );
     }
     const peers = this.#view.cluster.tree.ofStore(id).peers.size;
@@ -354,8 +356,8 @@ const isRolledBack = (known: StoreRecord, store: Store, starts: number): boolean
 const storeRolledBack = (id: StoreId, starts: number, known: number): Refusal =>
   refuse(
     'StoreRolledBack',
-    `store ${id} announces its start number ${starts}, but has started ${known} times: its disk shows an older state`,
-    'keep its directory aside, remove the store and start an empty one',
+    `store ${id} reports start number ${starts}, but has started ${known} times: its data directory is an outdated copy`,
+    'move its directory aside, remove the store and start an empty one',
     { store_id: id, starts, known_starts: known },
   );
 

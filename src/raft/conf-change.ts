@@ -174,7 +174,7 @@ function contradiction(draft: Draft): string | undefined {
   }
   if (outgoing.size === 0) {
     if (learnersNext.size > 0) {
-      return 'cfg.LearnersNext must be nil when not joint';
+      return 'a configuration that is not joint has pending learners';
     }
     if (draft.autoLeave) {
       return 'AutoLeave must be false when not joint';
@@ -270,7 +270,7 @@ function operate(draft: Draft, changes: readonly ConfChangeSingle[]): string | u
       case ConfChangeType.UpdateNode:
         break;
       default:
-        return `unexpected conf type ${String(type)}`;
+        return `unknown kind of membership change ${String(type)}`;
     }
   }
   return draft.voters.size === 0 ? 'removed all voters' : undefined;

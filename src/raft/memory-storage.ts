@@ -60,7 +60,7 @@ export class MemoryStorage implements LogStorage {
       return COMPACTED;
     }
     if (hi > this.lastIndex() + 1) {
-      raftPanic(`entries' hi(${hi}) is out of bound lastindex(${this.lastIndex()})`);
+      raftPanic(`cannot read entries before ${hi}: the log ends at ${this.lastIndex()}`);
     }
     if (this.#entries.length === 0) {
       return UNAVAILABLE;
@@ -91,7 +91,7 @@ export class MemoryStorage implements LogStorage {
     const kept = first.index <= this.#dummyIndex ? entries.slice(this.#dummyIndex + 1 - first.index) : entries;
     const at = (kept[0] as Entry).index - this.#dummyIndex - 1;
     if (at > this.#entries.length) {
-      raftPanic(`missing log entry [last: ${this.lastIndex()}, append at: ${(kept[0] as Entry).index}]`);
+      raftPanic(`appending at ${(kept[0] as Entry).index} would leave a gap: the log ends at ${this.lastIndex()}`);
     }
     // Lists that were handed out are copies, so this one may change in place.
     this.#entries.length = at;
@@ -106,7 +106,7 @@ export class MemoryStorage implements LogStorage {
       return { type: 'error', message: 'requested index is unavailable due to compaction' };
     }
     if (index > this.lastIndex()) {
-      raftPanic(`compact ${index} is out of bound lastindex(${this.lastIndex()})`);
+      raftPanic(`cannot compact up to ${index}: the log ends at ${this.lastIndex()}`);
     }
     this.#dummyTerm = this.term(index);
     this.#entries = this.#entries.slice(index - this.#dummyIndex);
@@ -118,7 +118,7 @@ export class MemoryStorage implements LogStorage {
   applySnapshot(snapshot: Snapshot): StorageResult {
     const stored = this.#snapshot.metadata.index;
     if (stored !== 0 && stored >= snapshot.metadata.index) {
-      return { type: 'error', message: 'requested index is older than the existing snapshot' };
+      return { type: 'error', message: 'a newer snapshot already exists' };
     }
     this.#snapshot = snapshot;
     this.#dummyIndex = snapshot.metadata.index;
@@ -130,7 +130,7 @@ export class MemoryStorage implements LogStorage {
   /** Makes a snapshot of the state at `index`, which must be in the log; it is what `snapshot` returns from now on. */
   createSnapshot(index: number, confState: ConfState | null, data: Uint8Array): Snapshot {
     if (index < this.#snapshot.metadata.index || index > this.lastIndex()) {
-      raftPanic(`snapshot ${index} is out of bound lastindex(${this.lastIndex()})`);
+      raftPanic(`cannot take a snapshot at ${index}: the log ends at ${this.lastIndex()}`);
     }
     this.#snapshot = {
       data,

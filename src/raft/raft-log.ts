@@ -133,7 +133,7 @@ export class RaftLog {
       raftPanic(`invalid slice ${lo} > ${hi}`);
     }
     if (hi > this.lastIndex + 1) {
-      raftPanic(`slice[${lo},${hi}) out of bound [${this.firstIndex},${this.lastIndex}]`);
+      raftPanic(`cannot read entries [${lo}, ${hi}): the log holds ${this.firstIndex} to ${this.lastIndex}`);
     }
     if (lo === hi) {
       return EMPTY_ENTRIES;
@@ -148,7 +148,7 @@ export class RaftLog {
     const cut = Math.min(hi, offset);
     const stored = this.#storage.entries(lo, cut, maxSize);
     if (typeof stored === 'number') {
-      return stored === UNAVAILABLE ? raftPanic(`entries[${lo}:${cut}) is unavailable from storage`) : stored;
+      return stored === UNAVAILABLE ? raftPanic(`storage does not have the entries [${lo}, ${cut})`) : stored;
     }
     if (stored.length === 0) {
       raftPanic('storage returned no entries although at least one was asked for', { lo, hi: cut });
@@ -184,7 +184,7 @@ export class RaftLog {
     }
     const after = (entries[0] as Entry).index - 1;
     if (after < this.committed) {
-      raftPanic(`after(${after}) is out of range [committed(${this.committed})]`);
+      raftPanic(`appending after ${after} would overwrite entries committed up to ${this.committed}`);
     }
     if (after < this.unstable.offset - 1) {
       this.#termBeforeUnstable = -1;
@@ -205,7 +205,7 @@ export class RaftLog {
     if (from < entries.length) {
       const index = previous + 1 + from;
       if (index <= this.committed) {
-        raftPanic(`entry ${index} conflict with committed entry [committed(${this.committed})]`);
+        raftPanic(`the received entry ${index} differs from the log, which is committed up to ${this.committed}`);
       }
       this.append(from === 0 ? entries : entries.slice(from));
     }
@@ -256,7 +256,7 @@ export class RaftLog {
     }
     if (index > this.lastIndex) {
       throw new LostLogError(
-        `tocommit(${index}) is out of range [lastIndex(${this.lastIndex})]. Was the raft log corrupted, truncated, or lost?`,
+        `cannot commit index ${index}: the Raft log ends at ${this.lastIndex}, so acknowledged entries are missing`,
       );
     }
     this.committed = index;
@@ -264,7 +264,7 @@ export class RaftLog {
 
   appliedTo(index: number, bytes: number): void {
     if (index > this.committed || index < this.applied) {
-      raftPanic(`applied(${index}) is out of range [prevApplied(${this.applied}), committed(${this.committed})]`);
+      raftPanic(`the applied index ${index} must be between ${this.applied} and the commit index ${this.committed}`);
     }
     this.applied = index;
     this.applying = Math.max(this.applying, index);
@@ -275,7 +275,7 @@ export class RaftLog {
   /** Entries up to `index` of `bytes` encoding size were handed out. */
   acceptApplying(index: number, bytes: number, allowUnstable: boolean): void {
     if (index > this.committed || index < this.applying) {
-      raftPanic(`applying(${index}) is out of range [prevApplying(${this.applying}), committed(${this.committed})]`);
+      raftPanic(`the applying index ${index} must be between ${this.applying} and the commit index ${this.committed}`);
     }
     this.applying = index;
     this.#applyingBytes += bytes;

@@ -105,7 +105,7 @@ export class Raft {
     if (hardState.term !== 0 || hardState.vote !== 0 || hardState.commit !== 0) {
       if (hardState.commit < this.log.committed || hardState.commit > this.log.lastIndex) {
         raftPanic(
-          `${hexId(this.id)} state.commit ${hardState.commit} is out of range [${this.log.committed}, ${this.log.lastIndex}]`,
+          `the stored commit index ${hardState.commit} of member ${this.id} must be between ${this.log.committed} and ${this.log.lastIndex}`,
         );
       }
       if (this.log.lastTerm > hardState.term) {
@@ -142,7 +142,7 @@ export class Raft {
   /** Queues a message to another node with the current term. */
   send(m: Message): void {
     if (m.to === this.id) {
-      raftPanic(`message should not be self-addressed when sending ${messageTypeText(m.type)}`);
+      raftPanic(`a member cannot send ${messageTypeText(m.type)} to itself`);
     }
     if (this.messages.length === 0) {
       this.messages = [m];
@@ -542,7 +542,7 @@ export class Raft {
 
   #becomeCandidate(): void {
     if (this.role === 'leader') {
-      raftPanic('invalid transition [leader -> candidate]');
+      raftPanic('a leader cannot become a candidate');
     }
     this.#reset(this.term + 1);
     this.vote = this.id;
@@ -555,7 +555,7 @@ export class Raft {
   /** Term, vote and timers stay: a pre-election must not disturb anything. */
   #becomePreCandidate(): void {
     if (this.role === 'leader') {
-      raftPanic('invalid transition [leader -> pre-candidate]');
+      raftPanic('a leader cannot become a pre-candidate');
     }
     this.tracker.clearBallots();
     this.lead = 0;
@@ -567,7 +567,7 @@ export class Raft {
 
   becomeLeader(): void {
     if (this.role === 'follower') {
-      raftPanic('invalid transition [follower -> leader]');
+      raftPanic('a follower cannot become the leader without an election');
     }
     this.#reset(this.term);
     this.lead = this.id;

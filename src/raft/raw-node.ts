@@ -350,7 +350,7 @@ export class RawNode {
   ready(): Ready {
     const r = this.#enter();
     if (!this.#async && this.#onAdvance.length > 0) {
-      raftPanic('two accepted Ready structs without call to Advance');
+      raftPanic('the previous Ready has not been advanced yet');
     }
     const { log } = r;
     const softState = r.lead === this.#lastLead && r.role === this.#lastRole ? null : { lead: r.lead, role: r.role };

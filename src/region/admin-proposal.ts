@@ -59,7 +59,7 @@ export function checkAdmin(replica: Replica, type: AdminCommand['type']): AdminO
   if (replica.fence !== undefined && (type === 'batch-split' || type === 'prepare-merge' || type === 'commit-merge')) {
     return adminRefused(
       'ReplicaDamaged',
-      `the data of peer ${replica.peer.id}, which leads region ${replica.regionId}, differ from the others'`,
+      `the data of peer ${replica.peer.id}, the leader of region ${replica.regionId}, differs from the other replicas`,
     );
   }
   const refusal = refusedCommand(replica.region, type);
@@ -71,7 +71,7 @@ export function checkAdmin(replica: Replica, type: AdminCommand['type']): AdminO
   if (changes && !replica.node.appliedInTerm()) {
     return adminRefused(
       'ApplyNotCaughtUp',
-      `the leader of region ${replica.regionId} has applied ${replica.appliedIndex} and no entry of its term ${replica.node.term} yet`,
+      `the leader of region ${replica.regionId} has applied index ${replica.appliedIndex}, but no entry of its term ${replica.node.term} yet`,
     );
   }
   // A membership change does not check the version, so behind a lock that is in the log already it would take effect.
@@ -111,7 +111,7 @@ export function proposeAdmin(
   if (data.length > replica.ctx.config.entrySizeMaxBytes && command.type !== 'commit-merge') {
     return adminRefused(
       'EntryTooLarge',
-      `${command.type} of region ${replica.regionId} takes ${data.length} bytes, more than the ${replica.ctx.config.entrySizeMaxBytes} of an entry`,
+      `${command.type} of region ${replica.regionId} takes ${data.length} bytes, more than the entry limit of ${replica.ctx.config.entrySizeMaxBytes}`,
       entryTooLarge(replica.regionId, data.length),
     );
   }
@@ -147,11 +147,11 @@ export function answerAdmin({ regionId, respond }: AdminRequest, outcome: EntryO
     case 'lead-lost':
     case 'region-removed': {
       // The entry may be in other logs, and the next leader commits it then.
-      const message = `this store lost ${outcome.type === 'lead-lost' ? 'the lead' : 'its replica'} of region ${regionId} before it heard what became of ${what}`;
+      const message = `this store lost ${outcome.type === 'lead-lost' ? 'leadership' : 'its replica'} of region ${regionId} before it learned the outcome of ${what}`;
       respond(adminRefused('OutcomeUnknown', message, undetermined(message)));
       return;
     }
     default:
-      respond(adminRefused('Overtaken', `${what} of region ${regionId} lost its place in the log`));
+      respond(adminRefused('Overtaken', `${what} of region ${regionId} was overwritten in the log`));
   }
 }

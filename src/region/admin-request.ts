@@ -23,7 +23,7 @@ export function onAdmin(replica: Replica, request: AdminRequest): void {
     return;
   }
   if (isBiased(replica.ctx.failpoints, 'bias::refuse-admin', replica.regionId)) {
-    request.respond({ type: 'refused', error: serverIsBusy('a test says so') });
+    request.respond({ type: 'refused', error: serverIsBusy('refused by a failpoint') });
     return;
   }
   const usesEpoch = body.type !== 'transfer-leader' && body.type !== 'compute-hash' && body.type !== 'compact-log';

@@ -47,7 +47,9 @@ export function droppedError(replica: Replica, result: Exclude<ProposeResult, { 
     return messageOnly(`proposal refused: ${result.reason}`);
   }
   if (result.type === 'forwarded') {
-    return undetermined(`a proposal for region ${replica.regionId} went to another leader, whose answer nobody hears`);
+    return undetermined(
+      `a proposal for region ${replica.regionId} was forwarded to another leader, so its outcome is unknown`,
+    );
   }
   if (result.reason === 'uncommitted-limit') {
     return serverIsBusy(`region ${replica.regionId} has too many writes that are not committed yet`);

@@ -105,7 +105,7 @@ function refusalOfError(error: RegionError): AdminRefusal {
         message:
           error.leader === undefined
             ? `region ${error.regionId} has no leader here`
-            : `region ${error.regionId} is led by peer ${error.leader.id} on store ${error.leader.storeId}`,
+            : `the leader of region ${error.regionId} is peer ${error.leader.id} on store ${error.leader.storeId}`,
       };
     case 'region-not-found':
       return { code: 'RegionNotFound', message: `region ${error.regionId} is not on this store` };
@@ -129,7 +129,7 @@ function refusalOfError(error: RegionError): AdminRefusal {
         message: `the command for region ${error.regionId} takes ${error.entrySizeBytes} bytes`,
       };
     case 'stale-command':
-      return { code: 'Overtaken', message: 'the command lost its place in the log' };
+      return { code: 'Overtaken', message: 'the command was overwritten in the log' };
     case 'message':
       return { code: 'Refused', message: error.message };
     default:

@@ -115,7 +115,7 @@ export class ReplicaFsm {
         return;
       case 'destroy':
         if (msg.peerId === peer.peer.id && peer.isActive) {
-          startDestroy(peer, false, 'it is not a member any more');
+          startDestroy(peer, false, 'it is no longer a member');
         }
         return;
       case 'destroyed-on-disk':

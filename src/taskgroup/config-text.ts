@@ -15,7 +15,7 @@ function requireNoSecret(sink: string): void {
         : undefined;
   if (secret !== undefined) {
     throw badAddress(
-      'a sink with a password, a token or a key is not kept in the cluster',
+      'a sink that contains a password, token or key cannot be stored in the cluster',
       'give it to each task with --sink or BRAID_SINK',
     );
   }
@@ -27,7 +27,7 @@ export function checkConfig(config: Partial<GroupConfig>): void {
   demand(tasksMin <= tasksMax, `tasksMin is ${tasksMin}, above tasksMax of ${tasksMax}`);
   groupSettings(config);
   if (config.sink !== undefined) {
-    demand(typeof config.sink === 'string', 'sink is a text, such as jsonl:./out');
+    demand(typeof config.sink === 'string', 'sink must be a string, such as jsonl:./out');
     requireNoSecret(config.sink);
   }
 }

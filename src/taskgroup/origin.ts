@@ -10,7 +10,7 @@ const INIT_KEY = 'init';
 
 export const noSuchStream = (name: string): AppError =>
   new AppError('InvalidArgument', `there is no stream ${name}`, {
-    hint: 'braid stream list shows the streams; braid stream create makes one',
+    hint: '"braid stream list" shows the streams, and "braid stream create" creates one',
   });
 
 export async function findStream({ source, stream }: GroupOrigin): Promise<StreamInfo> {
@@ -45,8 +45,8 @@ export async function firstCheckpoints(
 ): Promise<Map<string, string>> {
   const roots = await source.roots(info, from);
   if (roots === 'gap') {
-    throw new AppError('Gap', `stream ${info.name} does not keep all changes since the asked moment`, {
-      hint: 'begin at a later moment, with the earliest that is kept, or now',
+    throw new AppError('Gap', `stream ${info.name} does not retain all changes since the requested time`, {
+      hint: 'start at a later time, at the earliest retained change, or now',
     });
   }
   const entries = roots.map(

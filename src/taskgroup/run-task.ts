@@ -56,7 +56,7 @@ export function runTask(options: TaskOptions, seams?: TaskSeams): RunningTask {
     try {
       for (let syncLimitMs = SYNC_LIMIT_MS; !isStopped; syncLimitMs = Number.POSITIVE_INFINITY) {
         if (hasEnded(task)) {
-          env.log.warn({ taskID: task.taskID }, 'this task is no member of its group any more; joining again');
+          env.log.warn({ taskID: task.taskID }, 'this task is no longer a member of its group; rejoining');
           task = fresh();
         }
         loop = new TaskLoop(task, { ...options, info, sink, seams, syncLimitMs, afterStep });

@@ -79,9 +79,12 @@ export function allowedOf(table: Readonly<Record<string, Allowed>>, given: objec
     if ('least' in allowed) {
       const { least, most } = allowed;
       const isNumber = name.endsWith('Ms') ? Number.isFinite : Number.isInteger;
-      demand(isNumber(value) && value >= least && value <= most, `${name} is ${least} to ${most}, not ${value}`);
+      demand(
+        isNumber(value) && value >= least && value <= most,
+        `${name} must be from ${least} to ${most}, not ${value}`,
+      );
     } else {
-      demand(allowed.includes(value as string), `${name} is one of ${allowed.join(', ')}, not ${value}`);
+      demand(allowed.includes(value as string), `${name} must be one of ${allowed.join(', ')}, not ${value}`);
     }
   }
   return Object.fromEntries(chosen);
@@ -95,6 +98,6 @@ export function groupSettings(own: Partial<GroupSettings> = {}, ofGroup: Partial
   };
   const settings: GroupSettings = { ...DEFAULT_GROUP_SETTINGS, ...given };
   const heartbeatMs = given.heartbeatMs ?? Math.min(settings.heartbeatMs, Math.ceil(settings.sessionTimeoutMs / 4));
-  demand(2 * heartbeatMs <= settings.sessionTimeoutMs, 'the session time-out is at least two heartbeats');
+  demand(2 * heartbeatMs <= settings.sessionTimeoutMs, 'the session timeout must be at least two heartbeat intervals');
   return { ...settings, heartbeatMs };
 }

@@ -17,7 +17,7 @@ export async function withinTime<T>(
   const forgets = given.map((signal) => onAbort(signal, () => end.abort(signal.reason)));
   const timer = clock.setTimer(
     limitMs,
-    () => end.abort(new Error(`no answer within ${formatDurationMs(limitMs)}`)),
+    () => end.abort(new Error(`no response within ${formatDurationMs(limitMs)}`)),
     'time-limit',
   );
   try {

@@ -187,7 +187,7 @@ describe('a webhook', () => {
   test('that never answers is given up at the time-out, or when the sink closes', async () => {
     const { host } = await receiver(() => {});
     await expect((await testSink(`http://${host}#timeout=50ms`)).write(changes('a'), WANTED)).rejects.toThrow(
-      'no answer within 50ms',
+      'no response within 50ms',
     );
     const patient = await testSink(`http://${host}#timeout=1h`);
     await Promise.all([expect(patient.write(changes('a'), WANTED)).rejects.toThrow('closed'), patient.close()]);

@@ -209,7 +209,7 @@ test('the smallest and the largest entries come back from a backup, and from the
   const lines = cluster.directory.join('lines.jsonl');
   writeFileSync(lines, await run('scan', '-o', 'jsonl'));
   const data = client.admin().regionData({ timeoutMs: 60_000 });
-  await data.write([{ key: utf8(''), value: utf8('of an older program') }]);
+  await data.write([{ key: utf8(''), value: utf8('of an older version') }]);
   const before = await content();
   expect(before).toHaveLength(4);
   await run('backup', cluster.directory.join('backup'));

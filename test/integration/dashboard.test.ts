@@ -78,16 +78,16 @@ describe('braid dev --demo', () => {
       ['code?id=TooFewStores', 'braid ctl explain code TooFewStores'],
       ['regions', 'demo/product/'],
       ['partitions', 'demo-one-stock'],
-      ['partition?id=demo-products', 'Who serves what'],
+      ['partition?id=demo-products', 'Partitions and their pods'],
       ['assignment?id=demo-one-stock', 'InWorkerMerge'],
       ['streams', 'demo-packers'],
       ['stream?id=demo-orders', 'kept-from'],
       ['group?id=demo-packers', 'owner'],
       ['events', 'operator-ended'],
-      ['audit', 'the demo halves its largest region'],
-      ['operators', 'the demo gives a replica to another store'],
+      ['audit', 'the demo splits its largest region'],
+      ['operators', 'the demo moves a replica to another store'],
       ['timeline', 'catch-up'],
-      ['heat', 'brighter is busier'],
+      ['heat', 'brighter means more traffic'],
       ['overview', 'Healthy'],
     ])('%s', async (view, words) => {
       await show(page, view);
@@ -106,7 +106,7 @@ describe('braid dev --demo', () => {
     expect(Number(fromUtf8(count.value))).toBeGreaterThan(0);
   });
 
-  test.each(['halves', 'gives a replica', 'joins'])('%s now and then', async (words) => {
+  test.each(['halves', 'moves a replica', 'joins'])('%s now and then', async (words) => {
     const done = async (): Promise<boolean> =>
       (await db.admin().finishedOperators()).some(({ note, status }) => note.includes(words) && status === 'success');
     expect(await waitFor('its operator', done, 150_000)).toBe(true);
@@ -188,7 +188,7 @@ describe.skipIf(CHROMIUM === undefined)('the dashboard', () => {
     const words = (text: string): string => text.replace(/[\d.]+ ?(ms|s|m)?/g, '');
     const reason = ({ refusal, detail }: Finding): string => words(refusal?.message ?? detail);
     await waitFor('the same words', async () => {
-      const shown = words(await page.getByRole('table', { name: 'Why it is as it is' }).innerText());
+      const shown = words(await page.getByRole('table', { name: 'Scheduling checks' }).innerText());
       expect((await admin.explain({ regionId: id })).map(reason).filter((one) => !shown.includes(one))).toEqual([]);
       return true;
     });
@@ -204,7 +204,7 @@ describe.skipIf(CHROMIUM === undefined)('the dashboard', () => {
     const merge = page.getByRole('listitem').filter({ hasText: 'asked for: too small' }).filter({ hasText: 'success' });
     expect(await merge.innerText()).toMatch(/prepare.*catch-up.*commit/s);
     await show(page, `region?id=${source}`);
-    await page.getByText(`no such region now: region ${source} was merged into region ${target}`).waitFor();
+    await page.getByText(`region does not exist: region ${source} was merged into region ${target}`).waitFor();
   });
 
   test('shows commands to everybody and runs them for the token alone', async () => {
@@ -217,7 +217,7 @@ describe.skipIf(CHROMIUM === undefined)('the dashboard', () => {
     await page.getByRole('link', { name: 'Sign in' }).click();
     for (const [token, answer] of [
       ['wrong', 'This is not the token'],
-      [TOKEN, 'May make changes'],
+      [TOKEN, 'Signed in'],
     ] as const) {
       await page.getByLabel('Token').fill(token);
       await button('Sign in').click();
@@ -228,7 +228,7 @@ describe.skipIf(CHROMIUM === undefined)('the dashboard', () => {
     await page.getByText('dry run: nothing was started').waitFor();
     expect(await inspect(page, 'action')).toEqual([]);
     await close();
-    expect(await act('Split', { 'At key': MARKUP, Reason: '--force' })).toBe(
+    expect(await act('Split', { 'Split key': MARKUP, Reason: '--force' })).toBe(
       `braid ctl region split ${id} --key 'm<img src=x>'\\''ü' '--reason=--force'`,
     );
     await columns().getByText(MARKUP).waitFor();
@@ -240,7 +240,7 @@ describe.skipIf(CHROMIUM === undefined)('the dashboard', () => {
   test('pauses a region, says so, and resumes it', async () => {
     const id = await regionAt('a');
     await show(page, `region?id=${id}`);
-    await act('Pause', { 'For how long': '15m', Reason: 'resize the disk' });
+    await act('Pause', { Duration: '15m', Reason: 'resize the disk' });
     await show(page, 'overview');
     await page.locator('.kind-state', { hasText: 'resize the disk' }).waitFor();
     await page.locator('.health').getByRole('link', { name: '1 region in maintenance' }).click();
@@ -285,7 +285,7 @@ describe.skipIf(CHROMIUM === undefined)('the dashboard', () => {
     await page.locator('.lanes').getByText('disconnected').waitFor();
     expect(await inspect(page, 'trouble')).toEqual([]);
     await link.click();
-    await page.getByRole('table', { name: 'What it may be given' }).waitFor();
+    await page.getByRole('table', { name: 'Scheduling checks' }).waitFor();
     expect(await inspect(page, 'store')).toEqual([]);
   });
 

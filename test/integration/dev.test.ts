@@ -114,7 +114,9 @@ describe('braid dev', () => {
     expect(children).toHaveLength(4);
     // The placement service is started first; any other child is a store.
     process.kill(children[1] as number, 'SIGKILL');
-    await waitFor('the report', () => /store pod\d was ended by SIGKILL; the others keep running/.test(program.stderr));
+    await waitFor('the report', () =>
+      /store pod\d was killed by SIGKILL; the others keep running/.test(program.stderr),
+    );
     expect(await braid(['put', 'k', 'v', '--timeout', '20s', '--pd', `127.0.0.1:${base}`])).toMatchObject({
       code: 0,
       stderr: expect.stringContaining('stored k') as string,

@@ -64,7 +64,7 @@ const BAD: readonly (readonly [what: string, document: string, code: string, pat
     partition('bad', '{range: {start: p, end: q}, primary: nowhere}'),
     'UnknownPod',
     'spec.primary',
-    /nowhere, which is no pod/,
+    /nowhere, which is not a known pod/,
   ],
   [
     'an unknown pod in a list',
@@ -99,14 +99,14 @@ const BAD: readonly (readonly [what: string, document: string, code: string, pat
     partition('bad', pods('name: pod1, type: proxy')),
     'InvalidDocument',
     'spec.assignedPods',
-    /proxy may not be the only copy/,
+    /proxy cannot be the only copy/,
   ],
   [
     'a proxy as the only copy, in the other form',
     partition('bad', '{range: {start: p, end: q}, proxy: pod1}'),
     'InvalidDocument',
     'spec.proxy',
-    /proxy may not be the only copy/,
+    /proxy cannot be the only copy/,
   ],
   [
     'an unknown role',
@@ -134,7 +134,7 @@ const BAD: readonly (readonly [what: string, document: string, code: string, pat
     merge('{partitions: [low, high]}'),
     'NonAdjacentRanges',
     'spec.mergeParams.partitions',
-    /between the parts lies Partition mid/,
+    /the parts are separated by Partition mid/,
   ],
   [
     'a merge over a gap that is not wanted',
@@ -177,14 +177,14 @@ const BAD: readonly (readonly [what: string, document: string, code: string, pat
     split('{partition: low, splitKey: z}'),
     'KeyNotInRegion',
     'spec.splitParams.splitKey',
-    /does not lie inside/,
+    /is not inside/,
   ],
   [
     'a split at the start of the range',
     split('{partition: low, splitKey: a}'),
     'KeyNotInRegion',
     'spec.splitParams.splitKey',
-    /does not lie inside/,
+    /is not inside/,
   ],
   [
     'a move from a pod that is not the primary',

@@ -88,11 +88,11 @@ test(
 test.each([
   [['nowhere'], /there is no stream nowhere/],
   [['a/b', '--stream', STREAM], /the name of a group has/],
-  [[STREAM, '--sink', 'tape:1'], /no kind of sink/],
-  [[STREAM, '--from', 'soon'], /no place to begin/],
+  [[STREAM, '--sink', 'tape:1'], /not a known kind of sink/],
+  [[STREAM, '--from', 'soon'], /not a valid start position/],
   [[STREAM, '--from', '2999-01-01'], /has not come yet/],
   [[STREAM, '--session-timeout', '1ms'], /sessionTimeoutMs is 500 to/],
-  [[STREAM, '--heartbeat', '9s'], /two heartbeats/],
+  [[STREAM, '--heartbeat', '9s'], /two heartbeat intervals/],
 ])('group run %j is refused and leaves no group', async (words, why) => {
   expect((await group('run', ...words)).stderr).toMatch(why);
   expect((await db.admin().groups.list()).map(({ name }) => name)).not.toContain(words[0]);
@@ -182,7 +182,7 @@ describe('a program as a task', { timeout: LIMIT_MS }, () => {
   });
 
   test('throws what has ended its task', async () => {
-    await expect(take({ group: 'late', from: new Date(1) }, [true])).rejects.toThrow('does not keep all changes');
+    await expect(take({ group: 'late', from: new Date(1) }, [true])).rejects.toThrow('does not retain all changes');
   });
 
   test('leaves its group when the connection is closed', async () => {

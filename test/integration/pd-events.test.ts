@@ -27,7 +27,7 @@ test('events are followed over a change of the lead, each printed once; the audi
     .map((line) => JSON.parse(line) as { readonly reason: string; readonly sequence: number });
   expect(events.map(({ reason }) => reason)).toEqual(['first', 'second', 'third']);
   expect(ended.code).toBe(130);
-  expect(ended.stderr).toContain('another lead of the placement service has begun');
+  expect(ended.stderr).toContain('the PD leader changed');
   // Kept under the lead that was killed, still there, and there once.
   for (const command of [['maintenance', 'log'], ['events'], ['events', '--audit']]) {
     const flags = ['--where', 'type=switch', '-o', 'jsonl', ...pd];

@@ -76,7 +76,7 @@ describe('a placement service that lost its majority', () => {
     });
     expect((JSON.parse(planned.stdout) as typeof report).ids).toEqual(report.ids);
     const again = await recover(survivor, '--yes');
-    expect([again.code, again.stderr]).toEqual([3, expect.stringContaining('alone')]);
+    expect([again.code, again.stderr]).toEqual([3, expect.stringContaining('the only')]);
 
     await members.start(survivor);
     const after = await load();

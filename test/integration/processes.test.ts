@@ -340,7 +340,7 @@ describe('a cluster of processes', () => {
     rmSync(join(store.dataDir, 'DAMAGED'));
     await expect(store.start()).rejects.toThrow(/is damaged: the table \d+\.ldb has a block at byte 0/);
     expect((await client.admin().status()).problems).toContainEqual(
-      expect.objectContaining({ code: 'StoreDown', message: expect.stringContaining('has damaged files') }),
+      expect.objectContaining({ code: 'StoreDown', message: expect.stringContaining('has corrupt files') }),
     );
     const spare = await cluster.addStore();
     await waitFor('the replacement', async () => {

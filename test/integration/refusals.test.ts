@@ -107,7 +107,7 @@ test(
       const explained = await run('ctl', 'explain', 'merge', String(left.id), String(right.id));
       expect(explained.stderr).toContain('LogGapTooLarge');
       const word = await run('ctl', 'explain', 'code', 'LogGapTooLarge');
-      expect(word.stdout).toContain('sent again');
+      expect(word.stdout).toContain('sends the step again');
       await client.put('b0', 'still writable');
       hanging.program.child.kill('SIGCONT');
       const done = await waitFor('the end', async () => {

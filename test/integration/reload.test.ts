@@ -66,7 +66,7 @@ test('all regions of a store are reloaded, then a chosen few, without one failed
     expect(await itemsOf('reload', '--store', cluster.store(1).id, '--reason', 'fsck')).toMatchObject(rows(ids));
     const few = ids.slice(1, 3).toReversed();
     expect(await itemsOf('reload', ...few)).toMatchObject(rows(few));
-    expect(await maintenance('log')).toMatch(/reload 1 begins: 4 regions of store \d+ +fsck/);
+    expect(await maintenance('log')).toMatch(/reload 1 started: 4 regions of store \d+ +fsck/);
   }));
 
 test('a second reload is refused meanwhile, and the first one outlives kill -9 of its store', async () => {

@@ -51,7 +51,7 @@ test.runIf(hasLimits).each(['level', 'lmdb'])(
     });
     expect(failed.reason).not.toBe('');
     await waitFor('the status to show it', async () =>
-      / error .* database tried/.test(await ctl(cluster, 'maintenance', 'status')),
+      / error .* attempts to reopen the database/.test(await ctl(cluster, 'maintenance', 'status')),
     );
     limitFiles(store, 'unlimited');
     await waitFor('the store to serve', async () => (await store.page<Status>('/status')).serving);

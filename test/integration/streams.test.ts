@@ -107,7 +107,7 @@ test.each([
   ['stream drop docs', 'read by mailer'],
   ['stream create docs --prefix other/', 'other keys'],
   ['stream create docs --prefix doc/', 'other settings'],
-  ['stream create a/b', 'not a name'],
+  ['stream create a/b', 'not a valid name'],
   ['stream create x --retention 1s', 'from 30s'],
   ['stream create x --retention 2h --max-retention 1h', 'from 2h'],
   ['stream create x --prefix a --prefix b', 'one range'],

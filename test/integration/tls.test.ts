@@ -69,7 +69,7 @@ describe('an encrypted cluster', () => {
     expect(JSON.parse(config.stdout)).toMatchObject({ healthy: true, processes: 6, items: [] });
     await waitFor('regions without findings', async () => (await run(['ctl', 'check', 'regions'])).code === 0);
     const heat = await run(['ctl', 'heat', '-v']);
-    expect(heat.stderr).toMatch(/encrypted by .*client-ca\.pem/);
+    expect(heat.stderr).toMatch(/TLS with the CA .*client-ca\.pem/);
     expect(heat.stdout).toContain('START');
   });
 

@@ -316,7 +316,7 @@ describe('a damaged file', () => {
             const error: unknown = await readBack(damaged).catch((reason: unknown) => reason);
             expect(error).toBeInstanceOf(InputFileError);
             expect((error as Error).message).toMatch(
-              /^f (is damaged: byte \d+: |is not a file of a backup|has version \d+)/,
+              /^f (is corrupt: byte \d+: |is not a file of a backup|has format version \d+)/,
             );
           }
         },

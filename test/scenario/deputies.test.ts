@@ -182,7 +182,7 @@ describe('deputies', () => {
     const tickets = [s.askRead(1, s.region(1), 'b'), s.askWrite(1, s.region(1), 'x', '1')];
     await s.cluster.until('the read waits', () => deputyOn(s, 1)?.reads.length === 1);
     const write = vi.spyOn(engine, 'write');
-    s.cluster.store(1).abandon('a test says so');
+    s.cluster.store(1).abandon('refused by a failpoint');
     expect(tickets.map(({ answers }) => answers)).toEqual([['maintenance'], ['undetermined-result']]);
     await s.cluster.advance(100);
     expect(write).not.toHaveBeenCalled();

@@ -411,8 +411,8 @@ describe('failures', () => {
       expect(story.coordinator.seats.size).toBe(0);
     };
     expect(() => story.start({ settings: { checkpointMs: Number.NaN } })).toThrow('checkpointMs is 1 to');
-    expect(() => story.start({ settings: { heartbeatMs: 6_000 } })).toThrow('two heartbeats');
-    await fails(story.start({ from: { type: 'time', ts: 0n } }), 'does not keep all changes');
+    expect(() => story.start({ settings: { heartbeatMs: 6_000 } })).toThrow('two heartbeat intervals');
+    await fails(story.start({ from: { type: 'time', ts: 0n } }), 'does not retain all changes');
     await fails(story.start(sinkOf(() => Promise.reject(new AppError('Sink', 'too large')))), 'too large');
     const deaf = story.start();
     deaf.wire.trouble('log', 'cut', 100_000);

@@ -253,7 +253,7 @@ export class PdHistory {
     const told = entries.filter(({ type }) => type === 'replica-count').map(({ message }) => message);
     holds(new Set(told).size === told.length, 'the audit log tells of a change twice');
     for (const value of this.#acknowledged) {
-      const message = `the cluster is to have ${value} replicas of everything`;
+      const message = `the number of replicas per region was set to ${value}`;
       holds(told.includes(message), `the audit log does not tell of the change to ${value}`);
     }
     deepStrictEqual(

@@ -42,12 +42,12 @@ export async function* readArchive(source: AsyncIterable<Uint8Array>): AsyncGene
       throw cause;
     }
     throw new InputFileError(
-      `the stream is no backup, or is damaged or cut off, near byte ${bytes}: ${cause instanceof Error ? cause.message : String(cause)}`,
-      'give it as "braid backup -" wrote it, unpacked if it was packed again',
+      `the stream is not a backup, or is corrupt or truncated, near byte ${bytes}: ${cause instanceof Error ? cause.message : String(cause)}`,
+      'pass the stream as "braid backup -" wrote it; decompress it first if it was compressed',
       { cause },
     );
   }
   if (bytes === 0) {
-    throw new InputFileError('the stream is empty', 'look at what should have written it');
+    throw new InputFileError('the stream is empty', 'check the command that produces it');
   }
 }

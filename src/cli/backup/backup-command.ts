@@ -50,13 +50,13 @@ export const PATIENCE_MS = 60_000;
 export function registerBackupCommand(program: Command, app: App): Command {
   return addCommand<BackupFlags>(program, app, {
     usage: 'backup <dir>',
-    summary: 'Save all entries of a running cluster, with documents and settings',
+    summary: 'Back up the entries, documents and settings of a running cluster',
     details: [
-      'DIR is created; with - everything goes to stdout as one stream, a tar archive.',
-      'Every region is saved as of one moment, different regions as of different ones.',
-      'Interrupted or failed, the same command on the same DIR goes on where it stopped.',
-      'Splits, merges, moves and writers may go on meanwhile; --rate leaves them more of the stores.',
-      'With -o wide or -o json it names the position from which "braid watch --after" goes on where a stream keeps the changes.',
+      'DIR is created. With -, the backup is written to stdout as a tar archive.',
+      'Each region is saved as a consistent snapshot, but different regions are saved at different times.',
+      'If the backup is interrupted or fails, run the same command with the same DIR to resume it.',
+      'Writes, splits, merges and moves can continue during the backup; --rate limits its load on the stores.',
+      'With -o wide or -o json, it prints a position from which "braid watch --after" can resume, if a stream retains the changes.',
     ].join(' '),
     arguments: { dir: 'directory to create, or - for stdout' },
     examples: [
@@ -68,14 +68,14 @@ export function registerBackupCommand(program: Command, app: App): Command {
     modes: COMMON_MODES,
     mode: 'table',
     options: [
-      flag('--prefix <key>', 'only keys that begin with it; may be given several times').argParser(
+      flag('--prefix <key>', 'only keys with this prefix; may be repeated').argParser(
         (text: string, before: readonly string[] | undefined) => [...(before ?? []), text],
       ),
-      flag('--no-documents', 'without Partitions, Assignments, placement rules, schedulers, streams and settings'),
-      flag('--concurrency <regions>', 'regions read at one time')
+      flag('--no-documents', 'omit Partitions, Assignments, placement rules, schedulers, streams and settings'),
+      flag('--concurrency <regions>', 'number of regions read concurrently')
         .default(CONCURRENCY_DEFAULT)
         .argParser(count(1, CONCURRENCY_MAX)),
-      flag('--rate <size>', 'read at most so much a second from the cluster, for example 20MiB').argParser(sizeBytes),
+      flag('--rate <size>', 'maximum read rate per second, for example 20MiB').argParser(sizeBytes),
     ],
     task: ([dir]) => `back up the cluster into ${dir === '-' ? 'stdout' : dir}`,
     run: (session, [dir], flags) => backup(session, dir as string, flags),
@@ -84,12 +84,15 @@ export function registerBackupCommand(program: Command, app: App): Command {
 
 async function backup(session: Session, dir: string, flags: BackupFlags): Promise<ExitCode> {
   if (flags.rate !== undefined && flags.rate < RATE_MIN) {
-    throw new UsageError(`--rate is below ${formatBytes(RATE_MIN)} a second`, 'give more, for example --rate 1MiB');
+    throw new UsageError(
+      `--rate is below ${formatBytes(RATE_MIN)} per second`,
+      'give a higher rate, for example --rate 1MiB',
+    );
   }
   if (dir === '-' && session.io.stdout.isTerminal) {
     throw new UsageError(
-      'a backup is not written to a terminal',
-      'name a directory, or send it on: braid backup - > FILE',
+      'a backup cannot be written to a terminal',
+      'give a directory, or redirect the output: braid backup - > FILE',
     );
   }
   const ranges = rangesOf((flags.prefix ?? []).map((text) => parseKey(text, session.options.keyFormat)));
@@ -153,7 +156,7 @@ async function writeBackup(
   if (output.files.length > 0) {
     const entries = output.files.reduce((sum, file) => sum + file.entries, 0);
     await session.printer.note(
-      `going on with the backup that began ${new Date(origin.startedAtMs).toISOString()}: ${formatNumberOf(entries, 'entry', 'entries')} in ${formatNumberOf(output.files.length, 'file')} so far`,
+      `resuming the backup that started at ${new Date(origin.startedAtMs).toISOString()}: ${formatNumberOf(entries, 'entry', 'entries')} in ${formatNumberOf(output.files.length, 'file')} so far`,
     );
   }
   const totalBytes = await estimateBytes(admin, todo, limits);
@@ -173,7 +176,7 @@ async function writeBackup(
         total: totalBytes,
         unit: 'entries',
         count: entries,
-        remark: `${formatBytes(bytes)}  ${formatBytes(Math.round((bytes * 1000) / progress.elapsedMs))}/s${patience.repeats === 0 ? '' : `  ${patience.repeats} tried again`}`,
+        remark: `${formatBytes(bytes)}  ${formatBytes(Math.round((bytes * 1000) / progress.elapsedMs))}/s${patience.repeats === 0 ? '' : `  ${patience.repeats} retried`}`,
       })),
   });
   try {
@@ -187,7 +190,7 @@ async function writeBackup(
   } catch (error) {
     await progress.clear();
     if (dir !== '-' && !(error instanceof AppError && error.code === 'Output')) {
-      await session.printer.note(`${dir} is not finished; the same command goes on where this one stopped`);
+      await session.printer.note(`${dir} is not finished; run the same command to resume`);
     }
     throw error;
   }

@@ -42,7 +42,7 @@ export class DirectoryLock {
       }
       if (!(await isAbandoned(path))) {
         throw new AppError('Refused', `another backup is being written into ${directory}`, {
-          hint: `wait for it, or name another directory; one that was killed on another machine gives way after ${ABANDONED_MS / 1000} s`,
+          hint: `wait for it, or use another directory; the lock of a backup that was killed on another machine expires after ${ABANDONED_MS / 1000} s`,
         });
       }
       await rm(path, { force: true });

@@ -132,15 +132,15 @@ async function requireOurs(path: string): Promise<void> {
   });
   if (names.includes(MANIFEST_FILE)) {
     throw new AppError('Refused', `${path} holds a finished backup`, {
-      hint: `name a new directory; "braid backup verify ${path}" says what is in this one`,
+      hint: `use a new directory; "braid backup verify ${path}" shows the contents of this one`,
     });
   }
   const isLeftOver = (name: string): boolean =>
     name === LOCK_FILE || name === DOCUMENTS_FILE || name.endsWith(PART_ENDING) || isRangeFileName(name);
   const foreign = names.includes(JOURNAL_FILE) ? undefined : names.find((name) => !isLeftOver(name));
   if (foreign !== undefined) {
-    throw new AppError('Refused', `${path} is not empty: there is ${foreign}`, {
-      hint: 'name a new or an empty directory',
+    throw new AppError('Refused', `${path} is not empty: it contains ${foreign}`, {
+      hint: 'use a new or an empty directory',
     });
   }
 }
@@ -184,7 +184,7 @@ function requireSameOrigin(path: string, there: BackupOrigin, wanted: BackupOrig
     throw new AppError(
       'Refused',
       `${path} holds an unfinished backup of ${isSameCluster ? 'other keys' : `another cluster (${there.clusterId})`}`,
-      { hint: 'name a new directory, or give the command as it was when that backup began' },
+      { hint: 'use a new directory, or repeat the exact command that started that backup' },
     );
   }
 }

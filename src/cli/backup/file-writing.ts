@@ -13,7 +13,7 @@ export class FileWriteError extends AppError {
   constructor(path: string, cause: unknown) {
     const message = cause instanceof Error ? cause.message : String(cause);
     super('Output', `${path} could not be written: ${message.replace(/^(E[A-Z0-9]+): ([^,]*).*$/s, '$2 ($1)')}`, {
-      hint: 'make room or check the rights, then run the same command again: a backup goes on where it stopped',
+      hint: 'free some space or check the permissions, then run the same command again to resume the backup',
       cause,
     });
   }

@@ -111,13 +111,13 @@ export function requireSameRange({ head, end }: RangeReader, file: RangeFile): v
     !equalBytes(head.start, file.range.start) ||
     !rangesEqual({ start: head.start, end: end.end }, file.range)
   ) {
-    throw new DamagedBackupError(file.file, 'it is sound, but not the file that the manifest lists');
+    throw new DamagedBackupError(file.file, 'it is intact, but it is not the file that the manifest lists');
   }
 }
 
 const noRoom = (cause: unknown): AppError =>
-  new AppError('Output', `the stream cannot be put into ${tmpdir()}: ${codeOf(cause)}`, {
-    hint: 'set TMPDIR to a directory with room for the whole backup; nothing was restored',
+  new AppError('Output', `the stream cannot be copied to ${tmpdir()}: ${codeOf(cause)}`, {
+    hint: 'set TMPDIR to a directory with enough space for the whole backup; nothing was restored',
     cause,
   });
 
@@ -129,7 +129,7 @@ const codeOf = (cause: unknown): string =>
 const unreadable = (path: string, cause: unknown): InputFileError =>
   new InputFileError(
     `${path} cannot be read: ${codeOf(cause) === 'ENOENT' ? 'there is no such file' : codeOf(cause)}`,
-    'check the path and that the backup was copied whole',
+    'check the path, and that the backup was copied completely',
     { cause },
   );
 
@@ -157,20 +157,23 @@ async function readManifest(path: string, called?: string): Promise<Manifest> {
 
 async function withoutManifest(path: string, called: string | undefined): Promise<InputFileError> {
   if (called !== undefined) {
-    return new InputFileError(`${called} ends without a manifest: the backup is not finished`, 'make it again');
+    return new InputFileError(
+      `${called} ends without a manifest: the backup is not finished`,
+      'create the backup again',
+    );
   }
   const names = await readdir(path).catch((cause: unknown) => codeOf(cause));
   if (typeof names === 'string') {
     const what = { ENOENT: 'there is no such directory', ENOTDIR: 'it is a file' }[names] ?? names;
     return new InputFileError(
       `${path} cannot be read: ${what}`,
-      'name the directory of a backup; one that is a single file is read from stdin: braid restore - < FILE',
+      'give the directory of a backup; to read a single-file backup, use stdin: braid restore - < FILE',
     );
   }
   return names.includes(JOURNAL_FILE)
     ? new InputFileError(
         `${path} holds a backup that is not finished`,
-        `go on with it: the same "braid backup ${path}" as before`,
+        `resume it by running the same "braid backup ${path}" command again`,
       )
     : new InputFileError(`${path} holds no backup: there is no ${MANIFEST_FILE}`, 'name the directory of a backup');
 }

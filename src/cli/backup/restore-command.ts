@@ -40,13 +40,13 @@ interface RestoreFlags {
 export function registerRestoreCommand(program: Command, app: App): void {
   addCommand<RestoreFlags>(program, app, {
     usage: 'restore <dir>',
-    summary: 'Put a backup back into a cluster, an empty or a filled one',
+    summary: 'Restore a backup into an empty or non-empty cluster',
     details: [
       'The whole backup is checked before anything is written.',
-      'What the cluster has already, with the same value and expiry, is left alone, so an interrupted restore goes on when it is run again.',
-      'A conflict is a key with another value. Entries whose time to live is over are left out.',
-      'Documents and settings are restored if the whole backup is and the cluster has none of its own.',
-      'With - a backup is read from stdin, into TMPDIR first.',
+      'Entries that the cluster already has, with the same value and expiry, are skipped, so running the command again resumes an interrupted restore.',
+      'A conflict is a key that has a different value in the cluster. Expired entries are skipped.',
+      'Documents and settings are restored if you restore the whole backup and the cluster has no documents of its own.',
+      'With -, the backup is read from stdin and first copied to TMPDIR.',
     ].join(' '),
     arguments: { dir: 'directory of a backup, or - for stdin' },
     examples: [
@@ -58,18 +58,18 @@ export function registerRestoreCommand(program: Command, app: App): void {
     modes: COMMON_MODES,
     mode: 'table',
     options: [
-      flag('--dry-run', 'check the backup, compare it with the cluster, and write nothing'),
+      flag('--dry-run', 'verify the backup and compare it with the cluster without writing anything'),
       flag(
         '--on-conflict <policy>',
-        `what to do with keys that have another value in the cluster: ${CONFLICT_POLICIES.join(', ')}`,
+        `what to do with keys that have a different value in the cluster: ${CONFLICT_POLICIES.join(', ')}`,
       )
         .default('refuse')
         .argParser(choice(CONFLICT_POLICIES)),
-      flag('--prefix <key>', 'only keys that begin with it'),
-      flag('--to-prefix <key>', 'put in the place of --prefix'),
-      flag('--documents', 'restore documents and settings, whatever the cluster has'),
-      flag('--no-documents', 'leave them out'),
-      flag('--concurrency <files>', 'files restored at one time')
+      flag('--prefix <key>', 'only keys with this prefix'),
+      flag('--to-prefix <key>', 'replace --prefix with this prefix'),
+      flag('--documents', 'restore documents and settings even if the cluster has its own'),
+      flag('--no-documents', 'omit them'),
+      flag('--concurrency <files>', 'number of files restored concurrently')
         .default(CONCURRENCY_DEFAULT)
         .argParser(count(1, CONCURRENCY_MAX)),
     ],
@@ -140,7 +140,7 @@ class RestoreRun {
     await this.#print(done, problem === undefined ? documents.length : 0);
     if (problem !== undefined) {
       await this.#session.io.stderr.write(
-        `the entries are restored, the documents are not: ${problem.message}\nnext: correct documents.yaml of the backup and give it to "braid ctl apply -f", or say --no-documents\n`,
+        `the entries were restored, but the documents were not: ${problem.message}\nnext: correct documents.yaml in the backup and pass it to "braid ctl apply -f", or use --no-documents\n`,
       );
     }
     const isPartly = problem !== undefined || (onConflict === 'refuse' && done.counts.conflicts > 0);
@@ -210,7 +210,7 @@ class RestoreRun {
       await progress.clear();
       if (!isDryRun) {
         await this.#session.printer.note(
-          `${formatNumberOf(putting.counts.written, 'entry', 'entries')} written; the same command goes on with the rest`,
+          `${formatNumberOf(putting.counts.written, 'entry', 'entries')} written; run the same command to restore the rest`,
         );
       }
       throw error;
@@ -231,7 +231,7 @@ class RestoreRun {
     }
     const text = await this.#input.documents();
     if (text === undefined && documents === true) {
-      throw new UsageError('the backup has no documents', 'it was made with --no-documents; leave --documents out');
+      throw new UsageError('the backup has no documents', 'it was made with --no-documents; omit --documents');
     }
     const wanted = parseYaml(text ?? '');
     if (documents === undefined && wanted.length > 0) {
@@ -242,7 +242,7 @@ class RestoreRun {
       }
       if (own.length > 0) {
         await this.#session.printer.note(
-          `the cluster has documents of its own: those of the backup are left out; --documents restores them`,
+          'the cluster has its own documents, so those of the backup were skipped; --documents restores them',
         );
         return [];
       }
@@ -277,7 +277,7 @@ class RestoreRun {
         ? `the key ${shown.join('')} has another value in the cluster`
         : `${formatCount(counts.conflicts)} keys have another value in the cluster, for example ${shown.join(', ')}`,
       {
-        hint: 'nothing was written; --on-conflict keep, replace or newer says what is to become of them, --to-prefix puts the backup beside them',
+        hint: 'nothing was written; choose --on-conflict keep, replace or newer, or restore under another prefix with --to-prefix',
       },
     );
   }
@@ -325,7 +325,7 @@ function summarySingle(counts: RestoreCounts, facts: SummaryFacts): Single {
         name: isDryRun ? 'would write' : 'written',
         value: `${formatCount(counts.written)}, ${formatBytes(counts.writtenBytes)}`,
       },
-      { name: 'there already', value: formatCount(counts.same) },
+      { name: 'already present', value: formatCount(counts.same) },
       { name: 'expired', value: formatCount(counts.expired) },
       {
         name: 'conflicts',

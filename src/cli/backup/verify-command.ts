@@ -19,8 +19,8 @@ import { BackupInput, checkRange, requireSameDocuments, requireSameRange } from 
 export function registerVerifyCommand(backup: Command, app: App): void {
   addCommand<object>(backup, app, {
     usage: 'verify <dir>',
-    summary: 'Read all of a backup and say what is in it, or what is damaged',
-    details: 'Needs no cluster. Exit code 5 if anything is damaged or missing.',
+    summary: 'Verify a backup and show its contents or its corrupt files',
+    details: 'This command does not need a cluster. The exit code is 5 if anything is corrupt or missing.',
     arguments: { dir: 'directory of a backup, or - for stdin' },
     examples: ['braid backup verify backups/monday', 'braid backup verify - < monday.tar'],
     modes: COMMON_MODES,
@@ -41,7 +41,7 @@ async function verify(session: Session, dir: string): Promise<ExitCode> {
   await session.printer.single(
     contentSingle(manifest, session.options.keyFormat, {
       document: { kind: 'Backup', sound: damage.length === 0, damage },
-      fields: [{ name: 'verified', value: damage.length === 0 ? 'everything is as it was written' : 'damaged' }],
+      fields: [{ name: 'verified', value: damage.length === 0 ? 'the backup is intact' : 'damaged' }],
       ...(damage.length === 0
         ? {}
         : { sections: [section('Damage', [{ head: 'what', cell: (what: string) => what }], damage)] }),
@@ -82,7 +82,10 @@ async function verifyStream(session: Session): Promise<Verified> {
     if (name === MANIFEST_FILE || name === DOCUMENTS_FILE) {
       const bytes = await readAll(content, MANIFEST_BYTES_MAX);
       if (bytes === undefined) {
-        throw new InputFileError(`${name} in the stream is longer than any that is written`, 'make the backup again');
+        throw new InputFileError(
+          `${name} in the stream exceeds the maximum file size of a backup`,
+          'create the backup again',
+        );
       }
       documents = name === DOCUMENTS_FILE ? bytes : documents;
       manifestText = name === MANIFEST_FILE ? fromUtf8(bytes) : manifestText;
@@ -100,7 +103,10 @@ async function verifyStream(session: Session): Promise<Verified> {
   }
   await progress.clear();
   if (manifestText === undefined) {
-    throw new InputFileError('the stream ends without a manifest: the backup is not finished', 'make it again');
+    throw new InputFileError(
+      'the stream ends without a manifest: the backup is not finished',
+      'create the backup again',
+    );
   }
   const manifest = parseManifest(manifestText, `${MANIFEST_FILE} in the stream`);
   const damage: string[] = [];

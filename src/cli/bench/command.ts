@@ -42,7 +42,7 @@ export const BENCH_PREFIX = '~braid-bench/';
 
 /** Flags of a measurement; also those of bench/run.ts. */
 export const planFlags = (roundsDefault: number): Option[] => [
-  flag('--clients <counts>', 'numbers of clients, separated by commas')
+  flag('--clients <counts>', 'client counts to measure, separated by commas')
     .default(CLIENTS_DEFAULT, CLIENTS_DEFAULT.join(','))
     .argParser((text) => words(text).map(count(1, CLIENTS_MAX))),
   flag('--value-size <size>', 'bytes per value')
@@ -51,11 +51,13 @@ export const planFlags = (roundsDefault: number): Option[] => [
   flag('--keys <count>', 'keys in the data set').default(KEYS_DEFAULT).argParser(count(1, KEYS_MAX)),
   flag('--scan-limit <count>', 'entries per scan').default(SCAN_LIMIT_DEFAULT).argParser(count(1, 10_000)),
   flag('--duration <duration>', 'measured time per run').default(DURATION_MS_DEFAULT, '10s').argParser(duration),
-  flag('--warmup <duration>', 'time before it that does not count')
+  flag('--warmup <duration>', 'warm-up time, which is not measured')
     .default(WARMUP_MS_DEFAULT, '2s')
     .argParser(duration),
-  flag('--rounds <count>', 'repetitions; the median is shown').default(roundsDefault).argParser(count(1, ROUNDS_MAX)),
-  flag('--seed <number>', 'of keys and values')
+  flag('--rounds <count>', 'number of rounds; the median is shown')
+    .default(roundsDefault)
+    .argParser(count(1, ROUNDS_MAX)),
+  flag('--seed <number>', 'random seed for keys and values')
     .default(1)
     .argParser(count(0, 2 ** 31)),
 ];
@@ -88,18 +90,18 @@ export function planOf(workloads: readonly string[], flags: PlanFlags): Plan {
 export function registerBenchCommands(program: Command, app: App): void {
   const bench = program
     .command('bench')
-    .summary('Measure a cluster')
-    .description('Measures a running cluster with named workloads and compares results.')
+    .summary('Benchmark a cluster')
+    .description('Run named workloads against a running cluster and compare the results.')
     .helpGroup('Measuring:');
   addCommand<PlanFlags & { save?: string }>(bench, app, {
     usage: 'run [workloads...]',
     summary: 'Measure throughput and latency of a running cluster',
-    details: `Workloads: ${WORKLOAD_NAMES.map((name) => `${name} (${WORKLOAD_TEXT[name]})`).join('; ')}. All of them without a name. Its keys start with ${BENCH_PREFIX} and are removed before and afterwards.`,
+    details: `Workloads: ${WORKLOAD_NAMES.map((name) => `${name} (${WORKLOAD_TEXT[name]})`).join('; ')}. If you name none, all of them run. Benchmark keys start with ${BENCH_PREFIX} and are deleted before and after the run.`,
     arguments: { workloads: WORKLOAD_NAMES.join(', ') },
     examples: ['braid bench run put --clients 64', 'braid bench run --duration 30s --rounds 3 --save after.json'],
     modes: COMMON_MODES,
     mode: 'table',
-    options: [...planFlags(1), flag('--save <file>', 'write the whole result there, for bench compare')],
+    options: [...planFlags(1), flag('--save <file>', 'save the full result to this file, for "bench compare"')],
     task: () => 'measure the cluster',
     run: async (session, names, flags) => {
       const plan = planOf(names, flags);
@@ -153,8 +155,8 @@ export function registerBenchCommands(program: Command, app: App): void {
   addCommand<{ failBelow?: number }>(bench, app, {
     usage: 'compare <before> <after>',
     summary: 'Compare two saved results',
-    details: 'Throughput above 1x is more, latency below 1x is sooner.',
-    arguments: { before: 'file of the earlier result', after: 'file of the later one' },
+    details: 'A throughput ratio above 1x and a latency ratio below 1x are improvements.',
+    arguments: { before: 'file with the baseline result', after: 'file with the new result' },
     examples: [
       'braid bench compare before.json after.json',
       'braid bench compare main.json branch.json --fail-below 0.9',
@@ -162,7 +164,7 @@ export function registerBenchCommands(program: Command, app: App): void {
     modes: COMMON_MODES,
     mode: 'table',
     options: [
-      flag('--fail-below <ratio>', 'exit code 5 if any throughput fell below this multiple').argParser((text) => {
+      flag('--fail-below <ratio>', 'exit with code 5 if any throughput ratio is below this value').argParser((text) => {
         const ratio = Number(text);
         if (!(ratio > 0)) {
           throw new InvalidArgumentError('Write a ratio such as 0.9.');
@@ -175,7 +177,7 @@ export function registerBenchCommands(program: Command, app: App): void {
       const before = await loadReport(beforeFile as string);
       const after = await loadReport(afterFile as string);
       for (const difference of differences(before, after)) {
-        await session.printer.note(`not the same in both: ${difference}`);
+        await session.printer.note(`the two results differ in their setup: ${difference}`);
       }
       const ratios = ratiosBetween(before, after);
       if (ratios.length === 0) {

@@ -180,7 +180,7 @@ export function differences(before: BenchReport, after: BenchReport): string[] {
 export function parseReport(text: string, file: string): BenchReport {
   const refuse = (what: string): never => {
     throw new InputFileError(
-      `${file} is no benchmark result: ${what}`,
+      `${file} is not a benchmark result: ${what}`,
       'give a file that "braid bench run --save FILE" wrote',
     );
   };
@@ -195,7 +195,7 @@ export function parseReport(text: string, file: string): BenchReport {
     return refuse('its kind is not BenchReport');
   }
   if (report.apiVersion !== API_VERSION) {
-    return refuse(`its apiVersion is ${String(report.apiVersion)}, this program reads ${API_VERSION}`);
+    return refuse(`its apiVersion is ${String(report.apiVersion)}, but this version of braid reads ${API_VERSION}`);
   }
   if (!Array.isArray(report.runs) || report.machine === undefined || report.settings === undefined) {
     return refuse('runs, machine or settings are missing');

@@ -131,7 +131,7 @@ export function operationOf(name: WorkloadName, target: BenchTarget, data: DataS
     const number = Math.floor(random() * keys);
     const value = await target.get(data.key(number));
     if (value === undefined || !data.isValueOf(number, value)) {
-      throw new WrongAnswerError(`key ${number}: ${value === undefined ? 'absent' : 'another value'}`);
+      throw new WrongAnswerError(`key ${number}: ${value === undefined ? 'absent' : 'unexpected value'}`);
     }
   };
   switch (name) {

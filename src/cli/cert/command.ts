@@ -41,45 +41,45 @@ function hostList(text: string, before: readonly string[] = []): readonly string
 function holderOf(name: string, { host: hosts = [], role }: CreateFlags): Holder {
   if (!/^[a-z0-9][\w.@-]{0,63}$/i.test(name) || name.toLowerCase() === AUTHORITY || /-key$/i.test(name)) {
     throw new UsageError(
-      `${JSON.stringify(name)} cannot name a certificate and its files`,
-      `use up to 64 letters, digits and . _ @ -, not ending in -key; "${AUTHORITY}" is the authority, which comes with the first certificate`,
+      `${JSON.stringify(name)} is not a valid certificate name`,
+      `use up to 64 letters, digits and . _ @ -, not ending in -key; "${AUTHORITY}" is reserved for the CA, which is created with the first certificate`,
     );
   }
   if (hosts.length === 0 && role === undefined) {
     throw new UsageError(
-      'it is not said who the certificate is for',
-      'give --host for a store or placement member, or --role read, write or admin for a client',
+      'neither --host nor --role was given',
+      'give --host for a store or PD member, or --role read, write or admin for a client',
     );
   }
   if (hosts.length > 0 && (role ?? 'admin') !== 'admin') {
     throw new UsageError(
-      'stores and placement members need the role admin',
-      'leave --role out for a server, or --host for a client',
+      'stores and PD members need the role admin',
+      'omit --role for a server, or omit --host for a client',
     );
   }
   return { name, hosts, role: role ?? 'admin' };
 }
 
 export function registerCertCommands(program: Command, app: App): void {
-  const summary = 'Create certificates of a private authority';
+  const summary = 'Create certificates signed by a private CA';
   addCommand<CreateFlags>(program.command('cert').summary(summary).description(`${summary}.`), app, {
     usage: 'create <name>',
     summary: 'Create a certificate and its key for a server or a client',
     details:
-      'The first one in a directory brings the authority with it (ca.pem, ca-key.pem), which signs all later ones. No cluster is asked.',
-    arguments: { name: 'who it is for; the files are NAME.pem and NAME-key.pem' },
+      'The first certificate in a directory also creates the CA (ca.pem, ca-key.pem), which signs all later ones. This command does not contact a cluster.',
+    arguments: { name: 'certificate name; the files are NAME.pem and NAME-key.pem' },
     options: [
       new Option(
         '--host <hosts>',
-        'for a store or placement member: names and IP addresses that others dial, separated by commas',
+        'for a store or PD member: the host names and IP addresses that others connect to, separated by commas',
       ).argParser(hostList),
       new Option(
         '--role <role>',
-        'for a client: read (look at data and cluster), write (also change data) or admin (everything)',
+        'for a client: read (read data and cluster state), write (also change data) or admin (everything)',
       ).argParser(choice(ROLES)),
-      new Option('--dir <directory>', 'where the authority is and the files go').default('certs'),
-      new Option('--valid-for <duration>', 'how long it is valid').default(span('1y'), '1y').argParser(span),
-      new Option('--replace', 'renew: replace the files of this name; copies of the old ones stay valid'),
+      new Option('--dir <directory>', 'directory that holds the CA and receives the new files').default('certs'),
+      new Option('--valid-for <duration>', 'validity period').default(span('1y'), '1y').argParser(span),
+      new Option('--replace', 'renew the certificate by replacing its files; copies of the old files stay valid'),
     ],
     examples: [
       'braid cert create store1 --host 10.0.0.2,store1.example.com',
@@ -100,7 +100,7 @@ export function registerCertCommands(program: Command, app: App): void {
       const validUntil = created.until.toISOString();
       if (created.isAuthorityNew && !options.quiet) {
         await io.stderr.write(
-          `created a new authority; whoever has ${filesOf(flags.dir, AUTHORITY).key} can give out every role: keep it off the servers\n`,
+          `created a new CA; anyone who has ${filesOf(flags.dir, AUTHORITY).key} can issue certificates for every role, so keep it off the servers\n`,
         );
       }
       await printer.single({
@@ -108,8 +108,8 @@ export function registerCertCommands(program: Command, app: App): void {
         fields: [
           { name: 'name', value: name },
           { name: 'role', value: holder.role },
-          { name: 'hosts', value: holder.hosts.join(', ') || 'none: for a client' },
-          { name: 'valid until', value: validUntil + (created.isShortened ? ', when its authority ends' : '') },
+          { name: 'hosts', value: holder.hosts.join(', ') || 'none (client certificate)' },
+          { name: 'valid until', value: validUntil + (created.isShortened ? ', when its CA expires' : '') },
           { name: 'use with', value: flagsOf(files).map(shellWord).join(' ') },
         ],
       });

@@ -7,7 +7,7 @@ import { AUTHORITY, filesOf } from './files.ts';
 import { type Holder, issue, type KeyedCertificate, newAuthority } from './issue.ts';
 
 const AUTHORITY_VALID_MS: number = 10 * 365 * 86_400_000;
-const OTHER_DIRECTORY = 'name an empty directory with --dir for a new authority';
+const OTHER_DIRECTORY = 'use --dir with an empty directory to create a new CA';
 
 const messageOf = (cause: unknown): string => (cause instanceof Error ? cause.message : String(cause));
 
@@ -30,7 +30,7 @@ function save(directory: string, name: string, { certificate, key }: KeyedCertif
   } catch (cause) {
     throw new InputFileError(
       `${files.cert} cannot be written: ${messageOf(cause)}`,
-      'name a directory that you may write to, and create one certificate at a time',
+      'use a writable directory, and create one certificate at a time',
       { cause },
     );
   }
@@ -47,18 +47,20 @@ function readAuthority(directory: string): KeyedCertificate {
       .map((block) => new X509Certificate(block))
       .find((one) => one.ca && one.checkPrivateKey(key));
     if (certificate === undefined) {
-      throw new Error(`${files.cert} holds no authority with the key of ${files.key}`);
+      throw new Error(`${files.cert} is not a CA certificate for the key in ${files.key}`);
     }
     if (key.asymmetricKeyType !== 'ec') {
-      throw new Error(`its key is of the type ${key.asymmetricKeyType}, and this command signs with elliptic curves`);
+      throw new Error(
+        `its key has type ${key.asymmetricKeyType}, but this command signs only with elliptic-curve keys`,
+      );
     }
     if (Date.parse(certificate.validTo) <= Date.now()) {
-      throw new Error(`it has expired on ${certificate.validTo}`);
+      throw new Error(`it expired on ${certificate.validTo}`);
     }
     return { certificate, key };
   } catch (cause) {
     throw new InputFileError(
-      `the authority in ${directory} cannot sign: ${messageOf(cause)}`,
+      `the CA in ${directory} cannot sign: ${messageOf(cause)}`,
       `put its two files there, or ${OTHER_DIRECTORY}`,
       { cause },
     );
@@ -85,14 +87,14 @@ export function createCertificate(
 ): Created {
   const present = presentFile(directory, holder.name);
   if (present !== undefined && !replaces) {
-    throw new InputFileError(`${present} is there already`, 'choose another name, or renew it with --replace');
+    throw new InputFileError(`${present} already exists`, 'choose another name, or renew it with --replace');
   }
   const nowMs = Date.now();
   const isAuthorityNew = presentFile(directory, AUTHORITY) === undefined;
   if (isAuthorityNew && present !== undefined) {
     throw new InputFileError(
-      `the authority that signed ${present} is not in ${directory}`,
-      `renew it where the authority is, or ${OTHER_DIRECTORY}`,
+      `the CA that signed ${present} is not in ${directory}`,
+      `renew it in the directory that holds the CA, or ${OTHER_DIRECTORY}`,
     );
   }
   if (isAuthorityNew) {

@@ -81,7 +81,7 @@ function certify(
 /** Its name is one of a kind, so that an old and a new authority can be trusted side by side. */
 export const newAuthority = (untilMs: number): KeyedCertificate =>
   certify(
-    new x509.Name([attribute(COMMON_NAME, `braid authority ${randomBytes(4).toString('hex')}`)]),
+    new x509.Name([attribute(COMMON_NAME, `braid CA ${randomBytes(4).toString('hex')}`)]),
     [
       extension(x509.id_ce_basicConstraints, new x509.BasicConstraints({ cA: true, pathLenConstraint: 0 }), true),
       extension(x509.id_ce_keyUsage, new x509.KeyUsage(x509.KeyUsageFlags.keyCertSign), true),

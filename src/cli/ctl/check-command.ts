@@ -47,16 +47,16 @@ export function checkCommand(ctl: Command, app: App): void {
   const command = addCommand<CheckFlags>(ctl, app, {
     usage: 'check [what]',
     isList: true,
-    summary: 'List what is not as it should be, for monitors',
+    summary: 'Check the cluster for problems, for use in monitoring',
     details:
-      'The exit code is 0 if there is nothing and 5 if there is something. "regions": holes, regions without leader, replicas that are down, catching up, missing or too many, regions that are too large or not heard from. "consistency": when the replicas of each region were compared, and those that differ. "config": settings and versions of all stores and placement members, labels, numbers of replicas and members. "clocks": how far the clock of each process is from cluster time, by which entries expire.',
+      'The exit code is 0 if there are no findings and 5 otherwise. "regions" finds holes in the key space, regions without a leader, replicas that are down, lagging, missing or surplus, and regions that are too large or have stopped reporting. "consistency" shows when the replicas of each region were compared, and which ones differ. "config" checks the settings, versions and labels of all stores and PD members, and the numbers of replicas and members. "clocks" shows how far the clock of each process is from cluster time, which determines when entries expire.',
     arguments: { what: 'health (default), regions, consistency, config or clocks' },
     examples: ['braid ctl check', 'braid ctl check regions -o json', 'braid ctl check config', 'braid ctl check -q'],
     modes: COMMON_MODES,
     mode: 'table',
     isWatchable: true,
     options: [
-      flag('--stale-after <duration>', 'of regions: silence of a leader that counts')
+      flag('--stale-after <duration>', 'for "regions": report a leader that has sent no heartbeat for this long')
         .default(STALE_AFTER_DEFAULT_MS, formatAge(STALE_AFTER_DEFAULT_MS))
         .argParser(span),
     ],
@@ -66,8 +66,8 @@ export function checkCommand(ctl: Command, app: App): void {
       if (what === undefined) {
         const closest = closestName(word as string, WORDS);
         throw new UsageError(
-          `${JSON.stringify(word)} cannot be checked`,
-          closest === undefined ? `check ${WORDS.join(', ')}` : `did you mean ${closest}?`,
+          `${JSON.stringify(word)} is not a known check`,
+          closest === undefined ? `choose one of ${WORDS.join(', ')}` : `did you mean ${closest}?`,
         );
       }
       const admin = await session.admin();
@@ -119,8 +119,8 @@ async function checkClocks(session: Session, admin: AdminClient): Promise<ExitCo
   const { processes, problems } = await admin.status(session.limits());
   if (processes === undefined) {
     throw new UsageError(
-      'the placement service is of a release that compares no clocks',
-      'upgrade its members first, then the stores',
+      'PD runs a version that does not compare clocks',
+      'upgrade the PD members first, then the stores',
     );
   }
   const found = problems.filter(({ code }) => CLOCK_PROBLEMS.has(code));
@@ -148,8 +148,8 @@ async function checkConsistency(session: Session, admin: AdminClient): Promise<E
   });
   await session.printer.note(
     damaged.length > 0
-      ? `${damaged.length} regions have replicas that differ; they serve nothing: braid ctl check says what helps`
-      : `no replica is known to differ; ${waiting.length} of ${regions.length} regions were not compared yet`,
+      ? `${damaged.length} regions have replicas that differ and do not serve requests; run "braid ctl check" for next steps`
+      : `no replica is known to differ; ${waiting.length} of ${regions.length} regions have not been compared yet`,
   );
   return damaged.length > 0 ? EXIT_NO : EXIT_DONE;
 }
@@ -196,10 +196,10 @@ async function checkRegions(session: Session, admin: AdminClient, staleAfterMs: 
     regions: regions.length,
   });
   if (regionMaxSizeBytes === undefined) {
-    await session.printer.note('sizes were not checked: the placement service does not tell its settings');
+    await session.printer.note('region sizes were not checked, because PD did not report its settings');
   }
   await session.printer.note(
-    findings.length === 0 ? `all ${regions.length} regions are as they should be` : `${findings.length} findings`,
+    findings.length === 0 ? `all ${regions.length} regions are healthy` : `${findings.length} findings`,
   );
   return findings.length === 0 ? EXIT_DONE : EXIT_NO;
 }
@@ -292,7 +292,7 @@ async function checkConfig(session: Session, admin: AdminClient): Promise<ExitCo
   await session.printer.note(
     findings.length === 0
       ? `${told.length} processes agree`
-      : `${findings.length} findings at ${told.length} processes`,
+      : `${findings.length} findings in ${told.length} processes`,
   );
   return findings.length === 0 ? EXIT_DONE : EXIT_NO;
 }

@@ -49,7 +49,7 @@ export function regionFindings(facts: RegionFacts): readonly RegionFinding[] {
       regionId: undefined,
       storeId: undefined,
       message: 'no region covers these keys',
-      hint: 'wait until all regions have reported; if it stays, see "braid ctl region list" and the logs of the stores around it',
+      hint: 'wait until all regions have reported; if the hole persists, check "braid ctl region list" and the store logs of the adjacent regions',
     }),
   );
   return [...holes, ...facts.regions.flatMap((region) => findingsOf(region, facts))].toSorted((a, b) =>
@@ -64,26 +64,30 @@ function findingsOf(region: RegionDetails, facts: RegionFacts): readonly RegionF
   };
   const explain = `braid ctl explain region ${region.id}`;
   if (region.leader === undefined) {
-    add('NoLeader', 'it has no leader: its keys are neither read nor written', 'start the stores of its replicas');
+    add(
+      'NoLeader',
+      'it has no leader, so its keys cannot be read or written',
+      'start the stores that hold its replicas',
+    );
   }
   if (region.lastReportAgeMs === undefined) {
     add(
       'NotReported',
-      'its leader has not reported since the placement leader started',
-      'wait a moment; then look at the store that led it',
+      'its leader has not reported since the PD leader started',
+      'wait a moment, then check the store that held its leader',
     );
   } else if (region.lastReportAgeMs > facts.staleAfterMs) {
     add(
       'StaleReport',
-      `its leader reported ${formatAge(region.lastReportAgeMs)} ago for the last time`,
-      'see "braid ctl store list" and the log of the store that leads it',
+      `its leader last reported ${formatAge(region.lastReportAgeMs)} ago`,
+      'check "braid ctl store list" and the log of the leader\'s store',
       region.leader?.storeId,
     );
   }
   for (const { peer, downSeconds } of region.downPeers) {
     add(
       'DownReplica',
-      `the replica on store ${peer.storeId} has been silent for ${formatAge(downSeconds * 1000)}`,
+      `the replica on store ${peer.storeId} has been unreachable for ${formatAge(downSeconds * 1000)}`,
       `start store ${peer.storeId}, or wait until it is replaced: ${explain}`,
       peer.storeId,
     );
@@ -93,25 +97,33 @@ function findingsOf(region: RegionDetails, facts: RegionFacts): readonly RegionF
     add(
       'PendingReplica',
       `the replica on store ${peer.storeId} is still catching up`,
-      `wait; if it stays, see the log of store ${peer.storeId}`,
+      `wait; if this persists, check the log of store ${peer.storeId}`,
       peer.storeId,
     );
   }
   const voters = region.peers.filter(({ role }) => role !== 'learner').length;
   if (facts.underReplicated.has(region.id)) {
-    add('MissingReplica', `it has ${voters} voters, fewer than its rules want`, `see why nothing is added: ${explain}`);
+    add(
+      'MissingReplica',
+      `it has ${voters} voters, fewer than its rules require`,
+      `find out why no replica is added: ${explain}`,
+    );
   }
   if (facts.overReplicated.has(region.id)) {
-    add('ExtraReplica', `it has ${voters} voters, more than its rules want`, `see why none is removed: ${explain}`);
+    add(
+      'ExtraReplica',
+      `it has ${voters} voters, more than its rules require`,
+      `find out why no replica is removed: ${explain}`,
+    );
   }
   const { regionMaxSizeBytes: max } = facts;
   if (max !== undefined && region.sizeBytes > max * OVERSIZED_FACTOR) {
     add(
       'Oversized',
-      `it has ${formatBytes(region.sizeBytes)}, regions are split above ${formatBytes(max)}`,
+      `its size is ${formatBytes(region.sizeBytes)}, and the split threshold is ${formatBytes(max)}`,
       region.pinned
-        ? 'it is pinned or a Partition, so it is not split; unpin it, or split it by hand'
-        : `see why it is not split: ${explain}; or split it: braid ctl region split ${region.id}`,
+        ? 'it is pinned or belongs to a Partition, so it is not split automatically; unpin it or split it manually'
+        : `find out why it is not split: ${explain}; or split it: braid ctl region split ${region.id}`,
     );
   }
   return found;
@@ -213,8 +225,8 @@ const silent = (told: readonly Told[]): readonly ConfigFinding[] =>
             code: 'NoAnswer' as const,
             subject,
             setting: undefined,
-            message: `it does not tell its settings: ${failure}`,
-            hint: 'start it, or check that its address can be reached from here',
+            message: `it did not report its settings: ${failure}`,
+            hint: 'start it, or check that its address is reachable from this machine',
           },
         ],
   );
@@ -237,8 +249,8 @@ function versions(told: readonly Told[]): readonly ConfigFinding[] {
       code: 'VersionDiffers',
       subject,
       setting: undefined,
-      message: `it runs version ${settings?.version ?? ''}, most run ${most ?? ''}`,
-      hint: 'finish the upgrade: placement members first, then store by store',
+      message: `it runs version ${settings?.version ?? ''}, but most processes run ${most ?? ''}`,
+      hint: 'finish the upgrade: PD members first, then one store at a time',
     }));
 }
 
@@ -258,8 +270,8 @@ function differences(told: readonly Told[], patterns: readonly RegExp[]): readon
         code: 'SettingDiffers' as const,
         subject,
         setting: name,
-        message: `${name} is ${setting.text} (${setting.origin}), elsewhere ${most ?? ''}`,
-        hint: 'give all of them the same value and restart the one that differs',
+        message: `${name} is ${setting.text} (${setting.origin}), but other processes use ${most ?? ''}`,
+        hint: 'use the same value everywhere, and restart the process that differs',
       }));
   });
 }
@@ -278,7 +290,7 @@ function places({ stores }: ConfigFacts, member: Told | undefined): readonly Con
             code: 'LabelMissing',
             subject: `store ${id}`,
             setting: 'server.labels',
-            message: `it has no label ${key}, which other stores have: nobody knows which place it shares`,
+            message: `it lacks the label ${key}, which other stores have, so its failure domain is unknown`,
             hint: `braid ctl store label ${id} ${key}=VALUE`,
           }),
         ),
@@ -293,7 +305,7 @@ function places({ stores }: ConfigFacts, member: Told | undefined): readonly Con
             code: 'LabelTwice',
             subject: `store ${id}`,
             setting: 'server.labels',
-            message: `it is called ${name} like store ${other.id}: documents cannot tell them apart`,
+            message: `it has the name ${name}, the same as store ${other.id}, so documents cannot distinguish them`,
             hint: `braid ctl store label ${id} name=OTHER`,
           },
         ];
@@ -310,7 +322,7 @@ function counts({ stores, members, maxReplicas }: ConfigFacts): readonly ConfigF
     add(
       'EvenReplicas',
       'placement.max-replicas',
-      `regions have ${maxReplicas} replicas: they survive no more losses than with ${maxReplicas - 1}`,
+      `regions have ${maxReplicas} replicas, which tolerate no more failures than ${maxReplicas - 1}`,
       'use an odd number',
     );
   }
@@ -319,7 +331,7 @@ function counts({ stores, members, maxReplicas }: ConfigFacts): readonly ConfigF
     add(
       'TooFewStores',
       'placement.max-replicas',
-      `${maxReplicas} replicas are wanted, but there are ${usable} stores`,
+      `${maxReplicas} replicas are required, but there are only ${usable} stores`,
       'add stores',
     );
   }
@@ -328,7 +340,7 @@ function counts({ stores, members, maxReplicas }: ConfigFacts): readonly ConfigF
     add(
       'EvenMembers',
       undefined,
-      `the placement service has ${voters} members: it survives no more losses than with ${voters - 1}`,
+      `PD has ${voters} members, which tolerate no more failures than ${voters - 1}`,
       'add a member with "braid pd --join", or remove one',
     );
   }
@@ -356,7 +368,7 @@ function sizes(stores: readonly Told[], member: Told | undefined): readonly Conf
           code: 'RegionSizeDiffers',
           subject: store.subject,
           setting: `raftstore.${key}`,
-          message: `it splits regions above ${text(store, 'raftstore')}, the placement service reckons with ${text(member, 'placement')}`,
+          message: `it splits regions above ${text(store, 'raftstore')}, but PD assumes ${text(member, 'placement')}`,
           hint: `give placement.${key} and raftstore.${key} the same value`,
         });
       }
@@ -373,7 +385,7 @@ function sizes(stores: readonly Told[], member: Told | undefined): readonly Conf
         code: 'MergeSizeTooLarge',
         subject: 'cluster',
         setting: `placement.${source}`,
-        message: `regions are merged up to a size of which two make one that is split again (${max})`,
+        message: `merged regions can be large enough to be split again (${max})`,
         hint: `set placement.${source} well below half of placement.${max}`,
       });
     }

@@ -57,21 +57,27 @@ import { resolveStore } from './store-name.ts';
 export function registerCtlCommands(program: Command, app: App): void {
   const ctl = program
     .command('ctl')
-    .summary('Look at the cluster and change it: stores, regions, operators')
-    .description('Asks the placement service about the cluster and tells it what to do.')
+    .summary('Inspect and administer the cluster: stores, regions, operators')
+    .description('Inspect and administer the cluster through PD.')
     .helpGroup('Cluster:');
   registerCompletion(ctl, app);
   statusCommand(ctl, app);
   checkCommand(ctl, app);
-  const store = ctl.command('store').summary('stores').description('Stores, the processes that hold replicas.');
+  const store = ctl.command('store').summary('stores').description('Manage stores, the processes that hold replicas.');
   storeCommands(store, app);
   storeChangeCommands(store, app);
-  const region = ctl.command('region').summary('regions').description('Regions, the ranges that data is divided into.');
+  const region = ctl
+    .command('region')
+    .summary('regions')
+    .description('Manage regions, the key ranges that the data is divided into.');
   regionCommands(region, app);
   regionViewCommands(region, app);
   regionPauseCommands(region, app);
   operatorCommands(
-    ctl.command('operator').summary('operators').description('Operators, the changes under way and ended.'),
+    ctl
+      .command('operator')
+      .summary('operators')
+      .description('Manage operators, which execute changes to regions step by step.'),
     app,
   );
   registerDocumentCommands(ctl, app);
@@ -79,7 +85,7 @@ export function registerCtlCommands(program: Command, app: App): void {
     ctl
       .command('rule')
       .summary('placement rules')
-      .description('Placement rules: how many replicas a key range has, and on which stores.'),
+      .description('Manage placement rules, which set how many replicas a key range has and which stores hold them.'),
     app,
   );
   memberCommands(ctl, app);
@@ -88,15 +94,12 @@ export function registerCtlCommands(program: Command, app: App): void {
   heatCommand(ctl, app);
   maintenanceCommands(ctl, app);
   switchCommands(
-    ctl
-      .command('switch')
-      .summary('checkers and schedulers')
-      .description('Checkers and schedulers, which can be switched off.'),
+    ctl.command('switch').summary('checkers and schedulers').description('Turn checkers and schedulers on or off.'),
     app,
   );
   schedulerCommands(ctl, app);
   explainCommands(
-    ctl.command('explain').summary('reasons').description('Why something is refused, and what a code means.'),
+    ctl.command('explain').summary('reasons').description('Explain why a request is refused, or what a code means.'),
     app,
   );
 }
@@ -107,7 +110,7 @@ export function registerCtlCommands(program: Command, app: App): void {
 function levelText({ featureLevel, list }: ProcessesInfo): string {
   const best = Math.max(featureLevel, ...list.map((one) => one.featureLevel ?? 0));
   const holders = list.filter((one) => (one.featureLevel ?? 0) < best).map(({ name }) => name);
-  return best === featureLevel ? String(featureLevel) : `${featureLevel}, not ${best} because of ${holders.join(', ')}`;
+  return best === featureLevel ? String(featureLevel) : `${featureLevel}, held below ${best} by ${holders.join(', ')}`;
 }
 
 function statusCommand(ctl: Command, app: App): void {
@@ -167,7 +170,7 @@ function statusCommand(ctl: Command, app: App): void {
             : [
                 {
                   name: 'cluster time',
-                  value: timeText(status.processes.clusterUnixMs) ?? 'not known: nothing expires',
+                  value: timeText(status.processes.clusterUnixMs) ?? 'unknown, so no entries expire',
                 },
                 { name: 'feature level', value: levelText(status.processes) },
               ]),
@@ -217,7 +220,7 @@ function storeCommands(store: Command, app: App): void {
     modes: LIST_MODES,
     mode: 'table',
     isWatchable: true,
-    options: [flag('--all', 'removed stores, too')],
+    options: [flag('--all', 'include removed stores')],
     task: () => 'list stores',
     run: async (session, _, options) => {
       const admin = await session.admin();
@@ -262,7 +265,7 @@ function regionCommands(region: Command, app: App): void {
     isList: true,
     summary: 'List regions in key order',
     details: 'Gaps in the key space are reported as well.',
-    arguments: { start: 'a key of the first region', end: 'key after the last region' },
+    arguments: { start: 'a key in the first region', end: 'end of the range, exclusive' },
     examples: [
       'braid ctl region list',
       'braid ctl region list --store 2 --filter pending-peer',
@@ -272,9 +275,11 @@ function regionCommands(region: Command, app: App): void {
     mode: 'table',
     isWatchable: true,
     options: [
-      flag('--prefix <prefix>', 'regions with keys that start with this'),
-      flag('--store <store>', 'regions with a replica on this store'),
-      flag('--filter <filter>', `only some: ${REGION_FILTERS.join(', ')}`).argParser(choice(REGION_FILTERS)),
+      flag('--prefix <prefix>', 'only regions that hold keys with this prefix'),
+      flag('--store <store>', 'only regions with a replica on this store (id or name)'),
+      flag('--filter <filter>', `only regions in this condition: ${REGION_FILTERS.join(', ')}`).argParser(
+        choice(REGION_FILTERS),
+      ),
     ],
     task: () => 'list regions',
     run: async (session, [start, end], options) => {
@@ -305,7 +310,7 @@ function regionCommands(region: Command, app: App): void {
   });
   addCommand<object>(region, app, {
     usage: 'show <id>',
-    summary: 'Show one region with its peers and neighbours',
+    summary: 'Show one region with its peers and neighbors',
     arguments: { id: 'region id' },
     examples: ['braid ctl region show 2', 'braid ctl region show 2 -o json --key-format hex'],
     modes: LIST_MODES,
@@ -343,14 +348,15 @@ function regionCommands(region: Command, app: App): void {
   addCommand<OperatorFlags & { key?: string; force?: true }>(region, app, {
     usage: 'split <id>',
     summary: 'Split a region in two',
-    details: 'In the middle of its data, or at --key, which becomes the first key of the right part.',
+    details:
+      'The region is split in the middle of its data, or at --key, which becomes the first key of the right half.',
     arguments: { id: 'region id' },
     examples: ['braid ctl region split 2 --key m', 'braid ctl region split 2 --detach'],
     modes: LIST_MODES,
     mode: 'table',
     options: [
-      flag('--key <key>', 'where to split'),
-      flag('--force', 'also if it is paused for maintenance; both parts are paused then'),
+      flag('--key <key>', 'key at which to split'),
+      flag('--force', 'split the region even if it is paused for maintenance; both halves stay paused'),
       ...operatorFlags(),
     ],
     task: ([id]) => `split region ${id}`,
@@ -358,7 +364,7 @@ function regionCommands(region: Command, app: App): void {
       const regionId = parseId(id as string, 'region');
       const keys = options.key === undefined ? [] : [parseKey(options.key, session.options.keyFormat)];
       if (keys[0]?.length === 0) {
-        throw new UsageError('the split key is empty', 'give a key inside the region, above its start');
+        throw new UsageError('the split key is empty', 'give a key inside the region, after its start key');
       }
       const request = { ...requestOptions(session, options), force: options.force ?? false };
       const admin = await session.admin();
@@ -367,10 +373,10 @@ function regionCommands(region: Command, app: App): void {
   });
   addCommand<OperatorFlags>(region, app, {
     usage: 'merge <source> <target>',
-    summary: 'Merge a region into a neighbour',
+    summary: 'Merge a region into an adjacent region',
     details:
       'The target keeps its id and takes over the range of the source. Phases: align, prepare, catch-up, commit or rollback.',
-    arguments: { source: 'id of the region that ends', target: 'id of the touching region that grows' },
+    arguments: { source: 'id of the region that is absorbed', target: 'id of the adjacent region that absorbs it' },
     examples: ['braid ctl region merge 4 2', 'braid ctl region merge 4 2 --dry-run'],
     modes: LIST_MODES,
     mode: 'table',
@@ -394,8 +400,8 @@ function regionCommands(region: Command, app: App): void {
     modes: LIST_MODES,
     mode: 'table',
     options: [
-      flag('--from <store>', 'store that gives the replica up').makeOptionMandatory(),
-      flag('--to <store>', 'store that takes it').makeOptionMandatory(),
+      flag('--from <store>', 'source store (id or name)').makeOptionMandatory(),
+      flag('--to <store>', 'destination store (id or name)').makeOptionMandatory(),
       ...operatorFlags(),
     ],
     task: ([id]) => `move region ${id}`,
@@ -412,19 +418,19 @@ function regionCommands(region: Command, app: App): void {
   });
   addCommand<ExpectEpochFlag & { off?: true }>(region, app, {
     usage: 'pin <id>',
-    summary: 'Keep a region from being split and merged automatically',
+    summary: 'Exclude a region from automatic splits and merges',
     arguments: { id: 'region id' },
     examples: ['braid ctl region pin 2', 'braid ctl region pin 2 --off'],
     modes: LIST_MODES,
     mode: 'table',
-    options: [flag('--off', 'let it be split and merged again'), reasonFlag(), expectEpochFlag()],
+    options: [flag('--off', 'unpin the region'), reasonFlag(), expectEpochFlag()],
     task: ([id]) => `change the pin of region ${id}`,
     run: async (session, [id], options) => {
       const regionId = parseId(id as string, 'region');
       const admin = await session.admin();
       const limits = { ...session.limits(), ...expectedEpoch(options) };
       if (!(await admin.pinRegion(regionId, options.off !== true, limits))) {
-        await session.printer.note('nothing to do: it is as you want it already');
+        await session.printer.note('nothing to do: the region is already in the requested state');
       }
       await session.printer.single(
         regionSingle(await admin.region(regionId, session.limits()), session.options.keyFormat),
@@ -455,7 +461,10 @@ function regionCommands(region: Command, app: App): void {
     examples: ['braid ctl region transfer-leader 2 --to 3', 'braid ctl region transfer-leader 2 --to 3 --wait -q'],
     modes: LIST_MODES,
     mode: 'table',
-    options: [flag('--to <store>', 'store whose replica shall lead').makeOptionMandatory(), ...operatorFlags()],
+    options: [
+      flag('--to <store>', 'store (id or name) whose replica becomes the leader').makeOptionMandatory(),
+      ...operatorFlags(),
+    ],
     task: ([id]) => `transfer the leader of region ${id}`,
     run: async (session, [id], options) => {
       const regionId = parseId(id as string, 'region');
@@ -492,12 +501,12 @@ function switchCommands(group: Command, app: App): void {
     addCommand<ExpectVersionFlag>(group, app, {
       usage: `${word} <name>`,
       summary: `Switch a checker or scheduler ${word}`,
-      details: 'It stays so over restarts.',
-      arguments: { name: 'its name' },
+      details: 'The setting persists across restarts.',
+      arguments: { name: 'name of the checker or scheduler' },
       examples: [`braid ctl switch ${word} merge-checker`, `braid ctl switch ${word} balance-region -o json`],
       modes: LIST_MODES,
       mode: 'table',
-      options: [reasonFlag(), expectVersionFlag('the switch (its column VERSION with -o wide)')],
+      options: [reasonFlag(), expectVersionFlag('the switch (see the VERSION column of -o wide)')],
       task: ([name]) => `switch ${name} ${word}`,
       run: async (session, [name], options) => {
         const admin = await session.admin();
@@ -522,13 +531,13 @@ function explainCommands(group: Command, app: App): void {
     usage: 'merge <source> <target>',
     isList: true,
     summary: 'List every check of a merge with its outcome',
-    details: 'Changes nothing. The exit code is 5 if the merge would be refused.',
-    arguments: { source: 'id of the region that would end', target: 'id of the region that would grow' },
+    details: 'This command changes nothing. The exit code is 5 if the merge would be refused.',
+    arguments: { source: 'id of the region that would be absorbed', target: 'id of the region that would absorb it' },
     examples: ['braid ctl explain merge 4 2', 'braid ctl explain merge 4 2 --automatic -o json'],
     modes: COMMON_MODES,
     mode: 'table',
     isQuestion: true,
-    options: [flag('--automatic', 'also the checks that only automatic merges must pass')],
+    options: [flag('--automatic', 'include the checks that apply only to automatic merges')],
     task: ([source, target]) => `explain the merge of ${source} into ${target}`,
     run: async (session, [sourceText, targetText], options) => {
       const merge = {

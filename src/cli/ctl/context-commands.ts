@@ -55,8 +55,10 @@ async function requireReadable(file: string): Promise<void> {
 export function contextCommands(ctl: Command, app: App): void {
   const group = ctl
     .command('context')
-    .summary('names for clusters')
-    .description('Names for clusters, kept in a file of yours, and which of them commands use.');
+    .summary('named clusters')
+    .description(
+      'Manage contexts: names for clusters, stored in a local file. Commands use the current context by default.',
+    );
   addCommand<object>(group, app, {
     usage: 'list',
     summary: 'List contexts',
@@ -72,8 +74,8 @@ export function contextCommands(ctl: Command, app: App): void {
   });
   addCommand<object>(group, app, {
     usage: 'show [name]',
-    summary: 'Show a context, or which cluster commands talk to here',
-    arguments: { name: 'of a context' },
+    summary: 'Show a context, or the cluster that commands currently connect to',
+    arguments: { name: 'name of the context' },
     examples: ['braid ctl context show', 'braid ctl context show production -o json'],
     modes: LIST_MODES,
     mode: 'table',
@@ -91,7 +93,7 @@ export function contextCommands(ctl: Command, app: App): void {
           { name: 'name', value: target.context ?? '' },
           { name: 'pd', value: target.pd.join(', ') },
           { name: 'tls', value: tls === undefined ? 'no' : Object.values(tls).join(', ') },
-          { name: 'named by', value: target.from },
+          { name: 'selected by', value: target.from },
         ],
       });
       return EXIT_DONE;
@@ -101,8 +103,8 @@ export function contextCommands(ctl: Command, app: App): void {
     usage: 'add <name>',
     summary: 'Give a cluster a name',
     details:
-      'The first one becomes the current one. Of an encrypted cluster the paths of the certificates are kept with it, not what they hold.',
-    arguments: { name: 'of the context' },
+      'The first context becomes the current one. For a cluster that uses TLS, the context stores the paths of the certificates, not their contents.',
+    arguments: { name: 'name of the context' },
     examples: [
       'braid ctl context add production --pd 10.0.0.1:2379,10.0.0.2:2379',
       'braid ctl context add test --pd 127.0.0.1:2379 --replace --use',
@@ -110,17 +112,17 @@ export function contextCommands(ctl: Command, app: App): void {
     ],
     modes: LIST_MODES,
     mode: 'table',
-    options: [flag('--replace', 'change it if it is there already'), flag('--use', 'and make it the current one')],
+    options: [flag('--replace', 'replace the context if it exists'), flag('--use', 'also make it the current context')],
     task: ([name]) => `add context ${name}`,
     run: async (session, [given], options) => {
       const name = requireContextName(given as string);
       const { pd, tls, from } = await session.target();
       if (from !== '--pd' && from !== 'BRAID_PD') {
-        throw new UsageError('it is not said which cluster it is', 'add --pd with the placement endpoints');
+        throw new UsageError('no cluster was given', 'add --pd with the PD endpoints');
       }
       const { current, byName } = await loadContexts(session.io.env);
       if (byName.has(name) && options.replace !== true) {
-        throw new UsageError(`there is a context ${name} already`, 'add --replace to change it');
+        throw new UsageError(`the context ${name} already exists`, 'add --replace to change it');
       }
       const cluster = { pd: parseEndpoints(pd, tls), tls };
       for (const file of Object.values(tls ?? {})) {
@@ -137,8 +139,8 @@ export function contextCommands(ctl: Command, app: App): void {
   });
   addCommand<object>(group, app, {
     usage: 'use <name>',
-    summary: 'Let commands talk to this cluster unless they are told otherwise',
-    arguments: { name: 'of the context' },
+    summary: 'Set the context that commands use by default',
+    arguments: { name: 'name of the context' },
     examples: ['braid ctl context use production', 'braid ctl context use test -o name'],
     modes: LIST_MODES,
     mode: 'table',
@@ -155,9 +157,9 @@ export function contextCommands(ctl: Command, app: App): void {
   });
   addCommand<object>(group, app, {
     usage: 'remove <name>',
-    summary: 'Forget the name of a cluster',
-    details: 'If it is the current one, there is none afterwards. Nothing happens to the cluster.',
-    arguments: { name: 'of the context' },
+    summary: 'Remove a context',
+    details: 'If it is the current context, no context is current afterwards. The cluster is not affected.',
+    arguments: { name: 'name of the context' },
     examples: ['braid ctl context remove test', 'braid ctl context remove test -o json'],
     modes: LIST_MODES,
     mode: 'table',

@@ -11,7 +11,7 @@ export const DOCUMENT_FILE_BYTES_MAX: number = 4 * 1024 * 1024;
 const tooLarge = (name: string): InputFileError =>
   new InputFileError(
     `${name} is larger than ${DOCUMENT_FILE_BYTES_MAX} bytes`,
-    'divide it into several files and apply them one after the other',
+    'split it into several files and apply them one at a time',
   );
 
 async function readText(io: CliIo, path: string): Promise<string> {
@@ -55,7 +55,7 @@ export async function readDocuments(io: CliIo, paths: readonly string[]): Promis
     }
   }
   if (documents.length === 0) {
-    throw new UsageError(`${paths.join(', ')} holds no document`, 'write at least one, for example those in examples/');
+    throw new UsageError(`${paths.join(', ')} holds no document`, 'add at least one document; see examples/');
   }
   return documents;
 }

@@ -25,7 +25,7 @@ export function requireUnordered(session: Session): void {
   const { sortBy, fields } = session.options;
   const flag = sortBy === undefined ? (fields === undefined ? undefined : '--fields') : '--sort-by';
   if (flag !== undefined) {
-    throw new UsageError(`--watch prints changes as they come, which ${flag} cannot be used with`, `leave ${flag} out`);
+    throw new UsageError(`--watch streams changes, so it cannot be used with ${flag}`, `omit ${flag}`);
   }
 }
 
@@ -58,7 +58,7 @@ export async function watchDocuments(session: Session, admin: AdminClient, which
   for (const document of present) {
     await show.print(document, false);
   }
-  await session.printer.note('watching for changes; Ctrl-C ends this');
+  await session.printer.note('watching for changes; press Ctrl-C to stop');
   // Without --timeout a watch has no end.
   const ended = new AbortController();
   const timer = session.isTimeoutGiven ? setTimeout(() => ended.abort(), session.leftMs) : undefined;

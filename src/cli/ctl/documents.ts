@@ -85,13 +85,13 @@ export function registerDocumentCommands(ctl: Command, app: App): void {
   exportCommand(ctl, app);
   const retry = ctl
     .command('retry')
-    .summary('Assignments that failed too often')
-    .description('Starts again what has failed too often.');
+    .summary('retry a failed Assignment')
+    .description('Retry a document whose operators failed too often.');
   retryCommand(retry, app);
 }
 
 const fileFlag = (): ReturnType<typeof flag> =>
-  flag('-f, --file <file>', 'YAML or JSON documents; - reads stdin; may be given several times')
+  flag('-f, --file <file>', 'file with YAML or JSON documents, or - for stdin; may be repeated')
     .makeOptionMandatory()
     .argParser((path: string, before: readonly string[] | undefined) => [...(before ?? []), path]);
 
@@ -108,8 +108,7 @@ function applyCommand(ctl: Command, app: App): void {
   addCommand<ApplyFlags>(ctl, app, {
     usage: 'apply',
     summary: 'Create or change documents: Partitions, Assignments, placement rules, schedulers, settings',
-    details:
-      'All documents of the files are taken, or none. A document that says what is known already changes nothing.',
+    details: 'The documents are applied atomically: all of them or none. Applying an unchanged document has no effect.',
     examples: [
       'braid ctl apply -f examples/part1.yaml',
       'braid ctl apply -f - --wait',
@@ -120,9 +119,9 @@ function applyCommand(ctl: Command, app: App): void {
     mode: 'table',
     options: [
       fileFlag(),
-      flag('--dry-run', 'only say what would become of each document'),
-      flag('--wait', 'until Partitions are served and Assignments completed; the default on a terminal'),
-      flag('--detach', 'return at once; the default elsewhere'),
+      flag('--dry-run', 'show the result for each document without applying it'),
+      flag('--wait', 'wait until Partitions are served and Assignments have completed; the default on a terminal'),
+      flag('--detach', 'return immediately; the default without a terminal'),
       reasonFlag(),
     ],
     task: () => 'apply the documents',
@@ -164,18 +163,18 @@ function moveCommand(ctl: Command, app: App): void {
   addCommand<MoveFlags>(ctl, app, {
     usage: 'move <partition>',
     summary: 'Move a Partition from its pod to another one',
-    details: 'Applies an Assignment of type InterWorkerMove, which can be watched and deleted like any other.',
+    details: 'Creates an Assignment of type InterWorkerMove, which you can watch and delete like any other.',
     arguments: { partition: 'name of the Partition' },
     examples: ['braid ctl move part1 --to dstPod --wait', 'braid ctl move part1 --from srcPod --to dstPod --dry-run'],
     modes: LIST_MODES,
     mode: 'table',
     options: [
-      flag('--to <pod>', 'pod that takes it').makeOptionMandatory(),
-      flag('--from <pod>', 'refuse unless this is its primary; the default is whichever is'),
-      flag('--proxy-threshold <duration>', 'how long the old pod still serves old routes'),
-      flag('--dry-run', 'only say whether it would be taken'),
-      flag('--wait', 'until it is completed; the default on a terminal'),
-      flag('--detach', 'return at once; the default elsewhere'),
+      flag('--to <pod>', 'destination pod').makeOptionMandatory(),
+      flag('--from <pod>', 'refuse unless this pod is the current primary'),
+      flag('--proxy-threshold <duration>', 'how long the old pod serves clients with outdated routes'),
+      flag('--dry-run', 'validate the move without starting it'),
+      flag('--wait', 'wait until the move has completed; the default on a terminal'),
+      flag('--detach', 'return immediately; the default without a terminal'),
       reasonFlag(),
     ],
     task: ([partition]) => `move partition ${partition}`,
@@ -213,7 +212,7 @@ function primaryPod(spec: DocumentInfo['spec']): unknown {
 
 function requireOneWay(flags: { readonly wait?: true; readonly detach?: true }): void {
   if (flags.wait === true && flags.detach === true) {
-    throw new UsageError('--wait and --detach exclude each other', 'leave one of them out');
+    throw new UsageError('--wait and --detach cannot be used together', 'omit one of them');
   }
 }
 
@@ -311,16 +310,19 @@ async function waitSettled(
   if (session.signal.aborted) {
     throw new WaitEndedError(stoppedText(results, open));
   }
-  throw new DeadlineExceededError(`${[...open.keys()].join(', ')} not settled after ${Math.round(limitMs / 1000)} s`, {
-    hint: 'it goes on; see "braid ctl get all -w"',
-  });
+  throw new DeadlineExceededError(
+    `${[...open.keys()].join(', ')} did not settle within ${Math.round(limitMs / 1000)} s`,
+    {
+      hint: 'the change continues in the cluster; follow it with "braid ctl get all -w"',
+    },
+  );
 }
 
 /** What has been applied stays applied; `open` is what still waits. */
 function stoppedText(results: readonly DocumentResult[], open: ReadonlyMap<string, unknown>): string {
   const names = results.map(documentName).join(', ');
   const waiting = open.size === 0 ? '' : `, not settled yet: ${[...open.keys()].join(', ')}`;
-  return `stopped waiting; applied are ${names}${waiting}; the cluster goes on with them, see: braid ctl get all -w`;
+  return `stopped waiting; applied ${names}${waiting}; the changes continue in the cluster, follow them with: braid ctl get all -w`;
 }
 
 function diffCommand(ctl: Command, app: App): void {
@@ -373,8 +375,8 @@ function getCommand(ctl: Command, app: App): void {
     isList: true,
     summary: 'List documents',
     details:
-      'Without a kind, everything that somebody has written. With --watch every change is printed as it happens, in order; Ctrl-C or --timeout ends that.',
-    arguments: { kind: KIND_WORDS, name: 'of one document' },
+      'Without a kind, lists all documents that users have written. With --watch, prints every change in order until Ctrl-C or --timeout.',
+    arguments: { kind: KIND_WORDS, name: 'name of one document' },
     examples: ['braid ctl get partition', 'braid ctl get assignment a1 -w -o yaml', 'braid ctl get config -o yaml'],
     modes: LIST_MODES,
     mode: 'table',
@@ -404,10 +406,10 @@ function getCommand(ctl: Command, app: App): void {
 function describeCommand(ctl: Command, app: App): void {
   addCommand<object>(ctl, app, {
     usage: 'describe <kind> <name>',
-    summary: 'Show all that is known about a document',
+    summary: 'Show the details of a document',
     details:
-      'Also its conditions, its regions and where their replicas are; of the config every setting with its value and where that comes from.',
-    arguments: { kind: ONE_KIND_WORDS, name: 'of the document' },
+      'Includes its conditions, its regions and the locations of their replicas. For the config, shows every setting with its value and source.',
+    arguments: { kind: ONE_KIND_WORDS, name: 'name of the document' },
     examples: ['braid ctl describe partition part1', 'braid ctl describe config placement'],
     modes: LIST_MODES,
     mode: 'table',
@@ -431,10 +433,10 @@ function describeCommand(ctl: Command, app: App): void {
 function exportCommand(ctl: Command, app: App): void {
   addCommand<object>(ctl, app, {
     usage: 'export [kind] [name]',
-    summary: 'Print documents so that apply takes them again',
+    summary: 'Print documents in a form that apply accepts',
     details:
-      'Without status and versions. Completed Assignments are history, and what is as by default needs no document: both are left out unless they are named.',
-    arguments: { kind: KIND_WORDS, name: 'of one document' },
+      'Status and versions are omitted. Completed Assignments and documents that hold only defaults are omitted unless you name them.',
+    arguments: { kind: KIND_WORDS, name: 'name of one document' },
     examples: ['braid ctl export > documents.yaml', 'braid ctl export config > settings.yaml'],
     modes: LIST_MODES,
     mode: 'yaml',
@@ -473,16 +475,16 @@ function deleteCommand(ctl: Command, app: App): void {
     usage: 'delete <kind> <name>',
     summary: 'Delete a document',
     details:
-      'No data is deleted: the region of a deleted Partition goes on without a name. A running Assignment is taken back, or ends after the step that cannot be taken back. A scheduler returns to its defaults, the config to what the file says.',
-    arguments: { kind: ONE_KIND_WORDS, name: 'of the document' },
+      'No data is deleted: the region of a deleted Partition remains, without a name. A running Assignment is rolled back, or stops after a step that cannot be rolled back. A scheduler returns to its defaults, and the config returns to the values in the configuration file.',
+    arguments: { kind: ONE_KIND_WORDS, name: 'name of the document' },
     examples: ['braid ctl delete assignment a1 --yes', 'braid ctl delete config placement --dry-run'],
     modes: LIST_MODES,
     mode: 'table',
     options: [
-      flag('--yes', 'do not ask; needed without a terminal'),
-      flag('--dry-run', 'only say what would happen'),
-      flag('--detach', 'do not wait for a running Assignment to end'),
-      flag('--expect-version <version>', 'refuse if the document has changed since').argParser(positive),
+      flag('--yes', 'do not ask for confirmation; required without a terminal'),
+      flag('--dry-run', 'show what would happen without changing anything'),
+      flag('--detach', 'do not wait for a running Assignment to stop'),
+      flag('--expect-version <version>', 'refuse unless the document has this version').argParser(positive),
       reasonFlag(),
     ],
     task: ([kind, name]) => `delete ${kind} ${name}`,
@@ -509,12 +511,12 @@ function deleteCommand(ctl: Command, app: App): void {
 }
 
 const EFFECT_OF_DELETE: Readonly<Record<DocumentKind, string>> = {
-  Partition: 'its data stays',
-  Assignment: 'its data stays',
-  PlacementRule: 'replicas that only it asked for go away',
+  Partition: 'its data is kept',
+  Assignment: 'its data is kept',
+  PlacementRule: 'replicas that only this rule requires are removed',
   Scheduler: 'its switch and its parameters return to their defaults',
-  Config: 'every setting returns to what the file says',
-  Stream: 'the changes it keeps go',
+  Config: 'every setting returns to its value in the configuration file',
+  Stream: 'its retained changes are deleted',
 };
 
 /** Asks for the name on a terminal; refuses where nobody could answer. */
@@ -525,7 +527,7 @@ async function confirmByName(session: Session, kind: DocumentKind, name: string)
       hint: 'repeat the command with --yes',
     });
   }
-  await session.io.stderr.write(`${what} will be deleted; ${EFFECT_OF_DELETE[kind]}. Type its name to go on: `);
+  await session.io.stderr.write(`${what} will be deleted; ${EFFECT_OF_DELETE[kind]}. Type its name to continue: `);
   let typed = '';
   for await (const part of session.io.stdin) {
     typed += Buffer.from(part).toString('utf8');
@@ -541,8 +543,8 @@ async function confirmByName(session: Session, kind: DocumentKind, name: string)
 function retryCommand(retry: Command, app: App): void {
   addCommand<ExpectVersionFlag>(retry, app, {
     usage: 'assignment <name>',
-    summary: 'Let an Assignment go on after its operators failed too often',
-    arguments: { name: 'of the Assignment' },
+    summary: 'Retry an Assignment whose operators failed too often',
+    arguments: { name: 'name of the Assignment' },
     examples: ['braid ctl retry assignment a1', 'braid ctl retry assignment a1 -o json'],
     modes: LIST_MODES,
     mode: 'table',

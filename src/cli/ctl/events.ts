@@ -37,9 +37,9 @@ interface EventFlags {
 export function eventsCommand(ctl: Command, app: App): void {
   addCommand<EventFlags>(ctl, app, {
     usage: 'events',
-    summary: 'List what happened: splits, merges, moves, leader and store changes',
+    summary: 'List cluster events: splits, merges, moves, leader changes and store changes',
     details:
-      'What people changed and what was removed is kept in the audit log, see "braid ctl maintenance log"; everything else is forgotten when another member of the placement service leads. With --watch every new event is printed once, until Ctrl-C or --timeout.',
+      'Administrative changes and removals are kept in the audit log; see "braid ctl maintenance log". Other events are lost when the PD leader changes. With --watch, every new event is printed once, until Ctrl-C or --timeout.',
     examples: [
       'braid ctl events --since 10m',
       'braid ctl events -w --where type=merge',
@@ -49,15 +49,16 @@ export function eventsCommand(ctl: Command, app: App): void {
     mode: 'table',
     isList: true,
     options: [
-      flag('-w, --watch', 'go on with every new event'),
-      flag('--since <moment>', 'only events of the last duration such as 10m, or from a time in ISO 8601 on').argParser(
-        moment,
-      ),
-      flag('--after <sequence>', 'only events that the present lead noted with a greater sequence number').argParser(
+      flag('-w, --watch', 'follow new events'),
+      flag(
+        '--since <moment>',
+        'only events since this time: a duration ago such as 10m, or a time in ISO 8601',
+      ).argParser(moment),
+      flag('--after <sequence>', 'only events of the current PD leader with a greater sequence number').argParser(
         positive,
       ),
-      flag('--audit', 'only events that the audit log keeps'),
-      flag('--limit <count>', 'only the latest so many of those that are there')
+      flag('--audit', 'only events that are in the audit log'),
+      flag('--limit <count>', 'maximum number of past events; the latest are shown')
         .default(LIMIT_DEFAULT)
         .argParser(positive),
     ],
@@ -208,22 +209,20 @@ async function* follow(
         throw error;
       }
       if (failures === 1) {
-        await session.printer.note('the placement service does not answer; the watch goes on when it does');
+        await session.printer.note('PD is unreachable; the watch resumes when it responds');
       }
       continue;
     }
     failures = 0;
     if (next.term !== term) {
       await session.printer.note(
-        'another lead of the placement service has begun; events of the last moments before it that the audit log does not keep may be missing',
+        'the PD leader changed; events from just before the change may be missing unless they are in the audit log',
       );
       term = next.term;
       sequence = 0;
     }
     if (next.oldestSequence > sequence + 1) {
-      await session.printer.note(
-        `${next.oldestSequence - sequence - 1} events came and were forgotten between two looks`,
-      );
+      await session.printer.note(`${next.oldestSequence - sequence - 1} events were dropped between two polls`);
     }
     sequence = next.events.at(-1)?.sequence ?? sequence;
     const fresh = unseen(inTime(onlyKept(kept, next.events), next.events), options);

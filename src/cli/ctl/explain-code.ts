@@ -35,11 +35,12 @@ export function explainCodeCommand(group: Command, app: App): void {
   addCommand<object>(group, app, {
     usage: 'code [code]',
     isList: true,
-    summary: 'Say what a code means and what to do',
+    summary: 'Explain a code and what to do about it',
     details:
-      'Knows every code that braid prints: those of errors, refusals, ended operators, findings, rows that were not imported, and exit codes. ' +
-      'Without a code it lists them all. One that several parts of the cluster use has a row for each.',
-    arguments: { code: 'the word in parentheses of an error, a code in a table, or an exit code' },
+      'Covers every code that braid prints: errors, refusals, operator results, findings, rejected import rows ' +
+      'and exit codes. Without an argument, lists all codes. A code that several components use has one row ' +
+      'for each.',
+    arguments: { code: 'the code in parentheses in an error, a code in a table, or an exit code' },
     examples: ['braid ctl explain code UndeterminedResult', 'braid ctl explain code -o json'],
     modes: LIST_MODES,
     mode: 'table',

@@ -35,16 +35,17 @@ const SUBJECTS: readonly Subject[] = [
   {
     word: 'region',
     argument: 'region id',
-    summary: 'Say what every checker would do with a region, and why not',
-    details: 'Health, the running operator, each checker, and merges with both neighbours.',
+    summary: 'Explain what each checker would do with a region, or why it does nothing',
+    details: 'Covers its health, its running operator, each checker, and merges with both neighbors.',
     examples: ['braid ctl explain region 2', 'braid ctl explain region 2 -o json'],
     ask: (admin, name, session) => admin.explain({ regionId: parseId(name, 'region') }, session.limits()),
   },
   {
     word: 'store',
     argument: 'store id or name',
-    summary: 'Say what a store may be given and what keeps it from being removed',
-    details: 'Whether it takes replicas and leaders, its limits and scores, and the regions that block its removal.',
+    summary: 'Explain what a store can receive and what blocks its removal',
+    details:
+      'Shows whether it accepts replicas and leaders, its limits and scores, and the regions that block its removal.',
     examples: ['braid ctl explain store 1', 'braid ctl explain store 1 -o yaml'],
     ask: async (admin, name, session) =>
       admin.explain({ storeId: await resolveStore(session, name) }, session.limits()),
@@ -52,8 +53,8 @@ const SUBJECTS: readonly Subject[] = [
   {
     word: 'scheduler',
     argument: 'name of a checker or scheduler',
-    summary: 'Say whether a checker or scheduler runs and what it compares',
-    details: 'Also the parameters in force. "braid ctl scheduler list" lists the names.',
+    summary: 'Explain whether a checker or scheduler is running and what it compares',
+    details: 'Also shows its current parameters. "braid ctl scheduler list" lists the names.',
     examples: ['braid ctl explain scheduler balance-region', 'braid ctl explain scheduler merge-checker -o json'],
     ask: (admin, name, session) => admin.explain({ scheduler: name }, session.limits()),
   },
@@ -65,7 +66,7 @@ export function explainObjectCommands(group: Command, app: App): void {
       usage: `${word} <${word}>`,
       isList: true,
       summary,
-      details: `${details} Changes nothing. The exit code is 5 if something is refused.`,
+      details: `${details} This command changes nothing. The exit code is 5 if a check fails.`,
       arguments: { [word]: argument },
       examples,
       modes: COMMON_MODES,

@@ -56,17 +56,17 @@ interface HeatFlags {
 export function heatCommand(ctl: Command, app: App): void {
   const command = addCommand<HeatFlags>(ctl, app, {
     usage: 'heat [what]',
-    summary: 'Show where the key space is read and written most',
+    summary: 'Show a heat map of reads and writes across the key space',
     details:
-      'Rows are regions in key order, or many of them, each character one region or some neighbors, darker the hotter; then the hottest regions. Rates are those of the latest report of each region.',
-    arguments: { what: 'what counts: read or write; both unless it is said' },
+      'The map shows regions in key order. Each character stands for one region or several adjacent ones, and darker means more traffic. A list of the hottest regions follows. Rates come from the latest report of each region.',
+    arguments: { what: 'read or write; defaults to both' },
     examples: ['braid ctl heat', 'braid ctl heat write -w --rows 40'],
     modes: COMMON_MODES,
     mode: 'table',
     isWatchable: true,
     options: [
-      flag('--rows <count>', 'at most so many rows').default(ROWS_DEFAULT).argParser(count(1, ROWS_MAX)),
-      flag('--top <count>', 'so many of the hottest regions').default(TOP_DEFAULT).argParser(count(0, TOP_MAX)),
+      flag('--rows <count>', 'maximum number of rows').default(ROWS_DEFAULT).argParser(count(1, ROWS_MAX)),
+      flag('--top <count>', 'number of hottest regions to list').default(TOP_DEFAULT).argParser(count(0, TOP_MAX)),
     ],
     task: () => 'show the heat map',
     run: async (session, [what], options) => {
@@ -112,7 +112,7 @@ export function heatCommand(ctl: Command, app: App): void {
         ],
       });
       if (total === 0) {
-        await session.printer.note('nothing was read or written lately, or nothing was reported yet');
+        await session.printer.note('there is no recent traffic, or no region has reported yet');
       }
       return EXIT_DONE;
     },
@@ -125,8 +125,8 @@ function measureOf(word: string): HeatMeasure {
     return choice(HEAT_MEASURES)(word);
   } catch (cause) {
     throw new UsageError(
-      `${JSON.stringify(word)} cannot be shown`,
-      cause instanceof Error ? cause.message : 'write read or write',
+      `${JSON.stringify(word)} is not a kind of traffic`,
+      cause instanceof Error ? cause.message : 'use read or write',
     );
   }
 }

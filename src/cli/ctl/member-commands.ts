@@ -39,7 +39,7 @@ const MEMBER_SHAPE: ListShape<PlacementMember> = {
   name: (member) => member.name,
 };
 
-const expectMembership = (): Option => expectVersionFlag('the membership, as "braid ctl pd member list" says it,');
+const expectMembership = (): Option => expectVersionFlag('the membership (see "braid ctl pd member list")');
 
 interface RemoveFlags extends ExpectVersionFlag {
   readonly dryRun?: true;
@@ -49,43 +49,43 @@ interface RemoveFlags extends ExpectVersionFlag {
 export function memberCommands(ctl: Command, app: App): void {
   const member = ctl
     .command('pd')
-    .summary('the placement service itself')
-    .description('The placement service itself.')
+    .summary('manage PD')
+    .description('Manage PD, the placement driver.')
     .command('member')
-    .summary('members of the placement service')
-    .description('Members of the placement service, of which one leads.');
+    .summary('manage PD members')
+    .description('Manage the members of PD. One member is the leader.');
   addCommand<object>(member, app, {
     usage: 'list',
     isList: true,
-    summary: 'List the members: who leads, who votes, who lags',
+    summary: 'List the PD members with their roles and lag',
     examples: ['braid ctl pd member list', 'braid ctl pd member list -o json'],
     modes: LIST_MODES,
     mode: 'table',
-    task: () => 'list the placement members',
+    task: () => 'list the PD members',
     run: async (session) => {
       const admin = await session.admin();
       const { members, version } = await admin.placementMembership(session.limits());
       await session.printer.list(MEMBER_SHAPE, members, { version });
-      await session.printer.note(`version ${version} of the membership`);
+      await session.printer.note(`membership version ${version}`);
       return EXIT_DONE;
     },
   });
   addCommand<RemoveFlags>(member, app, {
     usage: 'remove <member>',
-    summary: 'Take a member out of the placement service for good',
+    summary: 'Remove a PD member permanently',
     details:
-      'A member that lost its data is removed before it joins again. Refused for the leader, and if too few members that answer would be left.',
+      'Remove a member that lost its data before it rejoins. The request is refused for the leader, or if too few reachable members would be left.',
     arguments: { member: 'name or id' },
     examples: ['braid ctl pd member remove pd3', 'braid ctl pd member remove pd3 --yes'],
     modes: LIST_MODES,
     mode: 'table',
     options: [
-      flag('--dry-run', 'only show what would happen'),
-      flag('--yes', 'do not ask'),
+      flag('--dry-run', 'show what would happen without changing anything'),
+      flag('--yes', 'do not ask for confirmation'),
       reasonFlag(),
       expectMembership(),
     ],
-    task: ([which]) => `remove the placement member ${which}`,
+    task: ([which]) => `remove the PD member ${which}`,
     run: async (session, [which], options) => {
       const admin = await session.admin();
       const expected = expectedVersion(options);
@@ -100,7 +100,7 @@ export function memberCommands(ctl: Command, app: App): void {
       }
       await confirmByName(
         session,
-        `The placement member ${planned.name} will be removed; it can only join again with an empty directory.`,
+        `The PD member ${planned.name} will be removed; it can rejoin only with an empty directory.`,
         planned.name,
         options.yes,
       );
@@ -110,14 +110,15 @@ export function memberCommands(ctl: Command, app: App): void {
   });
   addCommand<ExpectVersionFlag>(member, app, {
     usage: 'transfer-leader [member]',
-    summary: 'Let another member lead',
-    details: 'Without a name the service chooses the member that is furthest. Returns when that one leads.',
+    summary: 'Transfer PD leadership to another member',
+    details:
+      'Without a name, PD chooses the most up-to-date member. The command returns when that member is the leader.',
     arguments: { member: 'name or id' },
     examples: ['braid ctl pd member transfer-leader', 'braid ctl pd member transfer-leader pd2'],
     modes: LIST_MODES,
     mode: 'table',
     options: [reasonFlag(), expectMembership()],
-    task: ([which]) => (which === undefined ? 'hand over the placement lead' : `let ${which} lead`),
+    task: ([which]) => (which === undefined ? 'transfer PD leadership' : `transfer PD leadership to ${which}`),
     run: async (session, [which], options) => {
       const admin = await session.admin();
       const target = await admin.transferPlacementLeader(which, { ...session.limits(), ...expectedVersion(options) });
@@ -149,8 +150,8 @@ async function untilLeader(session: Session, admin: AdminClient, target: Placeme
       return now;
     }
     if (session.leftMs <= POLL_MS) {
-      throw new DeadlineExceededError(`${target.name} did not take over the lead in time`, {
-        hint: 'look who leads: braid ctl pd member list',
+      throw new DeadlineExceededError(`${target.name} did not become the leader in time`, {
+        hint: 'check the current leader: braid ctl pd member list',
       });
     }
     await new Promise((resolve) => setTimeout(resolve, POLL_MS));

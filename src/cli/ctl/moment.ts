@@ -7,7 +7,7 @@ export function moment(text: string): number {
   const unixMs = /^\d{4}-\d\d-\d\d/.test(text) ? Date.parse(text) : Date.now() - span(text);
   if (Number.isNaN(unixMs)) {
     throw new UsageError(
-      `${JSON.stringify(text)} is not a moment`,
+      `${JSON.stringify(text)} is not a valid time`,
       'write a duration such as 10m, or a time such as 2030-01-31T12:00:00Z',
     );
   }

@@ -49,7 +49,7 @@ interface Wish {
 const WISHES: Readonly<Record<string, Wish>> = {
   'transfer-leader': {
     usage: 'REGION STORE',
-    summary: 'let the replica on a store lead',
+    summary: 'transfer leadership to the replica on a store',
     arguments: [1, 1],
     prepare: async (region, more, options, session) => {
       const store = await resolveStore(session, more[0] as string);
@@ -58,7 +58,7 @@ const WISHES: Readonly<Record<string, Wish>> = {
   },
   'transfer-peer': {
     usage: 'REGION FROM TO',
-    summary: 'move the replica of one store to another',
+    summary: 'move a replica from one store to another',
     arguments: [2, 2],
     prepare: async (region, more, options, session) => {
       const [from, to] = [
@@ -79,7 +79,7 @@ const WISHES: Readonly<Record<string, Wish>> = {
   },
   'add-learner': {
     usage: 'REGION STORE',
-    summary: 'add a replica that does not vote',
+    summary: 'add a non-voting replica',
     arguments: [1, 1],
     prepare: async (region, more, options, session) => {
       const store = await resolveStore(session, more[0] as string);
@@ -97,7 +97,7 @@ const WISHES: Readonly<Record<string, Wish>> = {
   },
   'merge-region': {
     usage: 'REGION TARGET',
-    summary: 'merge it into a neighbour',
+    summary: 'merge the region into an adjacent region',
     arguments: [1, 1],
     prepare: (region, more, options) => {
       const target = parseId(more[0] as string, 'region');
@@ -106,7 +106,7 @@ const WISHES: Readonly<Record<string, Wish>> = {
   },
   'split-region': {
     usage: 'REGION [KEY...]',
-    summary: 'split it at keys, or in the middle',
+    summary: 'split the region at the given keys, or in the middle',
     arguments: [0, 64],
     prepare: (region, more, options, session) => {
       const keys = more.map((text) => parseKey(text, session.options.keyFormat));
@@ -115,7 +115,7 @@ const WISHES: Readonly<Record<string, Wish>> = {
   },
   'scatter-region': {
     usage: 'REGION',
-    summary: 'move its replicas to the least used stores',
+    summary: 'move the replicas to the least used stores',
     arguments: [0, 0],
     prepare: (region, _, options) => (admin) => admin.scatterRegion(region, options),
   },
@@ -134,7 +134,7 @@ async function listOperators(session: Session, options: OperatorFilters, isEnded
   );
   await session.printer.list(operatorShape(Date.now()), shown);
   if (shown.length === 0) {
-    await session.printer.note(isEnded ? 'no ended operators' : 'no running operators');
+    await session.printer.note(isEnded ? 'no finished operators' : 'no running operators');
   }
   return EXIT_DONE;
 }
@@ -143,12 +143,12 @@ export function operatorCommands(operator: Command, app: App): void {
   addCommand<OperatorListFlags>(operator, app, {
     usage: 'list',
     isList: true,
-    summary: 'List running operators, or ended ones',
+    summary: 'List running or finished operators',
     examples: ['braid ctl operator list', 'braid ctl operator list --ended --limit 10'],
     modes: LIST_MODES,
     mode: 'table',
     isWatchable: true,
-    options: [flag('--ended', 'ended operators, latest first'), ...filterFlags()],
+    options: [flag('--ended', 'list finished operators, latest first'), ...filterFlags()],
     task: () => 'list operators',
     run: (session, _, options) => listOperators(session, options, options.ended === true),
   });
@@ -160,7 +160,7 @@ export function operatorCommands(operator: Command, app: App): void {
     modes: LIST_MODES,
     mode: 'table',
     isQuestion: true,
-    options: [flag('-w, --watch', 'until it has ended')],
+    options: [flag('-w, --watch', 'follow the operator until it finishes')],
     task: ([id]) => `show operator ${id}`,
     run: async (session, [id], options) => {
       const operatorId = parseId(id as string, 'operator');
@@ -176,23 +176,24 @@ export function operatorCommands(operator: Command, app: App): void {
   addCommand<OperatorFilters>(operator, app, {
     usage: 'history',
     isList: true,
-    summary: 'List ended operators, latest first',
-    details: 'The same as list --ended. How far it goes back is a setting of the placement service.',
+    summary: 'List finished operators, latest first',
+    details: 'This is the same as list --ended. The setting placement.operator-history-max limits the list.',
     examples: ['braid ctl operator history --kind merge', 'braid ctl operator history --region 2 --limit 5 -o json'],
     modes: LIST_MODES,
     mode: 'table',
     isWatchable: true,
     options: filterFlags(),
-    task: () => 'list ended operators',
+    task: () => 'list finished operators',
     run: (session, _, options) => listOperators(session, options, true),
   });
   addCommand<OperatorFlags>(operator, app, {
     usage: 'add <what> <region> [more...]',
     summary: 'Start an operator on a region',
-    details: `What there is:\n${Object.entries(WISHES)
-      .map(([what, { usage, summary }]) => `  ${`${what} ${usage}`.padEnd(38)}${summary}`)
-      .join('\n')}`,
-    arguments: { what: 'which change', region: 'region id', more: 'what the change needs, see above' },
+    details: `Available operators:
+${Object.entries(WISHES)
+  .map(([what, { usage, summary }]) => `  ${`${what} ${usage}`.padEnd(38)}${summary}`)
+  .join('\n')}`,
+    arguments: { what: 'kind of operator', region: 'region id', more: 'arguments of the operator, see above' },
     examples: [
       'braid ctl operator add transfer-leader 2 3',
       'braid ctl operator add add-learner 2 4 --dry-run',
@@ -214,7 +215,7 @@ export function operatorCommands(operator: Command, app: App): void {
       const [least, most] = wish.arguments;
       if (more.length < least || more.length > most) {
         throw new UsageError(
-          `${what} takes ${least === most ? least : `${least} to ${most}`} arguments behind the region, not ${more.length}`,
+          `${what} takes ${least === most ? least : `${least} to ${most}`} arguments after the region, not ${more.length}`,
           `write: braid ctl operator add ${what} ${wish.usage}`,
         );
       }
@@ -227,7 +228,7 @@ export function operatorCommands(operator: Command, app: App): void {
   addCommand<object>(operator, app, {
     usage: 'cancel <id>',
     summary: 'Cancel a running operator',
-    details: 'Steps already done stay done. A merge that is prepared is finished by the stores whatever happens here.',
+    details: 'Completed steps are not undone. The stores finish a prepared merge even if its operator is canceled.',
     arguments: { id: 'operator id' },
     examples: ['braid ctl operator cancel 12', 'braid ctl operator cancel 12 -o json'],
     modes: LIST_MODES,
@@ -240,7 +241,9 @@ export function operatorCommands(operator: Command, app: App): void {
       const ended = await admin.cancelOperator(operatorId, session.limits());
       await showOperator(session, ended);
       if (!ended.cancelable && ended.isMergeSource) {
-        await session.printer.note('the merge was prepared already: the stores finish it or roll it back on their own');
+        await session.printer.note(
+          'the merge was already prepared: the stores will finish it or roll it back automatically',
+        );
       }
       return EXIT_DONE;
     },

@@ -20,24 +20,24 @@ export interface OperatorFlags {
 }
 
 export const operatorFlags = (): ReturnType<typeof flag>[] => [
-  flag('--wait', 'wait until it is done and show its phases; the default on a terminal'),
-  flag('--detach', 'print the operator and return; the default elsewhere'),
-  flag('--dry-run', 'only show the steps it would take'),
-  flag('--reason <text>', 'kept with the operator'),
+  flag('--wait', 'wait until the operator finishes and show its phases; the default on a terminal'),
+  flag('--detach', 'print the operator and return; the default without a terminal'),
+  flag('--dry-run', 'show the steps without starting the operator'),
+  flag('--reason <text>', 'reason for the change; recorded with the operator'),
   expectEpochFlag(),
   flag(
     '--expect-epoch <conf_ver:version>',
-    "the same under its older name; of a merge, both are the source's",
+    'alias of --expect-version; for a merge, both refer to the source region',
   ).argParser(epoch),
 ];
 
 /** @throws UsageError for flags that exclude each other */
 export function requestOptions(session: Session, flags: OperatorFlags): OperatorRequestOptions {
   if (flags.wait === true && flags.detach === true) {
-    throw new UsageError('--wait and --detach exclude each other', 'leave one of them out');
+    throw new UsageError('--wait and --detach cannot be used together', 'omit one of them');
   }
   if (flags.expectEpoch !== undefined && flags.expectVersion !== undefined) {
-    throw new UsageError('--expect-version and --expect-epoch are the same', 'leave one of them out');
+    throw new UsageError('--expect-epoch is an alias of --expect-version', 'omit one of them');
   }
   return {
     ...session.limits(),
@@ -55,7 +55,7 @@ export async function finishOperator(
   flags: OperatorFlags,
 ): Promise<ExitCode> {
   if (submission.type === 'nothing-to-do') {
-    await session.printer.note('nothing to do: it is as you want it already');
+    await session.printer.note('nothing to do: the region is already in the requested state');
     if (isMachineMode(session.printer.mode)) {
       await session.printer.single({ document: { kind: 'NothingToDo' }, fields: [] });
     }

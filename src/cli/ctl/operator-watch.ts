@@ -121,7 +121,7 @@ export async function watchOperator(session: Session, admin: AdminClient, id: nu
   } catch (error) {
     if (session.signal.aborted) {
       throw new WaitEndedError(
-        `stopped watching; the operator goes on, pick it up again with: braid ctl operator show ${id} --watch`,
+        `stopped watching; the operator continues, follow it with: braid ctl operator show ${id} --watch`,
       );
     }
     throw error;

@@ -46,7 +46,7 @@ const FORMS: Readonly<Record<Unit, string>> = {
   ratio: 'a number such as 1.5',
   bytes: 'a size such as 4MiB',
   'bytes-per-second': 'a size per second such as 4MiB',
-  milliseconds: 'a time such as 500ms or 5m',
+  milliseconds: 'a duration such as 500ms or 5m',
 };
 
 /** Whether it lies in the range is asked of the placement service. @throws UsageError */
@@ -54,7 +54,7 @@ export function parseParameter(parameter: SchedulerParameter, text: string): num
   const value = parseValue(parameter.unit, text.trim());
   if (value === undefined || !Number.isFinite(value)) {
     throw new UsageError(
-      `${JSON.stringify(text)} is no value for ${parameter.name}`,
+      `${JSON.stringify(text)} is not a valid value for ${parameter.name}`,
       `give ${FORMS[parameter.unit]}, from ${rangeText(parameter)}`,
     );
   }

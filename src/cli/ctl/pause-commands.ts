@@ -21,16 +21,19 @@ const showRegion = async (session: Session, id: number): Promise<void> => {
 export function regionPauseCommands(region: Command, app: App): void {
   addCommand<PauseFlags>(region, app, {
     usage: 'pause <id>',
-    summary: 'Let nobody move, split or merge a region',
+    summary: 'Pause scheduling for a region: no moves, splits or merges',
     details:
-      'It serves its data as before. Running operators on it are stopped, all others refused as RegionPaused; only a joint state is still left. The pause belongs to the keys of the region, so parts of a later split are paused too, and it stays over restarts.',
+      'The region keeps serving requests. Its running operators are canceled, and new ones are refused with RegionPaused, except to leave a joint state. The pause applies to the keys of the region, so it also covers the halves of a later split. It persists across restarts.',
     arguments: { id: 'region id' },
     examples: ['braid ctl region pause 2 --reason "disk check" --for 10m', 'braid ctl region list --filter paused'],
     modes: LIST_MODES,
     mode: 'table',
     options: [
-      flag('--for <time>', 'resume by itself after this time; without it, when you say so').argParser(span),
-      flag('--reason <text>', 'kept in the audit log, and shown to everybody whose request is refused'),
+      flag(
+        '--for <time>',
+        'resume automatically after this time; by default the state lasts until you resume',
+      ).argParser(span),
+      flag('--reason <text>', 'reason for the pause; recorded in the audit log and shown with every refusal'),
       expectEpochFlag(),
     ],
     task: ([id]) => `pause region ${id}`,
@@ -47,7 +50,9 @@ export function regionPauseCommands(region: Command, app: App): void {
         await session.printer.note(`operator ${operator} was stopped`);
       }
       for (const operator of goingOperatorIds) {
-        await session.printer.note(`operator ${operator} goes on: its merge was sent and ends by itself`);
+        await session.printer.note(
+          `operator ${operator} continues: its merge was already sent and will finish automatically`,
+        );
       }
       await showRegion(session, id);
       return EXIT_DONE;
@@ -55,8 +60,8 @@ export function regionPauseCommands(region: Command, app: App): void {
   });
   addCommand<ExpectEpochFlag>(region, app, {
     usage: 'resume <id>',
-    summary: 'End the pause of a region',
-    details: 'All keys of the region are taken out of their pauses; neighbours stay as they are.',
+    summary: 'Resume scheduling for a region',
+    details: 'Ends the pause for all keys of the region. Adjacent regions are not affected.',
     arguments: { id: 'region id' },
     examples: ['braid ctl region resume 2', 'braid ctl region resume 2 -o json'],
     modes: LIST_MODES,

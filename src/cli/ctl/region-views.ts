@@ -35,8 +35,8 @@ const holeShape = (format: KeyFormat): ListShape<KeyRange> => ({
 export function regionViewCommands(region: Command, app: App): void {
   addCommand<object>(region, app, {
     usage: 'siblings <id>',
-    summary: 'List the regions that touch a region, left one first',
-    details: 'These are the ones it can be merged with.',
+    summary: 'List the regions adjacent to a region, left one first',
+    details: 'A region can be merged only with these regions.',
     arguments: { id: 'region id' },
     examples: ['braid ctl region siblings 2', 'braid ctl region siblings 2 -o name'],
     modes: LIST_MODES,
@@ -63,10 +63,10 @@ export function regionViewCommands(region: Command, app: App): void {
     isList: true,
     isWatchable: true,
     options: [
-      flag('--by <measure>', `what counts: ${MEASURE_WORDS.join(', ')}`)
+      flag('--by <measure>', `measure to rank by: ${MEASURE_WORDS.join(', ')}`)
         .default('size')
         .argParser(choice(MEASURE_WORDS)),
-      flag('--limit <count>', 'so many').default(TOP_LIMIT).argParser(positive),
+      flag('--limit <count>', 'number of regions').default(TOP_LIMIT).argParser(positive),
     ],
     task: () => 'list the top regions',
     run: async (session, _, { by }) => {
@@ -80,9 +80,9 @@ export function regionViewCommands(region: Command, app: App): void {
   });
   addCommand<object>(region, app, {
     usage: 'holes',
-    summary: 'List ranges of keys that no region covers',
+    summary: 'List key ranges that no region covers',
     details:
-      'The exit code is 5 if there are any. After a split or a restart of the placement service they close when all regions have reported.',
+      'The exit code is 5 if there are any. Holes after a split or a PD restart disappear when all regions have reported.',
     examples: ['braid ctl region holes', 'braid ctl region holes -o json --key-format hex'],
     modes: COMMON_MODES,
     mode: 'table',

@@ -71,10 +71,7 @@ const ruleShape = (format: KeyFormat): ListShape<RuleInfo> => ({
 function parseRuleName(text: string): { readonly group: string; readonly id: string } {
   const parts = text.split('/');
   if (parts.length > 2 || parts.some((part) => part === '')) {
-    throw new UsageError(
-      `${JSON.stringify(text)} is not the name of a rule`,
-      'write GROUP/ID, for example default/ssd',
-    );
+    throw new UsageError(`${JSON.stringify(text)} is not a valid rule name`, 'write GROUP/ID, for example default/ssd');
   }
   const [first, second] = parts as [string, string | undefined];
   return second === undefined ? { group: 'default', id: first } : { group: first, id: second };
@@ -99,17 +96,17 @@ export function parseConstraint(text: string): RuleConstraint {
     return { key, op };
   }
   throw new UsageError(
-    `${JSON.stringify(text)} is not a condition on labels`,
+    `${JSON.stringify(text)} is not a valid label constraint`,
     "write 'zone in a,b', 'zone not-in c', 'disk = ssd', 'disk exists' or 'disk not-exists'",
   );
 }
 
 const changeFlags = (): Option[] => [
-  flag('--dry-run', 'only show what would change'),
-  flag('--expect-version <n>', 'refuse unless the rule has this version; 0 = it must not exist').argParser(
+  flag('--dry-run', 'show what would change without changing anything'),
+  flag('--expect-version <n>', 'refuse unless the rule has this version; 0 means that it must not exist').argParser(
     count(0, Number.MAX_SAFE_INTEGER),
   ),
-  flag('--reason <text>', 'why, kept with the event'),
+  flag('--reason <text>', 'reason for the change; recorded with the event'),
 ];
 
 const collect = (text: string, before: readonly string[] | undefined): readonly string[] => [...(before ?? []), text];
@@ -123,7 +120,7 @@ export function ruleCommands(rule: Command, app: App): void {
     modes: LIST_MODES,
     mode: 'table',
     options: [
-      flag('--at <key>', 'only rules that hold at this key'),
+      flag('--at <key>', 'only rules that apply to this key'),
       flag('--group <name>', 'only rules of this group'),
     ],
     task: () => 'list placement rules',
@@ -160,8 +157,8 @@ export function ruleCommands(rule: Command, app: App): void {
     usage: 'set <rule>',
     summary: 'Create a placement rule, or replace it',
     details:
-      'All fields are set: what is not given has its default. Regions are split at the borders of the range, and replicas move until the rules are met. Without --override the rule adds to those before it.',
-    arguments: { rule: 'name as GROUP/ID; a word alone is a rule of the group default' },
+      'The command sets every field, and omitted fields get their defaults. Regions are split at the boundaries of the range, and replicas move until the rules are met. Without --override, the rule adds to the rules before it.',
+    arguments: { rule: 'name as GROUP/ID; without a group, the group is "default"' },
     examples: [
       "braid ctl rule set default/ssd --start hot/ --end hot0 --role voter --count 3 --where 'disk = ssd' --override --index 1",
       "braid ctl rule set analytics/copy --role learner --count 1 --where 'zone in z9' --dry-run",
@@ -169,18 +166,19 @@ export function ruleCommands(rule: Command, app: App): void {
     modes: LIST_MODES,
     mode: 'table',
     options: [
-      flag('--start <key>', 'first key of the range; the first of all unless given'),
-      flag('--end <key>', 'end of the range, exclusive; no end unless given'),
+      flag('--start <key>', 'first key of the range; unbounded by default'),
+      flag('--end <key>', 'end of the range, exclusive; unbounded by default'),
       flag('--role <role>', `role of the replicas: ${ROLES.join(', ')}`).argParser(choice(ROLES)),
       flag('--count <n>', 'number of replicas').argParser(count(1, COUNT_MAX)),
-      flag(
-        '--where <condition>',
-        "condition on the labels of stores, such as 'zone in a,b'; may be repeated",
-      ).argParser(collect),
-      flag('--location-labels <labels>', 'labels from the widest to the narrowest place').argParser(words),
-      flag('--isolation <label>', 'a location label that two replicas of this rule never share'),
-      flag('--index <n>', 'rules apply in the order of their index').argParser(count(0, INDEX_MAX)),
-      flag('--override', 'rules before this one do not hold where it does'),
+      flag('--where <condition>', "constraint on store labels, such as 'zone in a,b'; may be repeated").argParser(
+        collect,
+      ),
+      flag('--location-labels <labels>', 'location labels, from the widest to the narrowest failure domain').argParser(
+        words,
+      ),
+      flag('--isolation <label>', 'location label whose value must differ between the replicas of this rule'),
+      flag('--index <n>', 'position of the rule; rules apply in index order').argParser(count(0, INDEX_MAX)),
+      flag('--override', 'disable earlier rules within the range of this rule'),
       ...changeFlags(),
     ],
     task: ([name]) => `set placement rule ${name}`,
@@ -194,12 +192,12 @@ export function ruleCommands(rule: Command, app: App): void {
     usage: 'delete <rule>',
     summary: 'Delete a placement rule',
     details:
-      'Replicas that only this rule asked for go away. Deleting default/default returns to what it was at first.',
+      'Replicas that only this rule requires are removed. Deleting default/default restores its initial definition.',
     arguments: { rule: 'name as GROUP/ID' },
     examples: ['braid ctl rule delete default/ssd', 'braid ctl rule delete default/ssd --yes'],
     modes: LIST_MODES,
     mode: 'table',
-    options: [...changeFlags(), flag('--yes', 'do not ask')],
+    options: [...changeFlags(), flag('--yes', 'do not ask for confirmation')],
     task: ([name]) => `delete placement rule ${name}`,
     run: async (session, [text], flags) => {
       const name = parseRuleName(text as string);
@@ -258,7 +256,7 @@ async function report(session: Session, change: RuleChange, isDryRun: true | und
   const { outcome, regionsToChange, regionsToSplit, rule } = change;
   const effect =
     outcome === 'unchanged'
-      ? 'is so already'
+      ? 'is unchanged'
       : `${isDryRun === true ? 'would be' : 'was'} ${outcome}: ${regionsToSplit} regions are split, replicas of ${regionsToChange} regions change`;
   await session.printer.note(`${isDryRun === true ? 'dry run: ' : ''}placement rule ${nameOf(rule)} ${effect}`);
   return show(session, rule, { outcome, regionsToSplit, regionsToChange });
@@ -274,8 +272,8 @@ async function show(session: Session, rule: RuleInfo, more: Record<string, unkno
       { name: 'range', value: `${formatStart(rule.start, format)} .. ${formatEnd(rule.end, format)}` },
       { name: 'replicas', value: `${rule.count} ${rule.role}${rule.count === 1 ? '' : 's'}` },
       { name: 'stores', value: constraintsText(rule) || 'any' },
-      { name: 'location labels', value: rule.locationLabels.join(', ') || 'those of the cluster' },
-      { name: 'isolation', value: rule.isolationLevel || 'as well as stores allow' },
+      { name: 'location labels', value: rule.locationLabels.join(', ') || 'cluster default' },
+      { name: 'isolation', value: rule.isolationLevel || 'best effort' },
       { name: 'order', value: `index ${rule.index}${rule.override ? ', replaces the rules before it' : ''}` },
       { name: 'version', value: rule.version },
     ],

@@ -97,20 +97,21 @@ async function findScheduler(admin: AdminClient, session: Session, noun: Noun, n
     );
   }
   if (noun === 'checker' && found.kind !== 'checker') {
-    throw new UsageError(`${name} is no checker`, `say scheduler: braid ctl scheduler … ${name}`);
+    throw new UsageError(`${name} is not a checker`, `it is a scheduler: braid ctl scheduler … ${name}`);
   }
   return found;
 }
 
-const dryRunFlag = (): Option => flag('--dry-run', 'say what would change, change nothing');
+const dryRunFlag = (): Option => flag('--dry-run', 'show what would change without changing anything');
 const versionFlag = (): Option =>
   flag(
     '--expect-version <version>',
-    'refuse unless it has this version, see "list -o wide"; of evict-leader with a store, the settings of the store',
+    'refuse unless it has this version (see "list -o wide"); for evict-leader with a store, the version of the store\'s settings',
   ).argParser(count(0, Number.MAX_SAFE_INTEGER));
 
 /** Switching on and off has a count of its own, apart from the version of the parameters. */
-const switchVersionFlag = (): Option => expectVersionFlag('its switch (column VERSION of "switch list -o wide")');
+const switchVersionFlag = (): Option =>
+  expectVersionFlag('its switch (see the VERSION column of "switch list -o wide")');
 
 const changeOptions = (session: Session, { dryRun, expectVersion }: ChangeFlags) => ({
   ...session.limits(),
@@ -124,7 +125,7 @@ async function noteOutcome(
   isDryRun: boolean,
 ): Promise<void> {
   const notes = [
-    ...(changed ? [] : ['nothing to do: everything is like that already']),
+    ...(changed ? [] : ['nothing to do: the requested state is already in effect']),
     isDryRun ? 'dry run: nothing was changed' : `${scheduler.name} has version ${scheduler.version}`,
   ];
   for (const note of notes) {
@@ -135,15 +136,15 @@ async function noteOutcome(
 export function schedulerCommands(ctl: Command, app: App): void {
   const scheduler = ctl
     .command('scheduler')
-    .summary('checkers and schedulers: paused, added, removed, configured')
-    .description('What the placement service does by itself, each part of which can be paused and configured.');
+    .summary('pause, add, remove and configure checkers and schedulers')
+    .description('Manage the checkers and schedulers that PD runs automatically. Each can be paused and configured.');
   switchedCommands(scheduler, app, 'scheduler');
   presenceCommands(scheduler, app);
   configCommand(scheduler, app, 'scheduler');
   const checker = ctl
     .command('checker')
-    .summary('checkers: paused and configured')
-    .description('The parts of the placement service that look at one region after the other and repair it.');
+    .summary('pause and configure checkers')
+    .description('Manage checkers, the parts of PD that scan regions and repair them.');
   switchedCommands(checker, app, 'checker');
   configCommand(checker, app, 'checker');
 }
@@ -194,14 +195,14 @@ function switchedCommands(group: Command, app: App, noun: Noun): void {
   };
   addCommand<ExpectVersionFlag & { readonly for?: number }>(group, app, {
     usage: 'pause <name>',
-    summary: `Switch a ${what} off, for a time if wanted`,
-    details: 'It stays so over restarts; operators it has made already go on.',
-    arguments: { name: 'its name, see the list' },
+    summary: `Pause a ${what}, optionally for a limited time`,
+    details: 'The pause persists across restarts. Operators that are already running continue.',
+    arguments: { name: 'name, as shown by "list"' },
     examples: [`braid ctl ${noun} pause ${one} --for 30m`, `braid ctl ${noun} pause ${other}`],
     modes: LIST_MODES,
     mode: 'table',
     options: [
-      flag('--for <time>', 'switch it on again after this time').argParser(span),
+      flag('--for <time>', 'resume automatically after this time').argParser(span),
       reasonFlag(),
       switchVersionFlag(),
     ],
@@ -210,8 +211,8 @@ function switchedCommands(group: Command, app: App, noun: Noun): void {
   });
   addCommand<ExpectVersionFlag>(group, app, {
     usage: 'resume <name>',
-    summary: `Switch a ${what} on again`,
-    arguments: { name: 'its name, see the list' },
+    summary: `Resume a ${what}`,
+    arguments: { name: 'name, as shown by "list"' },
     examples: [`braid ctl ${noun} resume ${one}`, `braid ctl ${noun} resume ${one} -o json`],
     modes: LIST_MODES,
     mode: 'table',
@@ -226,16 +227,21 @@ function presenceCommands(group: Command, app: App): void {
   for (const verb of ['add', 'remove'] as const) {
     addCommand<ChangeFlags & { readonly store?: string }>(group, app, {
       usage: `${verb} <name>`,
-      summary: verb === 'add' ? 'Let a scheduler take part' : 'Take a scheduler out for good',
+      summary: verb === 'add' ? 'Add a scheduler' : 'Remove a scheduler',
       details:
         verb === 'add'
-          ? 'grant-leader, shuffle-leader, shuffle-region and random-merge take part only after that; of the others it brings back what was removed. grant-leader and evict-leader take a store. It survives restarts.'
-          : 'It makes no more operators until it is added again; those it has made already go on. With a store, grant-leader or evict-leader leaves that one alone. To stop one for a time, pause it.',
-      arguments: { name: 'its name, see "braid ctl scheduler list"' },
+          ? 'grant-leader, shuffle-leader, shuffle-region and random-merge run only after they are added. For other schedulers, this command undoes a removal. grant-leader and evict-leader take a store. The change persists across restarts.'
+          : 'The scheduler creates no operators until it is added again. Operators that are already running continue. With --store, grant-leader or evict-leader stops acting on that store only. To stop a scheduler temporarily, pause it.',
+      arguments: { name: 'name, as shown by "braid ctl scheduler list"' },
       examples: [`braid ctl scheduler ${verb} grant-leader --store 2`, `braid ctl scheduler ${verb} shuffle-leader`],
       modes: LIST_MODES,
       mode: 'table',
-      options: [flag('--store <store>', 'the store it is about'), dryRunFlag(), versionFlag(), reasonFlag()],
+      options: [
+        flag('--store <store>', 'store (id or name) that the scheduler acts on'),
+        dryRunFlag(),
+        versionFlag(),
+        reasonFlag(),
+      ],
       task: ([name]) => `${verb} the scheduler ${name}`,
       run: async (session, [name], flags) => {
         const admin = await session.admin();
@@ -267,9 +273,9 @@ function configCommand(group: Command, app: App, noun: Noun): void {
     isList: true,
     summary: `Show or set the parameters of a ${noun}`,
     details:
-      'Without settings it shows them all. Settings take effect at once, all or none, under every leader and over restarts.',
+      'Without arguments, shows all parameters. Changes apply immediately and atomically, and persist across leader changes and restarts.',
     arguments: {
-      name: `its name, see "braid ctl ${noun} list"`,
+      name: `name, as shown by "braid ctl ${noun} list"`,
       settings: 'parameter=value, with a unit where it has one: limit=4, interval=2s, min-rate=4MiB',
     },
     examples: [
@@ -280,7 +286,7 @@ function configCommand(group: Command, app: App, noun: Noun): void {
     modes: LIST_MODES,
     mode: 'table',
     options: [
-      flag('--reset [parameter]', 'back to the default; without a name, all of them'),
+      flag('--reset [parameter]', 'reset a parameter to its default; without a name, reset all parameters'),
       dryRunFlag(),
       versionFlag(),
       reasonFlag(),

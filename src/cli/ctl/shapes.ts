@@ -100,7 +100,7 @@ export function storeObject(store: StoreInfo): Record<string, unknown> {
 
 /** Who lets the store rest, until when and why, and what it still leads. */
 export const storePauseText = ({ by, untilUnixMs, reason, leadersLeft }: StorePause): string =>
-  `by ${by} until ${timeText(untilUnixMs) ?? ''}${reason === '' ? '' : `: ${reason}`}${leadersLeft === 0 ? '' : `; still leads ${leadersLeft} regions`}`;
+  `by ${by} until ${timeText(untilUnixMs) ?? ''}${reason === '' ? '' : `: ${reason}`}${leadersLeft === 0 ? '' : `; still holds ${leadersLeft} leaders`}`;
 
 export function storeSingle(store: StoreInfo): Single {
   return {
@@ -116,7 +116,7 @@ export function storeSingle(store: StoreInfo): Single {
         : [
             {
               name: 'storage error',
-              value: `${store.storageError.reason}; for ${formatAge(store.storageError.forMs)}, database tried ${store.storageError.attempts} times`,
+              value: `${store.storageError.reason}; for ${formatAge(store.storageError.forMs)}, ${store.storageError.attempts} attempts to reopen the database`,
             },
           ]),
       { name: 'version', value: store.version },
@@ -124,7 +124,7 @@ export function storeSingle(store: StoreInfo): Single {
       { name: 'labels', value: labelText(store) },
       {
         name: 'settings',
-        value: `${store.leadersEvicted ? 'leads nothing, ' : ''}leader weight ${store.leaderWeight}, region weight ${store.regionWeight}, ${store.limitPerMinute === 0 ? 'no limit' : `${store.limitPerMinute} large replicas a minute`}`,
+        value: `${store.leadersEvicted ? 'leaders evicted, ' : ''}leader weight ${store.leaderWeight}, region weight ${store.regionWeight}, ${store.limitPerMinute === 0 ? 'no limit' : `${store.limitPerMinute} large replicas per minute`}`,
       },
       { name: 'settings version', value: store.settingsVersion },
       ...(store.removal === undefined
@@ -227,7 +227,7 @@ function remarkText(region: RegionDetails): string {
     remarks.push(`${region.pendingPeers.length} pending`);
   }
   if (region.damagedPeerIds.length > 0) {
-    remarks.push(`${region.damagedPeerIds.length} damaged`);
+    remarks.push(`${region.damagedPeerIds.length} corrupt`);
   }
   if (region.operatorId !== undefined) {
     remarks.push(`operator ${region.operatorId}`);
@@ -377,7 +377,7 @@ function peerRows(region: RegionDetails): PeerRow[] {
       ...peer,
       isLeader: region.leader?.id === peer.id,
       state: region.damagedPeerIds.includes(peer.id)
-        ? 'damaged, serves nothing'
+        ? 'corrupt, not serving'
         : down === undefined
           ? isPending
             ? 'catching up'
@@ -434,8 +434,8 @@ export function regionSingle({ region, previous, next }: RegionView, format: Key
       { name: 'maintenance', value: stateText(region) },
       { name: 'consistency', value: consistencyText(region) },
       { name: 'reported', value: ageText(region.lastReportAgeMs) },
-      { name: 'left of it', value: neighbour(previous) },
-      { name: 'right of it', value: neighbour(next) },
+      { name: 'left neighbor', value: neighbour(previous) },
+      { name: 'right neighbor', value: neighbour(next) },
     ],
     sections: [section('Peers', PEER_COLUMNS, peerRows(region))],
   };
@@ -548,7 +548,7 @@ function refusalFields({ lastRefusal, status }: OperatorInfo): Single['fields'] 
   const ends = status === 'running' || status === 'created' ? lastRefusal.hint : '';
   return [
     { name: 'last refusal', value: refusalText(lastRefusal) },
-    ...(ends === '' ? [] : [{ name: 'what helps', value: ends }]),
+    ...(ends === '' ? [] : [{ name: 'next step', value: ends }]),
   ];
 }
 
@@ -586,7 +586,7 @@ export function operatorSingle(operator: OperatorInfo, nowUnixMs: number): Singl
             ? operator.regionId
             : `${operator.regionId}, with ${operator.relatedRegionId}`,
       },
-      { name: 'made by', value: operator.desc },
+      { name: 'created by', value: operator.desc },
       { name: 'status', value: operator.status },
       { name: 'reason', value: reasonText(operator) },
       { name: 'next step', value: operator.hint },

@@ -31,8 +31,8 @@ interface DrainFlags extends ExpectVersionFlag {
 const expectStore = (): Option => expectVersionFlag('the settings record of the store');
 
 const planFlags = (): Option[] => [
-  flag('--dry-run', 'only show what would happen'),
-  flag('--yes', 'do not ask'),
+  flag('--dry-run', 'show what would happen without changing anything'),
+  flag('--yes', 'do not ask for confirmation'),
   reasonFlag(),
   expectStore(),
 ];
@@ -40,17 +40,17 @@ const planFlags = (): Option[] => [
 export function storeChangeCommands(store: Command, app: App): void {
   addCommand<DrainFlags>(store, app, {
     usage: 'drain <id>',
-    summary: 'Move everything away from a store and remove it',
+    summary: 'Move all replicas off a store and remove it',
     details:
-      'All replicas move to other stores, then the store is marked as removed. Refused if too few stores would be left. Take it back with cancel-drain while it runs.',
+      'All replicas move to other stores, and then the store is marked as removed. The request is refused if too few stores would be left. Use cancel-drain to stop a drain in progress.',
     arguments: { id: 'store id or name' },
     examples: ['braid ctl store drain 3', 'braid ctl store drain 3 --yes --wait --timeout 30m'],
     modes: LIST_MODES,
     mode: 'table',
     options: [
       flag('--wait', 'wait until the store is removed and show progress; the default on a terminal'),
-      flag('--detach', 'return at once; the default elsewhere'),
-      flag('--destroyed', 'the machine and its disk are gone; cannot be taken back'),
+      flag('--detach', 'return immediately; the default without a terminal'),
+      flag('--destroyed', 'the machine and its disk are permanently lost; this cannot be undone'),
       ...planFlags(),
     ],
     task: ([id]) => `drain store ${id}`,
@@ -58,13 +58,13 @@ export function storeChangeCommands(store: Command, app: App): void {
   });
   addCommand<ExpectVersionFlag>(store, app, {
     usage: 'cancel-drain <id>',
-    summary: 'Stop emptying a store and use it again',
+    summary: 'Cancel the drain of a store and use the store again',
     arguments: { id: 'store id or name' },
     examples: ['braid ctl store cancel-drain 3', 'braid ctl store cancel-drain 3 -o json'],
     modes: LIST_MODES,
     mode: 'table',
     options: [reasonFlag(), expectStore()],
-    task: ([id]) => `take the draining of store ${id} back`,
+    task: ([id]) => `cancel the drain of store ${id}`,
     run: async (session, [id], options) => {
       const admin = await session.admin();
       const limits = { ...session.limits(), ...expectedVersion(options) };
@@ -73,8 +73,8 @@ export function storeChangeCommands(store: Command, app: App): void {
   });
   addCommand<DrainFlags>(store, app, {
     usage: 'remove <id>',
-    summary: 'Mark a store that is down and empty as removed for good',
-    details: 'Its id never comes back. A store that still runs is drained instead.',
+    summary: 'Permanently remove a store that is down and empty',
+    details: 'Its id cannot be reused. To remove a running store, use drain.',
     arguments: { id: 'store id or name' },
     examples: ['braid ctl store remove 3', 'braid ctl store remove 3 --yes'],
     modes: LIST_MODES,
@@ -92,7 +92,7 @@ export function storeChangeCommands(store: Command, app: App): void {
       }
       await confirmByName(
         session,
-        `Store ${storeId} will be marked as removed; its id never comes back.`,
+        `Store ${storeId} will be marked as removed, and its id cannot be reused.`,
         String(storeId),
         options.yes,
       );
@@ -102,10 +102,11 @@ export function storeChangeCommands(store: Command, app: App): void {
   settingCommand(store, app, {
     usage: 'label <id> [labels...]',
     summary: 'Add labels to a store, or replace them',
-    details: 'Write labels as key=value; key= removes one. The location labels say which stores fail together.',
+    details:
+      'Write labels as key=value; key= removes a label. Location labels define which stores share a failure domain.',
     arguments: { id: 'store id or name', labels: 'labels as key=value' },
     examples: ['braid ctl store label 1 zone=a host=h1', 'braid ctl store label 1 zone=b --replace'],
-    options: [flag('--replace', 'these labels take the place of all others')],
+    options: [flag('--replace', 'replace all existing labels')],
     change: ([, ...labels], flags) => {
       const pairs = labels.map((label) => {
         const at = label.indexOf('=');
@@ -151,8 +152,8 @@ export function storeChangeCommands(store: Command, app: App): void {
   });
   settingCommand(store, app, {
     usage: 'limit <id> <count>',
-    summary: 'Bound how many large replicas a store takes or gives up per minute',
-    details: '0 = no limit; "default" returns to the setting of the cluster.',
+    summary: 'Limit how many large replicas are added to or removed from a store per minute',
+    details: '0 means no limit, and "default" restores the cluster setting.',
     arguments: { id: 'store id or name', count: 'replicas per minute, 0, or default' },
     examples: ['braid ctl store limit 1 200', 'braid ctl store limit 1 default'],
     options: [],
@@ -168,11 +169,11 @@ export function storeChangeCommands(store: Command, app: App): void {
   });
   settingCommand(store, app, {
     usage: 'evict-leaders <id>',
-    summary: 'Move all leaders away from a store and keep them away',
-    details: 'It stays so over restarts until you say --off.',
+    summary: 'Move all leaders off a store and keep them off',
+    details: 'The setting persists across restarts until you pass --off.',
     arguments: { id: 'store id or name' },
     examples: ['braid ctl store evict-leaders 2', 'braid ctl store evict-leaders 2 --off'],
-    options: [flag('--off', 'let the store lead again')],
+    options: [flag('--off', 'allow leaders on the store again')],
     change: (_, flags) => ({ leadersEvicted: flags['off'] !== true }),
   });
 }
@@ -216,7 +217,7 @@ async function show(session: Session, store: StoreInfo): Promise<ExitCode> {
 /** Moves everything away from a store, and waits for that if somebody looks on. */
 export async function drainStore(session: Session, storeId: number, flags: DrainFlags): Promise<ExitCode> {
   if (flags.wait === true && flags.detach === true) {
-    throw new UsageError('--wait and --detach exclude each other', 'leave one of them out');
+    throw new UsageError('--wait and --detach cannot be used together', 'omit one of them');
   }
   const admin = await session.admin();
   const physicallyDestroyed = flags.destroyed ?? false;
@@ -267,7 +268,7 @@ export function drainLine(store: StoreInfo, nowUnixMs: number): string {
 async function watchDrain(session: Session, admin: AdminClient, storeId: number): Promise<StoreInfo> {
   const { stderr } = session.io;
   const ended = new WaitEndedError(
-    `stopped watching; the draining goes on, look again with: braid ctl store show ${storeId}`,
+    `stopped watching; draining continues, check it with: braid ctl store show ${storeId}`,
   );
   const limitMs = session.isTimeoutGiven ? performance.now() + session.leftMs : Infinity;
   let shown = '';
@@ -294,7 +295,7 @@ async function watchDrain(session: Session, admin: AdminClient, storeId: number)
     }
     if (performance.now() > limitMs) {
       throw new DeadlineExceededError(`store ${storeId} still holds ${store.regionCount} replicas`, {
-        hint: `the draining goes on; look at it with: braid ctl explain store ${storeId}`,
+        hint: `draining continues; check it with: braid ctl explain store ${storeId}`,
       });
     }
     await rest(POLL_MS, session.signal);

@@ -103,14 +103,14 @@ const SUGGESTIONS = [
   ['ctl events -w', 'splits, merges and moves'],
   [`group describe ${GROUP}`, 'two tasks that share the stream of orders'],
   ['ctl heat', 'where the traffic is'],
-  [`ctl maintenance pause --key ${keyOf('cart', 1)} --for 20s`, 'then look at the map'],
+  [`ctl maintenance pause --key ${keyOf('cart', 1)} --for 20s`, 'then see the region map'],
 ] as const;
 
 /** @param option what makes a command reach the cluster */
 export function demoAdvice(option: string): string[] {
   const width = Math.max(...SUGGESTIONS.map(([words]) => words.length)) + option.length;
   return [
-    'demo:  a made-up shop reads and writes under demo/; every few seconds a region splits, moves or merges',
+    'demo:  a simulated shop reads and writes under demo/; every few seconds a region splits, moves or merges',
     'try:   open the dashboard, and in another terminal',
     ...SUGGESTIONS.map(([words, what]) => `       braid ${(words + option).padEnd(width)}  # ${what}`),
   ];

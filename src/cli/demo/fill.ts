@@ -26,7 +26,7 @@ async function cut(admin: AdminClient): Promise<void> {
   for (const { id, range } of (await admin.regions()).regions) {
     const inside = keys.filter((key) => rangeContains(range, key) && !equalBytes(range.start, key));
     if (inside.length > 0) {
-      await finish(admin, admin.splitRegion(id, inside, { reason: 'regions for the shop of the demo' }));
+      await finish(admin, admin.splitRegion(id, inside, { reason: 'regions for the demo shop' }));
     }
   }
 }
@@ -45,7 +45,7 @@ export async function fill(db: Braid, admin: AdminClient): Promise<void> {
       );
     }
   }
-  await db.put(FILLED, 'delete this key to have the rows written again at the next start');
+  await db.put(FILLED, 'delete this key to make the next start write the demo rows again');
 }
 
 /** Names the products, and the stock in two halves that an Assignment then makes one. */

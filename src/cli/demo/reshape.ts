@@ -28,7 +28,7 @@ type Step = (admin: AdminClient, regions: readonly RegionDetails[]) => Promise<v
 
 const split: Step = (admin, regions) => {
   const [largest] = regions.toSorted((a, b) => b.sizeBytes - a.sizeBytes);
-  return finish(admin, largest && admin.splitRegion(largest.id, [], { reason: 'the demo halves its largest region' }));
+  return finish(admin, largest && admin.splitRegion(largest.id, [], { reason: 'the demo splits its largest region' }));
 };
 
 const merge: Step = (admin, regions) => {
@@ -46,7 +46,7 @@ const merge: Step = (admin, regions) => {
         : [];
     })
     .sort((a, b) => a.weight - b.weight);
-  return finish(admin, pair && admin.mergeRegions(pair, { reason: 'the demo joins two small neighbours' }));
+  return finish(admin, pair && admin.mergeRegions(pair, { reason: 'the demo merges two small adjacent regions' }));
 };
 
 const move: Step = async (admin, regions) => {
@@ -55,7 +55,7 @@ const move: Step = async (admin, regions) => {
   const from = anyOf(region?.peers ?? []);
   const to = anyOf(stores.filter(({ id }) => region?.peers.every(({ storeId }) => storeId !== id)));
   if (region !== undefined && from !== undefined && to !== undefined) {
-    const reason = 'the demo gives a replica to another store';
+    const reason = 'the demo moves a replica to another store';
     await finish(admin, admin.moveRegion(region.id, { fromStore: from.storeId, toStore: to.id }, { reason }));
   }
 };

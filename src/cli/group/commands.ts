@@ -32,20 +32,20 @@ type Flag = ReturnType<typeof flag>;
 const NAME = { name: 'name of the group' } as const;
 
 const accessFlag = (): Flag =>
-  flag('--kafka <address>', 'for a group on Kafka: its brokers, if they need a certificate or a password');
+  flag('--kafka <address>', 'for a group on Kafka: the broker URL, if the brokers need a certificate or a password');
 
 const confirmFlags = (): Flag[] => [
-  flag('--dry-run', 'say what would happen, change nothing'),
-  flag('--yes', 'do not ask'),
+  flag('--dry-run', 'show what would happen without changing anything'),
+  flag('--yes', 'do not ask for confirmation'),
   reasonFlag(),
 ];
 
 export function registerGroupCommands(program: Command, app: App): void {
   const group = program
     .command('group')
-    .summary('Deliver a stream with tasks that share its partitions')
+    .summary('Consume a stream with a group of tasks that share its partitions')
     .description(
-      'Runs and looks after task groups: consumers of a stream that share its partitions and replace each other.',
+      'Run and manage task groups. The tasks of a group share the partitions of a stream and take over when one fails.',
     )
     .helpGroup('Data:');
   for (const add of [
@@ -93,15 +93,15 @@ function watchLimits(session: Session): ReturnType<Session['limits']> {
 function describeCommand(group: Command, app: App): void {
   addCommand<Watched>(group, app, {
     usage: 'describe <name>',
-    summary: 'Show generation, epoch, leader, tasks, owner and lag of each partition, and open offers',
-    details: 'Finished partitions that are still remembered are shown with -o wide.',
+    summary: 'Show a group: generation, epoch, leader, tasks, partition owners, lag and open offers',
+    details: 'Use -o wide to include finished partitions that the group still tracks.',
     arguments: NAME,
     examples: ['braid group describe orders', 'braid group describe orders -w'],
     modes: COMMON_MODES,
     mode: 'table',
     isQuestion: true,
     options: [
-      flag('-w, --watch', 'print it anew as it changes, through every rebalance, until Ctrl-C or --timeout'),
+      flag('-w, --watch', 'print the group again whenever it changes, until Ctrl-C or --timeout'),
       accessFlag(),
     ],
     task: ([name]) => `describe group ${name}`,
@@ -137,7 +137,7 @@ function logCommand(group: Command, app: App): void {
     modes: ['table', 'jsonl'],
     mode: 'table',
     isQuestion: true,
-    options: [flag('-w, --watch', 'go on with new messages until Ctrl-C or --timeout'), accessFlag()],
+    options: [flag('-w, --watch', 'follow new messages until Ctrl-C or --timeout'), accessFlag()],
     task: ([name]) => `read the sync topic of group ${name}`,
     run: async (session, [name = ''], { kafka, watch }) => {
       const { groups } = await session.admin();
@@ -171,8 +171,9 @@ async function confirmed(
 function resetCommand(group: Command, app: App): void {
   addCommand<Confirmed & Access & { readonly to: GroupStart }>(group, app, {
     usage: 'reset <name>',
-    summary: 'Set where a stopped group goes on',
-    details: 'Refused while tasks run, and if the history from there on is not kept any more.',
+    summary: 'Set the position at which a stopped group resumes',
+    details:
+      'The reset is refused while tasks are running, or if the history from that position is no longer retained.',
     arguments: NAME,
     examples: ['braid group reset orders --to earliest', 'braid group reset orders --to 15m --yes'],
     modes: COMMON_MODES,
@@ -184,7 +185,7 @@ function resetCommand(group: Command, app: App): void {
     ],
     task: ([name]) => `reset group ${name}`,
     run: (session, [name = ''], flags) => {
-      const plan = `Group ${name} forgets its positions: changes are delivered again, or never.`;
+      const plan = `Group ${name} will lose its positions, so changes may be delivered again or skipped.`;
       return confirmed(session, flags, { name, plan, outcome: 'reset' }, async (limits) =>
         (await session.admin()).groups.reset(name, flags.to, { ...limits, kafka: flags.kafka }),
       );
@@ -195,8 +196,8 @@ function resetCommand(group: Command, app: App): void {
 function evictCommand(group: Command, app: App): void {
   addCommand<Access>(group, app, {
     usage: 'evict <name> <task>',
-    summary: 'End the session of a task, so that the others take its partitions now',
-    details: 'A task that still runs joins again under a new id.',
+    summary: 'Evict a task, so that the other tasks take over its partitions immediately',
+    details: 'A task that is still running rejoins with a new id.',
     arguments: { ...NAME, task: 'task id or member id, as "group describe" shows them' },
     examples: ['braid group evict orders m-3', 'braid group evict orders m-3 --reason "its machine is gone"'],
     modes: COMMON_MODES,
@@ -219,10 +220,14 @@ function dropCommand(group: Command, app: App): void {
     examples: ['braid group drop orders', 'braid group drop orders --keep-topics --yes'],
     modes: COMMON_MODES,
     mode: 'table',
-    options: [...confirmFlags(), accessFlag(), flag('--keep-topics', 'for a group on Kafka: do not ask its brokers')],
+    options: [
+      ...confirmFlags(),
+      accessFlag(),
+      flag('--keep-topics', 'for a group on Kafka: do not contact its brokers'),
+    ],
     task: ([name]) => `drop group ${name}`,
     run: (session, [name = ''], flags) => {
-      const plan = `Group ${name} is removed with its positions, and no history is kept for it any more.`;
+      const plan = `Group ${name} and its positions will be removed, and history will no longer be retained for it.`;
       const options = { kafka: flags.kafka, keepTopics: flags.keepTopics === true };
       return confirmed(session, flags, { name, plan, outcome: 'dropped' }, async (limits) =>
         (await session.admin()).groups.drop(name, { ...limits, ...options }),

@@ -12,9 +12,9 @@ import { definitionOf } from './shapes.ts';
 export function createCommand(group: Command, app: App): void {
   addCommand<OriginFlags>(group, app, {
     usage: 'create <name>',
-    summary: 'Create a group with the sink and the settings of all its tasks',
+    summary: 'Create a group, with the sink and settings for all of its tasks',
     details:
-      'Whatever is written from now on reaches the group, also before its first "group run". May be repeated. Everybody who may read the cluster sees the sink, so give one with a secret to "group run".',
+      'The group receives every change from now on, even before its first "group run". The command is idempotent. Anyone with read access to the cluster can see the sink, so pass a sink that contains a secret to "group run" instead.',
     arguments: { name: 'name of the group' },
     examples: [
       'braid group create orders --sink jsonl:./out',
@@ -39,14 +39,14 @@ export function setCommand(group: Command, app: App): void {
   addCommand<{ readonly unset?: readonly string[] }>(group, app, {
     usage: 'set <name>',
     summary: 'Change the sink or the settings of a group',
-    details: 'Those that are not named stay. A task reads them when it starts.',
+    details: 'Other settings keep their values. A task reads the settings when it starts.',
     arguments: { name: 'name of the group' },
     examples: ['braid group set orders --on-expired backfill', 'braid group set orders --unset load,tasks-min'],
     modes: COMMON_MODES,
     mode: 'table',
     options: [
       ...GROUP_NAMES.map(settingFlag),
-      flag('--unset <names>', 'settings that get their defaults back, separated by commas').argParser(
+      flag('--unset <names>', 'settings to reset to their defaults, separated by commas').argParser(
         (text, before: readonly string[] | undefined) => [
           ...(before ?? []),
           ...words(text).map(choice(GROUP_NAMES.map(wordOf))),
@@ -59,12 +59,12 @@ export function setCommand(group: Command, app: App): void {
       const unset = GROUP_NAMES.filter((setting) => flags.unset?.includes(wordOf(setting)));
       const change = { ...settingsOf(flags), ...Object.fromEntries(unset.map((setting) => [setting, null])) };
       if (Object.keys(change).length === 0) {
-        throw new UsageError('no setting is named', 'see "braid group set --help"');
+        throw new UsageError('no setting was given', 'see "braid group set --help"');
       }
       const changed = await (await session.admin()).groups.set(name, change, session.limits());
       await session.printer.single(definitionOf(changed));
       if (changed.members.length > 0) {
-        await session.printer.note('Running tasks keep their sink and settings until they are started again.');
+        await session.printer.note('Running tasks keep their sink and settings until they are restarted.');
       }
       return EXIT_DONE;
     },

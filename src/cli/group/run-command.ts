@@ -31,23 +31,23 @@ export function startPoint(text: string): GroupStart {
     return text;
   }
   if (!/^\d/.test(text)) {
-    throw new UsageError(`${JSON.stringify(text)} is no place to begin`, `write ${STARTS}`);
+    throw new UsageError(`${JSON.stringify(text)} is not a valid start position`, `write ${STARTS}`);
   }
   return /^\d+$/.test(text) ? revision(text) : new Date(moment(text));
 }
 
 export const originFlags = (): Option[] => [
-  flag('--stream <name>', 'what a new group reads; without it the stream that is named like the group'),
-  flag('--from <start>', `where a new group begins: ${STARTS} (default: now)`).argParser(startPoint),
-  flag('--kafka <address>', 'coordinate through these brokers instead of the placement service'),
+  flag('--stream <name>', 'stream that a new group reads; defaults to the stream with the name of the group'),
+  flag('--from <start>', `where a new group starts: ${STARTS} (default: now)`).argParser(startPoint),
+  flag('--kafka <address>', 'coordinate through these Kafka brokers instead of PD'),
 ];
 
 export function runCommand(group: Command, app: App): void {
   addCommand<RunFlags>(group, app, {
     usage: 'run <name>',
-    summary: 'Run one task of a group, and deliver its share of a stream to a sink',
+    summary: 'Run one task of a group and deliver its share of a stream to a sink',
     details:
-      'The first task creates the group; one made by "group create" gives its sink and settings to tasks that name none. Start the same command elsewhere to share the work. Every change is delivered at least once, those of a key in order. Ctrl-C or SIGTERM stores the positions and hands the partitions to the others.',
+      'The first task creates the group. If "group create" made the group, its sink and settings are the defaults for its tasks. Start the same command elsewhere to share the work. Every change is delivered at least once, and the changes of each key are delivered in order. On Ctrl-C or SIGTERM, the task saves its positions and hands its partitions to the other tasks.',
     arguments: { name: 'name of the group' },
     examples: [
       'braid group run orders --sink jsonl:./out',
@@ -58,7 +58,7 @@ export function runCommand(group: Command, app: App): void {
     mode: 'jsonl',
     options: [
       ...originFlags(),
-      flag('--workers <count>', 'tasks in this process, each with a sink of its own; they share one core')
+      flag('--workers <count>', 'number of tasks in this process; each has its own sink, and all share one core')
         .argParser(count(1, DEFAULT_GROUP_CONFIG.tasksMax))
         .default(1),
       ...TASK_NAMES.map(settingFlag),

@@ -12,7 +12,7 @@ const REPEAT_MS = 10_000;
 const stamped = (text: string): string => `${new Date().toISOString()} ${text}`;
 
 function statusText({ phase, generation, isLeader, reading, failed }: TaskStatus): string {
-  const gone = failed.length === 0 ? '' : `, and holds ${failed.length} whose history is gone`;
+  const gone = failed.length === 0 ? '' : `, and holds ${failed.length} whose history has expired`;
   const share = `reads ${reading.length} ${reading.length === 1 ? 'partition' : 'partitions'}${gone}`;
   switch (phase) {
     case 'SYNCING':
@@ -24,7 +24,7 @@ function statusText({ phase, generation, isLeader, reading, failed }: TaskStatus
     case 'ACTIVE':
       return `${isLeader ? 'leads' : 'works in'} generation ${generation}, ${share}`;
     case 'FENCED':
-      return 'is no member any more';
+      return 'is no longer a member';
     case 'LEFT':
       return 'has left';
   }

@@ -182,8 +182,8 @@ async function contradictionOf(
   const { dialect, jsonForm } = reading;
   if (found.notUtf8 > 0 && jsonForm !== undefined && jsonForm !== 'lines') {
     throw new InputFileError(
-      'some of the text is not UTF-8, and values over several lines cannot be left out',
-      'save the file as UTF-8, or name its encoding with --encoding',
+      'some of the text is not UTF-8, and multi-line values cannot be skipped',
+      'save the file as UTF-8, or specify its encoding with --encoding',
     );
   }
   if (dialect?.isQuoteGuessed === true && findings.quote === undefined && found.reader instanceof DelimitedReader) {
@@ -194,8 +194,8 @@ async function contradictionOf(
   }
   if (dialect !== undefined && reading.isDelimiterGuessed && found.wrongColumns > found.rows) {
     throw new InputFileError(
-      `${found.wrongColumns} rows have another number of columns than the header if ${delimiterText(dialect.delimiter)} separates them, the first in line ${found.wrongColumnsLine}`,
-      'say what separates the columns with --delimiter, or where their names are with --header-row',
+      `${found.wrongColumns} rows have a different number of columns than the header with ${delimiterText(dialect.delimiter)} as the delimiter, the first in line ${found.wrongColumnsLine}`,
+      'specify the delimiter with --delimiter, or the header line with --header-row',
     );
   }
   return undefined;
@@ -212,22 +212,22 @@ function quoteOf(evidence: QuoteEvidence): string | undefined {
       return '';
     }
     throw new InputFileError(
-      `most quotes stand around fields, but not those in line ${brokenLine}`,
-      `say --quote '"' to refuse such rows alone, or --quote none if quotes are letters like any other`,
+      `most quotes enclose fields, but those in line ${brokenLine} do not`,
+      "pass --quote '\"' to refuse only such rows, or --quote none if quotes are ordinary characters",
     );
   }
   if (rowsInQuotesLine > 0) {
     // Ditto marks, or a quotation that begins in one row and ends in another.
     throw new InputFileError(
-      `the quote in line ${rowsInQuotesLine} may begin a value of several lines, but each of them looks like a row`,
-      `say --quote none if they are rows, or --quote '"' if they are one value`,
+      `the quote in line ${rowsInQuotesLine} may start a multi-line value, but each of its lines looks like a row`,
+      "pass --quote none if they are rows, or --quote '\"' if they are one value",
     );
   }
   if (needed > 0 || plainWords === 0) {
     return QUOTE;
   }
   throw new InputFileError(
-    `the quotes in line ${bareLine} may belong to the value or only stand around it`,
-    `say --quote none to keep them, or --quote '"' to take them off`,
+    `the quotes in line ${bareLine} may be part of the value or may enclose it`,
+    "pass --quote none to keep them, or --quote '\"' to remove them",
   );
 }

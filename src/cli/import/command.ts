@@ -45,16 +45,16 @@ const CONCURRENCY_MAX = 256;
 export function registerImportCommand(program: Command, app: App): void {
   addCommand<ImportFlags>(program, app, {
     usage: 'import <file>',
-    summary: 'Store the rows of a CSV, TSV or JSON file, or of a dump',
+    summary: 'Import the rows of a CSV, TSV or JSON file, or of a dump',
     details: [
-      'The key is one column; the value is the whole row as a JSON object, or what --value-columns and --value-as say.',
-      'Encoding, line ends, delimiter, quotes and header are recognised and named in a remark; flags overrule each.',
-      'The whole file is checked before anything is stored; one that can be read in two ways is refused, with the flag that decides.',
-      'With --format rows it reads what "braid offline dump" and "braid scan -o jsonl" print: keys, values and times to live come back as they were.',
+      'One column is the key. The value is the whole row as a JSON object, unless --value-columns or --value-as is given.',
+      'The encoding, line endings, delimiter, quotes and header are detected and reported on stderr; flags override each of them.',
+      'The whole file is checked before anything is stored. An ambiguous file is refused, and the error names the flag that resolves it.',
+      'With --format rows, the command reads the output of "braid offline dump" and "braid scan -o jsonl", and restores keys, values and times to live.',
       'FILE may be - for stdin and may be compressed with gzip.',
-      'A row with the wrong number of columns, an empty key, or a key or value over its limit is refused with its line number, and the others go in; the exit code is then 2.',
-      'Of several rows with one key the last one in the file wins; --on-duplicate decides otherwise.',
-      'Rows are written in batches that are not atomic; run an interrupted import again.',
+      'A row with the wrong number of columns, an empty key, or an oversized key or value is refused with its line number. The other rows are stored, and the exit code is 2.',
+      'If several rows have the same key, the last one wins, unless --on-duplicate is given.',
+      'Rows are written in batches that are not atomic. If an import is interrupted, run it again.',
     ].join(' '),
     arguments: { file: 'path, or - for stdin' },
     examples: [
@@ -71,57 +71,56 @@ export function registerImportCommand(program: Command, app: App): void {
     options: [
       flag(
         '--format <format>',
-        `${IMPORT_FORMATS.join(', ')}; by default what the file name ends in, else what the file looks like`,
+        `${IMPORT_FORMATS.join(', ')}; by default detected from the file extension, then from the content`,
       ).argParser(choice(IMPORT_FORMATS)),
       flag(
         '--key-column <column>',
-        'name or number (from 1) of the column with the key; the field of a JSON object; not for rows',
+        'name or number (from 1) of the key column, or the key field of a JSON object; not used with --format rows',
       ),
-      flag('--key-prefix <text>', 'put before every key').default(''),
+      flag('--key-prefix <text>', 'prefix added to every key').default(''),
       flag('--value-columns <columns>', 'columns of the value, separated by commas; by default all').argParser(words),
       flag(
         '--value-as <form>',
-        'json: an object of the columns; raw: the text of the only value column, or the row as it is',
+        'json: an object with the columns; raw: the text of the only value column, or the unchanged row',
       )
         .default('json')
         .argParser(choice(['json', 'raw'] as const)),
-      flag('--encoding <name>', 'for example utf-8, utf-16le, windows-1252 or shift_jis; by default recognised'),
-      flag('--line-end <end>', 'lf (also of Windows) or cr (of old Macs); by default recognised').argParser(
+      flag('--encoding <name>', 'for example utf-8, utf-16le, windows-1252 or shift_jis; detected by default'),
+      flag('--line-end <end>', 'lf (includes Windows CRLF) or cr (classic Mac OS); detected by default').argParser(
         choice(['lf', 'cr'] as const),
       ),
       flag(
         '--delimiter <text>',
-        'between columns: the text, or comma, semicolon, tab, pipe, space; by default recognised',
+        'column delimiter: literal text, or comma, semicolon, tab, pipe, space; detected by default',
       ),
-      flag('--quote <character>', 'around fields, or none; by default ", and of text with tabs recognised').argParser(
-        quote,
-      ),
-      flag('--trim', 'leave out spaces around fields; by default those that follow every delimiter'),
-      flag('--no-trim', 'keep all spaces'),
-      flag('--header', 'the first line has the names of the columns; by default it is looked at'),
-      flag('--no-header', 'the first line is a row'),
       flag(
-        '--header-row <line>',
-        'number of the line with the names of the columns; lines above it are left out',
-      ).argParser(positive),
+        '--quote <character>',
+        'quote character, or none; the default is ", and it is detected for tab-separated text',
+      ).argParser(quote),
+      flag('--trim', 'remove spaces around fields; by default only spaces that follow every delimiter are removed'),
+      flag('--no-trim', 'keep all spaces'),
+      flag('--header', 'the first line holds the column names; detected by default'),
+      flag('--no-header', 'the first line is a row'),
+      flag('--header-row <line>', 'number of the line with the column names; lines above it are skipped').argParser(
+        positive,
+      ),
       // Without an environment twin: BRAID_COLUMNS means the columns of tables.
-      new Option(
-        '--columns <names>',
-        'names of the columns of a file without a header line, separated by commas',
-      ).argParser(words),
+      new Option('--columns <names>', 'column names for a file without a header line, separated by commas').argParser(
+        words,
+      ),
       flag(
         '--on-duplicate <policy>',
-        'of rows with one key: last stores the last one, refuse stores the first and refuses the others, fail refuses the file',
+        'for rows with the same key: last stores the last one, refuse stores the first and refuses the others, fail refuses the file',
       )
         .default('last')
         .argParser(choice(['last', 'refuse', 'fail'] as const)),
       flag('--batch <rows>', 'rows per request').default(BATCH_ROWS_DEFAULT).argParser(count(1, BATCH_ROWS_MAX)),
-      flag('--concurrency <requests>', 'requests under way')
+      flag('--concurrency <requests>', 'number of requests in flight')
         .default(CONCURRENCY_DEFAULT)
         .argParser(count(1, CONCURRENCY_MAX)),
-      flag('--rejects <file>', 'write every refused row there, as JSON lines'),
+      flag('--rejects <file>', 'write every refused row to this file, as JSON lines'),
       flag('--dry-run', 'check every row, show the first entries and store nothing'),
-      flag('--print', 'with --dry-run: print every entry as a JSON line, as --format rows reads it'),
+      flag('--print', 'with --dry-run: print every entry as a JSON line that --format rows can read'),
     ],
     task: ([file]) => `import ${file}`,
     run: (session, [file], flags) => importFile(session, file as string, flags),
@@ -134,7 +133,7 @@ function quote(text: string): string {
     return '';
   }
   if (text.length !== 1 || /[\s\p{L}\p{N}]/u.test(text)) {
-    throw new InvalidArgumentError(`Write one sign, for example --quote "'", or none.`);
+    throw new InvalidArgumentError('Write one character, for example --quote "\'", or none.');
   }
   return text;
 }
@@ -154,38 +153,29 @@ function importFile(session: Session, file: string, flags: ImportFlags): Promise
   const format = flags.format ?? named;
   if (format === 'jsonl' || format === 'json' || format === 'rows') {
     if (delimiter !== undefined || flags.quote !== undefined || trim !== undefined) {
-      throw new UsageError(
-        'JSON has no delimiter and no quotes to choose',
-        'leave --delimiter, --quote and --trim out',
-      );
+      throw new UsageError('delimiter and quote options do not apply to JSON', 'omit --delimiter, --quote and --trim');
     }
     if (columns !== undefined || header !== undefined || headerRow !== undefined) {
-      throw new UsageError(
-        'JSON objects name their fields themselves',
-        'leave --columns, --header and --header-row out',
-      );
+      throw new UsageError('JSON objects already name their fields', 'omit --columns, --header and --header-row');
     }
   }
   if (format === 'rows' && (keyColumn !== undefined || valueColumns !== undefined || valueAs !== 'json')) {
     throw new UsageError(
-      'rows say themselves what is key and value',
-      'leave --key-column, --value-columns and --value-as out',
+      'the rows format already defines the key and the value',
+      'omit --key-column, --value-columns and --value-as',
     );
   }
   if (format !== 'rows' && keyColumn === undefined) {
     throw new UsageError(
-      'nothing says which column is the key',
-      'name it with --key-column; only --format rows goes without',
+      'no key column was given',
+      'specify it with --key-column; only --format rows does not need one',
     );
   }
   if (header === false && headerRow !== undefined) {
-    throw new UsageError('--no-header and --header-row exclude each other', 'leave one of them out');
+    throw new UsageError('--no-header and --header-row cannot be used together', 'omit one of them');
   }
   if (flags.print === true && flags.dryRun !== true) {
-    throw new UsageError(
-      '--print shows entries instead of storing them',
-      'say --dry-run as well, or leave --print out',
-    );
+    throw new UsageError('--print shows entries instead of storing them', 'add --dry-run, or omit --print');
   }
   requireOneRawColumn({ valueAs, valueColumns });
   return runImport(session, {

@@ -264,8 +264,10 @@ export class DelimitedReader {
     }
     this.#open = record;
     if (isLast === 'broken') {
-      const way = text.includes(`\\${quote}`) ? `; export quotes inside a field doubled, not as \\${quote}` : '';
-      this.#giveUp(`behind a closing quote there is more text${way}`, out, again);
+      const way = text.includes(`\\${quote}`)
+        ? `; escape quotes inside a field by doubling them, not as \\${quote}`
+        : '';
+      this.#giveUp(`there is more text after a closing quote${way}`, out, again);
       return;
     }
     this.#open = undefined;

@@ -98,8 +98,8 @@ export function findDelimiter(lines: readonly SourceLine[], hints: DelimiterHint
   }
   const open = [...(mine === undefined ? [] : [mine]), ...others];
   throw new UsageError(
-    `nothing tells what separates the columns: it may be ${open.map(({ delimiter }) => delimiterText(delimiter)).join(' or ')}`,
-    `say ${open.map(({ delimiter }) => `--delimiter ${TYPED[delimiter] as string}`).join(' or ')}`,
+    `the delimiter is ambiguous: it may be ${open.map(({ delimiter }) => delimiterText(delimiter)).join(' or ')}`,
+    `pass ${open.map(({ delimiter }) => `--delimiter ${TYPED[delimiter] as string}`).join(' or ')}`,
   );
 }
 

@@ -49,27 +49,27 @@ export class DumpedRowMapper {
   #mapObject(line: number, object: Readonly<Record<string, unknown>>): MappedRow | undefined {
     const unknown = Object.keys(object).find((name) => !FIELDS.has(name));
     if (unknown !== undefined) {
-      return rejected(line, 'NotARow', `the field ${JSON.stringify(unknown)} is none of a row`);
+      return rejected(line, 'NotARow', `the field ${JSON.stringify(unknown)} is not part of the rows format`);
     }
     const { key: keyText, value: valueText, encoding = 'utf8', expireAt } = object;
     if (typeof keyText !== 'string') {
-      return rejected(line, 'NoKeyField', 'the field "key" is missing or no text');
+      return rejected(line, 'NoKeyField', 'the field "key" is missing or is not a string');
     }
     if (typeof valueText !== 'string') {
-      return rejected(line, 'NotARow', 'the field "value" is missing or no text');
+      return rejected(line, 'NotARow', 'the field "value" is missing or is not a string');
     }
     const expireAtMs = expireAt === undefined ? undefined : typeof expireAt === 'string' ? Date.parse(expireAt) : NaN;
     if (Number.isNaN(expireAtMs)) {
-      return rejected(line, 'NotARow', 'the field "expireAt" is no time such as 2030-01-31T12:00:00Z');
+      return rejected(line, 'NotARow', 'the field "expireAt" is not a time such as 2030-01-31T12:00:00Z');
     }
     const { keyFormat, keyBytesMax, entryBytesMax, nowMs } = this.#options;
     const own = bytesOf(keyText, keyFormat);
     const value = bytesOf(valueText, encoding);
     if (own === undefined) {
-      return rejected(line, 'NotARow', `the key is not in the form ${keyFormat}; say --key-format`);
+      return rejected(line, 'NotARow', `the key is not in the format ${keyFormat}; pass --key-format`);
     }
     if (value === undefined) {
-      return rejected(line, 'NotARow', `the value is not in the form ${JSON.stringify(encoding)}`);
+      return rejected(line, 'NotARow', `the value is not in the format ${JSON.stringify(encoding)}`);
     }
     if (own.length === 0) {
       return rejected(line, 'EmptyKey', 'the key is empty');

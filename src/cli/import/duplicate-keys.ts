@@ -231,7 +231,7 @@ async function readAt(handle: FileHandle, words: Uint32Array, position: number):
   for (let at = 0; at < bytes.length; ) {
     const { bytesRead } = await handle.read(bytes, at, bytes.length - at, position + at);
     if (bytesRead === 0) {
-      throw new Error('a temporary file has become shorter');
+      throw new Error('a temporary file was truncated');
     }
     at += bytesRead;
   }

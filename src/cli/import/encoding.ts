@@ -121,6 +121,6 @@ function decoderOf(encoding: string): (part: Uint8Array | undefined) => string |
 
 const undecodable = (encoding: string, line: number): InputFileError =>
   new InputFileError(
-    `the text is not ${encoding}: in line ${line} or soon behind it some bytes mean nothing in it`,
-    'name the encoding of the file with --encoding, or save the file as UTF-8',
+    `the text is not ${encoding}: there are invalid bytes in line ${line} or shortly after it`,
+    'specify the encoding of the file with --encoding, or save the file as UTF-8',
   );

@@ -22,7 +22,7 @@ export function jsonRecord(text: string, line: number): SourceRecord {
     value = JSON.parse(text);
   } catch (error) {
     const odd = /[:[,]\s*(NaN|[-+]?Infinity|undefined|None|True|False)\b/.exec(text)?.[1];
-    const hint = odd === undefined ? '' : ` (${odd} is none of its words; write null, or a text)`;
+    const hint = odd === undefined ? '' : ` (${odd} is not valid in JSON; write null or a string)`;
     return notJson(line, `not JSON: ${error instanceof Error ? error.message : String(error)}${hint}`);
   }
   if (typeof value !== 'object' || value === null || Array.isArray(value)) {
@@ -30,7 +30,7 @@ export function jsonRecord(text: string, line: number): SourceRecord {
   }
   const { texts, twice } = fieldsOf(text);
   if (twice !== undefined) {
-    return notJson(line, `the field ${JSON.stringify(twice)} is there twice, and only one value can be right`);
+    return notJson(line, `the field ${JSON.stringify(twice)} appears twice`);
   }
   return { type: 'object', line, object: value as Record<string, unknown>, texts, raw: text };
 }
@@ -83,7 +83,7 @@ export class JsonValuesReader {
         break;
       }
       if (line.type === 'bad' && line.problem === 'too-long') {
-        throw this.#refusal(line.line, `line ${line.line} is longer than any value may be`);
+        throw this.#refusal(line.line, `line ${line.line} exceeds the maximum value size`);
       }
       if (line.type === 'bad') {
         // Whoever reads the file tells what its encoding is; in this one there is nothing more to find.
@@ -143,7 +143,7 @@ export class JsonValuesReader {
         if (char === '"') {
           at = stringEnd(text, at + 1);
           if (at < 0) {
-            throw this.#refusal(line, `in line ${line} a text in quotes does not end`);
+            throw this.#refusal(line, `a quoted string in line ${line} does not end`);
           }
           continue;
         }
@@ -167,7 +167,7 @@ export class JsonValuesReader {
         this.#state = 'after';
         at++;
       } else if (this.#state !== 'between' || char === ',' || char === ']' || char === '}') {
-        throw this.#refusal(line, `line ${line} has ${JSON.stringify(char)} where no value can be`);
+        throw this.#refusal(line, `line ${line} has an unexpected ${JSON.stringify(char)}`);
       } else if (this.#isArray && !this.#hasComma) {
         throw this.#refusal(line, `in line ${line} a comma is missing between two values`);
       } else {
@@ -177,7 +177,7 @@ export class JsonValuesReader {
           // A text is no object; it is passed over as a whole, and refused.
           const end = stringEnd(text, at + 1);
           if (end < 0) {
-            throw this.#refusal(line, `in line ${line} a text in quotes does not end`);
+            throw this.#refusal(line, `a quoted string in line ${line} does not end`);
           }
           at = end;
           this.#finish(text.substring(from, at), out);
@@ -195,7 +195,7 @@ export class JsonValuesReader {
       this.#chars += rest.length + 1;
       if (this.#chars > this.#valueCharsMax) {
         const start = this.#startLine;
-        throw this.#refusal(start, `the value that begins in line ${start} is longer than any value may be`);
+        throw this.#refusal(start, `the value that begins in line ${start} exceeds the maximum value size`);
       }
     }
   }
@@ -215,8 +215,8 @@ export class JsonValuesReader {
 
   #refusal(line: number, message: string): InputFileError {
     return new InputFileError(
-      `${message}, so nothing behind it can be read`,
-      'check that the file is complete and valid JSON; of JSON lines, one object a line, only bad lines are refused: --format jsonl',
+      `${message}, so nothing after it can be read`,
+      'check that the file is complete and valid JSON; with --format jsonl (one object per line), only the bad lines are refused',
       { details: { line } },
     );
   }

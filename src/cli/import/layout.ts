@@ -85,7 +85,7 @@ export function resolveLayout(rows: readonly HeadRow[], options: LayoutOptions):
   if (headerRow !== undefined && named?.line !== headerRow) {
     throw new UsageError(
       `line ${headerRow} is not the beginning of a row among the first ${HEADER_ROWS_MAX}`,
-      'give --header-row the number of the line with the names of the columns',
+      'pass the number of the line with the column names to --header-row',
     );
   }
   if (columns !== undefined) {
@@ -111,7 +111,7 @@ export function resolveLayout(rows: readonly HeadRow[], options: LayoutOptions):
     if (header === undefined && canBeHeader(first.fields)) {
       throw new UsageError(
         `the first line may be a header or a row: ${preview(first.fields)}`,
-        'say --header or --no-header, or name the columns with --columns',
+        'pass --header or --no-header, or name the columns with --columns',
       );
     }
     return layoutOf(unnamed, options, 0, first.line, undefined);
@@ -120,7 +120,7 @@ export function resolveLayout(rows: readonly HeadRow[], options: LayoutOptions):
     if (first.fields.length === 1 && hasName((first.fields[0] as string).split(/[,;|:\s]+/), keyColumn)) {
       throw new UsageError(
         `the first line is one column: ${preview(first.fields)}`,
-        'say what separates the columns with --delimiter; if whole lines stand in quotes, split them into columns in the spreadsheet and save again',
+        'specify the delimiter with --delimiter; if whole lines are quoted, split them into columns in the spreadsheet and save again',
       );
     }
     const closest = closestName(keyColumn, first.fields);
@@ -158,7 +158,7 @@ function findHeader(rows: readonly HeadRow[], keyColumn: string): HeadRow | unde
   if (row !== undefined) {
     throw new UsageError(
       `line ${found.line} has the name of the key column, but line ${row.line} above it looks like a row: ${preview(row.fields)}`,
-      `say --header-row ${found.line} if the names of the columns are there, or --no-header if the file has none`,
+      `pass --header-row ${found.line} if that line has the column names, or --no-header if the file has none`,
     );
   }
   return found;
@@ -183,7 +183,7 @@ function unusualHeader(rows: readonly HeadRow[], keyColumn: string): HeadRow | u
   }
   throw new UsageError(
     `line ${found.line} has the name of the key column, but may be a row: ${preview(found.fields)}`,
-    `say --header-row ${found.line} if the names of the columns are there, or --no-header if the file has none`,
+    `pass --header-row ${found.line} if that line has the column names, or --no-header if the file has none`,
   );
 }
 
@@ -225,7 +225,7 @@ function columnAt(names: readonly string[], wanted: string, flag: string): numbe
   }
   const closest = closestName(wanted, names);
   throw new UsageError(
-    `${flag} names no column ${JSON.stringify(wanted)}`,
+    `${flag}: there is no column ${JSON.stringify(wanted)}`,
     `${closest === undefined ? '' : `did you mean ${closest}? `}columns: ${names.join(', ')}`,
   );
 }
@@ -236,7 +236,7 @@ function requireDistinct(names: readonly string[], where: string): void {
     if (name === '' || seen.has(name)) {
       throw new UsageError(
         name === '' ? `${where} has a column without a name` : `${where} has the column ${JSON.stringify(name)} twice`,
-        'name the columns with --columns a,b,c; say --header as well if the file has names of its own',
+        'name the columns with --columns a,b,c; add --header if the file has its own header line',
       );
     }
     seen.add(name);

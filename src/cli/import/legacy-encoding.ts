@@ -231,7 +231,7 @@ export async function otherEncoding(source: ImportSource): Promise<Reading | und
   if (validLines * CLEAR_RATIO > invalidLines) {
     throw new InputFileError(
       `${validLines} lines are UTF-8 and ${invalidLines} are not, the first of them line ${firstInvalidLine}`,
-      'save the file in one encoding, or say --encoding utf-8 to refuse those lines alone',
+      'save the file in one encoding, or pass --encoding utf-8 to refuse only those lines',
     );
   }
   const judged = legacyEncodingOf(sample);
@@ -242,7 +242,7 @@ export async function otherEncoding(source: ImportSource): Promise<Reading | und
   const shown = readings.map(({ encoding, example }) => `${JSON.stringify(example)} in ${encoding}`).join(', ');
   const [first] = readings;
   throw new InputFileError(
-    `the text is not UTF-8, and its letters do not tell what it is${shown === '' ? '' : `: line ${firstInvalidLine} may have ${shown}`}`,
-    `name the encoding, for example --encoding ${first?.encoding ?? 'windows-1252'}, or save the file as UTF-8`,
+    `the text is not UTF-8, and its encoding cannot be detected${shown === '' ? '' : `: line ${firstInvalidLine} may have ${shown}`}`,
+    `specify the encoding, for example --encoding ${first?.encoding ?? 'windows-1252'}, or save the file as UTF-8`,
   );
 }

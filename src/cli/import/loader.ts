@@ -24,7 +24,7 @@ export interface LoaderOptions {
 /** Why loading was given up: no batch got through any more. */
 export class LoadStoppedError extends Error {
   constructor(cause: unknown) {
-    super('the cluster does not take rows any more', { cause });
+    super('the cluster no longer accepts rows', { cause });
     this.name = 'LoadStoppedError';
   }
 }

@@ -90,7 +90,7 @@ export async function recognise(source: ImportSource, options: ReadingOptions, f
       : `${encoding}${found.example === undefined ? '' : ` (it has ${JSON.stringify(found.example)})`}`;
   if (isJson) {
     const jsonForm = jsonFormOf(texts, options.format);
-    const shape = { lines: 'one object a line', array: 'an array', values: 'objects over several lines' }[jsonForm];
+    const shape = { lines: 'one object per line', array: 'an array', values: 'objects over several lines' }[jsonForm];
     const remark = remarkOf([`JSON, ${shape}`, spelled], options.encoding === undefined ? ['--encoding'] : []);
     return {
       format,
@@ -113,11 +113,13 @@ export async function recognise(source: ImportSource, options: ReadingOptions, f
         : 'no names';
   const parts = [
     `columns separated by ${delimiterText(dialect.delimiter)}`,
-    ...(dialect.quote === QUOTE ? [] : [dialect.quote === '' ? 'quotes are letters' : `quotes are ${dialect.quote}`]),
-    ...(dialect.trim === 'start' && options.trim === undefined ? ['spaces behind them left out'] : []),
+    ...(dialect.quote === QUOTE
+      ? []
+      : [dialect.quote === '' ? 'quotes are ordinary characters' : `quotes are ${dialect.quote}`]),
+    ...(dialect.trim === 'start' && options.trim === undefined ? ['spaces after them removed'] : []),
     names,
     spelled,
-    ...(lineEnd === 'cr' ? ['line ends of old Macs'] : []),
+    ...(lineEnd === 'cr' ? ['CR line endings'] : []),
   ];
   const flags = [
     ...(options.delimiter === undefined ? ['--delimiter'] : []),
@@ -140,7 +142,7 @@ export async function recognise(source: ImportSource, options: ReadingOptions, f
 }
 
 const remarkOf = (parts: readonly string[], flags: readonly string[]): string =>
-  `recognised: ${parts.join('; ')}${flags.length === 0 ? '' : ` (overrule it with ${flags.join(', ')})`}`;
+  `recognised: ${parts.join('; ')}${flags.length === 0 ? '' : ` (override with ${flags.join(', ')})`}`;
 
 function tableOf(
   lines: readonly SourceLine[],
@@ -155,8 +157,8 @@ function tableOf(
   const isFenced = first?.type === 'line' && isFence(first.text);
   if (keyColumn === undefined) {
     throw new UsageError(
-      'nothing says which column is the key',
-      'name it with --key-column; only --format rows goes without',
+      'no key column was given',
+      'specify it with --key-column; only --format rows does not need one',
     );
   }
   const own = { csv: ',', tsv: '\t' }[

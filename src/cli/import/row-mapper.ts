@@ -34,7 +34,7 @@ export function requireOneRawColumn({ valueAs, valueColumns }: Pick<MapperOption
   if (valueAs === 'raw' && valueColumns !== undefined && valueColumns.length !== 1) {
     throw new UsageError(
       '--value-as raw takes one value column or the whole row',
-      'name one column with --value-columns, leave it out, or use --value-as json',
+      'name one column with --value-columns, omit that flag, or use --value-as json',
     );
   }
 }
@@ -132,7 +132,8 @@ export class RowMapper {
     const { keyColumn, valueColumns, valueAs } = this.#options;
     const keyText = texts.get(keyColumn);
     if (keyText === undefined || !/^["\d-]/.test(keyText)) {
-      const found = keyText === undefined ? `is missing${insteadOf(keyColumn, texts)}` : 'is neither text nor a number';
+      const found =
+        keyText === undefined ? `is missing${insteadOf(keyColumn, texts)}` : 'is neither a string nor a number';
       return rejected(line, 'NoKeyField', `the key field ${JSON.stringify(keyColumn)} ${found}`);
     }
     const key = textOf(keyText);
@@ -184,7 +185,7 @@ function insteadOf(keyColumn: string, texts: ReadonlyMap<string, string>): strin
     return `, but there is ${JSON.stringify(similar)}`;
   }
   const [list] = [...texts].find(([, text]) => /^\[\s*\{/.test(text) && text.includes(JSON.stringify(keyColumn))) ?? [];
-  return list === undefined ? '' : `; if the rows are those in ${JSON.stringify(list)}, import that array alone`;
+  return list === undefined ? '' : `; if the rows are in ${JSON.stringify(list)}, import only that array`;
 }
 
 /** Short texts share memory, which for millions of them takes half the time of an encoder. */
@@ -203,7 +204,7 @@ const halfPair = (line: number, field: string): MappedRow =>
   rejected(
     line,
     'NotText',
-    `the field ${JSON.stringify(field)} has half of a surrogate pair (\\ud800 to \\udfff alone), which is no letter`,
+    `the field ${JSON.stringify(field)} has an unpaired surrogate (\\ud800 to \\udfff), which is not valid Unicode`,
   );
 
 const rejected = (line: number, code: RejectCode, reason: string): MappedRow => ({

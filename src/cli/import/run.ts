@@ -117,16 +117,18 @@ async function check(
     await session.printer.note(reading.layout.remark);
   }
   if (spacedKeys > 0) {
-    await session.printer.note(`${formatNumberOf(spacedKeys, 'key')} with a space at an end; --trim leaves it out`);
+    await session.printer.note(
+      `${formatNumberOf(spacedKeys, 'key')} with a leading or trailing space; --trim removes it`,
+    );
   }
   if (rows + rejected === 0) {
     await session.printer.note(source.sizeBytes === 0 ? 'the file is empty' : 'the file has no rows');
   }
   const { example } = duplicates;
   if (example !== undefined) {
-    const what = `${formatCount(duplicates.count)} rows have a key that other rows have, too, first in lines ${example.line} and ${example.againLine}`;
+    const what = `${formatCount(duplicates.count)} rows have duplicate keys, first in lines ${example.line} and ${example.againLine}`;
     if (job.onDuplicate === 'fail') {
-      throw new InputFileError(what, 'mend the file, or choose who wins with --on-duplicate last or refuse');
+      throw new InputFileError(what, 'fix the file, or choose a policy with --on-duplicate last or refuse');
     }
     await session.printer.note(
       `${what}; ${job.onDuplicate === 'last' ? 'the last row with a key is stored' : 'the first row with a key is stored, the others are refused'} (--on-duplicate)`,
@@ -194,17 +196,17 @@ async function load(session: Session, parts: LoadParts): Promise<ExitCode> {
   output.signal.throwIfAborted();
   const expired = loader.expiredRows + (mapper instanceof DumpedRowMapper ? mapper.expired : 0);
   if (expired > 0) {
-    await session.printer.note(`${formatNumberOf(expired, 'expired row')} left out`);
+    await session.printer.note(`${formatNumberOf(expired, 'expired row')} skipped`);
   }
   if (mapper instanceof RowMapper && mapper.unitsLine > 0) {
-    await session.printer.note(`line ${mapper.unitsLine} below the names has units and no key; it is no row`);
+    await session.printer.note(`line ${mapper.unitsLine} below the header has units and no key, so it is skipped`);
   }
   if (mapper instanceof RowMapper && mapper.repeatedHeaders > 0) {
-    await session.printer.note(`${formatNumberOf(mapper.repeatedHeaders, 'repetition')} of the header left out`);
+    await session.printer.note(`${formatNumberOf(mapper.repeatedHeaders, 'repetition')} of the header skipped`);
   }
   if (mapper instanceof RowMapper && mapper.totalLine > 0) {
     await session.printer.note(
-      `line ${mapper.totalLine}, the last one, is mostly empty and may be a total; it counts as a row like the others`,
+      `line ${mapper.totalLine}, the last one, is mostly empty and may be a total; it is imported like any other row`,
     );
   }
   if (isPrinting) {
@@ -229,7 +231,7 @@ async function load(session: Session, parts: LoadParts): Promise<ExitCode> {
     throw failure instanceof LoadStoppedError ? failure.cause : failure;
   }
   await session.io.stderr.write(
-    `error: the import of ${file} stopped after line ${tally.lastLine}\nwhy:   ${reasonOf(failure)}\nnext:  run it again when the cluster works; rows already stored are stored once more\n`,
+    `error: the import of ${file} stopped after line ${tally.lastLine}\nwhy:   ${reasonOf(failure)}\nnext:  run it again when the cluster is healthy; rows that are already stored are overwritten\n`,
   );
   return exitCodeOf(failure) === 1 ? EXIT_PARTLY : exitCodeOf(failure);
 }

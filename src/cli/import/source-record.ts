@@ -37,7 +37,7 @@ export type SourceRecord =
 
 const BAD_LINE: Readonly<Record<'not-utf8' | 'too-long', { code: RejectCode; reason: string }>> = {
   'not-utf8': { code: 'NotUtf8', reason: 'the line is not UTF-8 text' },
-  'too-long': { code: 'LineTooLong', reason: 'the line is longer than any value may be' },
+  'too-long': { code: 'LineTooLong', reason: 'the line exceeds the maximum value size' },
 };
 
 export const badLine = (line: number, problem: 'not-utf8' | 'too-long'): SourceRecord => ({

@@ -126,8 +126,8 @@ class FileSource implements ImportSource {
     } catch (error) {
       const code = error instanceof Error ? ((error as NodeJS.ErrnoException).code ?? error.message) : String(error);
       throw new InputFileError(
-        `the file cannot be read to its end: ${code}`,
-        this.isCompressed ? 'a compressed file must be whole: fetch or make it again' : 'check the disk',
+        `the file cannot be read completely: ${code}`,
+        this.isCompressed ? 'the compressed file is incomplete: download or create it again' : 'check the disk',
         { cause: error },
       );
     }
@@ -141,7 +141,7 @@ class FileSource implements ImportSource {
       const part = Buffer.allocUnsafe(Math.min(READ_BYTES, sizeBytes - at));
       const bytesRead = await this.#file.read(part, at);
       if (bytesRead === 0) {
-        throw new Error('it has become shorter while it was read');
+        throw new Error('it was truncated while it was being read');
       }
       at += bytesRead;
       this.readBytes = at;
@@ -187,7 +187,7 @@ async function spool(source: AsyncIterable<Uint8Array>, signal: AbortSignal): Pr
     }
     throw new InputFileError(
       `the input cannot be copied to ${tmpdir()} first: ${String(error.code)}`,
-      'name a directory with more room in TMPDIR, or import from a file',
+      'set TMPDIR to a directory with more free space, or import from a file',
       { cause: error },
     );
   }
@@ -266,11 +266,11 @@ const FOREIGN: readonly (readonly [string, string, string])[] = [
     'save the sheet as "CSV UTF-8", or unpack the archive',
   ],
   ['\u00D0\u00CF\u0011\u00E0', 'a workbook of an older spreadsheet (.xls)', 'save the sheet as "CSV UTF-8"'],
-  ['BZh', 'compressed with bzip2', 'unpack it on the way: bzip2 -dc FILE | braid import -'],
-  ['\u00FD7zXZ\0', 'compressed with xz', 'unpack it on the way: xz -dc FILE | braid import -'],
-  ['\u0028\u00B5\u002F\u00FD', 'compressed with zstd', 'unpack it on the way: zstd -dc FILE | braid import -'],
-  ['\u0004\u0022\u004D\u0018', 'compressed with lz4', 'unpack it on the way: lz4 -dc FILE | braid import -'],
-  ['\u001F\u009D', 'compressed with compress', 'unpack it on the way: uncompress -c FILE | braid import -'],
+  ['BZh', 'compressed with bzip2', 'decompress it in a pipe: bzip2 -dc FILE | braid import -'],
+  ['\u00FD7zXZ\0', 'compressed with xz', 'decompress it in a pipe: xz -dc FILE | braid import -'],
+  ['\u0028\u00B5\u002F\u00FD', 'compressed with zstd', 'decompress it in a pipe: zstd -dc FILE | braid import -'],
+  ['\u0004\u0022\u004D\u0018', 'compressed with lz4', 'decompress it in a pipe: lz4 -dc FILE | braid import -'],
+  ['\u001F\u009D', 'compressed with compress', 'decompress it in a pipe: uncompress -c FILE | braid import -'],
   ['7z\u00BC\u00AF', 'a 7z archive', 'unpack it'],
   ['PAR1', 'a Parquet file', 'export it as CSV or JSON lines'],
   ['Obj\u0001', 'an Avro file', 'export it as JSON lines'],

@@ -12,7 +12,7 @@ import { parseKey } from '../text-form.ts';
 export function keyArgument(session: Session, text: string): Uint8Array {
   const key = parseKey(text, session.options.keyFormat);
   if (key.length === 0) {
-    throw new UsageError('the key is empty', 'keys have at least one byte');
+    throw new UsageError('the key is empty', 'a key must have at least one byte');
   }
   return requireKeyLength(key, 'the key');
 }
@@ -26,11 +26,11 @@ export function storedKeyArgument(session: Session, text: string, isEmptyMeant: 
   if (key.length === 0 && !isEmptyMeant) {
     throw new UsageError(
       'the key is empty',
-      'keys have at least one byte; --empty-key gets and deletes an entry that an older program stored without one',
+      'a key must have at least one byte; use --empty-key to get or delete an entry that an older version stored under the empty key',
     );
   }
   if (key.length > 0 && isEmptyMeant) {
-    throw new UsageError('--empty-key stands for the key ""', 'leave --empty-key out, or write "" as the key');
+    throw new UsageError('--empty-key applies only to the key ""', 'omit --empty-key, or write "" as the key');
   }
   return requireKeyLength(key, 'the key');
 }
@@ -40,7 +40,7 @@ export const EMPTY_KEY_RANGE: KeyRange = Object.freeze({ start: EMPTY_BYTES, end
 
 function requireKeyLength(key: Uint8Array, what: string): Uint8Array {
   if (key.length > KEY_BYTES_MAX) {
-    throw new InvalidArgumentError(`${what} has ${key.length} bytes, at most ${KEY_BYTES_MAX} are possible`, {
+    throw new InvalidArgumentError(`${what} has ${key.length} bytes, but the limit is ${KEY_BYTES_MAX}`, {
       hint: 'use a shorter key, for example a hash of the long one',
       details: { sizeBytes: key.length, limitBytes: KEY_BYTES_MAX },
     });
@@ -54,8 +54,8 @@ export async function valueArgument(session: Session, key: Uint8Array, text: str
   const value = text === '-' ? await readAll(session.io.stdin, limit) : utf8(text);
   if (value === undefined || value.length > limit) {
     const size = value === undefined ? 'more than' : `${value.length} bytes, more than`;
-    throw new EntryTooLargeError(`the value has ${size} the ${limit} bytes that are possible beside this key`, {
-      hint: 'store large values in several keys',
+    throw new EntryTooLargeError(`the value has ${size} the ${limit} bytes allowed with this key`, {
+      hint: 'split large values across several keys',
     });
   }
   return value;
@@ -71,7 +71,7 @@ export function rangeArgument(
   const format = session.options.keyFormat;
   if (prefix !== undefined) {
     if (start !== undefined) {
-      throw new UsageError('START and --prefix exclude each other', 'leave one of them out');
+      throw new UsageError('START and --prefix cannot be used together', 'omit one of them');
     }
     const bytes = requireKeyLength(parseKey(prefix, format), 'the prefix');
     return { start: bytes, end: prefixEnd(bytes) };
@@ -84,8 +84,8 @@ export function rangeArgument(
     const order = compareBytes(range.start, range.end);
     if (order === 0) {
       throw new UsageError(
-        `the range ${formatRange(range)} is empty: END is not part of a range`,
-        'give an END above START, or use "braid get" for one key',
+        `the range ${formatRange(range)} is empty, because END is exclusive`,
+        'give an END that sorts after START, or use "braid get" for one key',
       );
     }
     if (order > 0) {

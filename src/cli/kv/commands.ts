@@ -18,13 +18,13 @@ import { watchCommand } from './watch-command.ts';
 const HELP_GROUP = 'Data:';
 
 const ttlFlag = (): ReturnType<typeof flag> =>
-  flag('--ttl <duration>', 'the entry disappears after this long: 90s, 12h, 30d, 2y').argParser(span);
+  flag('--ttl <duration>', 'time to live, for example 90s, 12h, 30d or 2y').argParser(span);
 
 const revisionFlag = (): ReturnType<typeof flag> =>
   flag('--if-revision <number>', 'only if the value has this revision; exit code 5 otherwise').argParser(revision);
 
 const emptyKeyFlag = (): ReturnType<typeof flag> =>
-  flag('--empty-key', 'the key is meant to be empty: an older program may have stored an entry under ""');
+  flag('--empty-key', 'allow the empty key, under which an older version may have stored an entry');
 
 export function registerKvCommands(program: Command, app: App): void {
   const groups = [getCommand, putCommand, delCommand, casCommand, scanCommand, watchCommand, ttlCommand];
@@ -46,8 +46,8 @@ function getCommand(program: Command, app: App): Command {
     usage: 'get <key>',
     summary: 'Print the value of a key',
     details:
-      'Linearizable. Prints the bytes as they are unless -o says otherwise; the exit code is 5 if the key has no value.',
-    arguments: { key: 'the key, escaped text unless --key-format says otherwise' },
+      'The read is linearizable. The value is printed as raw bytes unless -o selects another format. The exit code is 5 if the key has no value.',
+    arguments: { key: 'the key, as escaped text unless --key-format selects another format' },
     examples: ['braid get user:1', String.raw`braid get 'id\x00\x01' -o json`, 'braid get user:1 --details -o table'],
     modes: DATA_MODES,
     mode: 'raw',
@@ -112,7 +112,7 @@ function putCommand(program: Command, app: App): Command {
   return addCommand<{ ttl?: number; ifAbsent?: true }>(program, app, {
     usage: 'put <key> <value>',
     summary: 'Store a value under a key',
-    details: 'A majority of the replicas holds it on disk before the command ends.',
+    details: 'The command returns after a majority of the replicas have written the value to disk.',
     arguments: { key: 'the key', value: 'the value as text, or - to read it from stdin' },
     examples: ['braid put user:1 Ada', 'braid put image:7 - < seven.png', 'braid put session:9 open --ttl 30m'],
     modes: COMMON_MODES,
@@ -128,7 +128,7 @@ function putCommand(program: Command, app: App): Command {
       });
       const keyText = formatKey(key, session.options.keyFormat);
       await mutation(session, { kind: 'PutResult', key: keyText, written, sizeBytes: value.length }, [
-        written ? `stored ${keyText}` : `not stored: ${keyText} has a value already`,
+        written ? `stored ${keyText}` : `not stored: ${keyText} already has a value`,
       ]);
       return written ? EXIT_DONE : EXIT_NO;
     },
@@ -138,8 +138,8 @@ function putCommand(program: Command, app: App): Command {
 function delCommand(program: Command, app: App): Command {
   return addCommand<{ ifRevision?: bigint; emptyKey?: true }>(program, app, {
     usage: 'del <key>',
-    summary: 'Remove a key',
-    details: 'Removing a key that has no value succeeds.',
+    summary: 'Delete a key',
+    details: 'Deleting a key that has no value succeeds.',
     arguments: { key: 'the key' },
     examples: ['braid del user:1', 'braid del 757365723a31 --key-format hex'],
     modes: COMMON_MODES,
@@ -175,15 +175,16 @@ interface CasFlags {
 function casCommand(program: Command, app: App): Command {
   return addCommand<CasFlags>(program, app, {
     usage: 'cas <key> <new>',
-    summary: 'Replace a value if it is what you expect',
-    details: 'One atomic step. The exit code is 5, and what the key holds is printed, if it held something else.',
+    summary: 'Replace a value if it matches the expected one (compare-and-swap)',
+    details:
+      'The comparison and the write are atomic. If the comparison fails, the command prints the current value and exits with code 5.',
     arguments: { key: 'the key', new: 'the new value, or - to read it from stdin' },
     examples: ['braid cas counter --expect 41 42', 'braid cas lock:report --absent worker-3 --ttl 30s'],
     modes: COMMON_MODES,
     mode: 'table',
     options: [
-      flag('--expect <value>', 'the value the key must have now'),
-      flag('--absent', 'the key must have no value now'),
+      flag('--expect <value>', 'the expected current value'),
+      flag('--absent', 'expect the key to have no value'),
       revisionFlag(),
       ttlFlag(),
     ],
@@ -193,8 +194,8 @@ function casCommand(program: Command, app: App): Command {
       if (given.length !== 1) {
         throw new UsageError(
           given.length === 0
-            ? 'nothing says what the key must hold'
-            : '--expect, --absent and --if-revision exclude each other',
+            ? 'no condition was given'
+            : '--expect, --absent and --if-revision cannot be used together',
           'give one of --expect VALUE, --absent and --if-revision NUMBER',
         );
       }
@@ -238,7 +239,7 @@ function casCommand(program: Command, app: App): Command {
 function ttlCommand(program: Command, app: App): Command {
   return addCommand<object>(program, app, {
     usage: 'ttl <key>',
-    summary: 'Print how long an entry lives on',
+    summary: 'Print the remaining time to live of a key',
     details: 'The exit code is 5 if the key has no value.',
     arguments: { key: 'the key' },
     examples: ['braid ttl session:9', 'braid ttl session:9 -o json'],

@@ -3,7 +3,7 @@ import type { DetailedEntry } from '../../client/kv-types.ts';
 import { flag } from '../common-options.ts';
 
 export const detailsFlag = (): ReturnType<typeof flag> =>
-  flag('--details', 'also the revision, and when the entry expires');
+  flag('--details', 'also print the revision and the expiry time');
 
 export interface EntryDetails {
   /** Decimal; undefined for a value that was written before values had revisions. */

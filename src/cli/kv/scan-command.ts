@@ -119,8 +119,8 @@ export function scanCommand(program: Command, app: App): Command {
     usage: 'scan [start] [end]',
     summary: 'Print the entries of a range in key order',
     details:
-      'START is part of the range, END is not; without them the range is open. Every key that is there all the time is printed exactly once. The deadline holds for each page. JSON and YAML also say when an entry expires; "braid import - --format rows" reads these lines.',
-    arguments: { start: 'first key', end: 'key after the last one' },
+      'START is inclusive and END is exclusive; omit them for an unbounded range. Every key that exists throughout the scan is printed exactly once. The timeout applies to each page. JSON and YAML output include expiry times, and "braid import - --format rows" reads JSON lines back.',
+    arguments: { start: 'first key', end: 'end of the range, exclusive' },
     examples: [
       'braid scan --prefix user: --limit 20',
       'braid scan a b --keys-only -o jsonl',
@@ -130,10 +130,10 @@ export function scanCommand(program: Command, app: App): Command {
     modes: [...DATA_MODES, 'name'],
     mode: 'table',
     options: [
-      flag('--prefix <prefix>', 'keys that start with this, instead of START and END'),
-      flag('--limit <count>', 'at most so many entries').argParser(positive),
+      flag('--prefix <prefix>', 'scan the keys with this prefix, instead of START and END'),
+      flag('--limit <count>', 'maximum number of entries').argParser(positive),
       flag('--keys-only', 'do not read values'),
-      flag('--reverse', 'from the last key to the first'),
+      flag('--reverse', 'scan in descending key order'),
       flag('--page-size <count>', 'entries per request').argParser(count(1, SCAN_PAGE_MAX)),
       detailsFlag(),
     ],
@@ -154,9 +154,7 @@ export function scanCommand(program: Command, app: App): Command {
       };
       const isExpirySaid = !keysOnly && isMachineMode(session.printer.mode);
       const noteMissing = (): Promise<void> =>
-        session.printer.note(
-          'the stores belong to an older release: the output does not say which entries expire, and when',
-        );
+        session.printer.note('the stores run an older version, so the output does not include expiry times');
       const blocks =
         hasDetails || isExpirySaid
           ? blocksWithDetails(db, range, options, hasDetails ? undefined : noteMissing)

@@ -85,7 +85,7 @@ function objectOf(session: Session, change: Seen): object {
 function startOf({ since, earliest, after, initial }: WatchFlags): NonNullable<WatchOptions['from']> {
   const starts = [since, earliest, after, initial].filter((one) => one !== undefined);
   if (starts.length > 1) {
-    throw new UsageError('--since, --earliest, --after and --initial exclude each other', 'choose one of them');
+    throw new UsageError('--since, --earliest, --after and --initial cannot be used together', 'choose one of them');
   }
   return after ?? (earliest === true ? 'earliest' : since === undefined ? 'now' : new Date(since));
 }
@@ -99,7 +99,7 @@ async function watchedRange(
     return rangeArgument(session, undefined, undefined, prefix);
   }
   if (prefix !== undefined) {
-    throw new UsageError('PREFIX and --stream exclude each other', 'leave one of them out');
+    throw new UsageError('PREFIX and --stream cannot be used together', 'omit one of them');
   }
   const { streams } = await session.admin();
   return (await streams.get(stream, session.limits())).range;
@@ -141,8 +141,8 @@ export function watchCommand(program: Command, app: App): Command {
     usage: 'watch [prefix]',
     summary: 'Print changes as they happen',
     details:
-      'Every committed change of the keys that start with PREFIX, or of all keys, until Ctrl-C; for each key in the order of the commits. The first watcher of a range switches recording on, and history is kept for 10 minutes after the last one: a watch that was interrupted goes on with --after. If what it asks for is not kept any more, it says so instead of passing over it.',
-    arguments: { prefix: 'keys that start with this; without it all keys' },
+      'Prints every committed change to the keys that start with PREFIX, or to all keys, until Ctrl-C. The changes of each key appear in commit order. The first watcher of a range turns recording on, and history is retained for 10 minutes after the last watcher leaves. Use --after to resume an interrupted watch. If the requested changes are no longer retained, the command fails instead of skipping them.',
+    arguments: { prefix: 'key prefix to watch; defaults to all keys' },
     examples: [
       'braid watch user/',
       'braid watch order/ --initial -o jsonl',
@@ -153,23 +153,22 @@ export function watchCommand(program: Command, app: App): Command {
     modes: ['table', 'wide', 'jsonl', 'raw', 'name'],
     mode: 'table',
     options: [
-      flag('--stream <name>', 'the keys of this stream, instead of PREFIX'),
-      flag('--initial', 'begin with everything that is there'),
-      flag('--since <moment>', 'begin with changes from then on, such as 5m ago or a time in ISO 8601').argParser(
+      flag('--stream <name>', 'watch the keys of this stream, instead of PREFIX'),
+      flag('--initial', 'print the existing entries first'),
+      flag('--since <moment>', 'start at this time: a duration ago such as 5m, or a time in ISO 8601').argParser(
         moment,
       ),
-      flag('--earliest', 'begin with the oldest change that is kept'),
-      flag('--after <position>', 'go on behind a change that was printed with --positions'),
-      flag('--positions', 'print with each change where to go on behind it'),
-      flag('--previous', 'tell the value before, from now on'),
-      flag(
-        '--format <word>',
-        `print JSON lines as sinks write them, whatever -o says: ${FORMATS.join(', ')}`,
-      ).argParser(choice(FORMATS)),
-      flag('--encoding <word>', `of keys and values in such lines: ${ENCODINGS.join(', ')}`).argParser(
+      flag('--earliest', 'start at the oldest retained change'),
+      flag('--after <position>', 'resume after a position that --positions printed'),
+      flag('--positions', 'print a resume position with each change'),
+      flag('--previous', 'include the previous value in changes from now on'),
+      flag('--format <word>', `print JSON lines in a sink format, overriding -o: ${FORMATS.join(', ')}`).argParser(
+        choice(FORMATS),
+      ),
+      flag('--encoding <word>', `encoding of keys and values with --format: ${ENCODINGS.join(', ')}`).argParser(
         choice(ENCODINGS),
       ),
-      flag('--limit <count>', 'end after so many changes').argParser(positive),
+      flag('--limit <count>', 'exit after this many changes').argParser(positive),
     ],
     task: ([prefix]) => `watch ${prefix === undefined ? 'changes' : prefix}`,
     run: async (session, [prefix], flags) => {

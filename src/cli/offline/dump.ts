@@ -97,7 +97,7 @@ async function dump(session: Session, dir: string, flags: DumpFlags): Promise<Ex
     `${formatNumberOf(printed, 'row')} of ${formatNumberOf(readable.length, 'region')}, as this store has them: the cluster may have acknowledged newer ones`,
   );
   if (counts.expired > 0) {
-    await session.printer.note(`${formatNumberOf(counts.expired, 'expired row')} left out`);
+    await session.printer.note(`${formatNumberOf(counts.expired, 'expired row')} skipped`);
   }
   for (const remark of remarks) {
     await session.printer.note(remark);

@@ -10,7 +10,7 @@ import { verifyCommand } from './verify.ts';
 export function registerOfflineCommands(program: Command, app: App): void {
   const offline = program
     .command('offline')
-    .summary('Look into the data directory of a stopped store, verify, dump or recover it')
+    .summary('Inspect, verify, dump or recover the data directory of a stopped store')
     .description('Works on directories of processes that do not run. The cluster is not asked and need not run.');
   inspectCommand(offline, app);
   verifyCommand(offline, app);

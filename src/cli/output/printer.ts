@@ -144,10 +144,7 @@ export class Printer {
   async stream<R>(shape: ListShape<R>, blocks: AsyncIterable<readonly R[]>, isLive = false): Promise<number> {
     const { mode, hasHead } = this.#options;
     if (this.#options.sortBy !== undefined) {
-      throw new UsageError(
-        'rows that are printed while they are read cannot be sorted',
-        'leave --sort-by out, or pass the output to sort',
-      );
+      throw new UsageError('streamed output cannot be sorted', 'omit --sort-by, or pipe the output to sort');
     }
     const json = new JsonListWriter(shape.kind);
     const yaml = new YamlListWriter(shape.kind);
@@ -265,7 +262,7 @@ function requireColumn<R>(all: readonly Column<R>[], head: string, flag: string)
     const heads = all.map((column) => column.head);
     const closest = closestName(head, heads);
     throw new UsageError(
-      `${flag} names no column ${JSON.stringify(head)}`,
+      `${flag}: there is no column ${JSON.stringify(head)}`,
       closest === undefined ? `columns: ${heads.join(', ')}` : `did you mean ${closest}? columns: ${heads.join(', ')}`,
     );
   }

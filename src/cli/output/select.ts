@@ -97,7 +97,7 @@ function getter<R>(
   const fields = Object.keys(shape.toObject(rows[0] as R));
   const closest = closestName(name, [...heads, ...fields]);
   throw new UsageError(
-    `${flag} names no column and no field ${JSON.stringify(name)}`,
+    `${flag}: there is no column or field ${JSON.stringify(name)}`,
     `${closest === undefined ? '' : `did you mean ${closest}? `}columns: ${heads.join(', ')}; fields: ${fields.join(', ')}`,
   );
 }

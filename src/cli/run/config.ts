@@ -17,9 +17,9 @@ export function registerConfig(program: Command, app: App): void {
     .description('Print or check configuration files.');
   const sample = config
     .command('default')
-    .argument('<role>', `whose settings: ${ROLES.join(' or ')}`, choice(ROLES))
+    .argument('<role>', `process type: ${ROLES.join(' or ')}`, choice(ROLES))
     .summary('Print every setting with its meaning and default')
-    .description('Print every setting with its meaning and default, as a file that can be used.');
+    .description('Print every setting with its meaning and default, as a valid configuration file.');
   addExamples(sample, ['braid config default store > store.toml', 'braid config default pd']);
   sample.action(async (role: RoleName) => {
     app.exitCode = await runReported(app, 'print the settings', async () => {
@@ -29,10 +29,12 @@ export function registerConfig(program: Command, app: App): void {
   });
   const check = config
     .command('check')
-    .argument('<role>', `for which command: ${ROLES.join(' or ')}`, choice(ROLES))
+    .argument('<role>', `process type: ${ROLES.join(' or ')}`, choice(ROLES))
     .argument('<file>', 'configuration file')
     .summary('Check a configuration file')
-    .description('Check a configuration file together with the environment, certificates included. Starts nothing.');
+    .description(
+      'Check a configuration file together with the environment variables and certificates. No process is started.',
+    );
   addExamples(check, ['braid config check store store.toml', 'braid config check pd pd.toml']);
   check.action(async (role: RoleName, file: string) => {
     app.exitCode = await runReported(app, `use ${file}`, async () => {
@@ -42,7 +44,7 @@ export function registerConfig(program: Command, app: App): void {
       });
       (await import('./real-process.ts')).credentialsOf(checked.tls);
       const changed = [...origins].filter(([, origin]) => origin !== 'default').map(([name]) => name);
-      await app.io.stdout.write(`${file} is fine; it sets ${changed.length === 0 ? 'nothing' : changed.join(', ')}\n`);
+      await app.io.stdout.write(`${file} is valid; it sets ${changed.length === 0 ? 'nothing' : changed.join(', ')}\n`);
       return EXIT_DONE;
     });
   });

@@ -96,7 +96,7 @@ export class StopRequests {
     survivesTerminal();
     const onHup = (way: 'direct' | 'forwarded'): void => {
       if (hasTerminal) {
-        onSignal('the end of the terminal', way);
+        onSignal('the terminal was closed', way);
       } else {
         onHangup();
       }
@@ -124,7 +124,7 @@ export class StopRequests {
           }
         }
       };
-      const onDisconnect = (): void => this.#arrive({ graceful: false, reason: 'the parent process is gone' });
+      const onDisconnect = (): void => this.#arrive({ graceful: false, reason: 'the parent process exited' });
       process.on('message', onMessage);
       process.on('disconnect', onDisconnect);
       this.#removers.push(

@@ -32,12 +32,12 @@ const RIGHTS = { none: 'none', read: 'look', write: 'look', admin: 'act' } as co
 
 /** @throws ConfigError */
 function readToken(file: string): string {
-  const hint = `write one into it, for example: openssl rand -hex 16 > ${file}`;
+  const hint = `write a token to the file, for example: openssl rand -hex 16 > ${file}`;
   let token: string;
   try {
     token = readFileSync(file, 'utf8').trim();
   } catch (cause) {
-    throw new ConfigError(`dashboard.token-file gives no token: ${briefOf(cause)}`, hint);
+    throw new ConfigError(`cannot read a token from dashboard.token-file: ${briefOf(cause)}`, hint);
   }
   if (!TOKEN_PATTERN.test(token)) {
     throw new ConfigError('dashboard.token-file must hold a token of 16 to 512 ASCII characters without spaces', hint);
@@ -63,7 +63,7 @@ async function withoutBrokers(
   return groups.some((group) => group.name === name && group.brokers !== '')
     ? {
         words: ['group', 'list', '--where', `name=${name}`],
-        text: 'Its tasks and partitions are read from its brokers: run the command above in a terminal.\n',
+        text: 'The tasks and partitions of this group are stored in Kafka. Run the command above in a terminal to see them.\n',
       }
     : { words, text: '' };
 }

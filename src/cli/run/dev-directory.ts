@@ -45,7 +45,7 @@ export function readRecord(dataDir: string): DevRecord | undefined {
   } catch {
     // Reported below, with the way out.
   }
-  throw new DevError(`${recordPath(dataDir)} is damaged`, 'delete this file; the ports are then chosen anew');
+  throw new DevError(`${recordPath(dataDir)} is corrupt`, 'delete this file; the next start chooses the ports again');
 }
 
 /** Numbers of the stores whose data lies in the directory. */
@@ -89,7 +89,7 @@ export function writeSettings(dataDir: string, regionSize: number | undefined, s
   if (size < 64 * KIB) {
     throw new DevError(`regions of ${formatBytes(size)} are too small`, 'give --region-size at least 64KiB');
   }
-  const remark = '# Written by "braid dev". Your changes are kept unless a region size is given on the command line.\n';
+  const remark = '# Written by "braid dev". Your changes are kept unless you pass a region size on the command line.\n';
   writeFileSync(
     storeFile,
     remark +

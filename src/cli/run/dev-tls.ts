@@ -30,5 +30,5 @@ export const devTls = (dataDir: string, { tls }: DevRecord): { readonly tls?: Tl
 /** What makes the commands of the welcome work. */
 export function tlsAdvice(dataDir: string): string {
   const { ca, cert, key } = filesOf(directoryIn(dataDir), 'admin');
-  return `first: export BRAID_TLS_CA=${shellWord(ca)} BRAID_TLS_CERT=${shellWord(cert)} BRAID_TLS_KEY=${shellWord(key)}\n       (read.pem and write.pem beside them have fewer rights)`;
+  return `first: export BRAID_TLS_CA=${shellWord(ca)} BRAID_TLS_CERT=${shellWord(cert)} BRAID_TLS_KEY=${shellWord(key)}\n       (read.pem and write.pem in the same directory have fewer permissions)`;
 }

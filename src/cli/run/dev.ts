@@ -84,24 +84,24 @@ const statusAddress = (portBase: number, n: number): string => `${HOST}:${portBa
 export function registerDev(program: Command, app: App): void {
   const command = program
     .command('dev')
-    .summary('Run a whole cluster on this machine, for trying things out')
+    .summary('Run a local cluster for development')
     .description(
-      'Run a placement service and several stores as processes on this machine. Data is kept between starts. ' +
-        `Regions split at ${formatBytes(REGION_SIZE_DEFAULT_BYTES)} instead of ${formatBytes(DEFAULT_STORE_CONFIG.raftstore.regionMaxSizeBytes)}, so that little data already makes many regions.`,
+      'Run PD (the placement driver) and several stores as processes on this machine. Data is kept between ' +
+        `starts. Regions split at ${formatBytes(REGION_SIZE_DEFAULT_BYTES)} instead of ${formatBytes(DEFAULT_STORE_CONFIG.raftstore.regionMaxSizeBytes)}, so a small data set is enough to create many regions.`,
     )
-    .addOption(flag('--data-dir <directory>', 'where everything is kept').default('./braid-data'))
+    .addOption(flag('--data-dir <directory>', 'directory for data, settings and logs').default('./braid-data'))
     .addOption(
-      flag('--stores <n>', 'number of stores; at least as many as the directory already has')
+      flag('--stores <n>', 'number of stores; never fewer than the directory already has')
         .default(undefined, '3')
         .argParser(count(1, STORES_MAX)),
     )
     .addOption(
-      flag('--pd-members <n>', 'members of the placement service; at least as many as the directory already has')
+      flag('--pd-members <n>', 'number of PD members; never fewer than the directory already has')
         .default(undefined, '1')
         .argParser(count(1, PD_MEMBERS_MAX)),
     )
     .addOption(
-      flag('--port-base <port>', 'port of the placement service; stores use the ones behind it')
+      flag('--port-base <port>', 'port of PD; the stores use the following ports')
         .default(undefined, String(PORT_BASE_DEFAULT))
         .argParser(count(1024, 65_000)),
     )
@@ -111,22 +111,22 @@ export function registerDev(program: Command, app: App): void {
         .argParser(sizeBytes),
     )
     .addOption(
-      new Option('--tls', 'encrypt, with certificates for every role in <data-dir>/certs; later starts do so, too'),
+      new Option('--tls', 'use TLS, with certificates for every role in <data-dir>/certs; later starts keep using it'),
     )
-    .addOption(new Option('--no-tls', 'go back to plain text'))
+    .addOption(new Option('--no-tls', 'turn TLS off again'))
     .addOption(new Option('--small-regions', `short for --region-size ${formatBytes(SMALL_REGION_BYTES)}`))
     .addOption(
-      flag('--pod-names <names>', 'names of the stores in documents, separated by commas')
+      flag('--pod-names <names>', 'names of the stores, separated by commas')
         .default(undefined, 'pod1,pod2,pod3')
         .argParser(words),
     )
     .addOption(
       new Option(
         '--demo',
-        `fill the cluster and keep it busy, on ${DEMO_STORES} stores; only keys under demo/ are written`,
+        `load sample data and generate traffic on ${DEMO_STORES} stores; only keys under demo/ are written`,
       ).conflicts('addStore'),
     )
-    .addOption(new Option('--add-store', 'run one more store for the cluster that runs in this directory'));
+    .addOption(new Option('--add-store', 'add a store to the cluster that is running from this directory'));
   addExamples(command, [
     'braid dev',
     'braid dev --demo',
@@ -174,12 +174,12 @@ const podName = (names: readonly string[], n: number): string => names[n - 1] ??
 function checkPodNames(names: readonly string[]): void {
   const bad = names.find((name) => !/^[A-Za-z0-9](?:[-A-Za-z0-9_.]{0,61}[A-Za-z0-9])?$/.test(name));
   if (bad !== undefined) {
-    throw new DevError(`${JSON.stringify(bad)} is not a name of a pod`, 'use letters, digits, dashes and dots');
+    throw new DevError(`${JSON.stringify(bad)} is not a valid store name`, 'use letters, digits, dashes and dots');
   }
   const all = Array.from({ length: STORES_MAX }, (_, i) => podName(names, i + 1));
   const twice = all.find((name, i) => all.indexOf(name) !== i);
   if (twice !== undefined) {
-    throw new DevError(`two stores would be called ${twice}`, 'give each store a name of its own with --pod-names');
+    throw new DevError(`two stores would be named ${twice}`, 'give each store a unique name in --pod-names');
   }
 }
 
@@ -209,13 +209,13 @@ function describeExit(exit: MemberExit): string {
     return 'was removed from the cluster';
   }
   if (exit.signal !== undefined) {
-    return `was ended by ${exit.signal}`;
+    return `was killed by ${exit.signal}`;
   }
   switch (exit.code) {
     case EXIT_CODE_BUG:
-      return `stopped with exit code ${EXIT_CODE_BUG}: a broken invariant`;
+      return `stopped with exit code ${EXIT_CODE_BUG}: an invariant was violated`;
     case EXIT_CODE_STORAGE:
-      return `stopped with exit code ${EXIT_CODE_STORAGE}: a storage fault`;
+      return `stopped with exit code ${EXIT_CODE_STORAGE}: storage failure`;
     default:
       return `stopped with exit code ${exit.code ?? 'unknown'}`;
   }
@@ -231,7 +231,7 @@ async function waitReady(member: Member, dataDir: string): Promise<number | unde
   }
   if (result === undefined || !('type' in result)) {
     const why = result === undefined ? `is not ready after ${READY_LIMIT_MS / 1000} s` : describeExit(result);
-    throw new DevError(`${member.name} ${why}`, `see its lines above and the log files in ${join(dataDir, 'log')}`);
+    throw new DevError(`${member.name} ${why}`, `see its output above and the log files in ${join(dataDir, 'log')}`);
   }
   return result.storeId;
 }
@@ -260,7 +260,7 @@ async function freePortBase(app: App, addresses: (portBase: number) => readonly 
     if (errors.every((error) => error === undefined)) {
       if (portBase !== PORT_BASE_DEFAULT) {
         await app.io.stderr.write(
-          `port ${PORT_BASE_DEFAULT} or one behind it is in use, by another cluster perhaps; this one takes ${portBase} and those behind it\n`,
+          `port ${PORT_BASE_DEFAULT} or one of the following ports is in use, possibly by another cluster; using ports from ${portBase} instead\n`,
         );
       }
       return portBase;
@@ -399,7 +399,7 @@ async function runCluster(app: App, flags: DevFlags): Promise<ExitCode> {
       let advice = firstSteps;
       if (flags.demo === true) {
         const say = (line: string): void => void app.io.stderr.write(`${line}\n`);
-        say('writing the rows of the demo');
+        say('writing the demo data');
         const { demoAdvice, startDemo } = await import('../demo/demo.ts');
         advice = demoAdvice;
         demo = await startDemo({ pd: pdAddresses(now), ...devTls(dataDir, now) }, say);
@@ -413,7 +413,7 @@ async function runCluster(app: App, flags: DevFlags): Promise<ExitCode> {
       if (why === undefined) {
         throw new DevError('every process of the cluster has stopped', `see the log files in ${join(dataDir, 'log')}`);
       }
-      await app.io.stderr.write('stopping the cluster; its data stays\n');
+      await app.io.stderr.write('stopping the cluster; its data is kept\n');
     }
     return Array.isArray(running) ? EXIT_DONE : EXIT_FAILURE;
   } finally {
@@ -472,7 +472,7 @@ function welcome(
   const pd = pdAddresses(record).join(',');
   const option = portBase === PORT_BASE_DEFAULT ? '' : ` --pd ${pd}`;
   const lines = [
-    `placement service  ${pd}`,
+    `PD                 ${pd}`,
     ...stores.map(
       ({ n, id }) =>
         `store ${podName(podNames, n).padEnd(12)} ${storeAddress(portBase, n)}  id ${id}, status http://${statusAddress(portBase, n)}/status`,
@@ -482,7 +482,7 @@ function welcome(
     `ready: braid put/get with --pd ${pd}`,
     ...(record.tls ? [tlsAdvice(dataDir)] : []),
     ...advice(option),
-    'Ctrl-C stops the cluster; its data stays.',
+    'Ctrl-C stops the cluster; its data is kept.',
   ];
   return `${lines.join('\n')}\n`;
 }

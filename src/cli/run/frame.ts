@@ -10,7 +10,7 @@ import type { ExitCode } from '../exit-code.ts';
 import { ReaderGoneError } from '../io.ts';
 
 export const TLS_FLAGS = (): Option[] => [
-  flag('--tls-ca <file>', 'certificates (PEM) of the authorities of this cluster; with it everything is encrypted'),
+  flag('--tls-ca <file>', 'CA certificates (PEM) of the cluster; enables TLS on all connections'),
   flag('--tls-cert <file>', 'certificate (PEM) of this process'),
   flag('--tls-key <file>', 'private key (PEM) of --tls-cert'),
 ];
@@ -26,8 +26,8 @@ export const tlsFlags = (flags: {
 });
 
 export const LOG_FLAGS = (): Option[] => [
-  flag('--log-level <level>', `least severe lines that are logged: ${LOG_LEVELS.join(', ')}`),
-  flag('--log-file <file>', 'file for the log instead of stderr'),
+  flag('--log-level <level>', `minimum log level: ${LOG_LEVELS.join(', ')}`),
+  flag('--log-file <file>', 'log to this file instead of stderr'),
   setFlag(),
 ];
 
@@ -76,7 +76,7 @@ export async function announce(app: App, text: string): Promise<void> {
   } catch (error) {
     if (!(error instanceof ReaderGoneError)) {
       const why = error instanceof Error ? error.message : String(error);
-      await app.io.stderr.write(`${text}${why}; it runs all the same\n`);
+      await app.io.stderr.write(`${text}${why}; the server keeps running\n`);
     }
   }
 }

@@ -42,25 +42,25 @@ function timeAhead(text: string): number {
 export function registerPdRecover(pd: Command, app: App): void {
   addCommand<RecoverFlags>(pd, app, {
     usage: 'recover',
-    summary: 'Let a surviving member go on alone when the majority is lost for good',
+    summary: 'Recover PD from one surviving member after a majority is permanently lost',
     details:
-      'Works on the directory of a member that does not run. All other members are forgotten: make sure that they are stopped and can never start again. What they decided without this member is lost; ids, timestamps and versions of documents jump ahead, so that none is given out twice.',
+      'Run this on the data directory of a stopped member. It removes all other members, so make sure that they are stopped and can never start again. Changes that they committed without this member are lost. Ids, timestamps and document versions skip ahead, so that none is issued twice.',
     examples: ['braid pd recover --data-dir pd2 --dry-run', 'braid pd recover --data-dir pd2 --yes -o json'],
     modes: LIST_MODES,
     mode: 'table',
     options: [
-      flag('--config <file>', 'configuration file (TOML) of the member, for its data directory'),
-      flag('--data-dir <directory>', 'directory of the member that is left'),
-      flag('--ids-ahead <count>', 'how far ids jump')
+      flag('--config <file>', 'configuration file (TOML) of the member, used to find its data directory'),
+      flag('--data-dir <directory>', 'data directory of the surviving member'),
+      flag('--ids-ahead <count>', 'how many ids to skip')
         .default(RECOVERY_IDS_AHEAD_DEFAULT)
         .argParser(count(RECOVERY_IDS_AHEAD_MIN, RECOVERY_IDS_AHEAD_MAX)),
-      flag('--time-ahead <duration>', 'how far timestamps jump')
+      flag('--time-ahead <duration>', 'how far to advance timestamps')
         .default(RECOVERY_TIME_AHEAD_MS_DEFAULT, formatAge(RECOVERY_TIME_AHEAD_MS_DEFAULT))
         .argParser(timeAhead),
-      flag('--dry-run', 'only show what would change'),
-      flag('--yes', 'do not ask'),
+      flag('--dry-run', 'show what would change without changing anything'),
+      flag('--yes', 'do not ask for confirmation'),
     ],
-    task: () => 'recover the placement service',
+    task: () => 'recover PD',
     run: async (session, _, options) => {
       const { config } = loadPdConfig({
         file: options.config,
@@ -84,7 +84,7 @@ export function registerPdRecover(pd: Command, app: App): void {
         const done = await recover(false);
         await session.printer.single(recoverySingle(done, dataDir));
         await session.printer.note(
-          `${done.survivor.name} is the only member now: start it with "braid pd --name ${done.survivor.name} --data-dir ${dataDir}", then add members with --join and empty directories`,
+          `${done.survivor.name} is now the only member: start it with "braid pd --name ${done.survivor.name} --data-dir ${dataDir}", then add members with --join and empty directories`,
         );
         return EXIT_DONE;
       } finally {
@@ -97,7 +97,7 @@ export function registerPdRecover(pd: Command, app: App): void {
 const names = (members: Recovery['lost']): string => members.map(({ name }) => name).join(', ');
 
 const planText = ({ survivor, lost }: Recovery): string =>
-  `${survivor.name} becomes the only placement member; ${names(lost)} can never come back, and what they decided without ${survivor.name} is lost.`;
+  `${survivor.name} will become the only PD member; ${names(lost)} can never rejoin, and changes committed without ${survivor.name} will be lost.`;
 
 const timeText = (unixMs: number): string => (unixMs === 0 ? 'none' : new Date(unixMs).toISOString());
 
@@ -118,13 +118,13 @@ function recoverySingle(recovery: Recovery, dataDir: string): Single {
     name: survivor.name,
     fields: [
       { name: 'cluster', value: String(clusterId) },
-      { name: 'goes on', value: `${survivor.name} at ${survivor.address}` },
+      { name: 'surviving member', value: `${survivor.name} at ${survivor.address}` },
       { name: 'forgotten', value: names(lost) },
-      { name: 'ids above', value: `${formatCount(ids.after)}, before ${formatCount(ids.before)}` },
-      { name: 'timestamps from', value: `${timeText(timeMs.after)}, before ${timeText(timeMs.before)}` },
+      { name: 'ids above', value: `${formatCount(ids.after)}, previously ${formatCount(ids.before)}` },
+      { name: 'timestamps from', value: `${timeText(timeMs.after)}, previously ${timeText(timeMs.before)}` },
       {
         name: 'document versions above',
-        value: `${formatCount(documentVersion.after)}, before ${formatCount(documentVersion.before)}`,
+        value: `${formatCount(documentVersion.after)}, previously ${formatCount(documentVersion.before)}`,
       },
       { name: 'unconfirmed log entries', value: unconfirmedEntries },
     ],

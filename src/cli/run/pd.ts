@@ -36,18 +36,18 @@ export function registerPd(program: Command, app: App): void {
     .command('pd')
     // Flags behind "recover" are its own.
     .enablePositionalOptions()
-    .summary('Run a member of the placement service, or recover one')
+    .summary('Run or recover a member of PD (the placement driver)')
     .description(
-      'Run a member of the placement service of a cluster. With a new data directory it founds a new cluster, alone or with the members of --initial-cluster, or joins an existing one with --join; later starts need neither. Flags win over environment variables, these over the configuration file, it over the defaults; see "braid config default pd" for all settings.',
+      'Run a member of PD, the placement driver, which tracks regions and schedules their replicas. With an empty data directory, the member creates a new cluster (alone or with the members in --initial-cluster) or joins an existing one (--join). Later starts need neither flag. The order of precedence is flags, environment variables, the configuration file, defaults. "braid config default pd" lists all settings.',
     )
     .addOption(flag('--config <file>', 'configuration file (TOML)'))
-    .addOption(flag('--name <name>', 'name of this member, different from those of the others (pd)'))
-    .addOption(flag('--addr <address>', 'where stores, clients and other members connect (127.0.0.1:2379)'))
-    .addOption(flag('--advertise-addr <address>', 'what others dial instead of --addr'))
+    .addOption(flag('--name <name>', 'unique name of this member (pd)'))
+    .addOption(flag('--addr <address>', 'listen address for stores, clients and other members (127.0.0.1:2379)'))
+    .addOption(flag('--advertise-addr <address>', 'address that others connect to, if it differs from --addr'))
     // BRAID_STATUS_ADDR is that of a store, which may share its environment with this process.
-    .addOption(new Option('--status-addr <address>', 'metrics and probes in plain HTTP, also with TLS (none)'))
-    .addOption(flag('--data-dir <directory>', 'directory of this member (braid-pd)'))
-    .addOption(flag('--dashboard-addr <address>', 'where browsers find the dashboard, such as 127.0.0.1:2390 (off)'))
+    .addOption(new Option('--status-addr <address>', 'listen address for metrics and probes, always plain HTTP (none)'))
+    .addOption(flag('--data-dir <directory>', 'data directory of this member (braid-pd)'))
+    .addOption(flag('--dashboard-addr <address>', 'listen address of the dashboard, such as 127.0.0.1:2390 (off)'))
     .addOption(flag('--join <endpoints>', 'members of the cluster to join, separated by commas'))
     .addOption(flag('--initial-cluster <list>', 'all members of a new cluster: pd1=http://host:port,pd2=...'));
   for (const option of [...TLS_FLAGS(), ...LOG_FLAGS()]) {
@@ -61,7 +61,7 @@ export function registerPd(program: Command, app: App): void {
   registerPdRecover(command, app);
   command.action(async () => {
     const flags = command.opts<PdFlags>();
-    app.exitCode = await runReported(app, 'run the placement service', () => runPd(app, flags));
+    app.exitCode = await runReported(app, 'run PD', () => runPd(app, flags));
   });
 }
 

@@ -52,7 +52,7 @@ export function createRealProcess(options: {
     log,
     ...(failpoints === undefined ? {} : { failpoints: parseFailpoints(failpoints) }),
   });
-  onInvariantError = (error): never => env.abort('bug', 'an invariant is broken in a request', error);
+  onInvariantError = (error): never => env.abort('bug', 'a request violated an invariant', error);
   const removeHandlers = abortOnUncaught(env);
   const { tls } = options;
   const stopWatching = tls === undefined || tls.ca === '' ? undefined : watchCertificates({ tls, net, log });

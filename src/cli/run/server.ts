@@ -32,15 +32,17 @@ export function registerServer(program: Command, app: App): void {
     .command('server')
     .summary('Run one store of a cluster')
     .description(
-      'Run one store of a cluster. The first store creates the cluster. Flags win over environment variables, these over the configuration file, it over the defaults; see "braid config default store" for all settings.',
+      'Run one store of a cluster. The first store bootstraps the cluster. The order of precedence is flags, environment variables, the configuration file, defaults. "braid config default store" lists all settings.',
     )
     .addOption(flag('--config <file>', 'configuration file (TOML)'))
-    .addOption(flag('--pd <endpoints>', 'placement endpoints as host:port, separated by commas'))
-    .addOption(flag('--addr <address>', 'where clients and other stores connect (127.0.0.1:20160)'))
-    .addOption(flag('--advertise-addr <address>', 'what others dial instead of --addr'))
-    .addOption(flag('--status-addr <address>', 'HTTP status pages (127.0.0.1:20180), empty for none'))
-    .addOption(flag('--data-dir <directory>', 'directory of this store (braid-store)'))
-    .addOption(flag('--labels <list>', 'place of the store, for example zone=a,host=h1'));
+    .addOption(flag('--pd <endpoints>', 'PD endpoints as host:port, separated by commas'))
+    .addOption(flag('--addr <address>', 'listen address for clients and other stores (127.0.0.1:20160)'))
+    .addOption(flag('--advertise-addr <address>', 'address that others connect to, if it differs from --addr'))
+    .addOption(
+      flag('--status-addr <address>', 'listen address of the HTTP status pages (127.0.0.1:20180); empty disables them'),
+    )
+    .addOption(flag('--data-dir <directory>', 'data directory of this store (braid-store)'))
+    .addOption(flag('--labels <list>', 'labels of the store, for example zone=a,host=h1'));
   for (const option of [...TLS_FLAGS(), ...LOG_FLAGS()]) {
     command.addOption(option);
   }

@@ -24,13 +24,13 @@ const ONE_STREAM = { arguments: { name: 'name of the stream' }, modes: LIST_MODE
 
 function onePrefix(text: string, before: string | undefined): string {
   if (before !== undefined) {
-    throw new InvalidArgumentError('A stream has one range: create one for each prefix.');
+    throw new InvalidArgumentError('Manage streams. A stream covers one key range, so create one for each prefix.');
   }
   return text;
 }
 
 export function registerStreamCommands(program: Command, app: App): void {
-  const summary = 'Keep the changes of a range while nobody listens';
+  const summary = 'Manage streams, which retain the changes of a range for later reading';
   const stream = program.command('stream').summary(summary).description(`${summary}.`).helpGroup('Data:');
   addCreate(stream, app);
   addCommand(stream, app, {
@@ -51,9 +51,9 @@ export function registerStreamCommands(program: Command, app: App): void {
   addCommand(stream, app, {
     ...ONE_STREAM,
     usage: 'show <name>',
-    summary: 'Show a stream with its partitions, its lag and the bytes it keeps',
+    summary: 'Show a stream with its partitions, lag and retained bytes',
     details:
-      'The lag of a partition is the age of its watermark, about a second in a quiet region. That of a pin is how far its consumer was behind when it last said so, and the time since.',
+      'The lag of a partition is the age of its watermark, which is about one second in an idle region. The lag of a pin is the lag that its consumer last reported, plus the time since that report.',
     examples: ['braid stream show orders', 'braid stream show orders -o json'],
     isQuestion: true,
     isWatchable: true,
@@ -76,10 +76,13 @@ function addPartitions(stream: Command, app: App): void {
     usage: 'partitions <name>',
     summary: 'List the partitions of a stream and the regions that hold them',
     details:
-      'As regions have last reported them to the placement service: it answers while stores are down, and may be seconds behind.',
+      'The list comes from the latest region reports to PD. It is available while stores are down, and may be a few seconds old.',
     examples: ['braid stream partitions orders -o wide', 'braid stream partitions orders --at 5m'],
     options: [
-      flag('--at <moment>', 'only those that were open then, such as 5m ago or a time in ISO 8601').argParser(moment),
+      flag(
+        '--at <moment>',
+        'only partitions that were open at this time: a duration ago such as 5m, or a time in ISO 8601',
+      ).argParser(moment),
     ],
     isList: true,
     isWatchable: true,
@@ -102,26 +105,29 @@ function addCreate(stream: Command, app: App): void {
     usage: 'create <name>',
     summary: 'Create a stream',
     details:
-      "Ends when every region of the range records its changes; may be repeated. All history together takes at most a tenth of a store's disk: beyond that the oldest changes go before their time.",
+      "The command is idempotent, and returns when every region in the range is recording changes. History uses at most a tenth of a store's disk; above that, the oldest changes are deleted early.",
     examples: [
       'braid stream create orders --prefix order/ --retention 24h --values old+new',
       'braid stream create everything --retention 1h',
     ],
     options: [
-      flag('--prefix <key>', 'keys that start with this; all keys unless given').argParser(onePrefix),
+      flag('--prefix <key>', 'key prefix of the stream; defaults to all keys').argParser(onePrefix),
       flag('--start <key>', 'first key of the range'),
       flag('--end <key>', 'end of the range, exclusive'),
-      flag('--values <which>', 'what consumers get: keys, new (default) or old+new').argParser(
+      flag('--values <which>', 'what consumers receive: keys, new (default) or old+new').argParser(
         choice(['keys', 'new', 'old+new']),
       ),
-      flag('--retention <duration>', 'how long changes are kept; 24h unless given').argParser(span),
-      flag('--max-retention <duration>', 'how long for a consumer that is behind; 7d unless given').argParser(span),
+      flag('--retention <duration>', 'how long changes are retained (default: 24h)').argParser(span),
+      flag(
+        '--max-retention <duration>',
+        'how long changes are retained for a lagging consumer (default: 7d)',
+      ).argParser(span),
       reasonFlag(),
     ],
     task: ([name]) => `create stream ${name}`,
     run: async (session, [name = ''], { prefix, start, end, values, retention, maxRetention }) => {
       if (prefix !== undefined && (start ?? end) !== undefined) {
-        throw new UsageError('--prefix excludes --start and --end', 'give a prefix or a range');
+        throw new UsageError('--prefix cannot be used with --start or --end', 'give a prefix or a range');
       }
       const range = rangeArgument(session, start, end, prefix);
       const { streams } = await session.admin();
@@ -132,7 +138,7 @@ function addCreate(stream: Command, app: App): void {
         retentionMs: retention,
         maxRetentionMs: maxRetention,
       });
-      await session.printer.note(`stream ${name} records; read it with: braid watch --stream ${name} --earliest`);
+      await session.printer.note(`stream ${name} is recording; read it with: braid watch --stream ${name} --earliest`);
       await session.printer.single(streamSingle(created, session.options.keyFormat));
       return EXIT_DONE;
     },
@@ -143,16 +149,20 @@ function addDrop(stream: Command, app: App): void {
   addCommand<{ readonly yes?: true; readonly dryRun?: true }>(stream, app, {
     ...ONE_STREAM,
     usage: 'drop <name>',
-    summary: 'Remove a stream and the changes it keeps',
-    details: 'The entries themselves stay, and so do changes that a watcher or another stream wants.',
+    summary: 'Remove a stream and its retained changes',
+    details: 'The entries are not affected. Changes that a watcher or another stream needs are kept.',
     examples: ['braid stream drop orders', 'braid stream drop orders --yes'],
-    options: [flag('--dry-run', 'only show what would go'), flag('--yes', 'do not ask'), reasonFlag()],
+    options: [
+      flag('--dry-run', 'show what would be removed without removing it'),
+      flag('--yes', 'do not ask for confirmation'),
+      reasonFlag(),
+    ],
     task: ([name]) => `drop stream ${name}`,
     run: async (session, [name = ''], { yes, dryRun }) => {
       const { streams } = await session.admin();
       const found = await streams.get(name, session.limits());
       const holders = found.pins.map(({ holder }) => holder).join(', ');
-      const plan = `Stream ${name} and the changes it keeps will go${holders === '' ? '' : `; it is read by ${holders}`}.`;
+      const plan = `Stream ${name} and its retained changes will be removed${holders === '' ? '' : `; it is read by ${holders}`}.`;
       if (dryRun !== true) {
         await confirmByName(session, plan, name, yes);
         await streams.drop(name, session.limits());

@@ -65,7 +65,7 @@ export class Observer {
     const sinceMs = performance.now() - this.#lookMs;
     if (this.#isLooking) {
       if (sinceMs > PATIENCE_MS) {
-        this.#trouble ??= 'the leader of the placement service does not answer';
+        this.#trouble ??= 'the PD leader is unreachable';
       }
       this.#tell({});
     } else if (this.#watchers.size > 0 || sinceMs >= UNWATCHED_MS) {

@@ -37,7 +37,7 @@ export function regionRow(region: RegionDetails): RegionRow {
       region.leader === undefined && 'no leader',
       mode !== 'available' && mode,
       region.merging && 'merging',
-      region.pause !== undefined && 'left alone',
+      region.pause !== undefined && 'scheduling paused',
       region.pinned && region.partition === undefined && 'pinned',
     ].filter((mark) => mark !== false),
     partition: region.partition,
@@ -47,19 +47,19 @@ export function regionRow(region: RegionDetails): RegionRow {
 /** What the checkers and schedulers are after. */
 const MOTIVES: Readonly<Record<string, string>> = {
   'merge-checker': 'the region is small',
-  'replica-checker': 'its replicas were too few, too many or in the wrong place',
-  'rule-checker': 'its replicas did not fit the placement rules',
+  'replica-checker': 'its replicas were missing, surplus or misplaced',
+  'rule-checker': 'its replicas did not match the placement rules',
   'learner-checker': 'a learner was left over',
-  'joint-state-checker': 'a change of replicas was left half done',
-  'balance-region': 'stores held unequal shares of the data',
-  'balance-leader': 'stores led unequal numbers of regions',
-  'hot-region': 'one store had much of the traffic',
-  'evict-leader': 'the store is not to lead',
+  'joint-state-checker': 'a membership change was incomplete',
+  'balance-region': 'data was unevenly distributed across stores',
+  'balance-leader': 'leaders were unevenly distributed across stores',
+  'hot-region': 'one store had most of the traffic',
+  'evict-leader': 'leaders are evicted from the store',
 };
 
 function whyOf({ desc, note }: OperatorInfo): string {
   const motive = note === '' ? MOTIVES[desc] : note;
-  const maker = desc.startsWith('admin-') ? 'asked for' : desc;
+  const maker = desc.startsWith('admin-') ? 'requested' : desc;
   return motive === undefined ? maker : `${maker}: ${motive}`;
 }
 

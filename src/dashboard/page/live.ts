@@ -9,7 +9,7 @@ const SILENCE_MS = 3_500;
 /** Then the connection is taken for dead. */
 const GIVE_UP_MS = 15_000;
 const RECONNECT_MS = 1_000;
-const SILENT = 'the placement service sends no updates';
+const SILENT = 'PD is not sending updates';
 
 export interface Cluster extends Summary {
   /** By the server's clock. */

@@ -49,7 +49,7 @@ const VIEWS: readonly View[] = [
   { name: 'group', title: 'Group', Content: Group, under: 'streams' },
   { name: 'scheduler', title: 'Scheduler', Content: Scheduler, under: 'placement' },
   { name: 'code', title: 'Code', Content: Code, under: '' },
-  { name: 'sign-in', title: 'Sign in', Content: () => <SignIn why="Changes need the token" />, under: '' },
+  { name: 'sign-in', title: 'Sign in', Content: () => <SignIn why="Changes require the token" />, under: '' },
 ];
 
 function startWith(text: string): void {
@@ -79,7 +79,7 @@ function SignIn({ why }: { readonly why: string }): VNode {
   return (
     <Card title={why}>
       <p>
-        It is in the file that the setting <code>dashboard.token-file</code> names; <code>braid dev</code> prints it.
+        The token is in the file set by <code>dashboard.token-file</code>, and <code>braid dev</code> prints it.
       </p>
       <form class="tools" onSubmit={submit}>
         <label>
@@ -99,7 +99,7 @@ function Body({ live, view }: { readonly live: Live; readonly view: View | undef
     return <SignIn why={live.refusal} />;
   }
   if (error !== undefined) {
-    return <Empty>This view cannot be drawn: {messageOf(error)}</Empty>;
+    return <Empty>This view cannot be displayed: {messageOf(error)}</Empty>;
   }
   if (view === undefined) {
     return <Empty>Choose one of the views from the navigation.</Empty>;
@@ -110,7 +110,7 @@ function Body({ live, view }: { readonly live: Live; readonly view: View | undef
 function Rights({ live: { visitor } }: { readonly live: Live }): VNode {
   return (
     <span class="rights">
-      {visitor && (visitor.mayAct ? 'May make changes' : 'Read-only')}
+      {visitor && (visitor.mayAct ? 'Signed in' : 'Read-only')}
       {token() !== '' && (
         <button type="button" onClick={() => startWith('')}>
           Sign out

@@ -22,7 +22,7 @@ export async function request(path: string, init: RequestInit): Promise<Response
   const headers = { 'x-braid-dashboard': '1', ...(token() === '' ? {} : { authorization: `Bearer ${token()}` }) };
   const response = await fetch(`api/${path}`, { ...init, headers }).catch(() => {
     const doubt = path.startsWith('act/') ? ' The command may have run: see the audit log.' : '';
-    throw new Error(`The placement service does not answer.${doubt}`);
+    throw new Error(`PD is unreachable.${doubt}`);
   });
   if (!response.ok) {
     const { error = `HTTP ${response.status}` } = (await response.json().catch(() => ({}))) as { error?: string };

@@ -11,7 +11,7 @@ const LOOKS_AT_ONCE_MAX = 64;
 
 function formOf<Form>(forms: Readonly<Record<string, Form>>, name: string): Form {
   if (!Object.hasOwn(forms, name)) {
-    throw new Refusal(404, `There is no such command here; there are ${Object.keys(forms).join(', ')}.`);
+    throw new Refusal(404, `Unknown command. The available commands are ${Object.keys(forms).join(', ')}.`);
   }
   return forms[name] as Form;
 }
@@ -39,7 +39,7 @@ export class CommandCalls {
     let output = this.#looks.get(key);
     if (output === undefined) {
       if (this.#looks.size >= LOOKS_AT_ONCE_MAX) {
-        throw new Refusal(429, 'The dashboard has too many questions to answer; ask again in a second.');
+        throw new Refusal(429, 'The dashboard is overloaded. Retry in a second.');
       }
       output = this.#run(words, 'dashboard').finally(() => {
         setTimeout(() => this.#looks.delete(key), SHARED_MS).unref();

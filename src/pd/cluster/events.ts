@@ -186,7 +186,7 @@ export function eventsOfReport(
   const before = previous.region;
   if (!rangesEqual(before.range, region.range) && rangeCovers(before.range, region.range)) {
     const side = isLeftNeighbour(region.range, { start: region.range.end, end: before.range.end }) ? 'right' : 'left';
-    events.push({ type: 'split', message: `region ${region.id} gave its ${side} part away`, regionId: region.id });
+    events.push({ type: 'split', message: `region ${region.id} split off its ${side} part`, regionId: region.id });
   }
   if (before.epoch.confVer !== region.epoch.confVer) {
     const stores = region.peers

@@ -77,7 +77,7 @@ export class Pauses {
     }
     const { id } = info.region;
     const leftMs = pause.untilWallMs === undefined ? undefined : pause.untilWallMs - this.#clock.wallMs();
-    const left = leftMs === undefined ? '' : `, for ${Math.ceil(leftMs / 1_000)} s more`;
+    const left = leftMs === undefined ? '' : `, for another ${Math.ceil(leftMs / 1_000)} s`;
     const why = pause.reason === '' ? '' : `: ${pause.reason}`;
     return refuse(
       'RegionPaused',

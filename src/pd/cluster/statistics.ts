@@ -146,7 +146,7 @@ export function findProblems(cluster: Cluster, nowMs: number): Problem[] {
     problems.push({
       code: 'KeySpaceHole',
       message: `no known region covers ${formatRange(hole)}`,
-      hint: 'wait for the next reports; if it stays, a region has lost its quorum',
+      hint: 'wait for the next reports; if this persists, a region has lost its quorum',
     });
   }
   problems.push(...regionProblems(cluster), ...storeProblems(cluster, nowMs));
@@ -187,12 +187,12 @@ function regionProblems(cluster: Cluster): Problem[] {
           code: damage.reason === 'unclear' ? 'RegionDamaged' : 'ReplicaDamaged',
           message:
             damage.reason === 'unclear'
-              ? `the replicas of region ${regionId} hold different data behind log index ${damage.index} and no majority agrees; store ${peer.storeId} serves none of it`
-              : `the replica of region ${regionId} on store ${peer.storeId} differs from the others behind log index ${damage.index} and serves nothing`,
+              ? `the replicas of region ${regionId} hold different data at log index ${damage.index} and no majority agrees; store ${peer.storeId} does not serve the region`
+              : `the replica of region ${regionId} on store ${peer.storeId} differs from the others at log index ${damage.index} and does not serve requests`,
           hint:
             damage.reason === 'unclear'
-              ? 'compare the stores with a backup, keep the right replica and remove the others'
-              : `it is replaced automatically; look for a failing disk in store ${peer.storeId}`,
+              ? 'compare the stores with a backup, keep the correct replica and remove the others'
+              : `it is replaced automatically; check store ${peer.storeId} for a failing disk`,
           regionId,
           storeId: peer.storeId,
         });
@@ -237,8 +237,8 @@ function problemsOfStore(store: StoreInfo, cluster: Cluster, nowMs: number): Pro
     return [
       {
         code: 'StoreDown',
-        message: `store ${storeId} at ${store.record.store.address} has damaged files and serves nothing: ${failed.reason}`,
-        hint: `check its disk, give it up with "braid ctl store drain ${storeId} --destroyed", and start an empty store`,
+        message: `store ${storeId} at ${store.record.store.address} has corrupt files and does not serve requests: ${failed.reason}`,
+        hint: `check its disk, remove it with "braid ctl store drain ${storeId} --destroyed", and start an empty store`,
         storeId,
       },
     ];
@@ -248,7 +248,7 @@ function problemsOfStore(store: StoreInfo, cluster: Cluster, nowMs: number): Pro
       {
         code: 'StorageError',
         message: `store ${storeId} at ${store.record.store.address} has been unable to use its disk for ${Math.floor(absentMs(store, nowMs) / 1000)} s: ${failed.reason}`,
-        hint: `check the disk of store ${storeId}; it serves again by itself when the disk works`,
+        hint: `check the disk of store ${storeId}; the store recovers automatically when the disk works again`,
         storeId,
       },
     ];
@@ -258,9 +258,9 @@ function problemsOfStore(store: StoreInfo, cluster: Cluster, nowMs: number): Pro
     return [
       {
         code: liveness === 'down' ? 'StoreDown' : 'StoreDisconnected',
-        message: `store ${storeId} at ${store.record.store.address} ${store.stats?.isClosed === true ? 'is unavailable: its database is closed' : `has been silent for ${Math.floor(silentMs / 1000)} s`}`,
+        message: `store ${storeId} at ${store.record.store.address} ${store.stats?.isClosed === true ? 'is unavailable: its database is closed' : `has been unreachable for ${Math.floor(silentMs / 1000)} s`}`,
         hint: isPaused(store)
-          ? `it is paused; when it is back: braid ctl maintenance resume --store ${storeId}`
+          ? `it is paused; after it restarts, run: braid ctl maintenance resume --store ${storeId}`
           : `check the process and the network of store ${storeId}`,
         storeId,
       },

@@ -41,7 +41,7 @@ export function problemOfSettings(change: StoreSettingsChange): Refusal | undefi
     return refuse(
       'InvalidArgument',
       `the limit ${limitPerMinute} is out of range`,
-      `give 0 (no limit) to ${STORE_LIMIT_MAX} peers a minute`,
+      `give 0 (no limit) to ${STORE_LIMIT_MAX} peers per minute`,
     );
   }
   const labels = change.labels ?? [];

@@ -9,17 +9,17 @@ export const describeMember = (member: Member): string => `${member.name} at ${m
 export class NotLeaderError extends AppError {
   readonly leader: Member | undefined;
 
-  constructor(leader: Member | undefined, why = 'this member does not lead') {
+  constructor(leader: Member | undefined, why = 'this member is not the leader') {
     super(
       'NotLeader',
       leader === undefined
-        ? `not leader: ${why}; no leader is known at the moment`
-        : `not leader: ${why}; ${describeMember(leader)} does`,
+        ? `not leader: ${why}; no leader is currently known`
+        : `not leader: ${why}; the leader is ${describeMember(leader)}`,
       {
         retry: 'route',
         outcome: 'not-applied',
         details: leader === undefined ? {} : { leader: leader.address, member: leader.name },
-        hint: leader === undefined ? 'ask again, or ask another member' : `ask the leader at ${leader.address}`,
+        hint: leader === undefined ? 'retry, or use another member' : `ask the leader at ${leader.address}`,
       },
     );
     this.leader = leader;
@@ -29,10 +29,10 @@ export class NotLeaderError extends AppError {
 /** The member lost the lead, or stopped, while a change was on its way: a later leader may carry it out or not. */
 export class LeadershipLostError extends AppError {
   constructor() {
-    super('LeadershipLost', 'the lead was lost before the change was confirmed; it may have been made', {
+    super('LeadershipLost', 'leadership was lost before the change was confirmed; the change may have been applied', {
       retry: 'route',
       outcome: 'unknown',
-      hint: 'look at the state of the cluster before sending the change again',
+      hint: 'check the state of the cluster before you send the change again',
     });
   }
 }
@@ -40,6 +40,6 @@ export class LeadershipLostError extends AppError {
 /** Too many changes wait for the disk or for other members. */
 export class GroupBusyError extends AppError {
   constructor() {
-    super('GroupBusy', 'too many changes wait to be written', { retry: 'backoff', hint: 'try again later' });
+    super('GroupBusy', 'too many changes are waiting to be written', { retry: 'backoff', hint: 'try again later' });
   }
 }

@@ -99,8 +99,8 @@ export async function loadGroup(engine: Engine): Promise<SavedGroup> {
   const [raft, applied, members] = await engine.getMany([RAFT_KEY, APPLIED_KEY, MEMBERS_KEY]);
   if (raft === undefined || applied === undefined) {
     throw new EngineOpenError(
-      'the data directory of the placement service is incomplete',
-      'restore it as a whole, or remove the member and join it again with an empty directory',
+      'the data directory of PD is incomplete',
+      'restore the whole directory, or remove the member and rejoin it with an empty directory',
     );
   }
   const { state } = await loadState(engine);
@@ -152,10 +152,10 @@ export async function installSnapshot(
   }: { readonly snapshot: Snapshot; readonly hardState: HardState; readonly entries: readonly Entry[] },
 ): Promise<{ readonly state: PdState; readonly membership: Membership }> {
   const { index, term } = snapshot.metadata;
-  const { fields } = decodeRecord(snapshot.data, 'snapshot of the placement service', SNAPSHOT_VERSION, 1);
+  const { fields } = decodeRecord(snapshot.data, 'snapshot of PD', SNAPSHOT_VERSION, 1);
   const pairs = fieldArray(fields[0], 'snapshot').map((part) => fieldBytes(part, 'a part of a snapshot'));
   if (pairs.length % 2 !== 0) {
-    throw new RecordError('a snapshot of the placement service has a key without a value');
+    throw new RecordError('a snapshot of PD has a key without a value');
   }
   const old = [...(await readAll(engine, STATE_KEYS)), ...(await readAll(engine, LOG_KEYS))];
   const batch = engine.createBatch();

@@ -332,7 +332,7 @@ export class PdGroup {
         return ok(changedMember(plan.value.member, plan.value.audit, done.value));
       }
     }
-    return refused(refuse('MembershipChanging', `${joining.name} is being joined by somebody else`, 'try again'));
+    return refused(refuse('MembershipChanging', `another process is already joining as ${joining.name}`, 'try again'));
   }
 
   /** @param which name or id. @throws as `propose` */
@@ -361,7 +361,7 @@ export class PdGroup {
   transferLeader(which: string | undefined, options: MemberChangeOptions = {}): Result<Member> {
     const plan = this.planTransfer(which, options);
     if (plan.type === 'ok' && plan.value.id !== this.id) {
-      this.#log.info({ to: describeMember(plan.value) }, 'handing over the lead');
+      this.#log.info({ to: describeMember(plan.value) }, 'transferring leadership');
       this.#guard(() => this.#fsm.transferLeader(plan.value.id));
       this.#schedule();
     }
@@ -383,7 +383,7 @@ export class PdGroup {
 
   /** @returns the number of the entry that the audit log kept with it */
   async #change(term: number, change: ConfChangeV2): Promise<Result<number | undefined>> {
-    this.#log.info({ change: describeChange(change) }, 'changing the members of the placement service');
+    this.#log.info({ change: describeChange(change) }, 'changing the members of PD');
     const outcome = await this.#ask((done) => this.#fsm.proposeChange(term, change, done));
     switch (outcome.type) {
       case 'applied':
@@ -480,7 +480,7 @@ export class PdGroup {
     this.#isClosed = true;
     this.#fsm.abandon();
     if (!(cause instanceof EngineClosedError)) {
-      this.#log.error({ cause }, 'the placement service cannot write any more');
+      this.#log.error({ cause }, 'PD can no longer write');
     }
   }
 
@@ -499,11 +499,11 @@ export class PdGroup {
         this.#install(effect);
         return;
       case 'lead':
-        this.#log.info({ term: effect.term }, 'this member leads');
+        this.#log.info({ term: effect.term }, 'this member became the leader');
         this.#events.onLead(effect.term);
         return;
       case 'step-down':
-        this.#log.info({ term: effect.term }, 'this member leads no more');
+        this.#log.info({ term: effect.term }, 'this member is no longer the leader');
         this.#events.onStepDown(effect.term);
         return;
       case 'removed':
@@ -519,7 +519,10 @@ export class PdGroup {
   }
 
   #sendSnapshot(to: Member, message: Message): void {
-    this.#log.info({ to: describeMember(to), index: message.snapshot?.metadata.index }, 'sending the whole state');
+    this.#log.info(
+      { to: describeMember(to), index: message.snapshot?.metadata.index },
+      'sending a snapshot of the state',
+    );
     this.#transport.sendSnapshot(to, message, (sent) => {
       if (!this.#isClosed) {
         this.#guard(() => this.#fsm.snapshotSent(to.id, sent));
@@ -544,14 +547,14 @@ export class PdGroup {
         },
         (cause: unknown) => {
           this.#isMakingSnapshot = false;
-          this.#log.warn({ cause }, 'the state could not be copied for another member');
+          this.#log.warn({ cause }, 'the snapshot for another member could not be created');
         },
       );
   }
 
   #install(effect: Extract<GroupEffect, { type: 'install' }>): void {
     const { snapshot } = effect;
-    this.#log.info({ index: snapshot.metadata.index }, 'receiving the whole state');
+    this.#log.info({ index: snapshot.metadata.index }, 'receiving a snapshot of the state');
     this.#lastWrite = this.#lastWrite
       .then(() => installSnapshot(this.#engine, effect))
       .then(
@@ -564,7 +567,11 @@ export class PdGroup {
         (cause: unknown) => {
           this.#writeFailed(cause);
           if (!(cause instanceof EngineClosedError)) {
-            this.#env.abort('storage', `the state of another member could not be taken over: ${String(cause)}`, cause);
+            this.#env.abort(
+              'storage',
+              `the snapshot from another member could not be installed: ${String(cause)}`,
+              cause,
+            );
           }
         },
       );

@@ -55,7 +55,7 @@ export function decodeIdent(bytes: Uint8Array): GroupIdent {
   const { fields } = decodeRecord(bytes, 'member identity', VERSION, 3);
   const [id, name, clusterId] = fields;
   if (typeof name !== 'string' || typeof clusterId !== 'string' || !/^\d+$/u.test(clusterId)) {
-    throw new RecordError('the identity of the member is damaged');
+    throw new RecordError('the identity of the member is corrupt');
   }
   return { memberId: fieldInt(id, 'member id'), name, clusterId: BigInt(clusterId) };
 }

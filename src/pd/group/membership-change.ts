@@ -58,7 +58,7 @@ const isCaughtUp = (view: GroupView, id: number): boolean =>
   view.progress.some(({ id: each, match }) => each === id && match > 0 && match + LAG_MAX >= view.commitIndex);
 
 const changing = (): Refusal =>
-  refuse('MembershipChanging', 'another change of the members is in progress', 'try again in a moment');
+  refuse('MembershipChanging', 'another membership change is in progress', 'try again in a moment');
 
 /** A change, and what people are told of it. */
 interface AuditedChange {
@@ -84,13 +84,13 @@ const removal = (id: number, audit: AuditInput): AuditedChange => ({
 });
 
 const removedAudit = ({ name }: Member, author: Author | undefined, wallMs: number): AuditInput =>
-  auditOf({ type: 'member-removed', message: `the placement member ${name} was removed`, ...author }, wallMs);
+  auditOf({ type: 'member-removed', message: `the PD member ${name} was removed`, ...author }, wallMs);
 
 /** Why a change that was made for another membership is not carried out. */
 const membershipConflict = ({ membership }: GroupView, expected: number | undefined): Refusal | undefined =>
   expected === undefined || expected === membership.version
     ? undefined
-    : versionConflict('the membership of the placement service', membership.version, expected);
+    : versionConflict('the membership of PD', membership.version, expected);
 
 /** Admits a member with an empty directory. */
 export function planJoin(
@@ -104,20 +104,22 @@ export function planJoin(
     return refused(
       refuse(
         'InvalidArgument',
-        `"${name}" is no name for a member`,
+        `"${name}" is not a valid member name`,
         'use letters, digits, "-", "_" and ".", at most 63',
       ),
     );
   }
   if (address === '') {
-    return refused(refuse('InvalidArgument', 'a member needs an address', 'give the address the others dial'));
+    return refused(
+      refuse('InvalidArgument', 'a member needs an address', 'give the address that other processes connect to'),
+    );
   }
   const named = memberNamed(membership, name);
   if (named !== undefined && isVoter(membership, named.id)) {
     return refused(
       refuse(
         'MemberExists',
-        `member ${name} belongs to the cluster already, and the directory that wants to join as ${name} is empty`,
+        `member ${name} already belongs to the cluster, but the process that is joining as ${name} has an empty directory`,
         `if its data is lost, remove it first: braid ctl pd member remove ${name}`,
         { member: name, member_id: named.id },
       ),
@@ -129,7 +131,7 @@ export function planJoin(
       refuse(
         'MemberExists',
         `member ${neighbour.name} has the address ${address}`,
-        'give every member an address of its own',
+        'give every member a unique address',
         {
           member: neighbour.name,
           member_id: neighbour.id,
@@ -141,16 +143,14 @@ export function planJoin(
     return refused(changing());
   }
   if (named !== undefined) {
-    const audit = removedAudit(named, { actor: '', reason: 'it never came up, and joins again' }, wallMs);
+    const audit = removedAudit(named, { actor: '', reason: 'it never started and is joining again' }, wallMs);
     return ok({ type: 'replace', old: named, ...removal(named.id, audit) });
   }
   if (membership.members.length >= MEMBERS_MAX) {
-    return refused(
-      refuse('TooManyMembers', `the cluster has ${MEMBERS_MAX} placement members already`, 'remove one first'),
-    );
+    return refused(refuse('TooManyMembers', `the cluster already has ${MEMBERS_MAX} PD members`, 'remove one first'));
   }
   const member: Member = { id: membership.lastId + 1, name, address };
-  const message = `the placement member ${name} joined at ${address}`;
+  const message = `the PD member ${name} joined at ${address}`;
   const audit = auditOf({ type: 'member-added', message }, wallMs);
   return ok({
     type: 'add',
@@ -175,7 +175,7 @@ export function findWhich(membership: Membership, which: string): Result<Member>
     memberNamed(membership, which) ?? (/^\d+$/u.test(which) ? findMember(membership, Number(which)) : undefined);
   return member === undefined
     ? refused(
-        refuse('MemberNotFound', `there is no placement member ${which}`, 'list them: braid ctl pd member list', {
+        refuse('MemberNotFound', `there is no PD member ${which}`, 'list them: braid ctl pd member list', {
           member: which,
         }),
       )
@@ -201,10 +201,15 @@ export function planRemoval(
   if (id === view.self) {
     return refused(
       membership.members.length === 1
-        ? refuse('WouldLoseQuorum', `${name} is the only placement member`, 'join another one first', { member: name })
-        : refuse('MemberIsLeader', `${name} leads`, 'let another one lead first: braid ctl pd member transfer-leader', {
-            member: name,
-          }),
+        ? refuse('WouldLoseQuorum', `${name} is the only PD member`, 'add another member first', { member: name })
+        : refuse(
+            'MemberIsLeader',
+            `${name} is the leader`,
+            'transfer leadership first: braid ctl pd member transfer-leader',
+            {
+              member: name,
+            },
+          ),
     );
   }
   if (view.isChanging) {
@@ -219,8 +224,8 @@ export function planRemoval(
       return refused(
         refuse(
           'WouldLoseQuorum',
-          `without ${name} only ${answering.length} of ${left.length} members would answer, ${needed} are needed`,
-          `bring back or remove ${silent.map((voter) => findMember(membership, voter)?.name ?? voter).join(', ')} first`,
+          `without ${name}, only ${answering.length} of ${left.length} members would be reachable, but ${needed} are needed`,
+          `restart or remove ${silent.map((voter) => findMember(membership, voter)?.name ?? voter).join(', ')} first`,
           { member: name, answering: answering.length, needed },
         ),
       );
@@ -253,8 +258,8 @@ export function planTransfer(
       return refused(
         refuse(
           'MemberNotReady',
-          isVoter(membership, id) ? `${name} is silent or lags behind` : `${name} is not a voter yet`,
-          'look at the members: braid ctl pd member list',
+          isVoter(membership, id) ? `${name} is unreachable or lagging` : `${name} is not a voter yet`,
+          'check the members: braid ctl pd member list',
           { member: name },
         ),
       );
@@ -277,8 +282,8 @@ export function planTransfer(
     ? refused(
         refuse(
           'MemberNotReady',
-          'no other member could lead at the moment',
-          'look at the members: braid ctl pd member list',
+          'no other member can currently become the leader',
+          'check the members: braid ctl pd member list',
         ),
       )
     : ok(member);

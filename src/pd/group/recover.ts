@@ -74,10 +74,10 @@ export interface Recovery {
 export async function recoverGroup(engine: Engine, options: RecoveryOptions): Promise<Recovery> {
   const content = await inspectDisk(engine);
   if (content.type === 'empty') {
-    throw new RecoveryRefusedError('the directory is empty', 'name the directory of a member that is left');
+    throw new RecoveryRefusedError('the directory is empty', 'give the directory of a surviving member');
   }
   if (content.type === 'ungrouped') {
-    throw new RecoveryRefusedError('this member has always been alone', 'start it as usual');
+    throw new RecoveryRefusedError('this member has always been the only one', 'start it as usual');
   }
   const saved = await loadGroup(engine);
   const before = saved.membership;
@@ -85,7 +85,7 @@ export async function recoverGroup(engine: Engine, options: RecoveryOptions): Pr
   if (before.members.length === 0) {
     throw new RecoveryRefusedError(
       'this member was still joining and has no state yet',
-      'recover from another member that is left',
+      'recover from another surviving member',
     );
   }
   if (survivor === undefined) {
@@ -95,7 +95,10 @@ export async function recoverGroup(engine: Engine, options: RecoveryOptions): Pr
     );
   }
   if (saved.state.meta === undefined) {
-    throw new RecoveryRefusedError('the cluster was never founded', 'remove the directory and found it again');
+    throw new RecoveryRefusedError(
+      'the cluster was never created',
+      'remove the directory and create the cluster again',
+    );
   }
   const batch = engine.createBatch();
   const { state } = saved;
@@ -108,7 +111,10 @@ export async function recoverGroup(engine: Engine, options: RecoveryOptions): Pr
   };
   const lost = lostMembers(before, survivor.id);
   if (lost.length === 0) {
-    throw new RecoveryRefusedError('this member is alone: no other can be lost', 'start it as usual');
+    throw new RecoveryRefusedError(
+      'this is the only member, so there is no lost member to remove',
+      'start it as usual',
+    );
   }
   const ids = { before: idsBefore, after: Math.max(state.idLimit, largestStoreId(state)) + options.idsAhead };
   const timeMs = {

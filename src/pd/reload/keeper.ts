@@ -52,8 +52,8 @@ export class ReloadKeeper {
       ? undefined
       : refuse(
           'ReloadInProgress',
-          `reload ${job.id} of ${job.actor} runs: ${job.done} of ${job.total} regions are done`,
-          'wait for its end, or end it: braid ctl maintenance reload --cancel',
+          `reload ${job.id} by ${job.actor} is running: ${job.done} of ${job.total} regions are done`,
+          'wait until it finishes, or cancel it: braid ctl maintenance reload --cancel',
           { reload_id: job.id, done: job.done, total: job.total },
         );
   }
@@ -80,8 +80,10 @@ export class ReloadKeeper {
         isCanceled: false,
       };
       const of =
-        order.storeId === 0 ? '' : ` of store ${order.storeId}${order.isAuthoritative ? ', whose data count' : ''}`;
-      await this.#write(job, [told(job, `begins: ${total} regions${of}`, order)]);
+        order.storeId === 0
+          ? ''
+          : ` of store ${order.storeId}${order.isAuthoritative ? ', whose data is authoritative' : ''}`;
+      await this.#write(job, [told(job, `started: ${total} regions${of}`, order)]);
       return ok(job);
     });
   }
@@ -135,7 +137,8 @@ export class ReloadKeeper {
       case 'lock': {
         const isLate = waitedMs >= LOCK_WAIT_MS;
         const refusal = act((placement) => lock(placement, job, step.info, isLate));
-        const { code = 'NoLeader', message = `no leader of region ${step.turn.regionId} answers` } = refusal ?? {};
+        const { code = 'NoLeader', message = `the leader of region ${step.turn.regionId} is unreachable` } =
+          refusal ?? {};
         return isLate ? withResult(job, { ...step.turn, code, message }) : undefined;
       }
     }
@@ -194,6 +197,6 @@ const told = ({ id }: ReloadJob, what: string, author?: Author): EventInput => (
 
 /** Regions that were reloaded tell of that themselves. */
 const eventsOf = (before: ReloadJob, job: ReloadJob): readonly EventInput[] => [
-  ...(job.failed > before.failed ? [told(job, `goes on without a region: ${job.results.at(-1)?.message ?? ''}`)] : []),
+  ...(job.failed > before.failed ? [told(job, `skipped a region: ${job.results.at(-1)?.message ?? ''}`)] : []),
   ...(isRunning(job) ? [] : [told(job, `has ended: ${job.done - job.failed} of ${job.done} regions were reloaded`)]),
 ];

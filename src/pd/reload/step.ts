@@ -37,7 +37,10 @@ export function nextStep(job: ReloadJob, tree: RegionTree): ReloadStep {
   }
   if (state.version > turn.version + 1) {
     // One of the changes may have been the lock, and somebody has broken it: it is not taken again against their will.
-    return ended('MaintenanceConflict', `region ${turn.regionId} was made ${state.mode} by ${state.by} meanwhile`);
+    return ended(
+      'MaintenanceConflict',
+      `region ${turn.regionId} was set to ${state.mode} by ${state.by} in the meantime`,
+    );
   }
   const isSame = state.version === turn.version && rangesEqual(info.region.range, turn.range) && isMeant(job, info);
   return isSame ? { type: 'lock', turn, info } : nextTurn(job, tree);

@@ -67,7 +67,11 @@ export function admitDocument(draft: ResourceDraft, document: ParsedDocument, fa
   }
   if (before === undefined && draft.size >= RESOURCES_MAX) {
     return no(
-      refuse('TooManyResources', `there are ${RESOURCES_MAX} documents already`, 'delete completed Assignments'),
+      refuse(
+        'TooManyResources',
+        `the limit of ${RESOURCES_MAX} documents has been reached`,
+        'delete completed Assignments',
+      ),
     );
   }
   const planned =
@@ -101,8 +105,8 @@ function checkVersion(document: ParsedDocument, before: Resource | undefined): R
   const now = before === undefined ? 'does not exist' : `has the version ${before.meta.resourceVersion}`;
   return refuse(
     'Conflict',
-    `${path} is not the current one: ${document.kind} ${document.name} ${now}`,
-    'get the document again and repeat your change, or leave the field out',
+    `${path} is outdated: ${document.kind} ${document.name} ${now}`,
+    'get the document again and repeat your change, or omit the field',
     { path, name: document.name, resource_version: before?.meta.resourceVersion ?? 0 },
   );
 }
@@ -163,9 +167,9 @@ function podPath(spec: PartitionSpec, i: number): string {
 const unknownPod = (path: string, pod: string, facts: AdmissionFacts): Refusal =>
   refuse(
     'UnknownPod',
-    `${path} names ${pod}, which is no pod`,
+    `${path} names ${pod}, which is not a known pod`,
     facts.pods.length === 0
-      ? 'give stores a label name=…, for example braid server --labels name=pod1'
+      ? 'give each store a name label, for example braid server --labels name=pod1'
       : `pods are the name labels of the stores: ${facts.pods.join(', ')}`,
     { path, pod },
   );
@@ -183,7 +187,7 @@ function checkPods(spec: PartitionSpec, before: Partition | undefined, facts: Ad
   if (spec.pods.some((pod) => pod.type === 'proxy')) {
     return refuse(
       'InvalidDocument',
-      `${spec.form === 'pods' ? path : 'spec.proxy'} has a proxy but nothing it could forward to: a proxy may not be the only copy`,
+      `${spec.form === 'pods' ? path : 'spec.proxy'} has a proxy but no primary to forward to: a proxy cannot be the only copy`,
       'name a primary as well',
       { path: spec.form === 'pods' ? path : 'spec.proxy' },
     );
@@ -201,7 +205,7 @@ function checkOverlap(view: ResourceView, name: string, range: KeyRange): Refusa
       return refuse(
         'OverlappingRange',
         `spec.range overlaps Partition ${other.meta.name} in ${shared === undefined ? '' : formatRange(shared)}`,
-        `choose a range beside ${formatRange(other.spec.range)}, or delete Partition ${other.meta.name} first`,
+        `choose a range outside ${formatRange(other.spec.range)}, or delete Partition ${other.meta.name} first`,
         { path: 'spec.range', other: other.meta.name },
       );
     }
@@ -212,8 +216,8 @@ function checkOverlap(view: ResourceView, name: string, range: KeyRange): Refusa
     if (held !== undefined && rangesOverlap(held, range)) {
       return refuse(
         'OverlappingRange',
-        `spec.range lies in ${formatRange(held)}, which Assignment ${assignment.meta.name} merges`,
-        `wait until it has ended, or delete Assignment ${assignment.meta.name} first`,
+        `spec.range is inside ${formatRange(held)}, which Assignment ${assignment.meta.name} is merging`,
+        `wait until it has finished, or delete Assignment ${assignment.meta.name} first`,
         { path: 'spec.range', other: assignment.meta.name },
       );
     }
@@ -316,7 +320,7 @@ function checkPart(view: ResourceView, name: string, path: string): Refusal | un
   if (view.partition(name) === undefined) {
     return refuse(
       'ResourceNotFound',
-      `${path} names ${name}, and there is no such Partition`,
+      `${path} names ${name}, but there is no such Partition`,
       'apply the Partition first',
       {
         path,
@@ -341,8 +345,8 @@ function checkSplit(view: ResourceView, spec: Extract<AssignmentSpec, { type: 'I
   if (!isInside) {
     return refuse(
       'KeyNotInRegion',
-      `spec.splitParams.splitKey does not lie inside Partition ${spec.partition} ${formatRange(range)}`,
-      'give a key behind its start and before its end',
+      `spec.splitParams.splitKey is not inside Partition ${spec.partition} ${formatRange(range)}`,
+      'give a key after its start and before its end',
       { path: 'spec.splitParams.splitKey' },
     );
   }
@@ -352,7 +356,7 @@ function checkSplit(view: ResourceView, spec: Extract<AssignmentSpec, { type: 'I
 }
 
 const nameTaken = (path: string, name: string): Refusal =>
-  refuse('NameTaken', `${path}: there is a Partition ${name} already`, 'choose other names, or delete it first', {
+  refuse('NameTaken', `${path}: Partition ${name} already exists`, 'choose other names, or delete it first', {
     path,
     name,
   });
@@ -427,7 +431,7 @@ function checkMerge(view: ResourceView, name: string, spec: MergeSpec, facts: Ad
     return refuse(
       'NotOnePod',
       `${path}: the parts are served by ${[...pods].map((pod) => pod ?? 'any pod').join(', ')}`,
-      'move them to one pod first, or leave strict out',
+      'move them to one pod first, or omit strict',
       { path },
     );
   }
@@ -446,8 +450,8 @@ function checkGaps(view: ResourceView, spec: MergeSpec, parts: readonly Partitio
     const names = blockers.map((other) => other.meta.name).join(', ');
     return refuse(
       'NonAdjacentRanges',
-      `${path}: between the parts lies ${blockers.length === 1 ? 'Partition' : 'Partitions'} ${names}`,
-      `add ${names} to the list, or merge only what lies side by side`,
+      `${path}: the parts are separated by ${blockers.length === 1 ? 'Partition' : 'Partitions'} ${names}`,
+      `add ${names} to the list, or merge only adjacent Partitions`,
       { path, blockers: names },
     );
   }
@@ -455,8 +459,8 @@ function checkGaps(view: ResourceView, spec: MergeSpec, parts: readonly Partitio
     const ranges = gaps.map(formatRange).join(', ');
     return refuse(
       'NonAdjacentRanges',
-      `${path}: nothing names ${ranges} between the parts, and gapPolicy is reject`,
-      'name a Partition there and add it, or write gapPolicy: absorb',
+      `${path}: no Partition covers ${ranges} between the parts, and gapPolicy is reject`,
+      'create a Partition there and add it, or write gapPolicy: absorb',
       { path, blockers: ranges },
     );
   }
@@ -474,8 +478,8 @@ function checkSize(spec: MergeSpec, range: KeyRange, facts: AdmissionFacts): Ref
     'MergedTooLarge',
     `spec.mergeParams.partitions: the parts hold ${formatBytes(size)} together, more than ${formatBytes(limit)}`,
     size <= mergedSizeMaxBytes
-      ? 'write force: true to keep the result in one region all the same'
-      : 'merge fewer parts: no region may become as large',
+      ? 'write force: true to merge them into one region anyway'
+      : 'merge fewer parts: the result would exceed the maximum region size',
     { path: 'spec.mergeParams.partitions', limit },
   );
 }
@@ -501,7 +505,7 @@ export function admitDelete(
       refuse(
         'Conflict',
         `${kind} ${name} has the version ${before.meta.resourceVersion}, not ${expectVersion}`,
-        'look at it again',
+        'read it again',
         {
           resource_version: before.meta.resourceVersion,
         },

@@ -91,7 +91,7 @@ function restOf({ tries }: AssignmentStatus, facts: Facts): Condition | undefine
 function lasting({ status }: Assignment): Condition[] {
   const conditions: Condition[] = [];
   if (status.aborting) {
-    conditions.push(condition('Aborting', 'it was deleted and ends after the step that runs'));
+    conditions.push(condition('Aborting', 'it was deleted and stops after its current step'));
   }
   return conditions;
 }

@@ -32,10 +32,10 @@ function parse(document: unknown): ParsedConfig {
   const fields = envelopeOf(document);
   const head = headOf(fields, warnings);
   if (textOf(head.name, 'metadata.name') !== CONFIG_NAME) {
-    fail('metadata.name', `is not ${CONFIG_NAME}`, `there is one Config: call it ${CONFIG_NAME}`);
+    fail('metadata.name', `is not ${CONFIG_NAME}`, `there is only one Config: name it ${CONFIG_NAME}`);
   }
   if (head.uid !== undefined) {
-    fail('metadata.uid', 'does not belong to a Config', 'leave it out');
+    fail('metadata.uid', 'does not belong to a Config', 'omit it');
   }
   const { spec } = fields;
   if (!isFields(spec)) {
@@ -48,12 +48,12 @@ function parse(document: unknown): ParsedConfig {
     if (setting === undefined) {
       const hint = restartHint(name);
       if (hint !== undefined) {
-        fail(path, 'cannot change while the service runs', hint, 'NeedsRestart');
+        fail(path, 'cannot be changed at run time', hint, 'NeedsRestart');
       }
       fail(path, 'is not a known setting', settingNames(name), 'UnknownField');
     }
     if (isAbsent(value)) {
-      fail(path, 'has no value', 'write one, or leave the setting out to return to the file');
+      fail(path, 'has no value', 'write a value, or omit the setting to use the configuration file');
     }
     const read = parseValue(setting, value, path);
     if (read.type === 'refused') {

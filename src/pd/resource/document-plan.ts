@@ -286,7 +286,7 @@ function isolationProblem(set: RuleSet, { locationLabels }: PlacementConfig): Re
     ? undefined
     : refuse(
         'InvalidRule',
-        `spec.location-labels: rule ${ruleName(broken)} isolates by ${broken.isolationLevel}, which would be no location label`,
+        `spec.location-labels: rule ${ruleName(broken)} isolates by ${broken.isolationLevel}, which would no longer be a location label`,
         `keep the label, or change the rule first: braid ctl rule get ${ruleName(broken)}`,
         { path: 'spec.location-labels', rule: ruleName(broken) },
       );
@@ -378,7 +378,7 @@ function planSchedulerDelete(view: DocumentsView, name: string, expectVersion: n
   }
   const before = schedulerDocument(view, name);
   if (isUnchanged(before)) {
-    const message = `nothing is set for ${name}: everything is as by default`;
+    const message = `nothing is set for ${name}: it uses its defaults`;
     const refusal = refuse('ResourceNotFound', message, `see "braid ctl describe scheduler ${name}"`, { name });
     return refusedDelete('Scheduler', name, refusal);
   }
@@ -452,7 +452,7 @@ function planConfigDelete(view: DocumentsView, name: string, expectVersion: numb
       name === CONFIG_NAME
         ? refuse(
             'ResourceNotFound',
-            'nothing is set at run time: every setting has the value of the file',
+            'nothing is set at run time: every setting comes from the configuration file',
             'see them with "braid ctl describe config placement"',
             { name },
           )
@@ -477,7 +477,7 @@ function planConfigDelete(view: DocumentsView, name: string, expectVersion: numb
 }
 
 const noSuchConfig = (name: string): Refusal =>
-  refuse('ResourceNotFound', `there is no Config ${name}`, `there is one, called ${CONFIG_NAME}`, { name });
+  refuse('ResourceNotFound', `there is no Config ${name}`, `the only Config is named ${CONFIG_NAME}`, { name });
 
 /**
  * Documents of a kind, or the one of a name. Without a kind only what somebody has written: not the rule and the settings

@@ -23,8 +23,8 @@ export function conflict(
     ? undefined
     : refuse(
         'Conflict',
-        `${path} is not the current one: ${kind} ${name} ${current === 0 ? 'was never set' : `has the version ${current}`}`,
-        'get the document again and repeat your change, or leave the field out',
+        `${path} is outdated: ${kind} ${name} ${current === 0 ? 'was never set' : `has the version ${current}`}`,
+        'get the document again and repeat your change, or omit the field',
         { path, name, resource_version: current },
       );
 }

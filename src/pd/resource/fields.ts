@@ -43,7 +43,7 @@ export function fieldsOf(value: unknown, path: string, known: readonly string[])
   }
   for (const name of Object.keys(value)) {
     if (!known.includes(name)) {
-      fail(join(path, name), 'is not a known field', `fields here are ${known.join(', ')}`, 'UnknownField');
+      fail(join(path, name), 'is not a known field', `the valid fields are ${known.join(', ')}`, 'UnknownField');
     }
   }
   return value;
@@ -53,7 +53,9 @@ export const join = (path: string, name: string): string => (path === 'the docum
 
 export function textOf(value: unknown, path: string): string {
   if (typeof value !== 'string') {
-    const what = isAbsent(value) ? 'is missing' : `must be text, not ${Array.isArray(value) ? 'a list' : typeof value}`;
+    const what = isAbsent(value)
+      ? 'is missing'
+      : `must be a string, not ${Array.isArray(value) ? 'a list' : typeof value}`;
     fail(path, what, isAbsent(value) ? 'add it' : 'put the value in quotes');
   }
   return value;
@@ -62,7 +64,7 @@ export function textOf(value: unknown, path: string): string {
 export function nameOf(value: unknown, path: string): string {
   const name = textOf(value, path);
   if (name.length > NAME_CHARS_MAX || !/^[A-Za-z0-9](?:[-A-Za-z0-9_.]*[A-Za-z0-9])?$/.test(name)) {
-    fail(path, `is not a name: ${JSON.stringify(name.slice(0, NAME_CHARS_MAX))}`, nameHint);
+    fail(path, `is not a valid name: ${JSON.stringify(name.slice(0, NAME_CHARS_MAX))}`, nameHint);
   }
   return name;
 }
@@ -96,7 +98,7 @@ export function listOf(value: unknown, path: string): readonly unknown[] {
     fail(path, isAbsent(value) ? 'is missing' : 'must be a list', 'write a list, one entry per line after a dash');
   }
   if (value.length > ENTRIES_MAX) {
-    fail(path, `has ${value.length} entries`, `at most ${ENTRIES_MAX} are taken`);
+    fail(path, `has ${value.length} entries`, `at most ${ENTRIES_MAX} are allowed`);
   }
   return value as readonly unknown[];
 }
@@ -108,7 +110,7 @@ export function keyOf(value: unknown, path: string, encoding: KeyEncoding): Uint
   const text = textOf(value, path);
   const key = encoding === 'hex' ? fromHex(text) : utf8(text);
   if (key === undefined) {
-    fail(path, 'is not hexadecimal', 'write two hexadecimal digits per byte, or leave range.encoding out for text');
+    fail(path, 'is not hexadecimal', 'write two hexadecimal digits per byte, or omit range.encoding for text');
   }
   if (key.length > RANGE_KEY_BYTES_MAX) {
     fail(path, `has ${key.length} bytes`, `keys of a range have at most ${RANGE_KEY_BYTES_MAX} bytes`);
@@ -132,7 +134,7 @@ export interface DocumentHead {
 export function envelopeOf(document: unknown): Fields {
   const fields = fieldsOf(document, 'the document', ['apiVersion', 'kind', 'metadata', 'spec', 'status']);
   if (!isAbsent(fields['apiVersion']) && fields['apiVersion'] !== API_VERSION) {
-    fail('apiVersion', 'is not known', `write ${API_VERSION}, or leave it out`);
+    fail('apiVersion', 'is not known', `write ${API_VERSION}, or omit it`);
   }
   return fields;
 }
@@ -147,10 +149,10 @@ export function headOf(fields: Fields, warnings: string[]): DocumentHead {
   ]);
   const version = metadata['resourceVersion'];
   if (!isAbsent(version) && !(Number.isSafeInteger(version) && (version as number) >= 0)) {
-    fail('metadata.resourceVersion', 'must be a whole number', 'leave it out, or write what "ctl get" shows');
+    fail('metadata.resourceVersion', 'must be a whole number', 'omit it, or write what "ctl get" shows');
   }
   if (!isAbsent(fields['status']) && fields['status'] !== '') {
-    warnings.push('status is written by the placement service alone and was ignored');
+    warnings.push('status was ignored, because only PD writes it');
   }
   return {
     name: metadata['name'],

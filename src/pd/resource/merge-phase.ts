@@ -62,7 +62,7 @@ export function stepMerge(assignment: Assignment, spec: MergeSpec, context: Step
 const absorbed = (plan: MergePlan): Condition[] =>
   plan.absorbed.length === 0
     ? []
-    : [condition('AbsorbedRanges', `the merged part also takes in ${plan.absorbed.map(formatRange).join(', ')}`)];
+    : [condition('AbsorbedRanges', `the merged Partition also includes ${plan.absorbed.map(formatRange).join(', ')}`)];
 
 // ----------------------------------------------------------------------------------------------------------- planning
 
@@ -72,19 +72,19 @@ function begin(assignment: Assignment, spec: MergeSpec, context: StepContext): A
   const parts = sortedParts(view, spec);
   const [first, last] = [parts?.[0], parts?.at(-1)];
   if (parts === undefined || first === undefined || last === undefined) {
-    return stay(assignment, context, [condition('WaitingForRegions', 'a part is not known any more')]);
+    return stay(assignment, context, [condition('WaitingForRegions', 'a part no longer exists')]);
   }
   const waiting = parts.find(
     (part) => !part.status.ready || !rangesEqual(regionOf(part, facts)?.region.range ?? NO_RANGE, part.spec.range),
   );
   if (waiting !== undefined) {
-    const text = `Partition ${waiting.meta.name} is not served by a region of its own yet`;
+    const text = `Partition ${waiting.meta.name} does not have its own region yet`;
     return stay(assignment, context, [condition('WaitingForRegions', text)]);
   }
   const range: KeyRange = { start: first.spec.range.start, end: last.spec.range.end };
   const regions = facts.regionsIn(range);
   if (regions === undefined || regions.some((info) => info.leader === undefined)) {
-    const text = `not all regions of ${formatRange(range)} are known with their leaders`;
+    const text = `some regions of ${formatRange(range)} are unknown or have no leader`;
     return stay(assignment, context, [condition('WaitingForRegions', text)]);
   }
   const target = chooseTarget(parts, regions, facts);
@@ -241,14 +241,17 @@ function alignOne(
   }
   const silent = info.region.peers.find((peer) => !facts.isUsable(peer.storeId));
   if (silent !== undefined) {
-    return { type: 'Unhealthy', message: `store ${silent.storeId} with a replica of region ${id} does not answer` };
+    return {
+      type: 'Unhealthy',
+      message: `store ${silent.storeId}, which has a replica of region ${id}, is unreachable`,
+    };
   }
   const [pending] = info.pendingPeers;
   if (pending !== undefined) {
     return { type: 'NotCaughtUp', message: `the replica of region ${id} on store ${pending.storeId} is catching up` };
   }
   if (facts.runningOn(info) !== undefined || info.merging || isInJointState(info.region)) {
-    return { type: 'NotCaughtUp', message: `region ${id} is being brought to its place` };
+    return { type: 'NotCaughtUp', message: `region ${id} is being moved into place` };
   }
   if (target !== undefined && !isAligned(info.region, target.region)) {
     const wanted = new Map<StoreId, WantedRole>(
@@ -259,7 +262,7 @@ function alignOne(
         type: 'reshape',
         region: info,
         wanted,
-        brief: `bring region ${id} to the stores of region ${target.region.id}`,
+        brief: `move region ${id} to the stores of region ${target.region.id}`,
       },
     };
   }
@@ -405,7 +408,7 @@ function proxy(assignment: Assignment, spec: MergeSpec, plan: MergePlan, context
   if (!redirects.areRetired(plan.regions)) {
     return stay(assignment, context, [
       ...absorbed(plan),
-      condition('WaitingForRegions', 'stores still redirect old requests'),
+      condition('WaitingForRegions', 'stores are still redirecting requests with outdated routes'),
     ]);
   }
   return change(

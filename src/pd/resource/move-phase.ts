@@ -181,7 +181,7 @@ export function stepSplit(assignment: Assignment, spec: SplitSpec, context: Step
     return parent.status.ready && isSameRange(region, range)
       ? beginSplit(assignment, spec, parent, context)
       : stay(assignment, context, [
-          condition('WaitingForRegions', `Partition ${spec.partition} is not served by a region of its own yet`),
+          condition('WaitingForRegions', `Partition ${spec.partition} does not have its own region yet`),
         ]);
   }
   const left = { start: range.start, end: spec.splitKey };
@@ -223,7 +223,7 @@ export function stepSplit(assignment: Assignment, spec: SplitSpec, context: Step
     return stay(
       assignment,
       context,
-      [condition('WaitingForRegions', 'not all parts have a leader that reported yet')],
+      [condition('WaitingForRegions', 'some parts do not have a leader that has reported yet')],
       forged(status.aborting ? [range] : [left, right], context),
     );
   }

@@ -74,7 +74,7 @@ function partitionSpec(value: unknown): PartitionSpec {
     end: keyOf(written['end'], 'spec.range.end', encoding),
   };
   if (isEmptyRange(range)) {
-    fail('spec.range.end', 'is not behind spec.range.start', 'the start belongs to the range, the end does not');
+    fail('spec.range.end', 'must be after spec.range.start', 'the start is inclusive and the end is exclusive');
   }
   const maintenance = isAbsent(spec['maintenance'])
     ? {}
@@ -84,7 +84,7 @@ function partitionSpec(value: unknown): PartitionSpec {
   }
   for (const field of ['primary', 'proxy']) {
     if (!isAbsent(spec[field])) {
-      fail(`spec.${field}`, 'cannot stand beside spec.assignedPods', 'name the pods in one of the two ways');
+      fail(`spec.${field}`, 'cannot be used together with spec.assignedPods', 'name the pods in one of the two ways');
     }
   }
   return { form: 'pods', range, encoding, pods: podsOfList(spec['assignedPods']), ...maintenance };
@@ -110,7 +110,7 @@ function podsOfList(value: unknown): PodAssignment[] {
     const fields = fieldsOf(entry, path, ['name', 'type', 'status']);
     const hasBoth = !isAbsent(fields['type']) && !isAbsent(fields['status']);
     if (hasBoth && fields['type'] !== fields['status']) {
-      fail(`${path}.status`, 'says something else than type', 'leave status out; it is another name of type');
+      fail(`${path}.status`, 'contradicts type', 'omit status; it is an alias of type');
     }
     const field = isAbsent(fields['type']) && !isAbsent(fields['status']) ? 'status' : 'type';
     return { name: nameOf(fields['name'], `${path}.name`), type: wordOf(fields[field], `${path}.${field}`, POD_ROLES) };
@@ -120,7 +120,7 @@ function podsOfList(value: unknown): PodAssignment[] {
       fail(`spec.assignedPods[${i}].name`, `names ${pod.name} a second time`, 'a pod has one role');
     }
     if (pod.type === 'primary' && pods.findIndex((other) => other.type === 'primary') !== i) {
-      fail(`spec.assignedPods[${i}].type`, 'is the second primary', 'exactly one pod is primary');
+      fail(`spec.assignedPods[${i}].type`, 'is the second primary', 'exactly one pod must be primary');
     }
   });
   return pods;
@@ -163,7 +163,7 @@ function assignmentSpec(value: unknown): AssignmentSpec {
       const given = fieldsOf(params, path, ['partition', 'from', 'to', 'proxyThreshold']);
       const [from, to] = [nameOf(given['from'], `${path}.from`), nameOf(given['to'], `${path}.to`)];
       if (from === to) {
-        fail(`${path}.to`, 'is the pod it moves from', 'name another pod');
+        fail(`${path}.to`, 'is the same as the source pod', 'name another pod');
       }
       return {
         type,
@@ -237,7 +237,7 @@ function kindOf(fields: Fields, warnings: string[]): ResourceKind {
   const { kind, spec } = fields;
   if (isAbsent(kind)) {
     if (isFields(spec) && !isAbsent(spec['range'])) {
-      warnings.push('kind is missing; taken as Partition because it has spec.range');
+      warnings.push('kind is missing; assuming Partition because the document has spec.range');
       return 'Partition';
     }
     fail('kind', 'is missing', `write kind: ${DOCUMENT_KINDS.join(' or kind: ')}`);

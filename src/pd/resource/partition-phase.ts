@@ -194,12 +194,12 @@ function unhealthy(pods: readonly string[], facts: Facts): Condition[] {
     const store = facts.storeOfPod(pod);
     const what =
       store === undefined
-        ? `no store is called ${pod} any more`
+        ? `no store is named ${pod} any longer`
         : facts.isLeaving(store)
-          ? `pod ${pod} (store ${store}) is being emptied`
+          ? `pod ${pod} (store ${store}) is being drained`
           : facts.isPaused(store)
             ? `pod ${pod} (store ${store}) is paused`
-            : `pod ${pod} (store ${store}) does not answer`;
+            : `pod ${pod} (store ${store}) is unreachable`;
     return store !== undefined && facts.isUsable(store) ? [] : [condition('Unhealthy', what)];
   });
 }
@@ -218,7 +218,7 @@ const notCaughtUp = (message: string): Lead => ({ wish: undefined, condition: co
 function bringPrimary(region: RegionInfo, store: StoreId, demoted: StoreId | undefined, facts: Facts): Lead {
   const id = region.region.id;
   if (!facts.isUsable(store)) {
-    return { wish: undefined, condition: condition('Unhealthy', `store ${store} does not answer`) };
+    return { wish: undefined, condition: condition('Unhealthy', `store ${store} is unreachable`) };
   }
   if (isInJointState(region.region) || facts.runningOn(region) !== undefined || region.merging) {
     return { wish: undefined, condition: undefined };
@@ -239,7 +239,7 @@ function bringPrimary(region: RegionInfo, store: StoreId, demoted: StoreId | und
     wanted.delete(leaving);
   }
   return {
-    wish: { type: 'reshape', region, wanted, brief: `lead region ${id} from store ${store}` },
+    wish: { type: 'reshape', region, wanted, brief: `transfer leader of region ${id} to store ${store}` },
     condition: undefined,
   };
 }
@@ -375,7 +375,12 @@ function planPods(
   if (missing !== undefined) {
     const to = facts.storeOfPod(missing.name) as StoreId;
     const wanted = rolesOf(region).set(to, 'learner');
-    return wish({ type: 'reshape', region, wanted, brief: `follow region ${region.region.id} on store ${to}` });
+    return wish({
+      type: 'reshape',
+      region,
+      wanted,
+      brief: `add follower of region ${region.region.id} on store ${to}`,
+    });
   }
   const slow = spec.pods.find(({ name }) => {
     const on = facts.storeOfPod(name);
@@ -405,7 +410,7 @@ function planPrimary(
   const old = [...before].find(([, value]) => value === 'primary')?.[0];
   const isHandover = old !== undefined && old !== primary;
   if (isHandover && before.get(primary) !== 'follower') {
-    const text = `pod ${primary} may become primary when it follows; it is ${before.get(primary) ?? 'not assigned'}`;
+    const text = `pod ${primary} can become primary once it is a follower; it is ${before.get(primary) ?? 'not assigned'}`;
     return { wish: undefined, conditions: [condition('NotCaughtUp', text)], kept: undefined };
   }
   const oldStore = old === undefined ? undefined : facts.storeOfPod(old);
@@ -439,7 +444,7 @@ function planLeaving(
     if (peer.role === 'learner' || votersOf(region.region).length > facts.config.maxReplicas) {
       const wanted = rolesOf(region);
       wanted.delete(store);
-      const brief = `take region ${region.region.id} from store ${store}`;
+      const brief = `remove region ${region.region.id} from store ${store}`;
       return { wish: { type: 'reshape', region, wanted, brief }, conditions: [], kept: undefined };
     }
     // A learner that an administrator or an earlier step left here becomes a voter before this vote goes.
@@ -449,7 +454,7 @@ function planLeaving(
     if (learner !== undefined) {
       const wanted = rolesOf(region).set(learner.storeId, 'voter');
       wanted.delete(store);
-      const brief = `replace store ${store} of region ${region.region.id} by store ${learner.storeId}`;
+      const brief = `replace store ${store} of region ${region.region.id} with store ${learner.storeId}`;
       return { wish: { type: 'reshape', region, wanted, brief }, conditions: [], kept: undefined };
     }
     if (facts.hasSpareStore(region, store)) {

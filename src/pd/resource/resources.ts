@@ -170,7 +170,7 @@ export class Resources implements RegionClaims {
         refusal: refuse(
           'NotStalled',
           `Assignment ${name} has not failed`,
-          `look at it with "ctl describe assignment ${name}"`,
+          `check it with "ctl describe assignment ${name}"`,
         ),
       };
     } else {
@@ -351,8 +351,8 @@ export class Resources implements RegionClaims {
       ? undefined
       : refuse(
           'RegionPinned',
-          `region ${info.region.id} is ${spec.maintenance} because Partition ${meta?.name ?? ''} says so`,
-          'change spec.maintenance of the Partition, or leave it out',
+          `region ${info.region.id} is ${spec.maintenance} because Partition ${meta?.name ?? ''} specifies that state`,
+          'change spec.maintenance of the Partition, or omit it',
           { region_id: info.region.id, partition: meta?.name ?? '' },
         );
   }

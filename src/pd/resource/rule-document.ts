@@ -40,12 +40,12 @@ function parse(document: unknown): ParsedRule {
   if (name === undefined) {
     fail(
       'metadata.name',
-      `is not the name of a rule: ${JSON.stringify(written.slice(0, 80))}`,
+      `is not a valid rule name: ${JSON.stringify(written.slice(0, 80))}`,
       'write GROUP/ID, for example default/ssd',
     );
   }
   if (head.uid !== undefined) {
-    fail('metadata.uid', 'does not belong to a PlacementRule', 'leave it out');
+    fail('metadata.uid', 'does not belong to a PlacementRule', 'omit it');
   }
   const spec = fieldsOf(fields['spec'], 'spec', [
     'index',

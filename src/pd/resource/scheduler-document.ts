@@ -39,11 +39,11 @@ function parse(document: unknown): ParsedScheduler {
   const name = textOf(head.name, 'metadata.name');
   if (!isSwitchName(name)) {
     const path = 'metadata.name';
-    const message = `${path} ${JSON.stringify(name.slice(0, 80))} is no checker or scheduler`;
+    const message = `${path} ${JSON.stringify(name.slice(0, 80))} is not a checker or scheduler`;
     throw new DocumentError(refuse('UnknownSwitch', message, 'list them: braid ctl get scheduler', { path }));
   }
   if (head.uid !== undefined) {
-    fail('metadata.uid', 'does not belong to a Scheduler', 'leave it out');
+    fail('metadata.uid', 'does not belong to a Scheduler', 'omit it');
   }
   const spec = fieldsOf(fields['spec'], 'spec', ['enabled', 'parameters']);
   const { enabled, parameters } = spec as { readonly enabled?: unknown; readonly parameters?: unknown };

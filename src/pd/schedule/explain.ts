@@ -56,11 +56,11 @@ function switchFinding(context: ExplainContext, name: SwitchName): Finding {
   }
   const idle = context.coordinator.idleReason(name);
   return idle === undefined
-    ? fine('switched-on', 'it runs')
+    ? fine('switched-on', 'it is running')
     : {
         name: 'switched-on',
         detail: '',
-        refusal: refuse('Idle', `${name} does nothing now: ${idle}`, 'wait, or look at the switches', { name }),
+        refusal: refuse('Idle', `${name} is idle: ${idle}`, 'wait, or check the switches', { name }),
       };
 }
 
@@ -175,7 +175,7 @@ function ruleFindings(cluster: Cluster, info: RegionInfo): Finding[] {
       : {
           name,
           detail: '',
-          refusal: refuse('NotFullyReplicated', text, 'the replica-checker says what it would do', details),
+          refusal: refuse('NotFullyReplicated', text, 'see the replica-checker for the planned repair', details),
         };
   });
   if (border !== undefined) {
@@ -206,12 +206,12 @@ export function explainStore(context: ExplainContext, id: StoreId, blockers: rea
   const finding = (name: string, detail: string, refusal: Refusal | undefined): Finding =>
     refusal === undefined ? fine(name, detail) : { name, detail: '', refusal };
   return [
-    finding('usable', 'up and heard from', usable),
+    finding('usable', 'up and sending heartbeats', usable),
     finding('has-room', 'space, snapshots and pending peers are within their limits', room),
     finding('may-lead', leadersEvicted ? '' : 'leaders may move there', leads),
     fine(
       'limits',
-      `${limit === 0 ? 'no limit' : `${limit} large peers a minute`}, ${controller.canTakePeer(id, LARGE_BYTES) ? 'free now' : 'used up for the moment'}`,
+      `${limit === 0 ? 'no limit' : `${limit} large peers per minute`}, ${controller.canTakePeer(id, LARGE_BYTES) ? 'available now' : 'currently exhausted'}`,
     ),
     fine(
       'leaders',
@@ -221,7 +221,7 @@ export function explainStore(context: ExplainContext, id: StoreId, blockers: rea
       'data',
       `${load?.regions ?? 0} replicas, ${formatBytes(load?.sizeBytes ?? 0)}, weight ${regionWeight}, score ${load === undefined ? 0 : formatBytes(regionScore(load))}`,
     ),
-    fine('traffic', `${formatBytes(ledTraffic(cluster, id))} a second through its leaders`),
+    fine('traffic', `${formatBytes(ledTraffic(cluster, id))} per second through its leaders`),
     ...blockers.map((refusal) => ({ name: 'keeps-it-from-being-removed', detail: '', refusal })),
   ];
 }
@@ -254,8 +254,8 @@ export function explainScheduler(context: ExplainContext, name: string): Finding
           detail: '',
           refusal: refuse(
             'TooManyOperators',
-            `${count} operators of kind ${kind} are running, that is the limit`,
-            'wait until some have ended',
+            `${count} operators of kind ${kind} are running, which is the limit`,
+            'wait until some have finished',
             { kind },
           ),
         },
@@ -265,11 +265,11 @@ export function explainScheduler(context: ExplainContext, name: string): Finding
     'balance-region': (load) =>
       `${load.regions} replicas, ${formatBytes(load.sizeBytes)}, score ${formatBytes(regionScore(load))}`,
     'evict-leader': (load) =>
-      `${settingsOf(cluster.store(load.storeId)).leadersEvicted ? 'is to lead nothing' : 'may lead'}, leads ${load.leaders}`,
+      `${settingsOf(cluster.store(load.storeId)).leadersEvicted ? 'leaders are evicted' : 'can hold leaders'}, ${load.leaders} leaders`,
     'hot-region': (load) => `${formatBytes(ledTraffic(cluster, load.storeId))} a second`,
     'grant-leader': (load) =>
-      `${cluster.schedulers.record('grant-leader').stores.includes(load.storeId) ? 'is to lead what it can' : 'leads what is left'}, leads ${load.leaders} of ${load.regions}`,
-    'shuffle-leader': (load) => `leads ${load.leaders} of ${load.regions}`,
+      `${cluster.schedulers.record('grant-leader').stores.includes(load.storeId) ? 'receives all leaders that it can' : 'holds the remaining leaders'}, leader of ${load.leaders} of ${load.regions} regions`,
+    'shuffle-leader': (load) => `leader of ${load.leaders} of ${load.regions} regions`,
     'shuffle-region': (load) => `${load.regions} replicas`,
   };
   const text = describe[known.name];

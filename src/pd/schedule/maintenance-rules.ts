@@ -43,7 +43,7 @@ export function refusedInError(info: RegionInfo, cluster: Cluster): Refusal | un
     : refuse(
         'StorageError',
         `region ${id} has no majority: ${fault}`,
-        'repair the disks; their stores come back by themselves',
+        'repair the disks; their stores recover automatically',
         { region_id: id },
       );
 }
@@ -58,7 +58,11 @@ const READS_DATA: ReadonlySet<Step['type']> = new Set([
 /** Why these steps may not be planned. */
 export const refusedSteps = ({ region }: RegionInfo, steps: readonly Step[]): Refusal | undefined =>
   maintenanceOf(region).mode === 'unavailable' && steps.some(({ type }) => READS_DATA.has(type))
-    ? maintenanceRefusal('MaintenanceUnavailable', `region ${region.id} is unavailable: nobody reads its data`, region)
+    ? maintenanceRefusal(
+        'MaintenanceUnavailable',
+        `region ${region.id} is unavailable: its data cannot be read`,
+        region,
+      )
     : undefined;
 
 /** Why the region is not split or merged unless somebody asks for it. */
@@ -69,7 +73,7 @@ export function leftAsItIs({ region }: RegionInfo): Refusal | undefined {
     : refuse(
         mode === 'unavailable' ? 'MaintenanceUnavailable' : 'MaintenanceDiffers',
         `region ${region.id} is ${mode}: it is split and merged on request only`,
-        'see who wants it so, and until when: braid ctl maintenance status',
+        'see who set this state and until when: braid ctl maintenance status',
         { region_id: region.id },
       );
 }

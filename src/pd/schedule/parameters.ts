@@ -115,13 +115,13 @@ const limit = (what: string, setting: ParameterSetting): ParameterSpec & { reado
   settingSpec('limit', 'count', what, setting, [0, (config) => config.runningOperatorsMax]);
 
 const batch = (initial: number): ParameterSpec & { readonly name: 'batch' } =>
-  spec('batch', 'count', 'Operators it makes per round at most.', [initial, 1, BATCH_MAX]);
+  spec('batch', 'count', 'Maximum number of operators created per round.', [initial, 1, BATCH_MAX]);
 
 /** Rounds cannot be more frequent than the clock that all schedulers share. */
 const interval: ParameterSpec & { readonly name: 'interval' } = spec(
   'interval',
   'milliseconds',
-  'Time between two rounds, to the nearest scheduler-interval of the service.',
+  'Interval between rounds, rounded to the scheduler-interval of PD.',
   [
     (config) => config.schedulerIntervalMs,
     (config) => config.schedulerIntervalMs,
@@ -136,34 +136,41 @@ const SPECS: Specs = {
     settingSpec(
       'tolerance',
       'count',
-      'Leaders a store may have above another one before a leader is moved.',
+      'Difference in leader count between two stores that is tolerated before a leader is moved.',
       'leaderTolerance',
       [1, LEADER_TOLERANCE_MAX],
     ),
     batch(4),
-    limit('Most running operators that move leaders, of all schedulers together. 0 stops them.', 'leaderScheduleLimit'),
+    limit(
+      'Maximum number of running operators that move leaders, across all schedulers. 0 disables them.',
+      'leaderScheduleLimit',
+    ),
     interval,
   ],
   'balance-region': [
     settingSpec(
       'tolerance',
       'ratio',
-      'Difference of data between two stores, in average regions, from which one is moved.',
+      'Size difference between two stores, in average regions, above which a region is moved.',
       'regionToleranceRatio',
       [0, REGION_TOLERANCE_MAX],
     ),
     batch(1),
-    limit('Most running operators that move regions, of all schedulers together. 0 stops them.', 'regionScheduleLimit'),
+    limit(
+      'Maximum number of running operators that move regions, across all schedulers. 0 disables them.',
+      'regionScheduleLimit',
+    ),
     interval,
   ],
   'evict-leader': [batch(8), interval],
   'grant-leader': [batch(8), interval],
   'hot-region': [
-    spec('ratio', 'ratio', 'Traffic of the busiest store, as a multiple of what the other one would have afterwards.', [
-      1.25,
-      1,
-      HOT_RATIO_MAX,
-    ]),
+    spec(
+      'ratio',
+      'ratio',
+      'Minimum ratio between the traffic of the busiest store and that of the target store after the move.',
+      [1.25, 1, HOT_RATIO_MAX],
+    ),
     spec('min-rate', 'bytes-per-second', 'Regions and stores with less traffic are never hot.', [
       1 * MIB,
       1,
@@ -172,7 +179,7 @@ const SPECS: Specs = {
     spec(
       'rest',
       'milliseconds',
-      'A region whose lead was moved for its traffic keeps it so long: reports lag behind.',
+      'After a leader is moved because of its traffic, it is not moved again for this long, because reports lag.',
       [60_000, 0, HOUR_MS],
     ),
     interval,
@@ -184,34 +191,41 @@ const SPECS: Specs = {
     settingSpec(
       'max-merge-region-size',
       'bytes',
-      'Larger regions are never merged away automatically.',
+      'Larger regions are never the source of an automatic merge.',
       'mergeSourceSizeMaxBytes',
       [0, (config) => config.regionMaxSizeBytes],
     ),
     settingSpec(
       'max-merge-region-keys',
       'count',
-      'Regions with more keys are never merged away automatically.',
+      'Regions with more keys are never the source of an automatic merge.',
       'mergeSourceKeysMax',
       [0, (config) => config.regionMaxKeys],
     ),
-    limit('Most running operators that merge regions; a merge counts two. 0 stops merges.', 'mergeScheduleLimit'),
+    limit(
+      'Maximum number of running operators that merge regions; one merge counts as two. 0 disables merges.',
+      'mergeScheduleLimit',
+    ),
     settingSpec(
       'split-merge-interval',
       'milliseconds',
-      'A region is not merged automatically so long after a split, nor after a start of the service.',
+      'A region is not merged automatically for this long after a split or after PD starts.',
       'splitMergeIntervalMs',
       [0, 7 * DAY_MS],
     ),
   ],
   'replica-checker': [
     limit(
-      'Most running operators that repair replicas, of all checkers together. 0 stops repairs.',
+      'Maximum number of running operators that repair replicas, across all checkers. 0 disables repairs.',
       'replicaScheduleLimit',
     ),
   ],
   'split-checker': [
-    spec('batch', 'count', 'Borders of placement rules at which one operator splits a region.', [16, 1, BORDERS_MAX]),
+    spec('batch', 'count', 'Maximum number of placement rule boundaries at which one operator splits a region.', [
+      16,
+      1,
+      BORDERS_MAX,
+    ]),
   ],
 };
 

@@ -42,7 +42,7 @@ export function planSchedulerChange(
       refuse(
         'Conflict',
         `${name} has version ${current.version}, not ${expectVersion}`,
-        'look at it again, then repeat the change with its version',
+        'read it again, then repeat the change with its current version',
         { name, version: current.version },
       ),
     );
@@ -87,8 +87,8 @@ function present(
       : refused(
           refuse(
             'InvalidArgument',
-            `${name} is not about a store`,
-            `leave --store out: braid ctl scheduler ${type} ${name}`,
+            `${name} does not take a store`,
+            `omit --store: braid ctl scheduler ${type} ${name}`,
             {
               name,
             },
@@ -107,7 +107,7 @@ function present(
     return refused(
       refuse(
         'InvalidArgument',
-        'grant-leader needs the store that is to lead',
+        'grant-leader needs the store that should hold the leaders',
         'name it: braid ctl scheduler add grant-leader --store N',
         { name },
       ),
@@ -136,7 +136,7 @@ function refusalOfGrant(cluster: Cluster, id: StoreId): Refusal | undefined {
   if (state !== 'up') {
     return refuse(
       state === 'offline' ? 'StoreRemoving' : 'StoreRemoved',
-      `store ${id} ${state === 'offline' ? 'is being emptied' : 'was removed'}`,
+      `store ${id} ${state === 'offline' ? 'is being drained' : 'was removed'}`,
       'choose another store',
       { store_id: id },
     );
@@ -144,8 +144,8 @@ function refusalOfGrant(cluster: Cluster, id: StoreId): Refusal | undefined {
   return settingsOf(info).leadersEvicted
     ? refuse(
         'LeadersEvicted',
-        `store ${id} is set to lead nothing`,
-        `let it lead again first: braid ctl scheduler remove evict-leader --store ${id}`,
+        `leaders are evicted from store ${id}`,
+        `turn leader eviction off first: braid ctl scheduler remove evict-leader --store ${id}`,
         { store_id: id },
       )
     : undefined;
@@ -158,9 +158,9 @@ function notAScheduler(name: SwitchName, type: 'add' | 'remove'): Refusal {
   return refuse(
     'NotAScheduler',
     isChecker
-      ? `${name} is a checker: checkers are always there`
-      : `${name} stands for everything automatic and is always there`,
-    `${type === 'add' ? 'let it work' : 'stop it'}: braid ctl ${noun} ${verb} ${name}`,
+      ? `${name} is a checker, and checkers cannot be added or removed`
+      : `${name} controls all automatic scheduling and cannot be added or removed`,
+    `${type === 'add' ? 'resume it' : 'pause it'}: braid ctl ${noun} ${verb} ${name}`,
     { name },
   );
 }
@@ -224,7 +224,7 @@ function unknownParameter(name: SwitchName, parameter: string): Refusal {
   return refuse(
     'UnknownParameter',
     `${name} has no parameter ${parameter}`,
-    known.length === 0 ? 'it has none at all; pause or resume it' : `it has ${known.join(', ')}`,
+    known.length === 0 ? 'it has no parameters; you can pause or resume it' : `it has ${known.join(', ')}`,
     { name, parameter },
   );
 }

@@ -163,7 +163,7 @@ export const versionConflict = (
   expected: number,
   details: Readonly<Record<string, string | number>> = {},
 ): Refusal =>
-  refuse('Conflict', `${what} has version ${version}, not ${expected}`, 'look at it again and repeat your change', {
+  refuse('Conflict', `${what} has version ${version}, not ${expected}`, 'read it again and repeat your change', {
     ...details,
     version,
     expected_version: expected,

@@ -180,8 +180,8 @@ export async function loadState(engine: Engine): Promise<LoadedState> {
     });
     if (page.entries.length > 0 && !isGroupKey(page.entries[0]?.[0])) {
       throw new EngineOpenError(
-        'the data directory holds a database that is not one of the placement service',
-        'give the placement service a directory of its own',
+        'the data directory holds a database that does not belong to PD',
+        'give PD its own directory',
       );
     }
   }

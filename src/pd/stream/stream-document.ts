@@ -45,7 +45,7 @@ function parse(document: unknown): ParsedStream {
   const head = headOf(fields, warnings);
   const name = nameOf(head.name, 'metadata.name');
   if (head.uid !== undefined) {
-    fail('metadata.uid', 'does not belong to a Stream', 'leave it out');
+    fail('metadata.uid', 'does not belong to a Stream', 'omit it');
   }
   const written = fieldsOf(fields['spec'], 'spec', ['prefix', 'range', 'values', 'retention', 'maxRetention']);
   const retentionMs = durationOf(written, 'retention', STREAM_GRACE_MS) ?? DAY_MS;
@@ -60,12 +60,12 @@ function parse(document: unknown): ParsedStream {
 
 function keysOf({ prefix, range }: Fields): KeyRange {
   if (!isAbsent(prefix) && !isAbsent(range)) {
-    fail('spec.prefix', 'and spec.range exclude each other', 'leave one of them out');
+    fail('spec.prefix', 'and spec.range cannot be used together', 'omit one of them');
   }
   const start = keyOf(prefix, 'spec.prefix', 'text');
   const keys = isAbsent(prefix) ? rangeOf(range) : { start, end: prefixEnd(start) };
   if (isEmptyRange(keys)) {
-    fail('spec.range', 'holds no key', 'write an end above the start');
+    fail('spec.range', 'is an empty range', 'write an end that sorts after the start');
   }
   return keys;
 }

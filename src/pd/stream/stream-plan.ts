@@ -24,7 +24,7 @@ export interface StreamsPlan {
 }
 
 export const streamNotFound = (name: string): Refusal =>
-  refuse('ResourceNotFound', `there is no stream ${name}`, 'see which there are: braid stream list', { name });
+  refuse('ResourceNotFound', `there is no stream ${name}`, 'list the streams: braid stream list', { name });
 
 export const streamDocument = (stream: Stream): StreamDocument => ({ kind: 'Stream', stream });
 
@@ -73,7 +73,7 @@ function admit(
   if (view.featureLevel < MAINTENANCE_LEVEL) {
     return refuse(
       'MaintenanceNotReady',
-      'not every process of the cluster is known to understand streams',
+      'not every process of the cluster is known to support streams',
       'see braid ctl status, and upgrade those below feature level 3',
     );
   }
@@ -87,7 +87,7 @@ function admit(
   if (before !== undefined && !rangesEqual(before.range, spec.range)) {
     return refuse(
       'Conflict',
-      `stream ${name} exists with other keys, which the positions of its consumers depend on`,
+      `stream ${name} already exists with other keys, and the positions of its consumers depend on its range`,
       `choose another name, or drop it first: braid stream drop ${name}`,
       { name },
     );

@@ -72,7 +72,7 @@ export class TaskGroupKeeper {
     if (head.config !== (config ?? head.config)) {
       throw new GroupRefusedError(
         'GroupDiffers',
-        `group ${name} exists with other settings`,
+        `group ${name} already exists with other settings`,
         `change them with "braid group set ${name}"`,
       );
     }
@@ -114,7 +114,7 @@ export class TaskGroupKeeper {
   ): Promise<void> {
     const coordinator = this.#idle(group);
     const { joins } = coordinator.group.head;
-    const events = told(author, `group ${group.name} is reset to ${to}`);
+    const events = told(author, `group ${group.name} was reset to ${to}`);
     await coordinator.change({ type: 'reset', joins, seenVersion, transaction: { changes } }, events);
   }
 

@@ -28,12 +28,12 @@ export class GroupRefusedError extends AppError {
 }
 
 export const groupNotFound = (name: string): GroupRefusedError =>
-  new GroupRefusedError('GroupNotFound', `there is no group ${name}, or not any more`, 'see "braid group list"');
+  new GroupRefusedError('GroupNotFound', `there is no group ${name}`, 'see "braid group list"');
 
 export const groupChanged = (name: string): GroupRefusedError =>
   new GroupRefusedError(
     'Conflict',
-    `a task or another command changed group ${name} at the same moment; nothing was done`,
+    `a task or another command changed group ${name} concurrently; nothing was done`,
     `see "braid group describe ${name}", then try again`,
   );
 
@@ -50,7 +50,7 @@ export function requireSameGroup(known: GroupDefinition, stream: string, brokers
     known.stream !== stream
       ? `reads stream ${known.stream}, not ${stream}`
       : (known.brokers === '') !== (brokers === '')
-        ? `is coordinated through ${known.brokers || 'the placement service'}`
+        ? `is coordinated through ${known.brokers || 'PD'}`
         : undefined;
   if (difference !== undefined) {
     throw new GroupRefusedError(
@@ -68,7 +68,7 @@ function demand(holds: boolean, rule: string): void {
 }
 
 const demandId = (id: string, what: string): void =>
-  demand(id !== '' && id.length <= ID_CHARS_MAX, `${what} has 1 to ${ID_CHARS_MAX} characters`);
+  demand(id !== '' && id.length <= ID_CHARS_MAX, `${what} must have 1 to ${ID_CHARS_MAX} characters`);
 
 /** The coordinator reads one of the settings; the others are for tasks to check. */
 function isConfig(text: string): boolean {
@@ -102,7 +102,7 @@ export function requireValid({ group, change }: GroupCommand): void {
     demandId(change.taskId, 'a task id');
     demand(
       change.sessionTimeoutMs >= SESSION_TIMEOUT_MIN_MS && change.sessionTimeoutMs <= SESSION_TIMEOUT_MAX_MS,
-      `a session time-out is ${SESSION_TIMEOUT_MIN_MS} to ${SESSION_TIMEOUT_MAX_MS} ms`,
+      `the session timeout must be from ${SESSION_TIMEOUT_MIN_MS} to ${SESSION_TIMEOUT_MAX_MS} ms`,
     );
   } else if (change.type === 'adopt') {
     for (const { memberId, taskId } of change.members) {

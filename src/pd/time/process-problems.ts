@@ -49,7 +49,7 @@ export function processProblems(status: ProcessesStatus): Problem[] {
       problems.push({
         code: 'ClockDiffers',
         message: `the clock of ${name} is ${formatDurationMs(Math.abs(differenceMs))} ${differenceMs > 0 ? 'ahead of' : 'behind'} cluster time`,
-        hint: 'set it right and keep it right with a time service such as chrony; entries expire by cluster time and are not affected',
+        hint: 'correct the clock and synchronize it with a time service such as chrony; entries expire by cluster time and are not affected',
         ...storeOf(process),
       });
     }
@@ -58,8 +58,8 @@ export function processProblems(status: ProcessesStatus): Problem[] {
   if (timeMs === undefined && isSettled) {
     problems.push({
       code: 'ClusterTimeUnknown',
-      message: `nothing expires: too few processes have told their clocks; silent: ${list(processes.filter(({ sight }) => sight?.offsetMs === undefined))}`,
-      hint: 'start or upgrade them, or remove stores that are gone for good: braid ctl store remove',
+      message: `no entries expire, because too few processes have reported their clocks; missing: ${list(processes.filter(({ sight }) => sight?.offsetMs === undefined))}`,
+      hint: 'start or upgrade them, or remove stores that are permanently lost: braid ctl store remove',
     });
   }
   return [...problems, ...levelProblems(processes, featureLevel, isSettled)];
@@ -77,15 +77,15 @@ function levelProblems(processes: readonly ProcessStatus[], featureLevel: number
   if (older.length > 0) {
     found.push({
       code: 'UpgradeUnfinished',
-      message: `the cluster stays at feature level ${featureLevel}, although others understand ${best}: ${list(older)} ${older.length === 1 ? 'runs' : 'run'} an older program`,
-      hint: `install braidkv ${versionOfLevel(best)} or newer there, one after the other`,
+      message: `the cluster stays at feature level ${featureLevel}, although other processes support ${best}: ${list(older)} ${older.length === 1 ? 'runs' : 'run'} an older version`,
+      hint: `install braidkv ${versionOfLevel(best)} or newer on them, one at a time`,
     });
   }
   if (silent.length > 0) {
     found.push({
       code: 'UpgradeUnfinished',
       message: `the cluster stays at feature level ${featureLevel} until ${list(silent)} ${silent.length === 1 ? 'has' : 'have'} reported`,
-      hint: 'start them, or remove those that are gone for good',
+      hint: 'start them, or remove those that are permanently lost',
     });
   }
   return found;

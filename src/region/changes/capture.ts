@@ -40,7 +40,10 @@ export function ensureCapture(replica: Replica, request: AdminRequest, wish: Cap
   const { ctx, region, regionId } = replica;
   const refusal =
     ctx.cluster.featureLevel < MAINTENANCE_LEVEL
-      ? adminRefused('MaintenanceNotReady', `some process of the cluster is too old to record region ${regionId}`)
+      ? adminRefused(
+          'MaintenanceNotReady',
+          `a process of the cluster is too old to record the changes of region ${regionId}`,
+        )
       : checkAdmin(replica, 'set-capture');
   if (refusal !== undefined) {
     request.respond(refusal);

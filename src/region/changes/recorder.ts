@@ -114,7 +114,7 @@ class Recorder implements WriteTarget {
 function valueOf(stored: Uint8Array): { readonly value: Uint8Array; readonly expireAtMs: number } {
   const found = decodeDataValue(stored);
   if (found === undefined) {
-    throw new Error('a stored value has no known form');
+    throw new Error('a stored value has an unknown format');
   }
   return found;
 }

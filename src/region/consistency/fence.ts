@@ -24,7 +24,7 @@ export function fence(replica: Replica, index: number, reason: Fence['reason']):
   }
   const { ctx } = replica;
   raiseFence(replica, { peerId: replica.peer.id, index, reason, wallMs: Math.floor(ctx.clock.wallMs()) });
-  replica.log.error({ index, reason }, 'this replica is fenced: its data differ from those of the others');
+  replica.log.error({ index, reason }, 'this replica is fenced: its data differs from the other replicas');
   const batch = ctx.engine.createBatch();
   // A crash before this is durable: the next check finds the same.
   batch.put(fenceKey(replica.regionId), encodeFence(replica.fence as unknown as Fence));
@@ -59,7 +59,7 @@ export function liftFence(replica: Replica): void {
   // A crash before this is durable leaves the fence: the replica is replaced although it need not be.
   batch.del(fenceKey(replica.regionId));
   ctx.write(batch, () => {});
-  replica.log.info({}, 'the fence is lifted: the data are right again');
+  replica.log.info({}, 'the fence was lifted: the data is correct again');
 }
 
 /** A leader whose data are wrong hands over to one whose are not. Call it again until somebody took over. */
@@ -73,5 +73,7 @@ export function leaveLead(replica: Replica): void {
 export function fencedError(replica: Replica): RegionError {
   return replica.isLeader && replica.fence?.reason === 'divergent'
     ? notLeader(replica.regionId, undefined)
-    : messageOnly(`the replica of region ${replica.regionId} on this store is fenced: its data differ from the others`);
+    : messageOnly(
+        `the replica of region ${replica.regionId} on this store is fenced: its data differs from the others`,
+      );
 }

@@ -92,7 +92,10 @@ export function onForgotten(replica: Replica, owners: readonly Region[]): void {
     return;
   }
   const here = owners.filter((owner) => owner.peers.some((one) => one.storeId === ctx.storeId));
-  replica.log.info({ owners: owners.map(({ id }) => id).join(','), here: here.length }, 'the range lives elsewhere');
+  replica.log.info(
+    { owners: owners.map(({ id }) => id).join(','), here: here.length },
+    'the range belongs to another region',
+  );
   if (here.length === 0 || !replica.isInitialized) {
     ctx.router.toReplica(regionId, { type: 'destroy', peerId: replica.peer.id });
     return;

@@ -41,14 +41,14 @@ export function checkStale(replica: Replica): void {
   ending.lastStaleCheckMs = nowMs;
   replica.log.warn(
     { missingMs: Math.round(missingMs) },
-    'no leader for long, asking whether this replica still counts',
+    'no leader for a long time, checking whether this replica is still a member',
   );
   replica.broadcast({ type: 'check-stale-peer' });
   askAboutTarget(replica);
   if (missingMs >= maxLeaderMissingMs) {
     askAboutRegion(ctx, replica.regionId, lastKnownRange(replica)?.range).then(
       (answer) => ctx.router.toReplica(replica.regionId, { type: 'pd-region', ...answer }),
-      (error: unknown) => replica.log.warn({ error: String(error) }, 'the placement service could not be asked'),
+      (error: unknown) => replica.log.warn({ error: String(error) }, 'PD could not be reached'),
     );
   }
 }
@@ -91,7 +91,7 @@ export function onPdRegion(replica: Replica, region: Region | undefined, owners:
     return;
   }
   if (!region.peers.some((p) => p.id === replica.peer.id)) {
-    startDestroy(replica, false, 'the placement service does not list this replica');
+    startDestroy(replica, false, 'PD does not list this replica');
   }
 }
 

@@ -172,7 +172,7 @@ export class SpaceReclaimer {
       }
     }
     const freedBytes = before - (await engine.approximateSize(range));
-    log.debug({ freedBytes }, 'gave space of deleted data back');
+    log.debug({ freedBytes }, 'reclaimed the space of deleted data');
   }
 
   async #step(range: KeyRange): Promise<void> {

@@ -81,7 +81,7 @@ export function compactOnRequest(replica: Replica, request: AdminRequest, index:
   const isApplied = index >= replica.node.firstIndex && index <= replica.appliedIndex;
   const refusal = isApplied
     ? checkAdmin(replica, 'compact-log')
-    : adminRefused('Refused', `entry ${index} of region ${replica.regionId} is not there, or not applied yet`);
+    : adminRefused('Refused', `entry ${index} of region ${replica.regionId} is missing or not applied yet`);
   const proposal =
     refusal ?? proposeAdmin(replica, { type: 'compact-log', index, term: replica.node.termAt(index) }, () => {});
   request.respond(proposal.type === 'proposed' ? { type: 'ok', regions: [replica.region] } : proposal);

@@ -43,7 +43,7 @@ export function opProblem(op: WriteOp, config: KeyLimit, isStamped: boolean): st
       }
       return isMoment(op.nowMs) && (op.expects.type !== 'revision' || isTs(op.expects.revision))
         ? undefined
-        : 'a condition has a time that makes no sense';
+        : 'a condition has an invalid time';
     case 'delete':
     case 'delete-range':
       return undefined;
@@ -72,7 +72,7 @@ export function adminProblem(
       const ids = command.children.flatMap((child) => child.newPeerIds);
       const regions = command.children.map((child) => child.newRegionId);
       if (![...ids, ...regions].every(isId) || new Set(ids).size < ids.length) {
-        return 'the new regions or their replicas have ids that make no sense';
+        return 'the new regions or their replicas have invalid ids';
       }
       // The keys of a region that exists already would belong to nobody.
       const known = regions.find(
@@ -80,12 +80,12 @@ export function adminProblem(
       );
       return known === undefined
         ? command.children.map((child) => keyProblem(child.splitKey, ctx.config)).find((one) => one !== undefined)
-        : `region ${known} exists already`;
+        : `region ${known} already exists`;
     }
     case 'change-peer':
       return command.changes.every(({ peer }) => isId(peer.id) && isId(peer.storeId))
         ? undefined
-        : 'a replica or its store has an id that makes no sense';
+        : 'a replica or its store has an invalid id';
     default:
       return undefined;
   }

@@ -33,7 +33,7 @@ export function proposeMaintenance(replica: Replica, request: AdminRequest, chan
     ctx.cluster.featureLevel < MAINTENANCE_LEVEL
       ? adminRefused(
           'MaintenanceNotReady',
-          `some process of the cluster is too old to know the state of region ${regionId}`,
+          `a process of the cluster is too old to support the maintenance state of region ${regionId}`,
         )
       : checkAdmin(replica, 'set-maintenance');
   if (refusal !== undefined) {

@@ -45,7 +45,7 @@ export function attendMaintenance(replica: Replica): void {
       ...by(maintenance),
       changeId: `${maintenance.changeId}/over`,
       to: 'resume',
-      reason: 'its time was over',
+      reason: 'its time limit expired',
     });
   }
 }
@@ -109,7 +109,7 @@ function compareForReload(replica: Replica, maintenance: Maintenance, lock: NonN
     end('unclear', {
       to: 'unavailable',
       lock: { ...lock, kind: 'operator' },
-      reason: 'the replicas differ, and no majority agrees: an operator has to decide',
+      reason: 'the replicas differ, and no majority agrees: an administrator must decide',
     });
     return;
   }

@@ -20,5 +20,5 @@ export function refusedForRoom(
   const storeIds = voters.filter((id) => full.includes(id));
   return storeIds.length * 2 < voters.length
     ? undefined
-    : { type: 'disk-full', storeIds, reason: 'less than storage.reserve is free; reads and deletes go on' };
+    : { type: 'disk-full', storeIds, reason: 'less than storage.reserve is free; reads and deletes continue' };
 }

@@ -76,13 +76,13 @@ function checkChange(replica: Replica, changes: readonly PeerChange[]): AdminRef
   if (healthy.length * 2 <= voters.length) {
     return {
       code: 'WouldLoseQuorum',
-      message: `only ${healthy.length} of the ${voters.length} voters of region ${region.id} answer; the change could stop it`,
+      message: `only ${healthy.length} of the ${voters.length} voters of region ${region.id} are reachable; the change could make it unavailable`,
     };
   }
   if (changes.length > 0 && stopsBehindLog(replica, result.region)) {
     return {
       code: 'WouldLackLog',
-      message: `too many voters of region ${region.id} after the change would be behind its compacted log; wait until they have caught up`,
+      message: `too many voters of region ${region.id} would need a snapshot after the change; wait until they have caught up`,
     };
   }
   return undefined;

@@ -41,5 +41,5 @@ export function extendByMerge(target: Region, source: Region): RegionResult {
   if (isLeftNeighbour(source.range, target.range)) {
     return { type: 'ok', region: { ...target, range: { start: source.range.start, end: target.range.end }, epoch } };
   }
-  return refused('NotSiblings', `regions ${source.id} and ${target.id} share no border`);
+  return refused('NotSiblings', `regions ${source.id} and ${target.id} are not adjacent`);
 }

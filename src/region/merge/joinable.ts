@@ -10,7 +10,7 @@ export function checkJoinable(source: Region, target: Region): AdminRefusal | un
   if (!areSiblings(source, target)) {
     return {
       code: 'NotNeighbours',
-      message: `regions ${formatRegion(source)} and ${formatRegion(target)} do not share a border`,
+      message: `regions ${formatRegion(source)} and ${formatRegion(target)} are not adjacent`,
     };
   }
   if (source.peers.length !== target.peers.length) {

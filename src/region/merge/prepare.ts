@@ -80,7 +80,7 @@ export function checkPrepare(peer: PrepareView, target: Region): Check {
   const { config } = ctx;
   for (const each of [region, target]) {
     if (isInJointState(each)) {
-      return refuse('JointState', `region ${each.id} is between two memberships: ${formatRegion(each)}`);
+      return refuse('JointState', `region ${each.id} is in the middle of a membership change: ${formatRegion(each)}`);
     }
   }
   const joinable = checkJoinable(region, target);
@@ -107,7 +107,7 @@ export function checkPrepare(peer: PrepareView, target: Region): Check {
   if (down !== undefined && down.silentMs >= config.maxPeerDownMs) {
     return refuse(
       'PeerDown',
-      `peer ${down.id} of region ${region.id} on store ${down.storeId} was not heard for ${Math.floor(down.silentMs / 1000)} s`,
+      `peer ${down.id} of region ${region.id} on store ${down.storeId} has been unreachable for ${Math.floor(down.silentMs / 1000)} s`,
     );
   }
   const { matched, committed, inSnapshot, slowest } = minProgress(peer);
@@ -134,7 +134,7 @@ export function checkPrepare(peer: PrepareView, target: Region): Check {
   if (low < node.firstIndex) {
     return refuse(
       'AdminInLogGap',
-      `a peer of region ${region.id} is only known to have committed ${low - 1}, which is compacted already; try again when it reported more`,
+      `a peer of region ${region.id} is only known to have committed ${low - 1}, which is already compacted; retry when it has reported more progress`,
     );
   }
   let carriedBytes = 0;

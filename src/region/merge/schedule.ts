@@ -45,11 +45,11 @@ export function checkMerge(replica: Replica): void {
     misfit === undefined ? validateTarget(ctx, target) : { type: 'impossible', reason: misfit.message };
   switch (verdict.type) {
     case 'wait':
-      replica.log.debug({ reason: verdict.reason }, 'merge waits');
+      replica.log.debug({ reason: verdict.reason }, 'merge is waiting');
       noteObstacle(replica, 'merge', { code: 'TargetBehind', message: verdict.reason });
       return;
     case 'impossible':
-      replica.log.info({ reason: verdict.reason }, 'merge cannot succeed any more');
+      replica.log.info({ reason: verdict.reason }, 'merge can no longer succeed');
       noteObstacle(replica, 'merge', { code: 'TargetChanged', message: verdict.reason });
       voteForRollback(replica);
       return;

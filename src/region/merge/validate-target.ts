@@ -48,7 +48,7 @@ export function validateTarget(ctx: StoreContext, expected: Region): TargetVerdi
   }
   if (recordedPeer.id > expectedPeer.id) {
     if (region.epoch.version === 0 && region.epoch.confVer === 0) {
-      return impossible(`a newer replica of target region ${expected.id} came and went on this store`);
+      return impossible(`a newer replica of target region ${expected.id} was created and removed on this store`);
     }
     return ctx.abort(
       `store record of target region ${expected.id} names the newer peer ${recordedPeer.id} with an older epoch`,

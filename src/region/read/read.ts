@@ -68,7 +68,7 @@ export function addRead(replica: Replica, request: ReadRequest, again: boolean):
     return;
   }
   if (isBiased(replica.ctx.failpoints, 'bias::refuse-read', replica.regionId)) {
-    request.respond({ type: 'refused', error: serverIsBusy('a test says so') });
+    request.respond({ type: 'refused', error: serverIsBusy('refused by a failpoint') });
     return;
   }
   for (const key of request.keys) {

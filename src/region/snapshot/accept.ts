@@ -114,7 +114,7 @@ export function acceptSnapshot(replica: Replica, message: PeerMessage, staged: S
   const before = replica.node.pendingSnapshotIndex;
   const result = replica.node.step(raftMessage);
   if (result.type !== 'ok' || replica.node.pendingSnapshotIndex === before || replica.node.pendingSnapshotIndex === 0) {
-    return drop('Raft had no use for it');
+    return drop('Raft did not need it');
   }
   meta.arrivals.accept(region);
   snapshotsOf(replica).installing = { type: 'accepted', region, staged };

@@ -72,9 +72,9 @@ export class SnapshotReceiver {
   /** Verifies and stages a chunk; resolves when it is durable. */
   async accept(chunk: SnapshotChunk): Promise<ChunkVerdict> {
     if (this.#state === 'closed') {
-      return { type: 'refused', reason: 'the transfer is over' };
+      return { type: 'refused', reason: 'the transfer has ended' };
     }
-    assert(this.#state === 'open', 'two chunks of one snapshot are staged at once', { staging: this.stagingId });
+    assert(this.#state === 'open', 'two chunks of one snapshot are staged simultaneously', { staging: this.stagingId });
     const problem = this.#problemOf(chunk);
     if (problem !== undefined) {
       this.abort();
@@ -98,7 +98,7 @@ export class SnapshotReceiver {
     if (this.#isClosed()) {
       // Given up while the chunk was being written: the removal that is under way may have missed it.
       this.#owner.released(this, true);
-      return { type: 'refused', reason: 'the transfer was given up' };
+      return { type: 'refused', reason: 'the transfer was abandoned' };
     }
     if (chunk.type === 'data') {
       this.#state = 'open';
@@ -135,7 +135,7 @@ export class SnapshotReceiver {
         chunk.keys === this.#keys &&
         chunk.sizeBytes === this.#sizeBytes &&
         equalBytes(chunk.digest, this.#hash.digest());
-      return isWhole ? undefined : 'the transfer does not add up to what was sent';
+      return isWhole ? undefined : 'the received data does not match what was sent';
     }
     const { config } = this.#owner.ctx;
     // A recorded change may hold a value and the one before it.
@@ -144,7 +144,7 @@ export class SnapshotReceiver {
       return `chunk ${chunk.sequence} has ${chunk.payload.length} bytes`;
     }
     if (!isChunkIntact(chunk)) {
-      return `chunk ${chunk.sequence} is damaged`;
+      return `chunk ${chunk.sequence} is corrupt`;
     }
     let pairs: readonly StoredPair[];
     try {
@@ -170,10 +170,10 @@ export class SnapshotReceiver {
         (range) => compareBytes(key, range.start) >= 0 && isBeforeEnd(key, range.end),
       );
       if (room < 0) {
-        return 'a key lies outside the region';
+        return 'a key is outside the region';
       }
       if (room === 1 && decodeDataValue(value) === undefined) {
-        return 'a value has no known form';
+        return 'a value has an unknown format';
       }
       this.#lastKey = key;
       this.#keys++;
@@ -238,7 +238,7 @@ export class SnapshotInbox implements ReceiverOwner {
       return refuse('too many snapshots are being received');
     }
     if (isBiased(this.ctx.failpoints, 'bias::refuse-snapshot-transfer', regionId)) {
-      return refuse('a test says so');
+      return refuse('refused by a failpoint');
     }
     const receiver = new SnapshotReceiver(this, this.#nextStagingId++, region);
     this.#receivers.add(receiver);

@@ -49,7 +49,7 @@ export class SnapshotSender implements AsyncIterable<SnapshotChunk> {
     if (this.#isDone) {
       return undefined;
     }
-    assert(!this.#isReading, 'two chunks of a snapshot are read at once');
+    assert(!this.#isReading, 'two chunks of a snapshot are read simultaneously');
     this.#isReading = true;
     try {
       while (this.#waiting.length === 0 && !this.#isExhausted) {

@@ -76,7 +76,7 @@ export function startSplit(
   const busy: AdminRefusal | undefined =
     splits.pending === undefined
       ? undefined
-      : { code: 'SplitRunning', message: `region ${replica.regionId} is being split already` };
+      : { code: 'SplitRunning', message: `region ${replica.regionId} is already being split` };
   const rejected = bad ?? busy;
   if (rejected !== undefined) {
     for (const request of requests) {
@@ -109,23 +109,23 @@ export function onSplitIds(
   splits.pending = undefined;
   const { keys, requests, cause } = pending;
   const reject = (code: StepRefusalCode, message: string): void => {
-    replica.log.info({ code, reason: message }, 'split not carried out');
+    replica.log.info({ code, reason: message }, 'split not executed');
     for (const request of requests) {
       request.respond({ type: 'rejected', refusal: { code, message } });
     }
   };
   if (ids === undefined) {
-    reject('NoIds', `the placement service gave no ids: ${failure}`);
+    reject('NoIds', `PD returned no ids: ${failure}`);
     return;
   }
   if (ids.length !== keys.length || ids.some((i) => i.newPeerIds.length !== replica.region.peers.length)) {
-    reject('BadIds', 'the placement service gave ids for another membership');
+    reject('BadIds', 'PD returned ids for another membership');
     return;
   }
   if (pending.epochVersion !== replica.region.epoch.version) {
     reject(
       'Overtaken',
-      `region ${replica.regionId} went from version ${pending.epochVersion} to ${replica.region.epoch.version} while ids were asked for`,
+      `region ${replica.regionId} went from version ${pending.epochVersion} to ${replica.region.epoch.version} while ids were being allocated`,
     );
     return;
   }

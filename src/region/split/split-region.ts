@@ -33,7 +33,7 @@ export function splitRegion(region: Region, children: readonly SplitChild[]): Sp
     const key = child.splitKey;
     if (compareBytes(key, previous) <= 0) {
       return previous === region.range.start
-        ? refused('SplitKeyOutOfRange', `split key ${escapeKey(key)} is not behind the start of region ${region.id}`)
+        ? refused('SplitKeyOutOfRange', `split key ${escapeKey(key)} is not after the start of region ${region.id}`)
         : refused('SplitKeysNotIncreasing', `split key ${escapeKey(key)} does not follow ${escapeKey(previous)}`);
     }
     if (!isBeforeEnd(key, region.range.end)) {

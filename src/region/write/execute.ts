@@ -19,7 +19,7 @@ function readValue(buffer: WriteTarget, key: Uint8Array): DataValue | undefined 
     return undefined;
   }
   const value = decodeDataValue(stored);
-  assert(value !== undefined, 'a stored value has no known form', { bytes: stored.length });
+  assert(value !== undefined, 'a stored value has an unknown format', { bytes: stored.length });
   return value;
 }
 

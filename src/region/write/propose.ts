@@ -63,7 +63,7 @@ export function addWrite(replica: Replica, request: WriteRequest, again: boolean
     return;
   }
   if (isBiased(replica.ctx.failpoints, 'bias::refuse-write', replica.regionId)) {
-    refuse(serverIsBusy('a test says so'));
+    refuse(serverIsBusy('refused by a failpoint'));
     return;
   }
   const badKey = checkOpsInRegion(ops, replica.region);
@@ -92,7 +92,7 @@ export function addWrite(replica: Replica, request: WriteRequest, again: boolean
   }
   if (replica.region.capture !== undefined && replica.ctx.cluster.awaitsTime()) {
     // An entry without a time would land below watermarks that readers have been given.
-    refuse(serverIsBusy('this store does not know the time yet'));
+    refuse(serverIsBusy('this store does not know the cluster time yet'));
     return;
   }
   const resting =
@@ -175,9 +175,7 @@ export function answerWrites(replica: Replica, requests: readonly WriteRequest[]
     case 'lead-lost':
       answerAll(requests, {
         type: 'refused',
-        error: undetermined(
-          `this store has lost the lead of region ${replica.regionId} before the write was committed`,
-        ),
+        error: undetermined(`this store lost leadership of region ${replica.regionId} before the write was committed`),
       });
       return;
     case 'admin-applied':

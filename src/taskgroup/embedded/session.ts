@@ -43,7 +43,10 @@ export class EmbeddedSession implements MemberSession {
     // A join that overtook the leave would make the others wait a whole session for nobody.
     await this.#running;
     await this.#calls.leave({ member: this.#options.taskID, generation: 0 }).catch((cause: unknown) => {
-      this.#env.log.warn({ cause }, 'the coordinator was not told that this task leaves; its session will time out');
+      this.#env.log.warn(
+        { cause },
+        'the coordinator could not be notified that this task is leaving; its session will time out',
+      );
     });
   }
 
@@ -56,7 +59,7 @@ export class EmbeddedSession implements MemberSession {
         if (isFinal(error)) {
           this.#endWith({ type: 'failed', error });
         } else if (!signal.aborted) {
-          this.#env.log.warn({ cause: error }, 'the coordinator of the group does not answer');
+          this.#env.log.warn({ cause: error }, 'the group coordinator is unreachable');
           await sleep(this.#env.clock, RETRY_MS, 'group-retry', signal).catch(() => undefined);
         }
       }

@@ -53,20 +53,21 @@ export function parseKafkaPlace(
   options: Partial<AccessOptions>,
 ): { readonly address: KafkaAddress; readonly path: string } {
   const { ca, cert, key, sasl, user, 'password-file': passwordFile } = options;
-  const signIn = 'sign in with ?user=NAME&password-file=FILE, and sasl=SCRAM-SHA-512 unless the mechanism is PLAIN';
+  const signIn =
+    'authenticate with ?user=NAME&password-file=FILE, and sasl=SCRAM-SHA-512 unless the mechanism is PLAIN';
   if (place.includes('@')) {
-    throw badAddress('the address of Kafka takes no user or password before the host', signIn);
+    throw badAddress('a Kafka address must not have a user or password before the host', signIn);
   }
   const isTls = /^kafkas:/i.test(place);
   if (!isTls && (ca ?? cert ?? key) !== undefined) {
-    throw badAddress('ca, cert and key are for brokers that speak TLS', FORM);
+    throw badAddress('ca, cert and key apply only to brokers that use TLS', FORM);
   }
   if ((cert === undefined) !== (key === undefined)) {
     throw badAddress('a certificate for Kafka needs its key', 'give both cert=FILE and key=FILE');
   }
   const canSignIn = user !== undefined && passwordFile !== undefined;
   if (!canSignIn && (sasl ?? user ?? passwordFile) !== undefined) {
-    throw badAddress('signing in to Kafka needs a user and a password', signIn);
+    throw badAddress('Kafka authentication needs a user and a password', signIn);
   }
   const [hosts, path] = cutAt(place.replace(/^kafkas?:\/\//i, ''), '/');
   const address = {
@@ -80,9 +81,9 @@ export function parseKafkaPlace(
 /** The brokers that a group coordinates through; `kafka://` may be left out. */
 export function parseKafkaAddress(text: string): KafkaAddress {
   const [place, query] = cutAt(text, '?');
-  const { address, path } = parseKafkaPlace(place, parseOptions(query, ACCESS_OPTIONS, 'the address of Kafka'));
+  const { address, path } = parseKafkaPlace(place, parseOptions(query, ACCESS_OPTIONS, 'the Kafka address'));
   if (path !== '') {
-    throw badAddress('the topics of a group are named after it, so its brokers are given without a topic', FORM);
+    throw badAddress('give the brokers without a topic: the topics of a group are named after the group', FORM);
   }
   return address;
 }

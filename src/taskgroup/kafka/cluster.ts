@@ -163,7 +163,7 @@ export class KafkaCluster {
     if (topic === undefined || leaders.length === 0 || !leaders.every((leader) => leader !== undefined)) {
       throw new KafkaError(`a partition of the Kafka topic ${name} has no leader`, 'LEADER_NOT_AVAILABLE', {
         retry: 'backoff',
-        hint: 'check that all brokers run',
+        hint: 'check that all brokers are running',
       });
     }
     const info = { id: topic.topicId, leaders };

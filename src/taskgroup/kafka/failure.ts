@@ -37,11 +37,11 @@ const HINTS: readonly (readonly [RegExp, string])[] = [
   [/TOO_LARGE/, 'raise max.message.bytes of the topic, then start the task again'],
   [
     /INVALID_SESSION_TIMEOUT/,
-    'choose a session time-out that the broker allows: group.min.session.timeout.ms is 6 s unless it was changed',
+    'choose a session timeout that the broker allows: group.min.session.timeout.ms is 6 s unless it was changed',
   ],
   [
     /INCONSISTENT_GROUP_PROTOCOL/,
-    'another program or another braid cluster has a consumer group of this name: choose another name',
+    'another application or braid cluster has a consumer group with this name: choose another name',
   ],
 ];
 
@@ -78,8 +78,8 @@ export function kafkaErrorOf(subject: string, error: unknown): AppError {
   const canPass = hint === undefined && (refusal?.canRetry !== false || PASSING.includes(word));
   const usualHint =
     refusal === undefined
-      ? 'check that the brokers run, that the addresses they advertise can be reached, and whether they want TLS or a user'
-      : 'look at the log of the broker';
+      ? 'check that the brokers are running, that their advertised addresses are reachable, and whether they require TLS or authentication'
+      : 'check the broker log';
   return new KafkaError(`${subject}: ${root?.serverErrorMessage ?? root?.message ?? String(error)}`, refusal?.apiId, {
     retry: canPass ? 'backoff' : 'never',
     hint: hint ?? usualHint,

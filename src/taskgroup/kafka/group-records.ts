@@ -19,7 +19,7 @@ interface GenerationRecord {
 async function swap(checkpoints: CheckpointStore, key: string, expect: number, value: object): Promise<void> {
   const [version] = await checkpoints.write([[{ key, expect, value: JSON.stringify(value) }]]);
   if (version === 0) {
-    throw new AppError('Unavailable', `another task changed ${key} at the same moment`, { retry: 'backoff' });
+    throw new AppError('Unavailable', `another task changed ${key} concurrently`, { retry: 'backoff' });
   }
 }
 

@@ -69,7 +69,10 @@ export class KafkaSession implements MemberSession {
       await this.#committing;
       await group.forgetReader(this.#options.taskID, { limitMs: LEAVE_MS });
     } catch (error) {
-      log.warn({ error: String(error) }, 'Kafka was not told of leaving; the session will time out');
+      log.warn(
+        { error: String(error) },
+        'Kafka could not be notified that this task is leaving; the session will time out',
+      );
     }
   }
 

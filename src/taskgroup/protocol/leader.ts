@@ -78,12 +78,12 @@ export function tickLeader(turn: Turn, leadership: Leadership): void {
   const { task, nowMs } = turn;
   const waitedMs = nowMs - leadership.sinceMs;
   if (task.phase === 'ACTIVE') {
-    evict(turn, idleTargets(turn, leadership), 'it does not pick what it is offered');
+    evict(turn, idleTargets(turn, leadership), 'it did not pick the partitions that it was offered');
     if (waitedMs >= REFRESH_MS || leadership.messages >= REFRESH_MESSAGES || leadership.bytes >= REFRESH_BYTES) {
       publish(turn, leadership, 'EPOCH_REFRESH');
     }
   } else if (leadership.stage === 'collecting' && waitedMs >= task.settings.answerTimeoutMs) {
-    evict(turn, silentMembers(task, leadership), 'it does not answer the rebalance');
+    evict(turn, silentMembers(task, leadership), 'it did not answer the rebalance');
   } else if (leadership.stage === 'published' && waitedMs >= READ_BACK_MS) {
     publish(turn, leadership, 'NEW_EPOCH');
   }

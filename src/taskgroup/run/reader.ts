@@ -26,7 +26,7 @@ const UNSTORED_MS_MAX = 30_000;
 const HELD_UP_MS = 60_000;
 /** How long a handover waits for the sink. Tasks are added because it is slow, and a page may take it minutes. */
 const RELEASE_MS = 2_000;
-const LAPSED: Error = new Error('the task is not sure to be a member');
+const LAPSED: Error = new Error('the membership of the task is not confirmed');
 
 export interface ReaderContext {
   readonly env: TaskEnv;
@@ -225,7 +225,7 @@ export class PartitionReader {
     if (!isAhead) {
       return { type: 'gap' };
     }
-    env.log.warn({ token, onExpired: settings.onExpired }, 'changes of a partition are gone; going on behind them');
+    env.log.warn({ token, onExpired: settings.onExpired }, 'changes of a partition have expired; skipping them');
     await this.#tellReset(partition, settings.onExpired);
     for (let key = settings.onExpired === 'backfill' ? partition.start : undefined; key !== undefined; ) {
       key = await this.#scanPage(partition, key);
@@ -277,7 +277,7 @@ export class PartitionReader {
     }
     env.log.error(
       { token },
-      'changes of a partition are gone; reset the group, or let its tasks skip or backfill what has expired',
+      'changes of a partition have expired; reset the group, or configure its tasks to skip or backfill expired changes',
     );
     return { type: 'failed', token };
   }

@@ -35,7 +35,7 @@ export class SyncLink {
       for (let skipped = 0; ; skipped = this.#reader.skipped) {
         const messages = await persist(this.#attempts, () => this.#reader.next(signal));
         if (this.#reader.skipped > skipped) {
-          env.log.warn({ skipped: this.#reader.skipped }, 'the sync topic has entries that are no messages of tasks');
+          env.log.warn({ skipped: this.#reader.skipped }, 'the sync topic has entries that are not task messages');
         }
         if (messages.length > 0) {
           onMessages(messages);
@@ -65,7 +65,7 @@ export class SyncLink {
       for (const part of encodeMessage(message, this.#forwardingMax)) {
         const { offset } = this.#reader;
         if ((await persist(this.#attempts, () => this.#log.append(part))) < offset) {
-          throw new Error('the sync topic has begun anew');
+          throw new Error('the sync topic was reset');
         }
       }
     }

@@ -128,7 +128,7 @@ export class TaskLoop {
         ? cause
         : new AppError('Unavailable', `the sync topic of group ${group} cannot be read`, {
             cause,
-            hint: 'check that the placement service, or the brokers of the group, can be reached',
+            hint: 'check that PD, or the brokers of the group, can be reached',
           });
     });
     this.#post({ type: 'messages', messages });
@@ -237,7 +237,7 @@ export class TaskLoop {
         env.log.warn({ taskID: effect.member.taskID, reason: effect.reason }, 'evicting a task');
         return this.#watch(this.#try('evict a task', this.#session?.evict(effect.member.memberId, effect.generation)));
       case 'truncate':
-        return this.#watch(this.#try('shorten the sync topic', backend.syncLog.truncateBefore(effect.before)));
+        return this.#watch(this.#try('truncate the sync topic', backend.syncLog.truncateBefore(effect.before)));
     }
   }
 
@@ -252,7 +252,7 @@ export class TaskLoop {
       const error = new AppError(
         'ClusterMismatch',
         `${syncTopic(this.#options.group)} has the epochs of another group`,
-        { hint: 'choose another name for the group, or delete the topic if nobody uses it' },
+        { hint: 'choose another name for the group, or delete the topic if it is unused' },
       );
       this.#ending.open({ type: 'failed', error });
     } else {

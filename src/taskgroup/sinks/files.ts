@@ -102,9 +102,9 @@ export class FileOutlet implements Outlet {
     await this.#file?.handle.truncate(this.#file.bytes).catch(() => {});
     await this.close().catch(() => {});
     const { code = '', message } = cause as NodeJS.ErrnoException;
-    throw new SinkError(`nothing can be written to the directory ${this.#target.directory}: ${message}`, {
+    throw new SinkError(`cannot write to the directory ${this.#target.directory}: ${message}`, {
       retry: SHORTAGES.includes(code) ? 'backoff' : 'never',
-      hint: 'check that it is a directory, its rights and the free space; the group goes on where it stopped',
+      hint: 'check that it is a directory, and check its permissions and free space; the group resumes where it stopped',
       cause,
     });
   }

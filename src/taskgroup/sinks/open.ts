@@ -26,8 +26,8 @@ const stdoutOutlet = ({ stdout }: SinkOptions): Outlet => ({
     for (const portion of portionsOf(records, ({ json }) => json.length, MIB)) {
       await stdout(portion.map(({ json }) => `${json}\n`).join('')).catch((cause: unknown) => {
         // A pipe that was closed does not open again, so the records must not be offered for ever.
-        throw new SinkError(`standard output takes nothing more: ${(cause as Error).message}`, {
-          hint: 'start the task again; the group goes on where it stopped',
+        throw new SinkError(`cannot write to standard output: ${(cause as Error).message}`, {
+          hint: 'restart the task; the group resumes where it stopped',
           cause,
         });
       });

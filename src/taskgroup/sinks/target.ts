@@ -126,6 +126,6 @@ export function parseSink(text: string): SinkTarget {
     case 'webhook':
       return webhookTarget(text.replace(/^webhook:/i, ''));
     default:
-      throw badAddress(`${JSON.stringify(scheme)} is no kind of sink`, FORMS);
+      throw badAddress(`${JSON.stringify(scheme)} is not a known kind of sink`, FORMS);
   }
 }

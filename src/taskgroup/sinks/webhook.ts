@@ -77,7 +77,7 @@ export class WebhookOutlet implements Outlet {
     }
     const token = (await readSecretFile(tokenFile)).trim();
     if (!/^[!-~]+$/.test(token)) {
-      throw new SinkError(`${tokenFile} holds no token`, { hint: 'write the token alone into it, as one word' });
+      throw new SinkError(`${tokenFile} holds no token`, { hint: 'write only the token to the file, without spaces' });
     }
     return { authorization: `Bearer ${token}` };
   }
@@ -113,7 +113,7 @@ export class WebhookOutlet implements Outlet {
   #failure(what: string, canPass: boolean): SinkError {
     return new SinkError(`the webhook at ${new URL(this.#target.url).origin} ${what}`, {
       retry: canPass ? 'backoff' : 'never',
-      hint: 'it has to answer a POST with 2xx, without a redirect; the group goes on where it stopped',
+      hint: 'it must answer a POST with 2xx and no redirect; the group resumes where it stopped',
     });
   }
 }

@@ -14,7 +14,7 @@ describe('an argument that is not UTF-8', () => {
   test('is refused with its bytes in forms that can be typed', async () => {
     const ended = await runAlone(['get', 'caf\uFFFD'], given(Uint8Array.of(0x63, 0x61, 0x66, 0xe9)));
     expect(ended).toMatchObject({ code: 1, stdout: '' });
-    expect(ended.stderr).toContain('argument 2, "caf\uFFFD", is not UTF-8');
+    expect(ended.stderr).toContain('argument 2, "caf�", is not valid UTF-8');
     expect(ended.stderr).toContain(String.raw`write a key as 'caf\xe9', or as 636166e9 with --key-format hex`);
   });
 
@@ -30,7 +30,10 @@ describe('an argument that is not UTF-8', () => {
 
   test('is refused in the environment twin of a flag', async () => {
     const ended = await runAlone(['scan'], { env: { BRAID_PREFIX: 'caf\uFFFD' } });
-    expect(ended).toMatchObject({ code: 1, stderr: expect.stringContaining('BRAID_PREFIX is not UTF-8') as string });
+    expect(ended).toMatchObject({
+      code: 1,
+      stderr: expect.stringContaining('BRAID_PREFIX is not valid UTF-8') as string,
+    });
   });
 
   // Only Linux shows a process its own arguments as bytes.

@@ -303,13 +303,13 @@ describe('a directory that tar packed', () => {
   test.each<[string, (files: Map<string, Buffer>) => unknown, number, RegExp]>([
     ['without a range file', (files) => files.delete(rangeName(3)), 5, /range-000003.braid is missing/],
     ['with a file of noise', (files) => files.set(rangeName(2), Buffer.alloc(200_000)), 5, /is not a file of a backup/],
-    ['with a file twice', (files) => files.set(rangeName(3), files.get(rangeName(1))!), 5, /but not the file/],
-    ['without its documents', (files) => files.delete('documents.yaml'), 5, /documents.yaml is damaged/],
+    ['with a file twice', (files) => files.set(rangeName(3), files.get(rangeName(1))!), 5, /but it is not the file/],
+    ['without its documents', (files) => files.delete('documents.yaml'), 5, /documents.yaml is corrupt/],
     [
       'with other documents',
       (files) => files.set('documents.yaml', Buffer.from('a: 1')),
       5,
-      /documents.yaml is damaged/,
+      /documents.yaml is corrupt/,
     ],
     ['without its manifest', (files) => files.delete('manifest.json'), 1, /ends without a manifest/],
   ])('%s fails verification, and restores nothing under any policy', async (_, change, code, message) => {

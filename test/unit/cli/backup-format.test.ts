@@ -179,7 +179,7 @@ describe('a range file', () => {
   test.each([0, 2, 257])('of version %i is refused with that version', async (version) => {
     const bytes = await withKeys(['b c']);
     bytes.writeUInt16BE(version, 8);
-    await expect(read(bytes)).rejects.toThrow(`has version ${version} of the format`);
+    await expect(read(bytes)).rejects.toThrow(`has format version ${version}`);
   });
 
   test.each([1, 7, 1000])('is read from pieces of %i bytes', async (pieceBytes) => {
@@ -201,30 +201,32 @@ describe('a range file', () => {
     ['a key twice', ['c c'], {}, /out of order/],
     ['a key twice in two blocks', ['c', 'c'], {}, /out of order/],
     ['descending keys', ['d', 'c'], {}, /out of order/],
-    ['a key at its end', ['c y'], {}, /not those that the end/],
-    ['another number of entries', ['c d'], { entries: 3 }, /not those that the end/],
-    ['another number of bytes', ['c d'], { bytes: 5 }, /not those that the end/],
-    ['an end without a revision', ['c d'], { revision: undefined }, /not those that the end/],
+    ['a key at its end', ['c y'], {}, /not match the counts in the trailer/],
+    ['another number of entries', ['c d'], { entries: 3 }, /not match the counts in the trailer/],
+    ['another number of bytes', ['c d'], { bytes: 5 }, /not match the counts in the trailer/],
+    ['an end without a revision', ['c d'], { revision: undefined }, /not match the counts in the trailer/],
   ])('is refused with %s', async (_, blocks, end, message) => {
     await expect(read(await withKeys(blocks, end))).rejects.toThrow(message);
   });
 
   test('is refused with frames in the wrong places', async () => {
     const [head, end] = [json(HEAD), json({ ...END, entries: 0, bytes: 0 })];
-    await expect(read(await fileOf(['entries', head], ['end', end]))).rejects.toThrow(/byte 10: the head cannot/);
-    await expect(read(await fileOf(['head', end], ['end', end]))).rejects.toThrow(/byte 10: the head cannot/);
+    await expect(read(await fileOf(['entries', head], ['end', end]))).rejects.toThrow(/byte 10: the header cannot/);
+    await expect(read(await fileOf(['head', end], ['end', end]))).rejects.toThrow(/byte 10: the header cannot/);
     for (const middle of [['head', blockOf(entry('c'))] as const, ['entries', utf8('x')] as const]) {
-      await expect(read(await fileOf(['head', head], middle, ['end', end]))).rejects.toThrow(/no block of entries/);
+      await expect(read(await fileOf(['head', head], middle, ['end', end]))).rejects.toThrow(/not a block of entries/);
     }
     const sound = await fileOf(['head', head], ['end', end]);
-    await expect(read(Buffer.concat([sound, Buffer.of(0)]))).rejects.toThrow(`byte ${sound.length}: something follows`);
+    await expect(read(Buffer.concat([sound, Buffer.of(0)]))).rejects.toThrow(
+      `byte ${sound.length}: there is data after`,
+    );
   });
 
   test('that is cut anywhere says where, and a flipped bit is found anywhere', async () => {
     const bytes = await withKeys(['b', 'x']);
     for (let at = 10; at < bytes.length; at++) {
-      await expect(read(bytes.subarray(0, at))).rejects.toThrow(`byte ${at}: the rest is missing`);
-      await expect(read(bytes.with(at, bytes.readUInt8(at) ^ 1))).rejects.toThrow(/is damaged: byte/);
+      await expect(read(bytes.subarray(0, at))).rejects.toThrow(`byte ${at}: the file is truncated`);
+      await expect(read(bytes.with(at, bytes.readUInt8(at) ^ 1))).rejects.toThrow(/is corrupt: byte/);
     }
   });
 
@@ -358,7 +360,7 @@ describe('a manifest', () => {
       ['version 0', { ...VALUES, formatVersion: 0 }],
     ];
     for (const [name, values] of cases) {
-      expect(() => parse(values), name).toThrow(/makes no sense|is not the manifest|has version 0/);
+      expect(() => parse(values), name).toThrow(/missing or invalid|is not the manifest|has format version 0/);
     }
   });
 

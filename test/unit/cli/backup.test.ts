@@ -76,7 +76,7 @@ describe('backup', () => {
     const dir = fresh();
     const { code, stderr } = await world.run(['backup', dir], { signal: controller.signal });
     expect(code).toBe(130);
-    expect(stderr).toContain(`${dir} is not finished; the same command goes on where this one stopped\n`);
+    expect(stderr).toContain(`${dir} is not finished; run the same command to resume\n`);
     expect(stderr).toContain('why:   it was interrupted (Aborted)\n');
   });
 
@@ -97,7 +97,7 @@ describe('backup', () => {
     writeFileSync(join(other, 'thesis.txt'), 'x');
     expect(await new World(ENTRIES).run(['backup', other])).toMatchObject({
       code: 3,
-      stderr: expect.stringContaining('there is thesis.txt') as string,
+      stderr: expect.stringContaining('it contains thesis.txt') as string,
     });
     expect(readdirSync(other)).toEqual(['thesis.txt']);
   });
@@ -114,7 +114,7 @@ describe('backup', () => {
     const args = ['backup', dir, '--concurrency', '1'];
     const first = await failing.run(args);
     expect(first).toMatchObject({ code: 3, stdout: '' });
-    expect(first.stderr).toContain(`${dir} is not finished; the same command goes on where this one stopped`);
+    expect(first.stderr).toContain(`${dir} is not finished; run the same command to resume`);
 
     expect((await runAlone(['backup', 'verify', dir])).stderr).toContain('holds a backup that is not finished');
     expect((await new World(ENTRIES, 8n).run(args)).stderr).toContain('unfinished backup of another cluster (7)');
@@ -124,7 +124,7 @@ describe('backup', () => {
 
     const second = await new World(ENTRIES).run(args);
     expect(second).toMatchObject({ code: 0 });
-    expect(second.stderr).toMatch(/^going on with the backup that began .*: 2 entries in 2 files so far\n$/);
+    expect(second.stderr).toMatch(/^resuming the backup that started at .*: 2 entries in 2 files so far\n$/);
     const to = new World();
     await to.run(['restore', dir]);
     expect(to.content()).toEqual(ENTRIES);
@@ -152,9 +152,9 @@ describe('verify', () => {
     expect(JSON.parse(stdout)).toMatchObject({
       sound: false,
       damage: [
-        expect.stringMatching(`${first} is damaged: byte 50: the rest is missing`),
+        expect.stringMatching(`${first} is corrupt: byte 50: the file is truncated`),
         expect.stringMatching(`${second} cannot be read: there is no such file`),
-        expect.stringMatching('documents.yaml is damaged: its checksum is wrong'),
+        expect.stringMatching('documents.yaml is corrupt: its checksum is wrong'),
       ],
     });
     const to = new World();
@@ -169,14 +169,16 @@ describe('verify', () => {
     expect((await runAlone(['backup', 'verify', join(directory, 'nowhere')])).stderr).toContain('no such directory');
     expect((await runAlone(['backup', 'verify', directory])).stderr).toContain('holds no backup');
     expect((await runAlone(['backup', 'verify', '-'], { stdin: '' })).stderr).toContain('the stream is empty');
-    expect((await runAlone(['backup', 'verify', '-'], { stdin: 'x'.repeat(2000) })).stderr).toContain('is no backup');
+    expect((await runAlone(['backup', 'verify', '-'], { stdin: 'x'.repeat(2000) })).stderr).toContain(
+      'is not a backup',
+    );
   });
 
   test('knows a backup of a later format from a damaged one', async () => {
     const dir = await backupOf(new World(ENTRIES));
     const manifest = join(dir, 'manifest.json');
     writeFileSync(manifest, readFileSync(manifest, 'utf8').replace('"formatVersion": 1', '"formatVersion": 2'));
-    expect((await runAlone(['backup', 'verify', dir])).stderr).toContain('has version 2 of the format');
+    expect((await runAlone(['backup', 'verify', dir])).stderr).toContain('has format version 2');
   });
 
   test('of a stream that is cut off fails', async () => {
@@ -270,7 +272,7 @@ describe('restore', () => {
 
     const filled = new World();
     filled.documents = [{ ...RULE, metadata: { ...RULE.metadata, name: 'g/other' } }];
-    expect((await filled.run(['restore', dir])).stderr).toContain('the cluster has documents of its own');
+    expect((await filled.run(['restore', dir])).stderr).toContain('the cluster has its own documents, so');
     expect(filled.applied).toEqual([]);
     await filled.run(['restore', dir, '--documents']);
     expect(filled.applied).toEqual(wanted);
@@ -302,7 +304,7 @@ describe('restore', () => {
     try {
       const { code, stderr } = await new World().run(['restore', '-'], { stdin: stdoutBytes });
       expect(code).toBe(1);
-      expect(stderr).toMatch(/cannot be put into .*nowhere: ENOENT \(Output\)\nnext: {2}set TMPDIR/);
+      expect(stderr).toMatch(/cannot be copied to .*nowhere: ENOENT \(Output\)\nnext: {2}set TMPDIR/);
     } finally {
       if (before === undefined) {
         delete process.env['TMPDIR'];

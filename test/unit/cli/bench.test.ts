@@ -304,7 +304,7 @@ describe('braid bench compare', () => {
     writeFileSync(join(dir, 'c.json'), '{}');
     const outcome = await runAlone(['bench', 'compare', join(dir, 'c.json'), join(dir, 'b.json')]);
     expect(outcome.code).toBe(1);
-    expect(outcome.stderr).toContain('is no benchmark result');
+    expect(outcome.stderr).toContain('is not a benchmark result');
   });
 });
 

@@ -26,7 +26,7 @@ const hasOpenssl = spawnSync('openssl', ['version']).status === 0;
 
 test('the first certificate brings the authority, which signs the later ones', async () => {
   expect((await create('store --host 10.0.0.2,::1,::ffff:1.2.3.4,fd00:: --host *.braid.svc')).stderr).toContain(
-    'new authority',
+    'new CA',
   );
   expect(await create('shop --role write')).toMatchObject({ code: 0, stderr: '' });
   const store = certificate('store');
@@ -51,12 +51,12 @@ test('nothing is replaced unasked, an authority never, and nothing outlives its 
   expect((await create('ada --role admin')).stderr).toContain('--replace');
   expect(roleIn(certificate('ada'))).toBe('read');
   writeFileSync(filesOf(dir, 'ca').cert, createAuthority().ca + authority.toString());
-  expect((await create('ada --role admin --replace --valid-for 50y')).stdout).toContain('when its authority ends');
+  expect((await create('ada --role admin --replace --valid-for 50y')).stdout).toContain('when its CA expires');
   expect(certificate('ada')).toMatchObject({ validTo: authority.validTo, issuer: authority.subject });
   rmSync(filesOf(dir, 'ca').key);
   expect((await create('bob --role read')).stderr).toContain('cannot sign');
   rmSync(filesOf(dir, 'ca').cert);
-  expect((await create('ada --role read --replace')).stderr).toContain('where the authority is');
+  expect((await create('ada --role read --replace')).stderr).toContain('the directory that holds the CA');
 });
 
 test.each([

@@ -66,7 +66,7 @@ describe('ctl check clocks', () => {
     admin.processes = undefined;
     const { code, stderr } = await admin.run(['ctl', 'check', 'clocks']);
     expect(code).not.toBe(0);
-    expect(stderr).toContain('compares no clocks');
+    expect(stderr).toContain('does not compare clocks');
     expect((await admin.run(['ctl', 'status'])).code).toBe(0);
   });
 
@@ -80,8 +80,8 @@ describe('ctl check clocks', () => {
       list: list.map((one) => (one.id === 2 ? { ...one, featureLevel: 1 } : one)),
     };
     const { stdout } = await admin.run(['ctl', 'status']);
-    expect(stdout).toMatch(/feature level +1, not 2 because of store 2\n/);
-    expect(stdout).toMatch(/cluster time +not known: nothing expires/);
+    expect(stdout).toMatch(/feature level +1, held below 2 by store 2\n/);
+    expect(stdout).toMatch(/cluster time +unknown, so no entries expire/);
   });
 });
 
@@ -121,7 +121,7 @@ describe('ctl check regions', () => {
       ['NoLeader', 9],
       ['NotReported', 9],
     ]);
-    expect(list.items[2]).toMatchObject({ storeId: 2, message: expect.stringContaining('silent for 11m') });
+    expect(list.items[2]).toMatchObject({ storeId: 2, message: expect.stringContaining('unreachable for 11m') });
     expect(list.items[5]).toMatchObject({ startKey: 'f', endKey: 'm' });
     const table = await admin.run(['ctl', 'check', 'regions', '--where', 'code=DownReplica']);
     expect(table.code).toBe(5);
@@ -160,7 +160,7 @@ describe('ctl check config', () => {
     const { found: list } = await found(admin, 'config');
     expect(list.items[1]).toMatchObject({
       setting: 'raftstore.tick',
-      message: 'raftstore.tick is 200 (file), elsewhere 100',
+      message: 'raftstore.tick is 200 (file), but other processes use 100',
     });
   });
 

@@ -20,32 +20,32 @@ describe('--verbose', () => {
     const lines = stderr.trimEnd().split('\n');
     const timed = (text: string): unknown => expect.stringMatching(new RegExp(String.raw`^\[[\d.]+ ms\] ${text}`));
     expect(lines).toEqual([
-      timed(String.raw`asking 127\.0\.0\.1:2379 \(default\), not encrypted$`),
-      timed('the placement service is led by pd:1$'),
-      timed(String.raw`put of "k" is tried again (at once|in [\d.]+ ms) after 1 try: ServerIsBusy: .*too many`),
+      timed(String.raw`connecting to 127\.0\.0\.1:2379 \(default\), not encrypted$`),
+      timed('the PD leader is pd:1$'),
+      timed(String.raw`retrying put of "k" (immediately|in [\d.]+ ms) after 1 try: ServerIsBusy: .*too many`),
       'stored k',
-      timed(String.raw`ended after \d+ calls to \d+ endpoints, 1 of them failed, 1 retry$`),
+      timed(String.raw`finished after \d+ calls to \d+ endpoints, 1 of them failed, 1 retry$`),
     ]);
   });
 
   test('a command that asks nobody says so, and --quiet contradicts it', async () => {
-    expect((await runAlone(['version', '-v'])).stderr).toMatch(/^\[[\d.]+ ms\] ended without asking anybody\n$/);
+    expect((await runAlone(['version', '-v'])).stderr).toMatch(/^\[[\d.]+ ms\] finished without making a call\n$/);
     const both = await runAlone(['version', '-v', '-q']);
     expect([both.code, both.stdout]).toEqual([1, '']);
-    expect(both.stderr).toContain('exclude each other');
+    expect(both.stderr).toContain('cannot be used together');
   });
 
   test('speaks at every look of --watch', async () => {
     const { code, stderr } = await new FakeAdmin().run(['ctl', 'switch', 'list', '-w', '-v', '--timeout', '1200ms']);
     expect(code).toBe(0);
-    expect(stderr.match(/\] asking 127\.0\.0\.1:2379/g)?.length).toBeGreaterThanOrEqual(2);
-    expect(stderr.match(/\] ended after \d+ calls to 1 endpoint, 0 retries/g)?.length).toBeGreaterThanOrEqual(2);
+    expect(stderr.match(/\] connecting to 127\.0\.0\.1:2379/g)?.length).toBeGreaterThanOrEqual(2);
+    expect(stderr.match(/\] finished after \d+ calls to 1 endpoint, 0 retries/g)?.length).toBeGreaterThanOrEqual(2);
     const silent = await new FakeAdmin().run(['ctl', 'switch', 'list', '-w', '--timeout', '1200ms']);
     expect(silent.stderr).toBe('');
   });
 
   test('may stand before the command', async () => {
-    expect((await runAlone(['-v', 'version'])).stderr).toContain('ended');
+    expect((await runAlone(['-v', 'version'])).stderr).toContain('finished');
   });
 });
 
@@ -105,6 +105,6 @@ describe('--debug', () => {
     expect(stderr.text).toContain(`the last ${CALLS_SHOWN_MAX} of ${CALLS_SHOWN_MAX + 5} calls:\n`);
     expect(stderr.text).not.toContain('a.B/Call5 ');
     expect(stderr.text.match(/a\.B\/Call6 /g)).toHaveLength(1);
-    expect(stderr.text.match(/ended after/g)).toHaveLength(1);
+    expect(stderr.text.match(/finished after/g)).toHaveLength(1);
   });
 });

@@ -106,7 +106,7 @@ describe('contexts', () => {
       /asks for TLS, but there are no certificates \(InvalidArgument\)\nnext: .*--tls-ca/,
     );
     expect((await context('add', 'open', '--pd', 'http://s:1', ...files)).stderr).toContain('asks for plain text');
-    expect((await context('add', 'open', '--pd', 's:1', '--tls-cert', cert)).stderr).toContain('without --tls-ca');
+    expect((await context('add', 'open', '--pd', 's:1', '--tls-cert', cert)).stderr).toContain('requires --tls-ca');
     const missing = await context('add', 'open', '--pd', 's:1', '--tls-ca', join(directory, 'nothing.pem'));
     expect(missing.stderr).toMatch(/^error: .*\nwhy: {3}.*nothing.pem cannot be read \(InputFile\)\nnext: .*\n$/);
     expect((await context('list', '-o', 'name')).stdout).toBe('');
@@ -124,7 +124,7 @@ describe('contexts', () => {
     await context('add', 'b', '--pd', 'b:1');
     const target = targetOf({ pd: 'p:1', pdSource, context: 'b', contextSource }, { BRAID_CONTEXTS: file });
     if (from === undefined) {
-      await expect(target).rejects.toThrow('exclude each other');
+      await expect(target).rejects.toThrow('cannot be used together');
     } else {
       expect((await target).from).toBe(from);
     }
@@ -140,7 +140,7 @@ describe('contexts', () => {
   });
 
   test.each([
-    [['add', 'no/slash', '--pd', 'a:1'], 'is not a name for a context'],
+    [['add', 'no/slash', '--pd', 'a:1'], 'is not a valid context name'],
     [['add', 'x'], 'add --pd'],
     [['add', 'x', '--pd', 'nonsense'], 'is not an endpoint'],
     [['use', 'nobody'], 'there is no context'],
@@ -157,11 +157,11 @@ describe('contexts', () => {
 
 describe('the file', () => {
   test.each([
-    ['current: a\n', 'contexts must have fields'],
-    ['contexts:\n  a: {pd: [x:1]}\ncurrent: b\n', 'current names "b", which is no context'],
+    ['current: a\n', 'contexts must be a mapping'],
+    ['contexts:\n  a: {pd: [x:1]}\ncurrent: b\n', 'current is "b", but no context has that name'],
     ['contexts:\n  a: {pd: []}\n', 'contexts.a.pd must list at least one endpoint'],
-    ['contexts:\n  a: {pd: [x:1], user: me}\n', 'contexts.a.user is not known here; fields are pd'],
-    ['contexts: {}\nusers: {}\n', 'users is not known here; fields are current, contexts'],
+    ['contexts:\n  a: {pd: [x:1], user: me}\n', 'contexts.a.user is an unknown field; valid fields are pd'],
+    ['contexts: {}\nusers: {}\n', 'users is an unknown field; valid fields are current, contexts'],
     ['contexts:\n  a: [\n', 'contexts.yaml:'],
     ['contexts:\n  a: {pd: [nonsense]}\n', 'is not an endpoint'],
   ])('%j is refused with its reason, and stays as it is', async (text, why) => {

@@ -144,12 +144,12 @@ describe('ctl rule', () => {
   });
 
   test.each([
-    [['set', 'a/b/c', '--role', 'voter', '--count', '1'], 'is not the name of a rule'],
+    [['set', 'a/b/c', '--role', 'voter', '--count', '1'], 'is not a valid rule name'],
     [['set', 'a', '--count', '1'], 'the role of the rule is missing'],
     [['set', 'a', '--role', 'voter'], 'the count of the rule is missing'],
-    [['set', 'a', '--role', 'voter', '--count', '1', '--where', 'zone'], 'is not a condition on labels'],
-    [['set', 'a', '--role', 'voter', '--count', '1', '--where', 'zone exists x'], 'is not a condition on labels'],
-    [['set', 'a', '--role', 'chief', '--count', '1'], 'Allowed words are leader, voter, follower, learner'],
+    [['set', 'a', '--role', 'voter', '--count', '1', '--where', 'zone'], 'is not a valid label constraint'],
+    [['set', 'a', '--role', 'voter', '--count', '1', '--where', 'zone exists x'], 'is not a valid label constraint'],
+    [['set', 'a', '--role', 'chief', '--count', '1'], 'Allowed values are leader, voter, follower, learner'],
   ])('rule %j is a mistake of the caller', async (args, message) => {
     const admin = new FakeAdmin();
     const { code, stderr } = await admin.run(['ctl', 'rule', ...args]);
@@ -540,7 +540,7 @@ describe('changes', () => {
     controller.abort(new Error('interrupted'));
     const outcome = await running;
     expect(outcome.code).toBe(130);
-    expect(outcome.stderr).toContain('the operator goes on, pick it up again with: braid ctl operator show 95 --watch');
+    expect(outcome.stderr).toContain('the operator continues, follow it with: braid ctl operator show 95 --watch');
   });
 
   test('that the cluster refuses end with 3 and its reason', async () => {

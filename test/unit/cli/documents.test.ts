@@ -72,7 +72,7 @@ describe('commands about documents', () => {
     expect(await running).toMatchObject({
       code: 130,
       stderr:
-        'stopped waiting; applied are partition/part1, not settled yet: partition/part1; the cluster goes on with them, see: braid ctl get all -w\n',
+        'stopped waiting; applied partition/part1, not settled yet: partition/part1; the changes continue in the cluster, follow them with: braid ctl get all -w\n',
     });
   });
 
@@ -84,14 +84,14 @@ describe('commands about documents', () => {
     expect(done.stderr).toBe('warning: partition/part1: status was ignored\n');
     fake.refusal = {
       code: 'UnknownPod',
-      message: 'spec.primary names x, which is no pod',
+      message: 'spec.primary names x, which is not a known pod',
       hint: 'name a pod',
       details: new Map(),
     };
     const refused = await fake.run(['ctl', 'apply', '-f', path, '-o', 'json']);
     expect(refused.code).toBe(3);
     expect(refused.stderr).toBe(
-      'error: cannot apply the documents\nwhy:   Partition part1: spec.primary names x, which is no pod (Refused: UnknownPod)\nnext:  name a pod\n',
+      'error: cannot apply the documents\nwhy:   Partition part1: spec.primary names x, which is not a known pod (Refused: UnknownPod)\nnext:  name a pod\n',
     );
     expect(JSON.parse(refused.stdout)).toMatchObject({
       items: [{ outcome: 'refused', problem: { code: 'UnknownPod' } }],

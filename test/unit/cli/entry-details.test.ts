@@ -49,7 +49,7 @@ describe('what is known of entries', () => {
     const cluster = filled({ hasDataService: false });
     const plain = await runOn(cluster, ['scan', '-o', 'jsonl', '--limit', '2', '--page-size', '1']);
     expect(rows(plain.stdout)).toHaveLength(2);
-    expect(plain).toMatchObject({ code: 0, stderr: expect.stringContaining('older release') });
+    expect(plain).toMatchObject({ code: 0, stderr: expect.stringContaining('older version') });
     expect(await runOn(cluster, ['scan', '--details'])).toMatchObject({
       code: 1,
       stderr: expect.stringMatching(/\(Unsupported\)\nnext: .*upgrade/),
@@ -70,7 +70,7 @@ describe('what is known of entries', () => {
     expect(cluster.get('a')).toBeUndefined();
     expect(await runAlone(['del', 'a', '--if-revision', '0'])).toMatchObject({ code: 1 });
     expect((await runAlone(['cas', 'a', 'x', '--absent', '--if-revision', '7'])).stderr).toContain(
-      'exclude each other',
+      'cannot be used together',
     );
   });
 });

@@ -34,9 +34,9 @@ describe('exitCodeOf', () => {
 
 describe('formatFailure', () => {
   test('tells in three lines what failed, why, and what to do next', () => {
-    const error = new RefusedError('NotAdjacent', 'regions 4 and 9 do not touch', { hint: 'name a neighbor' });
+    const error = new RefusedError('NotAdjacent', 'regions 4 and 9 are not adjacent', { hint: 'name a neighbor' });
     expect(formatFailure('merge region 4 into 9', error, false)).toBe(
-      'error: cannot merge region 4 into 9\nwhy:   regions 4 and 9 do not touch (Refused: NotAdjacent)\nnext:  name a neighbor\n',
+      'error: cannot merge region 4 into 9\nwhy:   regions 4 and 9 are not adjacent (Refused: NotAdjacent)\nnext:  name a neighbor\n',
     );
   });
 

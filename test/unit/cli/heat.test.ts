@@ -87,7 +87,7 @@ describe('ctl heat', () => {
 
   test('says so when nothing happens, and refuses other words', async () => {
     const quiet = await new FakeAdmin().run(['ctl', 'heat', 'write', '-o', 'json']);
-    expect(quiet.stderr).toContain('nothing was read or written');
+    expect(quiet.stderr).toContain('there is no recent traffic');
     expect(JSON.parse(quiet.stdout)).toMatchObject({
       kind: 'HeatMap',
       by: 'write',

@@ -46,7 +46,9 @@ describe('toUtf8', () => {
   });
 
   test('fails where bytes mean nothing, with the line', async () => {
-    await expect(decoded(Buffer.from([0x61, 0x0a, 0x81, 0x0a]), 'shift_jis')).rejects.toThrow(/line 2 or soon/);
+    await expect(decoded(Buffer.from([0x61, 0x0a, 0x81, 0x0a]), 'shift_jis')).rejects.toThrow(
+      /line 2 or shortly after/,
+    );
     const half = Buffer.from([0x61, 0, 0x00, 0xd8, 0x62, 0]);
     await expect(decoded(half, 'utf-16le')).rejects.toMatchObject({ code: 'InputFile' });
   });

@@ -117,7 +117,7 @@ describe('names of columns', () => {
         ['v', 'k'],
       ]).out,
     ).toEqual(['k={"a":"v","b":"k"}']);
-    expect(() => mapped({ keyColumn: '3', header: true }, [['a', 'b']])).toThrow(/names no column/);
+    expect(() => mapped({ keyColumn: '3', header: true }, [['a', 'b']])).toThrow(/: there is no column/);
   });
 
   test('must differ, and a column without one gets its number', () => {

@@ -185,9 +185,9 @@ describe('JSON', () => {
       record.type === 'reject' ? record.reject.reason : '',
     );
     expect(reasons).toEqual([
-      expect.stringContaining('"a" is there twice'),
-      expect.stringContaining('NaN is none of its words'),
-      expect.stringContaining('"a" is there twice'),
+      expect.stringContaining('"a" appears twice'),
+      expect.stringContaining('NaN is not valid in JSON'),
+      expect.stringContaining('"a" appears twice'),
     ]);
   });
 
@@ -213,8 +213,8 @@ describe('JSON', () => {
     ['[{"a":1},\n{"a":2}', 'the array is not closed'],
     ['[{"a":1},\n{"a":', 'begins in line 2 does not end'],
     ['[{"a":1}\n{"a":2}]', 'a comma is missing'],
-    ['[{"a":1}]\n{"a":2}', 'line 2 has "{" where no value can be'],
-    ['[{"a":"x\n"}]', 'a text in quotes does not end'],
+    ['[{"a":1}]\n{"a":2}', 'line 2 has an unexpected "{"'],
+    ['[{"a":"x\n"}]', 'does not end'],
   ])('an array that is broken is refused as a whole: %j', async (text, reason) => {
     await expect(json(text, 'array')).rejects.toMatchObject({
       code: 'InputFile',

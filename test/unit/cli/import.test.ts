@@ -90,7 +90,7 @@ describe('braid import', () => {
     writeFileSync(file, gzipSync(BAD_ROWS.repeat(500)).subarray(0, 90));
     const outcome = await runAlone(['import', file, '--key-column', 'id', '--dry-run', '-o', 'json']);
     expect(outcome.code).not.toBe(0);
-    expect(outcome.stderr).toContain('cannot be read to its end');
+    expect(outcome.stderr).toContain('cannot be read completely');
   });
 
   // Only some systems show the open files of a process.
@@ -121,7 +121,7 @@ describe('braid import', () => {
     ).toContain('name their fields');
     expect(
       (await runAlone(['import', '-', '--format', 'jsonl', '--key-column', 'id', '--delimiter', ';'])).stderr,
-    ).toContain('has no delimiter');
+    ).toContain('delimiter');
   });
 
   test('a cluster that stops taking rows ends the import with what was stored', async () => {
@@ -175,9 +175,9 @@ describe('a file as its owner saved it', () => {
     ['semicolons', with_(';'), 'a semicolon'],
     ['tabs and quotes', with_('\t'), 'a tab'],
     ['pipes', with_('|'), 'a pipe'],
-    ['a space behind each comma', with_(', '), 'spaces behind them left out'],
+    ['a space behind each comma', with_(', '), 'spaces after them removed'],
     ['line ends of Windows', CSV.replaceAll('\n', '\r\n'), 'names in line 1'],
-    ['line ends of old Macs', CSV.replaceAll('\n', '\r'), 'old Macs'],
+    ['CR line endings', CSV.replaceAll('\n', '\r'), 'CR line endings'],
     ['UTF-8 with a mark', `\uFEFF${CSV}`, 'UTF-8'],
     ['UTF-16', iconv.encode(CSV, 'utf-16le', { addBOM: true }), 'utf-16le'],
     ['UTF-16 without a mark', iconv.encode(CSV, 'utf-16be'), 'utf-16be'],
@@ -234,7 +234,7 @@ describe('a file as its owner saved it', () => {
       /--delimiter comma or --delimiter semi/,
     ],
     ['quotes that may be letters', 'id\tt\n1\t"A"\n2\tB\n', [], /--quote none/],
-    ['ditto marks', 'id\tt\n0\tA\n1\t"\n2\t"\n', [], /line 3 may begin a value.*\n.*--quote none/],
+    ['ditto marks', 'id\tt\n0\tA\n1\t"\n2\t"\n', [], /line 3 may start a multi-line value.*\n.*--quote none/],
     ['years as names', 'Name,ID,2020\n1,a,5\n', [], /--header-row 1/],
     ['years as names below a title', 'Sales,,2021\nname,id,2020\n1,a,5\n', [], /--header-row 2/],
     ['whole lines in quotes', '"id,n"\n"1,a"\n', [], /split them into columns/],
@@ -255,8 +255,8 @@ describe('a file as its owner saved it', () => {
   });
 
   test.each([
-    ['{"data":[{"id":1}]}', 'those in "data", import that array alone'],
-    ['id,n\n1,"a \\"b\\""\n', 'export quotes inside a field doubled'],
+    ['{"data":[{"id":1}]}', 'in "data", import only that array'],
+    ['id,n\n1,"a \\"b\\""\n', 'escape quotes inside a field by doubling them'],
   ])('has rows refused with the way out: %j', async (stdin, way) => {
     expect(await entriesOf(stdin)).toMatchObject({ code: 2, stderr: expect.stringContaining(way) as string });
   });
@@ -287,7 +287,7 @@ describe('rows with one key', () => {
     const cluster = new FakeCluster();
     const { code, stdout, stderr } = await run(cluster);
     expect([code, JSON.parse(stdout)]).toMatchObject([0, { rows: 4, stored: 2, replaced: 2, refused: 0 }]);
-    expect(stderr).toContain('2 rows have a key that other rows have, too, first in lines 2 and 4');
+    expect(stderr).toContain('2 rows have duplicate keys, first in lines 2 and 4');
     expect([cluster.get('a'), cluster.get('b')]).toEqual(['{"id":"a","v":"3"}', '{"id":"b","v":"1"}']);
   });
 

@@ -213,7 +213,7 @@ test('taking a region away waits for all replicas that run, and names those that
   const late = await run().finally(() => clock.mockRestore());
   expect([late.code, late.stderr]).toEqual([4, expect.stringContaining('not confirmed by region 2 on store 2')]);
   admin.stores[1] = { ...store(2), isClosed: true };
-  expect((await run()).stderr).toContain('applied on 2/3 replicas; not asked, because away: store 2');
+  expect((await run()).stderr).toContain('applied on 2/3 replicas; skipped because unreachable: store 2');
 });
 
 test.each([

@@ -554,7 +554,7 @@ describe('braid offline dump', () => {
     const { code, stdout, stderr } = await offline(['dump', directory]);
     expect(code).toBe(0);
     expect(stdout).not.toContain('"old"');
-    expect(stderr).toContain('1 expired row left out');
+    expect(stderr).toContain('1 expired row skipped');
     expect(stderr).toContain(`region ${id} has 1 log entry beyond its rows, 1 of them`);
   });
 
@@ -613,7 +613,7 @@ describe('braid import --format rows', () => {
       2,
       { rows: 10, refused: 9, refusedByCode: { NotARow: 6, EmptyKey: 1, NoKeyField: 1, KeyTooLarge: 1 } },
     ]);
-    expect(stderr).toContain('1 expired row left out');
+    expect(stderr).toContain('1 expired row skipped');
   });
 
   test('takes no flags of columns, and other formats need the key column', async () => {

@@ -10,7 +10,7 @@ describe('pauses', () => {
     const paused = await admin.run(['ctl', 'region', 'pause', '2', '--for', '10m', '--reason', 'disk check']);
     expect([paused.code, asked(admin)]).toEqual([0, [{ regionId: 2, reason: 'disk check', forMs: 600_000 }]]);
     expect(paused.stderr).toContain('operator 95 was stopped');
-    expect(paused.stderr).toContain('operator 97 goes on');
+    expect(paused.stderr).toContain('operator 97 continues');
     expect(paused.stdout).toMatch(/paused +by cli until 2000-01-01T00:10:00.000Z: disk check/);
     const shown = JSON.parse((await admin.run(['ctl', 'region', 'show', '2', '-o', 'json'])).stdout) as unknown;
     expect(shown).toMatchObject({ pause: { reason: 'disk check', by: 'cli', until: '2000-01-01T00:10:00.000Z' } });

@@ -104,11 +104,11 @@ describe('braid pd recover', () => {
   test('asks for the name of the member on a terminal, and for --yes elsewhere', async () => {
     expect((await recover([])).code).toBe(1);
     const wrong = await recover([], { typed: 'pd1\n' });
-    expect([wrong.code, wrong.stderr]).toEqual([3, expect.stringContaining('pd1, pd3 can never come back')]);
+    expect([wrong.code, wrong.stderr]).toEqual([3, expect.stringContaining('pd1, pd3 can never rejoin')]);
     expect(await voters()).toEqual([1, 2, 3]);
     const done = await recover(['--ids-ahead', '20000'], { typed: 'pd2\n' });
     expect(done.code, done.stderr).toBe(0);
-    expect(done.stdout).toContain('20,000, before 0');
+    expect(done.stdout).toContain('20,000, previously 0');
     expect(await voters()).toEqual([2]);
     // There is nothing to recover any more.
     expect((await recover(['--yes'])).code).toBe(3);

@@ -74,7 +74,7 @@ describe('conditions', () => {
   test('that make no sense are refused with the way out', () => {
     expect(parseCondition('size')).toBeUndefined();
     expect(parseCondition('=5')).toBeUndefined();
-    expect(() => ids('sizze=5')).toThrow('names no column and no field');
+    expect(() => ids('sizze=5')).toThrow(': there is no column or field');
     expect(() => ids('size=large')).toThrow('is a number');
     expect(() => ids('up=perhaps')).toThrow('true or false');
   });
@@ -201,7 +201,7 @@ describe('events', () => {
       'under the next lead',
       'under the next lead, too',
     ]);
-    expect(stderr).toContain('another lead');
+    expect(stderr).toContain('the PD leader changed');
   });
 
   test('that were forgotten between two looks are counted', async () => {
@@ -214,7 +214,7 @@ describe('events', () => {
     let looks = 0;
     const { stdout, stderr } = await admin.run(['ctl', 'events', '-w', '-o', 'name', '--timeout', '2500ms']);
     expect(stdout).toBe('1\n6\n7\n8\n');
-    expect(stderr).toContain('4 events came and were forgotten');
+    expect(stderr).toContain('4 events were dropped');
   });
 
   test('cannot be watched and sorted', async () => {

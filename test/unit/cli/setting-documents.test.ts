@@ -171,7 +171,7 @@ describe('documents about the service itself', () => {
   test.each([
     ['  max-replicas: 99\n', 'spec.max-replicas must not be 99', 'give 1 to 15'],
     ['  max-replica: 3\n', 'spec.max-replica is not a known setting', 'max-replicas'],
-    ['  region-max-size: 1GiB\n', 'spec.region-max-size cannot change while the service runs', 'restart them'],
+    ['  region-max-size: 1GiB\n', 'spec.region-max-size cannot be changed at run time', 'restart them'],
   ])('a bad one is refused in three lines with code 3, and nothing changes: %j', async (text, why, next) => {
     const rule = 'kind: PlacementRule\nmetadata: {name: x}\nspec: {role: learner, count: 1}\n---\n';
     const { code, stderr } = await apply(`${rule}${CONFIG}${text}`);

@@ -18,12 +18,12 @@ describe('a store', () => {
     expect(admin.storeChanges).toMatchObject([
       { storeId: 3, to: 'paused', forMs: 1_200_000, force: false, dryRun: false, header: { reason: 'upgrade' } },
     ]);
-    expect(stderr).toContain('store 3 still leads 1 regions');
+    expect(stderr).toContain('store 3 still holds 1 leaders');
     expect(stderr).toContain('restart it, then: braid ctl maintenance resume --store 3');
     expect(stdout).toMatch(/paused +by ada until 1970-01-01T00:01:00.000Z: upgrade\n/);
     const detached = new FakeAdmin();
     detached.storeMaintenance.looks.set(3, [{ pause: { ...PAUSE, leadersLeft: 2 } }]);
-    expect((await run(detached, 'pause', '--store', '3', '--detach')).stdout).toContain('still leads 2 regions');
+    expect((await run(detached, 'pause', '--store', '3', '--detach')).stdout).toContain('still holds 2 leaders');
   });
 
   test('is not waited for when its pause ends first, and that is no success', async () => {
@@ -31,7 +31,7 @@ describe('a store', () => {
     admin.storeMaintenance.looks.set(3, [{ pause: { ...PAUSE, leadersLeft: 2 } }, { pause: undefined }]);
     expect(await run(admin, 'pause', '--store', '3')).toMatchObject({
       code: 4,
-      stderr: expect.stringContaining('ended before its leaders had left'),
+      stderr: expect.stringContaining('expired before its leaders had moved'),
     });
   });
 

@@ -57,7 +57,7 @@ const operator = (more: Partial<WireOperator> = {}): WireOperator => ({
 
 const refusal = {
   code: 'NotAdjacent',
-  message: 'regions 1 and 3 do not touch',
+  message: 'regions 1 and 3 are not adjacent',
   hint: 'merge neighbours',
   details: new Map([['region_id', '3']]),
 };
@@ -89,7 +89,7 @@ describe('AdminClient', () => {
     ).rejects.toMatchObject({
       code: 'Refused',
       reason: 'NotAdjacent',
-      message: 'regions 1 and 3 do not touch',
+      message: 'regions 1 and 3 are not adjacent',
       hint: 'merge neighbours',
       details: { region_id: '3' },
     });

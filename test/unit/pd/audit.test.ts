@@ -333,7 +333,7 @@ describe('a placement service', () => {
     const removed = await world.settle(member.group.removeMember(other, false, { author: ADA }));
     expect(removed).toMatchObject({
       type: 'ok',
-      value: { audit: { message: `the placement member ${other} was removed` } },
+      value: { audit: { message: `the PD member ${other} was removed` } },
     });
     await world.join('pd4');
     await world.untilVoters(3);
@@ -343,8 +343,8 @@ describe('a placement service', () => {
     expect(next.audit.entries).toEqual(before);
     const told = messages(next);
     expect(told.filter((message) => message === 'merge-checker was switched on')).toHaveLength(1);
-    expect(told.filter((message) => message === `the placement member ${other} was removed`)).toHaveLength(1);
-    expect(told.filter((message) => message.startsWith('the placement member pd4 joined'))).toHaveLength(1);
+    expect(told.filter((message) => message === `the PD member ${other} was removed`)).toHaveLength(1);
+    expect(told.filter((message) => message.startsWith('the PD member pd4 joined'))).toHaveLength(1);
     expect(world.aborts).toEqual([]);
   });
 
@@ -436,7 +436,7 @@ describe('a change that was made for another version', () => {
     const refused = await world.settle(member.group.removeMember(other, false, stale));
     expect([codeOf(refused), textOf(refused)]).toEqual([
       'Conflict',
-      `the membership of the placement service has version ${version}, not ${version - 1}`,
+      `the membership of PD has version ${version}, not ${version - 1}`,
     ]);
     expect(codeOf(member.group.transferLeader(other, stale))).toBe('Conflict');
     expect((await world.settle(member.group.removeMember(other, false, { expectVersion: version }))).type).toBe('ok');

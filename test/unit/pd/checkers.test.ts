@@ -22,9 +22,9 @@ function repair(world: World, except: readonly number[] = []): void {
 
 describe('splits', () => {
   test.each([
-    ['load', 'it had too much to do'],
+    ['load', 'its load was too high'],
     ['size', 'it was too large or had too many keys'],
-    ['admin', 'it was asked for'],
+    ['admin', 'it was requested'],
   ] as const)('of cause %s are noted with their cause', (cause, text) => {
     const world = new World(WARM, [1, 2, 3]);
     world.region({ id: 1, on: ['1', '2', '3'] });
@@ -32,7 +32,7 @@ describe('splits', () => {
     world.splitTruth(1, [utf8('m')]);
     world.report(1);
     const events = world.placement.events.after(0, 100).filter(({ type }) => type === 'split');
-    expect(events.map(({ message }) => message)).toEqual([`region 1 gave its left part away: ${text}`]);
+    expect(events.map(({ message }) => message)).toEqual([`region 1 split off its left part: ${text}`]);
   });
 });
 

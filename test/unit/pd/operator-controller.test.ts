@@ -48,7 +48,7 @@ describe('a move', () => {
       state: 'running',
       current: true,
       sends: 1,
-      detail: 'snapshot or log on its way to store 4',
+      detail: 'sending a snapshot or log entries to store 4',
     });
     world.truth(1).pending.clear();
     world.report(1);

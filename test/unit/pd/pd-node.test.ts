@@ -601,7 +601,7 @@ describe('pauses', () => {
     // What is over is forgotten for good.
     await machine.settle(sleep(machine.clock, 2 * DEFAULT_PLACEMENT_CONFIG.storeCheckMs, 'test'));
     const messages = again.placement.events.after(0, 100).map(({ message }) => message);
-    expect(messages).toContain('the pause of region 2 is over');
+    expect(messages).toContain('the pause of region 2 has expired');
     machine.crash();
     const third = await machine.start();
     expect(third.placement.resources.pauses.over()).toEqual([]);

@@ -136,7 +136,7 @@ describe('a member that is left', () => {
     const first = await world.settle(world.recover('pd3'));
     world.crash('pd3');
     // It is alone now: there is nothing to recover any more.
-    await expect(world.settle(world.recover('pd3'))).rejects.toThrow('this member is alone');
+    await expect(world.settle(world.recover('pd3'))).rejects.toThrow('this is the only member, so there is');
     await world.settle(world.boot('pd3'));
     const after = new Seen();
     await after.take(world, 1);
@@ -151,7 +151,7 @@ describe('refused, and nothing is changed', () => {
     await world.settle(world.boot('pd1'));
     await world.leader();
     world.crash('pd1');
-    await expect(world.settle(world.recover('pd1'))).rejects.toThrow('alone');
+    await expect(world.settle(world.recover('pd1'))).rejects.toThrow('the only');
     await world.settle(world.boot('pd1'));
     await world.join('pd2');
     await world.untilVoters(2);

@@ -74,7 +74,7 @@ describe('a step that its store refuses', () => {
     refuse(world, 1, 'merge', 'TargetChanged', 'target region 2 is newer');
     expect([operator.status, operator.reason?.code]).toEqual(['canceled', 'StoreRefused']);
     expect(operator.reason?.text).toBe('store 1 refused (TargetChanged): target region 2 is newer');
-    expect(operator.reason?.hint).toContain('ask for the merge again');
+    expect(operator.reason?.hint).toContain('request the merge again');
     expect([operator.related?.status, operator.related?.reason?.code]).toEqual(['canceled', 'RelatedMergeRegion']);
     expect(world.placement.controller.running()).toEqual([]);
   });

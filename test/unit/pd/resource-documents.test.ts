@@ -70,7 +70,7 @@ describe('documents as users write them', () => {
       ['Partition', 'part2', 'created'],
       ['Assignment', 'a1', 'created'],
     ]);
-    expect(plan.results[0]?.warnings).toEqual(['status is written by the placement service alone and was ignored']);
+    expect(plan.results[0]?.warnings).toEqual(['status was ignored, because only PD writes it']);
     // An empty status is no status.
     expect(plan.results[2]?.warnings).toEqual([]);
     expect(made.placement.resources.store.partition('part1')?.status.ready).toBe(false);

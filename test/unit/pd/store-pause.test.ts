@@ -254,7 +254,7 @@ describe('the record', () => {
     await machine.settle(sleep(machine.clock, 75_000, 'test'));
     expect(pauseOf()).toBeUndefined();
     expect(node.audit.entries.map(({ message }) => message)).toEqual(
-      expect.arrayContaining(['store 2 was paused for 60 s', 'the pause of store 2 is over']),
+      expect.arrayContaining(['store 2 was paused for 60 s', 'the pause of store 2 has expired']),
     );
     await machine.close();
   });

@@ -294,7 +294,7 @@ describe('the raft log', () => {
     expect(log.committed).toBe(3);
     log.commitTo(1);
     expect(log.committed).toBe(3);
-    expect(() => log.commitTo(4)).toThrow(/tocommit\(4\) is out of range/);
+    expect(() => log.commitTo(4)).toThrow(/cannot commit index 4: the Raft log ends at 3/);
   });
 
   test('a durability report with another index or term is ignored', () => {
@@ -638,7 +638,7 @@ describe('the memory storage', () => {
     expect([storage.firstIndex(), storage.lastIndex()]).toEqual([10, 9]);
     expect(storage.applySnapshot(snapshotAt(8, 9, confState([1])))).toEqual({
       type: 'error',
-      message: 'requested index is older than the existing snapshot',
+      message: 'a newer snapshot already exists',
     });
   });
 });

@@ -403,7 +403,7 @@ describe('Readies', () => {
     const node = new RawNode(configOf(1, bootstrapped(), { applied: 5 }));
     node.campaign();
     node.ready();
-    expect(() => node.ready()).toThrow(/two accepted Ready structs/);
+    expect(() => node.ready()).toThrow(/the previous Ready has not been advanced/);
   });
 
   test('advance is fatal in async mode', () => {
@@ -533,7 +533,7 @@ describe('configuration and start', () => {
 
   test('stored state that contradicts itself is fatal', () => {
     expect(() => new LabNode(1, { ...TRIO, terms: [1], hardState: { commit: 2 } })).toThrow(
-      /state.commit 2 is out of range/,
+      /stored commit index 2 of member/,
     );
     expect(() => new LabNode(1, { ...TRIO, terms: [1, 1], hardState: { commit: 1 }, applied: 2 })).toThrow(
       RaftInvariantError,

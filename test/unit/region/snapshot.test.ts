@@ -296,7 +296,7 @@ describe('receiving', () => {
         payload[9] = (payload[9] as number) ^ 0x40;
         return replace(chunks, 2, { ...(chunks[2] as Extract<SnapshotChunk, { type: 'data' }>), payload });
       },
-      'chunk 2 is damaged',
+      'chunk 2 is corrupt',
     ],
     [
       'two chunks swapped',
@@ -313,26 +313,30 @@ describe('receiving', () => {
     [
       'a chunk missing and renumbered',
       (c) => resequence(c.filter((_, i) => i !== 3)),
-      'the transfer does not add up to what was sent',
+      'the received data does not match what was sent',
     ],
     [
       'the tail cut off',
       (c) => resequence([...c.slice(0, 4), c.at(-1) as SnapshotChunk]),
-      'the transfer does not add up to what was sent',
+      'the received data does not match what was sent',
     ],
     [
       'a chunk of another transfer',
       (c) => replace(c, 2, dataChunk(2, [pair('k03', 'other')])),
       'keys are out of order',
     ],
-    ['a key outside the region', () => [dataChunk(0, [pair('a')])], 'a key lies outside the region'],
-    ['a key behind the region', () => [dataChunk(0, [pair('c'), pair('y')])], 'a key lies outside the region'],
+    ['a key outside the region', () => [dataChunk(0, [pair('a')])], 'a key is outside the region'],
+    ['a key behind the region', () => [dataChunk(0, [pair('c'), pair('y')])], 'a key is outside the region'],
     [
       'a key of another room',
       () => [dataChunk(0, [[utf8('s'), encodeDataValue(utf8('v'), 0)]])],
-      'a key lies outside the region',
+      'a key is outside the region',
     ],
-    ['a value of no known form', () => [dataChunk(0, [[dataKey(utf8('c')), utf8('x')]])], 'a value has no known form'],
+    [
+      'a value of no known form',
+      () => [dataChunk(0, [[dataKey(utf8('c')), utf8('x')]])],
+      'a value has an unknown format',
+    ],
     ['an empty chunk', () => [dataChunk(0, [])], 'a chunk without keys'],
     ['the same key twice', () => [dataChunk(0, [pair('c'), pair('c')])], 'keys are out of order'],
     ['a huge chunk', () => [dataChunk(0, [pair('c', 'x'.repeat(17 * 1024 * 1024))])], 'chunk 0 has 17825805 bytes'],
@@ -343,7 +347,7 @@ describe('receiving', () => {
         const payload = utf8('noise');
         return [{ ...chunk, payload, digest: new Uint8Array(0) }];
       },
-      'chunk 0 is damaged',
+      'chunk 0 is corrupt',
     ],
   ])('refuses %s and removes what was staged', async (_name, spoil, reason) => {
     const { chunks, to } = await transfer();
@@ -354,7 +358,7 @@ describe('receiving', () => {
     expect(to.workers.load.receiving).toBe(0);
     expect(await to.wait(receiver.accept(chunks[0] as SnapshotChunk))).toEqual({
       type: 'refused',
-      reason: 'the transfer is over',
+      reason: 'the transfer has ended',
     });
     // The next attempt succeeds.
     const again = to.workers.receiveSnapshot(envelope(region));
@@ -367,7 +371,7 @@ describe('receiving', () => {
     await to.wait(receiver.accept(chunks[0] as SnapshotChunk));
     const writing = receiver.accept(chunks[1] as SnapshotChunk);
     receiver.abort();
-    expect(await to.wait(writing)).toEqual({ type: 'refused', reason: 'the transfer was given up' });
+    expect(await to.wait(writing)).toEqual({ type: 'refused', reason: 'the transfer was abandoned' });
     await rest(to);
     expect(await stagedKeys(to)).toBe(0);
   });

@@ -201,7 +201,7 @@ describe('a request that is out of date', () => {
       ]);
     }
     // Whoever repeats this one may write twice.
-    bench.refusal = { type: 'undetermined-result', message: 'the lead was lost' };
+    bench.refusal = { type: 'undetermined-result', message: 'leadership was lost' };
     expect((await bench.put()).regionError?.undeterminedResult).toBeDefined();
   });
 

@@ -394,7 +394,7 @@ describe('snapshots', () => {
         { type: 'message', message },
         { type: 'chunk', chunk },
       ]),
-    ).toEqual({ accepted: false, reason: 'chunk 0 is damaged' });
+    ).toEqual({ accepted: false, reason: 'chunk 0 is corrupt' });
     expect(
       await ask([
         { type: 'message', message },

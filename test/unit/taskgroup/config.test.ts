@@ -31,11 +31,11 @@ test('a task wins over its group, a change over what was kept', () => {
 test.each([
   [{ tasksMin: 3, tasksMax: 2 }, 'above tasksMax'],
   [{ load: 'keys' }, 'one of partitions, bytes'],
-  [{ heartbeatMs: 9_000 }, 'two heartbeats'],
-  [{ sink: 'https://me:secret@example.com/' }, 'not kept in the cluster'],
-  [{ sink: 'https://example.com/#token-file=token' }, 'not kept in the cluster'],
-  [{ sink: 'kafka://broker/topic?user=me&password-file=password' }, 'not kept in the cluster'],
-  [{ sink: 'kafkas://broker/topic?cert=cert&key=key' }, 'not kept in the cluster'],
+  [{ heartbeatMs: 9_000 }, 'two heartbeat intervals'],
+  [{ sink: 'https://me:secret@example.com/' }, 'cannot be stored in the cluster'],
+  [{ sink: 'https://example.com/#token-file=token' }, 'cannot be stored in the cluster'],
+  [{ sink: 'kafka://broker/topic?user=me&password-file=password' }, 'cannot be stored in the cluster'],
+  [{ sink: 'kafkas://broker/topic?cert=cert&key=key' }, 'cannot be stored in the cluster'],
 ])('%j is not kept', (config, why) => {
   expect(() => configText(config)).toThrow(why);
 });

@@ -151,13 +151,13 @@ describe('the text of a sink', () => {
   });
 
   test.each([
-    ['./out', 'no kind of sink'],
+    ['./out', 'not a known kind of sink'],
     ['jsonl:', 'needs a directory'],
     ['jsonl:x?rotate=1', 'no option "rotate"'],
     ['jsonl:x?rotate-size=0B', 'must be a size'],
     ['kafka://a', 'needs a topic'],
     ['kafka://a:70000/t', 'not the address'],
-    ['kafka://me:secret@a/t', 'no user or password'],
+    ['kafka://me:secret@a/t', 'must not have a user or password'],
     ['kafka://a/t?ca=x', 'TLS'],
     ['kafka://a/t?user=x', 'needs a user and a password'],
     ['webhook:ftp://a', 'not an http'],

@@ -110,7 +110,7 @@ export function parseManifest(text: string, name: string): Manifest {
   const files = Array.isArray(values['files']) ? (values['files'] as unknown[]).map(fileFromJson) : [undefined];
   const documents = documentsFrom(values['documents']);
   if (finishedAtMs === undefined || documents === undefined || !files.every((file) => file !== undefined)) {
-    throw new DamagedBackupError(name, 'a field is missing or makes no sense');
+    throw new DamagedBackupError(name, 'a field is missing or invalid');
   }
   requireTiling(name, origin.ranges, files);
   return { ...origin, finishedAtMs, files, documents: documents ?? undefined };
@@ -136,7 +136,7 @@ export function originFrom(fields: Readonly<Json> | undefined, name: string): Ba
     startedAtMs === undefined ||
     !asked.every((range) => range !== undefined)
   ) {
-    throw new DamagedBackupError(name, 'a field is missing or makes no sense');
+    throw new DamagedBackupError(name, 'a field is missing or invalid');
   }
   return { clusterId, braidVersion, featureLevel, startedAtMs, ranges: asked };
 }
@@ -221,7 +221,7 @@ export function requireTiling(name: string, asked: readonly KeyRange[], files: r
     i++;
   }
   if (i < files.length) {
-    throw new DamagedBackupError(name, `${(files[i] as RangeFile).file} holds keys that nobody asked for`);
+    throw new DamagedBackupError(name, `${(files[i] as RangeFile).file} holds keys outside the requested ranges`);
   }
 }
 

@@ -25,8 +25,8 @@ import type { RangeSum } from './range-writer.ts';
 export class DamagedBackupError extends InputFileError {
   constructor(file: string, what: string) {
     super(
-      `${file} is damaged: ${what}`,
-      'copy the backup again from where it was made, or use another one; "braid backup verify" lists every damaged file',
+      `${file} is corrupt: ${what}`,
+      'copy the backup again from its source, or use another one; "braid backup verify" lists every corrupt file',
     );
   }
 }
@@ -132,7 +132,7 @@ export class RangeReader implements AsyncDisposable {
       const content = await frame.content;
       const block = content === undefined ? undefined : decodeBlock(content);
       if (frame.head.type !== 'entries' || block === undefined) {
-        throw this.#damage(frame.at, 'what stands there is no block of entries');
+        throw this.#damage(frame.at, 'the data there is not a block of entries');
       }
       for (const { key, value } of block) {
         if (previous === undefined ? compareBytes(key, start) < 0 : compareBytes(key, previous) <= 0) {
@@ -165,7 +165,7 @@ export class RangeReader implements AsyncDisposable {
     const content = frame.head.type === 'head' ? await frame.content : undefined;
     this.#head = content === undefined ? undefined : parseHead(fromUtf8(content));
     if (this.#head === undefined) {
-      throw this.#damage(frame.at, 'the head cannot be read');
+      throw this.#damage(frame.at, 'the header cannot be read');
     }
   }
 
@@ -181,11 +181,11 @@ export class RangeReader implements AsyncDisposable {
       end.bytes !== read.bytes ||
       (read.last !== undefined && !isBeforeEnd(read.last, end.end))
     ) {
-      throw this.#damage(frame.at, 'the entries are not those that the end of the file counts');
+      throw this.#damage(frame.at, 'the entries do not match the counts in the trailer of the file');
     }
     const fileBytes = this.#bytes.at;
     if ((await this.#bytes.take(1)).length > 0) {
-      throw this.#damage(fileBytes, 'something follows the end');
+      throw this.#damage(fileBytes, 'there is data after the trailer');
     }
     this.#end = { ...end, fileBytes, sha256: this.#hash.digest('hex') };
   }
@@ -194,7 +194,7 @@ export class RangeReader implements AsyncDisposable {
     const { at } = this.#bytes;
     const bytes = await this.#bytes.take(FRAME_HEAD_BYTES);
     if (bytes.length < FRAME_HEAD_BYTES) {
-      throw this.#damage(this.#bytes.at, 'the rest is missing');
+      throw this.#damage(this.#bytes.at, 'the file is truncated');
     }
     const head = readFrameHead(bytes);
     if (head === undefined) {
@@ -202,7 +202,7 @@ export class RangeReader implements AsyncDisposable {
     }
     const stored = await this.#bytes.take(head.storedBytes);
     if (stored.length < head.storedBytes) {
-      throw this.#damage(this.#bytes.at, 'the rest is missing');
+      throw this.#damage(this.#bytes.at, 'the file is truncated');
     }
     if (checksumOf(bytes, stored, this.#checksum) !== head.checksum) {
       throw this.#damage(at, 'the checksum of the block that begins there is wrong');
@@ -220,7 +220,7 @@ export class RangeReader implements AsyncDisposable {
 export function requireKnownVersion(name: string, version: number): void {
   if (version !== FORMAT_VERSION) {
     throw new InputFileError(
-      `${name} has version ${version} of the format, this program reads version ${FORMAT_VERSION}`,
+      `${name} has format version ${version}, but this version of braid reads format version ${FORMAT_VERSION}`,
       'use a newer version of braid; "braid version" prints the one you have',
     );
   }

@@ -30,7 +30,7 @@ export interface CodeEntry {
 export type CodeRow = readonly [code: string, meaning: string, next: string, outcome?: CodeOutcome];
 
 /** One fact with three words: of the placement service, of the source's store, and of the target's. */
-export const NO_COMMON_BORDER = 'The regions do not share a border.';
+export const NO_COMMON_BORDER = 'The regions are not adjacent.';
 
 export const entriesOf = (source: CodeSource, usual: CodeOutcome, rows: readonly CodeRow[]): readonly CodeEntry[] =>
   rows.map(([code, meaning, next, outcome = usual]) => ({ code, source, meaning, outcome, next }));

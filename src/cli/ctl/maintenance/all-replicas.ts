@@ -28,7 +28,7 @@ export async function awaitAllReplicas(
   for (;;) {
     const stores = await look(session, admin, changed).catch((error: unknown) => {
       throw session.signal.aborted
-        ? new WaitEndedError('stopped waiting for the replicas; the change is in force')
+        ? new WaitEndedError('stopped waiting for the replicas; the change is in effect')
         : error;
     });
     const missing = stores
@@ -38,14 +38,14 @@ export async function awaitAllReplicas(
       const total = stores.reduce((sum, { held }) => sum + held.length, 0);
       const applied = stores.reduce((sum, { behind }) => sum - behind.length, total);
       const away = stores.filter(({ behind }) => behind.length > 0).map(({ store }) => `store ${store.id}`);
-      const warning = away.length === 0 ? '' : `; not asked, because away: ${away.join(', ')}`;
+      const warning = away.length === 0 ? '' : `; skipped because unreachable: ${away.join(', ')}`;
       await session.printer.note(`applied on ${applied}/${total} replicas${warning}`);
       return;
     }
     if (performance.now() > limitMs) {
       const more = missing.length > NAMED_MAX ? ` and ${missing.length - NAMED_MAX} more` : '';
       throw new DeadlineExceededError(`not confirmed by ${missing.slice(0, NAMED_MAX).join(', ')}${more}`, {
-        hint: 'the change is in force for clients; leave the files of those stores alone, and repeat the command to wait on',
+        hint: 'the change is in effect for clients; do not touch the files of those stores, and repeat the command to keep waiting',
       });
     }
     await rest(POLL_MS, session.signal);

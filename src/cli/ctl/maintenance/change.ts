@@ -118,7 +118,7 @@ async function waited(
     return { ...row, outcome: 'changed' };
   } catch (error) {
     if (session.signal.aborted) {
-      throw new WaitEndedError('stopped waiting; the change goes on, look again with: braid ctl maintenance status');
+      throw new WaitEndedError('stopped waiting; the change continues, check it with: braid ctl maintenance status');
     }
     const code =
       error instanceof OperatorFailedError

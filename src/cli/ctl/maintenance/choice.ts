@@ -20,15 +20,15 @@ export interface ChoiceFlags {
 }
 
 export const choiceFlags = (): Option[] => [
-  flag('--key <key>', 'the region that has this key'),
+  flag('--key <key>', 'the region that holds this key'),
   flag('--partition <name>', 'all regions of this Partition'),
-  flag('--start <key>', 'all regions from the one with this key on'),
-  flag('--end <key>', 'all regions with keys below this one'),
-  flag('--prefix <prefix>', 'all regions with keys that start with this'),
+  flag('--start <key>', 'all regions starting with the one that holds this key'),
+  flag('--end <key>', 'all regions with keys before this one'),
+  flag('--prefix <prefix>', 'all regions that hold keys with this prefix'),
 ];
 
 export const CHOICE_HELP =
-  'Name a region by its id or a key, or several by a Partition or a range. A region changes as a whole, also with keys outside the range.';
+  'Select one region by id or key, or several by Partition or range. The change applies to whole regions, including their keys outside the range.';
 
 /** Undefined if nothing is named. @throws UsageError for two ways at once */
 export function choiceOf(session: Session, id: string | undefined, flags: ChoiceFlags): RegionChoice | undefined {
@@ -42,10 +42,7 @@ export function choiceOf(session: Session, id: string | undefined, flags: Choice
       : (): RegionChoice => ({ range: rangeArgument(session, start, end, prefix) }),
   ].filter((one) => one !== undefined);
   if (choices.length > 1) {
-    throw new UsageError(
-      'a region id, --key, --partition and a range exclude each other',
-      'keep the one that says best which regions you mean',
-    );
+    throw new UsageError('a region id, --key, --partition and a range cannot be used together', 'use only one of them');
   }
   return choices[0]?.();
 }
@@ -55,7 +52,7 @@ export function requiredChoice(session: Session, id: string | undefined, flags: 
   const choice = choiceOf(session, id, flags);
   if (choice === undefined) {
     throw new UsageError(
-      'no region was named',
+      'no region was selected',
       'give a region id, --key, --partition, --store, --prefix, or --start and --end',
     );
   }

@@ -30,50 +30,58 @@ const STATES = ['available', 'draining', 'paused', 'unavailable'] as const;
 
 /** What each state means for clients, in the help of every command that leads there. */
 const MEANING: Readonly<Record<(typeof STATES)[number], string>> = {
-  available: 'Available: everything goes on.',
-  draining: 'Draining: nothing new is stored, also not under keys that exist; reads and deletes go on.',
-  paused: 'Paused: requests wait until the region is resumed, or their time is over.',
-  unavailable: 'Unavailable: the same, and nobody reads the data: no split, merge or new replica.',
+  available: 'Available: the region serves all requests.',
+  draining: 'Draining: puts are refused, even for existing keys; reads and deletes continue.',
+  paused: 'Paused: requests wait until the region is resumed or they time out.',
+  unavailable:
+    'Unavailable: like paused, and braid does not read the data either, so there are no splits, merges or new replicas.',
 };
 
-const LEFT_ALONE =
-  'It also works on regions that "ctl region pause" keeps from being moved: that is about placement, this about clients.';
+const LEFT_ALONE = 'This is independent of "ctl region pause", which stops scheduling but does not affect clients.';
 
 const changeFlags = (isTimed: boolean): Option[] => [
   ...choiceFlags(),
   storeFlag(),
   ...(isTimed
-    ? [flag('--for <time>', 'resume by itself after this time; without it, when you say so').argParser(span)]
+    ? [
+        flag(
+          '--for <time>',
+          'resume automatically after this time; by default the state lasts until you resume',
+        ).argParser(span),
+      ]
     : []),
-  flag('--wait', 'wait until it is in force, the default; of draining, until no key is left, and show how far it is'),
-  flag('--force', 'also regions that are locked, which ends the lock; a store without which regions have no majority'),
-  flag('--yes', 'do not ask before a store is drained'),
+  flag(
+    '--wait',
+    'wait until the state is in effect (default); when draining, wait until no key is left and show progress',
+  ),
+  flag(
+    '--force',
+    'override region locks, which releases them; for a store, proceed even if regions lose their majority',
+  ),
+  flag('--yes', 'do not ask for confirmation before draining a store'),
   ...commonFlags(),
 ];
 
 const thenFlag = (): Option =>
-  flag('--then <action>', 'what the cluster does with each draining region when no key is left in it').choices([
-    ...AFTER_DRAIN,
-    'none',
-  ]);
+  flag('--then <action>', 'what to do with each draining region when it is empty').choices([...AFTER_DRAIN, 'none']);
 
 const commonFlags = (): Option[] => [
-  flag('--all-replicas', 'also wait until every replica that runs has applied it; the default for unavailable'),
-  flag('--detach', 'return at once; see its end in the status'),
-  flag('--dry-run', 'only show what would change'),
+  flag('--all-replicas', 'also wait until every running replica has applied the change; the default for unavailable'),
+  flag('--detach', 'return immediately; check the result with "maintenance status"'),
+  flag('--dry-run', 'show what would change without changing anything'),
   reasonFlag(),
-  expectVersionFlag('the maintenance of the region (column VERSION of its status)'),
+  expectVersionFlag('the maintenance state of the region (see the VERSION column of its status)'),
 ];
 
 export function maintenanceCommands(ctl: Command, app: App): void {
   const maintenance = ctl
     .command('maintenance')
-    .summary('rest, drain and resume regions; the audit log')
-    .description('What clients may do with regions while people work on them, and what people did to the cluster.');
+    .summary('pause, drain and resume regions; show the audit log')
+    .description('Control client access to regions and stores during maintenance, and show the audit log.');
   statusCommand(maintenance, app);
   addCommand<ChangeFlags>(maintenance, app, {
     usage: 'set <state> [region]',
-    summary: 'Bring regions into a state',
+    summary: 'Set the maintenance state of regions',
     details: `${STATES.map((state) => MEANING[state]).join(' ')} ${CHOICE_HELP} ${LEFT_ALONE} ${STORE_HELP}`,
     arguments: { state: STATES.join(', '), region: 'region id' },
     examples: [
@@ -84,19 +92,19 @@ export function maintenanceCommands(ctl: Command, app: App): void {
     modes: LIST_MODES,
     mode: 'table',
     options: [...changeFlags(true), thenFlag()],
-    task: ([state]) => `bring regions into the state ${state}`,
+    task: ([state]) => `set regions to the state ${state}`,
     run: (session, [word, region], options) => {
       const state = STATES.find((one) => one === word?.toLowerCase());
       if (state === undefined) {
-        throw new UsageError(`${JSON.stringify(word)} is no state of a region`, `states are ${STATES.join(', ')}`);
+        throw new UsageError(`${JSON.stringify(word)} is not a maintenance state`, `states are ${STATES.join(', ')}`);
       }
       return change(session, state, region, options);
     },
   });
   addCommand<ChangeFlags>(maintenance, app, {
     usage: 'pause [region]',
-    summary: 'Let regions rest: requests wait until they are resumed',
-    details: `When the command returns, no write is acknowledged and no read begins any more. ${CHOICE_HELP} ${LEFT_ALONE} ${STORE_HELP}`,
+    summary: 'Pause regions: requests wait until the regions are resumed',
+    details: `After the command returns, no write is acknowledged and no read starts. ${CHOICE_HELP} ${LEFT_ALONE} ${STORE_HELP}`,
     arguments: { region: 'region id' },
     examples: [
       'braid ctl maintenance pause 7 --for 15m --reason "resize the disk"',
@@ -110,8 +118,8 @@ export function maintenanceCommands(ctl: Command, app: App): void {
   });
   addCommand<ChangeFlags>(maintenance, app, {
     usage: 'drain [region]',
-    summary: 'Let regions become empty: nothing new is stored, reads and deletes go on',
-    details: `A region stays so when its last key is gone, until it is resumed or merged into a neighbour; --then has the cluster do that, also after this command has ended. ${CHOICE_HELP} ${LEFT_ALONE} With --store the same as "ctl store drain".`,
+    summary: 'Drain regions: puts are refused, reads and deletes continue',
+    details: `An empty region stays in the draining state until it is resumed or merged into a neighbor. With --then, the cluster does that automatically, even after this command exits. ${CHOICE_HELP} ${LEFT_ALONE} With --store, this command is the same as "ctl store drain".`,
     arguments: { region: 'region id' },
     examples: [
       'braid ctl maintenance drain 9 --then merge --wait',
@@ -125,8 +133,8 @@ export function maintenanceCommands(ctl: Command, app: App): void {
   });
   addCommand<ChangeFlags>(maintenance, app, {
     usage: 'resume [region]',
-    summary: 'Let regions serve again',
-    details: `One that was paused while it drained goes on draining; resume it once more to end that. ${CHOICE_HELP} ${LEFT_ALONE} Of a store it returns when that one reports and has caught up.`,
+    summary: 'Resume paused or draining regions',
+    details: `A region that was paused while draining returns to draining; resume it again to stop draining. ${CHOICE_HELP} ${LEFT_ALONE} For a store, the command returns when the store has reported and caught up.`,
     arguments: { region: 'region id' },
     examples: ['braid ctl maintenance resume 7', 'braid ctl maintenance resume --store 3'],
     modes: LIST_MODES,
@@ -137,8 +145,8 @@ export function maintenanceCommands(ctl: Command, app: App): void {
   });
   addCommand<ChangeFlags>(maintenance, app, {
     usage: 'lock [region]',
-    summary: 'Keep regions as they are: in their state, on their stores, and whole',
-    details: `Clients notice nothing, and a lost leader is replaced; a lost replica is not, and --for and --then wait. ${CHOICE_HELP}`,
+    summary: 'Lock regions against state changes, moves, splits and merges',
+    details: `Clients are not affected, and a failed leader is still replaced. Failed replicas are not replaced, and --for and --then are postponed. ${CHOICE_HELP}`,
     arguments: { region: 'region id' },
     examples: [
       'braid ctl maintenance lock 7 --reason "under investigation"',
@@ -146,19 +154,23 @@ export function maintenanceCommands(ctl: Command, app: App): void {
     ],
     modes: LIST_MODES,
     mode: 'table',
-    options: [...choiceFlags(), flag('--force', 'take over the lock of somebody else'), ...commonFlags()],
+    options: [...choiceFlags(), flag('--force', 'take over a lock that another administrator holds'), ...commonFlags()],
     task: () => 'lock regions',
     run: (session, [region], options) => change(session, 'lock', region, options),
   });
   addCommand<ChangeFlags>(maintenance, app, {
     usage: 'unlock [region]',
-    summary: 'Give locked regions back; their state stays',
+    summary: 'Unlock regions without changing their state',
     details: CHOICE_HELP,
     arguments: { region: 'region id' },
     examples: ['braid ctl maintenance unlock 7', 'braid ctl maintenance unlock --partition orders --force'],
     modes: LIST_MODES,
     mode: 'table',
-    options: [...choiceFlags(), flag('--force', 'also the lock of somebody else, or of a reload'), ...commonFlags()],
+    options: [
+      ...choiceFlags(),
+      flag('--force', 'also release a lock that another administrator or a reload holds'),
+      ...commonFlags(),
+    ],
     task: () => 'unlock regions',
     run: (session, [region], options) => change(session, 'unlock', region, options),
   });
@@ -190,7 +202,7 @@ async function change(
   if (flags.dryRun === true) {
     await session.printer.note('dry run: nothing was changed');
   } else if (rows.every(({ outcome }) => outcome === 'unchanged')) {
-    await session.printer.note('nothing to do: it is as you want it already');
+    await session.printer.note('nothing to do: the region is already in the requested state');
   }
   const changed = rows.flatMap(({ after, outcome }) => (after === undefined || outcome === 'refused' ? [] : [after]));
   if ((flags.allReplicas === true || to === 'unavailable') && changed.length > 0) {
@@ -207,8 +219,8 @@ async function change(
     );
     await session.printer.note(
       now.some((one) => modeOf(one) === 'draining')
-        ? 'no key is left; nothing is stored there until you resume the region or merge it into a neighbour'
-        : 'no key was left, and what was to follow is done',
+        ? 'no key is left; puts are refused until you resume the region or merge it into a neighbor'
+        : 'no key was left, and the --then action is complete',
     );
   } else {
     await session.printer.list(shape, rows);
@@ -219,12 +231,12 @@ async function change(
 function requireFitting(to: WantedState, { wait, detach, allReplicas, store, then }: ChangeFlags): void {
   if (detach === true && (wait ?? allReplicas) === true) {
     const other = wait === true ? '--wait' : '--all-replicas';
-    throw new UsageError(`${other} and --detach exclude each other`, 'leave one of them out');
+    throw new UsageError(`${other} and --detach cannot be used together`, 'omit one of them');
   }
   if (store !== undefined && (then ?? allReplicas) !== undefined) {
-    throw new UsageError('--then and --all-replicas are about regions, not about a store', 'leave them out');
+    throw new UsageError('--then and --all-replicas apply to regions, not to a store', 'omit them');
   }
   if (then !== undefined && to !== 'draining') {
-    throw new UsageError('--then says what follows draining', 'leave it out; --for ends a pause');
+    throw new UsageError('--then applies only to draining', 'omit it; use --for to end a pause automatically');
   }
 }

@@ -58,9 +58,7 @@ export async function watchDrain(
   drained: readonly RegionDetails[],
 ): Promise<readonly RegionDetails[]> {
   const { stderr } = session.io;
-  const ended = new WaitEndedError(
-    'stopped watching; the draining goes on, look again with: braid ctl maintenance status',
-  );
+  const ended = new WaitEndedError('stopped watching; draining continues, check it with: braid ctl maintenance status');
   const limitMs = session.isTimeoutGiven ? performance.now() + session.leftMs : Number.POSITIVE_INFINITY;
   const progress = new DrainProgress();
   const range = {
@@ -84,7 +82,7 @@ export async function watchDrain(
     if (stopped !== undefined) {
       throw new RefusedError(
         'MaintenanceConflict',
-        `region ${stopped.id} is ${modeOf(stopped)} and does not drain any more`,
+        `region ${stopped.id} is ${modeOf(stopped)} and is no longer draining`,
         {
           hint: 'see who changed it: braid ctl maintenance log',
         },
@@ -107,7 +105,7 @@ export async function watchDrain(
     }
     if (performance.now() > limitMs) {
       throw new DeadlineExceededError(`not drained yet: ${line}`, {
-        hint: 'the draining goes on; look at it with: braid ctl maintenance status',
+        hint: 'draining continues; check it with: braid ctl maintenance status',
       });
     }
     await rest(POLL_MS, session.signal);
@@ -118,4 +116,4 @@ export async function watchDrain(
 }
 
 const waitingText = (region: RegionDetails): string =>
-  `region ${region.id}: ${drainText(region)}${region.maintenance?.afterDrain === 'merge' ? ', as soon as an available neighbour can take it' : ''}`;
+  `region ${region.id}: ${drainText(region)}${region.maintenance?.afterDrain === 'merge' ? ', as soon as an available neighbor can absorb it' : ''}`;

@@ -26,9 +26,9 @@ interface LogFlags {
 export function logCommand(maintenance: Command, app: App): void {
   addCommand<LogFlags>(maintenance, app, {
     usage: 'log',
-    summary: 'List what people changed, and what was removed: who, when, what and why',
+    summary: 'Show the audit log of administrative changes and removals: who, when, what and why',
     details:
-      'Kept with the state of the placement service, each entry together with its change: it outlives restarts and changes of the lead. The latest 10000 entries, at most 2 MiB, are kept.',
+      'PD stores each entry atomically with its change, so the log survives restarts and leader changes. It keeps the latest 10000 entries, up to 2 MiB.',
     examples: [
       'braid ctl maintenance log --since 24h',
       'braid ctl maintenance log --where by=ada --where type=store-state -o json',
@@ -39,12 +39,14 @@ export function logCommand(maintenance: Command, app: App): void {
     options: [
       flag(
         '--since <moment>',
-        'only entries of the last duration such as 10m, or from a time in ISO 8601 on',
+        'only entries since this time: a duration ago such as 10m, or a time in ISO 8601',
       ).argParser(moment),
-      flag('--after <sequence>', 'only entries with a greater number').argParser(positive),
+      flag('--after <sequence>', 'only entries with a greater sequence number').argParser(positive),
       flag('--region <id>', 'only entries about this region').argParser(positive),
-      flag('--store <store>', 'only entries about this store'),
-      flag('--limit <count>', 'only the latest so many').default(LIMIT_DEFAULT).argParser(positive),
+      flag('--store <store>', 'only entries about this store (id or name)'),
+      flag('--limit <count>', 'maximum number of entries; the latest are shown')
+        .default(LIMIT_DEFAULT)
+        .argParser(positive),
     ],
     task: () => 'list the audit log',
     run: async (session, _, options) => {

@@ -52,8 +52,8 @@ const AGAIN_MS = 200;
 export function migrateCommand(maintenance: Command, app: App): void {
   addCommand<MigrateFlags>(maintenance, app, {
     usage: 'migrate [region]',
-    summary: 'Move regions to other storage while clients use them',
-    details: `To a store, or to stores with another engine ("ctl store list -o wide" shows it). Replicas move one at a time, and region by region: the region always has all it needs. ${CHOICE_HELP}`,
+    summary: 'Migrate regions to other stores while they keep serving',
+    details: `Moves regions to a given store, or to stores with another engine ("ctl store list -o wide" shows the engines). Replicas move one at a time, so every region stays fully replicated. ${CHOICE_HELP}`,
     arguments: { region: 'region id' },
     examples: [
       'braid ctl maintenance migrate 7 --to-store 4',
@@ -64,11 +64,11 @@ export function migrateCommand(maintenance: Command, app: App): void {
     mode: 'table',
     options: [
       ...choiceFlags(),
-      flag('--store <store>', 'the regions with a replica on this store; with --to-store that one moves'),
-      flag('--to-store <store>', 'one replica moves to this store'),
-      flag('--from-store <store>', 'with --to-store: the replica that moves; without it the one that fits best'),
-      flag('--to-engine <name>', 'all replicas move to stores with this engine: level or lmdb'),
-      flag('--dry-run', 'only show the first move'),
+      flag('--store <store>', 'select the regions with a replica on this store; with --to-store, that replica moves'),
+      flag('--to-store <store>', 'move one replica of each region to this store'),
+      flag('--from-store <store>', 'with --to-store: the store whose replica moves; by default PD chooses'),
+      flag('--to-engine <name>', 'move all replicas to stores with this engine: level or lmdb'),
+      flag('--dry-run', 'show the first move without starting it'),
       reasonFlag(),
       expectEpochFlag(),
     ],
@@ -81,7 +81,10 @@ export function migrateCommand(maintenance: Command, app: App): void {
       const regions = await chosenRegions(session, admin, choice, storeId);
       const expected = expectedEpoch(options);
       if (expected.expectEpoch !== undefined && regions.length !== 1) {
-        throw new UsageError(`${regions.length} regions have no version in common`, 'name one region');
+        throw new UsageError(
+          `an expected version applies to one region, but ${regions.length} regions are selected`,
+          'select one region',
+        );
       }
       const rows: Migrated[] = [];
       const how = { isAlone: regions.length === 1, dryRun: options.dryRun ?? false, expected };
@@ -108,11 +111,11 @@ async function othersIn(session: Session, admin: AdminClient, { id, range }: Reg
 
 async function goalOf(session: Session, { store, toStore, fromStore, toEngine }: MigrateFlags): Promise<Goal> {
   if ((toStore === undefined) === (toEngine === undefined)) {
-    throw new UsageError('say where the regions are to go', 'give either --to-store or --to-engine');
+    throw new UsageError('exactly one destination is required', 'give either --to-store or --to-engine');
   }
   if (toEngine !== undefined) {
     if (fromStore !== undefined) {
-      throw new UsageError('with --to-engine every replica moves that has to', 'leave --from-store out');
+      throw new UsageError('--to-engine moves every replica that is on another engine', 'omit --from-store');
     }
     return { toEngine };
   }
@@ -150,18 +153,23 @@ async function migrate(
       moves++;
       await session.printer.note(made.brief);
     }
-    return { before, after: await now(), outcome: 'refused', detail: `${moves} moves did not bring it there` };
+    return {
+      before,
+      after: await now(),
+      outcome: 'refused',
+      detail: `the migration is not complete after ${moves} moves`,
+    };
   } catch (error) {
     if (session.signal.aborted) {
       throw new WaitEndedError(
-        `stopped waiting; the move of region ${before.id} that runs goes on, and no other begins`,
+        `stopped waiting; the current move of region ${before.id} continues, but no further move will start`,
       );
     }
     if ((isAlone && moves === 0) || !(error instanceof RefusedError || error instanceof OperatorFailedError)) {
       throw error;
     }
     if (codeOf(error) === 'RegionNotFound') {
-      return { before, after: before, outcome: 'unchanged', detail: 'merged into a neighbour meanwhile' };
+      return { before, after: before, outcome: 'unchanged', detail: 'merged into a neighbor in the meantime' };
     }
     return { before, after: await now(), outcome: 'refused', detail: `${codeOf(error)}: ${error.message}` };
   }

@@ -24,7 +24,7 @@ import { resolveStore } from '../store-name.ts';
 const POLL_MS = 100;
 /** Longer than an election of the placement service, which the reload outlives. */
 const LOOK_MS = 60_000;
-const LOOK_AGAIN = 'look again with: braid ctl maintenance status';
+const LOOK_AGAIN = 'check it with: braid ctl maintenance status';
 
 interface ReloadFlags extends ChoiceFlags, ExpectVersionFlag {
   readonly store?: string;
@@ -39,8 +39,8 @@ interface ReloadFlags extends ChoiceFlags, ExpectVersionFlag {
 export function reloadCommand(maintenance: Command, app: App): void {
   addCommand<ReloadFlags>(maintenance, app, {
     usage: 'reload [regions...]',
-    summary: 'Compare the replicas of regions before they serve again, after somebody touched files of a store',
-    details: `Region by region: it is unavailable until a majority of its replicas agrees, then it serves again; a replica that differs is replaced. A region that drains goes on draining. One reload runs at a time, and goes on if this command ends. ${CHOICE_HELP}`,
+    summary: 'Compare the replicas of regions after the files of a store were changed, then resume them',
+    details: `Regions are reloaded one at a time. Each is unavailable until a majority of its replicas agree, and a replica that differs is replaced. A draining region continues to drain. Only one reload runs at a time, and it continues if this command exits. ${CHOICE_HELP}`,
     arguments: { regions: 'region ids' },
     examples: [
       'braid ctl maintenance reload --store 2 --reason "disk repaired"',
@@ -51,15 +51,15 @@ export function reloadCommand(maintenance: Command, app: App): void {
     mode: 'table',
     options: [
       ...choiceFlags(),
-      flag('--store <store>', 'the regions with a replica on this store: all, or those of them that are named'),
-      flag('--authoritative', 'the data of --store are right: replicas that differ from them are replaced'),
-      flag('--yes', 'do not ask before that'),
-      flag('--keep-paused', 'a region that is paused is paused again afterwards'),
-      flag('--detach', 'return at once; see how far it is in the status'),
-      flag('--dry-run', 'only show the regions'),
-      flag('--cancel', 'end the reload that runs, behind the region whose turn it is'),
+      flag('--store <store>', 'select the regions with a replica on this store, or restrict the selection to them'),
+      flag('--authoritative', 'treat the data on --store as correct, and replace replicas that differ from it'),
+      flag('--yes', 'do not ask for confirmation of --authoritative'),
+      flag('--keep-paused', 'pause regions again afterwards if they were paused before'),
+      flag('--detach', 'return immediately; check the progress with "maintenance status"'),
+      flag('--dry-run', 'list the selected regions without reloading them'),
+      flag('--cancel', 'cancel the running reload after its current region'),
       reasonFlag(),
-      expectVersionFlag('the maintenance of the region (column VERSION of its status)'),
+      expectVersionFlag('the maintenance state of the region (see the VERSION column of its status)'),
     ],
     task: () => 'reload regions',
     run: (session, ids, flags) => (flags.cancel === true ? cancel(session, ids, flags) : reload(session, ids, flags)),
@@ -70,7 +70,7 @@ async function reload(session: Session, ids: readonly string[], flags: ReloadFla
   const { authoritative = false, keepPaused = false } = flags;
   const storeId = flags.store === undefined ? undefined : await resolveStore(session, flags.store);
   if (authoritative && storeId === undefined) {
-    throw new UsageError('--authoritative needs the store whose data are right', 'give --store');
+    throw new UsageError('--authoritative requires the store whose data is correct', 'give --store');
   }
   const choices = (ids.length === 0 ? [undefined] : [...new Set(ids)]).map((id) => choiceOnStore(session, id, flags));
   const admin = await session.admin();
@@ -90,7 +90,7 @@ async function reload(session: Session, ids: readonly string[], flags: ReloadFla
     return EXIT_DONE;
   }
   if (authoritative) {
-    const plan = `What ${regions.length} regions hold on other stores will be lost where it differs from store ${storeId}.`;
+    const plan = `The data of ${regions.length} regions on other stores will be lost where it differs from store ${storeId}.`;
     await confirmByName(session, plan, String(storeId), flags.yes);
   }
   const on = storeId === undefined ? {} : { storeId };
@@ -104,7 +104,7 @@ async function reload(session: Session, ids: readonly string[], flags: ReloadFla
   const serving = regions.filter((region) => ['available', 'draining'].includes(modeOf(region))).length;
   if (serving > 0) {
     await printer.note(
-      `${serving} of ${regions.length} regions are not paused: their requests wait, and scans get no time to end`,
+      `${serving} of ${regions.length} regions are not paused: their requests will wait, and running scans will be interrupted`,
     );
   }
   if (flags.detach === true) {
@@ -114,10 +114,12 @@ async function reload(session: Session, ids: readonly string[], flags: ReloadFla
   const { last, rows } = await follow(session, admin, begun);
   await list(rows, 'reloaded');
   if (rows.some(({ code }) => code === 'ReplicaDamaged')) {
-    await printer.note('say whose data are right: braid ctl maintenance reload REGION --store ID --authoritative');
+    await printer.note(
+      'choose the store with the correct data: braid ctl maintenance reload REGION --store ID --authoritative',
+    );
   }
   if (last.state === 'canceled' || rows.length < last.done) {
-    await printer.note(`${reloadText(last)}, ${last.state}; all of it is in: braid ctl maintenance log`);
+    await printer.note(`${reloadText(last)}, ${last.state}; for details, see: braid ctl maintenance log`);
   }
   const isWhole = last.failed === 0 && last.state === 'ended';
   return isWhole ? EXIT_DONE : last.failed === last.done ? EXIT_REFUSED : EXIT_PARTLY;
@@ -133,11 +135,11 @@ async function follow(
   for (let seen = 0; ; ) {
     const timeoutMs = Math.ceil(Math.min(LOOK_MS, Math.max(0, limitMs - performance.now()) + 1_000));
     const last = await admin.maintenance.reloadStatus({ signal: session.signal, timeoutMs }).catch((error: unknown) => {
-      throw session.signal.aborted ? new WaitEndedError(`stopped waiting; the reload goes on, ${LOOK_AGAIN}`) : error;
+      throw session.signal.aborted ? new WaitEndedError(`stopped waiting; the reload continues, ${LOOK_AGAIN}`) : error;
     });
     if (last?.id !== begun.id) {
-      throw new RefusedError('ReloadInProgress', `reload ${begun.id} has ended, and another one has begun`, {
-        hint: 'see how it ended: braid ctl maintenance log',
+      throw new RefusedError('ReloadInProgress', `reload ${begun.id} has ended, and another reload has started`, {
+        hint: 'see its result in: braid ctl maintenance log',
       });
     }
     if (last.done > seen) {
@@ -149,7 +151,7 @@ async function follow(
       return { last, rows };
     }
     if (performance.now() > limitMs) {
-      throw new DeadlineExceededError(reloadText(last), { hint: `it goes on; ${LOOK_AGAIN}` });
+      throw new DeadlineExceededError(reloadText(last), { hint: `it continues; ${LOOK_AGAIN}` });
     }
     await rest(POLL_MS, session.signal);
   }
@@ -157,15 +159,12 @@ async function follow(
 
 async function cancel(session: Session, ids: readonly string[], flags: ReloadFlags): Promise<ExitCode> {
   if (choiceOf(session, ids[0], flags) !== undefined || flags.store !== undefined || flags.dryRun === true) {
-    throw new UsageError(
-      '--cancel ends the one reload that runs, as a whole',
-      'leave regions, --store and --dry-run out',
-    );
+    throw new UsageError('--cancel applies to the whole running reload', 'omit the regions, --store and --dry-run');
   }
   const found = await (await session.admin()).maintenance.cancelReload(session.limits());
   const canceled = found?.state === 'canceled' ? found : undefined;
   await session.printer.note(
-    canceled === undefined ? 'nothing to do: no reload runs' : `${reloadText(canceled)}, canceled`,
+    canceled === undefined ? 'nothing to do: no reload is running' : `${reloadText(canceled)}, canceled`,
   );
   await session.printer.list(reloadShape('reloaded', session.options.keyFormat), canceled?.results ?? []);
   return EXIT_DONE;

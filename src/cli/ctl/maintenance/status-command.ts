@@ -18,11 +18,14 @@ import { allAudit } from './log-command.ts';
 import { drainText, isPlainState, modeOf, reloadText, stateObject } from './state-text.ts';
 import { resolveStore } from '../store-name.ts';
 
+/** The audit entry for the start of a drain. Entries that earlier versions stored use the first wording. */
+const DRAIN_STARTED = /(?:is to be|was set to) removing$/;
+
 export function statusCommand(maintenance: Command, app: App): void {
   addCommand<ChoiceFlags & { readonly store?: string }>(maintenance, app, {
     usage: 'status [region]',
-    summary: 'List regions and stores that are not simply available: since when, until when, by whom and why',
-    details: 'With a region id, --key, --partition, a range or --store: just those, whatever state they are in.',
+    summary: 'List the regions and stores under maintenance: since when, until when, by whom and why',
+    details: 'With a region id, --key, --partition, a range or --store, lists the selection in any state.',
     arguments: { region: 'region id' },
     examples: ['braid ctl maintenance status', 'braid ctl maintenance status --where state=draining --watch'],
     modes: LIST_MODES,
@@ -30,12 +33,12 @@ export function statusCommand(maintenance: Command, app: App): void {
     isList: true,
     isQuestion: true,
     isWatchable: true,
-    options: [...choiceFlags(), flag('--store <store>', 'this store')],
+    options: [...choiceFlags(), flag('--store <store>', 'show this store (id or name)')],
     task: () => 'show the states of regions',
     run: async (session, [region], options) => {
       const choice = choiceOf(session, region, options);
       if (choice !== undefined && options.store !== undefined) {
-        throw new UsageError('--store and a choice of regions exclude each other', 'leave one of them out');
+        throw new UsageError('--store and a choice of regions cannot be used together', 'omit one of them');
       }
       const admin = await session.admin();
       const { keyFormat } = session.options;
@@ -110,7 +113,7 @@ async function storeRows(session: Session, admin: AdminClient, stores: readonly 
   return stores.map((store) =>
     storeRow(
       store,
-      audit.findLast(({ storeId, message }) => storeId === store.id && message.endsWith('is to be removing')),
+      audit.findLast(({ storeId, message }) => storeId === store.id && DRAIN_STARTED.test(message)),
     ),
   );
 }
@@ -141,7 +144,7 @@ function causeOf(store: StoreInfo, drain: AuditEntry | undefined): Partial<Statu
   const { pause, removal, storageError, isClosed, regionCount } = store;
   if (storageError !== undefined && stateOfStore(store) === 'error') {
     const { reason, forMs, attempts } = storageError;
-    return { sinceUnixMs: Date.now() - forMs, reason, progress: `database tried ${attempts} times` };
+    return { sinceUnixMs: Date.now() - forMs, reason, progress: `${attempts} attempts to reopen the database` };
   }
   if (pause !== undefined) {
     return { ...pause, progress: isClosed === true ? 'database closed' : `leads ${pause.leadersLeft}` };

@@ -31,10 +31,11 @@ export interface StoreFlags extends ExpectVersionFlag {
   readonly yes?: true;
 }
 
-export const storeFlag = (): Option => flag('--store <store>', 'a whole store, for its restart or removal');
+export const storeFlag = (): Option =>
+  flag('--store <store>', 'select a whole store (id or name), to restart or remove it');
 
 export const STORE_HELP =
-  'A store that is paused leads nothing, nothing is begun there, and its replicas are not replaced while it is away. One that is unavailable also closes its database.';
+  'A paused store holds no leaders, gets no new operators, and keeps its replicas while it is down. An unavailable store also closes its database.';
 
 /** Changes the store that --store names. @throws UsageError beside a choice of regions */
 export async function changeStore(
@@ -44,7 +45,7 @@ export async function changeStore(
   namesRegions: boolean,
 ): Promise<ExitCode> {
   if (namesRegions) {
-    throw new UsageError('--store and a choice of regions exclude each other', 'leave one of them out');
+    throw new UsageError('--store and a choice of regions cannot be used together', 'omit one of them');
   }
   const id = await resolveStore(session, flags.store);
   switch (to) {
@@ -89,21 +90,21 @@ async function pauseStore(
     line: ({ pause }) =>
       pause?.leadersLeft === 0
         ? `waiting until store ${id} has closed its database`
-        : `store ${id} still leads ${pause?.leadersLeft ?? 0} regions that others could lead`,
+        : `store ${id} still holds ${pause?.leadersLeft ?? 0} leaders that could move to other stores`,
     limitMs: Number.POSITIVE_INFINITY,
-    hint: `see what keeps them there: braid ctl region list --store ${id}`,
+    hint: `find out why they have not moved: braid ctl region list --store ${id}`,
   });
   if (left.pause === undefined) {
-    throw new DeadlineExceededError(`the pause of store ${id} ended before its leaders had left`, {
-      hint: 'pause it again, for longer',
+    throw new DeadlineExceededError(`the pause of store ${id} expired before its leaders had moved`, {
+      hint: 'pause it again with a longer --for',
     });
   }
   const next =
     to === 'paused'
-      ? 'leads nothing that others could: restart it'
+      ? 'has transferred its leaders: you can restart it'
       : left.isClosed === true
-        ? 'has closed its database: work on its disk'
-        : 'does not answer: make sure that it is stopped, work on its disk';
+        ? 'has closed its database: you can work on its disk'
+        : 'is unreachable: make sure that it is stopped before you work on its disk';
   await session.printer.note(`store ${id} ${next}, then: braid ctl maintenance resume --store ${id}`);
   return show(session, left);
 }
@@ -158,7 +159,7 @@ async function resumeStore(session: Session, id: number, flags: StoreFlags): Pro
           ? `waiting for the next report of store ${id}`
           : `store ${id} cannot use its disk: ${one.storageError.reason}`,
     limitMs: BACK_MS,
-    hint: `it takes part again; look at it with: braid ctl store show ${id}`,
+    hint: `the store was resumed; check it with: braid ctl store show ${id}`,
   });
   return show(session, back);
 }
@@ -173,7 +174,9 @@ interface Goal {
 
 async function until(session: Session, admin: AdminClient, id: number, goal: Goal): Promise<StoreInfo> {
   const limitMs = performance.now() + (session.isTimeoutGiven ? session.leftMs : goal.limitMs);
-  const ended = new WaitEndedError(`stopped waiting; the change stays, look again with: braid ctl store show ${id}`);
+  const ended = new WaitEndedError(
+    `stopped waiting; the change remains in effect, check it with: braid ctl store show ${id}`,
+  );
   let shown = '';
   for (;;) {
     const askedMs = performance.now();

@@ -22,7 +22,7 @@ interface Wish {
   readonly fields?: readonly Field[];
 }
 
-export const DURATION: Field = { name: 'for', label: 'For how long, such as 15m' };
+export const DURATION: Field = { name: 'for', label: 'Duration, such as 15m' };
 const REASON: Field = { name: 'reason', label: 'Reason, for the audit log' };
 const TYPING_MS = 250;
 
@@ -75,7 +75,7 @@ function Dialog({ wish, onClose }: { readonly wish: Wish; readonly onClose: () =
   const inputs: Field[] = [
     ...fields,
     REASON,
-    ...(toType ? [{ name: 'confirmed', label: `Type ${toType} to go on` }] : []),
+    ...(toType ? [{ name: 'confirmed', label: `Type ${toType} to confirm` }] : []),
   ];
   const isReady = mayAct && !isSent && values['confirmed'] === toType && (!hasPlan || plan !== undefined);
   const run = (event: Event): void => {
@@ -119,7 +119,7 @@ function Dialog({ wish, onClose }: { readonly wish: Wish; readonly onClose: () =
           {(hasPlan || isSent) && (
             <>
               <h3>{stage}</h3>
-              {output ? <Printout output={output} name={stage} /> : <Empty isBusy>Asking…</Empty>}
+              {output ? <Printout output={output} name={stage} /> : <Empty isBusy>Sending…</Empty>}
             </>
           )}
         </div>
@@ -163,7 +163,7 @@ export function Action(wish: Wish): VNode {
     <button
       type="button"
       disabled={lacking !== undefined}
-      title={lacking && `${lacking.label}: there is none to choose`}
+      title={lacking && `${lacking.label}: no options are available`}
       onClick={() => open(wish)}
     >
       {ACTIONS[wish.name].title}…

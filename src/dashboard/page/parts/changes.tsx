@@ -72,7 +72,7 @@ function Progress({ operator }: { readonly operator: OperatorRow }): VNode {
           {cancelable ? (
             <Action name="cancel" values={{ operator: id }} />
           ) : (
-            <small>The stores finish it or roll it back.</small>
+            <small>The stores will finish it or roll it back.</small>
           )}
         </div>
       )}

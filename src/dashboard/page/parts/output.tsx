@@ -128,7 +128,7 @@ export function Look({ title, look, values = {}, ...extras }: LookProps): VNode 
       {value ? (
         <Printout output={value} name={title} {...extras} />
       ) : (
-        error === undefined && <Empty isBusy>Asking…</Empty>
+        error === undefined && <Empty isBusy>Sending…</Empty>
       )}
     </Card>
   );

@@ -191,8 +191,8 @@ export function RegionMap({
         {pointed
           ? describe(pointed)
           : perColumn > 1
-            ? `${formatCount(regions.length)} regions, ${perColumn} a column: bars are the share that a store holds and leads. Open a column to zoom in.`
-            : `${formatNumberOf(regions.length, 'region')} in key order; wider ones hold more. Open one to see why it is as it is.`}
+            ? `${formatCount(regions.length)} regions, ${perColumn} per column. Bars show each store's share of replicas and leaders. Select a column to zoom in.`
+            : `${formatNumberOf(regions.length, 'region')} in key order. Wider regions hold more data. Select one for details.`}
       </p>
       <p class="legend">
         {(['leader', 'follower', 'learner', 'pending', 'down', 'damaged'] as const).map((role) => (

@@ -11,7 +11,7 @@ import { parameter } from '../route.ts';
 function Served({ name }: { readonly name?: string }): VNode | undefined {
   const regions = useCluster().regionRows.filter(({ partition }) => partition && partition === (name ?? partition));
   return regions.length === 0 ? undefined : (
-    <Card title="Who serves what">
+    <Card title="Partitions and their pods">
       <RegionMap regions={regions} />
     </Card>
   );
@@ -27,7 +27,7 @@ export const Partitions = (): VNode => (
       links={{ name: 'partition' }}
       empty={
         <>
-          A Partition gives a range of keys a name and a place. Declare one with <code>braid ctl apply -f FILE</code>.
+          A Partition names a key range and assigns it to a pod. Create one with <code>braid ctl apply -f FILE</code>.
         </>
       }
     />
@@ -36,7 +36,7 @@ export const Partitions = (): VNode => (
       look="documents"
       values={{ kind: 'assignment' }}
       links={{ name: 'assignment' }}
-      empty="An Assignment merges, splits or moves Partitions. There is none."
+      empty="No Assignments. An Assignment merges, splits or moves Partitions."
     />
   </>
 );
@@ -44,7 +44,7 @@ export const Partitions = (): VNode => (
 export const Partition = (): VNode => (
   <>
     <Served name={parameter('id')} />
-    <Look title="Declared and observed" look="document" values={{ kind: 'partition', name: parameter('id') }} />
+    <Look title="Spec and status" look="document" values={{ kind: 'partition', name: parameter('id') }} />
   </>
 );
 
@@ -53,6 +53,6 @@ export const Assignment = (): VNode => (
     <div class="tools">
       <Action name="retry" values={{ name: parameter('id') }} />
     </div>
-    <Look title="Declared and observed" look="document" values={{ kind: 'assignment', name: parameter('id') }} />
+    <Look title="Spec and status" look="document" values={{ kind: 'assignment', name: parameter('id') }} />
   </>
 );

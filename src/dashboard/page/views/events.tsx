@@ -21,7 +21,7 @@ export function EventsOf({ what, id }: { readonly what: 'region' | 'store' | 'op
   const rows = useCluster().events.filter((event) => event[`${what}Id`] === id || named.test(event.message));
   return (
     <Card title="History">
-      <Table name="History" columns={COLUMNS} rows={rows} empty="None of the latest events is about it." />
+      <Table name="History" columns={COLUMNS} rows={rows} empty="No recent events." />
     </Card>
   );
 }
@@ -35,7 +35,7 @@ export function Events(): VNode {
         name="Events"
         columns={COLUMNS}
         rows={events.filter(({ unixMs }) => unixMs >= sinceMs)}
-        empty="Nothing happened in this period."
+        empty="No events in this period."
       />
       <Horizon sinceMs={sinceMs} />
     </Card>
@@ -48,12 +48,12 @@ export function Horizon({ sinceMs }: { readonly sinceMs: number }): VNode | unde
   return oldest && oldest.unixMs > sinceMs ? (
     <p>
       <small>
-        Nothing is remembered from before {momentText(oldest.unixMs)}; the audit log keeps what people changed.
+        No events are retained from before {momentText(oldest.unixMs)}; the audit log keeps administrative changes.
       </small>
     </p>
   ) : undefined;
 }
 
 export const Audit = (): VNode => (
-  <Look title="Who changed what, and why" look="audit" isLatestFirst empty="Nobody has changed anything yet." />
+  <Look title="Who changed what, and why" look="audit" isLatestFirst empty="No administrative changes yet." />
 );

@@ -104,7 +104,7 @@ function Picture({ map, measure }: { readonly map: HeatMap; readonly measure: Me
       <p class="readout">
         {row
           ? `${formatNumberOf(row.regions, 'region')} from ${row.label} · ${clockText(fromMs + x * stepMs)} · ${value === undefined ? 'not measured' : rateText(value)}`
-          : 'Keys from top to bottom; brighter is busier. Open a row to zoom in.'}
+          : 'Keys run from top to bottom, and brighter means more traffic. Select a row to zoom in.'}
       </p>
       <p class="legend">
         <span>
@@ -143,7 +143,7 @@ export function Heat(): VNode {
         {value && value.columns.length * value.rows.length > 0 ? (
           <Picture map={value} measure={measure} />
         ) : (
-          <Empty isBusy={!value && !error}>{error ?? 'Nothing has been measured yet.'}</Empty>
+          <Empty isBusy={!value && !error}>{error ?? 'No measurements yet.'}</Empty>
         )}
       </Card>
       <Card title="Hottest regions now">
@@ -151,7 +151,7 @@ export function Heat(): VNode {
           name="Hottest regions"
           columns={REGION_COLUMNS}
           rows={hottest.slice(0, HOTTEST_SHOWN)}
-          empty="Nothing was read or written lately."
+          empty="No recent reads or writes."
         />
       </Card>
     </>

@@ -10,10 +10,10 @@ import { Badge } from '../parts/words.tsx';
 import { StoreCard } from './stores.tsx';
 
 const MODES = {
-  available: 'everything is served',
+  available: 'all requests are served',
   draining: 'puts are refused; reads and deletes are served',
   paused: 'reads and writes are refused',
-  unavailable: 'refused too, and not copied, split or merged',
+  unavailable: 'reads and writes are refused; no snapshots, splits or merges',
 } as const;
 
 export function Maintenance(): VNode {
@@ -38,7 +38,7 @@ export function Maintenance(): VNode {
       <Look
         title="In maintenance"
         look="maintenance"
-        empty="Every region and store is available. Open one to pause or drain it."
+        empty="Every region and store is available. Select one to pause or drain it."
         action={({ region, store = '' }) =>
           region ? <Action name="resumeRegion" values={{ region }} /> : <Action name="resumeStore" values={{ store }} />
         }

@@ -42,7 +42,7 @@ export function Operators(): VNode {
       </Card>
       <Card title="Ended">
         <Table
-          name="Ended operators"
+          name="Finished operators"
           columns={COLUMNS}
           rows={operators.filter((one) => one.finishedUnixMs !== undefined)}
         />

@@ -25,7 +25,7 @@ const PROBLEM_COLUMNS: readonly Column<Problem>[] = [
 const TROUBLES = [
   ['withoutLeader', 'without-leader', 'without a leader'],
   ['withDownPeers', 'down-peer', 'with a replica down'],
-  ['underReplicated', 'under-replicated', 'short of replicas'],
+  ['underReplicated', 'under-replicated', 'under-replicated'],
 ] as const;
 
 /** What is wrong with a store is mostly the cause of what is wrong with regions. */
@@ -143,10 +143,10 @@ export function Overview(): VNode {
           </Figure>
         ))}
         <Figure name="Operators running" href={linkTo('operators')} value={formatCount(running)}>
-          {operators.length - running} ended lately
+          {operators.length - running} finished recently
         </Figure>
         <Figure
-          name="Placement members"
+          name="PD members"
           href={linkTo('placement')}
           value={`${members.filter(({ isAnswering }) => isAnswering).length} of ${members.length}`}
         >
@@ -157,16 +157,16 @@ export function Overview(): VNode {
         <RegionMap regions={regionRows} />
       </Card>
       {problems.length > 0 && (
-        <Card title="What is wrong">
+        <Card title="Problems">
           <Table name="Problems" columns={PROBLEM_COLUMNS} rows={causesFirst(problems)} />
         </Card>
       )}
-      <Card title="Latest changes" tools={<a href={linkTo('timeline')}>Whole timeline</a>}>
+      <Card title="Latest changes" tools={<a href={linkTo('timeline')}>Full timeline</a>}>
         <ChangeList
           changes={changesOf(cluster)
             .filter(({ kind }) => kind !== 'leader')
             .slice(0, CHANGES_SHOWN)}
-          empty="No region has been split, merged or moved lately."
+          empty="No region has been split, merged or moved recently."
         />
       </Card>
     </>

@@ -21,9 +21,9 @@ export function Scheduler(): VNode {
         <Action name="pauseScheduler" values={values} fields={[DURATION]} />
         <Action name="resumeScheduler" values={values} />
       </div>
-      <Look title="Whether it runs, and what it compares" look="explainScheduler" values={values} />
+      <Look title="Status and scores" look="explainScheduler" values={values} />
     </>
   );
 }
 
-export const Code = (): VNode => <Look title="What it means" look="explainCode" values={{ name: parameter('id') }} />;
+export const Code = (): VNode => <Look title="Explanation" look="explainCode" values={{ name: parameter('id') }} />;

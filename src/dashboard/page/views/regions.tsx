@@ -82,7 +82,7 @@ function Actions({
     .filter((id) => !holders.includes(id));
   return (
     <>
-      <Action name="split" values={values} fields={[{ name: 'key', label: 'At key; empty for the middle' }]} />
+      <Action name="split" values={values} fields={[{ name: 'key', label: 'Split key (empty for the middle)' }]} />
       <Action name="merge" values={values} fields={[{ name: 'target', label: 'Into region', choices: neighbours }]} />
       <Action
         name="move"
@@ -110,7 +110,7 @@ export function Region(): VNode {
     return (
       <>
         <Empty>
-          There is no such region now
+          This region does not exist
           {end && (
             <>
               : <Linked text={end.message} />
@@ -125,13 +125,13 @@ export function Region(): VNode {
   const neighbours = [regionRows[at - 1], regionRows[at + 1]].flatMap((row) => row?.id ?? []);
   return (
     <>
-      <Card title="Among its neighbours" tools={<Actions region={region} neighbours={neighbours} />}>
+      <Card title="Adjacent regions" tools={<Actions region={region} neighbours={neighbours} />}>
         <RegionMap
           regions={regionRows.slice(Math.max(0, at - NEIGHBOURS_SHOWN), at + NEIGHBOURS_SHOWN + 1)}
           current={id}
         />
       </Card>
-      <Look title="Why it is as it is" look="explainRegion" values={{ region: id }} />
+      <Look title="Scheduling checks" look="explainRegion" values={{ region: id }} />
       <Look title="Details" look="region" values={{ region: id }} links={{ partition: 'partition' }} />
       <div class="pair">
         {neighbours.map((target) => (

@@ -70,7 +70,9 @@ export function StoreCard({ store }: { readonly store: StoreInfo }): VNode {
           </>
         )}
         <small>
-          {lastHeartbeatAgeMs === undefined ? 'not heard yet' : `heard ${formatAge(lastHeartbeatAgeMs)} ago`}
+          {lastHeartbeatAgeMs === undefined
+            ? 'no heartbeat yet'
+            : `last heartbeat ${formatAge(lastHeartbeatAgeMs)} ago`}
         </small>
       </div>
     </Card>
@@ -98,7 +100,7 @@ export function Store(): VNode {
   return (
     <>
       {store && <StoreCard store={store} />}
-      <Look title="What it may be given" look="explainStore" values={{ store: id }} />
+      <Look title="Scheduling checks" look="explainStore" values={{ store: id }} />
       <Look title="Details" look="store" values={{ store: id }} />
       <EventsOf what="store" id={id} />
     </>

@@ -11,7 +11,7 @@ export const Streams = (): VNode => (
       links={{ name: 'stream' }}
       empty={
         <>
-          A stream keeps the changes of a range: <code>braid stream create NAME --prefix PREFIX</code>
+          A stream retains the changes of a range: <code>braid stream create NAME --prefix PREFIX</code>
         </>
       }
     />
@@ -29,9 +29,9 @@ export const Streams = (): VNode => (
 );
 
 export const Stream = (): VNode => (
-  <Look title="What it keeps, and for whom" look="stream" values={{ name: parameter('id') }} isLatestFirst />
+  <Look title="Retention and consumers" look="stream" values={{ name: parameter('id') }} isLatestFirst />
 );
 
 export const Group = (): VNode => (
-  <Look title="Who reads what" look="group" values={{ name: parameter('id') }} links={{ stream: 'stream' }} />
+  <Look title="Tasks and partitions" look="group" values={{ name: parameter('id') }} links={{ stream: 'stream' }} />
 );

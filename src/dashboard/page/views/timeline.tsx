@@ -55,7 +55,7 @@ export function Timeline(): VNode {
         <Horizon sinceMs={fromMs} />
       </Card>
       <Card title="Phases and reasons" tools={<Choice name="only" words={['all', ...KINDS, 'failed']} />}>
-        <ChangeList changes={chosen} empty="Nothing of this kind happened in this period." />
+        <ChangeList changes={chosen} empty="No matching changes in this period." />
       </Card>
     </>
   );

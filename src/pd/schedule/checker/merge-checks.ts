@@ -102,7 +102,7 @@ function automaticChecks(context: MergeCheckContext, source: RegionInfo, target:
           : refuse(
               'TooLarge',
               `region ${source.region.id} has ${source.sizeBytes === 0 ? 'an unknown size' : formatBytes(source.sizeBytes)}`,
-              `only regions up to ${formatBytes(config.mergeSourceSizeMaxBytes)} are merged by themselves`,
+              `only regions up to ${formatBytes(config.mergeSourceSizeMaxBytes)} are merged automatically`,
               { region_id: source.region.id },
             ),
     },
@@ -127,8 +127,8 @@ function checkNeighbors(source: RegionInfo, target: RegionInfo): Refusal | undef
     ? undefined
     : refuse(
         'NotAdjacent',
-        `regions ${source.region.id} and ${target.region.id} do not touch`,
-        'merge neighbor by neighbor; show a region to see its neighbors',
+        `regions ${source.region.id} and ${target.region.id} are not adjacent`,
+        'merge adjacent regions one at a time; show a region to see its neighbors',
         { source_id: source.region.id, target_id: target.region.id },
       );
 }
@@ -148,7 +148,7 @@ function checkJoint(info: RegionInfo): Refusal | undefined {
   return isInJointState(info.region)
     ? refuse(
         'JointState',
-        `region ${info.region.id} is between two memberships`,
+        `region ${info.region.id} is in the middle of a membership change`,
         'wait until it has left the joint state',
         about(info),
       )
@@ -162,7 +162,7 @@ function checkDown(info: RegionInfo): Refusal | undefined {
     : refuse(
         'DownPeer',
         `peer ${down.peer.id} of region ${info.region.id} on store ${down.peer.storeId} is down`,
-        `bring store ${down.peer.storeId} back or wait until the peer was replaced`,
+        `restart store ${down.peer.storeId}, or wait until the peer has been replaced`,
         { ...about(info), store_id: down.peer.storeId },
       );
 }
@@ -174,7 +174,7 @@ function checkPending(info: RegionInfo): Refusal | undefined {
     : refuse(
         'PendingPeer',
         `peer ${pending.id} of region ${info.region.id} on store ${pending.storeId} is still catching up`,
-        'wait until it caught up',
+        'wait until it has caught up',
         { ...about(info), store_id: pending.storeId },
       );
 }
@@ -185,8 +185,8 @@ function checkDamage({ cluster }: MergeCheckContext, { region }: RegionInfo): Re
     ? undefined
     : refuse(
         'ReplicaDamaged',
-        `the data of peer ${damaged.id} of region ${region.id} on store ${damaged.storeId} differ from the others'`,
-        'wait until the replica was replaced',
+        `the data of peer ${damaged.id} of region ${region.id} on store ${damaged.storeId} differs from the other replicas`,
+        'wait until the replica has been replaced',
         { region_id: region.id, store_id: damaged.storeId },
       );
 }
@@ -195,8 +195,8 @@ function checkMerging(info: RegionInfo): Refusal | undefined {
   return info.merging
     ? refuse(
         'MergeInProgress',
-        `region ${info.region.id} is being merged already`,
-        'wait until that merge ended',
+        `region ${info.region.id} is already being merged`,
+        'wait until that merge has finished',
         about(info),
       )
     : undefined;
@@ -211,7 +211,7 @@ function checkOperator(context: MergeCheckContext, info: RegionInfo, automatic: 
   return refuse(
     'OperatorExists',
     `region ${info.region.id} already has operator ${running.id} (${running.brief})`,
-    'wait until it ended, or cancel it',
+    'wait until it has finished, or cancel it',
     { ...about(info), operator_id: running.id },
   );
 }
@@ -237,8 +237,8 @@ function checkRuleBorder({ cluster }: MergeCheckContext, source: RegionInfo, tar
     ? undefined
     : refuse(
         'RuleBorder',
-        `placement rules change at ${escapeKey(border)}, inside regions ${source.region.id} and ${target.region.id} together`,
-        'look at the rules: braid ctl rule list',
+        `placement rules change at ${escapeKey(border)}, inside the combined range of regions ${source.region.id} and ${target.region.id}`,
+        'check the rules: braid ctl rule list',
         { source_id: source.region.id, target_id: target.region.id },
       );
 }
@@ -251,7 +251,7 @@ function checkMergedSize(context: MergeCheckContext, source: RegionInfo, target:
     : refuse(
         'MergedTooLarge',
         `regions ${source.region.id} and ${target.region.id} hold ${formatBytes(sum)} together`,
-        `no region may become larger than ${formatBytes(limit)} by merging`,
+        `a merge cannot create a region larger than ${formatBytes(limit)}`,
         { source_id: source.region.id, target_id: target.region.id, limit },
       );
 }
@@ -261,7 +261,7 @@ function checkMergeLimit(context: MergeCheckContext): Refusal | undefined {
     ? undefined
     : refuse(
         'MergeLimit',
-        'as many merges as allowed are running',
+        'the limit of running merges has been reached',
         'wait, or allow more: braid ctl checker config merge-checker limit=N',
       );
 }
@@ -272,8 +272,8 @@ function checkStarted(context: MergeCheckContext): Refusal | undefined {
     ? undefined
     : refuse(
         'RecentlyStarted',
-        'this placement service has just started and does not know which regions were split recently',
-        'wait for split-merge-interval (braid ctl checker config merge-checker), or merge by hand',
+        'PD has just started and does not know which regions were split recently',
+        'wait for split-merge-interval (braid ctl checker config merge-checker), or merge manually',
         { interval_ms: interval },
       );
 }
@@ -286,7 +286,7 @@ function checkRecentlySplit(context: MergeCheckContext, info: RegionInfo): Refus
     : refuse(
         'RecentlySplit',
         `region ${info.region.id} was split ${Math.floor((context.nowMs - at) / 1000)} s ago`,
-        'wait for split-merge-interval (braid ctl checker config merge-checker), or merge by hand',
+        'wait for split-merge-interval (braid ctl checker config merge-checker), or merge manually',
         { ...about(info), interval_ms: interval },
       );
 }
@@ -299,8 +299,8 @@ function checkReplicated(context: MergeCheckContext, info: RegionInfo): Refusal 
         'NotFullyReplicated',
         segment.isDefault
           ? `region ${info.region.id} does not have exactly ${context.cluster.config.maxReplicas} voters and no learners`
-          : `region ${info.region.id} does not have the replicas that ${segment.rules.map(ruleName).join(', ')} ask for`,
-        'wait until it was repaired',
+          : `region ${info.region.id} does not have the replicas that ${segment.rules.map(ruleName).join(', ')} require`,
+        'wait until it has been repaired',
         about(info),
       );
 }

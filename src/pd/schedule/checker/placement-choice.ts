@@ -52,7 +52,7 @@ export function chooseTarget(
       refuse(
         'NoTargetStore',
         `no store can take another replica of region ${info.region.id}`,
-        'add a store, or bring a silent one back',
+        'add a store, or restart an unreachable one',
         { region_id: info.region.id },
       ),
     );

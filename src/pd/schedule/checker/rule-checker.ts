@@ -78,8 +78,8 @@ function placeFor(
 const lacking = (info: RegionInfo, { rule }: Slot): Refusal =>
   refuse(
     'NoTargetStore',
-    `no store can take the ${rule.role} of region ${info.region.id} that rule ${ruleName(rule)} asks for`,
-    'add a store with fitting labels, label one, or change the rule',
+    `no store can take the ${rule.role} of region ${info.region.id} that rule ${ruleName(rule)} requires`,
+    'add a store with matching labels, label an existing store, or change the rule',
     { region_id: info.region.id, rule: ruleName(rule) },
   );
 

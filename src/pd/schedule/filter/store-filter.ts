@@ -20,8 +20,8 @@ export function checkUsable(cluster: Cluster, id: StoreId, nowMs: number): Refus
     case 'offline':
       return refuse(
         'StoreRemoving',
-        `store ${id} is being emptied`,
-        'choose another store or take the removal back',
+        `store ${id} is being drained`,
+        'choose another store, or cancel the drain',
         details,
       );
     case 'up':
@@ -37,7 +37,7 @@ export function checkUsable(cluster: Cluster, id: StoreId, nowMs: number): Refus
     : refuse(
         'StoreDisconnected',
         info.stats?.storageError === undefined ? `store ${id} is ${liveness}` : `store ${id} cannot use its disk`,
-        `bring store ${id} back or choose another one`,
+        `restart store ${id}, or choose another one`,
         details,
       );
 }
@@ -70,10 +70,10 @@ export function checkRoom(cluster: Cluster, id: StoreId): Refusal | undefined {
   }
   const snapshots = Math.max(stats.sendingSnapshots, stats.receivingSnapshots, stats.applyingSnapshots);
   if (stats.isBusy || stats.isStopping || snapshots > cluster.config.storeSnapshotsMax) {
-    return refuse('StoreBusy', `store ${id} is busy`, 'wait until it has less to do', { store_id: id });
+    return refuse('StoreBusy', `store ${id} is busy`, 'wait until its load has dropped', { store_id: id });
   }
   if (cluster.tree.ofStore(id).pending.size > cluster.config.storePendingPeersMax) {
-    return refuse('StoreBusy', `store ${id} has many peers that are catching up`, 'wait until they caught up', {
+    return refuse('StoreBusy', `store ${id} has many peers that are catching up`, 'wait until they have caught up', {
       store_id: id,
     });
   }
@@ -95,8 +95,13 @@ export function checkLeaderTarget(cluster: Cluster, id: StoreId, nowMs: number):
     return refuse('StoreBusy', `store ${id} is stopping`, 'choose another store', { store_id: id });
   }
   return settingsOf(info).leadersEvicted
-    ? refuse('LeadersEvicted', `store ${id} is set to lead nothing`, 'choose another store, or let it lead again', {
-        store_id: id,
-      })
+    ? refuse(
+        'LeadersEvicted',
+        `leaders are evicted from store ${id}`,
+        'choose another store, or turn leader eviction off',
+        {
+          store_id: id,
+        },
+      )
     : undefined;
 }

@@ -52,9 +52,14 @@ export function buildSteps(request: BuildRequest, view: BuilderView): Result<Ste
   const { region } = request.region;
   if (isInJointState(region)) {
     return refused(
-      refuse('JointState', `region ${region.id} is between two memberships`, 'wait until it has left the joint state', {
-        region_id: region.id,
-      }),
+      refuse(
+        'JointState',
+        `region ${region.id} is in the middle of a membership change`,
+        'wait until it has left the joint state',
+        {
+          region_id: region.id,
+        },
+      ),
     );
   }
   if (![...request.wanted.values()].includes('voter')) {
@@ -78,7 +83,7 @@ function plan(request: BuildRequest, view: BuilderView): Result<Plan> {
     if (findPeerOnStore(region, store) === undefined) {
       const id = view.takePeerId();
       if (id === undefined) {
-        return refused(refuse('IdsExhausted', 'no ids are reserved at the moment', 'try again in a moment'));
+        return refused(refuse('IdsExhausted', 'no ids are currently reserved', 'try again in a moment'));
       }
       adds.push({ ref: { storeId: store, peerId: id }, role });
     }
@@ -100,7 +105,7 @@ function plan(request: BuildRequest, view: BuilderView): Result<Plan> {
     return refused(
       refuse(
         'NoLeaderCandidate',
-        `no store could lead region ${region.id} afterwards`,
+        `no store could hold the leader of region ${region.id} afterwards`,
         'check that the stores are up',
         {
           region_id: region.id,

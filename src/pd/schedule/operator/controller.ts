@@ -49,8 +49,8 @@ const REFUSED_RETRY_MS = 500;
 
 const RELATED: EndReason = {
   code: 'RelatedMergeRegion',
-  text: 'the other half of the merge ended',
-  hint: 'look at the operator of the other region for the cause',
+  text: 'the paired operator of the merge ended',
+  hint: 'check the operator of the other region for the cause',
 };
 
 export class OperatorController {
@@ -268,7 +268,7 @@ export class OperatorController {
         this.#waiting.remove(group);
         this.#endGroup(group[0], 'expired', {
           code: 'Expired',
-          text: 'it waited too long for room to run',
+          text: 'it expired before it could start',
           hint: 'raise the schedule limits if this happens often',
         });
       }
@@ -332,7 +332,7 @@ export class OperatorController {
       return refuse(
         'OperatorExists',
         `region ${operator.regionId} already has operator ${running.id} (${running.brief})`,
-        'wait until it ended, or cancel it',
+        'wait until it has finished, or cancel it',
         { region_id: operator.regionId, operator_id: running.id },
       );
     }
@@ -351,9 +351,14 @@ export class OperatorController {
   #admitTotal(count: number): Refusal | undefined {
     return this.#running.size + count <= this.#config.runningOperatorsMax
       ? undefined
-      : refuse('TooManyOperators', `${this.#running.size} operators are running`, 'wait until some of them ended', {
-          limit: this.#config.runningOperatorsMax,
-        });
+      : refuse(
+          'TooManyOperators',
+          `${this.#running.size} operators are running`,
+          'wait until some of them have finished',
+          {
+            limit: this.#config.runningOperatorsMax,
+          },
+        );
   }
 
   #admitStores(group: OperatorGroup): Refusal | undefined {
@@ -363,7 +368,7 @@ export class OperatorController {
       : refuse(
           'StoreLimit',
           `store ${lacking.storeId} has reached its limit of peers to ${lacking.direction} per minute`,
-          'wait a minute, or let it take more: braid ctl store limit ID COUNT',
+          'wait a minute, or raise the limit: braid ctl store limit ID COUNT',
           { store_id: lacking.storeId },
         );
   }
@@ -373,7 +378,7 @@ export class OperatorController {
       ? undefined
       : refuse(
           'TooManyWaiting',
-          `${maker} has enough waiting operators`,
+          `${maker} has reached its limit of waiting operators`,
           'raise the schedule limits if this happens often',
         );
   }
@@ -489,8 +494,8 @@ export class OperatorController {
     if (changed > operator.confVerChanged(info)) {
       return {
         code: 'EpochNotMatch',
-        text: `the membership of region ${operator.regionId} was changed by somebody else`,
-        hint: 'look at the region and ask again if still wanted',
+        text: `the membership of region ${operator.regionId} was changed concurrently`,
+        hint: 'check the region, and retry if you still need the change',
       };
     }
     const source = operator.isMergeSource ? operator : operator.isMergeTarget ? operator.related : undefined;
@@ -498,7 +503,11 @@ export class OperatorController {
       return undefined;
     }
     if (operator.isMergeSource && info.region.epoch.version !== operator.epoch.version) {
-      return { code: 'EpochNotMatch', text: `region ${operator.regionId} was split or merged`, hint: 'ask again' };
+      return {
+        code: 'EpochNotMatch',
+        text: `region ${operator.regionId} was split or merged`,
+        hint: 'retry the request',
+      };
     }
     const sourceInfo = this.#cluster.tree.get(source.regionId);
     const target = source.related;
@@ -593,7 +602,7 @@ export class OperatorController {
         if (progress.type === 'sent') {
           operator.mergeProgress = { type: 'prepared', epoch: progress.epoch, wallMs: now.wallMs };
         }
-        times.detail = 'prepared; the stores bring the source up to date and commit';
+        times.detail = 'prepared; the stores are catching up the source and committing';
         this.#nextPushMs.set(operator, now.monoMs + this.#config.pushSlowMs);
         return;
       case 'rolled-back':
@@ -605,14 +614,14 @@ export class OperatorController {
         this.#endGroup(operator, 'canceled', {
           code: 'RolledBack',
           text: `region ${step.target.id} changed before the merge was committed, so the stores rolled it back`,
-          hint: 'nothing was lost: ask for the merge again if it is still wanted',
+          hint: 'no data was lost: request the merge again if you still need it',
         });
         return;
       case 'changed':
         this.#endGroup(operator, 'canceled', {
           code: 'EpochNotMatch',
-          text: `region ${operator.regionId} was changed by somebody else`,
-          hint: 'look at the region and ask again if still wanted',
+          text: `region ${operator.regionId} was changed concurrently`,
+          hint: 'check the region, and retry if you still need the change',
         });
     }
   }
@@ -674,7 +683,7 @@ export class OperatorController {
     if (!operator.hasEnded) {
       this.#endGroup(operator, 'canceled', {
         code: 'RegionNotFound',
-        text: `region ${operator.regionId} is not known any more`,
+        text: `region ${operator.regionId} no longer exists`,
         hint: 'it was probably merged into a neighbor: locate its keys',
       });
     }
@@ -689,8 +698,8 @@ export class OperatorController {
       text: `it did not finish in ${Math.round(operator.timeoutMs / 1000)} s`,
       hint:
         step?.type === 'merge-region'
-          ? 'the stores may still commit or roll back the merge: look at both regions'
-          : 'look at the region and its stores, then ask again',
+          ? 'the stores may still commit or roll back the merge: check both regions'
+          : 'check the region and its stores, then retry',
     });
   }
 
@@ -764,7 +773,7 @@ function detailOf(operator: Operator, step: Step, info: RegionInfo, command: Reg
     return `waiting for a leader of region ${info.region.id}`;
   }
   if (step.type === 'add-learner' && command === undefined) {
-    return `snapshot or log on its way to store ${step.storeId}`;
+    return `sending a snapshot or log entries to store ${step.storeId}`;
   }
   if (command === undefined) {
     return '';

@@ -154,8 +154,8 @@ export class OperatorFactory {
       return refused(
         refuse(
           'RuleBroken',
-          `no placement rule lets region ${info.region.id} be led from store ${to}`,
-          `choose another store, or look at its rules: braid ctl explain region ${info.region.id}`,
+          `no placement rule allows the leader of region ${info.region.id} on store ${to}`,
+          `choose another store, or check the rules: braid ctl explain region ${info.region.id}`,
           { region_id: info.region.id, store_id: to },
         ),
       );
@@ -177,7 +177,7 @@ export class OperatorFactory {
         return refused(
           refuse(
             'KeyNotInRegion',
-            `a split key does not lie inside region ${region.id}`,
+            `a split key is not inside region ${region.id}`,
             'locate the key to find its region',
             {
               region_id: region.id,
@@ -402,7 +402,7 @@ const peerPending = (region: Region, store: StoreId): Refusal =>
   refuse(
     'PendingPeer',
     `the learner of region ${region.id} on store ${store} is still catching up`,
-    'wait until it caught up',
+    'wait until it has caught up',
     { region_id: region.id, store_id: store },
   );
 
@@ -412,13 +412,23 @@ const noLeader = (region: Region): Refusal =>
   });
 
 const jointState = (region: Region): Refusal =>
-  refuse('JointState', `region ${region.id} is between two memberships`, 'wait until it has left the joint state', {
-    region_id: region.id,
-  });
+  refuse(
+    'JointState',
+    `region ${region.id} is in the middle of a membership change`,
+    'wait until it has left the joint state',
+    {
+      region_id: region.id,
+    },
+  );
 
 const noCandidate = (region: Region): Refusal =>
-  refuse('NoLeaderCandidate', `no store could lead region ${region.id} afterwards`, 'check that the stores are up', {
-    region_id: region.id,
-  });
+  refuse(
+    'NoLeaderCandidate',
+    `no store could hold the leader of region ${region.id} afterwards`,
+    'check that the stores are up',
+    {
+      region_id: region.id,
+    },
+  );
 
-const noIds = (): Refusal => refuse('IdsExhausted', 'no ids are reserved at the moment', 'try again in a moment');
+const noIds = (): Refusal => refuse('IdsExhausted', 'no ids are currently reserved', 'try again in a moment');

@@ -66,7 +66,7 @@ export function checkReadiness(
       reason: {
         code: 'StepStale',
         text: `the peers of region ${source.region.id} do not match those of region ${planned.id}`,
-        hint: 'ask for the merge again',
+        hint: 'request the merge again',
       },
     };
   }
@@ -112,12 +112,12 @@ export function checkPairHealth(
 
 export const targetChanged = (planned: Region): EndReason => ({
   code: 'TargetChanged',
-  text: `region ${planned.id} was split, merged or changed its peers meanwhile`,
-  hint: 'look at the regions and ask for the merge again if it is still wanted',
+  text: `region ${planned.id} was split, merged or changed its peers in the meantime`,
+  hint: 'check the regions, and request the merge again if you still need it',
 });
 
 const unhealthy = (info: RegionInfo, store: number): EndReason => ({
   code: 'RegionUnhealthy',
   text: `region ${info.region.id} lost contact with its peer on store ${store}`,
-  hint: `bring store ${store} back, or wait until its replicas were replaced, then ask again`,
+  hint: `restart store ${store} or wait until its replicas have been replaced, then retry`,
 });

@@ -68,5 +68,5 @@ export function quorumRisk(step: Step, info: RegionInfo, view: StepView): string
   }
   const unsound = [...new Set(after.flat())].filter((peer) => !isSound(peer, stepStoreSilentMs));
   const where = unsound.map(({ storeId }) => storeId).join(', ');
-  return `waits: region ${info.region.id} would have no majority, its replicas on store ${where} do not answer or lack data`;
+  return `waiting: region ${info.region.id} would have no majority, because its replicas on store ${where} are unreachable or lagging`;
 }

@@ -143,7 +143,7 @@ export interface StepView {
 const stale = (text: string): EndReason => ({
   code: 'StepStale',
   text,
-  hint: 'the region changed meanwhile: look at it and ask again if still wanted',
+  hint: 'the region changed in the meantime: check it, and retry if you still need the change',
 });
 
 /** Why the step can no longer succeed; undefined while it can. Never asked of a finished step. */
@@ -165,7 +165,7 @@ export function checkStep(step: Step, info: RegionInfo, view: StepView): EndReas
         : stale(`peer ${step.peerId} is not on store ${step.storeId}`);
     case 'remove-peer':
       return info.leader?.storeId === step.storeId
-        ? stale(`store ${step.storeId} leads region ${info.region.id} and cannot be removed from it`)
+        ? stale(`store ${step.storeId} holds the leader of region ${info.region.id} and cannot be removed from it`)
         : undefined;
     case 'transfer-leader':
       return checkTransfer(step, info, view);
@@ -180,7 +180,7 @@ export function checkStep(step: Step, info: RegionInfo, view: StepView): EndReas
     case 'set-maintenance':
       return rangesEqual(info.region.range, step.range)
         ? undefined
-        : stale(`region ${info.region.id} was split or merged meanwhile`);
+        : stale(`region ${info.region.id} was split or merged in the meantime`);
     default:
       return unreachable(step);
   }
@@ -210,8 +210,8 @@ function checkStoreAlive(store: StoreId, view: StepView): EndReason | undefined 
     ? undefined
     : {
         code: 'StoreDisconnected',
-        text: `store ${store} has been silent for ${Math.floor(silentMs / 1000)} s, or is damaged`,
-        hint: `bring store ${store} back or choose another one`,
+        text: `store ${store} has been unreachable for ${Math.floor(silentMs / 1000)} s, or is corrupt`,
+        hint: `restart store ${store}, or choose another one`,
       };
 }
 
@@ -284,7 +284,7 @@ function checkJoint(
     return stale('some of the listed peers changed and some did not');
   }
   const foreign = jointCount(info.region) - (inside ? step.promotes.length + step.demotes.length : 0);
-  return foreign === 0 ? undefined : stale('other peers of the region are between two memberships');
+  return foreign === 0 ? undefined : stale('other peers of the region are in the middle of a membership change');
 }
 
 /** The command to send now; undefined when there is nothing to say, e.g. while a snapshot is on its way. */
@@ -451,7 +451,7 @@ export function describeStep(step: Step): string {
     case 'merge-region-passive':
       return `take over region ${step.source.id}`;
     case 'set-maintenance':
-      return step.change.to === 'resume' ? 'let it serve again' : `make it ${step.change.to}`;
+      return step.change.to === 'resume' ? 'resume the region' : `make it ${step.change.to}`;
     default:
       return unreachable(step);
   }

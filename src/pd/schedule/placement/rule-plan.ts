@@ -74,7 +74,7 @@ export const ruleNotFound = (group: string, id: string): Refusal =>
   refuse(
     'RuleNotFound',
     ruleName({ group, id }) === ruleName(DEFAULT_RULE_NAME)
-      ? 'the rule default/default was never changed: it asks for as many voters as the cluster wants replicas'
+      ? 'the rule default/default was never changed: it requires as many voters as max-replicas'
       : `there is no rule ${ruleName({ group, id })}`,
     'list them: braid ctl rule list',
     { rule: ruleName({ group, id }) },
@@ -94,7 +94,7 @@ function checkVersion(
     ? refuse(
         'Conflict',
         `rule ${name} does not exist; version ${expected} was expected`,
-        'look at it again and repeat your change',
+        'read it again and repeat your change',
         { rule: name, version: 0, expected_version: expected },
       )
     : versionConflict(`rule ${name}`, current, expected, { rule: name });
@@ -137,8 +137,8 @@ function checkPartitions(view: RulePlanView, next: RuleSet): Refusal | undefined
     if (partition !== undefined) {
       return refuse(
         'RuleBorder',
-        `the border ${escapeKey(start)} lies inside Partition ${partition}, which is one region`,
-        'choose the borders of the Partition, or split it first',
+        `the boundary ${escapeKey(start)} is inside Partition ${partition}, which is one region`,
+        'choose the boundaries of the Partition, or split it first',
         { partition },
       );
     }

@@ -92,7 +92,11 @@ export class RuleSet {
   /** Why these rules as a whole cannot hold; undefined if they can. */
   problem(): Refusal | undefined {
     if (this.#rules.length > RULES_MAX) {
-      return refuse('TooManyRules', `there are ${RULES_MAX} rules already`, 'delete rules that are not needed');
+      return refuse(
+        'TooManyRules',
+        `the limit of ${RULES_MAX} rules has been reached`,
+        'delete rules that are not needed',
+      );
     }
     for (const { range, rules } of this.#segments) {
       const names = rules.map(ruleName).join(', ');
@@ -100,8 +104,8 @@ export class RuleSet {
       if (!rules.some(({ role }) => role === 'voter' || role === 'leader')) {
         return refuse(
           'NoVoterRule',
-          `in ${formatRange(range)} no rule lets a replica lead: ${names === '' ? 'no rule holds' : names}`,
-          'add a rule of role voter or leader there, or leave override out',
+          `in ${formatRange(range)} no rule allows a leader: ${names === '' ? 'no rule applies' : names}`,
+          'add a rule with the role voter or leader there, or omit override',
           details,
         );
       }
@@ -109,7 +113,7 @@ export class RuleSet {
       if (leaders > 1) {
         return refuse(
           'InvalidRule',
-          `in ${formatRange(range)} ${leaders} rules ask for the leader`,
+          `in ${formatRange(range)}, ${leaders} rules require the leader`,
           'keep one',
           details,
         );
@@ -118,8 +122,8 @@ export class RuleSet {
       if (replicas > RULE_REPLICAS_MAX) {
         return refuse(
           'InvalidRule',
-          `in ${formatRange(range)} the rules ask for ${replicas} replicas`,
-          `ask for at most ${RULE_REPLICAS_MAX} together, or let one rule override the others`,
+          `in ${formatRange(range)} the rules require ${replicas} replicas`,
+          `require at most ${RULE_REPLICAS_MAX} in total, or let one rule override the others`,
           details,
         );
       }

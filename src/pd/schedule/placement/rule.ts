@@ -153,7 +153,7 @@ export function problemOfRule(rule: PlacementRule, clusterLabels: readonly strin
     if (!NAME.test(rule[field])) {
       return invalid(
         field,
-        `${JSON.stringify(rule[field])} is not a name`,
+        `${JSON.stringify(rule[field])} is not a valid name`,
         'use 1 to 63 letters, digits, dots, dashes and underscores',
       );
     }
@@ -162,7 +162,7 @@ export function problemOfRule(rule: PlacementRule, clusterLabels: readonly strin
     return invalid('index', `${rule.index} is out of range`, `give 0 to ${INDEX_MAX}`);
   }
   if (isEmptyRange(rule.range)) {
-    return invalid('range', `${formatRange(rule.range)} holds no key`, 'give a start before the end');
+    return invalid('range', `${formatRange(rule.range)} is an empty range`, 'give a start before the end');
   }
   if (!RULE_ROLES.includes(rule.role)) {
     return invalid('role', `${String(rule.role)} is not a role`, `roles are ${RULE_ROLES.join(', ')}`);

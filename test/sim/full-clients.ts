@@ -257,10 +257,11 @@ export class ClientWork {
     const { rng, nowNs } = this.#options;
     const { start, end, limit } = request;
     const reverse = request.reverse === true;
-    const scan = braid.scan(
-      { start: toBytes(start), end: toBytes(end) },
-      { limit, reverse, pageSize: rng.pick([1, 2, 4, 64]), ...this.#mode() },
-    );
+    const range = { start: toBytes(start), end: toBytes(end) };
+    const options = { limit, reverse, pageSize: rng.pick([1, 2, 4, 64]), ...this.#mode() };
+    // A scan with details takes another way through the store, which must also remove what it shows as expired.
+    const scan =
+      start === 'h' && reverse ? braid.scan(range, { ...options, details: true }) : braid.scan(range, options);
     const rows: (readonly [string, string])[] = [];
     const parts: ScanPart[] = [];
     let at = reverse ? end : start;

@@ -1,7 +1,8 @@
 /**
  * Streams the entries of one region as of one moment. The engine's snapshot is taken in the turn in which the region may
- * be read; from then on the region may split, merge or move, and only maintenance stops the stream. One page is in memory
- * at a time, and the next one is read when the client has taken it. Whatever ends the stream releases the snapshot.
+ * be read; from then on the region may split, merge or move. Only maintenance stops the stream, or an expired value whose
+ * removal cannot be committed here. One page is in memory at a time, and the next one is read when the client has taken it.
+ * Whatever ends the stream releases the snapshot.
  */
 import type { RegionId } from '../../base/ids.ts';
 import { EMPTY_BYTES, keyAfter } from '../../base/bytes.ts';
@@ -20,7 +21,7 @@ import { hasGrace, refusedRead } from '../../region/maintenance/gate.ts';
 import type { TypedStream } from '../../rpc/call.ts';
 import { entryOf } from './data-kv.ts';
 import { Pace } from './pace.ts';
-import { type Fail, type KvOptions, RegionAccess } from './region-access.ts';
+import { type Ended, type Fail, type KvOptions, RegionAccess } from './region-access.ts';
 import { type ReadTime, readStored } from './stored-value.ts';
 
 /** Scans that run at a time; each pins what the engine would otherwise free. */
@@ -289,12 +290,12 @@ class DataScan {
 
   async #read(
     range: KeyRange,
-    { reverse, keysOnly, limit: wanted }: ScanRequest,
+    { context, reverse, keysOnly, limit: wanted }: ScanRequest,
     limit: number,
     time: ReadTime,
     snapshot: EngineSnapshot,
   ): Promise<PageRead> {
-    const { engine } = this.#call.kv;
+    const { engine, clock } = this.#call.kv;
     const page = await engine.scan({
       range: dataRange(range),
       reverse,
@@ -304,6 +305,7 @@ class DataScan {
       snapshot,
     });
     const entries: Entry[] = [];
+    const expired: Ended[] = [];
     let bytes = 0;
     let last: Uint8Array | undefined;
     for (const [storedKey, stored] of page.entries) {
@@ -313,10 +315,14 @@ class DataScan {
       if (value instanceof Error) {
         throw value;
       }
-      if (!isExpired(value.expireAtMs, time.passedMs())) {
+      if (isExpired(value.expireAtMs, time.passedMs())) {
+        expired.push({ key: last, expireAtMs: value.expireAtMs });
+      } else {
         entries.push(entryOf(last, keysOnly ? { ...value, value: EMPTY_BYTES } : value));
       }
     }
+    // The scan may have run for long, so each removal has a deadline of its own.
+    await this.#call.access.ended(context, { nowMs: clock.monoMs(), timeoutMs: this.#call.call.timeoutMs }, expired);
     if (!page.more || last === undefined) {
       return { entries, bytes, rest: undefined };
     }

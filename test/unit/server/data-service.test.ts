@@ -1,7 +1,8 @@
 /** braid's own data calls over one store: entries with their expiry, conditions, and streams that hold nothing back. */
-import { beforeEach, describe, expect, test } from 'vitest';
+import { beforeEach, describe, expect, test, vi } from 'vitest';
 import { fromUtf8, utf8 } from '../../../src/base/bytes.ts';
 import { peerId, regionId } from '../../../src/base/ids.ts';
+import { sleep } from '../../../src/env/clock.ts';
 import type { EngineSnapshot } from '../../../src/env/engine.ts';
 import { SILENT_LOGGER } from '../../../src/env/log.ts';
 import { type ByteStream, RpcStatus, type StreamEnd, type StreamHandler } from '../../../src/env/net.ts';
@@ -271,6 +272,33 @@ describe('Scan', () => {
     expect(all.pages[0]).toMatchObject({ startKey: REGION.range.start, endKey: REGION.range.end, done: false });
     expect(all.pages.map(({ done }) => done)).toEqual([false, false, false, false, false, true]);
     expect(all.end).toBeUndefined();
+    expect([service.scanCount, snapshotsOpen]).toEqual([0, 0]);
+  });
+
+  test.each([
+    ['a whole scan', {}],
+    ['the scan behind ttl()', { start: 'k', end: 'k\0', limit: 1, keysOnly: true }],
+    ['a reverse scan', { reverse: true }],
+  ])('%s has removed an expired value before it leaves it out', async (_, request) => {
+    const expireAtMs = Math.ceil(store.clock.wallMs() / 1000) * 1000;
+    await store.put('k', 'expired', expireAtMs);
+    await store.clock.settle(sleep(store.clock, 1_000, 'test'));
+    const first = scan(request);
+    await store.clock.runAll();
+    expect([keysOf(first), first.pages.at(-1)?.done]).toEqual([[], true]);
+    // As at a leader whose time is a little earlier.
+    vi.spyOn(store.cluster, 'passedMs').mockReturnValue(expireAtMs - 1);
+    expect((await get('k')).entries).toEqual([]);
+  });
+
+  test('shows no absence that it could not commit', async () => {
+    await store.put('k', 'expired', 1_000);
+    vi.spyOn(store, 'write').mockImplementation(({ respond }) =>
+      respond({ type: 'refused', error: { type: 'not-leader', regionId: REGION.id, leader: undefined } }),
+    );
+    const refused = scan();
+    await store.clock.runAll();
+    expect(refused.pages).toMatchObject([{ done: false, regionError: { notLeader: { regionId: REGION.id } } }]);
     expect([service.scanCount, snapshotsOpen]).toEqual([0, 0]);
   });
 

@@ -16,6 +16,8 @@ import { GroupLink } from './group-link.ts';
 
 /** Deadline of sending the whole state to one member. */
 const SNAPSHOT_TIMEOUT_MS = 60_000;
+/** The state travels in one call, whose progress cannot be seen. So the timeout grows by what a very slow link needs. */
+const SNAPSHOT_BYTES_PER_MS_MIN = 32;
 
 export interface GroupTransportOptions {
   readonly env: { readonly net: Net; readonly clock: Clock; readonly rng: Rng; readonly log: Logger };
@@ -101,7 +103,7 @@ export class RpcGroupTransport implements GroupTransport {
     const channel = env.net.dial(to.address);
     const frame = { messages: [message], sender: undefined };
     unaryCall(channel, groupMethods.installSnapshot, frame, {
-      timeoutMs: SNAPSHOT_TIMEOUT_MS,
+      timeoutMs: SNAPSHOT_TIMEOUT_MS + Math.ceil((message.snapshot?.data.length ?? 0) / SNAPSHOT_BYTES_PER_MS_MIN),
       metadata: groupMetadata(identity(), to),
     }).then(
       () => {

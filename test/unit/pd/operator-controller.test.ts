@@ -181,6 +181,25 @@ describe('progress', () => {
     expect(world.placement.controller.runningOn(R(1))).toBeUndefined();
   });
 
+  test('a move does not time out while its snapshot arrives, and does once that has stopped', () => {
+    const world = new World({}, [1, 2, 3, 4]);
+    world.region({ id: 1, on: ['1', '2', '3'] });
+    const operator = accepted(world.placement.moveRegion(R(1), S(3), S(4), ADMIN));
+    const { timeoutMs } = operator;
+    const pass = (forMs: number, receivingSnapshots: number): void => {
+      for (let passedMs = 0; passedMs < forMs; passedMs += 10_000) {
+        world.advance(10_000);
+        world.beatAll();
+        world.beat(4, { receivingSnapshots });
+        world.placement.tickOperators();
+      }
+    };
+    pass(2 * timeoutMs, 1);
+    expect(operator.status).toBe('started');
+    pass(timeoutMs + 10_000, 0);
+    expect(operator.status).toBe('timeout');
+  });
+
   test('an operator whose region left the map is canceled', () => {
     const world = new World({}, [1, 2, 3]);
     world.region({ id: 1, start: '', end: 'm', on: ['1', '2', '3'], version: 2 });

@@ -247,6 +247,16 @@ export class OperatorController {
     }
   }
 
+  /** Whether the store that is to get a replica is receiving or installing a snapshot. A transfer that stalls ends by itself. */
+  #isCopying({ currentStep: step }: Operator, nowMs: number): boolean {
+    const store = step?.type === 'add-learner' ? this.#cluster.store(step.storeId) : undefined;
+    return (
+      store?.stats !== undefined &&
+      store.stats.receivingSnapshots + store.stats.applyingSnapshots > 0 &&
+      livenessOf(store, this.#config, nowMs) === 'up'
+    );
+  }
+
   /** Deadlines, lost regions, sending again, waiting operators. Call it every `pushIntervalMs`. */
   tick(): void {
     const now = this.#now();
@@ -254,6 +264,10 @@ export class OperatorController {
       if (operator.hasEnded) {
         continue;
       }
+      operator.noteProgress(
+        now.monoMs,
+        this.#isCopying(operator.related ?? operator, now.monoMs) || this.#isCopying(operator, now.monoMs),
+      );
       const info = this.#cluster.tree.get(operator.regionId);
       if (info === undefined) {
         this.#onRegionGone(operator);

@@ -90,6 +90,7 @@ export class Operator {
   #reason: EndReason | undefined;
   #startedWallMs = 0;
   #startedMs = 0;
+  #checkedMs: number | undefined;
   #finishedWallMs = 0;
   #current = 0;
 
@@ -207,6 +208,14 @@ export class Operator {
       operator: this.id,
     });
     this.#leave(now);
+  }
+
+  /** Call regularly. The time since the last call does not count towards the timeout if the operator made progress in it. */
+  noteProgress(nowMs: number, isProgressing: boolean): void {
+    if (isProgressing && this.#status === 'started') {
+      this.timeoutMs += nowMs - (this.#checkedMs ?? this.#startedMs);
+    }
+    this.#checkedMs = nowMs;
   }
 
   isOverdue(nowMs: number): boolean {

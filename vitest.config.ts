@@ -40,6 +40,7 @@ const PAIRED = new Set(
     'documents-refused',
     'documents-settings',
     'engines',
+    'guides',
     'migration',
     'packages/packages',
     'readme',

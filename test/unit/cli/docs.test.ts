@@ -35,7 +35,9 @@ const program = buildProgram(
 /** Words of every `braid …` in the blocks of a page, and in its text where one is written out. */
 function shownOn(path: string): string[][] {
   const text = readFileSync(new URL(path, ROOT), 'utf8');
-  const lines = [...text.matchAll(/^```sh\n(.*?)^```$/gms)].flatMap(([, block]) => (block as string).split('\n'));
+  const lines = [...text.matchAll(/^```sh\b[^\n]*\n(.*?)^```$/gms)].flatMap(([, block]) =>
+    (block as string).split('\n'),
+  );
   const inText = [...text.replaceAll(/^```.*?^```$/gms, '').matchAll(/`(braid [^`]+)`/g)].map(
     ([, code]) => code as string,
   );

@@ -2,6 +2,7 @@
  * Makes operators: turns a wish ("move", "merge", "repair by replacing") into steps for the region as it is known now.
  * Every wish that cannot be met is refused with a reason; nothing is started here.
  */
+import { formatNumberOf } from '../../../base/units.ts';
 import { compareBytes } from '../../../base/bytes.ts';
 import { type PeerId, type StoreId, peerId } from '../../../base/ids.ts';
 import { equalBytes } from '../../../base/bytes.ts';
@@ -187,7 +188,7 @@ export class OperatorFactory {
       }
     }
     const steps: Step[] = [{ type: 'split-region', range: region.range, keys: distinct }];
-    const brief = `split region ${region.id} ${distinct.length === 0 ? 'in the middle' : `at ${distinct.length} keys`}`;
+    const brief = `split region ${region.id} ${distinct.length === 0 ? 'in the middle' : `at ${formatNumberOf(distinct.length, 'key')}`}`;
     return this.#single(info, steps, ['split'], brief, maker);
   }
 

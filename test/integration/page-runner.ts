@@ -1,0 +1,127 @@
+/** Runs the examples of a Markdown page in a shell, in order, as a reader would. See `test/support/manual-page.ts`. */
+import { type ChildProcessWithoutNullStreams, spawn } from 'node:child_process';
+import { writeFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { expect } from 'vitest';
+import { matchesShown, type PageCommand, type PageStep } from '../support/manual-page.ts';
+import { freePortBase, waitFor } from './cluster.ts';
+
+const PORTS = 64;
+const LIMIT_MS = 300_000;
+/** The addresses that pages show for a first and a second cluster. The reader's own clusters may be using them. */
+const FIRST_PD = '127.0.0.1:2379';
+const SECOND_PD = '127.0.0.1:12379';
+/** These commands keep running, so each gets its own terminal. */
+const SERVER = /^(npm ci && npm start|(npx )?braid dev\b)/;
+
+/** A shell in its own process group, so that Ctrl-C reaches everything that it started. */
+class Terminal {
+  output = '';
+  readonly #child: ChildProcessWithoutNullStreams;
+  #isClosed = false;
+  #lines = 0;
+
+  constructor(args: readonly string[], cwd: string, env: NodeJS.ProcessEnv) {
+    this.#child = spawn('bash', args, { cwd, env, detached: true });
+    this.#child.on('close', () => {
+      this.#isClosed = true;
+    });
+    for (const stream of [this.#child.stdout, this.#child.stderr]) {
+      stream.setEncoding('utf8').on('data', (text: string) => {
+        this.output += text;
+      });
+    }
+  }
+
+  async waitReady(line: string): Promise<void> {
+    await waitFor(line, () => /^Ctrl-C stops.*\n/m.test(this.output) || this.#isClosed, LIMIT_MS);
+    expect(this.output, line).toMatch(/^ready/m);
+  }
+
+  /** Variables keep their values from one line to the next. */
+  async run(line: string): Promise<{ readonly code: number; readonly output: string }> {
+    const mark = `::${++this.#lines}:`;
+    const from = this.output.length;
+    this.#child.stdin.write(`{ ${line}\n} < /dev/null 2>&1\nprintf '\\n${mark}%d::\\n' $?\n`);
+    const pattern = new RegExp(`\\n${mark}(\\d+)::\\n`);
+    const found = await waitFor(line, () => pattern.exec(this.output.slice(from)), LIMIT_MS);
+    return { code: Number(found[1]), output: this.output.slice(from, from + found.index) };
+  }
+
+  async close(): Promise<void> {
+    this.#child.stdin.end();
+    if (!this.#isClosed && this.#child.pid !== undefined) {
+      process.kill(-this.#child.pid, 'SIGINT');
+      await waitFor('a terminal to close', () => this.#isClosed);
+    }
+  }
+}
+
+export class PageRunner implements AsyncDisposable {
+  readonly #cwd: string;
+  readonly #env: NodeJS.ProcessEnv;
+  readonly #shell: Terminal;
+  readonly #servers: Terminal[] = [];
+  /** The port that stands in for each address that the page shows. */
+  readonly #ports: Map<string, number>;
+
+  static async open(cwd: string, env: NodeJS.ProcessEnv): Promise<PageRunner> {
+    return new PageRunner(cwd, env, await freePortBase(PORTS));
+  }
+
+  private constructor(cwd: string, env: NodeJS.ProcessEnv, port: number) {
+    this.#cwd = cwd;
+    this.#env = env;
+    this.#ports = new Map([[FIRST_PD, port]]);
+    this.#shell = new Terminal([], cwd, { ...env, BRAID_PD: `127.0.0.1:${port}` });
+  }
+
+  async run(steps: readonly PageStep[]): Promise<void> {
+    for (const step of steps) {
+      if (step.type === 'file') {
+        writeFileSync(join(this.#cwd, step.name), this.#withRealPorts(step.text));
+        continue;
+      }
+      let output = '';
+      for (const command of step.commands) {
+        output += SERVER.test(command.line) ? await this.startServer(command.line) : await this.#runCommand(command);
+      }
+      if (step.output !== undefined) {
+        const shown = { ...step.output, text: this.#withRealPorts(step.output.text) };
+        const lines = step.commands.map(({ line }) => line).join('\n');
+        expect
+          .soft(matchesShown(output, shown), `${lines}\nprinted:\n${output}\nthe page shows:\n${shown.text}`)
+          .toBe(true);
+      }
+    }
+  }
+
+  /** A server with its own `--data-dir` is the second cluster of the page. Returns what it printed until it was ready. */
+  async startServer(line: string): Promise<string> {
+    const address = line.includes('--data-dir') ? SECOND_PD : FIRST_PD;
+    const port = this.#ports.get(address) ?? (await freePortBase(PORTS));
+    this.#ports.set(address, port);
+    const server = new Terminal(['-c', line], this.#cwd, { ...this.#env, BRAID_PORT_BASE: String(port) });
+    this.#servers.push(server);
+    await server.waitReady(line);
+    return server.output;
+  }
+
+  async #runCommand({ line, exitCode }: PageCommand): Promise<string> {
+    const { code, output } = await this.#shell.run(this.#withRealPorts(line));
+    expect([line, code], output).toEqual([line, exitCode]);
+    return `${output}\n`;
+  }
+
+  #withRealPorts(text: string): string {
+    return text.replaceAll(/127\.0\.0\.1:\d+/g, (address) =>
+      this.#ports.has(address) ? `127.0.0.1:${this.#ports.get(address)}` : address,
+    );
+  }
+
+  async [Symbol.asyncDispose](): Promise<void> {
+    for (const terminal of [this.#shell, ...this.#servers.toReversed()]) {
+      await terminal.close();
+    }
+  }
+}

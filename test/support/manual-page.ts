@@ -1,0 +1,79 @@
+/**
+ * Reads the examples of a Markdown page and compares their shown output. The words after the language of a code block
+ * say how a test treats it:
+ *
+ * | block                | meaning                                                                          |
+ * |----------------------|----------------------------------------------------------------------------------|
+ * | `sh`                 | Each line is run and must exit with 0, or with N if its comment has `exit code N` |
+ * | `sh skip`, `sh long` | The block is not run, or is run only in the long suite                            |
+ * | `js file=NAME`       | The block (in any language) is saved as NAME, for a later command to use          |
+ * | `text output`        | The stdout and stderr of the preceding `sh` block                                 |
+ * | `text output varies` | The same, but every number, size and duration matches any other                   |
+ *
+ * In shown output, `...` matches any text within a line, and a line that holds only `...` matches any number of lines.
+ */
+
+export interface PageCommand {
+  readonly line: string;
+  readonly exitCode: number;
+}
+
+export type PageStep =
+  | { readonly type: 'file'; readonly name: string; readonly text: string }
+  | { readonly type: 'commands'; readonly commands: readonly PageCommand[]; output?: ShownOutput };
+
+export interface ShownOutput {
+  readonly text: string;
+  readonly varies: boolean;
+}
+
+const commandsOf = (code: string): PageCommand[] =>
+  code
+    .split(/(?<!\\)\n/)
+    .filter((line) => !/^\s*(#|$)/.test(line))
+    .map((line) => ({ line, exitCode: Number(/\s#.*\bexit code (\d+)/.exec(line)?.[1] ?? 0) }));
+
+export function stepsOf(page: string, isLong: boolean): PageStep[] {
+  const steps: PageStep[] = [];
+  let previous: (PageStep & { readonly type: 'commands' }) | undefined;
+  for (const [, info = '', code = ''] of page.matchAll(/^```(.*)\n([\s\S]*?)^```$/gm)) {
+    const [language, ...words] = info.split(' ');
+    const name = words.find((word) => word.startsWith('file='))?.replace('file=', '');
+    if (name !== undefined) {
+      steps.push({ type: 'file', name, text: code });
+    } else if (language === 'sh') {
+      previous = { type: 'commands', commands: commandsOf(code) };
+      if (!words.includes('skip') && (isLong || !words.includes('long'))) {
+        steps.push(previous);
+      }
+    } else if (words.includes('output')) {
+      if (previous === undefined || previous.output !== undefined) {
+        throw new Error(`this output does not follow a block of commands:\n${code}`);
+      }
+      previous.output = { text: code, varies: words.includes('varies') };
+    }
+  }
+  return steps;
+}
+
+const QUANTITY = /\d+(?:[.,]\d+)*(?:(?: ?(?:[KMGT]iB|B)|ms|s)\b)?/g;
+
+/** Column widths depend on the values, so runs of spaces and empty lines are not compared. */
+function linesOf(text: string, varies: boolean): string[] {
+  return (varies ? text.replaceAll(QUANTITY, '0') : text)
+    .split('\n')
+    .map((line) => line.trim().replaceAll(/\s+/g, ' '))
+    .filter((line) => line !== '');
+}
+
+export function matchesShown(actual: string, { text, varies }: ShownOutput): boolean {
+  const escape = (part: string): string => part.replaceAll(/[.*+?^${}()|[\]\\]/g, '\\$&');
+  const pattern = linesOf(text, varies)
+    .map((line) => (line === '...' ? '(?:.*\\n)*' : `${line.split('...').map(escape).join('.*')}\\n`))
+    .join('');
+  return new RegExp(`^${pattern}$`).test(
+    linesOf(actual, varies)
+      .map((line) => `${line}\n`)
+      .join(''),
+  );
+}

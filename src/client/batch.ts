@@ -173,7 +173,7 @@ export async function writeMany(
   const puts = items.filter((item) => item.what.value !== undefined);
   const deletes = items.filter((item) => item.what.value === undefined);
   if (atomic === 'region' && puts.length > 0 && deletes.length > 0) {
-    throw new InvalidArgumentError('an atomic batch holds either only puts or only deletes', {
+    throw new InvalidArgumentError('an atomic batch must contain only puts or only deletes', {
       hint: "send puts and deletes in two calls, or use atomic: 'none'",
     });
   }
@@ -237,7 +237,7 @@ function requireFitsEntry(items: readonly Item<BatchWrite>[]): void {
   const sizeBytes = items.reduce((sum, item) => sum + sizeOf(item), 0);
   if (sizeBytes > ENTRY_BYTES_MAX) {
     throw new EntryTooLargeError(
-      `the ${items.length} writes to one region have ${sizeBytes} bytes together, an atomic batch may have ${ENTRY_BYTES_MAX}`,
+      `the ${items.length} writes to one region total ${sizeBytes} bytes, but the limit for an atomic batch is ${ENTRY_BYTES_MAX}`,
       { details: { sizeBytes, limitBytes: ENTRY_BYTES_MAX } },
     );
   }

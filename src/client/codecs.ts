@@ -63,8 +63,8 @@ const isBrokenText = (key: unknown): boolean =>
 export function encodeKey<K>(codec: Codec<K>, key: K): Uint8Array {
   const bytes = codec.encode(key);
   if (isBrokenText(key) && Buffer.from(bytes).includes('\uFFFD')) {
-    throw new InvalidArgumentError('the key has half of a surrogate pair, which UTF-8 cannot hold', {
-      hint: 'it may have been cut inside a character; pass bytes, or key.toWellFormed() if that half may be lost',
+    throw new InvalidArgumentError('the key contains an unpaired surrogate, which cannot be encoded as UTF-8', {
+      hint: 'the string may have been cut inside a character; pass bytes, or key.toWellFormed() to replace the surrogate',
     });
   }
   return bytes;
@@ -129,7 +129,7 @@ export function tuple<T extends readonly unknown[]>(
     decode(bytes) {
       const elements = splitElements(bytes);
       if (elements.length !== parts.length) {
-        throw new CodecError(`the key has ${elements.length} elements, the tuple codec ${parts.length}`);
+        throw new CodecError(`the key has ${elements.length} elements, but the tuple codec has ${parts.length}`);
       }
       return elements.map((element, i) => (parts[i] as KeyCodec<unknown>).decode(element)) as unknown as T;
     },
@@ -184,7 +184,7 @@ function splitElements(bytes: Uint8Array): Uint8Array[] {
     }
   }
   if (length !== 0) {
-    throw new CodecError('the key is an encoded tuple that was cut off');
+    throw new CodecError('the key is a truncated tuple');
   }
   return elements;
 }

@@ -47,7 +47,7 @@ export function decodeEntry<K, V>(
     const value = keysOnly ? undefined : codecs.value.decode(rawValue);
     return stored === undefined ? { key, value } : detailed(key, value, stored);
   } catch (cause) {
-    throw unreadable(what, rawKey, cause, 'the option onBadEntry of scan passes over such entries');
+    throw unreadable(what, rawKey, cause, 'use the onBadEntry option of scan to skip such entries');
   }
 }
 

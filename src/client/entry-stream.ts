@@ -74,7 +74,7 @@ export class EntryStream {
       this.#stream.resume();
     }
     this.#stream.cancel(RpcStatus.CANCELLED, 'no more entries wanted');
-    this.#end ??= { status: RpcStatus.CANCELLED, message: 'the reader has closed it' };
+    this.#end ??= { status: RpcStatus.CANCELLED, message: 'the reader closed the stream' };
     this.#serve();
   }
 

@@ -18,7 +18,7 @@ export function ttlMsOf(ttlMs: number | undefined): number {
   }
   if (!(typeof ttlMs === 'number' && ttlMs > 0 && ttlMs <= TTL_MS_MAX)) {
     throw new InvalidArgumentError(`ttlMs must be a positive number of milliseconds, got ${String(ttlMs)}`, {
-      hint: 'leave ttlMs out for an entry that never expires',
+      hint: 'omit ttlMs for an entry that never expires',
     });
   }
   return Math.ceil(ttlMs);

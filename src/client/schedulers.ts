@@ -107,7 +107,7 @@ export class Schedulers {
     const known = [...CHANGE_OPTIONS, change.$case === 'configure' ? 'reset' : 'storeId'];
     const reply = await this.#calls.call(adminMethods.changeScheduler, request, options, { once: true, known });
     if (reply.scheduler === undefined) {
-      throw new ServerRefusedError('the placement service answered without the scheduler');
+      throw new ServerRefusedError('PD answered without the scheduler');
     }
     return { changed: reply.changed, scheduler: schedulerFromWire(reply.scheduler) };
   }

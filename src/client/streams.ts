@@ -103,7 +103,7 @@ export class Streams {
     const documents = [{ kind: 'Stream', metadata: { name }, spec }];
     const [planned] = await this.#documents.apply(documents, { ...limits, dryRun: true });
     if (planned?.outcome === 'changed') {
-      throw new RefusedError('Conflict', `stream ${name} exists with other settings`, {
+      throw new RefusedError('Conflict', `stream ${name} already exists with other settings`, {
         hint: `change its document: braid ctl export stream ${name}, then braid ctl apply`,
       });
     }

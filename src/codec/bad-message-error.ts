@@ -7,7 +7,7 @@ export class BadMessageError extends AppError {
   constructor(what: string, cause: unknown) {
     super('BadMessage', `malformed ${what}: ${cause instanceof Error ? cause.message : String(cause)}`, {
       details: { message: what },
-      hint: 'the other end may run an incompatible version or another program',
+      hint: 'the other end may run an incompatible version or a different application',
       cause,
     });
   }

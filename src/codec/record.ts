@@ -15,7 +15,7 @@ const viewer = new Unpackr({ useRecords: false, moreTypes: false, int64AsType: '
 export class RecordError extends AppError {
   constructor(message: string, cause?: unknown) {
     super('BadRecord', message, {
-      hint: 'the data directory may have been written by a newer version of braid, or is damaged',
+      hint: 'the data directory may have been written by a newer version of braid, or is corrupt',
       cause,
     });
   }
@@ -51,7 +51,7 @@ export function decodeRecord(
   const fields = value as unknown[];
   const version = fields.shift() as number;
   if (version < 1 || version > versionMax) {
-    throw new RecordError(`${what} has format version ${version}; this program reads up to ${versionMax}`);
+    throw new RecordError(`${what} has format version ${version}, but this version of braid reads up to ${versionMax}`);
   }
   if (fields.length < fieldsMin) {
     throw new RecordError(`${what} has ${fields.length} fields, at least ${fieldsMin} are needed`);

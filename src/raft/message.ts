@@ -192,7 +192,7 @@ export function messageProblem(m: Message, self: number): string | undefined {
   switch (type) {
     case MsgType.App:
       if (term === 0 || m.logTerm > term) {
-        return `an append of term ${term} behind an entry of term ${m.logTerm}`;
+        return `an append of term ${term} after an entry of term ${m.logTerm}`;
       }
       return entriesProblem(m.entries, m.index, m.logTerm, term);
     case MsgType.Prop:

@@ -137,6 +137,6 @@ export class Metrics {
           contentType: 'text/plain; version=0.0.4; charset=utf-8',
           body: this.text(names === null ? {} : RELEASED_NAMES),
         }
-      : jsonPage({ error: 'names=0.1 adds the names of that release; there are no others' }, 400);
+      : jsonPage({ error: 'names=0.1 adds the metric names of that version; no other value is supported' }, 400);
   }
 }

@@ -56,7 +56,9 @@ export class RoomWatch {
   async #look(): Promise<void> {
     const { env, cluster, report } = this.#options;
     const beganMs = env.clock.monoMs();
-    await this.#measure().catch((cause: unknown) => env.log.debug({ cause }, 'the history was not measured'));
+    await this.#measure().catch((cause: unknown) =>
+      env.log.debug({ cause }, 'the size of the history could not be measured'),
+    );
     const tookMs = env.clock.monoMs() - beganMs;
     if (!this.#isStopped && (this.cutMs > 0 || (cluster.history?.crowded.size ?? 0) > 0)) {
       await report();
@@ -76,7 +78,10 @@ export class RoomWatch {
     await this.#room.measure(capacity, nowMs);
     if (this.cutMs > 0 && nowMs - this.#warnedMs >= WARNING_PAUSE_MS) {
       this.#warnedMs = nowMs;
-      env.log.warn({ keptMs: nowMs - this.cutMs }, 'history nears a tenth of the disk: the oldest changes go');
+      env.log.warn(
+        { keptMs: nowMs - this.cutMs },
+        'history is close to a tenth of the disk: the oldest changes are being deleted',
+      );
     }
   }
 }

@@ -26,7 +26,7 @@ const STEADY_MS = 60_000;
 /** A disk that hangs may keep a database open for ever; only the end of the process lets go of it then. */
 const CLOSE_MS_MAX = 30_000;
 
-const AWAY = 'people have made this store unavailable';
+const AWAY = 'an administrator made this store unavailable';
 
 /** What ends with its database. */
 export interface LivingStore {
@@ -139,7 +139,7 @@ export class StoreLife<Store extends LivingStore> {
     const past = nowMs - this.#servesSinceMs < STEADY_MS ? this.#past : undefined;
     this.#fault = { reason, sinceMs: past?.sinceMs ?? nowMs, attempts: past?.attempts ?? 0 };
     this.counts.failures++;
-    log.error({ reason }, 'the storage failed: the store steps aside and opens its database anew');
+    log.error({ reason }, 'storage failed: the store stops serving and reopens its database');
     this.#phase = 'closing';
     store.abandon(reason);
     this.#options.onChange();
@@ -217,7 +217,7 @@ export class StoreLife<Store extends LivingStore> {
         return;
       }
       onServing(store);
-      env.log.info({ attempts, reason: fault.reason }, 'the storage works again, and the store serves');
+      env.log.info({ attempts, reason: fault.reason }, 'storage has recovered, and the store is serving again');
       onChange();
     } catch (error) {
       if (!mayPass(error)) {

@@ -90,7 +90,7 @@ test.each([
   [['a/b', '--stream', STREAM], /the name of a group has/],
   [[STREAM, '--sink', 'tape:1'], /not a known kind of sink/],
   [[STREAM, '--from', 'soon'], /not a valid start position/],
-  [[STREAM, '--from', '2999-01-01'], /has not come yet/],
+  [[STREAM, '--from', '2999-01-01'], /is in the future/],
   [[STREAM, '--session-timeout', '1ms'], /sessionTimeoutMs is 500 to/],
   [[STREAM, '--heartbeat', '9s'], /two heartbeat intervals/],
 ])('group run %j is refused and leaves no group', async (words, why) => {

@@ -318,7 +318,7 @@ describe('a cluster of processes', () => {
     );
     expect((await store.program.ended).code).toBe(EXIT_CODE_STORAGE);
     expect(await failure).toBe('an error');
-    expect(cluster.logs()).toContain('the process stops to protect its data');
+    expect(cluster.logs()).toContain('the process is stopping to protect its data');
     await expect(store.start()).rejects.toThrow(/has fenced itself: the stored value does not match/);
   });
 

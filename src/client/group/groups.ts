@@ -66,7 +66,7 @@ export class Groups {
     requireCount(options.ordinal, 'ordinal');
     if (typeof options.group !== 'string') {
       throw new InvalidArgumentError('a task needs the name of its group', {
-        hint: 'give the option group; watch follows changes without one',
+        hint: 'set the group option, or use watch to follow changes without a group',
       });
     }
     const [{ startTask }, { groups, nowMs }] = await Promise.all([

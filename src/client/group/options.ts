@@ -75,12 +75,12 @@ export function startOf(start: GroupStart, nowMs: number): Pick<GroupOrigin, 'fr
   const ts = typeof start === 'bigint' ? start : isDate ? tsAt(start.getTime()) : -1n;
   if (ts < 0n) {
     throw new InvalidArgumentError(
-      `a group begins 'now', 'earliest', 'initial', at a Date or at a revision, not at ${String(start)}`,
+      `the start of a group must be 'now', 'earliest', 'initial', a Date or a revision, not ${String(start)}`,
     );
   }
   if (ts > tsAt(nowMs + AHEAD_MAX_MS)) {
-    throw new InvalidArgumentError('the moment to begin at has not come yet in the cluster', {
-      hint: 'check its time zone, or begin now',
+    throw new InvalidArgumentError('the start time is in the future according to the cluster clock', {
+      hint: 'check its time zone, or start from now',
     });
   }
   return { from: { type: 'time', ts } };

@@ -51,7 +51,7 @@ export class LogFile {
         time: new Date().toISOString(),
         lost: this.#lost,
         why: this.#why,
-        message: 'log lines could not be written and are missing here',
+        message: 'some log lines could not be written and were dropped',
       })}\n`;
       if (!this.#attempt(Buffer.from(remark))) {
         this.#lost++;

@@ -48,7 +48,7 @@ export function realEnv(options: RealEnvOptions): RealEnv {
 
 function abort(log: RealLogger, kind: 'bug' | 'storage', reason: string, cause: unknown): never {
   nameSourceLines(cause);
-  log.error({ kind, reason, ...(cause === undefined ? {} : { cause }) }, 'the process stops to protect its data');
+  log.error({ kind, reason, ...(cause === undefined ? {} : { cause }) }, 'the process is stopping to protect its data');
   log.flush();
   endProcess(kind === 'bug' ? EXIT_CODE_BUG : EXIT_CODE_STORAGE);
 }
@@ -67,9 +67,8 @@ function die(log: RealLogger): never {
  */
 export function abortOnUncaught(env: Env): () => void {
   const kindOf = (error: unknown): 'bug' | 'storage' => (isStorageFault(error) ? 'storage' : 'bug');
-  const onException = (error: unknown): never => env.abort(kindOf(error), 'an exception was not caught', error);
-  const onRejection = (reason: unknown): never =>
-    env.abort(kindOf(reason), 'a rejected promise was not handled', reason);
+  const onException = (error: unknown): never => env.abort(kindOf(error), 'uncaught exception', error);
+  const onRejection = (reason: unknown): never => env.abort(kindOf(reason), 'unhandled promise rejection', reason);
   process.on('uncaughtException', onException);
   process.on('unhandledRejection', onRejection);
   return () => {

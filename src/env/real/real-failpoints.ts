@@ -21,8 +21,8 @@ export interface FailpointRule {
 /** A failpoint text that cannot be understood. */
 export class FailpointSyntaxError extends AppError {
   constructor(text: string, reason: string) {
-    super('FailpointSyntax', `cannot read the failpoint "${text}": ${reason}`, {
-      hint: 'write name[(key)]=crash|fail|pause[@skip][*times], several separated by semicolons',
+    super('FailpointSyntax', `cannot parse the failpoint "${text}": ${reason}`, {
+      hint: 'write name[(key)]=crash|fail|pause[@skip][*times], and separate several failpoints with semicolons',
     });
   }
 }
@@ -39,11 +39,14 @@ export function parseFailpoints(text: string): readonly FailpointRule[] {
     }
     const match = /^([\w:.-]+)(?:\((\d+)\))?=(crash|fail|pause)(?:@(\d+))?(?:\*(\d+))?$/.exec(part);
     if (match === null) {
-      throw new FailpointSyntaxError(part, 'it has another form');
+      throw new FailpointSyntaxError(part, 'the syntax is invalid');
     }
     const [, name, key, action, skip, times] = match;
     if (name === undefined || !isFailpointName(name)) {
-      throw new FailpointSyntaxError(part, `there is no point "${name}"; known are ${FAILPOINT_NAMES.join(', ')}`);
+      throw new FailpointSyntaxError(
+        part,
+        `there is no failpoint "${name}"; the failpoints are ${FAILPOINT_NAMES.join(', ')}`,
+      );
     }
     rules.push({
       name,

@@ -48,7 +48,7 @@ class RealWritableFile implements WritableFile {
     for (let done = 0; done < bytes.length; ) {
       const { bytesWritten } = await this.#handle.write(bytes, done, bytes.length - done, position + done);
       if (bytesWritten === 0) {
-        throw new Error('the file takes no more bytes');
+        throw new Error('no more bytes can be written to the file');
       }
       done += bytesWritten;
     }

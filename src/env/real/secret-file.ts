@@ -8,7 +8,7 @@ export async function readSecretFile(path: string): Promise<string> {
     return (await readFile(path, 'utf8')).replaceAll(/^\uFEFF|[\r\n]+$/g, '');
   } catch (cause) {
     throw new AppError('InputFile', `${path} cannot be read (${(cause as NodeJS.ErrnoException).code})`, {
-      hint: 'check the path and the rights of the file',
+      hint: 'check the path and the permissions of the file',
       cause,
     });
   }

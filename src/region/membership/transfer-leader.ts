@@ -18,7 +18,7 @@ function silenceOf(replica: Replica, target: Peer): AdminRefusal | undefined {
   if (isSilent(replica, target.id)) {
     return {
       code: 'TargetLags',
-      message: `peer ${target.id} of region ${replica.regionId} has not answered for ${Math.round(replica.contacts.silentMs(target.id, nowMs))} ms`,
+      message: `peer ${target.id} of region ${replica.regionId} has not responded for ${Math.round(replica.contacts.silentMs(target.id, nowMs))} ms`,
     };
   }
   // The one under way is not a failed one.
@@ -28,7 +28,7 @@ function silenceOf(replica: Replica, target: Peer): AdminRefusal | undefined {
     ? undefined
     : {
         code: 'TransferNotStarted',
-        message: `peer ${target.id} did not take over region ${replica.regionId} ${Math.round(resting.agoMs / 1000)} s ago; it is tried again ${resting.restMs / 1000} s after that`,
+        message: `the transfer to peer ${target.id} of region ${replica.regionId} failed ${Math.round(resting.agoMs / 1000)} s ago; it can be retried ${resting.restMs / 1000} s after that`,
       };
 }
 
@@ -43,13 +43,13 @@ function refusalFor(replica: Replica, target: Peer): AdminRefusal | undefined {
   if (found.role === 'learner' || found.role === 'demoting-voter') {
     return {
       code: 'NotAVoter',
-      message: `peer ${target.id} of region ${replica.regionId} is a ${found.role} and cannot lead`,
+      message: `peer ${target.id} of region ${replica.regionId} is a ${found.role} and cannot become the leader`,
     };
   }
   if (replica.consistency.divergent.has(target.id)) {
     return {
       code: 'ReplicaDamaged',
-      message: `the data of peer ${target.id} of region ${replica.regionId} differ from the others'`,
+      message: `the data of peer ${target.id} of region ${replica.regionId} differs from the other replicas`,
     };
   }
   for (const view of replica.node.progress()) {
@@ -62,7 +62,7 @@ function refusalFor(replica: Replica, target: Peer): AdminRefusal | undefined {
     if (view.id === target.id && view.match + replica.ctx.config.leaderTransferMaxLogLag < replica.node.lastIndex) {
       return {
         code: 'TargetLags',
-        message: `peer ${target.id} is at ${view.match} of ${replica.node.lastIndex} and would stop the region for too long`,
+        message: `peer ${target.id} is at index ${view.match} of ${replica.node.lastIndex}, so the transfer would block the region for too long`,
       };
     }
     if (view.id === target.id && replica.node.pendingConfIndex > view.committed) {

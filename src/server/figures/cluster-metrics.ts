@@ -62,7 +62,7 @@ export function addClusterMetrics(metrics: Metrics, leading: Leading): void {
     const cluster = leading()?.node.placement.cluster;
     return cluster === undefined ? undefined : regionTotals(cluster);
   });
-  gauge('braid_pd_problem', '1 for each kind of problem that "braid ctl status" names.', (context) =>
+  gauge('braid_pd_problem', '1 for each kind of problem that "braid ctl status" reports.', (context) =>
     by(
       'code',
       oneEach(
@@ -71,33 +71,37 @@ export function addClusterMetrics(metrics: Metrics, leading: Leading): void {
       ),
     ),
   );
-  gauge('braid_pd_stores', 'Stores by their state.', ({ node, clock }) => {
+  gauge('braid_pd_stores', 'Number of stores by state.', ({ node, clock }) => {
     const { up, disconnected, down, removing, removed } = storesSummary(node.placement, clock.monoMs());
     return by('state', { up, disconnected, down, removing, removed });
   });
   ofStores(
     'braid_pd_store_silent',
-    '1 for a store whose reports are overdue.',
+    '1 for a store whose heartbeats are overdue.',
     ({ seenAtMs }, { node, clock }) => clock.monoMs() - seenAtMs >= node.placement.cluster.config.storeDisconnectedMs,
   );
   ofStores('braid_pd_store_paused', '1 for a store that is paused for maintenance.', isPaused);
-  gauge('braid_pd_regions', 'Regions of the cluster.', () => only(totals()?.total));
+  gauge('braid_pd_regions', 'Number of regions in the cluster.', () => only(totals()?.total));
   gauge('braid_pd_data_bytes', 'Estimated size of all regions, each counted once.', () => only(totals()?.sizeBytes));
   gauge('braid_pd_keys', 'Estimated number of keys.', () => only(totals()?.keys));
-  gauge('braid_pd_unhealthy_regions', 'Regions by what they lack; one may lack several things.', ({ node, clock }) => {
-    const all = totals();
-    return all === undefined
-      ? []
-      : by('reason', {
-          without_leader: all.withoutLeader,
-          down_peer: all.withDownPeers,
-          pending_peer: all.withPendingPeers,
-          under_replicated: all.underReplicated,
-          over_replicated: all.overReplicated,
-          ...majorities(node.placement.cluster, clock.monoMs()),
-        });
-  });
-  gauge('braid_pd_clock_offset_seconds', 'The clock of a process minus cluster time.', ({ node }) =>
+  gauge(
+    'braid_pd_unhealthy_regions',
+    'Number of unhealthy regions by problem; a region can have several problems.',
+    ({ node, clock }) => {
+      const all = totals();
+      return all === undefined
+        ? []
+        : by('reason', {
+            without_leader: all.withoutLeader,
+            down_peer: all.withDownPeers,
+            pending_peer: all.withPendingPeers,
+            under_replicated: all.underReplicated,
+            over_replicated: all.overReplicated,
+            ...majorities(node.placement.cluster, clock.monoMs()),
+          });
+    },
+  );
+  gauge('braid_pd_clock_offset_seconds', 'Clock of a process minus cluster time.', ({ node }) =>
     node.processes
       .status()
       .processes.flatMap(
@@ -115,7 +119,7 @@ function addOperatorMetrics(metrics: Metrics, leading: Leading): void {
     by(label, counts).flatMap(([labels, byOutcome]) => by('outcome', byOutcome, labels));
   metrics.gauge(
     'braid_pd_running_operators',
-    'Operators under way.',
+    'Number of running operators.',
     of(({ controller }) =>
       by(
         'type',
@@ -131,17 +135,17 @@ function addOperatorMetrics(metrics: Metrics, leading: Leading): void {
   );
   metrics.totals(
     'braid_pd_operators_total',
-    'Operators that have ended.',
+    'Number of finished operators.',
     of(({ tally }) => outcomes('type', tally.ended)),
   );
   metrics.durations(
     'braid_pd_operator_duration_seconds',
-    'Time that successful operators took.',
+    'Duration of successful operators.',
     of(({ tally }) => by<LatencyHistogram>('type', tally.durations)),
   );
   metrics.gauge(
     'braid_pd_running_merges',
-    'Merges under way.',
+    'Number of merges in progress.',
     of(({ controller, cluster }) => {
       const phases = controller
         .running()
@@ -157,12 +161,12 @@ function addOperatorMetrics(metrics: Metrics, leading: Leading): void {
   );
   metrics.totals(
     'braid_pd_merge_phases_total',
-    'Phases of merges that have ended.',
+    'Number of finished merge phases.',
     of(({ tally }) => outcomes('phase', tally.mergePhases)),
   );
   metrics.durations(
     'braid_pd_merge_phase_duration_seconds',
-    'Time that finished phases of merges took.',
+    'Duration of finished merge phases.',
     of(({ tally }) => by('phase', tally.mergeDurations)),
   );
 }

@@ -12,16 +12,18 @@ export function addDiskMetrics(metrics: Metrics, engine: () => Engine, space: ()
   metrics.durations('braid_engine_sync_duration_seconds', 'Time to write and sync one batch.', () =>
     only(engine().writes?.syncs),
   );
-  metrics.gauge('braid_engine_sync_pending_seconds', 'Age of the batch being synced; 0 without one.', () =>
+  metrics.gauge('braid_engine_sync_pending_seconds', 'Age of the batch that is being synced; 0 if there is none.', () =>
     only((engine().writes?.pendingMs ?? 0) / 1000),
   );
   metrics.gauge('braid_engine_waiting_writes', 'Writes that are not durable yet.', () =>
     only(engine().writes?.waiting),
   );
-  metrics.totals('braid_engine_written_bytes_total', 'Keys and values given to the database.', () =>
+  metrics.totals('braid_engine_written_bytes_total', 'Bytes of keys and values written to the database.', () =>
     only(engine().bytesWritten),
   );
   const measured = metrics.shared(space);
-  metrics.gauge('braid_disk_capacity_bytes', 'Space that the process may use.', () => only(measured()?.capacityBytes));
-  metrics.gauge('braid_disk_available_bytes', 'What is left of it.', () => only(measured()?.availableBytes));
+  metrics.gauge('braid_disk_capacity_bytes', 'Disk capacity that the process may use.', () =>
+    only(measured()?.capacityBytes),
+  );
+  metrics.gauge('braid_disk_available_bytes', 'Available disk space.', () => only(measured()?.availableBytes));
 }

@@ -15,22 +15,28 @@ export function addMaintenanceMetrics(
   storage: { readonly failures: number; readonly attempts: number },
 ): void {
   const counters = () => store().counters.maintenance;
-  metrics.totals('braid_maintenance_transitions_total', 'Changes of the state of regions led here.', () =>
-    byBoth('from', 'to', counters().transitions),
+  metrics.totals(
+    'braid_maintenance_transitions_total',
+    'Maintenance state changes of regions whose leader is on this store.',
+    () => byBoth('from', 'to', counters().transitions),
   );
-  metrics.totals('braid_maintenance_refused_total', 'Requests refused for the state of their region.', () =>
-    byBoth('op', 'error', counters().refused),
+  metrics.totals(
+    'braid_maintenance_refused_total',
+    'Requests refused because of the maintenance state of their region.',
+    () => byBoth('op', 'error', counters().refused),
   );
-  metrics.totals('braid_maintenance_reloads_total', 'Reloads of regions led here, by how they ended.', () =>
-    by('result', counters().reloads),
+  metrics.totals(
+    'braid_maintenance_reloads_total',
+    'Reloads of regions whose leader is on this store, by result.',
+    () => by('result', counters().reloads),
   );
-  metrics.totals('braid_storage_errors_total', 'Failures of the disk that the process outlived.', () => [
+  metrics.totals('braid_storage_errors_total', 'Disk failures that the process survived.', () => [
     [{}, storage.failures],
   ]);
   metrics.totals('braid_storage_recovery_attempts_total', 'Attempts to open the database after a failure.', () => [
     [{}, storage.attempts],
   ]);
-  metrics.gauge('braid_maintenance_waiters', 'Requests held back in regions that rest.', () => {
+  metrics.gauge('braid_maintenance_waiters', 'Requests waiting in paused regions.', () => {
     const resting = [...store().inspect().replicas.values()].filter(({ fsm }) => refusedRead(fsm.replica.region));
     return [[{}, resting.reduce((sum, { fsm }) => sum + fsm.replica.held.count, 0)]];
   });
@@ -39,15 +45,21 @@ export function addMaintenanceMetrics(
       .status()
       .filter(({ role }) => role === 'leader')
       .map(({ region, approximateKeys }) => ({ ...maintenanceOf(region), keys: approximateKeys }));
-  metrics.gauge('braid_maintenance_regions', 'Regions led here, by their state.', () => {
+  metrics.gauge('braid_maintenance_regions', 'Regions whose leader is on this store, by maintenance state.', () => {
     const all = led();
     return MAINTENANCE_MODES.map((state) => [{ state }, all.filter(({ mode }) => mode === state).length] as const);
   });
-  metrics.gauge('braid_maintenance_overdue_regions', 'Regions led here that rest beyond their time.', () => {
-    const nowMs = store().cluster.nowMs() ?? 0;
-    return [[{}, led().filter(({ resumeAtMs }) => resumeAtMs !== 0 && resumeAtMs < nowMs).length]];
-  });
-  metrics.gauge('braid_maintenance_drain_keys', 'Keys left in the draining regions led here, as last counted.', () => [
-    [{}, led().reduce((sum, { isDraining, keys }) => sum + (isDraining ? keys : 0), 0)],
-  ]);
+  metrics.gauge(
+    'braid_maintenance_overdue_regions',
+    'Regions whose leader is on this store and whose pause is overdue.',
+    () => {
+      const nowMs = store().cluster.nowMs() ?? 0;
+      return [[{}, led().filter(({ resumeAtMs }) => resumeAtMs !== 0 && resumeAtMs < nowMs).length]];
+    },
+  );
+  metrics.gauge(
+    'braid_maintenance_drain_keys',
+    'Keys left in draining regions whose leader is on this store, as last counted.',
+    () => [[{}, led().reduce((sum, { isDraining, keys }) => sum + (isDraining ? keys : 0), 0)]],
+  );
 }

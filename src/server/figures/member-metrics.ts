@@ -37,9 +37,9 @@ function lastSpaceOf(path: string): () => Space | undefined {
 export function monitorMember(metrics: Metrics, source: MemberSource): StatusRoutes {
   const { engine, dataDir, member } = source;
   const leading = metrics.shared(source.leading);
-  metrics.gauge('braid_pd_leader', '1 on the member that serves, else 0.', () => only(Number(leading() !== undefined)));
-  metrics.gauge('braid_pd_term', 'Raft term of the placement service.', () => only(member()?.group.status().term));
-  metrics.gauge('braid_pd_applied_index', 'Last entry of its log that this member has applied.', () =>
+  metrics.gauge('braid_pd_leader', '1 on the PD leader, otherwise 0.', () => only(Number(leading() !== undefined)));
+  metrics.gauge('braid_pd_term', 'Raft term of PD.', () => only(member()?.group.status().term));
+  metrics.gauge('braid_pd_applied_index', 'Index of the last log entry that this member has applied.', () =>
     only(member()?.group.status().appliedIndex),
   );
   addDiskMetrics(metrics, () => engine, lastSpaceOf(dataDir));
@@ -59,7 +59,7 @@ export function monitorMember(metrics: Metrics, source: MemberSource): StatusRou
 export function timedCalls(metrics: Metrics, clock: Clock, table: ServiceTable): ServiceTable {
   const durations: Record<string, LatencyHistogram> = {};
   const failures: Record<string, number> = {};
-  metrics.durations('braid_pd_call_duration_seconds', 'Time from the arrival of a call to its answer.', () =>
+  metrics.durations('braid_pd_call_duration_seconds', 'Latency of calls, from arrival to response.', () =>
     used(by('method', durations)),
   );
   metrics.totals('braid_pd_call_failures_total', 'Calls that ended with a status other than OK.', () =>

@@ -11,12 +11,8 @@ export function addStreamMetrics(metrics: Metrics, leading: Leading): void {
       const streams = leading()?.node.streams;
       return streams?.all.map((stream) => [{ stream: stream.name }, readMs(stream, streams.nowMs) / 1000]) ?? [];
     });
-  ofStreams(
-    'braid_stream_retention_max_seconds',
-    'How long changes are kept at most.',
-    (stream) => stream.retentionMaxMs,
-  );
-  ofStreams('braid_stream_pinned_seconds', 'How far back a consumer still needs changes.', (stream, nowMs) =>
+  ofStreams('braid_stream_retention_max_seconds', 'Maximum retention of changes.', (stream) => stream.retentionMaxMs);
+  ofStreams('braid_stream_pinned_seconds', 'Age of the oldest change that a consumer still needs.', (stream, nowMs) =>
     Math.max(0, ...livePins(stream, nowMs).map(({ fromMs }) => nowMs - fromMs)),
   );
 
@@ -32,11 +28,11 @@ export function addStreamMetrics(metrics: Metrics, leading: Leading): void {
       ),
     );
   ofGroups('braid_group_lag_seconds', 'Age of the oldest checkpoint.', ({ lagMs }) => only(lagMs / 1000));
-  ofGroups('braid_group_tasks', 'Tasks that run.', ({ members }) => only(members.length));
-  ofGroups('braid_group_generation', 'Grows with each rebalance.', ({ generation }) => only(generation));
+  ofGroups('braid_group_tasks', 'Number of running tasks.', ({ members }) => only(members.length));
+  ofGroups('braid_group_generation', 'Increases with each rebalance.', ({ generation }) => only(generation));
   ofGroups(
     'braid_group_partitions',
-    'Unfinished partitions, by whether a running task has them.',
+    'Unfinished partitions, by whether a running task owns them.',
     ({ partitions, unowned }) => by('state', { owned: partitions - unowned, unowned }),
   );
   ofGroups('braid_group_state', '1 for the state that the group is in.', ({ state }) =>

@@ -232,7 +232,7 @@ const expected = (version: number | undefined): { readonly expectVersion?: numbe
 /** @throws RpcError when both a limit and none is asked for */
 function settingsChangeOf(request: SetStoreSettingsRequest): StoreSettingsChange {
   if (request.clearLimit && request.limitPerMinute !== undefined) {
-    throw new RpcError(RpcStatus.INVALID_ARGUMENT, 'a limit is both set and cleared');
+    throw new RpcError(RpcStatus.INVALID_ARGUMENT, 'the request both sets and clears a limit');
   }
   return {
     ...(request.leadersEvicted === undefined ? {} : { leadersEvicted: request.leadersEvicted }),
@@ -310,7 +310,7 @@ function findRegion(placement: Placement, which: Which): RegionInfo | undefined 
 const regionMissing = (which: Which): Refusal =>
   which?.$case === 'id'
     ? regionNotFound(which.value)
-    : refuse('RegionNotFound', 'no known region covers the key at the moment', 'ask again: a leader will report soon');
+    : refuse('RegionNotFound', 'no known region covers the key at the moment', 'retry: a leader will report soon');
 
 function listRegions(context: ServiceContext, request: ListRegionsRequest): ListRegionsResponse {
   const { placement } = context.node;
@@ -393,7 +393,7 @@ function addChangeCalls(builder: ServiceBuilder, context: ServiceContext): void 
         const region = id(regionId, request.regionId);
         const from = fromStore === 0 ? {} : { from: id(storeId, fromStore) };
         return to === undefined
-          ? refused(refuse('InvalidArgument', 'nothing says where to', 'name a store or an engine'))
+          ? refused(refuse('InvalidArgument', 'no destination was given', 'name a store or an engine'))
           : placement.migrateRegion(
               region,
               to.$case === 'engine' ? { toEngine: to.value } : { toStore: id(storeId, to.value), ...from },
@@ -486,7 +486,7 @@ const operatorMissing = (which: WhichOperator): Refusal =>
     : refuse(
         'OperatorNotFound',
         `operator ${which?.value ?? 0} is not known`,
-        'only the latest operators are remembered',
+        'only the latest operators are retained',
         {
           operator_id: which?.value ?? 0,
         },
@@ -580,7 +580,7 @@ function explain(
     case undefined:
       return [
         undefined,
-        refuse('InvalidArgument', 'nothing to explain was named', 'name a region, a store or a scheduler'),
+        refuse('InvalidArgument', 'the request does not say what to explain', 'name a region, a store or a scheduler'),
       ];
   }
 }

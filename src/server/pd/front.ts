@@ -108,7 +108,7 @@ export class Front {
 
   #refuse(path: string): RpcError {
     return this.#isServing
-      ? new RpcError(RpcStatus.UNIMPLEMENTED, `this service has no call ${path}`)
+      ? new RpcError(RpcStatus.UNIMPLEMENTED, `this service has no method ${path}`)
       : this.#notServing();
   }
 

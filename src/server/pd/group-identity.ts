@@ -54,12 +54,12 @@ export function checkMember(call: ServerCall, identity: GroupIdentity): Member {
     address: metadata[FROM_ADDRESS] ?? '',
   };
   if (!Number.isSafeInteger(from.id) || from.id <= 0 || from.address === '') {
-    throw new RpcError(RpcStatus.FAILED_PRECONDITION, 'the calling member does not say which one it is');
+    throw new RpcError(RpcStatus.FAILED_PRECONDITION, 'the calling member did not identify itself');
   }
   refuseRemoved(membership, from);
   const level = Number(metadata[FEATURE_LEVEL_KEY] ?? FIRST_FEATURE_LEVEL);
   if (!(level >= identity.featureLevel)) {
-    const { message, hint } = tooOld(`the placement member ${from.name}`, level, identity.featureLevel);
+    const { message, hint } = tooOld(`the PD member ${from.name}`, level, identity.featureLevel);
     throw new RpcError(RpcStatus.FAILED_PRECONDITION, `${message}: ${hint}`);
   }
   return from;

@@ -174,9 +174,9 @@ export class GroupLink {
     // One line when it starts and few afterwards: a member may be away for hours.
     const fields = { to: describeMember({ ...to, address: this.#address }), reason, failures: this.#failures };
     if (Number.isInteger(Math.log2(this.#failures))) {
-      env.log.warn(fields, 'no connection to another placement member');
+      env.log.warn(fields, 'no connection to another PD member');
     } else {
-      env.log.debug(fields, 'no connection to another placement member');
+      env.log.debug(fields, 'no connection to another PD member');
     }
     onUnreachable(to.id);
   }

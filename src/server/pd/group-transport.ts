@@ -114,7 +114,7 @@ export class RpcGroupTransport implements GroupTransport {
         channel.close();
         env.log.warn(
           { to: describeMember(to), reason: cause instanceof Error ? cause.message : String(cause) },
-          'the state could not be sent to another placement member',
+          'the snapshot could not be sent to another PD member',
         );
         done(false);
       },
@@ -151,7 +151,7 @@ export function addGroupTraffic(
     refuseRemoved(identity().membership, from);
     for (const message of messages) {
       if (message.from !== from.id) {
-        throw new RpcError(RpcStatus.INVALID_ARGUMENT, `member ${from.id} sends a message of member ${message.from}`);
+        throw new RpcError(RpcStatus.INVALID_ARGUMENT, `member ${from.id} sent a message from member ${message.from}`);
       }
       group().receive(message, from);
     }

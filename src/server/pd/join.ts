@@ -66,7 +66,7 @@ export async function chooseFounding(
         .map(({ name, address }) => `${name} at ${address}`);
       throw new JoinError(
         'MembersSilent',
-        `a new cluster is founded only when a majority of its members answers; silent: ${silent.join(', ')}`,
+        `creating a cluster requires a majority of its members; unreachable: ${silent.join(', ')}`,
         'start the other members of --initial-cluster as well',
       );
     }
@@ -123,8 +123,8 @@ export async function askToJoin(
     }
     throw new JoinError(
       'JoinFailed',
-      `no cluster was joined through ${endpoints.join(', ')}: ${cause.message}`,
-      'check that the members named with --join or --initial-cluster run and have a leader',
+      `cannot join a cluster through ${endpoints.join(', ')}: ${cause.message}`,
+      'check that the members in --join or --initial-cluster are running and have a leader',
       cause,
     );
   } finally {

@@ -66,7 +66,7 @@ export function addStoreMaintenanceCall(builder: ServiceBuilder, context: Servic
         ? storeNotFound(request.storeId)
         : refuse(
             'InvalidArgument',
-            `${JSON.stringify(to)} is no state of a store here`,
+            `${JSON.stringify(to)} is not a maintenance state of a store`,
             'give paused, unavailable or available',
           );
       return { refusal: refusalToWire(refusal), store: undefined };
@@ -107,12 +107,18 @@ function setMaintenance(context: ServiceContext, request: SetMaintenanceRequest)
   const regions = all.slice(0, REGIONS_PER_CALL_MAX);
   const next = all[REGIONS_PER_CALL_MAX];
   if (request.expectVersion !== undefined && regions.length !== 1) {
-    const hint = 'name one region, or leave the version out';
-    return refusedWith(refuse('InvalidArgument', `${all.length} regions have no version in common`, hint));
+    const hint = 'select one region, or omit the version';
+    return refusedWith(
+      refuse(
+        'InvalidArgument',
+        `an expected version applies to one region, but ${all.length} regions are selected`,
+        hint,
+      ),
+    );
   }
   if (request.to === RELOAD && all.length !== 1) {
-    const hint = 'reload one after the other';
-    return refusedWith(refuse('InvalidArgument', `${all.length} regions are not reloaded at once`, hint));
+    const hint = 'reload them one at a time';
+    return refusedWith(refuse('InvalidArgument', `${all.length} regions cannot be reloaded in one request`, hint));
   }
   const results = regions.map((info) => changeOne(context, info, wish.value, request));
   const [only] = results;
@@ -190,19 +196,19 @@ function wishOf(node: PdNode, request: SetMaintenanceRequest): Result<Maintenanc
     return refused(
       refuse(
         'InvalidArgument',
-        `${JSON.stringify(to)} is no state of a region`,
+        `${JSON.stringify(to)} is not a maintenance state`,
         `give ${words}, resume, lock, unlock or ${RELOAD}`,
       ),
     );
   }
   const afterDrain = [...AFTER_DRAIN, 'none' as const].find((word) => word === request.afterDrain);
   if (request.afterDrain !== '' && (afterDrain === undefined || to !== 'draining')) {
-    const hint = `only draining is followed by something: ${AFTER_DRAIN.join(', ')} or none`;
+    const hint = `a follow-up action applies only to draining: ${AFTER_DRAIN.join(', ')} or none`;
     return refused(refuse('InvalidArgument', `${JSON.stringify(request.afterDrain)} cannot follow ${to}`, hint));
   }
   if (forMs > FOR_MAX_MS || (forMs > 0 && to !== 'paused' && to !== 'unavailable')) {
-    const hint = `a region is paused or unavailable for at most ${FOR_MAX_MS / 86_400_000} days`;
-    return refused(refuse('InvalidArgument', `${forMs} ms is no length of time to be ${to}`, hint));
+    const hint = `a region can be paused or unavailable for at most ${FOR_MAX_MS / 86_400_000} days`;
+    return refused(refuse('InvalidArgument', `${forMs} ms is not a valid duration for the state ${to}`, hint));
   }
   const refusal = levelRefusal(node) ?? (to === RELOAD ? node.reloads.busy() : undefined);
   if (refusal !== undefined) {
@@ -225,7 +231,10 @@ function wishOf(node: PdNode, request: SetMaintenanceRequest): Result<Maintenanc
 
 export const levelRefusal = (node: PdNode): Refusal | undefined =>
   node.processes.featureLevel < MAINTENANCE_LEVEL
-    ? maintenanceRefusal('MaintenanceNotReady', 'some process of the cluster is too old to know the states of regions')
+    ? maintenanceRefusal(
+        'MaintenanceNotReady',
+        'a process of the cluster runs a version that does not support maintenance states',
+      )
     : undefined;
 
 export const authorOf = (header: SetMaintenanceRequest['header']): Author => ({
@@ -237,7 +246,7 @@ export const authorOf = (header: SetMaintenanceRequest['header']): Author => ({
 function endOf(node: PdNode, forMs: number): Result<number> {
   const nowMs = node.processes.nowMs();
   return nowMs === undefined
-    ? refused(refuse('Idle', 'the time of the cluster is not known yet', 'try again in a moment, or give no time'))
+    ? refused(refuse('Idle', 'the cluster time is not known yet', 'retry in a moment, or omit the duration'))
     : ok(Math.floor(nowMs) + forMs);
 }
 
@@ -265,9 +274,11 @@ function regionsOf(node: PdNode, which: SetMaintenanceRequest['which']): Result<
       return partition === undefined ? refused(resourceNotFound('Partition', which.value)) : scan(partition.spec.range);
     }
     case undefined:
-      return refused(refuse('InvalidArgument', 'no region was named', 'name a region, a key, a range or a Partition'));
+      return refused(
+        refuse('InvalidArgument', 'no region was selected', 'name a region, a key, a range or a Partition'),
+      );
   }
 }
 
 const uncovered = (): Refusal =>
-  refuse('RegionNotFound', 'no known region covers the keys at the moment', 'ask again: a leader will report soon');
+  refuse('RegionNotFound', 'no known region covers the keys at the moment', 'retry: a leader will report soon');

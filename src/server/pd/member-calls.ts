@@ -29,7 +29,7 @@ export const memberProblems = (status: GroupStatus): Problem[] =>
     .filter((member) => member.isAnswering === false)
     .map(({ name, address }) => ({
       code: 'MemberSilent',
-      message: `the placement member ${name} at ${address} does not answer`,
+      message: `the PD member ${name} at ${address} is unreachable`,
       hint: `start it again, or replace it: braid ctl pd member remove ${name}`,
     }));
 
@@ -86,7 +86,7 @@ export function addMemberCalls(builder: ServiceBuilder, context: ServiceContext)
         return reply(planned);
       }
       // Kept first: a member that hands the lead over cannot write any more.
-      const message = `the lead of the placement service is to go to ${planned.value.name}`;
+      const message = `PD leadership will be transferred to ${planned.value.name}`;
       await node.auditor.change(undefined, [{ type: 'member-leader', message, ...options.author }]);
       return reply(group.transferLeader(planned.value.name, options));
     });

@@ -18,7 +18,7 @@ export function addMembershipCalls(builder: ServiceBuilder, member: () => PdMemb
     const { group, clusterId, node } = running();
     const level = Math.max(FIRST_FEATURE_LEVEL, featureLevel);
     if (level < group.state.featureLevel) {
-      const { code, message, hint } = tooOld(`the placement member ${name}`, level, group.state.featureLevel);
+      const { code, message, hint } = tooOld(`the PD member ${name}`, level, group.state.featureLevel);
       return { refusal: { code, message, hint }, clusterId: '0', memberId: 0 };
     }
     const result = await group.addMember({ name, address });
@@ -35,7 +35,7 @@ export function addMembershipCalls(builder: ServiceBuilder, member: () => PdMemb
     const { group, clusterId } = running();
     const { memberId: id, name, address } = request;
     if (BigInt(request.clusterId) !== clusterId || !group.membership.members.some((known) => known.id === id)) {
-      throw new RpcError(RpcStatus.FAILED_PRECONDITION, `cluster ${clusterId} has no placement member ${id}`);
+      throw new RpcError(RpcStatus.FAILED_PRECONDITION, `cluster ${clusterId} has no PD member ${id}`);
     }
     await group.updateMember({ id, name, address });
     return {};

@@ -60,10 +60,16 @@ async function start(context: ServiceContext, request: StartReloadRequest): Prom
   const [first] = regions;
   if (first === undefined) {
     const where = order.storeId === 0 ? '' : ` on store ${order.storeId}`;
-    return refused(refuse('RegionNotFound', `no region${where} has such keys`, 'see: braid ctl region list'));
+    return refused(refuse('RegionNotFound', `no region${where} holds these keys`, 'see: braid ctl region list'));
   }
   if (expectVersion !== undefined && regions.length > 1) {
-    return refused(refuse('InvalidArgument', `${regions.length} regions have no version in common`, 'name one region'));
+    return refused(
+      refuse(
+        'InvalidArgument',
+        `an expected version applies to one region, but ${regions.length} regions are selected`,
+        'select one region',
+      ),
+    );
   }
   const { version } = maintenanceOf(first.region);
   return expectVersion === undefined || expectVersion === version
@@ -90,7 +96,7 @@ function sizeRefusal({ header, ranges }: StartReloadRequest): Refusal | undefine
   return ranges.length > RANGES_MAX || bytes > RANGE_BYTES_MAX
     ? refuse(
         'InvalidArgument',
-        `${ranges.length} ranges with ${bytes} bytes of keys; a reload takes ${RANGES_MAX} with ${RANGE_BYTES_MAX}`,
+        `the request has ${ranges.length} ranges with ${bytes} bytes of keys; the limits for a reload are ${RANGES_MAX} ranges and ${RANGE_BYTES_MAX} bytes`,
         'name one range, a Partition or a store',
       )
     : undefined;
@@ -101,9 +107,7 @@ function storeRefusal(
   { storeId: id, authoritative }: StartReloadRequest,
 ): Refusal | undefined {
   if (id === 0) {
-    return authoritative
-      ? refuse('InvalidArgument', 'no store was named whose data are right', 'name the store')
-      : undefined;
+    return authoritative ? refuse('InvalidArgument', 'no authoritative store was given', 'name the store') : undefined;
   }
   const { cluster } = node.placement;
   const store = isSafeId(id) ? cluster.store(storeId(id)) : undefined;

@@ -62,7 +62,7 @@ export function addRoutingCalls(builder: ServiceBuilder, context: ServiceContext
         return {
           header: context.errorHeader(
             ErrorType.REGIONS_NOT_CONTAIN_ALL_KEY_RANGE,
-            'some keys are in no known region at the moment',
+            'some keys are currently not covered by any known region',
           ),
           regions: [],
         };

@@ -40,7 +40,7 @@ export function addSchedulerCalls(builder: ServiceBuilder, context: ServiceConte
       }
       const change = changeFromWire(request.change);
       if (change === undefined) {
-        return refusedWith(refuse('InvalidArgument', 'the request names no change', 'add, remove or configure it'));
+        return refusedWith(refuse('InvalidArgument', 'the request contains no change', 'add, remove or configure it'));
       }
       return name === 'evict-leader' && change.type !== 'configure' && change.storeId !== undefined
         ? evict(node, request, change.type, change.storeId)

@@ -47,7 +47,7 @@ const PASSING_CAPTURE_MS = 3_600_000;
 
 function admitCapture({ role = 'admin' }: ServerCall, { forMs, retentionMs }: CaptureRequest): void {
   const lasts = forMs === 0 || Math.max(forMs, retentionMs) > PASSING_CAPTURE_MS;
-  const denial = lasts ? denialOf(role, 'admin', 'a recording of more than an hour') : undefined;
+  const denial = lasts ? denialOf(role, 'admin', 'the requested recording time exceeds one hour') : undefined;
   if (denial !== undefined) {
     throw new RpcError(RpcStatus.PERMISSION_DENIED, denial);
   }
@@ -117,7 +117,9 @@ export class ChangesService {
       return;
     }
     const nowMs = cluster.nowMs();
-    if (this.#access.refuseForNow(nowMs === undefined ? 'this store does not know the time yet' : undefined, fail)) {
+    if (
+      this.#access.refuseForNow(nowMs === undefined ? 'this store does not know the cluster time yet' : undefined, fail)
+    ) {
       return;
     }
     const header = headerOf(context ?? NO_CONTEXT, call.nowMs, call.timeoutMs);
@@ -136,7 +138,7 @@ export class ChangesService {
           const part = openPart(region);
           const tail = history.historyTail(region.id);
           if (part === undefined || tail === undefined) {
-            this.#access.refuseForNow(`region ${region.id} does not record its changes yet`, fail);
+            this.#access.refuseForNow(`region ${region.id} is not recording its changes yet`, fail);
             return;
           }
           respond({ error: '', part: partToWire(part), ts: String(tail.newestTs) });

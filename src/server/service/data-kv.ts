@@ -126,7 +126,10 @@ export class DataKv {
     const isBehind = !isStamped && ops.some(({ condition }) => condition?.is?.$case === 'revision');
     if (
       this.#access.refuseUntimed({ hasTtl, hasCondition }, fail) ||
-      this.#access.refuseForNow(isBehind ? 'this store has not heard yet that values have revisions' : undefined, fail)
+      this.#access.refuseForNow(
+        isBehind ? 'this store has not yet learned that the cluster supports revisions' : undefined,
+        fail,
+      )
     ) {
       return;
     }
@@ -179,10 +182,10 @@ export class DataKv {
       return 'ttl is not enabled, but an operation has a time to live';
     }
     if (ttlMs !== 0 && expireAtMs !== 0) {
-      return 'an operation has both a time to live and a moment at which it ends';
+      return 'an operation has both a time to live and an expiry time';
     }
     return endOf({ ttlMs, expireAtMs }, this.#options.cluster.nowMs() ?? 0) > EXPIRY_MS_MAX
-      ? 'the time to live is too large: a value can end in the year 10889 at the latest'
+      ? 'the time to live is too large: a value must expire by the year 10889'
       : undefined;
   }
 }
@@ -194,14 +197,14 @@ function conditionProblem(condition: Condition | undefined, isDecidable: boolean
   }
   const { is } = condition;
   if (is === undefined || (is.$case === 'absent' && !is.value)) {
-    return 'a condition says nothing';
+    return 'a condition is empty';
   }
   if (is.$case === 'revision' && is.value === NO_REVISION) {
-    return 'a condition names the revision 0, which means that the value has none: compare the value';
+    return 'a condition has the revision 0, which means that the value has no revision: compare the value instead';
   }
   return isDecidable
     ? undefined
-    : 'a request with a condition has one operation until every process of the cluster has been upgraded';
+    : 'a conditional request is limited to one operation until every process of the cluster has been upgraded';
 }
 
 const endOf = ({ ttlMs, expireAtMs }: Pick<WireOp, 'ttlMs' | 'expireAtMs'>, nowMs: number): number =>

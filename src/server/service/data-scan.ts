@@ -114,7 +114,7 @@ class DataScan {
           );
     stream.onMessage = (request) => {
       if (this.#isAsked) {
-        this.cancel(RpcStatus.INVALID_ARGUMENT, 'a scan has one request');
+        this.cancel(RpcStatus.INVALID_ARGUMENT, 'a scan accepts only one request');
         return;
       }
       this.#isAsked = true;
@@ -277,7 +277,7 @@ class DataScan {
     return new Promise((resolve) => {
       const stall = clock.setTimer(
         SCAN_STALL_MS_MAX,
-        () => this.cancel(RpcStatus.DEADLINE_EXCEEDED, `the client took nothing for ${SCAN_STALL_MS_MAX / 1000} s`),
+        () => this.cancel(RpcStatus.DEADLINE_EXCEEDED, `the client read nothing for ${SCAN_STALL_MS_MAX / 1000} s`),
         'data-scan-stall',
       );
       this.#resume = () => {

@@ -34,14 +34,16 @@ export class ReadStreams {
     this.#open.add(endIfDone);
     stream.onMessage = ({ id, read, timeoutMs }) => {
       if (read === undefined) {
-        stream.cancel(RpcStatus.INVALID_ARGUMENT, `request ${id} names nothing to read`);
+        stream.cancel(RpcStatus.INVALID_ARGUMENT, `request ${id} does not say what to read`);
       } else if (++waiting > WAITING_MAX) {
-        stream.cancel(RpcStatus.RESOURCE_EXHAUSTED, `more than ${WAITING_MAX} reads of this stream wait`);
+        stream.cancel(RpcStatus.RESOURCE_EXHAUSTED, `more than ${WAITING_MAX} reads of this stream are waiting`);
       } else {
         this.#read(read, timeoutMs === 0 ? undefined : timeoutMs, (page) => {
           waiting--;
           const isClogged = stream.bufferedBytes > UNREAD_BYTES_MAX;
-          if (!stream.send({ id, page: isClogged ? busyReply('earlier pages were not taken yet') : page })) {
+          if (
+            !stream.send({ id, page: isClogged ? busyReply('the client has not read the earlier pages yet') : page })
+          ) {
             stream.pause();
           }
           endIfDone();

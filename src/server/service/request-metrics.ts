@@ -34,7 +34,7 @@ export class RequestMetrics {
   constructor(metrics: Metrics) {
     this.#durations = metrics.histograms(
       'braid_grpc_msg_duration_seconds',
-      'Time from the arrival of a request to its answer.',
+      'Latency of requests, from arrival to response.',
       'type',
       REQUEST_TYPES,
     );

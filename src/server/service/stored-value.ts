@@ -8,7 +8,7 @@ import type { ClusterView } from '../../region/cluster-view.ts';
 /** The time by which a reader's values have ended or not. */
 export type ReadTime = Pick<ClusterView, 'passedMs' | 'awaitsTime'>;
 
-export const TIME_UNKNOWN = 'this store does not know the time of the cluster yet';
+export const TIME_UNKNOWN = 'this store does not know the cluster time yet';
 
 /** A read that can be answered a little later, or elsewhere. */
 export class NotNowError extends Error {
@@ -28,7 +28,7 @@ export class NotNowError extends Error {
 export function readStored(stored: Uint8Array, time: ReadTime): DataValue | CorruptionError | NotNowError {
   const value = decodeDataValue(stored);
   if (value === undefined) {
-    return new CorruptionError('a stored value has no known form', { bytes: stored.length });
+    return new CorruptionError('a stored value has an unknown format', { bytes: stored.length });
   }
   return value.expireAtMs !== 0 && time.awaitsTime() && !isExpired(value.expireAtMs, time.passedMs())
     ? new NotNowError(toWireRegionError({ type: 'server-is-busy', reason: TIME_UNKNOWN, backoffMs: 0 }), TIME_UNKNOWN)

@@ -18,7 +18,7 @@ import { tikvMethods } from '../../rpc/services/tikv.ts';
 import type { RequestMetrics } from './request-metrics.ts';
 
 export const NO_TRANSACTIONS =
-  'braid has no transactions: use the raw key-value calls, with a RawKV client of TiKV or the SDK of braid';
+  'braid does not support transactions: use the raw key-value calls, with a TiKV RawKV client or the braid SDK';
 
 /** Clients repeat what is `retryable`, and hand `abort` to their callers. */
 const ERROR = { retryable: '', abort: NO_TRANSACTIONS };

@@ -168,13 +168,13 @@ export class SnapshotSends {
             isAllSent = chunk.type === 'end';
           }
         } else if (!(await events.next(TRANSFER_STALL_MS))) {
-          finish(`no answer for ${TRANSFER_STALL_MS} ms`);
+          finish(`no response for ${TRANSFER_STALL_MS} ms`);
         }
       }
       return outcome.problem;
     } finally {
       this.#cancels.delete(cancel);
-      stream.cancel(RpcStatus.CANCELLED, 'the transfer is over');
+      stream.cancel(RpcStatus.CANCELLED, 'the transfer has ended');
       channel.close();
     }
   }
@@ -293,7 +293,7 @@ export function receiveTransfer(
           false,
           transfer === undefined
             ? `this is store ${self.storeId}, not ${part.message.to.storeId}`
-            : 'a transfer carries one snapshot',
+            : 'a transfer can carry only one snapshot',
         );
         return;
       }
@@ -305,10 +305,7 @@ export function receiveTransfer(
       return;
     }
     if (transfer === undefined || !chunks.push(part.chunk)) {
-      answer(
-        false,
-        transfer === undefined ? 'a chunk came before its snapshot' : 'more chunks than allowed are under way',
-      );
+      answer(false, transfer === undefined ? 'a chunk came before its snapshot' : 'too many chunks are in flight');
       return;
     }
     if (!isWorking) {

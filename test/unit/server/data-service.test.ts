@@ -226,11 +226,11 @@ describe('Write', () => {
     expect(BigInt(whole.pages[0]?.revision ?? 0)).toBeGreaterThan(BigInt(won.revision));
   });
 
-  test('waits for the time of the cluster only to count a time to live', async () => {
+  test('waits for the cluster time only to count a time to live', async () => {
     const untimed = new ClusterView(store.clock);
     store.cluster.nowMs = () => untimed.nowMs();
     expect((await write(op('k', '1', { ttlMs: 5 }))).regionError?.serverIsBusy?.reason).toContain(
-      'time of the cluster',
+      'cluster time',
     );
     expect((await write(op('k', '1', { expireAtMs: 5 }))).written).toBe(true);
     // Nothing has ended as long as nobody knows the time.
@@ -241,12 +241,9 @@ describe('Write', () => {
     ['the request has no operations', []],
     ['max key size exceeded, size: 17, limit: 16', [op('k'.repeat(17), 'x')]],
     ['two operations of the request have the same key', [op('k', '1'), op('k', '2')]],
-    ['an operation has both a time to live and a moment at which it ends', [op('k', '1', { ttlMs: 1, expireAtMs: 2 })]],
-    [
-      'the time to live is too large: a value can end in the year 10889 at the latest',
-      [op('k', '1', { ttlMs: 2 ** 48 })],
-    ],
-    ['a condition says nothing', [op('k', '1', { condition: {} })]],
+    ['an operation has both a time to live and an expiry time', [op('k', '1', { ttlMs: 1, expireAtMs: 2 })]],
+    ['the time to live is too large: a value must expire by the year 10889', [op('k', '1', { ttlMs: 2 ** 48 })]],
+    ['a condition is empty', [op('k', '1', { condition: {} })]],
   ])('refuses: %s', async (error, ops) => {
     expect(await write(...ops)).toMatchObject({ error, written: false });
     expect(store.writes).toHaveLength(0);

@@ -515,8 +515,8 @@ describe('scans', () => {
   test('delete range takes only what lies in the region', async () => {
     const deleteRange = (start: string, end: string) =>
       store.ask('RawDeleteRange', { context: context(), startKey: utf8(start), endKey: utf8(end), cf: '' });
-    expect((await deleteRange('d', 'c')).error).toContain('not below its end');
-    expect((await deleteRange('d', 'd')).error).toContain('not below its end');
+    expect((await deleteRange('d', 'c')).error).toContain('not before its end');
+    expect((await deleteRange('d', 'd')).error).toContain('not before its end');
     expect((await deleteRange('c', '')).regionError?.keyNotInRegion).toBeDefined();
     expect(await deleteRange('c', 'e')).toMatchObject({ error: '' });
     expect(pairs((await scan('b', '')).kvs)).toEqual(['b=B', 'e=E', 'x=X']);

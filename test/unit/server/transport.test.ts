@@ -402,7 +402,7 @@ describe('snapshots', () => {
       ]),
     ).toEqual({
       accepted: false,
-      reason: 'a transfer carries one snapshot',
+      reason: 'a transfer can carry only one snapshot',
     });
     expect(await ask([{ type: 'message', message: { ...message, to: { ...TO, storeId: storeId(5) } } }])).toEqual({
       accepted: false,

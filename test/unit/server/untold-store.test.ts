@@ -91,7 +91,7 @@ const QUESTIONS: Readonly<Record<string, (key: Uint8Array) => Promise<Answer>>> 
 describe('a store that has just started', () => {
   test.each(Object.entries(QUESTIONS))('%s waits for the time where a value may have ended', async (_, ask) => {
     for (const key of [keyOf.ended, keyOf.lives]) {
-      expect((await ask(key)).regionError?.serverIsBusy?.reason).toContain('time of the cluster');
+      expect((await ask(key)).regionError?.serverIsBusy?.reason).toContain('cluster time');
     }
     store.tellTime();
     expect((await ask(keyOf.ended)).regionError).toBeUndefined();

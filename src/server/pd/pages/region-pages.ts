@@ -92,7 +92,7 @@ export function regionPage(
   if (by === 'key') {
     const key = keyOf(which, query);
     if (key === undefined) {
-      return badRequest(`${which} is no key in hexadecimal digits`);
+      return badRequest(`${which} is not a hexadecimal key`);
     }
     const info = tree.find(key);
     return info === undefined ? notFound('no region that has reported covers the key') : jsonPage(regionJson(info));
@@ -118,7 +118,7 @@ export function regionsPages(
       const end = keyOf(query.get('end_key') ?? '', query);
       const limit = numberOf(query.get('limit') ?? String(SCAN_DEFAULT));
       return start === undefined || end === undefined || limit === undefined
-        ? badRequest('key, end_key or limit cannot be read')
+        ? badRequest('key, end_key or limit is invalid')
         : regionsPage(tree.scan({ start, end }, Math.min(limit, SCAN_MAX)));
     }
     case 'range-holes':

@@ -59,7 +59,7 @@ export const scanRanges: Handler<'RawBatchScan'> = ({ access, views }, request, 
     for (const [i, { startKey, endKey }] of endedRanges(ranges).entries()) {
       // In any order and overlapping, as they are given; only an end that was left out has to follow from the next one.
       if (ranges[i]?.endKey.length === 0 && endKey.length > 0 && isBehind(startKey, endKey, reverse)) {
-        fail(undefined, `Invalid KeyRanges: range ${i + 1} has no end, and the next one does not start behind it`);
+        fail(undefined, `Invalid KeyRanges: range ${i + 1} has no end, and the next one does not start after it`);
         return;
       }
       const range = partOf(region, startKey, endKey, reverse, fail);

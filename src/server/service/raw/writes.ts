@@ -64,7 +64,7 @@ export const deleteKeys: Handler<'RawBatchDelete'> = ({ access }, { context, key
 export const deleteRange: Handler<'RawDeleteRange'> = ({ access }, request, call, _respond, answer) => {
   const { context, startKey, endKey, cf } = request;
   const range = { start: startKey, end: endKey };
-  const problem = isEmptyRange(range) ? 'the start of the range is not below its end' : undefined;
+  const problem = isEmptyRange(range) ? 'the start of the range is not before its end' : undefined;
   if (!access.refuse(context, cf, answer) && !access.refuseText(problem, answer)) {
     access.write(context, call, [{ type: 'delete-range', range }], answer);
   }

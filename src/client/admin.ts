@@ -67,6 +67,7 @@ import {
 } from './errors.ts';
 import { Groups } from './group/groups.ts';
 import { type CallOptions, parseEndpoint, requireKnownOptions, requireTimeoutMs } from './options.ts';
+import { refuseAmbiguity, refuseStrayFields } from './stray-fields.ts';
 
 export interface OperatorRequestOptions extends CallOptions {
   /** Only plan: the operator that comes back has id 0 and nothing was started. */
@@ -527,14 +528,24 @@ export class AdminClient implements AsyncDisposable {
   }
 
   /** Replaces the replica on one store by one on another. */
-  moveRegion(
+  async moveRegion(
     regionId: number,
     move: { readonly fromStore: number; readonly toStore: number },
     options: OperatorRequestOptions = {},
   ): Promise<Submission> {
+    refuseStrayFields('the target of moveRegion', move, {
+      fields: ['fromStore', 'toStore'],
+      misplaced: OPERATOR_OPTIONS,
+    });
     return this.#submit(
       adminMethods.moveRegion,
-      { header: this.#header(), regionId, ...move, options: operatorOptions(options) },
+      {
+        header: this.#header(),
+        regionId,
+        fromStore: move.fromStore,
+        toStore: move.toStore,
+        options: operatorOptions(options),
+      },
       options,
     );
   }
@@ -543,11 +554,17 @@ export class AdminClient implements AsyncDisposable {
    * Moves the next replica of a region to other storage: to a store, or to stores that keep their data with another engine.
    * Ask again when that move has ended, until there is nothing to do.
    */
-  migrateRegion(
+  async migrateRegion(
     regionId: number,
     to: { readonly toStore: number; readonly fromStore?: number } | { readonly toEngine: string },
     options: OperatorRequestOptions = {},
   ): Promise<Submission> {
+    refuseStrayFields('the target of migrateRegion', to, {
+      fields: ['fromStore', 'toStore', 'toEngine'],
+      misplaced: OPERATOR_OPTIONS,
+    });
+    refuseAmbiguity('migrateRegion', to, ['toStore', 'toEngine']);
+    refuseAmbiguity('migrateRegion', to, ['fromStore', 'toEngine']);
     const request = {
       header: this.#header(),
       regionId,
@@ -562,10 +579,14 @@ export class AdminClient implements AsyncDisposable {
   }
 
   /** Merges the source into the touching target, which keeps its id. */
-  mergeRegions(
+  async mergeRegions(
     merge: { readonly source: number; readonly target: number },
     options: OperatorRequestOptions = {},
   ): Promise<Submission> {
+    refuseStrayFields('the target of mergeRegions', merge, {
+      fields: ['source', 'target'],
+      misplaced: OPERATOR_OPTIONS,
+    });
     return this.#submit(
       adminMethods.mergeRegion,
       { header: this.#header(), sourceId: merge.source, targetId: merge.target, options: operatorOptions(options) },
@@ -895,6 +916,9 @@ export class AdminClient implements AsyncDisposable {
     },
   ): Promise<Reply> {
     requireKnownOptions(method.path, options, [...CALL_OPTIONS, ...how.known]);
+    refuseStrayFields('expectEpoch', (options as ExpectEpoch | undefined)?.expectEpoch, {
+      fields: ['confVer', 'version'],
+    });
     this.#core.requireOpen(method.path, options?.signal);
     // A question is asked again elsewhere when the leader does not answer; a change is sent once and waited for.
     const tryTimeoutMs =

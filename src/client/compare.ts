@@ -113,17 +113,21 @@ export async function updateEntry(
   options: { readonly ttlMs: number; readonly limits: CallLimits },
 ): Promise<UpdatedEntry> {
   const { limits } = options;
-  const first = await tryUpdate(core, key, change, options);
-  if (first !== undefined) {
-    return first;
+  const { updates } = core;
+  const name = Buffer.from(key).toString('latin1');
+  const tryOnce = (): Promise<UpdatedEntry | undefined> =>
+    tryUpdate(core, key, (current) => updates.runCallback(name, () => change(current)), options);
+  core.requireOpen('update', limits.signal);
+  // An update inside the callback of another one must not wait for that one's turn to end.
+  const nested = updates.isInCallback(name) ? await tryOnce() : undefined;
+  if (nested !== undefined) {
+    return nested;
   }
-  // Calls of this client that keep overtaking each other would need a try for each pair of them.
-  const leftMs = limits.dueMs - core.env.clock.monoMs();
-  const done = await core.updates.take(Buffer.from(key).toString('latin1'), leftMs, limits.signal);
+  const endTurn = await updates.take(name, limits.dueMs - core.env.clock.monoMs(), limits.signal);
   try {
-    for (let attempt = 1; ; attempt++) {
+    for (let attempt = 0; ; attempt++) {
       requireTime(core, key, attempt, limits);
-      const written = await tryUpdate(core, key, change, options);
+      const written = await tryOnce();
       if (written !== undefined) {
         return written;
       }
@@ -131,7 +135,7 @@ export async function updateEntry(
       await sleep(core.env.clock, delayMs, 'client-update', limits.signal).catch(() => undefined);
     }
   } finally {
-    done?.();
+    endTurn();
   }
 }
 
@@ -163,7 +167,7 @@ function requireTime(core: ClientCore, key: Uint8Array, attempts: number, limits
   }
   if (core.env.clock.monoMs() >= limits.dueMs) {
     throw new DeadlineExceededError(
-      `update of ${keyText(key)} took longer than ${Math.round(limits.timeoutMs)} ms; ${attempts === 0 ? 'the new value was not ready by then' : `others changed the key ${attempts} times meanwhile`}`,
+      `update of ${keyText(key)} took longer than ${Math.round(limits.timeoutMs)} ms; ${attempts === 0 ? 'the new value, or an earlier update of the key, was not ready by then' : `others changed the key ${attempts} times meanwhile`}`,
       { details: { attempts, timeoutMs: limits.timeoutMs } },
     );
   }

@@ -16,7 +16,7 @@ export class ClientCore {
   readonly options: ResolvedOptions;
   readonly pd: PdClient;
   readonly router: RequestRouter;
-  /** Updates of one key that lost against another one line up here. */
+  /** Updates of the same key wait for each other here. */
   readonly updates: KeyTurns;
   readonly pages: SharedPages = new SharedPages();
   /** Undefined where nobody can listen. */

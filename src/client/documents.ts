@@ -10,6 +10,7 @@ import type { ClientCore } from './core.ts';
 import { OPERATOR_WAIT_MS_MAX } from './defaults.ts';
 import { AbortError, BraidError, RefusedError } from './errors.ts';
 import type { CallOptions } from './options.ts';
+import { refuseStrayFields } from './stray-fields.ts';
 
 type ReplyOf<M> = M extends UnaryMethod<infer _Request, infer Reply> ? Reply : never;
 type WireApplied = ReplyOf<(typeof adminMethods)['applyDocuments']>;
@@ -201,6 +202,11 @@ export class Documents {
     readonly afterVersion: number;
     readonly signal?: AbortSignal;
   }): AsyncGenerator<DocumentChange> {
+    refuseStrayFields('the argument of documents.watch', options, {
+      fields: ['afterVersion', 'signal'],
+      misplaced: ['kind', 'name'],
+      hint: 'the watch reports all documents; filter the changes in the loop',
+    });
     const { signal } = options;
     let { afterVersion } = options;
     while (signal?.aborted !== true) {

@@ -6,6 +6,7 @@ import { parse, stringify } from 'lossless-json';
 import { utf8 } from '../base/bytes.ts';
 import { type Codec, utf8Codec } from './codecs.ts';
 import { CodecError, InvalidArgumentError } from './errors.ts';
+import { refuseStrayFields } from './stray-fields.ts';
 
 /**
  * What becomes of a number that JavaScript's `number` cannot hold: an error (`exact`), a `bigint` for whole numbers
@@ -29,6 +30,11 @@ export interface JsonOptions<T> {
  */
 export function json<T>(how: ((value: unknown) => T) | JsonOptions<T> = {}): Codec<T> {
   const { validate, numbers = 'exact' }: JsonOptions<T> = typeof how === 'function' ? { validate: how } : how;
+  refuseStrayFields('the argument of json', how, {
+    fields: ['validate', 'numbers'],
+    unsupported: /^(schema|parse|reviver|replacer)$/,
+    hint: 'pass a function that checks the value, such as json((value) => schema.parse(value))',
+  });
   if (numbers !== 'exact' && numbers !== 'bigint' && numbers !== 'nearest') {
     throw new InvalidArgumentError(`numbers must be 'exact', 'bigint' or 'nearest', got ${JSON.stringify(numbers)}`);
   }

@@ -2,7 +2,7 @@
  * The data interface of the SDK. A `Braid` is a cheap immutable view: `sub`, `withCodec` and `with` make further views
  * that share one connection. Bytes passed in are read before the call returns; bytes handed out belong to the caller.
  */
-import { EMPTY_BYTES, concatBytes, copyBytes, keyAfter, prefixEnd } from '../base/bytes.ts';
+import { EMPTY_BYTES, concatBytes, copyBytes, equalBytes, keyAfter, prefixEnd } from '../base/bytes.ts';
 import type { KeyRange } from '../base/key-range.ts';
 import type { Peer, Region } from '../meta/region.ts';
 import { AdminClient } from './admin.ts';
@@ -63,6 +63,7 @@ import { historyAccess } from './watch/access.ts';
 import { Watch, type WatchOptions } from './watch/typed-watch.ts';
 import type { WatchStart } from '../changestream/watch.ts';
 import { type MaintenancePolicy, POLICY_OPTIONS, requirePolicy } from './maintenance-policy.ts';
+import { refuseStrayFields, requireFlag, type Shape } from './stray-fields.ts';
 
 export interface ViewSettings<K, V> {
   readonly prefix: Uint8Array;
@@ -99,6 +100,13 @@ const WATCH_OPTIONS = [...CALL_OPTIONS, 'from', 'initial', 'previous', 'read'] a
 const CLOSE_OPTIONS = ['drainMs'] as const;
 const CODEC_OPTIONS = ['key', 'value'] as const;
 
+const WRITE_OP: Shape = {
+  fields: ['type', 'key', 'value', 'ttlMs'],
+  misplaced: [...WRITE_MANY_OPTIONS, 'ifAbsent', 'ifRevision', 'expected'],
+  unsupported: /^(if|unless|onlyIf|expect)([A-Z_]|$)|^(condition|[nx]x$|[ep]x$|[Ee]xpir)|^(ttl|TTL)|(Ttl|TTL)$/,
+  hint: 'an operation takes type, key, value and ttlMs; for a condition, use put with ifAbsent or compareAndSwap',
+};
+
 const WRITTEN: PutResult = Object.freeze({ written: true });
 const NOT_WRITTEN: PutResult = Object.freeze({ written: false });
 
@@ -125,7 +133,7 @@ export class Braid<K = Uint8Array, V = Uint8Array> implements AsyncDisposable {
       const rawKey = this.#key(key);
       const limits = this.#limits(options, 'get', GET_OPTIONS);
       const { value: codec } = this.#view;
-      if (options?.details === true) {
+      if (requireFlag(options?.details, 'details')) {
         return readOne(this.#core, rawKey, limits).then((found) => this.#detailed(found));
       }
       return this.#core.run({ type: 'get', key: rawKey }, limits, (answer) =>
@@ -183,7 +191,7 @@ export class Braid<K = Uint8Array, V = Uint8Array> implements AsyncDisposable {
       const rawValue = this.#value(value, rawKey);
       const limits = this.#limits(options, 'put', PUT_OPTIONS);
       const ttlMs = ttlMsOf(options?.ttlMs);
-      if (options?.ifAbsent === true) {
+      if (requireFlag(options?.ifAbsent, 'ifAbsent')) {
         const swap = { key: rawKey, expected: undefined, value: rawValue, ttlMs };
         return swapByValue(this.#core, swap, undefined, limits).then(({ swapped }) =>
           swapped ? WRITTEN : NOT_WRITTEN,
@@ -229,6 +237,11 @@ export class Braid<K = Uint8Array, V = Uint8Array> implements AsyncDisposable {
   ): Promise<CompareAndSwapResult<V>> {
     return this.#attempt('compareAndSwap', () => {
       const limits = this.#limits(options, 'compareAndSwap', CAS_OPTIONS);
+      if (!('value' in ((options as object | undefined) ?? {}))) {
+        throw new InvalidArgumentError('compareAndSwap needs the option value', {
+          hint: 'pass the value to write, or value: undefined to delete the key',
+        });
+      }
       const rawKey = this.#key(key);
       const value = options.value === undefined ? undefined : this.#value(options.value, rawKey);
       const ttlMs = ttlMsOf(options.ttlMs);
@@ -254,9 +267,10 @@ export class Braid<K = Uint8Array, V = Uint8Array> implements AsyncDisposable {
   }
 
   /**
-   * Reads a value, lets `change` make a new one, and writes it unless somebody else wrote in between; then once more with
-   * the newer value, until it is done or the deadline passes. `change` may be called several times. What it returns is
-   * written, undefined deletes; if it returns the value it got, nothing is written.
+   * Reads a value, calls `change` with it, and writes the result unless the key was written in between. In that case it
+   * starts again with the newer value, until the deadline. So `change` may be called several times. It may modify its
+   * argument and return it; undefined deletes the key. Nothing is written if it returns its argument unchanged and there
+   * is no `ttlMs`.
    * @example
    * const counters = db.withCodec({ value: json<number>() });
    * console.log((await counters.update('visits', (count) => (count ?? 0) + 1)).value); // → 1
@@ -270,18 +284,19 @@ export class Braid<K = Uint8Array, V = Uint8Array> implements AsyncDisposable {
       const limits = this.#limits(options, 'update', UPDATE_OPTIONS);
       const rawKey = this.#key(key);
       const { value: codec } = this.#view;
+      const ttlMs = ttlMsOf(options?.ttlMs);
       const { value, revision } = await updateEntry(
         this.#core,
         rawKey,
         async (found) => {
-          const current = found === undefined ? undefined : decodeValue(codec, rawKey, found.value);
+          // The function may change its argument in place, so it gets a copy of the stored bytes.
+          const current = found === undefined ? undefined : decodeValue(codec, rawKey, copyBytes(found.value));
           const next = await change(current);
-          if (next === current) {
-            return { type: 'keep' };
-          }
-          return { type: 'write', value: next === undefined ? undefined : this.#value(next, rawKey) };
+          const encoded = next === undefined ? undefined : this.#value(next, rawKey);
+          const isUnchanged = next === current && ttlMs === 0 && this.#encodesTo(found?.value, encoded);
+          return isUnchanged ? { type: 'keep' } : { type: 'write', value: encoded };
         },
-        { ttlMs: ttlMsOf(options?.ttlMs), limits },
+        { ttlMs, limits },
       );
       return { value: value === undefined ? undefined : decodeValue(codec, rawKey, value), revision };
     });
@@ -305,6 +320,7 @@ export class Braid<K = Uint8Array, V = Uint8Array> implements AsyncDisposable {
         });
       }
       const writes = ops.map((op): BatchWrite => {
+        refuseStrayFields('an operation of writeMany', op, WRITE_OP);
         const key = this.#key(op.key);
         switch (op.type) {
           case 'put':
@@ -379,7 +395,7 @@ export class Braid<K = Uint8Array, V = Uint8Array> implements AsyncDisposable {
       range: options.resume === undefined ? whole : rangeAfter(whole, this.#rawKey(options.resume), reverse),
       reverse,
       keysOnly,
-      hasDetails: options.details === true,
+      hasDetails: requireFlag(options.details, 'details'),
       copies: options.copy !== false,
       limit: options.limit === 0 ? 0 : requireCount(options.limit, 'limit'),
       pageSize: requireCount(options.pageSize, 'pageSize', SCAN_PAGE_MAX) ?? SCAN_PAGE_DEFAULT,
@@ -410,10 +426,9 @@ export class Braid<K = Uint8Array, V = Uint8Array> implements AsyncDisposable {
       keepsPrevious: options.previous ?? false,
       signal,
       view,
-      initial:
-        options.initial === true
-          ? (rest, ended) => new RegionData(core, { timeoutMs, signal: ended }).parts(rest)
-          : undefined,
+      initial: requireFlag(options.initial, 'initial')
+        ? (rest, ended) => new RegionData(core, { timeoutMs, signal: ended }).parts(rest)
+        : undefined,
     });
   }
 
@@ -595,6 +610,14 @@ export class Braid<K = Uint8Array, V = Uint8Array> implements AsyncDisposable {
         return undefined;
       }
     };
+  }
+
+  /** Whether `encoded` is the stored value, either byte for byte or as this view's codec would write it. */
+  #encodesTo(stored: Uint8Array | undefined, encoded: Uint8Array | undefined): boolean {
+    if (stored === undefined || encoded === undefined) {
+      return stored === encoded;
+    }
+    return equalBytes(stored, encoded) || equalBytes(this.#speller()?.(stored) ?? stored, encoded);
   }
 
   /** The key of an entry, which is never empty. */

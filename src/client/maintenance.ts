@@ -14,6 +14,7 @@ import {
 import type { DocumentCalls } from './documents.ts';
 import { refusedError, ServerRefusedError } from './errors.ts';
 import type { CallOptions } from './options.ts';
+import { refuseAmbiguity, refuseStrayFields } from './stray-fields.ts';
 
 export type { AfterDrain, MaintenanceMode } from '../meta/maintenance.ts';
 
@@ -231,6 +232,10 @@ const reloadFromWire = ({ reload }: ReplyOf<(typeof adminMethods)['getReload']>)
       };
 
 function whichToWire(which: RegionChoice): WireWhich {
+  const fields = ['regionId', 'key', 'range', 'partition'];
+  const misplaced = ['forMs', 'expectVersion', 'dryRun', 'force', 'keepPaused', 'afterDrain'];
+  refuseStrayFields('the target of maintenance.set', which, { fields, misplaced });
+  refuseAmbiguity('maintenance.set', which, fields);
   if ('regionId' in which) {
     return { $case: 'regionId', value: which.regionId };
   }

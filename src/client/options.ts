@@ -26,7 +26,7 @@ export interface TlsOptions {
 export interface ConnectOptions extends MaintenancePolicy {
   /** Placement endpoints as `host:port`, one or more of the same cluster. `https://host:port` demands `tls`. */
   readonly pd: readonly string[] | string;
-  /** Default: plain text. Files are read once, by `connect`. */
+  /** Default: plain text. Files are read again when they change, so a renewed certificate needs no restart. */
   readonly tls?: TlsOptions;
   /** Shown in the servers' logs. */
   readonly name?: string;
@@ -258,7 +258,7 @@ export function closestName(word: string, known: readonly string[]): string | un
 }
 
 /** Levenshtein distance with two rows. */
-function editDistance(a: string, b: string): number {
+export function editDistance(a: string, b: string): number {
   let previous = Array.from({ length: b.length + 1 }, (_, i) => i);
   for (let i = 1; i <= a.length; i++) {
     const row = [i];

@@ -3,6 +3,7 @@ import { EMPTY_BYTES, prefixEnd } from '../base/bytes.ts';
 import { FULL_RANGE, type KeyRange, formatRange, isEmptyRange } from '../base/key-range.ts';
 import { type KeyCodec, encodeKey, utf8Codec } from './codecs.ts';
 import { InvalidArgumentError } from './errors.ts';
+import { refuseStrayFields, type Shape } from './stray-fields.ts';
 
 const toBytes = (value: string | Uint8Array): Uint8Array =>
   typeof value === 'string' ? encodeKey(utf8Codec, value) : value;
@@ -33,6 +34,13 @@ export const from = (start: string | Uint8Array): KeyRange => ({ start: toBytes(
 /** Every key. */
 export const all = (): KeyRange => FULL_RANGE;
 
+/** Other stores take these inside the range. Ignoring `limit` in `deleteRange` would delete more than the caller meant. */
+const RANGE: Shape = {
+  fields: ['start', 'end'],
+  unsupported: /^(limit|reverse|keysOnly|details|pageSize|resume|initial|timeoutMs|signal|inclusive|[gl]te?)$/,
+  hint: 'a range has only start and end; pass options as the second argument',
+};
+
 /** Refuses ranges that cannot hold a key; they are nearly always swapped arguments. */
 export function requireNonEmptyRange(value: KeyRange, call: string): void {
   if (!(value?.start instanceof Uint8Array && value.end instanceof Uint8Array)) {
@@ -40,6 +48,7 @@ export function requireNonEmptyRange(value: KeyRange, call: string): void {
       hint: 'make one with prefix(), range(), from() or all()',
     });
   }
+  refuseStrayFields(`the range of ${call}`, value, RANGE);
   if (isEmptyRange(value)) {
     throw new InvalidArgumentError(
       `${call}: the range ${formatRange(value)} is empty because its start is not below its end`,

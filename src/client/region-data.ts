@@ -11,7 +11,8 @@ import type { DataWrite, StoredEntry, WriteCondition } from './command.ts';
 import type { ClientCore } from './core.ts';
 import { BATCH_KEYS_MAX, BATCH_WRITE_BYTES_TARGET } from './defaults.ts';
 import { type EntryStream, type ScanPage, storedEntryOf } from './entry-stream.ts';
-import { BraidError, ServerRefusedError, UnavailableError, briefOf } from './errors.ts';
+import { BraidError, InvalidArgumentError, ServerRefusedError, UnavailableError, briefOf } from './errors.ts';
+import { refuseStrayFields } from './stray-fields.ts';
 
 export interface RegionDataLimits {
   /** For each request, and for each page of a region that is waited for. */
@@ -64,6 +65,12 @@ export type EntryOutcome =
   /** `error.outcome` tells whether the write may have taken effect all the same. */
   | { readonly type: 'failed'; readonly error: BraidError };
 
+const WRITE_CONDITIONS = {
+  misplaced: ['ifAbsent', 'ifRevision', 'ttl', 'ttlMs'],
+  hint: 'conditions are set with the option when, and expiry with expireAtMs of each entry',
+} as const;
+const ENTRY = { ...WRITE_CONDITIONS, fields: ['key', 'value', 'expireAtMs', 'revision'] } as const;
+
 const WRITTEN: EntryOutcome = Object.freeze({ type: 'written' });
 const KEPT: EntryOutcome = Object.freeze({ type: 'kept' });
 
@@ -78,6 +85,7 @@ export class RegionData {
   readonly #limits: RegionDataLimits;
 
   constructor(core: ClientCore, limits: RegionDataLimits) {
+    refuseStrayFields('the argument of regionData', limits, { fields: ['timeoutMs', 'signal'] });
     this.#core = core;
     this.#limits = limits;
   }
@@ -89,6 +97,11 @@ export class RegionData {
    * @throws UnsupportedError if the store belongs to an older release
    */
   async read(range: KeyRange, options: ReadRegionOptions = {}): Promise<RegionPart> {
+    refuseStrayFields('the options of read', options, {
+      fields: ['keysOnly'],
+      misplaced: ['limit', 'reverse'],
+      hint: 'use scan for a limit or for descending order',
+    });
     const { signal, timeoutMs } = this.#limits;
     this.#core.requireOpen('reading a region', signal);
     const { stream, first, regionId } = await this.#core.run(
@@ -124,6 +137,13 @@ export class RegionData {
   async write(entries: readonly EntryToWrite[], options: WriteEntriesOptions = {}): Promise<readonly EntryOutcome[]> {
     this.#core.requireOpen('writing entries', this.#limits.signal);
     const when = options.when ?? 'always';
+    if (!['always', 'if-absent', 'if-older'].includes(when)) {
+      throw new InvalidArgumentError(`when must be 'always', 'if-absent' or 'if-older', got ${JSON.stringify(when)}`);
+    }
+    refuseStrayFields('the options of write', options, { ...WRITE_CONDITIONS, fields: ['when'] });
+    for (const entry of entries) {
+      refuseStrayFields('an entry', entry, ENTRY);
+    }
     const outcomes = new Array<EntryOutcome>(entries.length).fill(WRITTEN);
     const settle = (items: readonly Item<EntryToWrite>[], outcome: EntryOutcome): void => {
       for (const position of items.flatMap(({ at }) => at)) {

@@ -4,6 +4,7 @@ import { adminMethods } from '../rpc/services/admin.ts';
 import type { DocumentCalls } from './documents.ts';
 import { ServerRefusedError } from './errors.ts';
 import { type CallOptions, requireKnownOptions } from './options.ts';
+import { refuseStrayFields } from './stray-fields.ts';
 
 type ReplyOf<M> = M extends UnaryMethod<infer _Request, infer Reply> ? Reply : never;
 type WireRule = ReplyOf<(typeof adminMethods)['listRules']>['rules'][number];
@@ -103,6 +104,9 @@ export class Rules {
   /** Creates a rule or takes the place of the one with its name. */
   async set(rule: RuleSettings, options: RuleChangeOptions = {}): Promise<RuleChange> {
     requireKnownOptions('set', rule, SETTINGS);
+    for (const constraint of rule.constraints ?? []) {
+      refuseStrayFields('a constraint', constraint, { fields: ['key', 'op', 'values'] });
+    }
     const request = {
       ...this.#request(options),
       rule: {

@@ -18,7 +18,7 @@ import type { Env } from '../env/env.ts';
 import type { LogLevel } from '../env/log.ts';
 import { createPinoLogger, realClock, realEnv } from '../env/real/index.ts';
 import { createEngineFactory } from '../engine/index.ts';
-import type { PlacementConfig } from '../pd/defaults.ts';
+import { DEFAULT_PLACEMENT_CONFIG, type PlacementConfig } from '../pd/defaults.ts';
 import { type GrpcNet, createGrpcNet } from '../rpc/grpc/grpc-net.ts';
 import { type PdProcess, startPd } from '../server/pd/pd-process.ts';
 import { DEFAULT_STORE_CONFIG, type StoreProcessConfig } from '../server/settings.ts';
@@ -401,6 +401,8 @@ const OPTION_NAMES: readonly (keyof StartClusterOptions)[] = [
  */
 export async function startCluster(options: StartClusterOptions = {}): Promise<TestCluster> {
   requireKnownOptions('startCluster', options, OPTION_NAMES);
+  requireKnownOptions('startCluster in raftstore', options.raftstore, Object.keys(DEFAULT_STORE_CONFIG.raftstore));
+  requireKnownOptions('startCluster in placement', options.placement, Object.keys(DEFAULT_PLACEMENT_CONFIG));
   const { stores } = options;
   if (stores !== undefined && !(Number.isSafeInteger(stores) && stores >= 1 && stores <= STORES_MAX)) {
     throw new TestClusterError(`stores must be 1 to ${STORES_MAX}, got ${stores}`);

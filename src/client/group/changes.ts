@@ -14,6 +14,7 @@ import { AckSink, type Page } from './ack-sink.ts';
 import type { Groups } from './groups.ts';
 import { JOIN_OPTIONS, type JoinOptions } from './options.ts';
 import { viewOfStream } from './stream-view.ts';
+import { requireFlag } from '../stray-fields.ts';
 
 const ACK_TIMEOUT_MS = 300_000;
 
@@ -69,6 +70,7 @@ export class GroupChanges<K, V> implements AsyncIterable<GroupChange<K, V>>, Asy
   /** For `Braid.changes`. */
   constructor(core: ClientCore, groups: Groups, view: EntryCodecs<K, V>, options: ChangesOptions) {
     requireKnownOptions('changes', options, [...JOIN_OPTIONS, 'autoAck', 'ackTimeoutMs', 'onBadEntry', 'onReset']);
+    requireFlag(options.autoAck, 'autoAck');
     core.requireOpen('changes', options.signal);
     this.#core = core;
     this.#view = view;

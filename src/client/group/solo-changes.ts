@@ -8,6 +8,7 @@ import type { Streams } from '../streams.ts';
 import type { Change, Watch, WatchOptions } from '../watch/typed-watch.ts';
 import type { Acknowledged } from './changes.ts';
 import { viewOfStream } from './stream-view.ts';
+import { requireFlag } from '../stray-fields.ts';
 
 const UNACKNOWLEDGED_MAX = 100_000;
 
@@ -61,6 +62,7 @@ export class SoloChanges<K, V> implements AsyncIterable<SoloChange<K, V>>, Async
     if ([options.stream, options.prefix, options.range].filter((one) => one !== undefined).length !== 1) {
       throw new InvalidArgumentError('changes needs a group, or one of stream, prefix and range');
     }
+    requireFlag(options.autoAck, 'autoAck');
     this.#options = options;
     this.#opened = this.#open(host);
     this.ready = this.#opened.then(async (watch) => {

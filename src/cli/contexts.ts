@@ -15,9 +15,10 @@ import { open, readFile, rename } from 'node:fs/promises';
 import { dirname, isAbsolute, join, resolve } from 'node:path';
 import { closestName, parseEndpoint, requireScheme } from '../client/options.ts';
 import { InputFileError, UsageError } from './failure.ts';
-import { YamlError, parseYaml } from './output/document.ts';
+import { YamlError, parseYaml } from './output/yaml-reader.ts';
 import { yamlText } from './output/yaml-text.ts';
 import { makeDirectories } from '../env/real/directories.ts';
+import { decodeTextFile, TextEncodingError } from '../base/text-file.ts';
 
 /** Names of contexts: what shells leave alone. */
 const NAME = /^[A-Za-z0-9][A-Za-z0-9_.-]{0,62}$/;
@@ -79,9 +80,9 @@ export async function loadContexts(env: Variables): Promise<Contexts> {
   if (path === undefined) {
     return NO_CONTEXTS;
   }
-  let text: string;
+  let bytes: Uint8Array;
   try {
-    text = await readFile(path, 'utf8');
+    bytes = await readFile(path);
   } catch (cause) {
     if ((cause as { readonly code?: unknown }).code === 'ENOENT') {
       return NO_CONTEXTS;
@@ -95,13 +96,13 @@ export async function loadContexts(env: Variables): Promise<Contexts> {
     );
   }
   try {
-    const [content, ...others] = parseYaml(text);
+    const [content, ...others] = parseYaml(decodeTextFile(bytes));
     if (others.length > 0) {
       throw new Error('it holds more than one document');
     }
     return content === undefined ? NO_CONTEXTS : readContexts(content);
   } catch (cause) {
-    const line = cause instanceof YamlError ? `:${cause.line}` : '';
+    const line = cause instanceof YamlError || cause instanceof TextEncodingError ? `:${cause.line}` : '';
     const why = cause instanceof Error ? cause.message : String(cause);
     throw new InputFileError(`${path}${line}: ${why}`, 'fix the file, or set BRAID_CONTEXTS to another file', {
       cause,

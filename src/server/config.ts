@@ -4,6 +4,7 @@
  */
 import { readFileSync } from 'node:fs';
 import { parse as parseToml, TomlError } from 'smol-toml';
+import { decodeTextFile, TextEncodingError } from '../base/text-file.ts';
 import { closestName } from '../client/options.ts';
 import { checkPlacementConfig } from '../pd/defaults.ts';
 import { checkGroupConfig } from '../pd/group/config.ts';
@@ -169,8 +170,11 @@ function load<T>(role: Role, sources: ConfigSources): LoadedConfig<T> {
 function readFile(role: Role, path: string, values: Map<string, Value>): void {
   let text: string;
   try {
-    text = readFileSync(path, 'utf8');
+    text = decodeTextFile(readFileSync(path));
   } catch (cause) {
+    if (cause instanceof TextEncodingError) {
+      throw new ConfigError(`${path}:${cause.line}: ${cause.message}`, cause.hint, cause);
+    }
     throw new ConfigError(
       `cannot read the configuration file ${path}: ${cause instanceof Error ? cause.message : String(cause)}`,
       'check the path given with --config',

@@ -10,7 +10,7 @@ import { choice, count, flag } from '../common-options.ts';
 import { exportText, inApplyOrder, isWorthKeeping } from '../ctl/document-export.ts';
 import { EXIT_DONE, EXIT_PARTLY, type ExitCode } from '../exit-code.ts';
 import { UsageError } from '../failure.ts';
-import { parseYaml } from '../output/document.ts';
+import { parseYaml } from '../output/yaml-reader.ts';
 import { COMMON_MODES } from '../output/mode.ts';
 import type { Single } from '../output/printer.ts';
 import { ProgressLine } from '../output/progress.ts';

@@ -15,6 +15,7 @@ import { type BenchReport, cellsOf, differences, newReport, parseReport, ratiosB
 import { CELL_SHAPE, formatUs, ratioShape } from './shapes.ts';
 import { type Plan, commitOf, machineInfo, measureRound } from './suite.ts';
 import { WORKLOAD_NAMES, WORKLOAD_TEXT, parseWorkload } from './workload.ts';
+import { decodeTextFile } from '../../base/text-file.ts';
 
 export interface PlanFlags {
   readonly clients: readonly number[];
@@ -212,7 +213,7 @@ export async function saveReport(report: BenchReport, file: string): Promise<voi
 export async function loadReport(file: string): Promise<BenchReport> {
   let text: string;
   try {
-    text = await readFile(file, 'utf8');
+    text = decodeTextFile(await readFile(file));
   } catch (error) {
     const code = (error as NodeJS.ErrnoException).code ?? String(error);
     throw new InputFileError(

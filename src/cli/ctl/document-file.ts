@@ -1,9 +1,9 @@
 /** Reads files of documents: several YAML or JSON documents, from a file or from stdin. What they mean is not decided here. */
 import { readFile, stat } from 'node:fs/promises';
-import { fromUtf8 } from '../../base/bytes.ts';
+import { decodeTextFile, TextEncodingError } from '../../base/text-file.ts';
 import { InputFileError, UsageError } from '../failure.ts';
 import { type CliIo, readAll } from '../io.ts';
-import { YamlError, parseYaml } from '../output/document.ts';
+import { YamlError, parseYaml } from '../output/yaml-reader.ts';
 
 /** Largest file that is read. */
 export const DOCUMENT_FILE_BYTES_MAX: number = 4 * 1024 * 1024;
@@ -14,19 +14,19 @@ const tooLarge = (name: string): InputFileError =>
     'split it into several files and apply them one at a time',
   );
 
-async function readText(io: CliIo, path: string): Promise<string> {
+async function readBytes(io: CliIo, path: string): Promise<Uint8Array> {
   if (path === '-') {
     const bytes = await readAll(io.stdin, DOCUMENT_FILE_BYTES_MAX);
     if (bytes === undefined) {
       throw tooLarge('stdin');
     }
-    return fromUtf8(bytes);
+    return bytes;
   }
   try {
     if ((await stat(path)).size > DOCUMENT_FILE_BYTES_MAX) {
       throw tooLarge(path);
     }
-    return await readFile(path, 'utf8');
+    return await readFile(path);
   } catch (cause) {
     if (cause instanceof InputFileError) {
       throw cause;
@@ -41,15 +41,16 @@ async function readText(io: CliIo, path: string): Promise<string> {
 
 /** All documents of all files in their order; the items of a list, as "ctl get -o json" prints it, count one by one. */
 export async function readDocuments(io: CliIo, paths: readonly string[]): Promise<unknown[]> {
-  const documents: unknown[] = [];
+  let documents: unknown[] = [];
   for (const path of paths) {
-    const text = await readText(io, path);
+    const bytes = await readBytes(io, path);
     try {
-      documents.push(...parseYaml(text).flatMap(itemsOf));
+      documents = documents.concat(parseYaml(decodeTextFile(bytes)).flatMap(itemsOf));
     } catch (cause) {
-      if (cause instanceof YamlError) {
+      if (cause instanceof YamlError || cause instanceof TextEncodingError) {
         const name = path === '-' ? 'stdin' : path;
-        throw new InputFileError(`${name}:${cause.line}: ${cause.message}`, 'documents are YAML or JSON', { cause });
+        const hint = cause instanceof TextEncodingError ? cause.hint : 'documents are YAML or JSON';
+        throw new InputFileError(`${name}:${cause.line}: ${cause.message}`, hint, { cause });
       }
       throw cause;
     }

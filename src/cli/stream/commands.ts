@@ -24,7 +24,7 @@ const ONE_STREAM = { arguments: { name: 'name of the stream' }, modes: LIST_MODE
 
 function onePrefix(text: string, before: string | undefined): string {
   if (before !== undefined) {
-    throw new InvalidArgumentError('Manage streams. A stream covers one key range, so create one for each prefix.');
+    throw new InvalidArgumentError('A stream covers one key range, so create one for each prefix.');
   }
   return text;
 }
@@ -128,6 +128,11 @@ function addCreate(stream: Command, app: App): void {
     run: async (session, [name = ''], { prefix, start, end, values, retention, maxRetention }) => {
       if (prefix !== undefined && (start ?? end) !== undefined) {
         throw new UsageError('--prefix cannot be used with --start or --end', 'give a prefix or a range');
+      }
+      if (prefix === '') {
+        await session.printer.note(
+          'warning: --prefix is empty, so the stream covers all keys; its range cannot be changed later',
+        );
       }
       const range = rangeArgument(session, start, end, prefix);
       const { streams } = await session.admin();

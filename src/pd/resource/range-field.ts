@@ -1,7 +1,7 @@
 /** `spec.range` of documents that hold for all keys without it. */
 import { equalBytes, fromUtf8, toHex, utf8 } from '../../base/bytes.ts';
 import type { KeyRange } from '../../base/key-range.ts';
-import { type Fields, encodingOf, fieldsOf, isAbsent, keyOf } from './fields.ts';
+import { type Fields, encodingOf, fieldsOf, isAbsent, isFields, keyOf } from './fields.ts';
 
 export function rangeOf(value: unknown): KeyRange {
   if (isAbsent(value)) {
@@ -13,6 +13,22 @@ export function rangeOf(value: unknown): KeyRange {
     start: keyOf(written['start'], 'spec.range.start', encoding),
     end: keyOf(written['end'], 'spec.range.end', encoding),
   };
+}
+
+export const emptyFieldWarning = (field: string): string =>
+  `${field} is empty, so it does not limit the keys; if that is intended, omit it`;
+
+/** A field without a value is most likely an unset template variable. An explicit empty string is taken as intended. */
+export function warnOfEmptyRange(value: unknown, warnings: string[]): void {
+  if (value === null) {
+    warnings.push(emptyFieldWarning('spec.range'));
+  } else if (isFields(value)) {
+    warnings.push(
+      ...['start', 'end']
+        .filter((bound) => value[bound] === null)
+        .map((bound) => emptyFieldWarning(`spec.range.${bound}`)),
+    );
+  }
 }
 
 /** The field as its author may have written it. */

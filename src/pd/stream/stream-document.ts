@@ -15,7 +15,7 @@ import {
   reading,
   wordOf,
 } from '../resource/fields.ts';
-import { isPlainText, rangeOf, rangeShown } from '../resource/range-field.ts';
+import { emptyFieldWarning, isPlainText, rangeOf, rangeShown, warnOfEmptyRange } from '../resource/range-field.ts';
 import type { Result } from '../schedule/verdict.ts';
 import { formatValue } from '../settings.ts';
 import { STREAM_VALUES, type Stream, type StreamSpec } from './stream.ts';
@@ -48,6 +48,10 @@ function parse(document: unknown): ParsedStream {
     fail('metadata.uid', 'does not belong to a Stream', 'omit it');
   }
   const written = fieldsOf(fields['spec'], 'spec', ['prefix', 'range', 'values', 'retention', 'maxRetention']);
+  if ((written['prefix'] === null || written['prefix'] === '') && isAbsent(written['range'])) {
+    warnings.push(`${emptyFieldWarning('spec.prefix')}. The range of a stream cannot be changed later`);
+  }
+  warnOfEmptyRange(written['range'], warnings);
   const retentionMs = durationOf(written, 'retention', STREAM_GRACE_MS) ?? DAY_MS;
   const spec: StreamSpec = {
     range: keysOf(written),

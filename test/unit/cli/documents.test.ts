@@ -4,7 +4,8 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterAll, describe, expect, test } from 'vitest';
 import { lineDiff } from '../../../src/cli/ctl/document-shapes.ts';
-import { parseYaml, toPlainYaml, YamlError } from '../../../src/cli/output/document.ts';
+import { toPlainYaml } from '../../../src/cli/output/document.ts';
+import { parseYaml, YamlError } from '../../../src/cli/output/yaml-reader.ts';
 import { FakeDocuments } from './fake-documents.ts';
 import { runAlone } from './harness.ts';
 

@@ -68,3 +68,15 @@ test('the oldest pin counts, up to the limit of the stream and for a day', () =>
   pin('behind', undefined);
   expect([100, 103].map(keptHours)).toEqual([1, 3]);
 });
+
+test.each([
+  [{ prefix: null }, ['spec.prefix']],
+  [{ prefix: '' }, ['spec.prefix']],
+  [{ range: null }, ['spec.range']],
+  [{ range: { start: 'a', end: null } }, ['spec.range.end']],
+  [{ range: { start: 'a', end: '' } }, []],
+  [{ prefix: 'a' }, []],
+  [{}, []],
+])('the spec %j warns of the empty fields %j', (spec, fields) => {
+  expect(plan(NO_STREAMS, spec).results[0]?.warnings.map((warning) => warning.split(' is empty')[0])).toEqual(fields);
+});

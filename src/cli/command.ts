@@ -3,9 +3,10 @@
  * Commands themselves only say what they do.
  */
 import { type Command, Option } from 'commander';
+import { BraidError } from '../client/errors.ts';
 import { type CommonOptions, addCommonOptions, flag, listFlags } from './common-options.ts';
 import { endOf } from './ending.ts';
-import { type ExitCode, EXIT_NO, EXIT_REFUSED } from './exit-code.ts';
+import { type ExitCode, EXIT_FAILURE, EXIT_NO, EXIT_PARTLY, EXIT_REFUSED } from './exit-code.ts';
 import type { FlagSource } from './contexts.ts';
 import { UsageError } from './failure.ts';
 import type { CliIo } from './io.ts';
@@ -132,7 +133,8 @@ async function execute(
   } catch (error) {
     const code = await endOf(app.io, task, error, options.debug);
     await session.trace?.finish();
-    return code;
+    const claimsNoChange = code === EXIT_REFUSED || (code === EXIT_FAILURE && error instanceof BraidError);
+    return session.hasChanged && claimsNoChange ? EXIT_PARTLY : code;
   } finally {
     await session[Symbol.asyncDispose]();
   }

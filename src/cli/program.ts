@@ -10,6 +10,7 @@ import { type ExitCode, EXIT_DONE, EXIT_FAILURE } from './exit-code.ts';
 import { formatUsageFailure } from './failure.ts';
 import type { CliIo } from './io.ts';
 import { packageVersion } from './package-version.ts';
+import { refuseRepeatedTargets } from './repeated-flags.ts';
 import type { Connector } from './session.ts';
 
 /** A command that commander could not make sense of, with the command whose help explains it. */
@@ -63,6 +64,7 @@ export function buildProgram(
     register(program, app);
   }
   catchExits(program);
+  refuseRepeatedTargets(program);
   return program;
 }
 

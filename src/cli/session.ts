@@ -70,6 +70,8 @@ export class Session implements AsyncDisposable {
   readonly isTimeoutGiven: boolean;
   /** What `--verbose` and `--debug` say; undefined without them. */
   readonly trace: CommandTrace | undefined;
+  /** A command of several steps sets this after its first change, so that a later failure does not claim that nothing changed. */
+  hasChanged = false;
   readonly #sources: OptionSources;
   readonly #connector: Connector;
   readonly #startMs = performance.now();

@@ -215,3 +215,7 @@ export function unequalModes(
         message: `region ${source.id} is ${from.mode}, region ${target.id} is ${to.mode}`,
       };
 }
+
+/** The remark in the result of a reload about a replica that did not take part. Commands recognize it by these words. */
+export const uncomparedRemark = (storeId: number): string =>
+  `the replica on store ${storeId} is compared before it serves`;

@@ -204,6 +204,16 @@ describe('regions', () => {
     expect((await run('get', 'row02001')).code).toBe(0);
   });
 
+  test('a split at two keys makes three regions', async () => {
+    const { id } = await regionOf('zu');
+    const split = await run('ctl', 'region', 'split', String(id), '--key', 'zv', '--key', 'zu', '--wait');
+    expect(split.code, split.stderr).toBe(0);
+    await waitFor('both boundaries', async () => {
+      const { startKey, endKey } = await regionOf('zu');
+      return startKey === 'zu' && endKey === 'zv';
+    });
+  });
+
   test('a replica moves to another store', async () => {
     const region = await regionOf('row00001');
     const stores = (await json('ctl', 'store', 'list'))['items'] as { id: number }[];

@@ -1,5 +1,6 @@
 /** `braid ctl`: what the placement service knows and does. */
 import type { Command } from 'commander';
+import { compareBytes } from '../../base/bytes.ts';
 import { type ProcessesInfo, REGION_FILTERS, type RegionFilter } from '../../client/admin-wire.ts';
 import { formatBytes } from '../../base/units.ts';
 import { type App, addCommand } from '../command.ts';
@@ -345,24 +346,28 @@ function regionCommands(region: Command, app: App): void {
       return EXIT_DONE;
     },
   });
-  addCommand<OperatorFlags & { key?: string; force?: true }>(region, app, {
+  addCommand<OperatorFlags & { key?: readonly string[]; force?: true }>(region, app, {
     usage: 'split <id>',
-    summary: 'Split a region in two',
+    summary: 'Split a region',
     details:
-      'The region is split in the middle of its data, or at --key, which becomes the first key of the right half.',
+      'The region is split in the middle of its data, or at each --key, which becomes the first key of a new region.',
     arguments: { id: 'region id' },
     examples: ['braid ctl region split 2 --key m', 'braid ctl region split 2 --detach'],
     modes: LIST_MODES,
     mode: 'table',
     options: [
-      flag('--key <key>', 'key at which to split'),
+      flag('--key <key>', 'key at which to split; may be repeated').argParser(
+        (key: string, earlier: readonly string[] | undefined) => [...(earlier ?? []), key],
+      ),
       flag('--force', 'split the region even if it is paused for maintenance; both halves stay paused'),
       ...operatorFlags(),
     ],
     task: ([id]) => `split region ${id}`,
     run: async (session, [id], options) => {
       const regionId = parseId(id as string, 'region');
-      const keys = options.key === undefined ? [] : [parseKey(options.key, session.options.keyFormat)];
+      const keys = [...new Set(options.key)]
+        .map((key) => parseKey(key, session.options.keyFormat))
+        .toSorted(compareBytes);
       if (keys[0]?.length === 0) {
         throw new UsageError('the split key is empty', 'give a key inside the region, after its start key');
       }

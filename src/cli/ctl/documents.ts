@@ -252,6 +252,7 @@ async function waitSettled(
   afterVersion: number,
   results: readonly DocumentResult[],
 ): Promise<void> {
+  session.hasChanged ||= results.some(({ outcome }) => outcome !== 'unchanged');
   const open = new Map(
     results.filter(({ after }) => after !== undefined).map((result) => [documentName(result), result] as const),
   );

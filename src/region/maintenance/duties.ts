@@ -9,6 +9,7 @@ import {
   maintenanceOf,
   type MaintenanceChange,
   type ReloadEnd,
+  uncomparedRemark,
 } from '../../meta/maintenance.ts';
 import { proposeAdmin, checkAdmin } from '../admin-proposal.ts';
 import { startConsistencyCheck } from '../consistency/compare.ts';
@@ -117,7 +118,7 @@ function compareForReload(replica: Replica, maintenance: Maintenance, lock: NonN
     region.peers.filter(({ id }) => peers.includes(id)).map(({ storeId }) => `the replica on store ${storeId} ${what}`);
   const remarks = [
     ...on(finished.divergent, 'differs and is replaced'),
-    ...on(finished.silent, 'is compared before it serves'),
+    ...region.peers.filter(({ id }) => finished.silent.includes(id)).map(({ storeId }) => uncomparedRemark(storeId)),
   ];
   end('done', { to: lock.returnsTo, reason: ['reloaded', ...remarks].join('; ') });
 }

@@ -61,6 +61,8 @@ export class FakeMaintenance {
     return { refusal: results.length === 1 ? results[0]?.refusal : undefined, results, rest: undefined };
   }
 
+  reloadMessage = 'reloaded';
+
   /** A reload of the first two regions that has ended. */
   reload(): ReplyOf<typeof adminMethods.getReload> {
     const results = this.#regions()
@@ -71,7 +73,7 @@ export class FakeMaintenance {
         endKey,
         from: 'available',
         code: this.refused.get(id) ?? '',
-        message: this.refused.has(id) ? 'not now' : 'reloaded',
+        message: this.refused.has(id) ? 'not now' : this.reloadMessage,
       }));
     const counts = { total: results.length, done: results.length, failed: this.refused.size };
     return {

@@ -116,11 +116,27 @@ describe('a reload', () => {
     expect(stderr).toContain('reload 1: 2 of 2 regions, 1 refused');
   });
 
-  test('that nobody can decide says what to do, and ends with 3', async () => {
+  test('that nobody can decide says what to do, and ends with 2 because the regions are now unavailable', async () => {
     const admin = new FakeAdmin();
     admin.maintenance.refused.set(2, 'ReplicaDamaged').set(4, 'ReplicaDamaged');
     const { code, stderr } = await admin.run(['ctl', 'maintenance', 'reload', '2', '4']);
-    expect([code, stderr]).toEqual([3, expect.stringContaining('--authoritative')]);
+    expect([code, stderr]).toEqual([2, expect.stringContaining('--authoritative')]);
+  });
+
+  test('that changed no region ends with 3', async () => {
+    const admin = new FakeAdmin();
+    admin.maintenance.refused.set(2, 'NoLeader').set(4, 'NoLeader');
+    expect((await admin.run(['ctl', 'maintenance', 'reload', '2', '4'])).code).toBe(3);
+  });
+
+  test.each([
+    ['1', 2, /refused +StoreNotCompared: store 1 did not answer/],
+    ['2', 0, / reloaded +the replica on store 1 /],
+  ])('with --store %s, while store 1 was not compared, ends with %i', async (store, code, row) => {
+    const admin = new FakeAdmin();
+    admin.maintenance.reloadMessage = 'reloaded; the replica on store 1 is compared before it serves';
+    const ended = await admin.run(['ctl', 'maintenance', 'reload', '--store', store]);
+    expect(ended).toMatchObject({ code, stdout: expect.stringMatching(row) });
   });
 
   test.each([

@@ -60,3 +60,11 @@ test.each([
   expect(await run(admin, ...words)).toMatchObject({ code: 1, stdout: '' });
   expect(admin.changes).toEqual([]);
 });
+
+test('a migration that is refused after some replicas have moved ends with 2', async () => {
+  const admin = new FakeAdmin();
+  admin.movesLeft = 2;
+  admin.refuseAfterMoves = 'NoTargetStore';
+  const { code, stdout } = await run(admin, '2', '--to-engine', 'lmdb');
+  expect([code, stdout]).toEqual([2, expect.stringMatching(/NoTargetStore.*after 2 replicas had moved/)]);
+});

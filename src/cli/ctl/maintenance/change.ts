@@ -115,6 +115,7 @@ async function waited(
   }
   try {
     await admin.waitOperator(row.operatorId, session.limits());
+    session.hasChanged = true;
     return { ...row, outcome: 'changed' };
   } catch (error) {
     if (session.signal.aborted) {

@@ -7,6 +7,7 @@ import { OperatorFailedError, RefusedError } from '../../../client/errors.ts';
 import { type App, addCommand } from '../../command.ts';
 import { type ExpectEpochFlag, expectedEpoch, expectEpochFlag, flag, reasonFlag } from '../../common-options.ts';
 import { WaitEndedError } from '../../ending.ts';
+import { EXIT_PARTLY, EXIT_REFUSED } from '../../exit-code.ts';
 import { UsageError } from '../../failure.ts';
 import { LIST_MODES } from '../../output/mode.ts';
 import type { ListShape } from '../../output/printer.ts';
@@ -98,7 +99,9 @@ export function migrateCommand(maintenance: Command, app: App): void {
         await session.printer.note('dry run: nothing was changed');
       }
       await session.printer.list(migratedShape(session.options.keyFormat), rows);
-      return exitCodeOfRows(rows);
+      // A region whose migration was refused may have moved some of its replicas.
+      const code = exitCodeOfRows(rows);
+      return code === EXIT_REFUSED && session.hasChanged ? EXIT_PARTLY : code;
     },
   });
 }
@@ -151,6 +154,7 @@ async function migrate(
         return { before, after: await now(), outcome, detail: made?.brief ?? '' };
       }
       moves++;
+      session.hasChanged = true;
       await session.printer.note(made.brief);
     }
     return {
@@ -171,7 +175,8 @@ async function migrate(
     if (codeOf(error) === 'RegionNotFound') {
       return { before, after: before, outcome: 'unchanged', detail: 'merged into a neighbor in the meantime' };
     }
-    return { before, after: await now(), outcome: 'refused', detail: `${codeOf(error)}: ${error.message}` };
+    const done = moves === 0 ? '' : ` (after ${moves} ${moves === 1 ? 'replica' : 'replicas'} had moved)`;
+    return { before, after: await now(), outcome: 'refused', detail: `${codeOf(error)}: ${error.message}${done}` };
   }
 }
 

@@ -3,6 +3,7 @@ import type { Command } from 'commander';
 import type { KeyRange } from '../../../base/key-range.ts';
 import type { AdminClient } from '../../../client/admin.ts';
 import type { RegionDetails } from '../../../client/admin-wire.ts';
+import { uncomparedRemark } from '../../../client/defaults.ts';
 import { DeadlineExceededError, RefusedError } from '../../../client/errors.ts';
 import type { ReloadInfo, ReloadResult } from '../../../client/maintenance.ts';
 import { type App, addCommand } from '../../command.ts';
@@ -21,6 +22,8 @@ import { CHOICE_HELP, type ChoiceFlags, choiceFlags, choiceOf, choiceOnStore, ch
 import { modeOf, reloadText } from './state-text.ts';
 import { resolveStore } from '../store-name.ts';
 
+/** After these failures the region stays unavailable, so the command has changed it. */
+const LEFT_UNAVAILABLE: ReadonlySet<string | undefined> = new Set(['ReplicaDamaged', 'MaintenanceLocked']);
 const POLL_MS = 100;
 /** Longer than an election of the placement service, which the reload outlives. */
 const LOOK_MS = 60_000;
@@ -111,7 +114,9 @@ async function reload(session: Session, ids: readonly string[], flags: ReloadFla
     await list(regions.map(awaited), 'started');
     return EXIT_DONE;
   }
-  const { last, rows } = await follow(session, admin, begun);
+  session.hasChanged = true;
+  const { last, rows: results } = await follow(session, admin, begun);
+  const rows = results.map((row) => withoutStore(row, storeId));
   await list(rows, 'reloaded');
   if (rows.some(({ code }) => code === 'ReplicaDamaged')) {
     await printer.note(
@@ -121,8 +126,21 @@ async function reload(session: Session, ids: readonly string[], flags: ReloadFla
   if (last.state === 'canceled' || rows.length < last.done) {
     await printer.note(`${reloadText(last)}, ${last.state}; for details, see: braid ctl maintenance log`);
   }
-  const isWhole = last.failed === 0 && last.state === 'ended';
-  return isWhole ? EXIT_DONE : last.failed === last.done ? EXIT_REFUSED : EXIT_PARTLY;
+  const isWhole = last.failed === 0 && last.state === 'ended' && rows.every(({ code }) => code === undefined);
+  const isUntouched =
+    last.failed === last.done && !rows.some(({ code, from }) => LEFT_UNAVAILABLE.has(code) && from !== 'unavailable');
+  return isWhole ? EXIT_DONE : isUntouched ? EXIT_REFUSED : EXIT_PARTLY;
+}
+
+/** A majority can finish a reload. That is not what was asked for if the files of the named store were never read. */
+function withoutStore(row: ReloadResult, storeId: number | undefined): ReloadResult {
+  return storeId !== undefined && row.code === undefined && row.message.includes(uncomparedRemark(storeId))
+    ? {
+        ...row,
+        code: 'StoreNotCompared',
+        message: `store ${storeId} did not answer, so only the other replicas were compared`,
+      }
+    : row;
 }
 
 async function follow(

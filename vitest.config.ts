@@ -33,6 +33,7 @@ const PAIRED = new Set(
   [
     'backup',
     'bad-input',
+    'build',
     'cli',
     'dashboard-access',
     'dev',

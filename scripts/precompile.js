@@ -3,6 +3,7 @@ import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { setFlagsFromString } from 'node:v8';
 import { Script } from 'node:vm';
+import { crc32 } from 'node:zlib';
 import { build } from 'esbuild';
 
 const GROUPS = ['./kv/commands.ts', './ctl/commands.ts', './completion.ts'];
@@ -44,9 +45,12 @@ export async function precompile(root, directory, external) {
   setFlagsFromString('--no-lazy');
   const script = new Script(text, { filename: 'short-commands.cjs' });
   setFlagsFromString('--lazy');
+  const bytecode = script.createCachedData();
+  const checksum = Buffer.alloc(4);
+  checksum.writeUInt32LE(crc32(bytecode, crc32(text)));
   writeFileSync(join(directory, 'short-commands.cjs'), text);
   writeFileSync(
     join(directory, `short-commands.${process.version}-${process.platform}-${process.arch}.bytecode`),
-    script.createCachedData(),
+    Buffer.concat([bytecode, checksum]),
   );
 }

@@ -8,11 +8,26 @@ import type * as InProcess from './in-process.ts';
 // An import would evaluate every lazy export of these modules.
 const { existsSync, readFileSync } = process.getBuiltinModule('node:fs');
 const { Script } = process.getBuiltinModule('node:vm');
+const { crc32 } = process.getBuiltinModule('node:zlib');
 
 /** The script has the code of no others. */
 const COMMANDS: ReadonlySet<string | undefined> = new Set(['get', 'put', 'del', 'cas', 'scan', 'ttl', 'ctl']);
 
 type Program = typeof InProcess;
+
+/**
+ * V8 does not verify bytecode and crashes on a corrupt file. So the file ends with a CRC-32 of the script and the bytecode.
+ * Returns undefined if the file is missing, unreadable or corrupt; the script is then compiled as usual.
+ */
+function verifiedBytecode(file: URL, script: Buffer): Buffer | undefined {
+  try {
+    const content = readFileSync(file);
+    const bytecode = content.subarray(0, -4);
+    return crc32(bytecode, crc32(script)) === content.readUInt32LE(bytecode.length) ? bytecode : undefined;
+  } catch {
+    return undefined;
+  }
+}
 
 /** The program for a command line; undefined for other commands, for traces of the sources, and where nothing is built. */
 export function precompiledFor(args: readonly string[]): Program | undefined {
@@ -22,9 +37,10 @@ export function precompiledFor(args: readonly string[]): Program | undefined {
     return undefined;
   }
   const bytecode = new URL(`short-commands.${process.version}-${process.platform}-${process.arch}.bytecode`, source);
-  const script = new Script(readFileSync(source, 'utf8'), {
+  const text = readFileSync(source);
+  const script = new Script(text.toString(), {
     filename: source.href,
-    cachedData: existsSync(bytecode) ? readFileSync(bytecode) : undefined,
+    cachedData: verifiedBytecode(bytecode, text),
   });
   const load = script.runInThisContext() as (require: NodeJS.Require, url: string) => Program;
   return load(createRequire(source), source.href);

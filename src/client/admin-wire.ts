@@ -53,6 +53,10 @@ export interface ProcessSettings {
   readonly role: string;
   /** By `section.key`, in the order of the configuration file. */
   readonly settings: ReadonlyMap<string, ProcessSetting>;
+  /** When its certificate expires. It is absent without TLS, and for versions that do not report it. */
+  readonly certificateExpiryUnixMs?: number;
+  /** When the CA that issued its certificate expires. */
+  readonly caExpiryUnixMs?: number;
 }
 
 export interface ProcessSetting {
@@ -64,7 +68,15 @@ export interface ProcessSetting {
   readonly origin: string;
 }
 
-export const processSettingsFromWire = ({ version, role, settings }: WireSettings): ProcessSettings => ({
+export const processSettingsFromWire = ({
+  version,
+  role,
+  settings,
+  certificateExpirySeconds,
+  caExpirySeconds,
+}: WireSettings): ProcessSettings => ({
+  ...(certificateExpirySeconds === 0 ? {} : { certificateExpiryUnixMs: certificateExpirySeconds * 1000 }),
+  ...(caExpirySeconds === 0 ? {} : { caExpiryUnixMs: caExpirySeconds * 1000 }),
   version,
   role,
   settings: new Map(

@@ -115,6 +115,9 @@ export class AbortError extends BraidError {
   }
 }
 
+export const REBUILD_PD_HINT = 'if PD lost its data directory, rebuild it with "braid pd recover --from-stores"';
+export const REPLACED_CLUSTER_HINT: string = `if the cluster was replaced, connect again; ${REBUILD_PD_HINT}`;
+
 /** The endpoints belong to different clusters, or to another one than before. */
 export class ClusterMismatchError extends BraidError {
   declare readonly code: 'ClusterMismatch';

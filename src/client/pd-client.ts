@@ -19,6 +19,8 @@ import {
   type BraidError,
   ClusterMismatchError,
   DeadlineExceededError,
+  REBUILD_PD_HINT,
+  REPLACED_CLUSTER_HINT,
   ServerRefusedError,
   type TlsError,
   UnavailableError,
@@ -84,6 +86,7 @@ export class PdClient {
   readonly #tlsFailures = new Map<string, TlsError>();
   #discovery: Promise<string> | undefined;
   #isClosed = false;
+  #mismatch: ClusterMismatchError | undefined;
 
   constructor(options: PdClientOptions) {
     this.#env = options.env;
@@ -105,6 +108,16 @@ export class PdClient {
 
   get endpoints(): readonly string[] {
     return this.#endpoints;
+  }
+
+  /** Set while the latest answer of the placement service says that it belongs to another cluster. */
+  get mismatch(): ClusterMismatchError | undefined {
+    return this.#mismatch;
+  }
+
+  /** For a store that starts while the placement service is down: its data directory names its cluster. */
+  assumeCluster(clusterId: bigint): void {
+    this.#clusterId = clusterId;
   }
 
   /** The error to give a user when routing did not succeed; undefined if the service answers. */
@@ -257,7 +270,7 @@ export class PdClient {
     const error = reply.header?.error;
     if (error !== undefined && error.type === NOT_BOOTSTRAPPED) {
       throw new UnavailableError('the cluster has no store yet', {
-        hint: 'start a store; the first one creates the first region',
+        hint: `start a store, which creates the first region; ${REBUILD_PD_HINT}`,
       });
     }
     if (error !== undefined && error.type !== 0) {
@@ -356,8 +369,15 @@ export class PdClient {
       const leftMs = deadlineMs - this.#env.clock.monoMs();
       try {
         // A first try is made even when nearly no time is left, so that its failure can be named.
-        return await step(Math.max(1, leftMs));
+        const result = await step(Math.max(1, leftMs));
+        this.#mismatch = undefined;
+        return result;
       } catch (cause) {
+        if (cause instanceof ClusterMismatchError) {
+          this.#mismatch = cause;
+          // Another endpoint may still belong to this cluster.
+          this.#leader = undefined;
+        }
         if (!isRoutingFailure(cause) || this.#isClosed || signal?.aborted === true) {
           throw cause;
         }
@@ -465,6 +485,7 @@ export class PdClient {
       throw new ClusterMismatchError(
         `${endpoint} belongs to cluster ${clusterId}, but this client to cluster ${this.#clusterId}`,
         {
+          hint: REPLACED_CLUSTER_HINT,
           details: { endpoint, clusterId: String(clusterId), expected: String(this.#clusterId) },
         },
       );
@@ -533,7 +554,7 @@ const isRefusedByFollower = (cause: unknown): boolean =>
 
 function refusalOf(what: string, cause: RpcError): BraidError {
   if (/mismatch cluster id/.test(cause.message)) {
-    return new ClusterMismatchError(`${what}: ${cause.message}`, { cause });
+    return new ClusterMismatchError(`${what}: ${cause.message}`, { cause, hint: REPLACED_CLUSTER_HINT });
   }
   return serverRefusal(what, cause.message, { cause, details: { status: cause.status } });
 }

@@ -2,7 +2,8 @@
 import { SILENT_LOGGER } from '../env/log.ts';
 import { realClock } from '../env/real/real-clock.ts';
 import { realRng } from '../env/real/real-rng.ts';
-import { createGrpcNet } from '../rpc/grpc/grpc-net.ts';
+import { CertificateFiles } from '../rpc/grpc/certificate-files.ts';
+import { createGrpcNet, type GrpcNet } from '../rpc/grpc/grpc-net.ts';
 import { AdminClient } from './admin.ts';
 import { connectCore } from './connect.ts';
 import { type Braid, rootView } from './kv.ts';
@@ -22,10 +23,20 @@ function credentialsOf(tls: TlsOptions | undefined): TlsCredentials | undefined 
   }
 }
 
+function netFor(tls: TlsOptions | undefined): GrpcNet {
+  // The files are remembered before they are loaded, so that a change in between is noticed.
+  const files = requireTlsOptions(tls) && new CertificateFiles(tls as TlsOptions, loadTls);
+  const renewedTls = (): TlsCredentials | undefined => {
+    const change = files?.poll();
+    return change?.type === 'renewed' ? change.credentials : undefined;
+  };
+  return createGrpcNet({ tls: credentialsOf(tls), renewedTls });
+}
+
 const realClientEnv = ({ tls, tracer }: ConnectOptions): ClientEnv => ({
   clock: realClock(),
   rng: realRng(),
-  net: createGrpcNet({ tls: credentialsOf(tls) }),
+  net: netFor(tls),
   log: SILENT_LOGGER,
   telemetry: new NodeTelemetry(tracer),
 });

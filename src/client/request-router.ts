@@ -13,7 +13,7 @@ import { EMPTY_BYTES, compareBytes } from '../base/bytes.ts';
 import type { RegionId, StoreId } from '../base/ids.ts';
 import type { TimerId } from '../env/clock.ts';
 import { type Peer, type Region, isVoterRole } from '../meta/region.ts';
-import { type RegionError, formatRegionError } from '../codec/region-error.ts';
+import { type RegionError, formatRegionError, isOtherClusterError } from '../codec/region-error.ts';
 import { backoffMs } from './backoff.ts';
 import type { Call } from './call.ts';
 import { ChannelPool } from './channel-pool.ts';
@@ -30,10 +30,12 @@ import {
 import {
   AbortError,
   ClientClosedError,
+  ClusterMismatchError,
   DeadlineExceededError,
   EntryTooLargeError,
   MaintenanceError,
   QueueFullError,
+  REPLACED_CLUSTER_HINT,
   RegionRefusalError,
   type TlsError,
   UnavailableError,
@@ -103,6 +105,8 @@ export class RequestRouter implements StoreConnOwner {
   readonly #reloading = new Map<RegionId, number>();
   readonly #addresses = new Map<StoreId, string>();
   #isPrefetching = false;
+  /** Stores whose address answered for another cluster the last time it answered. */
+  readonly #foreignStores = new Set<StoreId>();
 
   constructor(options: RequestRouterOptions) {
     this.#env = options.env;
@@ -208,9 +212,9 @@ export class RequestRouter implements StoreConnOwner {
     call.peer = peer;
     if (peer === undefined) {
       entry.needsReload = true;
-      const tlsError = this.#tlsErrorOfAll(entry);
-      if (tlsError !== undefined) {
-        this.#fail(call, tlsError);
+      const finalError = this.#tlsErrorOfAll(entry) ?? this.#pd.mismatch;
+      if (finalError !== undefined) {
+        this.#fail(call, finalError);
         return;
       }
       this.#retryLater(call, this.#noStoreError(entry), 0);
@@ -313,6 +317,9 @@ export class RequestRouter implements StoreConnOwner {
         return;
       default: {
         const { peer } = call;
+        if (this.#foreignStores.size > 0 && peer !== undefined) {
+          this.#foreignStores.delete(peer.storeId);
+        }
         // An answer proves who leads, unless any replica may serve.
         if (call.read === 'leader' && peer !== undefined && entry.leader !== peer && entry.inCache) {
           this.cache.setLeader(entry, peer);
@@ -488,6 +495,10 @@ export class RequestRouter implements StoreConnOwner {
       this.#fail(call, new MaintenanceError(error.code, `${call.describe()}: ${cause.message}`, { cause }));
       return;
     }
+    if (isOtherClusterError(error)) {
+      this.#onOtherCluster(call, entry, peer, cause);
+      return;
+    }
     if (call.read === 'follower') {
       // Whatever kept the follower from serving, the leader decides.
       call.read = 'leader';
@@ -511,11 +522,11 @@ export class RequestRouter implements StoreConnOwner {
       case 'region-not-found':
       case 'key-not-in-region':
       case 'mismatch-peer-id':
-        this.cache.drop(entry);
+        this.#distrustRoute(call, entry, peer);
         this.#retryLater(call, cause, 0);
         return;
       case 'store-not-match':
-        this.cache.drop(entry);
+        this.#distrustRoute(call, entry, peer);
         this.#addresses.delete(peer.storeId);
         this.#pool.conn(peer.storeId).distrustAddress(cause);
         this.#retryLater(call, cause, 0);
@@ -544,6 +555,33 @@ export class RequestRouter implements StoreConnOwner {
         return;
       default:
         unreachable(error);
+    }
+  }
+
+  /** One store's address may have been reused by another cluster, so a single refusal does not end the call. */
+  #onOtherCluster(call: Call, entry: CachedRegion, peer: Peer, cause: RegionRefusalError): void {
+    this.#foreignStores.add(peer.storeId);
+    this.#pool.conn(peer.storeId).distrustAddress(cause);
+    const voters = entry.region.peers.filter(({ role }) => isVoterRole(role));
+    if (this.#pd.mismatch !== undefined || voters.every(({ storeId }) => this.#foreignStores.has(storeId))) {
+      this.#fail(
+        call,
+        new ClusterMismatchError(`${call.describe()}: ${cause.message}`, { cause, hint: REPLACED_CLUSTER_HINT }),
+      );
+      return;
+    }
+    entry.needsReload = true;
+    this.#tryNextReplica(call, entry, peer);
+    this.#retryLater(call, cause, 0);
+  }
+
+  /** A store does not have the replica. While the placement service is down, the other replicas are the only source. */
+  #distrustRoute(call: Call, entry: CachedRegion, peer: Peer): void {
+    if (this.#lookupFailures === 0) {
+      this.cache.drop(entry);
+    } else {
+      entry.needsReload = true;
+      this.#tryNextReplica(call, entry, peer);
     }
   }
 
@@ -650,6 +688,10 @@ export class RequestRouter implements StoreConnOwner {
     }
     const waiting = this.#waiting.filter((call) => call.phase === 'routing');
     this.#waiting = [];
+    if (failure instanceof ClusterMismatchError) {
+      waiting.forEach((call) => call.phase === 'routing' && this.#fail(call, failure));
+      return;
+    }
     if (failure !== undefined) {
       this.#lookupFailures++;
       const delayMs = backoffMs(this.#env.rng, this.#lookupFailures, STORE_BACKOFF_CAP_MS);
@@ -659,7 +701,7 @@ export class RequestRouter implements StoreConnOwner {
       for (const call of waiting) {
         call.cause = failure;
       }
-      this.#waiting = waiting;
+      this.#waiting = waiting.filter((call) => !this.#retriesOnOldRoute(call));
       this.#lookupTimer ??= this.#env.clock.setTimer(
         delayMs,
         () => {
@@ -685,6 +727,23 @@ export class RequestRouter implements StoreConnOwner {
     this.#pumpLookups();
   }
 
+  /** After a failed look-up, puts the region that the call last used back into the cache and tries its next replica. */
+  #retriesOnOldRoute(call: Call): boolean {
+    const { entry } = call;
+    if (entry !== undefined && this.#locate(call.command) === undefined) {
+      const restored = this.cache.insert(entry.region, undefined);
+      if (restored !== undefined) {
+        restored.rotation = entry.region.peers.findIndex(({ id }) => id === call.peer?.id) + 1;
+        restored.needsReload = true;
+      }
+    }
+    if (this.#locate(call.command) === undefined) {
+      return false;
+    }
+    this.#retryLater(call, call.cause, 0);
+    return true;
+  }
+
   /** Fetches the region that contains `key` and some that follow, and caches them. */
   async load(key: Uint8Array, count: number, timeoutMs: number): Promise<void> {
     for (const route of await this.#pd.scanRegions(key, EMPTY_BYTES, count, timeoutMs)) {
@@ -702,6 +761,7 @@ export class RequestRouter implements StoreConnOwner {
         : at;
     if (route !== undefined) {
       this.cache.insert(route.region, route.leader);
+      this.#prefetchAddresses(route.region);
     }
   }
 
@@ -731,8 +791,10 @@ export class RequestRouter implements StoreConnOwner {
     this.#pd.getRegion(range.start, PD_TRY_TIMEOUT_MS).then(
       (route) => {
         done();
+        this.#lookupFailures = 0;
         if (route !== undefined) {
           this.cache.insert(route.region, route.leader);
+          this.#prefetchAddresses(route.region);
         }
       },
       () => {

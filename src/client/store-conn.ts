@@ -104,6 +104,10 @@ export class StoreConn {
   #channel: Channel | undefined;
   #stream: ByteStream | undefined;
   #streamIsFull = false;
+  /** The store has served a command of this stream. A process never changes its cluster, so later commands omit the id. */
+  #isClusterConfirmed = false;
+  /** Why the address is wrong. The connection is closed once everything in flight has been answered. */
+  #distrust: { readonly cause: unknown } | undefined;
   #readPage: ReadPage | undefined;
   readonly #queue: BoundedQueue<Call>;
   #inFlight = new Map<number, Call>();
@@ -176,7 +180,7 @@ export class StoreConn {
     if (call.phase === 'in-flight') {
       this.#noteEnded(call, this.#env.clock.monoMs());
       this.#inFlight.delete(call.requestId);
-      this.#leaveIfStalledForNothing();
+      this.#leaveIfUseless();
     } else {
       // It stays in the queue until a flush skips it, because its phase is no longer `queued`.
       this.#released++;
@@ -203,11 +207,14 @@ export class StoreConn {
     }
   }
 
-  /** The address turned out to belong to another store: ask again before the next use. */
+  /**
+   * The address turned out to belong to another store. Closing the connection now would make the outcome of the writes in
+   * flight unknown, although that store is about to refuse them.
+   */
   distrustAddress(cause: unknown): void {
     if (this.#state.type === 'open') {
-      this.#address = undefined;
-      this.#goDown(cause, 0);
+      this.#distrust = { cause };
+      this.#leaveIfUseless();
     }
   }
 
@@ -277,15 +284,18 @@ export class StoreConn {
       this.#inFlight.delete(call.requestId);
     }
     this.#returnCalls(reads, cause);
-    this.#leaveIfStalledForNothing();
+    this.#leaveIfUseless();
     if (this.#state.type === 'stalled') {
       this.#armStallTimer(STALL_MS);
     }
   }
 
-  #leaveIfStalledForNothing(): void {
+  #leaveIfUseless(): void {
     if (this.#state.type === 'stalled' && this.#inFlight.size === 0) {
       this.#goDown(this.#state.cause, 0);
+    } else if (this.#distrust !== undefined && this.#inFlight.size === 0) {
+      this.#address = undefined;
+      this.#goDown(this.#distrust.cause, 0);
     }
   }
 
@@ -323,6 +333,8 @@ export class StoreConn {
     const stream = this.#stream;
     this.#stream = undefined;
     this.#streamIsFull = false;
+    this.#isClusterConfirmed = false;
+    this.#distrust = undefined;
     stream?.cancel(RpcStatus.CANCELLED, 'connection given up');
     this.#channel?.close();
     this.#channel = undefined;
@@ -400,7 +412,7 @@ export class StoreConn {
   #flush(): void {
     const state = this.#state;
     this.#readsInRow = 0;
-    if (state.type !== 'open') {
+    if (state.type !== 'open' || this.#distrust !== undefined) {
       return;
     }
     let late: Call[] | undefined;
@@ -437,7 +449,7 @@ export class StoreConn {
         }
       }
       if (batch.length > 0) {
-        const clusterId = this.#stream === undefined ? this.#clusterId() : ANY_CLUSTER;
+        const clusterId = this.#isClusterConfirmed ? ANY_CLUSTER : this.#clusterId();
         const message = encodeCalls(batch, clusterId, this.#env.clock.monoMs());
         this.#streamIsFull = !this.#openStream(state.channel).send(message);
       }
@@ -487,6 +499,7 @@ export class StoreConn {
       this.#goDown(cause, 0);
       return;
     }
+    this.#leaveIfUseless();
     if (this.#queue.length > 0) {
       this.#scheduleFlush();
     }
@@ -499,6 +512,7 @@ export class StoreConn {
       if (this.#queue.length > 0 && call.isWrite && !this.#hasRoom) {
         this.#window.noteAnsweredInCrowd(call, this.#lastHeardMs);
       }
+      this.#isClusterConfirmed ||= reply.type !== 'refused' && reply.type !== 'failed';
       this.#inFlight.delete(id);
       call.conn = undefined;
       this.#owner.onReply(call, reply);
@@ -548,7 +562,7 @@ export class StoreConn {
         this.#breakIfCurrent(channel, cause);
       }
     }
-    this.#leaveIfStalledForNothing();
+    this.#leaveIfUseless();
     if (this.#queue.length > 0) {
       this.#scheduleFlush();
     }

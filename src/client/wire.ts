@@ -58,16 +58,12 @@ export function contextOf(call: Call, clusterId: string, nowMs: number): WireCon
 /** Decimal cluster id that is not checked. */
 export const ANY_CLUSTER = '0';
 
-/**
- * One message with the commands of several calls. Only its first command carries the cluster id, and needs to only in
- * the first message of a stream: a store process belongs to one cluster for life.
- */
+/** One message with the commands of several calls. */
 export function encodeCalls(calls: readonly Call[], clusterId: string, nowMs: number): Uint8Array {
   const requests: BatchCommand[] = [];
   const requestIds: number[] = [];
   for (const call of calls) {
-    const id = requests.length === 0 ? clusterId : ANY_CLUSTER;
-    requests.push(batchCommandOf(call, contextOf(call, id, nowMs)));
+    requests.push(batchCommandOf(call, contextOf(call, clusterId, nowMs)));
     requestIds.push(call.requestId);
   }
   return encodeBatchRequest({ requests, requestIds });

@@ -19,6 +19,7 @@ import { BadMessageError } from './bad-message-error.ts';
 import { COMMANDS, type Command, type Reply } from './batch/commands.ts';
 import type { CommandRow } from './batch/part-codec.ts';
 import { S1, S2, S4, V2, V3, writePacked } from './batch/parts.ts';
+import { BATCH_MESSAGE_COMMANDS_MAX, BATCH_MESSAGE_FIELDS_MAX, tooMany } from './request-limits.ts';
 import { WireReader } from './wire-reader.ts';
 import { WireWriter } from './wire-writer.ts';
 
@@ -92,11 +93,13 @@ function readResponse(r: WireReader): BatchCommandsResponse_Response {
 export function decodeBatchRequest(bytes: Uint8Array): BatchCommandsRequest {
   const message: BatchCommandsRequest = { requests: [], requestIds: [] };
   try {
-    const r = new WireReader(bytes);
+    const r = new WireReader(bytes, BATCH_MESSAGE_FIELDS_MAX);
     while (r.isBefore(r.length)) {
       const tag = r.tag();
       if (tag === S1) {
-        message.requests.push(readRequest(r));
+        if (message.requests.push(readRequest(r)) > BATCH_MESSAGE_COMMANDS_MAX) {
+          throw tooMany('commands', BATCH_MESSAGE_COMMANDS_MAX);
+        }
       } else if (tag === S2) {
         readIds(r, message.requestIds);
       } else if (tag === V2) {

@@ -111,3 +111,12 @@ export function formatRegionError(error: RegionError): string {
       return unreachable(error);
   }
 }
+
+/** TiKV's protocol has no error for this, so it travels as a message. Released versions use the same words. */
+export const otherClusterError = (requested: string, own: string): RegionError => ({
+  type: 'message',
+  message: `the request is for cluster ${requested}, this is cluster ${own}`,
+});
+
+export const isOtherClusterError = (error: RegionError): boolean =>
+  error.type === 'message' && /the request is for cluster \d+, this is cluster \d+/.test(error.message);

@@ -8,6 +8,7 @@
  */
 import { EMPTY_BYTES, fromUtf8 } from '../base/bytes.ts';
 import { fromHalves } from '../base/ids.ts';
+import { REQUEST_TEXT_BYTES_MAX, tooMany } from './request-limits.ts';
 
 export const WireType = { Varint: 0, Fixed64: 1, Bytes: 2, Fixed32: 5 } as const;
 
@@ -34,7 +35,13 @@ export class WireReader {
   #stringBytes: Uint8Array = EMPTY_BYTES;
   #string = '';
 
-  constructor(bytes: Uint8Array) {
+  readonly #fieldsMax: number;
+  #fields = 0;
+  #textBytes = 0;
+
+  /** @param fieldsMax limits the number of fields and list elements, for messages from clients */
+  constructor(bytes: Uint8Array, fieldsMax: number = Infinity) {
+    this.#fieldsMax = fieldsMax;
     this.#buf = bytes;
     this.#memory = bytes.buffer;
     this.#end = bytes.length;
@@ -49,7 +56,13 @@ export class WireReader {
     if (this.#pos > end) {
       throw new Error('a field reaches beyond the end of its message');
     }
-    return this.#pos < end;
+    if (this.#pos === end) {
+      return false;
+    }
+    if (++this.#fields > this.#fieldsMax) {
+      throw tooMany('fields', this.#fieldsMax);
+    }
+    return true;
   }
 
   /** Field number and wire type as one number. */
@@ -147,6 +160,10 @@ export class WireReader {
       return '';
     }
     if (!this.#isStringAt(start, end)) {
+      this.#textBytes += end - start;
+      if (this.#textBytes > REQUEST_TEXT_BYTES_MAX) {
+        throw tooMany('bytes of text', REQUEST_TEXT_BYTES_MAX);
+      }
       this.#stringBytes = this.#buf.subarray(start, end);
       this.#string = fromUtf8(this.#stringBytes);
     }

@@ -122,6 +122,8 @@ export interface PageRequest {
   readonly method: string;
   /** Path and query as they were sent, for example `/stores?state=1`. */
   readonly target: string;
+  /** The Host header of a plain-text request. Under TLS the client's certificate is checked instead. */
+  readonly host?: string | undefined;
 }
 
 export interface Page {
@@ -159,7 +161,15 @@ export interface Listener {
   close(graceMs: number): Promise<void>;
 }
 
+/** When the certificate of a process and its CA expire, in Unix seconds. */
+export interface CertificateExpiry {
+  readonly own?: number;
+  readonly authority?: number;
+}
+
 export interface Net {
+  /** Describes the certificates that new connections use. A network without TLS returns an empty object or lacks it. */
+  certificateExpiry?(): CertificateExpiry;
   /** Never fails by itself; calls on the channel do. */
   dial(address: string): Channel;
   /** Rejects if the address cannot be bound. */

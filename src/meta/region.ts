@@ -57,6 +57,17 @@ export interface Store {
   readonly startTimestamp: number;
 }
 
+/** A store of which only the id and the address are known. */
+export const unlistedStore = (id: StoreId, address: string): Store => ({
+  id,
+  address,
+  statusAddress: '',
+  state: 'up',
+  labels: [],
+  version: '',
+  startTimestamp: 0,
+});
+
 export const INITIAL_EPOCH: RegionEpoch = Object.freeze({ confVer: 1, version: 1 });
 
 export const epochsEqual = (a: RegionEpoch, b: RegionEpoch): boolean =>

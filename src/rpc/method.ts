@@ -3,6 +3,7 @@
  * generated definitions; knows nothing of any network.
  */
 import { BadMessageError } from '../codec/bad-message-error.ts';
+import { limitedInput } from '../codec/request-limits.ts';
 
 /** Turns messages of one type into bytes and back. */
 export interface MessageCodec<T> {
@@ -42,7 +43,7 @@ export function decodeMessage<T>(codec: MessageCodec<T>, bytes: Uint8Array, path
 interface GeneratedMessage<T> {
   // Method syntax on purpose: the generated writers and readers are narrower types of the same shape.
   encode(message: T): { finish(): Uint8Array };
-  decode(input: Uint8Array): T;
+  decode(input: ReturnType<typeof limitedInput>): T;
 }
 
 interface GeneratedMethod {
@@ -85,6 +86,11 @@ export function generatedCodec<T>(generated: GeneratedMessage<T>): MessageCodec<
   };
 }
 
+/** Requests come from clients, so they are decoded within limits. */
+function requestCodec<T>(generated: GeneratedMessage<T>): MessageCodec<T> {
+  return { ...generatedCodec(generated), decode: (bytes) => generated.decode(limitedInput(bytes)) };
+}
+
 function kindOf(method: GeneratedMethod): MethodKind {
   if (method.requestStream) {
     return method.responseStream ? 'bidi' : 'client-stream';
@@ -98,7 +104,7 @@ export function methodsOf<S extends GeneratedService>(service: S): MethodsOf<S> 
     methods[key] = {
       path: `/${service.fullName}/${method.name}`,
       kind: kindOf(method),
-      request: generatedCodec(method.requestType as GeneratedMessage<unknown>),
+      request: requestCodec(method.requestType as GeneratedMessage<unknown>),
       reply: generatedCodec(method.responseType as GeneratedMessage<unknown>),
     };
   }

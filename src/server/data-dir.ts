@@ -3,14 +3,16 @@
  *
  * ```text
  * <data-dir>/IDENT   cluster id and store id as JSON; written last, so it proves that the database below is complete
+ * <data-dir>/STORES  the other stores of the cluster; see `known-stores.ts`
  * <data-dir>/db/     the database; locked by the process that uses it
  * ```
  */
-import { open, readFile, rename, statfs } from 'node:fs/promises';
+import { readFile, statfs } from 'node:fs/promises';
 import { join } from 'node:path';
 import { AppError, type RetryKind } from '../base/app-error.ts';
 import { isSafeId, peerId, regionId, type StoreId } from '../base/ids.ts';
 import { rangesEqual, FULL_RANGE } from '../base/key-range.ts';
+import { REBUILD_PD_HINT } from '../client/errors.ts';
 import { decodeApplyState, decodeRegionLocalState } from '../codec/raft-records.ts';
 import { INIT_LOG_INDEX, type StoreIdent } from '../codec/store-record.ts';
 import { applyStateKey, regionStateRange } from '../engine/keyspace.ts';
@@ -26,7 +28,7 @@ import {
   readStoreIdent,
 } from '../store/bootstrap.ts';
 import type { StorePd } from './pd-client.ts';
-import { makeDirectories, syncDirectory } from '../env/real/directories.ts';
+import { makeDirectories, replaceFile } from '../env/real/directories.ts';
 
 export const IDENT_FILE = 'IDENT';
 export const DATABASE = 'db';
@@ -38,7 +40,7 @@ const DIRECTORY_MODE = 0o700;
 export class DirectoryClusterMismatchError extends AppError {
   constructor(path: string, own: bigint, service: bigint) {
     super('ClusterMismatch', `${path} belongs to cluster ${own}, but the placement service is of cluster ${service}`, {
-      hint: "start with the --pd of the directory's cluster, or choose another --data-dir for a new store of this cluster",
+      hint: `start with the --pd of the directory's cluster, or choose another --data-dir for a new store of this cluster; ${REBUILD_PD_HINT}`,
       details: { path, directoryClusterId: String(own), serviceClusterId: String(service) },
     });
   }
@@ -202,16 +204,7 @@ export async function readIdentFile(path: string): Promise<StoreIdent | undefine
 /** Atomic and durable: a crash leaves the file whole or absent. */
 async function writeIdentFile(path: string, ident: StoreIdent): Promise<void> {
   const record = { format: IDENT_FORMAT, clusterId: String(ident.clusterId), storeId: ident.storeId };
-  const temporary = join(path, `${IDENT_FILE}.tmp`);
-  const handle = await open(temporary, 'w', 0o600);
-  try {
-    await handle.writeFile(`${JSON.stringify(record)}\n`);
-    await handle.sync();
-  } finally {
-    await handle.close();
-  }
-  await rename(temporary, join(path, IDENT_FILE));
-  await syncDirectory(path);
+  await replaceFile(path, IDENT_FILE, `${JSON.stringify(record)}\n`);
 }
 
 // ------------------------------------------------------------------------------------------------- first region

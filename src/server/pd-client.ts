@@ -17,7 +17,7 @@ import {
   toWireReport,
   toWireStoreReport,
 } from '../codec/pd-wire.ts';
-import { DeadlineExceededError, UnavailableError } from '../client/errors.ts';
+import { ClusterMismatchError, DeadlineExceededError, REBUILD_PD_HINT, UnavailableError } from '../client/errors.ts';
 import { PdClient as RoutingClient } from '../client/pd-client.ts';
 import { StoreRolledBackError } from '../store/bootstrap.ts';
 import { STORE_LEVEL, STORE_STARTS } from './transport/identity.ts';
@@ -57,6 +57,9 @@ const STREAM_PAUSE_MAX_MS = 2_000;
 const STREAM_BUFFER_MAX_BYTES: number = 4 * 1024 * 1024;
 /** Reports older than this are not repeated on a new connection: the region may have a leader elsewhere by now. */
 const REPEAT_AGE_MAX_MS = 45_000;
+
+export const isUnreachable = (cause: unknown): cause is UnavailableError | DeadlineExceededError =>
+  cause instanceof UnavailableError || cause instanceof DeadlineExceededError;
 
 /** The placement service answered, and the answer is no. */
 export class PlacementRefusedError extends AppError {
@@ -157,6 +160,11 @@ export class StorePd implements PdClient {
     await this.#patiently((roundMs) => this.#client.connect(roundMs));
   }
 
+  /** For a store that starts while the placement service is down. */
+  assumeCluster(clusterId: bigint): void {
+    this.#client.assumeCluster(clusterId);
+  }
+
   /** A starting store has nobody who would ask again for it, so each of its questions outlasts an election. */
   async #patiently<Result>(ask: (timeoutMs: number) => Promise<Result>): Promise<Result> {
     const { clock, log } = this.#options.env;
@@ -166,7 +174,7 @@ export class StorePd implements PdClient {
       try {
         return await ask(Math.max(1, Math.min(deadlineMs - clock.monoMs(), CONNECT_ROUND_MS)));
       } catch (cause) {
-        if (!(cause instanceof UnavailableError || cause instanceof DeadlineExceededError)) {
+        if (!isUnreachable(cause)) {
           throw cause;
         }
         if (clock.monoMs() + CONNECT_ROUND_MS / 2 >= deadlineMs || signal?.aborted === true) {
@@ -258,6 +266,10 @@ export class StorePd implements PdClient {
       throw new RpcError(RpcStatus.NOT_FOUND, `the placement service knows no store ${id}`);
     }
     return fromWireStore(store);
+  }
+
+  getAllStores(): Promise<readonly Store[]> {
+    return this.#client.getAllStores(CALL_TIMEOUT_MS);
   }
 
   // ------------------------------------------------------------------------------------------------- of a running store
@@ -376,7 +388,8 @@ export class StorePd implements PdClient {
       },
       (cause: unknown) => {
         if (this.#stream.type === 'connecting') {
-          this.#pauseStream(cause instanceof Error ? cause.message : String(cause));
+          const reason = cause instanceof Error ? cause.message : String(cause);
+          this.#pauseStream(cause instanceof ClusterMismatchError ? `${reason}; ${REBUILD_PD_HINT}` : reason);
         }
       },
     );

@@ -1,4 +1,5 @@
 /** braid.process.v1.Process: the settings a process runs with, for whoever compares those of a cluster. */
+import type { Net } from '../env/net.ts';
 import type { GetSettingsResponse } from '../gen/braid/process/v1/process.ts';
 import type { ServiceBuilder } from '../rpc/service-builder.ts';
 import { processMethods } from '../rpc/services/process.ts';
@@ -41,6 +42,9 @@ export function processFacts(
   };
 }
 
-export function addProcessService(builder: ServiceBuilder, facts: ProcessFacts): void {
-  builder.unary(processMethods.getSettings, () => ({ ...facts, settings: [...facts.settings] }));
+export function addProcessService(builder: ServiceBuilder, facts: ProcessFacts, net: Net): void {
+  builder.unary(processMethods.getSettings, () => {
+    const { own = 0, authority = 0 } = net.certificateExpiry?.() ?? {};
+    return { ...facts, settings: [...facts.settings], certificateExpirySeconds: own, caExpirySeconds: authority };
+  });
 }

@@ -37,6 +37,8 @@ export interface ServerSettings {
   readonly advertiseAddr: string;
   /** Status HTTP; empty switches it off. */
   readonly statusAddr: string;
+  /** Host names under which plain HTTP pages are served, in addition to those that `isTrustedHost` accepts. */
+  readonly allowedHosts: readonly string[];
   readonly dataDir: string;
   readonly pd: readonly string[];
   /** `key=value` */
@@ -85,6 +87,8 @@ export interface PdSettings {
   readonly addr: string;
   readonly advertiseAddr: string;
   readonly statusAddr: string;
+  /** Host names under which plain HTTP pages are served, in addition to those that `isTrustedHost` accepts. */
+  readonly allowedHosts: readonly string[];
   readonly dataDir: string;
   readonly join: readonly string[];
   /** `name=http://host:port` */
@@ -124,6 +128,7 @@ export const DEFAULT_STORE_CONFIG: StoreProcessConfig = Object.freeze({
     addr: '127.0.0.1:20160',
     advertiseAddr: '',
     statusAddr: '127.0.0.1:20180',
+    allowedHosts: Object.freeze([]),
     dataDir: 'braid-store',
     pd: Object.freeze(['127.0.0.1:2379']),
     labels: Object.freeze([]),
@@ -151,6 +156,7 @@ export const DEFAULT_PD_PROCESS_CONFIG: PdProcessConfig = Object.freeze({
     addr: '127.0.0.1:2379',
     advertiseAddr: '',
     statusAddr: '',
+    allowedHosts: Object.freeze([]),
     dataDir: 'braid-pd',
     join: Object.freeze([]),
     initialCluster: Object.freeze([]),
@@ -302,10 +308,14 @@ const LOG_DESCRIPTIONS: Descriptions<LogSettings> = {
   file: 'File to append to; empty means standard error.',
 };
 
+const ALLOWED_HOSTS =
+  'Public domain names under which the plain HTTP pages may be opened, or "*" for all. IP addresses, private names and the advertised host always work.';
+
 const SERVER: readonly Setting[] = sectionOf('server', DEFAULT_STORE_CONFIG.server, {
   addr: 'Where clients and other stores connect, host:port. Port 0 takes a free one.',
   advertiseAddr: 'What other processes dial instead of addr; needed when addr names no single host. Empty means addr.',
   statusAddr: 'HTTP for /status, /config, /regions and /metrics. Empty switches it off.',
+  allowedHosts: ALLOWED_HOSTS,
   dataDir: 'Directory of the store. It belongs to one store of one cluster for ever.',
   pd: 'Endpoints of the placement service.',
   labels: 'Place of the store, such as "zone=a". Replicas are spread over different places.',
@@ -396,6 +406,7 @@ const PD: readonly Setting[] = sectionOf('pd', DEFAULT_PD_PROCESS_CONFIG.pd, {
   advertiseAddr: 'What others dial instead of addr. Empty means addr.',
   statusAddr:
     'Plain HTTP for /metrics, /livez and /readyz, which addr serves too, but under TLS only with a certificate.',
+  allowedHosts: ALLOWED_HOSTS,
   dataDir: 'Directory of this member.',
   join: 'Members of the cluster to join. Only a member with an empty directory looks at it, as at the next one.',
   initialCluster:

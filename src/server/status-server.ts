@@ -1,6 +1,7 @@
 /** HTTP for people and monitoring: read-only, answers at once, never holds up the store. */
 import { createServer, type Server, type ServerResponse } from 'node:http';
 import { AppError } from '../base/app-error.ts';
+import { isTrustedHost, untrustedHostMessage } from '../base/host-header.ts';
 
 export interface StatusPage {
   readonly contentType: 'application/json' | 'text/plain; version=0.0.4; charset=utf-8' | 'text/plain; charset=utf-8';
@@ -58,8 +59,18 @@ export function findPage(routes: StatusRoutes, target: string): StatusPage | und
   }
 }
 
-/** @throws StatusListenError */
-export async function startStatusServer(address: string, routes: StatusRoutes): Promise<StatusServer> {
+/** Monitoring systems reach these under any name, and they show no keys or settings. */
+export const isProbe = (path: string): boolean => ['/metrics', '/livez', '/readyz'].includes(path);
+
+/**
+ * @param allowedHosts see `isTrustedHost`
+ * @throws StatusListenError
+ */
+export async function startStatusServer(
+  address: string,
+  routes: StatusRoutes,
+  allowedHosts: readonly string[] = [],
+): Promise<StatusServer> {
   const colon = address.lastIndexOf(':');
   const host = address.slice(0, colon).replace(/^\[(.*)\]$/, '$1');
   const server = createServer((request, response) => {
@@ -68,6 +79,10 @@ export async function startStatusServer(address: string, routes: StatusRoutes): 
       return;
     }
     const [path = '/'] = (request.url ?? '/').split('?');
+    if (!isProbe(path) && !isTrustedHost(request.headers.host, [address, ...allowedHosts])) {
+      answer(response, jsonPage({ error: untrustedHostMessage('server.allowed-hosts') }, 403));
+      return;
+    }
     const page = findPage(routes, request.url ?? '/');
     answer(response, page ?? jsonPage({ error: `no page ${path}`, pages: Object.keys(routes) }, 404));
   });

@@ -1,12 +1,16 @@
 /**
- * A store tells the placement service where it is and what it is called. Stores that were started again with each
+ * A store tells the placement service where it is and what it is called. A store that has joined before does not wait for
+ * a service that is down; it serves, and announces itself when the service is back. Stores that were started again with each
  * other's names are in each other's way only until the last of them has announced itself.
  */
 import { type Clock, sleep } from '../env/clock.ts';
+import type { Engine } from '../env/engine.ts';
 import type { Logger } from '../env/log.ts';
 import { ErrorType } from '../gen/pdpb.ts';
 import type { Store } from '../meta/region.ts';
-import { PlacementRefusedError, type StorePd } from './pd-client.ts';
+import { countStart, readStarts, StoreRolledBackError } from '../store/bootstrap.ts';
+import { isUnreachable, PlacementRefusedError, type StorePd, StoreRemovedError } from './pd-client.ts';
+import type { Introduction } from './transport/identity.ts';
 
 const LIMIT_MS = 30_000;
 const PAUSE_MS = 500;
@@ -38,3 +42,87 @@ export async function announceStore(
     }
   }
 }
+
+export interface AnnouncerOptions {
+  readonly env: { readonly clock: Clock; readonly log: Logger };
+  readonly pd: Pick<StorePd, 'putStore' | 'isBootstrapped'>;
+  readonly store: Store;
+  /** Whether the placement service accepted this store at an earlier start. */
+  readonly hasJoined: boolean;
+  readonly onAnnounced: () => Promise<void>;
+  /** The service is back and refuses the store, which must stop. */
+  readonly onRefused: (error: unknown) => void;
+}
+
+export class Announcer {
+  readonly #options: AnnouncerOptions;
+  #retrying = new AbortController();
+  introduction: Introduction;
+  hasJoined: boolean;
+
+  constructor(options: AnnouncerOptions) {
+    this.#options = options;
+    this.hasJoined = options.hasJoined;
+    this.introduction = { address: options.store.address, starts: 0, isAnnounced: false };
+  }
+
+  /**
+   * Announces the store on a database that was just opened.
+   * @param isServiceDown skips the first attempt, which would only delay the start
+   * @returns false if the announcement continues in the background
+   * @throws StoreRemovedError, StoreRolledBackError, PlacementRefusedError; UnavailableError at the first start
+   */
+  async announce(engine: Engine, isServiceDown = false): Promise<boolean> {
+    const { env, pd, store, onAnnounced } = this.#options;
+    this.stop();
+    this.introduction = { address: store.address, starts: await readStarts(engine), isAnnounced: false };
+    let starts: number | undefined;
+    const attempt = async (): Promise<void> => {
+      // A start is counted only if the service can check it. Otherwise an older copy of the disk would catch up by restarts.
+      await pd.isBootstrapped();
+      starts ??= await countStart(engine);
+      await announceStore(env, pd, store, starts);
+      this.introduction = { address: store.address, starts, isAnnounced: true };
+      this.hasJoined = true;
+      await onAnnounced();
+    };
+    try {
+      if (!isServiceDown) {
+        await attempt();
+        return true;
+      }
+    } catch (cause) {
+      if (!(this.hasJoined && isUnreachable(cause))) {
+        throw cause;
+      }
+    }
+    env.log.warn({}, 'the placement service is unreachable; the store serves with the addresses it has saved');
+    this.#retrying = new AbortController();
+    void this.#retry(attempt, this.#retrying.signal);
+    return false;
+  }
+
+  stop(): void {
+    this.#retrying.abort();
+  }
+
+  async #retry(attempt: () => Promise<void>, signal: AbortSignal): Promise<void> {
+    const { env, onRefused } = this.#options;
+    while (!signal.aborted) {
+      try {
+        await sleep(env.clock, PAUSE_MS, 'store-announce', signal);
+        await attempt();
+        env.log.info({}, 'the placement service is back and has accepted the store');
+        return;
+      } catch (cause) {
+        if (isRefusal(cause) && !signal.aborted) {
+          onRefused(cause);
+          return;
+        }
+      }
+    }
+  }
+}
+
+const isRefusal = (cause: unknown): boolean =>
+  cause instanceof StoreRemovedError || cause instanceof StoreRolledBackError || cause instanceof PlacementRefusedError;

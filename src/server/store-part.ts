@@ -3,7 +3,6 @@
  * what carries out requests. The process keeps its ports, its calls and its connection to the placement service, and may
  * open another one (`store/life.ts`).
  */
-import { storeId as brandStoreId } from '../base/ids.ts';
 import { isDamage } from '../engine/index.ts';
 import { CorruptionError, type Engine } from '../env/engine.ts';
 import { type Env, StoreEndedError } from '../env/env.ts';
@@ -14,7 +13,9 @@ import type { LivingStore } from '../store/life.ts';
 import { RaftStore } from '../store/raft-store.ts';
 import type { ServiceBuilder } from '../rpc/service-builder.ts';
 import type { DamageGuard } from './damage/damage-guard.ts';
+import { CatchUp } from './catch-up.ts';
 import { joinCluster } from './data-dir.ts';
+import type { KnownStores } from './known-stores.ts';
 import type { StorePd } from './pd-client.ts';
 import { ChangesService } from './service/changes-service.ts';
 import { DataService } from './service/data-service.ts';
@@ -26,6 +27,7 @@ import type { KvOptions } from './service/region-access.ts';
 import type { StoreIdentity } from './service/request-context.ts';
 import type { RequestMetrics } from './service/request-metrics.ts';
 import type { StoreProcessConfig } from './settings.ts';
+import type { Announcer } from './store-announce.ts';
 import { StoreTransport } from './transport/store-transport.ts';
 
 export interface StorePartOptions {
@@ -35,6 +37,8 @@ export interface StorePartOptions {
   readonly identity: StoreIdentity;
   readonly self: Store;
   readonly pd: StorePd;
+  readonly stores: KnownStores;
+  readonly announcer: Announcer;
   readonly cluster: ClusterView;
   readonly metrics: RequestMetrics;
   /** Whether the process goes on without this part after a fault that may pass. Otherwise it ends with it. */
@@ -51,24 +55,27 @@ export class StorePart implements LivingStore {
   readonly store: RaftStore;
   readonly kv: RawCalls;
   readonly data: DataService;
+  readonly catchUp: CatchUp;
   readonly #changes: ChangesService;
   readonly #redirector: Redirector;
   readonly #disk: Disk;
-  readonly #scrubbing = new AbortController();
+  /** Aborts when the database is closed. */
+  readonly #open = new AbortController();
 
-  private constructor({ env, config, engine, identity, pd, metrics }: StorePartOptions, made: MadeFirst) {
+  private constructor({ env, config, engine, identity, stores, metrics }: StorePartOptions, made: MadeFirst) {
     const { store, transport, disk } = made;
     const { clock, net, log } = env;
     this.engine = engine;
     this.store = store;
     this.transport = transport;
     this.#disk = disk;
+    this.catchUp = new CatchUp(store, clock);
     this.#redirector = new Redirector({
       clock,
       redirects: store,
       net,
       log,
-      resolve: (id) => addressOf(pd, id),
+      resolve: (id) => stores.addressOf(id),
       holdMs: config.raftstore.proxyHoldMs,
     });
     const options: KvOptions = {
@@ -88,19 +95,22 @@ export class StorePart implements LivingStore {
 
   /** Loads every region; nothing moves before the store is started. Closes the engine if it fails. */
   static async open(options: StorePartOptions): Promise<StorePart> {
-    const { env, config, engine, identity, self, pd, cluster } = options;
+    const { env, config, engine, identity, self, pd, stores, announcer, cluster } = options;
     const disk = new Disk(options);
     const transport = new StoreTransport({
       env,
       self: identity,
       engine,
-      resolve: (id) => addressOf(pd, id),
+      resolve: (id) => stores.addressOf(id),
       snapshotSendsMax: config.raftstore.snapshotSendsMax,
       snapshotChunkBytes: config.raftstore.snapshotChunkBytes,
       featureLevel: () => cluster.featureLevel,
+      introduce: () => announcer.introduction,
     });
     try {
-      await joinCluster({ engine, pd, store: self, log: env.log });
+      if (!announcer.hasJoined) {
+        await joinCluster({ engine, pd, store: self, log: env.log });
+      }
       const store = await RaftStore.open({
         env: { ...env, abort: (kind, reason, cause) => disk.abort(kind, reason, cause) },
         config: config.raftstore,
@@ -124,7 +134,8 @@ export class StorePart implements LivingStore {
   start(guard: DamageGuard): void {
     if (this.failure === undefined) {
       this.store.start();
-      guard.startScrub(this.engine, this.#scrubbing.signal, (error) => this.#disk.failed(error.message, error));
+      void this.catchUp.run(this.#open.signal);
+      guard.startScrub(this.engine, this.#open.signal, (error) => this.#disk.failed(error.message, error));
     }
   }
 
@@ -151,7 +162,7 @@ export class StorePart implements LivingStore {
   }
 
   release(): Promise<void> {
-    this.#scrubbing.abort(new Error('the database is closed'));
+    this.#open.abort(new Error('the database is closed'));
     return this.engine.close();
   }
 
@@ -168,8 +179,6 @@ interface MadeFirst {
   readonly transport: StoreTransport;
   readonly disk: Disk;
 }
-
-const addressOf = async (pd: StorePd, id: number): Promise<string> => (await pd.getStore(brandStoreId(id))).address;
 
 /** Decides what a fault of the disk ends: the part that uses it, or the process. */
 class Disk {

@@ -2,7 +2,7 @@
  * A store process from start to stop. The only place that knows the order of things:
  *
  * ```text
- * start: placement service reachable ─► data directory, identity ─► port bound (calls answered UNAVAILABLE)
+ * start: placement service reachable, or the other stores known ─► data directory, identity ─► port bound (calls answered UNAVAILABLE)
  *        ─► first region settled ─► regions loaded ─► address announced ─► regions move, reports flow ─► SERVING
  * stop:  NOT_SERVING, placement service told ─► leaders move away (bounded) ─► regions stop ─► streams end
  *        ─► port closed ─► links and reports closed ─► database closed
@@ -20,7 +20,7 @@ import type { Env } from '../env/env.ts';
 import { type Listener, type Page, textPage } from '../env/net.ts';
 import type { Store } from '../meta/region.ts';
 import { ClusterView } from '../region/cluster-view.ts';
-import { countStart, StoreRolledBackError } from '../store/bootstrap.ts';
+import { StoreRolledBackError } from '../store/bootstrap.ts';
 import { type StorageFault, StoreLife } from '../store/life.ts';
 import type { RaftStore } from '../store/raft-store.ts';
 import { ServiceBuilder } from '../rpc/service-builder.ts';
@@ -33,12 +33,14 @@ import { tikvMethods } from '../rpc/services/tikv.ts';
 import { addProcessService, processFacts } from './process-service.ts';
 import { type LoadedConfig, stripScheme } from './config.ts';
 import { DamageGuard } from './damage/damage-guard.ts';
-import { DataDirError, DirectoryClusterMismatchError, openDataDir, reopenDataDir } from './data-dir.ts';
+import { DataDirError, DirectoryClusterMismatchError, openDataDir, readIdentFile, reopenDataDir } from './data-dir.ts';
 import { addStoreMetrics } from './figures/store-metrics.ts';
 import { addMaintenanceMetrics } from './figures/maintenance-metrics.ts';
 import { Metrics } from './metrics.ts';
-import { StorePd, StoreRemovedError } from './pd-client.ts';
-import { announceStore } from './store-announce.ts';
+import { readInventory, toWireInventory } from './inventory.ts';
+import { KnownStores, readSavedStores, type SavedStores } from './known-stores.ts';
+import { isUnreachable, StorePd, StoreRemovedError } from './pd-client.ts';
+import { Announcer } from './store-announce.ts';
 import { DeferredServices } from './service/deferred-services.ts';
 import { HealthService } from './service/health-service.ts';
 import type { StoreIdentity } from './service/request-context.ts';
@@ -57,6 +59,8 @@ const PROTOCOL_VERSION = '8.5.0';
 const EVACUATION_ROUND_MS = 50;
 /** A stopping store does not wait for leaders whose number has not gone down for so long. */
 const EVACUATION_STUCK_MS = 2_000;
+/** A store that knows the other stores waits only this long for the placement service, then starts without it. */
+const PD_WAIT_MS = 3_000;
 /** How long running unary calls may take when the port is closed. */
 const CLOSE_GRACE_MS = 500;
 
@@ -153,11 +157,34 @@ interface Start {
   readonly startSeconds: number;
 }
 
+/** A store needs the placement service to join its cluster, but not to restart. */
+async function connectIfPossible(
+  pd: StorePd,
+  { config: { server }, signal }: StoreOptions,
+): Promise<{ readonly saved: SavedStores | undefined; readonly isPdDown: boolean }> {
+  // `openDataDir` reports a directory that cannot be used.
+  const ident = await readIdentFile(server.dataDir).catch(() => undefined);
+  const saved = ident && (await readSavedStores(server.dataDir, ident));
+  try {
+    await pd.connect(saved === undefined ? server.startTimeoutMs : Math.min(server.startTimeoutMs, PD_WAIT_MS), signal);
+    return { saved, isPdDown: false };
+  } catch (cause) {
+    if (ident === undefined || saved === undefined || !isUnreachable(cause) || signal?.aborted === true) {
+      throw cause;
+    }
+    // Members without a leader have already told their cluster, and `openDataDir` compares it.
+    if (pd.clusterId === 0n) {
+      pd.assumeCluster(ident.clusterId);
+    }
+    return { saved, isPdDown: true };
+  }
+}
+
 async function open(options: StoreOptions, { closers, pd, guard, startSeconds }: Start): Promise<StoreProcess> {
   const { env, config } = options;
   const { server } = config;
   const { clock } = env;
-  await pd.connect(server.startTimeoutMs, options.signal);
+  const { saved, isPdDown } = await connectIfPossible(pd, options);
 
   const directory = { path: server.dataDir, engines: guard, pd, log: env.log };
   const { engine, ident } = await openDataDir(directory);
@@ -195,6 +222,7 @@ async function open(options: StoreOptions, { closers, pd, guard, startSeconds }:
       : await startStatusServer(
           server.statusAddr,
           statusRoutes(() => pages.routes),
+          [address, ...server.allowedHosts],
         );
   if (status !== undefined) {
     closers.add(() => status.close());
@@ -209,7 +237,26 @@ async function open(options: StoreOptions, { closers, pd, guard, startSeconds }:
     version: PROTOCOL_VERSION,
     startTimestamp: startSeconds,
   };
-  const cluster = new ClusterView(clock);
+  const cluster = new ClusterView(clock, saved?.featureLevel);
+  const announcer: Announcer = new Announcer({
+    env: storeEnv,
+    pd,
+    store: self,
+    hasJoined: saved !== undefined,
+    onAnnounced: () => stores.refresh(),
+    onRefused: (error) => void guard.fence(error).then(() => endWith(error, options)),
+  });
+  const stores = new KnownStores({
+    dataDir: server.dataDir,
+    ident,
+    saved,
+    pd,
+    featureLevel: () => cluster.featureLevel,
+    maySave: () => announcer.hasJoined && living.life?.isServing !== false,
+    log,
+  });
+  closers.add(() => stores.close());
+  closers.add(() => announcer.stop());
   const metrics = options.metrics ?? new Metrics();
   const requestMetrics = new RequestMetrics(metrics);
   const openPart = (database: Engine): Promise<StorePart> =>
@@ -220,6 +267,8 @@ async function open(options: StoreOptions, { closers, pd, guard, startSeconds }:
       identity,
       self,
       pd,
+      stores,
+      announcer,
       cluster,
       metrics: requestMetrics,
       outlives: () => living.life !== undefined && config.storage.onFailure === 'reopen',
@@ -252,8 +301,14 @@ async function open(options: StoreOptions, { closers, pd, guard, startSeconds }:
     addProcessService(
       services,
       processFacts('store', { version: options.version ?? '', config, origins: options.origins }),
+      env.net,
     );
+    services.unary(processMethods.getInventory, async () => {
+      const known = { stores: stores.all, featureLevel: cluster.featureLevel };
+      return toWireInventory(await readInventory(part().engine, ident, known, cluster.passedMs()));
+    });
     addPeerService(services, {
+      admit: (id, introduction) => stores.admit(id, introduction),
       env: storeEnv,
       self: identity,
       target: {
@@ -266,7 +321,7 @@ async function open(options: StoreOptions, { closers, pd, guard, startSeconds }:
   };
   serve(first);
 
-  await announceStore({ clock, log }, pd, self, await countStart(engine));
+  const isAnnounced = await announcer.announce(engine, isPdDown);
   const fault = (): StorageFault | undefined => living.life?.fault;
   const heartbeats = new StoreHeartbeats({
     env: storeEnv,
@@ -279,7 +334,9 @@ async function open(options: StoreOptions, { closers, pd, guard, startSeconds }:
   });
   closers.add(() => heartbeats.stop());
   // What has expired, and what may be written, is known before the first request.
-  await heartbeats.send();
+  if (isAnnounced) {
+    await heartbeats.send();
+  }
   living.life = new StoreLife(
     {
       env: storeEnv,
@@ -288,7 +345,7 @@ async function open(options: StoreOptions, { closers, pd, guard, startSeconds }:
         const opened = await reopenDataDir(directory, ident, part().engine.lastWrite);
         const next = await openPart(opened.engine);
         try {
-          await announceStore({ clock, log }, pd, self, await countStart(opened.engine));
+          await announcer.announce(opened.engine);
         } catch (cause) {
           await next.close();
           await next.release();
@@ -313,6 +370,7 @@ async function open(options: StoreOptions, { closers, pd, guard, startSeconds }:
   pd.onConnected = () => void heartbeats.send();
   pd.start(ident.storeId);
   heartbeats.start();
+  stores.start(clock, config.raftstore.storeHeartbeatMs);
   const { origins } = options;
   const source = { clock, config, origins, identity, self, part, fault, tikv, health, metrics, pd };
   addStoreMetrics({ ...source, lastReport: () => heartbeats.last });

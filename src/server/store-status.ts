@@ -21,7 +21,7 @@ export interface StatusSource {
   readonly identity: StoreIdentity;
   readonly self: Store;
   /** The store that serves, or served last. */
-  readonly part: () => Pick<StorePart, 'store' | 'transport' | 'data' | 'failure'>;
+  readonly part: () => Pick<StorePart, 'store' | 'transport' | 'data' | 'failure' | 'catchUp'>;
   readonly fault: () => StorageFault | undefined;
   readonly tikv: TikvService;
   readonly health: HealthService;
@@ -126,13 +126,19 @@ export function routesOf(source: StatusSource): StatusRoutes {
     },
     '/metrics': (_, query) => metrics.page(query),
     '/livez': () => jsonPage({ live: true }),
-    '/readyz': () =>
-      health.isServing
+    '/readyz': () => {
+      const { failure, catchUp } = part();
+      if (!health.isServing) {
+        return jsonPage(
+          { ready: false, reason: source.fault() === undefined ? (failure ?? 'stopping') : 'storage error' },
+          503,
+        );
+      }
+      const { laggingReplicas } = catchUp;
+      return laggingReplicas === 0
         ? jsonPage({ ready: true })
-        : jsonPage(
-            { ready: false, reason: source.fault() === undefined ? (part().failure ?? 'stopping') : 'storage error' },
-            503,
-          ),
+        : jsonPage({ ready: false, reason: 'catching up', laggingReplicas }, 503);
+    },
   };
 }
 

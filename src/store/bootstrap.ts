@@ -41,6 +41,11 @@ export async function readStoreIdent(engine: Engine): Promise<StoreIdent | undef
   return bytes === undefined ? undefined : decodeStoreIdent(bytes);
 }
 
+export async function readStarts(engine: Engine): Promise<number> {
+  const stored = await engine.get(storeStartsKey());
+  return stored === undefined ? 0 : decodeStarts(stored);
+}
+
 /**
  * Counts a start, durably and before any replica moves. The placement service remembers the largest count of each
  * store: a disk that comes back as it was before an earlier start is told by its smaller count. Call it right before
@@ -48,8 +53,7 @@ export async function readStoreIdent(engine: Engine): Promise<StoreIdent | undef
  * @returns how often the store has started, this time included
  */
 export async function countStart(engine: Engine): Promise<number> {
-  const stored = await engine.get(storeStartsKey());
-  const starts = (stored === undefined ? 0 : decodeStarts(stored)) + 1;
+  const starts = (await readStarts(engine)) + 1;
   const batch = engine.createBatch();
   batch.put(storeStartsKey(), encodeStarts(starts));
   await engine.write(batch);

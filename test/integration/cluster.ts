@@ -98,12 +98,15 @@ export class Program {
       readonly input?: string;
       /** Main file of another build, such as a released one. */
       readonly main?: string | undefined;
+      /** A command that executes Node in its place, such as `prlimit` with its flags. */
+      readonly launcher?: readonly string[];
     } = {},
   ) {
     if (options.main === undefined) {
       ensureBuilt();
     }
-    this.child = spawn(process.execPath, [options.main ?? MAIN, ...args], {
+    const [program, ...words] = [...(options.launcher ?? []), process.execPath, options.main ?? MAIN, ...args];
+    this.child = spawn(program as string, words, {
       env: cleanEnvironment(options.env),
       stdio: ['pipe', 'pipe', 'pipe'],
       ...(options.cwd === undefined ? {} : { cwd: options.cwd }),
@@ -281,7 +284,7 @@ export class TestStore {
   }
 
   /** Starts the process and waits until it serves. A store that ran before comes back under its old address. */
-  async start(options: { readonly env?: Readonly<Record<string, string | undefined>> } = {}): Promise<void> {
+  async start(options: ConstructorParameters<typeof Program>[1] = {}): Promise<void> {
     const statusPort = this.statusAddress.endsWith(':0') ? await freePort() : Number(this.statusAddress.split(':')[1]);
     this.statusAddress = `127.0.0.1:${statusPort}`;
     this.#program = new Program(

@@ -120,6 +120,53 @@ describe('an encrypted cluster', () => {
     expect(refused).toMatchObject({ code: 'Tls', reason: 'certificate-required', retryable: false });
   });
 
+  test('ctl check warns of certificates that expire soon', async () => {
+    const expiring = async (files: CertificateFiles, ...more: string[]) => {
+      const { stdout } = await run(['ctl', 'check', '-o', 'json', ...more], files);
+      const { items } = JSON.parse(stdout) as { items: { code: string; message: string }[] };
+      return items
+        .filter(({ code }) => code === 'CertificateExpiring')
+        .map(({ message }) => message.split(' expires')[0]);
+    };
+    const soon = ours.write(cluster.directory.path, ours.issue({ toDays: 0.5 }), 'soon');
+    expect(await expiring(soon, '--certificate-notice', '13h')).toEqual([
+      `the certificate of this client (${soon.cert})`,
+    ]);
+    expect(await expiring(client, '--certificate-notice', '100y')).toEqual(
+      expect.arrayContaining([`the certificate of store ${cluster.store(1).id}`, 'the CA certificate']),
+    );
+  });
+
+  test('a watch outlives its certificate if the files were renewed, and says why it exits if they were not', async () => {
+    const lifeMs = 8_000;
+    const issued = ours.issue({ toDays: lifeMs / 86_400_000 });
+    const expiredAtMs = Date.now() + lifeMs + 1_000;
+    const [renewed, expired] = ['renewed', 'expired'].map(
+      (name) =>
+        new Program([
+          'watch',
+          'w',
+          '--pd',
+          cluster.pdAddress,
+          ...flags(ours.write(cluster.directory.path, issued, name)),
+        ]),
+    ) as [Program, Program];
+    const db = await cluster.client();
+    const seenBy = (watches: Program[], value: string) =>
+      waitFor(
+        `the watches to print ${value}`,
+        async () => (await db.put('w', value)) && watches.every(({ stdout }) => stdout.includes(value)),
+      );
+    await seenBy([renewed, expired], 'before');
+    ours.write(cluster.directory.path, ours.issue(), 'renewed');
+    await waitFor('the certificate to expire', () => Date.now() > expiredAtMs);
+    await cluster.killAll();
+    await cluster.startAll();
+    await seenBy([renewed], 'after');
+    await renewed.kill();
+    expect(await expired.ended).toMatchObject({ code: 1, stderr: expect.stringMatching(/expired/) });
+  });
+
   test('renewed files are used by running processes without a restart', async () => {
     const { ca: oldCa } = ours;
     const later = createAuthority('the next authority');

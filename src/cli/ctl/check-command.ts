@@ -13,6 +13,12 @@ import { COMMON_MODES } from '../output/mode.ts';
 import type { ListShape } from '../output/printer.ts';
 import type { Session } from '../session.ts';
 import { type KeyFormat, formatAge } from '../text-form.ts';
+import {
+  CERTIFICATE_NOTICE_MS,
+  type CertificateOwner,
+  certificateProblems,
+  expiryOfFile,
+} from './certificate-problems.ts';
 import { type ConfigFinding, type RegionFinding, type Told, configFindings, regionFindings } from './check-findings.ts';
 import { consistencyShape, differenceText, PROBLEM_SHAPE, rangeObject, rangeText, timeText } from './shapes.ts';
 
@@ -38,6 +44,7 @@ const TASKS: Readonly<Record<What, string>> = {
 
 interface CheckFlags {
   readonly staleAfter: number;
+  readonly certificateNotice: number;
 }
 
 const whatOf = (word: string | undefined): What | undefined =>
@@ -59,6 +66,9 @@ export function checkCommand(ctl: Command, app: App): void {
       flag('--stale-after <duration>', 'for "regions": report a leader that has sent no heartbeat for this long')
         .default(STALE_AFTER_DEFAULT_MS, formatAge(STALE_AFTER_DEFAULT_MS))
         .argParser(span),
+      flag('--certificate-notice <duration>', 'report certificates that expire within this time')
+        .default(CERTIFICATE_NOTICE_MS, formatAge(CERTIFICATE_NOTICE_MS))
+        .argParser(span),
     ],
     task: ([what]) => TASKS[whatOf(what) ?? 'health'],
     run: async (session, [word], options) => {
@@ -73,7 +83,7 @@ export function checkCommand(ctl: Command, app: App): void {
       const admin = await session.admin();
       switch (what) {
         case 'health':
-          return checkHealth(session, admin);
+          return checkHealth(session, admin, options.certificateNotice);
         case 'regions':
           return checkRegions(session, admin, options.staleAfter);
         case 'consistency':
@@ -88,14 +98,38 @@ export function checkCommand(ctl: Command, app: App): void {
   completeWith(command, WORDS);
 }
 
-async function checkHealth(session: Session, admin: AdminClient): Promise<ExitCode> {
-  const { bootstrapped, problems } = await admin.status(session.limits());
+async function checkHealth(session: Session, admin: AdminClient, noticeMs: number): Promise<ExitCode> {
+  const { bootstrapped, problems: reported } = await admin.status(session.limits());
+  const problems = [...reported, ...certificateProblems(await certificateOwners(session, admin), Date.now(), noticeMs)];
   const isHealthy = bootstrapped && problems.length === 0;
   await session.printer.list(PROBLEM_SHAPE, problems, { healthy: isHealthy, bootstrapped });
   if (!bootstrapped) {
     await session.printer.note('the cluster is not bootstrapped: no store has joined yet');
   }
   return isHealthy ? EXIT_DONE : EXIT_NO;
+}
+
+/** Stores and members that are down are reported as such, and waiting for them would only delay the check. */
+async function certificateOwners(session: Session, admin: AdminClient): Promise<readonly CertificateOwner[]> {
+  const { tls } = await session.target();
+  if (tls === undefined) {
+    return [];
+  }
+  const [stores, members] = await Promise.all([
+    admin.stores(session.limits()),
+    admin.placementMembers(session.limits()),
+  ]);
+  const told = await askAll(
+    session,
+    admin,
+    stores.filter(({ state }) => state !== 'down' && state !== 'disconnected'),
+    members.filter(({ isAnswering }) => isAnswering),
+  );
+  const own =
+    tls.cert === undefined
+      ? []
+      : [{ subject: `this client (${tls.cert})`, certificateExpiryUnixMs: await expiryOfFile(tls.cert) }];
+  return [...told.map(({ subject, settings }) => ({ subject, ...settings })), ...own];
 }
 
 const CLOCK_SHAPE: ListShape<ProcessInfo> = {

@@ -2,6 +2,7 @@
 import type { Logger } from '../../env/log.ts';
 
 const REFUSAL_LOG_INTERVAL_MS = 1_000;
+const TLS_REFUSAL = 'a connection was turned away by TLS';
 const DETOUR_LOG_INTERVAL_MS = 60_000;
 
 /** @returns for a subject the fields of its line, or undefined if it is too early for one */
@@ -19,13 +20,17 @@ function seldom(monoMs: () => number, intervalMs: number): (subject: string) => 
   };
 }
 
-export function refusalLogger(log: Pick<Logger, 'warn'>, monoMs: () => number): (peer: string, why: string) => void {
+export function refusalLogger(
+  log: Pick<Logger, 'warn'>,
+  monoMs: () => number,
+  message: string = TLS_REFUSAL,
+): (peer: string, why: string) => void {
   const lineOf = seldom(monoMs, REFUSAL_LOG_INTERVAL_MS);
   return (peer, why) => {
     // One subject: there is no end to the addresses of strangers.
     const fields = lineOf('');
     if (fields !== undefined) {
-      log.warn({ peer, why, ...fields }, 'a connection was turned away by TLS');
+      log.warn({ peer, why, ...fields }, message);
     }
   };
 }

@@ -4,6 +4,7 @@ import { Readable } from 'node:stream';
 import type { SecureContextOptions } from 'node:tls';
 import type { Command } from 'commander';
 import { fromUtf8 } from '../../base/bytes.ts';
+import { decodeTextFile } from '../../base/text-file.ts';
 import { AdminClient } from '../../client/admin.ts';
 import { connectCore } from '../../client/connect.ts';
 import { briefOf } from '../../client/errors.ts';
@@ -35,7 +36,7 @@ function readToken(file: string): string {
   const hint = `write a token to the file, for example: openssl rand -hex 16 > ${file}`;
   let token: string;
   try {
-    token = readFileSync(file, 'utf8').trim();
+    token = decodeTextFile(readFileSync(file)).trim();
   } catch (cause) {
     throw new ConfigError(`cannot read a token from dashboard.token-file: ${briefOf(cause)}`, hint);
   }
@@ -111,7 +112,7 @@ const secureOptions = ({ ca, own }: TlsCredentials): SecureContextOptions => ({ 
 /** @param pd the address of the member itself @throws ConfigError, AppError `Listen` */
 export async function serveDashboard(
   env: Env,
-  { dashboard: { addr, tokenFile }, tls }: PdProcessConfig,
+  { dashboard: { addr, tokenFile }, pd: { allowedHosts }, tls }: PdProcessConfig,
   pd: string,
 ): Promise<Disposable & { readonly url: string }> {
   const token = tokenFile === '' ? undefined : readToken(tokenFile);
@@ -122,7 +123,7 @@ export async function serveDashboard(
     address: addr,
     directory: packageFile('dist/dashboard/page/'),
     tls: credentials && secureOptions(credentials),
-    access: { token, rightsOf: (socket) => RIGHTS[roleOf(socket)] },
+    access: { token, allowedHosts: [pd, addr, ...allowedHosts], rightsOf: (socket) => RIGHTS[roleOf(socket)] },
     admin,
     pd,
     run: commandRunner(admin, pd),

@@ -13,7 +13,7 @@ import {
   recoverPd,
 } from '../../server/pd/recover.ts';
 import { type App, addCommand } from '../command.ts';
-import { count, duration, flag } from '../common-options.ts';
+import { count, duration, flag, words } from '../common-options.ts';
 import { confirmByName } from '../confirm.ts';
 import { EXIT_DONE } from '../exit-code.ts';
 import { LIST_MODES } from '../output/mode.ts';
@@ -23,6 +23,7 @@ import { formatAge, formatCount } from '../text-form.ts';
 interface RecoverFlags {
   readonly config?: string;
   readonly dataDir?: string;
+  readonly fromStores?: readonly string[];
   readonly idsAhead: number;
   readonly timeAhead: number;
   readonly dryRun?: true;
@@ -42,15 +43,23 @@ function timeAhead(text: string): number {
 export function registerPdRecover(pd: Command, app: App): void {
   addCommand<RecoverFlags>(pd, app, {
     usage: 'recover',
-    summary: 'Recover PD from one surviving member after a majority is permanently lost',
+    summary: 'Recover PD from one surviving member, or rebuild it from the stores',
     details:
-      'Run this on the data directory of a stopped member. It removes all other members, so make sure that they are stopped and can never start again. Changes that they committed without this member are lost. Ids, timestamps and document versions skip ahead, so that none is issued twice.',
-    examples: ['braid pd recover --data-dir pd2 --dry-run', 'braid pd recover --data-dir pd2 --yes -o json'],
+      'Run this on the data directory of a stopped member. It removes all other members, so make sure that they are stopped and can never start again. Changes that they committed without this member are lost. Ids, timestamps and document versions skip ahead, so that none is issued twice. If no member has a usable directory, --from-stores builds a new one with the cluster id, stores and regions that the stores know.',
+    examples: [
+      'braid pd recover --data-dir pd2 --dry-run',
+      'braid pd recover --data-dir pd2 --yes -o json',
+      'braid pd recover --data-dir new-pd --from-stores 127.0.0.1:20160',
+    ],
     modes: LIST_MODES,
     mode: 'table',
     options: [
       flag('--config <file>', 'configuration file (TOML) of the member, used to find its data directory'),
-      flag('--data-dir <directory>', 'data directory of the surviving member'),
+      flag('--data-dir <directory>', 'data directory of the surviving member, or the new directory for --from-stores'),
+      flag(
+        '--from-stores <sources>',
+        'addresses of running stores or data directories of stopped ones, separated by commas',
+      ).argParser((text: string, earlier: readonly string[] | undefined) => [...(earlier ?? []), ...words(text)]),
       flag('--ids-ahead <count>', 'how many ids to skip')
         .default(RECOVERY_IDS_AHEAD_DEFAULT)
         .argParser(count(RECOVERY_IDS_AHEAD_MIN, RECOVERY_IDS_AHEAD_MAX)),
@@ -69,9 +78,22 @@ export function registerPdRecover(pd: Command, app: App): void {
       });
       const { dataDir } = config.pd;
       const { createRealProcess } = await import('./real-process.ts');
-      const real = createRealProcess({ log: { ...config.log, level: 'error' }, fields: { role: 'pd-recover' } });
+      const { fromStores } = options;
+      // Running stores are asked with the certificate of the command line, or else with that of the member.
+      const tls = fromStores === undefined ? {} : { tls: { ...config.tls, ...(await session.target()).tls } };
+      const real = createRealProcess({
+        log: { ...config.log, level: 'error' },
+        fields: { role: 'pd-recover' },
+        ...tls,
+      });
       try {
         const { idsAhead, timeAhead: timeAheadMs } = options;
+        if (fromStores !== undefined) {
+          const { rebuildFromStores } = await import('./pd-rebuild.ts');
+          const request = { sources: fromStores, dataDir, idsAhead, timeAheadMs, isYes: options.yes };
+          await rebuildFromStores(session, real.env, { ...request, isDryRun: options.dryRun === true });
+          return EXIT_DONE;
+        }
         const recover = (isDryRun: boolean): Promise<Recovery> =>
           recoverPd(real.env, dataDir, { idsAhead, timeAheadMs, isDryRun });
         const planned = await recover(true);

@@ -102,6 +102,7 @@ async function runPd(app: App, flags: PdFlags): Promise<ExitCode> {
         dataDir: pd.dataDir,
         listenAddress: pd.addr,
         statusAddress: pd.statusAddr,
+        allowedHosts: pd.allowedHosts,
         cluster: placement,
         allocation,
         group,

@@ -2,8 +2,10 @@
 import { createEngineFactory, type EngineChoice } from '../../engine/index.ts';
 import type { Env } from '../../env/env.ts';
 import { abortOnUncaught, createPinoLogger, parseFailpoints, type RealLogger, realEnv } from '../../env/real/index.ts';
+import { connectionLimit } from '../../rpc/grpc/connection-limit.ts';
 import { createGrpcNet, type GrpcNet } from '../../rpc/grpc/grpc-net.ts';
-import { expiryOf, loadServerTls, type TlsCredentials } from '../../rpc/grpc/tls-credentials.ts';
+import { GRPC_NET_DEFAULTS } from '../../rpc/grpc/options.ts';
+import { loadServerTls, type TlsCredentials } from '../../rpc/grpc/tls-credentials.ts';
 import { addProcessMetrics } from '../../server/figures/process-metrics.ts';
 import { by, Metrics } from '../../server/metrics.ts';
 import { packageVersion } from '../package-version.ts';
@@ -34,6 +36,8 @@ export function createRealProcess(options: {
   readonly tls?: TlsSettings;
   /** Default: whatever keeps the directory, LevelDB for a new one. */
   readonly engine?: EngineChoice;
+  /** The largest entry or snapshot chunk that the settings allow. The limit of requests leaves room for it. */
+  readonly payloadBytesMax?: number;
 }): RealProcess {
   const { level, file } = options.log;
   const log = createPinoLogger({ level, fields: options.fields, ...(file === '' ? {} : { destination: file }) });
@@ -43,6 +47,9 @@ export function createRealProcess(options: {
   const net: GrpcNet = createGrpcNet({
     tls: options.tls === undefined ? undefined : credentialsOf(options.tls),
     onTlsRefused: refusalLogger(log, monoMs),
+    connectionsMax: connectionLimit(),
+    onTooManyConnections: refusalLogger(log, monoMs, 'a connection was refused'),
+    requestBytesMax: Math.max(GRPC_NET_DEFAULTS.requestBytesMax, 2 * (options.payloadBytesMax ?? 0)),
     onNotDirect: detourLogger(log, monoMs),
     onInvariantError: (error) => onInvariantError(error),
   });
@@ -59,7 +66,7 @@ export function createRealProcess(options: {
   const metrics = new Metrics();
   const stopMeasuring = addProcessMetrics(metrics, { role: options.fields.role, version: packageVersion() });
   metrics.gauge('braid_tls_expiry_time_seconds', 'Unix time at which a certificate in use expires.', () =>
-    by('certificate', expiryOf(net.tls)),
+    by('certificate', { ...net.certificateExpiry() }),
   );
   return {
     env,

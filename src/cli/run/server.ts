@@ -86,6 +86,11 @@ async function runServer(app: App, flags: ServerFlags): Promise<ExitCode> {
   const real = createRealProcess({
     log: config.log,
     fields: { role: 'store' },
+    payloadBytesMax: Math.max(
+      config.raftstore.entrySizeMaxBytes,
+      config.raftstore.snapshotChunkBytes,
+      config.raftstore.maxSizePerMsgBytes,
+    ),
     tls: config.tls,
     engine: { engine: config.storage.engine, blockCacheBytes: config.storage.blockCacheBytes },
   });

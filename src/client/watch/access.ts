@@ -17,6 +17,7 @@ const FINAL_CODES: ReadonlySet<string> = new Set([
   'ClusterMismatch',
   'Codec',
   'PermissionDenied',
+  'Tls',
 ]);
 
 /** @param read where pages come from; only leaders begin recordings, and give watermarks of quiet regions */

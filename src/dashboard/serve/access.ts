@@ -5,25 +5,24 @@
 import { createHash, timingSafeEqual } from 'node:crypto';
 import type { IncomingMessage } from 'node:http';
 import { TLSSocket } from 'node:tls';
+import { isTrustedHost } from '../../base/host-header.ts';
 import { Refusal } from './refusal.ts';
 
 export interface AccessRules {
   readonly token: string | undefined;
+  /** See `isTrustedHost`. */
+  readonly allowedHosts?: readonly string[];
   /** Of a certificate that the cluster's authority has signed. */
   readonly rightsOf: (socket: TLSSocket) => 'none' | 'look' | 'act';
 }
 
-export const isLoopback = (address: string): boolean =>
-  /^(?:localhost|127(?:\.\d+){3}|\[::1\])(?::\d+)?$/i.test(address);
-
 const digest = (text: string): Uint8Array => createHash('sha256').update(text).digest();
 
 /**
- * @param isLocal the port can be reached from this machine only
  * @returns who acts, for the audit log; undefined for somebody who may only look
  * @throws Refusal
  */
-export function admit(request: IncomingMessage, rules: AccessRules, isLocal: boolean): string | undefined {
+export function admit(request: IncomingMessage, rules: AccessRules): string | undefined {
   const { socket, headers } = request;
   // Other schemes are those of a proxy in front.
   const given = /^Bearer (.*)$/i.exec(headers.authorization ?? '')?.[1];
@@ -41,8 +40,11 @@ export function admit(request: IncomingMessage, rules: AccessRules, isLocal: boo
     return rights === 'act' ? `dashboard:${String(socket.getPeerCertificate().subject?.CN ?? '')}` : undefined;
   }
   // A foreign site can let its own name resolve to this machine, and would then read the answers.
-  if (isLocal && !isLoopback(headers.host ?? '')) {
-    throw new Refusal(401, 'Under another name than localhost or 127.0.0.1 this dashboard needs its token.');
+  if (!isTrustedHost(headers.host, rules.allowedHosts ?? [])) {
+    throw new Refusal(
+      401,
+      'Under this host name the dashboard needs its token, unless pd.allowed-hosts lists the name.',
+    );
   }
   return undefined;
 }

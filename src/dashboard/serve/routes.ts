@@ -13,7 +13,6 @@ export interface Site {
   readonly observer: Observer;
   readonly commands: CommandCalls;
   readonly access: AccessRules;
-  readonly isLocal: boolean;
   readonly pd: string;
 }
 
@@ -62,7 +61,7 @@ async function answer(site: Site, request: IncomingMessage, response: ServerResp
   if (asset !== undefined) {
     return sendAsset(request, response, asset);
   }
-  const actor = admit(request, site.access, site.isLocal);
+  const actor = admit(request, site.access);
   const values = Object.fromEntries(new URLSearchParams(query));
   const [, what, name = ''] = /^\/api\/(\w+)(?:\/(\w+))?$/.exec(path) ?? [];
   switch (`${request.method} ${what}`) {

@@ -9,7 +9,7 @@ import { AppError } from '../../base/app-error.ts';
 import type { AdminClient } from '../../client/admin.ts';
 import { briefOf } from '../../client/errors.ts';
 import { Observer } from '../observe/observer.ts';
-import { type AccessRules, isLoopback } from './access.ts';
+import type { AccessRules } from './access.ts';
 import { loadAssets } from './assets.ts';
 import { CommandCalls, type RunCommand } from './command-calls.ts';
 import { routes } from './routes.ts';
@@ -73,7 +73,7 @@ export async function startDashboard(options: DashboardOptions): Promise<Dashboa
   server.on('error', () => undefined);
   const observer = new Observer(options.admin);
   const commands = new CommandCalls(options.run);
-  server.on('request', routes({ assets, observer, commands, access, isLocal: isLoopback(address), pd }));
+  server.on('request', routes({ assets, observer, commands, access, pd }));
   return {
     url: `${secure === undefined ? 'http' : 'https'}://${host}:${(server.address() as AddressInfo).port}/`,
     renewTls: (renewed) => secure?.setSecureContext(secured(renewed)),

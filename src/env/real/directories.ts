@@ -3,8 +3,8 @@
  * link to a disk that is not mounted.
  */
 import { mkdirSync, statSync } from 'node:fs';
-import { open } from 'node:fs/promises';
-import { dirname } from 'node:path';
+import { open, rename, writeFile } from 'node:fs/promises';
+import { dirname, join } from 'node:path';
 
 const codeOf = (error: unknown): unknown => (error as { readonly code?: unknown } | undefined)?.code;
 
@@ -44,4 +44,12 @@ export async function syncDirectory(path: string): Promise<void> {
   } finally {
     await handle.close();
   }
+}
+
+/** Replaces a small file atomically and durably: after a crash it has either its old or its new content. */
+export async function replaceFile(directory: string, name: string, text: string): Promise<void> {
+  const temporary = join(directory, `${name}.tmp`);
+  await writeFile(temporary, text, { mode: 0o600, flush: true });
+  await rename(temporary, join(directory, name));
+  await syncDirectory(directory);
 }

@@ -74,7 +74,10 @@ export interface Recovery {
 export async function recoverGroup(engine: Engine, options: RecoveryOptions): Promise<Recovery> {
   const content = await inspectDisk(engine);
   if (content.type === 'empty') {
-    throw new RecoveryRefusedError('the directory is empty', 'give the directory of a surviving member');
+    throw new RecoveryRefusedError(
+      'the directory is empty',
+      'give the directory of a surviving member; if there is none, use --from-stores with a new directory',
+    );
   }
   if (content.type === 'ungrouped') {
     throw new RecoveryRefusedError('this member has always been the only one', 'start it as usual');
@@ -210,7 +213,7 @@ function replay(
   return membership;
 }
 
-function carryOut(batch: WriteBatch, state: PdState, command: PdCommand): void {
+export function carryOut(batch: WriteBatch, state: PdState, command: PdCommand): void {
   const touched: PdRecordKey[] = [];
   state.apply(command, touched);
   for (const key of touched) {

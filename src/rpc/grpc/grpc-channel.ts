@@ -309,11 +309,23 @@ export class GrpcChannel implements Channel {
         this.#options.onNotDirect(this.address);
         return this.stream(method, { metadata });
       },
-      isGrpcConnected: () => !this.#isClosed && this.#isConnected,
+      reachesGrpc: () => this.#connects(),
       onOver: () => this.#direct.delete(call),
     });
     this.#direct.add(call);
     return call;
+  }
+
+  /** Opens the gRPC connection if there is none. Resolves with whether the other end completed its handshake in time. */
+  #connects(): Promise<boolean> {
+    return new Promise((resolve) => {
+      if (this.#isClosed) {
+        resolve(false);
+        return;
+      }
+      this.#renewIfDisconnected();
+      this.#client.waitForReady(Date.now() + this.#options.keepaliveTimeoutMs, (error) => resolve(error === undefined));
+    });
   }
 
   /** Why TLS stood in the way, if it did. Takes no time unless it may have. */

@@ -134,16 +134,18 @@ export async function listenGrpc(
       servers.set(role, served);
       served.connections.injectConnection(socket);
     },
-    onDirect: (socket, role) => {
+    onDirect: (socket, role, isOverLimit) => {
       const handlerOf = (path: string): StreamHandler | undefined => {
         const handler = services.stream.get(path);
         return handler && cancelsAtError(guarded(role, path, handler), options);
       };
-      serveDirect(socket, role, handlerOf, options);
+      serveDirect(socket, role, handlerOf, options, isOverLimit);
     },
     onHttp1: servePages(services.pages),
     tls: options.tls,
     onTlsRefused: options.onTlsRefused,
+    connectionsMax: options.connectionsMax,
+    onTooManyConnections: options.onTooManyConnections,
   });
   const bound = await port.bind(address);
   return {

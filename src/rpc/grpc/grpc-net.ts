@@ -3,12 +3,12 @@
  * moves bytes and knows no message. A process has one network, and with it one set of certificates for all it dials
  * and serves.
  */
-import type { Channel, Listener, Net, ServiceTable } from '../../env/net.ts';
+import type { CertificateExpiry, Channel, Listener, Net, ServiceTable } from '../../env/net.ts';
 import { assert } from '../../base/assert.ts';
 import { GrpcChannel } from './grpc-channel.ts';
 import { type GrpcListener, listenGrpc } from './grpc-listener.ts';
 import { type GrpcNetOptions, type ResolvedGrpcNetOptions, resolveGrpcNetOptions } from './options.ts';
-import type { TlsCredentials } from './tls-credentials.ts';
+import { expiryOf, type TlsCredentials } from './tls-credentials.ts';
 
 /** A Net whose channels and listeners are closed together. */
 export class GrpcNet implements Net {
@@ -25,8 +25,16 @@ export class GrpcNet implements Net {
     return this.#options.tls;
   }
 
+  certificateExpiry(): CertificateExpiry {
+    return expiryOf(this.#options.tls);
+  }
+
   /** @param address `host:port` without a scheme. */
   dial(address: string): Channel {
+    const renewed = this.#options.renewedTls();
+    if (renewed !== undefined) {
+      this.renewTls(renewed);
+    }
     const channel = new GrpcChannel(address, this.#options, (closed) => this.#channels.delete(closed));
     this.#channels.add(channel);
     return channel;

@@ -14,6 +14,14 @@ export interface GrpcNetOptions {
   readonly sendBufferHighBytes?: number;
   /** Receive window of each stream and connection. */
   readonly receiveWindowBytes?: number;
+  /** A listener refuses a larger message before it arrives, and stops unpacking a compressed one at this size. */
+  readonly requestBytesMax?: number;
+  /** Each listener refuses further clients while it has this many connections. Default: no limit. */
+  readonly connectionsMax?: number;
+  /** Told about each connection that is refused because of `connectionsMax`. */
+  readonly onTooManyConnections?: (peer: string, why: string) => void;
+  /** Asked before each new channel is opened. It returns the certificates to use from then on, if they were renewed. */
+  readonly renewedTls?: () => TlsCredentials | undefined;
   /** A broken server stream that sends nothing for so long, although messages wait, is reset. */
   readonly cancelFlushMs?: number;
   /**
@@ -33,7 +41,7 @@ export type ResolvedGrpcNetOptions = Required<GrpcNetOptions>;
 
 export const GRPC_NET_DEFAULTS: Omit<
   ResolvedGrpcNetOptions,
-  'onInvariantError' | 'tls' | 'onTlsRefused' | 'onNotDirect'
+  'onInvariantError' | 'tls' | 'onTlsRefused' | 'onNotDirect' | 'onTooManyConnections' | 'renewedTls'
 > = {
   keepaliveTimeMs: 10_000,
   keepaliveTimeoutMs: 5_000,
@@ -42,6 +50,8 @@ export const GRPC_NET_DEFAULTS: Omit<
   sendBufferHighBytes: 512 * KIB,
   receiveWindowBytes: 4 * MIB,
   cancelFlushMs: 1_000,
+  requestBytesMax: 256 * MIB,
+  connectionsMax: Infinity,
 };
 
 export function resolveGrpcNetOptions(options: GrpcNetOptions): ResolvedGrpcNetOptions {
@@ -49,6 +59,8 @@ export function resolveGrpcNetOptions(options: GrpcNetOptions): ResolvedGrpcNetO
     tls: undefined,
     onTlsRefused: (): void => undefined,
     onNotDirect: (): void => undefined,
+    onTooManyConnections: (): void => undefined,
+    renewedTls: (): undefined => undefined,
     onInvariantError: (error): void => {
       setImmediate(() => {
         throw error;
@@ -59,7 +71,7 @@ export function resolveGrpcNetOptions(options: GrpcNetOptions): ResolvedGrpcNetO
   };
 }
 
-/** Settings that both sides share. Message sizes are limited by the protocols above, not here. */
+/** Settings that both sides share. The size of replies is limited by the protocols above. */
 const commonSettings = (options: ResolvedGrpcNetOptions): Record<string, number> => ({
   'grpc.max_receive_message_length': -1,
   'grpc.max_send_message_length': -1,
@@ -81,4 +93,7 @@ export const channelSettings = (options: ResolvedGrpcNetOptions): Record<string,
   'grpc.service_config_disable_resolution': 1,
 });
 
-export const serverSettings = (options: ResolvedGrpcNetOptions): Record<string, number> => commonSettings(options);
+export const serverSettings = (options: ResolvedGrpcNetOptions): Record<string, number> => ({
+  ...commonSettings(options),
+  'grpc.max_receive_message_length': options.requestBytesMax,
+});

@@ -14,7 +14,11 @@ export function servePages(
     const method = request.method ?? 'GET';
     let page: Page;
     try {
-      page = handler({ method, target: request.url ?? '/' });
+      page = handler({
+        method,
+        target: request.url ?? '/',
+        host: 'encrypted' in request.socket ? undefined : request.headers.host,
+      });
     } catch (cause) {
       page = textPage(cause instanceof Error ? cause.message : String(cause), 500);
     }

@@ -20,12 +20,16 @@ import { refusalFrames, refusalOf, refusalPage } from './tls-refusal.ts';
 import { denialOf } from '../roles.ts';
 import { Kind } from './direct/frames.ts';
 import { roleOf } from './certificate-role.ts';
+import { refuseCalls, tooManyConnections } from './connection-limit.ts';
 
 /** How long a client that is turned away may take to read why. */
 const REFUSAL_LINGER_MS = 1_000;
 
 /** Silence after which the system asks a client's machine whether the connection still exists. */
 const KEEPALIVE_MS = 30_000;
+
+/** Beyond its limit the port accepts this many connections, to serve other stores and to tell clients why it refuses. */
+const SPARE_CONNECTIONS = 12;
 
 const HTTP2_PREFACE_START = 'PRI';
 /** A connection that says nothing for so long is dropped; a handshake may take as long. */
@@ -37,11 +41,14 @@ const TLS_HANDSHAKE = 0x16;
 
 export interface PortHandlers {
   readonly onHttp2: (socket: Socket, role: CallerRole) => void;
-  readonly onDirect: (socket: Socket, role: CallerRole) => void;
+  /** @param isOverLimit the port has too many connections, and serves this one only if it comes from another server */
+  readonly onDirect: (socket: Socket, role: CallerRole, isOverLimit: boolean) => void;
   readonly onHttp1: (request: IncomingMessage, response: ServerResponse) => void;
   /** Undefined serves plain text. */
   readonly tls: TlsCredentials | undefined;
   readonly onTlsRefused: (peer: string, why: string) => void;
+  readonly connectionsMax: number;
+  readonly onTooManyConnections: (peer: string, why: string) => void;
 }
 
 export class Port {
@@ -64,6 +71,7 @@ export class Port {
     this.#http1.timeout = HTTP1_SILENCE_MS;
     this.#tls = handlers.tls === undefined ? undefined : this.#createTls(handlers.tls);
     this.#tcp = createTcpServer({ noDelay: true }, (socket) => this.#accept(socket));
+    this.#tcp.maxConnections = handlers.connectionsMax + SPARE_CONNECTIONS;
   }
 
   /**
@@ -182,10 +190,20 @@ export class Port {
   #serve(socket: Socket, role: CallerRole): void {
     const pagesDenied = denialOf(role, 'read', 'a page');
     this.#peek(socket, (first) => {
-      if (isHttp2(first)) {
+      const { connectionsMax, onTooManyConnections } = this.#handlers;
+      const isOverLimit = this.#sockets.size > connectionsMax;
+      if (first[0] === Kind.OPEN) {
+        this.#handlers.onDirect(socket, role, isOverLimit);
+      } else if (isOverLimit) {
+        const why = tooManyConnections(connectionsMax);
+        onTooManyConnections(peerOf(socket), why);
+        if (isHttp2(first)) {
+          refuseCalls(socket, why, REFUSAL_LINGER_MS);
+        } else {
+          end(socket, lastWords('503 Service Unavailable', why));
+        }
+      } else if (isHttp2(first)) {
         this.#handlers.onHttp2(socket, role);
-      } else if (first[0] === Kind.OPEN) {
-        this.#handlers.onDirect(socket, role);
       } else if (pagesDenied !== undefined) {
         end(socket, lastWords('403 Forbidden', pagesDenied));
       } else {

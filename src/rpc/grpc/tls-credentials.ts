@@ -5,6 +5,7 @@
 import { type KeyObject, X509Certificate, createPrivateKey } from 'node:crypto';
 import { readFileSync } from 'node:fs';
 import { type SecureContext, createSecureContext } from 'node:tls';
+import type { CertificateExpiry } from '../../env/net.ts';
 import { TlsFailure } from '../tls-failure.ts';
 import { roleIn } from './certificate-role.ts';
 
@@ -109,7 +110,7 @@ function requireInTime(certificate: X509Certificate, where: string, nowMs: numbe
 }
 
 /**
- * Reads and checks. Files are read once: a renewed certificate is used after the next start.
+ * Reads the certificates and checks that they belong together.
  * @throws TlsFailure that names the file and the flag
  */
 export function loadTls(sources: TlsSources, nowMs: number = Date.now()): TlsCredentials {
@@ -159,7 +160,7 @@ export function loadServerTls(sources: TlsSources): TlsCredentials {
 }
 
 /** When the own certificate and the authority behind it expire, in Unix seconds. */
-export function expiryOf(tls: TlsCredentials | undefined): { readonly own?: number; readonly authority?: number } {
+export function expiryOf(tls: TlsCredentials | undefined): CertificateExpiry {
   if (tls?.own === undefined) {
     return {};
   }

@@ -31,6 +31,8 @@ export interface PdConfig {
   readonly advertiseAddress: string | undefined;
   /** `host:port` of metrics and probes in plain HTTP; empty for none. */
   readonly statusAddress: string;
+  /** Host names under which plain HTTP pages are served, in addition to those that `isTrustedHost` accepts. */
+  readonly allowedHosts: readonly string[];
   /** The cluster this member must belong to; undefined takes the data directory's, or founds a new cluster. */
   readonly clusterId: bigint | undefined;
   /** Any members of the cluster to join, `host:port` or URLs; only looked at by a member with an empty directory. */
@@ -82,6 +84,7 @@ export function pdConfig(input: PdConfigInput): PdConfig {
     listenAddress: input.listenAddress ?? `127.0.0.1:${DEFAULT_PD_PORT}`,
     advertiseAddress: input.advertiseAddress,
     statusAddress: input.statusAddress ?? '',
+    allowedHosts: input.allowedHosts ?? [],
     clusterId: input.clusterId,
     join: (input.join ?? []).map(hostOf),
     initialCluster: input.initialCluster ?? [],

@@ -154,6 +154,7 @@ class StartingPd {
       scheme: config.scheme,
       startedSeconds: Math.floor(env.clock.wallMs() / 1000),
       self: () => this.#address,
+      allowedHosts: config.allowedHosts,
     });
   }
 
@@ -169,7 +170,7 @@ class StartingPd {
       onIntroduced: (from) => this.#transport?.introduced(from),
     });
     addMembershipCalls(always, () => this.#member);
-    addProcessService(always, this.#facts);
+    addProcessService(always, this.#facts, this.#env.net);
     const table = timedCalls(this.#metrics, this.#env.clock, this.#front.table(always.build()));
     this.#health.announce(table);
     this.#health.isServing = true;

@@ -6,6 +6,7 @@ import { KIB, MIB } from '../../base/units.ts';
 import { decodeBatchRequest, encodeBatchResponse } from '../../codec/batch-commands.ts';
 import type { Clock } from '../../env/clock.ts';
 import { type ByteStream, RpcStatus } from '../../env/net.ts';
+import type { Context } from '../../gen/kvrpcpb.ts';
 import type {
   BatchCommandsRequest,
   BatchCommandsRequest_Request,
@@ -25,7 +26,6 @@ const MESSAGE_BYTES_TARGET: number = 96 * KIB;
 const UNANSWERED_MAX = 131_072;
 /** A client that does not read its replies is cut off at this many waiting bytes. */
 const UNREAD_BYTES_MAX: number = 256 * MIB;
-const REQUEST_MESSAGE_BYTES_MAX: number = 256 * MIB;
 /** Longest wait an `Empty` command may ask for. */
 const EMPTY_DELAY_MS_MAX = 60_000;
 /** TiKV answers shorter waits at once. */
@@ -76,6 +76,8 @@ export class BatchCommandsStream {
   #counted = 0;
   #waitingBytes = 0;
   #isOver = false;
+  /** The cluster that the commands of this stream are for, or `0` while none has named one. */
+  #clusterId = '0';
 
   constructor(stream: ByteStream, options: BatchStreamOptions, onEnd: (stream: BatchCommandsStream) => void) {
     this.#stream = stream;
@@ -102,10 +104,6 @@ export class BatchCommandsStream {
   }
 
   #onMessage(message: Uint8Array): void {
-    if (message.length > REQUEST_MESSAGE_BYTES_MAX) {
-      this.#stream.cancel(RpcStatus.RESOURCE_EXHAUSTED, `a message of ${message.length} bytes is too large`);
-      return;
-    }
     let request: BatchCommandsRequest;
     try {
       request = decodeBatchRequest(message);
@@ -137,6 +135,7 @@ export class BatchCommandsStream {
       return;
     }
     if (isRaw(command)) {
+      this.#inheritCluster(command.value.context);
       this.#run(id, command, call);
     } else if (command.$case === 'Empty') {
       const { testId, delayTime } = command.value;
@@ -148,6 +147,15 @@ export class BatchCommandsStream {
       }
     } else {
       this.#done(id, 'other', refuseTransactional(command.$case), call, false);
+    }
+  }
+
+  /** The SDK names its cluster only at the start of a stream. A wrong name must also stop the commands that follow. */
+  #inheritCluster(context: Context | undefined): void {
+    if (context?.clusterId === '0') {
+      context.clusterId = this.#clusterId;
+    } else if (context !== undefined) {
+      this.#clusterId = context.clusterId;
     }
   }
 

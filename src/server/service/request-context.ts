@@ -3,7 +3,7 @@
  * clients act on the first error: cluster, store, API version, column family; then the region looks at the rest.
  */
 import { peerId, regionId, storeId } from '../../base/ids.ts';
-import type { RegionError } from '../../codec/region-error.ts';
+import { otherClusterError, type RegionError } from '../../codec/region-error.ts';
 import type { Context } from '../../gen/kvrpcpb.ts';
 import type { RequestHeader } from '../../region/messages.ts';
 
@@ -38,7 +38,7 @@ const NO_EPOCH = Object.freeze({ confVer: 0, version: 0 });
 export function refuseContext(context: Context | undefined, self: StoreIdentity): RegionError | undefined {
   const clusterId = context?.clusterId ?? '0';
   if (clusterId !== '0' && clusterId !== self.clusterId) {
-    return { type: 'message', message: `the request is for cluster ${clusterId}, this is cluster ${self.clusterId}` };
+    return otherClusterError(clusterId, self.clusterId);
   }
   const requested = context?.peer?.storeId ?? 0;
   return requested === self.storeId

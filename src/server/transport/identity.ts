@@ -7,6 +7,8 @@ import type { StoreIdentity } from '../service/request-context.ts';
 const CLUSTER_ID = 'braid-cluster-id';
 const FROM_STORE = 'braid-from-store';
 const TO_STORE = 'braid-to-store';
+const FROM_ADDRESS = 'braid-from-address';
+const ANNOUNCED = 'braid-announced';
 /** In PutStore: how often the store has started, this time included. */
 export const STORE_STARTS = 'braid-store-starts';
 /** In PutStore: what the store understands. */
@@ -22,6 +24,33 @@ export const callMetadata = (
   [FROM_STORE]: String(self.storeId),
   [TO_STORE]: addressee(toStore, featureLevel),
 });
+
+/** What a store tells the others about itself when it connects, so that they do not depend on PD for it. */
+export interface Introduction {
+  readonly address: string;
+  /** The number of starts that its disk records. */
+  readonly starts: number;
+  /** Whether PD has accepted this start. */
+  readonly isAnnounced: boolean;
+}
+
+export const introductionMetadata = ({
+  address,
+  starts,
+  isAnnounced,
+}: Introduction): Readonly<Record<string, string>> => ({
+  [FROM_ADDRESS]: address,
+  [STORE_STARTS]: String(starts),
+  [ANNOUNCED]: String(isAnnounced),
+});
+
+/** Returns undefined for a store of a version that does not introduce itself. */
+export function introductionOf({ metadata }: ServerCall): Introduction | undefined {
+  const address = metadata[FROM_ADDRESS];
+  return address === undefined
+    ? undefined
+    : { address, starts: startsOf(metadata[STORE_STARTS]) ?? 0, isAnnounced: metadata[ANNOUNCED] === 'true' };
+}
 
 /** The start counter of a PutStore; undefined if the caller sends none, as stores of other programs. */
 export const startsOf = (text: string | undefined): number | undefined =>

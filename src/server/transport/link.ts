@@ -14,7 +14,7 @@ import { peerMethods } from '../../rpc/services/peer.ts';
 import type { RaftAck } from '../../gen/braid/peer/v1/peer.ts';
 import type { StoreIdentity } from '../service/request-context.ts';
 import { AckWatch } from './ack-watch.ts';
-import { callMetadata } from './identity.ts';
+import { callMetadata, type Introduction, introductionMetadata } from './identity.ts';
 
 /** Messages and bytes waiting for one store. */
 export const QUEUE_MESSAGES_MAX = 8192;
@@ -49,6 +49,7 @@ export interface LinkOptions {
   readonly toStore: number;
   /** In use in the cluster. */
   readonly featureLevel: () => number;
+  readonly introduce?: (() => Introduction) | undefined;
   /** Looks up the address of the store. */
   readonly resolve: (storeId: number) => Promise<string>;
   /** The connection broke or could not be made. */
@@ -185,10 +186,10 @@ export class Link {
   }
 
   #open(address: string): void {
-    const { env, self, toStore, featureLevel } = this.#options;
+    const { env, self, toStore, featureLevel, introduce } = this.#options;
     const channel = env.net.dial(address);
     const stream = openStream(channel, peerMethods.raftStream, {
-      metadata: callMetadata(self, toStore, featureLevel()),
+      metadata: { ...callMetadata(self, toStore, featureLevel()), ...(introduce && introductionMetadata(introduce())) },
       isDirect: true,
     });
     const sinceMs = env.clock.monoMs();

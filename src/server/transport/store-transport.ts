@@ -11,7 +11,7 @@ import type { ServiceBuilder } from '../../rpc/service-builder.ts';
 import { peerMethods } from '../../rpc/services/peer.ts';
 import type { StoreIdentity } from '../service/request-context.ts';
 import { ACK_EVERY_FRAMES } from './ack-watch.ts';
-import { checkCaller } from './identity.ts';
+import { checkCaller, type Introduction, introductionOf } from './identity.ts';
 import { Link, type LinkEnv } from './link.ts';
 import { receiveTransfer, SnapshotSends, type SnapshotTarget } from './snapshot-transfer.ts';
 
@@ -19,7 +19,8 @@ export interface TransportOptions {
   readonly env: LinkEnv;
   readonly self: StoreIdentity;
   readonly engine: Engine;
-  /** `host:port` of a store as the placement service knows it now. */
+  readonly introduce?: () => Introduction;
+  /** Returns the last known `host:port` of a store. */
   readonly resolve: (storeId: number) => Promise<string>;
   readonly snapshotSendsMax: number;
   readonly snapshotChunkBytes: number;
@@ -109,6 +110,7 @@ export class StoreTransport implements PeerTransport {
         env: this.#options.env,
         self: this.#options.self,
         toStore,
+        introduce: this.#options.introduce,
         featureLevel: this.#featureLevel,
         resolve: this.#options.resolve,
         onUnreachable: (storeId) => this.onUnreachable(storeId),
@@ -130,11 +132,21 @@ export interface PeerTarget extends SnapshotTarget {
 /** Adds the service that other stores call. */
 export function addPeerService(
   builder: ServiceBuilder,
-  options: { readonly env: Pick<LinkEnv, 'clock' | 'log'>; readonly self: StoreIdentity; readonly target: PeerTarget },
+  options: {
+    readonly env: Pick<LinkEnv, 'clock' | 'log'>;
+    readonly self: StoreIdentity;
+    readonly target: PeerTarget;
+    /** Called for each store that connects. It refuses the store by throwing an RpcError. */
+    readonly admit?: (storeId: number, introduction: Introduction) => void;
+  },
 ): void {
   const { env, self, target } = options;
   builder.stream(peerMethods.raftStream, (stream, call) => {
     const fromStore = checkCaller(call, self);
+    const introduction = introductionOf(call);
+    if (introduction !== undefined) {
+      options.admit?.(fromStore, introduction);
+    }
     let frames = 0;
     // Tells the sender that somebody is there, long before there is something to acknowledge.
     stream.send({ frames });

@@ -19,6 +19,7 @@ const REFUSALS: readonly string[] = [
   'Unsupported',
   'ClusterMismatch',
   'ClientClosed',
+  'Tls',
   'Gap',
 ];
 

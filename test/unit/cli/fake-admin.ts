@@ -229,6 +229,8 @@ export class FakeAdmin {
   operatorCalls = 0;
   /** Replicas that a region moves before it is where it is to be. */
   movesLeft = 1;
+  /** Why a migration is refused once those replicas have moved. */
+  refuseAfterMoves: string | undefined;
   readonly storeChanges: unknown[] = [];
   readonly storeMaintenance: FakeStoreMaintenance = new FakeStoreMaintenance();
   /** What changes of a store's state answer, one after the other. */
@@ -339,6 +341,7 @@ export class FakeAdmin {
       })
       .unary(adminMethods.moveRegion, submit)
       .unary(adminMethods.migrateRegion, (request) => {
+        this.refuse ??= this.movesLeft === 0 ? this.refuseAfterMoves : undefined;
         const isThere = this.movesLeft === 0 && this.refuse === undefined;
         this.movesLeft = isThere ? 1 : Math.max(0, this.movesLeft - Number(request.options?.dryRun !== true));
         return isThere ? { nothingToDo: true } : submit(request);
@@ -540,6 +543,8 @@ export class FakeAdmin {
       : { 'raftstore.region-max-size': 1_048_576, 'raftstore.tick': 100, 'raftstore.snapshot-sends-max': 4 };
     builder.unary(processMethods.getSettings, () => ({
       version: this.versions[address] ?? '0.1.0',
+      certificateExpirySeconds: 0,
+      caExpirySeconds: 0,
       role: isPd ? 'pd' : 'store',
       settings: Object.entries({ ...usual, ...this.settings.get(address) }).map(([name, value]) => ({
         name,

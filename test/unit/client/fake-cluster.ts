@@ -451,7 +451,9 @@ export class FakeCluster {
       return wish;
     }
     if (context?.clusterId !== '0' && context?.clusterId !== String(this.clusterId)) {
-      return { error: `wrong cluster ${context?.clusterId}` };
+      return {
+        regionError: { message: `the request is for cluster ${context?.clusterId}, this is cluster ${this.clusterId}` },
+      };
     }
     if (context.peer?.storeId !== store) {
       return { regionError: { storeNotMatch: { requestStoreId: context.peer?.storeId ?? 0, actualStoreId: store } } };

@@ -12,6 +12,7 @@ const pagesOf = (leader: Member | undefined): Pages =>
     monitoring: {},
     view: () => ({ clusterId: 77n, members: [OTHER, SELF], leader }),
     scheme: 'https',
+    allowedHosts: [],
     startedSeconds: 7,
     self: () => SELF.address,
   });

@@ -75,6 +75,22 @@ test('messages and metadata arrive over one connection', async () => {
   expect(firsts).toEqual([Kind.OPEN]);
 });
 
+test('an HTTP proxy that waits for the end of a request refuses the opening immediately', async () => {
+  const { address, firsts } = await serve(echo, {}, (first, socket) => {
+    if (first[0] === Kind.OPEN && first.includes('\r\n\r\n')) {
+      socket.end('HTTP/1.1 400 Bad Request\r\n\r\n');
+    }
+    return first[0] !== Kind.OPEN;
+  });
+  expect(await talk(address)).toEqual(ECHOED);
+  expect(firsts).toEqual([Kind.OPEN, 'P'.charCodeAt(0)]);
+});
+
+test('a stream falls back to gRPC through a proxy that stays silent, although no gRPC connection existed', async () => {
+  const { address } = await serve(echo, {}, (first) => first[0] !== Kind.OPEN);
+  expect(await talk(address)).toEqual(ECHOED);
+});
+
 test('an end that only speaks HTTP gets each message once, over gRPC', async () => {
   const { address, firsts } = await serve(echo, {}, (first, socket) => {
     if (first[0] === Kind.OPEN) {

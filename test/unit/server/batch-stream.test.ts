@@ -61,6 +61,27 @@ const message = (
 const ids = (): number[][] => stream.sent.map(({ requestIds }) => requestIds);
 
 describe('the batch stream', () => {
+  test('a first command for another cluster stops the following ones, which name no cluster', async () => {
+    const putFor = (key: string, clusterId: string): BatchCommandsRequest_Request => ({
+      cmd: {
+        $case: 'RawPut',
+        value: {
+          context: { ...context(), clusterId },
+          key: utf8(key),
+          value: utf8('v'),
+          cf: '',
+          ttl: 0,
+          forCas: false,
+        },
+      },
+    });
+    stream.onMessage(message([putFor('k1', '12345'), putFor('k2', '0')]));
+    stream.onMessage(message([putFor('k3', '0')], [3]));
+    await drainMicrotasks();
+    const refused = { cmd: { value: { regionError: { message: expect.stringContaining('is for cluster 12345') } } } };
+    expect(stream.sent.flatMap(({ responses }) => responses)).toMatchObject([refused, refused, refused]);
+  });
+
   test('transactional commands are refused at once and hold nobody up', async () => {
     stream.onMessage(message([{ cmd: { $case: 'Prewrite', value: {} } }, put('k1')]));
     await drainMicrotasks();

@@ -41,6 +41,16 @@ export const STATUS_CODES: readonly CodeEntry[] = entriesOf('ctl status', 'none 
   ],
   ['TooFewStores', 'There are fewer stores than required replicas.', 'Add stores.'],
   ['MemberSilent', 'A PD member is unreachable.', 'Start it, or remove it permanently.'],
+  [
+    'CertificateExpiring',
+    'A certificate or its CA expires soon. Only "ctl check" reports this.',
+    'Renew the files. Servers and clients reload them without a restart.',
+  ],
+  [
+    'StoreNotCompared',
+    'A reload with --store finished without that store, which did not answer.',
+    'Start the store and reload again. If it is fenced, its log says why.',
+  ],
   ['ClockDiffers', 'The clock of a process differs from cluster time.', 'Synchronize the clock of its machine.'],
   ['ClusterTimeUnknown', 'A store has not received the cluster time.', 'Check that the store can reach PD.'],
   ['UpgradeUnfinished', 'Some processes run an older version.', 'Finish the upgrade. The hint names the processes.'],

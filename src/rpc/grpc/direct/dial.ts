@@ -37,7 +37,8 @@ export interface DirectCallOptions {
   readonly opening: Opening;
   readonly options: ResolvedGrpcNetOptions;
   readonly overGrpc: () => ByteStream;
-  readonly isGrpcConnected: () => boolean;
+  /** Resolves with whether a gRPC server at the same address accepts a connection. */
+  readonly reachesGrpc: () => Promise<boolean>;
   readonly onOver: () => void;
 }
 
@@ -53,7 +54,7 @@ export class DirectCall implements ByteStream {
   #hasEnded = false;
   #mayFallBack = false;
 
-  constructor({ address, opening, options, overGrpc, isGrpcConnected, onOver }: DirectCallOptions) {
+  constructor({ address, opening, options, overGrpc, reachesGrpc, onOver }: DirectCallOptions) {
     const socket = socketTo(address, options);
     const direct = new DirectStream(socket, 'caller', options);
     const liveness = new Liveness({
@@ -63,9 +64,10 @@ export class DirectCall implements ByteStream {
       onDead: (ms) => this.cancel(RpcStatus.UNAVAILABLE, `${address} has not answered for ${Math.round(ms / 1000)} s`),
       nowMs: () => performance.now(),
     });
+    // A store that is only paused answers neither protocol, and its stream must not move to the slower one.
     const patience = setTimeout(() => {
-      if (this.#early !== undefined && isGrpcConnected()) {
-        socket.destroy();
+      if (this.#early !== undefined) {
+        void reachesGrpc().then((isReached) => isReached && this.#early !== undefined && socket.destroy());
       }
     }, ACCEPT_MS_MAX).unref();
     this.#onOver = onOver;
@@ -79,7 +81,8 @@ export class DirectCall implements ByteStream {
     socket.once('connect', () => (this.#mayFallBack = true));
     direct.onOpen = () => this.#use(direct);
     direct.onEnd = (end) => (this.#mayFallBack ? this.#use(overGrpc()) : this.#finish(end));
-    direct.write(Kind.OPEN, utf8(JSON.stringify(opening)));
+    // The empty line makes an HTTP/1.1 proxy reject the frame immediately instead of waiting for the rest of a request.
+    direct.write(Kind.OPEN, utf8(`${JSON.stringify(opening)}\r\n\r\n`));
   }
 
   get bufferedBytes(): number {

@@ -1,13 +1,16 @@
 /** Either end of a stream over a socket of its own. */
 import type { Socket } from 'node:net';
 import { EMPTY_BYTES, utf8 } from '../../../base/bytes.ts';
-import { KIB } from '../../../base/units.ts';
+import { GIB, KIB } from '../../../base/units.ts';
 import { type ByteStream, RpcStatus, type RpcStatusCode, type StreamEnd } from '../../../env/net.ts';
 import type { ResolvedGrpcNetOptions } from '../options.ts';
 import { FrameReader, HEADER_BYTES, Kind, writeHeader } from './frames.ts';
 
 /** Up to here a copy behind the header is cheaper than a second buffer for the socket. */
 const JOINED_BYTES_MAX: number = 2 * KIB;
+
+/** The first frame holds only a method name and its metadata. */
+const OPENING_BYTES_MAX: number = 64 * KIB;
 
 const ignore = (): void => undefined;
 
@@ -27,11 +30,21 @@ export class DirectStream implements ByteStream {
     this.#socket = socket;
     this.#side = side;
     this.#options = options;
-    const reader = new FrameReader((kind, body) => this.#onFrame(kind, body));
+    const reader: FrameReader = new FrameReader((kind, body) => {
+      reader.bodyBytesMax = side === 'server' ? options.requestBytesMax : GIB;
+      this.#onFrame(kind, body);
+    });
+    reader.bodyBytesMax = OPENING_BYTES_MAX;
     const lost = side === 'caller' ? RpcStatus.UNAVAILABLE : RpcStatus.CANCELLED;
     socket.on('data', (chunk: Buffer) => {
-      if (this.#state !== 'ended' && !reader.take(chunk)) {
+      if (this.#state === 'ended' || reader.take(chunk)) {
+        return;
+      }
+      if (reader.refusedBytes === undefined) {
         this.cancel(RpcStatus.INTERNAL, 'a frame was damaged on its way');
+      } else {
+        const sizes = `${reader.refusedBytes} bytes is larger than the limit of ${reader.bodyBytesMax}`;
+        this.cancel(RpcStatus.RESOURCE_EXHAUSTED, `a message of ${sizes}`);
       }
     });
     socket.on('drain', () => this.#state === 'ended' || this.onDrain());

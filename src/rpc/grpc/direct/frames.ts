@@ -15,7 +15,6 @@ import { GIB } from '../../../base/units.ts';
 export const Kind = { OPEN: 0xb1, ACCEPTED: 1, MESSAGE: 2, HALF_CLOSE: 3, END: 4, PING: 5, PONG: 6 } as const;
 export const HEADER_BYTES = 9;
 const CHECK_AT = 5;
-const BODY_BYTES_MAX: number = GIB;
 
 export function writeHeader(out: Buffer, kind: number, length: number): void {
   out[0] = kind;
@@ -24,6 +23,10 @@ export function writeHeader(out: Buffer, kind: number, length: number): void {
 }
 
 export class FrameReader {
+  /** A frame with a longer body is refused as soon as its header has arrived. */
+  bodyBytesMax: number = GIB;
+  /** The length of the body that was refused, if that is why `take` failed. */
+  refusedBytes: number | undefined;
   readonly #onFrame: (kind: number, body: Buffer) => void;
   /** Parts of the header, or of the body behind it. */
   #parts: Buffer[] = [];
@@ -49,7 +52,11 @@ export class FrameReader {
       if (kind === undefined) {
         this.#kind = whole[0];
         this.#missing = whole.readUInt32LE(1);
-        if (crc32(whole.subarray(0, CHECK_AT)) !== whole.readUInt32LE(CHECK_AT) || this.#missing > BODY_BYTES_MAX) {
+        if (crc32(whole.subarray(0, CHECK_AT)) !== whole.readUInt32LE(CHECK_AT)) {
+          return false;
+        }
+        if (this.#missing > this.bodyBytesMax) {
+          this.refusedBytes = this.#missing;
           return false;
         }
       } else {

@@ -22,19 +22,30 @@ function openingOf(body: Buffer): Opening | undefined {
   }
 }
 
-/** @param handlerOf one that has checked the role, and does not throw */
+/** The streams between the servers of a cluster. Clients that take all connections must not keep them out. */
+const SERVER_METHOD = /^\/braid\.(peer|pd)\./;
+
+/**
+ * @param handlerOf one that has checked the role, and does not throw
+ * @param isOverLimit the port has too many connections; a refused client then uses the gRPC connection that it has
+ */
 export function serveDirect(
   socket: Socket,
   role: CallerRole,
   handlerOf: (method: string) => StreamHandler | undefined,
   options: ResolvedGrpcNetOptions,
+  isOverLimit: boolean,
 ): void {
   const stream = new DirectStream(socket, 'server', options);
   const timer = setTimeout(() => socket.destroy(), FIRST_BYTES_TIMEOUT_MS).unref();
   stream.onOpen = (body) => {
     clearTimeout(timer);
-    stream.write(Kind.ACCEPTED);
     const opening = openingOf(body);
+    if (isOverLimit && !SERVER_METHOD.test(opening?.method ?? '')) {
+      socket.destroy();
+      return;
+    }
+    stream.write(Kind.ACCEPTED);
     const handler = opening && handlerOf(opening.method);
     if (opening === undefined || handler === undefined) {
       stream.cancel(RpcStatus.UNIMPLEMENTED, 'this port serves no such stream');

@@ -2,6 +2,7 @@
  * Pages of a placement member over HTTP, on the port of its calls: those of PD that tools for TiKV read, in PD's words,
  * and a sentence for everything else. Nothing can be changed here. Most pages are the leader's; other members name it.
  */
+import { isTrustedHost, untrustedHostMessage } from '../../../base/host-header.ts';
 import { isSafeId, regionId, storeId } from '../../../base/ids.ts';
 import { type Page, type PageHandler, textPage } from '../../../env/net.ts';
 import { settingsOf } from '../../../pd/cluster/store-info.ts';
@@ -23,7 +24,7 @@ import {
 import { type Address, numberOf, parseTarget } from './query.ts';
 import { regionPage, regionsPages } from './region-pages.ts';
 import { badRequest, jsonPage, notFound } from './reply.ts';
-import { findPage, type StatusRoutes } from '../../status-server.ts';
+import { findPage, isProbe, type StatusRoutes } from '../../status-server.ts';
 
 const PREFIX = '/pd/api/v1/';
 
@@ -40,6 +41,7 @@ export interface PagesOptions {
   readonly startedSeconds: number;
   /** `host:port` of this member. */
   readonly self: () => string;
+  readonly allowedHosts: readonly string[];
 }
 
 /** A page below the prefix; `rest` are the parts of its path behind its name. */
@@ -67,7 +69,7 @@ export class Pages {
     return this.#context?.node.isLeading === true ? this.#context : undefined;
   }
 
-  readonly answer: PageHandler = ({ method, target }) => {
+  readonly answer: PageHandler = ({ method, target, host }) => {
     if (method !== 'GET' && method !== 'HEAD') {
       return textPage(
         'Nothing can be changed over HTTP. Use "braid ctl": "braid ctl --help" lists what it can do.',
@@ -75,6 +77,10 @@ export class Pages {
       );
     }
     const { path, query } = parseTarget(target);
+    const { self, allowedHosts } = this.#options;
+    if (!isProbe(path) && !isTrustedHost(host, [self(), ...allowedHosts])) {
+      return textPage(untrustedHostMessage('pd.allowed-hosts'), 403);
+    }
     if (path === '/') {
       return textPage(WELCOME);
     }

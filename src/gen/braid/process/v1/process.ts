@@ -2,6 +2,7 @@
 // source: braid/process/v1/process.proto
 
 import { BinaryReader, BinaryWriter } from "@bufbuild/protobuf/wire";
+import { Region, Store } from "../../../metapb.ts";
 
 export const protobufPackage = "braid.process.v1";
 
@@ -19,6 +20,9 @@ export interface GetSettingsResponse {
   role: string;
   /** In the order of the configuration file. Empty for a process that was started without one, inside another program. */
   settings: Setting[];
+  /** When the certificate in use and its CA expire, in Unix seconds. 0 without TLS. */
+  certificateExpirySeconds: number;
+  caExpirySeconds: number;
 }
 
 export interface Setting {
@@ -30,6 +34,22 @@ export interface Setting {
   text: string;
   /** `default`, `file`, `environment` or `flag` */
   origin: string;
+}
+
+export interface GetInventoryRequest {
+}
+
+export interface GetInventoryResponse {
+  clusterId: string;
+  storeId: number;
+  /** Every store that this one knows of, including itself and removed ones. */
+  stores: Store[];
+  regions: Region[];
+  /** The largest id of a store, region or replica in the store's records. */
+  largestId: number;
+  /** Cluster time has reached this Unix time, in milliseconds. */
+  timeMs: number;
+  featureLevel: number;
 }
 
 function createBaseGetSettingsRequest(): GetSettingsRequest {
@@ -76,7 +96,7 @@ export const GetSettingsRequest: MessageFns<GetSettingsRequest> = {
 };
 
 function createBaseGetSettingsResponse(): GetSettingsResponse {
-  return { version: "", role: "", settings: [] };
+  return { version: "", role: "", settings: [], certificateExpirySeconds: 0, caExpirySeconds: 0 };
 }
 
 export const GetSettingsResponse: MessageFns<GetSettingsResponse> = {
@@ -89,6 +109,12 @@ export const GetSettingsResponse: MessageFns<GetSettingsResponse> = {
     }
     for (const v of message.settings) {
       Setting.encode(v!, writer.uint32(26).fork()).join();
+    }
+    if (message.certificateExpirySeconds !== 0) {
+      writer.uint32(32).uint64(message.certificateExpirySeconds);
+    }
+    if (message.caExpirySeconds !== 0) {
+      writer.uint32(40).uint64(message.caExpirySeconds);
     }
     return writer;
   },
@@ -130,6 +156,22 @@ export const GetSettingsResponse: MessageFns<GetSettingsResponse> = {
             message.settings.push(Setting.decode(reader, reader.uint32()));
             continue;
           }
+          case 4: {
+            if (tag !== 32) {
+              break;
+            }
+
+            message.certificateExpirySeconds = longToNumber(reader.uint64());
+            continue;
+          }
+          case 5: {
+            if (tag !== 40) {
+              break;
+            }
+
+            message.caExpirySeconds = longToNumber(reader.uint64());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -150,6 +192,8 @@ export const GetSettingsResponse: MessageFns<GetSettingsResponse> = {
     message.version = object.version ?? "";
     message.role = object.role ?? "";
     message.settings = object.settings?.map((e) => Setting.fromPartial(e)) || [];
+    message.certificateExpirySeconds = object.certificateExpirySeconds ?? 0;
+    message.caExpirySeconds = object.caExpirySeconds ?? 0;
     return message;
   },
 };
@@ -245,17 +289,196 @@ export const Setting: MessageFns<Setting> = {
   },
 };
 
+function createBaseGetInventoryRequest(): GetInventoryRequest {
+  return {};
+}
+
+export const GetInventoryRequest: MessageFns<GetInventoryRequest> = {
+  encode(_: GetInventoryRequest, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): GetInventoryRequest {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseGetInventoryRequest();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<GetInventoryRequest>): GetInventoryRequest {
+    return GetInventoryRequest.fromPartial(base ?? {});
+  },
+  fromPartial(_: DeepPartial<GetInventoryRequest>): GetInventoryRequest {
+    const message = createBaseGetInventoryRequest();
+    return message;
+  },
+};
+
+function createBaseGetInventoryResponse(): GetInventoryResponse {
+  return { clusterId: "0", storeId: 0, stores: [], regions: [], largestId: 0, timeMs: 0, featureLevel: 0 };
+}
+
+export const GetInventoryResponse: MessageFns<GetInventoryResponse> = {
+  encode(message: GetInventoryResponse, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.clusterId !== "0") {
+      writer.uint32(8).uint64(message.clusterId);
+    }
+    if (message.storeId !== 0) {
+      writer.uint32(16).uint64(message.storeId);
+    }
+    for (const v of message.stores) {
+      Store.encode(v!, writer.uint32(26).fork()).join();
+    }
+    for (const v of message.regions) {
+      Region.encode(v!, writer.uint32(34).fork()).join();
+    }
+    if (message.largestId !== 0) {
+      writer.uint32(40).uint64(message.largestId);
+    }
+    if (message.timeMs !== 0) {
+      writer.uint32(48).uint64(message.timeMs);
+    }
+    if (message.featureLevel !== 0) {
+      writer.uint32(56).uint32(message.featureLevel);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): GetInventoryResponse {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseGetInventoryResponse();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 8) {
+              break;
+            }
+
+            message.clusterId = reader.uint64().toString();
+            continue;
+          }
+          case 2: {
+            if (tag !== 16) {
+              break;
+            }
+
+            message.storeId = longToNumber(reader.uint64());
+            continue;
+          }
+          case 3: {
+            if (tag !== 26) {
+              break;
+            }
+
+            message.stores.push(Store.decode(reader, reader.uint32()));
+            continue;
+          }
+          case 4: {
+            if (tag !== 34) {
+              break;
+            }
+
+            message.regions.push(Region.decode(reader, reader.uint32()));
+            continue;
+          }
+          case 5: {
+            if (tag !== 40) {
+              break;
+            }
+
+            message.largestId = longToNumber(reader.uint64());
+            continue;
+          }
+          case 6: {
+            if (tag !== 48) {
+              break;
+            }
+
+            message.timeMs = longToNumber(reader.uint64());
+            continue;
+          }
+          case 7: {
+            if (tag !== 56) {
+              break;
+            }
+
+            message.featureLevel = reader.uint32();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<GetInventoryResponse>): GetInventoryResponse {
+    return GetInventoryResponse.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<GetInventoryResponse>): GetInventoryResponse {
+    const message = createBaseGetInventoryResponse();
+    message.clusterId = object.clusterId ?? "0";
+    message.storeId = object.storeId ?? 0;
+    message.stores = object.stores?.map((e) => Store.fromPartial(e)) || [];
+    message.regions = object.regions?.map((e) => Region.fromPartial(e)) || [];
+    message.largestId = object.largestId ?? 0;
+    message.timeMs = object.timeMs ?? 0;
+    message.featureLevel = object.featureLevel ?? 0;
+    return message;
+  },
+};
+
 export type ProcessDefinition = typeof ProcessDefinition;
 export const ProcessDefinition = {
   name: "Process",
   fullName: "braid.process.v1.Process",
   methods: {
-    /** Read-only. Holds paths of certificates, but nothing of what is in them. */
+    /** Read-only. Holds the paths of certificates and when they expire, but nothing else of what is in them. */
     getSettings: {
       name: "GetSettings",
       requestType: GetSettingsRequest as typeof GetSettingsRequest,
       requestStream: false,
       responseType: GetSettingsResponse as typeof GetSettingsResponse,
+      responseStream: false,
+      options: {},
+    },
+    /** Only stores serve it. It returns what is needed to rebuild a placement service that has lost its data. */
+    getInventory: {
+      name: "GetInventory",
+      requestType: GetInventoryRequest as typeof GetInventoryRequest,
+      requestStream: false,
+      responseType: GetInventoryResponse as typeof GetInventoryResponse,
       responseStream: false,
       options: {},
     },
@@ -270,6 +493,17 @@ export type DeepPartial<T> = T extends Builtin ? T
   : T extends { $case: string; value: unknown } ? { $case: T["$case"]; value?: DeepPartial<T["value"]> }
   : T extends {} ? { [K in keyof T]?: DeepPartial<T[K]> }
   : Partial<T>;
+
+function longToNumber(int64: bigint | string): number {
+  const num = globalThis.Number(int64);
+  if (num > globalThis.Number.MAX_SAFE_INTEGER) {
+    throw new globalThis.Error("Value is larger than Number.MAX_SAFE_INTEGER");
+  }
+  if (num < globalThis.Number.MIN_SAFE_INTEGER) {
+    throw new globalThis.Error("Value is smaller than Number.MIN_SAFE_INTEGER");
+  }
+  return num;
+}
 
 export interface MessageFns<T> {
   encode(message: T, writer?: BinaryWriter): BinaryWriter;

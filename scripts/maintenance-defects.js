@@ -183,6 +183,19 @@ const LIST = [
     replace: 'return true\n',
   },
   {
+    name: 'every-named-store-is-authoritative',
+    profile: 'full-maintenance',
+    file: 'src/pd/reload/keeper.ts',
+    find: 'storeId: job.isAuthoritative ? job.storeId : 0,',
+    replace: 'storeId: job.storeId,',
+  },
+  {
+    name: 'pause-is-recorded-shorter',
+    file: 'src/meta/maintenance.ts',
+    find: "'draining' ? 0 : change.resumeAtMs,",
+    replace: "'draining' ? 0 : Math.max(0, change.resumeAtMs - 100),",
+  },
+  {
     name: 'every-replica-passes',
     profile: 'full-maintenance',
     file: 'src/region/consistency/hash.ts',

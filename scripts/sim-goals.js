@@ -39,6 +39,20 @@ export const VACUITY = [
       'refused as MaintenancePaused',
     ],
   },
+  {
+    profiles: ['storage'],
+    checks: [
+      'engine reads',
+      'engine pages',
+      'recoveries',
+      'appends that overtook',
+      'log segments reused',
+      'log segments removed',
+      'value files removed',
+      'directory changes lost',
+      'unsynced writes lost',
+    ],
+  },
   { profiles: ['full-history'], checks: ['watched changes', 'ends of partitions'] },
   {
     profiles: ['history'],
@@ -79,6 +93,7 @@ export const GOALS = [
     profiles: ['history'],
     checks: name,
   })),
+  { name: 'a store recovers from a stalled disk', profiles: ['storage'], marks: 'the disk is no longer stalled' },
   { name: 'paused regions merge', profiles: ['maintenance'], checks: 'merges while paused' },
   { name: 'a replica is created by a message', profiles: LITE, marks: 'created a replica for a message' },
   ...[

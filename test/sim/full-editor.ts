@@ -82,9 +82,12 @@ export class Editor {
     host.later(pick([0, 0, forMs, 3 * forMs], b >>> 8) ?? 0, () => cluster.bootStore(machine.id));
     await host.sleep(b % 1_500);
     const options = { expectVersion: version + 1, storeId: machine.storeId, authoritative: isImport };
+    const asking = isImport ? admin.withReason(model.edits.askToTrust(machine.storeId)) : admin;
     while (maintenanceOf(now()).version === version + 1) {
       const isMember = now().peers.some(({ storeId }) => storeId === machine.storeId);
-      await admin.maintenance.reload([region.range], isMember ? options : {}).catch(() => undefined);
+      await (isMember ? asking : admin).maintenance
+        .reload([region.range], isMember ? options : {})
+        .catch(() => undefined);
       await host.sleep(LOOK_MS);
     }
     this.region = undefined;

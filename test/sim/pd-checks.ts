@@ -5,7 +5,6 @@
 import type { ClusterReport, RegionHeartbeatReply, RegionStep } from '../../src/meta/heartbeat.ts';
 import { epochsEqual, formatRegion, type Peer, type Region } from '../../src/meta/region.ts';
 import type { RegionInfo } from '../../src/pd/cluster/region-info.ts';
-import { livenessOf } from '../../src/pd/cluster/store-info.ts';
 import type { PdNode } from '../../src/pd/pd-node.ts';
 import type { Placement } from '../../src/pd/placement.ts';
 import { InvariantError } from './invariants.ts';
@@ -328,7 +327,9 @@ export class PdChecks {
     return (
       store !== undefined &&
       store.record.store.state !== 'tombstone' &&
-      livenessOf(store, cluster.config, this.#nowMs()) !== 'down' &&
+      // By the manual, not by the product's own idea of a store that is down.
+      this.#nowMs() - store.seenAtMs < cluster.config.storeDownMs &&
+      store.stats?.storageError?.isDamage !== true &&
       !info.downPeers.some((down) => down.peer.id === peer.id) &&
       !info.pendingPeers.some(({ id }) => id === peer.id)
     );

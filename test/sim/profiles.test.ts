@@ -31,6 +31,7 @@ const RUNS: readonly (readonly [profile: string, seeds: number])[] = [
   ['history', 20],
   ['idle', 15],
   ['deputies', 20],
+  ['storage', 30],
   ['full', 4],
   ['full-maintenance', 3],
   ['full-history', 2],

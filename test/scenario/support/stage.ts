@@ -190,7 +190,13 @@ function invariantsOf(cluster: StoreCluster): Invariants {
     const machine = cluster.machines.get(storeId(id));
     return machine === undefined
       ? undefined
-      : { id, store: machine.store, incarnation: machine.incarnation, database: machine.disk.database('db') };
+      : {
+          id,
+          store: machine.store,
+          incarnation: machine.incarnation,
+          database: machine.disk.database('db'),
+          times: machine.clock.times,
+        };
   };
   return new Invariants(() => [...cluster.machines.keys()].map((id) => observed(id) as ObservedMachine), observed);
 }

@@ -1,6 +1,7 @@
 /**
  * U10: data that people edited on one store differ from the log only while their region is unavailable, or behind a fence
- * that is on that disk, whatever splits, merges or crashes. Nobody else is fenced, and at rest nobody at all.
+ * that is on that disk, whatever splits, merges or crashes. Nobody else is fenced, and at rest nobody at all. Whose data are right
+ * follows from the request for the reload, not from the lock that the product makes of it.
  */
 import { decodeFence } from '../../../src/codec/raft-records.ts';
 import { fenceKey } from '../../../src/engine/keyspace.ts';
@@ -18,6 +19,8 @@ export interface Edit {
 }
 
 export class Edits {
+  /** By the reason given for it: the store that a reload was asked to trust. Reloads that are not listed trust the majority. */
+  readonly #trusted: Map<string, number> = new Map();
   /** No reload has taken its region yet. */
   #open: Edit | undefined;
   /** Stores that hold other data than the log makes. */
@@ -28,6 +31,13 @@ export class Edits {
     this.#wrong.add(edit.store);
   }
 
+  /** A reload is about to be requested in which the data of `store` are right. @returns the reason to give, by which it is recognized */
+  askToTrust(store: number): string {
+    const reason = `import ${this.#trusted.size + 1}`;
+    this.#trusted.set(reason, store);
+    return reason;
+  }
+
   /** The state of a region has changed. @returns the edit that is the truth from here on */
   onChange({ id, maintenance, peers }: Region): Edit | undefined {
     const edit = this.#open;
@@ -35,7 +45,7 @@ export class Edits {
       return undefined;
     }
     this.#open = undefined;
-    if (maintenance.lock.storeId !== edit.store) {
+    if (this.#trusted.get(maintenance.reason) !== edit.store) {
       return undefined;
     }
     for (const { storeId } of peers) {

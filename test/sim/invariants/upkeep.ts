@@ -124,6 +124,7 @@ export class UpkeepRules {
     }
     const old = before.maintenance;
     const asked = this.#asked.get(next.changeId);
+    this.#checkRecorded(history, next, asked, where);
     const isOwn = old !== undefined && next.changeId.includes('/');
     const isDrained = isOwn && next.changeId.endsWith('/drained');
     if (isDrained) {
@@ -144,6 +145,34 @@ export class UpkeepRules {
       violated('U6', `${where} was to make it ${wanted}`);
     }
     history.drains = next.mode === 'draining' || (next.mode !== 'available' && history.drains);
+  }
+
+  /**
+   * U6: later checks read from the state when it ends, where it returns to and whose data count. So these must be what was
+   * asked for. The placement service chooses where a reload returns to: never to a pause that the region was not in.
+   */
+  #checkRecorded({ states }: History, next: Maintenance, asked: MaintenanceChange | undefined, where: string): void {
+    const { lock, mode } = next;
+    const before = states.at(-2)?.maintenance;
+    const wasPaused = before?.mode === 'paused' || before?.lock?.returnsTo === 'paused';
+    if (asked === undefined) {
+      if (lock?.kind === 'reload' && lock.returnsTo !== 'resume' && !(lock.returnsTo === 'paused' && wasPaused)) {
+        violated('U6', `${where} is a reload that returns to ${lock.returnsTo} from ${before?.mode ?? UNTOUCHED}`);
+      }
+      return;
+    }
+    const textOf = (one: Pick<Maintenance, 'lock'>, resumeAtMs: number): string =>
+      JSON.stringify([resumeAtMs, one.lock?.kind, one.lock?.holder, one.lock?.returnsTo, one.lock?.storeId]);
+    const recorded = textOf(next, next.resumeAtMs);
+    const wanted = textOf(asked, mode === 'paused' || mode === 'unavailable' ? asked.resumeAtMs : 0);
+    const isPlanLost =
+      mode === 'draining' && asked.afterDrain !== undefined && (next.afterDrain ?? 'none') !== asked.afterDrain;
+    if (recorded !== wanted || isPlanLost) {
+      violated(
+        'U6',
+        `${where} records ${recorded}, then ${next.afterDrain}; asked was ${wanted}, then ${asked.afterDrain}`,
+      );
+    }
   }
 
   /** U5: the leader changes a state by itself when its time is over, or when a reload has compared the replicas. */

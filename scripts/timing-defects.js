@@ -1,0 +1,99 @@
+/** Planted defects that show only at an exact moment. Each names the scripted test that finds it; see `sim-defects.js`. */
+
+const LEAD = 'src/region/deputy/lead.ts';
+const SLEEP = 'src/region/hibernation/sleep.ts';
+const LEASE = 'src/taskgroup/run/lease.ts';
+
+const foundBy = (test, room, defects) =>
+  defects.map(([name, file, find, replace]) => ({ name, room, profile: 'lite', test, file, find, replace }));
+
+const FAST_PATH = foundBy('test/scenario/timing.test.ts', 'deputies', [
+  ['deputy-lease-from-the-answer', LEAD, 'lease.renew(proposal.proposedAtMs,', 'lease.renew(leaseClock.nowMs(),'],
+  [
+    'deputy-counts-learners',
+    LEAD,
+    'surplus += match >= index ? 1 : -1;\n    }',
+    'surplus += match >= index ? 1 : -1;\n    } else if (match >= index) {\n surplus += 2;\n }',
+  ],
+  ['deputy-commits-at-a-tie', LEAD, 'return surplus > 0;', 'return surplus >= 0;'],
+  ['deputy-counts-its-unsynced-log', LEAD, 'stored >= index ? 1 : -1', '1'],
+  ['deputy-counts-old-terms', LEAD, 'message.term === deputy.term &&', ''],
+  ['deputy-counts-refusals', LEAD, '!message.reject &&', ''],
+  ['deputy-takes-late-writes', LEAD, 'now.monoMs < header.deadlineMonoMs', 'now.monoMs <= header.deadlineMonoMs'],
+  [
+    'deputy-awaits-the-older-batch',
+    'src/region/deputy/reads.ts',
+    'isInTheWay(waiting, request) ? waiting : isInTheWay(flying, request) ? flying :',
+    'isInTheWay(flying, request) ? flying : isInTheWay(waiting, request) ? waiting :',
+  ],
+  ['deputy-begins-in-a-transfer', 'src/raft/stretch.ts', 'r.leadTransferee === 0 &&', ''],
+  [
+    'deputy-executes-unstored-entries',
+    'src/region/deputy/effects.ts',
+    'Math.min(deputy.committed, deputy.stored)',
+    'deputy.committed',
+  ],
+  ['deputy-follows-old-terms', 'src/region/deputy/follow.ts', ' && message.term === term', ''],
+]);
+
+const HIBERNATION = foundBy('test/scenario/timing.test.ts', 'hibernation', [
+  [
+    'deputized-sleepers-forget-their-promise',
+    'src/region/hibernation/deputized.ts',
+    'sleepAnew(state, deputy.ctx, leaderStore);',
+    '',
+  ],
+  [
+    'woken-followers-campaign-at-once',
+    SLEEP,
+    'Math.min(state.sleptTicks, config.electionTicks)',
+    'config.electionTicks',
+  ],
+  [
+    'sleep-counts-as-silence',
+    SLEEP,
+    'if (pulses.lifeOf(leader.storeId) === 0) {\n',
+    'state.sleptTicks += config.electionTicks;\n if (true) {\n',
+  ],
+  ['followers-sleep-on-old-orders', SLEEP, ' && node.lastIndex === body.index', ''],
+  ['followers-sleep-for-a-dead-process', SLEEP, ' && ctx.pulses.lifeOf(from.storeId) === body.life', ''],
+]);
+
+const TASK_LEASES = foundBy('test/scenario/task-lease.test.ts', 'taskgroup', [
+  ['task-lease-from-the-answer', LEASE, 'sentMs + this.#forMs', 'this.#env.clock.monoMs() + this.#forMs'],
+  ['task-lease-without-margin', LEASE, 'Math.min(MARGIN_MAX_MS, sessionTimeoutMs / 5)', '0'],
+  [
+    'task-lease-shortened-by-old-answers',
+    LEASE,
+    'Math.max(this.#untilMs, sentMs + this.#forMs)',
+    'sentMs + this.#forMs',
+  ],
+  [
+    'watermarks-without-lease',
+    'src/taskgroup/run/watermarks.ts',
+    'lease.whenValid(signal, () => sink',
+    '((_, write) => write())(signal, () => sink',
+  ],
+  [
+    'session-vouches-for-the-answer',
+    'src/taskgroup/embedded/session.ts',
+    "{ type: 'alive', sentMs }",
+    "{ type: 'alive', sentMs: this.#env.clock.monoMs() }",
+  ],
+]);
+
+const STALLS = foundBy('test/scenario/disk-stall.test.ts', 'stalled disks', [
+  ['stalled-leaders-stay', 'src/store/raft-store.ts', '      this.transferAllLeaders();\n', ''],
+  ['stalled-stores-campaign', 'src/store/raft-store.ts', 'barred = isStalled || ', 'barred = '],
+]);
+
+const EXPIRY = foundBy('test/unit/server/data-service.test.ts', 'reads', [
+  [
+    'scan-hides-expired-values',
+    'src/server/service/data-scan.ts',
+    'expired.push({ key: last, expireAtMs: value.expireAtMs });',
+    '',
+  ],
+]);
+
+export const TIMING_DEFECTS = [...FAST_PATH, ...HIBERNATION, ...TASK_LEASES, ...STALLS, ...EXPIRY];

@@ -410,7 +410,7 @@ describe('failures', () => {
       await expect(story.outcome(task.done)).rejects.toThrow(reason);
       expect(story.coordinator.seats.size).toBe(0);
     };
-    expect(() => story.start({ settings: { checkpointMs: Number.NaN } })).toThrow('checkpointMs is 1 to');
+    expect(() => story.start({ settings: { checkpointMs: Number.NaN } })).toThrow('checkpointMs must be from 1 to');
     expect(() => story.start({ settings: { heartbeatMs: 6_000 } })).toThrow('two heartbeat intervals');
     await fails(story.start({ from: { type: 'time', ts: 0n } }), 'does not retain all changes');
     await fails(story.start(sinkOf(() => Promise.reject(new AppError('Sink', 'too large')))), 'too large');

@@ -16,7 +16,8 @@ FROM ${NODE_IMAGE}
 COPY --from=build /opt/braid /opt/braid
 RUN ln -s /opt/braid/dist/cli/main.js /usr/local/bin/braid \
  && install -d -o 1000 -g 1000 /var/lib/braid
-# Without the size of the pool a store would start itself once more to set it.
+# As process 1, a server runs as its own child, so that it can still exit when its disk hangs. Under an init process
+# (docker run --init) it needs no child, provided that the size of the thread pool is set.
 ENV NODE_ENV=production UV_THREADPOOL_SIZE=16
 USER 1000:1000
 WORKDIR /var/lib/braid

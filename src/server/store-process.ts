@@ -14,6 +14,7 @@ import { AppError } from '../base/app-error.ts';
 import { InvariantError } from '../base/assert.ts';
 import { storeId as brandStoreId } from '../base/ids.ts';
 import { isDamage } from '../engine/index.ts';
+import { unlessDiskHangs } from '../engine/disk-watch.ts';
 import { sleep } from '../env/clock.ts';
 import { type Engine, EngineOpenError } from '../env/engine.ts';
 import type { Env } from '../env/env.ts';
@@ -403,7 +404,7 @@ async function open(options: StoreOptions, { closers, pd, guard, startSeconds }:
     if (!graceful) {
       stopping.abort(new Error('stopping at once'));
     }
-    closing ??= closeOnce(graceful);
+    closing ??= unlessDiskHangs(storeEnv, () => part().engine, closeOnce(graceful));
     return closing;
   };
   return {

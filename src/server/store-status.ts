@@ -134,6 +134,9 @@ export function routesOf(source: StatusSource): StatusRoutes {
           503,
         );
       }
+      if (part().store.diskStall !== undefined) {
+        return jsonPage({ ready: false, reason: 'disk stalled' }, 503);
+      }
       const { laggingReplicas } = catchUp;
       return laggingReplicas === 0
         ? jsonPage({ ready: true })

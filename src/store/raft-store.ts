@@ -7,6 +7,7 @@ import { LeaseClock } from '../raft/lease.ts';
 import type { RegionId } from '../base/ids.ts';
 import type { PeerMessage } from '../codec/peer-message.ts';
 import type { RegionError } from '../codec/region-error.ts';
+import { type DiskStall, DiskWatch } from '../engine/disk-watch.ts';
 import type { Engine, WriteBatch } from '../env/engine.ts';
 import type { Env } from '../env/env.ts';
 import type { Failpoints } from '../env/failpoints.ts';
@@ -48,7 +49,6 @@ import {
   type RedirectOrders,
   type RequestSpan,
 } from '../region/redirect/records.ts';
-import { type DiskStall, DiskWatch } from './disk-watch.ts';
 import { StoreLoop } from './loop.ts';
 import { Mailboxes } from './mailboxes.ts';
 import { answerLost } from './answer-lost.ts';

@@ -1,7 +1,7 @@
 /** A store whose disk hangs gives up its leaders, gets none until the disk works again, and says so. */
 import { describe, expect } from 'vitest';
 import { utf8 } from '../../src/base/bytes.ts';
-import { RECOVERY_MS, STALL_MS } from '../../src/store/disk-watch.ts';
+import { RECOVERY_MS, STALL_MS } from '../../src/engine/disk-watch.ts';
 import type { Target } from '../sim/storage/device.ts';
 import { type Scenario, scenario, type ScenarioOptions } from './support/scenario.ts';
 

@@ -60,6 +60,9 @@ export class PdGroupWorld {
   /** Cut links, as `from>to`. */
   readonly #cuts = new Set<string>();
 
+  /** By machine: since when its engine says that a write is pending. */
+  readonly hangsSinceMs: Map<string, number> = new Map();
+
   constructor(seed: number, config: Partial<GroupConfig> = {}) {
     this.rng = createRng(seed).fork('pd-group');
     this.scheduler = new Scheduler(this.rng.fork('sched'));
@@ -131,6 +134,9 @@ export class PdGroupWorld {
       open: async (options) => {
         const engine = await factory.open(options);
         const write = engine.write.bind(engine);
+        Object.defineProperty(engine, 'writes', {
+          get: () => ({ pendingMs: this.nowMs - (this.hangsSinceMs.get(machine.name) ?? this.nowMs) }),
+        });
         engine.write = (batch) => {
           if (machine.incarnation === incarnation) {
             this.#effect(machine.name);

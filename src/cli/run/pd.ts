@@ -6,6 +6,7 @@ import { flag } from '../common-options.ts';
 import { packageVersion } from '../package-version.ts';
 import { type ExitCode, EXIT_DONE } from '../exit-code.ts';
 import { announceReady, announceRemoved, StopRequests } from './control.ts';
+import { runUnlessFirstProcess } from './thread-pool.ts';
 import { addExamples, announce, assignments, LOG_FLAGS, logFlags, runReported, TLS_FLAGS, tlsFlags } from './frame.ts';
 import { registerPdRecover } from './pd-recover.ts';
 import { makeDirectories } from '../../env/real/directories.ts';
@@ -83,6 +84,10 @@ async function runPd(app: App, flags: PdFlags): Promise<ExitCode> {
       ...assignments(flags.set),
     },
   });
+  const code = await runUnlessFirstProcess();
+  if (code !== undefined) {
+    return code as ExitCode;
+  }
   const { pd, placement, allocation, group } = config;
   const { createRealProcess } = await import('./real-process.ts');
   const { processFacts } = await import('../../server/process-service.ts');

@@ -370,6 +370,15 @@ export class GroupFsm {
   }
 
   /** Starts handing the lead to another voter. The lease ends when that one is told to take over. */
+  /** A barred member does not campaign. */
+  bar(isBarred: boolean): void {
+    this.#node.barred = isBarred;
+  }
+
+  get isTransferring(): boolean {
+    return this.#node.leadTransferee !== 0;
+  }
+
   transferLeader(to: number): void {
     this.#node.transferLeader(to);
   }

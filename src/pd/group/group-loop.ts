@@ -3,6 +3,7 @@
  * feeds completions back. Everything that waits is here.
  */
 import { RecordError } from '../../codec/record.ts';
+import { DiskWatch } from '../../engine/disk-watch.ts';
 import type { Clock, TimerId } from '../../env/clock.ts';
 import { type Engine, EngineClosedError, type WriteBatch } from '../../env/engine.ts';
 import type { Env } from '../../env/env.ts';
@@ -110,6 +111,7 @@ export class PdGroup {
   readonly #engine: Engine;
   readonly #config: GroupConfig;
   readonly #fsm: GroupFsm;
+  readonly #diskWatch: DiskWatch;
   readonly #transport: GroupTransport;
   readonly #events: GroupEvents;
   /** What other members said of themselves. */
@@ -128,6 +130,7 @@ export class PdGroup {
     this.#env = env;
     this.#log = env.log.child({ component: 'pd-group', memberId: id });
     this.#engine = options.engine;
+    this.#diskWatch = new DiskWatch(this.#log);
     this.#config = config;
     this.#transport = options.transport;
     this.#events = options.events;
@@ -427,6 +430,7 @@ export class PdGroup {
         if (!this.#isClosed) {
           // One tick, however late: a stall must not look like silence of the leader.
           this.#guard(() => this.#fsm.tick());
+          this.#watchDisk();
           this.#promote();
           this.#schedule();
           this.#armTick();
@@ -434,6 +438,21 @@ export class PdGroup {
       },
       'pd-group-tick',
     );
+  }
+
+  /** While its disk is stalled, a member hands the leadership over and does not campaign. */
+  #watchDisk(): void {
+    const hasChanged = this.#diskWatch.tick(this.#env.clock.monoMs(), this.#engine.writes);
+    const isStalled = this.#diskWatch.stall !== undefined;
+    if (hasChanged) {
+      this.#fsm.bar(isStalled);
+    }
+    if (isStalled && this.#fsm.isLeader && !this.#fsm.isTransferring) {
+      const successor = planTransfer(this.#view(), undefined);
+      if (successor.type === 'ok') {
+        this.#guard(() => this.#fsm.transferLeader(successor.value.id));
+      }
+    }
   }
 
   #schedule(): void {

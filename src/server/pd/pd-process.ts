@@ -1,6 +1,7 @@
 /** A placement service process: opens the data directory, takes its place in the group, serves calls, stops in order. */
 import { AppError } from '../../base/app-error.ts';
 import type { TimerId } from '../../env/clock.ts';
+import { unlessDiskHangs } from '../../engine/disk-watch.ts';
 import type { Engine } from '../../env/engine.ts';
 import type { Env } from '../../env/env.ts';
 import type { Logger } from '../../env/log.ts';
@@ -415,7 +416,7 @@ class StartingPd {
       await this.#listener?.close(this.#config.closeGraceMs);
       this.#front.stop();
       this.#transport?.close();
-      await (this.#member?.close() ?? this.#engine.close());
+      await unlessDiskHangs(this.#env, () => this.#engine, this.#member?.close() ?? this.#engine.close());
       await this.#status?.close();
       this.#log.info({ address: this.#address }, 'the placement service has stopped');
     })();

@@ -366,6 +366,24 @@ describe('members', () => {
     expect(alone.serving()).toHaveLength(1);
   });
 
+  test('a leader whose disk hangs hands over, and does not lead again before the disk works', async () => {
+    const world = await three(18);
+    const { name, member } = await world.leader();
+    world.machine(name).disk.setBehavior({ writeDelayMs: [30_000, 30_000] });
+    world.hangsSinceMs.set(name, world.nowMs);
+    await world.until(() => world.serving().some((one) => one.name !== name), 'another member serves', 10_000);
+    world.machine(name).disk.setBehavior({ writeDelayMs: [1, 1] });
+    await world.run(35_000);
+    // It has caught up, but its engine still tells of a write that hangs.
+    (await world.leader()).member.group.transferLeader(name);
+    await world.run(5_000);
+    expect(member.group.leadTerm).toBeUndefined();
+    world.hangsSinceMs.clear();
+    await world.run(5_000);
+    (await world.leader()).member.group.transferLeader(name);
+    await world.until(() => member.group.leadTerm !== undefined, 'it leads again', 5_000);
+  });
+
   test('a handover that comes to nothing ends in another leadership, never in two', async () => {
     const world = await three(16);
     const { name, member } = await world.leader();

@@ -1,8 +1,9 @@
 /**
  * Notices a disk that hangs: a write that neither completes nor fails. The process keeps sending heartbeats then, so no
- * follower would start an election, and its regions would take no writes beside a healthy majority.
+ * follower would start an election, and its Raft groups would take no writes beside a healthy majority.
  */
-import type { WriteFigures } from '../env/engine.ts';
+import type { Engine, WriteFigures } from '../env/engine.ts';
+import type { Env } from '../env/env.ts';
 import type { Logger } from '../env/log.ts';
 
 /** A write that is pending for so long means a stall. */
@@ -10,6 +11,9 @@ export const STALL_MS = 5_000;
 /** The stall is over when no write has been pending for {@link SLOW_MS} during {@link RECOVERY_MS}. */
 const SLOW_MS = 1_000;
 export const RECOVERY_MS = 2_000;
+
+/** A process that is asked to stop waits so long for one write. */
+export const STOP_HANG_MS = 8_000;
 
 export interface DiskStall {
   readonly reason: string;
@@ -46,7 +50,7 @@ export class DiskWatch {
       this.#stall = { reason, sinceMs: nowMs - pendingMs };
       this.#log.error(
         { pendingMs: Math.round(pendingMs) },
-        'the disk is stalled: this store transfers its leaders and takes no leadership until writes complete again',
+        'the disk is stalled: this process gives up its leadership and takes none until writes complete again',
       );
       return true;
     }
@@ -56,5 +60,29 @@ export class DiskWatch {
       return true;
     }
     return false;
+  }
+}
+
+/** Waits for an orderly stop. A stop that waits for a hanging write would never end, so the process is ended instead. */
+export async function unlessDiskHangs(
+  env: Pick<Env, 'clock' | 'abort'>,
+  engine: () => Pick<Engine, 'writes'>,
+  stopping: Promise<void>,
+): Promise<void> {
+  const check = (): void => {
+    const pendingMs = engine().writes?.pendingMs ?? 0;
+    if (pendingMs >= STOP_HANG_MS) {
+      env.abort(
+        'storage',
+        `the database cannot be closed: a write has been pending for ${Math.round(pendingMs / 1000)} s`,
+      );
+    }
+    timer = env.clock.setTimer(SLOW_MS, check, 'stop-check');
+  };
+  let timer = env.clock.setTimer(SLOW_MS, check, 'stop-check');
+  try {
+    await stopping;
+  } finally {
+    env.clock.clearTimer(timer);
   }
 }

@@ -109,7 +109,7 @@ export class Raft {
         );
       }
       if (this.log.lastTerm > hardState.term) {
-        raftPanic(`${hexId(this.id)} state.term ${hardState.term} is behind its log at term ${this.log.lastTerm}`);
+        raftPanic(`member ${this.id} stored the term ${hardState.term}, but its log has term ${this.log.lastTerm}`);
       }
       this.log.committed = hardState.commit;
       this.term = hardState.term;

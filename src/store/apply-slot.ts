@@ -47,7 +47,7 @@ export class ApplySlot {
 
   /** A deputy has left, with `durable` on the disk. */
   resume(durable: ApplyState, applyState: ApplyState, unwritten: readonly WriteBuffer[]): void {
-    assert(this.#fsm === undefined && this.#rest !== undefined, 'an applier works beside a deputy');
+    assert(this.#fsm === undefined && this.#rest !== undefined, 'an applier runs while the fast path is active');
     const { peerId, region, isMerging, hash } = this.#rest;
     const rest = { peerId, region, applyState: durable, isMerging };
     this.#rest = hash === undefined ? rest : { ...rest, hash };

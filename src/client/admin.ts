@@ -163,7 +163,7 @@ const whichOperator = (which: number | { readonly regionId: number }): WhichOper
 
 function present<T>(value: T | undefined, what: string): T {
   if (value === undefined) {
-    throw new ServerRefusedError(`the placement service answered without the ${what}`);
+    throw new ServerRefusedError(`the response from PD lacks the ${what}`);
   }
   return value;
 }
@@ -202,8 +202,8 @@ function directFailure(endpoint: string, subject: string, cause: unknown): unkno
   return (
     tlsErrorOf(cause) ??
     (cause.status === RpcStatus.UNAVAILABLE || cause.status === RpcStatus.DEADLINE_EXCEEDED
-      ? new UnavailableError(`${endpoint} does not answer: ${cause.message}`, { cause })
-      : new ServerRefusedError(`${endpoint} does not tell its ${subject}: ${cause.message}`, { cause }))
+      ? new UnavailableError(`${endpoint} is unreachable: ${cause.message}`, { cause })
+      : new ServerRefusedError(`${endpoint} did not report its ${subject}: ${cause.message}`, { cause }))
   );
 }
 
@@ -258,7 +258,7 @@ export class AdminClient implements AsyncDisposable {
   withReason(reason: string): AdminClient {
     if (reason.length > REASON_CHARS_MAX) {
       throw new InvalidArgumentError(
-        `the reason has ${reason.length} characters, at most ${REASON_CHARS_MAX} are kept`,
+        `the reason has ${reason.length} characters, but the limit is ${REASON_CHARS_MAX}`,
         {
           hint: 'give a shorter reason',
         },
@@ -274,7 +274,7 @@ export class AdminClient implements AsyncDisposable {
    */
   withActor(actor: string): AdminClient {
     if (actor === '' || actor.length > ACTOR_CHARS_MAX) {
-      throw new InvalidArgumentError(`${actor.length} characters are no name of who makes a change`, {
+      throw new InvalidArgumentError(`an actor name of ${actor.length} characters is invalid`, {
         hint: `give 1 to ${ACTOR_CHARS_MAX} characters`,
       });
     }
@@ -726,9 +726,9 @@ export class AdminClient implements AsyncDisposable {
       const leftMs = deadlineMs - clock.monoMs();
       if (leftMs <= 0) {
         throw new DeadlineExceededError(
-          `operator ${id} (${latest.brief}) still runs after ${Math.round(clock.monoMs() - startMs)} ms`,
+          `operator ${id} (${latest.brief}) is still running after ${Math.round(clock.monoMs() - startMs)} ms`,
           {
-            hint: `it goes on; look at it again with its id ${id}`,
+            hint: `it continues in the cluster; check it later by its id ${id}`,
             details: { operatorId: id, status: latest.status },
           },
         );

@@ -167,7 +167,7 @@ function requireTime(core: ClientCore, key: Uint8Array, attempts: number, limits
   }
   if (core.env.clock.monoMs() >= limits.dueMs) {
     throw new DeadlineExceededError(
-      `update of ${keyText(key)} took longer than ${Math.round(limits.timeoutMs)} ms; ${attempts === 0 ? 'the new value, or an earlier update of the key, was not ready by then' : `others changed the key ${attempts} times meanwhile`}`,
+      `update of ${keyText(key)} took longer than ${Math.round(limits.timeoutMs)} ms; ${attempts === 0 ? 'the new value, or an earlier update of the key, was not ready by then' : `the key was changed concurrently ${attempts} times`}`,
       { details: { attempts, timeoutMs: limits.timeoutMs } },
     );
   }

@@ -90,7 +90,7 @@ function stringifyNumbers(value: unknown): string | undefined {
 
 function inexact(literal: string, numbers: JsonNumbers): CodecError {
   const shown = literal.length > 40 ? `${literal.slice(0, 40)}…` : literal;
-  return new CodecError(`the number ${shown} would become ${Number(literal)}`, {
+  return new CodecError(`the number ${shown} would be rounded to ${Number(literal)}`, {
     hint: `${numbers === 'exact' && isWhole(literal) ? "json({ numbers: 'bigint' }) reads it as a bigint; " : ''}json({ numbers: 'nearest' }) accepts the nearest number`,
   });
 }

@@ -329,7 +329,7 @@ export class Braid<K = Uint8Array, V = Uint8Array> implements AsyncDisposable {
             return { key, value: undefined, ttlMs: 0 };
           default:
             throw new InvalidArgumentError(
-              `an operation of writeMany has the type 'put' or 'delete', got ${JSON.stringify(op)}`,
+              `the type of a writeMany operation must be 'put' or 'delete', got ${JSON.stringify(op)}`,
             );
         }
       });
@@ -589,7 +589,7 @@ export class Braid<K = Uint8Array, V = Uint8Array> implements AsyncDisposable {
       if (!written) {
         throw cause;
       }
-      throw new CodecError(`${keyText(key)} was written, but what it held before cannot be read: ${briefOf(cause)}`, {
+      throw new CodecError(`${keyText(key)} was written, but its previous value cannot be read: ${briefOf(cause)}`, {
         cause,
         outcome: 'unknown',
       });
@@ -634,8 +634,9 @@ export class Braid<K = Uint8Array, V = Uint8Array> implements AsyncDisposable {
     const encoded = encodeKey(this.#view.key, key as K);
     const raw = prefix.length > 0 ? concatBytes(prefix, encoded) : encoded === key ? copyBytes(encoded) : encoded;
     if (raw.length > KEY_BYTES_MAX) {
-      throw new InvalidArgumentError(`the key has ${raw.length} bytes, at most ${KEY_BYTES_MAX} are possible`, {
-        hint: prefix.length > 0 ? 'the prefix of the view counts' : 'use a hash of long names as key',
+      throw new InvalidArgumentError(`the key has ${raw.length} bytes, but the limit is ${KEY_BYTES_MAX}`, {
+        hint:
+          prefix.length > 0 ? 'the length includes the prefix of the view' : 'use a hash of the long name as the key',
         details: { sizeBytes: raw.length, limitBytes: KEY_BYTES_MAX },
       });
     }
@@ -647,7 +648,7 @@ export class Braid<K = Uint8Array, V = Uint8Array> implements AsyncDisposable {
     const sizeBytes = key.length + encoded.length;
     if (sizeBytes > ENTRY_BYTES_MAX) {
       throw new EntryTooLargeError(
-        `key and value of ${keyText(key)} have ${sizeBytes} bytes together, at most ${ENTRY_BYTES_MAX} are possible`,
+        `the key and value of ${keyText(key)} total ${sizeBytes} bytes, but the limit is ${ENTRY_BYTES_MAX}`,
         { details: { sizeBytes, limitBytes: ENTRY_BYTES_MAX } },
       );
     }
@@ -738,12 +739,12 @@ function revisionOf(call: string, options: object | undefined): bigint | undefin
   if (typeof ifRevision !== 'bigint' || ifRevision <= 0n) {
     // An undefined revision must not turn into "no condition".
     throw new InvalidArgumentError(`${call}: ifRevision must be the revision of a value, got ${String(ifRevision)}`, {
-      hint: 'a value written before values had revisions has none: update() or compareAndSwap with expected change it',
+      hint: 'a value written by an older version has no revision: change it with update(), or compareAndSwap with expected',
     });
   }
   if (expected !== undefined) {
-    throw new InvalidArgumentError(`${call}: ifRevision and expected exclude each other`, {
-      hint: 'a revision is enough: no two values of a key have the same one',
+    throw new InvalidArgumentError(`${call}: ifRevision and expected cannot be used together`, {
+      hint: 'pass only ifRevision: each value of a key has a unique revision',
     });
   }
   return ifRevision;

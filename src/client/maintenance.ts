@@ -172,7 +172,7 @@ export class Maintenance {
     const known = ['forMs', 'force', 'dryRun', 'expectVersion'];
     const reply = await this.#calls.call(adminMethods.setStoreMaintenance, request, options, { once: true, known });
     if (reply.store === undefined) {
-      throw new ServerRefusedError('the placement service answered without the store');
+      throw new ServerRefusedError('PD answered without the store');
     }
     return storeInfoFromWire(reply.store);
   }
@@ -196,7 +196,7 @@ export class Maintenance {
       await this.#calls.call(adminMethods.startReload, request, options, { once: true, known }),
     );
     if (reload === undefined) {
-      throw new ServerRefusedError('the placement service answered without the reload');
+      throw new ServerRefusedError('PD answered without the reload');
     }
     return reload;
   }
@@ -249,7 +249,7 @@ function whichToWire(which: RegionChoice): WireWhich {
 
 function resultFromWire({ region, refusal, operator }: WireResult): MaintenanceResult {
   if (region === undefined) {
-    throw new ServerRefusedError('the placement service answered without the region');
+    throw new ServerRefusedError('PD answered without the region');
   }
   return {
     region: regionDetailsFromWire(region),

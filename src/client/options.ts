@@ -106,7 +106,7 @@ export function resolveOptions(options: ConnectOptions): ResolvedOptions {
   }
   requireKnownOptions('connect', options, CONNECT_OPTION_NAMES);
   if (options.tracer !== undefined && typeof options.tracer?.startActiveSpan !== 'function') {
-    throw new InvalidArgumentError('the option tracer must be a tracer of OpenTelemetry', {
+    throw new InvalidArgumentError('the option tracer must be an OpenTelemetry tracer', {
       hint: "for example tracer: trace.getTracer('braidkv'), with trace from @opentelemetry/api",
     });
   }
@@ -133,7 +133,7 @@ export function parseEndpoint(text: string): string {
   const match = /^(?:https?:\/\/)?([^/\s]+:(\d{1,5}))\/?$/.exec(text.trim());
   if (match === null || Number(match[2]) > 65_535) {
     throw new InvalidArgumentError(`${JSON.stringify(text)} is not an endpoint`, {
-      hint: 'write placement endpoints as host:port, for example 127.0.0.1:2379',
+      hint: 'write PD endpoints as host:port, for example 127.0.0.1:2379',
     });
   }
   return match[1] as string;
@@ -157,7 +157,7 @@ export function requireTlsOptions(tls: TlsOptions | undefined): TlsOptions | und
   }
   requireKnownOptions('connect in tls', tls, TLS_OPTION_NAMES);
   if (tls.ca === undefined) {
-    throw new InvalidArgumentError('the option tls lacks ca, the certificate of the authority of the cluster', {
+    throw new InvalidArgumentError('the option tls lacks ca, the CA certificate of the cluster', {
       hint: "for example connect({ pd, tls: { ca: 'ca.pem', cert: 'client.pem', key: 'client-key.pem' } })",
     });
   }
@@ -176,13 +176,13 @@ export function requireTlsOptions(tls: TlsOptions | undefined): TlsOptions | und
 export function requireScheme(endpoint: string, hasTls: boolean): void {
   const scheme = /^https?(?=:\/\/)/.exec(endpoint.trim())?.[0];
   if (scheme === 'https' && !hasTls) {
-    throw new InvalidArgumentError(`${endpoint} asks for TLS, but there are no certificates`, {
+    throw new InvalidArgumentError(`${endpoint} requires TLS, but no certificates were given`, {
       hint: 'give the option tls (on the command line --tls-ca, --tls-cert and --tls-key), or write host:port',
     });
   }
   if (scheme === 'http' && hasTls) {
-    throw new InvalidArgumentError(`${endpoint} asks for plain text, but certificates are given`, {
-      hint: 'write https:// or host:port, or leave the certificates out',
+    throw new InvalidArgumentError(`${endpoint} is a plain-text endpoint, but certificates were given`, {
+      hint: 'write https:// or host:port, or omit the certificates',
     });
   }
 }
@@ -190,7 +190,7 @@ export function requireScheme(endpoint: string, hasTls: boolean): void {
 function endpoints(pd: unknown, hasTls: boolean): readonly string[] {
   const list = typeof pd === 'string' ? pd.split(',') : pd;
   if (!Array.isArray(list) || list.length === 0) {
-    throw new InvalidArgumentError('the option pd must list at least one placement endpoint', {
+    throw new InvalidArgumentError('the option pd must list at least one PD endpoint', {
       hint: "for example connect({ pd: ['127.0.0.1:2379'] })",
     });
   }

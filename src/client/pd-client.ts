@@ -130,8 +130,8 @@ export class PdClient {
       failure: this.#failures.get(endpoint) ?? 'not tried',
     }));
     const list = tried.map(({ endpoint, failure }) => `${endpoint} (${failure})`).join(', ');
-    return new UnavailableError(`${what}: the placement service cannot be reached; tried ${list}`, {
-      hint: 'check that the service runs and that the option pd names its host and port',
+    return new UnavailableError(`${what}: PD is unreachable; tried ${list}`, {
+      hint: 'check that PD is running and that the pd option has its host and port',
       details: { tried },
     });
   }
@@ -195,7 +195,7 @@ export class PdClient {
   async getStore(id: StoreId, timeoutMs: number): Promise<Store> {
     const { store } = await this.#ask(pdMethods.getStore, { header: this.#header(), storeId: id }, timeoutMs);
     if (store === undefined) {
-      throw new ServerRefusedError(`the placement service knows no store ${id}`);
+      throw new ServerRefusedError(`PD has no record of store ${id}`);
     }
     return fromWireStore(store);
   }
@@ -249,7 +249,7 @@ export class PdClient {
               {
                 cause,
                 outcome: 'unknown',
-                hint: 'the request may have been carried out: look before sending it again',
+                hint: 'the request may have been executed: check before you send it again',
               },
             );
           }
@@ -296,7 +296,7 @@ export class PdClient {
     const reply = await this.#unary(endpoint, pdMethods.getMembers, { header: this.#header() }, { timeoutMs });
     const clusterId = BigInt(reply.header?.clusterId ?? 0);
     if (clusterId === 0n) {
-      throw new RpcError(RpcStatus.UNAVAILABLE, 'the endpoint names no cluster');
+      throw new RpcError(RpcStatus.UNAVAILABLE, 'the endpoint did not report a cluster id');
     }
     const addressOf = (member: { readonly clientUrls: readonly string[] } | undefined): string | undefined =>
       member?.clientUrls[0] === undefined ? undefined : parseEndpoint(member.clientUrls[0]);
@@ -385,7 +385,7 @@ export class PdClient {
         if (this.#env.clock.monoMs() + delayMs >= deadlineMs) {
           throw (
             this.unavailableError(what) ??
-            new DeadlineExceededError(`${what} got no answer from the placement service in time: ${briefOf(cause)}`, {
+            new DeadlineExceededError(`${what} got no response from PD in time: ${briefOf(cause)}`, {
               cause,
             })
           );
@@ -411,7 +411,7 @@ export class PdClient {
    * that did fail is taken when nobody names another soon: it may be back, or its followers do not know yet.
    */
   async #discover(): Promise<string> {
-    let last: unknown = new RpcError(RpcStatus.UNAVAILABLE, 'no member of the placement service names a leader');
+    let last: unknown = new RpcError(RpcStatus.UNAVAILABLE, 'no PD member reports a leader');
     let doubtful: { readonly members: Members; readonly leader: string } | undefined;
     const endpoints = this.#endpoints;
     const grace = new AbortController();
@@ -483,7 +483,7 @@ export class PdClient {
       this.#clusterId = clusterId;
     } else if (clusterId !== this.#clusterId) {
       throw new ClusterMismatchError(
-        `${endpoint} belongs to cluster ${clusterId}, but this client to cluster ${this.#clusterId}`,
+        `${endpoint} belongs to cluster ${clusterId}, but this client is connected to cluster ${this.#clusterId}`,
         {
           hint: REPLACED_CLUSTER_HINT,
           details: { endpoint, clusterId: String(clusterId), expected: String(this.#clusterId) },
@@ -494,7 +494,7 @@ export class PdClient {
 
   #acceptMembers(members: Members, leader: string): void {
     if (leader !== this.#leader) {
-      this.#env.log.info({ leader }, 'placement leader found');
+      this.#env.log.info({ leader }, 'PD leader found');
       this.#tracer?.emit({ type: 'leader', endpoint: leader });
     }
     this.#leader = leader;
@@ -531,8 +531,8 @@ export class PdClient {
     ]);
     grace.abort();
     if (seen.size > 1) {
-      const list = [...seen].map(([id, endpoint]) => `${endpoint} is of cluster ${id}`).join(', ');
-      throw new ClusterMismatchError(`the placement endpoints belong to different clusters: ${list}`);
+      const list = [...seen].map(([id, endpoint]) => `${endpoint} belongs to cluster ${id}`).join(', ');
+      throw new ClusterMismatchError(`the PD endpoints belong to different clusters: ${list}`);
     }
   }
 }

@@ -45,13 +45,13 @@ const RANGE: Shape = {
 export function requireNonEmptyRange(value: KeyRange, call: string): void {
   if (!(value?.start instanceof Uint8Array && value.end instanceof Uint8Array)) {
     throw new InvalidArgumentError(`${call} needs a key range`, {
-      hint: 'make one with prefix(), range(), from() or all()',
+      hint: 'create one with prefix(), range(), from() or all()',
     });
   }
   refuseStrayFields(`the range of ${call}`, value, RANGE);
   if (isEmptyRange(value)) {
     throw new InvalidArgumentError(
-      `${call}: the range ${formatRange(value)} is empty because its start is not below its end`,
+      `${call}: the range ${formatRange(value)} is empty because its start is not before its end`,
       {
         hint: 'ranges are half-open: range(start, end) covers start <= key < end',
       },

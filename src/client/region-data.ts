@@ -292,7 +292,7 @@ async function* pagesOf(
   { regionId, timeoutMs, signal, core }: PageContext,
 ): AsyncGenerator<readonly StoredEntry[], void, undefined> {
   const interrupted = (cause: unknown): UnavailableError =>
-    new UnavailableError(`region ${regionId} could not be read to its end: ${briefOf(cause)}`, {
+    new UnavailableError(`region ${regionId} could not be read completely: ${briefOf(cause)}`, {
       cause,
       hint: 'read the region again from its start',
       details: { regionId },

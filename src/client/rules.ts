@@ -170,7 +170,7 @@ const ruleFromWire = (rule: WireRule): RuleInfo => ({
 
 function changeFromWire(reply: WireChange): RuleChange {
   if (reply.rule === undefined) {
-    throw new ServerRefusedError('the placement service answered without the rule');
+    throw new ServerRefusedError('PD answered without the rule');
   }
   return {
     outcome: reply.outcome as RuleChange['outcome'],

@@ -276,7 +276,7 @@ export class StoreConn {
   #stall(channel: Channel, cause: unknown): void {
     this.#env.log.warn(
       { storeId: this.storeId, address: this.#address, cause: briefOf(cause) },
-      'store does not answer',
+      'store is not responding',
     );
     this.#state = { type: 'stalled', channel, cause };
     const reads = [...this.#inFlight.values()].filter((call) => !call.isWrite);
@@ -308,7 +308,7 @@ export class StoreConn {
   }
 
   #resume(channel: Channel): void {
-    this.#env.log.info({ storeId: this.storeId, address: this.#address }, 'store answers again');
+    this.#env.log.info({ storeId: this.storeId, address: this.#address }, 'store is responding again');
     this.#state = { type: 'open', channel };
     this.#lastHeardMs = this.#env.clock.monoMs();
     this.#flush();
@@ -335,7 +335,7 @@ export class StoreConn {
     this.#streamIsFull = false;
     this.#isClusterConfirmed = false;
     this.#distrust = undefined;
-    stream?.cancel(RpcStatus.CANCELLED, 'connection given up');
+    stream?.cancel(RpcStatus.CANCELLED, 'connection abandoned');
     this.#channel?.close();
     this.#channel = undefined;
     this.#readPage = undefined;
@@ -624,7 +624,7 @@ export class StoreConn {
     } else {
       this.#stall(
         channel,
-        new RpcError(RpcStatus.UNAVAILABLE, `no answers for ${STALL_MS} ms, and ${briefOf(failure)}`),
+        new RpcError(RpcStatus.UNAVAILABLE, `no responses for ${STALL_MS} ms, and ${briefOf(failure)}`),
       );
     }
   }

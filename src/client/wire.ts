@@ -155,7 +155,7 @@ export function decodeReplies(message: Uint8Array, onReply: (id: number, reply: 
 
 function replyOf(cmd: BatchReply | undefined, messageBytes: number): Reply {
   if (cmd === undefined) {
-    return { type: 'failed', message: 'the store does not know this command' };
+    return { type: 'failed', message: 'the store does not support this command' };
   }
   switch (cmd.$case) {
     case 'RawGet': {
@@ -294,7 +294,7 @@ export async function probeHealth(channel: Channel, timeoutMs: number): Promise<
   try {
     const { status } = await unaryCall(channel, healthMethods.check, { service: '' }, { timeoutMs });
     if (status === NOT_SERVING) {
-      throw new RpcError(RpcStatus.UNAVAILABLE, 'the store says that it is not serving');
+      throw new RpcError(RpcStatus.UNAVAILABLE, 'the store reports that it is not serving');
     }
   } catch (error) {
     if (error instanceof RpcError && error.status === RpcStatus.UNIMPLEMENTED) {

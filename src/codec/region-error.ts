@@ -85,15 +85,15 @@ export function formatRegionError(error: RegionError): string {
     case 'server-is-busy':
       return `server is busy: ${error.reason}`;
     case 'stale-command':
-      return 'the command was overtaken by a change of leadership';
+      return 'the command was dropped by a change of leadership';
     case 'store-not-match':
       return `the request is for store ${error.requestStoreId}, this is store ${error.actualStoreId}`;
     case 'raft-entry-too-large':
-      return `the write of ${error.entrySizeBytes} bytes to region ${error.regionId} is larger than one raft entry may be`;
+      return `the write of ${error.entrySizeBytes} bytes to region ${error.regionId} exceeds the maximum size of a Raft entry`;
     case 'read-index-not-ready':
       return `region ${error.regionId} cannot serve reads now: ${error.reason}`;
     case 'proposal-in-merging-mode':
-      return `region ${error.regionId} is being merged and takes no writes now`;
+      return `region ${error.regionId} is being merged and currently accepts no writes`;
     case 'region-not-initialized':
       return `the replica of region ${error.regionId} is not initialized yet`;
     case 'disk-full':

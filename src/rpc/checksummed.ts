@@ -28,7 +28,7 @@ function unsealed(bytes: Uint8Array, seed: number): Uint8Array {
     bytes.length >= FIELD_BYTES &&
     new DataView(bytes.buffer, bytes.byteOffset).getUint32(1, true) === crc32(body, seed);
   if (matches !== (bytes[0] === TAG)) {
-    throw new RpcError(RpcStatus.INTERNAL, 'it was damaged on its way: the checksum does not match');
+    throw new RpcError(RpcStatus.INTERNAL, 'it was corrupted in transit: the checksum does not match');
   }
   return matches ? body : bytes;
 }

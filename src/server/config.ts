@@ -76,14 +76,14 @@ function checkStoreConfig(config: StoreProcessConfig): void {
   refuseWildcard('server', server.addr, server.advertiseAddr);
   if (server.pd.length === 0) {
     throw new ConfigError(
-      'server.pd names no placement service',
+      'server.pd lists no PD endpoint',
       'name at least one endpoint, for example --pd 127.0.0.1:2379',
     );
   }
   for (const endpoint of server.pd) {
     if (!isAddress(stripScheme(endpoint))) {
       throw new ConfigError(
-        `server.pd contains "${endpoint}", which is no address`,
+        `server.pd contains "${endpoint}", which is not an address`,
         'write endpoints as host:port, for example 127.0.0.1:2379',
       );
     }
@@ -106,8 +106,8 @@ function checkTls({ ca, cert, key }: TlsSettings): void {
   if (missing.length > 0 && missing.length < 3) {
     const names = missing.map(([name]) => `tls.${name}`);
     throw new ConfigError(
-      `${names.join(' and ')} ${names.length === 1 ? 'is' : 'are'} missing: ca, cert and key belong together`,
-      `give ${missing.map(([name]) => `--tls-${name}`).join(' and ')}, too, or none of the three for plain text`,
+      `${names.join(' and ')} ${names.length === 1 ? 'is' : 'are'} missing: ca, cert and key must be set together`,
+      `also set ${missing.map(([name]) => `--tls-${name}`).join(' and ')}, or set none of the three for plain text`,
     );
   }
 }
@@ -118,8 +118,8 @@ function checkScheme(name: string, endpoints: readonly string[], tls: TlsSetting
   if (wrong !== undefined) {
     throw new ConfigError(
       tls.ca === ''
-        ? `${name} contains ${wrong}, but there are no certificates`
-        : `${name} contains ${wrong}, but with certificates nobody is dialed in plain text`,
+        ? `${name} contains ${wrong}, but no certificates are configured`
+        : `${name} contains ${wrong}, but plain text is not allowed when certificates are configured`,
       tls.ca === ''
         ? 'give --tls-ca, --tls-cert and --tls-key, or write http:// or host:port'
         : 'write https:// or host:port',
@@ -141,7 +141,7 @@ function refuseProblem(problem: string | undefined): void {
 function refuseWildcard(section: string, addr: string, advertiseAddr: string): void {
   if (advertiseAddr === '' && /^(?:0\.0\.0\.0|\[::\]):/.test(addr)) {
     throw new ConfigError(
-      `${section}.addr ${addr} is not an address that others can dial`,
+      `${section}.addr ${addr} is not an address that other processes can connect to`,
       'set advertise-addr to the name or address of this machine, for example --advertise-addr 10.0.0.5:20160',
     );
   }
@@ -230,7 +230,9 @@ function unknownKey(where: string, name: string, known: readonly string[]): Conf
   const closest = known.find((other) => other.endsWith(`.${key}`)) ?? closestName(name, known);
   return new ConfigError(
     `${where}: unknown key ${name}`,
-    closest === undefined ? 'list them: braid config default store, or pd' : `did you mean ${closest}?`,
+    closest === undefined
+      ? 'list the settings with "braid config default store" or "braid config default pd"'
+      : `did you mean ${closest}?`,
   );
 }
 
@@ -249,8 +251,8 @@ function unknownSection(
   const other: Role = role === 'store' ? 'pd' : 'store';
   if (SETTINGS[other].some((setting) => setting.section === section)) {
     return new ConfigError(
-      `${where}: the section [${section}] belongs into the file of ${other === 'pd' ? '"braid pd"' : '"braid server"'}`,
-      'give each role a file of its own',
+      `${where}: the section [${section}] belongs in the configuration file of ${other === 'pd' ? '"braid pd"' : '"braid server"'}`,
+      'use separate files for stores and PD',
     );
   }
   const closest = closestName(section, known);
@@ -318,8 +320,10 @@ function readEnvironment(
     } else if (!others.has(name)) {
       const closest = closestName(name, [...own.keys()]);
       throw new ConfigError(
-        `the environment variable ${name} names no setting`,
-        closest === undefined ? 'list them: braid config default store, or pd' : `did you mean ${closest}?`,
+        `the environment variable ${name} does not match any setting`,
+        closest === undefined
+          ? 'list the settings with "braid config default store" or "braid config default pd"'
+          : `did you mean ${closest}?`,
       );
     }
   }

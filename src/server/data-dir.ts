@@ -39,7 +39,7 @@ const DIRECTORY_MODE = 0o700;
 /** The directory belongs to another cluster than the placement service it was started with. */
 export class DirectoryClusterMismatchError extends AppError {
   constructor(path: string, own: bigint, service: bigint) {
-    super('ClusterMismatch', `${path} belongs to cluster ${own}, but the placement service is of cluster ${service}`, {
+    super('ClusterMismatch', `${path} belongs to cluster ${own}, but PD belongs to cluster ${service}`, {
       hint: `start with the --pd of the directory's cluster, or choose another --data-dir for a new store of this cluster; ${REBUILD_PD_HINT}`,
       details: { path, directoryClusterId: String(own), serviceClusterId: String(service) },
     });
@@ -79,7 +79,7 @@ export async function openDataDir(options: DataDirOptions): Promise<OpenedDataDi
   } catch (cause) {
     throw new DataDirError(
       `the data directory ${path} cannot be created: ${cause instanceof Error ? cause.message : String(cause)}`,
-      'choose a directory this user may write to with --data-dir',
+      'pass a writable directory to --data-dir',
       cause,
     );
   }
@@ -100,13 +100,13 @@ export async function reopenDataDir(
   const { path } = options;
   const recorded = await readIdentFile(path);
   if (recorded === undefined) {
-    const hint = 'mount the disk again, or bring the directory back';
-    throw new DataDirError(`there is no store in ${path} at present`, hint, undefined, 'backoff');
+    const hint = 'mount the disk again, or restore the directory';
+    throw new DataDirError(`there is currently no store in ${path}`, hint, undefined, 'backoff');
   }
   if (recorded.storeId !== ident.storeId) {
     throw new DataDirError(
-      `${path} has become the directory of store ${recorded.storeId}, and this is store ${ident.storeId}`,
-      'bring the right directory back and start the store again',
+      `${path} now holds the data of store ${recorded.storeId}, but this is store ${ident.storeId}`,
+      'restore the correct directory and restart the store',
     );
   }
   return openAs(recorded, options, lastWrite);
@@ -152,7 +152,7 @@ async function openAs(
 async function createIdent(engine: Engine, pd: Pick<StorePd, 'clusterId' | 'allocIds'>): Promise<StoreIdent> {
   const [storeId] = await pd.allocIds(1);
   if (storeId === undefined) {
-    throw new DataDirError('the placement service gave no store id', 'start the store again');
+    throw new DataDirError('PD did not return a store id', 'start the store again');
   }
   const ident = { clusterId: pd.clusterId, storeId };
   await bootstrapStore(engine, ident);
@@ -186,17 +186,17 @@ export async function readIdentFile(path: string): Promise<StoreIdent | undefine
   try {
     record = JSON.parse(text) as typeof record;
   } catch (cause) {
-    throw new DataDirError(`${file} is damaged`, 'keep the directory aside and start an empty store', cause);
+    throw new DataDirError(`${file} is corrupt`, 'move the directory aside and start an empty store', cause);
   }
   if (record.format !== IDENT_FORMAT) {
     throw new DataDirError(
-      `${file} has format ${String(record.format)}, this program knows ${IDENT_FORMAT}`,
-      'start the version of the program that wrote this directory',
+      `${file} has format ${String(record.format)}, but this version supports format ${IDENT_FORMAT}`,
+      'start the version of braid that wrote this directory',
     );
   }
   const { clusterId, storeId } = record;
   if (typeof clusterId !== 'string' || !/^\d+$/.test(clusterId) || typeof storeId !== 'number' || !isSafeId(storeId)) {
-    throw new DataDirError(`${file} is damaged`, 'keep the directory aside and start an empty store');
+    throw new DataDirError(`${file} is corrupt`, 'move the directory aside and start an empty store');
   }
   return { clusterId: BigInt(clusterId), storeId };
 }
@@ -242,7 +242,7 @@ async function prepare(options: {
 }): Promise<Region> {
   const [region, peer] = await options.pd.allocIds(2);
   if (region === undefined || peer === undefined) {
-    throw new DataDirError('the placement service gave no ids for the first region', 'start the store again');
+    throw new DataDirError('PD did not return ids for the first region', 'start the store again');
   }
   const first = firstRegion(regionId(region), peerId(peer), options.store.id);
   await prepareFirstRegion(options.engine, first);

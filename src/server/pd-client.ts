@@ -77,8 +77,8 @@ export class StoreRemovedError extends AppError {
 
   /** @param dataDir of this store alone */
   constructor(storeId: number, dataDir?: string) {
-    super('StoreRemoved', `store ${storeId} was removed from the cluster and cannot come back`, {
-      hint: `to have a store here again, start one with an empty --data-dir${dataDir === undefined ? '' : `; the cluster does not use ${dataDir} any more`}`,
+    super('StoreRemoved', `store ${storeId} was removed from the cluster and cannot rejoin`, {
+      hint: `to run a store here again, start it with an empty --data-dir${dataDir === undefined ? '' : `; the cluster no longer uses ${dataDir}`}`,
       details: { storeId },
     });
     this.storeId = storeId;
@@ -181,10 +181,10 @@ export class StorePd implements PdClient {
           throw new UnavailableError(cause.message, {
             cause,
             details: cause.details,
-            hint: 'check that "braid pd" runs and that --pd names its host and port',
+            hint: 'check that "braid pd" is running and that --pd has its host and port',
           });
         }
-        log.warn({ reason: cause.message }, 'waiting for the placement service');
+        log.warn({ reason: cause.message }, 'waiting for PD');
       }
     }
   }
@@ -263,7 +263,7 @@ export class StorePd implements PdClient {
   async getStore(id: StoreId): Promise<Store> {
     const { store } = await this.#ask(pdMethods.getStore, { header: this.#header(), storeId: id });
     if (store === undefined) {
-      throw new RpcError(RpcStatus.NOT_FOUND, `the placement service knows no store ${id}`);
+      throw new RpcError(RpcStatus.NOT_FOUND, `PD has no record of store ${id}`);
     }
     return fromWireStore(store);
   }
@@ -301,7 +301,7 @@ export class StorePd implements PdClient {
   /** A remark only: heartbeats are what changes the map. */
   reportBatchSplit(regions: readonly Region[]): void {
     this.#ask(pdMethods.reportBatchSplit, { header: this.#header(), regions: regions.map(toWireRegion) }).catch(
-      (cause: unknown) => this.#options.env.log.debug({ cause }, 'a split was not reported'),
+      (cause: unknown) => this.#options.env.log.debug({ cause }, 'a split could not be reported'),
     );
   }
 
@@ -415,14 +415,14 @@ export class StorePd implements PdClient {
       this.#onReply(reply);
     };
     stream.onDrain = () => this.#flushReports();
-    stream.onHalfClose = () => stream.cancel(RpcStatus.CANCELLED, 'the placement service ended the stream');
+    stream.onHalfClose = () => stream.cancel(RpcStatus.CANCELLED, 'PD ended the stream');
     stream.onEnd = (end) => {
       if (this.#stream.type === 'open' && this.#stream.stream === stream) {
         channel.close();
         this.#pauseStream(`${leader}: ${end.message}`);
       }
     };
-    log.debug({ leader }, 'reporting regions to the placement service');
+    log.debug({ leader }, 'reporting regions to PD');
     this.onConnected();
     this.#forgetOldReports();
     for (const region of this.#reports.keys()) {
@@ -450,7 +450,7 @@ export class StorePd implements PdClient {
     const limitMs = Math.min(STREAM_PAUSE_MIN_MS * 2 ** this.#pauses, STREAM_PAUSE_MAX_MS);
     this.#pauses++;
     if (Number.isInteger(Math.log2(this.#pauses))) {
-      log.warn({ reason, pauses: this.#pauses }, 'no connection to the placement service');
+      log.warn({ reason, pauses: this.#pauses }, 'no connection to PD');
     }
     const timer = clock.setTimer(limitMs * (0.5 + rng.float() / 2), () => this.#connectStream(), 'pd-stream-pause');
     this.#stream = { type: 'pausing', timer };
@@ -460,7 +460,7 @@ export class StorePd implements PdClient {
     const { log } = this.#options.env;
     const error = reply.header?.error;
     if (error !== undefined && error.type !== ErrorType.OK) {
-      log.warn({ region: reply.regionId, reason: error.message }, 'the placement service refused a region report');
+      log.warn({ region: reply.regionId, reason: error.message }, 'PD refused a region report');
       if (error.type === ErrorType.STORE_TOMBSTONE) {
         this.onRemoved();
       }

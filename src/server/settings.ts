@@ -304,42 +304,43 @@ function sectionOf<T extends object>(
 }
 
 const LOG_DESCRIPTIONS: Descriptions<LogSettings> = {
-  level: 'Least severe lines that are written.',
-  file: 'File to append to; empty means standard error.',
+  level: 'Minimum log level.',
+  file: 'File to append the log to. Empty means standard error.',
 };
 
 const ALLOWED_HOSTS =
   'Public domain names under which the plain HTTP pages may be opened, or "*" for all. IP addresses, private names and the advertised host always work.';
 
 const SERVER: readonly Setting[] = sectionOf('server', DEFAULT_STORE_CONFIG.server, {
-  addr: 'Where clients and other stores connect, host:port. Port 0 takes a free one.',
-  advertiseAddr: 'What other processes dial instead of addr; needed when addr names no single host. Empty means addr.',
-  statusAddr: 'HTTP for /status, /config, /regions and /metrics. Empty switches it off.',
+  addr: 'Listen address for clients and other stores, as host:port. Port 0 picks a free port.',
+  advertiseAddr: 'Address that other processes connect to. Required when addr is a wildcard address. Empty means addr.',
+  statusAddr: 'HTTP listen address for /status, /config, /regions and /metrics. Empty disables it.',
   allowedHosts: ALLOWED_HOSTS,
-  dataDir: 'Directory of the store. It belongs to one store of one cluster for ever.',
-  pd: 'Endpoints of the placement service.',
-  labels: 'Place of the store, such as "zone=a". Replicas are spread over different places.',
-  startTimeoutMs: 'How long a starting store looks for the placement service before it gives up.',
-  gracefulStopMs: 'How long a stopping store waits for its leaders to move to other stores. 0 does not wait.',
+  dataDir: 'Data directory. It belongs permanently to one store of one cluster.',
+  pd: 'Endpoints of PD.',
+  labels: 'Labels that give the location of the store, such as "zone=a". Replicas are spread across locations.',
+  startTimeoutMs: 'How long a starting store tries to reach PD before it exits.',
+  gracefulStopMs: 'How long a stopping store waits for its leaders to move to other stores. 0 means no wait.',
 });
 
 const STORAGE: readonly Setting[] = sectionOf(
   'storage',
   DEFAULT_STORE_CONFIG.storage,
   {
-    enableTtl: 'Whether values may be given a time to live. Must not change after the first start.',
+    enableTtl: 'Whether values may have a time to live. Must not change after the first start.',
     engine:
-      'What keeps the data: lmdb reads faster and needs no compaction, level copes with more data than memory. Must not change after the first start.',
+      'Storage engine. lmdb reads faster and needs no compaction; level is better for data larger than memory. Must not change after the first start.',
     blockCacheBytes:
-      'Memory of level for uncompressed blocks of the database, at most 4095MiB; rows and values that clients have read take three eighths more.',
-    capacityBytes: 'Capacity reported to the placement service; 0 means the size of the file system.',
+      'Size of the block cache of the level engine, at most 4095MiB. The row and value caches use another three eighths of this size.',
+    capacityBytes: 'Capacity reported to PD. 0 means the size of the file system.',
     reserveBytes:
-      'Free space kept for deletes: a region stores no values while half of its stores have less. 0 means 2 % of the file system, at most 256MiB.',
+      'Free space reserved for deletes. A region refuses puts while half of its stores have less. 0 means 2% of the file system, at most 256MiB.',
     onFailure:
-      'When the disk fails: reopen closes the database and opens it again, with growing pauses, until that works; exit ends the process.',
+      'What to do when the disk fails. reopen closes the database and retries opening it with backoff; exit stops the process.',
     verifyAtStartBytes:
-      'So much of the newest tables of level is verified before the store serves; the scrub does the rest.',
-    scrubIntervalMs: 'Pause between two passes that verify all tables of level, at 8MiB a second; 0 means no scrub.',
+      'Amount of the newest table data that the level engine verifies before the store serves. The background scrub verifies the rest.',
+    scrubIntervalMs:
+      'Interval between scrubs, which verify all tables of the level engine at 8MiB per second. 0 disables scrubbing.',
   },
   { engine: ENGINES, onFailure: ON_FAILURE },
 );
@@ -347,148 +348,154 @@ const STORAGE: readonly Setting[] = sectionOf(
 const RAFTSTORE: readonly Setting[] = sectionOf('raftstore', DEFAULT_RAFTSTORE_CONFIG, {
   tickMs: 'Length of one Raft tick.',
   heartbeatTicks: "Ticks between a leader's heartbeats.",
-  electionTicks: 'Ticks without a leader before an election; the wait is random between one and two times this.',
+  electionTicks: 'Election timeout in ticks. The actual timeout is random, between one and two times this value.',
   leaderLeaseMs:
-    'How long a leader answers reads without asking its followers. Below the election timeout minus one tick.',
-  entrySizeMaxBytes: 'Largest write that is accepted.',
-  proposalBatchOpsMax: 'Most operations merged into one Raft entry.',
-  proposalBatchBytesMax: 'Most bytes merged into one Raft entry.',
-  mailboxLimit: 'Requests waiting in one region; more are answered with ServerIsBusy.',
-  maxSizePerMsgBytes: 'Largest append message.',
-  maxInflightMsgs: 'Unanswered append messages per follower.',
-  maxInflightBytes: 'Unanswered append bytes per follower.',
-  maxUncommittedBytes: 'Proposals a leader holds that are not committed yet.',
-  maxCommittedPerReadyBytes: 'Committed entries handed to apply at a time.',
-  entryCacheMaxBytes: 'Applied log entries that leaders keep in memory for slow followers, for the whole store.',
-  mergeCheckMs: 'Time between looks at the state of a merge.',
-  mergeMaxLogGap: 'Most entries a replica may lag when its region is merged.',
+    'How long a leader serves reads without contacting its followers. Must be below the election timeout minus one tick.',
+  entrySizeMaxBytes: 'Maximum size of a write.',
+  proposalBatchOpsMax: 'Maximum number of operations batched into one Raft entry.',
+  proposalBatchBytesMax: 'Maximum number of bytes batched into one Raft entry.',
+  mailboxLimit: 'Maximum number of requests waiting in one region. Further requests are refused with ServerIsBusy.',
+  maxSizePerMsgBytes: 'Maximum size of an append message.',
+  maxInflightMsgs: 'Maximum number of append messages in flight per follower.',
+  maxInflightBytes: 'Maximum size of the append messages in flight per follower.',
+  maxUncommittedBytes: 'Maximum size of the uncommitted proposals on a leader.',
+  maxCommittedPerReadyBytes: 'Maximum size of the committed entries that are passed to the apply stage in one batch.',
+  entryCacheMaxBytes: 'Memory per store for applied log entries that leaders keep for slow followers.',
+  mergeCheckMs: 'Interval between checks of a merge in progress.',
+  mergeMaxLogGap: 'Maximum number of entries by which a replica may lag when its region is merged.',
   maintenanceTickMs: 'Interval of background checks of each region.',
-  logGcThreshold: 'Compact the log when so many entries are replicated everywhere.',
-  logGcCountLimit: 'Compact the log regardless of slow followers above so many entries.',
-  logGcSizeLimitBytes: 'Compact the log regardless of slow followers above so many bytes on disk, per region.',
-  pdHeartbeatMs: 'Interval of region reports to the placement service; changes are reported at once.',
-  storeHeartbeatMs: 'Interval of store reports to the placement service.',
-  splitCheckMs: 'Interval of looks for regions that have grown too large.',
-  expiryCheckMs: 'Pause between two searches for expired entries, which give their space back; reads never see them.',
-  regionMaxSizeBytes: 'Split a region larger than this ...',
-  regionMaxKeys: '... or with more keys than this ...',
-  regionSplitSizeBytes: '... into parts of about this size ...',
-  regionSplitKeys: '... and so many keys.',
-  loadSplitQps: 'Split a region in which more keys are read and written per second than this ...',
-  loadSplitFlowBytes: '... or more bytes per second; 0 = however many ...',
-  loadSplitDetectMs: '... for so long, at a key that halves the load.',
-  snapshotChunkBytes: 'Size of the pieces in which a region is copied to another store.',
-  snapshotSendsMax: 'Regions copied to other stores at a time.',
-  snapshotReceivesMax: 'Regions received from other stores at a time.',
-  cleanBatchKeys: 'Keys deleted at a time when data of a region that left is removed.',
-  abnormalLeaderMissingMs: 'Without a leader for so long a replica asks the others ...',
-  maxLeaderMissingMs: '... and after so long the placement service whether it is still a member.',
-  maxPeerDownMs: 'Silence after which a replica is reported as down.',
+  logGcThreshold: 'Compact the Raft log when this many entries are replicated to all peers.',
+  logGcCountLimit: 'Compact the Raft log above this many entries, even if followers are lagging.',
+  logGcSizeLimitBytes: 'Compact the Raft log of a region above this size on disk, even if followers are lagging.',
+  pdHeartbeatMs: 'Interval of region heartbeats to PD. Changes are reported immediately.',
+  storeHeartbeatMs: 'Interval of store heartbeats to PD.',
+  splitCheckMs: 'Interval between checks for regions that have grown too large.',
+  expiryCheckMs:
+    'Interval between scans that reclaim the space of expired entries. Reads never return expired entries.',
+  regionMaxSizeBytes: 'Split a region that is larger than this.',
+  regionMaxKeys: 'Split a region that has more keys than this.',
+  regionSplitSizeBytes: 'Target size of the regions that a split creates.',
+  regionSplitKeys: 'Target number of keys in the regions that a split creates.',
+  loadSplitQps: 'Split a region whose reads and writes exceed this many keys per second. 0 disables this trigger.',
+  loadSplitFlowBytes:
+    'Split a region whose reads and writes exceed this many bytes per second. 0 disables this trigger.',
+  loadSplitDetectMs:
+    'How long the load must stay above a limit before the region is split. The split key halves the load.',
+  snapshotChunkBytes: 'Size of the chunks in which a snapshot is sent to another store.',
+  snapshotSendsMax: 'Maximum number of snapshots that a store sends simultaneously.',
+  snapshotReceivesMax: 'Maximum number of snapshots that a store receives simultaneously.',
+  cleanBatchKeys: 'Number of keys deleted per batch when the data of a removed replica is cleaned up.',
+  abnormalLeaderMissingMs: 'After this long without a leader, a replica asks its peers whether it is still a member.',
+  maxLeaderMissingMs: 'After this long without a leader, a replica asks PD whether it is still a member.',
+  maxPeerDownMs: 'A replica that is unreachable for this long is reported as down.',
   holdRequestMs: 'How long a request for a region that is changing is held before it is refused.',
   proxyThresholdMs:
-    'Requests with an outdated idea of a region are carried out for up to ten times as long; the placement service ends it earlier. 0 = never.',
-  proxyHoldMs: 'How long such a request waits while its region is in the middle of a merge or has no leader.',
+    'Requests with an outdated route are served for up to ten times this duration, unless PD ends the redirect earlier. 0 disables redirects.',
+  proxyHoldMs: 'How long a redirected request waits while its region is being merged or has no leader.',
   consistencyCheckMs:
-    'Time between two comparisons of replicas that a store starts, one region after the other; 0 switches it off.',
+    'Interval between the consistency checks that a store starts, one region at a time. 0 disables them.',
   sparseReportsFromRegions:
-    'On a store with so many regions, those with little traffic report as seldom as idle ones; 0 = never.',
+    'On a store with at least this many regions, regions with little traffic report to PD as rarely as idle ones. 0 disables this.',
   deputyFromRegions:
-    'On a store with at least so many regions, plain puts and deletes take a shorter way through Raft; 0 = they never do.',
+    'On a store with at least this many regions, plain puts and deletes use the Raft fast path. 0 disables the fast path.',
   hibernateFromRegions:
-    'On a store with at least so many regions, idle ones send no heartbeats of their own; 0 = they always do.',
-  leaderTransferMaxLogLag: 'Leadership never moves to a replica that lags by more entries.',
-  keySizeMaxBytes: 'Largest key that may be written.',
+    'On a store with at least this many regions, idle regions hibernate and send no Raft heartbeats. 0 disables hibernation.',
+  leaderTransferMaxLogLag: 'Leadership is not transferred to a replica that lags by more than this many entries.',
+  keySizeMaxBytes: 'Maximum size of a key.',
 });
 
 const PD: readonly Setting[] = sectionOf('pd', DEFAULT_PD_PROCESS_CONFIG.pd, {
-  name: 'Name of this member, different from those of the others.',
-  addr: 'Where stores, clients and other members connect, host:port. Port 0 takes a free one.',
-  advertiseAddr: 'What others dial instead of addr. Empty means addr.',
+  name: 'Unique name of this member.',
+  addr: 'Listen address for stores, clients and other members, as host:port. Port 0 picks a free port.',
+  advertiseAddr: 'Address that other processes connect to. Empty means addr.',
   statusAddr:
-    'Plain HTTP for /metrics, /livez and /readyz, which addr serves too, but under TLS only with a certificate.',
+    'Plain HTTP listen address for /metrics, /livez and /readyz. addr serves them too, but requires a client certificate when TLS is on.',
   allowedHosts: ALLOWED_HOSTS,
-  dataDir: 'Directory of this member.',
-  join: 'Members of the cluster to join. Only a member with an empty directory looks at it, as at the next one.',
+  dataDir: 'Data directory of this member.',
+  join: 'Members of the cluster to join. Used only when the data directory is empty.',
   initialCluster:
-    'All members of a new cluster, such as "pd1=http://10.0.0.1:2379": the same list in the same order for each of them.',
-  startTimeoutMs: 'How long a new member looks for the others before it gives up.',
-  gracefulStopMs: 'How long running calls may take to finish when the process stops.',
+    'All members of a new cluster, such as "pd1=http://10.0.0.1:2379". Every member needs the same list in the same order. Used only when the data directory is empty.',
+  startTimeoutMs: 'How long a new member tries to reach the others before it exits.',
+  gracefulStopMs: 'How long calls in flight may take to finish when the process stops.',
 });
 
 const PLACEMENT: readonly Setting[] = sectionOf('placement', DEFAULT_PLACEMENT_CONFIG, {
-  maxReplicas: 'Wanted voters of every region.',
+  maxReplicas: 'Number of voting replicas of each region.',
   locationLabels: 'Store labels from the widest to the narrowest failure domain.',
-  jointConsensus: 'Change several replicas in one joint step; off means one by one.',
+  jointConsensus:
+    'Change several replicas in one step with joint consensus. If false, replicas are changed one at a time.',
   storeDisconnectedMs:
-    'Silence after which a store counts as disconnected: nothing is sent to it, nothing is repaired yet.',
-  storeDownMs: 'Silence after which a store counts as down and its replicas are replaced.',
-  errorReplaceAfterMs: 'The replicas of a store that cannot use its disk for so long are replaced.',
-  stepStoreSilentMs: 'A step that needs a store silent for so long is given up.',
-  storeCheckMs: 'Interval of checks that turn an empty removing store into a removed one.',
+    'A store without a heartbeat for this long is disconnected: it receives nothing new, but its replicas are not replaced yet.',
+  storeDownMs: 'A store without a heartbeat for this long is down, and its replicas are replaced.',
+  errorReplaceAfterMs: 'The replicas of a store are replaced when it cannot use its disk for this long.',
+  stepStoreSilentMs: 'An operator step is abandoned when a store that it needs is unreachable for this long.',
+  storeCheckMs: 'Interval between checks that mark an empty draining store as removed.',
   storeHeartbeatSaveMs: "A store's last heartbeat is written to disk at most this often.",
-  lowSpaceRatio: 'Used share of the capacity above which a store receives no more replicas.',
-  leaderScheduleLimit: 'Most running operators that move leaders. 0 switches them off, as with the three below.',
-  regionScheduleLimit: 'Most running operators that move regions.',
-  replicaScheduleLimit: 'Most running operators that repair replicas.',
-  mergeScheduleLimit: 'Most running operators that merge regions; a merge counts two.',
-  runningOperatorsMax: 'Most running operators of all kinds, those of administrators included.',
-  waitingPerMakerMax: 'Most waiting operators of one checker or scheduler.',
-  storeLimitPerMinute: 'Larger replicas that may be added to, or removed from, one store per minute.',
-  storeSnapshotsMax: 'A store busy with more snapshots takes part in no more moves.',
-  storePendingPeersMax: 'A store with more pending replicas receives no more.',
-  operatorExpiryMs: 'An operator that was not started so long after it was made is dropped.',
-  fastStepMs: 'Shortest time limit of quick steps ...',
-  fastStepMsPerMib: '... and the milliseconds added per MiB of region.',
-  slowStepMs: 'Shortest time limit of steps that copy data ...',
-  slowStepMsPerMib: '... and the milliseconds added per MiB of region.',
-  pushIntervalMs: 'Interval of the loop that sends unfinished steps again.',
-  pushQuickMs: 'Time until an unfinished quick step is sent again.',
-  pushSlowMs: 'Time until any other unfinished step is sent again.',
-  operatorHistoryMax: 'Ended operators kept for inspection.',
-  eventHistoryMax: 'Events kept for inspection.',
+  lowSpaceRatio: 'Fraction of used capacity above which a store receives no new replicas.',
+  leaderScheduleLimit: 'Maximum number of running operators that move leaders. 0 disables them.',
+  regionScheduleLimit: 'Maximum number of running operators that move regions. 0 disables them.',
+  replicaScheduleLimit: 'Maximum number of running operators that repair replicas. 0 disables them.',
+  mergeScheduleLimit:
+    'Maximum number of running operators that merge regions; one merge counts as two. 0 disables them.',
+  runningOperatorsMax: 'Maximum number of running operators of all kinds, including those that administrators request.',
+  waitingPerMakerMax: 'Maximum number of waiting operators per checker or scheduler.',
+  storeLimitPerMinute: 'Maximum number of large replicas added to or removed from one store per minute.',
+  storeSnapshotsMax: 'A store with more snapshots in progress than this is excluded from new moves.',
+  storePendingPeersMax: 'A store with more pending replicas than this receives no new replicas.',
+  operatorExpiryMs: 'An operator that has not started within this time is dropped.',
+  fastStepMs: 'Minimum timeout of operator steps that copy no data.',
+  fastStepMsPerMib: 'Milliseconds added to that minimum timeout for each MiB of region size.',
+  slowStepMs: 'Minimum timeout of operator steps that copy data.',
+  slowStepMsPerMib: 'Milliseconds added to that minimum timeout for each MiB of region size.',
+  pushIntervalMs: 'Interval of the loop that resends unfinished steps.',
+  pushQuickMs: 'Delay before an unfinished quick step is resent.',
+  pushSlowMs: 'Delay before any other unfinished step is resent.',
+  operatorHistoryMax: 'Number of finished operators to retain.',
+  eventHistoryMax: 'Number of events to retain.',
   patrolIntervalMs: 'Interval of the patrol that looks for regions to repair.',
-  patrolBatchMax: 'Regions looked at per patrol round.',
+  patrolBatchMax: 'Number of regions checked per patrol round.',
   schedulerIntervalMs: 'Interval of the balancing schedulers.',
-  warmupReportedRatio: 'Share of known regions that must have reported before anything is scheduled ...',
-  warmupMaxMs: '... unless so much time has passed since the start.',
-  leaderTolerance: 'Leaders a store may have above another one before a leader is moved.',
+  warmupReportedRatio: 'Fraction of the known regions that must report before scheduling starts.',
+  warmupMaxMs: 'Maximum time to wait for regions to report before scheduling starts.',
+  leaderTolerance: 'Difference in leader count between two stores that is tolerated before a leader is moved.',
   regionToleranceRatio:
     'A region is moved for balance only if the difference exceeds this multiple of the average region size.',
-  reconcileIntervalMs: 'Interval of looks at documents that are not as they should be.',
-  proxyThresholdMs: 'How long old routes are still served after a Partition was merged or moved.',
-  splitMergeIntervalMs: 'A region is not merged automatically so long after a split, nor after the start.',
+  reconcileIntervalMs: 'Interval between reconciliations of documents that are not settled.',
+  proxyThresholdMs: 'How long outdated routes are still served after a Partition is merged or moved.',
+  splitMergeIntervalMs: 'A region is not merged automatically for this long after a split or after PD starts.',
   mergeSourceSizeMaxBytes: 'Only regions up to this size are merged automatically.',
-  mergeSourceKeysMax: 'Only regions with up to so many keys are merged automatically.',
-  mergedSizeMaxBytes: 'Two regions that are together larger are never merged.',
-  regionMaxSizeBytes: 'Size at which stores split a region; keep it equal to region-max-size of the stores.',
-  regionMaxKeys: 'Keys at which stores split a region; keep it equal to region-max-keys of the stores.',
+  mergeSourceKeysMax: 'Only regions with up to this many keys are merged automatically.',
+  mergedSizeMaxBytes: 'Two regions are never merged if their combined size exceeds this.',
+  regionMaxSizeBytes: 'Size at which stores split a region. Keep it equal to raftstore.region-max-size.',
+  regionMaxKeys: 'Number of keys at which stores split a region. Keep it equal to raftstore.region-max-keys.',
 });
 
 const ALLOCATION: readonly Setting[] = sectionOf('allocation', DEFAULT_ALLOCATION_CONFIG, {
-  idWindow: 'Ids reserved on disk at a time.',
-  tsoWindowMs: 'How far the reservation of time stamps on disk reaches ahead.',
-  tsoUpdateMs: 'Interval at which the time stamp follows the clock.',
-  tsoWaitRoundsMax: 'Rounds of waiting for a time stamp before the call fails.',
+  idWindow: 'Number of ids reserved with each disk write.',
+  tsoWindowMs: 'How far ahead timestamps are reserved on disk.',
+  tsoUpdateMs: 'Interval at which the timestamp is advanced to follow the clock.',
+  tsoWaitRoundsMax: 'Maximum number of rounds that a call waits for a timestamp before it fails.',
 });
 
 const GROUP: readonly Setting[] = sectionOf('group', DEFAULT_GROUP_CONFIG, {
   tickMs: 'Length of one Raft tick of the members. Keep this section equal on all members.',
   heartbeatTicks: "Ticks between the leader's heartbeats.",
-  electionTicks: 'Ticks without a leader before an election; the wait is random between one and two times this.',
+  electionTicks: 'Election timeout in ticks. The actual timeout is random, between one and two times this value.',
   leaderLeaseMs:
-    'How long the leader serves without hearing from a majority. Below the election timeout minus one tick.',
-  logKeepEntries: 'Log entries kept for members that lag; those that lag more receive the whole state.',
-  logKeepBytes: 'Bytes of log entries kept at most.',
+    'How long the leader serves without hearing from a majority. Must be below the election timeout minus one tick.',
+  logKeepEntries: 'Number of log entries kept for lagging members. A member that lags further receives a snapshot.',
+  logKeepBytes: 'Maximum size of the log entries kept for lagging members.',
 });
 
 const DASHBOARD: readonly Setting[] = sectionOf('dashboard', DEFAULT_PD_PROCESS_CONFIG.dashboard, {
-  addr: 'Where browsers find the dashboard, host:port, such as "127.0.0.1:2390". Empty switches it off.',
-  tokenFile: 'File with a token that allows changes from the dashboard. Empty: only a client certificate does.',
+  addr: 'Listen address of the dashboard, such as "127.0.0.1:2390". Empty disables it.',
+  tokenFile:
+    'File with a token that authorizes changes from the dashboard. If empty, changes require a client certificate.',
 });
 
 const TLS: readonly Setting[] = sectionOf('tls', NO_TLS, {
-  ca: 'Certificates (PEM) of the authorities that sign those of stores, members and clients. Empty means plain text.',
-  cert: 'Certificate (PEM) of this process, made out to the name or address that others dial.',
+  ca: 'Certificates (PEM) of the CAs that sign the certificates of stores, members and clients. Empty disables TLS.',
+  cert: 'Certificate (PEM) of this process, issued for the name or address that others connect to.',
   key: 'Private key (PEM) of cert, without a password.',
 });
 
@@ -529,7 +536,7 @@ function parseNumber(setting: Setting, raw: unknown): Parsed {
     value < 0 ||
     (wantsInteger && !Number.isSafeInteger(value))
   ) {
-    return { problem: wantsInteger ? 'must be a whole number' : 'must be a number that is not negative' };
+    return { problem: wantsInteger ? 'must be a whole number' : 'must be a non-negative number' };
   }
   return withinLimits(setting, value);
 }
@@ -585,7 +592,7 @@ export function parseSetting(setting: Setting, raw: unknown): Parsed {
         ? { problem: 'must not be empty' }
         : { value: raw };
     case 'text':
-      return typeof raw === 'string' ? { value: raw } : { problem: 'must be a text in quotes' };
+      return typeof raw === 'string' ? { value: raw } : { problem: 'must be a quoted string' };
     case 'texts': {
       const list: unknown =
         typeof raw === 'string'
@@ -596,7 +603,7 @@ export function parseSetting(setting: Setting, raw: unknown): Parsed {
           : raw;
       return Array.isArray(list) && list.every((part) => typeof part === 'string')
         ? { value: Object.freeze([...list]) }
-        : { problem: 'must be a list of texts, such as ["a", "b"]' };
+        : { problem: 'must be a list of strings, such as ["a", "b"]' };
     }
   }
 }

@@ -35,7 +35,7 @@ export class StatusListenError extends AppError {
       'Listen',
       `cannot listen on the status address ${address}: ${cause instanceof Error ? cause.message : String(cause)}`,
       {
-        hint: 'stop the process that uses it, or choose another --status-addr (an empty one switches the status port off)',
+        hint: 'stop the process that uses it, or choose another --status-addr (an empty address disables the status port)',
         cause,
       },
     );

@@ -96,7 +96,7 @@ export class Announcer {
         throw cause;
       }
     }
-    env.log.warn({}, 'the placement service is unreachable; the store serves with the addresses it has saved');
+    env.log.warn({}, 'PD is unreachable; the store serves with the addresses it has saved');
     this.#retrying = new AbortController();
     void this.#retry(attempt, this.#retrying.signal);
     return false;
@@ -112,7 +112,7 @@ export class Announcer {
       try {
         await sleep(env.clock, PAUSE_MS, 'store-announce', signal);
         await attempt();
-        env.log.info({}, 'the placement service is back and has accepted the store');
+        env.log.info({}, 'PD is back and has accepted the store');
         return;
       } catch (cause) {
         if (isRefusal(cause) && !signal.aborted) {

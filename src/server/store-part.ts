@@ -215,7 +215,7 @@ class Disk {
   abort(kind: 'bug' | 'storage', reason: string, cause: unknown): never {
     if (cause instanceof LostLogError) {
       // At the start this looked like a write that was torn before anybody was told of it.
-      const lost = new CorruptionError(`log entries that were acknowledged are gone: ${reason}`, {});
+      const lost = new CorruptionError(`acknowledged log entries are missing: ${reason}`, {});
       return this.abort('storage', lost.message, lost);
     }
     if (this.failure === undefined && kind === 'bug') {

@@ -64,7 +64,7 @@ export async function countStart(engine: Engine): Promise<number> {
 export class StoreRolledBackError extends AppError {
   constructor(storeId: number, reason: string) {
     super('StoreRolledBack', `store ${storeId} must not start: ${reason}`, {
-      hint: 'an old copy of its disk was restored, so it has forgotten votes and writes it confirmed: keep the directory aside, remove the store from the cluster and start an empty one',
+      hint: 'an old copy of its disk was restored, so it has lost votes and acknowledged writes: move the directory aside, remove the store from the cluster and start an empty one',
       details: { storeId },
     });
   }

@@ -246,7 +246,7 @@ export class TestCluster implements AsyncDisposable {
       const voters = (): number => slot.running?.process.member.group.membership.confState.voters.length ?? 0;
       while (voters() < number) {
         if (clock.monoMs() >= deadlineMs) {
-          throw new TestClusterError(`member ${number} of the placement service did not join in time`);
+          throw new TestClusterError(`PD member ${number} did not join in time`);
         }
         await sleep(clock, POLL_MS, 'test-cluster');
       }
@@ -286,7 +286,7 @@ export class TestCluster implements AsyncDisposable {
   #pdSlot(number: number): PdSlot {
     const slot = this.#pds[number - 1];
     if (slot === undefined) {
-      throw new TestClusterError(`there is no placement member ${number}, only 1 to ${this.#pds.length}`);
+      throw new TestClusterError(`there is no PD member ${number}, only 1 to ${this.#pds.length}`);
     }
     return slot;
   }

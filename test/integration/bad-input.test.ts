@@ -79,7 +79,7 @@ describe('flags and settings', () => {
   test('an unknown variable and a value without unit are refused', async () => {
     const variable = await braid(['server'], { env: { BRAID_RAFTSTORE__TIKC: '100ms' } });
     expect(lines(variable)).toMatchObject({
-      why: 'the environment variable BRAID_RAFTSTORE__TIKC names no setting (Config)',
+      why: 'the environment variable BRAID_RAFTSTORE__TIKC does not match any setting (Config)',
       next: 'did you mean BRAID_RAFTSTORE__TICK?',
     });
     const value = await braid(['pd', '--set', 'placement.store-down=300']);
@@ -147,9 +147,7 @@ describe('starting a store', () => {
     await store.kill();
     const ended = await braid([...args, '--pd', cluster.pdAddress]);
     expect(ended.code).toBe(1);
-    expect(lines(ended).why).toMatch(
-      /data belongs to cluster \d+, but the placement service is of cluster \d+ \(ClusterMismatch\)$/,
-    );
+    expect(lines(ended).why).toMatch(/data belongs to cluster \d+, but PD belongs to cluster \d+ \(ClusterMismatch\)$/);
     expect(lines(ended).next).toContain('--data-dir');
   });
 

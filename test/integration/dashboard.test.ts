@@ -106,7 +106,7 @@ describe('braid dev --demo', () => {
     expect(Number(fromUtf8(count.value))).toBeGreaterThan(0);
   });
 
-  test.each(['halves', 'moves a replica', 'joins'])('%s now and then', async (words) => {
+  test.each(['splits its', 'moves a replica', 'merges two'])('%s now and then', async (words) => {
     const done = async (): Promise<boolean> =>
       (await db.admin().finishedOperators()).some(({ note, status }) => note.includes(words) && status === 'success');
     expect(await waitFor('its operator', done, 150_000)).toBe(true);
@@ -201,7 +201,7 @@ describe.skipIf(CHROMIUM === undefined)('the dashboard', () => {
     await ctl(cluster, 'region', 'merge', String(source), String(target), '--reason', 'too small', '--wait');
     await columns().nth(2).waitFor({ state: 'detached' });
     expect(await columns().nth(1).getAttribute('title')).toContain(' from f ');
-    const merge = page.getByRole('listitem').filter({ hasText: 'asked for: too small' }).filter({ hasText: 'success' });
+    const merge = page.getByRole('listitem').filter({ hasText: 'requested: too small' }).filter({ hasText: 'success' });
     expect(await merge.innerText()).toMatch(/prepare.*catch-up.*commit/s);
     await show(page, `region?id=${source}`);
     await page.getByText(`region does not exist: region ${source} was merged into region ${target}`).waitFor();
@@ -216,7 +216,7 @@ describe.skipIf(CHROMIUM === undefined)('the dashboard', () => {
     await page.keyboard.press('Escape');
     await page.getByRole('link', { name: 'Sign in' }).click();
     for (const [token, answer] of [
-      ['wrong', 'This is not the token'],
+      ['wrong', 'The token is not valid'],
       [TOKEN, 'Signed in'],
     ] as const) {
       await page.getByLabel('Token').fill(token);

@@ -373,7 +373,7 @@ describe('a cluster of processes', () => {
     cpSync(copy, store.dataDir, { recursive: true });
     await store.start().catch(() => undefined);
     expect((await store.program.ended).code).toBe(EXIT_CODE_STORAGE);
-    await expect(store.start()).rejects.toThrow(/has fenced itself: log entries that were acknowledged are gone/);
+    await expect(store.start()).rejects.toThrow(/has fenced itself: acknowledged log entries are missing/);
     expect(text(await client.get('k'))).toBe('late');
   });
 

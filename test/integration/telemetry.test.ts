@@ -98,7 +98,7 @@ test('channels tell of a client that is open already, and nothing runs once nobo
 });
 
 test('what is no tracer is refused', async () => {
-  await expect(connect({ pd: [cluster.pdAddress], tracer: trace as never })).rejects.toThrow('tracer of OpenTelemetry');
+  await expect(connect({ pd: [cluster.pdAddress], tracer: trace as never })).rejects.toThrow('an OpenTelemetry tracer');
 });
 
 test('a failure has its code and its retries, and not the key that its message names', async () => {

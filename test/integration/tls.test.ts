@@ -91,7 +91,7 @@ describe('an encrypted cluster', () => {
       'with a certificate of another authority',
       () => ({ ...theirs.write(cluster.directory.path, theirs.issue(), 'stranger'), ca: client.ca }),
       'Tls: certificate-refused',
-      /certificate of the authority of this cluster/,
+      /signed by the CA of this cluster/,
     ],
     [
       'with another authority',

@@ -26,13 +26,13 @@ export function watchCertificates({ tls, net, log, intervalMs }: CertificateWatc
   const look = (): void => {
     const change = files.poll();
     if (change.type === 'unreadable') {
-      log.warn({ ...tls }, 'the files of the certificates cannot be read; the ones in use stay');
+      log.warn({ ...tls }, 'cannot read the certificate files; keeping the current certificates');
     } else if (change.type === 'renewed') {
       net.renewTls(change.credentials);
       log.info({ cert: tls.cert }, 'the certificates were renewed');
     } else if (change.type === 'invalid') {
       const why = change.cause instanceof Error ? change.cause.message : String(change.cause);
-      log.warn({ why }, 'the files of the certificates have changed and do not fit; the ones in use stay');
+      log.warn({ why }, 'the certificate files changed but are invalid; keeping the current certificates');
     }
   };
   const timer = setInterval(look, intervalMs ?? CERTIFICATE_CHECK_MS);

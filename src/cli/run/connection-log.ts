@@ -2,7 +2,7 @@
 import type { Logger } from '../../env/log.ts';
 
 const REFUSAL_LOG_INTERVAL_MS = 1_000;
-const TLS_REFUSAL = 'a connection was turned away by TLS';
+const TLS_REFUSAL = 'a TLS connection was rejected';
 const DETOUR_LOG_INTERVAL_MS = 60_000;
 
 /** @returns for a subject the fields of its line, or undefined if it is too early for one */
@@ -42,7 +42,7 @@ export function detourLogger(log: Pick<Logger, 'info'>, monoMs: () => number): (
     if (fields !== undefined) {
       log.info(
         { address, ...fields },
-        'a direct stream was not accepted and goes over gRPC, as to an earlier release or a proxy',
+        'the peer did not accept a direct stream, so gRPC is used; it may be an older version or a proxy',
       );
     }
   };

@@ -227,7 +227,7 @@ export class GroupChanges<K, V> implements AsyncIterable<GroupChange<K, V>>, Asy
       } else if (clock.monoMs() - sinceMs >= limitMs) {
         this.#fail(
           new DeadlineExceededError(`changes of partition ${page.token} were not acknowledged for ${limitMs} ms`, {
-            hint: 'call ack() on every change, or set autoAck; ackTimeoutMs gives more time',
+            hint: 'call ack() on every change, set autoAck, or raise ackTimeoutMs',
           }),
         );
       }

@@ -61,20 +61,20 @@ export function historyAccess(core: ClientCore, timeoutMs: number, read: ReadMod
 const error: HistoryAccess['error'] = (kind, cause) => {
   switch (kind) {
     case 'gap':
-      return new GapError('changes behind the asked position are not kept any more', {
-        hint: 'read the range anew, with { initial: true } or --initial; a stream keeps changes longer',
+      return new GapError('the changes after the requested position are no longer retained', {
+        hint: 'read the range again with { initial: true } or --initial; create a stream to retain changes for longer',
       });
     case 'aborted':
       return new AbortError('the watch was aborted', { cause });
     case 'unsettled':
-      return new UnavailableError('the regions of the watched range changed all the time', { hint: 'try again' });
+      return new UnavailableError('the regions of the watched range kept changing', { hint: 'try again' });
     case 'no-position':
-      return new InvalidArgumentError('this is not a position of a watch', {
-        hint: 'pass back a string that the property position of a change had',
+      return new InvalidArgumentError('this is not a valid watch position', {
+        hint: 'pass the position property of a change that you received',
       });
     case 'other-range':
-      return new InvalidArgumentError('this position belongs to a watch of other keys', {
-        hint: 'watch the same range as before, or begin at a moment',
+      return new InvalidArgumentError('this position belongs to a watch of a different range', {
+        hint: 'watch the same range as before, or start from a time',
       });
   }
 };

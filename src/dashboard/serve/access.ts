@@ -28,14 +28,14 @@ export function admit(request: IncomingMessage, rules: AccessRules): string | un
   const given = /^Bearer (.*)$/i.exec(headers.authorization ?? '')?.[1];
   if (given !== undefined) {
     if (rules.token === undefined || !timingSafeEqual(digest(given), digest(rules.token))) {
-      throw new Refusal(401, 'This is not the token of this dashboard.');
+      throw new Refusal(401, 'The token is not valid for this dashboard.');
     }
     return 'dashboard';
   }
   if (socket instanceof TLSSocket) {
     const rights = socket.authorized ? rules.rightsOf(socket) : 'none';
     if (rights === 'none') {
-      throw new Refusal(401, 'This cluster is shown only to a client certificate of its authority, or to the token.');
+      throw new Refusal(401, 'Viewing this cluster requires the token or a client certificate signed by its CA.');
     }
     return rights === 'act' ? `dashboard:${String(socket.getPeerCertificate().subject?.CN ?? '')}` : undefined;
   }

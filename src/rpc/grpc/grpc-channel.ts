@@ -130,7 +130,7 @@ export class GrpcChannel implements Channel {
 
   /** The other end is silent: what runs is broken, and the next call opens a new connection. */
   #replaceConnection(silentMs: number): void {
-    const why = `${this.address} has not answered for ${Math.round(silentMs / 1000)} s`;
+    const why = `${this.address} has not responded for ${Math.round(silentMs / 1000)} s`;
     const dead = this.#client;
     this.#client = this.#createClient();
     for (const breakCall of [...this.#running]) {
@@ -230,7 +230,7 @@ export class GrpcChannel implements Channel {
           reject(
             new RpcError(
               RpcStatus.DEADLINE_EXCEEDED,
-              `no answer from ${this.address} within ${Math.round(call.timeoutMs)} ms`,
+              `no response from ${this.address} within ${Math.round(call.timeoutMs)} ms`,
             ),
           );
         }

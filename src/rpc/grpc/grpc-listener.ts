@@ -229,7 +229,7 @@ function serveStream(handler: StreamHandler, role: CallerRole, options: Resolved
     call.on('end', () => stream.halfClosed());
     // Comes once at the end of every call, however it ended.
     call.on('cancelled', () =>
-      stream.finish(outcome ?? { status: RpcStatus.CANCELLED, message: 'the caller is gone' }),
+      stream.finish(outcome ?? { status: RpcStatus.CANCELLED, message: 'the caller disconnected' }),
     );
     // Clients wait for the initial metadata before they count a stream as open.
     call.sendMetadata(toMetadata(undefined));

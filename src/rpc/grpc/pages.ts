@@ -5,7 +5,7 @@ import { pipeline } from 'node:stream/promises';
 import { type Page, type PageHandler, textPage } from '../../env/net.ts';
 
 const notForBrowsers: PageHandler = () =>
-  textPage('This port of braid speaks gRPC and has no pages. Use the command "braid", or a client library.', 404);
+  textPage('This braid port serves gRPC, not web pages. Use the "braid" command or a client library.', 404);
 
 export function servePages(
   handler: PageHandler = notForBrowsers,

@@ -30,7 +30,7 @@ export interface TlsCredentials {
 type Part = 'ca' | 'cert' | 'key';
 
 const WORDS: Readonly<Record<Part, string>> = {
-  ca: 'certificate of the authority',
+  ca: 'CA certificate',
   cert: 'certificate',
   key: 'private key',
 };
@@ -54,7 +54,7 @@ function load(part: Part, source: string | Uint8Array): Loaded {
     throw new TlsFailure(
       'file-missing',
       `the file of the ${WORDS[part]}, ${source}, ${why}`,
-      `name a file that can be read with ${flagOf(part)}`,
+      `pass a readable file to ${flagOf(part)}`,
       cause,
     );
   }
@@ -64,14 +64,14 @@ function readCertificates(part: 'ca' | 'cert', { bytes, where }: Loaded): readon
   const blocks = bytes.toString('latin1').match(/-----BEGIN CERTIFICATE-----[\s\S]*?-----END CERTIFICATE-----/g) ?? [];
   try {
     if (blocks.length === 0) {
-      throw new Error('no block "BEGIN CERTIFICATE" in it');
+      throw new Error('it has no "BEGIN CERTIFICATE" block');
     }
     return blocks.map((block) => new X509Certificate(block));
   } catch (cause) {
     throw new TlsFailure(
       'not-a-certificate',
       `${where} holds no certificate: ${cause instanceof Error ? cause.message : String(cause)}`,
-      `give ${flagOf(part)} a certificate in PEM form`,
+      `pass a certificate in PEM format to ${flagOf(part)}`,
       cause,
     );
   }
@@ -84,7 +84,7 @@ function readKey({ bytes, where }: Loaded): KeyObject {
     throw new TlsFailure(
       'not-a-key',
       `${where} holds no private key that can be read without a password`,
-      `give ${flagOf('key')} the key of the certificate in PEM form`,
+      `pass the key of the certificate in PEM format to ${flagOf('key')}`,
       cause,
     );
   }
@@ -96,14 +96,14 @@ function requireInTime(certificate: X509Certificate, where: string, nowMs: numbe
   if (nowMs > toMs) {
     throw new TlsFailure(
       'own-expired',
-      `the certificate in ${where} has expired at ${new Date(toMs).toISOString()}`,
+      `the certificate in ${where} expired at ${new Date(toMs).toISOString()}`,
       'renew the certificate',
     );
   }
   if (nowMs < fromMs) {
     throw new TlsFailure(
       'own-not-yet-valid',
-      `the certificate in ${where} is valid from ${new Date(fromMs).toISOString()} on`,
+      `the certificate in ${where} is not valid until ${new Date(fromMs).toISOString()}`,
       'check the clock of this machine, or wait',
     );
   }
@@ -124,7 +124,7 @@ export function loadTls(sources: TlsSources, nowMs: number = Date.now()): TlsCre
     throw new TlsFailure(
       'incomplete',
       `there is a ${WORDS[given]}, but no ${WORDS[missing]}`,
-      `give ${flagOf(missing)}, too: a certificate and its key belong together`,
+      `also pass ${flagOf(missing)}: a certificate and its key must be given together`,
     );
   }
   const cert = load('cert', sources.cert);
@@ -134,7 +134,7 @@ export function loadTls(sources: TlsSources, nowMs: number = Date.now()): TlsCre
     throw new TlsFailure(
       'key-mismatch',
       `the private key in ${key.where} does not belong to the certificate in ${cert.where}`,
-      `give ${flagOf('key')} the key that the certificate was made for`,
+      `pass the matching key to ${flagOf('key')}`,
     );
   }
   requireInTime(own, cert.where, nowMs);
@@ -152,8 +152,8 @@ export function loadServerTls(sources: TlsSources): TlsCredentials {
   if (role !== 'admin') {
     throw new TlsFailure(
       'client-role',
-      `the certificate of ${flagOf('cert')} has the role ${role}; stores and placement members need admin`,
-      'make one with "braid cert create NAME --host HOST"',
+      `the certificate of ${flagOf('cert')} has the role ${role}; stores and PD members need admin`,
+      'create one with "braid cert create NAME --host HOST"',
     );
   }
   return credentials;

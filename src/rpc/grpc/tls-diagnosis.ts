@@ -60,15 +60,15 @@ function aboutServer(address: string, code: string, socket: TLSSocket): TlsFailu
   if (code === 'ERR_TLS_CERT_ALTNAME_INVALID') {
     return new TlsFailure(
       'wrong-name',
-      `the certificate of ${address} is made out to other names: ${certificate?.subjectAltName ?? 'none'}`,
-      'dial the server by a name of its certificate, or issue it for this name or address',
+      `the certificate of ${address} is issued for other names: ${certificate?.subjectAltName ?? 'none'}`,
+      'connect with a name that the certificate lists, or issue a certificate for this name or address',
     );
   }
   if (UNKNOWN_AUTHORITY.has(code)) {
     return new TlsFailure(
       'unknown-authority',
-      `the certificate of ${address} is signed by another authority: ${(certificate?.issuer ?? 'unknown').replaceAll('\n', ', ')}`,
-      'give --tls-ca (tls.ca) the certificate of the authority of this cluster',
+      `the certificate of ${address} is signed by a different CA: ${(certificate?.issuer ?? 'unknown').replaceAll('\n', ', ')}`,
+      'pass the CA certificate of this cluster to --tls-ca (tls.ca)',
     );
   }
   return new TlsFailure(
@@ -80,8 +80,8 @@ function aboutServer(address: string, code: string, socket: TLSSocket): TlsFailu
 
 const REFUSED_BECAUSE: Readonly<Record<Exclude<RefusalWord, 'certificate-required'>, string>> = {
   expired: 'it has expired',
-  'not-yet-valid': 'it is not valid yet by the clock of the server',
-  'unknown-authority': 'it is signed by another authority than those the server trusts',
+  'not-yet-valid': "it is not valid yet according to the server's clock",
+  'unknown-authority': 'it is signed by a CA that the server does not trust',
   untrusted: 'it cannot be verified',
 };
 
@@ -90,28 +90,28 @@ function aboutOwn(address: string, word: RefusalWord): TlsFailure {
   return word === 'certificate-required'
     ? new TlsFailure(
         'certificate-required',
-        `${address} serves only clients with a certificate, and none was given`,
+        `${address} requires a client certificate, and none was given`,
         'give a certificate and its key with --tls-cert and --tls-key (tls.cert, tls.key)',
       )
     : new TlsFailure(
         'certificate-refused',
-        `${address} refuses the certificate of this side: ${REFUSED_BECAUSE[word]}`,
-        'give --tls-cert and --tls-key (tls.cert, tls.key) a certificate of the authority of this cluster',
+        `${address} rejected the client certificate: ${REFUSED_BECAUSE[word]}`,
+        'pass a certificate signed by the CA of this cluster to --tls-cert and --tls-key (tls.cert, tls.key)',
       );
 }
 
 const plainServer = (address: string, cause: unknown): TlsFailure =>
   new TlsFailure(
     'server-is-plain',
-    `${address} speaks plain text, not TLS`,
-    'leave --tls-ca, --tls-cert and --tls-key (tls) out, or start the server with them',
+    `${address} uses plain text, not TLS`,
+    'omit --tls-ca, --tls-cert and --tls-key (tls), or start the server with them',
     cause,
   );
 
 const tlsServer = (address: string): TlsFailure =>
   new TlsFailure(
     'server-is-tls',
-    `${address} speaks TLS, and this side was told nothing of it`,
+    `${address} uses TLS, but no TLS options were given`,
     'give --tls-ca, --tls-cert and --tls-key (tls)',
   );
 

@@ -43,7 +43,7 @@ export function refusalOf(socket: TLSSocket): RefusalWord | undefined {
 export const refusalPage = (word: RefusalWord): string =>
   lastWords(
     '403 Forbidden',
-    `This port asks for a certificate of the cluster's authority; the connection was refused: ${word}.`,
+    `This port requires a certificate signed by the CA of the cluster. The connection was refused: ${word}.`,
   );
 
 /** An empty SETTINGS frame, as every server begins with, and the GOAWAY. */

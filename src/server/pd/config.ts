@@ -68,7 +68,7 @@ export const DEFAULT_PD_PORT = 2379;
 /** A setting that cannot work. */
 export class PdConfigError extends AppError {
   constructor(message: string) {
-    super('BadConfig', `the configuration of the placement service cannot work: ${message}`, {
+    super('BadConfig', `the PD configuration is invalid: ${message}`, {
       hint: 'correct the setting and start again',
     });
   }
@@ -133,7 +133,7 @@ export function parseInitialCluster(list: readonly string[]): NamedAddress[] | u
 
 function membersProblem({ join, initialCluster, name }: PdConfig): string | undefined {
   if (join.length > 0 && initialCluster.length > 0) {
-    return 'join and initialCluster exclude each other: the first is for a cluster that exists, the second for a new one';
+    return 'join and initialCluster cannot be used together: join is for an existing cluster, initialCluster for a new one';
   }
   const members = parseInitialCluster(initialCluster);
   if (members === undefined) {

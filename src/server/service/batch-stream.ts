@@ -119,7 +119,7 @@ export class BatchCommandsStream {
     }
     this.#unanswered += requests.length;
     if (this.#unanswered > UNANSWERED_MAX) {
-      this.#stream.cancel(RpcStatus.RESOURCE_EXHAUSTED, `${this.#unanswered} commands of this stream are unanswered`);
+      this.#stream.cancel(RpcStatus.RESOURCE_EXHAUSTED, `${this.#unanswered} commands of this stream are in flight`);
       return;
     }
     const call: CallInfo = { nowMs: this.#options.clock.monoMs(), timeoutMs: undefined };

@@ -75,7 +75,7 @@ export function checkCaller(call: ServerCall, self: StoreIdentity): number {
   }
   const store = Number(from);
   if (!Number.isSafeInteger(store) || store <= 0) {
-    throw new RpcError(RpcStatus.FAILED_PRECONDITION, 'the calling store does not say which one it is');
+    throw new RpcError(RpcStatus.FAILED_PRECONDITION, 'the calling store did not identify itself');
   }
   return store;
 }

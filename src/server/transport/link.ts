@@ -206,7 +206,7 @@ export class Link {
       const patienceMs = this.#greetingMs;
       const giveUp = (): void => {
         this.#greetingMs = Math.min(2 * patienceMs, GREETING_MS_MAX);
-        stream.cancel(RpcStatus.UNAVAILABLE, `no answer within ${Math.round(patienceMs)} ms`);
+        stream.cancel(RpcStatus.UNAVAILABLE, `no response within ${Math.round(patienceMs)} ms`);
       };
       state.greeting = env.clock.setTimer(patienceMs, giveUp, 'peer-link-greeting');
     }

@@ -11,7 +11,7 @@ const RETRY_MAX_MS = 2_000;
 const LOGGED_EVERY = 20;
 
 /** The reason of every orderly abort; the platform would make an error with a stack for each. */
-export const STOPPED: Error = new Error('the task does not need this any more');
+export const STOPPED: Error = new Error('the task no longer needs this');
 
 const REFUSALS: readonly string[] = [
   'Refused',
@@ -47,7 +47,7 @@ export async function persist<T>({ env, signal, what, isFinal }: Attempts, call:
         throw cause;
       }
       if (failures % LOGGED_EVERY === 0) {
-        env.log.warn({ cause }, `cannot ${what}; trying again`);
+        env.log.warn({ cause }, `cannot ${what}; retrying`);
       }
       const ceilingMs = Math.min(RETRY_MAX_MS, RETRY_MIN_MS * 2 ** failures);
       await sleep(env.clock, (ceilingMs * (1 + env.rng.float())) / 2, 'group-retry', signal);

@@ -103,9 +103,9 @@ describe('contexts', () => {
     expect((await context('list', '-o', 'wide')).stdout).toContain(cert);
     expect((await context('remove', 'secret')).code).toBe(0);
     expect((await context('add', 'open', '--pd', 'https://s:1')).stderr).toMatch(
-      /asks for TLS, but there are no certificates \(InvalidArgument\)\nnext: .*--tls-ca/,
+      /requires TLS, but no certificates were given \(InvalidArgument\)\nnext: .*--tls-ca/,
     );
-    expect((await context('add', 'open', '--pd', 'http://s:1', ...files)).stderr).toContain('asks for plain text');
+    expect((await context('add', 'open', '--pd', 'http://s:1', ...files)).stderr).toContain('is a plain-text');
     expect((await context('add', 'open', '--pd', 's:1', '--tls-cert', cert)).stderr).toContain('requires --tls-ca');
     const missing = await context('add', 'open', '--pd', 's:1', '--tls-ca', join(directory, 'nothing.pem'));
     expect(missing.stderr).toMatch(/^error: .*\nwhy: {3}.*nothing.pem cannot be read \(InputFile\)\nnext: .*\n$/);

@@ -217,7 +217,7 @@ describe('AdminClient', () => {
       cluster.clock.drive(admin.waitOperator(5, { timeoutMs: 700, onProgress: () => {} })),
     ).rejects.toMatchObject({
       code: 'DeadlineExceeded',
-      hint: 'it goes on; look at it again with its id 5',
+      hint: 'it continues in the cluster; check it later by its id 5',
     });
     expect(cluster.clock.monoMs() - startMs).toBeLessThanOrEqual(800);
   });

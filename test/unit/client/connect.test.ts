@@ -52,7 +52,7 @@ describe('connect', () => {
     cluster.servePd('other:1', () => 99n);
     await expect(open(cluster, ['pd:1', 'other:1'])).rejects.toMatchObject({
       code: 'ClusterMismatch',
-      message: expect.stringMatching(/pd:1 is of cluster 77.*other:1 is of cluster 99/),
+      message: expect.stringMatching(/pd:1 belongs to cluster 77.*other:1 belongs to cluster 99/),
     });
   });
 

@@ -48,7 +48,7 @@ describe('numbers that other programs wrote', () => {
     const value = codec.decode(utf8(stored));
     expect(value).toEqual({ id: 12345678901234567890n, n: 7 });
     expect(text(codec.encode(value))).toBe(stored);
-    expect(() => codec.decode(utf8('0.1234567890123456789'))).toThrow(/would become/);
+    expect(() => codec.decode(utf8('0.1234567890123456789'))).toThrow(/would be rounded to/);
     expect(codec.decode(utf8('{"n":1,"n":9007199254740993}'))).toEqual({ n: 9007199254740993n });
   });
 

@@ -357,7 +357,9 @@ describe('views', () => {
 
   test('the prefix counts for the length of keys', async () => {
     const db = await open(new FakeCluster());
-    await expect(db.sub('p').get('x'.repeat(8192))).rejects.toMatchObject({ hint: 'the prefix of the view counts' });
+    await expect(db.sub('p').get('x'.repeat(8192))).rejects.toMatchObject({
+      hint: 'the length includes the prefix of the view',
+    });
   });
 
   test('codecs give keys and values types in every call', async () => {

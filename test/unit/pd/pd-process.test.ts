@@ -251,7 +251,7 @@ describe('placement process', () => {
     });
 
     test.each([
-      ['/', {}, 200, 'speaks gRPC'],
+      ['/', {}, 200, 'serves gRPC'],
       ['/favicon.ico', {}, 404, 'no page /favicon.ico'],
       ['/pd/api/v1/tso/nothing', {}, 404, 'no page'],
       ['/pd/api/v1/toString', {}, 404, 'no page'],

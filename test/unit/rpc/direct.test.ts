@@ -125,7 +125,7 @@ test('refusals arrive with their words', async () => {
 test('a silent end is given up', async () => {
   const { address } = await serve(echo, {}, () => false);
   const { status, message } = await talk(address, { keepaliveTimeMs: 1, keepaliveTimeoutMs: 1 });
-  expect([status, message]).toEqual([RpcStatus.UNAVAILABLE, expect.stringContaining('has not answered')]);
+  expect([status, message]).toEqual([RpcStatus.UNAVAILABLE, expect.stringContaining('has not responded')]);
 });
 
 test('with TLS both ends need a certificate of the authority, and the server one for its address', async () => {

@@ -442,7 +442,7 @@ describe('GrpcNet', () => {
     test('a port without pages says what it is for', async () => {
       const { address } = await net.listen(LOOPBACK, table({ unary }));
       const response = await fetch(`http://${address}/`);
-      expect([response.status, await response.text()]).toEqual([404, expect.stringContaining('speaks gRPC')]);
+      expect([response.status, await response.text()]).toEqual([404, expect.stringContaining('serves gRPC')]);
     });
 
     test('a long page is made while it is read, and not for a reader that is gone', async () => {

@@ -102,7 +102,7 @@ describe('certificates of a process', () => {
   test('an own certificate out of its time is refused before anybody is dialed', () => {
     const expired = refused(sourcesOf(ours, ours.issue({ fromDays: -3, toDays: -1 })));
     expect(expired.reason).toBe('own-expired');
-    expect(expired.message).toMatch(/has expired at \d{4}-\d\d-\d\dT/);
+    expect(expired.message).toMatch(/expired at \d{4}-\d\d-\d\dT/);
     expect(refused(sourcesOf(ours, ours.issue({ fromDays: 1, toDays: 2 }))).reason).toBe('own-not-yet-valid');
   });
 });
@@ -242,7 +242,7 @@ describe('GrpcNet with TLS', () => {
     const address = await serve(sourcesOf(ours, good));
     const stranger = await tlsFailureOf(netOf({ ...sourcesOf(theirs, theirs.issue()), ca: bytes(ours.ca) }), address);
     expect(stranger.reason).toBe('certificate-refused');
-    expect(stranger.message).toContain('signed by another authority');
+    expect(stranger.message).toContain('signed by a CA that the server does not trust');
     const old = ours.issue({ fromDays: -3, toDays: -1 });
     const late = await tlsFailureOf(netOf(sourcesOf(ours, old), Date.now() - 2 * 86_400_000), address);
     expect(late.reason).toBe('certificate-refused');

@@ -64,7 +64,9 @@ describe('certificates of a running process', () => {
     look();
     look();
     expect(renewed).toEqual([]);
-    expect(lines).toEqual([expect.stringContaining('warn: the files of the certificates have changed and do not fit')]);
+    expect(lines).toEqual([
+      expect.stringContaining('warn: the certificate files changed but are invalid; keeping the current certificates'),
+    ]);
     writeFileSync(files.key, next.key);
     look();
     expect(renewed).toHaveLength(1);
@@ -74,7 +76,9 @@ describe('certificates of a running process', () => {
     rmSync(files.ca);
     look();
     look();
-    expect(lines).toEqual([expect.stringContaining('warn: the files of the certificates cannot be read')]);
+    expect(lines).toEqual([
+      expect.stringContaining('warn: cannot read the certificate files; keeping the current certificates'),
+    ]);
     writeFileSync(files.ca, authority.ca);
     look();
     expect(renewed).toHaveLength(1);

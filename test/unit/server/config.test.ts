@@ -159,12 +159,12 @@ describe('values', () => {
     });
     for (const load of [loadStoreConfig, loadPdConfig]) {
       expect(refusal(() => load({ flags: { ...all, 'tls.key': '' } }))).toEqual({
-        message: 'tls.key is missing: ca, cert and key belong together',
-        hint: 'give --tls-key, too, or none of the three for plain text',
+        message: 'tls.key is missing: ca, cert and key must be set together',
+        hint: 'also set --tls-key, or set none of the three for plain text',
       });
     }
     expect(refusal(() => loadStoreConfig({ flags: { 'server.pd': 'a:1,https://b:1' } })).message).toBe(
-      'server.pd contains https://b:1, but there are no certificates',
+      'server.pd contains https://b:1, but no certificates are configured',
     );
     expect(refusal(() => loadStoreConfig({ flags: { ...all, 'server.pd': 'http://b:1' } })).hint).toBe(
       'write https:// or host:port',
@@ -186,10 +186,10 @@ describe('values', () => {
       'server.labels contains "zone"',
     );
     expect(refusal(() => loadStoreConfig({ flags: { 'server.pd': 'host' } })).message).toBe(
-      'server.pd contains "host", which is no address',
+      'server.pd contains "host", which is not an address',
     );
     expect(refusal(() => loadStoreConfig({ flags: { 'server.pd': '' } })).message).toBe(
-      'server.pd names no placement service',
+      'server.pd lists no PD endpoint',
     );
     expect(refusal(() => loadStoreConfig({ flags: { 'server.addr': 'nohost' } })).message).toContain(
       'must be an address, host:port',
@@ -240,13 +240,13 @@ describe('what is not known', () => {
       hint: 'did you mean [raftstore]?',
     });
     expect(refusal(() => loadStoreConfig({ file: file('[placement]\nmax-replicas = 3\n') })).message).toBe(
-      '/c.toml:1: the section [placement] belongs into the file of "braid pd"',
+      '/c.toml:1: the section [placement] belongs in the configuration file of "braid pd"',
     );
   });
 
   test('a variable and a flag are refused', () => {
     expect(refusal(() => loadStoreConfig({ env: { BRAID_RAFTSTORE__MAILBOXLIMIT: '1' } }))).toEqual({
-      message: 'the environment variable BRAID_RAFTSTORE__MAILBOXLIMIT names no setting',
+      message: 'the environment variable BRAID_RAFTSTORE__MAILBOXLIMIT does not match any setting',
       hint: 'did you mean BRAID_RAFTSTORE__MAILBOX_LIMIT?',
     });
     expect(refusal(() => loadPdConfig({ flags: { 'pd.adr': 'h:1' } })).message).toBe('--set: unknown key pd.adr');

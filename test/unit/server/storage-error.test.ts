@@ -225,7 +225,7 @@ test('a store whose directory is away opens it when it is there again, and creat
   // Any write of the store may be the one that fails: this one is lost with it, or waits for the directory.
   const waiting = db.put('k', 'v').catch((error: AppError) => expect(error.outcome).toBe('unknown'));
   await vi.waitFor(
-    async () => expect((await statusOf(store)).storageError?.reason).toMatch(/there is no store in .* at present/),
+    async () => expect((await statusOf(store)).storageError?.reason).toMatch(/there is currently no store in .*/),
     WAIT,
   );
   renameSync(away, store.directory);

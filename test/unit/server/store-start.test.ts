@@ -174,9 +174,7 @@ describe('the data directory', () => {
     const foreign = { clusterId: pd.clusterId + 1n, allocIds: () => Promise.resolve([9]) };
     await expect(
       openDataDir({ path: directory, engines: envOn(disk).engines, pd: foreign, log: SILENT_LOGGER }),
-    ).rejects.toThrow(
-      `belongs to cluster ${pd.clusterId}, but the placement service is of cluster ${pd.clusterId + 1n}`,
-    );
+    ).rejects.toThrow(`belongs to cluster ${pd.clusterId}, but PD belongs to cluster ${pd.clusterId + 1n}`);
     // The same without the file: the database knows as well.
     const ident = readFileSync(join(directory, 'IDENT'));
     rmSync(join(directory, 'IDENT'));

@@ -198,7 +198,7 @@ export function RegionMap({
         {(['leader', 'follower', 'learner', 'pending', 'down', 'damaged'] as const).map((role) => (
           <span key={role}>
             <span class={`cell ${role}`}>{SIGNS[role]}</span>
-            {role}
+            {role === 'damaged' ? 'corrupt' : role}
           </span>
         ))}
         <span>↻ changing</span>

@@ -61,7 +61,7 @@ export class DirectCall implements ByteStream {
       quietMs: options.keepaliveTimeMs,
       patienceMs: options.keepaliveTimeoutMs,
       ask: () => direct.write(Kind.PING),
-      onDead: (ms) => this.cancel(RpcStatus.UNAVAILABLE, `${address} has not answered for ${Math.round(ms / 1000)} s`),
+      onDead: (ms) => this.cancel(RpcStatus.UNAVAILABLE, `${address} has not responded for ${Math.round(ms / 1000)} s`),
       nowMs: () => performance.now(),
     });
     // A store that is only paused answers neither protocol, and its stream must not move to the slower one.

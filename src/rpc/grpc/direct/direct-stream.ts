@@ -41,7 +41,7 @@ export class DirectStream implements ByteStream {
         return;
       }
       if (reader.refusedBytes === undefined) {
-        this.cancel(RpcStatus.INTERNAL, 'a frame was damaged on its way');
+        this.cancel(RpcStatus.INTERNAL, 'a frame was corrupted in transit');
       } else {
         const sizes = `${reader.refusedBytes} bytes is larger than the limit of ${reader.bodyBytesMax}`;
         this.cancel(RpcStatus.RESOURCE_EXHAUSTED, `a message of ${sizes}`);

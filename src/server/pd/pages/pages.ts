@@ -29,8 +29,9 @@ import { findPage, isProbe, type StatusRoutes } from '../../status-server.ts';
 const PREFIX = '/pd/api/v1/';
 
 const WELCOME =
-  'This is the placement service of a braid cluster. It speaks gRPC; "braid ctl status" shows how the cluster is. ' +
-  `Tools for TiKV can read ${PREFIX}stores, regions, members, health, config, schedulers, operators and others.`;
+  'This is the PD server of a braid cluster. It serves gRPC; "braid ctl status" shows the state of the ' +
+  `cluster. TiKV tools can read ${PREFIX}stores, regions, members, health, config, schedulers, operators and ` +
+  'other pages.';
 
 export interface PagesOptions {
   /** Metrics and probes. */
@@ -72,7 +73,7 @@ export class Pages {
   readonly answer: PageHandler = ({ method, target, host }) => {
     if (method !== 'GET' && method !== 'HEAD') {
       return textPage(
-        'Nothing can be changed over HTTP. Use "braid ctl": "braid ctl --help" lists what it can do.',
+        'The HTTP API is read-only. Use "braid ctl" to make changes; "braid ctl --help" lists its commands.',
         405,
       );
     }
@@ -114,9 +115,7 @@ export class Pages {
           etcd_leader: shown(leader),
         });
       case 'leader':
-        return leader === undefined
-          ? textPage('no member leads at the moment: ask again', 503)
-          : jsonPage(shown(leader));
+        return leader === undefined ? textPage('PD currently has no leader: retry', 503) : jsonPage(shown(leader));
       default:
         return undefined;
     }
@@ -130,9 +129,9 @@ export class Pages {
     }
     const { leader } = view();
     return leader === undefined || leader.address === self()
-      ? textPage('no member of the placement service leads at the moment: ask again', 503)
+      ? textPage('PD currently has no leader: retry', 503)
       : {
-          ...textPage(`this page is the leader's: ${urlOf(leader, scheme)}${target}`, 307),
+          ...textPage(`this page is served by the leader: ${urlOf(leader, scheme)}${target}`, 307),
           location: `${urlOf(leader, scheme)}${target}`,
         };
   }

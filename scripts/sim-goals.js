@@ -76,14 +76,18 @@ export const GOALS = [
   {
     name: 'a replica asks whether it still counts',
     profiles: ['move-storm', 'membership'],
-    marks: 'no leader for long, asking whether this replica still counts',
+    marks: 'no leader for a long time, checking whether this replica is still a member',
   },
   {
     name: 'a drained region becomes part of its neighbour',
     profiles: ['maintenance'],
     checks: 'drained regions merged away',
   },
-  { name: 'a replica outlives all who knew its region', profiles: ['forgotten'], marks: 'the range lives elsewhere' },
+  {
+    name: 'a replica outlives all who knew its region',
+    profiles: ['forgotten'],
+    marks: 'the range belongs to another region',
+  },
   ...['split', 'merged', 'rolled back', 'merged by snapshot', 'installed', 'moved away']
     .map((event) => `recorded replicas ${event}`)
     .concat('recording stores crashed', 'watch-forgotten', 'watch-resumed')

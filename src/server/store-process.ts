@@ -105,9 +105,7 @@ export class ListenError extends AppError {
 /** For a browser on the port of calls. */
 const storePage = (statusAddr: string): Page =>
   textPage(
-    `This is a store of a braid cluster. It speaks gRPC here; ${
-      statusAddr === '' ? 'its status pages are switched off (--status-addr)' : `its status pages are at ${statusAddr}`
-    }.`,
+    `This is a store of a braid cluster. This port serves gRPC; ${statusAddr === '' ? 'its status pages are disabled (--status-addr)' : `its status pages are at ${statusAddr}`}.`,
     404,
   );
 
@@ -402,7 +400,7 @@ async function open(options: StoreOptions, { closers, pd, guard, startSeconds }:
   let closing: Promise<void> | undefined;
   const close = ({ graceful }: { readonly graceful: boolean }): Promise<void> => {
     if (!graceful) {
-      stopping.abort(new Error('stopping at once'));
+      stopping.abort(new Error('stopping immediately'));
     }
     closing ??= unlessDiskHangs(storeEnv, () => part().engine, closeOnce(graceful));
     return closing;
@@ -451,7 +449,7 @@ async function moveLeadersAway(env: Env, store: RaftStore, limitMs: number, sign
       progressMs = nowMs;
     }
     if (signal.aborted || nowMs >= deadlineMs || nowMs - progressMs >= EVACUATION_STUCK_MS) {
-      log.warn({ leaders: left }, 'stopping with leaders that nobody took over');
+      log.warn({ leaders: left }, 'stopping with leaders that could not be transferred');
       return;
     }
     store.transferAllLeaders();

@@ -258,7 +258,7 @@ describe('a cluster of processes', () => {
     expect(ended.code).toBe(0);
     await load.progress(200);
     await load.stop();
-    expect(cluster.logs()).not.toContain('nobody took over');
+    expect(cluster.logs()).not.toContain('could not be transferred');
     expect(load.problems(await contents(client))).toEqual([]);
     expect(load.uncertain.size).toBe(0);
   });

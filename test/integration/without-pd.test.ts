@@ -135,7 +135,7 @@ test('without PD the other stores refuse a store whose disk is an older copy', a
   await waitFor('the refusal', () => cluster.logs().includes('the disk is an older copy'));
   expect(await readiness(old)).toBe(503);
   await Promise.all([third.start(), cluster.startPd()]);
-  expect((await old.program.ended).stderr).toMatch(/StoreRolledBack|older state/);
+  expect((await old.program.ended).stderr).toMatch(/StoreRolledBack|outdated copy/);
   await whenReady(second);
   expect(text(await waitFor('a read', () => db.get('k')))).toBe('newest');
 });

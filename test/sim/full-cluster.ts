@@ -598,7 +598,7 @@ export class FullCluster {
       if (orders.closeStorage && closing === undefined) {
         this.invariants.beforeDeath(machine.storeId);
         machine.store = undefined;
-        store.abandon('people have made this store unavailable');
+        store.abandon('an administrator made this store unavailable');
         closing = engine.close().then(() => {
           isClosed = true;
           this.closedDatabases++;

@@ -10,7 +10,7 @@ const EVENTS: ReadonlyMap<string, string> = new Map([
   ['destroying the replica: merged into region # by its snapshot', 'merged by snapshot'],
   ['snapshot installed', 'installed'],
   ['destroying the replica: removed by a membership change', 'moved away'],
-  ['destroying the replica: it is not a member any more', 'moved away'],
+  ['destroying the replica: it is no longer a member', 'moved away'],
 ]);
 
 /** The count that a mark adds to, if any. */

@@ -62,14 +62,10 @@ export interface PdProcess {
 /** The listen address cannot be used. */
 export class PdListenError extends AppError {
   constructor(address: string, cause: unknown) {
-    super(
-      'Listen',
-      `the placement service cannot listen on ${address}: ${cause instanceof Error ? cause.message : String(cause)}`,
-      {
-        hint: 'choose another address, or stop the process that uses it',
-        cause,
-      },
-    );
+    super('Listen', `PD cannot listen on ${address}: ${cause instanceof Error ? cause.message : String(cause)}`, {
+      hint: 'choose another address, or stop the process that uses it',
+      cause,
+    });
   }
 }
 
@@ -182,7 +178,9 @@ class StartingPd {
     }
     const address = advertiseAddress ?? this.#listener.address;
     if (WILDCARD_HOSTS.some((host) => address.startsWith(`${host}:`))) {
-      throw new PdConfigError(`nobody can reach ${address}: give advertiseAddress when listening on all interfaces`);
+      throw new PdConfigError(
+        `${address} is not reachable by other processes: set advertiseAddress when listening on all interfaces`,
+      );
     }
     this.#address = address;
     if (statusAddress !== '') {
@@ -276,7 +274,7 @@ class StartingPd {
     const { clusterId } = member;
     this.#log.info(
       { address: this.#address, dataDir: config.dataDir, clusterId: String(clusterId), memberId: member.id },
-      'the placement service is ready',
+      'PD is ready',
     );
     return {
       address: this.#address,
@@ -363,7 +361,7 @@ class StartingPd {
       self,
       timeoutMs: ANNOUNCE_TIMEOUT_MS,
     }).then(again, (cause: unknown) => {
-      this.#log.debug({ cause }, 'the new address of this member was not taken yet');
+      this.#log.debug({ cause }, 'the new address of this member has not been accepted yet');
       again();
     });
   }
@@ -418,7 +416,7 @@ class StartingPd {
       this.#transport?.close();
       await unlessDiskHangs(this.#env, () => this.#engine, this.#member?.close() ?? this.#engine.close());
       await this.#status?.close();
-      this.#log.info({ address: this.#address }, 'the placement service has stopped');
+      this.#log.info({ address: this.#address }, 'PD has stopped');
     })();
     return this.#closing;
   }
@@ -429,7 +427,7 @@ class NotReadyError extends AppError {
   constructor() {
     super('NotReady', 'not leader: this member is starting', {
       retry: 'route',
-      hint: 'ask again, or ask another member',
+      hint: 'retry, or use another member',
     });
   }
 }

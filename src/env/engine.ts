@@ -34,6 +34,14 @@ export interface WriteFigures {
   readonly waiting: number;
 }
 
+/** What an engine does with the free space of its disk. */
+export interface EngineSpace {
+  /** The most that compaction, garbage collection and a restart take before they give anything back. */
+  readonly workingBytes: number;
+  /** Space inside its files that later writes use, although the file system counts it as taken. */
+  readonly reusableBytes: number;
+}
+
 /** A frozen view of all but Raft entries and promises. Must be closed; pins disk space until then. */
 export interface EngineSnapshot {
   close(): void;
@@ -91,6 +99,10 @@ export interface Engine {
   compact(range: KeyRange): Promise<boolean>;
   /** Space of deleted and replaced data is used again by itself: there is no need to measure it or to call `compact`. */
   readonly reusesSpace: boolean;
+  /** Undefined without a real disk. */
+  space?(): Promise<EngineSpace>;
+  /** Tells it how full its disk is. Near the reserve it works harder to free the space of deleted values. */
+  noteFreeSpace?(freeBytes: number, reserveBytes: number): void;
   /** Key and value bytes of all batches accepted so far. */
   readonly bytesWritten: number;
   /** Undefined without a real disk. */

@@ -1,7 +1,6 @@
 /** What a store reports of itself again and again, and what it learns of its cluster with the answers. */
 import { join } from 'node:path';
 import { storeId as brandStoreId } from '../base/ids.ts';
-import { MIB } from '../base/units.ts';
 import { engineOf } from '../engine/index.ts';
 import type { TimerId } from '../env/clock.ts';
 import type { Env } from '../env/env.ts';
@@ -9,6 +8,7 @@ import type { StoreHeartbeat } from '../meta/heartbeat.ts';
 import type { ClusterView } from '../region/cluster-view.ts';
 import type { StoreLife } from '../store/life.ts';
 import { DATABASE, fileSystemSpace } from './data-dir.ts';
+import { FreeSpaceWatch } from './free-space.ts';
 import type { ClusterAnswer, StorePd } from './pd-client.ts';
 import { RoomWatch } from './room-watch.ts';
 import type { StoreProcessConfig } from './settings.ts';
@@ -19,10 +19,6 @@ const TIME_UNKNOWN_MS = 250;
 
 /** Interval of checks for a stalled disk, and of reports while it is. */
 const STALL_CHECK_MS = 500;
-
-/** Without a setting: room for the writes between two reports, but only a small part of a small disk. */
-const reserveOf = (setBytes: number, capacityBytes: number): number =>
-  setBytes || Math.min(256 * MIB, capacityBytes / 50);
 
 /** Of a store whose disk failed before it could be measured. */
 export const NO_FIGURES = {
@@ -60,6 +56,7 @@ export class StoreHeartbeats {
   #last: StoreHeartbeat | undefined;
   #engine: string | undefined;
   readonly #room: RoomWatch;
+  readonly #freeSpace: FreeSpaceWatch;
 
   constructor(options: HeartbeatSource) {
     this.#options = options;
@@ -71,6 +68,14 @@ export class StoreHeartbeats {
       capacityBytes: () => (options.life()?.isServing === false ? undefined : this.#last?.capacityBytes),
       report: () => this.send(),
     });
+    this.#freeSpace = new FreeSpaceWatch({
+      env: options.env,
+      cluster: options.cluster,
+      reserveBytes: () => options.config.storage.reserveBytes,
+      measureDisk: () => fileSystemSpace(options.config.server.dataDir),
+      part: () => (options.life()?.isServing === false ? undefined : options.part()),
+      report: () => this.send(),
+    });
   }
 
   get last(): StoreHeartbeat | undefined {
@@ -79,6 +84,7 @@ export class StoreHeartbeats {
 
   start(): void {
     this.#room.start();
+    this.#freeSpace.start();
     this.#repeat();
     this.#watchStall(false);
   }
@@ -122,6 +128,7 @@ export class StoreHeartbeats {
   stop(): void {
     this.#isStopped = true;
     this.#room.stop();
+    this.#freeSpace.stop();
     for (const timer of [this.#timer, this.#stallTimer]) {
       if (timer !== undefined) {
         this.#options.env.clock.clearTimer(timer);
@@ -134,7 +141,7 @@ export class StoreHeartbeats {
     const { pd, part, life } = this.#options;
     try {
       const orders = await pd.storeHeartbeat(await this.#collect());
-      this.#options.cluster.fullStores = orders.fullStores;
+      this.#freeSpace.noteFullStores(orders.fullStores);
       life()?.setAway(orders.closeStorage);
       if (life()?.isServing === false) {
         return;
@@ -145,6 +152,7 @@ export class StoreHeartbeats {
         await pd.storeHeartbeat(await this.#collect());
       }
     } catch (cause) {
+      this.#freeSpace.noteFullStores(undefined);
       this.#options.env.log.debug({ cause }, 'a store report did not arrive');
     }
   }
@@ -181,7 +189,7 @@ export class StoreHeartbeats {
     const { config, part, startSeconds } = this.#options;
     const { engine, store, transport } = part();
     const [space, usedBytes] = await Promise.all([
-      fileSystemSpace(config.server.dataDir),
+      this.#freeSpace.measure(engine),
       engine.approximateSize({ start: Uint8Array.of(1), end: Uint8Array.of(0xff) }),
     ]);
     const limit = config.storage.capacityBytes;
@@ -194,7 +202,7 @@ export class StoreHeartbeats {
       capacityBytes,
       availableBytes: Math.min(space.availableBytes, Math.max(0, capacityBytes - usedBytes)),
       usedBytes,
-      isFull: space.availableBytes < reserveOf(config.storage.reserveBytes, space.capacityBytes),
+      isFull: space.isFull,
       ...(this.#engine === undefined ? {} : { engine: this.#engine }),
       historyCutMs: this.#room.cutMs,
       regionCount: store.regionCount(),

@@ -372,7 +372,9 @@ export class TestCluster implements AsyncDisposable {
         cluster.stores.push(new TestStore(cluster, number));
       }
       await Promise.all(cluster.stores.map((store) => store.start()));
-      await cluster.waitReplicated(Math.min(count, 3));
+      if (count > 0) {
+        await cluster.waitReplicated(Math.min(count, 3));
+      }
       return cluster;
     } catch (error) {
       await cluster[Symbol.asyncDispose]();

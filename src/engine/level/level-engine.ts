@@ -7,6 +7,8 @@
  * process should start with `UV_THREADPOOL_SIZE` at {@link THREAD_POOL_SIZE_RECOMMENDED} or set the variable before
  * the first asynchronous call; otherwise readers queue behind synced writes.
  */
+import { statfs } from 'node:fs/promises';
+import { dirname } from 'node:path';
 import { AppError } from '../../base/app-error.ts';
 import { assert } from '../../base/assert.ts';
 import { FULL_RANGE, isEmptyRange, type KeyRange, rangeCovers } from '../../base/key-range.ts';
@@ -17,6 +19,7 @@ import {
   type EngineHealth,
   type EngineOptions,
   type EngineSnapshot,
+  type EngineSpace,
   type ScanOptions,
   type ScanPage,
   type WriteBatch,
@@ -30,7 +33,7 @@ import { EngineWriteBatch } from '../write-batch.ts';
 import { dataRange, regionLocalRoom } from '../keyspace.ts';
 import { CachedReads } from './cached-reads.ts';
 import { LevelWriter } from './level-writer.ts';
-import { DEFAULT_LIMITS, type Limits } from './limits.ts';
+import { type Limits, limitsForDisk, workingBytes } from './limits.ts';
 import { nativeErrorCode, nativeErrorMessage, type NativeDatabase, type NativeReadOptions } from './native.ts';
 import { openChecked } from './open.ts';
 import { journalPage, mergePages, type PageShape, readPage } from './page.ts';
@@ -54,6 +57,7 @@ export interface LevelEngineConfig extends Partial<Limits> {
 export class LevelEngine implements Engine {
   readonly reusesSpace = false;
   readonly #database: NativeDatabase;
+  readonly #limits: Limits;
   readonly #gate = new EngineGate();
   readonly #writer: LevelWriter;
   readonly #readers: ValueReaders;
@@ -72,6 +76,7 @@ export class LevelEngine implements Engine {
       blockCacheBytes,
     );
     this.#database = opened.database;
+    this.#limits = limits;
     this.#writer = new LevelWriter(opened, this.#gate, limits, this.#cached);
     this.#readers = this.#writer.values.readers;
   }
@@ -221,6 +226,19 @@ export class LevelEngine implements Engine {
     });
   }
 
+  space(): Promise<EngineSpace> {
+    return this.#read(async () => {
+      const tables = await this.#database.approximateSize(Uint8Array.of(0), LAST_KEY);
+      const { journal, values } = this.#writer;
+      const stored = { tables, journal: journal?.fileBytes ?? 0, values: values.bytes };
+      return { workingBytes: workingBytes(this.#limits, stored), reusableBytes: 0 };
+    });
+  }
+
+  noteFreeSpace(freeBytes: number, reserveBytes: number): void {
+    this.#writer.noteFreeSpace(freeBytes, reserveBytes);
+  }
+
   bytesBeside(range: KeyRange): Promise<number> {
     return this.#read(async () => (this.#writer.values.lengths.size === 0 ? 0 : pointedBytes(this.#database, range)));
   }
@@ -317,6 +335,15 @@ function readError(key: Uint8Array, error: unknown): unknown {
   return error instanceof AppError ? error : new EngineReadError(nativeErrorMessage(error), error);
 }
 
+/** The size of the file system that has the directory, or will have it. Infinity if that is not known. */
+const capacityAt = (path: string): Promise<number> =>
+  statfs(path)
+    .catch(() => statfs(dirname(path)))
+    .then(
+      ({ bsize, blocks }) => bsize * blocks || Infinity,
+      () => Infinity,
+    );
+
 /** Engines on LevelDB directories. */
 export function createLevelEngineFactory(config: LevelEngineConfig = {}): EngineFactory {
   const blockCacheBytes = config.blockCacheBytes ?? BLOCK_CACHE_BYTES_DEFAULT;
@@ -325,11 +352,8 @@ export function createLevelEngineFactory(config: LevelEngineConfig = {}): Engine
   });
   return {
     async open(options: EngineOptions): Promise<Engine> {
-      return new LevelEngine(
-        await openChecked(options, blockCacheBytes),
-        { ...DEFAULT_LIMITS, ...config },
-        blockCacheBytes,
-      );
+      const limits = { ...limitsForDisk(await capacityAt(options.path)), ...config };
+      return new LevelEngine(await openChecked(options, limits, blockCacheBytes), limits, blockCacheBytes);
     },
   };
 }

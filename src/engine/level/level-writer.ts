@@ -94,6 +94,10 @@ export class LevelWriter {
     return this.#lanes.write(batch, order);
   }
 
+  noteFreeSpace(freeBytes: number, reserveBytes: number): void {
+    this.#patrol?.noteFreeSpace(freeBytes, reserveBytes);
+  }
+
   async raiseFormat(): Promise<void> {
     if (this.#journal !== undefined) {
       return;

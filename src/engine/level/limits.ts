@@ -1,7 +1,11 @@
 /** The inner limits of the engine. Tests and the simulator make them small, so that they are crossed often. */
-import { KIB, MIB } from '../../base/units.ts';
+import { GIB, KIB, MIB } from '../../base/units.ts';
+import { WRITE_BUFFER_BYTES } from './ring.ts';
 
 export interface Limits {
+  /** The size of LevelDB's memtable. The ring of batch numbers is too short for more than the default. */
+  readonly memtableBytes: number;
+  readonly tableFileBytes: number;
   readonly segmentBytes: number;
   /** A segment is filled with so many zeros ahead of its records. */
   readonly zerosAheadBytes: number;
@@ -29,6 +33,8 @@ export interface Limits {
 }
 
 export const DEFAULT_LIMITS: Limits = {
+  memtableBytes: WRITE_BUFFER_BYTES,
+  tableFileBytes: 8 * MIB,
   segmentBytes: 8 * MIB,
   zerosAheadBytes: 256 * KIB,
   segmentsMax: 16,
@@ -43,3 +49,37 @@ export const DEFAULT_LIMITS: Limits = {
   patrolRestMs: 2_000,
   rewriteStepBytes: 4 * MIB,
 };
+
+/** On a smaller disk the files shrink in proportion. Else the Raft log or a single compaction could fill it. */
+const FULL_SIZE_FROM_BYTES: number = 2 * GIB;
+const SCALE_MIN = 1 / 32;
+/** LevelDB makes no smaller ones. */
+const TABLE_FILE_BYTES_MIN: number = MIB;
+
+export function limitsForDisk(capacityBytes: number): Limits {
+  const scale = Math.min(1, Math.max(SCALE_MIN, capacityBytes / FULL_SIZE_FROM_BYTES));
+  const scaled = (name: keyof Limits): number => Math.floor(DEFAULT_LIMITS[name] * scale);
+  return {
+    ...DEFAULT_LIMITS,
+    memtableBytes: scaled('memtableBytes'),
+    tableFileBytes: Math.max(TABLE_FILE_BYTES_MIN, scaled('tableFileBytes')),
+    segmentBytes: scaled('segmentBytes'),
+    leadBytesMax: scaled('leadBytesMax'),
+    valueFileBytes: scaled('valueFileBytes'),
+  };
+}
+
+/** LevelDB's own bound for the input of a compaction. It deletes the input only when all of the output is written. */
+const COMPACTION_TABLES_MAX = 25;
+
+/** The most that the engine writes, without any new data, before it deletes something. */
+export function workingBytes(
+  limits: Limits,
+  stored: Readonly<Record<'tables' | 'journal' | 'values', number>>,
+): number {
+  const compaction = Math.min(stored.tables, COMPACTION_TABLES_MAX * limits.tableFileBytes);
+  const collection = Math.min(stored.values, limits.valueFileBytes);
+  // A start turns the logs of two memtables into tables, and copies the Raft log into the database.
+  const restart = 2 * limits.memtableBytes + stored.journal;
+  return compaction + collection + restart;
+}

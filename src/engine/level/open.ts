@@ -7,10 +7,10 @@ import { dirname, join, resolve } from 'node:path';
 import { CorruptionError, EngineOpenError, type EngineOptions } from '../../env/engine.ts';
 import { addSealed, type CopyingBatch, unseal } from '../checksum.ts';
 import { ENGINE_PREFIX } from '../keyspace.ts';
+import { DEFAULT_LIMITS, type Limits } from './limits.ts';
 import { nativeErrorCode, nativeErrorMessage, openNative, type NativeDatabase, type NativeOptions } from './native.ts';
 import { realPlatform } from './platform.ts';
 import { type OpenedDatabase, recover } from './recovery.ts';
-import { WRITE_BUFFER_BYTES } from './ring.ts';
 import { readSuspectMark, SuspectDatabaseError, writeSuspectMark } from './suspect.ts';
 import { scanWal } from './wal-scan.ts';
 import { makeDirectories, syncDirectory } from '../../env/real/directories.ts';
@@ -24,7 +24,6 @@ const FORMAT_KIND = 0x00;
 const FORMAT_MAGIC = 'braid-engine';
 /** LevelDB keeps this many table files open. */
 const OPEN_FILES_MAX = 1000;
-const TABLE_FILE_BYTES = 8 * 1024 * 1024;
 const LOG_LINES_IN_ERROR_MAX = 3;
 
 type DirectoryState =
@@ -170,7 +169,7 @@ const isMissing = (error: unknown): boolean => (error as { code?: unknown }).cod
  * finding counts only if nobody holds the lock, which LevelDB tries before it complains that the database exists.
  */
 async function refuseDamagedLogs(path: string, finding: string): Promise<never> {
-  await openNative(path, { ...nativeOptions(0), createIfMissing: false, errorIfExists: true }).then(
+  await openNative(path, { ...nativeOptions(DEFAULT_LIMITS, 0), createIfMissing: false, errorIfExists: true }).then(
     (database) => database.close(),
     (error: unknown) => {
       if (nativeErrorCode(error) === 'LEVEL_LOCKED') {
@@ -291,16 +290,16 @@ async function openOrCreate(path: string, options: NativeOptions): Promise<Nativ
   }
 }
 
-const nativeOptions = (cacheBytes: number): NativeOptions => ({
+const nativeOptions = (limits: Limits, cacheBytes: number): NativeOptions => ({
   createIfMissing: false,
-  writeBufferSize: WRITE_BUFFER_BYTES,
+  writeBufferSize: limits.memtableBytes,
   cacheSize: cacheBytes,
-  maxFileSize: TABLE_FILE_BYTES,
+  maxFileSize: limits.tableFileBytes,
   maxOpenFiles: OPEN_FILES_MAX,
 });
 
 /** @throws EngineOpenError in every case of failure; nothing is left open then. */
-export async function openChecked(options: EngineOptions, cacheBytes: number): Promise<OpenedDatabase> {
+export async function openChecked(options: EngineOptions, limits: Limits, cacheBytes: number): Promise<OpenedDatabase> {
   const { path, createIfMissing } = options;
   try {
     const refusal = refuseDirectory(await inspectDirectory(path), options);
@@ -314,7 +313,7 @@ export async function openChecked(options: EngineOptions, cacheBytes: number): P
     if (logs.type === 'damaged') {
       await refuseDamagedLogs(path, logs.finding);
     }
-    const database = await openOrCreate(path, { ...nativeOptions(cacheBytes), createIfMissing });
+    const database = await openOrCreate(path, { ...nativeOptions(limits, cacheBytes), createIfMissing });
     return await checkOpened(database, options, logs);
   } catch (error) {
     if (error instanceof EngineOpenError) {

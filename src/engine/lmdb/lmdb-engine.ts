@@ -15,6 +15,7 @@ import {
   type EngineFactory,
   type EngineHealth,
   type EngineSnapshot,
+  type EngineSpace,
   type ScanOptions,
   type ScanPage,
   type WriteBatch,
@@ -35,13 +36,19 @@ import {
   recordKey,
   tailOf,
 } from './long-keys.ts';
-import { type NativeDatabase, type NativeRange, type NativeView, reasonOf } from './native.ts';
+import { type NativeDatabase, type NativeRange, type NativeView, reasonOf, type TreeStats } from './native.ts';
 import { DATA_FILE, openChecked, type OpenedDatabase, openForReading } from './open.ts';
 
 export const LMDB_FILE: string = DATA_FILE;
 
 /** Bytes looked at to measure a range: more is not told apart from this much, and the process does nothing else meanwhile. */
 const ESTIMATE_BYTES_MAX: number = 64 * 1024 * 1024;
+
+/** A transaction copies the pages that it changes, even to delete, and can reuse the old ones only two transactions later. */
+const WORKING_SHARE = 1 / 4;
+const WORKING_BYTES_MAX: number = 64 * 1024 * 1024;
+
+const pagesOf = (tree: TreeStats): number => tree.treeBranchPageCount + tree.treeLeafPageCount + tree.overflowPages;
 
 class LmdbSnapshot implements EngineSnapshot {
   readonly #onClose: (snapshot: LmdbSnapshot) => void;
@@ -275,6 +282,16 @@ class LmdbEngine implements Engine {
       }
       return bytes;
     });
+  }
+
+  async space(): Promise<EngineSpace> {
+    this.#gate.check();
+    const stats = this.#database.getStats();
+    const usedBytes = (pagesOf(stats) + pagesOf(stats.free)) * stats.pageSize;
+    return {
+      workingBytes: Math.min(WORKING_BYTES_MAX, WORKING_SHARE * usedBytes),
+      reusableBytes: (stats.lastPageNumber + 1) * stats.pageSize - usedBytes,
+    };
   }
 
   async compact(): Promise<boolean> {

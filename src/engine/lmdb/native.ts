@@ -18,11 +18,17 @@ export interface NativeRange extends ReadOptions {
   readonly inclusiveEnd?: boolean;
 }
 
-export interface NativeStats {
+export interface TreeStats {
+  readonly treeBranchPageCount: number;
+  readonly treeLeafPageCount: number;
+  readonly overflowPages: number;
+}
+
+export interface NativeStats extends TreeStats {
   readonly pageSize: number;
   readonly lastPageNumber: number;
   /** Pages that hold nothing any more are listed here, by transaction. */
-  readonly free: { readonly entryCount: number };
+  readonly free: TreeStats;
 }
 
 /** All keys and values are byte strings. Reads are synchronous and see the newest commit or a view. */

@@ -7,6 +7,9 @@ import { contentsOf, evacuate, liveShare, type ValueContext } from './evacuate.t
 
 /** So a value is copied less than once for each that dies. */
 const LIVE_SHARE_MIN = 0.45;
+/** Space is worth more copying once free space is below twice the reserve, and almost any once it is below the reserve. */
+const LIVE_SHARE_MIN_NEAR_RESERVE = 0.7;
+const LIVE_SHARE_MIN_WHEN_FULL = 0.97;
 /** The rest behind a file, as a part of that between rounds; many short lists take longer to read. */
 const REST_PER_FILE = 1 / 20;
 const REST_PER_LIST = 1 / 8000;
@@ -19,6 +22,8 @@ export class Patrol {
   readonly #restMs: number;
   #rounds: Promise<void> | undefined;
   #wake: (() => void) | undefined;
+  #liveShareMin = LIVE_SHARE_MIN;
+  #freeBytes = Infinity;
   #hasNews = false;
   #isStopped = false;
 
@@ -34,6 +39,16 @@ export class Patrol {
     if (this.#ctx.files.lengths.size > 0 && !this.#isStopped) {
       this.#hasNews = true;
       this.#rounds ??= this.#goRounds();
+    }
+  }
+
+  noteFreeSpace(freeBytes: number, reserveBytes: number): void {
+    const before = this.#liveShareMin;
+    const unlessFull = freeBytes < 2 * reserveBytes ? LIVE_SHARE_MIN_NEAR_RESERVE : LIVE_SHARE_MIN;
+    this.#liveShareMin = freeBytes < reserveBytes ? LIVE_SHARE_MIN_WHEN_FULL : unlessFull;
+    this.#freeBytes = freeBytes;
+    if (this.#liveShareMin > before) {
+      this.noteWrite();
     }
   }
 
@@ -70,11 +85,20 @@ export class Patrol {
   /** @returns the rest behind it */
   async #look(file: number): Promise<number> {
     const contents = await contentsOf(this.#ctx, file);
-    if (contents.bytes === 0 || (await liveShare(this.#ctx, contents)) >= LIVE_SHARE_MIN) {
-      return REST_PER_FILE + contents.lists.length * REST_PER_LIST;
+    const share = contents.bytes === 0 ? 1 : await liveShare(this.#ctx, contents);
+    const isWorthIt = share < this.#liveShareMin;
+    if (isWorthIt && this.#mayCopy(share * contents.bytes)) {
+      await evacuate(this.#ctx, file);
+      return 0;
     }
-    await evacuate(this.#ctx, file);
-    return 0;
+    this.#hasNews ||= isWorthIt;
+    return REST_PER_FILE + contents.lists.length * REST_PER_LIST;
+  }
+
+  /** A copy takes space before it frees any, and frees none while a reader pins the old file. It must not fill the disk. */
+  #mayCopy(bytes: number): boolean {
+    const isShort = this.#liveShareMin > LIVE_SHARE_MIN;
+    return bytes === 0 || (2 * bytes <= this.#freeBytes && !(isShort && this.#ctx.files.readers.hasPinnedFiles));
   }
 
   #rest(share: number): Promise<void> {

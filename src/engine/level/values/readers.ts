@@ -36,6 +36,11 @@ export class ValueReaders {
     this.#generation = { newestFile, users: 0 };
   }
 
+  /** Whether a file that the database has dropped still waits for its readers. */
+  get hasPinnedFiles(): boolean {
+    return this.#ended.size > 0;
+  }
+
   /** Before the database is asked. @param generation of the snapshot that is read */
   enter(generation: Generation = this.#generation): Generation {
     generation.users++;

@@ -1,0 +1,104 @@
+/** What the engines need of a disk that is small or nearly full, and what they give back. */
+import { mkdtempSync, rmSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { expect, onTestFinished, test } from 'vitest';
+import { logIndex, regionId } from '../../src/base/ids.ts';
+import { GIB, KIB, MIB } from '../../src/base/units.ts';
+import { dataKey, raftLogKey } from '../../src/engine/index.ts';
+import { DEFAULT_LIMITS, limitsForDisk, workingBytes } from '../../src/engine/level/limits.ts';
+import { createLmdbEngineFactory } from '../../src/engine/lmdb/lmdb-engine.ts';
+import { EngineBench } from '../support/engine-bench.ts';
+
+const RESERVE = 100_000;
+const keyOf = (i: number): Uint8Array => dataKey(Uint8Array.of(i));
+const span = (from: number, to: number): number[] => Array.from({ length: to - from }, (_, i) => from + i);
+
+/** Each file has 64 values of 100 bytes, of which so many are deleted. */
+async function withDeleted(...counts: readonly number[]): Promise<EngineBench> {
+  const bench = await EngineBench.open({ largeValueBytes: 96, valueFileBytes: 6400 });
+  for (const [file, count] of counts.entries()) {
+    await bench.write(span(64 * file, 64 * file + 64).map((i) => [keyOf(i), new Uint8Array(96)]));
+    await bench.write(span(64 * file, 64 * file + count).map((i) => [keyOf(i)]));
+  }
+  return bench;
+}
+
+test.each([
+  // Deleted values, free bytes, whether the file is rewritten.
+  [26, 2 * RESERVE, false],
+  [26, 2 * RESERVE - 1, true],
+  [19, RESERVE, false],
+  [19, RESERVE - 1, true],
+  [2, RESERVE - 1, true],
+  [1, RESERVE - 1, false],
+  [32, 6400, true],
+  [32, 6399, false],
+])(
+  'a file with %i of 64 values deleted, beside %i free bytes, is rewritten: %s',
+  async (deleted, free, isRewritten) => {
+    const bench = await withDeleted(deleted);
+    await bench.collect();
+    bench.engine.noteFreeSpace?.(free, RESERVE);
+    for (let pauses = 0; pauses < 4; pauses++) {
+      bench.clock.fire('value-gc');
+      await bench.idle();
+    }
+    expect(bench.numbers('.values')).toEqual([isRewritten ? 2 : 1]);
+  },
+);
+
+test('on a full disk nothing more is copied while a reader pins a file, and copying resumes without a write', async () => {
+  const bench = await withDeleted(26, 26, 64);
+  const snapshot = bench.engine.snapshot();
+  bench.engine.noteFreeSpace?.(RESERVE - 1, RESERVE);
+  for (let pauses = 0; pauses < 9; pauses++) {
+    bench.clock.fire('value-gc');
+    await bench.idle();
+  }
+  expect(bench.takeCalls(/^write 000004/)).toHaveLength(1);
+  snapshot.close();
+  await bench.collect();
+  expect(bench.numbers('.values')).toEqual([4]);
+});
+
+test('files shrink with a disk below 2 GiB', () => {
+  expect([limitsForDisk(2 * GIB), limitsForDisk(Infinity)]).toEqual([DEFAULT_LIMITS, DEFAULT_LIMITS]);
+  expect(limitsForDisk(GIB)).toMatchObject({ tableFileBytes: 4 * MIB });
+  expect(limitsForDisk(128 * MIB)).toMatchObject({
+    memtableBytes: MIB / 2,
+    tableFileBytes: MIB,
+    segmentBytes: MIB / 2,
+    leadBytesMax: MIB / 2,
+    valueFileBytes: 2 * MIB,
+  });
+  expect(limitsForDisk(1)).toEqual(limitsForDisk(64 * MIB));
+});
+
+test('LevelDB needs room for one compaction, one value file and a restart', async () => {
+  expect(workingBytes(DEFAULT_LIMITS, { tables: GIB, values: GIB, journal: MIB })).toBe((200 + 32 + 16 + 1) * MIB);
+  const bench = await withDeleted(0, 0);
+  await bench.write([[raftLogKey(regionId(1), logIndex(1)), new Uint8Array(1)]]);
+  await bench.database.compactRange(Uint8Array.of(0), Uint8Array.of(0xff));
+  const tables = await bench.database.approximateSize(Uint8Array.of(0), Uint8Array.of(0xff));
+  expect(tables).toBeGreaterThan(1000);
+  expect(await bench.engine.space?.()).toEqual({
+    workingBytes: tables + 6400 + 16 * MIB + 256 * KIB,
+    reusableBytes: 0,
+  });
+});
+
+test('LMDB counts the pages of deleted values as reusable', async () => {
+  const path = mkdtempSync(join(tmpdir(), 'braid-lmdb-'));
+  const engine = await createLmdbEngineFactory().open({ path, createIfMissing: true });
+  onTestFinished(() => engine.close().then(() => rmSync(path, { recursive: true })));
+  const mibAfter = async (value: Uint8Array | undefined): Promise<number[]> => {
+    const batch = engine.createBatch();
+    span(0, 4).forEach((i) => (value === undefined ? batch.del(keyOf(i)) : batch.put(keyOf(i), value)));
+    await engine.write(batch);
+    const space = await engine.space?.();
+    return [space?.workingBytes ?? NaN, space?.reusableBytes ?? NaN].map((bytes) => Math.round(bytes / MIB));
+  };
+  expect(await mibAfter(new Uint8Array(MIB))).toEqual([1, 0]);
+  expect(await mibAfter(undefined)).toEqual([0, 4]);
+});

@@ -1,0 +1,86 @@
+/** Three stores on real file systems of 128 MiB, which clients fill. */
+import { spawnSync } from 'node:child_process';
+import { randomBytes } from 'node:crypto';
+import { mkdirSync, readFileSync } from 'node:fs';
+import { expect, test } from 'vitest';
+import { KIB, MIB } from '../../src/base/units.ts';
+import type { Braid, BraidError } from '../../src/index.ts';
+import { TemporaryDirectory, TestCluster, waitFor } from './cluster.ts';
+
+const DISK_BYTES = 128 * MIB;
+const WRITERS = 16;
+
+/** Undefined where this user may not mount file systems. */
+function mountSmallDisk(path: string): Disposable | undefined {
+  mkdirSync(path, { recursive: true });
+  const { status } = spawnSync('mount', ['-t', 'tmpfs', '-o', `size=${DISK_BYTES}`, 'tmpfs', path]);
+  return status === 0 ? { [Symbol.dispose]: () => void spawnSync('umount', ['--lazy', path]) } : undefined;
+}
+
+function mayMount(): boolean {
+  using directory = new TemporaryDirectory();
+  using disk = mountSmallDisk(directory.path);
+  return disk !== undefined;
+}
+
+/** Writes random values under random keys until every writer is refused. @returns the keys, and the codes of the refusals */
+async function fill(client: Braid, valueBytes: number) {
+  const keys: string[] = [];
+  const perCall = Math.ceil((64 * KIB) / valueBytes);
+  const writer = async (): Promise<string> => {
+    while (keys.length * valueBytes < 2 * DISK_BYTES) {
+      const some = Array.from({ length: perCall }, () => randomBytes(8).toString('hex'));
+      const puts = some.map((key) =>
+        client.put(key, randomBytes(valueBytes), { timeoutMs: 5_000 }).then(() => keys.push(key)),
+      );
+      const refused = (await Promise.allSettled(puts)).find((outcome) => outcome.status === 'rejected');
+      const error = refused?.reason as BraidError | undefined;
+      // A put may also miss its deadline because the machine is busy.
+      if (error !== undefined && error.code !== 'DeadlineExceeded') {
+        return error.code;
+      }
+    }
+    return 'never refused';
+  };
+  return { keys, codes: new Set(await Promise.all(Array.from({ length: WRITERS }, writer))) };
+}
+
+test.for([
+  ['level', 64 * KIB],
+  ['level', 3 * KIB],
+  ['lmdb', 64 * KIB],
+] as const)(
+  'on %s, disks full of values of %i bytes refuse puts, serve reads and deletes, restart, and take puts again',
+  async ([engine, valueBytes], { skip }) => {
+    skip(!mayMount(), 'this user may not mount a small file system');
+    await using cluster = await TestCluster.start({ stores: 0, storeSettings: [`storage.engine=${engine}`] });
+    using _first = mountSmallDisk(cluster.directory.join('store-1'));
+    using _second = mountSmallDisk(cluster.directory.join('store-2'));
+    using _third = mountSmallDisk(cluster.directory.join('store-3'));
+    await Promise.all([cluster.addStore(), cluster.addStore(), cluster.addStore()]);
+    await cluster.waitReplicated(3);
+    const client = await cluster.client({ timeoutMs: 60_000 });
+
+    const { keys, codes } = await fill(client, valueBytes);
+    expect([...codes]).toEqual(['DiskFull']);
+    expect(keys.length * valueBytes).toBeGreaterThan(DISK_BYTES / 4);
+    await cluster.killAll();
+    await cluster.startAll();
+    expect(await client.get(keys[0] as string)).toHaveLength(valueBytes);
+    keys.push(...(await fill(client, valueBytes)).keys);
+
+    const doomed = keys.filter((_, i) => i % 5 < 2);
+    for (let at = 0; at < doomed.length; at += 500) {
+      await Promise.all(doomed.slice(at, at + 500).map((key) => client.delete(key)));
+    }
+    let writtenAgain = 0;
+    await waitFor('a quarter of the deleted bytes to be written again', async () => {
+      writtenAgain += (await fill(client, valueBytes)).keys.length;
+      return writtenAgain > doomed.length / 4;
+    });
+    expect(await client.get(keys[2] as string)).toHaveLength(valueBytes);
+    for (const store of cluster.stores) {
+      expect(readFileSync(store.logFile, 'utf8')).not.toMatch(/storage failed|ENOSPC|No space left/);
+    }
+  },
+);

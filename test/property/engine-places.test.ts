@@ -61,6 +61,9 @@ test('places are those of a map, whatever is overwritten, deleted and retired', 
         );
         expect(segment.liveBytes).toBe(7 * wanted.length);
       }
+      expect(Math.sign(places.bookkeeping)).toBe(Math.sign(model.size));
+      segments.forEach((segment) => places.forget(segment));
+      expect([places.count, places.bookkeeping]).toEqual([0, 0]);
     }),
     { numRuns: 60 },
   );

@@ -79,6 +79,11 @@ export class Places {
     return this.#table.count;
   }
 
+  /** The records in memory besides the places. None is left without a place, or memory would grow with the log. */
+  get bookkeeping(): number {
+    return [...this.#regions.values()].reduce((sum, { runs }) => sum + 1 + runs.size, 0);
+  }
+
   get(key: Uint8Array): Place | undefined {
     const places = this.#regions.get(regionIdOfLocalKey(key));
     return places && this.#table.at(numberIn(places, indexOf(key)));

@@ -14,13 +14,19 @@ export type PeerMessageBody =
   /** A source follower has seen for good that its merge (PrepareMerge at `commit`) cannot succeed. */
   | { readonly type: 'want-rollback-merge'; readonly commit: number }
   /** To the leader: what the sender's data and descriptor hash to right behind this log index. */
-  | { readonly type: 'hash-report'; readonly index: number; readonly hash: Uint8Array }
+  | { readonly type: 'hash-report'; readonly index: number; readonly hash: Uint8Array; readonly read?: HashedData }
   /** From the leader: no heartbeats come while its log ends at `index` and its store sends pulses of this life. */
   | { readonly type: 'sleep'; readonly term: number; readonly index: number; readonly life: number }
   /** From store to store, of no region: "this process runs". `asks`: "tell me the same." */
   | { readonly type: 'pulse'; readonly life: number; readonly asks: boolean; readonly dozes: boolean }
   /** Start ticking and campaign if there is no leader. */
   | { readonly type: 'wake-up' };
+
+/** How much data a hash covers. */
+export interface HashedData {
+  readonly keys: number;
+  readonly sizeBytes: number;
+}
 
 export interface PeerMessage {
   readonly regionId: RegionId;

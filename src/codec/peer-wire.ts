@@ -65,6 +65,7 @@ const ENVELOPE_PULSE = section(18);
 const FIELD_1_VARINT = varint(1);
 const FIELD_2_VARINT = varint(2);
 const FIELD_3_VARINT = varint(3);
+const FIELD_4_VARINT = varint(4);
 const FIELD_5_VARINT = varint(5);
 const FIELD_1_SECTION = section(1);
 const FIELD_2_SECTION = section(2);
@@ -236,6 +237,13 @@ function writeBody(w: WireWriter, body: PeerMessageBody): void {
       w.section(ENVELOPE_WAKE_UP, before);
       return;
     case 'hash-report':
+      if (body.read !== undefined) {
+        // Zero is written too, because an absent count is unknown.
+        w.number(body.read.sizeBytes);
+        w.number(FIELD_4_VARINT);
+        w.number(body.read.keys);
+        w.number(FIELD_3_VARINT);
+      }
       w.optionalBytes(FIELD_2_SECTION, body.hash);
       w.optionalNumber(FIELD_1_VARINT, body.index);
       w.section(ENVELOPE_HASH_REPORT, before);
@@ -586,7 +594,9 @@ function readWantRollback(r: WireReader): number {
   return commit;
 }
 
-function readHashReport(r: WireReader): { readonly index: number; readonly hash: Uint8Array } {
+function readHashReport(r: WireReader): PeerMessageBody {
+  let keys: number | undefined;
+  let sizeBytes = 0;
   let index = 0;
   let hash: Uint8Array = EMPTY_BYTES;
   for (const end = r.sectionEnd(); r.isBefore(end); ) {
@@ -595,11 +605,15 @@ function readHashReport(r: WireReader): { readonly index: number; readonly hash:
       index = r.uint64();
     } else if (tag === FIELD_2_SECTION) {
       hash = r.bytesCopy();
+    } else if (tag === FIELD_3_VARINT) {
+      keys = r.uint64();
+    } else if (tag === FIELD_4_VARINT) {
+      sizeBytes = r.uint64();
     } else {
       r.skip(tag);
     }
   }
-  return { index, hash };
+  return { type: 'hash-report', index, hash, ...(keys === undefined ? {} : { read: { keys, sizeBytes } }) };
 }
 
 /** A body type this program does not know (from a newer store) gives undefined. */
@@ -660,7 +674,7 @@ function readEnvelope(r: WireReader): PeerMessage | undefined {
         body = { type: 'pulse', ...Pulse.decode(r.bytes()) };
         break;
       case ENVELOPE_HASH_REPORT:
-        body = { type: 'hash-report', ...readHashReport(r) };
+        body = readHashReport(r);
         break;
       default:
         r.skip(tag);

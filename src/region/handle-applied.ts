@@ -94,7 +94,7 @@ function onExecResult(replica: Replica, exec: ExecResult, firstIndex: number): v
       return;
     case 'compute-hash':
       noteReread(replica, exec.read);
-      onHashComputed(replica, exec.index, exec.hash);
+      onHashComputed(replica, exec.index, exec.hash, exec.read);
       return;
     case 'verify-hash':
       onHashVerified(replica, exec.index, exec.matched, exec.isUnclear);

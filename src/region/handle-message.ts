@@ -47,7 +47,7 @@ export function onPeerMessage(replica: Replica, message: PeerMessage): void {
     case 'wake-up':
       return;
     case 'hash-report':
-      onHashReport(replica, from.id, body.index, body.hash);
+      onHashReport(replica, from.id, body.index, body.hash, body.read);
       attendReload(replica);
       return;
     case 'raft':

@@ -135,7 +135,15 @@ const body: fc.Arbitrary<PeerMessageBody> = fc.oneof(
   fc.record({ type: fc.constant('wake-up' as const) }),
   fc.record({ type: fc.constant('sleep' as const), term: safeInt, index: safeInt, life: safeInt }),
   fc.record({ type: fc.constant('pulse' as const), life: safeInt, asks: fc.boolean(), dozes: fc.boolean() }),
-  fc.record({ type: fc.constant('hash-report' as const), index: safeInt, hash: fc.uint8Array({ maxLength: 16 }) }),
+  fc.record(
+    {
+      type: fc.constant('hash-report' as const),
+      index: safeInt,
+      hash: fc.uint8Array({ maxLength: 16 }),
+      read: fc.record({ keys: safeInt, sizeBytes: safeInt }),
+    },
+    { requiredKeys: ['type', 'index', 'hash'] },
+  ),
 );
 
 export const peerMessage: fc.Arbitrary<PeerMessage> = fc.record({

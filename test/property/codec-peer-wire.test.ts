@@ -71,7 +71,7 @@ function wireBody({ body }: PeerMessage): NonNullable<RaftEnvelope['body']> {
     case 'pulse':
       return { $case: 'pulse', value: { life: body.life, asks: body.asks, dozes: body.dozes } };
     case 'hash-report':
-      return { $case: 'hashReport', value: { index: body.index, hash: body.hash } };
+      return { $case: 'hashReport', value: { index: body.index, hash: body.hash, ...body.read } };
   }
 }
 

@@ -135,7 +135,10 @@ describe('maintenance', () => {
     const lock = { holder: 'reload-1', kind: 'reload', returnsTo: 'resume', storeId: 1 } as const;
     await set(s, left, { changeId: 'reload-1', to: 'unavailable', holder: 'reload-1', lock });
     await s.cluster.until('it serves again', () => maintenanceOf(s.region(left)).mode === 'available');
-    expect(maintenanceOf(s.region(left))).toMatchObject({ reason: 'reloaded', lock: undefined });
+    expect(maintenanceOf(s.region(left))).toMatchObject({
+      reason: expect.stringMatching(/^reloaded; \d+ keys?, \d+ bytes, checksum [0-9a-f]{16}$/),
+      lock: undefined,
+    });
     s.expectRow('b', 'kept');
   });
 

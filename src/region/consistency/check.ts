@@ -1,4 +1,6 @@
 /** A comparison of replicas, under way and finished. */
+import type { HashedData } from '../../codec/peer-message.ts';
+import type { DataSummary } from '../../meta/data-summary.ts';
 
 /** What the leader's check under way has gathered. */
 export interface RunningCheck {
@@ -9,6 +11,7 @@ export interface RunningCheck {
   heardMs: number;
   /** By peer. */
   readonly hashes: Map<number, Uint8Array>;
+  readonly counts: Map<number, HashedData>;
 }
 
 export type CheckResult =
@@ -29,6 +32,8 @@ export interface FinishedCheck {
   readonly divergent: readonly number[];
   /** Peers that did not report in time. */
   readonly silent: readonly number[];
+  /** What each peer holds, if it reported a hash and counts. */
+  readonly summaries: ReadonlyMap<number, DataSummary>;
   /** Of the region's epoch, and of the leader, when it was judged. */
   readonly version: number;
   readonly term: number;

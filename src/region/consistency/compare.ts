@@ -18,6 +18,8 @@
 import { EMPTY_BYTES, toHex } from '../../base/bytes.ts';
 import type { RegionId } from '../../base/ids.ts';
 import { MAINTENANCE_LEVEL } from '../../codec/command.ts';
+import type { HashedData } from '../../codec/peer-message.ts';
+import type { DataSummary } from '../../meta/data-summary.ts';
 import { isVoterRole } from '../../meta/region.ts';
 import { checkAdmin, proposeAdmin } from '../admin-proposal.ts';
 import type { AdminRequest } from '../messages.ts';
@@ -76,7 +78,7 @@ export function startConsistencyCheck(replica: Replica): boolean {
   }
   const proposal = proposeAdmin(replica, { type: 'compute-hash' }, () => {});
   if (proposal.type === 'proposed') {
-    state.running = { index: proposal.index, progressMs: nowMs, heardMs: nowMs, hashes: new Map() };
+    state.running = { index: proposal.index, progressMs: nowMs, heardMs: nowMs, hashes: new Map(), counts: new Map() };
   }
   return proposal.type === 'proposed';
 }
@@ -96,8 +98,8 @@ const abstains = ({ fence: found, region, ctx }: Replica): boolean =>
   (region.maintenance !== undefined || ctx.cluster.featureLevel >= MAINTENANCE_LEVEL);
 
 /** The hash behind `index` is known here. */
-export function onHashComputed(replica: Replica, index: number, computed: Uint8Array): void {
-  report(replica, index, abstains(replica) ? EMPTY_BYTES : computed);
+export function onHashComputed(replica: Replica, index: number, computed: Uint8Array, read: HashedData): void {
+  report(replica, index, abstains(replica) ? EMPTY_BYTES : computed, read);
 }
 
 /** This replica has read more of its data, and has not finished. */
@@ -105,19 +107,19 @@ export function onHashProgress(replica: Replica): void {
   report(replica, STILL_HASHING, EMPTY_BYTES);
 }
 
-function report(replica: Replica, index: number, hash: Uint8Array): void {
+function report(replica: Replica, index: number, hash: Uint8Array, read?: HashedData): void {
   if (replica.isLeader) {
-    onHashReport(replica, replica.peer.id, index, hash);
+    onHashReport(replica, replica.peer.id, index, hash, read);
     return;
   }
   const leader = replica.leaderPeer();
   if (leader !== undefined) {
-    replica.send(leader, { type: 'hash-report', index, hash });
+    replica.send(leader, { type: 'hash-report', index, hash, ...(read && { read }) });
   }
 }
 
 /** A replica's hash, at the leader. Reports for other checks, and of strangers, count for nothing. */
-export function onHashReport(replica: Replica, from: number, index: number, hash: Uint8Array): void {
+export function onHashReport(replica: Replica, from: number, index: number, hash: Uint8Array, read?: HashedData): void {
   const { region } = replica;
   const { running: check } = consistencyOf(replica);
   if (!replica.isLeader || check === undefined || !region.peers.some((p) => p.id === from)) {
@@ -131,6 +133,9 @@ export function onHashReport(replica: Replica, from: number, index: number, hash
     return;
   }
   check.hashes.set(from, hash);
+  if (read !== undefined) {
+    check.counts.set(from, read);
+  }
   check.heardMs = check.progressMs;
   if (region.peers.every((p) => check.hashes.has(p.id))) {
     conclude(replica, check);
@@ -206,6 +211,17 @@ function verdictOf({ region }: Replica, check: RunningCheck): ReturnType<typeof 
   );
 }
 
+function summariesOf({ hashes, counts }: RunningCheck): Map<number, DataSummary> {
+  const summaries = new Map<number, DataSummary>();
+  for (const [id, { keys, sizeBytes }] of counts) {
+    const checksum = toHex(hashes.get(id) ?? EMPTY_BYTES);
+    if (checksum !== '') {
+      summaries.set(id, { keys, sizeBytes, checksum });
+    }
+  }
+  return summaries;
+}
+
 function conclude(replica: Replica, check: RunningCheck): void {
   const { region, ctx } = replica;
   const state = consistencyOf(replica);
@@ -232,6 +248,7 @@ function conclude(replica: Replica, check: RunningCheck): void {
     result,
     divergent,
     silent: region.peers.map((p) => p.id).filter((id) => !check.hashes.has(id)),
+    summaries: summariesOf(check),
     version: region.epoch.version,
     term: replica.node.term,
   };

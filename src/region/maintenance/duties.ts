@@ -11,6 +11,7 @@ import {
   type ReloadEnd,
   uncomparedRemark,
 } from '../../meta/maintenance.ts';
+import { formatDataSummary } from '../../meta/data-summary.ts';
 import { proposeAdmin, checkAdmin } from '../admin-proposal.ts';
 import { startConsistencyCheck } from '../consistency/compare.ts';
 import { askForReport } from '../report/heartbeat.ts';
@@ -106,17 +107,22 @@ function compareForReload(replica: Replica, maintenance: Maintenance, lock: NonN
   }
   const end = (how: ReloadEnd, change: Partial<MaintenanceChange>): void =>
     propose(replica, { ...by(maintenance), changeId: `${lock.holder}/${how}`, ...change });
+  const holds = (peer: number): string[] => [finished.summaries.get(peer) ?? []].flat().map(formatDataSummary);
   if (finished.result === 'unclear') {
+    const held = region.peers.flatMap(({ id, storeId }) => holds(id).map((text) => `; store ${storeId} has ${text}`));
     end('unclear', {
       to: 'unavailable',
       lock: { ...lock, kind: 'operator' },
-      reason: 'the replicas differ, and no majority agrees: an administrator must decide',
+      reason: `the replicas differ, and no majority agrees: an administrator must decide${held.join('')}`,
     });
     return;
   }
   const on = (peers: readonly number[], what: string): string[] =>
-    region.peers.filter(({ id }) => peers.includes(id)).map(({ storeId }) => `the replica on store ${storeId} ${what}`);
+    region.peers
+      .filter(({ id }) => peers.includes(id))
+      .map(({ id, storeId }) => [`the replica on store ${storeId} ${what}`, ...holds(id)].join(': it has '));
   const remarks = [
+    ...region.peers.flatMap(({ id }) => (finished.divergent.includes(id) ? [] : holds(id))).slice(0, 1),
     ...on(finished.divergent, 'differs and is replaced'),
     ...region.peers.filter(({ id }) => finished.silent.includes(id)).map(({ storeId }) => uncomparedRemark(storeId)),
   ];

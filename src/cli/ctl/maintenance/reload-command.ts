@@ -6,6 +6,7 @@ import type { RegionDetails } from '../../../client/admin-wire.ts';
 import { uncomparedRemark } from '../../../client/defaults.ts';
 import { DeadlineExceededError, RefusedError } from '../../../client/errors.ts';
 import type { ReloadInfo, ReloadResult } from '../../../client/maintenance.ts';
+import { agreedSummaryIn } from '../../../meta/data-summary.ts';
 import { type App, addCommand } from '../../command.ts';
 import { type ExpectVersionFlag, expectedVersion, expectVersionFlag, flag, reasonFlag } from '../../common-options.ts';
 import { confirmByName } from '../../confirm.ts';
@@ -222,6 +223,7 @@ function reloadShape(success: string, format: KeyFormat): ListShape<ReloadResult
       outcome: outcomeOf(row),
       code: row.code ?? null,
       detail: detailOf(row),
+      ...(agreedSummaryIn(row.message) ?? { keys: null, sizeBytes: null, checksum: null }),
     }),
     name: ({ regionId }) => String(regionId),
   };

@@ -91,6 +91,9 @@ export interface HashReport {
   /** 0: the sender is still hashing and makes progress. */
   index: number;
   hash: Uint8Array;
+  /** How many keys and stored bytes were hashed. Earlier releases send neither. */
+  keys?: number | undefined;
+  sizeBytes?: number | undefined;
 }
 
 /** From the leader: no heartbeats come while its log ends at this index and its store sends pulses of this life. */
@@ -889,7 +892,7 @@ export const WakeUp: MessageFns<WakeUp> = {
 };
 
 function createBaseHashReport(): HashReport {
-  return { index: 0, hash: new Uint8Array(0) };
+  return { index: 0, hash: new Uint8Array(0), keys: undefined, sizeBytes: undefined };
 }
 
 export const HashReport: MessageFns<HashReport> = {
@@ -899,6 +902,12 @@ export const HashReport: MessageFns<HashReport> = {
     }
     if (message.hash.length !== 0) {
       writer.uint32(18).bytes(message.hash);
+    }
+    if (message.keys !== undefined) {
+      writer.uint32(24).uint64(message.keys);
+    }
+    if (message.sizeBytes !== undefined) {
+      writer.uint32(32).uint64(message.sizeBytes);
     }
     return writer;
   },
@@ -932,6 +941,22 @@ export const HashReport: MessageFns<HashReport> = {
             message.hash = reader.bytes();
             continue;
           }
+          case 3: {
+            if (tag !== 24) {
+              break;
+            }
+
+            message.keys = longToNumber(reader.uint64());
+            continue;
+          }
+          case 4: {
+            if (tag !== 32) {
+              break;
+            }
+
+            message.sizeBytes = longToNumber(reader.uint64());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -951,6 +976,8 @@ export const HashReport: MessageFns<HashReport> = {
     const message = createBaseHashReport();
     message.index = object.index ?? 0;
     message.hash = object.hash ?? new Uint8Array(0);
+    message.keys = object.keys ?? undefined;
+    message.sizeBytes = object.sizeBytes ?? undefined;
     return message;
   },
 };

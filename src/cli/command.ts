@@ -9,7 +9,7 @@ import { endOf } from './ending.ts';
 import { type ExitCode, EXIT_FAILURE, EXIT_NO, EXIT_PARTLY, EXIT_REFUSED } from './exit-code.ts';
 import type { FlagSource } from './contexts.ts';
 import { UsageError } from './failure.ts';
-import type { CliIo } from './io.ts';
+import { type CliIo, demandingReader } from './io.ts';
 import type { OutputMode } from './output/mode.ts';
 import { type Connector, type OptionSources, Session } from './session.ts';
 import { type KeyFormat, defaultKeyFormat } from './text-form.ts';
@@ -48,6 +48,8 @@ export interface CommandSpec<Options> {
   readonly isList?: boolean;
   /** The command only looks: it gets `--watch`, which looks again every second and prints what changed. */
   readonly isWatchable?: boolean;
+  /** Whether its output is a copy of data that is trusted to be complete. It then fails if the reader goes away. */
+  readonly isExport?: (args: readonly string[], options: Options) => boolean;
   readonly run: (session: Session, args: readonly string[], options: Options) => Promise<ExitCode>;
 }
 
@@ -98,11 +100,17 @@ export function addCommand<Options extends object>(parent: Command, app: App, sp
     const isWatched = spec.isWatchable === true && (options as { readonly watch?: true }).watch === true;
     const code = isWatched
       ? await watch(app, options, isTimeoutGiven, look).catch((error) => endOf(app.io, task, error, options.debug))
-      : await look(app);
+      : await look(spec.isExport?.(args, options) === true ? exporting(app) : app);
     app.exitCode = spec.isQuestion === true && code === EXIT_REFUSED ? EXIT_NO : code;
   });
   return command;
 }
+
+/** The other parts of `io` are inherited, because some of them must not be read before they are needed. */
+const exporting = (app: App): App => ({
+  ...app,
+  io: Object.create(app.io, { stdout: { value: demandingReader(app.io.stdout) } }) as CliIo,
+});
 
 function sourceOf(command: Command, option: string): FlagSource {
   switch (command.getOptionValueSource(option)) {

@@ -168,6 +168,21 @@ class RemarkSink implements Sink {
   }
 }
 
+/** For output that is of no use unless it is complete, such as a backup: a reader that goes away is a failure. */
+export const demandingReader = (sink: Sink): Sink => ({
+  isTerminal: sink.isTerminal,
+  columns: sink.columns,
+  write: (data) =>
+    sink.write(data).catch((error: unknown) => {
+      throw error instanceof ReaderGoneError
+        ? new AppError('Output', 'the output is incomplete: its reader closed the pipe before the end', {
+            hint: 'check the program that reads the output, then run the command again',
+            cause: error,
+          })
+        : error;
+    }),
+});
+
 const STDOUT = 1;
 
 function stdoutSink(): Sink {

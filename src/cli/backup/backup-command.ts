@@ -77,6 +77,7 @@ export function registerBackupCommand(program: Command, app: App): Command {
         .argParser(count(1, CONCURRENCY_MAX)),
       flag('--rate <size>', 'maximum read rate per second, for example 20MiB').argParser(sizeBytes),
     ],
+    isExport: ([dir]) => dir === '-',
     task: ([dir]) => `back up the cluster into ${dir === '-' ? 'stdout' : dir}`,
     run: (session, [dir], flags) => backup(session, dir as string, flags),
   }).helpGroup('Data:');

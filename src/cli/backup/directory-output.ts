@@ -9,16 +9,18 @@
  * unfinished.jsonl      the journal: what the backup is of, then a line for every whole range file
  * ```
  */
-import { type FileHandle, open, readFile, readdir, rm, stat } from 'node:fs/promises';
+import { type FileHandle, open, readdir, rm, stat } from 'node:fs/promises';
 import { join } from 'node:path';
 import { AppError } from '../../base/app-error.ts';
 import { utf8 } from '../../base/bytes.ts';
 import { rangesEqual } from '../../base/key-range.ts';
+import { InputFileError } from '../failure.ts';
 import { DirectoryLock, LOCK_FILE } from './directory-lock.ts';
 import { FileWriteError, NewFile, PART_ENDING, writeWhole } from './file-writing.ts';
 import {
   type BackupOrigin,
   DOCUMENTS_FILE,
+  FILES_MAX,
   MANIFEST_FILE,
   type Manifest,
   type RangeFile,
@@ -32,6 +34,7 @@ import {
   rangeFileName,
 } from './format/manifest.ts';
 import { parseFields } from './format/range-text.ts';
+import { readListing } from './listing.ts';
 import type { BackupOutput, RangeOutput } from './output.ts';
 import { makeDirectories } from '../../env/real/directories.ts';
 
@@ -52,7 +55,7 @@ export class DirectoryOutput implements BackupOutput {
     this.#journal = journal;
     this.origin = content.origin;
     this.files = content.files;
-    this.#lastNumber = Math.max(0, ...content.files.map(({ file }) => numberOf(file)));
+    this.#lastNumber = content.files.reduce((last, { file }) => Math.max(last, numberOf(file)), 0);
   }
 
   /**
@@ -153,8 +156,10 @@ interface Journal {
 /** Undefined if nothing was begun. */
 async function readJournal(path: string): Promise<Journal | undefined> {
   const name = join(path, JOURNAL_FILE);
-  const text = await readFile(name, 'utf8').catch(() => '');
-  const [first, ...lines] = text.split('\n');
+  const text = await readListing(name).then(String, (error: unknown) =>
+    error instanceof InputFileError ? Promise.reject(error) : '',
+  );
+  const [first, ...lines] = text.split('\n', FILES_MAX + 1);
   if (first === undefined || first === '') {
     return undefined;
   }

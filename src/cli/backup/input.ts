@@ -1,6 +1,6 @@
 /** A finished backup that is read: a directory, or a stream that is put into one first. */
 import { createReadStream } from 'node:fs';
-import { mkdtemp, readFile, readdir, rm } from 'node:fs/promises';
+import { mkdtemp, readdir, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { createHash } from 'node:crypto';
@@ -12,6 +12,7 @@ import { InputFileError } from '../failure.ts';
 import { readArchive } from './archive.ts';
 import { JOURNAL_FILE } from './directory-output.ts';
 import { FileWriteError, NewFile } from './file-writing.ts';
+import { readListing } from './listing.ts';
 import { type DocumentsFile, MANIFEST_FILE, type Manifest, type RangeFile, parseManifest } from './format/manifest.ts';
 import { DamagedBackupError, RangeReader } from './format/range-reader.ts';
 
@@ -56,6 +57,16 @@ export class BackupInput implements AsyncDisposable {
     }
   }
 
+  /**
+   * What is wrong with each range file that is not there, by its name. One listing is much faster than a failed open for
+   * each of a hundred thousand files. Empty if the directory cannot be listed.
+   */
+  async missingFiles(): Promise<ReadonlyMap<string, string>> {
+    const present = await readdir(this.#path).then((names) => new Set(names), () => undefined);
+    const missing = this.manifest.files.filter(({ file }) => present?.has(file) === false);
+    return new Map(missing.map(({ file }) => [file, cannotRead(join(this.#path, file), 'ENOENT')]));
+  }
+
   /** @throws InputFileError */
   async openRange({ file }: RangeFile): Promise<RangeReader> {
     const path = join(this.#path, file);
@@ -70,8 +81,8 @@ export class BackupInput implements AsyncDisposable {
       return undefined;
     }
     const path = join(this.#path, documents.file);
-    const bytes = await readFile(path).catch((cause: unknown) => {
-      throw unreadable(path, cause);
+    const bytes = await readListing(path).catch((cause: unknown) => {
+      throw cause instanceof InputFileError ? cause : unreadable(path, cause);
     });
     requireSameDocuments(path, documents, bytes);
     return fromUtf8(bytes);
@@ -126,9 +137,12 @@ const codeOf = (cause: unknown): string =>
   (cause instanceof FileWriteError ? codeOf(cause.cause) : (cause as { readonly code?: string }).code) ??
   (cause instanceof Error ? cause.message : String(cause));
 
+const cannotRead = (path: string, code: string): string =>
+  `${path} cannot be read: ${code === 'ENOENT' ? 'there is no such file' : code}`;
+
 const unreadable = (path: string, cause: unknown): InputFileError =>
   new InputFileError(
-    `${path} cannot be read: ${codeOf(cause) === 'ENOENT' ? 'there is no such file' : codeOf(cause)}`,
+    cannotRead(path, codeOf(cause)),
     'check the path, and that the backup was copied completely',
     { cause },
   );
@@ -148,8 +162,11 @@ async function readManifest(path: string, called?: string): Promise<Manifest> {
   const name = join(path, MANIFEST_FILE);
   let text: string;
   try {
-    text = await readFile(name, 'utf8');
+    text = (await readListing(name)).toString('utf8');
   } catch (cause) {
+    if (cause instanceof InputFileError) {
+      throw cause;
+    }
     throw ['ENOENT', 'ENOTDIR'].includes(codeOf(cause)) ? await withoutManifest(path, called) : unreadable(name, cause);
   }
   return parseManifest(text, called === undefined ? name : `${MANIFEST_FILE} in ${called}`);

@@ -2,7 +2,6 @@
 import type { Command } from 'commander';
 import { readAll } from '../io.ts';
 import { fromUtf8 } from '../../base/bytes.ts';
-import { MIB } from '../../base/units.ts';
 import { type App, addCommand } from '../command.ts';
 import { EXIT_DONE, EXIT_NO, type ExitCode } from '../exit-code.ts';
 import { InputFileError } from '../failure.ts';
@@ -12,7 +11,14 @@ import { ProgressLine } from '../output/progress.ts';
 import type { Session } from '../session.ts';
 import { readArchive } from './archive.ts';
 import { contentSingle } from './content.ts';
-import { DOCUMENTS_FILE, MANIFEST_FILE, type Manifest, parseManifest } from './format/manifest.ts';
+import {
+  DOCUMENTS_FILE,
+  MANIFEST_BYTES_MAX,
+  MANIFEST_FILE,
+  type Manifest,
+  parseManifest,
+  tooLarge,
+} from './format/manifest.ts';
 import { RangeReader } from './format/range-reader.ts';
 import { BackupInput, checkRange, requireSameDocuments, requireSameRange } from './input.ts';
 
@@ -56,7 +62,13 @@ async function verifyDirectory(session: Session, dir: string): Promise<Verified>
   const damage: string[] = [];
   const total = manifest.files.reduce((sum, { entries }) => sum + entries, 0);
   const progress = new EntryProgress(session, total);
+  const missing = await input.missingFiles();
   for (const file of manifest.files) {
+    const absence = missing.get(file.file);
+    if (absence !== undefined) {
+      damage.push(absence);
+      continue;
+    }
     await noting(damage, async () => {
       await using reader = await input.openRange(file);
       await checkRange(reader, file, (entries) => progress.add(entries));
@@ -69,8 +81,6 @@ async function verifyDirectory(session: Session, dir: string): Promise<Verified>
   return { manifest, damage };
 }
 
-const MANIFEST_BYTES_MAX: number = 256 * MIB;
-
 /** In one pass: the manifest comes last and says which of the files count. */
 async function verifyStream(session: Session): Promise<Verified> {
   const readers = new Map<string, RangeReader>();
@@ -82,10 +92,7 @@ async function verifyStream(session: Session): Promise<Verified> {
     if (name === MANIFEST_FILE || name === DOCUMENTS_FILE) {
       const bytes = await readAll(content, MANIFEST_BYTES_MAX);
       if (bytes === undefined) {
-        throw new InputFileError(
-          `${name} in the stream exceeds the maximum file size of a backup`,
-          'create the backup again',
-        );
+        throw tooLarge(`${name} in the stream`);
       }
       documents = name === DOCUMENTS_FILE ? bytes : documents;
       manifestText = name === MANIFEST_FILE ? fromUtf8(bytes) : manifestText;
@@ -111,14 +118,12 @@ async function verifyStream(session: Session): Promise<Verified> {
   const manifest = parseManifest(manifestText, `${MANIFEST_FILE} in the stream`);
   const damage: string[] = [];
   for (const file of manifest.files) {
-    const what = broken.get(file.file);
-    await noting(damage, () => {
-      const reader = readers.get(file.file);
-      if (reader === undefined) {
-        throw new InputFileError(what ?? `${file.file} is missing`, '');
-      }
-      requireSameRange(reader, file);
-    });
+    const reader = readers.get(file.file);
+    if (reader === undefined) {
+      damage.push(broken.get(file.file) ?? `${file.file} is missing`);
+    } else {
+      await noting(damage, () => requireSameRange(reader, file));
+    }
   }
   await noting(damage, () => {
     if (manifest.documents !== undefined) {

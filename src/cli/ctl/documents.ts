@@ -344,7 +344,7 @@ function diffCommand(ctl: Command, app: App): void {
       if (session.printer.mode === 'table' || session.printer.mode === 'wide') {
         for (const result of changed) {
           const lines = lineDiff(specYaml(result.before), specYaml(result.after));
-          await session.io.stdout.write(`${documentName(result)} would be ${result.outcome}\n${lines.join('\n')}\n`);
+          await session.printer.text(`${documentName(result)} would be ${result.outcome}\n${lines.join('\n')}\n`);
         }
       } else {
         await session.printer.list(
@@ -442,6 +442,7 @@ function exportCommand(ctl: Command, app: App): void {
     modes: LIST_MODES,
     mode: 'yaml',
     isQuestion: true,
+    isExport: () => true,
     task: () => 'export the documents',
     run: async (session, [kindWord, name]) => {
       const kind = kindWord === undefined ? undefined : kindOf(kindWord, true);

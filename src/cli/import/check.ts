@@ -118,7 +118,7 @@ async function readOnce(source: ImportSource, reading: Reading, options: CheckOp
           continue;
         }
         rejected++;
-        keptBytes += ROW_OVERHEAD_BYTES;
+        keptBytes += ROW_OVERHEAD_BYTES + mapped.reject.reason.length;
         const { code, line } = mapped.reject;
         notUtf8 += code === 'NotUtf8' ? 1 : 0;
         if (code === 'WrongColumnCount') {

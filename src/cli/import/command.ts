@@ -9,10 +9,11 @@ import { COMMON_MODES } from '../output/mode.ts';
 import type { Session } from '../session.ts';
 import { delimiterNamed } from './delimiter.ts';
 import { encodingNamed } from './encoding.ts';
+import { LINE_BYTES_MAX } from './limits.ts';
 import type { LineEnd } from './line-reader.ts';
 import { IMPORT_FORMATS, type ImportFormat } from './record-reader.ts';
 import { requireOneRawColumn } from './row-mapper.ts';
-import { type DuplicatePolicy, LINE_BYTES_MAX, runImport } from './run.ts';
+import { type DuplicatePolicy, runImport } from './run.ts';
 
 export interface ImportFlags {
   readonly format?: ImportFormat;
@@ -122,6 +123,7 @@ export function registerImportCommand(program: Command, app: App): void {
       flag('--dry-run', 'check every row, show the first entries and store nothing'),
       flag('--print', 'with --dry-run: print every entry as a JSON line that --format rows can read'),
     ],
+    isExport: (_, flags) => flags.print === true,
     task: ([file]) => `import ${file}`,
     run: (session, [file], flags) => importFile(session, file as string, flags),
   }).helpGroup('Data:');

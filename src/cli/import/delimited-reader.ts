@@ -4,8 +4,10 @@
  * pair up is refused with its first line alone, and its other lines are read again: one forgotten quote does not
  * swallow the rest of the file.
  */
+import { BLOCK_CHARS_MAX, COLUMNS_MAX } from './limits.ts';
 import { LINE_END_TEXT, type LineEnd, type SourceLine } from './line-reader.ts';
-import { type SourceRecord, badLine, isFence } from './source-record.ts';
+import { type SourceRecord, badLine, isFence, tooComplex } from './source-record.ts';
+import { TextBuilder } from './text-builder.ts';
 
 /** How columns are written. */
 export interface Dialect {
@@ -54,6 +56,19 @@ const LINES_PER_RECORD_MAX = 10_000;
 
 const isNumeric = (text: string): boolean => /^[-+\d.,\s%]*$/.test(text);
 
+/** At most one field more than a row may have. */
+const split = (text: string, delimiter: string): string[] => text.split(delimiter, COLUMNS_MAX + 1);
+
+const tooManyColumns = (line: number): SourceRecord => tooComplex(line, `more than ${COLUMNS_MAX} columns`);
+
+function withoutReturns(text: string): string {
+  let end = text.length;
+  while (text[end - 1] === '\r') {
+    end--;
+  }
+  return text.substring(0, end);
+}
+
 /** The fields of one record, line by line. */
 class FieldScanner {
   readonly #dialect: Dialect;
@@ -94,7 +109,7 @@ class FieldScanner {
           if (!isNumeric(field)) {
             this.#quotes.plainWords++;
           }
-          this.fields.push(trimmed(field, trim));
+          this.#add(trimmed(field, trim));
           if (end < 0) {
             return 'done';
           }
@@ -127,7 +142,7 @@ class FieldScanner {
         this.#quotes.bare++;
         this.#quotes.bareLine ||= line;
       }
-      this.fields.push(field);
+      this.#add(field);
       if (after >= text.length) {
         return 'done';
       }
@@ -135,22 +150,27 @@ class FieldScanner {
     }
   }
 
+  /** Of a record with too many fields, only the end is looked for. */
+  #add(field: string): void {
+    if (this.fields.length <= COLUMNS_MAX) {
+      this.fields.push(field);
+    }
+  }
+
   /** Adds quoted text up to its closing quote and returns what is behind that; -1 if the line has none. */
   #insideEnd(text: string, from: number): number {
     const { quote } = this.#dialect;
     let at = from;
+    let before: TextBuilder | undefined;
     for (;;) {
       const end = text.indexOf(quote, at);
-      if (end < 0) {
-        this.#open += text.substring(at);
-        return -1;
-      }
-      if (!text.startsWith(quote, end + quote.length)) {
-        this.#open += text.substring(at, end);
-        return end + quote.length;
+      if (end < 0 || !text.startsWith(quote, end + quote.length)) {
+        this.#open += (before?.toString() ?? '') + text.substring(at, end < 0 ? text.length : end);
+        return end < 0 ? -1 : end + quote.length;
       }
       this.#isNeeded = true;
-      this.#open += text.substring(at, end + quote.length);
+      before ??= new TextBuilder();
+      before.add(text.substring(at, end + quote.length));
       at = end + 2 * quote.length;
     }
   }
@@ -189,29 +209,40 @@ export class DelimitedReader {
     this.#dialect = dialect;
   }
 
+  /** All records at once, for the few lines at the head of a file. */
   take(lines: readonly SourceLine[]): SourceRecord[] {
-    const out: SourceRecord[] = [];
+    return [...this.blocks(lines)].flat();
+  }
+
+  end(): SourceRecord[] {
+    return [...this.lastBlocks()].flat();
+  }
+
+  *blocks(lines: readonly SourceLine[]): Generator<SourceRecord[], void, undefined> {
+    let out: SourceRecord[] = [];
+    let chars = 0;
     // Lines of a broken record that are looked at again, the next one last.
     const again: SourceLine[] = [];
-    let next = 0;
-    for (;;) {
-      const line = again.pop() ?? lines[next++];
-      if (line === undefined) {
-        return out;
-      }
+    for (let next = 0, line = lines[next++]; line !== undefined; line = again.pop() ?? lines[next++]) {
       this.#takeLine(line, out, again);
+      chars += line.type === 'line' ? line.text.length : 0;
+      if (chars >= BLOCK_CHARS_MAX) {
+        yield out;
+        [out, chars] = [[], 0];
+      }
     }
+    yield out;
   }
 
   /** What is left at the end of the file. */
-  end(): SourceRecord[] {
-    const out: SourceRecord[] = [];
+  *lastBlocks(): Generator<SourceRecord[], void, undefined> {
     while (this.#open !== undefined) {
+      const out: SourceRecord[] = [];
       const rest: SourceLine[] = [];
       this.#giveUp('a quote is opened in this line and never closed', out, rest);
-      out.push(...this.take(rest.toReversed()));
+      yield out;
+      yield* this.blocks(rest.toReversed());
     }
-    return out;
   }
 
   #takeLine(line: SourceLine, out: SourceRecord[], again: SourceLine[]): void {
@@ -228,9 +259,13 @@ export class DelimitedReader {
     const { quote, delimiter, lineEnd, trim, isFenced, isQuoteGuessed, recordCharsMax } = this.#dialect;
     const { text: whole, line: number } = line;
     // Windows ends lines with both; inside quotes the carriage return belongs to the value.
-    const text = lineEnd === 'lf' && whole.endsWith('\r') ? whole.replace(/\r+$/, '') : whole;
+    const text = lineEnd === 'lf' ? withoutReturns(whole) : whole;
     if (open === undefined && (quote === '' || !text.includes(quote))) {
-      const fields = text.split(delimiter);
+      const fields = split(text, delimiter);
+      if (fields.length > COLUMNS_MAX) {
+        out.push(tooManyColumns(number));
+        return;
+      }
       if (isBlank(fields) || (isFenced && isFence(text))) {
         return;
       }
@@ -272,11 +307,13 @@ export class DelimitedReader {
     }
     this.#open = undefined;
     const { fields } = record.scanner;
-    if (!isBlank(fields)) {
-      const first = record.lines[0] as { readonly line: number };
+    const first = record.lines[0] as { readonly line: number };
+    if (fields.length > COLUMNS_MAX) {
+      out.push(tooManyColumns(first.line));
+    } else if (!isBlank(fields)) {
       if (
         record.lines.length > 1 &&
-        record.lines.every((part) => part.text.split(delimiter).length === fields.length)
+        record.lines.every((part) => split(part.text, delimiter).length === fields.length)
       ) {
         this.quotes.rowsInQuotesLine ||= first.line;
       }

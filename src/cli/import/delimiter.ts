@@ -115,7 +115,7 @@ function judge(lines: readonly SourceLine[], delimiter: string, quote: string, h
   for (const fields of rows) {
     counts.set(fields.length, (counts.get(fields.length) ?? 0) + 1);
     // A delimiter inside quotes of another dialect leaves halves of them.
-    broken += fields.some((field) => (field.split(quote).length - 1) % 2 === 1) ? 1 : 0;
+    broken += fields.some((field) => countOf(quote, field) % 2 === 1) ? 1 : 0;
   }
   const [columns = 1, most = 0] = [...counts].toSorted(([, a], [, b]) => b - a)[0] ?? [];
   const isNumber = /^\d+$/.test(hints.keyColumn);
@@ -128,6 +128,14 @@ function judge(lines: readonly SourceLine[], delimiter: string, quote: string, h
     hasKeyColumn: !isNumber && hints.columns === undefined && rows.slice(0, HEADER_ROWS_MAX).some(named),
     isRegular: most >= rows.length * REGULAR_SHARE && (delimiter === '\t' || broken === 0),
   };
+}
+
+function countOf(quote: string, field: string): number {
+  let count = 0;
+  for (let at = quote === '' ? -1 : field.indexOf(quote); at >= 0; at = field.indexOf(quote, at + quote.length)) {
+    count++;
+  }
+  return count;
 }
 
 const unquoted = (field: string, quote: string): string =>

@@ -4,9 +4,11 @@
  * begins, so the file is refused as a whole.
  */
 import { InputFileError } from '../failure.ts';
-import { compactJson, fieldsOf, isJsonSpace, stringEnd } from './json-text.ts';
+import { compactJson, fieldsOf, isJsonSpace, shapeOf, stringEnd } from './json-text.ts';
+import { BLOCK_CHARS_MAX, COLUMNS_MAX, JSON_DEPTH_MAX, JSON_PARTS_MAX } from './limits.ts';
 import type { SourceLine } from './line-reader.ts';
-import { type SourceRecord, badLine, isFence } from './source-record.ts';
+import { type SourceRecord, badLine, isFence, tooComplex } from './source-record.ts';
+import { TextBuilder } from './text-builder.ts';
 
 export type JsonForm = 'lines' | 'array' | 'values';
 
@@ -15,8 +17,27 @@ const notJson = (line: number, reason: string): SourceRecord => ({
   reject: { line, code: 'NotJson', reason },
 });
 
+/** Which limit a row exceeds; undefined if none. */
+function excessOf(text: string): string | undefined {
+  if (text.length <= JSON_DEPTH_MAX) {
+    return undefined;
+  }
+  const { depth, parts, fields } = shapeOf(text);
+  if (depth > JSON_DEPTH_MAX) {
+    return `more than ${JSON_DEPTH_MAX} levels of nesting`;
+  }
+  if (fields > COLUMNS_MAX) {
+    return `more than ${COLUMNS_MAX} fields`;
+  }
+  return parts > JSON_PARTS_MAX ? `more than ${JSON_PARTS_MAX} values and names` : undefined;
+}
+
 /** One object from its text. */
 export function jsonRecord(text: string, line: number): SourceRecord {
+  const excess = excessOf(text);
+  if (excess !== undefined) {
+    return tooComplex(line, excess);
+  }
   let value: unknown;
   try {
     value = JSON.parse(text);
@@ -32,11 +53,18 @@ export function jsonRecord(text: string, line: number): SourceRecord {
   if (twice !== undefined) {
     return notJson(line, `the field ${JSON.stringify(twice)} appears twice`);
   }
-  return { type: 'object', line, object: value as Record<string, unknown>, texts, raw: text };
+  const object = value as Record<string, unknown>;
+  if (text.length > BLOCK_CHARS_MAX) {
+    // Nested values are only ever read as text, and would stay in memory while the next long row is parsed.
+    for (const name of texts.keys()) {
+      object[name] = typeof object[name] === 'object' ? null : object[name];
+    }
+  }
+  return { type: 'object', line, object, texts, raw: text };
 }
 
 export class JsonLinesReader {
-  take(lines: readonly SourceLine[]): SourceRecord[] {
+  *blocks(lines: readonly SourceLine[]): Generator<SourceRecord[], void, undefined> {
     const out: SourceRecord[] = [];
     for (const line of lines) {
       if (line.type === 'bad') {
@@ -49,10 +77,10 @@ export class JsonLinesReader {
         out.push(jsonRecord(text, line.line));
       }
     }
-    return out;
+    yield out;
   }
 
-  end(): SourceRecord[] {
+  lastBlocks(): SourceRecord[][] {
     return [];
   }
 }
@@ -64,7 +92,7 @@ export class JsonValuesReader {
   /** `before` the first value, or the array, there may be lines of something else. */
   #state: 'before' | 'between' | 'after' | 'lost' = 'before';
   /** Text of the value that is read, without the line at hand. */
-  #parts: string[] = [];
+  #earlier: TextBuilder | undefined;
   #chars = 0;
   #startLine = 0;
   /** Open braces and brackets of the value; -1 for a number or word. */
@@ -76,7 +104,7 @@ export class JsonValuesReader {
     this.#valueCharsMax = valueCharsMax;
   }
 
-  take(lines: readonly SourceLine[]): SourceRecord[] {
+  *blocks(lines: readonly SourceLine[]): Generator<SourceRecord[], void, undefined> {
     const out: SourceRecord[] = [];
     for (const line of lines) {
       if (this.#state === 'lost') {
@@ -90,16 +118,23 @@ export class JsonValuesReader {
         this.#state = 'lost';
         out.push(badLine(line.line, line.problem));
       } else if (!isFence(line.text)) {
-        this.#takeLine(line.text, line.line, out);
+        // A whole array may be in one line.
+        for (
+          let rest = this.#takeLine(line.text, line.line, out);
+          rest !== '';
+          rest = this.#takeLine(rest, line.line, out)
+        ) {
+          yield out.splice(0);
+        }
       }
     }
-    return out;
+    yield out;
   }
 
-  end(): SourceRecord[] {
+  lastBlocks(): SourceRecord[][] {
     const out: SourceRecord[] = [];
     if (this.#state === 'lost') {
-      return out;
+      return [];
     }
     if (this.#startLine > 0 && this.#depth < 0) {
       this.#finish('', out);
@@ -110,18 +145,19 @@ export class JsonValuesReader {
     if (this.#state !== 'after' && this.#isArray) {
       throw this.#refusal(0, 'the array is not closed');
     }
-    return out;
+    return [out];
   }
 
-  #takeLine(text: string, line: number, out: SourceRecord[]): void {
+  /** @returns the rest of the line, if it stopped after a block of values */
+  #takeLine(text: string, line: number, out: SourceRecord[]): string {
     if (this.#state === 'before') {
       const content = text.trim();
       if (content === '') {
-        return;
+        return '';
       }
       if (!content.startsWith(this.#isArray ? '[' : '{')) {
         out.push(jsonRecord(content, line));
-        return;
+        return '';
       }
       this.#state = this.#isArray ? 'before' : 'between';
     }
@@ -154,6 +190,9 @@ export class JsonValuesReader {
           this.#finish(text.substring(from, at), out);
         }
         continue;
+      }
+      if (at >= BLOCK_CHARS_MAX) {
+        return text.substring(at);
       }
       if (isJsonSpace(code)) {
         at++;
@@ -191,22 +230,24 @@ export class JsonValuesReader {
     }
     if (this.#startLine > 0) {
       const rest = text.substring(from);
-      this.#parts.push(rest);
+      this.#earlier ??= new TextBuilder();
+      this.#earlier.add(`${rest}\n`);
       this.#chars += rest.length + 1;
       if (this.#chars > this.#valueCharsMax) {
         const start = this.#startLine;
         throw this.#refusal(start, `the value that begins in line ${start} exceeds the maximum value size`);
       }
     }
+    return '';
   }
 
   #finish(last: string, out: SourceRecord[]): void {
-    const isSpread = this.#parts.length > 0;
-    const text = isSpread ? [...this.#parts, last].join('\n') : last;
+    const isSpread = this.#earlier !== undefined;
+    const text = (this.#earlier?.toString() ?? '') + last;
     const record = jsonRecord(text, this.#startLine);
     // Line breaks and indentation are the file's, not the value's.
     out.push(record.type === 'object' && isSpread ? { ...record, raw: compactJson(text) } : record);
-    this.#parts = [];
+    this.#earlier = undefined;
     this.#chars = 0;
     this.#startLine = 0;
     this.#depth = 0;

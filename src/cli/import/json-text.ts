@@ -2,6 +2,7 @@
  * JSON as text. A number that goes through a double loses digits and its spelling, so fields are cut out of the text
  * that `JSON.parse` has already found valid, instead of being written again from what it returns.
  */
+import { TextBuilder } from './text-builder.ts';
 
 const QUOTE = 0x22;
 const BACKSLASH = 0x5c;
@@ -51,6 +52,38 @@ export function firstValueEnd(line: string): number | 'open' | 'broken' {
     }
   }
   return 'open';
+}
+
+/** What decides the memory that `JSON.parse` takes. */
+export interface JsonShape {
+  readonly depth: number;
+  /** Objects and arrays. */
+  readonly containers: number;
+  /** Values and names, about. */
+  readonly parts: number;
+  /** Fields of the outermost object. */
+  readonly fields: number;
+}
+
+/** Takes no memory. The text need not be valid. */
+export function shapeOf(text: string): JsonShape {
+  const shape = { depth: 0, containers: 0, parts: 0, fields: 0 };
+  for (let at = 0, depth = 0; at >= 0 && at < text.length; ) {
+    const code = text.charCodeAt(at++);
+    if (code === QUOTE) {
+      at = stringEnd(text, at);
+    } else if (code === OPEN_OBJECT || code === OPEN_ARRAY) {
+      shape.depth = Math.max(shape.depth, ++depth);
+      shape.containers++;
+      shape.parts++;
+    } else if (code === CLOSE_OBJECT || code === CLOSE_ARRAY) {
+      depth--;
+    } else if (code === COMMA || code === COLON) {
+      shape.parts++;
+      shape.fields += Number(code === COLON && depth === 1);
+    }
+  }
+  return shape;
 }
 
 function skipSpace(text: string, at: number): number {
@@ -130,7 +163,7 @@ export function fieldsOf(text: string): JsonFields {
 
 /** Valid JSON without spaces and line breaks between its parts. Numbers stay as they are spelled. */
 export function compactJson(text: string): string {
-  let out = '';
+  const out = new TextBuilder();
   let from = 0;
   let at = 0;
   while (at < text.length) {
@@ -140,17 +173,17 @@ export function compactJson(text: string): string {
       const quoted = text.substring(at, end);
       if (quoted.includes('\\')) {
         // Letters that need no escape are written as they are, half surrogates stay escaped.
-        out += text.substring(from, at) + JSON.stringify(JSON.parse(quoted));
+        out.add(text.substring(from, at) + JSON.stringify(JSON.parse(quoted)));
         from = end;
       }
       at = end;
     } else if (isJsonSpace(code)) {
-      out += text.substring(from, at);
+      out.add(text.substring(from, at));
       at = skipSpace(text, at);
       from = at;
     } else {
       at++;
     }
   }
-  return out + text.substring(from);
+  return out.toString() + text.substring(from);
 }

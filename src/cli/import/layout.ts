@@ -6,6 +6,7 @@
  */
 import { closestName } from '../../client/options.ts';
 import { UsageError } from '../failure.ts';
+import { COLUMN_NAME_CHARS_MAX } from './limits.ts';
 
 export interface LayoutOptions {
   /** Name or number (from 1) of the key column. */
@@ -40,10 +41,22 @@ export interface HeadRow {
 /** So many rows are looked at for the header. */
 export const HEADER_ROWS_MAX = 50;
 
+/** Of a field that is too long for a name, only so much is kept that this can be seen. */
+export const asHeadRow = ({ line, fields }: HeadRow): HeadRow => ({
+  line,
+  fields: fields.map((field) => field.substring(0, COLUMN_NAME_CHARS_MAX + 1)),
+});
+
 const isNumberText = (text: string): boolean => /^\s*[-+]?\d+(?:[.,]\d+)*\s*$/.test(text);
 
 /** Names are the same in another case or with other spaces, however their accents are stored. */
-export const plainName = (text: string): string => text.normalize('NFC').trim().replace(/\s+/g, ' ').toLowerCase();
+export const plainName = (text: string): string =>
+  text
+    .substring(0, COLUMN_NAME_CHARS_MAX + 1)
+    .normalize('NFC')
+    .trim()
+    .replace(/\s+/g, ' ')
+    .toLowerCase();
 
 const columnNumber = (text: string): number | undefined => (/^[1-9]\d{0,4}$/.test(text) ? Number(text) : undefined);
 
@@ -189,6 +202,12 @@ function unusualHeader(rows: readonly HeadRow[], keyColumn: string): HeadRow | u
 
 /** Names as the header has them, without spaces around them; a column without a name gets its number. */
 function namesOf(fields: readonly string[]): readonly string[] {
+  if (fields.some((field) => field.length > COLUMN_NAME_CHARS_MAX)) {
+    throw new UsageError(
+      `the header line has a column name of more than ${COLUMN_NAME_CHARS_MAX} characters`,
+      'check --delimiter, or name the columns with --columns',
+    );
+  }
   const names = withoutTail(fields).map((field, i) => (field.trim() === '' ? `column${i + 1}` : field.trim()));
   requireDistinct(names, 'the header line');
   return names;

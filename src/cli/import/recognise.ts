@@ -9,8 +9,9 @@ import { DIALECT, delimiterText, findDelimiter, toldDelimiter } from './delimite
 import { UTF8, encodingOfHead, toUtf8 } from './encoding.ts';
 import { type JsonForm, JsonLinesReader, JsonValuesReader } from './json-reader.ts';
 import { firstValueEnd } from './json-text.ts';
-import { HEADER_ROWS_MAX, type Layout, type LayoutOptions, hasName, resolveLayout } from './layout.ts';
+import { asHeadRow, HEADER_ROWS_MAX, type Layout, type LayoutOptions, hasName, resolveLayout } from './layout.ts';
 import { otherEncoding } from './legacy-encoding.ts';
+import { HEAD_CHARS_MAX, HEAD_LINES_MAX } from './limits.ts';
 import { type LineEnd, type SourceLine, readLines } from './line-reader.ts';
 import type { ImportFormat, RecordReader } from './record-reader.ts';
 import type { ImportSource } from './source.ts';
@@ -54,9 +55,6 @@ export interface Reading {
   /** What was recognised and which flags overrule it, for the user. */
   readonly remark: string;
 }
-
-/** So much of a file is looked at first. */
-const HEAD_LINES_MAX = 1000;
 
 export function readerOf(reading: Reading, recordCharsMax: number): RecordReader {
   if (reading.dialect !== undefined) {
@@ -201,7 +199,7 @@ function tableOf(
   );
   return {
     dialect,
-    layout: resolveLayout(rows.slice(0, HEADER_ROWS_MAX), { ...options, keyColumn }),
+    layout: resolveLayout(rows.slice(0, HEADER_ROWS_MAX).map(asHeadRow), { ...options, keyColumn }),
     isDelimiterGuessed: given === undefined && sniffed.delimiter !== own,
   };
 }
@@ -282,10 +280,13 @@ async function headLines(
   lineBytesMax: number,
 ): Promise<readonly SourceLine[]> {
   const head: SourceLine[] = [];
+  let chars = 0;
   for await (const lines of readLines(toUtf8(source.content(), encoding), lineBytesMax, lineEnd)) {
-    head.push(...lines.slice(0, HEAD_LINES_MAX - head.length));
-    if (head.length >= HEAD_LINES_MAX) {
-      break;
+    for (const line of lines) {
+      chars += line.type === 'line' ? line.text.length : 0;
+      if (head.push(line) >= HEAD_LINES_MAX || (chars >= HEAD_CHARS_MAX && head.length >= 2)) {
+        return head;
+      }
     }
   }
   return head;

@@ -15,7 +15,7 @@ export async function* readRecords(
   reader: RecordReader,
 ): AsyncGenerator<readonly SourceRecord[], void, undefined> {
   for await (const lines of blocks) {
-    yield reader.take(lines);
+    yield* reader.blocks(lines);
   }
-  yield reader.end();
+  yield* reader.lastBlocks();
 }

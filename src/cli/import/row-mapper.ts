@@ -39,6 +39,8 @@ export function requireOneRawColumn({ valueAs, valueColumns }: Pick<MapperOption
   }
 }
 
+const LONG_ROW_CHARS = 1_000_000;
+
 /** Feed it the records in file order. */
 export class RowMapper {
   readonly #options: MapperOptions;
@@ -119,6 +121,14 @@ export class RowMapper {
     if (this.#options.valueAs === 'raw') {
       value = valueAt === undefined ? raw : (fields[valueAt[0] as number] as string);
     } else {
+      const { entryBytesMax } = this.#options;
+      // Escapes could make the value six times as long as the row.
+      if (
+        raw.length > LONG_ROW_CHARS &&
+        this.#parts.reduce((sum, { at }) => sum + (fields[at] as string).length, 0) > entryBytesMax
+      ) {
+        return rejected(line, 'ValueTooLarge', `the value has more than ${entryBytesMax} bytes, which is the limit`);
+      }
       let text = '{';
       for (const { at, name } of this.#parts) {
         text += (text.length > 1 ? ',' : '') + name + JSON.stringify(fields[at]);

@@ -10,6 +10,7 @@ import type { Session } from '../session.ts';
 import { formatCount, formatNumberOf } from '../text-form.ts';
 import { type CheckedFile, type Mapper, checkFile } from './check.ts';
 import { DumpedRowMapper } from './dumped-row.ts';
+import { LINE_BYTES_MAX } from './limits.ts';
 import { LoadStoppedError, Loader } from './loader.ts';
 import type { Reading, ReadingOptions } from './recognise.ts';
 import { RejectFile } from './reject-file.ts';
@@ -36,8 +37,6 @@ export interface ImportJob {
 }
 
 const BATCH_BYTES_MAX: number = 512 * KIB;
-/** A row's text may be longer than its entry, by columns that are not stored and by escapes: JSON has six signs for a zero byte. */
-export const LINE_BYTES_MAX: number = 7 * ENTRY_BYTES_MAX;
 
 export async function runImport(session: Session, job: ImportJob): Promise<ExitCode> {
   let db: Braid | undefined;

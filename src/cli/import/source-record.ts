@@ -1,8 +1,11 @@
 /** What readers of every format hand on: records, and why something is none. */
+import { formatBytes } from '../../base/units.ts';
+import { LINE_BYTES_MAX } from './limits.ts';
 
 export type RejectCode =
   | 'NotUtf8'
   | 'LineTooLong'
+  | 'RowTooComplex'
   | 'BadQuoting'
   | 'NotJson'
   | 'NotARow'
@@ -37,7 +40,10 @@ export type SourceRecord =
 
 const BAD_LINE: Readonly<Record<'not-utf8' | 'too-long', { code: RejectCode; reason: string }>> = {
   'not-utf8': { code: 'NotUtf8', reason: 'the line is not UTF-8 text' },
-  'too-long': { code: 'LineTooLong', reason: 'the line exceeds the maximum value size' },
+  'too-long': {
+    code: 'LineTooLong',
+    reason: `the line exceeds the maximum value size: it is longer than ${formatBytes(LINE_BYTES_MAX)}`,
+  },
 };
 
 export const badLine = (line: number, problem: 'not-utf8' | 'too-long'): SourceRecord => ({
@@ -45,5 +51,11 @@ export const badLine = (line: number, problem: 'not-utf8' | 'too-long'): SourceR
   reject: { line, ...BAD_LINE[problem] },
 });
 
+/** @param what completes "the row has" */
+export const tooComplex = (line: number, what: string): SourceRecord => ({
+  type: 'reject',
+  reject: { line, code: 'RowTooComplex', reason: `the row has ${what}` },
+});
+
 /** The first or last line of text that was copied out of a chat or a README together with its code fence. */
-export const isFence = (text: string): boolean => /^\s*(?:```|~~~)\s*\w*\s*$/.test(text);
+export const isFence = (text: string): boolean => /^\s*(?:```|~~~)\s*(?:\w+\s*)?$/.test(text);

@@ -62,6 +62,7 @@ export function dumpCommand(offline: Command, app: App): void {
       flag('--end <key>', 'key after the last one'),
       flag('--limit <count>', 'at most so many rows').argParser(positive),
     ],
+    isExport: () => true,
     task: ([dir]) => `dump ${dir}`,
     run: (session, [dir], flags) => dump(session, dir as string, flags),
   });

@@ -3,7 +3,7 @@
  * (columns for people, an object for machines) and never look at the mode.
  */
 import { closestName } from '../../client/options.ts';
-import type { CliIo } from '../io.ts';
+import { type CliIo, ReaderGoneError } from '../io.ts';
 import { UsageError } from '../failure.ts';
 import { type Document, JsonListWriter, YamlListWriter, toJson, toJsonLine, toYaml } from './document.ts';
 import type { OutputMode } from './mode.ts';
@@ -118,20 +118,20 @@ export class Printer {
         await this.#tables([section('', this.#shownColumns(shape.columns), sorted)]);
         break;
       case 'json':
-        await this.#out(toJson({ kind: shape.kind, items: sorted.map(shape.toObject), ...tail }));
+        await this.text(toJson({ kind: shape.kind, items: sorted.map(shape.toObject), ...tail }));
         break;
       case 'yaml':
-        await this.#out(toYaml({ kind: shape.kind, items: sorted.map(shape.toObject), ...tail }));
+        await this.text(toYaml({ kind: shape.kind, items: sorted.map(shape.toObject), ...tail }));
         break;
       case 'jsonl':
-        await this.#out(sorted.map((row) => toJsonLine(shape.toObject(row))).join(''));
+        await this.text(sorted.map((row) => toJsonLine(shape.toObject(row))).join(''));
         break;
       case 'name':
-        await this.#out(sorted.map((row) => `${shape.name?.(row) ?? ''}\n`).join(''));
+        await this.text(sorted.map((row) => `${shape.name?.(row) ?? ''}\n`).join(''));
         break;
       case 'raw':
         for (const row of sorted) {
-          await this.#out(shape.raw?.(row) ?? '');
+          await this.text(shape.raw?.(row) ?? '');
         }
         break;
     }
@@ -205,19 +205,19 @@ export class Printer {
     const { mode } = this.#options;
     switch (mode) {
       case 'json':
-        await this.#out(toJson(thing.document));
+        await this.text(toJson(thing.document));
         break;
       case 'yaml':
-        await this.#out(toYaml(thing.document));
+        await this.text(toYaml(thing.document));
         break;
       case 'jsonl':
-        await this.#out(toJsonLine(thing.document));
+        await this.text(toJsonLine(thing.document));
         break;
       case 'name':
-        await this.#out(`${thing.name ?? ''}\n`);
+        await this.text(`${thing.name ?? ''}\n`);
         break;
       case 'raw':
-        await this.#out(thing.raw ?? '');
+        await this.text(thing.raw ?? '');
         break;
       case 'table':
       case 'wide': {
@@ -226,6 +226,18 @@ export class Printer {
         break;
       }
     }
+  }
+
+  /**
+   * Prints a result. If nobody reads it, the command continues, so that its exit code still says what happened. Only
+   * {@link stream} ends a command when the reader goes away, because there printing is all of its work.
+   */
+  async text(data: string | Uint8Array): Promise<void> {
+    await this.#out(data).catch((error: unknown) => {
+      if (!(error instanceof ReaderGoneError)) {
+        throw error;
+      }
+    });
   }
 
   /** The first has no title. */
@@ -240,7 +252,7 @@ export class Printer {
         text += `${i === 0 ? '' : `\n${hasHead ? `${part.title}:\n` : ''}`}${part.text(hasHead)}`;
       }
     }
-    return this.#out(text);
+    return this.text(text);
   }
 
   #out(data: string | Uint8Array): Promise<void> {

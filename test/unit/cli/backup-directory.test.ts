@@ -266,6 +266,16 @@ describe('writing', () => {
   });
 });
 
+test.each(['manifest.json', 'documents.yaml', 'unfinished.jsonl'])('a %s of over 96 MiB is not read', async (name) => {
+  const isResumed = name === 'unfinished.jsonl';
+  const dir = isResumed ? emptyDirectory() : await backupOf(new World(ENTRIES));
+  fs.writeFileSync(join(dir, name), '');
+  fs.truncateSync(join(dir, name), 96 * 2 ** 20 + 1);
+  const { code, stderr } = await new World().run([isResumed ? 'backup' : 'restore', dir]);
+  expect([code, stderr]).toEqual([1, expect.stringContaining(`${name} exceeds the limits of a backup`)]);
+  expect(promises.readFile).not.toHaveBeenCalledWith(join(dir, name));
+});
+
 describe('a directory that tar packed', () => {
   async function archiveOf(change: (files: Map<string, Buffer>) => unknown = () => {}): Promise<Buffer> {
     const from = threeRegions();

@@ -390,6 +390,21 @@ describe('a manifest', () => {
     }
   });
 
+  test('is refused before it is parsed if it is more complex than any backup', () => {
+    const nested = (depth: number): string => `{"a":${'['.repeat(depth - 1)}${']'.repeat(depth - 1)}}`;
+    const listOf = (count: number, item: string): string => `{"a":[${Array(count).fill(item).join()}]}`;
+    const within = [nested(8), listOf(9998, '{}'), listOf(220_042, '0')];
+    const beyond = [nested(9), listOf(9999, '{}'), listOf(220_043, '0')];
+    expect([...within, ...beyond].map((text) => parseFields(text) !== undefined).join()).toBe(
+      'true,true,true,false,false,false',
+    );
+    expect(() => parseManifest(listOf(420_000, '{}'), 'm')).toThrow(/m exceeds the limits .* 400000 range files/);
+  });
+
+  test('that could not be read is not written', () => {
+    expect(() => manifestText({ ...MANIFEST, braidVersion: 'x'.repeat(96 * MIB) })).toThrow(/exceeds the limits/);
+  });
+
   test('names range files by numbers of six digits or more', () => {
     const numbers = [1, 999_999, 1_000_000];
     expect(numbers.map(rangeFileName).map(numberOf)).toEqual(numbers);

@@ -5,14 +5,27 @@
 import { createHash } from 'node:crypto';
 import { compareBytes, equalBytes, escapeKey } from '../../../base/bytes.ts';
 import { type KeyRange, compareEnds, formatRange, isLeftNeighbour } from '../../../base/key-range.ts';
+import { formatBytes, MIB } from '../../../base/units.ts';
 import { InputFileError } from '../../failure.ts';
+import { shapeOf } from '../../import/json-text.ts';
 import { FORMAT_VERSION } from './frame.ts';
 import { DamagedBackupError, requireKnownVersion } from './range-reader.ts';
-import { countIn, keyIn, parseFields, revisionIn } from './range-text.ts';
+import { countIn, keyIn, OBJECTS_MAX, parseFields, revisionIn } from './range-text.ts';
 
 export const MANIFEST_FILE = 'manifest.json';
 export const DOCUMENTS_FILE = 'documents.yaml';
 const FORMAT = 'braid-backup';
+
+/** A manifest within these limits is read with a heap of 512 MiB. */
+export const MANIFEST_BYTES_MAX: number = 96 * MIB;
+export const FILES_MAX = 400_000;
+
+/** @param name of a manifest, of its unfinished form, or of the documents */
+export const tooLarge = (name: string): InputFileError =>
+  new InputFileError(
+    `${name} exceeds the limits of a backup: ${formatBytes(MANIFEST_BYTES_MAX)}, and ${FILES_MAX} range files`,
+    'check that it belongs to a backup; split a larger backup into several with --prefix',
+  );
 
 /** One range file: some keys of one region as of one moment. */
 export interface RangeFile {
@@ -95,12 +108,20 @@ export function manifestText(manifest: Manifest): string {
   // A line for every file: readable, and not ten times as long as it must be.
   const lines = (files as Json[]).map((file) => `\n    ${JSON.stringify(file)}`).join(',');
   const text = JSON.stringify(head, undefined, 2).replace(/\n\}$/, '');
-  return `${text},\n  "files": [${lines}${lines === '' ? '' : '\n  '}],\n  "sha256": "${checksumOf(values)}"\n}\n`;
+  const whole = `${text},\n  "files": [${lines}${lines === '' ? '' : '\n  '}],\n  "sha256": "${checksumOf(values)}"\n}\n`;
+  if (manifest.files.length > FILES_MAX || Buffer.byteLength(whole) > MANIFEST_BYTES_MAX) {
+    // A backup that could not be restored must not look finished.
+    throw tooLarge(MANIFEST_FILE);
+  }
+  return whole;
 }
 
 /** @param name what the file is called in errors; @throws InputFileError, DamagedBackupError */
 export function parseManifest(text: string, name: string): Manifest {
-  const fields = parseFields(text);
+  const fields = parseFields(text, FILES_MAX + OBJECTS_MAX);
+  if (fields === undefined && shapeOf(text).containers > FILES_MAX) {
+    throw tooLarge(name);
+  }
   const origin = originFrom(fields, name);
   const { sha256, ...values } = fields as Json;
   if (sha256 !== checksumOf(values)) {

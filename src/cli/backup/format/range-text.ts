@@ -1,5 +1,6 @@
 /** The first and the last frame of a range file: JSON, so that later versions can say more in them. */
 import { escapeKey, unescapeKey } from '../../../base/bytes.ts';
+import { shapeOf } from '../../import/json-text.ts';
 
 /** Which keys a file holds, and as of when. */
 export interface RangeHead {
@@ -52,8 +53,19 @@ export function parseEnd(text: string): RangeEnd | undefined {
     : { end, entries, bytes, revision };
 }
 
-/** The fields of a JSON object; undefined if the text is none. */
-export function parseFields(text: string): Fields | undefined {
+/** Parsed JSON can take forty times the memory of its text, so its shape is checked first. */
+const DEPTH_MAX = 8;
+/** Far more than the head of a file or a manifest has. */
+export const OBJECTS_MAX = 10_000;
+/** Names and values of one object, on average. */
+const PARTS_PER_OBJECT = 22;
+
+/** The fields of a JSON object; undefined if the text is none, or more complex than anything in a backup. */
+export function parseFields(text: string, objectsMax: number = OBJECTS_MAX): Fields | undefined {
+  const { depth, containers, parts } = shapeOf(text);
+  if (depth > DEPTH_MAX || containers > objectsMax || parts > PARTS_PER_OBJECT * (containers + OBJECTS_MAX)) {
+    return undefined;
+  }
   try {
     const value = JSON.parse(text) as unknown;
     return typeof value === 'object' && value !== null && !Array.isArray(value) ? (value as Fields) : undefined;

@@ -127,7 +127,12 @@ export const DOCUMENT_CODES: readonly CodeEntry[] = entriesOf('ctl describe', 'n
 
 export const IMPORT_CODES: readonly CodeEntry[] = entriesOf('import', 'not made', [
   ['NotUtf8', 'The line is not valid text in the chosen encoding.', 'Specify the encoding with --encoding.'],
-  ['LineTooLong', 'The line is longer than 16 MiB.', 'Check the line endings, and specify them with --line-end.'],
+  [
+    'RowTooComplex',
+    'The row has more than 100,000 columns or fields, 4,194,304 JSON values and names, or 10,000 levels of nesting.',
+    'Check the delimiter and the line endings, or split the row.',
+  ],
+  ['LineTooLong', 'The line is longer than 56 MiB.', 'Check the line endings, and specify them with --line-end.'],
   ['BadQuoting', 'The row has unbalanced quotes. Parsing resumes after its first line.', 'See --quote.'],
   ['NotJson', 'The row is not a JSON object, or has a duplicate field.', 'Fix the row.'],
   [

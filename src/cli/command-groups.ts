@@ -93,7 +93,7 @@ export const COMMAND_GROUPS: readonly CommandGroup[] = [
     commands: [
       {
         usage: 'offline',
-        summary: 'Inspect, verify, dump or recover the data directory of a stopped store',
+        summary: 'Inspect, verify, dump, load or recover the data directory of a stopped store',
       },
     ],
     load: async () => (await import('./offline/index.ts')).registerOfflineCommands,

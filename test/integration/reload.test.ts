@@ -3,7 +3,7 @@ import { afterAll, beforeAll, expect, test, vi } from 'vitest';
 import { utf8 } from '../../src/base/bytes.ts';
 import type { Braid } from '../../src/index.ts';
 import { CheckedLoad, KEYS } from './checked-load.ts';
-import { Program, TestCluster, waitFor } from './cluster.ts';
+import { braid, Program, TestCluster, waitFor } from './cluster.ts';
 import { ctl, tryCtl } from './ctl.ts';
 import { changeOffline, readOffline } from './files-of-store.ts';
 
@@ -127,16 +127,23 @@ test('what is put into the files of an unavailable store reaches all replicas if
     expect(await maintenance('status', '--store', store.id)).toMatch(/unavailable .* import .* database closed/);
     const second = await tryCtl(cluster, 'maintenance', 'set', 'unavailable', '--store', String(cluster.store(1).id));
     expect(second.stderr).toContain('WouldLoseQuorum');
-    await changeOffline(store, 'x', 'imported');
+    const loaded = await braid(['offline', 'load', store.dataDir, '-'], { input: '{"key":"x","value":"imported"}\n' });
+    expect(loaded).toMatchObject({ code: 0 });
     await maintenance('resume', '--store', store.id);
     const { peers } = await regionOf('x');
-    await maintenance('reload', '--key', 'x', '--store', store.id, '--authoritative', '--yes');
+    const [result] = await itemsOf('reload', '--key', 'x', '--store', store.id, '--authoritative', '--yes');
+    expect(result).toMatchObject({ outcome: 'reloaded', keys: 1, checksum: expect.stringMatching(/^[0-9a-f]{16}$/) });
+    expect(result?.['detail']).toMatch(
+      /^1 key, \d+ bytes, checksum \w+; .* differs and is replaced: it has 0 keys, 0 bytes/,
+    );
     expect(await db.get('x')).toEqual(utf8('imported'));
     await rebuilt(
       'x',
       peers.filter(({ storeId }) => storeId !== store.id),
     );
-    expect(await maintenance('reload', '--key', 'x')).not.toContain('differs');
+    const again = await maintenance('reload', '--key', 'x');
+    expect(again).not.toContain('differs');
+    expect(again).toContain(`checksum ${String(result?.['checksum'])}`);
     expect(await db.get('x', { read: 'follower' })).toEqual(utf8('imported'));
   }));
 

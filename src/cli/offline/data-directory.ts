@@ -3,11 +3,13 @@ import { readdir, stat } from 'node:fs/promises';
 import { join } from 'node:path';
 import { AppError } from '../../base/app-error.ts';
 import type { StoreIdent } from '../../codec/store-record.ts';
+import { createEngineFactory } from '../../engine/index.ts';
+import { nativeErrorCode } from '../../engine/level/native.ts';
 import type { Engine } from '../../env/engine.ts';
 import { type DiskContent, inspectDisk } from '../../pd/group/group-disk.ts';
 import { readStoreIdent } from '../../store/bootstrap.ts';
 import { DATABASE, IDENT_FILE, readIdentFile } from '../../server/data-dir.ts';
-import { FrozenCopy } from './frozen-copy.ts';
+import { DirectoryInUseError, FrozenCopy } from './frozen-copy.ts';
 
 /** The directory cannot be worked on. */
 export class OfflineDirectoryError extends AppError {
@@ -121,6 +123,29 @@ export async function openStoreDirectory(path: string): Promise<Extract<OpenDire
   }
   await opened.copy[Symbol.asyncDispose]();
   throw notOfAStore(path);
+}
+
+export interface OpenStore extends AsyncDisposable {
+  readonly ident: StoreIdent;
+  readonly engine: Engine;
+}
+
+/** The store cannot start until it is disposed of. @throws OfflineDirectoryError, DirectoryInUseError, EngineOpenError */
+export async function openStoreForWriting(directory: string): Promise<OpenStore> {
+  const kind = await directoryKind(directory);
+  if (kind.type !== 'store') {
+    throw notOfAStore(directory);
+  }
+  const engine = await createEngineFactory()
+    .open({ path: kind.databasePath, createIfMissing: false })
+    .catch((error: unknown) => {
+      throw nativeErrorCode(error) === 'LEVEL_LOCKED' ? new DirectoryInUseError(directory, error) : error;
+    });
+  await requireIdent(directory, kind.ident, engine).catch(async (error: unknown) => {
+    await engine.close();
+    throw error;
+  });
+  return { ident: kind.ident, engine, [Symbol.asyncDispose]: () => engine.close() };
 }
 
 export const notOfAStore = (path: string): OfflineDirectoryError =>

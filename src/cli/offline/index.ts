@@ -3,6 +3,7 @@ import type { Command } from 'commander';
 import type { App } from '../command.ts';
 import { dumpCommand } from './dump.ts';
 import { inspectCommand } from './inspect.ts';
+import { loadCommand } from './load.ts';
 import { unsafeRecoverCommand } from './unsafe-recover.ts';
 import { verifyCommand } from './verify.ts';
 
@@ -10,10 +11,11 @@ import { verifyCommand } from './verify.ts';
 export function registerOfflineCommands(program: Command, app: App): void {
   const offline = program
     .command('offline')
-    .summary('Inspect, verify, dump or recover the data directory of a stopped store')
+    .summary('Inspect, verify, dump, load or recover the data directory of a stopped store')
     .description('Works on directories of processes that do not run. The cluster is not asked and need not run.');
   inspectCommand(offline, app);
   verifyCommand(offline, app);
   dumpCommand(offline, app);
+  loadCommand(offline, app);
   unsafeRecoverCommand(offline, app);
 }

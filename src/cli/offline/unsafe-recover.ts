@@ -3,8 +3,6 @@ import { type Command, InvalidArgumentError } from 'commander';
 import { AppError } from '../../base/app-error.ts';
 import { logIndex } from '../../base/ids.ts';
 import type { AdminType } from '../../codec/command.ts';
-import { createEngineFactory } from '../../engine/index.ts';
-import { nativeErrorCode } from '../../engine/level/native.ts';
 import type { Engine } from '../../env/engine.ts';
 import { formatEpoch } from '../../meta/region.ts';
 import { type App, addCommand } from '../command.ts';
@@ -17,15 +15,8 @@ import { section, type Single } from '../output/printer.ts';
 import { type Column, formatTable } from '../output/table.ts';
 import type { Session } from '../session.ts';
 import { formatEnd, formatNumberOf, formatStart, type KeyFormat } from '../text-form.ts';
-import {
-  directoryKind,
-  notOfAStore,
-  OfflineDirectoryError,
-  openStoreDirectory,
-  requireIdent,
-} from './data-directory.ts';
+import { OfflineDirectoryError, openStoreDirectory, openStoreForWriting } from './data-directory.ts';
 import { commandOf } from './entry-text.ts';
-import { DirectoryInUseError } from './frozen-copy.ts';
 import {
   lostVoters,
   planRecovery,
@@ -216,14 +207,9 @@ async function recoverOpen(dirs: readonly string[], flags: RecoverFlags, shown: 
   try {
     const survivors: Survivor[] = [];
     for (const directory of dirs) {
-      const kind = await directoryKind(directory);
-      if (kind.type !== 'store') {
-        throw notOfAStore(directory);
-      }
-      const engine = await openForWriting(directory, kind.databasePath);
+      const { ident, engine } = await openStoreForWriting(directory);
       engines.set(directory, engine);
-      await requireIdent(directory, kind.ident, engine);
-      survivors.push(await readSurvivor(directory, kind.ident, engine));
+      survivors.push(await readSurvivor(directory, ident, engine));
     }
     const plan = planRecovery(survivors, flags);
     if (outline(plan) !== outline(shown)) {
@@ -240,14 +226,6 @@ async function recoverOpen(dirs: readonly string[], flags: RecoverFlags, shown: 
     for (const engine of engines.values()) {
       await engine.close();
     }
-  }
-}
-
-async function openForWriting(directory: string, path: string): Promise<Engine> {
-  try {
-    return await createEngineFactory().open({ path, createIfMissing: false });
-  } catch (error) {
-    throw nativeErrorCode(error) === 'LEVEL_LOCKED' ? new DirectoryInUseError(directory, error) : error;
   }
 }
 

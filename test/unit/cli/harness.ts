@@ -43,7 +43,7 @@ export class MemorySink implements Sink {
   }
 }
 
-class FailingSink extends MemorySink {
+export class FailingSink extends MemorySink {
   readonly #error: Error;
 
   constructor(error: Error) {

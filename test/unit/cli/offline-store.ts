@@ -19,7 +19,7 @@ import { createGrpcNet } from '../../../src/rpc/grpc/grpc-net.ts';
 import { startPd } from '../../../src/server/pd/pd-process.ts';
 import { DEFAULT_STORE_CONFIG } from '../../../src/server/settings.ts';
 import { startStore } from '../../../src/server/store-process.ts';
-import { MemorySink, type RunOutcome } from './harness.ts';
+import { FailingSink, MemorySink, type RunOptions, type RunOutcome } from './harness.ts';
 
 /** What the store holds: plain text, bytes that are no text, an empty value and one that expires. */
 export const ROWS: readonly (readonly [key: Uint8Array, value: Uint8Array])[] = [
@@ -165,12 +165,12 @@ export const putState = (batch: WriteBatch, state: RegionLocalState): void =>
 /** Runs `braid offline …`. With `typed` there is a terminal on which it is typed. */
 export async function offline(
   args: readonly string[],
-  { typed, signal }: { readonly typed?: string; readonly signal?: AbortSignal } = {},
+  { typed, signal, outputError }: { readonly typed?: string } & Pick<RunOptions, 'signal' | 'outputError'> = {},
 ): Promise<RunOutcome> {
   const [stdout, stderr] = [new MemorySink(), new MemorySink()];
   const io: CliIo = {
     env: {},
-    stdout,
+    stdout: outputError === undefined ? stdout : new FailingSink(outputError),
     stderr,
     stdin: (async function* () {
       yield Buffer.from(typed ?? '');

@@ -1,0 +1,110 @@
+/** What `braid offline load` reads: a backup, as a directory or an archive, or rows as a dump has them. */
+import { stat } from 'node:fs/promises';
+import { FULL_RANGE, type KeyRange } from '../../base/key-range.ts';
+import { ENTRY_BYTES_MAX, KEY_BYTES_MAX } from '../../client/defaults.ts';
+import { BackupInput, requireSameRange } from '../backup/input.ts';
+import { InputFileError } from '../failure.ts';
+import { checkFile } from '../import/check.ts';
+import { DumpedRowMapper } from '../import/dumped-row.ts';
+import { LINE_BYTES_MAX } from '../import/limits.ts';
+import { type ImportSource, openSource } from '../import/source.ts';
+import type { Session } from '../session.ts';
+
+export interface LoadRow {
+  readonly key: Uint8Array;
+  readonly value: Uint8Array;
+  /** Unix milliseconds; 0 or undefined means never. */
+  readonly expireAtMs?: number;
+}
+
+export interface LoadSource extends AsyncDisposable {
+  /** The keys that the source speaks for: a backup may be of some prefixes only. */
+  readonly ranges: readonly KeyRange[];
+  /** Reads it from its beginning, each time it is called. @throws InputFileError at anything that is not a sound row */
+  rows(): AsyncIterable<readonly LoadRow[]>;
+}
+
+const TAR_MAGIC = 'ustar';
+const TAR_MAGIC_AT = 257;
+
+/** @param name a path, or `-` for standard input @throws InputFileError */
+export async function openLoadSource(session: Session, name: string): Promise<LoadSource> {
+  if (name !== '-' && (await stat(name).catch(() => undefined))?.isDirectory() === true) {
+    return ofBackup(await BackupInput.open(name));
+  }
+  const file = await openSource(session.io, name);
+  let source: LoadSource | undefined;
+  try {
+    if (await isArchive(file)) {
+      return ofBackup(await BackupInput.spool(file.content()));
+    }
+    source = await ofRows(session, file);
+    return source;
+  } finally {
+    if (source === undefined) {
+      await file.close();
+    }
+  }
+}
+
+async function isArchive(file: ImportSource): Promise<boolean> {
+  for await (const part of file.content()) {
+    // Text has no zero bytes, and the name in a tar header is padded with them.
+    const head = Buffer.from(part.subarray(0, TAR_MAGIC_AT + TAR_MAGIC.length));
+    return head.includes(0) && head.toString('latin1', TAR_MAGIC_AT) === TAR_MAGIC;
+  }
+  return false;
+}
+
+const ofBackup = (input: BackupInput): LoadSource => ({
+  ranges: input.manifest.ranges,
+  async *rows() {
+    for (const file of input.manifest.files) {
+      await using reader = await input.openRange(file);
+      yield* reader.blocks();
+      requireSameRange(reader, file);
+    }
+  },
+  [Symbol.asyncDispose]: () => input[Symbol.asyncDispose](),
+});
+
+async function ofRows(session: Session, file: ImportSource): Promise<LoadSource> {
+  const limits = { keyBytesMax: KEY_BYTES_MAX, entryBytesMax: ENTRY_BYTES_MAX };
+  const { keyFormat } = session.options;
+  const { mappedRows } = await checkFile(file, {
+    format: 'rows',
+    formatOfName: undefined,
+    keyColumn: undefined,
+    valueColumns: undefined,
+    columns: undefined,
+    header: undefined,
+    headerRow: undefined,
+    encoding: undefined,
+    lineEnd: undefined,
+    delimiter: undefined,
+    quote: undefined,
+    trim: undefined,
+    recordCharsMax: LINE_BYTES_MAX,
+    lineBytesMax: LINE_BYTES_MAX,
+    // Expiry is judged by the time of each region, not by the clock of this machine.
+    mapperOf: () => new DumpedRowMapper({ ...limits, keyPrefix: '', keyFormat, nowMs: 0 }),
+    onProgress: () => Promise.resolve(session.signal.throwIfAborted()),
+  });
+  return {
+    ranges: [FULL_RANGE],
+    async *rows() {
+      for await (const block of mappedRows()) {
+        yield block.map((mapped) => {
+          if (mapped.type === 'reject') {
+            throw new InputFileError(
+              `line ${mapped.reject.line} is not a row: ${mapped.reject.reason}`,
+              'give rows as "braid offline dump" prints them; "braid import FILE --dry-run --print" converts CSV and JSON',
+            );
+          }
+          return mapped.row;
+        });
+      }
+    },
+    [Symbol.asyncDispose]: () => file.close(),
+  };
+}

@@ -3,6 +3,7 @@
  * It plants one mutant at a time in a temporary copy of a commit, and runs the related test files until the first failure.
  *
  *   npx tsx scripts/mutation-score.ts --seed 1 --count 80 [--skip 0] [--commit HEAD] [--area engine] [--list]
+ *   npx tsx scripts/mutation-score.ts --survivors-of earlier.jsonl
  *
  * Prints one JSON line for each mutant, then the score. A survivor is either harmless or shows a gap in the tests.
  */
@@ -29,8 +30,8 @@ const AREAS: readonly Area[] = [
     sources: 'src/engine/level/',
     stages: [
       ['test/unit/engine/', 'test/property/engine-p'],
-      ['test/contract/engine.test.ts', 'test/contract/engine-journal', 'test/contract/engine-cold'],
-      ['test/contract/engine-', 'test/contract/reclaim-space', '--exclude', '**/engine-{journal,cold}*'],
+      ['test/contract/engine', '--exclude', '**/engine-{journal,crash}*'],
+      ['test/contract/engine-journal', 'test/contract/engine-crash', 'test/contract/reclaim-space'],
       ['test/property/engine-differential', 'test/contract/sync-ledger'],
     ],
   },
@@ -100,6 +101,23 @@ async function judge(copy: string, { file, start, end, replacement }: Mutant): P
   }
 }
 
+/** The survivors of an earlier run. Code may have moved since: the same edit on the nearest line is taken. */
+function survivorsOf(path: string, all: readonly Mutant[]): Mutant[] {
+  const lines = readFileSync(path, 'utf8').trim().split('\n');
+  const earlier = lines.map((line) => JSON.parse(line) as Mutant & { readonly verdict: Verdict });
+  const editOf = ({ file, original, replacement }: Mutant): string => JSON.stringify([file, original, replacement]);
+  return earlier
+    .filter(({ verdict }) => verdict === 'survived')
+    .flatMap((old) => {
+      const distance = ({ line }: Mutant): number => Math.abs(line - old.line);
+      const same = all.filter((one) => editOf(one) === editOf(old)).toSorted((a, b) => distance(a) - distance(b));
+      if (same.length === 0) {
+        console.error(`the code of the mutant at ${old.file}:${old.line} has changed`);
+      }
+      return same.slice(0, 1);
+    });
+}
+
 const { values: flags } = parseArgs({
   options: {
     seed: { type: 'string', default: '1' },
@@ -107,6 +125,7 @@ const { values: flags } = parseArgs({
     skip: { type: 'string', default: '0' },
     commit: { type: 'string', default: 'HEAD' },
     area: { type: 'string' },
+    'survivors-of': { type: 'string' },
     list: { type: 'boolean', default: false },
   },
 });
@@ -115,7 +134,9 @@ try {
   const areas = AREAS.filter(({ name }) => flags.area === undefined || name === flags.area);
   const all = sourcesOf(copy, areas).flatMap((file) => mutantsOf(file, readFileSync(join(copy, file), 'utf8')));
   const skip = Number(flags.skip);
-  const sample = shuffled(all, Number(flags.seed)).slice(skip, skip + Number(flags.count));
+  const earlier = flags['survivors-of'];
+  const ordered = earlier === undefined ? shuffled(all, Number(flags.seed)) : survivorsOf(earlier, all);
+  const sample = ordered.slice(skip, skip + Number(flags.count));
   let caught = 0;
   for (const [i, mutant] of sample.entries()) {
     const [verdict, by] = flags.list ? [] : await judge(copy, mutant);

@@ -55,6 +55,7 @@ export {
   ClusterMismatchError,
   CodecError,
   DeadlineExceededError,
+  DiskFullError,
   EntryTooLargeError,
   GapError,
   InvalidArgumentError,

@@ -39,6 +39,16 @@ export class DeadlineExceededError extends BraidError {
   }
 }
 
+/** Until the deadline, too many stores of the region had a full disk. The write was not applied; reads and deletes work. */
+export class DiskFullError extends BraidError {
+  declare readonly code: 'DiskFull';
+
+  constructor(message: string, options: AppErrorOptions = {}) {
+    const hint = 'delete data, enlarge the disks or add stores; writes resume automatically';
+    super('DiskFull', message, { retry: 'backoff', outcome: 'not-applied', hint, ...options });
+  }
+}
+
 /** A write was sent and its fate is unknown: the connection broke, or the cluster itself could not tell. */
 export class UndeterminedResultError extends BraidError {
   declare readonly code: 'UndeterminedResult';

@@ -32,6 +32,7 @@ import {
   ClientClosedError,
   ClusterMismatchError,
   DeadlineExceededError,
+  DiskFullError,
   EntryTooLargeError,
   MaintenanceError,
   QueueFullError,
@@ -546,9 +547,12 @@ export class RequestRouter implements StoreConnOwner {
       case 'server-is-busy':
         this.#retryLater(call, cause, Math.min(error.backoffMs, BUSY_HINT_MS_MAX));
         return;
+      case 'disk-full':
+        // A retry that is in flight at the deadline would turn this clear refusal into an unknown outcome.
+        this.#retryLater(call, cause, call.dueMs - this.#env.clock.monoMs() < call.timeoutMs / 2 ? Infinity : 0);
+        return;
       case 'read-index-not-ready':
       case 'proposal-in-merging-mode':
-      case 'disk-full':
       case 'recovery-in-progress':
       case 'undetermined-result':
         this.#retryLater(call, cause, 0);
@@ -828,6 +832,10 @@ export class RequestRouter implements StoreConnOwner {
             : {}),
         }),
       );
+      return;
+    }
+    if (call.cause instanceof RegionRefusalError && call.cause.code === 'DiskFull') {
+      this.#fail(call, new DiskFullError(text, options));
       return;
     }
     const unavailable =

@@ -78,6 +78,19 @@ describe('region errors', () => {
     expect(cluster.get('k')).toBeUndefined();
   });
 
+  test('a put that full disks refuse ends as DiskFull, with no try in flight at its deadline', async () => {
+    const cluster = new FakeCluster();
+    const db = await open(cluster);
+    const times: number[] = [];
+    cluster.interfere = () => {
+      times.push(cluster.clock.monoMs());
+      return { regionError: { diskFull: { storeId: [1], reason: 'no space' } } };
+    };
+    const { error } = await settle(cluster, db.put('k', 'v', { timeoutMs: 10_000 }));
+    expect(error).toMatchObject({ code: 'DiskFull', outcome: 'not-applied', cause: { code: 'DiskFull' } });
+    expect(cluster.clock.monoMs() - (times.at(-1) as number)).toBeGreaterThan(4_000);
+  });
+
   test('delays between tries double up to a cap', async () => {
     const cluster = new FakeCluster();
     const db = await open(cluster, { timeoutMs: 10_000 });

@@ -62,7 +62,10 @@ export class BackupInput implements AsyncDisposable {
    * each of a hundred thousand files. Empty if the directory cannot be listed.
    */
   async missingFiles(): Promise<ReadonlyMap<string, string>> {
-    const present = await readdir(this.#path).then((names) => new Set(names), () => undefined);
+    const present = await readdir(this.#path).then(
+      (names) => new Set(names),
+      () => undefined,
+    );
     const missing = this.manifest.files.filter(({ file }) => present?.has(file) === false);
     return new Map(missing.map(({ file }) => [file, cannotRead(join(this.#path, file), 'ENOENT')]));
   }
@@ -141,11 +144,9 @@ const cannotRead = (path: string, code: string): string =>
   `${path} cannot be read: ${code === 'ENOENT' ? 'there is no such file' : code}`;
 
 const unreadable = (path: string, cause: unknown): InputFileError =>
-  new InputFileError(
-    cannotRead(path, codeOf(cause)),
-    'check the path, and that the backup was copied completely',
-    { cause },
-  );
+  new InputFileError(cannotRead(path, codeOf(cause)), 'check the path, and that the backup was copied completely', {
+    cause,
+  });
 
 async function* readingOf(
   path: string,

@@ -77,7 +77,10 @@ export class TableLayout<R> {
     const cells = rows.map((row) => this.#columns.map((column) => cellText(column.cell(row))));
     const isFirst = this.#widths === undefined;
     this.#widths ??= this.#columns.map((column, i) =>
-      Math.max(this.#hasHead ? widthOf(column.head) : 0, ...cells.map((line) => widthOf(line[i] as string))),
+      cells.reduce(
+        (most, line) => Math.max(most, widthOf(line[i] as string)),
+        this.#hasHead ? widthOf(column.head) : 0,
+      ),
     );
     let text = '';
     if (isFirst && this.#hasHead) {

@@ -6,8 +6,8 @@ import { type ReadingOptions, recognise } from '../../../src/cli/import/recognis
 import type { ImportSource } from '../../../src/cli/import/source.ts';
 import { runAlone } from './harness.ts';
 
-const importing = (stdin: string, ...flags: string[]) =>
-  runAlone(['import', '-', '--key-column', 'id', '--value-columns', 'id', '--dry-run', '--print', ...flags], { stdin });
+const IMPORT = ['import', '-', '--key-column', 'id', '--dry-run', '--print'];
+const importing = (stdin: string) => runAlone([...IMPORT, '--value-columns', 'id'], { stdin });
 
 const fieldsOf = (count: number): string => Array.from({ length: count }, (_, i) => `,"f${i}":0`).join('');
 
@@ -42,7 +42,7 @@ test.each([
 
 test('a field with thousands of doubled quotes, and a value of thousands of lines, are read whole', async () => {
   const valueOf = async (stdin: string): Promise<string> => {
-    const { stdout } = await importing(stdin, '--value-columns', 'v', '--value-as', 'raw');
+    const { stdout } = await runAlone([...IMPORT, '--value-columns', 'v', '--value-as', 'raw'], { stdin });
     return (JSON.parse(stdout) as { value: string }).value;
   };
   const numbers = Array.from({ length: 9000 }, (_, i) => i);

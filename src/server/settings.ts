@@ -334,7 +334,7 @@ const STORAGE: readonly Setting[] = sectionOf(
       'Size of the block cache of the level engine, at most 4095MiB. The row and value caches use another three eighths of this size.',
     capacityBytes: 'Capacity reported to PD. 0 means the size of the file system.',
     reserveBytes:
-      'Free space reserved for deletes. A region refuses puts while half of its stores have less. 0 means 2% of the file system, at most 256MiB.',
+      'Free space reserved for deletes. A region refuses puts while half of its stores have less. 0 means what the engine needs for compaction and a restart, plus a margin of at most 256MiB.',
     onFailure:
       'What to do when the disk fails. reopen closes the database and retries opening it with backoff; exit stops the process.',
     verifyAtStartBytes:

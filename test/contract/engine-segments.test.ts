@@ -291,6 +291,16 @@ describe('the order with the database', () => {
     }
   });
 
+  test('a batch that is written again is refused in the call, even where it would have to wait', async () => {
+    const bench = await openSmall();
+    const batch = bench.engine.createBatch();
+    batch.put(keyOf(1), utf8('x'));
+    await bench.engine.write(batch);
+    const ordered = bench.write([DATA]);
+    expect(() => bench.engine.write(batch)).toThrow(/twice/);
+    await ordered;
+  });
+
   test('raising the format twice at once, or again, writes it once', async () => {
     const bench = await EngineBench.open({}, { format: 1 });
     await Promise.all([bench.engine.raiseFormat?.(), bench.engine.raiseFormat?.()]);

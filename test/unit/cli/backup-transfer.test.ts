@@ -127,6 +127,15 @@ describe('the cursor over a cluster', () => {
     }
   });
 
+  test('opens a region that broke off after the last key that it has read', async () => {
+    const cluster = clusterOf('abcde', '', { onStep: failingAt([3]) });
+    const read = cluster.read.bind(cluster);
+    const asked: string[] = [];
+    cluster.read = (range) => (asked.push(textOf(range)), read(range));
+    await lookUp(new ClusterCursor(cluster, rangeOf('a', 'x'), endlessPatience()), ['e']);
+    expect(asked).toEqual(['a-x', 'b\0-x']);
+  });
+
   test('asks once for an empty region, and not at all for an empty range', async () => {
     const cluster = clusterOf('', '');
     await lookUp(new ClusterCursor(cluster, rangeOf('b', 'b'), endlessPatience()), ['b']);

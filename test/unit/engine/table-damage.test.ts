@@ -1,5 +1,5 @@
 /** The readers of LevelDB's manifest and tables, on files that LevelDB wrote. */
-import { mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import { appendFileSync, mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { basename, join } from 'node:path';
 import { Level } from 'level';
@@ -8,7 +8,7 @@ import { createLevelEngineFactory, isDamage } from '../../../src/engine/index.ts
 import { createRng } from '../../../src/env/rng.ts';
 import { verifyBeforeOpen } from '../../../src/server/damage/scrub.ts';
 import { type Table, tablesOf } from '../../../src/engine/level/tables/manifest.ts';
-import { damageOf } from '../../../src/engine/level/tables/verify.ts';
+import { damageOf, STEP_BYTES } from '../../../src/engine/level/tables/verify.ts';
 
 vi.setConfig({ testTimeout: 120_000 });
 
@@ -67,6 +67,18 @@ test('any flipped byte outside the padding of the footer is found, and any lost 
       expect(await damageOf(table), `byte ${at}`).toBeDefined();
     }
   }
+});
+
+test('verification pauses once for each step, and skips a table that is gone', async () => {
+  const table = await write([rowsOf('a', 2000)], false);
+  let pauses = 0;
+  expect(await damageOf(table, async () => void pauses++)).toBeUndefined();
+  expect([pauses, Math.floor(table.bytes / STEP_BYTES)]).toEqual([2, 2]);
+  expect(await damageOf({ ...table, bytes: table.bytes + 1 })).toMatch(`has ${table.bytes} of its`);
+  appendFileSync(table.path, 'more');
+  expect(await damageOf(table)).toBeUndefined();
+  rmSync(table.path);
+  expect(await damageOf(table)).toBeUndefined();
 });
 
 test('tables that were compacted away or never finished do not count, wherever the manifest ends', async () => {

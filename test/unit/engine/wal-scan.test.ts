@@ -90,6 +90,28 @@ describe('scanWal', () => {
     }
   });
 
+  test('takes a log that ends with a block, inside a record, for a torn tail', () => {
+    const { log, offsets } = writeLog([100, 70_000]);
+    for (const blocks of [1, 2]) {
+      expect(scanWal(log.subarray(0, blocks * BLOCK_BYTES))).toEqual({ type: 'torn-tail', offset: offsets[1] });
+    }
+  });
+
+  test.each([0, 1, 6, 7, 8])('follows a record that leaves %i bytes of its block', (left) => {
+    const { log, offsets } = writeLog([BLOCK_BYTES - HEADER_BYTES - 12 - left, 0, 0]);
+    expect(scanWal(log)).toEqual({ type: 'sound' });
+    expect(scanWal(flipped(log, 100))).toEqual({ type: 'damaged', offset: 0 });
+    // The last record is as short as one can be.
+    expect(scanWal(flipped(log, (offsets[2] as number) - 1))).toEqual({ type: 'damaged', offset: offsets[1] });
+  });
+
+  test('finds a lost block, whether a record loses its beginning or its end', () => {
+    const { log, offsets } = writeLog([BLOCK_BYTES - HEADER_BYTES - 12, 40_000, 10]);
+    const blocks = [0, 1, 2].map((i) => log.subarray(i * BLOCK_BYTES, (i + 1) * BLOCK_BYTES));
+    const without = (...order: number[]) => scanWal(concatBytes(...order.map((i) => blocks[i] as Uint8Array)));
+    expect([without(0, 2), without(0, 1, 0)]).toEqual([0, 1].map(() => ({ type: 'damaged', offset: offsets[1] })));
+  });
+
   test('takes a hole of zeros in the last record for a torn tail, wherever it lies', () => {
     // A power loss may keep later pages of an unsynced write and lose earlier ones.
     const { log, offsets } = writeLog([100, 2000, 100_000]);

@@ -412,11 +412,11 @@ async function one(program) {
 
 const median = (list) => [...list].sort((a, b) => a - b)[Math.floor(list.length / 2)];
 
-/** Whether an expectation of the defect's test fails; one that cannot run has found nothing. */
+/** Whether an expectation, an invariant or a wait of the defect's test fails; one that cannot run has found nothing. */
 function isFoundByTest({ name, test }) {
   const args = [join(root, 'scripts/replay.js'), test, '--defect', name];
   const { status, stderr } = spawnSync(process.execPath, args, { encoding: 'utf8' });
-  return status === 1 && stderr.includes('AssertionError');
+  return status === 1 && /AssertionError|invariant: '|not within \d+ virtual ms/.test(stderr);
 }
 
 /** How many seeds and CPU seconds each planted defect survives, over several starting points. */

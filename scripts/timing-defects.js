@@ -33,7 +33,7 @@ const FAST_PATH = foundBy('test/scenario/timing.test.ts', 'deputies', [
     'Math.min(deputy.committed, deputy.stored)',
     'deputy.committed',
   ],
-  ['deputy-follows-old-terms', 'src/region/deputy/follow.ts', ' && message.term === term', ''],
+  ['deputy-follows-any-term', 'src/region/deputy/follow.ts', ' && message.term === term', ''],
 ]);
 
 const HIBERNATION = foundBy('test/scenario/timing.test.ts', 'hibernation', [

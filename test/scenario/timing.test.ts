@@ -159,18 +159,19 @@ describe('the fast path of a follower', () => {
     expect(deputyOn(s, 3)).toMatchObject({ stored, committed: stored + 1, applyState: { appliedIndex: stored } });
   });
 
-  scenario('stores no entry from a leader of an earlier term', FAST, async (s) => {
+  scenario('takes over a newer term before it stores the entries of that term', FAST, async (s) => {
     await onFastPath(s);
     const entries = s.hold((m) => isRaft(MsgType.App)(m) && m.to.storeId === 3);
     await s.put('b', '1');
     await s.cluster.until('the entry is there', () => entries.held.length > 0);
-    const { last } = deputyOn(s, 3)!;
+    const { term } = deputyOn(s, 3)!;
+    // As if the same leader had been elected again.
     const [app] = entries.held as [PeerMessage];
     if (app.body.type === 'raft') {
-      s.deliver({ ...app, body: { type: 'raft', message: { ...app.body.message, term: app.body.message.term - 1 } } });
+      s.deliver({ ...app, body: { type: 'raft', message: { ...app.body.message, term: term + 1 } } });
     }
     await s.cluster.advance(10);
-    expect(s.status(3, 1)?.lastIndex).toBe(last);
+    expect(s.status(3, 1)?.term).toBe(term + 1);
     entries.release();
   });
 });

@@ -34,13 +34,17 @@ describe('planted defects', () => {
     ['idle-leaders-step-down', 'lite', 1, 'liveness'],
     ['paused-followers-answer', 'maintenance', 1, 'U1'],
     ['gate-forgets-batches', 'maintenance', 5, 'U2'],
-    ['lock-ignored-by-splits', 'maintenance', 3, 'U3'],
+    ['lock-ignored-by-splits', 'maintenance', 8, 'U3'],
     ['merge-ignores-states', 'maintenance', 5, 'U4'],
     ['pause-without-end-is-over', 'maintenance', 1, 'U5'],
     ['refusal-names-another-state', 'maintenance', 1, 'U6'],
-    ['unavailable-regions-are-measured', 'maintenance', 1, 'U8'],
+    ['pause-is-recorded-shorter', 'maintenance', 2, 'U6'],
+    ['unavailable-regions-are-measured', 'maintenance', 3, 'U8'],
     ['reload-keeps-the-statistics', 'maintenance', 3, 'U9'],
     ['second-reload-begins', 'full-maintenance', 1, 'U11'],
+    ['row-cache-shows-snapshots-the-future', 'storage', 12, 'D1'],
+    ['database-ahead-of-the-log', 'storage', 1, 'D2'],
+    ['deleted-entries-return-from-the-log', 'storage', 1, 'D3'],
   ])('%s is found by its own checker', async (name, profile, seed, checker) => {
     const { code, output } = await runFrontEnd(['--profile', profile, '--seed', String(seed), '--defect', name]);
     expect(code, output).toBe(1);

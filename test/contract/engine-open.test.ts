@@ -1,5 +1,6 @@
 /** Which directories the engine on LevelDB opens, creates again or refuses, and whether a refusal may pass. */
 import { appendFileSync, mkdirSync, mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import { type FileHandle, open as openFile } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { Level } from 'level';
@@ -171,7 +172,13 @@ test('a record that only LevelDB rejects marks the database durably', async () =
   record.writeUInt32LE(maskedCrc32c(record.subarray(6)));
   appendFileSync(fileEndingIn('.log'), record);
   vi.clearAllMocks();
+  const handle = await openFile(root);
+  const sync = vi.spyOn(Object.getPrototypeOf(handle) as FileHandle, 'sync');
+  await handle.close();
   const first = await refusal();
+  // The mark, and its directory where the system can sync one.
+  expect(sync).toHaveBeenCalledTimes(process.platform === 'win32' ? 1 : 2);
+  sync.mockRestore();
   expect(first).toMatch(/lost writes.*log record too small/);
   expect(syncDirectory).toHaveBeenCalledWith(path);
   expect(await refusal()).toBe(first);

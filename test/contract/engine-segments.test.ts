@@ -301,6 +301,12 @@ describe('the order with the database', () => {
     await ordered;
   });
 
+  test('the format is raised only once that is durable', async () => {
+    const bench = await EngineBench.open({}, { format: 1 });
+    bench.fail(/^commit/);
+    await expect(bench.engine.raiseFormat?.()).rejects.toMatchObject({ code: 'EnginePoisoned' });
+  });
+
   test('raising the format twice at once, or again, writes it once', async () => {
     const bench = await EngineBench.open({}, { format: 1 });
     await Promise.all([bench.engine.raiseFormat?.(), bench.engine.raiseFormat?.()]);

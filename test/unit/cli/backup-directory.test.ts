@@ -11,8 +11,9 @@ import { DirectoryLock } from '../../../src/cli/backup/directory-lock.ts';
 import { DirectoryOutput } from '../../../src/cli/backup/directory-output.ts';
 import { writeWhole } from '../../../src/cli/backup/file-writing.ts';
 import type { BackupOrigin } from '../../../src/cli/backup/format/manifest.ts';
+import { StreamOutput } from '../../../src/cli/backup/stream-output.ts';
 import { backupDirectory, ENTRIES, RULE, World } from './backup-world.ts';
-import { runAlone } from './harness.ts';
+import { type RunOptions, type RunOutcome, runAlone } from './harness.ts';
 
 vi.mock('node:fs/promises', { spy: true });
 
@@ -251,6 +252,13 @@ describe('writing', () => {
     expect(await runAlone(['backup', 'verify', dir])).toMatchObject({ code: 0 });
   });
 
+  test('a stream into a full temporary directory says so, and leaves nothing open', async () => {
+    const { stdoutBytes: stdin } = await new World(ENTRIES).run(['backup', '-']);
+    const calls = await observeFiles(`write ${rangeName(1)}.part`);
+    const { stderr } = await new World().run(['restore', '-'], { stdin });
+    expect([stderr, calls]).toEqual([expect.stringMatching(/ENOSPC[^]*TMPDIR/), [`close ${rangeName(1)}.part`]]);
+  });
+
   test('a file that fails leaves the earlier one, and no open handle', async () => {
     const path = join(emptyDirectory(), 'file');
     await writeWhole(path, 'old');
@@ -274,6 +282,86 @@ test.each(['manifest.json', 'documents.yaml', 'unfinished.jsonl'])('a %s of over
   const { code, stderr } = await new World().run([isResumed ? 'backup' : 'restore', dir]);
   expect([code, stderr]).toEqual([1, expect.stringContaining(`${name} exceeds the limits of a backup`)]);
   expect(promises.readFile).not.toHaveBeenCalledWith(join(dir, name));
+});
+
+describe('progress on a terminal', () => {
+  const CLEAR = '\r\u001B[2K';
+
+  /** Every update is drawn. @returns the share, the count and the last word of each line, and '' where it is cleared */
+  async function progressOf(run: (options: RunOptions) => Promise<RunOutcome>, stdin: Uint8Array = Buffer.of()) {
+    let nowMs = 0;
+    const now = vi.spyOn(performance, 'now').mockImplementation(() => (nowMs += 1000));
+    const { stderr } = await run({ isTerminal: true, stdin }).finally(() => now.mockRestore());
+    return stderr
+      .split(CLEAR)
+      .slice(1)
+      .map((line) => line.match(/\d+%|\d+ entries|checked|compared|restored/g)?.join(' ') ?? '');
+  }
+
+  const steps = (last: string): string[] => [
+    ...['25% 1', '50% 2', '100% 4'].map((text) => `${text} entries${last}`),
+    '',
+  ];
+
+  test('counts the entries of every pass, and is cleared after it', async () => {
+    const dir = fresh();
+    const from = threeRegions();
+    const one = ['--concurrency', '1'];
+    const counts = ['1 entries', '2 entries', '4 entries', ''];
+    expect(await progressOf((options) => from.run(['backup', dir, ...one], options))).toEqual(counts);
+    expect(await progressOf((options) => runAlone(['backup', 'verify', dir], options))).toEqual(steps(''));
+    const { stdoutBytes } = await from.run(['backup', '-', ...one]);
+    expect(await progressOf((options) => runAlone(['backup', 'verify', '-'], options), stdoutBytes)).toEqual(counts);
+    for (const [policy, first] of [
+      ['refuse', ' compared'],
+      ['keep', ' checked'],
+    ] as const) {
+      const args = ['restore', dir, '--on-conflict', policy, ...one];
+      expect(await progressOf((options) => new World().run(args, options))).toEqual([
+        ...steps(first),
+        ...steps(' restored'),
+      ]);
+    }
+  });
+});
+
+test('an interruption ends the check of a backup before a corrupt file is reached', async () => {
+  const dir = await backupOf(threeRegions(), '--concurrency', '1', '--no-documents');
+  fs.truncateSync(join(dir, rangeName(3)), 50);
+  for (const args of [
+    ['backup', 'verify', dir],
+    ['restore', dir, '--on-conflict', 'keep'],
+  ]) {
+    const { code, stdout, stderr } = await new World().run(args, { signal: AbortSignal.abort(new Error('stop')) });
+    expect([code, stdout, stderr.includes(rangeName(3))]).toEqual([130, '', false]);
+  }
+});
+
+test('a stream without documents is sound', async () => {
+  const { stdoutBytes: stdin } = await new World(ENTRIES).run(['backup', '-', '--no-documents']);
+  expect(await runAlone(['backup', 'verify', '-'], { stdin })).toMatchObject({ code: 0 });
+});
+
+test.each([false, true])('a stream is finished only when its last byte is taken (it fails: %s)', async (fails) => {
+  const origin = { clusterId: '7', braidVersion: '1', featureLevel: 1, startedAtMs: 1, ranges: [] };
+  let isEnded = false;
+  const output = new StreamOutput(origin, async (bytes) => {
+    await new Promise(setImmediate);
+    // An archive ends with 1,024 zeros.
+    isEnded = bytes.length >= 1024 && bytes.subarray(-1024).every((byte) => byte === 0);
+    if (isEnded && fails) {
+      throw new Error('no room for the end');
+    }
+  });
+  const finished = output.finish({ ...origin, finishedAtMs: 2, files: [], documents: undefined });
+  expect([
+    await finished.then(
+      () => false,
+      () => true,
+    ),
+    isEnded,
+  ]).toEqual([fails, true]);
+  await output.close();
 });
 
 describe('a directory that tar packed', () => {

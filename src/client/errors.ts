@@ -55,7 +55,7 @@ export class UndeterminedResultError extends BraidError {
 
   constructor(message: string, options: AppErrorOptions = {}) {
     super('UndeterminedResult', message, {
-      hint: 'the write may or may not have happened: read the key before writing again',
+      hint: 'the write may or may not have been applied: read the key before you write again',
       ...options,
       outcome: 'unknown',
       retry: 'never',
@@ -78,7 +78,7 @@ export class EntryTooLargeError extends BraidError {
 
   constructor(message: string, options: AppErrorOptions = {}) {
     super('EntryTooLarge', message, {
-      hint: 'store large values in several keys, or put fewer operations into one batch',
+      hint: 'split large values across several keys, or put fewer operations in one batch',
       ...options,
     });
   }
@@ -93,7 +93,7 @@ export class InvalidArgumentError extends BraidError {
 }
 
 export const emptyKey = (): InvalidArgumentError =>
-  new InvalidArgumentError('the key is empty', { hint: 'keys have at least one byte' });
+  new InvalidArgumentError('the key is empty', { hint: 'a key must have at least one byte' });
 
 /** The client has as many unanswered calls as it may have. */
 export class QueueFullError extends BraidError {
@@ -102,7 +102,7 @@ export class QueueFullError extends BraidError {
   constructor(message: string, options: AppErrorOptions = {}) {
     super('QueueFull', message, {
       retry: 'backoff',
-      hint: 'wait for earlier calls, or raise the option queueMax',
+      hint: 'wait for earlier calls to finish, or raise the queueMax option',
       ...options,
     });
   }
@@ -134,7 +134,7 @@ export class ClusterMismatchError extends BraidError {
 
   constructor(message: string, options: AppErrorOptions = {}) {
     super('ClusterMismatch', message, {
-      hint: 'list only placement endpoints of one cluster in the option pd',
+      hint: 'list the endpoints of a single cluster in the pd option',
       ...options,
     });
   }
@@ -180,7 +180,7 @@ export class PermissionDeniedError extends BraidError {
 
   constructor(message: string, options: AppErrorOptions = {}) {
     super('PermissionDenied', message, {
-      hint: 'use a certificate with that role; "braid cert create NAME --role ROLE" makes one',
+      hint: 'use a certificate with that role; "braid cert create NAME --role ROLE" creates one',
       ...options,
     });
   }
@@ -196,7 +196,7 @@ export class UnsupportedError extends BraidError {
 
   constructor(message: string, options: AppErrorOptions = {}) {
     super('Unsupported', message, {
-      hint: 'revisions and exact times to live need stores of at least the release of this client: upgrade all of them',
+      hint: 'revisions and exact TTLs require stores that are at least as new as this client: upgrade all stores',
       ...options,
     });
   }
@@ -223,7 +223,7 @@ export class MaintenanceError extends BraidError {
 
   constructor(code: MaintenanceCode, message: string, options: AppErrorOptions = {}) {
     super(code, message, {
-      hint: 'see "braid ctl maintenance status" for who did it, why and until when',
+      hint: '"braid ctl maintenance status" shows who started the maintenance, why, and when it ends',
       retry: code === 'MaintenanceDraining' ? 'never' : 'backoff',
       ...options,
     });

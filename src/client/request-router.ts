@@ -147,7 +147,7 @@ export class RequestRouter implements StoreConnOwner {
     if (this.#active >= this.#queueMax) {
       call.phase = 'done';
       call.onError(
-        new QueueFullError(`${call.describe()} was not accepted: ${this.#active} calls wait for answers already`),
+        new QueueFullError(`${call.describe()} was not accepted: ${this.#active} calls are already in flight`),
       );
       return;
     }
@@ -313,7 +313,7 @@ export class RequestRouter implements StoreConnOwner {
       case 'unsupported':
         this.#fail(
           call,
-          new UnsupportedError(`${call.describe()}: ${call.where()} runs a release that cannot do this`),
+          new UnsupportedError(`${call.describe()}: ${call.where()} runs a version that does not support this call`),
         );
         return;
       default: {
@@ -348,7 +348,7 @@ export class RequestRouter implements StoreConnOwner {
     const { phase, attempts, timeoutMs, cause } = call;
     const text = `${call.describe()} would take longer than ${Math.round(timeoutMs)} ms and was not sent: ${call.where()} is overloaded`;
     const details = { phase, attempts, timeoutMs, regionId: call.entry?.region.id };
-    const hint = 'wait before trying again, or keep fewer calls under way';
+    const hint = 'wait before you retry, or keep fewer calls in flight';
     this.#fail(
       call,
       withoutStack(() => new DeadlineExceededError(text, { cause, details, hint })),
@@ -383,7 +383,7 @@ export class RequestRouter implements StoreConnOwner {
         this.#traceRpc(call, 'ServerRefused', reply.message);
         return;
       case 'unsupported':
-        this.#traceRpc(call, 'Unsupported', 'the store does not know this call');
+        this.#traceRpc(call, 'Unsupported', 'the store does not support this call');
         return;
       default:
         this.#traceRpc(call, 'ok', '');
@@ -700,7 +700,7 @@ export class RequestRouter implements StoreConnOwner {
       this.#lookupFailures++;
       const delayMs = backoffMs(this.#env.rng, this.#lookupFailures, STORE_BACKOFF_CAP_MS);
       const attempts = this.#lookupFailures;
-      const what = 'the search for a region';
+      const what = 'the region lookup';
       this.#tracer?.emit({ type: 'retry', what, attempts, delayMs, reason: briefOf(failure) });
       for (const call of waiting) {
         call.cause = failure;
@@ -722,7 +722,7 @@ export class RequestRouter implements StoreConnOwner {
         this.#dispatch(call);
       } else if (call.command === command) {
         // The placement service knows no region here, or an older one than the cache does.
-        const what = new UnavailableError(`the placement service names no current region for ${call.describe()}`);
+        const what = new UnavailableError(`PD has no current region for ${call.describe()}`);
         this.#retryLater(call, what, 0);
       } else {
         this.#waiting.push(call);
@@ -814,7 +814,7 @@ export class RequestRouter implements StoreConnOwner {
     const { phase } = call;
     const wasSent = phase === 'in-flight';
     if (wasSent) {
-      this.#traceRpc(call, 'DEADLINE_EXCEEDED', `no answer within ${Math.round(call.timeoutMs)} ms`);
+      this.#traceRpc(call, 'DEADLINE_EXCEEDED', `no response within ${Math.round(call.timeoutMs)} ms`);
     }
     const tries = `${call.attempts + (wasSent ? 1 : 0)} ${call.attempts + (wasSent ? 1 : 0) === 1 ? 'try' : 'tries'}`;
     const last = call.cause === undefined ? '' : `; last failure: ${briefOf(call.cause)}`;
@@ -828,7 +828,7 @@ export class RequestRouter implements StoreConnOwner {
           ...options,
           outcome: call.isWrite ? 'unknown' : 'not-applied',
           ...(call.isWrite
-            ? { hint: 'the write may or may not have happened: read the key before writing again' }
+            ? { hint: 'the write may or may not have been applied: read the key before you write again' }
             : {}),
         }),
       );
@@ -862,7 +862,7 @@ export class RequestRouter implements StoreConnOwner {
   }
 
   #closedError(call: Call, wasSent: boolean): ClientClosedError {
-    return new ClientClosedError(`${call.describe()} was cut off because the client was closed`, {
+    return new ClientClosedError(`${call.describe()} was canceled because the client was closed`, {
       outcome: wasSent && call.isWrite ? 'unknown' : 'not-applied',
     });
   }

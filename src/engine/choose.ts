@@ -29,7 +29,7 @@ export function createEngineFactory({ engine, ...config }: EngineChoice = {}): E
       const found = await engineOf(options.path);
       if (found !== undefined && engine !== undefined && found !== engine) {
         throw new EngineOpenError(
-          `the database at ${options.path} is kept by the engine "${found}", and the settings ask for "${engine}"`,
+          `the database at ${options.path} uses the engine "${found}", but the settings specify "${engine}"`,
           `set storage.engine = "${found}"; to change the engine of a store, start a new store with the other one and drain this one`,
         );
       }

@@ -145,7 +145,7 @@ export class CorruptionError extends AppError {
     super('Corruption', message, {
       details,
       retry,
-      hint: 'the disk returned damaged data: take the store out of the cluster and let it be re-replicated',
+      hint: 'the disk returned corrupt data: remove the store from the cluster so that its replicas are rebuilt elsewhere',
     });
   }
 }
@@ -153,7 +153,7 @@ export class CorruptionError extends AppError {
 /** The engine stopped after an earlier fault. */
 export class EnginePoisonedError extends AppError {
   constructor(reason: string, cause?: unknown) {
-    super('EnginePoisoned', `storage stopped after a fault: ${reason}`, { outcome: 'unknown', cause });
+    super('EnginePoisoned', `storage stopped after a failure: ${reason}`, { outcome: 'unknown', cause });
   }
 }
 

@@ -119,7 +119,7 @@ export class StoreHeartbeats {
       cluster.noteNeverTold();
       env.log.warn(
         {},
-        'the placement service is of an older release and tells no cluster time: nothing expires on this store before its members are upgraded',
+        'PD runs an older version that does not send cluster time: no entries expire on this store until PD is upgraded',
       );
     }
     this.#keepsTime = answer !== undefined;
@@ -153,7 +153,7 @@ export class StoreHeartbeats {
       }
     } catch (cause) {
       this.#freeSpace.noteFullStores(undefined);
-      this.#options.env.log.debug({ cause }, 'a store report did not arrive');
+      this.#options.env.log.debug({ cause }, 'a store heartbeat could not be delivered');
     }
   }
 

@@ -234,7 +234,7 @@ describe('a journal of three records', () => {
     await write(utf8('applied'), utf8('2'));
     await engine.close();
     await damage(join(path, segment));
-    await expect(open()).rejects.toThrow(/of the journal is damaged or gone/);
+    await expect(open()).rejects.toThrow(/of the journal is corrupt or missing/);
   });
 
   test('shows that the database has lost its last batch', async () => {

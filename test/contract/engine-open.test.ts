@@ -74,10 +74,10 @@ test.each(['braid-engine 0', 'braid-engine 3', 'braid-engine 10', 'braid-engine 
 );
 
 test.each([
-  ['format', FORMAT_KEY, /its format record is damaged \[corrupt\]$/],
-  ['ring', Uint8Array.of(0, 1, 0, 0, 1), /is damaged: .*checksum \[corrupt\]$/],
-  ['head', Uint8Array.of(0, 2), /is damaged: .*checksum \[corrupt\]$/],
-  ['value file', Uint8Array.of(0, 4, 1), /is damaged: .*checksum \[corrupt\]$/],
+  ['format', FORMAT_KEY, /its format record is corrupt \[corrupt\]$/],
+  ['ring', Uint8Array.of(0, 1, 0, 0, 1), /is corrupt: .*checksum \[corrupt\]$/],
+  ['head', Uint8Array.of(0, 2), /is corrupt: .*checksum \[corrupt\]$/],
+  ['value file', Uint8Array.of(0, 4, 1), /is corrupt: .*checksum \[corrupt\]$/],
 ])('a corrupt %s record is refused', async (_, key, message) => {
   await create();
   {
@@ -111,7 +111,7 @@ test.each<[string, Record<string, string> | undefined, RegExp]>([
   [
     'an empty manifest',
     { CURRENT: 'MANIFEST-000002\n', 'MANIFEST-000002': '' },
-    /is damaged: Corruption.* \[corrupt\]$/,
+    /is corrupt: Corruption.* \[corrupt\]$/,
   ],
   ['a mark', { SUSPECT: 'the finding\n' }, /acknowledged: the finding$/],
 ])('%s is refused', async (_, files, message) => {

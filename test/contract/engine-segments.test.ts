@@ -393,6 +393,6 @@ describe('recovery', () => {
     await append(other, entry(1));
     await bench.stop();
     copyFileSync(pathOf(other, 1), pathOf(bench, 1));
-    await expect(bench.start()).rejects.toThrow(/knows nothing of the journal/);
+    await expect(bench.start()).rejects.toThrow(/has no record of the journal/);
   });
 });

@@ -565,7 +565,7 @@ describe('Engine on LevelDB, on its files', () => {
     await fill(3);
     await (await factory.open({ path, createIfMissing: false })).close();
     await rm((await filesEndingIn('.ldb'))[0] as string);
-    await expect(factory.open({ path, createIfMissing: false })).rejects.toThrow(/damaged/);
+    await expect(factory.open({ path, createIfMissing: false })).rejects.toThrow(/corrupt/);
   });
 
   test('refuses a database whose log file is gone', async () => {
@@ -582,7 +582,7 @@ describe('Engine on LevelDB, on its files', () => {
     await foreign.put('theirs', '1');
     await foreign.close();
     for (const createIfMissing of [false, true]) {
-      await expect(factory.open({ path, createIfMissing })).rejects.toThrow(/another program/);
+      await expect(factory.open({ path, createIfMissing })).rejects.toThrow(/another application/);
     }
     const again = new Level<string, string>(path);
     expect(await again.get('theirs')).toBe('1');
@@ -629,7 +629,7 @@ describe('Engine on LevelDB, on its files', () => {
         (reason: unknown) => reason,
       );
       expect(error).toBeInstanceOf(EngineOpenError);
-      expect((error as EngineOpenError).message).toMatch(/sound records follow/);
+      expect((error as EngineOpenError).message).toMatch(/intact records follow/);
       expect((error as EngineOpenError).hint).toMatch(/new store/);
     }
     expect(await readFile(log as string)).toEqual(evidence);

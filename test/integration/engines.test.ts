@@ -50,7 +50,7 @@ test(
       {},
     );
     expect(refused.code).not.toBe(0);
-    expect(refused.stderr).toContain('kept by the engine "lmdb", and the settings ask for "level"');
+    expect(refused.stderr).toContain('uses the engine "lmdb", but the settings specify "level"');
     const dump = await braid(['offline', 'dump', added.dataDir]);
     expect(dump.code, dump.stderr).toBe(0);
     const rows = dump.stdout

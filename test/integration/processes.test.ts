@@ -338,7 +338,7 @@ describe('a cluster of processes', () => {
     expect((await store.program.ended).code).toBe(EXIT_CODE_STORAGE);
 
     rmSync(join(store.dataDir, 'DAMAGED'));
-    await expect(store.start()).rejects.toThrow(/is damaged: the table \d+\.ldb has a block at byte 0/);
+    await expect(store.start()).rejects.toThrow(/is corrupt: the table \d+\.ldb has a block at byte 0/);
     expect((await client.admin().status()).problems).toContainEqual(
       expect.objectContaining({ code: 'StoreDown', message: expect.stringContaining('has corrupt files') }),
     );

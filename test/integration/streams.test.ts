@@ -110,7 +110,7 @@ test.each([
   ['stream create a/b', 'not a valid name'],
   ['stream create x --retention 1s', 'from 30s'],
   ['stream create x --retention 2h --max-retention 1h', 'from 2h'],
-  ['stream create x --prefix a --prefix b', 'one range'],
+  ['stream create x --prefix a --prefix b', 'one key range'],
 ])('%s is refused', async (line, reason) => {
   const { code, stderr } = await braid(line);
   expect(stderr).toContain(reason);

@@ -47,7 +47,7 @@ async function verify(session: Session, dir: string): Promise<ExitCode> {
   await session.printer.single(
     contentSingle(manifest, session.options.keyFormat, {
       document: { kind: 'Backup', sound: damage.length === 0, damage },
-      fields: [{ name: 'verified', value: damage.length === 0 ? 'the backup is intact' : 'damaged' }],
+      fields: [{ name: 'verified', value: damage.length === 0 ? 'the backup is intact' : 'corrupt' }],
       ...(damage.length === 0
         ? {}
         : { sections: [section('Damage', [{ head: 'what', cell: (what: string) => what }], damage)] }),

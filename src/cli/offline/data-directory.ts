@@ -43,7 +43,7 @@ async function namesIn(path: string): Promise<readonly string[]> {
       throw new OfflineDirectoryError(`there is no directory ${path}`, 'check the path', cause);
     }
     throw code === 'ENOTDIR'
-      ? new OfflineDirectoryError(`${path} is no directory`, 'name the data directory of a store', cause)
+      ? new OfflineDirectoryError(`${path} is not a directory`, 'name the data directory of a store', cause)
       : new OfflineDirectoryError(
           `${path} cannot be read: ${code ?? String(cause)}`,
           'run this as the user the store runs as',
@@ -72,13 +72,13 @@ export async function directoryKind(path: string): Promise<DirectoryKind> {
       return { type: 'bare', databasePath: path };
     }
     throw new OfflineDirectoryError(
-      `${path} is a database that is half there: it has no manifest`,
+      `${path} is an incomplete database: it has no manifest`,
       'restore the directory as a whole',
     );
   }
   if (hasDatabase) {
     throw new OfflineDirectoryError(
-      `${path} has a database but no ${IDENT_FILE}: the first start of this store was never completed, and nothing was promised from it`,
+      `${path} has a database but no ${IDENT_FILE}: the first start of this store was never completed, so it holds no acknowledged data`,
       'start the store again with this --data-dir, or delete the directory',
     );
   }
@@ -150,8 +150,8 @@ export async function openStoreForWriting(directory: string): Promise<OpenStore>
 
 export const notOfAStore = (path: string): OfflineDirectoryError =>
   new OfflineDirectoryError(
-    `${path} is the directory of a placement member, which holds no regions' data`,
-    'name the directory of a store; "braid pd recover" brings a placement service back',
+    `${path} is the directory of a PD member, which holds no region data`,
+    'give the directory of a store; to recover PD, use "braid pd recover"',
   );
 
 async function placementContent(
@@ -164,7 +164,7 @@ async function placementContent(
   if ((await readStoreIdent(copy.state.engine)) !== undefined) {
     throw new OfflineDirectoryError(
       `${path} is only the database inside the directory of a store`,
-      'name the directory above it',
+      'give its parent directory',
     );
   }
   const content = await inspectDisk(copy.state.engine);

@@ -47,7 +47,7 @@ export function dumpCommand(offline: Command, app: App): void {
     usage: 'dump <dir>',
     summary: 'Print the rows in the directory of a stopped store in key order',
     details:
-      'JSON lines that "braid import --format rows" stores again, with the time at which each row expires. A replica may be behind: its rows may be older than what the cluster acknowledged, and rows of regions that this store has no replica of are missing. Rows that have expired are left out; exit code 2 if some are damaged. Changes nothing.',
+      'Prints JSON lines, with expiry times, that "braid import --format rows" can read. A replica may lag, so its rows may be older than what the cluster acknowledged. Regions without a replica on this store are missing, and expired rows are skipped. The exit code is 2 if some rows are corrupt. This command changes nothing.',
     arguments: { dir: 'data directory of a store' },
     examples: [
       'braid offline dump braid-data/store-1 > rows.jsonl',
@@ -59,8 +59,8 @@ export function dumpCommand(offline: Command, app: App): void {
     options: [
       flag('--region <id>', 'only rows of this region').argParser((text: string) => parseId(text, 'region')),
       flag('--start <key>', 'first key'),
-      flag('--end <key>', 'key after the last one'),
-      flag('--limit <count>', 'at most so many rows').argParser(positive),
+      flag('--end <key>', 'end of the range, exclusive'),
+      flag('--limit <count>', 'maximum number of rows').argParser(positive),
     ],
     isExport: () => true,
     task: ([dir]) => `dump ${dir}`,
@@ -95,7 +95,7 @@ async function dump(session: Session, dir: string, flags: DumpFlags): Promise<Ex
     rowsOf(session, engine, readable, flags.limit, nowMs, counts),
   );
   await session.printer.note(
-    `${formatNumberOf(printed, 'row')} of ${formatNumberOf(readable.length, 'region')}, as this store has them: the cluster may have acknowledged newer ones`,
+    `${formatNumberOf(printed, 'row')} of ${formatNumberOf(readable.length, 'region')}, as stored here: the cluster may have acknowledged newer ones`,
   );
   if (counts.expired > 0) {
     await session.printer.note(`${formatNumberOf(counts.expired, 'expired row')} skipped`);
@@ -105,7 +105,7 @@ async function dump(session: Session, dir: string, flags: DumpFlags): Promise<Ex
   }
   if (counts.damaged > 0) {
     // Said whatever --quiet says: a dump is trusted to be whole.
-    await session.io.stderr.write(`${formatNumberOf(counts.damaged, 'damaged row')} missing in this dump\n`);
+    await session.io.stderr.write(`${formatNumberOf(counts.damaged, 'corrupt row')} missing in this dump\n`);
     return EXIT_PARTLY;
   }
   return EXIT_DONE;
@@ -124,7 +124,7 @@ function lastKnownMs(regions: readonly RegionFacts[]): number {
 function remarkOf(facts: RegionFacts): string[] {
   if (facts.state === 'applying') {
     return [
-      `region ${facts.id} is left out: it is being installed from a snapshot; start the store once, it goes on by itself`,
+      `region ${facts.id} was skipped: it is being installed from a snapshot; start the store once to finish the installation`,
     ];
   }
   const applied = facts.apply?.appliedIndex ?? 0;
@@ -132,7 +132,7 @@ function remarkOf(facts: RegionFacts): string[] {
   const committed = commitOf(facts) - applied;
   return index > applied
     ? [
-        `region ${facts.id} has ${formatNumberOf(index - applied, 'log entry', 'log entries')} beyond its rows, ${formatCount(Math.max(0, committed))} of them known to be committed; see "braid offline inspect DIR ${facts.id} --log ${applied + 1}.."`,
+        `region ${facts.id} has ${formatNumberOf(index - applied, 'log entry', 'log entries')} not yet applied to its rows, ${formatCount(Math.max(0, committed))} of them known to be committed; see "braid offline inspect DIR ${facts.id} --log ${applied + 1}.."`,
       ]
     : [];
 }
@@ -156,7 +156,7 @@ async function* rowsOf(
           counts.damaged++;
           if (counts.damaged <= DAMAGED_SHOWN_MAX) {
             const shown = formatKey(userKeyOf(record.key), session.options.keyFormat);
-            const reason = record.type === 'record' ? 'the bytes are no stored value' : record.reason;
+            const reason = record.type === 'record' ? 'the bytes are not a valid stored value' : record.reason;
             await session.io.stderr.write(`the row ${shown} cannot be read: ${reason}\n`);
           }
         } else if (isExpired(decoded.expireAtMs, nowMs)) {

@@ -87,9 +87,9 @@ function adminText(command: AdminCommand, format: KeyFormat): string {
     case 'prepare-merge':
       return `prepare the merge into ${formatRegion(command.target)}, from entry ${command.minIndex} on`;
     case 'commit-merge':
-      return `take in ${formatRegion(command.source)} as of its entry ${command.commit}, with ${command.entries.length} of its entries`;
+      return `absorb ${formatRegion(command.source)} as of its entry ${command.commit}, with ${command.entries.length} of its entries`;
     case 'rollback-merge':
-      return `take the merge of entry ${command.commit} back`;
+      return `roll back the merge of entry ${command.commit}`;
     case 'compact-log':
       return `compact the log up to ${command.index} (term ${command.term})`;
     case 'compute-hash':
@@ -105,7 +105,7 @@ function adminText(command: AdminCommand, format: KeyFormat): string {
     case 'set-capture':
       return `record changes for ${command.wish.retentionMs} ms`;
     case 'drop-history':
-      return `forget ${command.dropped.length} parts of the history, shorten ${command.shortened.length}`;
+      return `drop ${command.dropped.length} parts of the history, truncate ${command.shortened.length}`;
   }
 }
 

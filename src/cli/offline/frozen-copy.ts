@@ -37,7 +37,7 @@ const LINKED = /^\d+\.(?:ldb|sst|values|raft)$/;
 export class DirectoryInUseError extends AppError {
   constructor(path: string, cause?: unknown) {
     super('EngineOpen', `${path} is in use by a running process`, {
-      hint: 'stop the process that uses it; "braid ctl" looks at running stores',
+      hint: 'stop the process that uses it; use "braid ctl" to inspect running stores',
       cause,
     });
   }
@@ -50,7 +50,7 @@ export class ScratchError extends AppError {
       'Scratch',
       `the scratch copy in ${tmpdir()} cannot be made: ${cause instanceof Error ? cause.message : String(cause)}`,
       {
-        hint: 'set TMPDIR to a directory that this user may write to and that has room for the write-ahead log',
+        hint: 'set TMPDIR to a writable directory with enough space for the write-ahead log',
         cause,
       },
     );
@@ -231,7 +231,7 @@ const isDamage = (error: EngineOpenError): boolean =>
   error instanceof SuspectDatabaseError ||
   error.cause instanceof CorruptionError ||
   nativeErrorCode(error) === 'LEVEL_CORRUPTION' ||
-  /^the database at .* is damaged:/.test(error.message);
+  /^the database at .* is corrupt:/.test(error.message);
 
 const isNoSpace = (error: unknown): boolean =>
   ['ENOSPC', 'EDQUOT', 'EROFS'].includes((error as NodeJS.ErrnoException).code ?? '');

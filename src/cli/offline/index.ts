@@ -12,7 +12,7 @@ export function registerOfflineCommands(program: Command, app: App): void {
   const offline = program
     .command('offline')
     .summary('Inspect, verify, dump, load or recover the data directory of a stopped store')
-    .description('Works on directories of processes that do not run. The cluster is not asked and need not run.');
+    .description('Work on the data directories of stopped processes. These commands do not contact the cluster.');
   inspectCommand(offline, app);
   verifyCommand(offline, app);
   dumpCommand(offline, app);

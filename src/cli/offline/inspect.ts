@@ -53,10 +53,10 @@ function indexRange(text: string): IndexRange {
 export function inspectCommand(offline: Command, app: App): void {
   addCommand<InspectFlags>(offline, app, {
     usage: 'inspect <dir> [region-id]',
-    summary: 'Show what the directory of a stopped store or placement member holds',
+    summary: 'Show the contents of the directory of a stopped store or PD member',
     details:
-      'With a region id everything about one replica, its merge and hard state included; with --log its log entries. Changes nothing, and is refused while a process uses the directory.',
-    arguments: { dir: 'data directory of a store or of a placement member', 'region-id': 'one region of a store' },
+      'With a region id, shows everything about one replica, including its merge state and hard state. With --log, shows its log entries. This command changes nothing, and is refused while a process uses the directory.',
+    arguments: { dir: 'data directory of a store or of a PD member', 'region-id': 'id of a region on the store' },
     examples: [
       'braid offline inspect braid-data/store-1',
       'braid offline inspect braid-data/store-1 2 -o yaml',
@@ -86,7 +86,7 @@ async function inspect(
   await using copy = opened.copy;
   if (opened.type === 'placement') {
     if (id !== undefined) {
-      throw new UsageError(`${dir} is of a placement member, which has no replicas`, 'leave the region id out');
+      throw new UsageError(`${dir} belongs to a PD member, which has no replicas`, 'omit the region id');
     }
     await session.printer.single(await placementSingle(opened, copy.engine));
     return EXIT_DONE;

@@ -61,9 +61,9 @@ export function loadCommand(offline: Command, app: App): void {
     mode: 'table',
     options: [
       flag('--region <id>', 'only rows of this region').argParser((text: string) => parseId(text, 'region')),
-      flag('--prefix <key>', 'only keys that begin with it'),
+      flag('--prefix <key>', 'only keys with this prefix'),
       flag('--start <key>', 'first key'),
-      flag('--end <key>', 'key after the last one'),
+      flag('--end <key>', 'end of the range, exclusive'),
       flag(
         '--replace',
         'first delete the selected rows of the store; for a backup of some prefixes, only within these',
@@ -79,7 +79,7 @@ export function loadCommand(offline: Command, app: App): void {
 
 async function load(session: Session, dir: string, name: string, flags: LoadFlags): Promise<ExitCode> {
   if (flags.prefix !== undefined && flags.end !== undefined) {
-    throw new UsageError('--end and --prefix exclude each other', 'omit one of them');
+    throw new UsageError('--end and --prefix cannot be used together', 'omit one of them');
   }
   const wanted = rangeArgument(session, flags.start, flags.end, flags.prefix);
   const isDryRun = flags.dryRun === true;

@@ -213,8 +213,8 @@ function planRegion(
   if (unseen.length > 0) {
     return refused(
       'DirectoryMissing',
-      `store ${unseen.join(', ')} has a replica, too, which may know more`,
-      `name its directory as well, or name it in --lost-stores if it is lost`,
+      `store ${unseen.join(', ')} also has a replica, which may be more up to date`,
+      'pass its directory as well, or list it in --lost-stores if it is lost',
     );
   }
   const [problem] = checkRegion(facts, survivor.ident.storeId);
@@ -228,8 +228,8 @@ function planRegion(
   if (facts.fence !== undefined) {
     return refused(
       'Fenced',
-      'its data were found to differ from those of the other replicas',
-      `save its rows with "braid offline dump ${survivor.directory} --region ${region.id}" and judge them yourself`,
+      'its data was found to differ from the other replicas',
+      `save its rows with "braid offline dump ${survivor.directory} --region ${region.id}" and review them`,
     );
   }
   const newer = best.find(
@@ -305,8 +305,8 @@ function afterTarget(plan: RegionPlan, plans: readonly RegionPlan[], best: reado
     action: {
       type: 'refused',
       code: 'MergePrepared',
-      reason: `it is being merged into region ${merge.target.id}, which may take its data in or have done so`,
-      remedy: `start the store and let region ${merge.target.id} lead on store ${ident.storeId}: it takes the data in from here; or save its rows with "braid offline dump ${directory} --region ${plan.region.id}"`,
+      reason: `it is being merged into region ${merge.target.id}, which may absorb its data or may have done so`,
+      remedy: `start the store and let region ${merge.target.id} elect a leader on store ${ident.storeId}, which then absorbs the data; or save its rows with "braid offline dump ${directory} --region ${plan.region.id}"`,
     },
   };
 }
@@ -334,7 +334,7 @@ function afterTaker(plan: RegionPlan, takers: ReturnType<typeof takersOf>): Regi
         ...plan,
         action: {
           type: 'start-first',
-          reason: `the log of region ${taker.target} on store ${taker.storeId} takes it in, which has to start first`,
+          reason: `the log of region ${taker.target} on store ${taker.storeId} absorbs it, so that region has to start first`,
           commitsLog: false,
         },
       };

@@ -149,7 +149,7 @@ export function regionSingle(
       : [
           {
             name: 'fenced',
-            value: `${fence.reason} behind entry ${fence.index} since ${new Date(fence.wallMs).toISOString()}`,
+            value: `${fence.reason} at entry ${fence.index} since ${new Date(fence.wallMs).toISOString()}`,
           },
         ]),
     { name: 'redirects', value: facts.redirects },

@@ -53,9 +53,9 @@ function storeIds(text: string): ReadonlySet<number> {
 export function unsafeRecoverCommand(offline: Command, app: App): void {
   addCommand<RecoverFlags>(offline, app, {
     usage: 'unsafe-recover <dir...>',
-    summary: 'Let regions go on alone whose majority of replicas is lost for good',
+    summary: 'Recover regions that have permanently lost a majority of their replicas',
     details:
-      'Name the directories of all surviving stores that have replicas of lost regions. Of each such region the replica that knows most becomes the only voter; what only lost stores knew is gone. Make sure that the lost stores can never start again. Then start the stores: the placement service adds replicas.',
+      'Pass the directories of all surviving stores that have replicas of such regions. In each region, the most up-to-date replica becomes the only voter. Data that only the lost stores had is lost. Make sure that the lost stores can never start again. Then start the surviving stores, and PD adds replicas.',
     arguments: { dir: 'data directories of stopped stores' },
     examples: [
       'braid offline unsafe-recover braid-data/store-1 --lost-stores 2,3 --dry-run',
@@ -65,19 +65,19 @@ export function unsafeRecoverCommand(offline: Command, app: App): void {
     modes: LIST_MODES,
     mode: 'table',
     options: [
-      flag('--lost-stores <ids>', 'ids of the stores that are lost for good, separated by commas')
+      flag('--lost-stores <ids>', 'ids of the permanently lost stores, separated by commas')
         .argParser(storeIds)
         .makeOptionMandatory(),
       flag(
         '--epoch-ahead <count>',
-        'raise epochs by so many more, also of regions recovered before, when the placement service knows later ones',
+        'raise epochs by this additional amount, also for regions recovered earlier; use it when PD knows later epochs',
       )
         .default(0)
         .argParser(count(0, EPOCH_AHEAD_MAX)),
-      flag('--i-understand-data-loss', 'what only the lost stores knew is gone'),
-      flag('--dry-run', 'only show the plan'),
-      flag('--yes', 'do not ask'),
-      flag('--reason <text>', `why; kept in ${BACKUP_FILE} in the directory`),
+      flag('--i-understand-data-loss', 'confirm that data held only by the lost stores is lost'),
+      flag('--dry-run', 'show the plan without changing anything'),
+      flag('--yes', 'do not ask for confirmation'),
+      flag('--reason <text>', `reason for the recovery; recorded in ${BACKUP_FILE} in the directory`),
     ],
     task: (dirs) => `recover ${dirs.join(', ')}`,
     run: (session, dirs, flags) => recover(session, dirs, flags),
@@ -98,8 +98,8 @@ async function recover(session: Session, dirs: readonly string[], flags: Recover
   }
   if (flags.iUnderstandDataLoss !== true) {
     throw new UsageError(
-      `${regionsText(plan.regions.length)} would forget what only the lost stores knew`,
-      'look at the plan with --dry-run; add --i-understand-data-loss if there is no other way',
+      `${regionsText(plan.regions.length)} would lose the data that only the lost stores had`,
+      'review the plan with --dry-run; add --i-understand-data-loss if there is no other way',
     );
   }
   const name = storesOf(plan)
@@ -114,12 +114,12 @@ async function recover(session: Session, dirs: readonly string[], flags: Recover
   const [recovered, waiting] = [countOf(done, 'recover'), countOf(done, 'start-first')];
   if (recovered > 0) {
     await session.printer.note(
-      `${regionsText(recovered)} can go on alone; ${BACKUP_FILE} in the directory has the records as they were. Tell the placement service of each lost store, before you start the others: braid ctl store drain ID --destroyed`,
+      `${regionsText(recovered)} recovered; ${BACKUP_FILE} in the directory has the original records. Before you start the surviving stores, report each lost store to PD: braid ctl store drain ID --destroyed`,
     );
   }
   if (waiting > 0) {
     await session.printer.note(
-      `${regionsText(waiting)} must see a start of the store first: start it, give it some seconds to apply its log, stop it and run this again`,
+      `${regionsText(waiting)} cannot be recovered yet: start the store, give it a few seconds to apply its log, stop it and run this command again`,
     );
   }
   if (recovered === done.regions.length) {
@@ -168,21 +168,21 @@ function requireTogether(survivors: readonly Survivor[], { lostStores }: Recover
     const [first] = survivors as [Survivor];
     if (clusterId !== first.ident.clusterId) {
       throw new OfflineDirectoryError(
-        `${directory} is of cluster ${clusterId}, ${first.directory} of cluster ${first.ident.clusterId}`,
+        `${directory} belongs to cluster ${clusterId}, but ${first.directory} belongs to cluster ${first.ident.clusterId}`,
         'recover one cluster at a time',
       );
     }
     if (lostStores.has(storeId)) {
       throw new UsageError(
         `${directory} is the directory of store ${storeId}, which --lost-stores names`,
-        'a store whose directory is there is not lost',
+        'a store whose directory still exists is not lost',
       );
     }
     const other = seen.get(storeId);
     if (other !== undefined) {
       throw new UsageError(
-        `${other} and ${directory} are both of store ${storeId}`,
-        'name the newer one; never start a store from an older copy',
+        `${other} and ${directory} both belong to store ${storeId}`,
+        'pass only the newer one; never start a store from an older copy',
       );
     }
     seen.set(storeId, directory);
@@ -246,7 +246,7 @@ const storesOf = ({ regions }: RecoverPlan): readonly number[] =>
 const whatText = ({ action }: RegionPlan): string => {
   switch (action.type) {
     case 'recover':
-      return `goes on alone at epoch ${formatEpoch(action.after.epoch)}`;
+      return `becomes the only voter at epoch ${formatEpoch(action.after.epoch)}`;
     case 'start-first':
       return `start the store once: ${action.reason}`;
     case 'refused':
@@ -273,7 +273,7 @@ const columns = (format: KeyFormat): readonly Column<RegionPlan>[] => [
 ];
 
 const lossText = ({ lostStores }: RecoverFlags): string =>
-  `Stores ${[...lostStores].join(', ')} can never come back. What only they knew is lost: writes that were acknowledged may disappear.`;
+  `Stores ${[...lostStores].join(', ')} can never rejoin. Data that only they had is lost, so acknowledged writes may disappear.`;
 
 const regionsText = (n: number): string => formatNumberOf(n, 'region');
 
@@ -323,7 +323,7 @@ function planSingle(
     name: plan.regions.map(({ region }) => String(region.id)).join('\n'),
     fields: [
       { name: 'lost stores', value: [...lostStores].join(', ') },
-      { name: isDryRun ? 'would go on alone' : 'go on alone', value: counts.recovered },
+      { name: isDryRun ? 'would be recovered' : 'recovered', value: counts.recovered },
       { name: 'start first', value: counts.startFirst },
       { name: 'refused', value: counts.refused },
       { name: 'with their majority', value: plan.healthy },

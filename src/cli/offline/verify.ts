@@ -28,10 +28,10 @@ const PLACEMENT_FINDINGS_MAX = 100;
 export function verifyCommand(offline: Command, app: App): void {
   addCommand<object>(offline, app, {
     usage: 'verify <dir>',
-    summary: 'Check every record in the directory of a stopped store or placement member',
+    summary: 'Check every record in the directory of a stopped store or PD member',
     details:
-      'Checks the write-ahead log, every checksum, the logs and states of all regions, that no two of them overlap and that every row belongs to one, and prints the hash of each region. Exit code 5 with findings. Changes nothing.',
-    arguments: { dir: 'data directory of a store or of a placement member' },
+      'Checks the write-ahead log, every checksum, and the logs and states of all regions. Also checks that no regions overlap and that every row belongs to a region, and prints the hash of each region. The exit code is 5 if there are findings. This command changes nothing.',
+    arguments: { dir: 'data directory of a store or of a PD member' },
     examples: ['braid offline verify braid-data/store-1', 'braid offline verify /var/lib/braid/store -o json --quiet'],
     modes: LIST_MODES,
     mode: 'table',
@@ -67,7 +67,7 @@ const logFindings = ({ files }: FrozenCopy): Finding[] =>
           {
             code: 'DamagedDatabase',
             regionId: 0,
-            detail: `${name} is damaged at byte ${finding.offset}, and sound records follow`,
+            detail: `${name} is corrupt at byte ${finding.offset}, and intact records follow`,
           },
         ]
       : [],
@@ -171,10 +171,10 @@ function reportSingle(opened: OpenDirectory, done: Verification, isOpened: boole
     },
     name: findings.map(({ code, regionId }) => (regionId === 0 ? code : `${code} ${regionId}`)).join('\n'),
     fields: [
-      { name: isStore ? 'store' : 'placement member', value: isStore ? opened.ident.storeId : opened.path },
+      { name: isStore ? 'store' : 'PD member', value: isStore ? opened.ident.storeId : opened.path },
       {
         name: 'write-ahead logs',
-        value: `${copy.files.logs.length}${torn === 0 ? '' : `, ${torn} with an unfinished last write, which nobody was told of`}`,
+        value: `${copy.files.logs.length}${torn === 0 ? '' : `, ${torn} with an incomplete last write that was never acknowledged`}`,
       },
       ...(isStore ? [{ name: 'regions', value: formatCount(regions.length) }] : []),
       {

@@ -71,7 +71,7 @@ const lacksManifest = (path: string): Promise<boolean> =>
 
 const damaged = (path: string, finding: string): EngineOpenError =>
   new EngineOpenError(
-    `the database at ${path} is damaged: ${finding}`,
+    `the database at ${path} is corrupt: ${finding}`,
     'do not start a store on this directory: restore it completely, or move it away and start an empty store under a new id',
     new CorruptionError(finding, {}),
   );
@@ -108,8 +108,8 @@ function openError(path: string, error: unknown): EngineOpenError {
       );
     case 'LEVEL_CORRUPTION':
       return new EngineOpenError(
-        `the database at ${path} is damaged: ${reason}`,
-        `keep ${path} aside for analysis and start an empty store under a new id; its regions are replicated again`,
+        `the database at ${path} is corrupt: ${reason}`,
+        `move ${path} aside for analysis and start an empty store under a new id; its regions are replicated again`,
         error,
       );
     default:
@@ -144,7 +144,7 @@ async function inspectLogs(path: string): Promise<LogFinding> {
     }
     const finding = scanWal(log);
     if (finding.type === 'damaged') {
-      return { type: 'damaged', finding: `${name} is damaged at byte ${finding.offset}, and sound records follow` };
+      return { type: 'damaged', finding: `${name} is corrupt at byte ${finding.offset}, and intact records follow` };
     }
     isTorn ||= finding.type === 'torn-tail';
   }
@@ -208,7 +208,7 @@ async function checkFormat(database: NativeDatabase, options: EngineOptions): Pr
     throw new EngineOpenError(
       isEmpty
         ? `the database at ${path} was never completely created`
-        : `${path} is a LevelDB database of another program`,
+        : `${path} is a LevelDB database of another application`,
       isEmpty ? `delete ${path} and bootstrap the store again` : 'choose another data directory',
       // Whoever expects a database here has lost its only log.
       isEmpty ? new CorruptionError('the database is empty', {}) : undefined,
@@ -219,15 +219,15 @@ async function checkFormat(database: NativeDatabase, options: EngineOptions): Pr
     text = Buffer.from(unseal(key, stored)).toString('latin1');
   } catch (error) {
     throw new EngineOpenError(
-      `${path} is a LevelDB database of another program, or its format record is damaged`,
+      `${path} is a LevelDB database of another application, or its format record is corrupt`,
       'choose another data directory',
       error,
     );
   }
   if (!FORMATS.some((version) => text === `${FORMAT_MAGIC} ${version}`)) {
     throw new EngineOpenError(
-      `the database at ${path} has the format "${text}", this program reads up to "${FORMAT_MAGIC} ${FORMATS.length}"`,
-      'start the version of the program that wrote this directory',
+      `the database at ${path} has the format "${text}", but this version reads up to "${FORMAT_MAGIC} ${FORMATS.length}"`,
+      'start the version of braid that wrote this directory',
     );
   }
 }
@@ -345,8 +345,8 @@ async function checkOpened(
     await database.close();
     if (error instanceof CorruptionError) {
       throw new EngineOpenError(
-        `the database at ${path} is damaged: ${error.message}`,
-        `keep ${path} aside for analysis and start an empty store under a new id`,
+        `the database at ${path} is corrupt: ${error.message}`,
+        `move ${path} aside for analysis and start an empty store under a new id`,
         error,
       );
     }

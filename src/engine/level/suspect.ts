@@ -18,7 +18,7 @@ export class SuspectDatabaseError extends EngineOpenError {
   constructor(path: string, finding: string) {
     super(
       `the database at ${path} lost writes that it had acknowledged: ${finding}`,
-      `this store broke promises it gave to other stores and must not rejoin: keep ${path} aside for analysis, start with an empty directory as a new store, and let the regions be replicated again`,
+      `this store lost Raft state that other stores rely on and must not rejoin: move ${path} aside for analysis, start a new store with an empty directory, and let the regions be replicated again`,
     );
     this.finding = finding;
   }

@@ -99,7 +99,7 @@ async function openNamed(
       ? error
       : new EngineOpenError(
           `the database at ${path} cannot be opened: ${nativeErrorMessage(error)}`,
-          `keep ${path} aside for analysis and start an empty store under a new id`,
+          `move ${path} aside for analysis and start an empty store under a new id`,
           error,
           isDamage(error) ? 'never' : 'backoff',
         );
@@ -166,8 +166,8 @@ async function checkFormat(database: NativeDatabase, path: string, createIfMissi
     const format = Buffer.from(unseal(FORMAT_KEY, stored)).toString('latin1');
     if (format !== FORMAT) {
       throw new EngineOpenError(
-        `the database at ${path} has the format "${format}"; this program knows "${FORMAT}"`,
-        'start the version of the program that wrote it',
+        `the database at ${path} has the format "${format}", but this version supports "${FORMAT}"`,
+        'start the version of braid that wrote it',
       );
     }
     return;

@@ -153,8 +153,8 @@ export class MemoryDatabase {
     }
     if (this.#damage !== undefined) {
       throw new EngineOpenError(
-        `the database at ${path} is damaged: ${this.#damage}`,
-        `keep ${path} aside for analysis and start an empty store under a new id`,
+        `the database at ${path} is corrupt: ${this.#damage}`,
+        `move ${path} aside for analysis and start an empty store under a new id`,
       );
     }
     this.owner = owner;

@@ -54,7 +54,7 @@ export class DamageGuard implements EngineFactory {
     if (finding !== undefined && !isLengthFinding(finding)) {
       throw new EngineOpenError(
         `this store has fenced itself: ${finding}`,
-        `keep its directory aside, give it up with "braid ctl store drain ID --destroyed" and start an empty store; if its files were mended or are the last copy, delete ${this.#mark}`,
+        `move its directory aside, remove the store with "braid ctl store drain ID --destroyed" and start an empty store; if its files were repaired or are the last copy, delete ${this.#mark}`,
         new CorruptionError(finding, {}),
       );
     }
@@ -96,12 +96,14 @@ export class DamageGuard implements EngineFactory {
     }
     const { clock, log } = this.#options.env;
     const reason = (error as Error).message;
-    log.error({ reason }, 'the store is fenced: its files are damaged');
+    log.error({ reason }, 'the store is fenced: its files are corrupt');
     const done = new AbortController();
     await Promise.race([
       Promise.all([
-        this.#leaveMark(reason).catch((cause: unknown) => log.warn({ cause }, 'the directory was not marked')),
-        this.#report(reason).catch((cause: unknown) => log.warn({ cause }, 'the placement service was not told')),
+        this.#leaveMark(reason).catch((cause: unknown) =>
+          log.warn({ cause }, 'the fence marker could not be written to the directory'),
+        ),
+        this.#report(reason).catch((cause: unknown) => log.warn({ cause }, 'PD could not be notified')),
       ]),
       sleep(clock, FENCE_MS_MAX, 'fence', done.signal),
     ]);

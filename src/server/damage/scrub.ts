@@ -23,8 +23,8 @@ export async function verifyBeforeOpen(directory: string, bytesMax: number = Inf
     const damage = await damageOf(table);
     if (damage !== undefined) {
       throw new EngineOpenError(
-        `the database at ${directory} is damaged: ${damage}`,
-        'check the disk, keep the directory aside, and replace this member of the cluster by an empty one',
+        `the database at ${directory} is corrupt: ${damage}`,
+        'check the disk, move the directory aside, and replace this process with one that has an empty directory',
         new CorruptionError(damage, {}),
       );
     }

@@ -362,10 +362,12 @@ describe('braid offline unsafe-recover', () => {
     expect([unaware.code, unaware.stderr]).toEqual([1, expect.stringContaining('--i-understand-data-loss')]);
     const unasked = await recover(directory, '--i-understand-data-loss');
     expect([unasked.code, unasked.stderr]).toEqual([1, expect.stringContaining('add --yes')]);
-    expect(unasked.stderr).toMatch(/^REGION .+\n.+goes on alone.+\n.+goes on alone.+\nerror: .+\nwhy: .+\nnext: .+\n$/);
+    expect(unasked.stderr).toMatch(
+      /^REGION .+\n.+becomes the only voter.+\n.+becomes the only voter.+\nerror: .+\nwhy: .+\nnext: .+\n$/,
+    );
     const understood = ['unsafe-recover', directory, '--lost-stores', LOST, '--i-understand-data-loss'];
     const wrong = await offline(understood, { typed: 'store-77\n' });
-    expect([wrong.code, wrong.stderr]).toEqual([3, expect.stringContaining('can never come back')]);
+    expect([wrong.code, wrong.stderr]).toEqual([3, expect.stringContaining('can never rejoin')]);
     expect(await membersIn(directory)).toContainEqual([world.storeId, LOST_A, LOST_B]);
     const right = await offline(understood, { typed: `store-${world.storeId}\n` });
     expect(right.code, right.stderr).toBe(0);
@@ -436,7 +438,7 @@ describe('braid offline unsafe-recover', () => {
     );
     const { code, stdout, stderr } = await recover(directory, '--i-understand-data-loss', '--yes', '-o', 'json');
     expect([code, JSON.parse(stdout)], stderr).toMatchObject([2, { recovered: 1, startFirst: 1 }]);
-    expect(stderr).toContain('start it, give it some seconds');
+    expect(stderr).toContain('start the store, give it a few seconds');
     const { raft, apply } = await readRecords(directory, async (engine) => ({
       raft: decodeRaftLocalState((await engine.get(raftStateKey(regionId(id)))) as Uint8Array),
       apply: decodeApplyState((await engine.get(applyStateKey(regionId(id)))) as Uint8Array),
@@ -596,7 +598,7 @@ describe('braid offline unsafe-recover', () => {
   test('refuses directories that do not go together', async () => {
     const directory = await shared();
     const twice = await offline(['unsafe-recover', directory, world.store, '--lost-stores', LOST, '--dry-run']);
-    expect([twice.code, twice.stderr]).toEqual([1, expect.stringContaining('are both of store')]);
+    expect([twice.code, twice.stderr]).toEqual([1, expect.stringContaining('both belong to store')]);
     const own = await offline(['unsafe-recover', directory, '--lost-stores', `${world.storeId}`, '--dry-run']);
     expect([own.code, own.stderr]).toEqual([1, expect.stringContaining('is not lost')]);
     const member = await offline(['unsafe-recover', world.placement, '--lost-stores', LOST, '--dry-run']);

@@ -146,7 +146,7 @@ describe('every offline command', () => {
 
   test.each([
     ['nothing', (path: string) => path, 'there is no directory'],
-    ['a file', (path: string) => (writeFileSync(path, ''), path), 'is no directory'],
+    ['a file', (path: string) => (writeFileSync(path, ''), path), 'is not a directory'],
     [
       'a foreign directory',
       (path: string) => (mkdirSync(path), writeFileSync(join(path, 'x'), ''), path),
@@ -169,11 +169,11 @@ describe('every offline command', () => {
       ),
       'is missing',
     ],
-    ['the database inside a directory', () => join(world.store, 'db'), 'directory above it'],
+    ['the database inside a directory', () => join(world.store, 'db'), 'parent directory'],
     [
       'a damaged IDENT',
       (path: string) => (cpSync(world.store, path, { recursive: true }), writeFileSync(join(path, 'IDENT'), 'x'), path),
-      'is damaged',
+      'is corrupt',
     ],
     [
       'another store’s IDENT',
@@ -187,7 +187,7 @@ describe('every offline command', () => {
     [
       'a database without a manifest',
       (path: string) => (mkdirSync(path), writeFileSync(join(path, 'CURRENT'), 'MANIFEST-000001\n'), path),
-      'half there',
+      'an incomplete database',
     ],
   ])('names what is wrong with %s', async (name, make, words) => {
     const path = make(join(world.root, `bad-${name.replaceAll(/\W/g, '-')}`));
@@ -215,7 +215,7 @@ describe('every offline command', () => {
     await batch.write({ sync: true });
     await foreign.close();
     const { code, stderr } = await offline(['verify', path]);
-    expect([code, stderr]).toEqual([1, expect.stringContaining('another program')]);
+    expect([code, stderr]).toEqual([1, expect.stringContaining('another application')]);
     expect(stderr).toContain(join(path, 'db'));
   });
 
@@ -238,7 +238,7 @@ describe('every offline command', () => {
   });
 
   test('of stores is refused for a placement member where it means nothing', async () => {
-    expect((await offline(['dump', world.placement])).stderr).toContain('placement member');
+    expect((await offline(['dump', world.placement])).stderr).toContain('PD member');
     expect((await offline(['inspect', world.placement, '2'])).stderr).toContain('has no replicas');
   });
 });
@@ -485,7 +485,7 @@ describe('braid offline verify', () => {
     ]);
     expect(report.regions.map(({ keys }) => keys)).toEqual([3, 2]);
     const dumped = await offline(['dump', directory, '-o', 'name']);
-    expect([dumped.code, dumped.stderr]).toEqual([2, expect.stringContaining('1 damaged row missing')]);
+    expect([dumped.code, dumped.stderr]).toEqual([2, expect.stringContaining('1 corrupt row missing')]);
     expect(dumped.stdout).toBe('a1\nb\\x00\\xff\\\\\nm1\nz9\n');
   });
 
@@ -555,7 +555,7 @@ describe('braid offline dump', () => {
     expect(code).toBe(0);
     expect(stdout).not.toContain('"old"');
     expect(stderr).toContain('1 expired row skipped');
-    expect(stderr).toContain(`region ${id} has 1 log entry beyond its rows, 1 of them`);
+    expect(stderr).toContain(`region ${id} has 1 log entry not yet applied to its rows, 1 of them`);
   });
 
   test('comes back by import: every byte, and the time to live', async () => {

@@ -39,7 +39,7 @@ const rowsOf = (prefix: string, count: number): Record<string, string> =>
 test('a damaged key, which LevelDB takes for an absent one, keeps the database from being opened', async () => {
   const { path } = await write([{ balance: '100' }], false);
   writeFileSync(path, readFileSync(path, 'latin1').replace('balance', 'balancd'), 'latin1');
-  await expect(verifyBeforeOpen(directory)).rejects.toThrow(/is damaged: the table .* has a block at byte 0/);
+  await expect(verifyBeforeOpen(directory)).rejects.toThrow(/is corrupt: the table .* has a block at byte 0/);
   expect(await verifyBeforeOpen(directory, 0)).toMatchObject([{ path }]);
   await using db = new Level(directory);
   expect(await db.get('balance')).toBeUndefined();

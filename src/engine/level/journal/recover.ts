@@ -43,7 +43,7 @@ function replaySegment(segment: Buffer, salt: number, replay: Replay): boolean {
 async function replaySegments(directory: Directory, names: readonly string[], head: Head): Promise<Replay> {
   const replay: Replay = { found: new Map(), last: head.first - 1, databaseBatch: 0 };
   const lost = (): Error =>
-    new SuspectDatabaseError(directory.path, `record ${replay.last + 1} of the journal is damaged or gone`);
+    new SuspectDatabaseError(directory.path, `record ${replay.last + 1} of the journal is corrupt or missing`);
   for (const name of names) {
     const first = Number.parseInt(name, 10);
     if (first < head.first) {
@@ -102,7 +102,7 @@ export async function recoverJournal(
   const found = await readHead(database);
   if (found === undefined) {
     if (names.length > 0) {
-      throw new SuspectDatabaseError(path, 'it knows nothing of the journal that lies beside it');
+      throw new SuspectDatabaseError(path, 'it has no record of the journal in its directory');
     }
     return undefined;
   }

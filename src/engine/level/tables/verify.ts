@@ -73,7 +73,7 @@ export async function damageOf({ path, bytes }: Table, pause?: () => Promise<voi
   const damage = (what: string): string => `the table ${basename(path)} ${what}`;
   const indexes = indexesOf(file);
   if (file.length < bytes || indexes === undefined) {
-    return damage(file.length < bytes ? `has ${file.length} of its ${bytes} bytes` : 'has a damaged footer');
+    return damage(file.length < bytes ? `has ${file.length} of its ${bytes} bytes` : 'has a corrupt footer');
   }
   let unpausedBytes = 0;
   for (const block of blocksOf(file, indexes)) {

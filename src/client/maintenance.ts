@@ -16,8 +16,6 @@ import { refusedError, ServerRefusedError } from './errors.ts';
 import type { CallOptions } from './options.ts';
 import { refuseAmbiguity, refuseStrayFields } from './stray-fields.ts';
 
-export { agreedSummaryIn } from '../meta/data-summary.ts';
-
 export type { AfterDrain, MaintenanceMode } from '../meta/maintenance.ts';
 
 type RequestOf<M> = M extends UnaryMethod<infer Request, infer _Reply> ? Request : never;

@@ -219,6 +219,8 @@ describe.each([false, true])('hibernating followers, with the fast path: %s', (h
           await s.cluster.advance(silentTicks * tickMs);
           const untilMs = s.cluster.scheduler.nowMs + leaderLeaseMs;
           await (renewal === 'write' ? s.put('c', String(silentTicks)) : s.cluster.mustGet('a'));
+          // A quorum has the message by now, and in a moment the other follower has it, too.
+          await s.cluster.advance(5);
           // The order to hibernate again still gets through.
           s.cluster.drop(({ from, to, body }) => (from.storeId === 1 || to.storeId === 1) && body.type !== 'sleep');
           const asked = s.capture(isRaft(MsgType.PreVote));

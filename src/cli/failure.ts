@@ -33,6 +33,7 @@ const NEXT_STEPS: Readonly<Record<string, string>> = {
   DeadlineExceeded: 'retry with a longer --timeout, or check "braid ctl status"',
   UndeterminedResult: 'the change may or may not have been applied: check the current state before you retry',
   EntryTooLarge: 'split large values across several keys',
+  InvalidArgument: 'correct the argument; add --help to see what the command accepts',
   ClusterMismatch: 'pass --pd the endpoints of a single cluster',
   Tls: 'check --tls-ca, --tls-cert and --tls-key',
   Refused: 'see "braid ctl status"',

@@ -91,7 +91,7 @@ test.each([
   [[STREAM, '--sink', 'tape:1'], /not a known kind of sink/],
   [[STREAM, '--from', 'soon'], /not a valid start position/],
   [[STREAM, '--from', '2999-01-01'], /is in the future/],
-  [[STREAM, '--session-timeout', '1ms'], /sessionTimeoutMs is 500 to/],
+  [[STREAM, '--session-timeout', '1ms'], /sessionTimeoutMs must be from 500 to/],
   [[STREAM, '--heartbeat', '9s'], /two heartbeat intervals/],
 ])('group run %j is refused and leaves no group', async (words, why) => {
   expect((await group('run', ...words)).stderr).toMatch(why);

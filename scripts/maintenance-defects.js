@@ -36,17 +36,16 @@ const LIST = [
   },
   {
     name: 'paused-followers-answer',
-    // Both places ask: when a read comes, and when it has waited.
     edits: [
       {
-        file: 'src/region/read/read.ts',
-        find: 'const resting = refusedRead(replica.region, request.isHistory);',
-        replace: 'const resting = replica.isLeader ? refusedRead(replica.region, request.isHistory) : undefined;',
+        file: 'src/region/read/admit.ts',
+        find: '({ region, ctx }: Replica,',
+        replace: '({ region, ctx, isLeader }: Replica,',
       },
       {
-        file: 'src/region/read/read.ts',
-        find: 'const resting = refusedRead(region, request.isHistory);',
-        replace: 'const resting = replica.isLeader ? refusedRead(region, request.isHistory) : undefined;',
+        file: 'src/region/read/admit.ts',
+        find: 'return error === undefined ||',
+        replace: 'return !isLeader || error === undefined ||',
       },
     ],
   },
@@ -61,8 +60,8 @@ const LIST = [
       },
       {
         file: 'src/region/read/read.ts',
-        find: 'const resting = refusedRead(region, request.isHistory);',
-        replace: 'const resting = undefined;',
+        find: 'const error = maintenanceError(replica, request);',
+        replace: 'const error = undefined;',
       },
     ],
   },

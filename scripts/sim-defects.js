@@ -2,14 +2,14 @@
  * Planted defects: one small wrong change of the product's source each, made only in the bundle that the simulator
  * runs (`npm run sim -- --defects`, or `--defect NAME` for one). They measure what the simulator can find. See
  * `planting.js`; those of the consensus core stand in `raft-defects.js`, those of maintenance in `maintenance-defects.js`, those of
- * watched changes in `history-defects.js`, those of deputies in `deputy-defects.js`, those of the storage layer in
+ * watched changes in `history-defects.js`, those of the fast path in `fast-path-defects.js`, those of the storage layer in
  * `storage-defects.js`, and those that need an exact moment in `timing-defects.js`.
  *
  * A defect that another guard makes harmless proves nothing: it has to remove every line that keeps the same promise.
  * Three minutes of seeds seldom find `merge-behind-a-snapshot`, which a scripted scenario covers, and
  * `split-replaces-accepted-snapshot`.
  */
-import { DEPUTY_DEFECTS } from './deputy-defects.js';
+import { FAST_PATH_DEFECTS } from './fast-path-defects.js';
 import { GROUP_DEFECTS } from './group-defects.js';
 import { HISTORY_DEFECTS } from './history-defects.js';
 import { JEPSEN_DEFECTS } from './jepsen-defects.js';
@@ -765,7 +765,7 @@ export const DEFECTS = [
   ...LIST,
   ...MAINTENANCE_DEFECTS,
   ...HISTORY_DEFECTS,
-  ...DEPUTY_DEFECTS,
+  ...FAST_PATH_DEFECTS,
   ...GROUP_DEFECTS,
   ...STORAGE_DEFECTS,
   ...TIMING_DEFECTS,

@@ -18,9 +18,9 @@ const ONLY_AFTER_FOLLOWER_READS = [
     replace: 'if (replica.askedInTerm === replica.node.term && progress.announcedCommit >',
   },
   {
-    file: 'src/region/deputy/reads.ts',
-    find: 'lastUnexecuted(deputy, request), ',
-    replace: 'deputy.replica.askedInTerm === deputy.term ? lastUnexecuted(deputy, request) : 0, ',
+    file: 'src/region/fast-path/reads.ts',
+    find: 'lastUnexecuted(path, request), ',
+    replace: 'path.replica.askedInTerm === path.raft.term ? lastUnexecuted(path, request) : 0, ',
   },
 ];
 

@@ -1,6 +1,8 @@
 /** Planted defects that show only at an exact moment. Each names the scripted test that finds it; see `sim-defects.js`. */
 
-const LEAD = 'src/region/deputy/lead.ts';
+const LEAD = 'src/region/fast-path/leader.ts';
+const STEADY = 'src/raft/steady.ts';
+const QUORUM = 'quorumValue(this.#voters, matchOf)';
 const SLEEP = 'src/region/hibernation/sleep.ts';
 const LEASE = 'src/taskgroup/run/lease.ts';
 
@@ -11,36 +13,56 @@ const FAST_PATH = foundBy('test/scenario/timing.test.ts', 'deputies', [
   ['deputy-lease-from-the-answer', LEAD, 'lease.renew(proposal.proposedAtMs,', 'lease.renew(leaseClock.nowMs(),'],
   [
     'deputy-counts-learners',
-    LEAD,
-    'surplus += match >= index ? 1 : -1;\n    }',
-    'surplus += match >= index ? 1 : -1;\n    } else if (match >= index) {\n surplus += 2;\n }',
+    STEADY,
+    QUORUM,
+    `Math.max(${QUORUM}, Math.min(this.#stored, Math.max(...this.followers.map(matchOf))))`,
   ],
-  ['deputy-commits-at-a-tie', LEAD, 'return surplus > 0;', 'return surplus >= 0;'],
-  ['deputy-counts-its-unsynced-log', LEAD, 'stored >= index ? 1 : -1', '1'],
-  ['deputy-counts-old-terms', LEAD, 'message.term === deputy.term &&', ''],
-  ['deputy-counts-refusals', LEAD, '!message.reject &&', ''],
-  ['deputy-takes-late-writes', LEAD, 'now.monoMs < header.deadlineMonoMs', 'now.monoMs <= header.deadlineMonoMs'],
+  [
+    'deputy-commits-at-a-tie',
+    STEADY,
+    QUORUM,
+    'this.#voters.map(matchOf).sort((a, b) => a - b)[this.#voters.length >> 1]',
+  ],
+  [
+    'deputy-counts-its-unsynced-log',
+    STEADY,
+    QUORUM,
+    'quorumValue(this.#voters, (v) => (v === this ? this.#last : v.match))',
+  ],
+  ['deputy-counts-old-terms', STEADY, '!message.reject &&\n      message.term === this.term &&', '!message.reject &&'],
+  ['deputy-counts-refusals', STEADY, '!message.reject &&', ''],
+  [
+    'deputy-takes-late-writes',
+    LEAD,
+    'headerObstacle(replica, header, true, now.monoMs)',
+    'headerObstacle(replica, header, true, now.monoMs - 0.001)',
+  ],
   [
     'deputy-awaits-the-older-batch',
-    'src/region/deputy/reads.ts',
-    'isInTheWay(waiting, request) ? waiting : isInTheWay(flying, request) ? flying :',
-    'isInTheWay(flying, request) ? flying : isInTheWay(waiting, request) ? waiting :',
+    'src/region/fast-path/reads.ts',
+    'isInTheWay(waiting, request) ? waiting : isInTheWay(writing, request) ? writing :',
+    'isInTheWay(writing, request) ? writing : isInTheWay(waiting, request) ? waiting :',
   ],
-  ['deputy-begins-in-a-transfer', 'src/raft/stretch.ts', 'r.leadTransferee === 0 &&', ''],
+  ['deputy-begins-in-a-transfer', STEADY, 'r.leadTransferee === 0 &&', ''],
   [
     'deputy-executes-unstored-entries',
-    'src/region/deputy/effects.ts',
-    'Math.min(deputy.committed, deputy.stored)',
-    'deputy.committed',
+    'src/region/fast-path/execute.ts',
+    'Math.min(path.raft.committed, path.raft.stored)',
+    'path.raft.committed',
   ],
-  ['deputy-follows-any-term', 'src/region/deputy/follow.ts', ' && message.term === term', ''],
+  [
+    'deputy-follows-any-term',
+    STEADY,
+    'message.from === this.lead &&\n      message.term === this.term &&',
+    'message.from === this.lead &&',
+  ],
 ]);
 
 const HIBERNATION = foundBy('test/scenario/timing.test.ts', 'hibernation', [
   [
     'deputized-sleepers-forget-their-promise',
-    'src/region/hibernation/deputized.ts',
-    'sleepAnew(state, deputy.ctx, leaderStore);',
+    'src/region/hibernation/fast-path.ts',
+    'sleepAnew(state, path.ctx, leaderStore);',
     '',
   ],
   [

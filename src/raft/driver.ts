@@ -133,8 +133,8 @@ export class Driver {
     return this.#number;
   }
 
-  /** A stretch ends with entries on their way to the disk. @returns the number to report when they are there */
-  afterStretch(): number {
+  /** Call this when the steady state ends while entries are being written. @returns the number to report when they are durable */
+  afterSteadyState(): number {
     const messages = this.#node.whenStored();
     this.#enqueue({ number: ++this.#number, needsDisk: true, messages, snapshot: null, onDurable: undefined });
     return this.#number;

@@ -39,7 +39,7 @@ import {
   type StepResult,
 } from './ready.ts';
 import type { Progress } from './progress.ts';
-import { isSteady, passStretch, type Stretch, whenApplied, whenStored } from './stretch.ts';
+import { isSteady, type OwnerState, SteadyState, whenApplied, whenStored } from './steady.ts';
 import {
   EntryType,
   LOCAL_APPEND_THREAD,
@@ -297,15 +297,20 @@ export class RawNode {
     this.#busy = false;
   }
 
-  // ---------------------------------------------------------------------------------------------- stretches (`stretch.ts`)
+  // ---------------------------------------------------------------------------------------------- steady state (`steady.ts`)
 
   get isSteady(): boolean {
     return !this.hasReady() && isSteady(this.#raft);
   }
 
-  passStretch(stretch: Stretch): void {
-    passStretch(this.#enter(), stretch);
-    this.#lastCommit = stretch.committed;
+  /** Requires {@link isSteady}. Once the result has been used, this node must get no input before {@link syncWith}. */
+  steadyState(): SteadyState {
+    return new SteadyState(this.#raft);
+  }
+
+  syncWith(steady: SteadyState, owner: OwnerState): void {
+    steady.copyTo(this.#enter(), owner);
+    this.#lastCommit = steady.committed;
     this.#busy = false;
   }
 

@@ -1,6 +1,10 @@
-/** Whether a replica takes a request for data as it is addressed: what reads and writes have in common. */
+/**
+ * The admission checks that reads and writes have in common. `write/admit.ts` and `read/admit.ts` have the others. All of
+ * them are pure functions: the peer FSM turns an obstacle into a refusal or a wait, and the fast path hands the request over.
+ */
 import type { RegionError } from '../codec/region-error.ts';
 import { fencedError } from './consistency/fence.ts';
+import type { HeldRequest } from './held-requests.ts';
 import type { RequestHeader } from './messages.ts';
 import {
   epochNotMatchOf,
@@ -13,31 +17,48 @@ import {
 } from './refusal.ts';
 import type { Replica } from './replica.ts';
 
-/** Static checks of a data request, in the order clients rely on. Undefined means it may go on. */
-export function checkHeader(replica: Replica, header: RequestHeader, needsLeader: boolean): RegionError | undefined {
+/** A reason why a request cannot be served now. */
+export interface Obstacle {
+  /** The answer to the request, unless it waits. */
+  readonly error: RegionError;
+  /** What the request may wait for. An obstacle without it refuses the request immediately. */
+  readonly waitsFor?: HeldRequest['kind'] | 'admin-command';
+}
+
+export const DEADLINE_EXCEEDED: Obstacle = { error: messageOnly('deadline is exceeded') };
+
+/** Checks that the request is addressed to this replica in its current state, and has not expired. Clients rely on the order. */
+export function headerObstacle(
+  replica: Replica,
+  header: RequestHeader,
+  needsLeader: boolean,
+  nowMonoMs: number,
+): Obstacle | undefined {
   if (!replica.isActive) {
-    return regionNotFound(replica.regionId);
+    return { error: regionNotFound(replica.regionId) };
   }
   if (header.peerId !== replica.peer.id) {
-    return mismatchPeerId(header.peerId, replica.peer.id);
+    return { error: mismatchPeerId(header.peerId, replica.peer.id) };
   }
   if (needsLeader && !replica.mayPropose) {
-    return notLeader(replica.regionId, replica.leaderPeer());
+    const leader = replica.leaderPeer();
+    const error = notLeader(replica.regionId, leader);
+    return leader === undefined ? { error, waitsFor: 'no-leader' } : { error };
   }
   if (!replica.isInitialized) {
-    return regionNotInitialized(replica.regionId);
+    return { error: regionNotInitialized(replica.regionId) };
   }
   if (replica.snapshots.installing.type !== 'none') {
-    return messageOnly(`region ${replica.regionId} is installing a snapshot`);
+    return { error: messageOnly(`region ${replica.regionId} is installing a snapshot`) };
   }
   if (replica.fence !== undefined) {
-    return fencedError(replica);
+    return { error: fencedError(replica) };
   }
   if (header.term !== 0 && header.term + 1 < replica.node.term) {
-    return staleCommand();
+    return { error: staleCommand() };
   }
   if (header.epoch.version !== replica.region.epoch.version) {
-    return epochNotMatchOf(replica);
+    return { error: epochNotMatchOf(replica) };
   }
-  return undefined;
+  return nowMonoMs >= header.deadlineMonoMs ? DEADLINE_EXCEEDED : undefined;
 }

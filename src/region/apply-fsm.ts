@@ -95,8 +95,8 @@ export interface ApplyRest extends ApplyRegistration {
   readonly hash?: OwnHash;
 }
 
-/** Where an applier stands that has nothing to do but to wait for the disk. */
-export interface Legacy {
+/** The state of an applier that only waits for the disk. The fast path can continue from it. */
+export interface ApplierState {
   /** With the durable state. */
   readonly rest: ApplyRest;
   /** What is executed, and its effects beyond the durable state. */
@@ -178,8 +178,8 @@ export class ApplyFsm {
       : undefined;
   }
 
-  /** The same for a deputy, which also sees to plain writes that are not durable yet. */
-  get legacy(): Legacy | undefined {
+  /** The same for the fast path, which also takes over plain writes that are not durable yet. */
+  get handOverState(): ApplierState | undefined {
     const unwritten = this.#isOnlyWriting ? this.#batches.unwritten : undefined;
     return unwritten && { rest: this.#registration, applyState: this.#applyState, unwritten };
   }
@@ -201,7 +201,7 @@ export class ApplyFsm {
     return isIdle && !knowsMore;
   }
 
-  /** A deputy has its {@link legacy}. */
+  /** The fast path has taken over the {@link handOverState}. */
   giveUp(): void {
     this.#batches.giveUp();
   }
@@ -248,7 +248,7 @@ export class ApplyFsm {
     this.#run();
   }
 
-  /** Goes on where a deputy has stopped: with the effects of what it has executed up to `applyState`, which are not durable yet. */
+  /** Continues where the fast path has stopped, with the effects of what it has executed up to `applyState`, which are not durable yet. */
   takeOver(writes: readonly WriteBuffer[], applyState: ApplyState): void {
     const { pending } = this.#batches;
     writes.forEach((each) => pending.writes.takeOver(each));

@@ -13,7 +13,7 @@ export interface RaftstoreConfig {
   readonly leaderLeaseMs: number;
   /** Idle regions sleep on a store that has at least so many; 0 = never. */
   readonly hibernateFromRegions: number;
-  /** From so many replicas on a store lets deputies take their plain writes; 0 = never. */
+  /** A store with at least this many replicas uses the fast path for puts and deletes. The value 0 turns it off. */
   readonly deputyFromRegions: number;
   /** From so many regions on, one with little traffic reports as seldom as an idle one; 0 = never. */
   readonly sparseReportsFromRegions: number;

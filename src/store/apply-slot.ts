@@ -5,7 +5,7 @@
 import { assert } from '../base/assert.ts';
 import { NO_ITEMS, withItem } from '../base/short-list.ts';
 import type { ApplyState } from '../codec/store-record.ts';
-import { ApplyFsm, type ApplyRest, type Legacy } from '../region/apply-fsm.ts';
+import { ApplyFsm, type ApplyRest, type ApplierState } from '../region/apply-fsm.ts';
 import type { ApplyRegistration, StoreContext } from '../region/context.ts';
 import type { ApplyTask } from '../region/messages.ts';
 import type { WriteBuffer } from '../region/write/buffer.ts';
@@ -27,25 +27,25 @@ export class ApplySlot {
     return this.#fsm;
   }
 
-  /** Undefined while no deputy can take its place. */
-  get legacy(): Legacy | undefined {
+  /** The state for a hand-over to the fast path. It is undefined while the applier has other work. */
+  get handOverState(): ApplierState | undefined {
     const rest = this.#rest;
     if (this.#mailbox.length > 0) {
       return undefined;
     }
     return this.#fsm === undefined
       ? rest && { rest, applyState: rest.applyState, unwritten: NO_ITEMS }
-      : this.#fsm.legacy;
+      : this.#fsm.handOverState;
   }
 
-  /** A deputy takes its place. */
-  giveUp({ rest }: Legacy): void {
+  /** The fast path takes over. */
+  giveUp({ rest }: ApplierState): void {
     this.#fsm?.giveUp();
     this.#fsm = undefined;
     this.#rest = rest;
   }
 
-  /** A deputy has left, with `durable` on the disk. */
+  /** Takes over from the fast path. The apply state on the disk is `durable`. */
   resume(durable: ApplyState, applyState: ApplyState, unwritten: readonly WriteBuffer[]): void {
     assert(this.#fsm === undefined && this.#rest !== undefined, 'an applier runs while the fast path is active');
     const { peerId, region, isMerging, hash } = this.#rest;

@@ -3,7 +3,7 @@
  * and whatever it leaves for the disk goes there in one batch.
  *
  * ```text
- * one round:  store mail ─► deputies, replicas: handle, propose, take readies ─► their messages leave together
+ * one round:  store mail ─► fast paths, peer FSMs: handle, propose, take readies ─► their messages leave together
  *                                                                            ├─► ONE log batch ─► write queue
  *                                                                            └─► appliers with tasks ─► their batches
  * ```
@@ -21,10 +21,10 @@ import type { Pulses } from '../region/hibernation/pulses.ts';
 import type { StoreMsg } from '../region/messages.ts';
 import type { Stages } from '../region/counters.ts';
 import { APPLY_POINTS, PEER_POINTS, STORE_POINTS } from './crash-points.ts';
-import { type Appended, Deputies } from './deputies.ts';
+import { type Appended, FastPaths } from './fast-paths.ts';
 import type { Mailboxes, ReplicaSlot } from './mailboxes.ts';
 import { PeriodicWork } from './periodic-work.ts';
-import { prefetch, prefetchDeputies } from './prefetch.ts';
+import { prefetch, prefetchFastPaths } from './prefetch.ts';
 import { Ticks } from './ticks.ts';
 import type { StoreWriter } from './writer.ts';
 
@@ -64,7 +64,7 @@ export class StoreLoop {
   readonly #options: StoreLoopOptions;
   readonly #periodic: PeriodicWork;
   readonly #ticks: Ticks;
-  readonly #deputies: Deputies;
+  readonly #fastPaths: FastPaths;
   #isRunning = false;
   #isRoundScheduled = false;
   #timer: TimerId | undefined;
@@ -75,7 +75,7 @@ export class StoreLoop {
     this.#options = options;
     const { config } = options;
     this.#ticks = new Ticks(options);
-    this.#deputies = new Deputies(options.ctx, options.mailboxes, this.#ticks);
+    this.#fastPaths = new FastPaths(options.ctx, options.mailboxes, this.#ticks);
     this.#periodic = new PeriodicWork({
       maintenance: config.maintenanceTickMs,
       heartbeat: config.pdHeartbeatMs,
@@ -164,8 +164,8 @@ export class StoreLoop {
     }
     const batch = engine.createBatch();
     const slots = mailboxes.takeReplicas();
-    this.prefetched = prefetchDeputies(slots, mailboxes.replicas.size);
-    const { rest: replicas, appended } = this.#deputies.serve(slots, batch);
+    this.prefetched = prefetchFastPaths(slots, mailboxes.replicas.size);
+    const { rest: replicas, appended } = this.#fastPaths.serve(slots, batch);
     this.prefetched ^= prefetch(replicas, mailboxes.replicas.size);
     for (const slot of replicas) {
       this.#handleMail(slot);
@@ -239,7 +239,7 @@ export class StoreLoop {
           mailboxes.toReplica(region, { type: 'persisted', peerId, readyNumber });
         }
         if (appended.length > 0) {
-          this.#deputies.onStored(appended);
+          this.#fastPaths.onStored(appended);
           transport.flush();
           failpoints.hit('deputy::after-stored');
         }
@@ -254,7 +254,7 @@ export class StoreLoop {
       return;
     }
     const startMs = clock.monoMs();
-    this.#deputies.execute(appended);
+    this.#fastPaths.execute(appended);
     for (const slot of slots) {
       const { fsm } = slot;
       for (const task of slot.takeTasks()) {

@@ -11,8 +11,8 @@ import { BoundedQueue } from '../base/bounded-queue.ts';
 import type { RegionId } from '../base/ids.ts';
 import type { RegionError } from '../codec/region-error.ts';
 import type { ApplyRegistration, Router, StoreContext } from '../region/context.ts';
-import type { Deputy } from '../region/deputy/deputy.ts';
-import { dismiss, inform } from '../region/deputy/handover.ts';
+import type { FastPath } from '../region/fast-path/fast-path.ts';
+import { dismiss, syncReplica } from '../region/fast-path/hand-over.ts';
 import type { ApplyTask, ReplicaMsg, StoreMsg } from '../region/messages.ts';
 import { epochNotMatch, regionNotFound } from '../region/refusal.ts';
 import { ReplicaFsm } from '../region/replica-fsm.ts';
@@ -31,8 +31,8 @@ export interface ReplicaSlot extends Booked {
   /** The replica itself is wanted in the next round, whatever mail there is. */
   isCalled: boolean;
   /** While there is one the replica may be out of date: see {@link Mailboxes.relieve}. */
-  deputy: Deputy | undefined;
-  /** The last tick in which it had work that is not for a deputy. */
+  fastPath: FastPath | undefined;
+  /** The last tick in which it had work that the fast path cannot do. */
   unfitAt: number;
   /** Ticks of the store that the group has not been told of, up to the tick `countedTo`. */
   owedTicks: number;
@@ -95,22 +95,22 @@ export class Mailboxes implements Router {
     this.#enlist(slot);
   }
 
-  /** The replica takes over from its deputy, if it has one. It has to take part in a round afterwards. */
+  /** The peer FSM takes over from the fast path, if that is active. The slot must take part in a round afterwards. */
   relieve(slot: ReplicaSlot): void {
-    const { deputy } = slot;
-    if (deputy === undefined) {
+    const { fastPath } = slot;
+    if (fastPath === undefined) {
       return;
     }
-    slot.deputy = undefined;
-    dismiss(deputy);
-    const { durable, applyState, flying, waiting } = deputy;
-    const unwritten = [flying, waiting].flatMap((each) => (each === undefined ? [] : [each.writes]));
-    this.#appliers.get(deputy.regionId)?.resume(durable, applyState, unwritten);
+    slot.fastPath = undefined;
+    dismiss(fastPath);
+    const { durable, applyState, writing, waiting } = fastPath;
+    const unwritten = [writing, waiting].flatMap((each) => (each === undefined ? [] : [each.writes]));
+    this.#appliers.get(fastPath.regionId)?.resume(durable, applyState, unwritten);
   }
 
   /** For whoever acts on a replica, or on its applier, between two rounds. */
   recall(slot: ReplicaSlot | undefined): void {
-    if (slot?.deputy !== undefined) {
+    if (slot?.fastPath !== undefined) {
       this.relieve(slot);
       this.schedule(slot);
     }
@@ -118,9 +118,9 @@ export class Mailboxes implements Router {
 
   /** For whoever only looks at the logs and counters of replicas. */
   informAll(): void {
-    for (const { deputy } of this.#replicas.values()) {
-      if (deputy !== undefined) {
-        inform(deputy);
+    for (const { fastPath } of this.#replicas.values()) {
+      if (fastPath !== undefined) {
+        syncReplica(fastPath);
       }
     }
   }
@@ -239,7 +239,7 @@ export class Mailboxes implements Router {
       mailbox: new BoundedQueue(this.#options.limit),
       isScheduled: false,
       isCalled: false,
-      deputy: undefined,
+      fastPath: undefined,
       unfitAt: -1,
       owedTicks: 0,
       countedTo: undefined,

@@ -58,28 +58,28 @@ export function prefetch(slots: readonly ReplicaSlot[], replicasOnStore: number)
   return bits;
 }
 
-/** The same for the slots that have a deputy. */
-export function prefetchDeputies(slots: readonly ReplicaSlot[], replicasOnStore: number): number {
+/** Does the same for the slots whose fast path is active. */
+export function prefetchFastPaths(slots: readonly ReplicaSlot[], replicasOnStore: number): number {
   if (replicasOnStore < REPLICAS_MIN) {
     return 0;
   }
   let bits = 0;
-  for (const { deputy } of slots) {
-    bits ^= deputy === undefined ? 0 : deputy.term ^ deputy.durable.appliedIndex ^ deputy.entriesLeft;
+  for (const { fastPath } of slots) {
+    bits ^= fastPath === undefined ? 0 : fastPath.raft.term ^ fastPath.durable.appliedIndex ^ fastPath.entriesLeft;
   }
-  for (const { deputy } of slots) {
-    if (deputy !== undefined) {
-      const { hibernation, peer, leader, region, others, slips } = deputy;
-      bits ^= hibernation.ackTicks ^ peer.id ^ leader.id ^ region.epoch.version ^ others.length ^ slips.length;
+  for (const { fastPath } of slots) {
+    if (fastPath !== undefined) {
+      const { hibernation, peer, leader, region, followers, pending } = fastPath;
+      bits ^= hibernation.ackTicks ^ peer.id ^ leader.id ^ region.epoch.version ^ followers.length ^ pending.length;
       bits ^= region.range.start.length ^ region.range.end.length;
     }
   }
-  for (const { deputy } of slots) {
-    if (deputy !== undefined) {
-      const { region, others, slips } = deputy;
-      bits ^= (region.range.start[0] ?? 0) ^ (region.range.end[0] ?? 0) ^ (slips[0]?.entry.data[0] ?? 0);
-      for (const { peer } of others) {
-        bits ^= peer.storeId;
+  for (const { fastPath } of slots) {
+    if (fastPath !== undefined) {
+      const { region, followers, pending } = fastPath;
+      bits ^= (region.range.start[0] ?? 0) ^ (region.range.end[0] ?? 0) ^ (pending[0]?.entry.data[0] ?? 0);
+      for (const { storeId } of followers) {
+        bits ^= storeId;
       }
     }
   }

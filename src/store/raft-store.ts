@@ -318,9 +318,9 @@ export class RaftStore {
   /** What a read that was allowed found. */
   noteBytesRead(region: RegionId, bytes: number): void {
     const slot = this.mailboxes.replicas.get(region);
-    if (slot?.deputy !== undefined) {
-      slot.deputy.bytesRead += bytes;
-      slot.deputy.load?.noteBytes(bytes);
+    if (slot?.fastPath !== undefined) {
+      slot.fastPath.bytesRead += bytes;
+      slot.fastPath.load?.noteBytes(bytes);
     } else if (slot !== undefined) {
       countBytesRead(slot.fsm.replica, bytes);
       slot.fsm.replica.load?.noteBytes(bytes);

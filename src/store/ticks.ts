@@ -7,7 +7,7 @@
  * rest. A region that a client asks for does not wait for its turn.
  */
 import type { RaftstoreConfig } from '../region/config.ts';
-import { hasErrandFor } from '../region/deputy/timers.ts';
+import { hasErrandFor } from '../region/fast-path/timers.ts';
 import type { Pulses } from '../region/hibernation/pulses.ts';
 import { hasErrand, needsNoLook } from '../region/hibernation/sleep.ts';
 import type { HibernationView } from '../region/hibernation/state.ts';
@@ -33,12 +33,12 @@ export interface Chores {
 /** Of one that was left out of the regular ones. */
 const missedChores = (slot: ReplicaSlot): Chores => ({
   maintain: true,
-  report: !slot.needsNoLook || slot.deputy !== undefined || mustReportAsleep(slot.fsm.replica),
+  report: !slot.needsNoLook || slot.fastPath !== undefined || mustReportAsleep(slot.fsm.replica),
   splitCheck: true,
 });
 
-const isWanted = ({ deputy, fsm }: ReplicaSlot): boolean =>
-  deputy === undefined ? hasErrand(fsm.replica) : hasErrandFor(deputy);
+const isWanted = ({ fastPath, fsm }: ReplicaSlot): boolean =>
+  fastPath === undefined ? hasErrand(fsm.replica) : hasErrandFor(fastPath);
 
 /** As they come when all are looked at. */
 const inOrder = (slots: readonly ReplicaSlot[]): ReplicaSlot[] =>
@@ -86,7 +86,7 @@ export class Ticks {
     this.#wheel.book(slot, slot.dueIn);
   }
 
-  /** The same behind a deputy, which may leave ticks owed. */
+  /** Does the same after the fast path, which may leave ticks owed. */
   settleSleeper(slot: ReplicaSlot, { ticksLeft, ackTicks }: HibernationView): void {
     const owed = this.takeOwed(slot);
     slot.turn = ackTicks === 0 ? 'takes' : 'none';
@@ -139,7 +139,7 @@ export class Ticks {
       }
       if (slot.turn === 'none') {
         awake++;
-        if (isDue || (slot.deputy !== undefined && slot.needsNoLook ? chores.report : hasChores)) {
+        if (isDue || (slot.fastPath !== undefined && slot.needsNoLook ? chores.report : hasChores)) {
           this.#post(slot, chores);
         }
       } else if (isDue || (asksSleepers && slot.needsNoLook && isWanted(slot))) {

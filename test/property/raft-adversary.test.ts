@@ -74,6 +74,19 @@ describe('the adversary', () => {
     }
   });
 
+  test('finds nothing when members enter and leave the steady state', async () => {
+    const count = byDepth(300, 2_000);
+    const seeds = seedsOf(count, { first: 1 });
+    const entries = { leader: 0, follower: 0 };
+    await forSeeds(seeds, (seed) => {
+      const report = runSeed(seed, { usesSteadyState: true });
+      expect(report.violation, `seed ${seed}`).toBeUndefined();
+      entries.leader += report.steadyLeaderEntries;
+      entries.follower += report.steadyFollowerEntries;
+    });
+    expect(Math.min(entries.leader, entries.follower)).toBeGreaterThan(seeds.isChosen ? -1 : 5 * count);
+  });
+
   test('shows why commit positions travel with votes: without them some group never leaves a joint configuration', () => {
     const isStuck = (seed: number): boolean =>
       runSeed(seed, { commitByVote: false }).rule === 'a healed group works again';
@@ -94,6 +107,26 @@ describe('a planted defect is noticed', () => {
     let rule: string | undefined;
     for (let seed = from; seed < from + SEARCH_SEEDS && rule === undefined; seed++) {
       ({ rule } = planted.runSeed(seed));
+    }
+    expect(rule).toBeDefined();
+  });
+});
+
+describe('a planted defect of the steady state is noticed', () => {
+  const defects = [
+    'deputy-commits-alone',
+    'deputy-acknowledges-early',
+    'deputy-takes-any-index',
+    'deputy-counts-learners',
+    'deputy-commits-at-a-tie',
+    'deputy-counts-its-unsynced-log',
+    'deputy-calls-unstored-entries-stable',
+  ];
+  test.each(byDepth(defects.slice(0, 1), defects))('%s', async (defect) => {
+    const planted = await importPlanted<{ runSeed: typeof runSeed }>(ADVERSARY, defect);
+    let rule: string | undefined;
+    for (let seed = 1; seed <= SEARCH_SEEDS && rule === undefined; seed++) {
+      ({ rule } = planted.runSeed(seed, { usesSteadyState: true }));
     }
     expect(rule).toBeDefined();
   });

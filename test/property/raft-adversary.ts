@@ -37,6 +37,7 @@ import { limitSize } from '../../src/raft/entry.ts';
 import { configText, progressText } from '../../src/raft/log-text.ts';
 import { Ballot, jointVote, majorityOf } from '../../src/raft/quorum.ts';
 import { TRANSFER_CONTEXT, type Raft } from '../../src/raft/raft.ts';
+import { SteadyOwner } from './raft-steady-owner.ts';
 
 /** A broken promise. */
 export class Violation extends Error {
@@ -217,7 +218,9 @@ interface Write {
   readonly entries: readonly Entry[];
   readonly snapshot: Snapshot | null;
   readonly held: readonly Message[];
-  readonly responses: readonly Message[];
+  responses: readonly Message[];
+  /** Set if the steady state made this write. */
+  readonly owner?: SteadyOwner;
 }
 
 /** Sync mode: a Ready between its stages. */
@@ -237,6 +240,8 @@ interface Member {
   readonly id: number;
   readonly disk: Disk;
   raw: RawNode | null;
+  /** Set while the member is in the steady state. */
+  steady: SteadyOwner | null;
   /** Counts processes, to tell a leader from the same member after a crash. */
   incarnation: number;
   machine: MachineState;
@@ -280,6 +285,8 @@ export interface AdversaryOptions {
   readonly commitByVote?: boolean;
   /** Most entries are proposed quietly (D14). */
   readonly isQuiet?: boolean;
+  /** Members enter the steady state whenever they may, and leave it for every input that it does not handle. */
+  readonly usesSteadyState?: boolean;
   /** Hostile steps of one run. */
   readonly steps?: number;
 }
@@ -296,6 +303,9 @@ export interface RunReport {
   readonly changes: number;
   readonly snapshots: number;
   readonly crashes: number;
+  /** Entries that leaders and followers appended in the steady state. */
+  readonly steadyLeaderEntries: number;
+  readonly steadyFollowerEntries: number;
 }
 
 const STEPS_DEFAULT = 800;
@@ -349,6 +359,8 @@ export class Adversary {
   #crashes = 0;
   #isHostile = true;
   readonly #isQuiet: boolean;
+  readonly #usesSteadyState: boolean;
+  readonly #steadyEntries = { leader: 0, follower: 0 };
 
   constructor(seed: number, options: AdversaryOptions = {}) {
     const chance = new Chance(seed);
@@ -401,6 +413,11 @@ export class Adversary {
       skipBcastCommit: chance.percent(30),
     };
     this.#isQuiet = options.isQuiet ?? false;
+    this.#usesSteadyState = options.usesSteadyState ?? false;
+    if (this.#usesSteadyState) {
+      // The steady state needs asynchronous writes, and leaves flow control to its owner.
+      this.#config = { ...this.#config, asyncStorageWrites: true, maxUncommittedBytes: 0 };
+    }
     const conf: ConfState = { voters, votersOutgoing: [], learners: [], learnersNext: [], autoLeave: false };
     const none: ConfState = { voters: [], votersOutgoing: [], learners: [], learnersNext: [], autoLeave: false };
     for (let id = 1; id <= size; id++) {
@@ -418,6 +435,7 @@ export class Adversary {
         id,
         disk,
         raw: null,
+        steady: null,
         incarnation: 0,
         machine,
         writes: [],
@@ -495,6 +513,8 @@ export class Adversary {
       changes: this.#changes,
       snapshots: this.#snapshots,
       crashes: this.#crashes,
+      steadyLeaderEntries: this.#steadyEntries.leader,
+      steadyFollowerEntries: this.#steadyEntries.follower,
     };
   }
 
@@ -554,6 +574,9 @@ export class Adversary {
     }
     if (this.#steps === this.#openingSteps) {
       this.#focus = 0;
+    }
+    if (this.#usesSteadyState && chance.percent(4)) {
+      this.#replicationBurst();
     }
     const dice = chance.below(1000);
     const member = chance.pick(this.#members);
@@ -622,6 +645,7 @@ export class Adversary {
   #act(member: Member, action: (raw: RawNode) => void): void {
     const { raw } = member;
     if (raw !== null) {
+      this.#leaveSteadyState(member, raw);
       action(raw);
       this.#observe(member);
     }
@@ -674,6 +698,7 @@ export class Adversary {
     }
     this.#crashes++;
     member.raw = null;
+    member.steady = null;
     member.isStalled = false;
     // Of the writes in flight a prefix happened to reach the disk; nobody was told.
     const reached = this.#chance.below(member.writes.length + 1);
@@ -738,6 +763,10 @@ export class Adversary {
     }
     if (member.writes.length > 0 && chance.percent(this.#writePercent)) {
       this.#completeWrite(member);
+    } else if (member.steady !== null) {
+      if (chance.percent(5)) {
+        this.#leaveSteadyState(member, raw);
+      }
     } else if (member.applies.length > 0 && chance.percent(40)) {
       this.#applySome(member, raw);
     } else if (member.mailbox.length > 0 && chance.percent(member.id === this.#focus ? 1 : this.#mailPercent)) {
@@ -792,6 +821,12 @@ export class Adversary {
     this.#toDisk(member, write);
     if (write.snapshot !== null) {
       this.#installed(member, write.snapshot);
+    }
+    if (write.owner !== undefined && write.owner === member.steady) {
+      for (const m of write.owner.onStored(write.entries.at(-1)!.index)) {
+        this.#send(member, m);
+      }
+      this.#continueSteadyState(member, write.owner, []);
     }
     for (const m of write.held) {
       this.#send(member, m);
@@ -912,6 +947,80 @@ export class Adversary {
     }
   }
 
+  // ---------------------------------------------------------------------------------------------- steady state
+
+  /** Lets the group catch up, which a leader needs to enter the steady state, and then replicates over the hostile network. */
+  #replicationBurst(): void {
+    const chance = this.#chance;
+    if (chance.percent(60)) {
+      this.#act(this.#leaderOr(chance.pick(this.#members)), (raw) => raw.ping());
+      for (let turn = 0; turn < 6; turn++) {
+        this.#peacefulTurn();
+      }
+    }
+    for (let i = 0; i < 40; i++) {
+      if (i % 10 === 0) {
+        this.#propose(this.#leaderOr(chance.pick(this.#members)));
+      }
+      this.#deliverSome();
+      this.#work(chance.pick(this.#members));
+    }
+  }
+
+  /** Returns the member's steady state, or a new one if the member has no work other than appends that are being written. */
+  #steadyOwner(member: Member): SteadyOwner | null {
+    const { raw, steady, disk } = member;
+    if (steady !== null || raw === null || !this.#usesSteadyState || !this.#isHostile) {
+      return steady;
+    }
+    const isOnlyAppending =
+      disk.hardState.term === raw.term &&
+      disk.hardState.vote === raw.vote &&
+      member.writes.every(({ snapshot, held }) => snapshot === null && held.length === 0);
+    const isIdle = member.mailbox.length === 0 && member.applies.length === 0 && raw.applied === member.machine.applied;
+    return isOnlyAppending && isIdle && raw.isSteady ? new SteadyOwner(raw) : null;
+  }
+
+  /** Stores and executes entries after an input to the steady state, and checks the member. */
+  #continueSteadyState(member: Member, owner: SteadyOwner, entries: readonly Entry[]): void {
+    const raw = member.raw as RawNode;
+    const { term, vote, committed, isLeader } = owner.state;
+    if (member.steady === null) {
+      // The first write of the steady state also confirms the earlier ones.
+      member.writes.forEach((write) => (write.responses = []));
+      member.steady = owner;
+    }
+    if (entries.length > 0) {
+      const hardState = { term, vote, commit: committed };
+      member.writes.push({ hardState, entries, snapshot: null, held: [], responses: [], owner });
+      this.#steadyEntries[isLeader ? 'leader' : 'follower'] += entries.length;
+    }
+    // The checks read the full state machine. Updating it does not end the steady state.
+    owner.sync();
+    for (const entry of entries) {
+      this.#sawEntry(member, entry, raw.termAt(entry.index - 1));
+    }
+    this.#observe(member);
+    this.#apply(member, raw, owner.takeExecutable());
+    owner.applied = this.#chance.percent(50) ? owner.executed : owner.applied;
+    owner.sync();
+  }
+
+  #leaveSteadyState(member: Member, raw: RawNode): void {
+    const owner = member.steady;
+    if (owner === null) {
+      return;
+    }
+    member.steady = null;
+    const unfinished = member.writes.at(-1);
+    if (unfinished !== undefined) {
+      unfinished.responses = raw.whenStored();
+    }
+    if (owner.executed > owner.applied) {
+      member.mailbox.push(raw.whenApplied());
+    }
+  }
+
   // ---------------------------------------------------------------------------------------------- network
 
   #send(member: Member, m: Message): void {
@@ -979,6 +1088,12 @@ export class Adversary {
       }
       this.#snapshotReports.push({ from: m.from, to: m.to, ok: true, term: m.term });
     }
+    const owner = m.type === MsgType.App ? this.#steadyOwner(member) : member.steady;
+    if (owner?.accepts(m) === true) {
+      this.#continueSteadyState(member, owner, owner.step(m));
+      return;
+    }
+    this.#leaveSteadyState(member, member.raw);
     this.#step(member, member.raw, m);
   }
 
@@ -1088,6 +1203,7 @@ export class Adversary {
       return;
     }
     const n = this.#chance.percent(10) ? 1 + this.#chance.below(6) : 1;
+    this.#leaveSteadyState(member, raw);
     raw.advanceTicks(n);
     member.ticks += n;
     this.#observe(member);
@@ -1106,6 +1222,13 @@ export class Adversary {
   }
 
   #propose(member: Member): void {
+    const owner = this.#steadyOwner(member);
+    if (owner?.state.isLeader === true) {
+      const { entries, messages } = owner.propose(Buffer.from(`steady ${++this.#payloads}`));
+      messages.forEach((m) => this.#send(member, m));
+      this.#continueSteadyState(member, owner, entries);
+      return;
+    }
     this.#act(member, (raw) => {
       // Forwarded proposals may be repeated by the network, so only leaders are asked for empty ones.
       const isEmpty = raw.role === 'leader' && this.#chance.percent(8);
@@ -1251,6 +1374,7 @@ export class Adversary {
     if (sender === undefined || sender.raw === null || sender.raw.term !== report.term) {
       return;
     }
+    this.#leaveSteadyState(sender, sender.raw);
     const progress = sender.raw.internals.tracker.get(report.to);
     const wasWaiting = sender.raw.role === 'leader' && progress?.state === 'snapshot';
     sender.raw.reportSnapshot(report.to, report.ok);
@@ -1634,6 +1758,8 @@ export class Adversary {
       member.isStalled = false;
       if (member.raw === null) {
         this.#start(member, this.#graceTicks);
+      } else {
+        this.#leaveSteadyState(member, member.raw);
       }
     }
     let target = 0;
@@ -1727,6 +1853,7 @@ export class Adversary {
       if (raw === null) {
         continue;
       }
+      this.#leaveSteadyState(member, raw);
       for (let i = 0; i < 40; i++) {
         if (this.#config.asyncStorageWrites) {
           if (member.mailbox.length > 0) {

@@ -33,7 +33,7 @@ async function untilLogFiles(s: Scenario): Promise<void> {
 const read = (s: Scenario, store: number, key: string, isReplicaRead = false) =>
   s.cluster.readAt(store, s.region(1), s.peerOn(1, store).id, key, isReplicaRead, true);
 
-const deputyOn = (s: Scenario, store: number) => s.cluster.store(store).mailboxes.replicas.get(regionId(1))?.deputy;
+const fastPathOn = (s: Scenario, store: number) => s.cluster.store(store).mailboxes.replicas.get(regionId(1))?.fastPath;
 
 /** Commits `k=new` through the followers alone, and lets them know with a second entry. The leader has executed neither. */
 async function commitAheadOfOwnLog(s: Scenario, leader: number): Promise<void> {
@@ -92,7 +92,7 @@ describe.each([false, true])('a leader whose log is late, with the fast path: %s
       expect(await s.cluster.run(read(s, 1, 'a'))).toEqual({ value: '1' });
       expect(s.cluster.scheduler.nowMs - fromMs).toBeLessThan(1);
     }
-    expect(deputyOn(s, 1) !== undefined).toBe(hasFastPath);
+    expect(fastPathOn(s, 1) !== undefined).toBe(hasFastPath);
     await expectNewAt(s, 1);
   });
 });

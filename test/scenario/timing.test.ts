@@ -12,7 +12,7 @@ import { type Scenario, scenario, type ScenarioOptions } from './support/scenari
 const QUIET = { deputyFromRegions: 1, consistencyCheckMs: 0, maintenanceTickMs: 60_000, pdHeartbeatMs: 60_000 };
 const FAST: ScenarioOptions = { isExact: true, config: QUIET };
 
-const deputyOn = (s: Scenario, store: number) => s.cluster.store(store).mailboxes.replicas.get(regionId(1))?.deputy;
+const fastPathOn = (s: Scenario, store: number) => s.cluster.store(store).mailboxes.replicas.get(regionId(1))?.fastPath;
 const isRaft = (type: number) => (m: PeerMessage) => m.body.type === 'raft' && m.body.message.type === type;
 const isAck = isRaft(MsgType.AppResp);
 
@@ -24,7 +24,7 @@ async function onFastPath(s: Scenario): Promise<void> {
     await s.put('w', String(i));
   }
   await s.cluster.advance(5);
-  expect(s.stores().filter((store) => deputyOn(s, store) === undefined)).toEqual([]);
+  expect(s.stores().filter((store) => fastPathOn(s, store) === undefined)).toEqual([]);
 }
 
 /** A write that the script lets fail or succeed late, to a key that nobody checks. */
@@ -41,7 +41,7 @@ describe('the fast path of a leader', () => {
       await s.cluster.advance(70);
       acks.release();
       await s.cluster.advance(5);
-      expect([put.answers, deputyOn(s, 1) !== undefined]).toEqual([['ok'], true]);
+      expect([put.answers, fastPathOn(s, 1) !== undefined]).toEqual([['ok'], true]);
       s.cluster.isolate(1);
       await s.cluster.advance(130);
       const { answers } = s.askRead(1, s.region(1), 'a');
@@ -60,7 +60,7 @@ describe('the fast path of a leader', () => {
       const acks = s.hold((m) => isAck(m) && m.from.storeId !== answering);
       const put = write(s);
       await s.cluster.advance(60);
-      expect([put.answers, deputyOn(s, 1) !== undefined]).toEqual([[], true]);
+      expect([put.answers, fastPathOn(s, 1) !== undefined]).toEqual([[], true]);
       acks.release();
       expect(await s.answer(put)).toBe('ok');
     });
@@ -70,10 +70,10 @@ describe('the fast path of a leader', () => {
     await onFastPath(s);
     s.cluster.machine(1).disk.setBehavior({ writeDelayMs: [80, 80], earlyVisibleChance: 0 });
     const acks = s.hold((m) => isAck(m) && m.from.storeId === 3);
-    const { committed } = deputyOn(s, 1)!;
+    const { committed } = fastPathOn(s, 1)!.raft;
     write(s);
     await s.cluster.advance(40);
-    expect(deputyOn(s, 1)).toMatchObject({ committed, last: committed + 1 });
+    expect(fastPathOn(s, 1)?.raft).toMatchObject({ committed, last: committed + 1 });
     acks.release();
   });
 
@@ -126,9 +126,9 @@ describe('the fast path of a leader', () => {
       await s.cluster.advance(25);
       s.cluster.machine(1).storage!.delays.database = [40, 40];
       await s.put('k', 'first');
-      await s.cluster.until('it is being written', () => deputyOn(s, 1)?.flying !== undefined);
+      await s.cluster.until('it is being written', () => fastPathOn(s, 1)?.writing !== undefined);
       await s.put('k', 'second');
-      expect(deputyOn(s, 1)).toMatchObject({ flying: expect.anything(), waiting: expect.anything() });
+      expect(fastPathOn(s, 1)).toMatchObject({ writing: expect.anything(), waiting: expect.anything() });
       const read = s.cluster.readAt(1, s.region(1), s.peerOn(1, 1).id, 'k', false, true);
       expect(await s.cluster.run(read)).toEqual({ value: 'second' });
     },
@@ -151,12 +151,15 @@ describe('the fast path of a leader', () => {
 describe('the fast path of a follower', () => {
   scenario('executes a committed entry only when its own log has it', FAST, async (s) => {
     await onFastPath(s);
-    const { stored } = deputyOn(s, 3)!;
+    const { stored } = fastPathOn(s, 3)!.raft;
     s.cluster.machine(3).disk.setBehavior({ writeDelayMs: [80, 80], earlyVisibleChance: 0 });
     await s.put('b', '1');
     await s.put('b', '2');
     await s.cluster.advance(5);
-    expect(deputyOn(s, 3)).toMatchObject({ stored, committed: stored + 1, applyState: { appliedIndex: stored } });
+    expect(fastPathOn(s, 3)).toMatchObject({
+      raft: { stored, committed: stored + 1 },
+      applyState: { appliedIndex: stored },
+    });
   });
 
   scenario('takes over a newer term before it stores the entries of that term', FAST, async (s) => {
@@ -164,7 +167,7 @@ describe('the fast path of a follower', () => {
     const entries = s.hold((m) => isRaft(MsgType.App)(m) && m.to.storeId === 3);
     await s.put('b', '1');
     await s.cluster.until('the entry is there', () => entries.held.length > 0);
-    const { term } = deputyOn(s, 3)!;
+    const { term } = fastPathOn(s, 3)!.raft;
     // As if the same leader had been elected again.
     const [app] = entries.held as [PeerMessage];
     if (app.body.type === 'raft') {

@@ -7,7 +7,7 @@ const folders = readdirSync('src/region', { withFileTypes: true }).flatMap((entr
   entry.isDirectory() ? [entry.name] : [],
 );
 const firstFiles = new Map(
-  [...readText('docs/internals/architecture.md').matchAll(/^\| [^|]+ \| `(\w+)\/([\w-]+\.ts)` \|$/gm)].map(
+  [...readText('docs/internals/architecture.md').matchAll(/^\| [^|]+ \| `([\w-]+)\/([\w-]+\.ts)` \|$/gm)].map(
     ([, folder, file]) => [folder, `src/region/${folder}/${file}`],
   ),
 );

@@ -63,7 +63,7 @@ export class LogProgress {
     return last;
   }
 
-  /** A deputy has executed the entries up to `index`. @param response for the core, once they are applied */
+  /** The fast path has executed the entries up to `index`. @param response for the core, once they are applied */
   passTo(index: number, response?: Message): void {
     this.#handedTo = index;
     this.#unacknowledged = response === undefined ? NO_ITEMS : [{ lastIndex: index, response }];

@@ -266,7 +266,7 @@ export class ReplicaStorage implements LogStorage {
   }
 
   /**
-   * A deputy has added entries of the present term.
+   * The fast path has appended entries of the current term.
    * @param tail the end of the log, with all that is not durable yet
    * @param bytes of the entries that are new here
    */

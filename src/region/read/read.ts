@@ -12,26 +12,17 @@
  *
  * (Ongaro, "Consensus: Bridging Theory and Practice", section 6.4.)
  */
-import { rangeContains } from '../../base/key-range.ts';
 import { NO_ITEMS, withItem } from '../../base/short-list.ts';
 import type { RegionError } from '../../codec/region-error.ts';
 import { isBiased } from '../bias.ts';
 import type { ReadRequest } from '../messages.ts';
-import {
-  epochNotMatchOf,
-  keyNotInRegion,
-  messageOnly,
-  notLeader,
-  readIndexNotReady,
-  serverIsBusy,
-  staleCommand,
-} from '../refusal.ts';
+import { epochNotMatchOf, notLeader, readIndexNotReady, staleCommand } from '../refusal.ts';
 import { fencedError } from '../consistency/fence.ts';
 import { countKeysRead } from '../report/heartbeat.ts';
 import type { Replica } from '../replica.ts';
-import { checkHeader } from '../admission.ts';
-import { hold } from '../held-requests.ts';
-import { hasGrace, refusedRead } from '../maintenance/gate.ts';
+import { headerObstacle } from '../admission.ts';
+import { injectedObstacle, waitOrRefuse } from '../obstacles.ts';
+import { maintenanceError, readObstacle } from './admit.ts';
 import { type PendingRead, readsOf } from './state.ts';
 
 /** Reads of one region waiting for a read index. */
@@ -46,49 +37,14 @@ const READ_INDEX_REPEAT_HEARTBEATS = 2;
 export const mayUseLease = (replica: Replica, leaseNowMs: number): boolean =>
   replica.isLeader && replica.node.appliedInTerm() && replica.lease.isValid(leaseNowMs);
 
-const mayGoOn = ({ region, ctx }: Replica, { openedAt }: ReadRequest): boolean =>
-  hasGrace(region, openedAt, ctx.cluster.nowMs());
-
-/** Handles a read now if the lease allows it, else queues it for this round's read index. */
-export function addRead(replica: Replica, request: ReadRequest, again: boolean): void {
-  const { header } = request;
-  const refusal = checkHeader(replica, header, !request.replicaRead);
-  if (refusal !== undefined) {
-    const waits = refusal.type === 'not-leader' && refusal.leader === undefined && !again;
-    if (!(waits && hold(replica, 'no-leader', { type: 'read', request }, header))) {
-      request.respond({ type: 'refused', error: refusal });
-    }
-    return;
-  }
-  const nowMs = replica.ctx.clock.monoMs();
-  if (nowMs >= header.deadlineMonoMs) {
-    // One that was held until now hears what it has waited for.
-    const obstacle = again ? refusedRead(replica.region, request.isHistory) : undefined;
-    request.respond({ type: 'refused', error: obstacle ?? messageOnly('deadline is exceeded') });
-    return;
-  }
-  if (isBiased(replica.ctx.failpoints, 'bias::refuse-read', replica.regionId)) {
-    request.respond({ type: 'refused', error: serverIsBusy('refused by a failpoint') });
-    return;
-  }
-  for (const key of request.keys) {
-    if (!rangeContains(replica.region.range, key)) {
-      request.respond({ type: 'refused', error: keyNotInRegion(key, replica.region) });
-      return;
-    }
-  }
-  const resting = refusedRead(replica.region, request.isHistory);
-  if (resting !== undefined && !mayGoOn(replica, request)) {
-    if (again || !hold(replica, 'resting', { type: 'read', request }, header)) {
-      replica.ctx.meta.counters.maintenance.noteRefused(resting);
-      request.respond({ type: 'refused', error: resting });
-    }
-    return;
-  }
-  if (replica.isMerging) {
-    if (again || !hold(replica, 'merging', { type: 'read', request }, header)) {
-      request.respond({ type: 'refused', error: readIndexNotReady(replica.regionId, 'the region is merging') });
-    }
+/** Serves a read now if the lease allows it, and otherwise queues it for the read index of this round. */
+export function addRead(replica: Replica, request: ReadRequest, wasHeld: boolean): void {
+  const obstacle =
+    headerObstacle(replica, request.header, !request.replicaRead, replica.ctx.clock.monoMs()) ??
+    injectedObstacle(replica, 'bias::refuse-read') ??
+    readObstacle(replica, request);
+  if (obstacle !== undefined) {
+    waitOrRefuse(replica, { type: 'read', request }, obstacle, wasHeld);
     return;
   }
   if (request.isPatient === true && replica.hibernation.isAsleep) {
@@ -353,10 +309,10 @@ function serve(replica: Replica, request: ReadRequest): void {
     request.respond({ type: 'refused', error: epochNotMatchOf(replica) });
     return;
   }
-  const resting = refusedRead(region, request.isHistory);
-  if (resting !== undefined && !mayGoOn(replica, request)) {
-    replica.ctx.meta.counters.maintenance.noteRefused(resting);
-    request.respond({ type: 'refused', error: resting });
+  const error = maintenanceError(replica, request);
+  if (error !== undefined) {
+    replica.ctx.meta.counters.maintenance.noteRefused(error);
+    request.respond({ type: 'refused', error });
     return;
   }
   noteRead(replica, request);

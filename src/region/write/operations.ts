@@ -63,3 +63,11 @@ export function deletedRanges(ops: readonly WriteOp[]): KeyRange[] {
   }
   return ranges;
 }
+
+export function opsBytes(ops: readonly WriteOp[]): number {
+  let bytes = 0;
+  for (const op of ops) {
+    bytes += opBytes(op);
+  }
+  return bytes;
+}

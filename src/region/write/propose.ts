@@ -1,123 +1,72 @@
 /**
- * Writes of clients; the file to read first. A put from the call to the disk to the answer, on the store that leads its region:
+ * Client writes; the file to read first. The drawing follows a put from the call to the answer, on the store that leads its region.
  *
  * ```text
- * a call         RaftStore.write ─► 'write'
- * in one round   addWrite: is it for this region, as it is? ─► collected
- *                end of the round: proposeBatch makes all that was collected ONE entry ─► Raft (../proposals.ts)
- *                collectReady (../handle-ready.ts): the entry leaves for the followers, and for the log on this disk
- * in a later     'persisted' from this disk, 'peer-message' from followers ─► a majority has it on disk: committed
- * round          collectReady ─► 'apply' ─► ApplyFsm (../apply-fsm.ts) ─► execute.ts ─► buffer.ts
- *                end of the round: the buffer joins the write queue ─► answerWrites ─► the client
- * afterwards     data and applied index are on disk ─► 'batch-written' ─► 'applied' ─► the replica counts them
+ * RaftStore.write ─► 'write' in the region's mailbox ─► admitted? (../admission.ts, admit.ts)
+ *   │
+ *   ├─ by default: the fast path (../fast-path/leader.ts), for puts and deletes in a region that has no other work
+ *   │    the writes of the round become ONE entry (raft/steady.ts) ─► the log on this disk, and App to the followers
+ *   │    durable here and on a majority ─► execute.ts ─► buffer.ts ─► answerWrites ─► the client
+ *   │
+ *   └─ otherwise: the peer FSM, for conditional writes, watched regions, splits, merges, elections and every refusal
+ *        addWrite collects the writes of the round ─► proposeBatch makes ONE entry ─► Raft (../proposals.ts)
+ *        collectReady (../handle-ready.ts) ─► the log on this disk, and App to the followers
+ *        durable on a majority ─► the apply FSM ─► execute.ts ─► buffer.ts ─► answerWrites ─► the client
+ *
+ * afterwards, on both paths: the data and the applied index are written to the engine in one batch
  * ```
  *
- * The answer does not wait for the data to be on this disk: the entry is in the logs of a majority, and every replica comes to
- * the same outcome, after a crash once more. Only reads must take care: see `conflictIndex` of the applier.
+ * The answer does not wait for the data to reach this disk. The entry is in the logs of a majority, and every replica computes
+ * the same result from it, also after a crash. Only reads must wait for the data: see `conflictIndex` of the apply FSM.
  */
 import { NO_ITEMS, withItem } from '../../base/short-list.ts';
-import { type Stamp, STAMPED_LEVEL, type WriteCommand, type WriteOp } from '../../codec/command.ts';
+import type { Stamp, WriteCommand, WriteOp } from '../../codec/command.ts';
 import { encodeRaftCommand } from '../../codec/raft-records.ts';
 import type { RegionError } from '../../codec/region-error.ts';
 import type { RegionEpoch } from '../../meta/region.ts';
 import { isBiased } from '../bias.ts';
 import type { EntryOutcome, OpResult, WriteOutcome, WriteRequest } from '../messages.ts';
-import {
-  entryTooLarge,
-  epochNotMatchOf,
-  mergingMode,
-  messageOnly,
-  serverIsBusy,
-  staleCommand,
-  undetermined,
-} from '../refusal.ts';
-import { DATA_CHECKS } from '../epoch.ts';
-import { opProblem } from '../log/gate.ts';
-import { checkHeader } from '../admission.ts';
-import { hold } from '../held-requests.ts';
-import { refusedWrite } from '../maintenance/gate.ts';
+import { epochNotMatchOf, messageOnly, staleCommand, undetermined } from '../refusal.ts';
+import { headerObstacle } from '../admission.ts';
+import { injectedObstacle, waitOrRefuse } from '../obstacles.ts';
 import { droppedError, propose, stampOf } from '../proposals.ts';
 import type { Replica } from '../replica.ts';
-import { checkOpsInRegion, opBytes, singleValueBytes } from './operations.ts';
+import type { LoadWatch } from '../split/load-watch.ts';
+import { writeObstacle } from './admit.ts';
+import { opsBytes } from './operations.ts';
 import { takeCollected, writesOf } from './state.ts';
-import { refusedForRoom } from '../maintenance/room.ts';
+
+/** Reports admitted operations to the statistics that decide about load-based splits. */
+export function noteLoad(load: LoadWatch | undefined, ops: readonly WriteOp[]): void {
+  if (load === undefined) {
+    return;
+  }
+  for (const op of ops) {
+    if (op.type !== 'delete-range') {
+      load.noteKey(op.key);
+    }
+  }
+  load.noteBytes(opsBytes(ops));
+}
 
 /**
- * Takes a write into this round's batch, or answers it. `again` is true when a held request is tried a second time.
- * Whatever is refused or held here, a deputy has to leave to the replica (`../deputy/lead.ts`, `../deputy/handover.ts`).
+ * Adds a write to the batch of this round, unless admission stops it. New conditions belong in `admit.ts`, because most
+ * writes take the fast path and never reach this function.
+ * @param wasHeld the request has waited and is tried a second time
  */
-export function addWrite(replica: Replica, request: WriteRequest, again: boolean): void {
-  const refuse = (error: RegionError): void => request.respond({ type: 'refused', error });
+export function addWrite(replica: Replica, request: WriteRequest, wasHeld: boolean): void {
   const { header, ops } = request;
-  const refusal = checkHeader(replica, header, true);
-  if (refusal !== undefined) {
-    const waits = refusal.type === 'not-leader' && refusal.leader === undefined && !again;
-    if (!(waits && hold(replica, 'no-leader', { type: 'write', request }, header))) {
-      refuse(refusal);
-    }
+  const { config, clock } = replica.ctx;
+  const obstacle =
+    headerObstacle(replica, header, true, clock.monoMs()) ??
+    injectedObstacle(replica, 'bias::refuse-write') ??
+    writeObstacle(replica, ops);
+  if (obstacle !== undefined) {
+    waitOrRefuse(replica, { type: 'write', request }, obstacle, wasHeld);
     return;
   }
-  if (replica.ctx.clock.monoMs() >= header.deadlineMonoMs) {
-    // One that was held until now hears what it has waited for.
-    refuse((again ? refusedWrite(replica.region, ops) : undefined) ?? messageOnly('deadline is exceeded'));
-    return;
-  }
-  if (isBiased(replica.ctx.failpoints, 'bias::refuse-write', replica.regionId)) {
-    refuse(serverIsBusy('refused by a failpoint'));
-    return;
-  }
-  const badKey = checkOpsInRegion(ops, replica.region);
-  if (badKey !== undefined) {
-    refuse(badKey);
-    return;
-  }
-  const { config, cluster } = replica.ctx;
-  const isStamped = cluster.featureLevel >= STAMPED_LEVEL;
-  let bytes = 0;
-  for (const op of ops) {
-    const problem = opProblem(op, config, isStamped);
-    if (problem !== undefined) {
-      refuse(messageOnly(problem));
-      return;
-    }
-    bytes += opBytes(op);
-    if (op.type !== 'delete-range') {
-      replica.load?.noteKey(op.key);
-    }
-  }
-  replica.load?.noteBytes(bytes);
-  if (bytes > config.entrySizeMaxBytes && (singleValueBytes(ops) ?? bytes) > config.entrySizeMaxBytes) {
-    refuse(entryTooLarge(replica.regionId, bytes));
-    return;
-  }
-  if (replica.region.capture !== undefined && replica.ctx.cluster.awaitsTime()) {
-    // An entry without a time would land below watermarks that readers have been given.
-    refuse(serverIsBusy('this store does not know the cluster time yet'));
-    return;
-  }
-  const resting =
-    refusedWrite(replica.region, ops) ?? refusedForRoom(replica.region, ops, replica.ctx.cluster.fullStores);
-  if (resting !== undefined) {
-    const ends = resting.type === 'maintenance' && resting.code !== 'MaintenanceDraining';
-    if (!ends || again || !hold(replica, 'resting', { type: 'write', request }, header, bytes)) {
-      replica.ctx.meta.counters.maintenance.noteRefused(resting);
-      refuse(resting);
-    }
-    return;
-  }
-  if (replica.merge.pending !== undefined) {
-    if (again || !hold(replica, 'merging', { type: 'write', request }, header)) {
-      refuse(mergingMode(replica.regionId));
-    }
-    return;
-  }
-  const { term } = replica.node;
-  if (replica.epochChecker?.conflict(DATA_CHECKS, term) !== undefined) {
-    replica.epochChecker.wait(DATA_CHECKS, term, (outcome) => {
-      refuse(outcome === 'applied' ? epochNotMatchOf(replica) : staleCommand());
-    });
-    return;
-  }
+  noteLoad(replica.load, ops);
+  const bytes = opsBytes(ops);
   const writes = writesOf(replica);
   // A crash in the middle of deleting a range repeats the entry. Another request in it would see keys gone that were there.
   const deletesRange = ops.some((op) => op.type === 'delete-range');
@@ -221,7 +170,7 @@ export function proposeBatch(replica: Replica): void {
   const requests = takeCollected(writes);
   if (writes.version !== replica.region.epoch.version) {
     // A split or PrepareMerge of an earlier leader became applied in this very round. Under its epoch the writes would
-    // pass the check at apply, and those behind PrepareMerge would be lost with the source.
+    // pass the check at apply, and those after PrepareMerge would be lost with the source.
     answerAll(requests, { type: 'refused', error: epochNotMatchOf(replica) });
     return;
   }

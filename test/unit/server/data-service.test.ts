@@ -229,9 +229,7 @@ describe('Write', () => {
   test('waits for the cluster time only to count a time to live', async () => {
     const untimed = new ClusterView(store.clock);
     store.cluster.nowMs = () => untimed.nowMs();
-    expect((await write(op('k', '1', { ttlMs: 5 }))).regionError?.serverIsBusy?.reason).toContain(
-      'cluster time',
-    );
+    expect((await write(op('k', '1', { ttlMs: 5 }))).regionError?.serverIsBusy?.reason).toContain('cluster time');
     expect((await write(op('k', '1', { expireAtMs: 5 }))).written).toBe(true);
     // Nothing has ended as long as nobody knows the time.
     expect(await get('k')).toMatchObject({ nowMs: 0, entries: [{ value: utf8('1') }] });

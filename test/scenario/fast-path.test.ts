@@ -9,8 +9,8 @@ import { type Scenario, scenario } from './support/scenario.ts';
 const QUIET = { deputyFromRegions: 1, consistencyCheckMs: 0, maintenanceTickMs: 5_000, pdHeartbeatMs: 5_000 };
 const AWAKE = { levelAtMs: 0, isExact: true, seedsMax: 4, config: QUIET };
 
-const deputyOn = (s: Scenario, store: number) => s.cluster.store(store).mailboxes.replicas.get(regionId(1))?.deputy;
-const allDeputize = (s: Scenario) => [1, 2, 3].every((store) => deputyOn(s, store) !== undefined);
+const fastPathOn = (s: Scenario, store: number) => s.cluster.store(store).mailboxes.replicas.get(regionId(1))?.fastPath;
+const allUseFastPath = (s: Scenario) => [1, 2, 3].every((store) => fastPathOn(s, store) !== undefined);
 
 async function writeFor(s: Scenario, ms: number) {
   for (let passed = 0; passed < ms; passed += 30) {
@@ -22,7 +22,7 @@ async function writeFor(s: Scenario, ms: number) {
 async function deputized(s: Scenario) {
   await s.cluster.advance(1_200);
   await writeFor(s, 400);
-  expect(allDeputize(s)).toBe(true);
+  expect(allUseFastPath(s)).toBe(true);
 }
 
 /** Their cores hear of the time that has passed. */
@@ -57,17 +57,17 @@ describe('deputies', () => {
     { ...AWAKE, config: { ...QUIET, deputyFromRegions: 0 } },
     async (s) => {
       await writeFor(s, 1_500);
-      expect([1, 2, 3].map((store) => deputyOn(s, store))).toEqual([undefined, undefined, undefined]);
+      expect([1, 2, 3].map((store) => fastPathOn(s, store))).toEqual([undefined, undefined, undefined]);
     },
   );
 
   scenario('show a write that was answered, although it is not on the disk', AWAKE, async (s) => {
     await deputized(s);
-    const deputy = deputyOn(s, 1);
+    const path = fastPathOn(s, 1);
     await s.put('b', 'fresh');
     expect(await s.cluster.valueOn(1, 'b')).toBeUndefined();
     expect(await s.cluster.mustGet('b')).toBe('fresh');
-    expect(deputyOn(s, 1)).toBe(deputy);
+    expect(fastPathOn(s, 1)).toBe(path);
   });
 
   scenario('leave a condition to the replica, which sees what they have not written yet', AWAKE, async (s) => {
@@ -76,7 +76,7 @@ describe('deputies', () => {
     const swap = { key: utf8('b'), expected: utf8('one'), value: utf8('two'), expireAtMs: 0, deletes: false, nowMs: 0 };
     expect(await s.cluster.mustWrite({ type: 'compare-and-swap', ...swap }, 'b')).toMatchObject({ swapped: true });
     s.expectRow('b', 'two');
-    expect(deputyOn(s, 1)).toBeUndefined();
+    expect(fastPathOn(s, 1)).toBeUndefined();
   });
 
   scenario('hand over at any moment of a write, which is answered once', AWAKE, async (s) => {
@@ -87,11 +87,11 @@ describe('deputies', () => {
       const tickets = [s.askWrite(1, s.region(1), 'b', String(step)), s.askRead(1, s.region(1), 'w')];
       await s.cluster.advance(step * 0.2);
       for (const store of [1, 2, 3]) {
-        const deputy = deputyOn(s, store);
-        if (deputy !== undefined) {
-          const isUnwritten = deputy.applyState !== deputy.durable;
-          const state = deputy.stored < deputy.last ? 'unstored' : isUnwritten ? 'unwritten' : 'stored';
-          met.add(`${deputy.leads ? 'leader' : 'follower'} ${state}`);
+        const path = fastPathOn(s, store);
+        if (path !== undefined) {
+          const isUnwritten = path.applyState !== path.durable;
+          const state = path.raft.stored < path.raft.last ? 'unstored' : isUnwritten ? 'unwritten' : 'stored';
+          met.add(`${path.raft.isLeader ? 'leader' : 'follower'} ${state}`);
         }
         s.cluster.store(store).mailboxes.wake(regionId(1));
       }
@@ -111,7 +111,7 @@ describe('deputies', () => {
     heal();
     await writeFor(s, 900);
     expect(await s.cluster.valueOn(3, 'b')).toBe('lost');
-    expect(allDeputize(s)).toBe(true);
+    expect(allUseFastPath(s)).toBe(true);
   });
 
   scenario('do not keep a leader in office that is cut off, however much it is asked to write', AWAKE, async (s) => {
@@ -134,7 +134,7 @@ describe('deputies', () => {
     await s.cluster.advance((electionTicks - 3) * tickMs);
     await callFollowers(s);
     await writeFor(s, 300);
-    expect(allDeputize(s)).toBe(true);
+    expect(allUseFastPath(s)).toBe(true);
     heal();
     s.cluster.isolate(1);
     const asked = s.capture(({ body }) => body.type === 'raft' && body.message.type === MsgType.PreVote);
@@ -168,7 +168,7 @@ describe('deputies', () => {
       await s.cluster.advance(50);
       s.cluster.isolate(1);
       await s.cluster.advance(200);
-      expect(deputyOn(s, 1)).toBeDefined();
+      expect(fastPathOn(s, 1)).toBeDefined();
       const { answers } = s.askRead(1, s.region(1), 'b');
       await s.cluster.advance(100);
       expect(answers).toEqual([]);
@@ -178,9 +178,9 @@ describe('deputies', () => {
   scenario('answer whoever waits when the disk of their store fails, and write nothing more', AWAKE, async (s) => {
     await deputized(s);
     await s.put('b', 'answered');
-    const { engine } = deputyOn(s, 1)!.ctx;
+    const { engine } = fastPathOn(s, 1)!.ctx;
     const tickets = [s.askRead(1, s.region(1), 'b'), s.askWrite(1, s.region(1), 'x', '1')];
-    await s.cluster.until('the read waits', () => deputyOn(s, 1)?.reads.length === 1);
+    await s.cluster.until('the read waits', () => fastPathOn(s, 1)?.reads.length === 1);
     const write = vi.spyOn(engine, 'write');
     s.cluster.store(1).abandon('refused by a failpoint');
     expect(tickets.map(({ answers }) => answers)).toEqual([['maintenance'], ['undetermined-result']]);
@@ -211,7 +211,7 @@ describe('deputies', () => {
       ];
       gaps.push(last - Math.min(...applied));
     }
-    expect(allDeputize(s)).toBe(true);
+    expect(allUseFastPath(s)).toBe(true);
     expect(Math.max(...gaps)).toBeLessThanOrEqual(2 * s.cluster.config.mergeMaxLogGap);
     const merge = s.cluster.admin(1, { type: 'merge', target: s.regionAt('q') });
     expect(await s.cluster.run(merge)).toMatchObject({ type: 'ok' });
@@ -224,6 +224,6 @@ describe('deputies', () => {
     await s.cluster.mustAdmin(1, () => ({ type: 'compute-hash' }));
     await writeFor(s, 900);
     expect(s.status(1, 1)?.check?.result).toBe('consistent');
-    expect(allDeputize(s)).toBe(true);
+    expect(allUseFastPath(s)).toBe(true);
   });
 });

@@ -1,27 +1,31 @@
-/** Planted defects of deputies, and of their hand-overs; see `sim-defects.js`. */
+/** Planted defects of the fast path, its replication and its hand-overs; see `sim-defects.js`. */
 
-const FOLLOW = 'src/region/deputy/follow.ts';
-const HANDOVER = 'src/region/deputy/handover.ts';
-const LEAD = 'src/region/deputy/lead.ts';
-const READS = 'src/region/deputy/reads.ts';
+const HANDOVER = 'src/region/fast-path/hand-over.ts';
+const READS = 'src/region/fast-path/reads.ts';
+const STEADY = 'src/raft/steady.ts';
 
 /** For what needs an exact moment. */
-const SCRIPTS = 'test/scenario/deputies.test.ts';
+const SCRIPTS = 'test/scenario/fast-path.test.ts';
 
 const LIST = [
-  { name: 'deputy-commits-alone', file: LEAD, find: 'return surplus > 0;', replace: 'return surplus >= -1;' },
+  {
+    name: 'deputy-commits-alone',
+    file: STEADY,
+    find: 'quorumValue(this.#voters, matchOf)',
+    replace: 'Math.max(...this.#voters.map(matchOf))',
+  },
   {
     name: 'deputy-acknowledges-early',
-    file: FOLLOW,
-    find: 'message.index = deputy.stored;',
-    replace: 'message.index = deputy.last;',
+    file: STEADY,
+    find: 'message.index = this.#stored;',
+    replace: 'message.index = this.#last;',
   },
-  { name: 'deputy-takes-any-index', file: FOLLOW, find: 'message?.index !== last ||', replace: '!message ||' },
+  { name: 'deputy-takes-any-index', file: STEADY, find: 'message.index === last &&', replace: '' },
   {
     name: 'deputy-ignores-the-epoch',
     test: SCRIPTS,
-    file: LEAD,
-    find: 'isAddressed(deputy, header, now) && ops.length > 0 && checkOpsInRegion(ops, deputy.region) === undefined',
+    file: 'src/region/fast-path/leader.ts',
+    find: '(headerObstacle(replica, header, true, now.monoMs) ?? writeObstacle(replica, ops)) === undefined',
     replace: 'true',
   },
   { name: 'deputy-reads-past-its-writes', file: READS, find: 'if (index === 0) {', replace: 'if (true) {' },
@@ -29,14 +33,14 @@ const LIST = [
     name: 'deputy-reads-past-its-late-log',
     test: 'test/scenario/read-order.test.ts',
     file: READS,
-    find: 'lastUnexecuted(deputy, request), ',
+    find: 'lastUnexecuted(path, request), ',
     replace: '',
   },
   {
     name: 'deputy-reads-without-lease',
     test: SCRIPTS,
     file: READS,
-    find: 'deputy.lease.isValid(leaseNowMs) &&',
+    find: 'path.lease.isValid(leaseNowMs) &&',
     replace: '',
   },
   {
@@ -53,24 +57,24 @@ const LIST = [
   },
   {
     name: 'deputy-calls-unstored-entries-stable',
-    file: HANDOVER,
+    file: STEADY,
     find: 'tail.filter(({ index }) => index > stored)',
     replace: '[]',
   },
   {
     name: 'deputy-forgets-the-promise',
     test: SCRIPTS,
-    file: 'src/raft/stretch.ts',
+    file: STEADY,
     find: 'r.electionElapsed = last > before ? 0 : r.electionElapsed;',
     replace: '',
   },
   {
     name: 'deputy-outlives-its-quorum',
     test: SCRIPTS,
-    file: 'src/region/deputy/timers.ts',
-    find: 'const isAnswered = !leads || matchedByAll(deputy) >= deputy.awaited;',
+    file: 'src/region/fast-path/timers.ts',
+    find: 'const isAnswered = !raft.isLeader || raft.matchedByAll >= path.awaited;',
     replace: 'const isAnswered = true;',
   },
 ];
 
-export const DEPUTY_DEFECTS = LIST.map((defect) => ({ room: 'deputies', profile: 'deputies', ...defect }));
+export const FAST_PATH_DEFECTS = LIST.map((defect) => ({ room: 'deputies', profile: 'deputies', ...defect }));

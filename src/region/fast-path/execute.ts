@@ -1,0 +1,111 @@
+/** The fast path executes committed entries as the apply FSM would, and writes their effects together with the apply state. */
+import { withoutFirst } from '../../base/short-list.ts';
+import type { WriteCommand, WriteOp } from '../../codec/command.ts';
+import { decodeRaftCommand, encodeApplyState } from '../../codec/raft-records.ts';
+import { RecordError } from '../../codec/record.ts';
+import { applyStateKey } from '../../engine/keyspace.ts';
+import type { WriteBatch } from '../../env/engine.ts';
+import type { Region } from '../../meta/region.ts';
+import { type Entry, EntryType } from '../../raft/types.ts';
+import { checkEpochAtApply } from '../epoch.ts';
+import { advance, withCommit } from '../log/apply-state.ts';
+import { WriteBuffer } from '../write/buffer.ts';
+import { executeWrite } from '../write/execute.ts';
+import { checkOpsInRegion } from '../write/operations.ts';
+import type { FastPath, PendingEntry } from './fast-path.ts';
+import { serveReads } from './reads.ts';
+
+/** A blind write reads nothing, so it does not have to see the effects that are still being written. */
+export const isBlind = (op: WriteOp): boolean => op.type === 'put' || op.type === 'delete';
+
+/** Decodes an entry that consists of blind writes. Returns undefined for an entry that needs the apply FSM. */
+export function blindWriteOf({ type, data }: Entry, region: Region): WriteCommand | undefined {
+  if (type !== EntryType.Normal || data.length === 0) {
+    return undefined;
+  }
+  try {
+    const command = decodeRaftCommand(data, true);
+    const isBlindWrite = command.type === 'write' && command.ops.every(isBlind);
+    return isBlindWrite && (checkEpochAtApply(command, region) ?? checkOpsInRegion(command.ops, region)) === undefined
+      ? command
+      : undefined;
+  } catch (error) {
+    if (error instanceof RecordError) {
+      return undefined;
+    }
+    throw error;
+  }
+}
+
+/** Executes the entries that are committed and durable here. Any entry that is not a blind write causes a hand-over. */
+export function executeCommitted(path: FastPath): void {
+  const { ctx, regionId } = path;
+  for (let next = path.pending[0]; next !== undefined && !path.isOver; next = path.pending[0]) {
+    if (next.entry.index > Math.min(path.raft.committed, path.raft.stored)) {
+      return;
+    }
+    const command = next.command ?? blindWriteOf(next.entry, path.region);
+    if (command === undefined || ctx.failpoints.hit('apply::before-write', regionId)?.type === 'pause') {
+      path.isStuck = true;
+      ctx.router.wake(regionId);
+      return;
+    }
+    path.pending = withoutFirst(path.pending);
+    execute(path, next, command);
+  }
+}
+
+function execute(path: FastPath, { entry, proposal }: PendingEntry, command: WriteCommand): void {
+  const { ctx, applyState: before, waiting } = path;
+  const { index, term } = entry;
+  ctx.cluster.notePassed(command.stamp?.nowMs ?? 0);
+  const writes = waiting?.writes ?? new WriteBuffer(ctx.engine);
+  const { results, firstTs, maxTs } = executeWrite(command, writes, before.maxTs);
+  const applyState = advance(withCommit(before, index, term), index, term, maxTs);
+  if (waiting === undefined) {
+    path.waiting = { writes, applyState };
+    writeSoon(path);
+  } else {
+    waiting.applyState = applyState;
+  }
+  if (index - path.durable.appliedIndex > ctx.config.mergeMaxLogGap) {
+    // A region cannot merge while one of its replicas has twice this many entries to apply.
+    ctx.hurryWrites();
+  }
+  ctx.failpoints.hit('deputy::after-execute', path.regionId);
+  proposal?.complete({ type: 'write-applied', results, firstTs });
+}
+
+/** Only one batch is written at a time. The next one is requested when the previous one is durable. */
+export function writeSoon(path: FastPath): void {
+  if (path.writing === undefined && path.waiting !== undefined) {
+    path.ctx.writeLazily(
+      (batch) => fill(path, batch),
+      () => onWritten(path),
+    );
+  }
+}
+
+function fill(path: FastPath, batch: WriteBatch): void {
+  const { waiting } = path;
+  if (waiting !== undefined && !path.isOver) {
+    path.writing = waiting;
+    path.waiting = undefined;
+    waiting.writes.drainTo(batch);
+    batch.put(applyStateKey(path.regionId), encodeApplyState(waiting.applyState));
+  }
+}
+
+function onWritten(path: FastPath): void {
+  const { writing } = path;
+  if (writing !== undefined && !path.isOver) {
+    const { writes, applyState } = writing;
+    path.writing = undefined;
+    path.durable = applyState;
+    path.keysWritten += writes.count;
+    path.keysDeleted += writes.deletes;
+    path.bytesWritten += writes.bytes;
+    writeSoon(path);
+    serveReads(path);
+  }
+}

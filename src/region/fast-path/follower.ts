@@ -1,0 +1,47 @@
+/** The fast path on a follower: it stores entries that continue the log, and acknowledges them when they are durable. */
+import type { WriteBatch } from '../../env/engine.ts';
+import { followerDozes } from '../hibernation/doze.ts';
+import type { ReplicaMsg } from '../messages.ts';
+import { type FastPath, receivedEntry } from './fast-path.ts';
+import { bytesAvailable } from './limits.ts';
+
+/** Returns whether the fast path can handle all messages of this round. */
+export function followerAccepts(path: FastPath, messages: readonly ReplicaMsg[]): boolean {
+  let { last } = path.raft;
+  for (const msg of messages) {
+    if (msg.type === 'persisted') {
+      continue;
+    }
+    const message = path.raftMessageOf(msg);
+    if (message === undefined || !path.raft.acceptsApp(message, last)) {
+      return false;
+    }
+    last += message.entries.length;
+  }
+  const { hibernation, ctx, regionId, leader } = path;
+  return (
+    bytesAvailable(path) >= 0 && (!hibernation.isAsleep || followerDozes(hibernation, ctx, regionId, leader.storeId))
+  );
+}
+
+/** Handles accepted messages. */
+export function handleOnFollower(path: FastPath, messages: readonly ReplicaMsg[], batch: WriteBatch): void {
+  const before = path.raft.last;
+  for (const msg of messages) {
+    const message = path.raftMessageOf(msg);
+    if (message !== undefined) {
+      path.raft.onApp(message);
+      for (const entry of message.entries) {
+        path.storeEntry(batch, receivedEntry(entry));
+      }
+    }
+  }
+  if (path.raft.last > before) {
+    path.storeRaftState(batch);
+  }
+}
+
+/** Call this when more of the log has become durable. */
+export function acknowledge(path: FastPath): void {
+  path.send(path.leader, path.raft.appResp(path.durable.appliedIndex));
+}

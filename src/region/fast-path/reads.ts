@@ -1,0 +1,72 @@
+/** Lease reads on the fast path. A read is answered immediately, or when the committed writes that it must see are on the disk. */
+import { equalBytes } from '../../base/bytes.ts';
+import { withItem, withoutFirst } from '../../base/short-list.ts';
+import type { ReadRequest } from '../messages.ts';
+import type { FastPath, PendingEntry, Unwritten } from './fast-path.ts';
+
+const WAITING_READS_MAX = 1024;
+/** A read of more keys waits without comparing them with those of the entries. */
+const KEYS_COMPARED_MAX = 16;
+
+/** Returns whether this file can serve a read of this kind now. Whether the read is allowed is decided in `../read/admit.ts`. */
+export function canServeRead(path: FastPath, { isHistory, isPatient }: ReadRequest, leaseNowMs: number): boolean {
+  return (
+    path.lease.isValid(leaseNowMs) && path.reads.length < WAITING_READS_MAX && isHistory !== true && isPatient !== true
+  );
+}
+
+const isInTheWay = (unwritten: Unwritten | undefined, { isPointRead, keys }: ReadRequest): unwritten is Unwritten =>
+  unwritten !== undefined && (isPointRead !== true || unwritten.writes.touches(keys));
+
+const writesAnyOf = ({ command }: PendingEntry, keys: readonly Uint8Array[]): boolean =>
+  command?.ops.some((op) => op.type === 'delete-range' || keys.some((key) => equalBytes(key, op.key))) ?? true;
+
+/**
+ * The last entry that the read must see and that is committed but not executed, because this leader's log is late; 0 if there is
+ * none. Followers may have shown it: see `indexToAwait` in `../read/read.ts`.
+ */
+function lastUnexecuted({ pending, raft }: FastPath, { isPointRead, keys }: ReadRequest): number {
+  let index = 0;
+  for (const next of pending) {
+    if (next.entry.index > raft.committed) {
+      break;
+    }
+    if (isPointRead !== true || keys.length > KEYS_COMPARED_MAX || writesAnyOf(next, keys)) {
+      index = next.entry.index;
+    }
+  }
+  return index;
+}
+
+export function addRead(path: FastPath, request: ReadRequest): void {
+  const { ctx, waiting, writing } = path;
+  ctx.failpoints.hit('lease::before-serve', path.regionId);
+  const unwritten = isInTheWay(waiting, request) ? waiting : isInTheWay(writing, request) ? writing : undefined;
+  const index = Math.max(lastUnexecuted(path, request), unwritten?.applyState.appliedIndex ?? 0);
+  if (index === 0) {
+    serve(path, request);
+  } else {
+    path.reads = withItem(path.reads, { request, index });
+    ctx.flushWrites();
+  }
+}
+
+/** Call this when more effects have become durable. */
+export function serveReads(path: FastPath): void {
+  for (let first = path.reads[0]; first !== undefined && !path.isOver; first = path.reads[0]) {
+    if (first.index > path.durable.appliedIndex) {
+      path.ctx.flushWrites();
+      return;
+    }
+    path.reads = withoutFirst(path.reads);
+    serve(path, first.request);
+  }
+}
+
+function serve(path: FastPath, request: ReadRequest): void {
+  path.keysRead += request.keys.length;
+  for (const key of request.keys) {
+    path.load?.noteKey(key, request.scanEnd);
+  }
+  request.respond({ type: 'ok', region: path.region });
+}

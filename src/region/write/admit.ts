@@ -1,0 +1,56 @@
+/**
+ * Decides whether a write may enter the log. The peer FSM and the fast path both call this function for every write, so a
+ * condition that is added here holds on both paths.
+ */
+import { STAMPED_LEVEL, type WriteOp } from '../../codec/command.ts';
+import type { Obstacle } from '../admission.ts';
+import { DATA_CHECKS } from '../epoch.ts';
+import { opProblem } from '../log/gate.ts';
+import { refusedWrite } from '../maintenance/gate.ts';
+import { refusedForRoom } from '../maintenance/room.ts';
+import { entryTooLarge, mergingMode, messageOnly, serverIsBusy, staleCommand } from '../refusal.ts';
+import type { Replica } from '../replica.ts';
+import { checkOpsInRegion, opsBytes, singleValueBytes } from './operations.ts';
+
+/** Call this after `headerObstacle` has found nothing. */
+export const writeObstacle = (replica: Replica, ops: readonly WriteOp[]): Obstacle | undefined =>
+  contentObstacle(replica, ops) ?? stateObstacle(replica, ops);
+
+/** Checks the operations themselves. Waiting never helps against these obstacles. */
+function contentObstacle({ ctx, region }: Replica, ops: readonly WriteOp[]): Obstacle | undefined {
+  const outside = checkOpsInRegion(ops, region);
+  if (outside !== undefined) {
+    return { error: outside };
+  }
+  const { config, cluster } = ctx;
+  for (const op of ops) {
+    const problem = opProblem(op, config, cluster.featureLevel >= STAMPED_LEVEL);
+    if (problem !== undefined) {
+      return { error: messageOnly(problem) };
+    }
+  }
+  const bytes = opsBytes(ops);
+  return bytes > config.entrySizeMaxBytes && (singleValueBytes(ops) ?? bytes) > config.entrySizeMaxBytes
+    ? { error: entryTooLarge(region.id, bytes) }
+    : undefined;
+}
+
+/** Checks whether the region accepts these operations at the moment. */
+function stateObstacle(replica: Replica, ops: readonly WriteOp[]): Obstacle | undefined {
+  const { ctx, region } = replica;
+  if (region.capture !== undefined && ctx.cluster.awaitsTime()) {
+    // An entry without a timestamp would be below watermarks that readers have already received.
+    return { error: serverIsBusy('this store does not know the cluster time yet') };
+  }
+  const error = refusedWrite(region, ops) ?? refusedForRoom(region, ops, ctx.cluster.fullStores);
+  if (error !== undefined) {
+    const isTemporary = error.type === 'maintenance' && error.code !== 'MaintenanceDraining';
+    return isTemporary ? { error, waitsFor: 'resting' } : { error };
+  }
+  if (replica.merge.pending !== undefined) {
+    return { error: mergingMode(region.id), waitsFor: 'merging' };
+  }
+  return replica.epochChecker?.conflict(DATA_CHECKS, replica.node.term) === undefined
+    ? undefined
+    : { error: staleCommand(), waitsFor: 'admin-command' };
+}

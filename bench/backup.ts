@@ -18,7 +18,7 @@ import { connect } from '../src/client/real.ts';
 import { DirectoryOutput } from '../src/cli/backup/directory-output.ts';
 import { type BackupOrigin, inKeyOrder } from '../src/cli/backup/format/manifest.ts';
 import { BackupInput, checkRange } from '../src/cli/backup/input.ts';
-import { Pace } from '../src/cli/backup/pace.ts';
+import { Throttle } from '../src/cli/backup/throttle.ts';
 import { Patience } from '../src/cli/backup/patience.ts';
 import { type ClusterReader, type StoredEntry, Taking } from '../src/cli/backup/take.ts';
 import { seededRandom } from '../src/cli/bench/workload.ts';
@@ -118,7 +118,7 @@ async function formatAlone(bytes: number, dir: string): Promise<Step[]> {
       clusterId: '1',
       output,
       concurrency: 4,
-      pace: new Pace(Number.POSITIVE_INFINITY),
+      throttle: new Throttle(Number.POSITIVE_INFINITY),
       patience: new Patience(1000, signal),
       signal,
       onProgress: () => Promise.resolve(),

@@ -9,7 +9,7 @@ import { Histogram } from '../src/cli/bench/histogram.ts';
 import { DataSet, operationOf, seededRandom } from '../src/cli/bench/workload.ts';
 import { count, duration, sizeBytes } from '../src/cli/common-options.ts';
 import { formatCount } from '../src/cli/text-form.ts';
-import type { BraidError } from '../src/client/errors.ts';
+import type { BraidError } from '../src/client/core/errors.ts';
 import { connect } from '../src/client/real.ts';
 import { startBraid } from './braid-cluster.ts';
 import { residentMib } from './child-process.ts';

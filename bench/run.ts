@@ -12,7 +12,7 @@ import { mkdirSync, statfsSync } from 'node:fs';
 import { join, resolve } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { Command, Option } from 'commander';
-import { prefix } from '../src/client/ranges.ts';
+import { prefix } from '../src/client/kv/ranges.ts';
 import { connect } from '../src/client/real.ts';
 import { BENCH_PREFIX, type PlanFlags, loadReport, planFlags, planOf, saveReport } from '../src/cli/bench/command.ts';
 import {

@@ -11,7 +11,7 @@ import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { Command } from 'commander';
-import { prefix } from '../src/client/ranges.ts';
+import { prefix } from '../src/client/kv/ranges.ts';
 import { connect } from '../src/client/real.ts';
 import { Histogram } from '../src/cli/bench/histogram.ts';
 import { formatUs } from '../src/cli/bench/shapes.ts';

@@ -1,8 +1,8 @@
 /** Carries out one request of a history with the SDK, and says what is known after a failure. */
 import { fromUtf8, utf8 } from '../src/base/bytes.ts';
 import { AppError } from '../src/base/app-error.ts';
-import type { Braid } from '../src/client/kv.ts';
-import { UndeterminedResultError } from '../src/client/errors.ts';
+import type { Braid } from '../src/client/kv/kv.ts';
+import { UndeterminedResultError } from '../src/client/core/errors.ts';
 import type { AnyRequest, Request, Response } from './history.ts';
 
 export interface PerformOptions {

@@ -51,7 +51,7 @@ const LIST = [
   },
   {
     name: 'deputy-leaves-no-unwritten-data',
-    file: 'src/region/apply-fsm.ts',
+    file: 'src/region/apply/apply-fsm.ts',
     find: 'writes.forEach((each) => pending.writes.takeOver(each));',
     replace: '',
   },

@@ -32,8 +32,8 @@ const LIST = [
   {
     name: 'snapshot-without-history',
     file: 'src/region/snapshot/send.ts',
-    find: 'capture === undefined ? [dataRange(range)] : ownedRanges(range)',
-    replace: 'capture === undefined ? [dataRange(range)] : [dataRange(range)]',
+    find: 'capture !== undefined || !needsCapture',
+    replace: '!needsCapture',
   },
   {
     name: 'deletes-not-recorded',
@@ -104,8 +104,8 @@ const LIST = [
   {
     name: 'cleaning-leaves-the-history',
     file: 'src/region/ending/clean-range.ts',
-    find: 'const old = await engine.scan({ range: history, limit, keysOnly: true });',
-    replace: 'const old = await engine.scan({ range: { ...history, end: history.start }, limit, keysOnly: true });',
+    find: 'for (const family of FAMILIES) {',
+    replace: 'for (const family of FAMILIES.slice(1)) {',
   },
   {
     name: 'ended-recording-begun-anew-ends-again',

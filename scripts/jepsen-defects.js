@@ -18,7 +18,7 @@ export const JEPSEN_DEFECTS = [
   ),
   defect(
     'applied-index-saved-alone',
-    'src/region/apply-batches.ts',
+    'src/region/apply/apply-batches.ts',
     'const open = this.#open;',
     'const early = this.#ctx.engine.createBatch(); early.put(applyStateKey(this.#regionId), encodeApplyState(applyState)); this.#ctx.write(early, () => {}); const open = this.#open;',
   ),

@@ -16,9 +16,9 @@ const LIST = [
         replace: 'version: before.epoch.version }',
       },
       {
-        file: 'src/region/epoch.ts',
-        find: "'set-maintenance': row('vc', 'v')",
-        replace: "'set-maintenance': row('vc', '')",
+        file: 'src/region/apply/admin-commands.ts',
+        find: "'set-maintenance': { epoch: epochRule('vc', 'v')",
+        replace: "'set-maintenance': { epoch: epochRule('vc', '')",
       },
     ],
   },
@@ -152,8 +152,8 @@ const LIST = [
   },
   {
     name: 'verdict-is-not-awaited',
-    file: 'src/region/apply-fsm.ts',
-    find: '!this.#hash.isReadyFor(index, this.#region)',
+    file: 'src/region/consistency/execute.ts',
+    find: '!hash.isReadyFor(index, region)',
     replace: 'false',
   },
   {

@@ -110,12 +110,7 @@ const STALLS = foundBy('test/scenario/disk-stall.test.ts', 'stalled disks', [
 ]);
 
 const EXPIRY = foundBy('test/unit/server/data-service.test.ts', 'reads', [
-  [
-    'scan-hides-expired-values',
-    'src/server/service/data-scan.ts',
-    'expired.push({ key: last, expireAtMs: value.expireAtMs });',
-    '',
-  ],
+  ['scan-hides-expired-values', 'src/kv/region-access.ts', 'await this.#commitExpiry(headerOf(), expired);', ''],
 ]);
 
 export const TIMING_DEFECTS = [...FAST_PATH, ...HIBERNATION, ...TASK_LEASES, ...STALLS, ...EXPIRY];

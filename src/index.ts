@@ -1,8 +1,8 @@
 /** Public face of the SDK. */
 export { connect, connectAdmin } from './client/real.ts';
 export { connectWith } from './client/connect.ts';
-export type { CallOptions, ConnectOptions, TlsOptions } from './client/options.ts';
-export { Braid } from './client/kv.ts';
+export type { CallOptions, ConnectOptions, TlsOptions } from './client/core/options.ts';
+export { Braid } from './client/kv/kv.ts';
 export type {
   BadEntry,
   CompareAndSwapOptions,
@@ -27,14 +27,14 @@ export type {
   WithDetails,
   WriteManyOptions,
   WriteOp,
-} from './client/kv-types.ts';
-export { type JsonNumbers, type JsonOptions, json } from './client/json-codec.ts';
-export type { LeaderTraceEvent, RetryTraceEvent, RpcTraceEvent, TraceEvent, TraceHook } from './client/trace.ts';
+} from './client/kv/kv-types.ts';
+export { type JsonNumbers, type JsonOptions, json } from './client/kv/json-codec.ts';
+export type { LeaderTraceEvent, RetryTraceEvent, RpcTraceEvent, TraceEvent, TraceHook } from './client/core/trace.ts';
 export type { SpanTracer } from './client/telemetry/spans.ts';
 export type { EventMessage, RequestMessage } from './client/telemetry/telemetry.ts';
-export type { WriteResult } from './client/batch.ts';
-export type { ReadMode } from './client/call.ts';
-export { Scan, type ScanPage } from './client/scan.ts';
+export type { WriteResult } from './client/kv/batch.ts';
+export type { ReadMode } from './client/core/call.ts';
+export { Scan, type ScanPage } from './client/kv/scan.ts';
 export {
   type Codec,
   type KeyCodec,
@@ -43,8 +43,8 @@ export {
   tuple,
   u64be,
   utf8Codec as utf8,
-} from './client/codecs.ts';
-export { all, from, prefix, range } from './client/ranges.ts';
+} from './client/kv/codecs.ts';
+export { all, from, prefix, range } from './client/kv/ranges.ts';
 export type { KeyRange } from './base/key-range.ts';
 export { escapeKey, unescapeKey } from './base/bytes.ts';
 export type { Outcome, RetryKind } from './base/app-error.ts';
@@ -72,7 +72,7 @@ export {
   UnavailableError,
   UndeterminedResultError,
   UnsupportedError,
-} from './client/errors.ts';
+} from './client/core/errors.ts';
 export type {
   StreamDetails,
   StreamOptions,
@@ -81,7 +81,7 @@ export type {
   StreamPin,
   Streams,
   StreamSummary,
-} from './client/streams.ts';
+} from './client/admin/streams.ts';
 export { type Change, Watch, type WatchOptions } from './client/watch/typed-watch.ts';
 export {
   type DocumentChange,
@@ -93,7 +93,7 @@ export {
   type DocumentResult,
   Documents,
   DocumentsRefusedError,
-} from './client/documents.ts';
+} from './client/admin/documents.ts';
 export {
   type RuleChange,
   type RuleChangeOptions,
@@ -101,14 +101,14 @@ export {
   type RuleInfo,
   Rules,
   type RuleSettings,
-} from './client/rules.ts';
+} from './client/admin/rules.ts';
 export {
   type SchedulerChanged,
   type SchedulerChangeOptions,
   type SchedulerInfo,
   type SchedulerParameter,
   Schedulers,
-} from './client/schedulers.ts';
+} from './client/admin/schedulers.ts';
 export {
   type AfterDrain,
   Maintenance,
@@ -119,8 +119,8 @@ export {
   type ReloadOptions,
   type ReloadResult,
   type SetMaintenanceOptions,
-} from './client/maintenance.ts';
-export type { MaintenanceEvent, MaintenanceHook, MaintenancePolicy } from './client/maintenance-policy.ts';
+} from './client/admin/maintenance.ts';
+export type { MaintenanceEvent, MaintenanceHook, MaintenancePolicy } from './client/core/maintenance-policy.ts';
 export {
   AdminClient,
   type ExpectEpoch,
@@ -129,7 +129,7 @@ export {
   type OperatorRequestOptions,
   type Submission,
   type WaitOperatorOptions,
-} from './client/admin.ts';
+} from './client/admin/admin.ts';
 export {
   type ChangeBatch,
   type ChangesOptions,
@@ -149,7 +149,7 @@ export {
 export type { GroupConfig, GroupStart, RunOptions, TaskStatus } from './client/group/options.ts';
 export { type SoloChange, SoloChanges, type SoloOptions } from './client/group/solo-changes.ts';
 export { type ChangeHandler, type SubscribeOptions, Subscription } from './client/group/subscription.ts';
-export type { StoredEntry } from './client/command.ts';
+export type { StoredEntry } from './client/kv/records.ts';
 export {
   type EntryOutcome,
   type EntryToWrite,
@@ -158,7 +158,7 @@ export {
   type RegionDataLimits,
   type RegionPart,
   type WriteEntriesOptions,
-} from './client/region-data.ts';
+} from './client/kv/region-data.ts';
 export type {
   AdminPeer,
   AdminStoreState,
@@ -192,4 +192,4 @@ export type {
   StoresSummary,
   StoreTarget,
   SwitchInfo,
-} from './client/admin-wire.ts';
+} from './client/admin/admin-wire.ts';

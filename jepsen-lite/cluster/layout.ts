@@ -1,8 +1,8 @@
 /** Where the regions are, as the placement service last said, and the states of the whole cluster that a run waits for. */
 import { compareBytes, fromUtf8 } from '../../src/base/bytes.ts';
-import type { AdminClient } from '../../src/client/admin.ts';
-import type { RegionDetails } from '../../src/client/admin-wire.ts';
-import type { Braid } from '../../src/client/kv.ts';
+import type { AdminClient } from '../../src/client/admin/admin.ts';
+import type { RegionDetails } from '../../src/client/admin/admin-wire.ts';
+import type { Braid } from '../../src/client/kv/kv.ts';
 import { REPLICAS } from '../run/plan.ts';
 import type { Recorder, RegionSpan } from '../run/record.ts';
 import { demand, PATIENCE_MS } from '../run/waiting.ts';

@@ -1,9 +1,9 @@
 /** Beside every fault, the regions of the keys in use are split, merged, moved and led from elsewhere all the time. */
 import { setTimeout as wait } from 'node:timers/promises';
 import { compareBytes, utf8 } from '../../src/base/bytes.ts';
-import type { AdminClient, Submission } from '../../src/client/admin.ts';
-import type { RegionDetails } from '../../src/client/admin-wire.ts';
-import { RefusedError } from '../../src/client/errors.ts';
+import type { AdminClient, Submission } from '../../src/client/admin/admin.ts';
+import type { RegionDetails } from '../../src/client/admin/admin-wire.ts';
+import { RefusedError } from '../../src/client/core/errors.ts';
 import type { Rng } from '../../src/env/rng.ts';
 import { errorCode } from '../perform.ts';
 import { type Plan, REPLICAS } from '../run/plan.ts';

@@ -1,5 +1,5 @@
 /** What people do to a running cluster on purpose, as the manual says. */
-import { all } from '../../src/client/ranges.ts';
+import { all } from '../../src/client/kv/ranges.ts';
 import type { Member } from '../cluster/member.ts';
 import { demand, within } from '../run/waiting.ts';
 import { endOf } from './churn.ts';

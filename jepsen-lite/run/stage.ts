@@ -1,6 +1,6 @@
 /** What faults and workloads of a run act on. */
-import type { AdminClient } from '../../src/client/admin.ts';
-import type { Braid } from '../../src/client/kv.ts';
+import type { AdminClient } from '../../src/client/admin/admin.ts';
+import type { Braid } from '../../src/client/kv/kv.ts';
 import type { Cluster } from '../cluster/cluster.ts';
 import type { Layout } from '../cluster/layout.ts';
 import type { Service } from '../cluster/service.ts';

@@ -1,6 +1,6 @@
 /** Sets, lists and counters. Nothing in them is overwritten, so one write that is lost or doubled shows for ever. */
 import { fromUtf8, utf8 } from '../../src/base/bytes.ts';
-import { prefix as keysWith } from '../../src/client/ranges.ts';
+import { prefix as keysWith } from '../../src/client/kv/ranges.ts';
 import type { Response } from '../history.ts';
 import { text } from '../perform.ts';
 import { plainKey } from './keys.ts';

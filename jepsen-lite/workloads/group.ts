@@ -1,7 +1,7 @@
 /** Two processes of `braid group run` deliver to one webhook, which so sees the true order of their deliveries. */
 import { createServer } from 'node:http';
 import { json } from 'node:stream/consumers';
-import { prefix } from '../../src/client/ranges.ts';
+import { prefix } from '../../src/client/kv/ranges.ts';
 import { listen, LOOPBACK } from '../network/ports.ts';
 import type { Stage } from '../run/stage.ts';
 import { demand, PATIENCE_MS } from '../run/waiting.ts';

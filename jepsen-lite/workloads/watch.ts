@@ -1,7 +1,7 @@
 /** Three watchers: one keeps up, one falls behind, and `braid watch` goes on behind its last line whenever it is killed. */
 import { setTimeout as wait } from 'node:timers/promises';
 import { fromUtf8 } from '../../src/base/bytes.ts';
-import { prefix } from '../../src/client/ranges.ts';
+import { prefix } from '../../src/client/kv/ranges.ts';
 import type { Watch } from '../../src/client/watch/typed-watch.ts';
 import { text } from '../perform.ts';
 import type { Stage } from '../run/stage.ts';

@@ -1,5 +1,5 @@
 /** What a workload is. */
-import type { Braid } from '../../src/client/kv.ts';
+import type { Braid } from '../../src/client/kv/kv.ts';
 import type { Rng } from '../../src/env/rng.ts';
 import type { Reader } from '../checker/changes.ts';
 import type { AnyRequest, Request, Response } from '../history.ts';

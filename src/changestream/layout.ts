@@ -1,7 +1,7 @@
 /** Finds the parts of the history that a reader begins with: together they cover its range, and none follows from another. */
 import { equalBytes } from '../base/bytes.ts';
 import { compareEnds, intersectRanges, isCovered, type KeyRange, rangesOverlap } from '../base/key-range.ts';
-import { earlierTs, laterTs } from '../meta/commit-ts.ts';
+import { earlierTs, laterTs } from '../meta/timestamp.ts';
 import { Catalogue } from './catalogue.ts';
 import { behind } from './change.ts';
 import { type CaptureTerms, type Closing, type HistoryPart, type KnownPart, nameOf } from './history.ts';

@@ -1,7 +1,7 @@
 /** The partitions of a stream one by one, for consumers that share them among themselves. */
 import { EMPTY_BYTES } from '../base/bytes.ts';
 import { STREAM_GRACE_MS } from '../meta/capture.ts';
-import { laterTs } from '../meta/commit-ts.ts';
+import { laterTs } from '../meta/timestamp.ts';
 import { behind, type ChangePosition, clip, type RawChange } from './change.ts';
 import { type HistoryAccess, type HistoryPart, tokenOf } from './history.ts';
 import { type Child, childrenIn, findBeginning, type LayoutContext } from './layout.ts';

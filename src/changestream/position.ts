@@ -5,7 +5,7 @@
  */
 import { crc32, deflateRawSync, inflateRawSync } from 'node:zlib';
 import type { KeyRange } from '../base/key-range.ts';
-import { earlierTs, laterTs, tsAt } from '../meta/commit-ts.ts';
+import { earlierTs, laterTs, tsAt } from '../meta/timestamp.ts';
 import { type ChangePosition, LAST_NUMBER } from './change.ts';
 import type { HistoryPart } from './history.ts';
 import type { Scanned } from './scanned.ts';

@@ -2,7 +2,7 @@
  * What `--verbose` and `--debug` say on stderr about the way of a command: where it asks, who leads, what is tried again
  * and why; with `--debug` also every call it made. Fed by the SDK's hook `onTrace`, so it shows what really happened.
  */
-import type { RpcTraceEvent, TraceEvent, TraceHook } from '../client/trace.ts';
+import type { RpcTraceEvent, TraceEvent, TraceHook } from '../client/core/trace.ts';
 import type { CliIo } from './io.ts';
 import { type Column, formatTable } from './output/table.ts';
 import { formatNumberOf } from './text-form.ts';

@@ -3,7 +3,7 @@
  * Commands themselves only say what they do.
  */
 import { type Command, Option } from 'commander';
-import { BraidError } from '../client/errors.ts';
+import { BraidError } from '../client/core/errors.ts';
 import { type CommonOptions, addCommonOptions, flag, listFlags } from './common-options.ts';
 import { endOf } from './ending.ts';
 import { type ExitCode, EXIT_FAILURE, EXIT_NO, EXIT_PARTLY, EXIT_REFUSED } from './exit-code.ts';

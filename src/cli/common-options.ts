@@ -4,7 +4,7 @@
  */
 import { type Command, InvalidArgumentError, Option } from 'commander';
 import { parseDurationMs, parseSizeBytes } from '../base/units.ts';
-import { closestName } from '../client/options.ts';
+import { closestName } from '../client/core/options.ts';
 import { UsageError } from './failure.ts';
 import type { OutputMode } from './output/mode.ts';
 import { type Condition, parseCondition } from './output/select.ts';

@@ -13,7 +13,7 @@
  */
 import { open, readFile, rename } from 'node:fs/promises';
 import { dirname, isAbsolute, join, resolve } from 'node:path';
-import { closestName, parseEndpoint, requireScheme } from '../client/options.ts';
+import { closestName, parseEndpoint, requireScheme } from '../client/core/options.ts';
 import { InputFileError, UsageError } from './failure.ts';
 import { YamlError, parseYaml } from './output/yaml-reader.ts';
 import { yamlText } from './output/yaml-text.ts';

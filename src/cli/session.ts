@@ -2,12 +2,12 @@
  * What a running command works with: its options, the printer, and connections opened on first use. Closes what it
  * opened, whatever way the command ends.
  */
-import type { AdminClient } from '../client/admin.ts';
-import { ACTOR_CHARS_MAX } from '../client/defaults.ts';
-import type { Braid } from '../client/kv.ts';
-import type { ConnectOptions } from '../client/options.ts';
+import type { AdminClient } from '../client/admin/admin.ts';
+import { ACTOR_CHARS_MAX } from '../client/core/defaults.ts';
+import type { Braid } from '../client/kv/kv.ts';
+import type { ConnectOptions } from '../client/core/options.ts';
 import type * as Real from '../client/real.ts';
-import type { TraceHook } from '../client/trace.ts';
+import type { TraceHook } from '../client/core/trace.ts';
 import { CommandTrace } from './command-trace.ts';
 import type { CommonOptions } from './common-options.ts';
 import { type FlagSource, type Target, type TlsFiles, targetOf } from './contexts.ts';

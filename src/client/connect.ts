@@ -1,8 +1,8 @@
 /** Opens a connection on a given Env, so that the simulator runs the SDK as it is. */
-import { ClientCore } from './core.ts';
-import { type Braid, rootView } from './kv.ts';
-import { type ConnectOptions, resolveOptions } from './options.ts';
-import type { ClientEnv } from './store-conn.ts';
+import { ClientCore } from './core/client-core.ts';
+import { type Braid, rootView } from './kv/kv.ts';
+import { type ConnectOptions, resolveOptions } from './core/options.ts';
+import type { ClientEnv } from './core/store-conn.ts';
 
 /** @throws UnavailableError with every endpoint tried, ClusterMismatchError, InvalidArgumentError */
 export async function connectWith(env: ClientEnv, options: ConnectOptions): Promise<Braid> {

@@ -4,13 +4,13 @@ import { realClock } from '../env/real/real-clock.ts';
 import { realRng } from '../env/real/real-rng.ts';
 import { CertificateFiles } from '../rpc/grpc/certificate-files.ts';
 import { createGrpcNet, type GrpcNet } from '../rpc/grpc/grpc-net.ts';
-import { AdminClient } from './admin.ts';
+import { AdminClient } from './admin/admin.ts';
 import { connectCore } from './connect.ts';
-import { type Braid, rootView } from './kv.ts';
+import { type Braid, rootView } from './kv/kv.ts';
 import { type TlsCredentials, loadTls } from '../rpc/grpc/tls-credentials.ts';
-import { tlsErrorOf } from './errors.ts';
-import { type ConnectOptions, type TlsOptions, requireTlsOptions } from './options.ts';
-import type { ClientEnv } from './store-conn.ts';
+import { tlsErrorOf } from './core/errors.ts';
+import { type ConnectOptions, type TlsOptions, requireTlsOptions } from './core/options.ts';
+import type { ClientEnv } from './core/store-conn.ts';
 import { NodeTelemetry } from './telemetry/telemetry.ts';
 
 /** @throws TlsError */

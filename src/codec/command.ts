@@ -111,7 +111,7 @@ export interface AdminEnvelope {
   readonly stamp?: Stamp;
 }
 
-/** What entries carry since feature level {@link STAMPED_LEVEL}; they are encoded in format 2, others in format 1. */
+/** What entries carry since feature level `STAMPED_LEVEL`; they are encoded in format 2, others in format 1. */
 export interface Stamp {
   /** The leader's cluster time when it proposed the entry; 0 = unknown. */
   readonly nowMs: number;
@@ -121,8 +121,3 @@ export interface WriteStamp extends Stamp {
   /** Operations of each request in the entry, in order: every request is a commit of its own. */
   readonly requests: readonly number[];
 }
-
-/** Older processes stop at a stamped entry. */
-export const STAMPED_LEVEL = 2;
-/** Older processes know no maintenance. */
-export const MAINTENANCE_LEVEL = 3;

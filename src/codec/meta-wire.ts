@@ -51,14 +51,6 @@ export const toRegionId = (value: number): RegionId => regionId(safeNumber(value
 export const toStoreId = (value: number): StoreId => storeId(safeNumber(value, 'store id'));
 export const toPeerId = (value: number): PeerId => peerId(safeNumber(value, 'peer id'));
 
-/** A 64-bit identity from its decimal text. @throws BadMessageError */
-export function toBigint(text: string, what: string): bigint {
-  if (!/^\d{1,20}$/.test(text)) {
-    throw new BadMessageError(what, new Error('not a decimal number'));
-  }
-  return BigInt(text);
-}
-
 export const toWirePeer = (peer: Peer): WirePeer => ({
   id: peer.id,
   storeId: peer.storeId,

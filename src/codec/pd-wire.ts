@@ -17,7 +17,6 @@ import {
   CheckPolicy,
   type PeerStats,
   type RegionHeartbeatResponse,
-  type Region as WireRoute,
   type RequestHeader,
   type ResponseHeader,
   type SplitID,
@@ -36,8 +35,8 @@ import type {
   SplitIds,
   StoreHeartbeat,
 } from '../meta/heartbeat.ts';
-import type { Peer } from '../meta/region.ts';
 import { REFUSED_STEPS, type StepRefusal } from '../meta/step-refusal.ts';
+import { LOGICAL_BITS } from '../meta/timestamp.ts';
 import { BadMessageError } from './bad-message-error.ts';
 import {
   fromWireMaintenance,
@@ -69,9 +68,6 @@ export const toRequestHeader = (clusterId: bigint, senderId: number): RequestHea
   callerId: '',
   callerComponent: '',
 });
-
-/** Header of a successful answer. */
-export const toResponseHeader = (clusterId: bigint): ResponseHeader => ({ clusterId: clusterId.toString() });
 
 // ---------------------------------------------------------------------------------------------------------- heartbeats
 
@@ -403,15 +399,6 @@ export const fromWireSplitIds = (ids: SplitID): SplitIds => ({
 
 // -------------------------------------------------------------------------------------------------------------- routes
 
-const toWireDown = (peer: Peer): PeerStats => ({ peer: toWirePeer(peer), downSeconds: 0 });
-
-export const toWireRoute = (route: RegionRoute): WireRoute => ({
-  region: toWireRegion(route.region),
-  leader: route.leader === undefined ? undefined : toWirePeer(route.leader),
-  downPeers: route.downPeers.map(toWireDown),
-  pendingPeers: route.pendingPeers.map(toWirePeer),
-});
-
 /** What all answers about one region have in common. */
 export interface WireRouteLike {
   readonly region?: WireRegion | undefined;
@@ -436,12 +423,11 @@ export function fromWireRoute(route: WireRouteLike): RegionRoute | undefined {
 // --------------------------------------------------------------------------------------------------------- time stamps
 
 /** Bits of the counter inside one millisecond. */
-export const TSO_LOGICAL_BITS = 18;
-const TSO_LOGICAL_MASK: bigint = (1n << BigInt(TSO_LOGICAL_BITS)) - 1n;
+const TSO_LOGICAL_MASK: bigint = (1n << BigInt(LOGICAL_BITS)) - 1n;
 
-/** @param tso Unix milliseconds in the upper bits, counter in the lower {@link TSO_LOGICAL_BITS} */
+/** @param tso Unix milliseconds in the upper bits, counter in the lower {@link LOGICAL_BITS} */
 export const toWireTimestamp = (tso: bigint): Timestamp => ({
-  physical: Number(tso >> BigInt(TSO_LOGICAL_BITS)),
+  physical: Number(tso >> BigInt(LOGICAL_BITS)),
   logical: Number(tso & TSO_LOGICAL_MASK),
   suffixBits: 0,
 });
@@ -450,10 +436,7 @@ export const toWireTimestamp = (tso: bigint): Timestamp => ({
 export function fromWireTimestamp(timestamp: Timestamp): bigint {
   const logical = BigInt(safeNumber(timestamp.logical, 'logical'));
   if (logical > TSO_LOGICAL_MASK) {
-    throw new BadMessageError(
-      'pdpb.Timestamp',
-      new Error(`logical ${logical} needs more than ${TSO_LOGICAL_BITS} bits`),
-    );
+    throw new BadMessageError('pdpb.Timestamp', new Error(`logical ${logical} needs more than ${LOGICAL_BITS} bits`));
   }
-  return (BigInt(safeNumber(timestamp.physical, 'physical')) << BigInt(TSO_LOGICAL_BITS)) | logical;
+  return (BigInt(safeNumber(timestamp.physical, 'physical')) << BigInt(LOGICAL_BITS)) | logical;
 }

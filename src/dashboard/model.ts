@@ -7,7 +7,7 @@
  *        └────── the commands of "braid ctl" ◄───────┘ └─ a name of commands.ts ────┘
  * ```
  */
-import type { ClusterEvent, ClusterStatus, OperatorInfo, StoreInfo } from '../client/admin-wire.ts';
+import type { ClusterEvent, ClusterStatus, OperatorInfo, StoreInfo } from '../client/admin/admin-wire.ts';
 
 /** Keys in hexadecimal, which keeps their order. */
 export interface Span {

@@ -313,12 +313,6 @@ export const historyRange = (range: KeyRange): KeyRange => ({
   end: range.end.length === 0 ? Uint8Array.of(HISTORY_PREFIX + 1) : historyKey(range.end, 0n).subarray(0, -ID_BYTES),
 });
 
-/** All that is stored for the user keys of a range, in the order of the stored keys. */
-export const ownedRanges = (range: KeyRange): readonly [history: KeyRange, data: KeyRange] => [
-  historyRange(range),
-  dataRange(range),
-];
-
 /** Where the value of a user key is stored. */
 export function dataKey(userKey: Uint8Array): Uint8Array {
   const out = new Uint8Array(userKey.length + DATA_KEY_OVERHEAD_BYTES);
@@ -326,8 +320,6 @@ export function dataKey(userKey: Uint8Array): Uint8Array {
   out.set(userKey, DATA_KEY_OVERHEAD_BYTES);
   return out;
 }
-
-export const isDataKey = (key: Uint8Array): boolean => key[0] === DATA_PREFIX;
 
 /** The user key inside a {@link dataKey}; a view of the same memory. */
 export function userKeyOf(key: Uint8Array): Uint8Array {
@@ -340,9 +332,3 @@ export const dataRange = (range: KeyRange): KeyRange => ({
   start: dataKey(range.start),
   end: range.end.length === 0 ? Uint8Array.of(DATA_PREFIX + 1) : dataKey(range.end),
 });
-
-/** The user keys of a range of stored keys; reverse of {@link dataRange}. */
-export function userRange(range: KeyRange): KeyRange {
-  const isOpen = range.end.length === 1 && range.end[0] === DATA_PREFIX + 1;
-  return { start: userKeyOf(range.start), end: isOpen ? EMPTY_BYTES : userKeyOf(range.end) };
-}

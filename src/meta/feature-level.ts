@@ -12,6 +12,17 @@
 export const FIRST_FEATURE_LEVEL = 1;
 /** What this program understands. */
 export const FEATURE_LEVEL = 4;
+
+/** Log entries carry a timestamp, and one write may have many conditions. An older process stops at such an entry. */
+export const STAMPED_LEVEL = 2;
+/** PD's own state stores the cluster time and the feature level. */
+export const PD_STATE_LEVEL = 2;
+export const MAINTENANCE_LEVEL = 3;
+export const TASK_GROUP_LEVEL = 3;
+/** Regions hibernate, and stores send heartbeats to each other. */
+export const HIBERNATION_LEVEL = 3;
+/** A follower may hibernate before it has applied all entries. */
+export const SHORT_HIBERNATION_LEVEL = 4;
 export const JOURNAL_LEVEL = 4;
 
 /** The first version of the program with each level, beginning with level 1. */

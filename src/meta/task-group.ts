@@ -1,8 +1,5 @@
 /** Task groups as the placement service and its clients both know them, and the calls of a task to its coordinator. */
 
-/** The feature level that brought task groups. */
-export const TASK_GROUP_LEVEL = 3;
-
 export const SESSION_TIMEOUT_MIN_MS = 500;
 export const SESSION_TIMEOUT_MAX_MS = 1_800_000;
 export const TASKS_MAX = 256;

@@ -12,14 +12,14 @@ import { AppError } from '../base/app-error.ts';
 import { type TimerId, sleep } from '../env/clock.ts';
 import { type Engine, EngineOpenError } from '../env/engine.ts';
 import type { Env } from '../env/env.ts';
-import type { GroupConfig } from './group/config.ts';
-import type { NotLeaderError } from './group/errors.ts';
-import { type DiskContent, inspectDisk, loadGroup, loadGroupRegions } from './group/group-disk.ts';
-import { type GroupTransport, PdGroup } from './group/group-loop.ts';
-import type { GroupIdent } from './group/group-record.ts';
-import { type Member, findMember, isSoleVoter } from './group/membership.ts';
+import type { GroupConfig } from './replication/config.ts';
+import type { NotLeaderError } from './replication/errors.ts';
+import { type DiskContent, inspectDisk, loadGroup, loadGroupRegions } from './replication/group-disk.ts';
+import { type GroupTransport, PdGroup } from './replication/group-loop.ts';
+import type { GroupIdent } from './replication/group-record.ts';
+import { type Member, findMember, isSoleVoter } from './replication/membership.ts';
 import { PdNode, type PdNodeConfig } from './pd-node.ts';
-import { TermLog } from './group/term-log.ts';
+import { TermLog } from './replication/term-log.ts';
 
 export interface PdMemberConfig extends PdNodeConfig {
   readonly group: GroupConfig;

@@ -25,13 +25,13 @@ import { isFenced, type StoreRecord } from './cluster/store-info.ts';
 import type { StoreSettingsChange } from './cluster/store-settings.ts';
 import type { PlacementConfig } from './defaults.ts';
 import { type Check, firstRefusal, mergeChecks } from './schedule/checker/merge-checks.ts';
-import { proposeMerge } from './resource/assigner.ts';
-import { proposeEvacuation } from './resource/evacuation.ts';
-import { ClusterRedirects } from './resource/redirects.ts';
-import { Reconciler } from './resource/reconciler.ts';
-import type { ResourceChange } from './resource/resource-store.ts';
-import type { Partition } from './resource/resource.ts';
-import { Resources } from './resource/resources.ts';
+import { proposeMerge } from './documents/assigner.ts';
+import { proposeEvacuation } from './documents/evacuation.ts';
+import { ClusterRedirects } from './documents/redirects.ts';
+import { Reconciler } from './documents/reconciler.ts';
+import type { ResourceChange } from './documents/resource-store.ts';
+import type { Partition } from './documents/resource.ts';
+import { Resources } from './documents/resources.ts';
 import { Coordinator, type SplitCause } from './schedule/coordinator.ts';
 import {
   type ExplainContext,
@@ -63,7 +63,7 @@ import {
   unknownSwitch,
 } from './schedule/verdict.ts';
 import type { AuditEntry, AuditInput } from './state/audit-log.ts';
-import { StorePlanner, type StoreTarget, storeRemoved } from './store-planner.ts';
+import { StorePlanner, type StoreTarget, storeRemoved } from './stores/store-planner.ts';
 import { OperatorTally } from './schedule/operator/tally.ts';
 import { DrainedRegions } from './schedule/drained-regions.ts';
 import { refusedInError, refusedSplit } from './schedule/maintenance-rules.ts';

@@ -13,7 +13,7 @@ import {
   type PlacementConfig,
   checkPlacementConfig,
 } from './defaults.ts';
-import { DEFAULT_GROUP_CONFIG, type GroupConfig } from './group/config.ts';
+import { DEFAULT_GROUP_CONFIG, type GroupConfig } from './replication/config.ts';
 import { RULE_REPLICAS_MAX } from './schedule/placement/rule.ts';
 import { type Refusal, type Result, ok, refuse, refused } from './schedule/verdict.ts';
 

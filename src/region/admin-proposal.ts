@@ -5,7 +5,8 @@
 import { assert } from '../base/assert.ts';
 import type { AdminCommand } from '../codec/command.ts';
 import { encodeRaftCommand } from '../codec/raft-records.ts';
-import { EpochChecker, epochChecks } from './epoch.ts';
+import { epochChecks } from './apply/admin-commands.ts';
+import { EpochChecker } from './epoch.ts';
 import { adminProblem } from './log/gate.ts';
 import { refusedCommand } from './maintenance/gate.ts';
 import type { AdminRequest, EntryOutcome } from './messages.ts';

@@ -1,16 +1,13 @@
 /**
- * Which command checks and moves which counter of a region's epoch. `version` counts changes of the range, `confVer`
+ * A region's epoch has two counters, and `apply/admin-commands.ts` lists which command checks and moves them.
+ * `version` counts changes of the range, `confVer`
  * changes of the membership. A command is proposed with the epoch its sender saw, and has no effect if a counter that it
  * checks has moved by the time it is applied: every replica decides that alike, from the log alone.
  *
  * So that few commands fail that way, the leader proposes none whose counters are about to move: {@link EpochChecker}.
  */
-import { assert } from '../base/assert.ts';
 import { NO_ITEMS, withItem, withoutFirst } from '../base/short-list.ts';
-import type { AdminType, RaftCommand } from '../codec/command.ts';
-import type { RegionError } from '../codec/region-error.ts';
-import type { Region } from '../meta/region.ts';
-import { epochNotMatch } from './refusal.ts';
+import type { AdminType } from '../codec/command.ts';
 
 /** Which epoch counters a command compares before it runs, and which it moves. */
 export interface EpochChecks {
@@ -20,7 +17,8 @@ export interface EpochChecks {
   readonly changesConfVer: boolean;
 }
 
-const row = (checks: '' | 'v' | 'c' | 'vc', changes: '' | 'v' | 'c' | 'vc'): EpochChecks => ({
+/** `v` stands for the version and `c` for the configuration version. */
+export const epochRule = (checks: '' | 'v' | 'c' | 'vc', changes: '' | 'v' | 'c' | 'vc'): EpochChecks => ({
   checksVersion: checks.includes('v'),
   checksConfVer: checks.includes('c'),
   changesVersion: changes.includes('v'),
@@ -28,50 +26,7 @@ const row = (checks: '' | 'v' | 'c' | 'vc', changes: '' | 'v' | 'c' | 'vc'): Epo
 });
 
 /** What requests for data check. */
-export const DATA_CHECKS: EpochChecks = Object.freeze(row('v', ''));
-
-const ADMIN_CHECKS: Readonly<Record<AdminType, EpochChecks>> = Object.freeze({
-  'batch-split': row('vc', 'v'),
-  'prepare-merge': row('vc', 'vc'),
-  'commit-merge': row('vc', 'v'),
-  'rollback-merge': row('vc', 'v'),
-  'compact-log': row('', ''),
-  'compute-hash': row('', ''),
-  'verify-hash': row('', ''),
-  'change-peer': row('c', 'c'),
-  'set-maintenance': row('vc', 'v'),
-  'set-capture': row('v', ''),
-  'drop-history': row('v', ''),
-});
-
-export const epochChecks = (type: AdminType): EpochChecks => ADMIN_CHECKS[type];
-
-/**
- * Compares the epoch a command was proposed with to the region's current one; equality of every checked counter is
- * required. Undefined means the command may run. Deterministic: it depends only on the log.
- */
-export function checkEpochAtApply(command: RaftCommand, region: Region): RegionError | undefined {
-  const checks = command.type === 'write' ? DATA_CHECKS : epochChecks(command.command.type);
-  const { epoch } = command;
-  const matches =
-    (!checks.checksVersion || epoch.version === region.epoch.version) &&
-    (!checks.checksConfVer || epoch.confVer === region.epoch.confVer);
-  return matches ? undefined : epochNotMatch([region]);
-}
-
-/** Asserts that a command moved exactly the counters of its row, and only forward. */
-export function assertEpochMoved(type: AdminType, before: Region, after: Region): void {
-  const { changesVersion, changesConfVer } = epochChecks(type);
-  const version = after.epoch.version - before.epoch.version;
-  const confVer = after.epoch.confVer - before.epoch.confVer;
-  assert(
-    after.id === before.id &&
-      (changesVersion ? version > 0 : version === 0) &&
-      (changesConfVer ? confVer > 0 : confVer === 0),
-    'an admin command moved the epoch against its rule',
-    { type, region: before.id, version, confVer },
-  );
-}
+export const DATA_CHECKS: EpochChecks = Object.freeze(epochRule('v', ''));
 
 interface InFlight {
   readonly type: AdminType;

@@ -1,8 +1,8 @@
 /** Handing entries to the Raft core, and what their clients hear if it does not take them. */
 import type { Stamp } from '../codec/command.ts';
-import { STAMPED_LEVEL } from '../codec/command.ts';
 import type { RegionError } from '../codec/region-error.ts';
-import { STAMP_MS_MAX } from '../meta/commit-ts.ts';
+import { STAMPED_LEVEL } from '../meta/feature-level.ts';
+import { STAMP_MS_MAX } from '../meta/timestamp.ts';
 import type { ProposeResult } from '../raft/ready.ts';
 import type { ConfChangeV2 } from '../raft/types.ts';
 import type { PendingProposal } from './messages.ts';

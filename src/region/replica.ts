@@ -1,6 +1,6 @@
 /**
  * One replica of a region on this store: who it is, its member of the Raft group, its durable storage, and one object for each
- * subject, which the folder of that subject alone writes to. Its messages are handled one by one (`replica-fsm.ts`).
+ * subject, which the folder of that subject alone writes to. Its messages are handled one by one (`peer-fsm.ts`).
  *
  * A store has thousands of these, and every object of one is a miss of the processor's caches. So a subject in which nothing has
  * happened has a frozen state that all replicas share, until its folder asks for one to write to.

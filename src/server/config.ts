@@ -5,9 +5,9 @@
 import { readFileSync } from 'node:fs';
 import { parse as parseToml, TomlError } from 'smol-toml';
 import { decodeTextFile, TextEncodingError } from '../base/text-file.ts';
-import { closestName } from '../client/options.ts';
+import { closestName } from '../client/core/options.ts';
 import { checkPlacementConfig } from '../pd/defaults.ts';
-import { checkGroupConfig } from '../pd/group/config.ts';
+import { checkGroupConfig } from '../pd/replication/config.ts';
 import { checkRaftstoreConfig } from '../region/config.ts';
 import {
   ConfigError,

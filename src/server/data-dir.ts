@@ -12,7 +12,7 @@ import { join } from 'node:path';
 import { AppError, type RetryKind } from '../base/app-error.ts';
 import { isSafeId, peerId, regionId, type StoreId } from '../base/ids.ts';
 import { rangesEqual, FULL_RANGE } from '../base/key-range.ts';
-import { REBUILD_PD_HINT } from '../client/errors.ts';
+import { REBUILD_PD_HINT } from '../client/core/errors.ts';
 import { decodeApplyState, decodeRegionLocalState } from '../codec/raft-records.ts';
 import { INIT_LOG_INDEX, type StoreIdent } from '../codec/store-record.ts';
 import { applyStateKey, regionStateRange } from '../engine/keyspace.ts';

@@ -4,6 +4,7 @@
  * connection, calls fail within their deadline and their callers try again.
  */
 import { AppError } from '../base/app-error.ts';
+import { exponentialMs } from '../base/backoff.ts';
 import type { RegionId, StoreId } from '../base/ids.ts';
 import type { KeyRange } from '../base/key-range.ts';
 import { BadMessageError } from '../codec/bad-message-error.ts';
@@ -17,8 +18,13 @@ import {
   toWireReport,
   toWireStoreReport,
 } from '../codec/pd-wire.ts';
-import { ClusterMismatchError, DeadlineExceededError, REBUILD_PD_HINT, UnavailableError } from '../client/errors.ts';
-import { PdClient as RoutingClient } from '../client/pd-client.ts';
+import {
+  ClusterMismatchError,
+  DeadlineExceededError,
+  REBUILD_PD_HINT,
+  UnavailableError,
+} from '../client/core/errors.ts';
+import { PdClient as RoutingClient } from '../client/core/pd-client.ts';
 import { StoreRolledBackError } from '../store/bootstrap.ts';
 import { STORE_LEVEL, STORE_STARTS } from './transport/identity.ts';
 import type { Clock, TimerId } from '../env/clock.ts';
@@ -447,7 +453,7 @@ export class StorePd implements PdClient {
       this.#stream = { type: 'closed' };
       return;
     }
-    const limitMs = Math.min(STREAM_PAUSE_MIN_MS * 2 ** this.#pauses, STREAM_PAUSE_MAX_MS);
+    const limitMs = exponentialMs(STREAM_PAUSE_MIN_MS, this.#pauses, STREAM_PAUSE_MAX_MS);
     this.#pauses++;
     if (Number.isInteger(Math.log2(this.#pauses))) {
       log.warn({ reason, pauses: this.#pauses }, 'no connection to PD');

@@ -15,7 +15,7 @@ import {
   DEFAULT_PLACEMENT_CONFIG,
   type PlacementConfig,
 } from '../pd/defaults.ts';
-import { DEFAULT_GROUP_CONFIG, type GroupConfig } from '../pd/group/config.ts';
+import { DEFAULT_GROUP_CONFIG, type GroupConfig } from '../pd/replication/config.ts';
 import { DEFAULT_RAFTSTORE_CONFIG, type RaftstoreConfig } from '../region/config.ts';
 
 /** The configuration cannot be used; the message names file and line, environment variable or flag. */

@@ -23,7 +23,7 @@ import type { RawCalls } from './service/raw/raw-call.ts';
 import { RawKv } from './service/raw/raw-kv.ts';
 import { RedirectingKv } from './service/raw/redirecting-kv.ts';
 import { Redirector } from './service/redirector.ts';
-import type { KvOptions } from './service/region-access.ts';
+import type { KvOptions } from './service/wire-access.ts';
 import type { StoreIdentity } from './service/request-context.ts';
 import type { RequestMetrics } from './service/request-metrics.ts';
 import type { StoreProcessConfig } from './settings.ts';

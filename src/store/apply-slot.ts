@@ -5,7 +5,7 @@
 import { assert } from '../base/assert.ts';
 import { NO_ITEMS, withItem } from '../base/short-list.ts';
 import type { ApplyState } from '../codec/store-record.ts';
-import { ApplyFsm, type ApplyRest, type ApplierState } from '../region/apply-fsm.ts';
+import { ApplyFsm, type ApplyRest, type ApplierState } from '../region/apply/apply-fsm.ts';
 import type { ApplyRegistration, StoreContext } from '../region/context.ts';
 import type { ApplyTask } from '../region/messages.ts';
 import type { WriteBuffer } from '../region/write/buffer.ts';

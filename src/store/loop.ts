@@ -24,7 +24,7 @@ import { APPLY_POINTS, PEER_POINTS, STORE_POINTS } from './crash-points.ts';
 import { type Appended, FastPaths } from './fast-paths.ts';
 import type { Mailboxes, ReplicaSlot } from './mailboxes.ts';
 import { PeriodicWork } from './periodic-work.ts';
-import { prefetch, prefetchFastPaths } from './prefetch.ts';
+import { prefetchFastPaths } from './prefetch.ts';
 import { Ticks } from './ticks.ts';
 import type { StoreWriter } from './writer.ts';
 
@@ -68,7 +68,7 @@ export class StoreLoop {
   #isRunning = false;
   #isRoundScheduled = false;
   #timer: TimerId | undefined;
-  /** See {@link prefetch}. */
+  /** See {@link prefetchFastPaths}. */
   prefetched = 0;
 
   constructor(options: StoreLoopOptions) {
@@ -166,7 +166,6 @@ export class StoreLoop {
     const slots = mailboxes.takeReplicas();
     this.prefetched = prefetchFastPaths(slots, mailboxes.replicas.size);
     const { rest: replicas, appended } = this.#fastPaths.serve(slots, batch);
-    this.prefetched ^= prefetch(replicas, mailboxes.replicas.size);
     for (const slot of replicas) {
       this.#handleMail(slot);
     }

@@ -15,7 +15,7 @@ import type { FastPath } from '../region/fast-path/fast-path.ts';
 import { dismiss, syncReplica } from '../region/fast-path/hand-over.ts';
 import type { ApplyTask, ReplicaMsg, StoreMsg } from '../region/messages.ts';
 import { epochNotMatch, regionNotFound } from '../region/refusal.ts';
-import { ReplicaFsm } from '../region/replica-fsm.ts';
+import { PeerFsm } from '../region/peer-fsm.ts';
 import type { HistoryTail } from '../region/changes/read.ts';
 import type { Replica } from '../region/replica.ts';
 import { answerLost } from './answer-lost.ts';
@@ -25,7 +25,7 @@ import type { Booked } from './tick-wheel.ts';
 export interface ReplicaSlot extends Booked {
   /** In the order in which they were made. */
   readonly number: number;
-  readonly fsm: ReplicaFsm;
+  readonly fsm: PeerFsm;
   readonly mailbox: BoundedQueue<ReplicaMsg>;
   isScheduled: boolean;
   /** The replica itself is wanted in the next round, whatever mail there is. */
@@ -235,7 +235,7 @@ export class Mailboxes implements Router {
   addReplica(replica: Replica): void {
     const slot: ReplicaSlot = {
       number: this.#slotsMade++,
-      fsm: new ReplicaFsm(replica),
+      fsm: new PeerFsm(replica),
       mailbox: new BoundedQueue(this.#options.limit),
       isScheduled: false,
       isCalled: false,

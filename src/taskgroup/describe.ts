@@ -1,6 +1,6 @@
 /** A group as an onlooker sees it in the sync topic and the checkpoints. Looking causes no rebalance. */
 import { sleep } from '../env/clock.ts';
-import { tsMs } from '../meta/commit-ts.ts';
+import { tsMs } from '../meta/timestamp.ts';
 import { lowWatermark, partitionRecords } from '../meta/partition-record.ts';
 import type { GroupBackend } from './backend.ts';
 import { type GroupConfig, recommendTasks } from './config.ts';

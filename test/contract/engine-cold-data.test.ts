@@ -6,7 +6,8 @@ import { expect, test } from 'vitest';
 import { keyAfter, toHex, utf8 } from '../../src/base/bytes.ts';
 import { logIndex, regionId } from '../../src/base/ids.ts';
 import { FULL_RANGE, type KeyRange } from '../../src/base/key-range.ts';
-import { dataKey, dataRange, isDataKey, raftLogKey, raftStateKey } from '../../src/engine/index.ts';
+import { familyOf } from '../../src/engine/families.ts';
+import { dataKey, dataRange, raftLogKey, raftStateKey } from '../../src/engine/index.ts';
 import type { Engine, EngineSnapshot, ScanOptions } from '../../src/env/engine.ts';
 import { createRng } from '../../src/env/rng.ts';
 import { byDepth } from '../support/depth.ts';
@@ -35,7 +36,7 @@ async function scanned(engine: Engine, range: KeyRange, options: Omit<ScanOption
 
 async function compare(engine: Engine, model: Model, snapshot?: EngineSnapshot): Promise<void> {
   const all = [...model].toSorted(([a], [b]) => (a < b ? -1 : 1)).map(([, change]) => change);
-  const data = all.filter(([key]) => isDataKey(key));
+  const data = all.filter(([key]) => familyOf(key)?.isCounted === true);
   const rowsOf = (changes: readonly Change[]): string[] =>
     changes.flatMap(([key, value]) => (value === undefined ? [] : [`${toHex(key)} ${textOf(value)}`]));
   // A snapshot does not freeze the Raft log.

@@ -9,7 +9,7 @@ import { afterEach, beforeEach, describe, expect, test } from 'vitest';
 import { fromHex, fromUtf8, keyAfter, toHex, utf8 } from '../../src/base/bytes.ts';
 import { logIndex, regionId } from '../../src/base/ids.ts';
 import { FULL_RANGE } from '../../src/base/key-range.ts';
-import { FrozenCopy } from '../../src/cli/offline/frozen-copy.ts';
+import { FrozenCopy } from '../../src/offline/frozen-copy.ts';
 import { createLevelEngineFactory, dataKey, raftLogKey } from '../../src/engine/index.ts';
 import { Directory } from '../../src/engine/level/directory.ts';
 import { Journal } from '../../src/engine/level/journal/journal.ts';

@@ -1,6 +1,6 @@
 /** A region changes its storage and back while clients use it; then the old stores give everything away and are gone. */
 import { expect, test, vi } from 'vitest';
-import { AdminClient } from '../../src/client/admin.ts';
+import { AdminClient } from '../../src/client/admin/admin.ts';
 import { CheckedLoad } from './checked-load.ts';
 import { TestCluster, waitFor } from './cluster.ts';
 import { ctl } from './ctl.ts';

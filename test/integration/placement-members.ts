@@ -1,11 +1,11 @@
 /** Members of the placement service as processes, and a load on them that checks what ids and timestamps promise. */
 import { expect } from 'vitest';
-import { PdClient } from '../../src/client/pd-client.ts';
+import { PdClient } from '../../src/client/core/pd-client.ts';
 import { SILENT_LOGGER } from '../../src/env/log.ts';
 import { realClock } from '../../src/env/real/index.ts';
 import { createRng } from '../../src/env/rng.ts';
 import { type AdminClient, connectAdmin } from '../../src/index.ts';
-import type { PlacementMember } from '../../src/client/admin-wire.ts';
+import type { PlacementMember } from '../../src/client/admin/admin-wire.ts';
 import { composeTimestamp } from '../../src/pd/tso/timestamp-oracle.ts';
 import { createGrpcNet, type GrpcNet } from '../../src/rpc/grpc/grpc-net.ts';
 import { pdMethods } from '../../src/rpc/services/pd.ts';

@@ -15,7 +15,7 @@ import { RangeWriter } from '../../src/cli/backup/format/range-writer.ts';
 import { BackupInput, checkRange } from '../../src/cli/backup/input.ts';
 import { KeyMapping } from '../../src/cli/backup/key-mapping.ts';
 import type { BackupOutput } from '../../src/cli/backup/output.ts';
-import { Pace } from '../../src/cli/backup/pace.ts';
+import { Throttle } from '../../src/cli/backup/throttle.ts';
 import { Patience } from '../../src/cli/backup/patience.ts';
 import { type ConflictPolicy, PuttingBack } from '../../src/cli/backup/put-back.ts';
 import { StreamOutput } from '../../src/cli/backup/stream-output.ts';
@@ -55,7 +55,7 @@ async function take(cluster: RegionFake, output: BackupOutput): Promise<Manifest
     clusterId: '7',
     output,
     concurrency: 3,
-    pace: new Pace(Number.POSITIVE_INFINITY),
+    throttle: new Throttle(Number.POSITIVE_INFINITY),
     patience: patience(),
     signal: never,
     onProgress: () => Promise.resolve(),

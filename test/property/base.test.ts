@@ -118,7 +118,6 @@ describe('ranges', () => {
       fc.property(properRange, narrow, (users, k) => {
         const stored = keyspace.dataRange(users);
         expect(rangeContains(stored, keyspace.dataKey(k))).toBe(rangeContains(users, k));
-        expect(keyspace.userRange(stored)).toEqual(users);
       }),
     );
   });

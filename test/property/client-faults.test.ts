@@ -3,8 +3,8 @@ import fc from 'fast-check';
 import { expect, test } from 'vitest';
 import { AppError } from '../../src/base/app-error.ts';
 import { connectWith } from '../../src/client/connect.ts';
-import type { Braid } from '../../src/client/kv.ts';
-import { all } from '../../src/client/ranges.ts';
+import type { Braid } from '../../src/client/kv/kv.ts';
+import { all } from '../../src/client/kv/ranges.ts';
 import { FakeCluster, type Interference } from '../unit/client/fake-cluster.ts';
 import { runsOf } from '../support/replay.ts';
 

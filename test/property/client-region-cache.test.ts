@@ -4,7 +4,7 @@ import { describe, expect, test } from 'vitest';
 import { compareBytes } from '../../src/base/bytes.ts';
 import { peerId, regionId, storeId } from '../../src/base/ids.ts';
 import { isBeforeEnd, rangeContains, rangesOverlap } from '../../src/base/key-range.ts';
-import { RegionCache } from '../../src/client/region-cache.ts';
+import { RegionCache } from '../../src/client/core/region-cache.ts';
 import { type Peer, type Region, epochsEqual, isEpochStale } from '../../src/meta/region.ts';
 import { runsOf } from '../support/replay.ts';
 

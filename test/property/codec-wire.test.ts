@@ -10,7 +10,7 @@ import {
   fromWirePeerOrNone,
   fromWireRegion,
   fromWireStore,
-  toBigint,
+  toWirePeer,
   toWireRegion,
   toWireStore,
 } from '../../src/codec/meta-wire.ts';
@@ -23,11 +23,9 @@ import {
   fromWireStoreReport,
   fromWireTimestamp,
   toRequestHeader,
-  toResponseHeader,
   toWireOrder,
   toWireReply,
   toWireReport,
-  toWireRoute,
   toWireSplitIds,
   toWireStats,
   toWireStoreReport,
@@ -58,6 +56,14 @@ import {
   store,
   uint64,
 } from './codec-arbitraries.ts';
+
+const toResponseHeader = (clusterId: bigint) => ({ clusterId: String(clusterId) });
+const toWireRoute = (route: ReturnType<typeof fromWireRoute> & object) => ({
+  region: toWireRegion(route.region),
+  leader: route.leader === undefined ? undefined : toWirePeer(route.leader),
+  downPeers: route.downPeers.map((peer) => ({ peer: toWirePeer(peer), downSeconds: 0 })),
+  pendingPeers: route.pendingPeers.map(toWirePeer),
+});
 
 const somePeer = peer.filter((p) => p.id !== 0 || p.storeId !== 0);
 
@@ -111,7 +117,7 @@ describe('domain values through protobuf bytes', () => {
         const report = toWireReport(toRequestHeader(clusterId, 7), value);
         const decoded = RegionReport.decode(RegionReport.encode(report).finish());
         expect(fromWireReport(decoded)).toEqual(value);
-        expect(toBigint(decoded.heartbeat?.header?.clusterId ?? '', 'cluster id')).toBe(clusterId);
+        expect(BigInt(decoded.heartbeat?.header?.clusterId ?? '')).toBe(clusterId);
       }),
     );
   });
@@ -184,9 +190,9 @@ describe('domain values through protobuf bytes', () => {
     fc.assert(
       fc.property(uint64, safeInt, (clusterId, sender) => {
         const request = RequestHeader.decode(RequestHeader.encode(toRequestHeader(clusterId, sender)).finish());
-        expect([toBigint(request.clusterId, 'cluster id'), request.senderId]).toEqual([clusterId, sender]);
+        expect([BigInt(request.clusterId), request.senderId]).toEqual([clusterId, sender]);
         const response = ResponseHeader.decode(ResponseHeader.encode(toResponseHeader(clusterId)).finish());
-        expect(toBigint(response.clusterId, 'cluster id')).toBe(clusterId);
+        expect(BigInt(response.clusterId)).toBe(clusterId);
       }),
     );
   });
@@ -228,7 +234,6 @@ describe('refusals', () => {
     );
     expect(() => fromWireReply(RegionHeartbeatResponse.create({ splitRegion: {} }))).toThrow(BadMessageError);
     expect(() => fromWireTimestamp({ physical: 1, logical: 2 ** 18, suffixBits: 0 })).toThrow(BadMessageError);
-    expect(() => toBigint('0x12', 'cluster id')).toThrow(BadMessageError);
   });
 
   test('errors that only other servers raise keep their text', () => {

@@ -6,9 +6,9 @@
 import fc from 'fast-check';
 import { describe, expect, test } from 'vitest';
 import { rangesEqual, rangesOverlap } from '../../src/base/key-range.ts';
-import { parseDocument } from '../../src/pd/resource/parse.ts';
-import { type Assignment, type Partition, isActive, isServed } from '../../src/pd/resource/resource.ts';
-import { servingPartitions } from '../../src/pd/resource/resource-store.ts';
+import { parseDocument } from '../../src/pd/documents/parse.ts';
+import { type Assignment, type Partition, isActive, isServed } from '../../src/pd/documents/resource.ts';
+import { servingPartitions } from '../../src/pd/documents/resource-store.ts';
 import { DocumentWorld } from '../unit/pd/document-world.ts';
 import { runsOf } from '../support/replay.ts';
 

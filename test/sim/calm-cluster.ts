@@ -1,9 +1,9 @@
 /** The whole stack on virtual time and without faults, for tests that say themselves what happens to it. */
 import { utf8 } from '../../src/base/bytes.ts';
-import type { AdminClient, Submission } from '../../src/client/admin.ts';
-import type { RegionDetails } from '../../src/client/admin-wire.ts';
-import type { Braid } from '../../src/client/kv.ts';
-import type { MaintenanceMode, SetMaintenanceOptions } from '../../src/client/maintenance.ts';
+import type { AdminClient, Submission } from '../../src/client/admin/admin.ts';
+import type { RegionDetails } from '../../src/client/admin/admin-wire.ts';
+import type { Braid } from '../../src/client/kv/kv.ts';
+import type { MaintenanceMode, SetMaintenanceOptions } from '../../src/client/admin/maintenance.ts';
 import { Bootstrap } from './bootstrap-sweep.ts';
 import type { FullConfig } from './full-case.ts';
 import type { FullCluster, Machine } from './full-cluster.ts';

@@ -14,8 +14,8 @@ import type {
   Value,
 } from '../../jepsen-lite/history.ts';
 import { AppError } from '../../src/base/app-error.ts';
-import { UndeterminedResultError } from '../../src/client/errors.ts';
-import type { Braid } from '../../src/client/kv.ts';
+import { UndeterminedResultError } from '../../src/client/core/errors.ts';
+import type { Braid } from '../../src/client/kv/kv.ts';
 import type { Rng } from '../../src/env/rng.ts';
 import type { ClientRole, FullConfig, ReadMode } from './full-case.ts';
 

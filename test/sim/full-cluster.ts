@@ -7,9 +7,9 @@ import { AppError } from '../../src/base/app-error.ts';
 import { assert } from '../../src/base/assert.ts';
 import { storeId as brandStoreId } from '../../src/base/ids.ts';
 import { connectCore } from '../../src/client/connect.ts';
-import type { ClientCore } from '../../src/client/core.ts';
-import { type Braid, rootView } from '../../src/client/kv.ts';
-import type { ConnectOptions } from '../../src/client/options.ts';
+import type { ClientCore } from '../../src/client/core/client-core.ts';
+import { type Braid, rootView } from '../../src/client/kv/kv.ts';
+import type { ConnectOptions } from '../../src/client/core/options.ts';
 import type { PeerMessage } from '../../src/codec/peer-message.ts';
 import { decodeFrame, encodeFrame } from '../../src/codec/peer-wire.ts';
 import { type CrashKind, createMemoryEngineFactory, MemoryDisk } from '../../src/engine/index.ts';
@@ -37,7 +37,7 @@ import { DataService } from '../../src/server/service/data-service.ts';
 import { RawKv } from '../../src/server/service/raw/raw-kv.ts';
 import { RedirectingKv } from '../../src/server/service/raw/redirecting-kv.ts';
 import { Redirector } from '../../src/server/service/redirector.ts';
-import type { KvOptions } from '../../src/server/service/region-access.ts';
+import type { KvOptions } from '../../src/server/service/wire-access.ts';
 import { RequestMetrics } from '../../src/server/service/request-metrics.ts';
 import { TikvService } from '../../src/server/service/tikv-service.ts';
 import { addPeerService, StoreTransport } from '../../src/server/transport/store-transport.ts';
@@ -757,7 +757,7 @@ export class FullCluster {
       host,
       died,
       core,
-      hearMap: () => core.router.load(new Uint8Array(0), MAP_REGIONS, CLIENT_TIMEOUT_MS),
+      hearMap: () => core.router.locator.load(new Uint8Array(0), MAP_REGIONS, CLIENT_TIMEOUT_MS),
       kill: () => {
         this.clients.delete(client);
         this.network.kill(host);

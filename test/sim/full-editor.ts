@@ -4,7 +4,7 @@
  */
 import { utf8 } from '../../src/base/bytes.ts';
 import { rangeContains } from '../../src/base/key-range.ts';
-import type { AdminClient } from '../../src/client/admin.ts';
+import type { AdminClient } from '../../src/client/admin/admin.ts';
 import { encodeDataValue } from '../../src/codec/data-value.ts';
 import { dataKey } from '../../src/engine/index.ts';
 import { EngineWriteBatch } from '../../src/engine/write-batch.ts';

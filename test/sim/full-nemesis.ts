@@ -1,5 +1,5 @@
 /** What the nemesis of the full world does to processes, disks, clocks, links and regions. */
-import type { AdminClient } from '../../src/client/admin.ts';
+import type { AdminClient } from '../../src/client/admin/admin.ts';
 import { isBeforeEnd } from '../../src/base/key-range.ts';
 import { FAILPOINT_NAMES } from '../../src/env/failpoint-names.ts';
 import type { Region } from '../../src/meta/region.ts';

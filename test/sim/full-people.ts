@@ -3,9 +3,9 @@
  * regions, take stores away, and in every other history edit the files of a store.
  */
 import { FULL_RANGE } from '../../src/base/key-range.ts';
-import type { AdminClient } from '../../src/client/admin.ts';
-import { RefusedError } from '../../src/client/errors.ts';
-import type { SetMaintenanceOptions } from '../../src/client/maintenance.ts';
+import type { AdminClient } from '../../src/client/admin/admin.ts';
+import { RefusedError } from '../../src/client/core/errors.ts';
+import type { SetMaintenanceOptions } from '../../src/client/admin/maintenance.ts';
 import { AFTER_DRAIN, isPlain, maintenanceOf } from '../../src/meta/maintenance.ts';
 import type { FullAction } from './full-case.ts';
 import { errorCode } from './full-clients.ts';

@@ -42,7 +42,7 @@
  *   H4   the value before a change is the one that was there
  *   H5   no change follows below a watermark           H6   partitions tile keys and time, and name each other
  */
-import type { RegionCache } from '../../src/client/region-cache.ts';
+import type { RegionCache } from '../../src/client/core/region-cache.ts';
 import type { PeerMessage } from '../../src/codec/peer-message.ts';
 import { watchCache } from './invariants/client-caches.ts';
 import { ClientOracle } from './invariants/client-oracle.ts';

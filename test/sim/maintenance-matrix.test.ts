@@ -1,11 +1,11 @@
 /** Every request in every state of a region: through the SDK and TiKV's protocol, at followers and at a leader that is none. */
 import { describe, expect, test } from 'vitest';
 import { fromUtf8, utf8 } from '../../src/base/bytes.ts';
-import type { AdminPeer, RegionDetails } from '../../src/client/admin-wire.ts';
-import { RefusedError } from '../../src/client/errors.ts';
-import type { Braid } from '../../src/client/kv.ts';
-import type { WriteResult } from '../../src/client/batch.ts';
-import { range } from '../../src/client/ranges.ts';
+import type { AdminPeer, RegionDetails } from '../../src/client/admin/admin-wire.ts';
+import { RefusedError } from '../../src/client/core/errors.ts';
+import type { Braid } from '../../src/client/kv/kv.ts';
+import type { WriteResult } from '../../src/client/kv/batch.ts';
+import { range } from '../../src/client/kv/ranges.ts';
 import { dataKey } from '../../src/engine/index.ts';
 import { WriteRequest } from '../../src/gen/braid/data/v1/data.ts';
 import * as kv from '../../src/gen/kvrpcpb.ts';

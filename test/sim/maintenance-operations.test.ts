@@ -2,8 +2,8 @@
 import { expect, test } from 'vitest';
 import { utf8 } from '../../src/base/bytes.ts';
 import { storeId } from '../../src/base/ids.ts';
-import type { MaintenanceEvent } from '../../src/client/maintenance-policy.ts';
-import { all, range } from '../../src/client/ranges.ts';
+import type { MaintenanceEvent } from '../../src/client/core/maintenance-policy.ts';
+import { all, range } from '../../src/client/kv/ranges.ts';
 import { addMaintenanceMetrics } from '../../src/server/figures/maintenance-metrics.ts';
 import { Metrics } from '../../src/server/metrics.ts';
 import type { RaftStore } from '../../src/store/raft-store.ts';

@@ -3,8 +3,8 @@
  * keys away never gets them back, versions only grow, and a new leader goes on where the last one was.
  */
 import type { PdNode } from '../../src/pd/pd-node.ts';
-import { statusShown } from '../../src/pd/resource/render.ts';
-import { type Assignment, type Phase, type Resource, resourceKey } from '../../src/pd/resource/resource.ts';
+import { statusShown } from '../../src/pd/documents/render.ts';
+import { type Assignment, type Phase, type Resource, resourceKey } from '../../src/pd/documents/resource.ts';
 import { InvariantError } from './invariants.ts';
 
 const fail = (text: string): never => {

@@ -15,8 +15,8 @@ import { formatRegion, isInJointState, type Region, type Store } from '../../src
 import { DEFAULT_ALLOCATION_CONFIG, DEFAULT_PLACEMENT_CONFIG } from '../../src/pd/defaults.ts';
 import type { PdNode, PdNodeConfig } from '../../src/pd/pd-node.ts';
 import type { Placement } from '../../src/pd/placement.ts';
-import { primaryOf, toJson } from '../../src/pd/resource/resource.ts';
-import type { DocumentPlan } from '../../src/pd/resource/resources.ts';
+import { primaryOf, toJson } from '../../src/pd/documents/resource.ts';
+import type { DocumentPlan } from '../../src/pd/documents/resources.ts';
 import type { PlacementRule } from '../../src/pd/schedule/placement/rule.ts';
 import type { Refusal } from '../../src/pd/schedule/verdict.ts';
 import type { SwitchName } from '../../src/pd/schedule/switches.ts';
@@ -457,7 +457,7 @@ class PdWorld {
     }
     this.#carry('ask-split', () =>
       this.#onPd('ask-split', (node) => {
-        const asked = node.askBatchSplit(region, usable.length);
+        const asked = node.splits.askBatchSplit(region, usable.length);
         asked.then(
           (answer) => {
             if (answer.type === 'refused') {
@@ -532,7 +532,7 @@ class PdWorld {
         const report = { wallMs: this.#wallOf(id), featureLevel: level, version: '' };
         this.#carry('store-heartbeat', () =>
           this.#onPd('store-heartbeat', (node) => {
-            const refusal = node.onStoreHeartbeat({
+            const refusal = node.stores.onStoreHeartbeat({
               ...(level === FIRST_FEATURE_LEVEL ? {} : { process: report }),
               storeId: id,
               capacityBytes: 2 ** 40,
@@ -596,7 +596,7 @@ class PdWorld {
   }
 
   async #joinStore(): Promise<StoreId> {
-    const result = await this.#insist((node) => node.allocIds(1));
+    const result = await this.#insist((node) => node.ids.allocate(1));
     if (result.type === 'refused') {
       throw new WorldError('crash', result.refusal.message);
     }
@@ -726,13 +726,13 @@ class PdWorld {
     const { config } = this.#case;
     await this.#gather();
     const first = await this.#joinStore();
-    const ids = await this.#insist((node) => node.allocIds(2));
+    const ids = await this.#insist((node) => node.ids.allocate(2));
     if (ids.type === 'refused') {
       throw new WorldError('crash', ids.refusal.message);
     }
     this.#checks.onIds([ids.value, ids.value + 1], 'the first region and its peer');
     const region = firstModelRegion(ids.value, ids.value + 1, first);
-    const refusal = await this.#insist((node) => node.bootstrap(this.#storeRecord(first), region));
+    const refusal = await this.#insist((node) => node.stores.bootstrap(this.#storeRecord(first), region));
     if (refusal !== undefined) {
       throw new WorldError('crash', refusal.message);
     }
@@ -744,7 +744,7 @@ class PdWorld {
     this.#electWhereNeeded();
     for (const name of SWITCHES) {
       const enabled = this.#defaultOf(name);
-      await this.#insist((node) => node.setSwitch(name, enabled, 'case'));
+      await this.#insist((node) => node.controls.setSwitch(name, enabled, 'case'));
     }
     for (let i = 1; i < config.regionsAtStart; i++) {
       const last = this.#model.inOrder().at(-1);
@@ -758,7 +758,7 @@ class PdWorld {
   /** The store announces itself and begins to report. */
   async #admit(id: StoreId): Promise<void> {
     const join = (): Promise<Refusal | undefined> =>
-      this.#insist((node) => node.putStore(this.#storeRecord(id), undefined, this.#levelOf(id)));
+      this.#insist((node) => node.stores.putStore(this.#storeRecord(id), undefined, this.#levelOf(id)));
     let refusal = await join();
     if (refusal?.code === 'ProgramTooOld') {
       this.#count('refused:too-old');
@@ -786,12 +786,12 @@ class PdWorld {
     const rng = this.#rng.fork('stamps');
     while (!this.#isHealed) {
       const onAnswer = this.#checks.askStamp();
-      const stamp = await this.#insist((node) => node.timestamps(1 + rng.below(3)));
+      const stamp = await this.#insist((node) => node.timestamps.allocate(1 + rng.below(3)));
       onAnswer(stamp);
       if (rng.chance(0.2)) {
         const count = 1 + rng.below(20);
         const onIds = this.#checks.askIds();
-        const ids = await this.#insist((node) => node.allocIds(count));
+        const ids = await this.#insist((node) => node.ids.allocate(count));
         if (ids.type === 'ok') {
           onIds(ids.value);
           this.#checks.onIds(
@@ -820,7 +820,7 @@ class PdWorld {
     this.#boot();
     const switchOn = async (): Promise<void> => {
       for (const name of SWITCHES) {
-        await this.#insist((node) => node.setSwitch(name, this.#defaultOf(name), 'heal'));
+        await this.#insist((node) => node.controls.setSwitch(name, this.#defaultOf(name), 'heal'));
       }
     };
     if (this.#case.config.rules) {
@@ -908,8 +908,11 @@ class PdWorld {
         const name = pick(SWITCHES, a) as SwitchName;
         this.#count(kind);
         // Whoever repeats this after everything healed must not undo the healing.
-        void this.#insist((node) => node.setSwitch(name, this.#isHealed && this.#defaultOf(name), 'nemesis'));
-        this.#later(forMs, () => void this.#insist((node) => node.setSwitch(name, this.#defaultOf(name), 'nemesis')));
+        void this.#insist((node) => node.controls.setSwitch(name, this.#isHealed && this.#defaultOf(name), 'nemesis'));
+        this.#later(
+          forMs,
+          () => void this.#insist((node) => node.controls.setSwitch(name, this.#defaultOf(name), 'nemesis')),
+        );
         return;
       }
       case 'own-split':
@@ -1184,8 +1187,8 @@ class PdWorld {
         return;
       }
       const nothing: DocumentPlan = { refusal: undefined, results: [], change: undefined };
-      node
-        .changeDocuments(() => plan(node) ?? nothing, { dryRun: false })
+      node.documents
+        .change(() => plan(node) ?? nothing, { dryRun: false })
         .then(
           ({ refusal }) => this.#count(refusal === undefined ? kind : `${kind}:${refusal.code}`),
           (error: unknown) => {
@@ -1201,8 +1204,8 @@ class PdWorld {
   #endAssignments(node: PdNode): void {
     for (const { meta } of node.placement.resources.store.activeAssignments()) {
       this.#count('assignment:taken-back');
-      node
-        .changeDocuments(() => node.placement.resources.planDelete('Assignment', meta.name, 0), { dryRun: false })
+      node.documents
+        .change(() => node.placement.resources.planDelete('Assignment', meta.name, 0), { dryRun: false })
         .catch((error: unknown) => {
           if (!(error instanceof AppError) && !(error instanceof FailStop)) {
             throw error;
@@ -1251,7 +1254,7 @@ class PdWorld {
 
   /** What a service answered for a rule stays, whatever happens to it: its version never goes back. */
   async #writeRule(node: PdNode, rule: PlacementRule, kind: string): Promise<void> {
-    const result = await node.changeRules(
+    const result = await node.documents.changeRules(
       (placement, version) => {
         this.#checks.onRuleVersion(version);
         return kind === 'set-rule'
@@ -1369,7 +1372,7 @@ class PdWorld {
     store.downSinceMs = this.#scheduler.nowMs;
     const replace = async (): Promise<void> => {
       await this.#insist((node) =>
-        node.setStoreState(id, 'removing', { physicallyDestroyed: true, dryRun: false, actor: 'nemesis' }),
+        node.stores.setStoreState(id, 'removing', { physicallyDestroyed: true, dryRun: false, actor: 'nemesis' }),
       );
       await this.#admit(await this.#joinStore());
     };

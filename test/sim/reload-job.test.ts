@@ -1,8 +1,8 @@
 /** The reload of many regions as the placement service runs it: in order, alone, and to its end whoever crashes. */
 import { expect, test } from 'vitest';
 import { fromUtf8, utf8 } from '../../src/base/bytes.ts';
-import type { ReloadInfo } from '../../src/client/maintenance.ts';
-import { all, range } from '../../src/client/ranges.ts';
+import type { ReloadInfo } from '../../src/client/admin/maintenance.ts';
+import { all, range } from '../../src/client/kv/ranges.ts';
 import { CalmCluster } from './calm-cluster.ts';
 
 const BORDERS = ['d', 'h', 'm'];

@@ -1,7 +1,7 @@
 /** What the placement service knows of partitions, in a whole cluster on virtual time. */
 import { expect, test } from 'vitest';
 import { utf8 } from '../../src/base/bytes.ts';
-import { range } from '../../src/client/ranges.ts';
+import { range } from '../../src/client/kv/ranges.ts';
 import { CalmCluster } from './calm-cluster.ts';
 
 test('the catalogue follows splits and the retention, and names partitions whose region does not answer', () =>

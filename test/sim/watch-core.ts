@@ -4,13 +4,13 @@
  */
 import { FULL_RANGE } from '../../src/base/key-range.ts';
 import { storeId } from '../../src/base/ids.ts';
-import type { CallLimits } from '../../src/client/call.ts';
-import type { Answer, Command } from '../../src/client/command.ts';
-import type { ClientCore } from '../../src/client/core.ts';
-import { AbortError, UnavailableError } from '../../src/client/errors.ts';
+import type { CallKind, WireContext } from '../../src/client/core/call-kind.ts';
+import type { CallLimits } from '../../src/client/core/call.ts';
+import type { ClientCore } from '../../src/client/core/client-core.ts';
+import { AbortError, UnavailableError } from '../../src/client/core/errors.ts';
+import { CAPTURE, READ_CHANGES } from '../../src/client/watch/history-calls.ts';
 import type { ReadPage } from '../../src/client/watch/read-stream.ts';
 import { SharedPages } from '../../src/client/watch/shared-pages.ts';
-import { callHistory } from '../../src/client/watch/wire.ts';
 import { toWirePeer } from '../../src/codec/meta-wire.ts';
 import type { Channel, ServiceTable } from '../../src/env/net.ts';
 import type { Rng } from '../../src/env/rng.ts';
@@ -23,8 +23,6 @@ import type { RequestMetrics } from '../../src/server/service/request-metrics.ts
 import type { RaftStore } from '../../src/store/raft-store.ts';
 import { SimClock } from './sim-clock.ts';
 import type { StoreCluster } from './store-cluster.ts';
-
-type HistoryCommand = Parameters<typeof callHistory>[1];
 
 /** A lost answer is given up after so long. */
 const ANSWER_MS = 2_500;
@@ -76,7 +74,7 @@ export class WatchCore {
   }
 
   /** Asks until somebody answers or the time is over. */
-  async run<R>(command: Command, limits: CallLimits, map: (answer: Answer) => R): Promise<R> {
+  async run<R>(kind: CallKind, args: object, limits: CallLimits, map: (answer: unknown) => R): Promise<R> {
     const { clock } = this.env;
     for (;;) {
       if (limits.signal?.aborted === true) {
@@ -85,7 +83,7 @@ export class WatchCore {
       if (clock.monoMs() >= limits.dueMs) {
         throw new UnavailableError('nobody answers');
       }
-      const answer = await this.#try(command as HistoryCommand);
+      const answer = await this.#try(kind, args);
       if (answer !== undefined) {
         return map(answer);
       }
@@ -93,15 +91,15 @@ export class WatchCore {
     }
   }
 
-  async #try(command: HistoryCommand): Promise<Answer | undefined> {
+  async #try(kind: CallKind, args: object): Promise<unknown> {
     const { cluster, terms } = this.#host;
-    const isFollower = command.type === 'data-changes' && this.#rng.chance(FOLLOWER_SHARE);
-    const target = this.#host.target(command.key, this.#rng, !isFollower);
+    const isFollower = kind === READ_CHANGES && this.#rng.chance(FOLLOWER_SHARE);
+    const target = this.#host.target(kind.routingKey(args), this.#rng, !isFollower);
     if (target === undefined) {
       return undefined;
     }
     const { region, peer, store } = target;
-    const context: Parameters<typeof callHistory>[2] = {
+    const context: WireContext = {
       regionId: region.id,
       regionEpoch: { ...region.epoch },
       peer: toWirePeer(peer),
@@ -117,22 +115,22 @@ export class WatchCore {
       keyspaceId: 0,
       clusterId: CLUSTER_ID,
     };
-    const asked: HistoryCommand =
-      command.type === 'data-capture'
-        ? { ...command, ...terms }
-        : command.type === 'data-changes'
-          ? { ...command, waitMs: this.#rng.pick(WAITS_MS) }
-          : command;
+    const asked =
+      kind === CAPTURE
+        ? { ...args, ...terms }
+        : kind === READ_CHANGES
+          ? { ...args, waitMs: this.#rng.pick(WAITS_MS) }
+          : args;
     const channel = this.#channel(store);
     const readPage: ReadPage = (read, timeoutMs) => unaryCall(channel, changesMethods.read, read, { timeoutMs });
+    const shared = <T>(): T => readPage as T;
+    const to = { context, regionRange: region.range, channel, clock: this.env.clock, timeoutMs: ANSWER_MS, shared };
     const reply = await Promise.race([
-      callHistory(channel, asked, context, { timeoutMs: ANSWER_MS, readPage }).catch(() => undefined),
+      kind.transport.type === 'unary' ? kind.transport.send(asked, to).catch(() => undefined) : undefined,
       cluster.sleep(ANSWER_MS).then(() => undefined),
     ]);
     await cluster.sleep(this.#rng.float() * 2);
-    return reply === undefined || reply.type === 'refused' || reply.type === 'failed' || reply.type === 'unsupported'
-      ? undefined
-      : reply;
+    return reply?.type === 'answer' ? reply.answer : undefined;
   }
 
   #channel(id: number): Channel {

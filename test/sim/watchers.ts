@@ -3,7 +3,7 @@
  * position that it remembers, as after a crash. What each was told is judged by `invariants/watch-oracle.ts`.
  */
 import { utf8 } from '../../src/base/bytes.ts';
-import { BraidError, GapError } from '../../src/client/errors.ts';
+import { BraidError, GapError } from '../../src/client/core/errors.ts';
 import type { Moment } from '../../src/changestream/progress-log.ts';
 import { RawWatch, type WatchStart } from '../../src/changestream/watch.ts';
 import type { HistoryAccess } from '../../src/changestream/history.ts';

@@ -1,5 +1,5 @@
 /** The memory backend of task groups: the state machine and coordinators of the placement service, without log and network. */
-import { ClientClosedError } from '../../src/client/errors.ts';
+import { ClientClosedError } from '../../src/client/core/errors.ts';
 import type { Clock } from '../../src/env/clock.ts';
 import { SILENT_LOGGER } from '../../src/env/log.ts';
 import { TaskGroupKeeper } from '../../src/pd/taskgroup/keeper.ts';

@@ -57,7 +57,7 @@ export class PdHistory {
       const isHeard = (): boolean => machine.incarnation === incarnation;
       clock.deliver(() => {
         const count = 1 + this.rng.below(50);
-        node.timestamps(count).then(
+        node.timestamps.allocate(count).then(
           (ts) => {
             if (!isHeard()) {
               return;
@@ -68,7 +68,7 @@ export class PdHistory {
           () => undefined,
         );
         const ids = 1 + this.rng.below(12);
-        node.allocIds(ids).then(
+        node.ids.allocate(ids).then(
           (result) => {
             if (result.type === 'ok' && isHeard()) {
               const first = BigInt(result.value);
@@ -88,7 +88,7 @@ export class PdHistory {
       const value = ++this.asked;
       const machine = this.world.machine(leader.name);
       const { incarnation } = machine;
-      leader.node.setMaxReplicas(value).then(
+      leader.node.controls.setMaxReplicas(value).then(
         () => {
           if (machine.incarnation === incarnation) {
             this.confirmed = Math.max(this.confirmed, value);

@@ -1,9 +1,9 @@
 /** The placement node of a member that is a group of one, on any Env. */
 import type { Engine } from '../../src/env/engine.ts';
 import type { Env } from '../../src/env/env.ts';
-import { DEFAULT_GROUP_CONFIG } from '../../src/pd/group/config.ts';
-import { foundGroup } from '../../src/pd/group/group-disk.ts';
-import { NO_TRANSPORT } from '../../src/pd/group/group-loop.ts';
+import { DEFAULT_GROUP_CONFIG } from '../../src/pd/replication/config.ts';
+import { foundGroup } from '../../src/pd/replication/group-disk.ts';
+import { NO_TRANSPORT } from '../../src/pd/replication/group-loop.ts';
 import { openDirectory, PdMember } from '../../src/pd/pd-member.ts';
 import type { PdNode, PdNodeConfig } from '../../src/pd/pd-node.ts';
 

@@ -3,7 +3,7 @@
  * simulator's network, clocks and disks. For worlds that want more than one placement member: `start` and `crash` are
  * what a nemesis needs, `addresses` what stores and clients need.
  */
-import { PdClient } from '../../src/client/pd-client.ts';
+import { PdClient } from '../../src/client/core/pd-client.ts';
 import { createMemoryEngineFactory } from '../../src/engine/memory/memory-engine.ts';
 import { MemoryDisk } from '../../src/engine/memory/crash-model.ts';
 import type { Env } from '../../src/env/env.ts';

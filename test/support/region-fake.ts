@@ -2,7 +2,7 @@
 import { compareBytes } from '../../src/base/bytes.ts';
 import { KeyMap } from '../../src/base/key-map.ts';
 import { FULL_RANGE, type KeyRange, compareEnds, intersectRanges, rangeContains } from '../../src/base/key-range.ts';
-import { UnavailableError } from '../../src/client/errors.ts';
+import { UnavailableError } from '../../src/client/core/errors.ts';
 import type { BackupEntry } from '../../src/cli/backup/format/entry-block.ts';
 import type { ClusterWriter, EntryOutcome, EntryToWrite } from '../../src/cli/backup/put-back.ts';
 import type { RegionPart, StoredEntry } from '../../src/cli/backup/take.ts';

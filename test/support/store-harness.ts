@@ -28,7 +28,7 @@ import { SILENT_LOGGER } from '../../src/env/log.ts';
 import { createRng } from '../../src/env/rng.ts';
 import type { Peer, Region, RegionEpoch } from '../../src/meta/region.ts';
 import { EntryType, type Entry } from '../../src/raft/types.ts';
-import { ApplyFsm } from '../../src/region/apply-fsm.ts';
+import { ApplyFsm } from '../../src/region/apply/apply-fsm.ts';
 import { ClusterView } from '../../src/region/cluster-view.ts';
 import { DEFAULT_RAFTSTORE_CONFIG, type RaftstoreConfig } from '../../src/region/config.ts';
 import type { ApplyRegistration, Router, StoreContext } from '../../src/region/context.ts';

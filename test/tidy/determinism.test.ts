@@ -12,6 +12,7 @@ const WORLD = [
   'src/taskgroup/kafka',
   'src/taskgroup/sinks',
   'src/client/telemetry',
+  'src/offline',
   'src/server',
   'src/cli',
   'src/dashboard',
@@ -26,7 +27,7 @@ const SYNCHRONOUS = [
   'src/codec',
   'src/region',
   'src/pd/schedule',
-  'src/pd/resource',
+  'src/pd/documents',
 ] as const;
 
 /** Slow work of regions: bounded jobs beside the state machines, whose completions come back as messages. */

@@ -19,11 +19,13 @@ const ALLOWED: Readonly<Record<string, readonly string[]>> = {
   rpc: ['base', 'env', 'gen', 'codec'],
   region: ['base', 'meta', 'env', 'codec', 'raft', 'engine'],
   store: ['base', 'meta', 'env', 'codec', 'raft', 'engine', 'region'],
+  kv: ['base', 'meta', 'env', 'codec', 'engine', 'region'],
   changestream: ['base', 'meta', 'env'],
   pd: ['base', 'meta', 'env', 'codec', 'raft', 'engine'],
   client: ['base', 'changestream', 'taskgroup', 'meta', 'env', 'codec', 'rpc'],
   taskgroup: ['base', 'meta', 'env', 'codec', 'changestream'],
-  cli: ['base', 'changestream', 'client', 'taskgroup', 'env/real/directories.ts'],
+  offline: ['base', 'meta', 'env', 'codec', 'raft', 'engine', 'region', 'store', 'pd', 'server'],
+  cli: ['base', 'meta', 'offline', 'changestream', 'client', 'taskgroup', 'env/real/directories.ts'],
   server: [
     'base',
     'meta',
@@ -35,6 +37,7 @@ const ALLOWED: Readonly<Record<string, readonly string[]>> = {
     'engine',
     'region',
     'store',
+    'kv',
     'changestream',
     'pd',
     'client',
@@ -61,9 +64,9 @@ const ALLOWED: Readonly<Record<string, readonly string[]>> = {
 
 /** Wider permissions of one folder. */
 const FOLDER_ALLOWED: readonly (readonly [folder: string, rooms: readonly string[]])[] = [
+  ['src/engine/families.ts', ['codec/data-value.ts']],
   ['src/cli/run', ['dashboard', 'server', 'env', 'engine', 'rpc']],
   ['src/cli/cert', ['rpc/roles.ts', 'rpc/grpc/certificate-role.ts']],
-  ['src/cli/offline', ['meta', 'env', 'codec', 'raft', 'engine', 'region', 'store', 'pd', 'server']],
 ];
 
 /** The one folder that may import a package. Packages that are not listed must keep to one room. */

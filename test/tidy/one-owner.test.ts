@@ -1,6 +1,6 @@
 /** Each rule on the path of a read or a write has one owner. These tests fail when a second copy appears. */
 import { expect, test } from 'vitest';
-import { isIn, readSources } from './source-tree.ts';
+import { isIn, readSources, readText } from './source-tree.ts';
 
 const sources = readSources('src');
 
@@ -9,7 +9,9 @@ const filesWith = (pattern: RegExp, ...except: string[]) =>
 
 test('only the Raft core builds App and AppResp messages and advances a commit index by quorum', () => {
   expect(filesWith(/newMessage\(\s*MsgType\.App(Resp)?\b/, 'src/raft')).toEqual([]);
-  expect(filesWith(/\b(quorumValue|jointQuorumValue|hasMajority)\(|\.match >= /, 'src/raft', 'src/pd', 'src/region')).toEqual([]);
+  expect(
+    filesWith(/\b(quorumValue|jointQuorumValue|hasMajority)\(|\.match >= /, 'src/raft', 'src/pd', 'src/region'),
+  ).toEqual([]);
   expect(filesWith(/[qQ]uorum|[mM]ajority|\.match\b/).filter((path) => isIn(path, 'src/region/fast-path'))).toEqual([]);
 });
 
@@ -25,4 +27,51 @@ test('the peer FSM and the fast path are the callers of admission', () => {
     'src/region/fast-path/leader.ts',
     'src/region/read/read.ts',
   ]);
+});
+
+test('only the table of families decides which stored keys a range owns', () => {
+  const wholeRanges = ['snapshot', 'ending', 'consistency', 'split'].map((subject) => `src/region/${subject}`);
+  const callers = filesWith(/\b(dataRange|historyRange)\b/);
+  expect(
+    callers.filter((path) => isIn(path, ...wholeRanges, 'src/offline/verify-store.ts', 'src/offline/store-content.ts')),
+  ).toEqual([]);
+});
+
+test('the core of the client knows no particular call', () => {
+  const core = sources.filter(({ path }) => isIn(path, 'src/client/core'));
+  const targets = core.flatMap(({ imports }) => imports.map(({ target }) => target ?? ''));
+  expect(targets.filter((target) => isIn(target, 'src/client/kv', 'src/client/admin'))).toEqual([]);
+  const calls = /\b(dataMethods|changesMethods|tikvMethods\.raw\w+\.path)\b|\.\$case\b/;
+  expect(
+    core.filter(({ path, code }) => !path.endsWith('pd-client.ts') && calls.test(code)).map(({ path }) => path),
+  ).toEqual([]);
+});
+
+test('reads decode and expire values in one point read and one page reader, without protobuf', () => {
+  expect(filesWith(/\b(decodeDataValue|isExpired|liveValue)\(/).filter((path) => isIn(path, 'src/server'))).toEqual([]);
+  const kv = sources.filter(({ path }) => isIn(path, 'src/kv'));
+  expect(kv.flatMap(({ code }) => code.match(/(?<!function )\bliveValue\(/g) ?? [])).toHaveLength(2);
+  expect(kv.flatMap(({ imports }) => imports).filter(({ specifier }) => /gen\/|-wire/.test(specifier))).toEqual([]);
+});
+
+test('feature levels, the layout of timestamps and exponential backoff are each defined once', () => {
+  expect(filesWith(/const \w+_LEVEL = \d/)).toEqual(['src/meta/feature-level.ts']);
+  expect(filesWith(/(<<|>>|BITS =) 18n?\b/, 'src/gen').filter((path) => !path.includes('base/'))).toEqual([
+    'src/meta/timestamp.ts',
+  ]);
+  expect(filesWith(/_MS\w* \* 2 \*\* [a-z(]/)).toEqual([]);
+});
+
+test("the names of the merge design can be found in the code, and PD's node only wires its subjects", () => {
+  const code = sources.map((file) => file.code).join('\n');
+  const names = [
+    'class PeerFsm',
+    'class ApplyFsm',
+    'interface CatchUpLogs',
+    'function execPrepareMerge',
+    'function execCommitMerge',
+    'function execRollbackMerge',
+  ];
+  expect(names.filter((name) => !code.includes(name))).toEqual([]);
+  expect(readText('src/pd/pd-node.ts').split('\n').length).toBeLessThan(350);
 });

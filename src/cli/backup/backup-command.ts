@@ -5,7 +5,7 @@ import { AppError } from '../../base/app-error.ts';
 import { compareBytes, prefixEnd, startsWith } from '../../base/bytes.ts';
 import { FULL_RANGE, type KeyRange, subtractRange } from '../../base/key-range.ts';
 import { KIB, formatBytes } from '../../base/units.ts';
-import type { AdminClient } from '../../client/admin.ts';
+import type { AdminClient } from '../../client/admin/admin.ts';
 import { type App, addCommand } from '../command.ts';
 import { count, flag, sizeBytes } from '../common-options.ts';
 import { exportText, inApplyOrder, isWorthKeeping } from '../ctl/document-export.ts';
@@ -28,7 +28,7 @@ import {
   requireTiling,
 } from './format/manifest.ts';
 import type { BackupOutput } from './output.ts';
-import { Pace } from './pace.ts';
+import { Throttle } from './throttle.ts';
 import { Patience } from './patience.ts';
 import { StreamOutput } from './stream-output.ts';
 import { Taking } from './take.ts';
@@ -168,7 +168,7 @@ async function writeBackup(
     clusterId: origin.clusterId,
     output,
     concurrency: flags.concurrency,
-    pace: new Pace(flags.rate ?? Number.POSITIVE_INFINITY),
+    throttle: new Throttle(flags.rate ?? Number.POSITIVE_INFINITY),
     patience,
     signal: session.signal,
     onProgress: ({ entries, bytes }) =>

@@ -1,7 +1,7 @@
 /** How much a range of keys will be, from what the stores report about their regions. */
 import { type KeyRange, rangeCovers, rangesOverlap } from '../../base/key-range.ts';
-import type { AdminClient } from '../../client/admin.ts';
-import type { CallOptions } from '../../client/options.ts';
+import type { AdminClient } from '../../client/admin/admin.ts';
+import type { CallOptions } from '../../client/core/options.ts';
 
 /** Bytes of the regions in these ranges; 0 when it cannot be told, because a region has other keys as well. */
 export async function estimateBytes(

@@ -4,6 +4,7 @@
  */
 import { setTimeout as wait } from 'node:timers/promises';
 import { AppError } from '../../base/app-error.ts';
+import { exponentialMs } from '../../base/backoff.ts';
 
 /** How time passes; tests have their own. */
 export interface Waiting {
@@ -46,7 +47,7 @@ export class Patience {
       throw error;
     }
     this.repeats++;
-    await this.#time.wait(Math.min(RETRY_MS_MAX, RETRY_MS_MIN * 2 ** Math.min(tries, 10)), this.#signal);
+    await this.#time.wait(exponentialMs(RETRY_MS_MIN, tries, RETRY_MS_MAX), this.#signal);
   }
 
   async retrying<T>(work: () => Promise<T>): Promise<T> {

@@ -3,8 +3,9 @@ import type { Command } from 'commander';
 import { AppError } from '../../base/app-error.ts';
 import { FULL_RANGE, rangesEqual } from '../../base/key-range.ts';
 import { formatBytes } from '../../base/units.ts';
-import type { AdminClient } from '../../client/admin.ts';
-import { type BraidError, PermissionDeniedError, RefusedError } from '../../client/errors.ts';
+import type { AdminClient } from '../../client/admin/admin.ts';
+import { type BraidError, PermissionDeniedError, RefusedError } from '../../client/core/errors.ts';
+import { STAMPED_LEVEL } from '../../meta/feature-level.ts';
 import { type App, addCommand } from '../command.ts';
 import { choice, count, flag } from '../common-options.ts';
 import { exportText, inApplyOrder, isWorthKeeping } from '../ctl/document-export.ts';
@@ -23,9 +24,6 @@ import { KeyMapping } from './key-mapping.ts';
 import { Patience } from './patience.ts';
 import { CONFLICT_POLICIES, type ConflictPolicy, PuttingBack, type RestoreCounts } from './put-back.ts';
 import { splitAhead } from './split-ahead.ts';
-
-/** Feature level from which on one request writes many entries on conditions. */
-const GUARDED_LEVEL = 2;
 
 interface RestoreFlags {
   readonly dryRun?: true;
@@ -191,7 +189,7 @@ class RestoreRun {
       cluster: this.#admin.regionData(this.#limits),
       keys: this.#keys,
       onConflict: this.#flags.onConflict,
-      isGuarded: (processes?.featureLevel ?? 1) >= GUARDED_LEVEL,
+      isGuarded: (processes?.featureLevel ?? 1) >= STAMPED_LEVEL,
       isDryRun,
       concurrency: this.#flags.concurrency,
       patience: new Patience(Math.max(PATIENCE_MS, options.timeout), signal),

@@ -2,9 +2,9 @@
 import { compareBytes } from '../../base/bytes.ts';
 import { isBeforeEnd } from '../../base/key-range.ts';
 import { MIB } from '../../base/units.ts';
-import type { AdminClient } from '../../client/admin.ts';
-import { OperatorFailedError, PermissionDeniedError, RefusedError } from '../../client/errors.ts';
-import type { CallOptions } from '../../client/options.ts';
+import type { AdminClient } from '../../client/admin/admin.ts';
+import { OperatorFailedError, PermissionDeniedError, RefusedError } from '../../client/core/errors.ts';
+import type { CallOptions } from '../../client/core/options.ts';
 import type { RangeFile } from './format/manifest.ts';
 import type { KeyMapping } from './key-mapping.ts';
 

@@ -14,7 +14,7 @@ import { type BackupEntry, storedBytes } from './format/entry-block.ts';
 import type { RangeFile } from './format/manifest.ts';
 import { RangeWriter } from './format/range-writer.ts';
 import type { BackupOutput, RangeOutput } from './output.ts';
-import type { Pace } from './pace.ts';
+import type { Throttle } from './throttle.ts';
 import type { Patience } from './patience.ts';
 
 /** Entries as the cluster hands them out. */
@@ -46,7 +46,7 @@ export interface TakeOptions {
   readonly output: BackupOutput;
   /** Regions read at one time. */
   readonly concurrency: number;
-  readonly pace: Pace;
+  readonly throttle: Throttle;
   readonly signal: AbortSignal;
   readonly patience: Patience;
   /** Called after every page. */
@@ -161,7 +161,7 @@ export class Taking {
 
   /** One region into one file, or into several that follow each other and show the same moment. */
   async #copy(part: RegionPart, range: KeyRange, read: { entries: number; bytes: number }): Promise<void> {
-    const { output, pace, onProgress } = this.#options;
+    const { output, throttle, onProgress } = this.#options;
     const files: RangeFile[] = [];
     let file = await this.#openFile(part, range.start);
     try {
@@ -181,7 +181,7 @@ export class Taking {
         this.#progress.bytes += bytes;
         this.#options.patience.succeeded();
         await onProgress(this.#progress);
-        await pace.take(bytes, this.#signal);
+        await throttle.take(bytes, this.#signal);
       }
       files.push(await file.finish(range.end));
       this.#options.patience.succeeded();

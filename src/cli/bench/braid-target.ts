@@ -1,6 +1,6 @@
 /** The store itself as a benchmark target: one SDK connection, shared by all clients of the process. */
-import { range } from '../../client/ranges.ts';
-import type { Braid } from '../../client/kv.ts';
+import { range } from '../../client/kv/ranges.ts';
+import type { Braid } from '../../client/kv/kv.ts';
 import type { BenchTarget } from './workload.ts';
 
 export class BraidTarget implements BenchTarget {

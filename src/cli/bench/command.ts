@@ -2,7 +2,7 @@
 import { readFile, writeFile } from 'node:fs/promises';
 import { type Command, InvalidArgumentError, type Option } from 'commander';
 import { fileURLToPath } from 'node:url';
-import { prefix } from '../../client/ranges.ts';
+import { prefix } from '../../client/kv/ranges.ts';
 import { type App, addCommand } from '../command.ts';
 import { count, duration, flag, sizeBytes, words } from '../common-options.ts';
 import { EXIT_DONE, EXIT_NO, EXIT_PARTLY } from '../exit-code.ts';

@@ -3,7 +3,7 @@
  * and every run sees the same keys, values and order per client.
  */
 import { UsageError } from '../failure.ts';
-import { closestName } from '../../client/options.ts';
+import { closestName } from '../../client/core/options.ts';
 
 /** What is measured: a connection to a running store. Operations reject when they fail. */
 export interface BenchTarget {

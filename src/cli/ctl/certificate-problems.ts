@@ -1,6 +1,6 @@
 /** Finds the certificates of a cluster that expire soon, for `braid ctl check`. */
 import { readFile } from 'node:fs/promises';
-import type { Problem } from '../../client/admin-wire.ts';
+import type { Problem } from '../../client/admin/admin-wire.ts';
 import { formatAge } from '../text-form.ts';
 
 /** The same notice that the alert on `braid_tls_expiry_time_seconds` gives. */

@@ -1,9 +1,9 @@
 /** `braid ctl check`: what is not as it should be, for monitors: the exit code tells. */
 import type { Command } from 'commander';
-import type { AdminClient } from '../../client/admin.ts';
-import type { PlacementMember, ProcessInfo, StoreInfo } from '../../client/admin-wire.ts';
-import { ServerRefusedError, briefOf } from '../../client/errors.ts';
-import { closestName } from '../../client/options.ts';
+import type { AdminClient } from '../../client/admin/admin.ts';
+import type { PlacementMember, ProcessInfo, StoreInfo } from '../../client/admin/admin-wire.ts';
+import { ServerRefusedError, briefOf } from '../../client/core/errors.ts';
+import { closestName } from '../../client/core/options.ts';
 import { type App, addCommand } from '../command.ts';
 import { span, flag } from '../common-options.ts';
 import { completeWith } from '../completion.ts';

@@ -5,7 +5,7 @@
 import type { KeyRange } from '../../base/key-range.ts';
 import { compareBytes } from '../../base/bytes.ts';
 import { formatBytes, parseSizeBytes } from '../../base/units.ts';
-import type { PlacementMember, ProcessSettings, RegionDetails, StoreInfo } from '../../client/admin-wire.ts';
+import type { PlacementMember, ProcessSettings, RegionDetails, StoreInfo } from '../../client/admin/admin-wire.ts';
 import { formatAge } from '../text-form.ts';
 
 export interface RegionFinding {

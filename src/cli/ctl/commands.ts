@@ -1,7 +1,7 @@
 /** `braid ctl`: what the placement service knows and does. */
 import type { Command } from 'commander';
 import { compareBytes } from '../../base/bytes.ts';
-import { type ProcessesInfo, REGION_FILTERS, type RegionFilter } from '../../client/admin-wire.ts';
+import { type ProcessesInfo, REGION_FILTERS, type RegionFilter } from '../../client/admin/admin-wire.ts';
 import { formatBytes } from '../../base/units.ts';
 import { type App, addCommand } from '../command.ts';
 import {

@@ -1,5 +1,5 @@
 /** Documents as a file that `braid ctl apply` takes again, whole. */
-import type { DocumentInfo } from '../../client/documents.ts';
+import type { DocumentInfo } from '../../client/admin/documents.ts';
 import { toPlainYaml } from '../output/document.ts';
 import { exportedDocument } from './document-shapes.ts';
 

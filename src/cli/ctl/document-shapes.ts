@@ -1,5 +1,5 @@
 /** How documents look. In YAML and JSON a document has the words its authors write. */
-import type { DocumentInfo, DocumentResult } from '../../client/documents.ts';
+import type { DocumentInfo, DocumentResult } from '../../client/admin/documents.ts';
 import { type Document, toPlainYaml } from '../output/document.ts';
 import { type Field, type ListShape, type Section, type Single, section } from '../output/printer.ts';
 import { formatAge, type KeyFormat } from '../text-form.ts';

@@ -1,7 +1,7 @@
 /** `ctl get --watch`: every change of documents as it happens. */
-import type { AdminClient } from '../../client/admin.ts';
-import type { DocumentChange, DocumentInfo, DocumentKind } from '../../client/documents.ts';
-import { BraidError, RefusedError } from '../../client/errors.ts';
+import type { AdminClient } from '../../client/admin/admin.ts';
+import type { DocumentChange, DocumentInfo, DocumentKind } from '../../client/admin/documents.ts';
+import { BraidError, RefusedError } from '../../client/core/errors.ts';
 import { EXIT_DONE, EXIT_INTERRUPTED, type ExitCode } from '../exit-code.ts';
 import { UsageError } from '../failure.ts';
 import { toJson, toJsonLine, toPlainYaml } from '../output/document.ts';

@@ -1,10 +1,15 @@
 /** `braid ctl apply`, `get`, `describe`, `delete`, `diff`, `export`, `retry`: documents of all kinds. */
 import type { Command } from 'commander';
 import { formatAge } from '../../base/units.ts';
-import type { AdminClient } from '../../client/admin.ts';
-import type { DocumentInfo, DocumentKind, DocumentResult, DocumentsRefusedError } from '../../client/documents.ts';
-import { DeadlineExceededError, RefusedError } from '../../client/errors.ts';
-import { closestName } from '../../client/options.ts';
+import type { AdminClient } from '../../client/admin/admin.ts';
+import type {
+  DocumentInfo,
+  DocumentKind,
+  DocumentResult,
+  DocumentsRefusedError,
+} from '../../client/admin/documents.ts';
+import { DeadlineExceededError, RefusedError } from '../../client/core/errors.ts';
+import { closestName } from '../../client/core/options.ts';
 import { type App, addCommand } from '../command.ts';
 import {
   flag,

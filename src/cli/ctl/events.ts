@@ -3,9 +3,9 @@
  * placement service: an event is known by the lead that noted it and its number there.
  */
 import type { Command } from 'commander';
-import type { AdminClient } from '../../client/admin.ts';
-import type { AuditEntry, ClusterEvent, ClusterEvents } from '../../client/admin-wire.ts';
-import { BraidError } from '../../client/errors.ts';
+import type { AdminClient } from '../../client/admin/admin.ts';
+import type { AuditEntry, ClusterEvent, ClusterEvents } from '../../client/admin/admin-wire.ts';
+import { BraidError } from '../../client/core/errors.ts';
 import { type App, addCommand } from '../command.ts';
 import { flag, positive } from '../common-options.ts';
 import { EXIT_DONE, EXIT_INTERRUPTED, type ExitCode } from '../exit-code.ts';

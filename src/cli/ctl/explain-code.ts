@@ -1,6 +1,6 @@
 /** `braid ctl explain code`: what a printed word means, who says it, and what to do next. */
 import type { Command } from 'commander';
-import { closestName } from '../../client/options.ts';
+import { closestName } from '../../client/core/options.ts';
 import { type App, addCommand } from '../command.ts';
 import { EXIT_DONE } from '../exit-code.ts';
 import { UsageError } from '../failure.ts';

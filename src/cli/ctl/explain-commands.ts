@@ -1,7 +1,7 @@
 /** `braid ctl explain region|store|scheduler`: what is, or is not, done, and why. */
 import type { Command } from 'commander';
-import type { AdminClient } from '../../client/admin.ts';
-import type { Finding } from '../../client/admin-wire.ts';
+import type { AdminClient } from '../../client/admin/admin.ts';
+import type { Finding } from '../../client/admin/admin-wire.ts';
 import { type App, addCommand } from '../command.ts';
 import { EXIT_DONE, EXIT_NO } from '../exit-code.ts';
 import { COMMON_MODES } from '../output/mode.ts';

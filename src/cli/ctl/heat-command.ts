@@ -1,7 +1,7 @@
 /** `braid ctl heat`: the heat map in text, and the hottest regions below it. */
 import type { Command } from 'commander';
 import { formatBytes } from '../../base/units.ts';
-import type { RegionDetails } from '../../client/admin-wire.ts';
+import type { RegionDetails } from '../../client/admin/admin-wire.ts';
 import { type App, addCommand } from '../command.ts';
 import { choice, count, flag } from '../common-options.ts';
 import { completeWith } from '../completion.ts';

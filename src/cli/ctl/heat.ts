@@ -2,7 +2,7 @@
  * Where the traffic is: the key space cut into rows of cells, each cell one region or some neighbors, darker the more is
  * read or written there. Pure; what the rows say adds up to what the regions say.
  */
-import type { RegionDetails } from '../../client/admin-wire.ts';
+import type { RegionDetails } from '../../client/admin/admin-wire.ts';
 import type { KeyRange } from '../../base/key-range.ts';
 
 /** Cells of one row. */

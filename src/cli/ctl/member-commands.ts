@@ -1,8 +1,8 @@
 /** `braid ctl pd member …`: the members of the placement service itself. */
 import type { Command, Option } from 'commander';
-import type { AdminClient } from '../../client/admin.ts';
-import type { PlacementMember } from '../../client/admin-wire.ts';
-import { DeadlineExceededError } from '../../client/errors.ts';
+import type { AdminClient } from '../../client/admin/admin.ts';
+import type { PlacementMember } from '../../client/admin/admin-wire.ts';
+import { DeadlineExceededError } from '../../client/core/errors.ts';
 import { type App, addCommand } from '../command.ts';
 import { type ExpectVersionFlag, expectedVersion, expectVersionFlag, flag, reasonFlag } from '../common-options.ts';
 import { confirmByName } from '../confirm.ts';

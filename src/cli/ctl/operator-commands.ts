@@ -1,7 +1,7 @@
 /** `braid ctl operator`: the changes under way, those that ended, and new ones by name. */
 import type { Command } from 'commander';
-import type { AdminClient, OperatorRequestOptions, Submission } from '../../client/admin.ts';
-import { closestName } from '../../client/options.ts';
+import type { AdminClient, OperatorRequestOptions, Submission } from '../../client/admin/admin.ts';
+import { closestName } from '../../client/core/options.ts';
 import { type App, addCommand } from '../command.ts';
 import { flag, reasonFlag } from '../common-options.ts';
 import { EXIT_DONE, type ExitCode } from '../exit-code.ts';

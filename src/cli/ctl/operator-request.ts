@@ -1,6 +1,6 @@
 /** Requests that become operators: their flags, and what is shown of them and of their end. */
-import type { AdminClient, OperatorRequestOptions, Submission } from '../../client/admin.ts';
-import type { OperatorInfo } from '../../client/admin-wire.ts';
+import type { AdminClient, OperatorRequestOptions, Submission } from '../../client/admin/admin.ts';
+import type { OperatorInfo } from '../../client/admin/admin-wire.ts';
 import { type Epoch, epoch, expectedEpoch, expectEpochFlag, flag } from '../common-options.ts';
 import { EXIT_DONE, type ExitCode } from '../exit-code.ts';
 import { UsageError } from '../failure.ts';

@@ -2,8 +2,8 @@
  * Shows an operator's progress on stderr while it runs: its real phases with their state and time, redrawn on a
  * terminal, one line per change elsewhere. There is no percentage, because nobody knows one.
  */
-import type { AdminClient } from '../../client/admin.ts';
-import type { OperatorInfo, StepRefusal } from '../../client/admin-wire.ts';
+import type { AdminClient } from '../../client/admin/admin.ts';
+import type { OperatorInfo, StepRefusal } from '../../client/admin/admin-wire.ts';
 import { WaitEndedError } from '../ending.ts';
 import type { Session } from '../session.ts';
 import type { Sink } from '../io.ts';

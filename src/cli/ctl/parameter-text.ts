@@ -1,6 +1,6 @@
 /** Values of parameters as people write and read them: exact, so that what is printed can be given back. */
 import { parseDurationMs, parseSizeBytes } from '../../base/units.ts';
-import type { SchedulerParameter } from '../../client/schedulers.ts';
+import type { SchedulerParameter } from '../../client/admin/schedulers.ts';
 import { UsageError } from '../failure.ts';
 
 type Unit = SchedulerParameter['unit'];

@@ -1,7 +1,7 @@
 /** `braid ctl region siblings|top|holes`: regions seen from one of them, the largest ones, and what no region covers. */
 import type { Command } from 'commander';
 import type { KeyRange } from '../../base/key-range.ts';
-import type { RegionDetails } from '../../client/admin-wire.ts';
+import type { RegionDetails } from '../../client/admin/admin-wire.ts';
 import { type App, addCommand } from '../command.ts';
 import { choice, flag, positive } from '../common-options.ts';
 import { EXIT_DONE, EXIT_NO } from '../exit-code.ts';

@@ -1,6 +1,12 @@
 /** `braid ctl rule …`: placement rules, which say how many replicas a key range has and on which stores. */
 import type { Command, Option } from 'commander';
-import type { RuleChange, RuleChangeOptions, RuleConstraint, RuleInfo, RuleSettings } from '../../client/rules.ts';
+import type {
+  RuleChange,
+  RuleChangeOptions,
+  RuleConstraint,
+  RuleInfo,
+  RuleSettings,
+} from '../../client/admin/rules.ts';
 import { type App, addCommand } from '../command.ts';
 import { choice, count, flag, words } from '../common-options.ts';
 import { confirmByName } from '../confirm.ts';

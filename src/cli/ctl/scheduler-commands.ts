@@ -1,8 +1,8 @@
 /** `braid ctl scheduler …` and `braid ctl checker …`: what the placement service does by itself, and with which numbers. */
 import type { Command, Option } from 'commander';
-import type { AdminClient } from '../../client/admin.ts';
-import { closestName } from '../../client/options.ts';
-import type { SchedulerChanged, SchedulerInfo, SchedulerParameter } from '../../client/schedulers.ts';
+import type { AdminClient } from '../../client/admin/admin.ts';
+import { closestName } from '../../client/core/options.ts';
+import type { SchedulerChanged, SchedulerInfo, SchedulerParameter } from '../../client/admin/schedulers.ts';
 import { type App, addCommand } from '../command.ts';
 import {
   count,

@@ -13,7 +13,7 @@ import type {
   StoreInfo,
   StorePause,
   SwitchInfo,
-} from '../../client/admin-wire.ts';
+} from '../../client/admin/admin-wire.ts';
 import type { Column } from '../output/table.ts';
 import type { ListShape, Section, Single } from '../output/printer.ts';
 import { section } from '../output/printer.ts';

@@ -1,9 +1,9 @@
 /** `braid ctl store …`: changing stores. Emptying one is long work: it shows progress, an estimate and what blocks it. */
 import type { Command, Option } from 'commander';
 import { formatBytes } from '../../base/units.ts';
-import type { AdminClient } from '../../client/admin.ts';
-import type { StoreInfo, StoreSettingsChange } from '../../client/admin-wire.ts';
-import { DeadlineExceededError } from '../../client/errors.ts';
+import type { AdminClient } from '../../client/admin/admin.ts';
+import type { StoreInfo, StoreSettingsChange } from '../../client/admin/admin-wire.ts';
+import { DeadlineExceededError } from '../../client/core/errors.ts';
 import { type App, addCommand } from '../command.ts';
 import { type ExpectVersionFlag, expectedVersion, expectVersionFlag, flag, reasonFlag } from '../common-options.ts';
 import { confirmByName } from '../confirm.ts';

@@ -1,5 +1,5 @@
 /** Resolves the store that a command line refers to, by its id or by the value of its `name` label. */
-import type { StoreInfo } from '../../client/admin-wire.ts';
+import type { StoreInfo } from '../../client/admin/admin-wire.ts';
 import { UsageError } from '../failure.ts';
 import type { Session } from '../session.ts';
 import { parseId } from '../text-form.ts';

@@ -3,9 +3,9 @@
  * every part goes on after a failure, and says so if the failure lasts.
  */
 import { setTimeout as sleep } from 'node:timers/promises';
-import { briefOf } from '../../client/errors.ts';
-import type { Braid } from '../../client/kv.ts';
-import type { ConnectOptions } from '../../client/options.ts';
+import { briefOf } from '../../client/core/errors.ts';
+import type { Braid } from '../../client/kv/kv.ts';
+import type { ConnectOptions } from '../../client/core/options.ts';
 import { connect } from '../../client/real.ts';
 import { declare, fill } from './fill.ts';
 import { GROUP, openStream, PACKERS, pack } from './packers.ts';

@@ -1,8 +1,8 @@
 /** What is there before the demo begins to move: rows, a dozen regions, Partitions and an Assignment. */
 import { equalBytes, utf8 } from '../../base/bytes.ts';
 import { rangeContains } from '../../base/key-range.ts';
-import type { AdminClient } from '../../client/admin.ts';
-import type { Braid } from '../../client/kv.ts';
+import type { AdminClient } from '../../client/admin/admin.ts';
+import type { Braid } from '../../client/kv/kv.ts';
 import { finish } from './reshape.ts';
 import { DEMO_PREFIX, type Kind, keyOf, prefixOf, ROWS, write } from './shop.ts';
 

@@ -1,8 +1,8 @@
 /** The stream of the shop's orders, and the tasks that share it. */
-import type { AdminClient } from '../../client/admin.ts';
-import { RefusedError } from '../../client/errors.ts';
-import type { Braid } from '../../client/kv.ts';
-import { prefix } from '../../client/ranges.ts';
+import type { AdminClient } from '../../client/admin/admin.ts';
+import { RefusedError } from '../../client/core/errors.ts';
+import type { Braid } from '../../client/kv/kv.ts';
+import { prefix } from '../../client/kv/ranges.ts';
 import { DEMO_PREFIX, prefixOf } from './shop.ts';
 
 const STREAM = 'demo-orders';

@@ -1,8 +1,8 @@
 /** Splits, moves and merges in turn, of the demo's own regions only, and of none that somebody has claimed. */
 import { isLeftNeighbour, rangeCovers } from '../../base/key-range.ts';
-import type { AdminClient, Submission } from '../../client/admin.ts';
-import type { RegionDetails } from '../../client/admin-wire.ts';
-import { prefix } from '../../client/ranges.ts';
+import type { AdminClient, Submission } from '../../client/admin/admin.ts';
+import type { RegionDetails } from '../../client/admin/admin-wire.ts';
+import { prefix } from '../../client/kv/ranges.ts';
 import { DEMO_PREFIX } from './shop.ts';
 
 /** The number of regions stays between these, whatever the checkers and the visitor do. */

@@ -1,5 +1,5 @@
 /** The rows of the demo: a made-up shop, the same every time, all under one prefix so that no other key is touched. */
-import type { Braid } from '../../client/kv.ts';
+import type { Braid } from '../../client/kv/kv.ts';
 
 export const DEMO_PREFIX = 'demo/';
 

@@ -4,7 +4,7 @@
  * row that can be no header (an empty field, a number, a repeated field) is data, and the key column's name then stands
  * for the first column. Anything less certain is refused instead of guessed.
  */
-import { closestName } from '../../client/options.ts';
+import { closestName } from '../../client/core/options.ts';
 import { UsageError } from '../failure.ts';
 import { COLUMN_NAME_CHARS_MAX } from './limits.ts';
 

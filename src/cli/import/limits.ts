@@ -3,7 +3,7 @@
  * Within them, any file is read with a heap of 512 MiB.
  */
 import { MIB } from '../../base/units.ts';
-import { ENTRY_BYTES_MAX } from '../../client/defaults.ts';
+import { ENTRY_BYTES_MAX } from '../../client/core/defaults.ts';
 
 /** A row's text may be longer than its entry, by columns that are not stored and by escapes: JSON has six signs for a zero byte. */
 export const LINE_BYTES_MAX: number = 7 * ENTRY_BYTES_MAX;

@@ -1,7 +1,7 @@
 /** One import from the flags to the exit code: read the file and check it, store its rows, tell what became of them. */
 import { KIB } from '../../base/units.ts';
-import { ENTRY_BYTES_MAX, KEY_BYTES_MAX } from '../../client/defaults.ts';
-import type { Braid } from '../../client/kv.ts';
+import { ENTRY_BYTES_MAX, KEY_BYTES_MAX } from '../../client/core/defaults.ts';
+import type { Braid } from '../../client/kv/kv.ts';
 import { WaitEndedError } from '../ending.ts';
 import { EXIT_DONE, EXIT_INTERRUPTED, EXIT_PARTLY, type ExitCode, exitCodeOf } from '../exit-code.ts';
 import { InputFileError, UsageError } from '../failure.ts';

@@ -1,7 +1,7 @@
 /** Where the rows of an import go: into the cluster, or in a dry run to the screen. */
-import { UnsupportedError } from '../../client/errors.ts';
-import type { Braid } from '../../client/kv.ts';
-import type { RegionData } from '../../client/region-data.ts';
+import { UnsupportedError } from '../../client/core/errors.ts';
+import type { Braid } from '../../client/kv/kv.ts';
+import type { RegionData } from '../../client/kv/region-data.ts';
 import type { Session } from '../session.ts';
 import type { RowOutcome, WriteRows } from './loader.ts';
 import type { Row } from './row-mapper.ts';

@@ -1,8 +1,8 @@
 /** Checks of keys, values and ranges as typed, made before anything is sent. */
 import { EMPTY_BYTES, compareBytes, prefixEnd, utf8 } from '../../base/bytes.ts';
 import { type KeyRange, formatRange } from '../../base/key-range.ts';
-import { ENTRY_BYTES_MAX, KEY_BYTES_MAX } from '../../client/defaults.ts';
-import { EntryTooLargeError, InvalidArgumentError } from '../../client/errors.ts';
+import { ENTRY_BYTES_MAX, KEY_BYTES_MAX } from '../../client/core/defaults.ts';
+import { EntryTooLargeError, InvalidArgumentError } from '../../client/core/errors.ts';
 import { UsageError } from '../failure.ts';
 import { readAll } from '../io.ts';
 import type { Session } from '../session.ts';

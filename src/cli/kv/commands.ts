@@ -1,8 +1,8 @@
 /** The data commands: get, put, del, cas, scan, ttl. */
 import type { Command } from 'commander';
 import { utf8 } from '../../base/bytes.ts';
-import type { Braid } from '../../client/kv.ts';
-import type { CompareAndSwapResult } from '../../client/kv-types.ts';
+import type { Braid } from '../../client/kv/kv.ts';
+import type { CompareAndSwapResult } from '../../client/kv/kv-types.ts';
 import { type App, addCommand } from '../command.ts';
 import { flag, revision, span } from '../common-options.ts';
 import { EXIT_DONE, EXIT_NO } from '../exit-code.ts';

@@ -1,5 +1,5 @@
 /** What is known of an entry besides its value, as documents and rows say it. */
-import type { DetailedEntry } from '../../client/kv-types.ts';
+import type { DetailedEntry } from '../../client/kv/kv-types.ts';
 import { flag } from '../common-options.ts';
 
 export const detailsFlag = (): ReturnType<typeof flag> =>

@@ -5,10 +5,10 @@
 import type { Command } from 'commander';
 import { utf8 } from '../../base/bytes.ts';
 import type { KeyRange } from '../../base/key-range.ts';
-import { SCAN_PAGE_MAX } from '../../client/defaults.ts';
-import { UnsupportedError } from '../../client/errors.ts';
-import type { Braid } from '../../client/kv.ts';
-import type { DetailedEntry, KeyValue, ScanOptions } from '../../client/kv-types.ts';
+import { SCAN_PAGE_MAX } from '../../client/core/defaults.ts';
+import { UnsupportedError } from '../../client/core/errors.ts';
+import type { Braid } from '../../client/kv/kv.ts';
+import type { DetailedEntry, KeyValue, ScanOptions } from '../../client/kv/kv-types.ts';
 import { type App, addCommand } from '../command.ts';
 import { count, flag, positive } from '../common-options.ts';
 import { EXIT_DONE } from '../exit-code.ts';

@@ -1,7 +1,7 @@
 /** `braid watch`: changes of a range as they happen, a line for each. */
 import type { Command } from 'commander';
 import type { KeyRange } from '../../base/key-range.ts';
-import type { Braid } from '../../client/kv.ts';
+import type { Braid } from '../../client/kv/kv.ts';
 import type { Change, WatchOptions } from '../../client/watch/typed-watch.ts';
 import { ENCODINGS, type Encoding, FORMATS, type Format } from '../../taskgroup/sinks/format-names.ts';
 import { type App, addCommand } from '../command.ts';

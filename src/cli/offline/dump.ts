@@ -2,10 +2,8 @@
 import type { Command } from 'commander';
 import { utf8 } from '../../base/bytes.ts';
 import { intersectRanges, type KeyRange } from '../../base/key-range.ts';
-import { decodeDataValue, isExpired } from '../../codec/data-value.ts';
-import { dataRange, userKeyOf } from '../../engine/keyspace.ts';
-import type { Engine } from '../../env/engine.ts';
-import { laterTs, tsMs } from '../../meta/commit-ts.ts';
+import { laterTs, tsMs } from '../../meta/timestamp.ts';
+import { dataRange, decodeDataValue, type Engine, isExpired, userKeyOf } from '../../offline/formats.ts';
 import { type App, addCommand } from '../command.ts';
 import { flag, positive } from '../common-options.ts';
 import { EXIT_DONE, EXIT_NO, EXIT_PARTLY, type ExitCode } from '../exit-code.ts';
@@ -14,10 +12,10 @@ import { DATA_MODES } from '../output/mode.ts';
 import type { ListShape } from '../output/printer.ts';
 import type { Session } from '../session.ts';
 import { formatCount, formatKey, formatNumberOf, parseId, showValue } from '../text-form.ts';
-import { openStoreDirectory } from './data-directory.ts';
-import { walkRecords } from './record-walk.ts';
-import { commitOf, lastPosition, readStore, type RegionFacts } from './store-content.ts';
-import { liveInOrder } from './verify-store.ts';
+import { openStoreDirectory } from '../../offline/data-directory.ts';
+import { walkRecords } from '../../offline/record-walk.ts';
+import { commitOf, lastPosition, readStore, type RegionFacts } from '../../offline/store-content.ts';
+import { liveInOrder } from '../../offline/verify-store.ts';
 
 interface DumpFlags {
   readonly region?: number;

@@ -1,12 +1,17 @@
 /** Log entries of regions as people and tools read them: what each one does, without the values it writes. */
 import { formatRange } from '../../base/key-range.ts';
-import type { AdminCommand, Expectation, RaftCommand, WriteOp } from '../../codec/command.ts';
-import { EXPIRY_MS_MAX } from '../../codec/data-value.ts';
-import { decodeRaftCommand } from '../../codec/raft-records.ts';
-import { RecordError } from '../../codec/record.ts';
 import { formatEpoch, formatRegion, type RegionEpoch } from '../../meta/region.ts';
-import { tryDecodeConfChangeV2 } from '../../raft/conf-change.ts';
-import { type Entry, EntryType } from '../../raft/types.ts';
+import { commandOf } from '../../offline/entry-command.ts';
+import {
+  type AdminCommand,
+  type Entry,
+  EntryType,
+  type Expectation,
+  EXPIRY_MS_MAX,
+  type RaftCommand,
+  RecordError,
+  type WriteOp,
+} from '../../offline/formats.ts';
 import { formatCount, formatEnd, formatKey, formatStart, type KeyFormat } from '../text-form.ts';
 
 /** Operations of one entry that a table shows; documents have all of them. */
@@ -158,18 +163,6 @@ function adminObject(command: AdminCommand, format: KeyFormat): Readonly<Record<
     case 'drop-history':
       return { ends: command.ends, dropped: command.dropped.length, shortened: command.shortened.length };
   }
-}
-
-/** The command in an entry: undefined for the no-op of a new leader and for what leaves a joint configuration. @throws RecordError */
-export function commandOf(entry: Entry): RaftCommand | undefined {
-  if (entry.type === EntryType.Normal) {
-    return entry.data.length === 0 ? undefined : decodeRaftCommand(entry.data);
-  }
-  const change = tryDecodeConfChangeV2(entry.data);
-  if (change === undefined) {
-    throw new RecordError('the membership change cannot be decoded');
-  }
-  return change.context.length === 0 ? undefined : decodeRaftCommand(change.context);
 }
 
 export function viewEntry(entry: Entry, format: KeyFormat): EntryView {

@@ -2,10 +2,14 @@
 import { type Command, InvalidArgumentError } from 'commander';
 import { regionId } from '../../base/ids.ts';
 import { formatBytes } from '../../base/units.ts';
-import { DATA_KEY_OVERHEAD_BYTES, dataRange } from '../../engine/keyspace.ts';
-import type { Engine } from '../../env/engine.ts';
-import { loadGroup, loadGroupRegions } from '../../pd/group/group-disk.ts';
-import { IDENT_FORMAT } from '../../server/data-dir.ts';
+import {
+  DATA_KEY_OVERHEAD_BYTES,
+  dataRange,
+  type Engine,
+  IDENT_FORMAT,
+  loadGroup,
+  loadGroupRegions,
+} from '../../offline/formats.ts';
 import { type App, addCommand } from '../command.ts';
 import { flag } from '../common-options.ts';
 import { EXIT_DONE, EXIT_NO, type ExitCode } from '../exit-code.ts';
@@ -15,10 +19,10 @@ import { type Field, type ListShape, section, type Single } from '../output/prin
 import { ProgressLine } from '../output/progress.ts';
 import type { Session } from '../session.ts';
 import { formatCount, formatEnd, formatStart, type KeyFormat, parseId } from '../text-form.ts';
-import { type OpenDirectory, openDirectory } from './data-directory.ts';
+import { type OpenDirectory, openDirectory } from '../../offline/data-directory.ts';
 import { epochText, type EntryView, viewEntry } from './entry-text.ts';
-import type { DatabaseFiles } from './frozen-copy.ts';
-import { walkRecords } from './record-walk.ts';
+import type { DatabaseFiles } from '../../offline/frozen-copy.ts';
+import { walkRecords } from '../../offline/record-walk.ts';
 import { factsObject, rangeObject, regionColumns, regionSingle } from './region-shapes.ts';
 import {
   INDEX_MAX,
@@ -28,7 +32,7 @@ import {
   readStore,
   type StagedFacts,
   type StoreFacts,
-} from './store-content.ts';
+} from '../../offline/store-content.ts';
 
 interface IndexRange {
   readonly from: number;

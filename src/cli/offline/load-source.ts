@@ -1,7 +1,8 @@
 /** What `braid offline load` reads: a backup, as a directory or an archive, or rows as a dump has them. */
 import { stat } from 'node:fs/promises';
-import { FULL_RANGE, type KeyRange } from '../../base/key-range.ts';
-import { ENTRY_BYTES_MAX, KEY_BYTES_MAX } from '../../client/defaults.ts';
+import { FULL_RANGE } from '../../base/key-range.ts';
+import { ENTRY_BYTES_MAX, KEY_BYTES_MAX } from '../../client/core/defaults.ts';
+import type { LoadSource } from '../../offline/load-write.ts';
 import { BackupInput, requireSameRange } from '../backup/input.ts';
 import { InputFileError } from '../failure.ts';
 import { checkFile } from '../import/check.ts';
@@ -9,20 +10,6 @@ import { DumpedRowMapper } from '../import/dumped-row.ts';
 import { LINE_BYTES_MAX } from '../import/limits.ts';
 import { type ImportSource, openSource } from '../import/source.ts';
 import type { Session } from '../session.ts';
-
-export interface LoadRow {
-  readonly key: Uint8Array;
-  readonly value: Uint8Array;
-  /** Unix milliseconds; 0 or undefined means never. */
-  readonly expireAtMs?: number;
-}
-
-export interface LoadSource extends AsyncDisposable {
-  /** The keys that the source speaks for: a backup may be of some prefixes only. */
-  readonly ranges: readonly KeyRange[];
-  /** Reads it from its beginning, each time it is called. @throws InputFileError at anything that is not a sound row */
-  rows(): AsyncIterable<readonly LoadRow[]>;
-}
 
 const TAR_MAGIC = 'ustar';
 const TAR_MAGIC_AT = 257;

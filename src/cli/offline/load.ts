@@ -3,8 +3,8 @@ import type { Command } from 'commander';
 import { AppError } from '../../base/app-error.ts';
 import { intersectRanges, type KeyRange, rangesOverlap } from '../../base/key-range.ts';
 import { formatBytes } from '../../base/units.ts';
-import type { Engine } from '../../env/engine.ts';
 import { maintenanceOf } from '../../meta/maintenance.ts';
+import type { Engine } from '../../offline/formats.ts';
 import { type App, addCommand } from '../command.ts';
 import { flag } from '../common-options.ts';
 import { confirmByName } from '../confirm.ts';
@@ -16,12 +16,12 @@ import { section, type Single } from '../output/printer.ts';
 import type { Column } from '../output/table.ts';
 import type { Session } from '../session.ts';
 import { formatCount, formatEnd, formatNumberOf, formatStart, type KeyFormat, parseId } from '../text-form.ts';
-import { type OpenStore, openStoreDirectory, openStoreForWriting } from './data-directory.ts';
-import { type LoadSource, openLoadSource } from './load-source.ts';
-import { LoadTarget, StoreLoad } from './load-write.ts';
+import { type OpenStore, openStoreDirectory, openStoreForWriting } from '../../offline/data-directory.ts';
+import { openLoadSource } from './load-source.ts';
+import { type LoadSource, LoadTarget, StoreLoad } from '../../offline/load-write.ts';
 import { rangeObject } from './region-shapes.ts';
-import { readStore } from './store-content.ts';
-import { liveInOrder } from './verify-store.ts';
+import { readStore } from '../../offline/store-content.ts';
+import { liveInOrder } from '../../offline/verify-store.ts';
 
 interface LoadFlags {
   readonly region?: number;

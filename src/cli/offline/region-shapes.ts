@@ -1,12 +1,12 @@
 /** How replicas of an offline store look: as rows of a list, and one of them with everything. */
 import type { KeyRange } from '../../base/key-range.ts';
 import { formatBytes } from '../../base/units.ts';
-import { tsMs } from '../../meta/commit-ts.ts';
+import { tsMs } from '../../meta/timestamp.ts';
 import { formatEpoch, formatRegion, type Peer, type Region } from '../../meta/region.ts';
 import type { Field, Single } from '../output/printer.ts';
 import type { Column } from '../output/table.ts';
 import { formatCount, formatEnd, formatKey, formatStart, type KeyFormat } from '../text-form.ts';
-import { commitOf, lastPosition, type RegionFacts } from './store-content.ts';
+import { commitOf, lastPosition, type RegionFacts } from '../../offline/store-content.ts';
 
 const ROLE_MARKS: Readonly<Record<Peer['role'], string>> = {
   voter: '',

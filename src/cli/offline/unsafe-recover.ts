@@ -2,9 +2,9 @@
 import { type Command, InvalidArgumentError } from 'commander';
 import { AppError } from '../../base/app-error.ts';
 import { logIndex } from '../../base/ids.ts';
-import type { AdminType } from '../../codec/command.ts';
-import type { Engine } from '../../env/engine.ts';
 import { formatEpoch } from '../../meta/region.ts';
+import { commandOf } from '../../offline/entry-command.ts';
+import type { AdminType, Engine } from '../../offline/formats.ts';
 import { type App, addCommand } from '../command.ts';
 import { count, flag } from '../common-options.ts';
 import { confirmByName } from '../confirm.ts';
@@ -15,8 +15,7 @@ import { section, type Single } from '../output/printer.ts';
 import { type Column, formatTable } from '../output/table.ts';
 import type { Session } from '../session.ts';
 import { formatEnd, formatNumberOf, formatStart, type KeyFormat } from '../text-form.ts';
-import { OfflineDirectoryError, openStoreDirectory, openStoreForWriting } from './data-directory.ts';
-import { commandOf } from './entry-text.ts';
+import { OfflineDirectoryError, openStoreDirectory, openStoreForWriting } from '../../offline/data-directory.ts';
 import {
   lostVoters,
   planRecovery,
@@ -24,11 +23,11 @@ import {
   type RecoverPlan,
   type RegionPlan,
   type Survivor,
-} from './recover-plan.ts';
-import { BACKUP_FILE, carryOut, recoveredBefore } from './recover-write.ts';
+} from '../../offline/recover-plan.ts';
+import { BACKUP_FILE, carryOut, recoveredBefore } from '../../offline/recover-write.ts';
 import { rangeObject, regionObject } from './region-shapes.ts';
-import type { PendingTakeover } from './takeover.ts';
-import { INDEX_MAX, isLive, lastPosition, readEntries, readStore } from './store-content.ts';
+import type { PendingTakeover } from '../../offline/takeover.ts';
+import { INDEX_MAX, isLive, lastPosition, readEntries, readStore } from '../../offline/store-content.ts';
 
 /** The largest `--epoch-ahead`; far more changes than any survivor can have missed. */
 const EPOCH_AHEAD_MAX = 1_000_000;

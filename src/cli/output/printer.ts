@@ -2,7 +2,7 @@
  * Prints what a command found: data to stdout in the chosen mode, remarks to stderr. Commands describe their data once
  * (columns for people, an object for machines) and never look at the mode.
  */
-import { closestName } from '../../client/options.ts';
+import { closestName } from '../../client/core/options.ts';
 import { type CliIo, ReaderGoneError } from '../io.ts';
 import { UsageError } from '../failure.ts';
 import { type Document, JsonListWriter, YamlListWriter, toJson, toJsonLine, toYaml } from './document.ts';

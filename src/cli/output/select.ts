@@ -5,7 +5,7 @@
  */
 import { compareBytes, utf8 } from '../../base/bytes.ts';
 import { parseDurationMs, parseSizeBytes } from '../../base/units.ts';
-import { closestName } from '../../client/options.ts';
+import { closestName } from '../../client/core/options.ts';
 import { UsageError } from '../failure.ts';
 import type { Column } from './table.ts';
 

@@ -1,14 +1,14 @@
 /** `braid pd recover --from-stores`: builds a new PD directory from what the stores know. */
 import { existsSync, readdirSync } from 'node:fs';
 import { AppError } from '../../base/app-error.ts';
-import { briefOf, UnavailableError } from '../../client/errors.ts';
+import { briefOf, UnavailableError } from '../../client/core/errors.ts';
 import type { Env } from '../../env/env.ts';
 import { makeDirectories } from '../../env/real/directories.ts';
 import { askInventory, readInventory } from '../../server/inventory.ts';
 import { readSavedStores } from '../../server/known-stores.ts';
 import { type Inventory, planRebuild, type RebuildPlan, rebuildPd } from '../../server/pd/rebuild.ts';
 import { confirmByName } from '../confirm.ts';
-import { openStoreDirectory } from '../offline/data-directory.ts';
+import { openStoreDirectory } from '../../offline/data-directory.ts';
 import type { Single } from '../output/printer.ts';
 import type { Session } from '../session.ts';
 import { formatCount } from '../text-form.ts';

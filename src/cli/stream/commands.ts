@@ -1,6 +1,6 @@
 /** `braid stream …`: ranges whose changes are kept while nobody listens. */
 import { type Command, InvalidArgumentError } from 'commander';
-import type { StreamSummary } from '../../client/streams.ts';
+import type { StreamSummary } from '../../client/admin/streams.ts';
 import { type App, addCommand } from '../command.ts';
 import { choice, flag, reasonFlag, span } from '../common-options.ts';
 import { confirmByName } from '../confirm.ts';

@@ -7,7 +7,8 @@ import type {
   StreamPartition,
   StreamPin,
   StreamSummary,
-} from '../../client/streams.ts';
+} from '../../client/admin/streams.ts';
+import { tsMs } from '../../meta/timestamp.ts';
 import { type ListShape, type Single, section } from '../output/printer.ts';
 import type { Column } from '../output/table.ts';
 import { type KeyFormat, formatEnd, formatKey, formatStart } from '../text-form.ts';
@@ -66,11 +67,8 @@ const partitionColumns = (format: KeyFormat): readonly Column<StreamPartition>[]
   { head: 'parents', cell: ({ parents }) => parents.join(',') },
 ];
 
-/** Revisions are milliseconds shifted left by 18 bits. */
-const unixMsOf = (revision: bigint): number => Number(revision >> 18n);
-
 export const wasOpenAt = ({ openTs, endTs }: ListedPartition, unixMs: number): boolean =>
-  unixMsOf(openTs) <= unixMs && (endTs === undefined || unixMs < unixMsOf(endTs));
+  tsMs(openTs) <= unixMs && (endTs === undefined || unixMs < tsMs(endTs));
 
 export const listedShape = (format: KeyFormat): ListShape<ListedPartition> => ({
   kind: 'PartitionList',
@@ -78,8 +76,8 @@ export const listedShape = (format: KeyFormat): ListShape<ListedPartition> => ({
     { head: 'token', cell: ({ token }) => token },
     { head: 'keys', cell: (partition) => rangeText(partition, format) },
     { head: 'region', cell: ({ holder }) => holder },
-    { head: 'opened', cell: ({ openTs }) => timeText(unixMsOf(openTs)) },
-    { head: 'closed', cell: ({ endTs }) => (endTs === undefined ? '' : timeText(unixMsOf(endTs))) },
+    { head: 'opened', cell: ({ openTs }) => timeText(tsMs(openTs)) },
+    { head: 'closed', cell: ({ endTs }) => (endTs === undefined ? '' : timeText(tsMs(endTs))) },
     { head: 'parents', cell: ({ parents }) => parents.join(','), isWide: true },
     { head: 'children', cell: ({ children }) => children.join(','), isWide: true },
   ],

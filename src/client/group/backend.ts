@@ -5,7 +5,7 @@ import type { GroupBackend } from '../../taskgroup/backend.ts';
 import { embeddedBackend } from '../../taskgroup/embedded/backend.ts';
 import { reportedMembership } from '../../taskgroup/embedded/reported-membership.ts';
 import type { KafkaBackend } from '../../taskgroup/kafka/backend.ts';
-import type { ClientCore } from '../core.ts';
+import type { ClientCore } from '../core/client-core.ts';
 import { coordinatorCalls } from './coordinator-calls.ts';
 
 export interface OpenBackend extends GroupBackend {

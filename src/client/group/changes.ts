@@ -4,17 +4,17 @@ import type { StreamInfo } from '../../changestream/index.ts';
 import type { TimerId } from '../../env/clock.ts';
 import type { SinkReset } from '../../taskgroup/sink.ts';
 import type { RunningTask } from '../../taskgroup/task-options.ts';
-import type { ClientCore } from '../core.ts';
-import { type EntryCodecs, badEntryHandler } from '../entry-codec.ts';
-import { CodecError, DeadlineExceededError, briefOf } from '../errors.ts';
-import type { BadEntry } from '../kv-types.ts';
-import { requireKnownOptions, requireTimeoutMs } from '../options.ts';
+import type { ClientCore } from '../core/client-core.ts';
+import { type EntryCodecs, badEntryHandler } from '../kv/entry-codec.ts';
+import { CodecError, DeadlineExceededError, briefOf } from '../core/errors.ts';
+import type { BadEntry } from '../kv/kv-types.ts';
+import { requireKnownOptions, requireTimeoutMs } from '../core/options.ts';
 import { type ChangeContent, decodeChange } from '../watch/typed-watch.ts';
 import { AckSink, type Page } from './ack-sink.ts';
 import type { Groups } from './groups.ts';
 import { JOIN_OPTIONS, type JoinOptions } from './options.ts';
 import { viewOfStream } from './stream-view.ts';
-import { requireFlag } from '../stray-fields.ts';
+import { requireFlag } from '../core/stray-fields.ts';
 
 const ACK_TIMEOUT_MS = 300_000;
 

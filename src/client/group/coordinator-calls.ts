@@ -2,9 +2,9 @@
 import type { GroupCalls, GroupDefinition, GroupRef } from '../../meta/task-group.ts';
 import type { ReplyOf, RequestOf, UnaryMethod } from '../../rpc/method.ts';
 import { taskGroupMethods as methods } from '../../rpc/services/task-groups.ts';
-import type { ClientCore } from '../core.ts';
-import { PD_TRY_TIMEOUT_MS } from '../defaults.ts';
-import { refusedError } from '../errors.ts';
+import type { ClientCore } from '../core/client-core.ts';
+import { PD_TRY_TIMEOUT_MS } from '../core/defaults.ts';
+import { refusedError } from '../core/errors.ts';
 
 /** A write that is not sent again gets more time than one try. */
 const WRITE_TIMEOUT_MS = 5_000;

@@ -9,9 +9,9 @@ import type { GroupView, Standing } from '../../taskgroup/describe.ts';
 import type { SyncMessage } from '../../taskgroup/protocol/message.ts';
 import { type Attempts, STOPPED, isRefusal, persist } from '../../taskgroup/run/patience.ts';
 import type { RunningTask } from '../../taskgroup/task-options.ts';
-import type { DocumentCalls } from '../documents.ts';
-import { InvalidArgumentError, RefusedError } from '../errors.ts';
-import { type CallOptions, requireCount, requireKnownOptions } from '../options.ts';
+import type { DocumentCalls } from '../admin/documents.ts';
+import { InvalidArgumentError, RefusedError } from '../core/errors.ts';
+import { type CallOptions, requireCount, requireKnownOptions } from '../core/options.ts';
 import { type OpenBackend, openBackend, requireBrokers, withoutOptions } from './backend.ts';
 import { type GroupStart, type GroupSummary, JOIN_OPTIONS, type RunOptions, startOf } from './options.ts';
 

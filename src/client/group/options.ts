@@ -2,13 +2,13 @@
 import type { StreamInfo } from '../../changestream/index.ts';
 import type { Clock } from '../../env/clock.ts';
 import type { Logger } from '../../env/log.ts';
-import { tsAt } from '../../meta/commit-ts.ts';
+import { tsAt } from '../../meta/timestamp.ts';
 import type { GroupSummary as KeptSummary } from '../../meta/task-group.ts';
 import type { GroupConfig } from '../../taskgroup/config.ts';
 import { DEFAULT_GROUP_SETTINGS, type GroupSettings } from '../../taskgroup/settings.ts';
 import type { Sink } from '../../taskgroup/sink.ts';
 import type { GroupOrigin, TaskStatus } from '../../taskgroup/task-options.ts';
-import { InvalidArgumentError } from '../errors.ts';
+import { InvalidArgumentError } from '../core/errors.ts';
 
 export type { GroupConfig, TaskStatus };
 

@@ -1,14 +1,14 @@
 /** Changes for a program without a group: it reads all partitions itself, and keeps its own position. */
 import type { KeyRange } from '../../base/key-range.ts';
-import type { EntryCodecs } from '../entry-codec.ts';
-import { InvalidArgumentError } from '../errors.ts';
-import { requireKnownOptions } from '../options.ts';
-import { prefix as prefixRange, requireNonEmptyRange } from '../ranges.ts';
-import type { Streams } from '../streams.ts';
+import type { EntryCodecs } from '../kv/entry-codec.ts';
+import { InvalidArgumentError } from '../core/errors.ts';
+import { requireKnownOptions } from '../core/options.ts';
+import { prefix as prefixRange, requireNonEmptyRange } from '../kv/ranges.ts';
+import type { Streams } from '../admin/streams.ts';
 import type { Change, Watch, WatchOptions } from '../watch/typed-watch.ts';
 import type { Acknowledged } from './changes.ts';
 import { viewOfStream } from './stream-view.ts';
-import { requireFlag } from '../stray-fields.ts';
+import { requireFlag } from '../core/stray-fields.ts';
 
 const UNACKNOWLEDGED_MAX = 100_000;
 

@@ -5,7 +5,7 @@ import { findStream } from '../../taskgroup/origin.ts';
 import { runTask } from '../../taskgroup/run-task.ts';
 import { groupSettings } from '../../taskgroup/settings.ts';
 import type { GroupOrigin, RunningTask } from '../../taskgroup/task-options.ts';
-import type { ClientCore } from '../core.ts';
+import type { ClientCore } from '../core/client-core.ts';
 import { openBackend, requireBrokers, withoutOptions } from './backend.ts';
 import { openGroup } from './coordinator-calls.ts';
 import type { GroupSummary, RunOptions } from './options.ts';

@@ -2,8 +2,8 @@
 import { prefixEnd } from '../../base/bytes.ts';
 import { rangeCovers } from '../../base/key-range.ts';
 import type { StreamInfo } from '../../changestream/index.ts';
-import type { EntryCodecs } from '../entry-codec.ts';
-import { InvalidArgumentError } from '../errors.ts';
+import type { EntryCodecs } from '../kv/entry-codec.ts';
+import { InvalidArgumentError } from '../core/errors.ts';
 
 /** @throws InvalidArgumentError if the view cannot name all keys of the stream */
 export function viewOfStream<K, V>(view: EntryCodecs<K, V>, { name, range, values }: StreamInfo): EntryCodecs<K, V> {

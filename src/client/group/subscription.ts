@@ -2,9 +2,9 @@
 import { onAbort } from '../../base/abort.ts';
 import { toHex } from '../../base/bytes.ts';
 import { Latch, settlesWithin } from '../../taskgroup/run/patience.ts';
-import type { ClientCore } from '../core.ts';
-import { InvalidArgumentError } from '../errors.ts';
-import { requireCount } from '../options.ts';
+import type { ClientCore } from '../core/client-core.ts';
+import { InvalidArgumentError } from '../core/errors.ts';
+import { requireCount } from '../core/options.ts';
 import type { ChangeContent } from '../watch/typed-watch.ts';
 import type { Acknowledged, ChangesOptions } from './changes.ts';
 import type { SoloOptions } from './solo-changes.ts';

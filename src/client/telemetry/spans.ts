@@ -3,7 +3,7 @@
  * Spans leave the process: they get codes and never messages, which may hold keys.
  */
 import { AppError } from '../../base/app-error.ts';
-import type { TraceEvent } from '../trace.ts';
+import type { TraceEvent } from '../core/trace.ts';
 
 type Attributes = Record<string, string | number | undefined>;
 

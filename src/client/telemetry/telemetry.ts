@@ -1,7 +1,7 @@
 /** Tells `node:diagnostics_channel` and OpenTelemetry what a client of a real process does. */
 import { AsyncLocalStorage, AsyncResource } from 'node:async_hooks';
 import { channel, tracingChannel } from 'node:diagnostics_channel';
-import type { Scope, Telemetry, TraceEvent } from '../trace.ts';
+import type { Scope, Telemetry, TraceEvent } from '../core/trace.ts';
 import { addToSpan, inSpan, type Span, type SpanTracer } from './spans.ts';
 
 /** Message of the tracing channel `braid:request`: the same object from its start to its end. */

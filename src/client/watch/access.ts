@@ -1,10 +1,11 @@
 /** How readers of changes reach stores through a client, and what its users are told when that fails. */
-import { type HistoryAccess, type HistoryReply, nameOf } from '../../changestream/history.ts';
-import { backoffMs } from '../backoff.ts';
-import type { CallLimits, ReadMode } from '../call.ts';
-import type { Command } from '../command.ts';
-import type { ClientCore } from '../core.ts';
-import { AbortError, BraidError, GapError, InvalidArgumentError, UnavailableError } from '../errors.ts';
+import { type HistoryAccess, nameOf } from '../../changestream/history.ts';
+import { backoffMs } from '../core/backoff.ts';
+import type { CallKind } from '../core/call-kind.ts';
+import type { ReadMode } from '../core/call.ts';
+import type { ClientCore } from '../core/client-core.ts';
+import { AbortError, BraidError, GapError, InvalidArgumentError, UnavailableError } from '../core/errors.ts';
+import { CAPTURE, LIST_PARTS, READ_CHANGES } from './history-calls.ts';
 
 /** A store that holds an answer back so much longer than it was asked to counts as silent. */
 const WAIT_MARGIN_MS = 10_000;
@@ -22,32 +23,34 @@ const FINAL_CODES: ReadonlySet<string> = new Set([
 
 /** @param read where pages come from; only leaders begin recordings, and give watermarks of quiet regions */
 export function historyAccess(core: ClientCore, timeoutMs: number, read: ReadMode = 'leader'): HistoryAccess {
-  const run = <R extends HistoryReply>(
-    command: Command,
+  const run = <Args, Answer>(
+    kind: CallKind<Args, Answer>,
+    args: Args,
     forMs: number,
     signal: AbortSignal | undefined,
-  ): Promise<R> => {
-    const limits: CallLimits = {
-      dueMs: core.env.clock.monoMs() + forMs,
-      timeoutMs: forMs,
-      signal,
-      read: command.type === 'data-changes' ? read : 'leader',
-    };
-    return core.run(command, limits, (answer) => answer as R);
-  };
+    from: ReadMode = 'leader',
+  ): Promise<Answer> =>
+    core.run(
+      kind,
+      args,
+      { dueMs: core.env.clock.monoMs() + forMs, timeoutMs: forMs, signal, read: from },
+      (answer) => answer,
+    );
   return {
     clock: core.env.clock,
     regionEnd: async (key, signal) =>
       (await core.locate(key, { dueMs: core.env.clock.monoMs() + timeoutMs, timeoutMs, signal, read: 'leader' })).region
         .range.end,
-    capture: (key, terms, signal) => run({ type: 'data-capture', key, ...terms }, timeoutMs, signal),
-    parts: (key, signal) => run({ type: 'data-parts', key }, timeoutMs, signal),
+    capture: (key, terms, signal) => run(CAPTURE, { key, ...terms }, timeoutMs, signal),
+    parts: (key, signal) => run(LIST_PARTS, { key }, timeoutMs, signal),
     page: (part, after, waitMs, signal) =>
       core.pages.join(`${nameOf(part)} ${after.ts}.${after.number} ${waitMs} ${read}`, signal, (unwanted) =>
         run(
-          { type: 'data-changes', key: part.start, openTs: part.openTs, after, waitMs },
+          READ_CHANGES,
+          { key: part.start, openTs: part.openTs, after, waitMs },
           waitMs + WAIT_MARGIN_MS,
           unwanted,
+          read,
         ),
       ),
     retryMs: (cause, failures) =>

@@ -3,10 +3,10 @@ import { EMPTY_BYTES, keyAfter } from '../../base/bytes.ts';
 import { intersectRanges, isEmptyRange, type KeyRange } from '../../base/key-range.ts';
 import type { ChangeSource, RawChange, RowPage, StreamInfo } from '../../changestream/index.ts';
 import { partitionReader } from '../../changestream/partitions.ts';
-import type { Streams } from '../streams.ts';
-import type { StoredEntry } from '../command.ts';
-import type { ClientCore } from '../core.ts';
-import { RegionData } from '../region-data.ts';
+import type { Streams } from '../admin/streams.ts';
+import type { StoredEntry } from '../kv/records.ts';
+import type { ClientCore } from '../core/client-core.ts';
+import { RegionData } from '../kv/region-data.ts';
 import { historyAccess } from './access.ts';
 
 export function changeSource(core: ClientCore, streams: Streams): ChangeSource {

@@ -1,7 +1,7 @@
 /** Watches of one client that keep up with a region ask for the same page: one question serves them all. */
 import { onAbort } from '../../base/abort.ts';
 import type { ReplyOfType } from '../../changestream/history.ts';
-import { AbortError } from '../errors.ts';
+import { AbortError } from '../core/errors.ts';
 
 type Page = ReplyOfType<'changes' | 'forgotten'>;
 type Ask = (unwanted: AbortSignal) => Promise<Page>;

@@ -1,10 +1,10 @@
 /** Watches as users see them: keys and values through the codecs of their view. */
 import { copyBytes, keyAfter } from '../../base/bytes.ts';
 import { isEmptyRange, type KeyRange } from '../../base/key-range.ts';
-import { decodeKey, decodeValue, type EntryCodecs } from '../entry-codec.ts';
-import type { ReadMode } from '../call.ts';
-import type { StoredEntry } from '../command.ts';
-import type { CallOptions } from '../options.ts';
+import { decodeKey, decodeValue, type EntryCodecs } from '../kv/entry-codec.ts';
+import type { ReadMode } from '../core/call.ts';
+import type { StoredEntry } from '../kv/records.ts';
+import type { CallOptions } from '../core/options.ts';
 import type { RawChange } from '../../changestream/change.ts';
 import type { Moment } from '../../changestream/progress-log.ts';
 import type { Scanned } from '../../changestream/scanned.ts';

@@ -2,9 +2,9 @@
  * Looks at the cluster once for all open pages and tells them what has changed. It asks like any client, so a member that
  * does not lead shows the same. While nobody watches it looks just often enough for the history.
  */
-import type { AdminClient } from '../../client/admin.ts';
-import type { ClusterEvent } from '../../client/admin-wire.ts';
-import { briefOf } from '../../client/errors.ts';
+import type { AdminClient } from '../../client/admin/admin.ts';
+import type { ClusterEvent } from '../../client/admin/admin-wire.ts';
+import { briefOf } from '../../client/core/errors.ts';
 import type { EventRow, Frame, HeatMap, OperatorRow, Span, Summary } from '../model.ts';
 import { HeatHistory, SAMPLE_MS } from './heat-history.ts';
 import { RegionMirror } from './region-mirror.ts';

@@ -3,8 +3,8 @@
  * at once, the others a page at a time, round and round.
  */
 import { fromHex } from '../../base/bytes.ts';
-import type { AdminClient } from '../../client/admin.ts';
-import { RefusedError } from '../../client/errors.ts';
+import type { AdminClient } from '../../client/admin/admin.ts';
+import { RefusedError } from '../../client/core/errors.ts';
 import { END_OF_KEYS, type RegionRow, type Span } from '../model.ts';
 import { overlapping } from '../spans.ts';
 import { regionRow } from './rows.ts';

@@ -1,7 +1,7 @@
 /** Regions and operators cut down to what the page draws. */
 import { toHex } from '../../base/bytes.ts';
 import { readableKey } from '../../base/readable-key.ts';
-import type { AdminPeer, OperatorInfo, RegionDetails } from '../../client/admin-wire.ts';
+import type { AdminPeer, OperatorInfo, RegionDetails } from '../../client/admin/admin-wire.ts';
 import { type ChangeKind, END_OF_KEYS, type OperatorRow, type RegionRow, type ReplicaRole } from '../model.ts';
 
 function roleOf(region: RegionDetails, { id, role }: AdminPeer): ReplicaRole {

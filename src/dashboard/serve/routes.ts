@@ -1,6 +1,6 @@
 /** What the port of the dashboard answers. No request can throw into the process that it shares with placement. */
 import type { IncomingMessage, RequestListener, ServerResponse } from 'node:http';
-import { briefOf } from '../../client/errors.ts';
+import { briefOf } from '../../client/core/errors.ts';
 import { END_OF_KEYS, type Visitor } from '../model.ts';
 import type { Observer } from '../observe/observer.ts';
 import { type AccessRules, admit } from './access.ts';

@@ -1,7 +1,7 @@
 /** Clients' reads of user data: from memory as far as it has them, else from the database, and then kept. */
 import type { KeyRange } from '../../base/key-range.ts';
 import type { ScanPage } from '../../env/engine.ts';
-import { isDataKey } from '../keyspace.ts';
+import { familyOf } from '../families.ts';
 import type { PageShape } from './page.ts';
 import { PointCache, UNKNOWN } from './point-cache.ts';
 import { ReadAhead } from './read-ahead.ts';
@@ -65,7 +65,7 @@ export class CachedReads {
           const key = keys[i] as Uint8Array;
           const value = found[next++];
           values[i] = value;
-          if (isDataKey(key)) {
+          if (familyOf(key)?.isCached === true) {
             this.#points.keep(key, value, mark);
           }
         }

@@ -3,7 +3,8 @@ import { LatencyHistogram } from '../../base/histogram.ts';
 import { EngineClosedError, type WriteFigures, type WriteOrder } from '../../env/engine.ts';
 import { addSealed } from '../checksum.ts';
 import type { EngineGate } from '../engine-gate.ts';
-import { isDataKey, isRaftKey } from '../keyspace.ts';
+import { familyOf } from '../families.ts';
+import { isRaftKey } from '../keyspace.ts';
 import type { EngineWriteBatch } from '../write-batch.ts';
 import { type WriteGroup, WriteQueue } from '../write-queue.ts';
 import type { CachedReads } from './cached-reads.ts';
@@ -161,11 +162,12 @@ export class LevelWriter {
       for (let i = 0; i < keys.length; i++) {
         const key = keys[i] as Uint8Array;
         const value = values[i];
-        if (isDataKey(key)) {
+        const family = familyOf(key);
+        if (family?.isCached === true) {
           hasData = true;
           this.#cached.noteWrite(key);
         }
-        if (value !== undefined && value.length >= largeBytes && isDataKey(key)) {
+        if (value !== undefined && value.length >= largeBytes && family?.usesValueFiles === true) {
           this.values.add(this.#batch, key, value);
         } else {
           addSealed(this.#batch, key, value);

@@ -11,7 +11,7 @@ import type { StoreLabel, StoreState } from '../../meta/region.ts';
 import type { RegionPause } from '../cluster/pauses.ts';
 import type { StorePause, StoreRecord, StoreSettings } from '../cluster/store-info.ts';
 import type { Author } from '../cluster/events.ts';
-import { RESOURCE_KINDS, type Resource, type ResourceKind, fromJson, toJson } from '../resource/resource.ts';
+import { RESOURCE_KINDS, type Resource, type ResourceKind, fromJson, toJson } from '../documents/resource.ts';
 import type { SwitchSetting } from '../schedule/switches.ts';
 import type { ClusterMeta, ServiceSafePoint } from './pd-state.ts';
 

@@ -10,7 +10,7 @@ import type { RegionId } from '../../base/ids.ts';
 import { type Engine, EngineOpenError, type WriteBatch } from '../../env/engine.ts';
 import { decodeRegion, encodeRegion } from '../../codec/raft-records.ts';
 import type { Region } from '../../meta/region.ts';
-import { resourceKey } from '../resource/resource.ts';
+import { resourceKey } from '../documents/resource.ts';
 import { TASK_GROUP_KEYS, decodeGroups, writeGroupRecord } from '../taskgroup/record.ts';
 import { type PdCommand, type PdRecordKey, type PdResult, PdState } from './pd-state.ts';
 import {

@@ -14,8 +14,8 @@ import {
   nameOf,
   reading,
   wordOf,
-} from '../resource/fields.ts';
-import { emptyFieldWarning, isPlainText, rangeOf, rangeShown, warnOfEmptyRange } from '../resource/range-field.ts';
+} from '../documents/fields.ts';
+import { emptyFieldWarning, isPlainText, rangeOf, rangeShown, warnOfEmptyRange } from '../documents/range-field.ts';
 import type { Result } from '../schedule/verdict.ts';
 import { formatValue } from '../settings.ts';
 import { STREAM_VALUES, type Stream, type StreamSpec } from './stream.ts';

@@ -1,8 +1,8 @@
 /** What documents and pins make of the streams. Pure; nothing takes effect here. */
 import { rangesEqual } from '../../base/key-range.ts';
-import { MAINTENANCE_LEVEL } from '../../codec/command.ts';
-import { conflict, unreadable } from '../resource/document-refusals.ts';
-import type { DocumentResult } from '../resource/resources.ts';
+import { MAINTENANCE_LEVEL } from '../../meta/feature-level.ts';
+import { conflict, unreadable } from '../documents/document-refusals.ts';
+import type { DocumentResult } from '../documents/resources.ts';
 import { type Refusal, type Result, ok, refuse, refused } from '../schedule/verdict.ts';
 import { type ParsedStream, type StreamDocument, parseStreamDocument } from './stream-document.ts';
 import { type Stream, type StreamChange, type StreamSet, livePins, streamNamed } from './stream.ts';

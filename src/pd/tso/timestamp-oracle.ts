@@ -4,8 +4,8 @@
  * been given out and a new process starts above it (tikv/pd pkg/tso).
  */
 import { assert } from '../../base/assert.ts';
+import { LOGICAL_BITS } from '../../meta/timestamp.ts';
 
-const LOGICAL_BITS = 18;
 export const LOGICAL_MAX: number = 2 ** LOGICAL_BITS - 1;
 /** The physical part moves to the clock only when the clock is ahead by more than this. */
 const UPDATE_GUARD_MS = 1;

@@ -15,9 +15,9 @@
  * every store     room.ts: history takes too much of the disk ─► placement ─► the leaders of its regions
  * ```
  */
-import { MAINTENANCE_LEVEL } from '../../codec/command.ts';
 import { type CaptureWish, unionOf } from '../../meta/capture.ts';
-import { tsMs } from '../../meta/commit-ts.ts';
+import { MAINTENANCE_LEVEL } from '../../meta/feature-level.ts';
+import { tsMs } from '../../meta/timestamp.ts';
 import type { Region } from '../../meta/region.ts';
 import { answerAdmin, checkAdmin, proposeAdmin } from '../admin-proposal.ts';
 import type { AdminRequest } from '../messages.ts';

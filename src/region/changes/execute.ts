@@ -2,10 +2,10 @@
 import type { AdminCommand, PartName } from '../../codec/command.ts';
 import { tsRest } from '../../codec/change-record.ts';
 import { historyKey } from '../../engine/keyspace.ts';
-import { nextCommitTs } from '../../meta/commit-ts.ts';
+import { nextCommitTs } from '../../meta/timestamp.ts';
 import { unionOf } from '../../meta/capture.ts';
 import type { Region } from '../../meta/region.ts';
-import { type AdminExecution, type AdminInput, applied, committed, putNormal } from '../admin-execution.ts';
+import { type AdminExecution, type AdminInput, applied, committed, putNormal } from '../apply/admin-execution.ts';
 import { openPart, putOpening } from './boundary.ts';
 import { forgottenUpTo, isSamePart, readOpening } from './parts.ts';
 

@@ -3,7 +3,7 @@ import { type KeyRange, rangesOverlap } from '../../base/key-range.ts';
 import type { AdminCommand } from '../../codec/command.ts';
 import type { Engine } from '../../env/engine.ts';
 import type { Capture, HistoryOrders, StreamOrder } from '../../meta/capture.ts';
-import { tsAt } from '../../meta/commit-ts.ts';
+import { tsAt } from '../../meta/timestamp.ts';
 import type { Region } from '../../meta/region.ts';
 import { type KeptPart, keptBytes, lastKeptTs, listParts } from './parts.ts';
 

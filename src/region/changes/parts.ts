@@ -16,7 +16,7 @@ import { historyKey, historyRange, partsOfHistoryKey } from '../../engine/keyspa
 import type { Engine, EngineSnapshot } from '../../env/engine.ts';
 import type { HistoryPart } from '../../meta/capture.ts';
 import type { KeyRange } from '../../base/key-range.ts';
-import { laterTs } from '../../meta/commit-ts.ts';
+import { laterTs } from '../../meta/timestamp.ts';
 
 export interface KeptPart extends HistoryPart {
   readonly parents: readonly HistoryPart[];

@@ -20,7 +20,7 @@ import { historyKey, partsOfHistoryKey } from '../../engine/keyspace.ts';
 import type { Engine } from '../../env/engine.ts';
 import { forgottenUpTo, readOpening } from './parts.ts';
 import type { StoredChange } from './recorder.ts';
-import { laterTs } from '../../meta/commit-ts.ts';
+import { laterTs } from '../../meta/timestamp.ts';
 
 const PAGE_CHANGES = 2048;
 const PAGE_BYTES = 512 * 1024;

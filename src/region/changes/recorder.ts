@@ -3,7 +3,7 @@ import type { KeyRange } from '../../base/key-range.ts';
 import { changeRest, encodeChange, type Change, SIZE_TS, tsRest } from '../../codec/change-record.ts';
 import { decodeDataValue, isExpired } from '../../codec/data-value.ts';
 import type { Engine } from '../../env/engine.ts';
-import { tsMs } from '../../meta/commit-ts.ts';
+import { tsMs } from '../../meta/timestamp.ts';
 import { recordedBytes } from './parts.ts';
 import { historyKey } from '../../engine/keyspace.ts';
 import type { Capture } from '../../meta/capture.ts';

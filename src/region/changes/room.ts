@@ -1,7 +1,7 @@
 /** All history of a store together takes at most a tenth of its disk. Here it is found out what has to go for that. */
 import { FULL_RANGE } from '../../base/key-range.ts';
 import type { Engine } from '../../env/engine.ts';
-import { tsAt, tsMs } from '../../meta/commit-ts.ts';
+import { tsAt, tsMs } from '../../meta/timestamp.ts';
 import { type KeptPart, keptBytes, listParts, recordedBytes } from './parts.ts';
 
 /** Shares of the disk. */

@@ -3,7 +3,7 @@
  * way knows that every later entry is stamped later. That rests on the stores agreeing about the time, so readers never go on
  * from a watermark: a wrong clock must not make them pass over a change.
  */
-import { tsAt } from '../../meta/commit-ts.ts';
+import { tsAt } from '../../meta/timestamp.ts';
 import { mayUseLease } from '../read/read.ts';
 import type { Replica } from '../replica.ts';
 

@@ -17,9 +17,9 @@
  */
 import { EMPTY_BYTES, toHex } from '../../base/bytes.ts';
 import type { RegionId } from '../../base/ids.ts';
-import { MAINTENANCE_LEVEL } from '../../codec/command.ts';
 import type { HashedData } from '../../codec/peer-message.ts';
 import type { DataSummary } from '../../meta/data-summary.ts';
+import { MAINTENANCE_LEVEL } from '../../meta/feature-level.ts';
 import { isVoterRole } from '../../meta/region.ts';
 import { checkAdmin, proposeAdmin } from '../admin-proposal.ts';
 import type { AdminRequest } from '../messages.ts';

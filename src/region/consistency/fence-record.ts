@@ -3,7 +3,7 @@ import { decodeFence, encodeFence } from '../../codec/raft-records.ts';
 import type { Fence } from '../../codec/store-record.ts';
 import { fenceKey } from '../../engine/keyspace.ts';
 import type { Region } from '../../meta/region.ts';
-import type { AdminInput } from '../admin-execution.ts';
+import type { AdminInput } from '../apply/admin-execution.ts';
 import type { StoreContext } from '../context.ts';
 
 /** The fence of this very replica, not of one that was here before. */

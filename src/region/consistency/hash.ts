@@ -6,7 +6,7 @@ import { equalBytes, keyAfter } from '../../base/bytes.ts';
 import { Hash64 } from '../../base/hash.ts';
 import type { KeyRange } from '../../base/key-range.ts';
 import { KIB } from '../../base/units.ts';
-import { dataRange } from '../../engine/keyspace.ts';
+import { storedRanges } from '../../engine/families.ts';
 import type { EngineSnapshot } from '../../env/engine.ts';
 import type { StoreContext } from '../context.ts';
 import { sleep } from '../../env/clock.ts';
@@ -85,12 +85,12 @@ export class HashJob {
     const read = { sizeBytes: 0, keys: 0 };
     let toldMs = ctx.clock.monoMs();
     try {
-      const whole = dataRange(range);
-      let { start } = whole;
-      for (let more = true; more && !this.#isCancelled; ) {
+      let ranges = storedRanges(range, ({ isHashed }) => isHashed);
+      for (let current = ranges[0]; current !== undefined && !this.#isCancelled; current = ranges[0]) {
+        let { start } = current;
         const startedMs = ctx.clock.monoMs();
         const page = await ctx.engine.scan({
-          range: { start, end: whole.end },
+          range: current,
           limit: PAGE_KEYS,
           maxBytes: PAGE_BYTES,
           snapshot: this.#snapshot,
@@ -101,7 +101,8 @@ export class HashJob {
           read.keys++;
           start = keyAfter(key);
         }
-        more = page.more;
+        ranges = page.more ? ranges.with(0, { start, end: current.end }) : ranges.slice(1);
+        const more = ranges.length > 0;
         const nowMs = ctx.clock.monoMs();
         if (more && nowMs - toldMs >= PROGRESS_MS && !this.#isCancelled) {
           toldMs = nowMs;

@@ -11,14 +11,8 @@ import { assert } from '../../base/assert.ts';
 import { keyAfter } from '../../base/bytes.ts';
 import { compareEnds, isEmptyRange, rangesOverlap, type KeyRange } from '../../base/key-range.ts';
 import { decodeCleanTask, encodeCleanTask } from '../../codec/raft-records.ts';
-import {
-  dataRange,
-  ownedRanges,
-  pendingCleanKey,
-  pendingCleanNumber,
-  pendingCleanRange,
-  userKeyOf,
-} from '../../engine/keyspace.ts';
+import { FAMILIES, storedRanges } from '../../engine/families.ts';
+import { pendingCleanKey, pendingCleanNumber, pendingCleanRange } from '../../engine/keyspace.ts';
 import type { WriteBatch } from '../../env/engine.ts';
 import { isBiased } from '../bias.ts';
 import type { StoreContext } from '../context.ts';
@@ -157,7 +151,7 @@ export class RangeCleaner {
   }
 
   async #hasAny(gap: KeyRange): Promise<boolean> {
-    for (const range of ownedRanges(gap)) {
+    for (const range of storedRanges(gap)) {
       if ((await this.#ctx.engine.scan({ range, limit: 1, keysOnly: true })).entries.length > 0) {
         return true;
       }
@@ -194,12 +188,12 @@ export class RangeCleaner {
     await writeBatch(this.#ctx, batch);
     this.#tasks.delete(task.id);
     if (covered.length === 0) {
-      this.#space.measured(dataRange(task.range), 0);
+      storedRanges(task.range, ({ isCounted }) => isCounted).forEach((range) => this.#space.measured(range, 0));
     }
     this.#ctx.router.toStore({ type: 'range-cleaned', range: task.range });
   }
 
-  /** The first stretch at or behind `start` that no live region owns; collects what was passed over. */
+  /** The first stretch at or after `start` that no live region owns; collects what was passed over. */
   #freeStretch(part: KeyRange, covered: KeyRange[]): KeyRange | undefined {
     let { start } = part;
     for (const region of this.#ctx.meta.overlapping(part)) {
@@ -217,6 +211,27 @@ export class RangeCleaner {
     return { start, end: part.end };
   }
 
+  /**
+   * Returns one page of the stored keys of the first family that has any in the range.
+   * `resumeAt` is the user key from which records may remain, or undefined if these keys are the last ones.
+   */
+  async #nextKeys(range: KeyRange, limit: number): Promise<{ keys: Uint8Array[]; resumeAt: Uint8Array | undefined }> {
+    for (const family of FAMILIES) {
+      const { entries, more } = await this.#ctx.engine.scan({
+        range: family.storedRange(range),
+        limit,
+        keysOnly: true,
+      });
+      const keys = entries.map(([key]) => key);
+      const last = keys.at(-1);
+      if (last !== undefined) {
+        const isLastFamily = family === FAMILIES.at(-1);
+        return { keys, resumeAt: isLastFamily ? (more ? family.userKeyOf(last) : undefined) : range.start };
+      }
+    }
+    return { keys: [], resumeAt: undefined };
+  }
+
   /** Deletes the free stretches of a part; returns those that are covered by live regions. */
   async #cleanPart(task: Task, part: KeyRange): Promise<KeyRange[]> {
     const { engine, meta, config, failpoints } = this.#ctx;
@@ -229,38 +244,24 @@ export class RangeCleaner {
         break;
       }
       const limit = isBiased(failpoints, 'bias::small-clean-batch') ? 1 : config.cleanBatchKeys;
-      // The history of the stretch goes first, page by page like its data.
-      const [history, data] = ownedRanges(stretch);
-      const old = await engine.scan({ range: history, limit, keysOnly: true });
-      const isHistory = old.entries.length > 0;
-      const page = isHistory ? old : await engine.scan({ range: data, limit, keysOnly: true });
+      const { keys, resumeAt } = await this.#nextKeys(stretch, limit);
       if (meta.overlapping(stretch).length > 0) {
         // The map changed while the keys were read.
         rest = { start: stretch.start, end: part.end };
         continue;
       }
       const batch = engine.createBatch();
-      let next: Uint8Array = stretch.end;
-      for (const [key] of page.entries) {
+      for (const key of keys) {
         batch.del(key);
-      }
-      const last = page.entries[page.entries.length - 1];
-      if (page.more && last !== undefined && !isHistory) {
-        next = keyAfter(userKeyOf(last[0]));
       }
       if (batch.count > 0) {
         failpoints.hit('clean::before-batch');
         await writeBatch(this.#ctx, batch);
         failpoints.hit('clean::after-batch');
       }
-      if (isHistory) {
-        rest = { start: stretch.start, end: part.end };
-        continue;
-      }
-      rest =
-        next.length === 0 || (part.end.length > 0 && isEmptyRange({ start: next, end: part.end }))
-          ? undefined
-          : { start: next, end: part.end };
+      const next = resumeAt ?? stretch.end;
+      const isLast = next.length === 0 || (part.end.length > 0 && isEmptyRange({ start: next, end: part.end }));
+      rest = resumeAt === undefined && isLast ? undefined : { start: next, end: part.end };
     }
     this.#ctx.log.debug({ task: task.id, covered: covered.length }, 'cleaned a part of a range');
     return covered;

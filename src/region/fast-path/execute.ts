@@ -7,7 +7,7 @@ import { applyStateKey } from '../../engine/keyspace.ts';
 import type { WriteBatch } from '../../env/engine.ts';
 import type { Region } from '../../meta/region.ts';
 import { type Entry, EntryType } from '../../raft/types.ts';
-import { checkEpochAtApply } from '../epoch.ts';
+import { checkEpochAtApply } from '../apply/admin-commands.ts';
 import { advance, withCommit } from '../log/apply-state.ts';
 import { WriteBuffer } from '../write/buffer.ts';
 import { executeWrite } from '../write/execute.ts';

@@ -10,18 +10,16 @@
  * ```
  */
 import type { RegionId } from '../../base/ids.ts';
+import { SHORT_HIBERNATION_LEVEL } from '../../meta/feature-level.ts';
 import { MsgType } from '../../raft/types.ts';
 import type { StoreContext } from '../context.ts';
 import type { ReplicaMsg } from '../messages.ts';
 import type { Replica } from '../replica.ts';
 import { type Hibernation, type HibernationView, hibernationOf } from './state.ts';
 
-/** Older followers do not sleep before they have applied all. */
-export const NAP_LEVEL = 4;
-
 /** Whether leaders here sleep on through a write. */
 export const leadersDoze = ({ pulses, cluster }: StoreContext): boolean =>
-  pulses.allDoze && cluster.featureLevel >= NAP_LEVEL;
+  pulses.allDoze && cluster.featureLevel >= SHORT_HIBERNATION_LEVEL;
 
 /** Whether a follower sleeps on through entries of its leader. Who reads changes here would get the last one only behind the nap. */
 export const followerDozes = (

@@ -20,6 +20,7 @@
  * vote for longer. A lost message leaves somebody awake, whose pre-election wakes the others.
  */
 import type { PeerMessage, PeerMessageBody } from '../../codec/peer-message.ts';
+import { HIBERNATION_LEVEL, SHORT_HIBERNATION_LEVEL } from '../../meta/feature-level.ts';
 import { maintenanceOf } from '../../meta/maintenance.ts';
 import type { Peer } from '../../meta/region.ts';
 import { MsgType } from '../../raft/types.ts';
@@ -27,13 +28,11 @@ import type { ReplicaMsg } from '../messages.ts';
 import type { Replica } from '../replica.ts';
 import { makeUpForReport, mustReportAsleep } from '../report/heartbeat.ts';
 import { countTicks, ringsWithin, setAlarm, setNapAlarm, ticksToAcknowledge } from './alarm.ts';
-import { dozesThrough, isOnlyWriting, NAP_LEVEL } from './doze.ts';
+import { dozesThrough, isOnlyWriting } from './doze.ts';
 import { isEveryday, isFollowing, isPlainlyApplied } from './everyday.ts';
 import { hibernationOf } from './state.ts';
 import { hasHistoryWork } from '../changes/due.ts';
 
-/** Older stores neither sleep nor send pulses. */
-const HIBERNATION_LEVEL = 3;
 /** The first heartbeat of an idle leader tells what is committed, the answers to the second what is applied. */
 const IDLE_HEARTBEATS = 2;
 /** Deletions are noticed by the second look at the size that finds no new ones. */
@@ -279,7 +278,7 @@ function isNapDue(replica: Replica, ticks: number): boolean {
     node.committed === node.lastIndex &&
     sleptAtIndex !== node.lastIndex &&
     everydayTicks >= ctx.config.electionTicks &&
-    ctx.cluster.featureLevel >= NAP_LEVEL
+    ctx.cluster.featureLevel >= SHORT_HIBERNATION_LEVEL
   );
 }
 

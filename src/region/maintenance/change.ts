@@ -13,7 +13,7 @@
  * change has no effect, a merge that was prepared for the region as it was rolls back, and reads at followers find out, all
  * without a check of the mode when entries are executed.
  */
-import { MAINTENANCE_LEVEL } from '../../codec/command.ts';
+import { MAINTENANCE_LEVEL } from '../../meta/feature-level.ts';
 import { changeMaintenance, type MaintenanceChange, maintenanceOf } from '../../meta/maintenance.ts';
 import type { Region } from '../../meta/region.ts';
 import { answerAdmin, checkAdmin, proposeAdmin } from '../admin-proposal.ts';

@@ -13,6 +13,7 @@ import { encodeRaftCommand } from '../../codec/raft-records.ts';
 import type { PeerChange } from '../../meta/heartbeat.ts';
 import { findPeerOnStore, isInJointState, isVoterRole, type Peer, type Region } from '../../meta/region.ts';
 import { ConfChangeTransition, ConfChangeType, type ConfChangeV2 } from '../../raft/types.ts';
+import { epochChecks } from '../apply/admin-commands.ts';
 import type { AdminRefusal, AdminRequest } from '../messages.ts';
 import { startDestroy } from '../ending/life-cycle.ts';
 import { adminProblem } from '../log/gate.ts';
@@ -22,7 +23,7 @@ import { onMembersChanged } from '../snapshot/notices.ts';
 import { askForReport } from '../report/heartbeat.ts';
 import type { Replica } from '../replica.ts';
 import { adminRefused } from '../refusal.ts';
-import { EpochChecker, epochChecks } from '../epoch.ts';
+import { EpochChecker } from '../epoch.ts';
 import { changePeers } from './change-peers.ts';
 
 const RAFT_TYPES: Readonly<Record<PeerChange['type'], ConfChangeV2['changes'][number]['type']>> = {

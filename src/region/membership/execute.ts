@@ -4,8 +4,14 @@ import { peerId } from '../../base/ids.ts';
 import type { AdminCommand } from '../../codec/command.ts';
 import { buriedRegion, findPeer } from '../../meta/region.ts';
 import type { ConfChangeV2 } from '../../raft/types.ts';
-import { type AdminExecution, type AdminInput, applied, putNormal, putRegion, refusedBy } from '../admin-execution.ts';
-import { assertEpochMoved } from '../epoch.ts';
+import {
+  type AdminExecution,
+  type AdminInput,
+  applied,
+  putNormal,
+  putRegion,
+  refusedBy,
+} from '../apply/admin-execution.ts';
 import { changePeers } from './change-peers.ts';
 
 /** A conf change entry: `command` came in its context. */
@@ -19,7 +25,6 @@ export function execChangePeer(
     return refusedBy(changed.refusal);
   }
   const { region } = changed;
-  assertEpochMoved('change-peer', input.region, region);
   // A replica that removes itself leaves a tombstone at once: after a crash nobody would be there to finish its end.
   const self = findPeer(input.region, peerId(input.peerId));
   assert(self !== undefined, 'a membership change is applied by a peer that is not a member', { peer: input.peerId });

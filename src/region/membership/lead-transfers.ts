@@ -1,4 +1,5 @@
 /** Remembers the latest transfer of the lead that was tried; while this replica goes on leading in that term it has failed. */
+import { exponentialMs } from '../../base/backoff.ts';
 
 /** After a transfer that did not succeed the same target is left alone for so long, doubled with each further one. */
 const REST_MS = 5_000;
@@ -25,7 +26,7 @@ export class LeadTransfers {
       return undefined;
     }
     const agoMs = nowMs - failed.atMs;
-    const restMs = Math.min(REST_MS * 2 ** (failed.times - 1), REST_MS_MAX);
+    const restMs = exponentialMs(REST_MS, failed.times - 1, REST_MS_MAX);
     return agoMs < restMs ? { agoMs, restMs } : undefined;
   }
 }

@@ -7,14 +7,14 @@ import type { RegionId } from '../../base/ids.ts';
 import type { StoreContext } from '../context.ts';
 import { leaveToTarget } from '../ending/notices.ts';
 import type { Replica } from '../replica.ts';
-import type { CatchUpRequest } from './messages.ts';
+import type { CatchUpLogs } from './messages.ts';
 import { mergeOf } from './state.ts';
 
 /**
  * The target's applier has reached CommitMerge and written nothing of it: it waits from here on. After a crash the entry
  * runs again and asks again.
  */
-export function askToCatchUp(ctx: StoreContext, request: CatchUpRequest): void {
+export function askToCatchUp(ctx: StoreContext, request: CatchUpLogs): void {
   const { source, targetId } = request;
   if (!ctx.router.toReplica(source.id, { type: 'catch-up-logs', request })) {
     ctx.abort(`source ${source.id} of a merge into region ${targetId} has no replica on this store`);
@@ -22,7 +22,7 @@ export function askToCatchUp(ctx: StoreContext, request: CatchUpRequest): void {
 }
 
 /** The target on this store waits for this source. */
-export function onCatchUpLogs(replica: Replica, request: CatchUpRequest): void {
+export function onCatchUpLogs(replica: Replica, request: CatchUpLogs): void {
   const merge = mergeOf(replica);
   assert(replica.isActive, 'a source on its way out was asked to catch up', { region: replica.regionId });
   assert(request.source.id === replica.regionId, 'catch-up request for another region');
@@ -37,7 +37,7 @@ export function onCatchUpLogs(replica: Replica, request: CatchUpRequest): void {
 }
 
 /** PrepareMerge of exactly this attempt is applied here: nothing more happens in this region on this store. */
-export function sendRelease(replica: Replica, request: CatchUpRequest): void {
+export function sendRelease(replica: Replica, request: CatchUpLogs): void {
   const merge = mergeOf(replica);
   assert(merge.pending?.target.id === request.targetId, 'the merge target of the catch-up request is another region', {
     region: replica.regionId,
@@ -61,12 +61,7 @@ export interface SourceProgress {
  * The source's applier has written everything: it stops, and only then the target goes on. That order is what lets the
  * target write the records of the source without a rival.
  */
-export function releaseTarget(
-  ctx: StoreContext,
-  source: SourceProgress,
-  request: CatchUpRequest,
-  stop: () => void,
-): void {
+export function releaseTarget(ctx: StoreContext, source: SourceProgress, request: CatchUpLogs, stop: () => void): void {
   const { regionId, isMerging, appliedIndex } = source;
   if (!isMerging || request.commit > appliedIndex || request.source.id !== regionId) {
     ctx.abort(`region ${regionId} is called complete for a merge at ${request.commit} but has applied ${appliedIndex}`);

@@ -8,7 +8,7 @@ import type { AdminCommand } from '../../codec/command.ts';
 import { decodeApplyState } from '../../codec/raft-records.ts';
 import type { MergeState } from '../../codec/store-record.ts';
 import { applyStateKey } from '../../engine/keyspace.ts';
-import { laterTs, nextCommitTs } from '../../meta/commit-ts.ts';
+import { laterTs, nextCommitTs } from '../../meta/timestamp.ts';
 import { regionsEqual } from '../../meta/region.ts';
 import {
   type AdminExecution,
@@ -19,7 +19,7 @@ import {
   putRegion,
   readRegionState,
   refusedBy,
-} from '../admin-execution.ts';
+} from '../apply/admin-execution.ts';
 import { mergeHistory } from '../changes/boundary.ts';
 import type { StoreContext } from '../context.ts';
 import { putRedirect } from '../redirect/records.ts';

@@ -33,7 +33,7 @@ import type { Peer, Region, RegionEpoch } from '../../meta/region.ts';
 import type { Entry } from '../../raft/types.ts';
 
 /** What the target on a store needs of the source there before CommitMerge can take effect. */
-export interface CatchUpRequest {
+export interface CatchUpLogs {
   readonly targetId: RegionId;
   readonly source: Region;
   /** Log index of the source's PrepareMerge: everything up to it must be applied. */
@@ -60,7 +60,7 @@ export type MergeMsg =
       readonly command: Extract<AdminCommand, { type: 'commit-merge' }>;
     }
   /** To a source, from the applier of the target. */
-  | { readonly type: 'catch-up-logs'; readonly request: CatchUpRequest }
+  | { readonly type: 'catch-up-logs'; readonly request: CatchUpLogs }
   /** To a source, from the target. */
   | {
       readonly type: 'merge-result';
@@ -72,7 +72,7 @@ export type MergeMsg =
 /** To an applier. */
 export type MergeTask =
   /** To that of a source, from its replica: everything up to PrepareMerge is applied. Flush, stop, release the target. */
-  | { readonly type: 'release-target'; readonly request: CatchUpRequest }
+  | { readonly type: 'release-target'; readonly request: CatchUpLogs }
   /** To that of a target: this source is complete, and nobody writes to its records any more. CommitMerge goes on. */
   | { readonly type: 'released'; readonly sourceId: RegionId };
 

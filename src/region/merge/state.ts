@@ -5,14 +5,14 @@
 import { NO_ITEMS } from '../../base/short-list.ts';
 import type { MergeState } from '../../codec/store-record.ts';
 import type { TimerId } from '../../env/clock.ts';
-import type { CatchUpRequest } from './messages.ts';
+import type { CatchUpLogs } from './messages.ts';
 
 /** What other subjects may see. */
 export interface MergeView {
   /** PrepareMerge is applied and not rolled back: the region is frozen until `pending.target` has taken it in. */
   readonly pending: MergeState | undefined;
   /** The target on this store waits until this replica has applied up to PrepareMerge. */
-  readonly catchUp: CatchUpRequest | undefined;
+  readonly catchUp: CatchUpLogs | undefined;
   /** Voters that have seen for good that the merge cannot succeed (leader only). */
   readonly rollbackVotes: readonly number[];
   /** Where this leader's latest PrepareMerge stands; committed, and perhaps not applied yet. */
@@ -25,7 +25,7 @@ export interface MergeView {
 
 export class Merge implements MergeView {
   pending: MergeState | undefined;
-  catchUp: CatchUpRequest | undefined;
+  catchUp: CatchUpLogs | undefined;
   rollbackVotes: readonly number[] = NO_ITEMS;
   committedPrepareIndex = 0;
   lastSentSnapshotIndex = 0;

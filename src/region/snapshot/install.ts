@@ -14,8 +14,8 @@ import {
   encodeInstallRecord,
   type StagingRecord,
 } from '../../codec/snapshot-record.ts';
+import { storedRanges } from '../../engine/families.ts';
 import {
-  ownedRanges,
   regionStateKey,
   snapshotInstallKey,
   stagedChunkKey,
@@ -96,7 +96,7 @@ export async function installRegion(
     return ctx.abort(`staging area ${stagingId} does not hold the snapshot that region ${region} accepted`);
   }
   ctx.failpoints.hit('install::before-wipe', region);
-  for (const range of ownedRanges(state.region.range)) {
+  for (const range of storedRanges(state.region.range)) {
     await deleteStoredRange(ctx, range, ctx.config.cleanBatchKeys, queue);
   }
   ctx.failpoints.hit('install::after-wipe', region);

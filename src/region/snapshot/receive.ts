@@ -18,8 +18,8 @@ import {
   type SnapshotChunk,
   type StoredPair,
 } from '../../codec/snapshot-record.ts';
-import { decodeDataValue } from '../../codec/data-value.ts';
-import { ownedRanges, stagedChunkKey, stagingRecordKey } from '../../engine/keyspace.ts';
+import { familyOf, storedRanges } from '../../engine/families.ts';
+import { stagedChunkKey, stagingRecordKey } from '../../engine/keyspace.ts';
 import type { WriteBatch } from '../../env/engine.ts';
 import type { Region } from '../../meta/region.ts';
 import { isBiased } from '../bias.ts';
@@ -54,7 +54,7 @@ export class SnapshotReceiver {
   readonly stagingId: number;
   readonly region: Region;
   readonly #owner: ReceiverOwner;
-  readonly #ranges: readonly [history: KeyRange, data: KeyRange];
+  readonly #ranges: readonly KeyRange[];
   readonly #hash: TransferHash = new TransferHash();
   #state: 'open' | 'writing' | 'closed' = 'open';
   #sequence = 0;
@@ -66,7 +66,7 @@ export class SnapshotReceiver {
     this.#owner = owner;
     this.stagingId = stagingId;
     this.region = region;
-    this.#ranges = ownedRanges(region.range);
+    this.#ranges = storedRanges(region.range);
   }
 
   /** Verifies and stages a chunk; resolves when it is durable. */
@@ -166,13 +166,10 @@ export class SnapshotReceiver {
       if (this.#lastKey !== undefined && compareBytes(key, this.#lastKey) <= 0) {
         return 'keys are out of order';
       }
-      const room = this.#ranges.findIndex(
-        (range) => compareBytes(key, range.start) >= 0 && isBeforeEnd(key, range.end),
-      );
-      if (room < 0) {
+      if (!this.#ranges.some((range) => compareBytes(key, range.start) >= 0 && isBeforeEnd(key, range.end))) {
         return 'a key is outside the region';
       }
-      if (room === 1 && decodeDataValue(value) === undefined) {
+      if (familyOf(key)?.isValidValue(value) !== true) {
         return 'a value has an unknown format';
       }
       this.#lastKey = key;

@@ -3,18 +3,15 @@
  * the store; what it finds is a proposal, the split itself checks keys again. Method: TiKV
  * `components/raftstore/src/coprocessor/split_check` (size, keys and half checkers).
  */
-import { compareBytes, equalBytes, keyAfter } from '../../base/bytes.ts';
-import { KIB } from '../../base/units.ts';
-import { dataRange, userKeyOf } from '../../engine/keyspace.ts';
+import { compareBytes, equalBytes } from '../../base/bytes.ts';
 import type { Region } from '../../meta/region.ts';
 import type { RaftstoreConfig } from '../config.ts';
 import type { MeasuredPart } from './size.ts';
 import type { JobQueue } from '../jobs/job-queue.ts';
 import type { StoreContext } from '../context.ts';
 import { isTakenAway } from '../maintenance/gate.ts';
+import { SizeScan } from './size-scan.ts';
 
-const PAGE_KEYS = 2048;
-const PAGE_BYTES: number = 512 * KIB;
 /** Most keys one look finds; a larger region is looked at again afterwards. */
 export const FOUND_KEYS_MAX = 4096;
 /** Candidates for the middle kept while scanning; beyond that every second one is dropped. */
@@ -125,33 +122,22 @@ export async function measureRegion(
   forced: boolean,
   queue: JobQueue,
 ): Promise<RegionMeasure | undefined> {
-  const range = dataRange(region.range);
+  const scan = new SizeScan(engine, region.range);
   const parts = new PartFinder(config, region.range.start);
   const middle = new MiddleFinder();
-  let { start } = range;
   let sizeBytes = 0;
   let keys = 0;
-  for (let more = true; more; ) {
+  while (!scan.isDone) {
     queue.checkpoint();
     if ([...meta.overlapping(region.range)].some(isTakenAway)) {
       return undefined;
     }
-    const page = await engine.scan({
-      range: { start, end: range.end },
-      limit: PAGE_KEYS,
-      maxBytes: PAGE_BYTES,
-      lengthsOnly: true,
-    });
-    for (const [stored, value] of page.entries) {
-      const key = userKeyOf(stored);
-      const bytes = stored.length + value.length;
-      middle.add(key, sizeBytes);
-      parts.add(key, bytes);
+    for (const { userKey, bytes } of await scan.next()) {
+      middle.add(userKey, sizeBytes);
+      parts.add(userKey, bytes);
       sizeBytes += bytes;
       keys++;
-      start = keyAfter(stored);
     }
-    ({ more } = page);
   }
   const isTooLarge = sizeBytes > config.regionMaxSizeBytes || keys > config.regionMaxKeys;
   if (isTooLarge && !forced) {

@@ -8,7 +8,7 @@ import type { AdminCommand } from '../../codec/command.ts';
 import { decodeRaftLocalState, encodeApplyState } from '../../codec/raft-records.ts';
 import type { RaftLocalState } from '../../codec/store-record.ts';
 import { applyStateKey, raftStateKey } from '../../engine/keyspace.ts';
-import { nextCommitTs } from '../../meta/commit-ts.ts';
+import { nextCommitTs } from '../../meta/timestamp.ts';
 import type { Region } from '../../meta/region.ts';
 import {
   type AdminExecution,
@@ -18,7 +18,7 @@ import {
   putNormal,
   readRegionState,
   refusedBy,
-} from '../admin-execution.ts';
+} from '../apply/admin-execution.ts';
 import { splitHistory } from '../changes/boundary.ts';
 import type { StoreContext } from '../context.ts';
 import { initialApplyState } from '../log/storage.ts';

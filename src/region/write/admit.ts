@@ -2,7 +2,8 @@
  * Decides whether a write may enter the log. The peer FSM and the fast path both call this function for every write, so a
  * condition that is added here holds on both paths.
  */
-import { STAMPED_LEVEL, type WriteOp } from '../../codec/command.ts';
+import type { WriteOp } from '../../codec/command.ts';
+import { STAMPED_LEVEL } from '../../meta/feature-level.ts';
 import type { Obstacle } from '../admission.ts';
 import { DATA_CHECKS } from '../epoch.ts';
 import { opProblem } from '../log/gate.ts';

@@ -7,7 +7,7 @@ import { copyBytes, equalBytes } from '../../base/bytes.ts';
 import { isEmptyRange } from '../../base/key-range.ts';
 import type { Expectation, WriteCommand, WriteOp } from '../../codec/command.ts';
 import { decodeDataValue, encodeDataValue, isExpired, type DataValue } from '../../codec/data-value.ts';
-import { nextCommitTs } from '../../meta/commit-ts.ts';
+import { nextCommitTs } from '../../meta/timestamp.ts';
 import type { OpResult } from '../messages.ts';
 import type { WriteTarget } from './buffer.ts';
 

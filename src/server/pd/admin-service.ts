@@ -24,9 +24,9 @@ import {
   type RegionFilter,
 } from '../../pd/cluster/statistics.ts';
 import type { RegionInfo } from '../../pd/cluster/region-info.ts';
-import { documentProblems } from '../../pd/resource/document-problems.ts';
+import { documentProblems } from '../../pd/documents/document-problems.ts';
 import type { Placement, RequestOptions, Submitted } from '../../pd/placement.ts';
-import type { StoreTarget } from '../../pd/store-planner.ts';
+import type { StoreTarget } from '../../pd/stores/store-planner.ts';
 import type { StoreSettingsChange } from '../../pd/cluster/store-settings.ts';
 import type { Finding } from '../../pd/schedule/explain.ts';
 import { processProblems } from '../../pd/time/process-problems.ts';
@@ -187,7 +187,7 @@ function addStoreCalls(builder: ServiceBuilder, context: ServiceContext): void {
     .unary(adminMethods.setStoreSettings, async (request, call) => {
       context.check(request.header, call);
       const store = id(storeId, request.storeId);
-      const refusal = await node.setStoreSettings(store, settingsChangeOf(request), {
+      const refusal = await node.stores.setStoreSettings(store, settingsChangeOf(request), {
         actor: actorOf(request.header),
         reason: request.header?.reason ?? '',
         ...expected(request.expectVersion),
@@ -210,7 +210,7 @@ function addStoreCalls(builder: ServiceBuilder, context: ServiceContext): void {
         };
       }
       const store = id(storeId, request.storeId);
-      const refusal = await node.setStoreState(store, target, {
+      const refusal = await node.stores.setStoreState(store, target, {
         physicallyDestroyed: request.physicallyDestroyed,
         dryRun: request.dryRun,
         actor: actorOf(request.header),
@@ -513,7 +513,7 @@ function addOperatorCalls(builder: ServiceBuilder, context: ServiceContext): voi
       if (operator === undefined) {
         return { refusal: refusalToWire(operatorMissing(request.which)), operator: undefined };
       }
-      await node.waitForOperator(operator, Math.min(request.waitMs, OPERATOR_WAIT_MAX_MS));
+      await node.operatorWaits.wait(operator, Math.min(request.waitMs, OPERATOR_WAIT_MAX_MS));
       return { refusal: undefined, operator: toWire(operator) };
     })
     .unary(adminMethods.finishedOperators, (request, call) => {
@@ -604,7 +604,7 @@ function addSettingCalls(builder: ServiceBuilder, context: ServiceContext): void
       description: info.description,
       idleReason: enabled ? (placement.coordinator.idleReason(info.name) ?? '') : '',
       offUntilUnixMs: placement.switches.offUntilWallMs(info.name) ?? 0,
-      version: node.switchVersion(info.name),
+      version: node.controls.switchVersion(info.name),
     };
   };
   builder
@@ -618,7 +618,7 @@ function addSettingCalls(builder: ServiceBuilder, context: ServiceContext): void
       if (name.type === 'refused') {
         return { refusal: refusalToWire(name.refusal), switch: undefined };
       }
-      const refusal = await node.setSwitch(name.value, request.enabled, actorOf(request.header), {
+      const refusal = await node.controls.setSwitch(name.value, request.enabled, actorOf(request.header), {
         offMs: request.offMs,
         reason: request.header?.reason ?? '',
         ...expected(request.expectVersion),

@@ -30,7 +30,7 @@ import { absentMs, type StoreInfo, livenessOf, settingsOf } from '../../pd/clust
 import type { PlacementConfig } from '../../pd/defaults.ts';
 import type { Placement } from '../../pd/placement.ts';
 import type { PdNode } from '../../pd/pd-node.ts';
-import { leadersLeft } from '../../pd/store-pause.ts';
+import { leadersLeft } from '../../pd/stores/store-pause.ts';
 import type { Check } from '../../pd/schedule/checker/merge-checks.ts';
 import type { Finding } from '../../pd/schedule/explain.ts';
 import type { Operator, OperatorRefusal, Priority } from '../../pd/schedule/operator/operator.ts';

@@ -7,8 +7,8 @@ import {
   type PlacementConfig,
   checkPlacementConfig,
 } from '../../pd/defaults.ts';
-import { DEFAULT_GROUP_CONFIG, type GroupConfig, checkGroupConfig } from '../../pd/group/config.ts';
-import { MEMBERS_MAX, MEMBER_NAME_PATTERN } from '../../pd/group/membership.ts';
+import { DEFAULT_GROUP_CONFIG, type GroupConfig, checkGroupConfig } from '../../pd/replication/config.ts';
+import { MEMBERS_MAX, MEMBER_NAME_PATTERN } from '../../pd/replication/membership.ts';
 
 /** A member as it is named before it has an id. */
 export interface NamedAddress {

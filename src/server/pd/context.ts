@@ -3,7 +3,7 @@ import type { Clock } from '../../env/clock.ts';
 import type { Logger } from '../../env/log.ts';
 import { RpcError, RpcStatus, type ServerCall } from '../../env/net.ts';
 import { ErrorType, type ResponseHeader } from '../../gen/pdpb.ts';
-import type { GroupStatus } from '../../pd/group/group-loop.ts';
+import type { GroupStatus } from '../../pd/replication/group-loop.ts';
 import type { PdMember } from '../../pd/pd-member.ts';
 import type { PdNode } from '../../pd/pd-node.ts';
 import type { Scheme } from './config.ts';

@@ -1,6 +1,6 @@
 /** What every member of the placement service answers, in any state: who is who. */
 import { type Member as WireMember, ServiceMode } from '../../gen/pdpb.ts';
-import type { Member } from '../../pd/group/membership.ts';
+import type { Member } from '../../pd/replication/membership.ts';
 import type { ServiceBuilder } from '../../rpc/service-builder.ts';
 import { pdMethods } from '../../rpc/services/pd.ts';
 import type { Scheme } from './config.ts';

@@ -10,10 +10,10 @@ import type {
 } from '../../gen/braid/admin/v1/admin.ts';
 import type { RegionEpoch } from '../../meta/region.ts';
 import type { Author } from '../../pd/cluster/events.ts';
-import type { PauseOutcome } from '../../pd/pause-keeper.ts';
+import type { PauseOutcome } from '../../pd/documents/pause-manager.ts';
 import type { PdNode } from '../../pd/pd-node.ts';
 import type { Placement } from '../../pd/placement.ts';
-import { configSpecShown } from '../../pd/resource/config-document.ts';
+import { configSpecShown } from '../../pd/documents/config-document.ts';
 import {
   type AnyDocument,
   type AnyResult,
@@ -21,21 +21,21 @@ import {
   type DocumentsPlan,
   type RuleDocument,
   nameOf,
-} from '../../pd/resource/document-plan.ts';
-import { type Resource, isActive, isServed } from '../../pd/resource/resource.ts';
-import { ruleSpecShown } from '../../pd/resource/rule-document.ts';
+} from '../../pd/documents/document-plan.ts';
+import { type Resource, isActive, isServed } from '../../pd/documents/resource.ts';
+import { ruleSpecShown } from '../../pd/documents/rule-document.ts';
 import {
   type SchedulerDocument,
   isUnchanged,
   parameterShown,
   schedulerSpecShown,
-} from '../../pd/resource/scheduler-document.ts';
+} from '../../pd/documents/scheduler-document.ts';
 import { parametersOf } from '../../pd/schedule/parameters.ts';
 import { switchInfo } from '../../pd/schedule/switches.ts';
-import type { DocumentPlan } from '../../pd/resource/resources.ts';
+import type { DocumentPlan } from '../../pd/documents/resources.ts';
 import { effectiveSettings, formatValue, settingOf, showSettings } from '../../pd/settings.ts';
-import { partitionSpecShown, specShown, statusShown } from '../../pd/resource/render.ts';
-import { writtenSpec } from '../../pd/resource/written.ts';
+import { partitionSpecShown, specShown, statusShown } from '../../pd/documents/render.ts';
+import { writtenSpec } from '../../pd/documents/written.ts';
 import { refuse, refused, regionNotFound } from '../../pd/schedule/verdict.ts';
 import { type StreamDocument, streamSpecShown } from '../../pd/stream/stream-document.ts';
 import { livePins } from '../../pd/stream/stream.ts';
@@ -107,7 +107,7 @@ export function addDocumentCalls(builder: ServiceBuilder, context: ServiceContex
       const { name, header, expectVersion } = request;
       const author = authorOf(header);
       const plan = (): DocumentPlan => placement.resources.planRetry(name, author, expectVersion);
-      return change(() => node.changeDocuments(plan, { dryRun: false, author }));
+      return change(() => node.documents.change(plan, { dryRun: false, author }));
     })
     .unary(adminMethods.listDocuments, (request, call) => {
       context.check(request.header, call);
@@ -119,7 +119,7 @@ export function addDocumentCalls(builder: ServiceBuilder, context: ServiceContex
     })
     .unary(adminMethods.watchDocuments, async (request, call) => {
       context.check(request.header, call);
-      const changes = await node.waitForDocuments(request.afterVersion, Math.min(request.waitMs, WATCH_WAIT_MAX_MS));
+      const changes = await node.documents.wait(request.afterVersion, Math.min(request.waitMs, WATCH_WAIT_MAX_MS));
       const { store } = placement.resources;
       return changes === undefined
         ? {
@@ -163,7 +163,12 @@ export function addDocumentCalls(builder: ServiceBuilder, context: ServiceContex
         return { refusal: refusalToWire(regionNotFound(request.regionId)), changed: false };
       }
       const author = authorOf(request.header);
-      const pinned = await node.pinRegion(regionId(request.regionId), request.pinned, author, request.expectEpoch);
+      const pinned = await node.controls.pinRegion(
+        regionId(request.regionId),
+        request.pinned,
+        author,
+        request.expectEpoch,
+      );
       return pinned.type === 'refused'
         ? { refusal: refusalToWire(pinned.refusal), changed: false }
         : { refusal: undefined, changed: pinned.value };

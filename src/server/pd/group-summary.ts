@@ -1,5 +1,5 @@
 /** Task groups at a glance, from what the placement service keeps of them: for lists, metrics and the dashboard. */
-import { tsMs } from '../../meta/commit-ts.ts';
+import { tsMs } from '../../meta/timestamp.ts';
 import { lowWatermark, partitionRecords } from '../../meta/partition-record.ts';
 import type { GroupSummary } from '../../meta/task-group.ts';
 import type { PdNode } from '../../pd/pd-node.ts';

@@ -1,11 +1,11 @@
 /** Calls of braid.admin.v1.Admin with which people rest, drain, take away, lock and resume regions. */
-import { MAINTENANCE_LEVEL } from '../../codec/command.ts';
 import { isSafeId, regionId, storeId } from '../../base/ids.ts';
 import type {
   MaintenanceResult,
   SetMaintenanceRequest,
   SetMaintenanceResponse,
 } from '../../gen/braid/admin/v1/admin.ts';
+import { MAINTENANCE_LEVEL } from '../../meta/feature-level.ts';
 import {
   AFTER_DRAIN,
   isUndecided,
@@ -19,7 +19,7 @@ import type { RegionInfo } from '../../pd/cluster/region-info.ts';
 import type { PdNode } from '../../pd/pd-node.ts';
 import { maintenanceRefusal } from '../../pd/schedule/maintenance-rules.ts';
 import type { MaintenanceWish } from '../../pd/schedule/operator/create.ts';
-import { resourceNotFound } from '../../pd/resource/resources.ts';
+import { resourceNotFound } from '../../pd/documents/resources.ts';
 import {
   type Refusal,
   type Result,
@@ -74,7 +74,7 @@ export function addStoreMaintenanceCall(builder: ServiceBuilder, context: Servic
     const id = storeId(request.storeId);
     const author = authorOf(request.header);
     const wish = to === 'available' ? undefined : { ...author, forMs, force, isUnavailable: to === 'unavailable' };
-    const refusal = await node.setStorePause(id, wish, {
+    const refusal = await node.stores.setStorePause(id, wish, {
       ...author,
       dryRun,
       ...(expectVersion === undefined ? {} : { expectVersion }),

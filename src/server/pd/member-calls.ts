@@ -2,9 +2,9 @@
 import type { ChangeMemberResponse, Member as WireMember, RequestHeader } from '../../gen/braid/admin/v1/admin.ts';
 import type { Author } from '../../pd/cluster/events.ts';
 import type { Problem } from '../../pd/cluster/statistics.ts';
-import type { GroupStatus, MemberStatus } from '../../pd/group/group-loop.ts';
-import type { MemberChangeOptions } from '../../pd/group/membership-change.ts';
-import type { Member } from '../../pd/group/membership.ts';
+import type { GroupStatus, MemberStatus } from '../../pd/replication/group-loop.ts';
+import type { MemberChangeOptions } from '../../pd/replication/membership-change.ts';
+import type { Member } from '../../pd/replication/membership.ts';
 import type { Result } from '../../pd/schedule/verdict.ts';
 import type { ServiceBuilder } from '../../rpc/service-builder.ts';
 import { adminMethods } from '../../rpc/services/admin.ts';

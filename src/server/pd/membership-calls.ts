@@ -1,7 +1,7 @@
 /** braid.pd.v1.Group/Join and UpdateMember, as the leader answers them. */
 import { RpcError, RpcStatus } from '../../env/net.ts';
 import { FIRST_FEATURE_LEVEL } from '../../meta/feature-level.ts';
-import { tooOld } from '../../pd/process-keeper.ts';
+import { tooOld } from '../../pd/time/process-manager.ts';
 import type { PdMember } from '../../pd/pd-member.ts';
 import type { ServiceBuilder } from '../../rpc/service-builder.ts';
 import { groupMethods } from '../../rpc/services/group.ts';

@@ -24,7 +24,7 @@ import type { ServiceContext } from './context.ts';
 import { addRoutingCalls } from './routing-calls.ts';
 import { scatterRegions, splitRegions } from './split-calls.ts';
 import { regionOf, statsOf, storeOf, storeReportOf, storeToWire } from './wire.ts';
-import { isToBeClosed } from '../../pd/store-pause.ts';
+import { isToBeClosed } from '../../pd/stores/store-pause.ts';
 
 const SPLIT_CAUSES: ReadonlyMap<SplitReason, SplitCause> = new Map([
   [SplitReason.ADMIN, 'admin'],
@@ -53,13 +53,13 @@ function addClusterCalls(builder: ServiceBuilder, context: ServiceContext): void
     })
     .unary(pdMethods.bootstrap, async (request, call) => {
       context.check(request.header, call);
-      const refusal = await node.bootstrap(storeOf(request.store), regionOf(request.region));
+      const refusal = await node.stores.bootstrap(storeOf(request.store), regionOf(request.region));
       return { header: refusal === undefined ? context.header() : context.refusal(refusal) };
     })
     .unary(pdMethods.allocID, async (request, call) => {
       context.check(request.header, call);
       const count = Math.max(1, request.count);
-      const first = await node.allocIds(count);
+      const first = await node.ids.allocate(count);
       return first.type === 'refused'
         ? { header: context.refusal(first.refusal), id: 0, count: 0 }
         : { header: context.header(), id: first.value + count - 1, count };
@@ -73,7 +73,7 @@ function addClusterCalls(builder: ServiceBuilder, context: ServiceContext): void
     })
     .unary(pdMethods.putClusterConfig, async (request, call) => {
       context.check(request.header, call);
-      const refusal = await node.setMaxReplicas(request.cluster?.maxPeerCount ?? 0);
+      const refusal = await node.controls.setMaxReplicas(request.cluster?.maxPeerCount ?? 0);
       return { header: refusal === undefined ? context.header() : context.refusal(refusal) };
     });
 }
@@ -83,7 +83,11 @@ function addStoreCalls(builder: ServiceBuilder, context: ServiceContext): void {
   builder
     .unary(pdMethods.putStore, async (request, call) => {
       context.check(request.header, call);
-      const refusal = await node.putStore(storeOf(request.store), startsOf(call.metadata[STORE_STARTS]), levelOf(call));
+      const refusal = await node.stores.putStore(
+        storeOf(request.store),
+        startsOf(call.metadata[STORE_STARTS]),
+        levelOf(call),
+      );
       return { header: refusal === undefined ? context.header() : context.refusal(refusal) };
     })
     .unary(pdMethods.getStore, (request, call) => {
@@ -132,7 +136,7 @@ function addStoreCalls(builder: ServiceBuilder, context: ServiceContext): void {
 function onStoreHeartbeat(context: ServiceContext, stats: StoreHeartbeat): StoreHeartbeatResponse {
   const { node } = context;
   const missing = context.notBootstrapped();
-  const refusal = missing === undefined ? node.onStoreHeartbeat(stats) : undefined;
+  const refusal = missing === undefined ? node.stores.onStoreHeartbeat(stats) : undefined;
   const info = node.placement.cluster.store(stats.storeId);
   return {
     header: missing ?? (refusal === undefined ? context.header() : context.refusal(refusal)),
@@ -146,7 +150,7 @@ function addSplitCalls(builder: ServiceBuilder, context: ServiceContext): void {
   builder
     .unary(pdMethods.askBatchSplit, async (request, call) => {
       context.check(request.header, call);
-      const ids = await node.askBatchSplit(
+      const ids = await node.splits.askBatchSplit(
         regionOf(request.region),
         request.splitCount,
         SPLIT_CAUSES.get(request.reason),
@@ -157,7 +161,7 @@ function addSplitCalls(builder: ServiceBuilder, context: ServiceContext): void {
     })
     .unary(pdMethods.askSplit, async (request, call) => {
       context.check(request.header, call);
-      const ids = await node.askBatchSplit(regionOf(request.region), 1);
+      const ids = await node.splits.askBatchSplit(regionOf(request.region), 1);
       if (ids.type === 'refused') {
         return { header: context.refusal(ids.refusal), newRegionId: 0, newPeerIds: [] };
       }
@@ -256,18 +260,18 @@ function addSafePointCalls(builder: ServiceBuilder, context: ServiceContext): vo
   builder
     .unary(pdMethods.getGCSafePoint, (request, call) => {
       context.check(request.header, call);
-      return { header: context.header(), safePoint: String(node.gcSafePoint) };
+      return { header: context.header(), safePoint: String(node.safePoints.gcSafePoint) };
     })
     .unary(pdMethods.updateGCSafePoint, async (request, call) => {
       context.check(request.header, call);
-      const effective = await node.advanceGcSafePoint(BigInt(request.safePoint));
+      const effective = await node.safePoints.advanceGcSafePoint(BigInt(request.safePoint));
       return { header: context.header(), newSafePoint: String(effective) };
     })
     .unary(pdMethods.updateServiceGCSafePoint, async (request, call) => {
       context.check(request.header, call);
       const ttlSeconds = BigInt(request.TTL);
       const nowSeconds = Math.floor(context.clock.wallMs() / 1000);
-      const lowest = await node.updateServiceSafePoint(
+      const lowest = await node.safePoints.updateServiceSafePoint(
         fromUtf8(request.serviceId),
         Number(ttlSeconds > BigInt(Number.MAX_SAFE_INTEGER) ? BigInt(Number.MAX_SAFE_INTEGER) : ttlSeconds),
         BigInt(request.safePoint),
@@ -276,7 +280,7 @@ function addSafePointCalls(builder: ServiceBuilder, context: ServiceContext): vo
         header: context.header(),
         serviceId: utf8(lowest?.serviceId ?? ''),
         TTL: String(lowest === undefined ? 0 : Math.max(0, lowest.expiresAtSeconds - nowSeconds)),
-        minSafePoint: String(lowest?.safePoint ?? node.gcSafePoint),
+        minSafePoint: String(lowest?.safePoint ?? node.safePoints.gcSafePoint),
       };
     });
 }

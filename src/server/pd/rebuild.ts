@@ -1,8 +1,8 @@
-/** Writes a PD directory that was rebuilt from the stores; see `pd/group/rebuild.ts`. */
+/** Writes a PD directory that was rebuilt from the stores; see `pd/replication/rebuild.ts`. */
 import type { Env } from '../../env/env.ts';
-import { type RebuildPlan, writeRebuilt } from '../../pd/group/rebuild.ts';
+import { type RebuildPlan, writeRebuilt } from '../../pd/replication/rebuild.ts';
 
-export { type Inventory, planRebuild, type RebuildPlan } from '../../pd/group/rebuild.ts';
+export { type Inventory, planRebuild, type RebuildPlan } from '../../pd/replication/rebuild.ts';
 
 /** @throws RecoveryRefusedError, EngineOpenError */
 export async function rebuildPd(

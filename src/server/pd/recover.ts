@@ -1,6 +1,6 @@
 /** Recovery of a placement service on the directory of one member that is left, while nothing runs on it. */
 import type { Env } from '../../env/env.ts';
-import type { Recovery, RecoveryOptions } from '../../pd/group/recover.ts';
+import type { Recovery, RecoveryOptions } from '../../pd/replication/recover.ts';
 
 export type { Recovery };
 export {
@@ -10,7 +10,7 @@ export {
   RECOVERY_TIME_AHEAD_MS_DEFAULT,
   RECOVERY_TIME_AHEAD_MS_MAX,
   RECOVERY_TIME_AHEAD_MS_MIN,
-} from '../../pd/group/recovery-limits.ts';
+} from '../../pd/replication/recovery-limits.ts';
 
 /**
  * Makes the member in `dataDir` the only one of its cluster; see `recoverGroup`.
@@ -21,7 +21,7 @@ export async function recoverPd(
   dataDir: string,
   options: Omit<RecoveryOptions, 'wallMs'>,
 ): Promise<Recovery> {
-  const { recoverGroup } = await import('../../pd/group/recover.ts');
+  const { recoverGroup } = await import('../../pd/replication/recover.ts');
   const engine = await env.engines.open({ path: dataDir, createIfMissing: false });
   try {
     return await recoverGroup(engine, { ...options, wallMs: env.clock.wallMs() });

@@ -53,11 +53,14 @@ export function addRuleCalls(builder: ServiceBuilder, context: ServiceContext): 
       }
       return answer(
         node.isBootstrapped
-          ? await node.changeRules((placement, version) => placement.planSetRule(version, rule.value, expectVersion), {
-              dryRun,
-              note,
-              actor: actorOf(request.header),
-            })
+          ? await node.documents.changeRules(
+              (placement, version) => placement.planSetRule(version, rule.value, expectVersion),
+              {
+                dryRun,
+                note,
+                actor: actorOf(request.header),
+              },
+            )
           : notBootstrapped(),
       );
     })
@@ -66,11 +69,14 @@ export function addRuleCalls(builder: ServiceBuilder, context: ServiceContext): 
       const { group, id, dryRun, expectVersion } = request;
       const note = request.reason || (request.header?.reason ?? '');
       return answer(
-        await node.changeRules((placement, version) => placement.planDeleteRule(version, group, id, expectVersion), {
-          dryRun,
-          note,
-          actor: actorOf(request.header),
-        }),
+        await node.documents.changeRules(
+          (placement, version) => placement.planDeleteRule(version, group, id, expectVersion),
+          {
+            dryRun,
+            note,
+            actor: actorOf(request.header),
+          },
+        ),
       );
     });
 }

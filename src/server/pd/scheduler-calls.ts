@@ -94,7 +94,7 @@ async function evict(
   }
   const isEvicted = settingsOf(cluster.store(id)).leadersEvicted;
   if (!dryRun) {
-    const refusal = await node.setStoreSettings(id, change, {
+    const refusal = await node.stores.setStoreSettings(id, change, {
       actor: actorOf(header),
       reason: header?.reason ?? '',
       ...(expectVersion === undefined ? {} : { expectVersion }),

@@ -30,7 +30,7 @@ export async function splitRegions(
   while (missing.length > 0 && clock.monoMs() < deadlineMs && !node.isClosed) {
     const operators = startSplits(context, missing);
     const leftMs = deadlineMs - clock.monoMs();
-    await Promise.all([...operators.keys()].map((operator) => node.waitForOperator(operator, Math.max(1, leftMs))));
+    await Promise.all([...operators.keys()].map((operator) => node.operatorWaits.wait(operator, Math.max(1, leftMs))));
     for (const [{ reason }, inside] of operators) {
       if (reason?.code === 'StoreRefused') {
         for (const key of inside) {

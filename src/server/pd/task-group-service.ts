@@ -1,8 +1,8 @@
 /** braid.groups.v1.TaskGroups: hands calls to the coordinators, and answers only as the leader. */
 import { EMPTY_BYTES } from '../../base/bytes.ts';
 import type { RequestHeader } from '../../gen/braid/admin/v1/admin.ts';
-import { versionOfLevel } from '../../meta/feature-level.ts';
-import { type GroupRef, TASK_GROUP_LEVEL } from '../../meta/task-group.ts';
+import { TASK_GROUP_LEVEL, versionOfLevel } from '../../meta/feature-level.ts';
+import type { GroupRef } from '../../meta/task-group.ts';
 import type { Author } from '../../pd/cluster/events.ts';
 import type { GroupCoordinator } from '../../pd/taskgroup/coordinator.ts';
 import { GroupRefusedError } from '../../pd/taskgroup/refusals.ts';

@@ -15,7 +15,7 @@ export function addTimestampCalls(builder: ServiceBuilder, context: ServiceConte
   builder.stream(pdMethods.tso, (stream, call) => serve(context, stream, call));
   builder.unary(pdMethods.getMinTS, async (request, call) => {
     context.checkCaller(request.header, call);
-    const { physical, logical } = await context.node.timestamps(1);
+    const { physical, logical } = await context.node.timestamps.allocate(1);
     return { header: context.header(), timestamp: { physical, logical, suffixBits: 0 } };
   });
 }
@@ -72,6 +72,6 @@ async function answer(context: ServiceContext, request: TsoRequest, call: Server
   if (request.dcLocation !== '' && request.dcLocation !== 'global') {
     throw new RpcError(RpcStatus.INVALID_ARGUMENT, `there is no timestamp service for ${request.dcLocation}`);
   }
-  const { physical, logical } = await context.node.timestamps(request.count);
+  const { physical, logical } = await context.node.timestamps.allocate(request.count);
   return { header: context.header(), count: request.count, timestamp: { physical, logical, suffixBits: 0 } };
 }

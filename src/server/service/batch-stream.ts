@@ -14,7 +14,7 @@ import type {
 } from '../../gen/tikvpb.ts';
 import type { RawCallName, RawCalls, RawRequests } from './raw/raw-call.ts';
 import { RAW_CALLS } from './raw/raw-calls.ts';
-import type { CallInfo } from './region-access.ts';
+import type { CallInfo } from './wire-access.ts';
 import type { RequestMetrics, RequestType } from './request-metrics.ts';
 import { refuseTransactional } from './transactional-calls.ts';
 

@@ -11,7 +11,7 @@ import type {
   ReadReply,
   ReadRequest,
 } from '../../gen/braid/changes/v1/changes.ts';
-import { laterTs, tsMs } from '../../meta/commit-ts.ts';
+import { laterTs, tsMs } from '../../meta/timestamp.ts';
 import type { Region } from '../../meta/region.ts';
 import { keptBytes, listParts } from '../../region/changes/parts.ts';
 import {
@@ -28,14 +28,14 @@ import { RpcError, RpcStatus, type ServerCall } from '../../env/net.ts';
 import { denialOf } from '../../rpc/roles.ts';
 import type { ServiceBuilder } from '../../rpc/service-builder.ts';
 import { changesMethods } from '../../rpc/services/changes.ts';
+import { newBulkLimiter } from './bulk-reads.ts';
 import { busyReply, bytesOf, NO_PAGE, partToWire, replyOf } from './changes-wire.ts';
 import { addMeasuredCall } from './measured-call.ts';
-import { Pace } from './pace.ts';
 import { ReadStreams } from './read-streams.ts';
-import { type CallInfo, type Fail, type KvOptions, RegionAccess, type Respond } from './region-access.ts';
+import { type CallInfo, type Fail, type KvOptions, WireAccess, type Respond } from './wire-access.ts';
 import { headerOf, NO_CONTEXT } from './request-context.ts';
 import type { RequestMetrics } from './request-metrics.ts';
-import { NotNowError } from './stored-value.ts';
+import { NotNowError } from '../../kv/stored-value.ts';
 
 /** Longest time an answer waits for a change. */
 const WAIT_MS_MAX = 300_000;
@@ -69,14 +69,14 @@ export interface ChangesServiceOptions extends KvOptions {
 
 export class ChangesService {
   readonly #options: ChangesServiceOptions;
-  readonly #access: RegionAccess;
+  readonly #access: WireAccess;
   readonly #streams: ReadStreams;
-  readonly #pace = new Pace();
+  readonly #bulkLimiter = newBulkLimiter();
   #catchingUp = 0;
 
   constructor(options: ChangesServiceOptions) {
     this.#options = options;
-    this.#access = new RegionAccess(options);
+    this.#access = new WireAccess(options);
     this.#streams = new ReadStreams((request, timeoutMs, respond) => {
       const nowMs = options.clock.monoMs();
       this.#read(request, { nowMs, timeoutMs }, (reply) => {
@@ -134,7 +134,7 @@ export class ChangesService {
           return;
         }
         // Another leader may have answered writes meanwhile: a read finds out.
-        this.#access.read(context, call, { keys: [], isPointRead: false, isHistory: true }, fail, (region) => {
+        this.#access.read(context, call, { keys: [], isHistory: true }, fail, (region) => {
           const part = openPart(region);
           const tail = history.historyTail(region.id);
           if (part === undefined || tail === undefined) {
@@ -171,13 +171,7 @@ export class ChangesService {
     };
     const fail: Fail = (regionError, error) => answer({ ...NO_PAGE, regionError, error });
     const look = (): void =>
-      this.#access.read(
-        context,
-        call,
-        { keys: [start], isPointRead: false, isHistory: true, isPatient: !isDue },
-        fail,
-        lookAt,
-      );
+      this.#access.read(context, call, { keys: [start], isHistory: true, isPatient: !isDue }, fail, lookAt);
     const lookAt = ({ id }: Region): void => {
       const tail = history.historyTail(id);
       if (tail === undefined) {
@@ -220,12 +214,12 @@ export class ChangesService {
     }
     if (this.#catchingUp >= CATCHING_UP_MAX) {
       const reason = `${CATCHING_UP_MAX} other readers of changes are catching up`;
-      throw new NotNowError(toWireRegionError({ type: 'server-is-busy', reason, backoffMs: 0 }), reason);
+      throw new NotNowError({ type: 'server-is-busy', reason, backoffMs: 0 });
     }
     this.#catchingUp++;
     try {
       const page = await readHistory(engine, tail, part, after);
-      const delayMs = this.#pace.delayMs(bytesOf(page), clock.monoMs());
+      const delayMs = this.#bulkLimiter.delayMs(bytesOf(page), clock.monoMs());
       if (delayMs > 0) {
         await sleep(clock, delayMs, 'changes-pace');
       }
@@ -241,7 +235,7 @@ export class ChangesService {
     if (this.#access.refuse(context, '', fail)) {
       return;
     }
-    this.#access.read(context, call, { keys: [], isPointRead: false, isHistory: true }, fail, (region: Region) => {
+    this.#access.read(context, call, { keys: [], isHistory: true }, fail, (region: Region) => {
       this.#partsOf(region).then(respond, (failure: unknown) => fail(this.#access.readFailure(failure), ''));
     });
   }

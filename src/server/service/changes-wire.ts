@@ -9,7 +9,7 @@ import {
   type ReadReply,
 } from '../../gen/braid/changes/v1/changes.ts';
 import type { HistoryPart } from '../../meta/capture.ts';
-import { laterTs } from '../../meta/commit-ts.ts';
+import { laterTs } from '../../meta/timestamp.ts';
 import type { FoundChange, HistoryPage } from '../../region/changes/read.ts';
 
 export const NO_PAGE: ReadReply = { error: '', changes: [], throughTs: '0', watermarkTs: '0', isForgotten: false };

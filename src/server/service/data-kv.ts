@@ -4,9 +4,8 @@
  */
 import { EMPTY_BYTES } from '../../base/bytes.ts';
 import { KeyMap } from '../../base/key-map.ts';
-import { type Expectation, STAMPED_LEVEL, type WriteOp } from '../../codec/command.ts';
-import { type DataValue, EXPIRY_MS_MAX, isExpired } from '../../codec/data-value.ts';
-import { dataKey } from '../../engine/keyspace.ts';
+import type { Expectation, WriteOp } from '../../codec/command.ts';
+import { type DataValue, EXPIRY_MS_MAX } from '../../codec/data-value.ts';
 import type {
   Condition,
   Entry,
@@ -17,10 +16,10 @@ import type {
   WriteReply,
   WriteRequest,
 } from '../../gen/braid/data/v1/data.ts';
+import { STAMPED_LEVEL } from '../../meta/feature-level.ts';
 import { dataMethods } from '../../rpc/services/data.ts';
 import { keysOf, type Plan, type Redirector, uncut } from './redirector.ts';
-import { type CallInfo, type Ended, type Fail, type KvOptions, RegionAccess, type Respond } from './region-access.ts';
-import { readStored } from './stored-value.ts';
+import { type CallInfo, type Fail, type KvOptions, WireAccess, type Respond } from './wire-access.ts';
 
 const NO_REVISION = '0';
 
@@ -34,12 +33,12 @@ export const entryOf = (key: Uint8Array, { value, expireAtMs, revision }: DataVa
 export class DataKv {
   readonly #options: KvOptions;
   readonly #redirector: Redirector;
-  readonly #access: RegionAccess;
+  readonly #access: WireAccess;
 
   constructor(options: KvOptions, redirector: Redirector) {
     this.#options = options;
     this.#redirector = redirector;
-    this.#access = new RegionAccess(options);
+    this.#access = new WireAccess(options);
   }
 
   get(request: GetRequest, call: CallInfo, respond: Respond<GetReply>): void {
@@ -74,40 +73,11 @@ export class DataKv {
     if (this.#access.refuse(context, '', fail)) {
       return;
     }
-    this.#access.read(context, call, { keys, isPointRead: true }, fail, (region) => {
-      this.#options.engine.getMany(keys.map(dataKey)).then(
-        (stored) => {
-          const { cluster } = this.#options;
-          const nowMs = cluster.passedMs();
-          const entries: Entry[] = [];
-          const expired: Ended[] = [];
-          let bytes = 0;
-          for (const [i, key] of keys.entries()) {
-            const found = stored[i];
-            bytes += key.length + (found?.length ?? 0);
-            const value = found === undefined ? undefined : readStored(found, cluster);
-            if (value instanceof Error) {
-              fail(this.#access.readFailure(value), '');
-              return;
-            }
-            if (value !== undefined && isExpired(value.expireAtMs, nowMs)) {
-              expired.push({ key, expireAtMs: value.expireAtMs });
-            } else if (value !== undefined) {
-              entries.push(entryOf(key, value));
-            }
-          }
-          this.#options.backend.noteBytesRead?.(region.id, bytes);
-          const answer = (): void => respond({ error: '', entries, nowMs: cluster.nowMs() ?? 0 });
-          if (expired.length === 0) {
-            answer();
-          } else {
-            this.#access
-              .ended(context, call, expired)
-              .then(answer, (failure: unknown) => fail(this.#access.readFailure(failure), ''));
-          }
-        },
-        (failure: unknown) => fail(this.#access.readFailure(failure), ''),
+    this.#access.get(context, call, keys, fail, (values) => {
+      const entries = values.flatMap((value, i) =>
+        value === undefined ? [] : [entryOf(keys[i] as Uint8Array, value)],
       );
+      respond({ error: '', entries, nowMs: this.#options.cluster.nowMs() ?? 0 });
     });
   }
 

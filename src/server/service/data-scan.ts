@@ -5,24 +5,25 @@
  * Whatever ends the stream releases the snapshot.
  */
 import type { RegionId } from '../../base/ids.ts';
-import { EMPTY_BYTES, keyAfter } from '../../base/bytes.ts';
+import { EMPTY_BYTES } from '../../base/bytes.ts';
 import { intersectRanges, isEmptyRange, type KeyRange } from '../../base/key-range.ts';
+import type { RateLimiter } from '../../base/rate-limiter.ts';
 import { KIB } from '../../base/units.ts';
-import { isExpired } from '../../codec/data-value.ts';
 import { toWireRegionError } from '../../codec/error-wire.ts';
 import { decodeApplyState } from '../../codec/raft-records.ts';
 import type { RegionError } from '../../codec/region-error.ts';
-import { applyStateKey, dataRange, userKeyOf } from '../../engine/keyspace.ts';
+import { applyStateKey } from '../../engine/keyspace.ts';
 import { sleep, type TimerId } from '../../env/clock.ts';
 import type { EngineSnapshot } from '../../env/engine.ts';
 import { RpcStatus, type RpcStatusCode, type ServerCall } from '../../env/net.ts';
 import type { Entry, ScanPage, ScanRequest } from '../../gen/braid/data/v1/data.ts';
+import type { Page } from '../../kv/region-access.ts';
+import type { ReadTime } from '../../kv/stored-value.ts';
 import { hasGrace, refusedRead } from '../../region/maintenance/gate.ts';
 import type { TypedStream } from '../../rpc/call.ts';
+import { newBulkLimiter } from './bulk-reads.ts';
 import { entryOf } from './data-kv.ts';
-import { Pace } from './pace.ts';
-import { type Ended, type Fail, type KvOptions, RegionAccess } from './region-access.ts';
-import { type ReadTime, readStored } from './stored-value.ts';
+import { type Fail, type KvOptions, WireAccess } from './wire-access.ts';
 
 /** Scans that run at a time; each pins what the engine would otherwise free. */
 export const DATA_SCANS_MAX = 256;
@@ -45,13 +46,13 @@ const NO_PAGE: ScanPage = Object.freeze({
 
 export class DataScans {
   readonly #options: KvOptions;
-  readonly #access: RegionAccess;
-  readonly #pace = new Pace();
+  readonly #access: WireAccess;
+  readonly #bulkLimiter = newBulkLimiter();
   readonly #scans = new Set<DataScan>();
 
   constructor(options: KvOptions) {
     this.#options = options;
-    this.#access = new RegionAccess(options);
+    this.#access = new WireAccess(options);
   }
 
   get running(): number {
@@ -62,7 +63,7 @@ export class DataScans {
   serve(stream: Stream, call: ServerCall, done: (isFailed: boolean) => void): void {
     const isBusy = this.#scans.size >= DATA_SCANS_MAX;
     const scan = new DataScan(
-      { kv: this.#options, access: this.#access, pace: this.#pace, stream, call, isBusy },
+      { kv: this.#options, access: this.#access, bulkLimiter: this.#bulkLimiter, stream, call, isBusy },
       (isFailed) => {
         this.#scans.delete(scan);
         done(isFailed);
@@ -81,9 +82,9 @@ export class DataScans {
 
 interface ScanCall {
   readonly kv: KvOptions;
-  readonly access: RegionAccess;
+  readonly access: WireAccess;
   /** For scans without a limit: backfills and backups. */
-  readonly pace: Pace;
+  readonly bulkLimiter: RateLimiter;
   readonly stream: Stream;
   readonly call: ServerCall;
   /** Too many others run: it will be refused. */
@@ -171,7 +172,7 @@ class DataScan {
     }
     const asked: KeyRange = { start: startKey, end: endKey };
     const info = { nowMs: kv.clock.monoMs(), timeoutMs: call.timeoutMs };
-    access.read(context, info, { keys: [], isPointRead: false, openedAt }, this.#fail, (region) => {
+    access.read(context, info, { keys: [], openedAt }, this.#fail, (region) => {
       if (this.#isOver) {
         return;
       }
@@ -201,7 +202,7 @@ class DataScan {
 
   /** Never rejects. */
   async #run(request: ScanRequest, region: RegionId, range: KeyRange, snapshot: EngineSnapshot): Promise<void> {
-    const { kv, access, pace, stream } = this.#call;
+    const { kv, access, bulkLimiter, stream } = this.#call;
     const nowMs = kv.cluster.passedMs();
     const isAwaited = kv.cluster.awaitsTime();
     const time: ReadTime = { passedMs: () => nowMs, awaitsTime: () => isAwaited };
@@ -222,7 +223,7 @@ class DataScan {
         this.#fail(toWireRegionError(resting), '');
         return;
       }
-      let read: PageRead;
+      let read: Page<Entry>;
       try {
         read = await this.#read(rest, request, Math.min(PAGE_KEYS, left), time, snapshot);
       } catch (failure) {
@@ -230,7 +231,7 @@ class DataScan {
         return;
       }
       kv.backend.noteBytesRead?.(region, read.bytes);
-      const delayMs = request.limit === 0 ? pace.delayMs(read.bytes, kv.clock.monoMs()) : 0;
+      const delayMs = request.limit === 0 ? bulkLimiter.delayMs(read.bytes, kv.clock.monoMs()) : 0;
       if (delayMs > 0) {
         await sleep(kv.clock, delayMs, 'data-scan-pace');
       }
@@ -288,54 +289,17 @@ class DataScan {
     });
   }
 
-  async #read(
+  #read(
     range: KeyRange,
     { context, reverse, keysOnly, limit: wanted }: ScanRequest,
     limit: number,
     time: ReadTime,
     snapshot: EngineSnapshot,
-  ): Promise<PageRead> {
-    const { engine, clock } = this.#call.kv;
-    const page = await engine.scan({
-      range: dataRange(range),
-      reverse,
-      limit,
-      maxBytes: PAGE_BYTES,
-      isCacheable: wanted !== 0,
-      snapshot,
-    });
-    const entries: Entry[] = [];
-    const expired: Ended[] = [];
-    let bytes = 0;
-    let last: Uint8Array | undefined;
-    for (const [storedKey, stored] of page.entries) {
-      last = userKeyOf(storedKey);
-      bytes += last.length + stored.length;
-      const value = readStored(stored, time);
-      if (value instanceof Error) {
-        throw value;
-      }
-      if (isExpired(value.expireAtMs, time.passedMs())) {
-        expired.push({ key: last, expireAtMs: value.expireAtMs });
-      } else {
-        entries.push(entryOf(last, keysOnly ? { ...value, value: EMPTY_BYTES } : value));
-      }
-    }
-    // The scan may have run for long, so each removal has a deadline of its own.
-    await this.#call.access.ended(context, { nowMs: clock.monoMs(), timeoutMs: this.#call.call.timeoutMs }, expired);
-    if (!page.more || last === undefined) {
-      return { entries, bytes, rest: undefined };
-    }
-    const rest = reverse ? { start: range.start, end: last } : { start: keyAfter(last), end: range.end };
-    // A reverse scan that reached the empty key has nothing left, and an empty end would mean "no bound".
-    return { entries, bytes, rest: isEmptyRange(rest) || (reverse && last.length === 0) ? undefined : rest };
+  ): Promise<Page<Entry>> {
+    const { access, call } = this.#call;
+    const request = { range, reverse, limit, maxBytes: PAGE_BYTES, isCacheable: wanted !== 0, snapshot, time };
+    return access.readPage(context, call, request, (key, value) =>
+      entryOf(key, keysOnly ? { ...value, value: EMPTY_BYTES } : value),
+    );
   }
-}
-
-interface PageRead {
-  readonly entries: Entry[];
-  /** Keys and stored values that were read. */
-  readonly bytes: number;
-  /** What is still to be read. */
-  readonly rest: KeyRange | undefined;
 }

@@ -6,7 +6,7 @@ import { DataKv } from './data-kv.ts';
 import { DataScans } from './data-scan.ts';
 import { addMeasuredCall } from './measured-call.ts';
 import type { Redirector } from './redirector.ts';
-import type { KvOptions } from './region-access.ts';
+import type { KvOptions } from './wire-access.ts';
 import type { RequestMetrics } from './request-metrics.ts';
 
 export interface DataServiceOptions extends KvOptions {

@@ -5,7 +5,7 @@ import { checkedHandler } from '../../rpc/checksummed.ts';
 import type { UnaryMethod } from '../../rpc/method.ts';
 import { type ServiceBuilder, unaryHandler } from '../../rpc/service-builder.ts';
 import { FORWARDED } from './redirector.ts';
-import type { CallInfo, Respond } from './region-access.ts';
+import type { CallInfo, Respond } from './wire-access.ts';
 import type { RequestMetrics, RequestType } from './request-metrics.ts';
 
 export interface MeasuredCallOptions<Request> {

@@ -4,7 +4,7 @@ import type { ReadManyReply, ReadManyRequest, ReadReply, ReadRequest } from '../
 import { RpcStatus } from '../../env/net.ts';
 import type { TypedStream } from '../../rpc/call.ts';
 import { busyReply } from './changes-wire.ts';
-import type { Respond } from './region-access.ts';
+import type { Respond } from './wire-access.ts';
 
 /** Reads of one stream that wait. More break it: its client keeps to no limit. */
 const WAITING_MAX = 131_072;

@@ -21,7 +21,7 @@ import type { RedirectDecision, RequestSpan } from '../../region/redirect/record
 import { unaryCall } from '../../rpc/call.ts';
 import { checkedCalls } from '../../rpc/checksummed.ts';
 import type { UnaryMethod } from '../../rpc/method.ts';
-import type { CallInfo, Respond } from './region-access.ts';
+import type { CallInfo, Respond } from './wire-access.ts';
 import { headerOf } from './request-context.ts';
 
 /** Metadata of a request that another store passed on. */

@@ -3,6 +3,7 @@
  * pauses. Messages may be dropped at any time (Raft repeats what matters); what has a limit here drops beyond it.
  */
 import { unreachable } from '../../base/assert.ts';
+import { exponentialMs } from '../../base/backoff.ts';
 import { MIB } from '../../base/units.ts';
 import type { PeerMessage } from '../../codec/peer-message.ts';
 import type { Clock, TimerId } from '../../env/clock.ts';
@@ -255,7 +256,7 @@ export class Link {
   #pause(reason: string): void {
     const { env, toStore, onUnreachable } = this.#options;
     this.#dropQueue();
-    const limitMs = Math.min(BACKOFF_MIN_MS * 2 ** this.#failures, BACKOFF_MAX_MS);
+    const limitMs = exponentialMs(BACKOFF_MIN_MS, this.#failures, BACKOFF_MAX_MS);
     this.#failures++;
     const delayMs = limitMs * (0.5 + env.rng.float() / 2);
     const timer = env.clock.setTimer(

@@ -1,5 +1,6 @@
 /** Trying again, and waiting no longer than is sensible. */
 import { AppError } from '../../base/app-error.ts';
+import { exponentialMs } from '../../base/backoff.ts';
 import { type Clock, sleep } from '../../env/clock.ts';
 import type { TaskOptions } from '../task-options.ts';
 
@@ -49,7 +50,7 @@ export async function persist<T>({ env, signal, what, isFinal }: Attempts, call:
       if (failures % LOGGED_EVERY === 0) {
         env.log.warn({ cause }, `cannot ${what}; retrying`);
       }
-      const ceilingMs = Math.min(RETRY_MAX_MS, RETRY_MIN_MS * 2 ** failures);
+      const ceilingMs = exponentialMs(RETRY_MIN_MS, failures, RETRY_MAX_MS);
       await sleep(env.clock, (ceilingMs * (1 + env.rng.float())) / 2, 'group-retry', signal);
     }
   }

@@ -10,7 +10,7 @@ import type {
   PartitionStart,
   StreamInfo,
 } from '../../changestream/index.ts';
-import { laterTs } from '../../meta/commit-ts.ts';
+import { laterTs } from '../../meta/timestamp.ts';
 import type { PartitionProgress } from '../../meta/partition-record.ts';
 import { newRecord, noSuchStream } from '../origin.ts';
 import { type Claim, finishPartition, readClaimed, storeProgress } from '../protocol/claims.ts';

@@ -1,7 +1,7 @@
 /** A record as one line of JSON: braid's own, Debezium's envelope, or that inside a CloudEvent. */
 import { escapeKey, toHex } from '../../base/bytes.ts';
 import type { KeyRange } from '../../base/key-range.ts';
-import { tsMs } from '../../meta/commit-ts.ts';
+import { tsMs } from '../../meta/timestamp.ts';
 import type { SinkChange, SinkRecord } from '../sink.ts';
 import { encodeValue, jsonOf, keyFields } from './encoding.ts';
 import type { Encoding, Format } from './format-names.ts';

@@ -4,7 +4,7 @@
  * the older view is told. Watched at every insertion into the caches of the SDK, with rules of its own.
  */
 import { rangesOverlap } from '../../../src/base/key-range.ts';
-import type { RegionCache } from '../../../src/client/region-cache.ts';
+import type { RegionCache } from '../../../src/client/core/region-cache.ts';
 import { formatRegion, type Region } from '../../../src/meta/region.ts';
 import { type Tally, violated } from './observed.ts';
 

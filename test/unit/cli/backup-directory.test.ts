@@ -6,7 +6,7 @@ import { basename, join } from 'node:path';
 import { pack } from 'tar-stream';
 import { afterEach, describe, expect, test, vi } from 'vitest';
 import { utf8 } from '../../../src/base/bytes.ts';
-import { RefusedError } from '../../../src/client/errors.ts';
+import { RefusedError } from '../../../src/client/core/errors.ts';
 import { DirectoryLock } from '../../../src/cli/backup/directory-lock.ts';
 import { DirectoryOutput } from '../../../src/cli/backup/directory-output.ts';
 import { writeWhole } from '../../../src/cli/backup/file-writing.ts';

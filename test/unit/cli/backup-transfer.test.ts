@@ -3,14 +3,15 @@ import { setImmediate } from 'node:timers/promises';
 import { describe, expect, test } from 'vitest';
 import { EMPTY_BYTES, fromUtf8, utf8 } from '../../../src/base/bytes.ts';
 import { FULL_RANGE, type KeyRange } from '../../../src/base/key-range.ts';
+import { RateLimiter } from '../../../src/base/rate-limiter.ts';
 import { MIB } from '../../../src/base/units.ts';
-import { RefusedError, UndeterminedResultError } from '../../../src/client/errors.ts';
+import { RefusedError, UndeterminedResultError } from '../../../src/client/core/errors.ts';
 import { ClusterCursor } from '../../../src/cli/backup/cluster-cursor.ts';
 import { inKeyOrder } from '../../../src/cli/backup/format/manifest.ts';
 import { BackupInput } from '../../../src/cli/backup/input.ts';
 import { KeyMapping } from '../../../src/cli/backup/key-mapping.ts';
 import type { BackupOutput } from '../../../src/cli/backup/output.ts';
-import { Pace } from '../../../src/cli/backup/pace.ts';
+import { Throttle } from '../../../src/cli/backup/throttle.ts';
 import { Patience } from '../../../src/cli/backup/patience.ts';
 import { type PutBackOptions, PuttingBack } from '../../../src/cli/backup/put-back.ts';
 import { type TakeOptions, Taking } from '../../../src/cli/backup/take.ts';
@@ -60,17 +61,17 @@ function virtualPatience(limitMs: number, signal = NEVER) {
 describe('the rate limit', () => {
   test('adds up what all readers took, and saves nothing up while they are idle', () => {
     let nowMs = 500;
-    const pace = new Pace(2000, () => nowMs);
-    expect([pace.owedMs(100), pace.owedMs(100)]).toEqual([50, 100]);
+    const limiter = new RateLimiter(2000);
+    expect([limiter.delayMs(100, nowMs), limiter.delayMs(100, nowMs)]).toEqual([50, 100]);
     nowMs += 60;
-    expect(pace.owedMs(100)).toBe(90);
+    expect(limiter.delayMs(100, nowMs)).toBe(90);
     nowMs += 10_000;
-    expect(pace.owedMs(100)).toBe(50);
-    expect(new Pace(Infinity).owedMs(1e12)).toBe(0);
+    expect(limiter.delayMs(100, nowMs)).toBe(50);
+    expect(new RateLimiter(Infinity).delayMs(1e12, nowMs)).toBe(0);
   });
 
   test('waits from one millisecond on, until it is interrupted', async () => {
-    const take = (bytes: number) => new Pace(1e6, () => 0).take(bytes, AbortSignal.abort());
+    const take = (bytes: number) => new Throttle(1e6, () => 0).take(bytes, AbortSignal.abort());
     await take(999);
     await expect(take(1000)).rejects.toThrow(/abort/);
   });
@@ -170,7 +171,7 @@ describe('taking a backup', () => {
       clusterId: '7',
       output,
       concurrency: 1,
-      pace: new Pace(Infinity),
+      throttle: new Throttle(Infinity),
       patience: endlessPatience(),
       signal: NEVER,
       onProgress: () => Promise.resolve(),
@@ -207,13 +208,13 @@ describe('taking a backup', () => {
 
   test('pays for every page and reports it', async () => {
     const events: string[] = [];
-    const pace = new Pace(1);
-    pace.take = async (bytes) => {
+    const throttle = new Throttle(1);
+    throttle.take = async (bytes) => {
       await setImmediate();
       events.push(`paid ${bytes}`);
     };
     const onProgress = async ({ entries }: { entries: number }): Promise<void> => void events.push(`read ${entries}`);
-    await takingOf(clusterOf('abc', ''), { pace, onProgress }).taking.run();
+    await takingOf(clusterOf('abc', ''), { throttle, onProgress }).taking.run();
     expect(events).toEqual(['read 2', 'paid 52', 'read 3', 'paid 26']);
   });
 

@@ -4,7 +4,7 @@ import { join } from 'node:path';
 import { describe, expect, test } from 'vitest';
 import { parse } from 'yaml';
 import { fromUtf8, utf8 } from '../../../src/base/bytes.ts';
-import { RefusedError, UnavailableError } from '../../../src/client/errors.ts';
+import { RefusedError, UnavailableError } from '../../../src/client/core/errors.ts';
 import { StreamOutput } from '../../../src/cli/backup/stream-output.ts';
 import { OutputError } from '../../../src/cli/io.ts';
 import { COMMON_MODES } from '../../../src/cli/output/mode.ts';

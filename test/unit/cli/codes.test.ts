@@ -3,7 +3,7 @@ import { readFileSync, readdirSync } from 'node:fs';
 import { describe, expect, test } from 'vitest';
 import { EXIT_CODE_BUG, EXIT_CODE_STORAGE } from '../../../src/base/assert.ts';
 import { ALL_CODES, explanationsOf } from '../../../src/cli/ctl/codes/index.ts';
-import { CONDITION_TYPES } from '../../../src/pd/resource/resource.ts';
+import { CONDITION_TYPES } from '../../../src/pd/documents/resource.ts';
 import { END_REASON_CODES } from '../../../src/pd/schedule/operator/status.ts';
 import { REFUSAL_CODES } from '../../../src/pd/schedule/verdict.ts';
 import { STEP_REFUSALS } from '../../../src/meta/step-refusal.ts';

@@ -5,7 +5,7 @@ import { SILENT_LOGGER } from '../../../src/env/log.ts';
 import { realClock } from '../../../src/env/real/index.ts';
 import { createRng } from '../../../src/env/rng.ts';
 import type { adminMethods } from '../../../src/rpc/services/admin.ts';
-import { type OperatorInfo, type StoreInfo, storeInfoFromWire } from '../../../src/client/admin-wire.ts';
+import { type OperatorInfo, type StoreInfo, storeInfoFromWire } from '../../../src/client/admin/admin-wire.ts';
 import { OperatorDisplay, operatorPicture } from '../../../src/cli/ctl/operator-watch.ts';
 import { formatAge } from '../../../src/cli/text-form.ts';
 import { drainLine } from '../../../src/cli/ctl/store-commands.ts';

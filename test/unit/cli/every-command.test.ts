@@ -15,7 +15,7 @@ import {
   RefusedError,
   UnavailableError,
   UndeterminedResultError,
-} from '../../../src/client/errors.ts';
+} from '../../../src/client/core/errors.ts';
 import { OutputError, ReaderGoneError } from '../../../src/cli/io.ts';
 import { registerOfflineCommands } from '../../../src/cli/offline/index.ts';
 import { OUTPUT_MODES } from '../../../src/cli/output/mode.ts';

@@ -9,7 +9,7 @@ import {
   RefusedError,
   UnavailableError,
   UndeterminedResultError,
-} from '../../../src/client/errors.ts';
+} from '../../../src/client/core/errors.ts';
 import { exitCodeOf } from '../../../src/cli/exit-code.ts';
 import { UsageError, formatFailure, formatUsageFailure } from '../../../src/cli/failure.ts';
 

@@ -1,12 +1,12 @@
 /** Runs command lines without a process: streams in memory, clusters of the SDK's own tests. */
 import { connectCore, connectWith } from '../../../src/client/connect.ts';
-import { AdminClient } from '../../../src/client/admin.ts';
+import { AdminClient } from '../../../src/client/admin/admin.ts';
 import { COMMAND_GROUPS, type RegisterCommands } from '../../../src/cli/command-groups.ts';
 import { registerComplete } from '../../../src/cli/completion.ts';
 import type { CliIo, Sink } from '../../../src/cli/io.ts';
 import { runCli } from '../../../src/cli/program.ts';
 import type { Connector, ConnectorOptions } from '../../../src/cli/session.ts';
-import type { ClientEnv } from '../../../src/client/store-conn.ts';
+import type { ClientEnv } from '../../../src/client/core/store-conn.ts';
 import type { FakeCluster } from '../client/fake-cluster.ts';
 
 /** Commands that run no process and read no directory of one. Loaded here, because virtual time waits for no file. */

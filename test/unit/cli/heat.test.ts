@@ -1,7 +1,7 @@
 import * as fc from 'fast-check';
 import { describe, expect, test } from 'vitest';
 import { utf8 } from '../../../src/base/bytes.ts';
-import type { RegionDetails } from '../../../src/client/admin-wire.ts';
+import type { RegionDetails } from '../../../src/client/admin/admin-wire.ts';
 import { CELLS_PER_ROW, heatMap, shade } from '../../../src/cli/ctl/heat.ts';
 import { FakeAdmin } from './fake-admin.ts';
 

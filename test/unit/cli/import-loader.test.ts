@@ -1,7 +1,7 @@
 import fc from 'fast-check';
 import { describe, expect, test } from 'vitest';
 import { utf8 } from '../../../src/base/bytes.ts';
-import { DeadlineExceededError, EntryTooLargeError, UndeterminedResultError } from '../../../src/client/errors.ts';
+import { DeadlineExceededError, EntryTooLargeError, UndeterminedResultError } from '../../../src/client/core/errors.ts';
 import { DuplicateKeys } from '../../../src/cli/import/duplicate-keys.ts';
 import {
   LoadStoppedError,

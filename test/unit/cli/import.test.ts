@@ -4,7 +4,7 @@ import { join } from 'node:path';
 import { gzipSync } from 'node:zlib';
 import iconv from 'iconv-lite';
 import { afterAll, beforeAll, describe, expect, test, vi } from 'vitest';
-import { UnavailableError } from '../../../src/client/errors.ts';
+import { UnavailableError } from '../../../src/client/core/errors.ts';
 import { formatOfName } from '../../../src/cli/import/command.ts';
 import type { Reject } from '../../../src/cli/import/source-record.ts';
 import { FakeCluster } from '../client/fake-cluster.ts';

@@ -1,7 +1,7 @@
 /** `braid ctl maintenance`: which regions are meant, what is asked for, what is shown, and how it ends. */
 import { describe, expect, test, vi } from 'vitest';
 import { utf8 } from '../../../src/base/bytes.ts';
-import type { RegionDetails } from '../../../src/client/admin-wire.ts';
+import type { RegionDetails } from '../../../src/client/admin/admin-wire.ts';
 import { DrainProgress } from '../../../src/cli/ctl/maintenance/drain-progress.ts';
 import { FakeAdmin, region, store } from './fake-admin.ts';
 

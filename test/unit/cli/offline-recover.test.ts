@@ -11,9 +11,9 @@ import {
   type RecoverPlan,
   soleVoterRegion,
   type Survivor,
-} from '../../../src/cli/offline/recover-plan.ts';
-import { BACKUP_FILE, TERMS_AHEAD } from '../../../src/cli/offline/recover-write.ts';
-import type { RegionFacts } from '../../../src/cli/offline/store-content.ts';
+} from '../../../src/offline/recover-plan.ts';
+import { BACKUP_FILE, TERMS_AHEAD } from '../../../src/offline/recover-write.ts';
+import type { RegionFacts } from '../../../src/offline/store-content.ts';
 import { LIST_MODES } from '../../../src/cli/output/mode.ts';
 import { connect } from '../../../src/client/real.ts';
 import type { AdminCommand } from '../../../src/codec/command.ts';

@@ -9,7 +9,7 @@ import { afterAll, beforeAll, describe, expect, test, vi } from 'vitest';
 import { parse } from 'yaml';
 import { fromUtf8, utf8 } from '../../../src/base/bytes.ts';
 import { logIndex, regionId } from '../../../src/base/ids.ts';
-import { FrozenCopy } from '../../../src/cli/offline/frozen-copy.ts';
+import { FrozenCopy } from '../../../src/offline/frozen-copy.ts';
 import { COMMON_MODES, DATA_MODES, LIST_MODES } from '../../../src/cli/output/mode.ts';
 import {
   decodeApplyState,

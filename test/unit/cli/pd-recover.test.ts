@@ -10,9 +10,9 @@ import { runCli } from '../../../src/cli/program.ts';
 import { registerRunCommands } from '../../../src/cli/run/index.ts';
 import { createLevelEngineFactory } from '../../../src/engine/index.ts';
 import type { Engine } from '../../../src/env/engine.ts';
-import { foundGroup, loadGroup } from '../../../src/pd/group/group-disk.ts';
-import { MEMBERS_KEY } from '../../../src/pd/group/group-record.ts';
-import { encodeMembership, foundingMembership } from '../../../src/pd/group/membership.ts';
+import { foundGroup, loadGroup } from '../../../src/pd/replication/group-disk.ts';
+import { MEMBERS_KEY } from '../../../src/pd/replication/group-record.ts';
+import { encodeMembership, foundingMembership } from '../../../src/pd/replication/membership.ts';
 import { META_KEY, encodeMeta } from '../../../src/pd/state/record.ts';
 import { MemorySink, type RunOutcome } from './harness.ts';
 

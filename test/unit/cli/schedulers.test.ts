@@ -1,6 +1,6 @@
 import { describe, expect, test } from 'vitest';
 import { parseParameter, parameterText } from '../../../src/cli/ctl/parameter-text.ts';
-import type { SchedulerParameter } from '../../../src/client/schedulers.ts';
+import type { SchedulerParameter } from '../../../src/client/admin/schedulers.ts';
 import { FakeAdmin } from './fake-admin.ts';
 
 const MIB = 1024 * 1024;

@@ -1,8 +1,8 @@
 import { describe, expect, test } from 'vitest';
 import { utf8 } from '../../../src/base/bytes.ts';
-import type { AdminClient } from '../../../src/client/admin.ts';
+import type { AdminClient } from '../../../src/client/admin/admin.ts';
 import { connectWith } from '../../../src/client/connect.ts';
-import type { OperatorInfo } from '../../../src/client/admin-wire.ts';
+import type { OperatorInfo } from '../../../src/client/admin/admin-wire.ts';
 import { RpcError, RpcStatus } from '../../../src/env/net.ts';
 import type { Method } from '../../../src/rpc/method.ts';
 import { ServiceBuilder } from '../../../src/rpc/service-builder.ts';

@@ -1,7 +1,7 @@
 import { describe, expect, test } from 'vitest';
 import { connectWith } from '../../../src/client/connect.ts';
-import type { Braid } from '../../../src/client/kv.ts';
-import { all } from '../../../src/client/ranges.ts';
+import type { Braid } from '../../../src/client/kv/kv.ts';
+import { all } from '../../../src/client/kv/ranges.ts';
 import { FakeCluster } from './fake-cluster.ts';
 
 const open = (cluster: FakeCluster, pd: string | string[] = 'pd:1'): Promise<Braid> =>

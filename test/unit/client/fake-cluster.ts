@@ -16,7 +16,7 @@ import { healthMethods } from '../../../src/rpc/services/health.ts';
 import { pdMethods } from '../../../src/rpc/services/pd.ts';
 import { tikvMethods } from '../../../src/rpc/services/tikv.ts';
 import type { Method } from '../../../src/rpc/method.ts';
-import type { ClientEnv } from '../../../src/client/store-conn.ts';
+import type { ClientEnv } from '../../../src/client/core/store-conn.ts';
 import { type Stored, fakeDataService } from './fake-data.ts';
 import { FakeNet } from './fake-net.ts';
 import { VirtualClock } from './virtual-clock.ts';

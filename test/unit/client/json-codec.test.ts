@@ -1,7 +1,7 @@
 import fc from 'fast-check';
 import { describe, expect, test } from 'vitest';
 import { utf8 } from '../../../src/base/bytes.ts';
-import { json } from '../../../src/client/json-codec.ts';
+import { json } from '../../../src/client/kv/json-codec.ts';
 
 const text = (bytes: Uint8Array): string => Buffer.from(bytes).toString();
 

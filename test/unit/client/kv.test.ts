@@ -1,9 +1,9 @@
 import { describe, expect, test } from 'vitest';
 import { connectWith } from '../../../src/client/connect.ts';
-import type { Braid } from '../../../src/client/kv.ts';
-import { tuple, u64be, utf8Codec } from '../../../src/client/codecs.ts';
-import { json } from '../../../src/client/json-codec.ts';
-import { all, prefix, range } from '../../../src/client/ranges.ts';
+import type { Braid } from '../../../src/client/kv/kv.ts';
+import { tuple, u64be, utf8Codec } from '../../../src/client/kv/codecs.ts';
+import { json } from '../../../src/client/kv/json-codec.ts';
+import { all, prefix, range } from '../../../src/client/kv/ranges.ts';
 import { FakeCluster } from './fake-cluster.ts';
 
 const text = (bytes: Uint8Array | undefined): string | undefined =>

@@ -1,7 +1,7 @@
 /** What a client does when an address answers for another cluster, and when PD is down. */
 import { expect, test } from 'vitest';
 import { connectWith } from '../../../src/client/connect.ts';
-import { all } from '../../../src/client/ranges.ts';
+import { all } from '../../../src/client/kv/ranges.ts';
 import { FakeCluster } from './fake-cluster.ts';
 
 async function open() {

@@ -1,12 +1,12 @@
 import { describe, expect, test } from 'vitest';
 import { compareBytes, utf8 } from '../../../src/base/bytes.ts';
 import { createRng } from '../../../src/env/rng.ts';
-import { backoffCeilingMs, backoffMs } from '../../../src/client/backoff.ts';
-import { bytesCodec, tuple, u64be, utf8Codec } from '../../../src/client/codecs.ts';
-import { json } from '../../../src/client/json-codec.ts';
-import { closestName, parseEndpoint } from '../../../src/client/options.ts';
-import { all, from, prefix, range } from '../../../src/client/ranges.ts';
-import { TimerWheel, type WheelItem } from '../../../src/client/timer-wheel.ts';
+import { backoffCeilingMs, backoffMs } from '../../../src/client/core/backoff.ts';
+import { bytesCodec, tuple, u64be, utf8Codec } from '../../../src/client/kv/codecs.ts';
+import { json } from '../../../src/client/kv/json-codec.ts';
+import { closestName, parseEndpoint } from '../../../src/client/core/options.ts';
+import { all, from, prefix, range } from '../../../src/client/kv/ranges.ts';
+import { TimerWheel, type WheelItem } from '../../../src/client/core/timer-wheel.ts';
 import { VirtualClock } from './virtual-clock.ts';
 
 describe('codecs', () => {

@@ -1,8 +1,8 @@
 import { describe, expect, test } from 'vitest';
 import { connectWith } from '../../../src/client/connect.ts';
-import { UnavailableError, UnsupportedError } from '../../../src/client/errors.ts';
-import { all, range } from '../../../src/client/ranges.ts';
-import type { RegionData, RegionPart } from '../../../src/client/region-data.ts';
+import { UnavailableError, UnsupportedError } from '../../../src/client/core/errors.ts';
+import { all, range } from '../../../src/client/kv/ranges.ts';
+import type { RegionData, RegionPart } from '../../../src/client/kv/region-data.ts';
 import { dataMethods } from '../../../src/rpc/services/data.ts';
 import { FakeCluster } from './fake-cluster.ts';
 

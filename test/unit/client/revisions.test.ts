@@ -1,10 +1,10 @@
 import { describe, expect, test } from 'vitest';
-import { utf8Codec } from '../../../src/client/codecs.ts';
+import { utf8Codec } from '../../../src/client/kv/codecs.ts';
 import { connectWith } from '../../../src/client/connect.ts';
-import { json } from '../../../src/client/json-codec.ts';
-import type { Braid } from '../../../src/client/kv.ts';
-import type { BadEntry } from '../../../src/client/kv-types.ts';
-import { all } from '../../../src/client/ranges.ts';
+import { json } from '../../../src/client/kv/json-codec.ts';
+import type { Braid } from '../../../src/client/kv/kv.ts';
+import type { BadEntry } from '../../../src/client/kv/kv-types.ts';
+import { all } from '../../../src/client/kv/ranges.ts';
 import { FakeCluster } from './fake-cluster.ts';
 
 const text = (bytes: Uint8Array | undefined): string | undefined =>

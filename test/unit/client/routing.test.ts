@@ -1,8 +1,8 @@
 import { describe, expect, test } from 'vitest';
 import { regionId } from '../../../src/base/ids.ts';
 import { connectWith } from '../../../src/client/connect.ts';
-import { UndeterminedResultError } from '../../../src/client/errors.ts';
-import type { Braid } from '../../../src/client/kv.ts';
+import { UndeterminedResultError } from '../../../src/client/core/errors.ts';
+import type { Braid } from '../../../src/client/kv/kv.ts';
 import { toWireRegionError } from '../../../src/codec/error-wire.ts';
 import { storageError } from '../../../src/region/refusal.ts';
 import { FakeCluster, type Interference, type WireError, wireRegion } from './fake-cluster.ts';

@@ -1,7 +1,7 @@
 /** How many calls may be under way to a store that answers slowly. */
 import { expect, test } from 'vitest';
-import type { Call } from '../../../src/client/call.ts';
-import { SendWindow } from '../../../src/client/send-window.ts';
+import type { Call } from '../../../src/client/core/call.ts';
+import { SendWindow } from '../../../src/client/core/send-window.ts';
 
 const sentAt = (sentMs: number) => ({ sentMs, timeoutMs: 2000 }) as Call;
 const roomOf = (window: SendWindow) => Array.from({ length: 5000 }).findIndex((_, calls) => !window.hasRoom(calls));

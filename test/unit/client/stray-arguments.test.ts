@@ -1,9 +1,9 @@
 /** A call either does what its arguments ask for or rejects. It never resolves after doing something else. */
 import { describe, expect, test } from 'vitest';
-import { utf8Codec } from '../../../src/client/codecs.ts';
+import { utf8Codec } from '../../../src/client/kv/codecs.ts';
 import { connectWith } from '../../../src/client/connect.ts';
-import { json } from '../../../src/client/json-codec.ts';
-import { all, prefix } from '../../../src/client/ranges.ts';
+import { json } from '../../../src/client/kv/json-codec.ts';
+import { all, prefix } from '../../../src/client/kv/ranges.ts';
 import { FakeCluster } from './fake-cluster.ts';
 
 async function open() {

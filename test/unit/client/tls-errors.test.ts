@@ -1,7 +1,7 @@
 import { describe, expect, test } from 'vitest';
 import { connectWith } from '../../../src/client/connect.ts';
-import { TlsError } from '../../../src/client/errors.ts';
-import type { ClientEnv } from '../../../src/client/store-conn.ts';
+import { TlsError } from '../../../src/client/core/errors.ts';
+import type { ClientEnv } from '../../../src/client/core/store-conn.ts';
 import { type Channel, RpcError, RpcStatus } from '../../../src/env/net.ts';
 import { TlsFailure } from '../../../src/rpc/tls-failure.ts';
 import { FakeCluster } from './fake-cluster.ts';

@@ -1,6 +1,6 @@
 import { describe, expect, test } from 'vitest';
 import { connectWith } from '../../../src/client/connect.ts';
-import type { RpcTraceEvent, TraceEvent } from '../../../src/client/trace.ts';
+import type { RpcTraceEvent, TraceEvent } from '../../../src/client/core/trace.ts';
 import { FakeCluster } from './fake-cluster.ts';
 
 const BUSY = { serverIsBusy: { reason: 'too many', backoffMs: 0, estimatedWaitMs: 0, appliedIndex: 0 } };

@@ -82,12 +82,9 @@ describe('keyspace', () => {
     }
   });
 
-  test('maps user ranges with open ends to the whole room of data and back', () => {
+  test('maps user ranges with open ends to the whole data family', () => {
     const half = { start: utf8('m'), end: FULL_RANGE.end };
     const bounded = { start: utf8('a'), end: utf8('b') };
-    for (const range of [FULL_RANGE, half, bounded]) {
-      expect(keyspace.userRange(keyspace.dataRange(range))).toEqual(range);
-    }
     const last = keyspace.dataKey(new Uint8Array(100).fill(0xff));
     expect(rangeContains(keyspace.dataRange(FULL_RANGE), last)).toBe(true);
     expect(rangeContains(keyspace.dataRange(half), last)).toBe(true);

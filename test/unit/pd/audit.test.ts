@@ -5,7 +5,7 @@ import { term } from '../../../src/base/ids.ts';
 import { RecordError, encodeRecord } from '../../../src/codec/record.ts';
 import type { Peer, Region, Store } from '../../../src/meta/region.ts';
 import { type Author, EventList, auditOf } from '../../../src/pd/cluster/events.ts';
-import { auditOfChange, decodeMembership, encodeMembership } from '../../../src/pd/group/membership.ts';
+import { auditOfChange, decodeMembership, encodeMembership } from '../../../src/pd/replication/membership.ts';
 import type { PdNode } from '../../../src/pd/pd-node.ts';
 import type { Refusal, Result } from '../../../src/pd/schedule/verdict.ts';
 import {
@@ -71,9 +71,9 @@ async function cluster(seed: number, ...names: readonly string[]): Promise<{ wor
   const world = new PdGroupWorld(seed);
   await world.form(...names);
   const { node } = await world.leader();
-  await world.settle(node.bootstrap(store(1), makeRegion({ id: 2, on: ['1'] })));
+  await world.settle(node.stores.bootstrap(store(1), makeRegion({ id: 2, on: ['1'] })));
   for (const id of [2, 3]) {
-    await world.settle(node.putStore(store(id)));
+    await world.settle(node.stores.putStore(store(id)));
   }
   node.onRegionHeartbeat(report(makeRegion({ id: 2, on: ['1', '2', '3'], version: 2 })));
   return { world, node };
@@ -251,20 +251,25 @@ describe('a placement service', () => {
   test('keeps one entry for every change that somebody asked for, over a power loss', async () => {
     const { world, node } = await cluster(1, 'pd1');
     const settle = <T>(promise: Promise<T>): Promise<T> => world.settle(promise);
-    await settle(node.setSwitch('merge-checker', true, 'ada', { reason: 'why' }));
-    await settle(node.setStoreSettings(S(2), { leaderWeight: 2 }, ADA));
+    await settle(node.controls.setSwitch('merge-checker', true, 'ada', { reason: 'why' }));
+    await settle(node.stores.setStoreSettings(S(2), { leaderWeight: 2 }, ADA));
     const state = { physicallyDestroyed: false, dryRun: false, ...ADA };
-    await settle(node.setStoreState(S(2), 'removing', { ...state, dryRun: true }));
-    expect(codeOf(await settle(node.setStoreState(S(2), 'removing', state)))).toBe('TooFewStores');
-    await settle(node.pinRegion(R(2), true, ADA));
-    await settle(node.pinRegion(R(2), true, ADA));
+    await settle(node.stores.setStoreState(S(2), 'removing', { ...state, dryRun: true }));
+    expect(codeOf(await settle(node.stores.setStoreState(S(2), 'removing', state)))).toBe('TooFewStores');
+    await settle(node.controls.pinRegion(R(2), true, ADA));
+    await settle(node.controls.pinRegion(R(2), true, ADA));
     await settle(node.pauses.pause(R(2), { forMs: 60_000, ...ADA }));
     await settle(node.pauses.resume(R(2), ADA));
     const rule = { ...defaultRule(1), id: 'ssd', index: 1, range: { start: utf8('g'), end: utf8('p') } };
     const how = { dryRun: false, actor: 'ada', note: 'why' };
-    await settle(node.changeRules((placement, version) => placement.planSetRule(version, rule, undefined), how));
     await settle(
-      node.changeRules((placement, version) => placement.planDeleteRule(version, 'default', 'ssd', undefined), how),
+      node.documents.changeRules((placement, version) => placement.planSetRule(version, rule, undefined), how),
+    );
+    await settle(
+      node.documents.changeRules(
+        (placement, version) => placement.planDeleteRule(version, 'default', 'ssd', undefined),
+        how,
+      ),
     );
     const document = {
       kind: 'Partition',
@@ -272,7 +277,7 @@ describe('a placement service', () => {
       spec: { range: { start: 'a', end: 'c' } },
     };
     await settle(
-      node.changeDocuments(() => node.placement.resources.planApply([document], ADA), { dryRun: false, author: ADA }),
+      node.documents.change(() => node.placement.resources.planApply([document], ADA), { dryRun: false, author: ADA }),
     );
     const expected = [
       'store 2 joined at store:2',
@@ -329,7 +334,7 @@ describe('a placement service', () => {
     const { world, node } = await cluster(3, 'pd1', 'pd2', 'pd3');
     const { name, member } = await world.leader();
     const other = [...world.machines.keys()].find((each) => each !== name) as string;
-    await world.settle(node.setSwitch('merge-checker', true, 'ada', { reason: 'why' }));
+    await world.settle(node.controls.setSwitch('merge-checker', true, 'ada', { reason: 'why' }));
     const removed = await world.settle(member.group.removeMember(other, false, { author: ADA }));
     expect(removed).toMatchObject({
       type: 'ok',
@@ -350,7 +355,7 @@ describe('a placement service', () => {
 
   test('a member that receives the whole state has the audit log, too', async () => {
     const { world, node } = await cluster(4, 'pd1');
-    await world.settle(node.setSwitch('merge-checker', true, 'ada'));
+    await world.settle(node.controls.setSwitch('merge-checker', true, 'ada'));
     await world.join('pd2');
     await world.untilVoters(2);
     const { node: leading } = await world.leader();
@@ -367,7 +372,7 @@ describe('a change that was made for another version', () => {
     const { world, node } = await cluster(5, 'pd1');
     const version = (): number | undefined => node.placement.cluster.store(S(2))?.record.settings?.version;
     const weigh = (leaderWeight: number, expectVersion?: number): Promise<Refusal | undefined> =>
-      node.setStoreSettings(
+      node.stores.setStoreSettings(
         S(2),
         { leaderWeight },
         { ...ADA, ...(expectVersion === undefined ? {} : { expectVersion }) },
@@ -388,28 +393,30 @@ describe('a change that was made for another version', () => {
     await world.settle(weigh(4));
     expect(version()).toBe(2);
     const state = { physicallyDestroyed: true, dryRun: false, ...ADA };
-    expect(codeOf(await world.settle(node.setStoreState(S(2), 'removing', { ...state, expectVersion: 1 })))).toBe(
-      'Conflict',
-    );
-    expect(await world.settle(node.setStoreState(S(2), 'removing', { ...state, expectVersion: 2 }))).toBeUndefined();
+    expect(
+      codeOf(await world.settle(node.stores.setStoreState(S(2), 'removing', { ...state, expectVersion: 1 }))),
+    ).toBe('Conflict');
+    expect(
+      await world.settle(node.stores.setStoreState(S(2), 'removing', { ...state, expectVersion: 2 })),
+    ).toBeUndefined();
     expect(version()).toBe(3);
-    await world.settle(node.putStore(store(3, [{ key: 'zone', value: 'a' }])));
+    await world.settle(node.stores.putStore(store(3, [{ key: 'zone', value: 'a' }])));
     expect(node.placement.cluster.store(S(3))?.record.settings?.version).toBe(1);
-    await world.settle(node.putStore(store(3, [{ key: 'zone', value: 'a' }])));
+    await world.settle(node.stores.putStore(store(3, [{ key: 'zone', value: 'a' }])));
     expect(node.placement.cluster.store(S(3))?.record.settings?.version).toBe(1);
   });
 
   test('of a switch, and of a region, is refused with both versions', async () => {
     const { world, node } = await cluster(6, 'pd1');
     const set = (expectVersion: number): Promise<Refusal | undefined> =>
-      node.setSwitch('merge-checker', true, 'ada', { expectVersion });
+      node.controls.setSwitch('merge-checker', true, 'ada', { expectVersion });
     const both = await world.settle(Promise.all([set(0), set(0)]));
     expect([codeOf(both[0]), textOf(both[1])]).toEqual([undefined, 'the switch merge-checker has version 1, not 0']);
     const stale = { confVer: 1, version: 1 };
     const fits = { confVer: 1, version: 2 };
     const count = node.audit.lastSequence;
     for (const change of [
-      node.pinRegion(R(2), true, ADA, stale),
+      node.controls.pinRegion(R(2), true, ADA, stale),
       node.pauses.pause(R(2), { forMs: 0, ...ADA, expectEpoch: stale }),
       node.pauses.resume(R(2), { ...ADA, expectEpoch: stale }),
     ]) {
@@ -417,7 +424,7 @@ describe('a change that was made for another version', () => {
       expect([codeOf(result), textOf(result)]).toEqual(['EpochChanged', 'region 2 has epoch 1:2, not 1:1']);
     }
     expect([node.audit.lastSequence, node.placement.resources.isPinnedByHand(R(2))]).toEqual([count, false]);
-    expect(await world.settle(node.pinRegion(R(2), true, ADA, fits))).toEqual({ type: 'ok', value: true });
+    expect(await world.settle(node.controls.pinRegion(R(2), true, ADA, fits))).toEqual({ type: 'ok', value: true });
     expect((await world.settle(node.pauses.pause(R(2), { forMs: 0, ...ADA, expectEpoch: fits }))).type).toBe('ok');
     expect(await world.settle(node.pauses.resume(R(2), { ...ADA, expectEpoch: fits }))).toEqual({
       type: 'ok',

@@ -2,11 +2,11 @@ import { describe, expect, test } from 'vitest';
 import { sleep } from '../../../src/env/clock.ts';
 import { DEFAULT_PLACEMENT_CONFIG, type PlacementConfig } from '../../../src/pd/defaults.ts';
 import type { PdNode } from '../../../src/pd/pd-node.ts';
-import { configSpecShown } from '../../../src/pd/resource/config-document.ts';
-import { type AnyDocument, type DocumentsPlan, nameOf } from '../../../src/pd/resource/document-plan.ts';
-import { ENTRIES_MAX } from '../../../src/pd/resource/fields.ts';
-import { schedulerSpecShown } from '../../../src/pd/resource/scheduler-document.ts';
-import { ruleSpecShown } from '../../../src/pd/resource/rule-document.ts';
+import { configSpecShown } from '../../../src/pd/documents/config-document.ts';
+import { type AnyDocument, type DocumentsPlan, nameOf } from '../../../src/pd/documents/document-plan.ts';
+import { ENTRIES_MAX } from '../../../src/pd/documents/fields.ts';
+import { schedulerSpecShown } from '../../../src/pd/documents/scheduler-document.ts';
+import { ruleSpecShown } from '../../../src/pd/documents/rule-document.ts';
 import { RULES_MAX, RULE_REPLICAS_MAX } from '../../../src/pd/schedule/placement/rule.ts';
 import { SWITCHES } from '../../../src/pd/schedule/switches.ts';
 import { RUN_TIME_SETTINGS, formatValue, restartHint, showSettings } from '../../../src/pd/settings.ts';
@@ -280,11 +280,11 @@ describe('a Config document', () => {
     const world = await World.start();
     await world.apply([config({ 'max-replicas': 5 })]);
     expect(world.node.placement.cluster.rules.at(new Uint8Array(0)).rules[0]?.count).toBe(5);
-    const refused = await world.machine.settle(world.node.setMaxReplicas(1));
+    const refused = await world.machine.settle(world.node.controls.setMaxReplicas(1));
     expect(refused?.code).toBe('Conflict');
     await world.delete('Config', 'placement');
     expect(world.config.maxReplicas).toBe(3);
-    expect(await world.machine.settle(world.node.setMaxReplicas(1))).toBeUndefined();
+    expect(await world.machine.settle(world.node.controls.setMaxReplicas(1))).toBeUndefined();
   });
 });
 
@@ -459,7 +459,7 @@ describe('a Scheduler document', () => {
 
   test('is refused when its parameters have changed since, and leaves a pause alone', async () => {
     const world = await World.start();
-    await world.machine.settle(world.node.setSwitch('hot-region', false, 'me', { offMs: 60_000 }));
+    await world.machine.settle(world.node.controls.setSwitch('hot-region', false, 'me', { offMs: 60_000 }));
     const set = scheduler('hot-region', { enabled: true, parameters: { ratio: 2 } });
     expect(outcomes(await world.apply([set]))).toEqual(['created']);
     expect(world.node.placement.switches.isOn('hot-region')).toBe(false);

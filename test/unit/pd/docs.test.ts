@@ -1,7 +1,7 @@
 /** docs/operating/documents.md explains the words of documents, and shows examples that exist. */
 import { readFileSync } from 'node:fs';
 import { describe, expect, test } from 'vitest';
-import { ASSIGNMENT_TYPES } from '../../../src/pd/resource/resource.ts';
+import { ASSIGNMENT_TYPES } from '../../../src/pd/documents/resource.ts';
 
 const documents = readFileSync(new URL('../../../docs/operating/documents.md', import.meta.url), 'utf8');
 

@@ -1,8 +1,8 @@
 /** What is exported is taken again at any moment, and would change nothing: also in the middle of a transition. */
 import { expect, test } from 'vitest';
-import { partitionSpecShown, specShown } from '../../../src/pd/resource/render.ts';
-import { type Resource, isActive } from '../../../src/pd/resource/resource.ts';
-import { writtenSpec } from '../../../src/pd/resource/written.ts';
+import { partitionSpecShown, specShown } from '../../../src/pd/documents/render.ts';
+import { type Resource, isActive } from '../../../src/pd/documents/resource.ts';
+import { writtenSpec } from '../../../src/pd/documents/written.ts';
 import { DocumentWorld } from './document-world.ts';
 
 const PODS = ['pod1', 'pod2', 'pod3', 'pod4'] as const;

@@ -3,9 +3,9 @@ import { utf8 } from '../../../src/base/bytes.ts';
 import type { RegionId } from '../../../src/base/ids.ts';
 import { rangeContains } from '../../../src/base/key-range.ts';
 import type { PlacementConfig } from '../../../src/pd/defaults.ts';
-import { specShown, statusShown } from '../../../src/pd/resource/render.ts';
-import type { Assignment, Partition, Resource } from '../../../src/pd/resource/resource.ts';
-import type { DocumentPlan } from '../../../src/pd/resource/resources.ts';
+import { specShown, statusShown } from '../../../src/pd/documents/render.ts';
+import type { Assignment, Partition, Resource } from '../../../src/pd/documents/resource.ts';
+import type { DocumentPlan } from '../../../src/pd/documents/resources.ts';
 import { type TrueRegion, World } from './world.ts';
 
 /** Real clocks do not stop at whole milliseconds. */

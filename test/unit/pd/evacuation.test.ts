@@ -1,7 +1,7 @@
 /** Partitions of pods that leave the cluster: they go on in the steps of a move, and nothing points at nothing. */
 import { expect, test } from 'vitest';
-import { documentProblems } from '../../../src/pd/resource/document-problems.ts';
-import { primaryOf } from '../../../src/pd/resource/resource.ts';
+import { documentProblems } from '../../../src/pd/documents/document-problems.ts';
+import { primaryOf } from '../../../src/pd/documents/resource.ts';
 import { DocumentWorld } from './document-world.ts';
 import { S } from './world.ts';
 

@@ -4,9 +4,9 @@ import { createMemoryEngineFactory } from '../../../src/engine/memory/memory-eng
 import { MemoryDisk } from '../../../src/engine/memory/crash-model.ts';
 import { SILENT_LOGGER } from '../../../src/env/log.ts';
 import { createRng } from '../../../src/env/rng.ts';
-import { DEFAULT_GROUP_CONFIG } from '../../../src/pd/group/config.ts';
-import { foundGroup, installSnapshot, loadGroup, makeSnapshot } from '../../../src/pd/group/group-disk.ts';
-import { GroupFsm } from '../../../src/pd/group/group-fsm.ts';
+import { DEFAULT_GROUP_CONFIG } from '../../../src/pd/replication/config.ts';
+import { foundGroup, installSnapshot, loadGroup, makeSnapshot } from '../../../src/pd/replication/group-disk.ts';
+import { GroupFsm } from '../../../src/pd/replication/group-fsm.ts';
 import { MsgType } from '../../../src/raft/types.ts';
 import { ManualClock } from '../../support/manual-clock.ts';
 import { entry, message } from '../raft/lab.ts';

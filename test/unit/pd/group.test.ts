@@ -1,6 +1,6 @@
 /** Members of a placement service on a virtual network: who leads, what survives, who may answer. */
 import { describe, expect, test } from 'vitest';
-import { LeadershipLostError, NotLeaderError } from '../../../src/pd/group/errors.ts';
+import { LeadershipLostError, NotLeaderError } from '../../../src/pd/replication/errors.ts';
 import { composeTimestamp } from '../../../src/pd/tso/timestamp-oracle.ts';
 import { PdGroupWorld } from '../../support/pd-group-world.ts';
 import { S, makeRegion } from './world.ts';
@@ -15,7 +15,7 @@ async function three(seed: number, config: ConstructorParameters<typeof PdGroupW
 
 const ids = async (world: PdGroupWorld, count = 1): Promise<number> => {
   const { node } = await world.leader();
-  const result = await world.settle(node.allocIds(count));
+  const result = await world.settle(node.ids.allocate(count));
   if (result.type === 'refused') {
     throw new Error(result.refusal.message);
   }
@@ -24,7 +24,7 @@ const ids = async (world: PdGroupWorld, count = 1): Promise<number> => {
 
 const timestamp = async (world: PdGroupWorld): Promise<bigint> => {
   const { node } = await world.leader();
-  return composeTimestamp(await world.settle(node.timestamps(1)));
+  return composeTimestamp(await world.settle(node.timestamps.allocate(1)));
 };
 
 const states = (world: PdGroupWorld): unknown[] =>
@@ -68,7 +68,7 @@ describe('three members', () => {
   test('hold the same state, of which exactly one serves', async () => {
     const world = await three(2);
     const { node } = await world.leader();
-    await world.settle(node.setSwitch('merge-checker', true, 'test'));
+    await world.settle(node.controls.setSwitch('merge-checker', true, 'test'));
     await world.until(() => caughtUp(world), 'everybody has applied everything');
     const [a, b, c] = states(world);
     expect(b).toEqual(a);
@@ -80,7 +80,7 @@ describe('three members', () => {
   test('go on without the leader; nothing acknowledged is lost, ids and time go on above', async () => {
     const world = await three(3);
     const before = await world.leader();
-    await world.settle(before.node.setSwitch('merge-checker', true, 'test'));
+    await world.settle(before.node.controls.setSwitch('merge-checker', true, 'test'));
     const change = { type: 'configure', set: [{ name: 'batch', value: 9 }], reset: [] } as const;
     const how = { actor: 'test', reason: '', dryRun: false, expectVersion: 0 };
     await world.settle(before.node.schedulers.change('balance-leader', change, how));
@@ -112,7 +112,7 @@ describe('three members', () => {
       version: '1',
       startTimestamp: 1,
     };
-    expect(await world.settle(before.node.bootstrap(store, region))).toBeUndefined();
+    expect(await world.settle(before.node.stores.bootstrap(store, region))).toBeUndefined();
     before.node.onSplitReport([
       makeRegion({ id: 2, start: '', end: 'm', on: ['1'], version: 2 }),
       makeRegion({ id: 3, start: 'm', on: ['1'], version: 2 }),
@@ -144,8 +144,8 @@ describe('three members', () => {
     );
     expect(overlap).toBe(1);
     expect(stoppedAtMs).toBeGreaterThan(0);
-    await expect(world.settle(old.node.timestamps(1))).rejects.toThrow(NotLeaderError);
-    await expect(world.settle(old.node.allocIds(1))).rejects.toThrow(NotLeaderError);
+    await expect(world.settle(old.node.timestamps.allocate(1))).rejects.toThrow(NotLeaderError);
+    await expect(world.settle(old.node.ids.allocate(1))).rejects.toThrow(NotLeaderError);
     world.heal();
     await world.until(() => old.member.leader !== undefined && old.member.leader.name !== old.name, 'it follows');
     const refusal = old.member.notLeader();
@@ -158,7 +158,7 @@ describe('three members', () => {
     const world = await three(6);
     const old = await world.leader();
     world.isolate(old.name);
-    const change = world.settle(old.node.setSwitch('merge-checker', true, 'test'), 15_000);
+    const change = world.settle(old.node.controls.setSwitch('merge-checker', true, 'test'), 15_000);
     await expect(change).rejects.toThrow(LeadershipLostError);
   });
 
@@ -173,7 +173,7 @@ describe('three members', () => {
     // The first thing that runs on it again asks for a timestamp: its core has not heard of the new leader yet.
     frozen.clock.deliver(() => {
       expect(old.node.isLeading).toBe(false);
-      old.node.timestamps(1).then(
+      old.node.timestamps.allocate(1).then(
         () => {
           answered++;
         },
@@ -202,7 +202,7 @@ describe('three members', () => {
   test('all stop at once and start again with everything they acknowledged', async () => {
     const world = await three(9);
     const { node } = await world.leader();
-    await world.settle(node.setMaxReplicas(5));
+    await world.settle(node.controls.setMaxReplicas(5));
     const id = await ids(world, 7);
     for (const name of NAMES) {
       world.crash(name);

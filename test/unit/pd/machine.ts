@@ -76,7 +76,7 @@ export class Machine {
 
   async bootstrapped(config: Partial<PlacementConfig> = {}): Promise<PdNode> {
     const node = await this.start({ config });
-    expect(await this.clock.settle(node.bootstrap(store(1), makeRegion({ id: 2, on: ['1'] })))).toBeUndefined();
+    expect(await this.clock.settle(node.stores.bootstrap(store(1), makeRegion({ id: 2, on: ['1'] })))).toBeUndefined();
     return node;
   }
 

@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest';
-import { ProcessKeeper, type ProcessKeeperOptions } from '../../../src/pd/process-keeper.ts';
+import { ProcessManager, type ProcessManagerOptions } from '../../../src/pd/time/process-manager.ts';
 import { VirtualClock } from '../client/virtual-clock.ts';
 
 test.each([
@@ -8,11 +8,11 @@ test.each([
 ])('an upgraded member that is heard after $heardAfterMs ms', async ({ heardAfterMs, older }) => {
   const clock = new VirtualClock();
   const levels = [3, 1, 3];
-  const keeper = new ProcessKeeper({
+  const keeper = new ProcessManager({
     clock,
     log: { state: { featureLevel: 1, timeReservedMs: 0 } },
     members: () => levels.map((featureLevel, i) => ({ id: i + 1, name: `pd${i + 1}`, sight: { featureLevel } })),
-  } as unknown as ProcessKeeperOptions);
+  } as unknown as ProcessManagerOptions);
   const answer = keeper.membersBelow(3);
   await clock.advance(heardAfterMs);
   levels[1] = 3;

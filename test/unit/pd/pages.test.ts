@@ -1,6 +1,6 @@
 /** Pages of a placement member that does not lead; those of a leader are tested with its process. */
 import { describe, expect, test } from 'vitest';
-import type { Member } from '../../../src/pd/group/membership.ts';
+import type { Member } from '../../../src/pd/replication/membership.ts';
 import { durationText, sizeText } from '../../../src/server/pd/pages/json.ts';
 import { Pages } from '../../../src/server/pd/pages/pages.ts';
 

@@ -69,7 +69,7 @@ describe('ids and timestamps across crashes', () => {
     for (let life = 0; life < 4; life++) {
       const node = await machine.start();
       for (const count of [1, 3, 2_500, 1]) {
-        const first = valueOf(await machine.settle(node.allocIds(count)));
+        const first = valueOf(await machine.settle(node.ids.allocate(count)));
         expect(first).toBeGreaterThan(highest);
         highest = first + count - 1;
       }
@@ -80,7 +80,7 @@ describe('ids and timestamps across crashes', () => {
   test('concurrent requests get disjoint ids', async () => {
     const machine = new Machine();
     const node = await machine.start();
-    const firsts = await machine.settle(Promise.all(Array.from({ length: 40 }, () => node.allocIds(100))));
+    const firsts = await machine.settle(Promise.all(Array.from({ length: 40 }, () => node.ids.allocate(100))));
     const starts = firsts.map(valueOf).sort((a, b) => a - b);
     for (const [i, start] of starts.entries()) {
       expect(i === 0 || start >= (starts[i - 1] as number) + 100).toBe(true);
@@ -93,7 +93,7 @@ describe('ids and timestamps across crashes', () => {
     for (let life = 0; life < 4; life++) {
       const node = await machine.start();
       for (const count of [1, 1_000, LOGICAL_MAX, LOGICAL_MAX]) {
-        const end = composeTimestamp(await machine.settle(node.timestamps(count)));
+        const end = composeTimestamp(await machine.settle(node.timestamps.allocate(count)));
         expect(end - BigInt(count) + 1n > last).toBe(true);
         last = end;
       }
@@ -107,7 +107,7 @@ describe('ids and timestamps across crashes', () => {
     for (let i = 0; i < 300; i++) {
       await machine.clock.step();
     }
-    const { physical } = await machine.settle(node.timestamps(1));
+    const { physical } = await machine.settle(node.timestamps.allocate(1));
     expect(machine.clock.wallMs() - physical).toBeLessThanOrEqual(60);
   });
 });
@@ -116,9 +116,9 @@ describe('bootstrap and stores', () => {
   test('the second bootstrap is refused, before and after a crash', async () => {
     const machine = new Machine();
     const node = await machine.bootstrapped();
-    const again = (n: PdNode) => machine.settle(n.bootstrap(store(9), makeRegion({ id: 10, on: ['9'] })));
+    const again = (n: PdNode) => machine.settle(n.stores.bootstrap(store(9), makeRegion({ id: 10, on: ['9'] })));
     expect((await again(node))?.code).toBe('AlreadyBootstrapped');
-    expect(node.firstRegion?.id).toBe(2);
+    expect(node.stores.firstRegion?.id).toBe(2);
     machine.crash();
     const reborn = await machine.start();
     expect(reborn.isBootstrapped).toBe(true);
@@ -129,7 +129,7 @@ describe('bootstrap and stores', () => {
   test('a store may repeat its own bootstrap, before and after a crash', async () => {
     const machine = new Machine();
     const node = await machine.bootstrapped();
-    const repeat = (n: PdNode) => machine.settle(n.bootstrap(store(1), makeRegion({ id: 2, on: ['1'] })));
+    const repeat = (n: PdNode) => machine.settle(n.stores.bootstrap(store(1), makeRegion({ id: 2, on: ['1'] })));
     expect(await repeat(node)).toBeUndefined();
     node.onRegionHeartbeat(report(makeRegion({ id: 2, start: 'm', on: ['1'], version: 2 })));
     machine.crash();
@@ -140,7 +140,7 @@ describe('bootstrap and stores', () => {
     const machine = new Machine();
     const node = await machine.start();
     const results = await machine.settle(
-      Promise.all([1, 5].map((id) => node.bootstrap(store(id), makeRegion({ id: id + 1, on: [String(id)] })))),
+      Promise.all([1, 5].map((id) => node.stores.bootstrap(store(id), makeRegion({ id: id + 1, on: [String(id)] })))),
     );
     expect(results.map((refusal) => refusal?.code)).toEqual([undefined, 'AlreadyBootstrapped']);
     expect(node.placement.cluster.stores().map((info) => info.record.store.id)).toEqual([1]);
@@ -151,9 +151,9 @@ describe('bootstrap and stores', () => {
     const node = await machine.bootstrapped();
     const results = await machine.settle(
       Promise.all([
-        node.putStore(store(2, 'same:1')),
-        node.putStore(store(3, 'same:1')),
-        node.putStore(store(2, 'same:1')),
+        node.stores.putStore(store(2, 'same:1')),
+        node.stores.putStore(store(3, 'same:1')),
+        node.stores.putStore(store(2, 'same:1')),
       ]),
     );
     expect(results.map((refusal) => refusal?.code)).toEqual([undefined, 'DuplicateAddress', undefined]);
@@ -168,12 +168,12 @@ describe('bootstrap and stores', () => {
       startTimestamp,
     });
     for (const id of [1, 2, 3]) {
-      expect(await machine.settle(node.putStore(at(id, `host:${id}`, `pod${id}`), 1))).toBeUndefined();
+      expect(await machine.settle(node.stores.putStore(at(id, `host:${id}`, `pod${id}`), 1))).toBeUndefined();
     }
     // Each is where another one was, and none of them has told yet. Names need everybody's word, addresses do not.
     const moved = [1, 2, 3].map((id) => at(id, `host:${(id % 3) + 1}`, `pod${(id % 3) + 1}`, 2));
     const tell = (): Promise<unknown[]> =>
-      machine.settle(Promise.all(moved.map(async (one) => (await node.putStore(one, 2))?.code)));
+      machine.settle(Promise.all(moved.map(async (one) => (await node.stores.putStore(one, 2))?.code)));
     expect(await tell()).toEqual(['DuplicatePod', 'DuplicatePod', undefined]);
     expect(await tell()).toEqual([undefined, undefined, undefined]);
     const stores = node.placement.cluster.stores().map(({ record }) => record.store);
@@ -185,7 +185,7 @@ describe('bootstrap and stores', () => {
     const machine = new Machine();
     const node = await machine.bootstrapped({ storeDisconnectedMs: 20_000 });
     const put = async (id: number): Promise<unknown> =>
-      (await machine.settle(node.putStore(store(id, 'same:1'), 1)))?.code;
+      (await machine.settle(node.stores.putStore(store(id, 'same:1'), 1)))?.code;
     expect([await put(2), await put(3)]).toEqual([undefined, 'DuplicateAddress']);
     await machine.settle(sleep(machine.clock, 20_000, 'test'));
     expect(await put(3)).toBeUndefined();
@@ -196,7 +196,7 @@ describe('bootstrap and stores', () => {
     const node = await machine.bootstrapped();
     const at = (startTimestamp: number) => ({ ...store(2), startTimestamp });
     const put = async (from: typeof node, starts: number | undefined, startTimestamp: number) =>
-      (await machine.settle(from.putStore(at(startTimestamp), starts)))?.code;
+      (await machine.settle(from.stores.putStore(at(startTimestamp), starts)))?.code;
     expect(await put(node, 1, 100)).toBeUndefined();
     expect(await put(node, 4, 200)).toBeUndefined();
     // The same process repeats what may have been lost.
@@ -215,16 +215,16 @@ describe('bootstrap and stores', () => {
   test('stores may not join before the bootstrap', async () => {
     const machine = new Machine();
     const node = await machine.start();
-    expect((await machine.settle(node.putStore(store(2))))?.code).toBe('NotBootstrapped');
+    expect((await machine.settle(node.stores.putStore(store(2))))?.code).toBe('NotBootstrapped');
   });
 
   test('announcing itself again changes the address and keeps the state of a store', async () => {
     const machine = new Machine();
     const node = await machine.bootstrapped({ maxReplicas: 1 });
-    await machine.settle(node.putStore(store(2)));
+    await machine.settle(node.stores.putStore(store(2)));
     const options = { physicallyDestroyed: false, dryRun: false, actor: 'test' };
-    expect(await machine.settle(node.setStoreState(S(2), 'removing', options))).toBeUndefined();
-    await machine.settle(node.putStore({ ...store(2, 'moved:2'), labels: [{ key: 'host', value: 'b' }] }));
+    expect(await machine.settle(node.stores.setStoreState(S(2), 'removing', options))).toBeUndefined();
+    await machine.settle(node.stores.putStore({ ...store(2, 'moved:2'), labels: [{ key: 'host', value: 'b' }] }));
     expect(node.placement.cluster.store(S(2))?.record.store).toMatchObject({
       state: 'offline',
       address: 'moved:2',
@@ -238,14 +238,14 @@ describe('bootstrap and stores', () => {
   test('an empty store that is being removed is removed, and cannot come back', async () => {
     const machine = new Machine();
     const node = await machine.bootstrapped({ maxReplicas: 1, warmupMaxMs: 0, storeCheckMs: 100 });
-    await machine.settle(node.putStore(store(2)));
+    await machine.settle(node.stores.putStore(store(2)));
     const options = { physicallyDestroyed: false, dryRun: false, actor: 'test' };
-    await machine.settle(node.setStoreState(S(2), 'removing', options));
+    await machine.settle(node.stores.setStoreState(S(2), 'removing', options));
     while (node.placement.cluster.store(S(2))?.record.store.state !== 'tombstone') {
       expect(machine.clock.monoMs()).toBeLessThan(5_000);
       await machine.clock.step();
     }
-    expect((await machine.settle(node.putStore(store(2))))?.code).toBe('StoreRemoved');
+    expect((await machine.settle(node.stores.putStore(store(2))))?.code).toBe('StoreRemoved');
     expect(node.placement.onStoreHeartbeat({ storeId: S(2) } as never)?.code).toBe('StoreRemoved');
   });
 
@@ -253,8 +253,8 @@ describe('bootstrap and stores', () => {
     const machine = new Machine();
     const node = await machine.bootstrapped();
     const options = { physicallyDestroyed: false, dryRun: false, actor: 'test' };
-    expect((await machine.settle(node.setStoreState(S(1), 'removing', options)))?.code).toBe('TooFewStores');
-    expect((await machine.settle(node.setStoreState(S(1), 'removed', options)))?.code).toBe('StoreNotDown');
+    expect((await machine.settle(node.stores.setStoreState(S(1), 'removing', options)))?.code).toBe('TooFewStores');
+    expect((await machine.settle(node.stores.setStoreState(S(1), 'removed', options)))?.code).toBe('StoreNotDown');
     expect(node.placement.cluster.store(S(1))?.record.store.state).toBe('up');
   });
 });
@@ -265,8 +265,8 @@ describe('the region map', () => {
     const node = await machine.bootstrapped();
     node.onRegionHeartbeat(report(makeRegion({ id: 3, start: '', end: 'm', on: ['1'], version: 2 })));
     node.onRegionHeartbeat(report(makeRegion({ id: 2, start: 'm', end: '', on: ['1'], version: 2 })));
-    await machine.settle(node.putStore(store(2)));
-    await machine.settle(node.putStore(store(3)));
+    await machine.settle(node.stores.putStore(store(2)));
+    await machine.settle(node.stores.putStore(store(3)));
     machine.crash();
     const reborn = await machine.start();
     const { tree } = reborn.placement.cluster;
@@ -282,7 +282,7 @@ describe('the region map', () => {
     const node = await machine.bootstrapped();
     node.onRegionHeartbeat(report(makeRegion({ id: 3, start: '', end: 'm', on: ['1'], version: 2 })));
     node.onRegionHeartbeat(report(makeRegion({ id: 2, start: 'm', end: '', on: ['1'], version: 2 })));
-    await machine.settle(node.putStore(store(2)));
+    await machine.settle(node.stores.putStore(store(2)));
     node.onRegionHeartbeat(report(makeRegion({ id: 2, on: ['1'], version: 3 })));
     await machine.close();
     const reborn = await machine.start();
@@ -311,16 +311,20 @@ describe('the region map', () => {
     const node = await machine.bootstrapped();
     const region = makeRegion({ id: 2, start: 'm', on: ['1', '2', '3'], version: 4 });
     node.onRegionHeartbeat(report(region));
-    const ids = valueOf(await machine.settle(node.askBatchSplit(region, 2)));
+    const ids = valueOf(await machine.settle(node.splits.askBatchSplit(region, 2)));
     expect(ids.map((split) => split.newPeerIds.length)).toEqual([3, 3]);
     const all = ids.flatMap((split) => [split.newRegionId as number, ...split.newPeerIds]);
     expect(new Set(all).size).toBe(8);
     const stale = { ...region, epoch: { confVer: 1, version: 3 } };
-    expect(await machine.settle(node.askBatchSplit(stale, 1))).toMatchObject({ refusal: { code: 'EpochChanged' } });
-    expect(await machine.settle(node.askBatchSplit({ ...region, id: R(99) }, 1))).toMatchObject({
+    expect(await machine.settle(node.splits.askBatchSplit(stale, 1))).toMatchObject({
+      refusal: { code: 'EpochChanged' },
+    });
+    expect(await machine.settle(node.splits.askBatchSplit({ ...region, id: R(99) }, 1))).toMatchObject({
       refusal: { code: 'RegionNotFound' },
     });
-    expect(await machine.settle(node.askBatchSplit(region, 0))).toMatchObject({ refusal: { code: 'InvalidArgument' } });
+    expect(await machine.settle(node.splits.askBatchSplit(region, 0))).toMatchObject({
+      refusal: { code: 'InvalidArgument' },
+    });
   });
 });
 
@@ -329,7 +333,7 @@ describe('operators', () => {
     const machine = new Machine();
     const node = await machine.bootstrapped();
     for (const id of [2, 3]) {
-      await machine.settle(node.putStore(store(id)));
+      await machine.settle(node.stores.putStore(store(id)));
     }
     node.onRegionHeartbeat(report(makeRegion({ id: 2, on: ['1', '2', '3'], version: 2 })));
     const operator = accepted(node.act((placement) => placement.transferLeader(R(2), S(2))));
@@ -350,15 +354,15 @@ describe('operators', () => {
     const machine = new Machine();
     const node = await machine.bootstrapped();
     for (const id of [2, 3]) {
-      await machine.settle(node.putStore(store(id)));
+      await machine.settle(node.stores.putStore(store(id)));
     }
     const region = makeRegion({ id: 2, on: ['1', '2', '3'], version: 2 });
     node.onRegionHeartbeat(report(region));
     const operator = accepted(node.act((placement) => placement.transferLeader(R(2), S(2))));
     const start = machine.clock.monoMs();
-    await machine.settle(node.waitForOperator(operator, 700));
+    await machine.settle(node.operatorWaits.wait(operator, 700));
     expect([operator.hasEnded, machine.clock.monoMs() - start]).toEqual([false, 700]);
-    const waiting = node.waitForOperator(operator, 60_000);
+    const waiting = node.operatorWaits.wait(operator, 60_000);
     node.onRegionHeartbeat(report(region, { leader: region.peers[1] as Peer, term: term(7) }));
     await machine.settle(waiting);
     expect(operator.status).toBe('success');
@@ -368,10 +372,10 @@ describe('operators', () => {
   test('switches and settings survive a crash', async () => {
     const machine = new Machine();
     const node = await machine.bootstrapped();
-    await machine.settle(node.setSwitch('merge-checker', true, 'test'));
-    await machine.settle(node.setSwitch('balance-leader', false, 'test'));
-    expect(await machine.settle(node.setMaxReplicas(5))).toBeUndefined();
-    expect((await machine.settle(node.setMaxReplicas(0)))?.code).toBe('InvalidArgument');
+    await machine.settle(node.controls.setSwitch('merge-checker', true, 'test'));
+    await machine.settle(node.controls.setSwitch('balance-leader', false, 'test'));
+    expect(await machine.settle(node.controls.setMaxReplicas(5))).toBeUndefined();
+    expect((await machine.settle(node.controls.setMaxReplicas(0)))?.code).toBe('InvalidArgument');
     machine.crash();
     const reborn = await machine.start();
     expect([reborn.placement.switches.isOn('merge-checker'), reborn.placement.switches.isOn('balance-leader')]).toEqual(
@@ -424,7 +428,7 @@ describe('placement rules', () => {
   };
   const change = (machine: Machine, node: PdNode, rule: PlacementRule, dryRun = false, expect?: number) =>
     machine.settle(
-      node.changeRules((placement, version) => placement.planSetRule(version, rule, expect), {
+      node.documents.changeRules((placement, version) => placement.planSetRule(version, rule, expect), {
         dryRun,
         actor: 'test',
         note: 'why',
@@ -456,7 +460,7 @@ describe('placement rules', () => {
     const node = await machine.bootstrapped();
     const apply = (name: string, start: string, end: string) =>
       machine.settle(
-        node.changeDocuments(
+        node.documents.change(
           () =>
             node.placement.resources.planApply([
               { kind: 'Partition', metadata: { name }, spec: { range: { start, end } } },
@@ -481,7 +485,7 @@ describe('documents', () => {
     spec: { range: { start, end } },
   });
   const apply = (machine: Machine, node: PdNode, documents: readonly unknown[], dryRun = false) =>
-    machine.settle(node.changeDocuments(() => node.placement.resources.planApply(documents), { dryRun }));
+    machine.settle(node.documents.change(() => node.placement.resources.planApply(documents), { dryRun }));
 
   test('survive a crash with their versions, and so do pins; a dry run and a refusal leave nothing', async () => {
     const machine = new Machine();
@@ -491,11 +495,11 @@ describe('documents', () => {
     expect((await apply(machine, node, [partition('p3', 'm', 'n'), partition('p4', 'b', 'd')])).refusal?.code).toBe(
       'OverlappingRange',
     );
-    expect(await machine.settle(node.pinRegion(R(2), true, { actor: 'me', reason: '' }))).toEqual({
+    expect(await machine.settle(node.controls.pinRegion(R(2), true, { actor: 'me', reason: '' }))).toEqual({
       type: 'ok',
       value: true,
     });
-    expect(await machine.settle(node.pinRegion(R(2), true, { actor: 'me', reason: '' }))).toEqual({
+    expect(await machine.settle(node.controls.pinRegion(R(2), true, { actor: 'me', reason: '' }))).toEqual({
       type: 'ok',
       value: false,
     });
@@ -517,7 +521,7 @@ describe('documents', () => {
     const machine = new Machine();
     const node = await machine.bootstrapped();
     const plan = (document: unknown) =>
-      node.changeDocuments(() => node.placement.resources.planApply([document]), { dryRun: false });
+      node.documents.change(() => node.placement.resources.planApply([document]), { dryRun: false });
     const [first, second] = await machine.settle(
       Promise.all([plan(partition('p1', 'a', 'c')), plan(partition('p2', 'b', 'd'))]),
     );
@@ -530,15 +534,15 @@ describe('documents', () => {
     const machine = new Machine();
     const node = await machine.bootstrapped();
     const { store: documents } = node.placement.resources;
-    const waiting = node.waitForDocuments(documents.version, 5_000);
+    const waiting = node.documents.wait(documents.version, 5_000);
     await apply(machine, node, [partition('p1', 'a', 'c')]);
     expect((await machine.settle(waiting))?.[0]?.resource.meta.name).toBe('p1');
     await machine.settle(
-      node.changeDocuments(() => node.placement.resources.planDelete('Partition', 'p1', 0), { dryRun: false }),
+      node.documents.change(() => node.placement.resources.planDelete('Partition', 'p1', 0), { dryRun: false }),
     );
     // Nothing is left that could change.
-    expect(await machine.settle(node.waitForDocuments(documents.version, 1_000))).toEqual([]);
-    expect(await machine.settle(node.waitForDocuments(documents.version + 1, 1_000))).toBeUndefined();
+    expect(await machine.settle(node.documents.wait(documents.version, 1_000))).toEqual([]);
+    expect(await machine.settle(node.documents.wait(documents.version + 1, 1_000))).toBeUndefined();
     await machine.close();
   });
 
@@ -547,13 +551,17 @@ describe('documents', () => {
     const node = await machine.bootstrapped();
     const region = makeRegion({ id: 2, on: ['1'] });
     node.onRegionHeartbeat(report(region));
-    await machine.settle(node.pinRegion(R(2), true, { actor: 'me', reason: '' }));
-    expect(await machine.settle(node.askBatchSplit(region, 1))).toMatchObject({ refusal: { code: 'RegionPinned' } });
-    expect(await machine.settle(node.askBatchSplit(region, 1))).toMatchObject({ refusal: { code: 'RegionPinned' } });
+    await machine.settle(node.controls.pinRegion(R(2), true, { actor: 'me', reason: '' }));
+    expect(await machine.settle(node.splits.askBatchSplit(region, 1))).toMatchObject({
+      refusal: { code: 'RegionPinned' },
+    });
+    expect(await machine.settle(node.splits.askBatchSplit(region, 1))).toMatchObject({
+      refusal: { code: 'RegionPinned' },
+    });
     const noted = node.placement.events.after(0, 100).filter(({ type }) => type === 'step-refused');
     expect(noted).toHaveLength(1);
     expect(node.act((placement) => placement.splitRegion(R(2), [key('m')])).type).toBe('ok');
-    expect((await machine.settle(node.askBatchSplit(region, 1))).type).toBe('ok');
+    expect((await machine.settle(node.splits.askBatchSplit(region, 1))).type).toBe('ok');
     await machine.close();
   });
 });
@@ -575,10 +583,14 @@ describe('pauses', () => {
     const region = reportOf(node);
     const options = { reason: 'disk check', forMs: 60_000, actor: 'me' };
     expect((await machine.settle(node.pauses.pause(R(2), options))).type).toBe('ok');
-    expect(await machine.settle(node.setSwitch('balance-leader', false, 'me', { offMs: 60_000 }))).toBeUndefined();
-    expect(await machine.settle(node.setSwitch('balance-region', false, 'me'))).toBeUndefined();
+    expect(
+      await machine.settle(node.controls.setSwitch('balance-leader', false, 'me', { offMs: 60_000 })),
+    ).toBeUndefined();
+    expect(await machine.settle(node.controls.setSwitch('balance-region', false, 'me'))).toBeUndefined();
     expect(refusalOfSplit(node)).toBe('RegionPaused');
-    expect(await machine.settle(node.askBatchSplit(region, 1))).toMatchObject({ refusal: { code: 'RegionPaused' } });
+    expect(await machine.settle(node.splits.askBatchSplit(region, 1))).toMatchObject({
+      refusal: { code: 'RegionPaused' },
+    });
     const wallMs = machine.clock.wallMs();
     machine.crash();
     const again = await machine.start();
@@ -634,7 +646,7 @@ describe('pauses', () => {
     const machine = new Machine();
     const node = await machine.bootstrapped();
     const set = (enabled: boolean, offMs: number): Promise<{ readonly code: string } | undefined> =>
-      machine.settle(node.setSwitch('balance-leader', enabled, 'me', { offMs }));
+      machine.settle(node.controls.setSwitch('balance-leader', enabled, 'me', { offMs }));
     expect((await set(true, 5))?.code).toBe('InvalidArgument');
     expect((await set(false, -1))?.code).toBe('InvalidArgument');
     expect(node.placement.switches.isOn('balance-leader')).toBe(true);
@@ -647,7 +659,7 @@ describe('faults', () => {
     const machine = new Machine();
     const node = await machine.bootstrapped();
     machine.disk.failNextWrite('write-error');
-    await expect(machine.settle(node.putStore(store(2)))).rejects.toThrow();
+    await expect(machine.settle(node.stores.putStore(store(2)))).rejects.toThrow();
     expect(machine.aborts).toEqual(['storage']);
     expect(node.placement.cluster.store(S(2))).toBeUndefined();
   });
@@ -663,14 +675,14 @@ describe('faults', () => {
   test('safe points only grow and follow the slowest live service', async () => {
     const machine = new Machine();
     const node = await machine.bootstrapped();
-    expect(await machine.settle(node.advanceGcSafePoint(10n))).toBe(10n);
-    expect(await machine.settle(node.advanceGcSafePoint(4n))).toBe(10n);
-    await machine.settle(node.updateServiceSafePoint('slow', 100, 20n));
-    expect(await machine.settle(node.updateServiceSafePoint('fast', 100, 30n))).toMatchObject({
+    expect(await machine.settle(node.safePoints.advanceGcSafePoint(10n))).toBe(10n);
+    expect(await machine.settle(node.safePoints.advanceGcSafePoint(4n))).toBe(10n);
+    await machine.settle(node.safePoints.updateServiceSafePoint('slow', 100, 20n));
+    expect(await machine.settle(node.safePoints.updateServiceSafePoint('fast', 100, 30n))).toMatchObject({
       serviceId: 'slow',
       safePoint: 20n,
     });
-    expect(await machine.settle(node.updateServiceSafePoint('slow', 0, 0n))).toMatchObject({
+    expect(await machine.settle(node.safePoints.updateServiceSafePoint('slow', 0, 0n))).toMatchObject({
       serviceId: 'fast',
       safePoint: 30n,
     });

@@ -27,7 +27,9 @@ const statsOf = (id: number) => ({
 /** A store reports and gets its answer. @param offMs how far its clock is off; undefined for the first release */
 async function report(machine: Machine, node: PdNode, id: number, offMs: number | undefined): Promise<ClusterReport> {
   const own: ProcessReport = { wallMs: trueMs(machine) + (offMs ?? 0), featureLevel: FEATURE_LEVEL, version: '0.2.0' };
-  expect(node.onStoreHeartbeat({ ...statsOf(id), ...(offMs === undefined ? {} : { process: own }) })).toBeUndefined();
+  expect(
+    node.stores.onStoreHeartbeat({ ...statsOf(id), ...(offMs === undefined ? {} : { process: own }) }),
+  ).toBeUndefined();
   return machine.settle(node.processes.report());
 }
 
@@ -50,7 +52,7 @@ async function withStores(count: number): Promise<{ machine: Machine; node: PdNo
   const machine = new Machine();
   const node = await machine.bootstrapped();
   for (let id = 2; id <= count; id++) {
-    expect(await machine.settle(node.putStore(store(id), 1, FEATURE_LEVEL))).toBeUndefined();
+    expect(await machine.settle(node.stores.putStore(store(id), 1, FEATURE_LEVEL))).toBeUndefined();
   }
   return { machine, node };
 }
@@ -102,16 +104,16 @@ describe('cluster time', () => {
 
   test('timestamps do not follow the clock of a leader that is hours ahead', async () => {
     const { machine, node } = await withStores(3);
-    const before = await machine.settle(node.timestamps(1));
+    const before = await machine.settle(node.timestamps.allocate(1));
     const next = await restart(machine, 0, 4 * HOUR);
-    const after = await machine.settle(next.timestamps(1));
+    const after = await machine.settle(next.timestamps.allocate(1));
     expect(after.physical).toBeGreaterThan(before.physical);
     expect(after.physical).toBeLessThan(before.physical + 60_000);
     for (const id of [1, 2, 3]) {
       await report(machine, next, id, 0);
     }
     await machine.settle(sleep(machine.clock, 20_000, 'test'));
-    const { physical } = await machine.settle(next.timestamps(1));
+    const { physical } = await machine.settle(next.timestamps.allocate(1));
     expect(Math.abs(physical - trueMs(machine))).toBeLessThan(1_000);
   });
 });
@@ -120,20 +122,20 @@ describe('feature level', () => {
   test('rises when the last registered store has it, never goes down and outlives a restart', async () => {
     const machine = new Machine();
     const node = await machine.bootstrapped();
-    expect(await machine.settle(node.putStore(store(1)))).toBeUndefined();
-    expect(await machine.settle(node.putStore(store(2), 1, FEATURE_LEVEL))).toBeUndefined();
+    expect(await machine.settle(node.stores.putStore(store(1)))).toBeUndefined();
+    expect(await machine.settle(node.stores.putStore(store(2), 1, FEATURE_LEVEL))).toBeUndefined();
     expect((await report(machine, node, 1, undefined)).featureLevel).toBe(1);
     expect((await report(machine, node, 2, 0)).featureLevel).toBe(1);
     const [problem] = processProblems(node.processes.status());
     expect(problem?.message).toContain('store 1 runs an older version');
     expect(problem?.hint).toContain('0.4.0');
     // The last old store is upgraded.
-    expect(await machine.settle(node.putStore(store(1), 2, FEATURE_LEVEL))).toBeUndefined();
+    expect(await machine.settle(node.stores.putStore(store(1), 2, FEATURE_LEVEL))).toBeUndefined();
     expect((await report(machine, node, 1, 0)).featureLevel).toBe(FEATURE_LEVEL);
     expect(processProblems(node.processes.status())).toEqual([]);
     const next = await restart(machine, 0, 0);
     expect(next.processes.featureLevel).toBe(FEATURE_LEVEL);
-    const refused = await machine.settle(next.putStore(store(2), 3));
+    const refused = await machine.settle(next.stores.putStore(store(2), 3));
     expect(refused).toMatchObject({
       code: 'ProgramTooOld',
       message: expect.stringMatching(/store 2 runs braid 0\.1\.0 \(feature level 1\).* level 4/),
@@ -145,13 +147,13 @@ describe('feature level', () => {
     const { machine, node } = await withStores(2);
     expect((await report(machine, node, 2, 0)).featureLevel).toBe(1);
     const options = { physicallyDestroyed: true, dryRun: false, actor: 'test' };
-    expect(await machine.settle(node.setStoreState(S(1), 'removing', options))).toBeUndefined();
+    expect(await machine.settle(node.stores.setStoreState(S(1), 'removing', options))).toBeUndefined();
     expect((await report(machine, node, 2, 0)).featureLevel).toBe(FEATURE_LEVEL);
   });
 
   test('does not rise while an old store registers', async () => {
     const { machine, node } = await withStores(1);
-    const joining = node.putStore(store(2));
+    const joining = node.stores.putStore(store(2));
     expect((await report(machine, node, 1, 0)).featureLevel).toBe(1);
     expect(await machine.settle(joining)).toBeUndefined();
     expect((await report(machine, node, 1, 0)).featureLevel).toBe(1);

@@ -3,7 +3,7 @@ import { expect, test } from 'vitest';
 import { utf8 } from '../../../src/base/bytes.ts';
 import { peerId, regionId, storeId } from '../../../src/base/ids.ts';
 import { type Region, unlistedStore } from '../../../src/meta/region.ts';
-import { type Inventory, planRebuild } from '../../../src/pd/group/rebuild.ts';
+import { type Inventory, planRebuild } from '../../../src/pd/replication/rebuild.ts';
 
 const OPTIONS = { wallMs: 1_000, idsAhead: 10_000, timeAheadMs: 60_000 };
 

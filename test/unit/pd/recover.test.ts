@@ -1,6 +1,6 @@
 /** Recovery of a placement service that lost its majority: nothing repeats, whatever the member that is left knows. */
 import { describe, expect, test } from 'vitest';
-import { RECOVERY_VERSIONS_AHEAD } from '../../../src/pd/group/recover.ts';
+import { RECOVERY_VERSIONS_AHEAD } from '../../../src/pd/replication/recover.ts';
 import { composeTimestamp } from '../../../src/pd/tso/timestamp-oracle.ts';
 import { PdGroupWorld } from '../../support/pd-group-world.ts';
 
@@ -19,12 +19,12 @@ class Seen {
   async take(world: PdGroupWorld, rounds: number): Promise<void> {
     for (let i = 0; i < rounds; i++) {
       const { node } = await world.leader();
-      const id = await world.settle(node.allocIds(7));
+      const id = await world.settle(node.ids.allocate(7));
       if (id.type === 'refused') {
         throw new Error(id.refusal.message);
       }
       this.ids.push(id.value);
-      this.times.push(composeTimestamp(await world.settle(node.timestamps(3))));
+      this.times.push(composeTimestamp(await world.settle(node.timestamps.allocate(3))));
     }
   }
 }
@@ -43,7 +43,7 @@ describe('a member that is left', () => {
       const seen = new Seen();
       await seen.take(world, 5);
       const { node, name: leader } = await world.leader();
-      await world.settle(node.setSwitch('merge-checker', false, 'test'));
+      await world.settle(node.controls.setSwitch('merge-checker', false, 'test'));
       const { clusterId } = node;
       // The one that will be left is the leader, a follower, or one that missed the latest decisions.
       const survivor = NAMES[seed % 3] as string;
@@ -85,7 +85,7 @@ describe('a member that is left', () => {
     for (let seed = 100; seed < 130; seed++) {
       const world = await three(seed);
       const { node, name: leader } = await world.leader();
-      await world.settle(node.setSwitch('merge-checker', false, 'test'));
+      await world.settle(node.controls.setSwitch('merge-checker', false, 'test'));
       const survivors = NAMES.filter((name) => name !== leader && switchOf(world, name) === undefined);
       for (const name of NAMES) {
         world.crash(name, 'kill');

@@ -2,7 +2,7 @@
 import { describe, expect, test } from 'vitest';
 import { fromUtf8, utf8 } from '../../../src/base/bytes.ts';
 import { type RegionId, regionId, storeId } from '../../../src/base/ids.ts';
-import { isServed } from '../../../src/pd/resource/resource.ts';
+import { isServed } from '../../../src/pd/documents/resource.ts';
 import { DocumentWorld } from './document-world.ts';
 
 const partition = (name: string, start: string, end: string, primary = 'pod1'): unknown => ({

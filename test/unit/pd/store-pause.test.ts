@@ -10,7 +10,7 @@ import {
   pausesOver,
   planStorePause,
   planStoreResume,
-} from '../../../src/pd/store-pause.ts';
+} from '../../../src/pd/stores/store-pause.ts';
 import { DocumentWorld } from './document-world.ts';
 import { Machine, store } from './machine.ts';
 import { R, S, World } from './world.ts';
@@ -238,15 +238,17 @@ describe('the record', () => {
   test('outlives a crash of the placement service, and ends by itself', async () => {
     const machine = new Machine();
     let node = await machine.bootstrapped();
-    await machine.settle(node.putStore(store(2), 1, 3));
+    await machine.settle(node.stores.putStore(store(2), 1, 3));
     const planned = await machine.settle(
-      node.setStorePause(S(2), { ...WISH, forMs: 60_000 }, { ...options, dryRun: true }),
+      node.stores.setStorePause(S(2), { ...WISH, forMs: 60_000 }, { ...options, dryRun: true }),
     );
     expect([planned, node.placement.cluster.store(S(2))?.record.settings?.pause]).toEqual([undefined, undefined]);
-    expect(await machine.settle(node.setStorePause(S(2), { ...WISH, forMs: 60_000 }, options))).toBeUndefined();
-    expect(await machine.settle(node.setStorePause(S(2), WISH, { ...options, expectVersion: 0 }))).toMatchObject({
-      code: 'Conflict',
-    });
+    expect(await machine.settle(node.stores.setStorePause(S(2), { ...WISH, forMs: 60_000 }, options))).toBeUndefined();
+    expect(await machine.settle(node.stores.setStorePause(S(2), WISH, { ...options, expectVersion: 0 }))).toMatchObject(
+      {
+        code: 'Conflict',
+      },
+    );
     machine.crash();
     node = await machine.start();
     const pauseOf = () => node.placement.cluster.store(S(2))?.record.settings?.pause;

@@ -4,7 +4,7 @@ import type { AdminCommand } from '../../../src/codec/command.ts';
 import type { MergeState } from '../../../src/codec/store-record.ts';
 import type { Region, RegionEpoch } from '../../../src/meta/region.ts';
 import { EntryType, type Entry } from '../../../src/raft/types.ts';
-import type { CatchUpRequest } from '../../../src/region/merge/messages.ts';
+import type { CatchUpLogs } from '../../../src/region/merge/messages.ts';
 import {
   Aborted,
   adminEntry,
@@ -52,7 +52,7 @@ async function prepared(): Promise<StoreHarness> {
   return s;
 }
 
-const catchUpOf = (s: StoreHarness): CatchUpRequest => {
+const catchUpOf = (s: StoreHarness): CatchUpLogs => {
   const requests = s.messages(2, 'catch-up-logs');
   const last = requests[requests.length - 1];
   if (last === undefined) {
@@ -316,7 +316,7 @@ describe('CommitMerge', () => {
     await s.run();
     s.toApply(regionId(2), { type: 'release-target', request: catchUpOf(s) });
     await s.run();
-    const second = s.messages(3, 'catch-up-logs')[0]?.request as CatchUpRequest;
+    const second = s.messages(3, 'catch-up-logs')[0]?.request as CatchUpLogs;
     s.toApply(regionId(3), { type: 'release-target', request: second });
     await s.run();
     expect(s.stateOf(1)?.region).toMatchObject({
@@ -330,7 +330,7 @@ describe('CommitMerge', () => {
 describe('the source releases the target', () => {
   it('when everything is on disk and it has stopped', async () => {
     const s = await prepared();
-    const request: CatchUpRequest = {
+    const request: CatchUpLogs = {
       targetId: regionId(1),
       source: merging,
       commit: 6,
@@ -360,7 +360,7 @@ describe('the source releases the target', () => {
     'stops the store when it %s',
     async (_name, commit) => {
       const s = await prepared();
-      const request: CatchUpRequest = {
+      const request: CatchUpLogs = {
         targetId: regionId(1),
         source: merging,
         commit,
@@ -373,7 +373,7 @@ describe('the source releases the target', () => {
 
   it('stops the store when it is not merging', async () => {
     const s = await store();
-    const request: CatchUpRequest = {
+    const request: CatchUpLogs = {
       targetId: regionId(1),
       source,
       commit: 5,

@@ -2,7 +2,7 @@ import { describe, expect, it } from 'vitest';
 import { utf8 } from '../../../src/base/bytes.ts';
 import type { AdminCommand, AdminType } from '../../../src/codec/command.ts';
 import { NO_MAINTENANCE } from '../../../src/meta/maintenance.ts';
-import { assertEpochMoved, checkEpochAtApply, epochChecks } from '../../../src/region/epoch.ts';
+import { assertEpochMoved, checkEpochAtApply, epochChecks } from '../../../src/region/apply/admin-commands.ts';
 import { sketchRegion } from '../../support/store-harness.ts';
 
 describe('the epoch table', () => {

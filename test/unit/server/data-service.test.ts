@@ -17,7 +17,7 @@ import { Metrics } from '../../../src/server/metrics.ts';
 import { DATA_SCANS_MAX, SCAN_STALL_MS_MAX } from '../../../src/server/service/data-scan.ts';
 import { DataService } from '../../../src/server/service/data-service.ts';
 import { Redirector } from '../../../src/server/service/redirector.ts';
-import type { KvOptions } from '../../../src/server/service/region-access.ts';
+import type { KvOptions } from '../../../src/server/service/wire-access.ts';
 import { RequestMetrics } from '../../../src/server/service/request-metrics.ts';
 import { FakeNet } from '../client/fake-net.ts';
 import { CLUSTER, context, KvFixture, REGION, STORE } from './kv-fixture.ts';

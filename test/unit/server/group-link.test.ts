@@ -1,10 +1,10 @@
 import { expect, test } from 'vitest';
 import { type Logger, SILENT_LOGGER } from '../../../src/env/log.ts';
 import { createRng } from '../../../src/env/rng.ts';
-import { EMPTY_MEMBERSHIP } from '../../../src/pd/group/membership.ts';
+import { EMPTY_MEMBERSHIP } from '../../../src/pd/replication/membership.ts';
 import { newMessage } from '../../../src/raft/message.ts';
 import { MsgType } from '../../../src/raft/types.ts';
-import { GroupLink } from '../../../src/server/pd/group-link.ts';
+import { GroupLink } from '../../../src/server/pd/replication/group-link.ts';
 import { ManualClock } from '../../support/manual-clock.ts';
 import { FakeNet } from '../client/fake-net.ts';
 

@@ -2,7 +2,7 @@
 import { utf8 } from '../../../src/base/bytes.ts';
 import { rangeContains, rangeCovers } from '../../../src/base/key-range.ts';
 import { peerId, regionId, storeId } from '../../../src/base/ids.ts';
-import { STAMPED_LEVEL, type WriteCommand } from '../../../src/codec/command.ts';
+import type { WriteCommand } from '../../../src/codec/command.ts';
 import { encodeDataValue } from '../../../src/codec/data-value.ts';
 import { decodeRaftCommand, encodeApplyState, encodeRaftCommand } from '../../../src/codec/raft-records.ts';
 import type { RegionError } from '../../../src/codec/region-error.ts';
@@ -11,6 +11,7 @@ import { applyStateKey, dataKey, dataRange } from '../../../src/engine/keyspace.
 import type { CorruptionError, Engine } from '../../../src/env/engine.ts';
 import { createRng } from '../../../src/env/rng.ts';
 import type { Context } from '../../../src/gen/kvrpcpb.ts';
+import { STAMPED_LEVEL } from '../../../src/meta/feature-level.ts';
 import type { Region } from '../../../src/meta/region.ts';
 import { initialApplyState } from '../../../src/region/log/storage.ts';
 import { WriteBuffer } from '../../../src/region/write/buffer.ts';
@@ -19,7 +20,7 @@ import { ClusterView } from '../../../src/region/cluster-view.ts';
 import type { AdminOutcome, AdminRequest, ReadRequest, WriteRequest } from '../../../src/region/messages.ts';
 import type { RawCallName, RawReplies, RawRequests } from '../../../src/server/service/raw/raw-call.ts';
 import { RawKv } from '../../../src/server/service/raw/raw-kv.ts';
-import type { KvBackend } from '../../../src/server/service/region-access.ts';
+import type { KvBackend } from '../../../src/kv/region-access.ts';
 import { ManualClock } from '../../support/manual-clock.ts';
 
 export const CLUSTER = '77';

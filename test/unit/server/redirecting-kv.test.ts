@@ -15,7 +15,7 @@ import type { RawCallName, RawReplies, RawRequests } from '../../../src/server/s
 import { RawKv } from '../../../src/server/service/raw/raw-kv.ts';
 import { RedirectingKv } from '../../../src/server/service/raw/redirecting-kv.ts';
 import { Redirector, SELF_ROUTING_SOURCE } from '../../../src/server/service/redirector.ts';
-import type { CallInfo } from '../../../src/server/service/region-access.ts';
+import type { CallInfo } from '../../../src/server/service/wire-access.ts';
 import { FakeNet } from '../client/fake-net.ts';
 import { CLUSTER, KvFixture, REGION, STORE, context } from './kv-fixture.ts';
 

@@ -8,7 +8,7 @@ import { join } from 'node:path';
 import { afterEach, beforeEach, expect, test, vi } from 'vitest';
 import type { AppError } from '../../../src/base/app-error.ts';
 import { utf8 } from '../../../src/base/bytes.ts';
-import type { Braid } from '../../../src/client/kv.ts';
+import type { Braid } from '../../../src/client/kv/kv.ts';
 import { connect } from '../../../src/client/real.ts';
 import { createMemoryEngineFactory, dataKey, MemoryDisk } from '../../../src/engine/index.ts';
 import type { Engine } from '../../../src/env/engine.ts';

@@ -387,7 +387,7 @@ describe('the placement service as seen by a store', () => {
     const service = await bootstrapped();
     await service.putStore(storeOf(5));
     const how = { physicallyDestroyed: true, dryRun: false, actor: 'test' };
-    expect(await pd.node.setStoreState(storeId(5), 'removing', how)).toBeUndefined();
+    expect(await pd.node.stores.setStoreState(storeId(5), 'removing', how)).toBeUndefined();
     await vi.waitFor(
       () => expect(pd.node.placement.cluster.store(storeId(5))?.record.store.state).toBe('tombstone'),
       WAIT,

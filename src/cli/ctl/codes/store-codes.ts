@@ -1,5 +1,5 @@
 /** Words with which stores refuse a step of an operator. Nothing was changed by a refused step, unless the word says so. */
-import { STEP_REFUSALS } from '../../../client/admin-wire.ts';
+import { STEP_REFUSALS } from '../../../client/admin/admin-wire.ts';
 import { type CodeEntry, entriesOf, NO_COMMON_BORDER } from './entry.ts';
 
 const MEANINGS: Readonly<Record<keyof typeof STEP_REFUSALS, string>> = {

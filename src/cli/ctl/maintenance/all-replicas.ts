@@ -1,7 +1,7 @@
 /** Waits until a change has reached every replica that runs, not only the leader: then people may touch their disks. */
-import type { AdminClient } from '../../../client/admin.ts';
-import type { RegionDetails, StoreInfo } from '../../../client/admin-wire.ts';
-import { DeadlineExceededError, UnavailableError } from '../../../client/errors.ts';
+import type { AdminClient } from '../../../client/admin/admin.ts';
+import type { RegionDetails, StoreInfo } from '../../../client/admin/admin-wire.ts';
+import { DeadlineExceededError, UnavailableError } from '../../../client/core/errors.ts';
 import { WaitEndedError } from '../../ending.ts';
 import type { Session } from '../../session.ts';
 import { rest } from '../../watch.ts';

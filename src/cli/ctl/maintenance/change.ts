@@ -1,8 +1,8 @@
 /** Brings regions into a state and waits until that is in force, region by region. */
-import type { AdminClient } from '../../../client/admin.ts';
-import type { RegionDetails } from '../../../client/admin-wire.ts';
-import { OperatorFailedError, RefusedError } from '../../../client/errors.ts';
-import type { MaintenanceResult, RegionChoice, SetMaintenanceOptions } from '../../../client/maintenance.ts';
+import type { AdminClient } from '../../../client/admin/admin.ts';
+import type { RegionDetails } from '../../../client/admin/admin-wire.ts';
+import { OperatorFailedError, RefusedError } from '../../../client/core/errors.ts';
+import type { MaintenanceResult, RegionChoice, SetMaintenanceOptions } from '../../../client/admin/maintenance.ts';
 import { WaitEndedError } from '../../ending.ts';
 import { EXIT_DONE, EXIT_PARTLY, EXIT_REFUSED, type ExitCode } from '../../exit-code.ts';
 import type { ListShape } from '../../output/printer.ts';

@@ -1,10 +1,10 @@
 /** Which regions a command is about: an id, a key, a Partition or a range. */
 import type { Option } from 'commander';
 import { FULL_RANGE } from '../../../base/key-range.ts';
-import type { AdminClient } from '../../../client/admin.ts';
-import type { RegionDetails } from '../../../client/admin-wire.ts';
-import { RefusedError } from '../../../client/errors.ts';
-import type { RegionChoice } from '../../../client/maintenance.ts';
+import type { AdminClient } from '../../../client/admin/admin.ts';
+import type { RegionDetails } from '../../../client/admin/admin-wire.ts';
+import { RefusedError } from '../../../client/core/errors.ts';
+import type { RegionChoice } from '../../../client/admin/maintenance.ts';
 import { flag } from '../../common-options.ts';
 import { UsageError } from '../../failure.ts';
 import { rangeArgument } from '../../kv/arguments.ts';

@@ -1,9 +1,9 @@
 /** `braid ctl maintenance …`: regions that people rest, drain, take away and resume; which are so, and who changed what. */
 import type { Command, Option } from 'commander';
 import { rangeContains } from '../../../base/key-range.ts';
-import type { RegionDetails } from '../../../client/admin-wire.ts';
-import { AFTER_DRAIN } from '../../../client/defaults.ts';
-import type { AfterDrain } from '../../../client/maintenance.ts';
+import type { RegionDetails } from '../../../client/admin/admin-wire.ts';
+import { AFTER_DRAIN } from '../../../client/core/defaults.ts';
+import type { AfterDrain } from '../../../client/admin/maintenance.ts';
 import { type App, addCommand } from '../../command.ts';
 import { expectVersionFlag, flag, reasonFlag, span } from '../../common-options.ts';
 import type { ExitCode } from '../../exit-code.ts';

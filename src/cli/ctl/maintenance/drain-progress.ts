@@ -1,8 +1,8 @@
 /** Waits until regions that drain have no key left, and shows how far they are: keys, share, pace, estimate. */
-import type { AdminClient } from '../../../client/admin.ts';
-import type { RegionDetails } from '../../../client/admin-wire.ts';
-import { DeadlineExceededError, RefusedError } from '../../../client/errors.ts';
-import { DRAINED } from '../../../client/defaults.ts';
+import type { AdminClient } from '../../../client/admin/admin.ts';
+import type { RegionDetails } from '../../../client/admin/admin-wire.ts';
+import { DeadlineExceededError, RefusedError } from '../../../client/core/errors.ts';
+import { DRAINED } from '../../../client/core/defaults.ts';
 import { WaitEndedError } from '../../ending.ts';
 import type { Session } from '../../session.ts';
 import { formatAge, formatCount } from '../../text-form.ts';

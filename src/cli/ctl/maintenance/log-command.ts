@@ -1,7 +1,7 @@
 /** `braid ctl maintenance log`: what people did to the cluster, kept over restarts and changes of the placement lead. */
 import type { Command } from 'commander';
-import type { AdminClient } from '../../../client/admin.ts';
-import type { AuditEntry, AuditPage } from '../../../client/admin-wire.ts';
+import type { AdminClient } from '../../../client/admin/admin.ts';
+import type { AuditEntry, AuditPage } from '../../../client/admin/admin-wire.ts';
 import { type App, addCommand } from '../../command.ts';
 import { flag, positive } from '../../common-options.ts';
 import { EXIT_DONE } from '../../exit-code.ts';

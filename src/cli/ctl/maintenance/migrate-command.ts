@@ -1,9 +1,9 @@
 /** `braid ctl maintenance migrate`: regions move to other storage, replica by replica, while clients use them. */
 import type { Command } from 'commander';
 import { rangesOverlap } from '../../../base/key-range.ts';
-import type { AdminClient, Submission } from '../../../client/admin.ts';
-import type { OperatorInfo, RegionDetails } from '../../../client/admin-wire.ts';
-import { OperatorFailedError, RefusedError } from '../../../client/errors.ts';
+import type { AdminClient, Submission } from '../../../client/admin/admin.ts';
+import type { OperatorInfo, RegionDetails } from '../../../client/admin/admin-wire.ts';
+import { OperatorFailedError, RefusedError } from '../../../client/core/errors.ts';
 import { type App, addCommand } from '../../command.ts';
 import { type ExpectEpochFlag, expectedEpoch, expectEpochFlag, flag, reasonFlag } from '../../common-options.ts';
 import { WaitEndedError } from '../../ending.ts';

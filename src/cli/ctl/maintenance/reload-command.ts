@@ -1,12 +1,12 @@
 /** `braid ctl maintenance reload`: regions whose data were touched behind the stores' back, one after the other. */
 import type { Command } from 'commander';
 import type { KeyRange } from '../../../base/key-range.ts';
-import type { AdminClient } from '../../../client/admin.ts';
-import type { RegionDetails } from '../../../client/admin-wire.ts';
-import { uncomparedRemark } from '../../../client/defaults.ts';
-import { DeadlineExceededError, RefusedError } from '../../../client/errors.ts';
-import type { ReloadInfo, ReloadResult } from '../../../client/maintenance.ts';
-import { agreedSummaryIn } from '../../../client/reload-summary.ts';
+import type { AdminClient } from '../../../client/admin/admin.ts';
+import type { RegionDetails } from '../../../client/admin/admin-wire.ts';
+import { uncomparedRemark } from '../../../client/core/defaults.ts';
+import { DeadlineExceededError, RefusedError } from '../../../client/core/errors.ts';
+import type { ReloadInfo, ReloadResult } from '../../../client/admin/maintenance.ts';
+import { agreedSummaryIn } from '../../../meta/data-summary.ts';
 import { type App, addCommand } from '../../command.ts';
 import { type ExpectVersionFlag, expectedVersion, expectVersionFlag, flag, reasonFlag } from '../../common-options.ts';
 import { confirmByName } from '../../confirm.ts';

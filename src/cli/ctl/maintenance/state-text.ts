@@ -1,6 +1,6 @@
 /** The state of a region in words and as fields: what clients may do with it, who wants it so, and how far it drained. */
-import type { RegionDetails, RegionMaintenance } from '../../../client/admin-wire.ts';
-import type { ReloadInfo } from '../../../client/maintenance.ts';
+import type { RegionDetails, RegionMaintenance } from '../../../client/admin/admin-wire.ts';
+import type { ReloadInfo } from '../../../client/admin/maintenance.ts';
 import { formatCount } from '../../text-form.ts';
 
 const timeText = (unixMs: number): string => new Date(unixMs).toISOString();

@@ -1,9 +1,9 @@
 /** `braid ctl maintenance status`: every region and store that is not simply available. */
 import type { Command } from 'commander';
-import type { AdminClient } from '../../../client/admin.ts';
-import type { AuditEntry, RegionDetails, StoreInfo } from '../../../client/admin-wire.ts';
-import { ServerRefusedError } from '../../../client/errors.ts';
-import type { MaintenanceMode, ReloadInfo } from '../../../client/maintenance.ts';
+import type { AdminClient } from '../../../client/admin/admin.ts';
+import type { AuditEntry, RegionDetails, StoreInfo } from '../../../client/admin/admin-wire.ts';
+import { ServerRefusedError } from '../../../client/core/errors.ts';
+import type { MaintenanceMode, ReloadInfo } from '../../../client/admin/maintenance.ts';
 import { type App, addCommand } from '../../command.ts';
 import { flag } from '../../common-options.ts';
 import { EXIT_DONE } from '../../exit-code.ts';

@@ -1,8 +1,8 @@
 /** Stores that people let rest, empty or have take part again, in the words that regions have for the same. */
 import type { Option } from 'commander';
-import type { AdminClient } from '../../../client/admin.ts';
-import type { StoreInfo } from '../../../client/admin-wire.ts';
-import { DeadlineExceededError, RefusedError } from '../../../client/errors.ts';
+import type { AdminClient } from '../../../client/admin/admin.ts';
+import type { StoreInfo } from '../../../client/admin/admin-wire.ts';
+import { DeadlineExceededError, RefusedError } from '../../../client/core/errors.ts';
 import { type ExpectVersionFlag, expectedVersion, flag } from '../../common-options.ts';
 import { WaitEndedError } from '../../ending.ts';
 import { EXIT_DONE, type ExitCode } from '../../exit-code.ts';

@@ -5,7 +5,7 @@
 import type { VNode } from 'preact';
 import { useMemo, useState } from 'preact/hooks';
 import { formatBytes, formatCount, formatNumberOf } from '../../../base/units.ts';
-import type { StoreInfo } from '../../../client/admin-wire.ts';
+import type { StoreInfo } from '../../../client/admin/admin-wire.ts';
 import type { RegionRow, ReplicaRole } from '../../model.ts';
 import { type Run, runsOf, sumOf } from '../../spans.ts';
 import { useCluster } from '../live.ts';

@@ -1,7 +1,7 @@
 /** Text of the cluster as the page shows it: what it names becomes a link, a state gets a sign beside its colour. */
 import type { VNode } from 'preact';
 import { formatBytes } from '../../../base/units.ts';
-import type { StoreInfo } from '../../../client/admin-wire.ts';
+import type { StoreInfo } from '../../../client/admin/admin-wire.ts';
 import type { RegionRow } from '../../model.ts';
 import { linkTo } from '../route.ts';
 

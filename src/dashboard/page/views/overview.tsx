@@ -2,7 +2,7 @@
 import type { ComponentChildren, VNode } from 'preact';
 import { useContext } from 'preact/hooks';
 import { formatBytes, formatCount, formatNumberOf } from '../../../base/units.ts';
-import type { Problem } from '../../../client/admin-wire.ts';
+import type { Problem } from '../../../client/admin/admin-wire.ts';
 import type { HeatMap } from '../../model.ts';
 import { sumOf } from '../../spans.ts';
 import { LiveContext, useCluster } from '../live.ts';

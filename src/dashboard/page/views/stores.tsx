@@ -1,7 +1,7 @@
 /** The stores side by side, and one of them with what it may be given and what holds up its removal. */
 import type { VNode } from 'preact';
 import { formatAge, formatBytes, formatCount } from '../../../base/units.ts';
-import type { StoreInfo } from '../../../client/admin-wire.ts';
+import type { StoreInfo } from '../../../client/admin/admin-wire.ts';
 import { useCluster } from '../live.ts';
 import { Action, DURATION } from '../parts/action.tsx';
 import { Bar, Card, Empty } from '../parts/layout.tsx';

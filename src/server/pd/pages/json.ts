@@ -8,7 +8,7 @@ import type { Peer, PeerRole } from '../../../meta/region.ts';
 import type { RegionInfo } from '../../../pd/cluster/region-info.ts';
 import { isPaused, livenessOf, settingsOf, type StoreInfo } from '../../../pd/cluster/store-info.ts';
 import type { PlacementConfig } from '../../../pd/defaults.ts';
-import type { Member } from '../../../pd/group/membership.ts';
+import type { Member } from '../../../pd/replication/membership.ts';
 import type { PdNode } from '../../../pd/pd-node.ts';
 import type { Operator } from '../../../pd/schedule/operator/operator.ts';
 import { describeStep } from '../../../pd/schedule/operator/step.ts';

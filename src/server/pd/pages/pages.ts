@@ -6,7 +6,7 @@ import { isTrustedHost, untrustedHostMessage } from '../../../base/host-header.t
 import { isSafeId, regionId, storeId } from '../../../base/ids.ts';
 import { type Page, type PageHandler, textPage } from '../../../env/net.ts';
 import { settingsOf } from '../../../pd/cluster/store-info.ts';
-import type { Member } from '../../../pd/group/membership.ts';
+import type { Member } from '../../../pd/replication/membership.ts';
 import { SWITCHES } from '../../../pd/schedule/switches.ts';
 import type { Scheme } from '../config.ts';
 import type { ServiceContext } from '../context.ts';

@@ -5,7 +5,7 @@ import { MIB } from '../../../base/units.ts';
 import { toWireRegionError } from '../../../codec/error-wire.ts';
 import { ChecksumAlgorithm, type KvPair } from '../../../gen/kvrpcpb.ts';
 import type { Region } from '../../../meta/region.ts';
-import type { Fail } from '../region-access.ts';
+import type { Fail } from '../wire-access.ts';
 import { Crc64 } from './crc64.ts';
 import type { Handler } from './raw-call.ts';
 import { endedRanges } from './raw-route.ts';
@@ -29,7 +29,7 @@ export const scan: Handler<'RawScan'> = ({ access, backend, views }, request, ca
   // The upper bound of a reverse scan may be the region's end, which no key check lets pass.
   const keys = reverse ? [] : [startKey];
   const scanEnd = reverse || endKey.length === 0 ? undefined : endKey;
-  access.read(context, call, { keys, isPointRead: false, scanEnd }, fail, (region) => {
+  access.read(context, call, { keys, scanEnd }, fail, (region) => {
     const range = partOf(region, startKey, endKey, reverse, fail);
     if (range === undefined) {
       return;
@@ -54,7 +54,7 @@ export const scanRanges: Handler<'RawBatchScan'> = ({ access, views }, request, 
     return;
   }
   const keys = reverse ? [] : ranges.map((range) => range.startKey);
-  access.read(context, call, { keys, isPointRead: false }, fail, (region) => {
+  access.read(context, call, { keys }, fail, (region) => {
     const works: ScanWork[] = [];
     for (const [i, { startKey, endKey }] of endedRanges(ranges).entries()) {
       // In any order and overlapping, as they are given; only an end that was left out has to follow from the next one.
@@ -88,7 +88,7 @@ export const checksum: Handler<'RawChecksum'> = ({ access, views }, request, cal
     return;
   }
   const keys = ranges.map((range) => range.startKey);
-  access.read(context, call, { keys, isPointRead: false }, fail, (region) => {
+  access.read(context, call, { keys }, fail, (region) => {
     // As with scans: clients send the whole range and continue at the region's end, whatever the reply says.
     const parts = ranges.map(({ startKey, endKey }) => ({ start: startKey, end: clampEnd(endKey, region) }));
     views.use(
@@ -110,7 +110,7 @@ async function pairsOf(works: readonly ScanWork[], view: ScanView): Promise<KvPa
     let rest: KeyRange | undefined = isEmptyRange(range) ? undefined : range;
     while (rest !== undefined && pairs.length < until) {
       const page = await view.page(rest, reverse, until - pairs.length);
-      for (const pair of page.pairs) {
+      for (const pair of page.entries) {
         pairs.push(keyOnly ? { key: pair.key, value: EMPTY_BYTES } : pair);
         bytes += pair.key.length + (keyOnly ? 0 : pair.value.length);
       }
@@ -134,7 +134,7 @@ async function checksumOf(
     let rest: KeyRange | undefined = isEmptyRange(range) ? undefined : range;
     while (rest !== undefined) {
       const page = await view.page(rest, false, Number.POSITIVE_INFINITY);
-      for (const { key, value } of page.pairs) {
+      for (const { key, value } of page.entries) {
         sum ^= new Crc64().update(key).update(value).digest();
         totalKvs++;
         totalBytes += key.length + value.length;

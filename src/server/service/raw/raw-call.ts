@@ -1,12 +1,11 @@
 /** What a raw call consists of. All of them stand in `raw-calls.ts`; the types here make sure that none is missing. */
-import type { Engine } from '../../../env/engine.ts';
+import type { KvBackend } from '../../../kv/region-access.ts';
 import type { ReplyOf, RequestOf, UnaryMethod } from '../../../rpc/method.ts';
 import { tikvMethods } from '../../../rpc/services/tikv.ts';
 import type { FailedReply, Route } from '../redirector.ts';
-import type { CallInfo, Fail, KvBackend, RegionAccess, Respond } from '../region-access.ts';
+import type { CallInfo, Fail, WireAccess, Respond } from '../wire-access.ts';
 import type { RequestType } from '../request-metrics.ts';
 import type { HealthFeedbacks } from './health-feedback.ts';
-import type { ReadBatcher } from './read-batcher.ts';
 import type { ScanViews } from './scan-views.ts';
 import type { TimesToLive } from './times-to-live.ts';
 
@@ -26,11 +25,9 @@ export type RawCallName = keyof RawRequests;
 
 /** What carries out raw calls; owns nothing but the moment between "the region may be read now" and the read. */
 export interface RawStore {
-  readonly access: RegionAccess;
-  readonly engine: Engine;
+  readonly access: WireAccess;
   readonly backend: KvBackend;
   readonly times: TimesToLive;
-  readonly reads: ReadBatcher;
   readonly views: ScanViews;
   readonly feedbacks: HealthFeedbacks;
 }

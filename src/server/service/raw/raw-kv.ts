@@ -1,9 +1,8 @@
 /** The raw key-value API of a store, for clients that know its regions. */
-import { RegionAccess, type CallInfo, type KvOptions, type Respond } from '../region-access.ts';
+import { WireAccess, type CallInfo, type KvOptions, type Respond } from '../wire-access.ts';
 import { HealthFeedbacks } from './health-feedback.ts';
 import type { RawCallName, RawCalls, RawReplies, RawRequests, RawStore } from './raw-call.ts';
 import { RAW_CALLS } from './raw-calls.ts';
-import { ReadBatcher } from './read-batcher.ts';
 import { ScanViews } from './scan-views.ts';
 import { TimesToLive } from './times-to-live.ts';
 
@@ -12,15 +11,13 @@ export class RawKv implements RawCalls {
 
   constructor(options: KvOptions) {
     const { clock, engine, backend } = options;
-    const access = new RegionAccess(options);
+    const access = new WireAccess(options);
     const times = new TimesToLive(options);
     this.#store = {
       access,
-      engine,
       backend,
       times,
-      reads: new ReadBatcher(engine),
-      views: new ScanViews({ clock, engine, access, times }),
+      views: new ScanViews({ clock, engine, access }),
       feedbacks: new HealthFeedbacks(),
     };
   }

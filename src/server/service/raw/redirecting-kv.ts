@@ -1,6 +1,6 @@
 /** The raw API for clients whose idea of a region is out of date; see {@link Redirector}. */
 import type { Plan, Redirector } from '../redirector.ts';
-import type { CallInfo, Respond } from '../region-access.ts';
+import type { CallInfo, Respond } from '../wire-access.ts';
 import { methodOf, type RawCallName, type RawCalls, type RawReplies, type RawRequests } from './raw-call.ts';
 import { RAW_CALL_NAMES, RAW_CALLS } from './raw-calls.ts';
 

@@ -1,15 +1,13 @@
 /** Reads ranges of raw keys, page by page, on views of the engine. Owns the views and how many there may be. */
-import { keyAfter } from '../../../base/bytes.ts';
-import { isEmptyRange, type KeyRange } from '../../../base/key-range.ts';
+import type { KeyRange } from '../../../base/key-range.ts';
 import { MIB } from '../../../base/units.ts';
+import type { DataValue } from '../../../codec/data-value.ts';
 import { toWireRegionError } from '../../../codec/error-wire.ts';
-import { dataRange, userKeyOf } from '../../../engine/keyspace.ts';
 import type { Clock } from '../../../env/clock.ts';
 import type { Engine, EngineSnapshot } from '../../../env/engine.ts';
-import type { Context } from '../../../gen/kvrpcpb.ts';
-import { type CallInfo, type Ended, type Fail, type RegionAccess } from '../region-access.ts';
-import { readStored } from '../stored-value.ts';
-import type { TimesToLive } from './times-to-live.ts';
+import type { Context, KvPair } from '../../../gen/kvrpcpb.ts';
+import type { Page } from '../../../kv/region-access.ts';
+import type { CallInfo, Fail, WireAccess } from '../wire-access.ts';
 
 /** Scans, checksums and batch scans that read at a time; each holds a view of the engine. */
 export const SCANS_RUNNING_MAX = 512;
@@ -22,21 +20,17 @@ const SCAN_PAGE_BYTES: number = 1 * MIB;
 /** A request that is refused whatever region it meets; the text goes to `error`. */
 export class RequestRefused extends Error {}
 
-interface StoredPair {
-  readonly key: Uint8Array;
-  readonly value: Uint8Array;
+export interface ScanView {
+  /** Reads one bounded step of a range of user keys. Expired values are omitted. */
+  page(range: KeyRange, reverse: boolean, pairsMax: number): Promise<Page<KvPair>>;
 }
 
-interface ScanPage {
-  readonly pairs: readonly StoredPair[];
-  readonly rest: KeyRange | undefined;
-}
+const pairOf = (key: Uint8Array, { value }: DataValue): KvPair => ({ key, value });
 
 export interface ScanViewsOptions {
   readonly clock: Clock;
   readonly engine: Engine;
-  readonly access: RegionAccess;
-  readonly times: TimesToLive;
+  readonly access: WireAccess;
 }
 
 export class ScanViews {
@@ -57,7 +51,7 @@ export class ScanViews {
     work: (view: ScanView) => Promise<T>,
     done: (result: T) => void,
   ): void {
-    const { engine, access, times } = this.#options;
+    const { engine, access } = this.#options;
     if (this.#scansRunning >= SCANS_RUNNING_MAX) {
       const reason = `${SCANS_RUNNING_MAX} scans are running`;
       fail(toWireRegionError({ type: 'server-is-busy', reason, backoffMs: 0 }), '');
@@ -75,9 +69,20 @@ export class ScanViews {
       this.#scansRunning--;
       snapshot.close();
     };
+    const page: ScanView['page'] = (range, reverse, pairsMax) => {
+      const limit = Math.min(SCAN_PAGE_PAIRS, pairsMax);
+      // An existence check does not use the cache. Neither does a checksum, which must describe what is on the disk.
+      const isCacheable = pairsMax > 1 && Number.isFinite(pairsMax);
+      return access.readPage(
+        context,
+        call,
+        { range, reverse, limit, maxBytes: SCAN_PAGE_BYTES, isCacheable, snapshot },
+        pairOf,
+      );
+    };
     this.#inTurn(
       () =>
-        void work(new ScanView(engine, snapshot, times, (values) => access.ended(context, call, values))).then(
+        void work({ page }).then(
           (result) => {
             release();
             done(result);
@@ -110,60 +115,5 @@ export class ScanViews {
       }
       due.forEach((begin) => begin());
     }, 'scan-turn');
-  }
-}
-
-export class ScanView {
-  readonly #engine: Engine;
-  readonly #snapshot: EngineSnapshot;
-  readonly #times: TimesToLive;
-  /** See {@link RegionAccess.ended}. */
-  readonly #ended: (values: readonly Ended[]) => Promise<void>;
-
-  constructor(
-    engine: Engine,
-    snapshot: EngineSnapshot,
-    times: TimesToLive,
-    ended: (values: readonly Ended[]) => Promise<void>,
-  ) {
-    this.#engine = engine;
-    this.#snapshot = snapshot;
-    this.#times = times;
-    this.#ended = ended;
-  }
-
-  /** One bounded step through a range of user keys; `rest` is what is still to be read. Expired values are left out. */
-  async page(range: KeyRange, reverse: boolean, pairsMax: number): Promise<ScanPage> {
-    const page = await this.#engine.scan({
-      range: dataRange(range),
-      reverse,
-      limit: Math.min(SCAN_PAGE_PAIRS, pairsMax),
-      maxBytes: SCAN_PAGE_BYTES,
-      // Neither the question whether a key exists, nor a checksum, which is to tell of the disk.
-      isCacheable: pairsMax > 1 && Number.isFinite(pairsMax),
-      snapshot: this.#snapshot,
-    });
-    const pairs: StoredPair[] = [];
-    const expired: Ended[] = [];
-    let last: Uint8Array | undefined;
-    for (const [storedKey, stored] of page.entries) {
-      last = userKeyOf(storedKey);
-      const value = readStored(stored, this.#times.cluster);
-      if (value instanceof Error) {
-        throw value;
-      }
-      if (this.#times.isExpired(value)) {
-        expired.push({ key: last, expireAtMs: value.expireAtMs });
-      } else {
-        pairs.push({ key: last, value: value.value });
-      }
-    }
-    await this.#ended(expired);
-    if (!page.more || last === undefined) {
-      return { pairs, rest: undefined };
-    }
-    const rest = reverse ? { start: range.start, end: last } : { start: keyAfter(last), end: range.end };
-    // A reverse scan that reached the empty key has nothing left, and an empty end would mean "no bound".
-    return { pairs, rest: isEmptyRange(rest) || (reverse && last.length === 0) ? undefined : rest };
   }
 }

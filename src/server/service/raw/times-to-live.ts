@@ -1,6 +1,6 @@
 /** Times to live of the raw API: whole seconds, counted in cluster time. */
-import { type DataValue, EXPIRY_MS_MAX, isExpired } from '../../../codec/data-value.ts';
-import type { KvOptions } from '../region-access.ts';
+import { type DataValue, EXPIRY_MS_MAX } from '../../../codec/data-value.ts';
+import type { KvOptions } from '../wire-access.ts';
 
 export class TimesToLive {
   readonly cluster: KvOptions['cluster'];
@@ -14,10 +14,6 @@ export class TimesToLive {
   /** Cluster time, 0 as long as it is not known. */
   nowMs(): number {
     return this.cluster.nowMs() ?? 0;
-  }
-
-  isExpired({ expireAtMs }: DataValue): boolean {
-    return expireAtMs !== 0 && isExpired(expireAtMs, this.cluster.passedMs());
   }
 
   /** @param ttl seconds, 0 for ever */

@@ -1,0 +1,206 @@
+/** Streams: ranges whose changes are kept while nobody listens. Each is a document of the kind Stream. */
+import { fromHex, toHex } from '../../base/bytes.ts';
+import { FULL_RANGE, type KeyRange } from '../../base/key-range.ts';
+import { Catalogue } from '../../changestream/catalogue.ts';
+import { type HistoryAccess, tokenOf } from '../../changestream/history.ts';
+import type { ChangeSource, Partition, StreamInfo } from '../../changestream/index.ts';
+import { recordAll } from '../../changestream/layout.ts';
+import { layoutOf } from '../../changestream/partitions.ts';
+import { fromWirePart } from '../../codec/listed-part-wire.ts';
+import { tsMs } from '../../meta/timestamp.ts';
+import { adminMethods } from '../../rpc/services/admin.ts';
+import { type DocumentCalls, type DocumentInfo, Documents } from './documents.ts';
+import { RefusedError } from '../core/errors.ts';
+import { type CallOptions, requireKnownOptions } from '../core/options.ts';
+import { historyAccess } from '../watch/access.ts';
+import { changeSource } from '../watch/change-source.ts';
+
+export interface StreamOptions extends CallOptions {
+  /** All keys unless given. */
+  readonly range?: KeyRange | undefined;
+  /** What consumers get of each change; `new` unless given. */
+  readonly values?: StreamInfo['values'] | undefined;
+  /** A day unless given. */
+  readonly retentionMs?: number | undefined;
+  /** How long pins may keep a change; a week, or the retention if that is longer, unless given. */
+  readonly maxRetentionMs?: number | undefined;
+}
+
+export interface StreamPin {
+  readonly holder: string;
+  /** Changes from this cluster time on are kept for it. */
+  readonly fromUnixMs: number;
+  readonly lagMs: number;
+}
+
+export interface StreamSummary extends StreamInfo {
+  readonly maxRetentionMs: number;
+  readonly createdUnixMs: number;
+  readonly pins: readonly StreamPin[];
+}
+
+export interface StreamPartition extends Partition {
+  /** Tokens; also of those that are forgotten. */
+  readonly parents: readonly string[];
+  readonly keptFromUnixMs: number;
+  /** Undefined while it is being written. */
+  readonly closedUnixMs: number | undefined;
+  /** Age of its watermark; undefined once it is closed. */
+  readonly lagMs: number | undefined;
+  /** On each replica, with the changes of its region's keys beside the stream. */
+  readonly bytes: number;
+}
+
+export interface ListedPartition extends Partition {
+  /** The region that serves it now. */
+  readonly holder: number;
+  /** Revision of its end; undefined while it is being written. */
+  readonly endTs: bigint | undefined;
+  /** Tokens; also of those that are forgotten, or lie beside the stream. */
+  readonly parents: readonly string[];
+  readonly children: readonly string[];
+}
+
+export interface StreamDetails extends StreamSummary {
+  /** Oldest first. */
+  readonly partitions: readonly StreamPartition[];
+  readonly bytes: number;
+  /** Age of the oldest watermark. */
+  readonly lagMs: number;
+  /** Regions that have not begun to record yet. */
+  readonly unrecordedRegions: number;
+}
+
+export class Streams {
+  readonly #calls: DocumentCalls;
+  readonly #documents: Documents;
+
+  constructor(calls: DocumentCalls) {
+    this.#calls = calls;
+    this.#documents = new Documents(calls);
+  }
+
+  /**
+   * Resolves when every region of the range records its changes. May be repeated.
+   * @throws RefusedError `Conflict` if the stream exists with other settings
+   */
+  async create(name: string, options: StreamOptions = {}): Promise<StreamSummary> {
+    requireKnownOptions('streams.create', options, [
+      'timeoutMs',
+      'signal',
+      'range',
+      'values',
+      'retentionMs',
+      'maxRetentionMs',
+    ]);
+    const { range = FULL_RANGE, values, retentionMs, maxRetentionMs, ...limits } = options;
+    const spec = {
+      range: { start: toHex(range.start), end: toHex(range.end), encoding: 'hex' },
+      values,
+      retention: durationText(retentionMs),
+      maxRetention: durationText(maxRetentionMs),
+    };
+    const documents = [{ kind: 'Stream', metadata: { name }, spec }];
+    const [planned] = await this.#documents.apply(documents, { ...limits, dryRun: true });
+    if (planned?.outcome === 'changed') {
+      throw new RefusedError('Conflict', `stream ${name} already exists with other settings`, {
+        hint: `change its document: braid ctl export stream ${name}, then braid ctl apply`,
+      });
+    }
+    const [result] = await this.#documents.apply(documents, limits);
+    const stream = summaryOf(result?.after as DocumentInfo);
+    await recordAll(layoutOf(this.#access(limits), stream, limits.signal));
+    return stream;
+  }
+
+  async list(options?: CallOptions): Promise<readonly StreamSummary[]> {
+    return (await this.#documents.list({ ...options, kind: 'Stream' })).documents.map(summaryOf);
+  }
+
+  async get(name: string, options?: CallOptions): Promise<StreamSummary> {
+    // An empty name would ask for all.
+    return summaryOf(await this.#documents.get('Stream', name === '' ? '""' : name, options));
+  }
+
+  /** Asks every region of the stream what it keeps. */
+  async show(name: string, options: CallOptions = {}): Promise<StreamDetails> {
+    const stream = await this.get(name, options);
+    const { parts, unrecorded } = await new Catalogue(this.#access(options), stream.range, options.signal).survey();
+    return {
+      ...stream,
+      partitions: parts.map((part) => ({
+        token: tokenOf(part),
+        start: part.start,
+        end: part.end,
+        openTs: part.openTs,
+        parents: part.parents.map(tokenOf),
+        keptFromUnixMs: tsMs(part.forgottenTs ?? part.openTs),
+        closedUnixMs: part.endTs === undefined ? undefined : tsMs(part.endTs),
+        lagMs: part.lagMs,
+        bytes: part.bytes,
+      })),
+      bytes: parts.reduce((sum, { bytes }) => sum + bytes, 0),
+      lagMs: parts.reduce((most, { lagMs = 0 }) => Math.max(most, lagMs), 0),
+      unrecordedRegions: unrecorded,
+    };
+  }
+
+  /** From the catalogue of the placement service, oldest first: no store has to answer, but it may be seconds behind. */
+  async partitions(name: string, options?: CallOptions): Promise<readonly ListedPartition[]> {
+    const { range } = await this.get(name, options);
+    const request = { header: this.#calls.header(), startKey: range.start, endKey: range.end };
+    const { partitions } = await this.#calls.call(adminMethods.listPartitions, request, options, {
+      once: false,
+      known: [],
+    });
+    return partitions.map(({ holder, children, ...wire }) => {
+      const part = fromWirePart(wire);
+      const { start, end, openTs, endTs, parents } = part;
+      return { token: tokenOf(part), start, end, openTs, endTs, holder, parents, children };
+    });
+  }
+
+  /** Its history goes, as far as no watcher and no other stream wants it. */
+  async drop(name: string, options?: CallOptions): Promise<void> {
+    await this.#documents.delete('Stream', name, options);
+  }
+
+  /** Keeps changes behind a revision beyond the retention, up to `maxRetentionMs`. Ends a day after it was last set. */
+  pin(name: string, holder: string, revision: bigint, options?: CallOptions): Promise<void> {
+    return this.#pin(name, holder, Math.max(0, tsMs(revision)), options);
+  }
+
+  unpin(name: string, holder: string, options?: CallOptions): Promise<void> {
+    return this.#pin(name, holder, undefined, options);
+  }
+
+  /** For consumers that share the partitions of a stream among themselves. */
+  source(): ChangeSource {
+    return changeSource(this.#calls.core, this);
+  }
+
+  async #pin(
+    stream: string,
+    holder: string,
+    fromUnixMs: number | undefined,
+    options: CallOptions | undefined,
+  ): Promise<void> {
+    const request = { header: this.#calls.header(), stream, holder, fromUnixMs };
+    await this.#calls.call(adminMethods.pinStream, request, options, { once: false, known: [] });
+  }
+
+  #access({ timeoutMs }: CallOptions): HistoryAccess {
+    const { core } = this.#calls;
+    return historyAccess(core, timeoutMs ?? core.options.timeoutMs);
+  }
+}
+
+const durationText = (ms: number | undefined): string | undefined => (ms === undefined ? undefined : `${ms}ms`);
+
+type Observed = Pick<StreamSummary, 'retentionMs' | 'maxRetentionMs' | 'pins'> & Record<'startHex' | 'endHex', string>;
+
+function summaryOf({ metadata, spec, observed, createdUnixMs }: DocumentInfo): StreamSummary {
+  const { startHex, endHex, ...rest } = observed as Observed;
+  const range = { start: fromHex(startHex) as Uint8Array, end: fromHex(endHex) as Uint8Array };
+  return { name: metadata.name, range, values: spec['values'] as StreamInfo['values'], createdUnixMs, ...rest };
+}

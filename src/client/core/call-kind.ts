@@ -1,0 +1,71 @@
+/**
+ * Everything that the router and the connections know about a kind of call. A new call is one more value of {@link CallKind},
+ * and needs no change in this folder. The kinds are in `kv/raw-calls.ts`, `kv/data-calls.ts` and `watch/history-calls.ts`.
+ */
+import type { KeyRange } from '../../base/key-range.ts';
+import type { RegionError } from '../../codec/region-error.ts';
+import type { Clock } from '../../env/clock.ts';
+import type { Channel } from '../../env/net.ts';
+import type { ReplyOf, RequestOf } from '../../rpc/method.ts';
+import type { tikvMethods } from '../../rpc/services/tikv.ts';
+
+export type WireContext = NonNullable<RequestOf<typeof tikvMethods.rawGet>['context']>;
+export type BatchRequest = NonNullable<RequestOf<typeof tikvMethods.batchCommands>['requests'][number]['cmd']>;
+export type BatchReply = NonNullable<ReplyOf<typeof tikvMethods.batchCommands>['responses'][number]['cmd']>;
+
+export type Failure =
+  | { readonly type: 'refused'; readonly error: RegionError }
+  /** No store would run this call. */
+  | { readonly type: 'failed'; readonly message: string }
+  /** The store runs an older version that does not know this call. */
+  | { readonly type: 'unsupported' };
+
+export type Reply<Answer = unknown> = { readonly type: 'answer'; readonly answer: Answer } | Failure;
+
+export const answered = <Answer>(answer: Answer): Reply<Answer> => ({ type: 'answer', answer });
+
+/** Where one attempt of a call with its own RPC goes. */
+export interface Target {
+  readonly context: WireContext;
+  /** The range of the region, to which a call for a range limits itself. */
+  readonly regionRange: KeyRange;
+  readonly channel: Channel;
+  readonly clock: Clock;
+  readonly timeoutMs: number;
+  /** Returns what `create` has made for this channel, such as a stream that many calls share. It is created at the first use. */
+  shared<T>(create: (channel: Channel) => T): T;
+}
+
+export type Transport<Args, Answer> =
+  /** The call travels with others in the BatchCommands stream. */
+  | {
+      readonly type: 'batch';
+      encode(args: Args, context: WireContext, regionRange: KeyRange): BatchRequest;
+      decode(reply: BatchReply, messageBytes: number): Reply<Answer>;
+    }
+  /** The call has its own RPC. `send` rejects with RpcError. `discard` releases an answer that arrives after the call has ended. */
+  | { readonly type: 'unary'; send(args: Args, target: Target): Promise<Reply<Answer>>; discard?(answer: Answer): void }
+  /** The call is never sent. It ends when its region is known. */
+  | { readonly type: 'none' };
+
+export interface CallKind<Args = unknown, Answer = unknown> {
+  /** The gRPC path of the call, for traces. A call in the batch stream has the path of its unary form. */
+  readonly method: string;
+  /** A write goes to the leader, and is never sent again while its outcome is unknown. Any other call may be repeated. */
+  readonly isWrite: boolean;
+  /** The store holds the answer back until something changes, so the call does not count as load. */
+  readonly isLongPoll?: boolean;
+  readonly transport: Transport<Args, Answer>;
+  /** The key that selects the region. */
+  routingKey(args: Args): Uint8Array;
+  /** If true, the call goes to the region that ends at or contains the keys just before the routing key. */
+  isDescending?(args: Args): boolean;
+  /** For a call with several sorted keys. If the region does not also contain this key, the caller must group its keys again. */
+  lastKey?(args: Args): Uint8Array;
+  /** If true, a paused region ends the call, whatever the maintenance policy says. */
+  endsAtPause?(args: Args): boolean;
+  /** The bytes of the keys and values, for the size limits of messages. */
+  payloadBytes(args: Args): number;
+  /** Describes the call for error messages. */
+  describe(args: Args): string;
+}

@@ -1,0 +1,117 @@
+/** What all views of one connection share: the env, the router, the placement client and their end of life. */
+import type { CallKind } from './call-kind.ts';
+import { Call, type CallLimits, keyText } from './call.ts';
+import { AbortError, ClientClosedError } from './errors.ts';
+import { KeyTurns } from './key-turns.ts';
+import type { ResolvedOptions } from './options.ts';
+import { PdClient } from './pd-client.ts';
+import type { CachedRegion } from './region-cache.ts';
+import { RequestRouter } from './request-router.ts';
+import type { ClientEnv } from './store-conn.ts';
+import { Tracer } from './trace.ts';
+import { SharedPages } from '../watch/shared-pages.ts';
+
+const LOCATE: CallKind<Uint8Array, undefined> = {
+  method: '',
+  isWrite: false,
+  transport: { type: 'none' },
+  routingKey: (key) => key,
+  payloadBytes: (key) => key.length,
+  describe: (key) => `locate of ${keyText(key)}`,
+};
+
+export class ClientCore {
+  readonly env: ClientEnv;
+  readonly options: ResolvedOptions;
+  readonly pd: PdClient;
+  readonly router: RequestRouter;
+  /** Updates of the same key wait for each other here. */
+  readonly updates: KeyTurns;
+  readonly pages: SharedPages = new SharedPages();
+  /** Undefined where nobody can listen. */
+  readonly tracer: Tracer | undefined;
+  /** Tasks of groups, which need the connection to store their positions and leave. Each removes itself. */
+  readonly consumers: Set<{ close(): Promise<void> }> = new Set();
+  #ended: Promise<void> | undefined;
+
+  constructor(env: ClientEnv, options: ResolvedOptions) {
+    this.env = options.log === undefined ? env : { ...env, log: options.log };
+    this.options = options;
+    const tracer = (options.onTrace ?? env.telemetry) === undefined ? undefined : new Tracer(this.env, options.onTrace);
+    this.tracer = tracer;
+    this.pd = new PdClient({ env: this.env, endpoints: options.pd, name: options.name, tracer });
+    this.updates = new KeyTurns(this.env.clock);
+    this.router = new RequestRouter({
+      env: this.env,
+      pd: this.pd,
+      tracer,
+      onMaintenance: options.onMaintenance,
+      queueMax: options.queueMax,
+      maxInFlightPerStore: options.maxInFlightPerStore,
+      regionCacheMax: options.regionCacheMax,
+    });
+  }
+
+  /** Runs what is one request to the user, however many commands it takes. */
+  request<R>(operation: string, start: () => Promise<R>): Promise<R> {
+    const { telemetry } = this.env;
+    return telemetry?.isHeard === true ? telemetry.request(operation, start) : start();
+  }
+
+  /** Runs one call and maps its answer. If `map` throws, the promise is rejected. */
+  run<Args, Answer, R>(
+    kind: CallKind<Args, Answer>,
+    args: Args,
+    limits: CallLimits,
+    map: (answer: Answer, entry: CachedRegion) => R,
+  ): Promise<R> {
+    return new Promise((resolve, reject) => {
+      this.router.start(new Call(kind, args, limits, (answer, entry) => resolve(map(answer as Answer, entry)), reject));
+    });
+  }
+
+  /** Returns the region of a key, from the cache if possible. */
+  locate(key: Uint8Array, limits: CallLimits): Promise<CachedRegion> {
+    return this.run(LOCATE, key, limits, (_, entry) => entry);
+  }
+
+  /** Throws unless the client is in use and the signal has not fired; for work that is not one call. */
+  requireOpen(what: string, signal: AbortSignal | undefined): void {
+    if (this.#ended !== undefined) {
+      throw new ClientClosedError(`${what}: the client is closed`);
+    }
+    if (signal?.aborted === true) {
+      throw new AbortError(`${what} was aborted`, { cause: signal.reason });
+    }
+  }
+
+  /** Stops accepting, waits up to `drainMs` for running calls, then ends the rest. The first call decides. */
+  close(drainMs: number): Promise<void> {
+    if (this.consumers.size > 0) {
+      return Promise.all([...this.consumers].map((consumer) => consumer.close())).then(() => this.close(drainMs));
+    }
+    this.#ended ??= this.#close(drainMs);
+    return this.#ended;
+  }
+
+  destroy(): void {
+    this.#ended ??= Promise.resolve();
+    this.router.destroy();
+    this.pd.close();
+  }
+
+  async #close(drainMs: number): Promise<void> {
+    this.router.stopAccepting();
+    if (this.router.active > 0 && drainMs > 0) {
+      await new Promise<void>((resolve) => {
+        const timer = this.env.clock.setTimer(drainMs, resolve, 'client-drain');
+        void this.router.idle().then(() => {
+          this.env.clock.clearTimer(timer);
+          resolve();
+        });
+      });
+    }
+    this.router.destroy();
+    this.pd.close();
+  }
+}

@@ -1,0 +1,359 @@
+/**
+ * The SDK's errors. `code` is stable and the same word in logs, docs and on the command line; `outcome` tells whether
+ * a write may have taken effect; `hint` says what to do next. Every message names what was tried.
+ */
+import { AppError, type AppErrorOptions } from '../../base/app-error.ts';
+import { TlsFailure, type TlsProblem } from '../../rpc/tls-failure.ts';
+import {
+  type MaintenanceCode,
+  type RegionError,
+  type RegionErrorType,
+  formatRegionError,
+} from '../../codec/region-error.ts';
+import { isDenial } from '../../rpc/roles.ts';
+
+/** Where a call was when its deadline passed. */
+export type CallPhase = 'connecting' | 'routing' | 'queued' | 'in-flight' | 'backoff';
+
+/**
+ * Base of everything the SDK throws.
+ * @example
+ * const error = await db.put('', 'no key').catch((thrown: unknown) => thrown);
+ * if (error instanceof BraidError) {
+ *   console.log(error.code, error.outcome); // → InvalidArgument not-applied
+ * }
+ */
+export class BraidError extends AppError {
+  constructor(code: string, message: string, options: AppErrorOptions = {}) {
+    // What may have taken effect must be looked at, not repeated.
+    super(code, message, options.outcome === 'unknown' ? { ...options, retry: 'never' } : options);
+  }
+}
+
+/** The deadline passed. `outcome` is `unknown` only for a write that a store had been sent. */
+export class DeadlineExceededError extends BraidError {
+  declare readonly code: 'DeadlineExceeded';
+
+  constructor(message: string, options: AppErrorOptions = {}) {
+    super('DeadlineExceeded', message, { retry: 'backoff', ...options });
+  }
+}
+
+/** Until the deadline, too many stores of the region had a full disk. The write was not applied; reads and deletes work. */
+export class DiskFullError extends BraidError {
+  declare readonly code: 'DiskFull';
+
+  constructor(message: string, options: AppErrorOptions = {}) {
+    const hint = 'delete data, enlarge the disks or add stores; writes resume automatically';
+    super('DiskFull', message, { retry: 'backoff', outcome: 'not-applied', hint, ...options });
+  }
+}
+
+/** A write was sent and its fate is unknown: the connection broke, or the cluster itself could not tell. */
+export class UndeterminedResultError extends BraidError {
+  declare readonly code: 'UndeterminedResult';
+
+  constructor(message: string, options: AppErrorOptions = {}) {
+    super('UndeterminedResult', message, {
+      hint: 'the write may or may not have been applied: read the key before you write again',
+      ...options,
+      outcome: 'unknown',
+      retry: 'never',
+    });
+  }
+}
+
+/** No endpoint could be reached; `details.tried` lists every endpoint with its failure. */
+export class UnavailableError extends BraidError {
+  declare readonly code: 'Unavailable';
+
+  constructor(message: string, options: AppErrorOptions = {}) {
+    super('Unavailable', message, { retry: 'backoff', ...options });
+  }
+}
+
+/** Key and value together, or an atomic batch, exceed what one raft entry may hold. */
+export class EntryTooLargeError extends BraidError {
+  declare readonly code: 'EntryTooLarge';
+
+  constructor(message: string, options: AppErrorOptions = {}) {
+    super('EntryTooLarge', message, {
+      hint: 'split large values across several keys, or put fewer operations in one batch',
+      ...options,
+    });
+  }
+}
+
+export class InvalidArgumentError extends BraidError {
+  declare readonly code: 'InvalidArgument';
+
+  constructor(message: string, options: AppErrorOptions = {}) {
+    super('InvalidArgument', message, options);
+  }
+}
+
+export const emptyKey = (): InvalidArgumentError =>
+  new InvalidArgumentError('the key is empty', { hint: 'a key must have at least one byte' });
+
+/** The client has as many unanswered calls as it may have. */
+export class QueueFullError extends BraidError {
+  declare readonly code: 'QueueFull';
+
+  constructor(message: string, options: AppErrorOptions = {}) {
+    super('QueueFull', message, {
+      retry: 'backoff',
+      hint: 'wait for earlier calls to finish, or raise the queueMax option',
+      ...options,
+    });
+  }
+}
+
+export class ClientClosedError extends BraidError {
+  declare readonly code: 'ClientClosed';
+
+  constructor(message: string, options: AppErrorOptions = {}) {
+    super('ClientClosed', message, options);
+  }
+}
+
+/** The caller's signal aborted the call. `cause` is the signal's reason. */
+export class AbortError extends BraidError {
+  declare readonly code: 'Aborted';
+
+  constructor(message: string, options: AppErrorOptions = {}) {
+    super('Aborted', message, options);
+  }
+}
+
+export const REBUILD_PD_HINT = 'if PD lost its data directory, rebuild it with "braid pd recover --from-stores"';
+export const REPLACED_CLUSTER_HINT: string = `if the cluster was replaced, connect again; ${REBUILD_PD_HINT}`;
+
+/** The endpoints belong to different clusters, or to another one than before. */
+export class ClusterMismatchError extends BraidError {
+  declare readonly code: 'ClusterMismatch';
+
+  constructor(message: string, options: AppErrorOptions = {}) {
+    super('ClusterMismatch', message, {
+      hint: 'list the endpoints of a single cluster in the pd option',
+      ...options,
+    });
+  }
+}
+
+/**
+ * No connection because of TLS: certificates that cannot be used, or that one side does not accept, or only one side
+ * that speaks it. `reason` is a stable word; no retry helps.
+ */
+export class TlsError extends BraidError {
+  declare readonly code: 'Tls';
+  readonly reason: TlsProblem;
+
+  constructor(reason: TlsProblem, message: string, options: AppErrorOptions = {}) {
+    super('Tls', message, { details: { reason }, ...options });
+    this.reason = reason;
+  }
+}
+
+/** The TLS failure behind an error of the transport, as users get it; undefined if that is something else. */
+export function tlsErrorOf(error: unknown): TlsError | undefined {
+  const failure = error instanceof TlsFailure ? error : error instanceof Error ? error.cause : undefined;
+  return failure instanceof TlsFailure
+    ? new TlsError(failure.reason, failure.message, {
+        cause: error,
+        ...(failure.hint === undefined ? {} : { hint: failure.hint }),
+      })
+    : undefined;
+}
+
+/** A server refused a command for a reason that no retry changes. */
+export class ServerRefusedError extends BraidError {
+  declare readonly code: 'ServerRefused';
+
+  constructor(message: string, options: AppErrorOptions = {}) {
+    super('ServerRefused', message, options);
+  }
+}
+
+/** The role of the client's certificate does not allow the call; nothing was changed. */
+export class PermissionDeniedError extends BraidError {
+  declare readonly code: 'PermissionDenied';
+
+  constructor(message: string, options: AppErrorOptions = {}) {
+    super('PermissionDenied', message, {
+      hint: 'use a certificate with that role; "braid cert create NAME --role ROLE" creates one',
+      ...options,
+    });
+  }
+}
+
+/** The error for a refusal for good. @param said the server's own words */
+export const serverRefusal = (what: string, said: string, options: AppErrorOptions = {}): BraidError =>
+  new (isDenial(said) ? PermissionDeniedError : ServerRefusedError)(`${what}: ${said}`, options);
+
+/** The cluster's stores belong to an older release that cannot do what was asked. */
+export class UnsupportedError extends BraidError {
+  declare readonly code: 'Unsupported';
+
+  constructor(message: string, options: AppErrorOptions = {}) {
+    super('Unsupported', message, {
+      hint: 'revisions and exact TTLs require stores that are at least as new as this client: upgrade all stores',
+      ...options,
+    });
+  }
+}
+
+/** The states in which calls are refused. */
+export type RefusingMode = 'draining' | 'paused' | 'unavailable' | 'error';
+
+export const REFUSING_MODES: Readonly<Record<MaintenanceCode, RefusingMode>> = {
+  MaintenanceDraining: 'draining',
+  MaintenancePaused: 'paused',
+  MaintenanceUnavailable: 'unavailable',
+  StorageError: 'error',
+};
+
+/**
+ * People have put the region of the keys into a state that does not take the call, and no retry helps until they change it.
+ * `code` says which: `MaintenanceDraining` for values that are to be stored while the region is emptied; with
+ * `onPaused: 'fail'` also `MaintenancePaused` and `MaintenanceUnavailable`, which are `retryable`.
+ */
+export class MaintenanceError extends BraidError {
+  declare readonly code: MaintenanceCode;
+  readonly mode: RefusingMode;
+
+  constructor(code: MaintenanceCode, message: string, options: AppErrorOptions = {}) {
+    super(code, message, {
+      hint: '"braid ctl maintenance status" shows who started the maintenance, why, and when it ends',
+      retry: code === 'MaintenanceDraining' ? 'never' : 'backoff',
+      ...options,
+    });
+    this.mode = REFUSING_MODES[code];
+  }
+}
+
+/** A watch asked for changes that are not kept any more: some were missed, and nobody can say which. */
+export class GapError extends BraidError {
+  declare readonly code: 'Gap';
+
+  constructor(message: string, options: AppErrorOptions = {}) {
+    super('Gap', message, options);
+  }
+}
+
+/** Stored bytes that the view's codec cannot decode. */
+export class CodecError extends BraidError {
+  declare readonly code: 'Codec';
+
+  constructor(message: string, options: AppErrorOptions = {}) {
+    super('Codec', message, { hint: 'the data was written with another codec', ...options });
+  }
+}
+
+/** An administrative request that the placement service refused; nothing was changed. `reason` is its stable word. */
+export class RefusedError extends BraidError {
+  declare readonly code: 'Refused';
+  readonly reason: string;
+
+  constructor(reason: string, message: string, options: AppErrorOptions = {}) {
+    super('Refused', message, options);
+    this.reason = reason;
+  }
+}
+
+/** The error for a refusal as the placement service answers it. */
+export const refusedError = (refusal: {
+  readonly code: string;
+  readonly message: string;
+  readonly hint: string;
+  readonly details: ReadonlyMap<string, string>;
+}): RefusedError =>
+  new RefusedError(refusal.code, refusal.message, {
+    ...(refusal.hint === '' ? {} : { hint: refusal.hint }),
+    details: { ...Object.fromEntries(refusal.details), reason: refusal.code },
+  });
+
+/** An operator ended without success; `details` carry its status, reason and ids. */
+export class OperatorFailedError extends BraidError {
+  declare readonly code: 'OperatorFailed';
+
+  constructor(message: string, options: AppErrorOptions = {}) {
+    super('OperatorFailed', message, options);
+  }
+}
+
+/** Codes of region errors, as users see them in the cause of an error. */
+export type RegionErrorCode =
+  | 'NotLeader'
+  | 'RegionNotFound'
+  | 'KeyNotInRegion'
+  | 'EpochNotMatch'
+  | 'ServerIsBusy'
+  | 'StaleCommand'
+  | 'StoreNotMatch'
+  | 'EntryTooLarge'
+  | 'ReadIndexNotReady'
+  | 'RegionMerging'
+  | 'RegionNotInitialized'
+  | 'DiskFull'
+  | 'RecoveryInProgress'
+  | 'MismatchPeerId'
+  | 'UndeterminedResult'
+  | 'RegionBusy'
+  | MaintenanceCode;
+
+const REGION_ERROR_CODES: Readonly<Record<Exclude<RegionErrorType, 'maintenance'>, RegionErrorCode>> = {
+  'not-leader': 'NotLeader',
+  'region-not-found': 'RegionNotFound',
+  'key-not-in-region': 'KeyNotInRegion',
+  'epoch-not-match': 'EpochNotMatch',
+  'server-is-busy': 'ServerIsBusy',
+  'stale-command': 'StaleCommand',
+  'store-not-match': 'StoreNotMatch',
+  'raft-entry-too-large': 'EntryTooLarge',
+  'read-index-not-ready': 'ReadIndexNotReady',
+  'proposal-in-merging-mode': 'RegionMerging',
+  'region-not-initialized': 'RegionNotInitialized',
+  'disk-full': 'DiskFull',
+  'recovery-in-progress': 'RecoveryInProgress',
+  'mismatch-peer-id': 'MismatchPeerId',
+  'undetermined-result': 'UndeterminedResult',
+  message: 'RegionBusy',
+};
+
+export const regionErrorCode = (error: RegionError): RegionErrorCode =>
+  error.type === 'maintenance' ? error.code : REGION_ERROR_CODES[error.type];
+
+/** A store's refusal of one try. Users meet it only as the `cause` of the error that ended the call. */
+export class RegionRefusalError extends BraidError {
+  declare readonly code: RegionErrorCode;
+  readonly regionError: RegionError;
+
+  constructor(error: RegionError, where: string) {
+    super(regionErrorCode(error), `${where}: ${formatRegionError(error)}`, {
+      retry: 'route',
+      outcome: error.type === 'undetermined-result' ? 'unknown' : 'not-applied',
+    });
+    this.regionError = error;
+  }
+}
+
+/** One line of what went wrong, for messages that list several failures. */
+export function briefOf(error: unknown): string {
+  if (error instanceof Error) {
+    const code = error instanceof AppError ? `${error.code}: ` : '';
+    return `${code}${error.message}`;
+  }
+  return String(error);
+}
+
+/** For errors that come by the thousand while time is short. Their stack would show nothing but the event loop. */
+export function withoutStack<T extends Error>(make: () => T): T {
+  const limit = Error.stackTraceLimit;
+  // Not an assignment, which throws where the built-ins are frozen.
+  Reflect.set(Error, 'stackTraceLimit', 0);
+  try {
+    return make();
+  } finally {
+    Reflect.set(Error, 'stackTraceLimit', limit);
+  }
+}

@@ -1,0 +1,291 @@
+/** Finds the region of a call and the address of a store. It keeps the region cache filled from PD, with few lookups at a time. */
+import { compareBytes, EMPTY_BYTES } from '../../base/bytes.ts';
+import type { RegionId, StoreId } from '../../base/ids.ts';
+import type { TimerId } from '../../env/clock.ts';
+import type { Region } from '../../meta/region.ts';
+import { backoffMs } from './backoff.ts';
+import type { Call } from './call.ts';
+import { LOOKUP_REGIONS, LOOKUPS_MAX, PD_TRY_TIMEOUT_MS, RELOADS_MAX, STORE_BACKOFF_CAP_MS } from './defaults.ts';
+import { briefOf, ClusterMismatchError, UnavailableError } from './errors.ts';
+import type { PdClient } from './pd-client.ts';
+import { type CachedRegion, RegionCache } from './region-cache.ts';
+import type { ClientEnv } from './store-conn.ts';
+import type { Tracer } from './trace.ts';
+
+/** A region whose leader is unknown is asked for again no sooner than this. */
+const RELOAD_INTERVAL_MS = 100;
+
+export interface LocatorOptions {
+  readonly env: ClientEnv;
+  readonly pd: PdClient;
+  readonly regionCacheMax: number;
+  readonly tracer?: Tracer | undefined;
+}
+
+/** The router, which gets the waiting calls back. */
+export interface LocatorOwner {
+  dispatch(call: Call): void;
+  retryLater(call: Call, cause: unknown, atLeastMs: number): void;
+  fail(call: Call, error: unknown): void;
+  /** Whether the client is closed and no call is left. */
+  isFinished(): boolean;
+}
+
+export class Locator {
+  readonly cache: RegionCache;
+  readonly #env: ClientEnv;
+  readonly #pd: PdClient;
+  readonly #tracer: Tracer | undefined;
+  readonly #owner: LocatorOwner;
+  /** Regions fetched by one look-up: as many as the cache can take without giving up the one that was asked for. */
+  readonly #lookupRegions: number;
+  /** Calls whose region is not cached. */
+  #waiting: Call[] = [];
+  /** Calls whose region is being asked for. */
+  readonly #lookups = new Set<Call>();
+  #lookupFailures = 0;
+  #lookupTimer: TimerId | undefined;
+  readonly #reloading = new Map<RegionId, number>();
+  readonly #addresses = new Map<StoreId, string>();
+  #isPrefetching = false;
+
+  constructor(options: LocatorOptions, owner: LocatorOwner) {
+    this.#env = options.env;
+    this.#pd = options.pd;
+    this.#tracer = options.tracer;
+    this.#owner = owner;
+    this.#lookupRegions = Math.max(1, Math.min(LOOKUP_REGIONS, Math.floor(options.regionCacheMax / 2)));
+    this.cache = new RegionCache(options.regionCacheMax);
+  }
+
+  /** Whether the last lookup has failed. */
+  get isPdDown(): boolean {
+    return this.#lookupFailures > 0;
+  }
+
+  cached({ kind, args }: Call): CachedRegion | undefined {
+    const key = kind.routingKey(args);
+    return kind.isDescending?.(args) === true ? this.cache.locateBefore(key) : this.cache.locate(key);
+  }
+
+  /** Keeps the call until its region is cached, and then dispatches it. */
+  lookUp(call: Call): void {
+    call.phase = 'routing';
+    this.#waiting.push(call);
+    this.#pumpLookups();
+  }
+
+  knownAddress(store: StoreId): string | undefined {
+    return this.#addresses.get(store);
+  }
+
+  forgetAddress(store: StoreId): void {
+    this.#addresses.delete(store);
+  }
+
+  /** Forgets the waiting calls. The router ends them. */
+  stop(): void {
+    if (this.#lookupTimer !== undefined) {
+      this.#env.clock.clearTimer(this.#lookupTimer);
+      this.#lookupTimer = undefined;
+    }
+    this.#waiting = [];
+  }
+
+  #pumpLookups(): void {
+    if (this.#lookupTimer !== undefined) {
+      return;
+    }
+    // After a failure one look-up at a time finds out whether PD is back.
+    const most = this.#lookupFailures > 0 ? 1 : LOOKUPS_MAX;
+    const free = most - this.#lookups.size;
+    if (free <= 0) {
+      return;
+    }
+    const candidates = this.#waiting.filter((call) => call.phase === 'routing' && !this.#lookups.has(call));
+    // Spread over the list: neighbours are often answered by the same look-up.
+    const step = Math.max(1, Math.floor(candidates.length / free));
+    for (let i = 0; i < candidates.length && this.#lookups.size < most; i += step) {
+      void this.#lookup(candidates[i] as Call);
+    }
+  }
+
+  async #lookup(asking: Call): Promise<void> {
+    this.#lookups.add(asking);
+    let failure: unknown;
+    try {
+      const { kind, args } = asking;
+      if (kind.isDescending?.(args) === true) {
+        await this.loadBefore(kind.routingKey(args), PD_TRY_TIMEOUT_MS);
+      } else {
+        await this.load(kind.routingKey(args), this.#lookupRegions, PD_TRY_TIMEOUT_MS);
+      }
+    } catch (cause) {
+      failure = cause;
+    }
+    this.#lookups.delete(asking);
+    if (this.#owner.isFinished()) {
+      return;
+    }
+    const waiting = this.#waiting.filter((call) => call.phase === 'routing');
+    this.#waiting = [];
+    if (failure instanceof ClusterMismatchError) {
+      waiting.forEach((call) => call.phase === 'routing' && this.#owner.fail(call, failure));
+      return;
+    }
+    if (failure !== undefined) {
+      this.#lookupFailures++;
+      const delayMs = backoffMs(this.#env.rng, this.#lookupFailures, STORE_BACKOFF_CAP_MS);
+      const attempts = this.#lookupFailures;
+      const what = 'the region lookup';
+      this.#tracer?.emit({ type: 'retry', what, attempts, delayMs, reason: briefOf(failure) });
+      for (const call of waiting) {
+        call.cause = failure;
+      }
+      this.#waiting = waiting.filter((call) => !this.#retriesOnOldRoute(call));
+      this.#lookupTimer ??= this.#env.clock.setTimer(
+        delayMs,
+        () => {
+          this.#lookupTimer = undefined;
+          this.#pumpLookups();
+        },
+        'client-lookup',
+      );
+      return;
+    }
+    this.#lookupFailures = 0;
+    for (const call of waiting) {
+      if (this.cached(call) !== undefined) {
+        this.#owner.dispatch(call);
+      } else if (call === asking) {
+        // PD knows no region here, or an older one than the cache does.
+        const what = new UnavailableError(`PD has no current region for ${call.describe()}`);
+        this.#owner.retryLater(call, what, 0);
+      } else {
+        this.#waiting.push(call);
+      }
+    }
+    this.#pumpLookups();
+  }
+
+  /** After a failed look-up, puts the region that the call last used back into the cache and tries its next replica. */
+  #retriesOnOldRoute(call: Call): boolean {
+    const { entry } = call;
+    if (entry !== undefined && this.cached(call) === undefined) {
+      const restored = this.cache.insert(entry.region, undefined);
+      if (restored !== undefined) {
+        restored.rotation = entry.region.peers.findIndex(({ id }) => id === call.peer?.id) + 1;
+        restored.needsReload = true;
+      }
+    }
+    if (this.cached(call) === undefined) {
+      return false;
+    }
+    this.#owner.retryLater(call, call.cause, 0);
+    return true;
+  }
+
+  /** Fetches the region that contains `key` and some that follow, and caches them. */
+  async load(key: Uint8Array, count: number, timeoutMs: number): Promise<void> {
+    for (const route of await this.#pd.scanRegions(key, EMPTY_BYTES, count, timeoutMs)) {
+      this.cache.insert(route.region, route.leader);
+      this.#prefetchAddresses(route.region);
+    }
+  }
+
+  /** Fetches the region of the keys directly below `end`, which must not be empty. */
+  async loadBefore(end: Uint8Array, timeoutMs: number): Promise<void> {
+    const at = await this.#pd.getRegion(end, timeoutMs);
+    const route =
+      at !== undefined && compareBytes(at.region.range.start, end) === 0
+        ? await this.#pd.getPreviousRegion(end, timeoutMs)
+        : at;
+    if (route !== undefined) {
+      this.cache.insert(route.region, route.leader);
+      this.#prefetchAddresses(route.region);
+    }
+  }
+
+  /** Asks for a region again while calls continue with what is known. */
+  reload(entry: CachedRegion): void {
+    const { id, range } = entry.region;
+    const notBefore = this.#reloading.get(id) ?? 0;
+    const nowMs = this.#env.clock.monoMs();
+    if (nowMs < notBefore) {
+      return;
+    }
+    if (this.#reloading.size >= RELOADS_MAX) {
+      for (const [other, until] of this.#reloading) {
+        if (until <= nowMs) {
+          this.#reloading.delete(other);
+        }
+      }
+      if (this.#reloading.size >= RELOADS_MAX) {
+        return;
+      }
+    }
+    entry.needsReload = false;
+    this.#reloading.set(id, Infinity);
+    const done = (): void => {
+      this.#reloading.set(id, this.#env.clock.monoMs() + RELOAD_INTERVAL_MS);
+    };
+    this.#pd.getRegion(range.start, PD_TRY_TIMEOUT_MS).then(
+      (route) => {
+        done();
+        this.#lookupFailures = 0;
+        if (route !== undefined) {
+          this.cache.insert(route.region, route.leader);
+          this.#prefetchAddresses(route.region);
+        }
+      },
+      () => {
+        // The cached view stays; the next failed try asks again.
+        done();
+      },
+    );
+  }
+
+  async addressOf(store: StoreId, refresh: boolean): Promise<string> {
+    const known = this.#addresses.get(store);
+    if (known === undefined) {
+      return this.#askAddress(store);
+    }
+    if (refresh) {
+      // The next try uses what comes back; this one does not wait for a PD that may be down.
+      this.#askAddress(store).catch(() => {});
+    }
+    return known;
+  }
+
+  async #askAddress(store: StoreId): Promise<string> {
+    const { address, state } = await this.#pd.getStore(store, PD_TRY_TIMEOUT_MS);
+    if (state === 'tombstone') {
+      this.#addresses.delete(store);
+      throw new UnavailableError(`store ${store} has been removed from the cluster`);
+    }
+    this.#addresses.set(store, address);
+    return address;
+  }
+
+  /** Learns the addresses of all stores at once, so that a leader may move while PD is down. */
+  #prefetchAddresses(region: Region): void {
+    if (this.#isPrefetching || region.peers.every(({ storeId }) => this.#addresses.has(storeId))) {
+      return;
+    }
+    this.#isPrefetching = true;
+    this.#pd.getAllStores(PD_TRY_TIMEOUT_MS).then(
+      (stores) => {
+        this.#isPrefetching = false;
+        for (const { id, address, state } of stores) {
+          if (state !== 'tombstone') {
+            this.#addresses.set(id, address);
+          }
+        }
+      },
+      () => {
+        // Only a convenience: the first call to a store asks for its address itself.
+        this.#isPrefetching = false;
+      },
+    );
+  }
+}

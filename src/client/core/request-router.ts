@@ -1,0 +1,675 @@
+/**
+ * Brings calls to the region they belong to, until one store answers or the deadline passes. Owns routing, the
+ * treatment of every region error (wire-protocol rules of errorpb.Error) and the life of calls. Two rules above all:
+ * a call ends exactly once, no later than its deadline; a write whose fate is unknown is never sent again.
+ *
+ *   start ─► routing ─► connecting/queued ─► in-flight ─► answered
+ *              ▲                 │ unsent        │ refused, or lost and not a write
+ *              └──── backoff ◄───┴───────────────┘
+ */
+import { onAbort } from '../../base/abort.ts';
+import { assert, unreachable } from '../../base/assert.ts';
+import type { StoreId } from '../../base/ids.ts';
+import { type Peer, isVoterRole } from '../../meta/region.ts';
+import { type RegionError, formatRegionError, isOtherClusterError } from '../../codec/region-error.ts';
+import { backoffMs } from './backoff.ts';
+import type { Reply } from './call-kind.ts';
+import type { Call } from './call.ts';
+import { ChannelPool } from './channel-pool.ts';
+import { IMMEDIATE_RETRIES_MAX, REGION_BACKOFF_CAP_MS } from './defaults.ts';
+import {
+  AbortError,
+  ClientClosedError,
+  ClusterMismatchError,
+  DeadlineExceededError,
+  DiskFullError,
+  EntryTooLargeError,
+  MaintenanceError,
+  QueueFullError,
+  REPLACED_CLUSTER_HINT,
+  RegionRefusalError,
+  type TlsError,
+  UnavailableError,
+  UndeterminedResultError,
+  UnsupportedError,
+  briefOf,
+  regionErrorCode,
+  serverRefusal,
+  tlsErrorOf,
+  withoutStack,
+} from './errors.ts';
+import { Locator } from './locator.ts';
+import type { PdClient } from './pd-client.ts';
+import type { CachedRegion, RegionCache } from './region-cache.ts';
+import type { ClientEnv, StoreConnOwner } from './store-conn.ts';
+import { TimerWheel } from './timer-wheel.ts';
+import { type Tracer, outcomeOf } from './trace.ts';
+import { givesUp, type MaintenanceHook, MaintenanceNotices } from './maintenance-policy.ts';
+
+export interface RequestRouterOptions {
+  readonly env: ClientEnv;
+  readonly pd: PdClient;
+  readonly queueMax: number;
+  readonly maxInFlightPerStore: number;
+  readonly regionCacheMax: number;
+  readonly tracer?: Tracer | undefined;
+  readonly onMaintenance?: MaintenanceHook | undefined;
+}
+
+/** The region a batch was grouped by has changed: the caller must group its keys again. */
+export class RegroupSignal extends Error {
+  /** Why the last try failed, if there was one. */
+  override readonly cause: unknown;
+
+  constructor(cause: unknown) {
+    super('the regions of a batch have changed');
+    this.cause = cause;
+  }
+}
+
+/** Longest wait a busy server may ask for, ms. */
+const BUSY_HINT_MS_MAX = 1000;
+export class RequestRouter implements StoreConnOwner {
+  readonly locator: Locator;
+  readonly cache: RegionCache;
+  readonly #env: ClientEnv;
+  readonly #pd: PdClient;
+  readonly #tracer: Tracer | undefined;
+  readonly #notices: MaintenanceNotices | undefined;
+  readonly #pool: ChannelPool;
+  readonly #queueMax: number;
+  readonly #deadlines: TimerWheel<Call>;
+  #active = 0;
+  #closed: ClientClosedError | undefined;
+  #onIdle: (() => void)[] = [];
+
+  /** Stores whose address answered for another cluster the last time it answered. */
+  readonly #foreignStores = new Set<StoreId>();
+
+  constructor(options: RequestRouterOptions) {
+    this.#env = options.env;
+    this.#pd = options.pd;
+    this.#tracer = options.tracer;
+    this.#notices = options.onMaintenance && new MaintenanceNotices(options.env, options.onMaintenance);
+    this.#queueMax = options.queueMax;
+    this.locator = new Locator(options, {
+      dispatch: (call) => this.#dispatch(call),
+      retryLater: (call, cause, atLeastMs) => this.#retryLater(call, cause, atLeastMs),
+      fail: (call, error) => this.#fail(call, error),
+      isFinished: () => this.#closed !== undefined && this.#active === 0,
+    });
+    this.cache = this.locator.cache;
+    this.#deadlines = new TimerWheel(options.env.clock, 'client-deadline', (call) => this.#onDeadline(call));
+    this.#pool = new ChannelPool({
+      env: options.env,
+      maxInFlightPerStore: options.maxInFlightPerStore,
+      queueMax: options.queueMax,
+      tracer: options.tracer,
+      clusterId: () => String(options.pd.clusterId),
+      owner: this,
+    });
+  }
+
+  /** Calls accepted and not yet ended. */
+  get active(): number {
+    return this.#active;
+  }
+
+  start(call: Call): void {
+    if (this.#closed !== undefined) {
+      call.phase = 'done';
+      call.onError(this.#closed);
+      return;
+    }
+    if (call.signal?.aborted === true) {
+      call.phase = 'done';
+      call.onError(new AbortError(`${call.describe()} was aborted before it started`, { cause: call.signal.reason }));
+      return;
+    }
+    if (this.#active >= this.#queueMax) {
+      call.phase = 'done';
+      call.onError(
+        new QueueFullError(`${call.describe()} was not accepted: ${this.#active} calls are already in flight`),
+      );
+      return;
+    }
+    this.#active++;
+    if (this.#env.telemetry?.isHeard === true) {
+      call.scope = this.#env.telemetry.scope();
+    }
+    this.#deadlines.add(call, this.#env.clock.monoMs());
+    if (call.signal !== undefined) {
+      call.forgetSignal = onAbort(call.signal, () => this.#onAbort(call));
+    }
+    this.#dispatch(call);
+  }
+
+  /** Resolves when no call is active. */
+  idle(): Promise<void> {
+    return this.#active === 0 ? Promise.resolve() : new Promise((resolve) => this.#onIdle.push(resolve));
+  }
+
+  /** Refuses new calls from now on. */
+  stopAccepting(): void {
+    this.#closed ??= new ClientClosedError('the client is closed');
+  }
+
+  /** Ends every call now. */
+  destroy(): void {
+    this.stopAccepting();
+    this.locator.stop();
+    this.#pool.close(this.#closed);
+    // What the connections did not hand back waits for a route, a delay or nothing at all.
+    this.#deadlines.drain().forEach((call) => this.#fail(call, this.#closedError(call, false)));
+  }
+
+  // ------------------------------------------------------------------------------------------------------- dispatch
+
+  #dispatch(call: Call): void {
+    const { kind, args } = call;
+    const entry = this.locator.cached(call);
+    if (entry === undefined) {
+      this.locator.lookUp(call);
+      return;
+    }
+    if (kind.transport.type === 'none') {
+      call.entry = entry;
+      this.#answer(call, entry, undefined);
+      return;
+    }
+    if (kind.lastKey !== undefined && !entry.contains(kind.lastKey(args))) {
+      this.#fail(call, new RegroupSignal(call.cause));
+      return;
+    }
+    if (entry.needsReload) {
+      this.locator.reload(entry);
+    }
+    const peer = this.#choosePeer(entry, call);
+    call.entry = entry;
+    call.rotation = entry.rotation;
+    call.peer = peer;
+    if (peer === undefined) {
+      entry.needsReload = true;
+      const finalError = this.#tlsErrorOfAll(entry) ?? this.#pd.mismatch;
+      if (finalError !== undefined) {
+        this.#fail(call, finalError);
+        return;
+      }
+      this.#retryLater(call, this.#noStoreError(entry), 0);
+      return;
+    }
+    this.#pool.conn(peer.storeId).enqueue(call);
+  }
+
+  /** Where to send a call now; undefined if no store of the region can be reached. */
+  #choosePeer(entry: CachedRegion, call: Call): Peer | undefined {
+    const { leader } = entry;
+    if (call.read === 'follower') {
+      const follower = this.#chooseFollower(entry);
+      if (follower !== undefined) {
+        return follower;
+      }
+    }
+    if (leader !== undefined) {
+      const conn = this.#pool.conn(leader.storeId);
+      if (conn.isAvailable) {
+        return leader;
+      }
+      conn.probeIfDue();
+      entry.needsReload = true;
+    }
+    const { peers } = entry.region;
+    for (let i = 0; i < peers.length; i++) {
+      const peer = peers[(entry.rotation + i) % peers.length] as Peer;
+      if (peer === leader || !isVoterRole(peer.role)) {
+        continue;
+      }
+      const conn = this.#pool.conn(peer.storeId);
+      if (conn.isAvailable) {
+        return peer;
+      }
+      conn.probeIfDue();
+    }
+    return undefined;
+  }
+
+  #chooseFollower(entry: CachedRegion): Peer | undefined {
+    const followers = entry.region.peers.filter(
+      (peer) => peer !== entry.leader && isVoterRole(peer.role) && this.#pool.isAvailable(peer.storeId),
+    );
+    return followers.length === 0 ? undefined : this.#env.rng.pick(followers);
+  }
+
+  /** Certificates that no store of the region takes do not become better by waiting. */
+  #tlsErrorOfAll(entry: CachedRegion): TlsError | undefined {
+    const errors = entry.region.peers
+      .filter(({ role }) => isVoterRole(role))
+      .map(({ storeId }) => tlsErrorOf(this.#pool.conn(storeId).downCause));
+    return errors.includes(undefined) ? undefined : errors[0];
+  }
+
+  #noStoreError(entry: CachedRegion): UnavailableError {
+    const tried = entry.region.peers.map(({ storeId }) => {
+      const conn = this.#pool.conn(storeId);
+      return { store: storeId, address: conn.address, failure: briefOf(conn.downCause ?? 'not tried') };
+    });
+    const list = tried.map(
+      ({ store, address, failure }) => `store ${store} at ${address ?? 'unknown address'} (${failure})`,
+    );
+    return new UnavailableError(`no store of region ${entry.region.id} can be reached; tried ${list.join(', ')}`, {
+      details: { regionId: entry.region.id, tried },
+    });
+  }
+
+  // -------------------------------------------------------------------------------------------------------- answers
+
+  onReply(call: Call, reply: Reply): void {
+    const { entry } = call;
+    assert(entry !== undefined, 'a reply belongs to a routed call');
+    if (this.#tracer?.isHeard === true) {
+      this.#traceReply(call, reply);
+    }
+    switch (reply.type) {
+      case 'refused':
+        this.#onRefused(call, entry, reply.error);
+        if (reply.error.type === 'maintenance') {
+          // Last, because the listener may abort the call.
+          this.#notices?.tell(reply.error);
+        }
+        return;
+      case 'failed':
+        this.#fail(call, serverRefusal(`${call.describe()} was refused by ${call.where()}`, reply.message));
+        return;
+      case 'unsupported':
+        this.#fail(
+          call,
+          new UnsupportedError(`${call.describe()}: ${call.where()} runs a version that does not support this call`),
+        );
+        return;
+      default: {
+        const { peer } = call;
+        if (this.#foreignStores.size > 0 && peer !== undefined) {
+          this.#foreignStores.delete(peer.storeId);
+        }
+        // An answer proves who leads, unless any replica may serve.
+        if (call.read === 'leader' && peer !== undefined && entry.leader !== peer && entry.inCache) {
+          this.cache.setLeader(entry, peer);
+        }
+        this.#answer(call, entry, reply.answer);
+      }
+    }
+  }
+
+  #answer(call: Call, entry: CachedRegion, answer: unknown): void {
+    this.#end(call);
+    try {
+      call.onAnswer(answer, entry);
+    } catch (error) {
+      call.onError(error);
+    }
+  }
+
+  onUnsent(call: Call, cause: unknown): void {
+    this.#retryAfterFailure(call, cause);
+  }
+
+  /** Ends it as its deadline would, but now: the caller can do something else, and its memory is free. */
+  onTooLate(call: Call): void {
+    const { phase, attempts, timeoutMs, cause } = call;
+    const text = `${call.describe()} would take longer than ${Math.round(timeoutMs)} ms and was not sent: ${call.where()} is overloaded`;
+    const details = { phase, attempts, timeoutMs, regionId: call.entry?.region.id };
+    const hint = 'wait before you retry, or keep fewer calls in flight';
+    this.#fail(
+      call,
+      withoutStack(() => new DeadlineExceededError(text, { cause, details, hint })),
+    );
+  }
+
+  onLost(call: Call, cause: unknown): void {
+    this.#traceRpc(call, outcomeOf(cause), briefOf(cause));
+    if (this.#closed !== undefined && cause === this.#closed) {
+      this.#fail(call, this.#closedError(call, true));
+    } else if (call.isWrite) {
+      this.#fail(
+        call,
+        new UndeterminedResultError(
+          `${call.describe()} was sent to ${call.where()}, then the connection broke: ${briefOf(cause)}`,
+          {
+            cause,
+          },
+        ),
+      );
+    } else {
+      this.#retryAfterFailure(call, cause);
+    }
+  }
+
+  #traceReply(call: Call, reply: Reply): void {
+    switch (reply.type) {
+      case 'refused':
+        this.#traceRpc(call, regionErrorCode(reply.error), formatRegionError(reply.error));
+        return;
+      case 'failed':
+        this.#traceRpc(call, 'ServerRefused', reply.message);
+        return;
+      case 'unsupported':
+        this.#traceRpc(call, 'Unsupported', 'the store does not support this call');
+        return;
+      default:
+        this.#traceRpc(call, 'ok', '');
+    }
+  }
+
+  /** Tells of a command that had been sent. */
+  #traceRpc(call: Call, outcome: string, message: string): void {
+    if (this.#tracer?.isHeard !== true) {
+      return;
+    }
+    const storeId = call.peer?.storeId;
+    this.#tracer.emit(
+      {
+        type: 'rpc',
+        method: call.kind.method,
+        endpoint: (storeId === undefined ? undefined : this.locator.knownAddress(storeId)) ?? 'unknown',
+        durationMs: this.#env.clock.monoMs() - call.sentMs,
+        outcome,
+        message,
+        storeId,
+        regionId: call.entry?.region.id,
+        retries: call.attempts,
+      },
+      call.scope,
+    );
+  }
+
+  #traceRetry(call: Call, cause: unknown, delayMs: number): void {
+    if (this.#tracer?.isHeard === true) {
+      const { attempts, scope } = call;
+      this.#tracer.emit({ type: 'retry', what: call.describe(), attempts, delayMs, reason: briefOf(cause) }, scope);
+    }
+  }
+
+  #retryAfterFailure(call: Call, cause: unknown): void {
+    if (this.#closed !== undefined && cause === this.#closed) {
+      this.#fail(call, this.#closedError(call, false));
+      return;
+    }
+    if (call.entry !== undefined) {
+      call.entry.needsReload = true;
+    }
+    const where = call.where();
+    this.#retryLater(call, new UnavailableError(`${where} cannot be reached: ${briefOf(cause)}`, { cause }), 0);
+  }
+
+  addressOf(store: StoreId, refresh: boolean): Promise<string> {
+    return this.locator.addressOf(store, refresh);
+  }
+
+  #onRefused(call: Call, entry: CachedRegion, error: RegionError): void {
+    const peer = call.peer as Peer;
+    const cause = new RegionRefusalError(error, call.where());
+    if (error.type === 'raft-entry-too-large') {
+      this.#fail(
+        call,
+        new EntryTooLargeError(`${call.describe()}: ${cause.message}`, {
+          cause,
+          details: { sizeBytes: error.entrySizeBytes },
+        }),
+      );
+      return;
+    }
+    if (error.type === 'undetermined-result' && call.isWrite) {
+      this.#fail(call, new UndeterminedResultError(`${call.describe()}: ${cause.message}`, { cause }));
+      return;
+    }
+    if (error.type === 'maintenance' && isFinalFor(call, error.code)) {
+      this.#fail(call, new MaintenanceError(error.code, `${call.describe()}: ${cause.message}`, { cause }));
+      return;
+    }
+    if (isOtherClusterError(error)) {
+      this.#onOtherCluster(call, entry, peer, cause);
+      return;
+    }
+    if (call.read === 'follower') {
+      // Whatever kept the follower from serving, the leader decides.
+      call.read = 'leader';
+    }
+    if (!entry.inCache) {
+      // Another call has learnt better meanwhile.
+      this.#retryNow(call, cause);
+      return;
+    }
+    switch (error.type) {
+      case 'not-leader':
+        this.#onNotLeader(call, entry, peer, error.leader, cause);
+        return;
+      case 'epoch-not-match':
+        if (this.cache.learnEpochs(entry, error.currentRegions, peer.storeId) === 'updated') {
+          this.#retryNow(call, cause);
+        } else {
+          this.#retryLater(call, cause, 0);
+        }
+        return;
+      case 'region-not-found':
+      case 'key-not-in-region':
+      case 'mismatch-peer-id':
+        this.#distrustRoute(call, entry, peer);
+        this.#retryLater(call, cause, 0);
+        return;
+      case 'store-not-match':
+        this.#distrustRoute(call, entry, peer);
+        this.locator.forgetAddress(peer.storeId);
+        this.#pool.conn(peer.storeId).distrustAddress(cause);
+        this.#retryLater(call, cause, 0);
+        return;
+      case 'maintenance':
+        if (error.code === 'StorageError') {
+          this.#tryNextReplica(call, entry, peer);
+        }
+        this.#retryLater(call, cause, 0);
+        return;
+      case 'stale-command':
+      case 'region-not-initialized':
+      case 'message':
+        this.#tryNextReplica(call, entry, peer);
+        this.#retryLater(call, cause, 0);
+        return;
+      case 'server-is-busy':
+        this.#retryLater(call, cause, Math.min(error.backoffMs, BUSY_HINT_MS_MAX));
+        return;
+      case 'disk-full':
+        // A retry that is in flight at the deadline would turn this clear refusal into an unknown outcome.
+        this.#retryLater(call, cause, call.dueMs - this.#env.clock.monoMs() < call.timeoutMs / 2 ? Infinity : 0);
+        return;
+      case 'read-index-not-ready':
+      case 'proposal-in-merging-mode':
+      case 'recovery-in-progress':
+      case 'undetermined-result':
+        this.#retryLater(call, cause, 0);
+        return;
+      default:
+        unreachable(error);
+    }
+  }
+
+  /** One store's address may have been reused by another cluster, so a single refusal does not end the call. */
+  #onOtherCluster(call: Call, entry: CachedRegion, peer: Peer, cause: RegionRefusalError): void {
+    this.#foreignStores.add(peer.storeId);
+    this.#pool.conn(peer.storeId).distrustAddress(cause);
+    const voters = entry.region.peers.filter(({ role }) => isVoterRole(role));
+    if (this.#pd.mismatch !== undefined || voters.every(({ storeId }) => this.#foreignStores.has(storeId))) {
+      this.#fail(
+        call,
+        new ClusterMismatchError(`${call.describe()}: ${cause.message}`, { cause, hint: REPLACED_CLUSTER_HINT }),
+      );
+      return;
+    }
+    entry.needsReload = true;
+    this.#tryNextReplica(call, entry, peer);
+    this.#retryLater(call, cause, 0);
+  }
+
+  /** A store does not have the replica. While the placement service is down, the other replicas are the only source. */
+  #distrustRoute(call: Call, entry: CachedRegion, peer: Peer): void {
+    if (!this.locator.isPdDown) {
+      this.cache.drop(entry);
+    } else {
+      entry.needsReload = true;
+      this.#tryNextReplica(call, entry, peer);
+    }
+  }
+
+  #onNotLeader(call: Call, entry: CachedRegion, asked: Peer, leader: Peer | undefined, cause: unknown): void {
+    if (leader === undefined || leader.id === asked.id) {
+      this.#tryNextReplica(call, entry, asked);
+      this.#retryLater(call, cause, 0);
+      return;
+    }
+    const isKnownPeer = this.cache.setLeader(entry, leader);
+    if (isKnownPeer && this.#pool.isAvailable(leader.storeId)) {
+      this.#retryNow(call, cause);
+      return;
+    }
+    // The named leader is down or not among the known peers; other replicas may know more.
+    if (call.rotation === entry.rotation) {
+      entry.rotation++;
+    }
+    entry.needsReload = true;
+    this.#retryLater(call, cause, 0);
+  }
+
+  /** Many calls fail together when a leader goes; only the first of them moves on to the next replica. */
+  #tryNextReplica(call: Call, entry: CachedRegion, asked: Peer): void {
+    const { leader } = entry;
+    const isStillBelieved = leader !== undefined && leader.id !== asked.id && this.#pool.isAvailable(leader.storeId);
+    if (call.rotation === entry.rotation && !isStillBelieved) {
+      this.cache.forgetLeader(entry);
+    }
+  }
+
+  // -------------------------------------------------------------------------------------------------------- retries
+
+  /** For refusals that named a better route. */
+  #retryNow(call: Call, cause: unknown): void {
+    if (call.immediate >= IMMEDIATE_RETRIES_MAX) {
+      this.#retryLater(call, cause, 0);
+      return;
+    }
+    call.cause = cause;
+    call.attempts++;
+    call.immediate++;
+    this.#traceRetry(call, cause, 0);
+    this.#dispatch(call);
+  }
+
+  #retryLater(call: Call, cause: unknown, atLeastMs: number): void {
+    call.cause = cause;
+    call.attempts++;
+    call.immediate = 0;
+    call.phase = 'backoff';
+    const delayMs = Math.max(atLeastMs, backoffMs(this.#env.rng, call.backoffs, REGION_BACKOFF_CAP_MS));
+    call.backoffs++;
+    if (this.#env.clock.monoMs() + delayMs >= call.dueMs) {
+      // The deadline comes first and ends the call.
+      return;
+    }
+    this.#traceRetry(call, cause, delayMs);
+    call.backoffTimer = this.#env.clock.setTimer(
+      delayMs,
+      () => {
+        call.backoffTimer = undefined;
+        this.#dispatch(call);
+      },
+      'client-backoff',
+    );
+  }
+
+  // --------------------------------------------------------------------------------------------------------- endings
+
+  #onDeadline(call: Call): void {
+    const { phase } = call;
+    const wasSent = phase === 'in-flight';
+    if (wasSent) {
+      this.#traceRpc(call, 'DEADLINE_EXCEEDED', `no response within ${Math.round(call.timeoutMs)} ms`);
+    }
+    const tries = `${call.attempts + (wasSent ? 1 : 0)} ${call.attempts + (wasSent ? 1 : 0) === 1 ? 'try' : 'tries'}`;
+    const last = call.cause === undefined ? '' : `; last failure: ${briefOf(call.cause)}`;
+    const text = `${call.describe()} took longer than ${Math.round(call.timeoutMs)} ms (${phase}, ${tries}, ${call.where()})${last}`;
+    const details = { phase, attempts: call.attempts, timeoutMs: call.timeoutMs, regionId: call.entry?.region.id };
+    const options = { cause: call.cause, details };
+    if (wasSent) {
+      this.#fail(
+        call,
+        new DeadlineExceededError(text, {
+          ...options,
+          outcome: call.isWrite ? 'unknown' : 'not-applied',
+          ...(call.isWrite
+            ? { hint: 'the write may or may not have been applied: read the key before you write again' }
+            : {}),
+        }),
+      );
+      return;
+    }
+    if (call.cause instanceof RegionRefusalError && call.cause.code === 'DiskFull') {
+      this.#fail(call, new DiskFullError(text, options));
+      return;
+    }
+    const unavailable =
+      call.cause instanceof UnavailableError
+        ? new UnavailableError(text, { ...options, details: { ...details, ...call.cause.details } })
+        : phase === 'routing'
+          ? this.#pd.unavailableError(call.describe())
+          : undefined;
+    this.#fail(call, unavailable ?? new DeadlineExceededError(text, options));
+  }
+
+  #onAbort(call: Call): void {
+    const wasSent = call.phase === 'in-flight';
+    if (wasSent) {
+      this.#traceRpc(call, 'CANCELLED', 'aborted by the caller');
+    }
+    this.#fail(
+      call,
+      new AbortError(`${call.describe()} was aborted (${call.phase}, ${call.where()})`, {
+        cause: call.signal?.reason,
+        outcome: wasSent && call.isWrite ? 'unknown' : 'not-applied',
+      }),
+    );
+  }
+
+  #closedError(call: Call, wasSent: boolean): ClientClosedError {
+    return new ClientClosedError(`${call.describe()} was canceled because the client was closed`, {
+      outcome: wasSent && call.isWrite ? 'unknown' : 'not-applied',
+    });
+  }
+
+  #fail(call: Call, error: unknown): void {
+    this.#end(call);
+    call.onError(error);
+  }
+
+  #end(call: Call): void {
+    assert(call.phase !== 'done', 'a call ends once');
+    call.conn?.release(call);
+    call.phase = 'done';
+    call.conn = undefined;
+    this.#deadlines.remove(call);
+    if (call.backoffTimer !== undefined) {
+      this.#env.clock.clearTimer(call.backoffTimer);
+      call.backoffTimer = undefined;
+    }
+    call.forgetSignal?.();
+    call.forgetSignal = undefined;
+    this.#active--;
+    if (this.#active === 0 && this.#onIdle.length > 0) {
+      const waiting = this.#onIdle;
+      this.#onIdle = [];
+      for (const resolve of waiting) {
+        resolve();
+      }
+    }
+  }
+}
+
+const isFinalFor = ({ kind, args, policy }: Call, code: MaintenanceError['code']): boolean =>
+  givesUp(policy, code) || (code === 'MaintenancePaused' && kind.endsAtPause?.(args) === true);

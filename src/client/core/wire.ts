@@ -1,0 +1,150 @@
+/** The parts of the store protocol that all kinds of calls share: the request context, the batch stream, errors and health. */
+import { EMPTY_BYTES } from '../../base/bytes.ts';
+import { intersectRanges, type KeyRange } from '../../base/key-range.ts';
+import { assert } from '../../base/assert.ts';
+import { type Channel, RpcError, RpcStatus } from '../../env/net.ts';
+import { decodeBatchResponse, encodeBatchRequest } from '../../codec/batch-commands.ts';
+import { fromWireRegionError } from '../../codec/error-wire.ts';
+import { parseMaintenanceError } from '../../codec/maintenance-error.ts';
+import { toWirePeer } from '../../codec/meta-wire.ts';
+import { unaryCall } from '../../rpc/call.ts';
+import type { ReplyOf } from '../../rpc/method.ts';
+import { healthMethods } from '../../rpc/services/health.ts';
+import { tikvMethods } from '../../rpc/services/tikv.ts';
+import type { BatchRequest, Failure, Reply, Target, Transport, WireContext } from './call-kind.ts';
+import type { Call } from './call.ts';
+
+export const BATCH_METHOD: string = tikvMethods.batchCommands.path;
+
+type WireError = NonNullable<ReplyOf<typeof tikvMethods.rawGet>['regionError']>;
+
+/** Where a call goes and how long it may take, as every request says it. */
+export function contextOf(call: Call, clusterId: string, nowMs: number): WireContext {
+  const { entry, peer } = call;
+  assert(entry !== undefined && peer !== undefined, 'only routed calls are encoded');
+  const { id, epoch } = entry.region;
+  return {
+    regionId: id,
+    regionEpoch: { confVer: epoch.confVer, version: epoch.version },
+    peer: toWirePeer(peer),
+    term: 0,
+    priority: 0,
+    replicaRead: call.read === 'follower',
+    // What has not begun by then must never begin: the caller has given up.
+    maxExecutionDurationMs: Math.max(1, Math.floor(call.dueMs - nowMs)),
+    staleRead: false,
+    isRetryRequest: call.attempts > 0,
+    apiVersion: 0,
+    // Stores answer this client with the current regions instead of working for its outdated ones.
+    requestSource: 'braid',
+    busyThresholdMs: 0,
+    keyspaceId: 0,
+    clusterId,
+  };
+}
+
+/** Decimal cluster id that is not checked. */
+export const ANY_CLUSTER = '0';
+
+/** Encodes calls of the batch stream as one message. */
+export function encodeCalls(calls: readonly Call[], clusterId: string, nowMs: number): Uint8Array {
+  const requests: { cmd: BatchRequest }[] = [];
+  const requestIds: number[] = [];
+  for (const call of calls) {
+    const {
+      kind: { transport },
+      entry,
+    } = call;
+    assert(transport.type === 'batch' && entry !== undefined, 'only routed calls of the batch stream are encoded');
+    requests.push({ cmd: transport.encode(call.args, contextOf(call, clusterId, nowMs), entry.region.range) });
+    requestIds.push(call.requestId);
+  }
+  return encodeBatchRequest({ requests, requestIds });
+}
+
+/** Returns the part of a range that is inside the region to which its call was routed. */
+export function partInRegion(range: KeyRange, regionRange: KeyRange): KeyRange {
+  const part = intersectRanges(range, regionRange);
+  assert(part !== undefined, 'a call for a range is routed by a key of that range');
+  return part;
+}
+
+/** Passes the replies of a message to `onReply`, if their calls are still in flight. A malformed message throws, possibly after some replies. */
+export function decodeReplies(
+  message: Uint8Array,
+  inFlight: (id: number) => Call | undefined,
+  onReply: (call: Call, reply: Reply) => void,
+): void {
+  const { responses, requestIds } = decodeBatchResponse(message);
+  if (responses.length !== requestIds.length) {
+    throw new RpcError(RpcStatus.INTERNAL, `${responses.length} responses for ${requestIds.length} request ids`);
+  }
+  for (let i = 0; i < responses.length; i++) {
+    const call = inFlight(requestIds[i] as number);
+    const cmd = responses[i]?.cmd;
+    if (call?.kind.transport.type === 'batch') {
+      onReply(call, cmd === undefined ? NOT_SUPPORTED : call.kind.transport.decode(cmd, message.length));
+    }
+  }
+}
+
+const NOT_SUPPORTED: Failure = { type: 'failed', message: 'the store does not support this command' };
+
+/** An older store does not have braid's own services. */
+function unsupportedIfMissing(error: unknown): Failure {
+  if (error instanceof RpcError && error.status === RpcStatus.UNIMPLEMENTED) {
+    return { type: 'unsupported' };
+  }
+  throw error;
+}
+
+export function refusal(regionError: WireError | undefined, error: string): Failure | undefined {
+  if (regionError !== undefined) {
+    return { type: 'refused', error: fromWireRegionError(regionError) };
+  }
+  if (error === '') {
+    return undefined;
+  }
+  // A draining region answers with a text, so that other clients give up instead of retrying for days.
+  const maintenance = parseMaintenanceError(error, 'write');
+  return maintenance === undefined ? { type: 'failed', message: error } : { type: 'refused', error: maintenance };
+}
+
+/** Returns bytes that do not keep a much larger message in memory. Bytes that are most of their message are not copied. */
+export function owned(bytes: Uint8Array, messageBytes: number): Uint8Array {
+  if (bytes.length === 0) {
+    return EMPTY_BYTES;
+  }
+  return bytes.length * 2 > messageBytes
+    ? new Uint8Array(bytes.buffer, bytes.byteOffset, bytes.length)
+    : new Uint8Array(bytes);
+}
+
+export const HEALTH_METHOD: string = healthMethods.check.path;
+
+/** grpc.health.v1 answers. */
+const NOT_SERVING = 2;
+
+/** Resolves if the store takes requests; rejects with the reason otherwise. */
+export async function probeHealth(channel: Channel, timeoutMs: number): Promise<void> {
+  try {
+    const { status } = await unaryCall(channel, healthMethods.check, { service: '' }, { timeoutMs });
+    if (status === NOT_SERVING) {
+      throw new RpcError(RpcStatus.UNAVAILABLE, 'the store reports that it is not serving');
+    }
+  } catch (error) {
+    if (error instanceof RpcError && error.status === RpcStatus.UNIMPLEMENTED) {
+      // It has no health service, but it answers.
+      return;
+    }
+    throw error;
+  }
+}
+
+/** The transport of a call to one of braid's own services. */
+export const ownRpc = <Args, Answer>(
+  send: (args: Args, target: Target) => Promise<Reply<Answer>>,
+): Extract<Transport<Args, Answer>, { type: 'unary' }> => ({
+  type: 'unary',
+  send: (args, target) => send(args, target).catch(unsupportedIfMissing),
+});

@@ -1,0 +1,170 @@
+/** Writes that depend on what a key holds: by value, by revision, and the loop of reading, changing and writing. */
+import { equalBytes } from '../../base/bytes.ts';
+import { backoffMs } from '../core/backoff.ts';
+import { type CallLimits, keyText } from '../core/call.ts';
+import { DATA_GET, DATA_WRITE } from './data-calls.ts';
+import { COMPARE_AND_SWAP } from './raw-calls.ts';
+import type { DataWrite, StoredEntry, WriteCondition } from './records.ts';
+import type { ClientCore } from '../core/client-core.ts';
+import { REGION_BACKOFF_CAP_MS } from '../core/defaults.ts';
+import { AbortError, DeadlineExceededError } from '../core/errors.ts';
+import { isWholeSeconds, orRaw, toSeconds } from './exact-ttl.ts';
+import { sleep } from '../../env/clock.ts';
+
+export interface ValueSwap {
+  readonly key: Uint8Array;
+  /** Undefined expects absence. */
+  readonly expected: Uint8Array | undefined;
+  /** Undefined deletes. */
+  readonly value: Uint8Array | undefined;
+  readonly ttlMs: number;
+}
+
+export interface SwapOutcome {
+  readonly swapped: boolean;
+  readonly previous: Uint8Array | undefined;
+}
+
+/**
+ * Swaps if the key holds the expected value. `spell` gives the bytes a codec would write for stored ones: when another
+ * program spelled the expected value in its own way, the swap is asked for once more in that spelling.
+ */
+export async function swapByValue(
+  core: ClientCore,
+  swap: ValueSwap,
+  spell: ((stored: Uint8Array) => Uint8Array | undefined) | undefined,
+  limits: CallLimits,
+): Promise<SwapOutcome> {
+  let { expected } = swap;
+  for (;;) {
+    const outcome = await swapOnce(core, { ...swap, expected }, limits);
+    const { previous } = outcome;
+    if (
+      outcome.swapped ||
+      spell === undefined ||
+      previous === undefined ||
+      swap.expected === undefined ||
+      !equalBytes(spell(previous) ?? previous, swap.expected)
+    ) {
+      return outcome;
+    }
+    expected = previous;
+  }
+}
+
+function swapOnce(core: ClientCore, swap: ValueSwap, limits: CallLimits): Promise<SwapOutcome> {
+  const { key, expected, value, ttlMs } = swap;
+  const roughly = (): Promise<SwapOutcome> =>
+    core.run(COMPARE_AND_SWAP, { key, expected, value, ttlSeconds: toSeconds(ttlMs) }, limits, (outcome) => outcome);
+  if (isWholeSeconds(ttlMs)) {
+    return roughly();
+  }
+  const condition: WriteCondition = expected === undefined ? { type: 'absent' } : { type: 'value', value: expected };
+  return orRaw(async () => {
+    const { written, previous } = await writeIf(core, { key, value, ttlMs, condition }, limits);
+    return { swapped: written, previous: previous?.value };
+  }, roughly);
+}
+
+export interface ConditionalOutcome {
+  readonly written: boolean;
+  readonly revision: bigint | undefined;
+  readonly previous: StoredEntry | undefined;
+}
+
+/** One write on a condition; needs the data service. */
+export const writeIf = (core: ClientCore, op: DataWrite, limits: CallLimits): Promise<ConditionalOutcome> =>
+  core.run(DATA_WRITE, [op], limits, ({ written, revision, previous }) => ({
+    written,
+    revision,
+    previous: previous[0],
+  }));
+
+export const readOne = (core: ClientCore, key: Uint8Array, limits: CallLimits): Promise<StoredEntry | undefined> =>
+  core.run(DATA_GET, { keys: [key] }, limits, ({ entries }) => entries[0]);
+
+/** That a key still holds what was seen. */
+export function stillHolds(seen: StoredEntry | undefined): WriteCondition {
+  if (seen === undefined) {
+    return { type: 'absent' };
+  }
+  return seen.revision === undefined
+    ? { type: 'value', value: seen.value }
+    : { type: 'revision', revision: seen.revision };
+}
+
+/** What `change` makes of a value: nothing to do, or the new one, where undefined deletes. */
+export type Change = { readonly type: 'keep' } | { readonly type: 'write'; readonly value: Uint8Array | undefined };
+
+export interface UpdatedEntry {
+  readonly value: Uint8Array | undefined;
+  readonly revision: bigint | undefined;
+}
+
+/** Reads, changes and writes until nobody else wrote in between. Returns what the key holds now. */
+export async function updateEntry(
+  core: ClientCore,
+  key: Uint8Array,
+  change: (current: StoredEntry | undefined) => Promise<Change>,
+  options: { readonly ttlMs: number; readonly limits: CallLimits },
+): Promise<UpdatedEntry> {
+  const { limits } = options;
+  const { updates } = core;
+  const name = Buffer.from(key).toString('latin1');
+  const tryOnce = (): Promise<UpdatedEntry | undefined> =>
+    tryUpdate(core, key, (current) => updates.runCallback(name, () => change(current)), options);
+  core.requireOpen('update', limits.signal);
+  // An update inside the callback of another one must not wait for that one's turn to end.
+  const nested = updates.isInCallback(name) ? await tryOnce() : undefined;
+  if (nested !== undefined) {
+    return nested;
+  }
+  const endTurn = await updates.take(name, limits.dueMs - core.env.clock.monoMs(), limits.signal);
+  try {
+    for (let attempt = 0; ; attempt++) {
+      requireTime(core, key, attempt, limits);
+      const written = await tryOnce();
+      if (written !== undefined) {
+        return written;
+      }
+      const delayMs = backoffMs(core.env.rng, attempt, REGION_BACKOFF_CAP_MS);
+      await sleep(core.env.clock, delayMs, 'client-update', limits.signal).catch(() => undefined);
+    }
+  } finally {
+    endTurn();
+  }
+}
+
+/** Undefined if somebody else wrote in between. */
+async function tryUpdate(
+  core: ClientCore,
+  key: Uint8Array,
+  change: (current: StoredEntry | undefined) => Promise<Change>,
+  { ttlMs, limits }: { readonly ttlMs: number; readonly limits: CallLimits },
+): Promise<UpdatedEntry | undefined> {
+  const current = await readOne(core, key, limits);
+  const changed = await change(current);
+  if (changed.type === 'keep') {
+    return { value: current?.value, revision: current?.revision };
+  }
+  requireTime(core, key, 0, limits);
+  const { value } = changed;
+  if (value === undefined && current === undefined) {
+    return { value, revision: undefined };
+  }
+  const life = ttlMs > 0 ? { ttlMs } : { expireAtMs: current?.expireAtMs };
+  const outcome = await writeIf(core, { key, value, ...life, condition: stillHolds(current) }, limits);
+  return outcome.written ? { value, revision: value === undefined ? undefined : outcome.revision } : undefined;
+}
+
+function requireTime(core: ClientCore, key: Uint8Array, attempts: number, limits: CallLimits): void {
+  if (limits.signal?.aborted === true) {
+    throw new AbortError(`update of ${keyText(key)} was aborted`, { cause: limits.signal.reason });
+  }
+  if (core.env.clock.monoMs() >= limits.dueMs) {
+    throw new DeadlineExceededError(
+      `update of ${keyText(key)} took longer than ${Math.round(limits.timeoutMs)} ms; ${attempts === 0 ? 'the new value, or an earlier update of the key, was not ready by then' : `the key was changed concurrently ${attempts} times`}`,
+      { details: { attempts, timeoutMs: limits.timeoutMs } },
+    );
+  }
+}

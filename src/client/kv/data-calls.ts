@@ -1,0 +1,155 @@
+/** The calls of braid's own data service, whose entries have revisions and expire to the millisecond. */
+import { EMPTY_BYTES } from '../../base/bytes.ts';
+import { unaryCall } from '../../rpc/call.ts';
+import type { RequestOf } from '../../rpc/method.ts';
+import { dataMethods } from '../../rpc/services/data.ts';
+import { keyText } from '../core/call.ts';
+import { answered, type CallKind, type Target } from '../core/call-kind.ts';
+import { owned, ownRpc, partInRegion, refusal } from '../core/wire.ts';
+import { BY_SCAN, byKeys, byRange, byWrites, type Keys, type Range, type ScanArgs } from './call-routes.ts';
+import { EntryStream, type ScanPage, storedEntryOf } from './entry-stream.ts';
+import type { DataWrite, StoredEntry, WriteCondition } from './records.ts';
+
+type WriteOp = RequestOf<typeof dataMethods.write>['ops'][number];
+type Condition = NonNullable<WriteOp['condition']>;
+
+interface Records {
+  readonly entries: readonly StoredEntry[];
+  /** The cluster time, if the store knows it. */
+  readonly nowMs: number | undefined;
+}
+
+interface Written {
+  /** It is false if a condition did not hold. */
+  readonly written: boolean;
+  readonly revision: bigint | undefined;
+  /** The previous values of the keys that had a condition, in their order. */
+  readonly previous: readonly (StoredEntry | undefined)[];
+}
+
+export const DATA_GET: CallKind<Keys, Records> = {
+  ...byKeys(({ keys }) =>
+    keys.length === 1 ? `get of ${keyText(keys[0] as Uint8Array)}` : `getMany of ${keys.length} keys`,
+  ),
+  method: dataMethods.get.path,
+  isWrite: false,
+  transport: ownRpc(async ({ keys }, { channel, context, timeoutMs }) => {
+    const reply = await unaryCall(channel, dataMethods.get, { context, keys: [...keys] }, { timeoutMs });
+    const entries = reply.entries.map((entry) => storedEntryOf(entry, copy));
+    return refusal(reply.regionError, reply.error) ?? answered({ entries, nowMs: known(reply.nowMs) });
+  }),
+};
+
+/** Either all of the writes happen, or none does. */
+export const DATA_WRITE: CallKind<readonly DataWrite[], Written> = {
+  ...byWrites<readonly DataWrite[]>(
+    (ops) => ops,
+    (ops) => (ops.length === 1 ? `write of ${keyText((ops[0] as DataWrite).key)}` : `write of ${ops.length} entries`),
+  ),
+  method: dataMethods.write.path,
+  isWrite: true,
+  transport: ownRpc(async (ops, { channel, context, timeoutMs }) => {
+    const reply = await unaryCall(channel, dataMethods.write, { context, ops: ops.map(toWire) }, { timeoutMs });
+    return (
+      refusal(reply.regionError, reply.error) ??
+      answered({
+        written: reply.written,
+        revision: reply.revision === '0' ? undefined : BigInt(reply.revision),
+        previous: reply.previous.map(({ exists, entry }) =>
+          exists && entry !== undefined ? storedEntryOf(entry, copy) : undefined,
+        ),
+      })
+    );
+  }),
+};
+
+/** Reads a stream to its end. The limit keeps it short. */
+export const DATA_SCAN: CallKind<ScanArgs, Records> = {
+  ...BY_SCAN,
+  method: dataMethods.scan.path,
+  isWrite: false,
+  transport: ownRpc(async (args, target) => {
+    const { clock, timeoutMs } = target;
+    const stream = openScan(args, target);
+    const dueMs = clock.monoMs() + timeoutMs;
+    const entries: StoredEntry[] = [];
+    let nowMs: number | undefined;
+    for (;;) {
+      const page = await stream.next(Math.max(1, dueMs - clock.monoMs()));
+      if (page === undefined) {
+        return answered({ entries, nowMs });
+      }
+      const refused = refusal(page.regionError, page.error);
+      if (refused !== undefined) {
+        stream.close();
+        return refused;
+      }
+      nowMs ??= known(page.nowMs);
+      entries.push(...page.entries.map((entry) => storedEntryOf(entry, copy)));
+    }
+  }),
+};
+
+type ReadArgs = Range & { readonly keysOnly: boolean };
+type OpenStream = { readonly stream: EntryStream; readonly first: ScanPage };
+
+/** Opens a stream of one region's part of the range, as of one moment. The caller must read it to its end or close it. */
+export const DATA_READ: CallKind<ReadArgs, OpenStream> = {
+  ...byRange('read of a region'),
+  method: dataMethods.scan.path,
+  isWrite: false,
+  transport: {
+    ...ownRpc<ReadArgs, OpenStream>(async (args, target) => {
+      const stream = openScan({ ...args, limit: 0, reverse: false }, target);
+      // The first page shows whether the store serves the region at all.
+      const first = (await stream.next(target.timeoutMs)) as ScanPage;
+      const refused = refusal(first.regionError, first.error);
+      if (refused !== undefined) {
+        stream.close();
+      }
+      return refused ?? answered({ stream, first });
+    }),
+    discard: ({ stream }) => stream.close(),
+  },
+};
+
+function openScan(
+  { range, limit, reverse, keysOnly, openedAt }: ScanArgs,
+  { channel, clock, context, regionRange }: Target,
+): EntryStream {
+  const { start, end } = partInRegion(range, regionRange);
+  return new EntryStream(channel, clock, {
+    context,
+    startKey: start,
+    endKey: end,
+    limit,
+    reverse,
+    keysOnly,
+    openedAtVersion: openedAt,
+  });
+}
+
+const copy = (bytes: Uint8Array): Uint8Array => owned(bytes, Infinity);
+
+/** 0 stands for a time that the store does not know. */
+const known = (nowMs: number): number | undefined => (nowMs === 0 ? undefined : nowMs);
+
+const toWire = ({ key, value, ttlMs, expireAtMs, condition }: DataWrite): WriteOp => ({
+  key,
+  delete: value === undefined,
+  value: value ?? EMPTY_BYTES,
+  ttlMs: ttlMs ?? 0,
+  expireAtMs: expireAtMs ?? 0,
+  ...(condition === undefined ? {} : { condition: conditionToWire(condition) }),
+});
+
+function conditionToWire(condition: WriteCondition): Condition {
+  switch (condition.type) {
+    case 'revision':
+      return { is: { $case: 'revision', value: String(condition.revision) } };
+    case 'value':
+      return { is: { $case: 'value', value: condition.value } };
+    case 'absent':
+      return { is: { $case: 'absent', value: true } };
+  }
+}

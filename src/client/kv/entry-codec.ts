@@ -1,0 +1,74 @@
+/** A view's codecs on stored entries. What they cannot read becomes an error that names the key. */
+import { escapeKey } from '../../base/bytes.ts';
+import { keyText } from '../core/call.ts';
+import type { Codec } from './codecs.ts';
+import type { StoredEntry } from './records.ts';
+import { BraidError, CodecError, briefOf } from '../core/errors.ts';
+import type { BadEntry, DetailedEntry, KeyValue } from './kv-types.ts';
+import type { ScannedEntry } from './scan.ts';
+
+export interface EntryCodecs<K, V> {
+  readonly prefix: Uint8Array;
+  readonly key: Codec<K>;
+  readonly value: Codec<V>;
+}
+
+/** @throws CodecError with the key; errors of the user's own checks pass as they are */
+export function decodeValue<V>(codec: Codec<V>, key: Uint8Array, value: Uint8Array): V {
+  try {
+    return codec.decode(value);
+  } catch (cause) {
+    throw cause instanceof BraidError ? unreadable('value', key, cause) : cause;
+  }
+}
+
+/** Without the view's prefix. */
+export const ownKey = (prefix: Uint8Array, key: Uint8Array): Uint8Array =>
+  prefix.length === 0 ? key : key.subarray(prefix.length);
+
+export function decodeKey<K>({ prefix, key: codec }: EntryCodecs<K, unknown>, key: Uint8Array): K {
+  try {
+    return codec.decode(ownKey(prefix, key));
+  } catch (cause) {
+    throw unreadable('key', key, cause);
+  }
+}
+
+/** One entry of a scan. @throws CodecError */
+export function decodeEntry<K, V>(
+  codecs: EntryCodecs<K, V>,
+  [rawKey, rawValue, stored]: ScannedEntry,
+  keysOnly: boolean,
+): KeyValue<K, V | undefined> {
+  let what: 'key' | 'value' = 'key';
+  try {
+    const key = codecs.key.decode(ownKey(codecs.prefix, rawKey));
+    what = 'value';
+    const value = keysOnly ? undefined : codecs.value.decode(rawValue);
+    return stored === undefined ? { key, value } : detailed(key, value, stored);
+  } catch (cause) {
+    throw unreadable(what, rawKey, cause, 'use the onBadEntry option of scan to skip such entries');
+  }
+}
+
+/** Hands an unreadable entry over as it is stored. */
+export const badEntryHandler =
+  (prefix: Uint8Array, handler: (entry: BadEntry) => void) =>
+  ([key, value]: ScannedEntry, error: CodecError): void =>
+    handler({ key: ownKey(prefix, key), value, error });
+
+function unreadable(what: 'key' | 'value', key: Uint8Array, cause: unknown, wayOut?: string): CodecError {
+  const hints = [cause instanceof BraidError ? cause.hint : undefined, wayOut].filter((hint) => hint !== undefined);
+  return new CodecError(`the ${what} of ${keyText(key)} cannot be read: ${briefOf(cause)}`, {
+    cause,
+    details: { key: escapeKey(key) },
+    ...(hints.length === 0 ? {} : { hint: hints.join('; ') }),
+  });
+}
+
+export const detailed = <K, V>(key: K, value: V, { revision, expireAtMs }: StoredEntry): DetailedEntry<K, V> => ({
+  key,
+  value,
+  revision,
+  expireAtMs,
+});

@@ -1,0 +1,79 @@
+/**
+ * Times to live to the millisecond. Raw calls know whole seconds; the data service knows more, and where a store lacks it
+ * a second that has begun counts as a whole one.
+ */
+import { keyAfter } from '../../base/bytes.ts';
+import type { CallLimits } from '../core/call.ts';
+import { DATA_SCAN, DATA_WRITE } from './data-calls.ts';
+import { BATCH_PUT, GET_TTL } from './raw-calls.ts';
+import type { PutEntry, StoredEntry } from './records.ts';
+import type { ClientCore } from '../core/client-core.ts';
+import { InvalidArgumentError, UnsupportedError } from '../core/errors.ts';
+
+/** Longest time to live: moments stay exact numbers. */
+const TTL_MS_MAX: number = 2 ** 40 * 1000;
+
+/** Whole milliseconds, 0 = for ever. */
+export function ttlMsOf(ttlMs: number | undefined): number {
+  if (ttlMs === undefined) {
+    return 0;
+  }
+  if (!(typeof ttlMs === 'number' && ttlMs > 0 && ttlMs <= TTL_MS_MAX)) {
+    throw new InvalidArgumentError(`ttlMs must be a positive number of milliseconds, got ${String(ttlMs)}`, {
+      hint: 'omit ttlMs for an entry that never expires',
+    });
+  }
+  return Math.ceil(ttlMs);
+}
+
+export const isWholeSeconds = (ttlMs: number): boolean => ttlMs % 1000 === 0;
+
+export const toSeconds = (ttlMs: number): number => Math.ceil(ttlMs / 1000);
+
+/** What `exactly` does, or what `roughly` does if a store does not know how. */
+export async function orRaw<R>(exactly: () => Promise<R>, roughly: () => Promise<R>): Promise<R> {
+  try {
+    return await exactly();
+  } catch (error) {
+    if (!(error instanceof UnsupportedError)) {
+      throw error;
+    }
+    return roughly();
+  }
+}
+
+/** Stores entries of one region at once. */
+export function putEntries(
+  core: ClientCore,
+  entries: readonly { readonly key: Uint8Array; readonly value: Uint8Array; readonly ttlMs: number }[],
+  limits: CallLimits,
+): Promise<void> {
+  const roughly = (): Promise<void> => {
+    const puts = entries.map(({ key, value, ttlMs }): PutEntry => ({ key, value, ttlSeconds: toSeconds(ttlMs) }));
+    return core.run(BATCH_PUT, puts, limits, () => undefined);
+  };
+  return entries.every(({ ttlMs }) => isWholeSeconds(ttlMs))
+    ? roughly()
+    : orRaw(() => core.run(DATA_WRITE, entries, limits, () => undefined), roughly);
+}
+
+/** Remaining time to live in ms, Infinity without one, undefined without a value. */
+export function remainingTtl(core: ClientCore, key: Uint8Array, limits: CallLimits): Promise<number | undefined> {
+  const range = { start: key, end: keyAfter(key) };
+  return orRaw(
+    () =>
+      core.run(DATA_SCAN, { range, limit: 1, keysOnly: true, reverse: false }, limits, ({ entries: [entry], nowMs }) =>
+        entry === undefined ? undefined : remainingMs(entry, nowMs),
+      ),
+    () => core.run(GET_TTL, { key }, limits, (seconds) => (seconds === 0 ? Infinity : seconds && seconds * 1000)),
+  );
+}
+
+function remainingMs({ expireAtMs, revision }: StoredEntry, nowMs: number | undefined): number {
+  if (expireAtMs === undefined) {
+    return Infinity;
+  }
+  const leftMs = Math.max(1, expireAtMs - (nowMs ?? 0));
+  // Values without a revision end at a whole second, which may lie up to one second after the moment that was asked for.
+  return revision === undefined && leftMs > 1000 ? Math.floor(leftMs / 1000) * 1000 : leftMs;
+}

@@ -1,0 +1,157 @@
+/**
+ * Values as JSON text. JavaScript's numbers hold about 16 digits, those of JSON any number of them; other programs write
+ * ids with more. Such a number is an error or a bigint, but never silently another one.
+ */
+import { parse, stringify } from 'lossless-json';
+import { utf8 } from '../../base/bytes.ts';
+import { type Codec, utf8Codec } from './codecs.ts';
+import { CodecError, InvalidArgumentError } from '../core/errors.ts';
+import { refuseStrayFields } from '../core/stray-fields.ts';
+
+/**
+ * What becomes of a number that JavaScript's `number` cannot hold: an error (`exact`), a `bigint` for whole numbers
+ * beyond 2^53 and an error for others, or the nearest `number`.
+ */
+export type JsonNumbers = 'exact' | 'bigint' | 'nearest';
+
+export interface JsonOptions<T> {
+  /** Turns what was parsed into the wanted type and throws otherwise. */
+  readonly validate?: (value: unknown) => T;
+  /** Default `exact`. With `bigint`, bigints are written, too. */
+  readonly numbers?: JsonNumbers;
+}
+
+/**
+ * JSON text. Not for keys: object order and number formats do not sort.
+ * @example
+ * await db.put('user', '{"id": 9007199254740993}');
+ * const users = db.withCodec({ value: json<{ id: bigint }>({ numbers: 'bigint' }) });
+ * console.log(await users.get('user')); // → { id: 9007199254740993n }
+ */
+export function json<T>(how: ((value: unknown) => T) | JsonOptions<T> = {}): Codec<T> {
+  const { validate, numbers = 'exact' }: JsonOptions<T> = typeof how === 'function' ? { validate: how } : how;
+  refuseStrayFields('the argument of json', how, {
+    fields: ['validate', 'numbers'],
+    unsupported: /^(schema|parse|reviver|replacer)$/,
+    hint: 'pass a function that checks the value, such as json((value) => schema.parse(value))',
+  });
+  if (numbers !== 'exact' && numbers !== 'bigint' && numbers !== 'nearest') {
+    throw new InvalidArgumentError(`numbers must be 'exact', 'bigint' or 'nearest', got ${JSON.stringify(numbers)}`);
+  }
+  return {
+    encode(value) {
+      const text = numbers === 'bigint' ? stringify(value) : stringifyNumbers(value);
+      if (text === undefined) {
+        throw new InvalidArgumentError(`${typeof value} has no JSON form`, {
+          hint: 'delete the key instead of storing undefined',
+        });
+      }
+      return utf8(text);
+    },
+    decode(bytes) {
+      const text = utf8Codec.decode(bytes).replace(/^\uFEFF/, '');
+      let parsed: unknown;
+      try {
+        parsed = JSON.parse(text);
+      } catch (cause) {
+        throw new CodecError(`${bytes.length} bytes are not JSON`, { cause });
+      }
+      if (numbers !== 'nearest' && MAY_BE_INEXACT.test(text)) {
+        for (const literal of numberLiterals(text)) {
+          if (!isExact(literal) && !(numbers === 'bigint' && isWhole(literal))) {
+            throw inexact(literal, numbers);
+          }
+        }
+        if (numbers === 'bigint') {
+          parsed = parse(text, undefined, {
+            parseNumber: (literal) => {
+              const value = Number(literal);
+              return isWhole(literal) && !Number.isSafeInteger(value) ? BigInt(literal) : value;
+            },
+            onDuplicateKey: ({ newValue }) => newValue,
+          });
+        }
+      }
+      return validate === undefined ? (parsed as T) : validate(parsed);
+    },
+  };
+}
+
+function stringifyNumbers(value: unknown): string | undefined {
+  try {
+    return JSON.stringify(value);
+  } catch (cause) {
+    throw new InvalidArgumentError(`the value has no JSON form: ${(cause as Error).message}`, {
+      cause,
+      hint: "json({ numbers: 'bigint' }) writes bigints as numbers",
+    });
+  }
+}
+
+function inexact(literal: string, numbers: JsonNumbers): CodecError {
+  const shown = literal.length > 40 ? `${literal.slice(0, 40)}…` : literal;
+  return new CodecError(`the number ${shown} would be rounded to ${Number(literal)}`, {
+    hint: `${numbers === 'exact' && isWhole(literal) ? "json({ numbers: 'bigint' }) reads it as a bigint; " : ''}json({ numbers: 'nearest' }) accepts the nearest number`,
+  });
+}
+
+/** Any other number has at most 15 digits and no exponent, and every such one survives. */
+const MAY_BE_INEXACT = /\d[\d.]{15}|\d[eE][+-]?\d/;
+
+const QUOTE = 0x22;
+const BACKSLASH = 0x5c;
+
+/** The numbers of a valid JSON text as they are written. */
+function* numberLiterals(text: string): Generator<string, void, undefined> {
+  const next = /"|-?\d[\d.eE+-]*/g;
+  for (let found = next.exec(text); found !== null; found = next.exec(text)) {
+    if (found[0] === '"') {
+      next.lastIndex = stringEnd(text, next.lastIndex);
+    } else {
+      yield found[0];
+    }
+  }
+}
+
+/** Behind the quote that ends the string whose content begins at `at`. */
+function stringEnd(text: string, at: number): number {
+  for (let i = at; i < text.length; i++) {
+    const code = text.charCodeAt(i);
+    if (code === QUOTE) {
+      return i + 1;
+    }
+    if (code === BACKSLASH) {
+      i++;
+    }
+  }
+  return text.length;
+}
+
+const isWhole = (literal: string): boolean => /^-?\d+$/.test(literal);
+
+/** Digits that `toPrecision` can be asked for. */
+const PRECISION_MAX = 100;
+
+/**
+ * Whether a literal means the number it becomes: as JavaScript writes that number, or as one of the programs that write
+ * every double with a fixed count of digits (0.10000000000000001).
+ */
+function isExact(literal: string): boolean {
+  const value = Number(literal);
+  if (!Number.isFinite(value)) {
+    return false;
+  }
+  const wanted = plain(literal);
+  const digits = wanted.indexOf('e');
+  return plain(String(value)) === wanted || (digits <= PRECISION_MAX && plain(value.toPrecision(digits)) === wanted);
+}
+
+/** One spelling for each number: its digits without zeros at either end, then the power of ten. */
+function plain(literal: string): string {
+  const [, whole = '', fraction = '', exponent = '0'] = /^-?(\d+)(?:\.(\d+))?(?:[eE]([+-]?\d+))?$/.exec(literal) ?? [];
+  const digits = `${whole}${fraction}`.replace(/^0+/, '');
+  const significant = digits.replace(/0+$/, '');
+  return significant === ''
+    ? '0e0'
+    : `${significant}e${Number(exponent) - fraction.length + digits.length - significant.length}`;
+}

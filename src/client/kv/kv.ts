@@ -1,0 +1,764 @@
+/**
+ * The data interface of the SDK. A `Braid` is a cheap immutable view: `sub`, `withCodec` and `with` make further views
+ * that share one connection. Bytes passed in are read before the call returns; bytes handed out belong to the caller.
+ */
+import { EMPTY_BYTES, concatBytes, copyBytes, equalBytes, keyAfter, prefixEnd } from '../../base/bytes.ts';
+import type { KeyRange } from '../../base/key-range.ts';
+import type { Peer, Region } from '../../meta/region.ts';
+import { tsAt } from '../../meta/timestamp.ts';
+import { AdminClient } from '../admin/admin.ts';
+import { type BatchWrite, type WriteResult, getMany, writeMany } from './batch.ts';
+import { type CallLimits, type ReadMode, keyText } from '../core/call.ts';
+import { type Codec, type KeyCodec, bytesCodec, encodeKey } from './codecs.ts';
+import { DELETE, DELETE_RANGE, GET, PUT, SCAN } from './raw-calls.ts';
+import type { StoredEntry } from './records.ts';
+import { readOne, swapByValue, updateEntry, writeIf } from './compare.ts';
+import type { ClientCore } from '../core/client-core.ts';
+import {
+  DRAIN_MS_DEFAULT,
+  ENTRY_BYTES_MAX,
+  KEY_BYTES_MAX,
+  REGIONS_PAGE,
+  SCAN_ASK_MAX,
+  SCAN_PAGE_DEFAULT,
+  SCAN_PAGE_MAX,
+} from '../core/defaults.ts';
+import { type EntryCodecs, badEntryHandler, decodeEntry, decodeKey, decodeValue, detailed } from './entry-codec.ts';
+import { BraidError, CodecError, EntryTooLargeError, InvalidArgumentError, briefOf, emptyKey } from '../core/errors.ts';
+import { isWholeSeconds, putEntries, remainingTtl, toSeconds, ttlMsOf } from './exact-ttl.ts';
+import { type ChangesOptions, GroupChanges } from '../group/changes.ts';
+import { SoloChanges, type SoloHost, type SoloOptions } from '../group/solo-changes.ts';
+import {
+  type ChangeHandler,
+  type SubscribeOptions,
+  Subscription,
+  type SubscriptionHost,
+} from '../group/subscription.ts';
+import type {
+  CompareAndSwapOptions,
+  CompareAndSwapResult,
+  DeleteByRevisionOptions,
+  DeleteByRevisionResult,
+  DeleteRangeOptions,
+  DetailedEntry,
+  Input,
+  KeyValue,
+  PeerInfo,
+  PutOptions,
+  PutResult,
+  ReadOptions,
+  RegionInfo,
+  ScanOptions,
+  SwapByRevisionOptions,
+  SwapByRevisionResult,
+  UpdateOptions,
+  UpdateResult,
+  WithDetails,
+  WriteManyOptions,
+  WriteOp,
+} from './kv-types.ts';
+import { type CallOptions, requireCount, requireKnownOptions, requireTimeoutMs } from '../core/options.ts';
+import { requireNonEmptyRange } from './ranges.ts';
+import { RegionData } from './region-data.ts';
+import { Scan, rangeAfter } from './scan.ts';
+import { historyAccess } from '../watch/access.ts';
+import { Watch, type WatchOptions } from '../watch/typed-watch.ts';
+import type { WatchStart } from '../../changestream/watch.ts';
+import { type MaintenancePolicy, POLICY_OPTIONS, requirePolicy } from '../core/maintenance-policy.ts';
+import { refuseStrayFields, requireFlag, type Shape } from '../core/stray-fields.ts';
+
+export interface ViewSettings<K, V> {
+  readonly prefix: Uint8Array;
+  readonly key: Codec<K>;
+  readonly value: Codec<V>;
+  readonly timeoutMs: number;
+  readonly signal: AbortSignal | undefined;
+  readonly read: ReadMode;
+  readonly policy: MaintenancePolicy;
+}
+
+const CALL_OPTIONS = ['timeoutMs', 'signal'] as const;
+const READ_OPTIONS = [...CALL_OPTIONS, 'read'] as const;
+const VIEW_OPTIONS = [...READ_OPTIONS, ...POLICY_OPTIONS] as const;
+const GET_OPTIONS = [...READ_OPTIONS, 'details'] as const;
+const DELETE_OPTIONS = [...CALL_OPTIONS, 'ifRevision'] as const;
+const UPDATE_OPTIONS = [...CALL_OPTIONS, 'ttlMs'] as const;
+const PUT_OPTIONS = [...CALL_OPTIONS, 'ttlMs', 'ifAbsent'] as const;
+const CAS_OPTIONS = [...CALL_OPTIONS, 'expected', 'ifRevision', 'value', 'ttlMs'] as const;
+const WRITE_MANY_OPTIONS = [...CALL_OPTIONS, 'atomic'] as const;
+const DELETE_RANGE_OPTIONS = [...CALL_OPTIONS, 'onProgress'] as const;
+const SCAN_OPTIONS = [
+  ...READ_OPTIONS,
+  'reverse',
+  'keysOnly',
+  'limit',
+  'pageSize',
+  'resume',
+  'details',
+  'onBadEntry',
+  'copy',
+] as const;
+const WATCH_OPTIONS = [...CALL_OPTIONS, 'from', 'initial', 'previous', 'read'] as const;
+const CLOSE_OPTIONS = ['drainMs'] as const;
+const CODEC_OPTIONS = ['key', 'value'] as const;
+
+const WRITE_OP: Shape = {
+  fields: ['type', 'key', 'value', 'ttlMs'],
+  misplaced: [...WRITE_MANY_OPTIONS, 'ifAbsent', 'ifRevision', 'expected'],
+  unsupported: /^(if|unless|onlyIf|expect)([A-Z_]|$)|^(condition|[nx]x$|[ep]x$|[Ee]xpir)|^(ttl|TTL)|(Ttl|TTL)$/,
+  hint: 'an operation takes type, key, value and ttlMs; for a condition, use put with ifAbsent or compareAndSwap',
+};
+
+const WRITTEN: PutResult = Object.freeze({ written: true });
+const NOT_WRITTEN: PutResult = Object.freeze({ written: false });
+
+export class Braid<K = Uint8Array, V = Uint8Array> implements AsyncDisposable {
+  readonly #core: ClientCore;
+  readonly #view: ViewSettings<K, V>;
+
+  /** For `connect`; views come from `sub`, `withCodec` and `with`. */
+  constructor(core: ClientCore, view: ViewSettings<K, V>) {
+    this.#core = core;
+    this.#view = view;
+  }
+
+  /**
+   * The value of a key; undefined if it has none. Linearizable. With `details` the whole entry.
+   * @example
+   * await db.put('greeting', 'hello');
+   * console.log(await db.withCodec({ value: utf8 }).get('greeting')); // → hello
+   */
+  get(key: Input<K>, options: ReadOptions & WithDetails): Promise<DetailedEntry<K, V> | undefined>;
+  get(key: Input<K>, options?: ReadOptions): Promise<V | undefined>;
+  get(key: Input<K>, options?: ReadOptions & Partial<WithDetails>): Promise<DetailedEntry<K, V> | V | undefined> {
+    return this.#attempt<DetailedEntry<K, V> | V | undefined>('get', () => {
+      const rawKey = this.#key(key);
+      const limits = this.#limits(options, 'get', GET_OPTIONS);
+      const { value: codec } = this.#view;
+      if (requireFlag(options?.details, 'details')) {
+        return readOne(this.#core, rawKey, limits).then((found) => this.#detailed(found));
+      }
+      return this.#core.run(GET, { key: rawKey }, limits, (value) =>
+        value === undefined ? undefined : decodeValue(codec, rawKey, value),
+      );
+    });
+  }
+
+  /**
+   * Values in the order of the keys, undefined where a key has none. Each key is read linearizably, not all at one moment.
+   * @example
+   * await db.put('b', '2');
+   * console.log(await db.withCodec({ value: utf8 }).getMany(['a', 'b'])); // → [ undefined, '2' ]
+   */
+  getMany(keys: readonly Input<K>[], options?: ReadOptions): Promise<(V | undefined)[]> {
+    return this.#attempt('getMany', async () => {
+      const limits = this.#limits(options, 'getMany', READ_OPTIONS);
+      this.#core.requireOpen('getMany', limits.signal);
+      const raw = keys.map((key) => this.#key(key));
+      const values = await getMany(this.#core, raw, limits);
+      return values.map((value, i) =>
+        value === undefined ? undefined : decodeValue(this.#view.value, raw[i] as Uint8Array, value),
+      );
+    });
+  }
+
+  /** Whether a key has a value. Does not transfer the value. */
+  has(key: Input<K>, options?: ReadOptions): Promise<boolean> {
+    return this.#attempt('has', () => {
+      const start = this.#key(key);
+      const range = { start, end: keyAfter(start) };
+      return this.#core.run(
+        SCAN,
+        { range, limit: 1, keysOnly: true, reverse: false },
+        this.#limits(options, 'has', READ_OPTIONS),
+        (entries) => entries.length > 0,
+      );
+    });
+  }
+
+  /** Remaining time to live in ms, Infinity if the entry never expires, undefined if there is none. */
+  ttl(key: Input<K>, options?: ReadOptions): Promise<number | undefined> {
+    return this.#attempt('ttl', () =>
+      remainingTtl(this.#core, this.#key(key), this.#limits(options, 'ttl', READ_OPTIONS)),
+    );
+  }
+
+  /**
+   * @example
+   * const lock = () => db.put('lock', 'mine', { ifAbsent: true, ttlMs: 60_000 });
+   * console.log((await lock()).written, (await lock()).written); // → true false
+   */
+  put(key: Input<K>, value: Input<V>, options?: PutOptions): Promise<PutResult> {
+    return this.#attempt('put', () => {
+      const rawKey = this.#key(key);
+      const rawValue = this.#value(value, rawKey);
+      const limits = this.#limits(options, 'put', PUT_OPTIONS);
+      const ttlMs = ttlMsOf(options?.ttlMs);
+      if (requireFlag(options?.ifAbsent, 'ifAbsent')) {
+        const swap = { key: rawKey, expected: undefined, value: rawValue, ttlMs };
+        return swapByValue(this.#core, swap, undefined, limits).then(({ swapped }) =>
+          swapped ? WRITTEN : NOT_WRITTEN,
+        );
+      }
+      return isWholeSeconds(ttlMs)
+        ? this.#core.run(PUT, { key: rawKey, value: rawValue, ttlSeconds: toSeconds(ttlMs) }, limits, () => WRITTEN)
+        : putEntries(this.#core, [{ key: rawKey, value: rawValue, ttlMs }], limits).then(() => WRITTEN);
+    });
+  }
+
+  /** Removes a key. Removing one that has no value succeeds. With `ifRevision`, only the value that has this revision. */
+  delete(key: Input<K>, options: DeleteByRevisionOptions): Promise<DeleteByRevisionResult>;
+  delete(key: Input<K>, options?: CallOptions): Promise<void>;
+  delete(key: Input<K>, options?: CallOptions | DeleteByRevisionOptions): Promise<DeleteByRevisionResult | void> {
+    return this.#attempt<DeleteByRevisionResult | void>('delete', () => {
+      const rawKey = this.#key(key);
+      const limits = this.#limits(options, 'delete', DELETE_OPTIONS);
+      const revision = revisionOf('delete', options);
+      if (revision === undefined) {
+        return this.#core.run(DELETE, { key: rawKey }, limits, () => undefined);
+      }
+      const condition = { type: 'revision', revision } as const;
+      return writeIf(this.#core, { key: rawKey, value: undefined, condition }, limits).then(
+        ({ written, previous }) => ({ deleted: written, revision: written ? undefined : previous?.revision }),
+      );
+    });
+  }
+
+  /**
+   * Writes or deletes if the key holds what is expected, or a value with the expected revision. Safe beside all other
+   * writes.
+   * @example
+   * await db.put('door', 'open');
+   * console.log((await db.compareAndSwap('door', { expected: 'open', value: 'shut' })).swapped); // → true
+   */
+  compareAndSwap(key: Input<K>, options: SwapByRevisionOptions<V>): Promise<SwapByRevisionResult<V>>;
+  compareAndSwap(key: Input<K>, options: CompareAndSwapOptions<V>): Promise<CompareAndSwapResult<V>>;
+  compareAndSwap(
+    key: Input<K>,
+    options: CompareAndSwapOptions<V> | SwapByRevisionOptions<V>,
+  ): Promise<CompareAndSwapResult<V>> {
+    return this.#attempt('compareAndSwap', () => {
+      const limits = this.#limits(options, 'compareAndSwap', CAS_OPTIONS);
+      if (!('value' in ((options as object | undefined) ?? {}))) {
+        throw new InvalidArgumentError('compareAndSwap needs the option value', {
+          hint: 'pass the value to write, or value: undefined to delete the key',
+        });
+      }
+      const rawKey = this.#key(key);
+      const value = options.value === undefined ? undefined : this.#value(options.value, rawKey);
+      const ttlMs = ttlMsOf(options.ttlMs);
+      const revision = revisionOf('compareAndSwap', options);
+      const previousOf = (swapped: boolean, previous: Uint8Array | undefined): V | undefined =>
+        previous === undefined ? undefined : this.#previous(rawKey, previous, swapped);
+      if (revision === undefined) {
+        const { expected: wanted } = options as CompareAndSwapOptions<V>;
+        const expected = wanted === undefined ? undefined : this.#value(wanted, rawKey);
+        return swapByValue(this.#core, { key: rawKey, expected, value, ttlMs }, this.#speller(), limits).then(
+          ({ swapped, previous }) => ({ swapped, previous: previousOf(swapped, previous) }),
+        );
+      }
+      const condition = { type: 'revision', revision } as const;
+      return writeIf(this.#core, { key: rawKey, value, ttlMs, condition }, limits).then(
+        (outcome): SwapByRevisionResult<V> => ({
+          swapped: outcome.written,
+          previous: previousOf(outcome.written, outcome.previous?.value),
+          revision: outcome.written ? (value === undefined ? undefined : outcome.revision) : outcome.previous?.revision,
+        }),
+      );
+    });
+  }
+
+  /**
+   * Reads a value, calls `change` with it, and writes the result unless the key was written in between. In that case it
+   * starts again with the newer value, until the deadline. So `change` may be called several times. It may modify its
+   * argument and return it; undefined deletes the key. Nothing is written if it returns its argument unchanged and there
+   * is no `ttlMs`.
+   * @example
+   * const counters = db.withCodec({ value: json<number>() });
+   * console.log((await counters.update('visits', (count) => (count ?? 0) + 1)).value); // → 1
+   */
+  update(
+    key: Input<K>,
+    change: (current: V | undefined) => Input<V> | undefined | Promise<Input<V> | undefined>,
+    options?: UpdateOptions,
+  ): Promise<UpdateResult<V>> {
+    return this.#attempt('update', async () => {
+      const limits = this.#limits(options, 'update', UPDATE_OPTIONS);
+      const rawKey = this.#key(key);
+      const { value: codec } = this.#view;
+      const ttlMs = ttlMsOf(options?.ttlMs);
+      const { value, revision } = await updateEntry(
+        this.#core,
+        rawKey,
+        async (found) => {
+          // The function may change its argument in place, so it gets a copy of the stored bytes.
+          const current = found === undefined ? undefined : decodeValue(codec, rawKey, copyBytes(found.value));
+          const next = await change(current);
+          const encoded = next === undefined ? undefined : this.#value(next, rawKey);
+          const isUnchanged = next === current && ttlMs === 0 && this.#encodesTo(found?.value, encoded);
+          return isUnchanged ? { type: 'keep' } : { type: 'write', value: encoded };
+        },
+        { ttlMs, limits },
+      );
+      return { value: value === undefined ? undefined : decodeValue(codec, rawKey, value), revision };
+    });
+  }
+
+  /**
+   * Many writes with one result each, in the order of `ops`. When a key occurs more than once its last write counts and
+   * the others share its result. Rejects only for invalid arguments; failures are results.
+   * @example
+   * const results = await db.writeMany([{ type: 'put', key: 'a', value: '1' }, { type: 'delete', key: 'b' }]);
+   * console.log(results.map(({ type }) => type)); // → [ 'written', 'written' ]
+   */
+  writeMany(ops: readonly WriteOp<K, V>[], options?: WriteManyOptions): Promise<readonly WriteResult[]> {
+    return this.#attempt('writeMany', async () => {
+      const limits = this.#limits(options, 'writeMany', WRITE_MANY_OPTIONS);
+      this.#core.requireOpen('writeMany', limits.signal);
+      const atomic = options?.atomic ?? 'none';
+      if (atomic !== 'region' && atomic !== 'none') {
+        throw new InvalidArgumentError(`atomic must be 'region' or 'none', got ${JSON.stringify(atomic)}`, {
+          hint: 'writes in different regions are never atomic',
+        });
+      }
+      const writes = ops.map((op): BatchWrite => {
+        refuseStrayFields('an operation of writeMany', op, WRITE_OP);
+        const key = this.#key(op.key);
+        switch (op.type) {
+          case 'put':
+            return { key, value: this.#value(op.value, key), ttlMs: ttlMsOf(op.ttlMs) };
+          case 'delete':
+            return { key, value: undefined, ttlMs: 0 };
+          default:
+            throw new InvalidArgumentError(
+              `the type of a writeMany operation must be 'put' or 'delete', got ${JSON.stringify(op)}`,
+            );
+        }
+      });
+      return writeMany(this.#core, writes, atomic, limits);
+    });
+  }
+
+  /**
+   * Deletes every key of a range, region by region; the deadline holds for each region. Not one atomic step: readers
+   * may see keys disappear in between. After a failure, call it again.
+   * @example
+   * await db.put('cache/1', 'x');
+   * await db.deleteRange(prefix('cache/'));
+   * console.log(await db.has('cache/1')); // → false
+   */
+  deleteRange(range: KeyRange, options?: DeleteRangeOptions): Promise<{ readonly regionsDone: number }> {
+    return this.#attempt('deleteRange', async () => {
+      requireNonEmptyRange(range, 'deleteRange');
+      requireKnownOptions('deleteRange', options, DELETE_RANGE_OPTIONS);
+      let rest: KeyRange | undefined = this.#range(range);
+      let regionsDone = 0;
+      while (rest !== undefined) {
+        const limits = this.#limits(options, 'deleteRange', DELETE_RANGE_OPTIONS);
+        this.#core.requireOpen('deleteRange', limits.signal);
+        const { start, end }: KeyRange = rest;
+        const reached: Uint8Array = await this.#core.run(
+          DELETE_RANGE,
+          { range: { start, end } },
+          limits,
+          (_, { region }) => region.range.end,
+        );
+        regionsDone++;
+        rest = nextPart(reached, end);
+        options?.onProgress?.({ regionsDone, doneBelow: rest?.start });
+      }
+      return { regionsDone };
+    });
+  }
+
+  /**
+   * Entries of a range in key order, read page by page while iterating. Nothing is read before the first step. With
+   * `details` they have their revision and expiry.
+   * @example
+   * await Promise.all([db.put('log/1', 'a'), db.put('log/2', 'b')]);
+   * const [last] = await db.withCodec({ key: utf8 }).scan(prefix('log/'), { reverse: true, limit: 1 }).toArray();
+   * console.log(last?.key); // → log/2
+   */
+  scan(
+    range: KeyRange,
+    options: ScanOptions<K> & WithDetails & { readonly keysOnly: true },
+  ): Scan<DetailedEntry<K, undefined>, K>;
+  scan(range: KeyRange, options: ScanOptions<K> & WithDetails): Scan<DetailedEntry<K, V>, K>;
+  scan(range: KeyRange, options: ScanOptions<K> & { readonly keysOnly: true }): Scan<KeyValue<K, undefined>, K>;
+  scan(range: KeyRange, options?: ScanOptions<K>): Scan<KeyValue<K, V>, K>;
+  scan(range: KeyRange, options: ScanOptions<K> & Partial<WithDetails> = {}): Scan<KeyValue<K, V | undefined>, K> {
+    requireNonEmptyRange(range, 'scan');
+    requireKnownOptions('scan', options, SCAN_OPTIONS);
+    const reverse = options.reverse ?? false;
+    const whole = this.#range(range);
+    const keysOnly = options.keysOnly ?? false;
+    const view = this.#view;
+    return new Scan({
+      core: this.#core,
+      range: options.resume === undefined ? whole : rangeAfter(whole, this.#rawKey(options.resume), reverse),
+      reverse,
+      keysOnly,
+      hasDetails: requireFlag(options.details, 'details'),
+      copies: options.copy !== false,
+      limit: options.limit === 0 ? 0 : requireCount(options.limit, 'limit'),
+      pageSize: requireCount(options.pageSize, 'pageSize', SCAN_PAGE_MAX) ?? SCAN_PAGE_DEFAULT,
+      askMax: options.pageSize ?? SCAN_ASK_MAX,
+      limits: () => this.#limits(options, 'scan', SCAN_OPTIONS),
+      decode: (entry) => decodeEntry(view, entry, keysOnly),
+      onBadEntry: options.onBadEntry === undefined ? undefined : badEntryHandler(view.prefix, options.onBadEntry),
+    });
+  }
+
+  /**
+   * Changes of a range as they happen, in the order of their commits for each key. Survives failures of the cluster, splits,
+   * merges and moves; goes on after a restart at the position of the last change that was handled.
+   */
+  watch(range: KeyRange, options: WatchOptions = {}): Watch<K, V> {
+    requireNonEmptyRange(range, 'watch');
+    return this.#watch(this.#range(range), this.#view, options);
+  }
+
+  #watch(whole: KeyRange, view: EntryCodecs<K, V>, options: WatchOptions): Watch<K, V> {
+    const { timeoutMs, signal, read } = this.#limits(options, 'watch', WATCH_OPTIONS);
+    this.#core.requireOpen('watch', signal);
+    const core = this.#core;
+    return new Watch({
+      access: historyAccess(core, timeoutMs, read),
+      range: whole,
+      start: watchStart(options.from),
+      keepsPrevious: options.previous ?? false,
+      signal,
+      view,
+      initial: requireFlag(options.initial, 'initial')
+        ? (rest, ended) => new RegionData(core, { timeoutMs, signal: ended }).parts(rest)
+        : undefined,
+    });
+  }
+
+  /**
+   * Makes this program a task of a group: it gets the changes of its share of a stream, at least once and for each key in
+   * order. The group goes on behind what was acknowledged, whichever task comes or goes.
+   */
+  changes(options: ChangesOptions): GroupChanges<K, V>;
+  /** Without a group the program gets all changes, and `position` follows what it has acknowledged. */
+  changes(options: SoloOptions): SoloChanges<K, V>;
+  changes(options: ChangesOptions | SoloOptions): GroupChanges<K, V> | SoloChanges<K, V> {
+    return this.#changes({ ...options, signal: options?.signal ?? this.#view.signal });
+  }
+
+  #changes(options: ChangesOptions | SoloOptions): GroupChanges<K, V> | SoloChanges<K, V> {
+    const { groups, streams } = this.admin();
+    if (options.group !== undefined) {
+      return new GroupChanges(this.#core, groups, this.#view, options);
+    }
+    const host: SoloHost<K, V> = {
+      view: this.#view,
+      streams,
+      rawRange: (range) => this.#range(range),
+      watch: (raw, view, how) => this.#watch(raw, view, how),
+    };
+    return new SoloChanges(host, options);
+  }
+
+  /**
+   * Calls `handler` for each of the {@link changes}: for a key in order, for different keys side by side.
+   * @example
+   * const subscription = db.withCodec({ key: utf8 }).subscribe({ prefix: 'job/' }, (change) => {
+   *   console.log(change.type, change.key); // → put job/1
+   *   void subscription.close();
+   * });
+   * await subscription.ready;
+   * await db.put('job/1', 'send mail');
+   * await subscription.done;
+   */
+  subscribe(options: SubscribeOptions, handler: ChangeHandler<K, V>): Subscription<K, V> {
+    const host: SubscriptionHost<K, V> = {
+      core: this.#core,
+      open: (reading) => this.#changes(reading),
+      rawKey: (key) => encodeKey(this.#view.key, key),
+    };
+    return new Subscription(host, { ...options, signal: options?.signal ?? this.#view.signal }, handler);
+  }
+
+  /** The region that holds a key, as far as this client knows; asks the placement service only if it does not know. */
+  locate(key: Input<K>, options?: CallOptions): Promise<RegionInfo> {
+    return this.#attempt('locate', () =>
+      this.#core
+        .locate(this.#rawKey(key), this.#limits(options, 'locate', CALL_OPTIONS))
+        .then((entry) => regionInfo(entry.region, entry.leader)),
+    );
+  }
+
+  /** The regions of a range in key order, fresh from the placement service. */
+  regions(range: KeyRange, options?: CallOptions): Promise<readonly RegionInfo[]> {
+    return this.#attempt('regions', async () => {
+      requireNonEmptyRange(range, 'regions');
+      const found: RegionInfo[] = [];
+      let rest: KeyRange | undefined = this.#range(range);
+      while (rest !== undefined) {
+        const limits = this.#limits(options, 'regions', CALL_OPTIONS);
+        this.#core.requireOpen('regions', limits.signal);
+        const { start, end }: KeyRange = rest;
+        const routes = await this.#core.pd.scanRegions(start, end, REGIONS_PAGE, limits.timeoutMs);
+        for (const route of routes) {
+          found.push(regionInfo(route.region, route.leader));
+        }
+        const last = routes.at(-1);
+        rest = last === undefined || routes.length < REGIONS_PAGE ? undefined : nextPart(last.region.range.end, end);
+      }
+      return found;
+    });
+  }
+
+  /**
+   * A view of the keys that start with `prefix`, which is put before every key and taken off every returned one.
+   * @example
+   * await db.sub('users/').put('ann', 'Ann');
+   * console.log(await db.has('users/ann')); // → true
+   */
+  sub(prefix: string | Uint8Array): Braid<K, V> {
+    return new Braid(this.#core, {
+      ...this.#view,
+      prefix: concatBytes(this.#view.prefix, encodeKey(bytesCodec, prefix as Uint8Array)),
+    });
+  }
+
+  /** A view with other types of keys or values. */
+  withCodec<K2 = K, V2 = V>(codecs: { readonly key?: KeyCodec<K2>; readonly value?: Codec<V2> }): Braid<K2, V2> {
+    requireKnownOptions('withCodec', codecs, CODEC_OPTIONS);
+    const { key, value } = this.#view;
+    return new Braid<K2, V2>(this.#core, {
+      ...this.#view,
+      key: codecs.key ?? (key as unknown as Codec<K2>),
+      value: codecs.value ?? (value as unknown as Codec<V2>),
+    });
+  }
+
+  /** A view with other defaults for the calls made through it. */
+  with(options: ReadOptions & MaintenancePolicy): Braid<K, V> {
+    requireKnownOptions('with', options, VIEW_OPTIONS);
+    return new Braid(this.#core, {
+      ...this.#view,
+      timeoutMs: requireTimeoutMs(options.timeoutMs, 'timeoutMs') ?? this.#view.timeoutMs,
+      signal: options.signal ?? this.#view.signal,
+      read: requireReadMode(options.read) ?? this.#view.read,
+      policy: requirePolicy(options, this.#view.policy),
+    });
+  }
+
+  /** Administration of the cluster over this connection. Closing it leaves the connection open. */
+  admin(): AdminClient {
+    return new AdminClient(this.#core, { owns: false });
+  }
+
+  /** Takes no new calls, waits up to `drainMs` (default 5000) for running ones, then ends the rest. Closes all views. */
+  close(options: { readonly drainMs?: number } = {}): Promise<void> {
+    requireKnownOptions('close', options, CLOSE_OPTIONS);
+    return this.#core.close(options.drainMs ?? DRAIN_MS_DEFAULT);
+  }
+
+  /** Ends everything now; running calls fail with `ClientClosedError`. */
+  destroy(): void {
+    this.#core.destroy();
+  }
+
+  [Symbol.asyncDispose](): Promise<void> {
+    return this.close();
+  }
+
+  /** Invalid arguments reject like every other failure instead of throwing. */
+  #attempt<R>(operation: string, start: () => Promise<R>): Promise<R> {
+    try {
+      return this.#core.request(operation, start);
+    } catch (error) {
+      return Promise.reject(error instanceof Error ? error : new BraidError('Internal', String(error)));
+    }
+  }
+
+  #detailed(found: StoredEntry | undefined): DetailedEntry<K, V> | undefined {
+    const { value } = this.#view;
+    return found === undefined
+      ? undefined
+      : detailed(decodeKey(this.#view, found.key), decodeValue(value, found.key, found.value), found);
+  }
+
+  /** What a conditional write found; if that cannot be read, the error tells that the write happened all the same. */
+  #previous(key: Uint8Array, previous: Uint8Array, written: boolean): V {
+    try {
+      return decodeValue(this.#view.value, key, previous);
+    } catch (cause) {
+      if (!written) {
+        throw cause;
+      }
+      throw new CodecError(`${keyText(key)} was written, but its previous value cannot be read: ${briefOf(cause)}`, {
+        cause,
+        outcome: 'unknown',
+      });
+    }
+  }
+
+  /** How this view's codec would write a stored value; undefined where there is only one way to write it. */
+  #speller(): ((stored: Uint8Array) => Uint8Array | undefined) | undefined {
+    const codec = this.#view.value;
+    if (codec === (bytesCodec as unknown)) {
+      return undefined;
+    }
+    return (stored) => {
+      try {
+        return codec.encode(codec.decode(stored));
+      } catch {
+        // Another kind of value altogether: it is not the expected one.
+        return undefined;
+      }
+    };
+  }
+
+  /** Whether `encoded` is the stored value, either byte for byte or as this view's codec would write it. */
+  #encodesTo(stored: Uint8Array | undefined, encoded: Uint8Array | undefined): boolean {
+    if (stored === undefined || encoded === undefined) {
+      return stored === encoded;
+    }
+    return equalBytes(stored, encoded) || equalBytes(this.#speller()?.(stored) ?? stored, encoded);
+  }
+
+  /** The key of an entry, which is never empty. */
+  #key(key: Input<K>): Uint8Array {
+    const raw = this.#rawKey(key);
+    if (raw.length === 0) {
+      throw emptyKey();
+    }
+    return raw;
+  }
+
+  #rawKey(key: Input<K>): Uint8Array {
+    const { prefix } = this.#view;
+    const encoded = encodeKey(this.#view.key, key as K);
+    const raw = prefix.length > 0 ? concatBytes(prefix, encoded) : encoded === key ? copyBytes(encoded) : encoded;
+    if (raw.length > KEY_BYTES_MAX) {
+      throw new InvalidArgumentError(`the key has ${raw.length} bytes, but the limit is ${KEY_BYTES_MAX}`, {
+        hint:
+          prefix.length > 0 ? 'the length includes the prefix of the view' : 'use a hash of the long name as the key',
+        details: { sizeBytes: raw.length, limitBytes: KEY_BYTES_MAX },
+      });
+    }
+    return raw;
+  }
+
+  #value(value: Input<V>, key: Uint8Array): Uint8Array {
+    const encoded = this.#view.value.encode(value as V);
+    const sizeBytes = key.length + encoded.length;
+    if (sizeBytes > ENTRY_BYTES_MAX) {
+      throw new EntryTooLargeError(
+        `the key and value of ${keyText(key)} total ${sizeBytes} bytes, but the limit is ${ENTRY_BYTES_MAX}`,
+        { details: { sizeBytes, limitBytes: ENTRY_BYTES_MAX } },
+      );
+    }
+    return encoded === value ? copyBytes(encoded) : encoded;
+  }
+
+  /** The view's part of the key space that a range means. */
+  #range(range: KeyRange): KeyRange {
+    const { prefix } = this.#view;
+    if (prefix.length === 0) {
+      return { start: copyBytes(range.start), end: copyBytes(range.end) };
+    }
+    return {
+      start: concatBytes(prefix, range.start),
+      end: range.end.length === 0 ? prefixEnd(prefix) : concatBytes(prefix, range.end),
+    };
+  }
+
+  #limits(options: ReadOptions | undefined, call: string, known: readonly string[]): CallLimits {
+    const view = this.#view;
+    const nowMs = this.#core.env.clock.monoMs();
+    if (options === undefined) {
+      return {
+        dueMs: nowMs + view.timeoutMs,
+        timeoutMs: view.timeoutMs,
+        signal: view.signal,
+        read: view.read,
+        policy: view.policy,
+      };
+    }
+    requireKnownOptions(call, options, known);
+    const timeoutMs = requireTimeoutMs(options.timeoutMs, 'timeoutMs') ?? view.timeoutMs;
+    return {
+      dueMs: nowMs + timeoutMs,
+      timeoutMs,
+      signal: options.signal ?? view.signal,
+      read: requireReadMode(options.read) ?? view.read,
+      policy: view.policy,
+    };
+  }
+}
+
+/** A connection without prefix, with bytes as keys and values. */
+export function rootView(core: ClientCore): Braid {
+  return new Braid(core, {
+    prefix: EMPTY_BYTES,
+    key: bytesCodec,
+    value: bytesCodec,
+    timeoutMs: core.options.timeoutMs,
+    signal: undefined,
+    read: 'leader',
+    policy: core.options.policy,
+  });
+}
+
+function nextPart(reached: Uint8Array, end: Uint8Array): KeyRange | undefined {
+  const isEnd = reached.length === 0 || (end.length > 0 && Buffer.compare(reached, end) >= 0);
+  return isEnd ? undefined : { start: reached, end };
+}
+
+function watchStart(from: WatchOptions['from']): WatchStart {
+  if (from === undefined || from === 'now' || from === 'earliest') {
+    return { type: from ?? 'now' };
+  }
+  if (typeof from === 'string') {
+    return { type: 'position', position: from };
+  }
+  const ms = typeof from?.getTime === 'function' ? from.getTime() : Number.NaN;
+  if (!(ms >= 0)) {
+    throw new InvalidArgumentError(`watch: from must be 'now', 'earliest', a position or a Date, got ${String(from)}`);
+  }
+  return { type: 'time', ts: tsAt(ms) };
+}
+
+function requireReadMode(read: ReadMode | undefined): ReadMode | undefined {
+  if (read !== undefined && read !== 'leader' && read !== 'follower') {
+    throw new InvalidArgumentError(`read must be 'leader' or 'follower', got ${JSON.stringify(read)}`);
+  }
+  return read;
+}
+
+/** The revision that a conditional call names; undefined if it names none. */
+function revisionOf(call: string, options: object | undefined): bigint | undefined {
+  if (options === undefined || !('ifRevision' in options)) {
+    return undefined;
+  }
+  const { ifRevision, expected } = options as { readonly ifRevision: unknown; readonly expected?: unknown };
+  if (typeof ifRevision !== 'bigint' || ifRevision <= 0n) {
+    // An undefined revision must not turn into "no condition".
+    throw new InvalidArgumentError(`${call}: ifRevision must be the revision of a value, got ${String(ifRevision)}`, {
+      hint: 'a value written by an older version has no revision: change it with update(), or compareAndSwap with expected',
+    });
+  }
+  if (expected !== undefined) {
+    throw new InvalidArgumentError(`${call}: ifRevision and expected cannot be used together`, {
+      hint: 'pass only ifRevision: each value of a key has a unique revision',
+    });
+  }
+  return ifRevision;
+}
+
+const peerInfo = ({ id, storeId, role }: Peer): PeerInfo => ({ id, storeId, role });
+
+function regionInfo(region: Region, leader: Peer | undefined): RegionInfo {
+  return {
+    id: region.id,
+    range: region.range,
+    epoch: region.epoch,
+    peers: region.peers.map(peerInfo),
+    leader: leader === undefined ? undefined : peerInfo(leader),
+  };
+}

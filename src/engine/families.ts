@@ -1,0 +1,62 @@
+/**
+ * The key families: the kinds of records that a range of user keys owns. Snapshots, range cleaning, consistency hashes, region
+ * sizes, the engine's caches and the offline tools all loop over this table, so a new kind of record needs only a new row.
+ */
+import { FULL_RANGE, type KeyRange } from '../base/key-range.ts';
+import { decodeDataValue } from '../codec/data-value.ts';
+import { dataRange, historyRange, partsOfHistoryKey, userKeyOf } from './keyspace.ts';
+
+export interface Family {
+  /** Returns the stored keys of a range of user keys. All stored keys of a family begin with the same byte. */
+  readonly storedRange: (range: KeyRange) => KeyRange;
+  /** Returns the user key that a stored key belongs to. It decides which region owns the record. */
+  readonly userKeyOf: (stored: Uint8Array) => Uint8Array;
+  readonly isValidValue: (value: Uint8Array) => boolean;
+  /** The records are the same on every replica, and are part of the consistency hash. */
+  readonly isHashed: boolean;
+  /** The records count towards the size of a region, and so decide when it splits or merges. */
+  readonly isCounted: boolean;
+  /** The engine caches the records, and moves large values to value files. */
+  readonly isCached: boolean;
+  readonly usesValueFiles: boolean;
+  /** The records are only valid while the region records its changes. Snapshots of other regions omit them. */
+  readonly needsCapture: boolean;
+}
+
+const HISTORY: Family = {
+  storedRange: historyRange,
+  userKeyOf: (stored) => partsOfHistoryKey(stored).start,
+  isValidValue: () => true,
+  isHashed: false,
+  isCounted: false,
+  isCached: false,
+  usesValueFiles: false,
+  needsCapture: true,
+};
+
+const DATA: Family = {
+  storedRange: dataRange,
+  userKeyOf,
+  isValidValue: (value) => decodeDataValue(value) !== undefined,
+  isHashed: true,
+  isCounted: true,
+  isCached: true,
+  usesValueFiles: true,
+  needsCapture: false,
+};
+
+/** The families are listed in the order of their stored keys, which is also their order in a snapshot and in a hash. */
+export const FAMILIES: readonly Family[] = [HISTORY, DATA];
+
+const BY_FIRST_BYTE: readonly (Family | undefined)[] = Array.from({ length: 256 }, (_, byte) =>
+  FAMILIES.find((family) => family.storedRange(FULL_RANGE).start[0] === byte),
+);
+
+/** Returns undefined for a key that belongs to no range of user keys, such as a Raft log entry. */
+export const familyOf = (stored: Uint8Array): Family | undefined => BY_FIRST_BYTE[stored[0] ?? 0];
+
+/** Returns the stored ranges of the selected families for a range of user keys, in the order of the stored keys. */
+export const storedRanges = (
+  range: KeyRange,
+  isSelected: (family: Family) => boolean = () => true,
+): readonly KeyRange[] => FAMILIES.filter(isSelected).map((family) => family.storedRange(range));

@@ -1,0 +1,198 @@
+/**
+ * Writes rows into the replicas of one store, past the Raft log. What is written depends only on the rows and on the
+ * replica, so that two stores with the same state and the same source still agree afterwards.
+ */
+import { equalBytes, keyAfter } from '../base/bytes.ts';
+import { KeyMap } from '../base/key-map.ts';
+import { intersectRanges, type KeyRange, rangeContains } from '../base/key-range.ts';
+import { MIB } from '../base/units.ts';
+import { decodeDataValue, encodeDataValue, isExpired } from '../codec/data-value.ts';
+import { encodeApplyState } from '../codec/raft-records.ts';
+import { applyStateKey, dataKey, dataRange } from '../engine/keyspace.ts';
+import { CorruptionError, type Engine, type WriteBatch } from '../env/engine.ts';
+import { nextCommitTs, tsMs } from '../meta/timestamp.ts';
+import type { Region } from '../meta/region.ts';
+import type { RegionFacts } from './store-content.ts';
+
+export interface LoadRow {
+  readonly key: Uint8Array;
+  readonly value: Uint8Array;
+  /** Unix milliseconds; 0 or undefined means never. */
+  readonly expireAtMs?: number;
+}
+
+export interface LoadSource extends AsyncDisposable {
+  /** The keys that the source speaks for: a backup may be of some prefixes only. */
+  readonly ranges: readonly KeyRange[];
+  /** Reads it from its beginning, each time it is called. @throws InputFileError at anything that is not a sound row */
+  rows(): AsyncIterable<readonly LoadRow[]>;
+}
+
+const BATCH_ROWS = 1024;
+const BATCH_BYTES: number = 4 * MIB;
+
+/** A replica that is loaded, and what becomes of it. */
+export class LoadTarget {
+  readonly facts: RegionFacts;
+  readonly region: Region;
+  /** The ranges in which the rows that it has now are deleted. */
+  readonly cleared: readonly KeyRange[];
+  /** Rows of the source that are for it, and their key and value bytes. */
+  rows = 0;
+  bytes = 0;
+  written = 0;
+  removed = 0;
+
+  constructor(facts: RegionFacts, region: Region, replaced: readonly KeyRange[]) {
+    this.facts = facts;
+    this.region = region;
+    this.cleared = replaced.flatMap((range) => intersectRanges(range, region.range) ?? []);
+  }
+
+  /** Later than every revision that a client has seen in the region, so that a condition on an old one fails. */
+  get revision(): bigint {
+    return nextCommitTs(this.facts.apply?.maxTs ?? 0n, undefined);
+  }
+
+  /** By the time of the region's last commit. */
+  hasExpired({ expireAtMs = 0 }: LoadRow): boolean {
+    return isExpired(expireAtMs, tsMs(this.revision));
+  }
+}
+
+export class StoreLoad {
+  readonly targets: readonly LoadTarget[];
+  readonly skipped: Record<'expired' | 'unselected' | 'withoutReplica', number> = {
+    expired: 0,
+    unselected: 0,
+    withoutReplica: 0,
+  };
+  readonly #engine: Engine;
+  readonly #source: LoadSource;
+  readonly #selected: KeyRange;
+  readonly #signal: AbortSignal;
+  readonly #byStart = new KeyMap<LoadTarget>();
+
+  constructor(
+    engine: Engine,
+    source: LoadSource,
+    selected: KeyRange,
+    targets: readonly LoadTarget[],
+    signal: AbortSignal,
+  ) {
+    this.#engine = engine;
+    this.#source = source;
+    this.#selected = selected;
+    this.#signal = signal;
+    this.targets = targets;
+    targets.forEach((target) => this.#byStart.set(target.region.range.start, target));
+  }
+
+  /** Reads all of the source, which checks it, and counts. Writes nothing. */
+  async plan(): Promise<void> {
+    for await (const rows of this.#source.rows()) {
+      this.#signal.throwIfAborted();
+      for (const row of rows) {
+        const target = this.#targetOf(row);
+        if (typeof target === 'string') {
+          this.skipped[target]++;
+        } else {
+          target.rows++;
+          target.bytes += row.key.length + row.value.length;
+        }
+      }
+    }
+    for (const target of this.targets) {
+      for await (const keys of this.#clearedKeys(target)) {
+        target.removed += keys.length;
+      }
+    }
+  }
+
+  /** It is not atomic: after an interruption it must be run again. */
+  async write(): Promise<void> {
+    for (const target of this.targets) {
+      for await (const keys of this.#clearedKeys(target)) {
+        const batch = this.#engine.createBatch();
+        keys.forEach((key) => batch.del(key));
+        await this.#engine.write(batch);
+      }
+    }
+    // Of several rows with one key the last one wins.
+    let pending = new KeyMap<readonly [LoadTarget, LoadRow]>();
+    let bytes = 0;
+    for await (const rows of this.#source.rows()) {
+      for (const row of rows) {
+        const target = this.#targetOf(row);
+        if (typeof target !== 'string') {
+          pending.set(row.key, [target, row]);
+          bytes += row.key.length + row.value.length;
+        }
+        if (pending.size >= BATCH_ROWS || bytes >= BATCH_BYTES) {
+          await this.#writeRows(pending.values());
+          [pending, bytes] = [new KeyMap(), 0];
+        }
+      }
+    }
+    await this.#writeRows(pending.values());
+  }
+
+  #targetOf(row: LoadRow): LoadTarget | keyof StoreLoad['skipped'] {
+    if (!rangeContains(this.#selected, row.key)) {
+      return 'unselected';
+    }
+    const target = this.#byStart.floor(row.key)?.[1];
+    if (target === undefined || !rangeContains(target.region.range, row.key)) {
+      return 'withoutReplica';
+    }
+    return target.hasExpired(row) ? 'expired' : target;
+  }
+
+  async *#clearedKeys({ cleared }: LoadTarget): AsyncGenerator<Uint8Array[], void, undefined> {
+    for (let range of cleared.map(dataRange)) {
+      for (let more = true; more; ) {
+        this.#signal.throwIfAborted();
+        const page = await this.#engine.scan({ range, limit: BATCH_ROWS, keysOnly: true });
+        const keys = page.entries.map(([key]) => key);
+        range = { start: keyAfter(keys.at(-1) ?? range.start), end: range.end };
+        more = page.more;
+        yield keys;
+      }
+    }
+  }
+
+  async #writeRows(rows: Iterable<readonly [LoadTarget, LoadRow]>): Promise<void> {
+    this.#signal.throwIfAborted();
+    const batch = this.#engine.createBatch();
+    for (const [target, row] of rows) {
+      if (!this.#has(row)) {
+        if (target.written++ === 0) {
+          noteRevision(batch, target);
+        }
+        batch.put(dataKey(row.key), encodeDataValue(row.value, row.expireAtMs ?? 0, target.revision));
+      }
+    }
+    await this.#engine.write(batch);
+  }
+
+  /** A row that is there already keeps its revision, so that it does not make the replicas differ. */
+  #has({ key, value, expireAtMs = 0 }: LoadRow): boolean {
+    try {
+      const stored = this.#engine.getSync(dataKey(key));
+      const found = stored && decodeDataValue(stored);
+      return found?.expireAtMs === expireAtMs && equalBytes(found.value, value);
+    } catch (error) {
+      if (error instanceof CorruptionError) {
+        return false;
+      }
+      throw error;
+    }
+  }
+}
+
+/** Later commits of the region must get higher revisions than the loaded rows. */
+function noteRevision(batch: WriteBatch, { facts: { id, apply }, revision }: LoadTarget): void {
+  if (apply !== undefined) {
+    batch.put(applyStateKey(id), encodeApplyState({ ...apply, maxTs: revision }));
+  }
+}

@@ -1,0 +1,25 @@
+/** The id of a cluster. */
+import { assert } from '../../base/assert.ts';
+import type { Env } from '../../env/env.ts';
+import type { RegionLog } from '../state/state-log.ts';
+
+/** Cluster ids stay below 2^53 so that clients may keep them in doubles. */
+const CLUSTER_ID_HIGH = 2 ** 20;
+
+/** Finds the cluster id, or makes it: the first thing the log of a new cluster decides. */
+export async function identify(
+  env: Env,
+  log: RegionLog,
+  wanted: bigint | undefined,
+  maxReplicas: number,
+): Promise<bigint> {
+  const known = log.state.meta?.clusterId;
+  if (known !== undefined) {
+    return known;
+  }
+  const rng = env.rng.fork('pd-cluster-id');
+  const clusterId = wanted ?? BigInt(1 + rng.below(CLUSTER_ID_HIGH)) * 2n ** 32n + BigInt(rng.u32());
+  const result = await log.propose({ type: 'init-cluster', clusterId, maxReplicas });
+  assert(result.type === 'done', 'a new data directory has no cluster record');
+  return clusterId;
+}

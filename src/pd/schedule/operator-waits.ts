@@ -1,0 +1,45 @@
+/** Lets callers wait until an operator has ended. */
+import type { LeaderContext } from '../leader-context.ts';
+import type { Operator } from './operator/operator.ts';
+
+export class OperatorWaits {
+  readonly #ctx: LeaderContext;
+  readonly #waiters = new Map<number, Set<() => void>>();
+
+  constructor(ctx: LeaderContext) {
+    this.#ctx = ctx;
+  }
+
+  /** Resolves when the operator has ended, or after `waitMs`. */
+  async wait(operator: Operator, waitMs: number): Promise<void> {
+    if (operator.hasEnded || waitMs <= 0 || this.#ctx.isClosed) {
+      return;
+    }
+    const waiters = this.#waiters.get(operator.id) ?? new Set();
+    this.#waiters.set(operator.id, waiters);
+    await new Promise<void>((resolve) => {
+      const { clock } = this.#ctx.env;
+      const timer = clock.setTimer(waitMs, () => wake(), 'pd-wait-operator');
+      const wake = (): void => {
+        clock.clearTimer(timer);
+        waiters.delete(wake);
+        resolve();
+      };
+      waiters.add(wake);
+    });
+    if (waiters.size === 0) {
+      this.#waiters.delete(operator.id);
+    }
+  }
+
+  onEnd(operator: Operator): void {
+    for (const wake of this.#waiters.get(operator.id) ?? []) {
+      wake();
+    }
+  }
+
+  /** Ends all waits. */
+  stop(): void {
+    this.#waiters.forEach((waiters) => waiters.forEach((wake) => wake()));
+  }
+}

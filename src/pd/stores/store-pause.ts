@@ -1,0 +1,173 @@
+/**
+ * Stores that people let rest, for example while they are restarted: what becomes of the record, and whether the rest of
+ * the cluster can do without the store. Only plans: nothing takes effect here.
+ */
+import type { StoreId } from '../../base/ids.ts';
+import type { Clock } from '../../env/clock.ts';
+import type { Peer } from '../../meta/region.ts';
+import type { Cluster } from '../cluster/cluster.ts';
+import { PAUSE_MAX_MS, PAUSE_REASON_MAX } from '../cluster/pauses.ts';
+import { type RegionInfo, isDown, isPending, votersOf } from '../cluster/region-info.ts';
+import { type StoreRecord, changedSettings, isPaused, livenessOf, settingsOf } from '../cluster/store-info.ts';
+import { sidesOf } from '../schedule/operator/quorum-guard.ts';
+import { type Refusal, type Result, ok, refuse, refused, storeNotFound } from '../schedule/verdict.ts';
+import { storeConflict, storeRemoved } from './store-planner.ts';
+
+/** How long a store may rest unless somebody says otherwise. */
+const PAUSE_DEFAULT_MS: number = 30 * 60_000;
+/** Regions named in one refusal. */
+const NAMED_MAX = 8;
+
+export interface StorePauseWish {
+  /** 0 = half an hour: one that does not come back is replaced in the end. */
+  readonly forMs: number;
+  readonly actor: string;
+  readonly reason: string;
+  /** Also if regions lose their majority with the store. */
+  readonly force: boolean;
+  readonly isUnavailable?: boolean;
+}
+
+export interface StorePauseView {
+  readonly cluster: Cluster;
+  readonly clock: Pick<Clock, 'monoMs' | 'wallMs'>;
+}
+
+/** The record of a store that is to rest. */
+export function planStorePause(
+  { cluster, clock }: StorePauseView,
+  id: StoreId,
+  { forMs, actor, reason, force, isUnavailable = false }: StorePauseWish,
+  expectVersion?: number,
+): Result<StoreRecord> {
+  const record = changeable(cluster, id, expectVersion);
+  if (record.type === 'refused') {
+    return record;
+  }
+  if (!Number.isSafeInteger(forMs) || forMs < 0 || forMs > PAUSE_MAX_MS) {
+    const hint = `give at most ${PAUSE_MAX_MS / 86_400_000} days`;
+    return refused(refuse('InvalidArgument', `${forMs} ms is not a valid pause duration`, hint));
+  }
+  if (reason.length > PAUSE_REASON_MAX) {
+    const hint = `give at most ${PAUSE_REASON_MAX}`;
+    return refused(refuse('InvalidArgument', `a reason of ${reason.length} characters`, hint));
+  }
+  const before = record.value.settings?.pause;
+  const isRenewed = before !== undefined && (before.isUnavailable === true || !isUnavailable);
+  const risk = force || isRenewed ? undefined : quorumRefusal(cluster, id, clock.monoMs());
+  if (risk !== undefined) {
+    return refused(risk);
+  }
+  const sinceWallMs = Math.max(0, Math.floor(clock.wallMs()));
+  const pause = {
+    sinceWallMs,
+    untilWallMs: sinceWallMs + (forMs || PAUSE_DEFAULT_MS),
+    actor,
+    reason,
+    ...(isUnavailable ? { isUnavailable } : {}),
+  };
+  return ok({ ...record.value, settings: changedSettings(record.value, { pause }) });
+}
+
+/** The record of a store that is to take part again; undefined if it does. */
+export function planStoreResume(
+  cluster: Cluster,
+  id: StoreId,
+  expectVersion?: number,
+): Result<StoreRecord | undefined> {
+  const record = changeable(cluster, id, expectVersion);
+  if (record.type === 'refused' || !isPaused(cluster.store(id))) {
+    return record.type === 'refused' ? record : ok(undefined);
+  }
+  return ok({ ...record.value, settings: changedSettings(record.value, { pause: undefined }) });
+}
+
+/** Stores whose time to rest is over. */
+export const pausesOver = ({ cluster, clock }: StorePauseView): readonly StoreId[] =>
+  cluster
+    .stores()
+    .filter((info) => (settingsOf(info).pause?.untilWallMs ?? Number.POSITIVE_INFINITY) <= clock.wallMs())
+    .map(({ record }) => record.store.id);
+
+/** Regions that the store leads although another voter could. */
+export const leadersLeft = ({ tree }: Cluster, id: StoreId): number =>
+  [...tree.ofStore(id).leaders].filter((region) => {
+    const info = tree.get(region);
+    return info !== undefined && votersOf(info.region).length > 1;
+  }).length;
+
+/** Whether the store is to keep its database closed. Its leaders leave first, so that no client notices. */
+export function isToBeClosed(cluster: Cluster, id: StoreId): boolean {
+  const info = cluster.store(id);
+  return (
+    settingsOf(info).pause?.isUnavailable === true && (info?.stats?.isClosed === true || leadersLeft(cluster, id) === 0)
+  );
+}
+
+function changeable(cluster: Cluster, id: StoreId, expectVersion: number | undefined): Result<StoreRecord> {
+  const info = cluster.store(id);
+  if (info === undefined) {
+    return refused(storeNotFound(id));
+  }
+  const conflict = storeConflict(info, expectVersion);
+  if (conflict !== undefined) {
+    return refused(conflict);
+  }
+  return info.record.store.state === 'tombstone' ? refused(storeRemoved(id)) : ok(info.record);
+}
+
+/** Why the cluster cannot do without the store; undefined if every region keeps a majority that it has with it. */
+function quorumRefusal(cluster: Cluster, id: StoreId, nowMs: number): Refusal | undefined {
+  const atRisk: RegionInfo[] = [];
+  const missing = new Set<StoreId>();
+  let isPassing = true;
+  // One that is only paused still votes.
+  const isRunning = isPaused(cluster.store(id));
+  for (const region of cluster.tree.ofStore(id).peers) {
+    const info = cluster.tree.get(region);
+    if (info === undefined) {
+      continue;
+    }
+    const answers = (peer: Peer): boolean =>
+      (peer.storeId === id && isRunning) || isAnswering(cluster, info, peer, nowMs);
+    const isSound = (peer: Peer): boolean => answers(peer) && !isPending(info, peer);
+    const holds = (isThere: (peer: Peer) => boolean): boolean =>
+      sidesOf(info.region.peers).every((side) => side.filter(isThere).length * 2 > side.length);
+    if (holds(isSound) && !holds((peer) => peer.storeId !== id && isSound(peer))) {
+      atRisk.push(info);
+      isPassing &&= holds((peer) => peer.storeId !== id && answers(peer));
+      info.region.peers
+        .filter((peer) => peer.storeId !== id && !isSound(peer))
+        .forEach(({ storeId }) => missing.add(storeId));
+    }
+  }
+  if (atRisk.length === 0) {
+    return undefined;
+  }
+  const ids = atRisk.map(({ region }) => region.id).sort((a, b) => a - b);
+  const more = ids.length > NAMED_MAX ? ` and ${ids.length - NAMED_MAX} more` : '';
+  const named = `region${ids.length === 1 ? '' : 's'} ${ids.slice(0, NAMED_MAX).join(', ')}${more}`;
+  const away = [...missing].sort((a, b) => a - b).join(', ');
+  return refuse(
+    'WouldLoseQuorum',
+    `without store ${id} ${named} would have no majority${away === '' ? '' : `: replicas on store ${away} are paused, unreachable or lagging`}`,
+    away === ''
+      ? 'clients of these regions would wait until the store is resumed: use --force if that is acceptable'
+      : 'wait until they are back and have caught up, or use --force',
+    // Replicas that are only behind catch up within moments: whoever has the time asks again.
+    { store_id: id, regions: ids.slice(0, NAMED_MAX).join(','), ...(isPassing ? { passing: 'true' } : {}) },
+  );
+}
+
+/** Whether the replica takes part, if perhaps not with all data yet. */
+function isAnswering(cluster: Cluster, info: RegionInfo, peer: Peer, nowMs: number): boolean {
+  const store = cluster.store(peer.storeId);
+  return (
+    store !== undefined &&
+    !isPaused(store) &&
+    store.stats?.isStopping !== true &&
+    livenessOf(store, cluster.config, nowMs) === 'up' &&
+    !isDown(info, peer) &&
+    cluster.damageOf(info.region.id, peer) === undefined
+  );
+}

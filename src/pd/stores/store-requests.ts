@@ -1,0 +1,150 @@
+/** Handles the requests of stores and the administrator's requests about stores: bootstrap, registration, heartbeats, state. */
+import type { StoreId } from '../../base/ids.ts';
+import { FIRST_FEATURE_LEVEL, MAINTENANCE_LEVEL } from '../../meta/feature-level.ts';
+import type { StoreHeartbeat } from '../../meta/heartbeat.ts';
+import { type Region, regionsEqual, type Store } from '../../meta/region.ts';
+import type { StoreRecord } from '../cluster/store-info.ts';
+import type { StoreSettingsChange } from '../cluster/store-settings.ts';
+import type { LeaderContext } from '../leader-context.ts';
+import type { ProcessManager } from '../time/process-manager.ts';
+import { type Refusal, refuse } from '../schedule/verdict.ts';
+import { type StoreChangeOptions, StoreManager, type StoreStateOptions } from './store-manager.ts';
+import type { StorePauseWish } from './store-pause.ts';
+import type { StoreTarget } from './store-planner.ts';
+
+const notBootstrapped = (): Refusal =>
+  refuse('NotBootstrapped', 'the cluster has no first store yet', 'bootstrap it with a first store');
+
+export class StoreRequests {
+  readonly #ctx: LeaderContext;
+  readonly #processes: ProcessManager;
+  readonly #stores: StoreManager;
+
+  constructor(ctx: LeaderContext, processes: ProcessManager) {
+    this.#ctx = ctx;
+    this.#processes = processes;
+    this.#stores = new StoreManager({ clock: ctx.env.clock, auditor: ctx.auditor, placement: ctx.placement });
+  }
+
+  onStoreHeartbeat(heartbeat: StoreHeartbeat): Refusal | undefined {
+    const refusal = this.#ctx.act((placement) => placement.onStoreHeartbeat(heartbeat));
+    const record = this.#ctx.placement.cluster.store(heartbeat.storeId)?.record;
+    const wallMs = Math.floor(this.#ctx.env.clock.wallMs());
+    if (refusal === undefined) {
+      this.#processes.onStore(heartbeat.storeId, heartbeat.process);
+    }
+    if (
+      refusal === undefined &&
+      record !== undefined &&
+      wallMs - record.lastHeartbeatWallMs >= this.#ctx.placement.cluster.config.storeHeartbeatSaveMs
+    ) {
+      this.#ctx.inBackground(this.#stores.noteHeartbeat(heartbeat.storeId, wallMs));
+    }
+    return refusal;
+  }
+
+  /**
+   * First store and first region. Refused with AlreadyBootstrapped when another store was first; a store that repeats
+   * its own bootstrap, because it crashed or lost the answer, is told that it succeeded.
+   */
+  async bootstrap(store: Store, region: Region): Promise<Refusal | undefined> {
+    const record: StoreRecord = {
+      store: { ...store, state: 'up' },
+      physicallyDestroyed: false,
+      lastHeartbeatWallMs: 0,
+    };
+    const result = await this.#ctx.log.propose({
+      type: 'bootstrap',
+      store: record,
+      region,
+      wallMs: Math.max(0, Math.floor(this.#ctx.env.clock.wallMs())),
+    });
+    if (result.type === 'done') {
+      this.#ctx.act((placement) => placement.bootstrapped(record, region));
+      return undefined;
+    }
+    const first = this.#ctx.log.state.meta?.firstRegion;
+    if (result.reason === 'exists' && first !== undefined && regionsEqual(first, region)) {
+      return undefined;
+    }
+    return result.reason === 'exists'
+      ? refuse('AlreadyBootstrapped', 'the cluster already exists', 'join it: drop the prepared first region')
+      : refuse(
+          'InvalidArgument',
+          'the first region must cover everything, with one peer on the first store and ids above 0',
+          'allocate ids first',
+        );
+  }
+
+  /** The region the cluster was founded with; a store that repeats its bootstrap recognizes its own. */
+  get firstRegion(): Region | undefined {
+    return this.#ctx.log.state.meta?.firstRegion;
+  }
+
+  /**
+   * A store announces itself.
+   * @param starts counts its starts, this one included
+   * @param featureLevel what it understands
+   */
+  async putStore(
+    store: Store,
+    starts?: number,
+    featureLevel: number = FIRST_FEATURE_LEVEL,
+  ): Promise<Refusal | undefined> {
+    if (!this.#ctx.placement.cluster.bootstrapped) {
+      return notBootstrapped();
+    }
+    return this.#processes.admit(store.id, featureLevel, () => this.#stores.put(store, starts));
+  }
+
+  /** An administrator wants a store emptied, gone or back. */
+  setStoreState(id: StoreId, target: StoreTarget, options: StoreStateOptions): Promise<Refusal | undefined> {
+    return this.#stores.setState(id, target, options);
+  }
+
+  /** An administrator changes settings or labels of a store. */
+  setStoreSettings(
+    id: StoreId,
+    change: StoreSettingsChange,
+    options: StoreChangeOptions,
+  ): Promise<Refusal | undefined> {
+    return this.#stores.setSettings(id, change, options);
+  }
+
+  /** An administrator lets a store rest; undefined = has it take part again. */
+  async setStorePause(
+    id: StoreId,
+    wish: StorePauseWish | undefined,
+    options: StoreChangeOptions & { readonly dryRun: boolean },
+  ): Promise<Refusal | undefined> {
+    if (wish?.isUnavailable === true && this.#processes.featureLevel < MAINTENANCE_LEVEL) {
+      return refuse(
+        'MaintenanceNotReady',
+        'a process runs a version that does not support unavailable stores',
+        'pause the store and stop it',
+      );
+    }
+    // Stores need not know of a pause, or none could rest for the upgrade that brings it.
+    const isUnderstood = wish === undefined || this.#processes.featureLevel >= MAINTENANCE_LEVEL;
+    const older = isUnderstood ? [] : await this.#processes.membersBelow(MAINTENANCE_LEVEL);
+    return older.length > 0
+      ? refuse(
+          'MaintenanceNotReady',
+          `not every PD member has reported that it supports paused stores: ${older.join(', ')}`,
+          'upgrade and start those members first; "braid ctl status" lists outdated processes',
+        )
+      : this.#stores.setPause(id, wish, options);
+  }
+
+  /** Removes the stores that have been emptied, and ends expired pauses. */
+  tick(): void {
+    for (const { store } of this.#ctx.placement.planRemovals()) {
+      this.#ctx.inBackground(this.#stores.removeEmpty(store.id));
+    }
+    this.#ctx.inBackground(this.#stores.endPauses());
+  }
+
+  flush(): Promise<void> {
+    return this.#stores.flush();
+  }
+}

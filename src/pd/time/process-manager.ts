@@ -1,0 +1,247 @@
+/**
+ * What the leader of the placement service knows of every process of the cluster – its clock and what it understands –
+ * and what follows for all: cluster time, and the feature level. Both go out with the answers to store reports.
+ *
+ * A leader begins anew: until enough processes have reported to it, it tells no time, and until all have, the level
+ * stays. Times that were told are below a durable bound, so that the next leader tells none before them.
+ */
+import { assert } from '../../base/assert.ts';
+import type { StoreId } from '../../base/ids.ts';
+import { type Clock, sleep } from '../../env/clock.ts';
+import type { Logger } from '../../env/log.ts';
+import { FEATURE_LEVEL, PD_STATE_LEVEL, versionOfLevel } from '../../meta/feature-level.ts';
+import type { ClusterReport, ProcessReport } from '../../meta/heartbeat.ts';
+import type { StoreInfo } from '../cluster/store-info.ts';
+import type { Placement } from '../placement.ts';
+import { type Refusal, refuse } from '../schedule/verdict.ts';
+import type { PdCommand, PdResult } from '../state/pd-state.ts';
+import type { StateLog } from '../state/state-log.ts';
+import { ClusterClock, medianOffset } from './cluster-clock.ts';
+import type { ProcessStatus, ProcessesStatus } from './process-problems.ts';
+import { type MemberSight, type ProcessSight, sightOf } from './process-sight.ts';
+
+/** How far the durable bound of the time reaches ahead: a restart that is quicker waits for the rest of it. */
+const RESERVED_AHEAD_MS = 250;
+/** How long a new leader waits for the processes beyond a majority before it tells a time. */
+const SETTLE_MS = 3_000;
+/** The leader dials a restarted member within a second. Callers give a call two. */
+const REDIALLED_BY_MS = 1_500;
+const LOOK_AGAIN_MS = 50;
+
+export interface ProcessManagerOptions {
+  readonly clock: Clock;
+  readonly log: StateLog;
+  readonly logger: Logger;
+  readonly placement: Placement;
+  readonly members: () => readonly MemberSight[];
+}
+
+/** Whether a process that was heard belongs to a program that tells no time. */
+const isSilent = (sight: ProcessSight | undefined): boolean => sight !== undefined && sight.offsetMs === undefined;
+
+export class ProcessManager {
+  readonly #options: ProcessManagerOptions;
+  readonly #stores = new Map<StoreId, ProcessSight>();
+  readonly #time: ClusterClock;
+  readonly #startedMs: number;
+  #isTimeKnown = false;
+  #reserving: Promise<unknown> | undefined;
+  #raising: { readonly level: number; readonly done: Promise<unknown> } | undefined;
+  /** Stores whose registration is under way. */
+  #joining = 0;
+
+  constructor(options: ProcessManagerOptions) {
+    this.#options = options;
+    this.#time = new ClusterClock(options.log.state.timeReservedMs);
+    this.#startedMs = options.clock.monoMs();
+  }
+
+  // ------------------------------------------------------------------------------------------------------- reports
+
+  /** A store reported. @param report undefined from a store of the first release */
+  onStore(id: StoreId, report: ProcessReport | undefined): void {
+    this.#stores.set(id, sightOf(report, this.#options.clock.monoMs()));
+    this.follow();
+  }
+
+  /**
+   * Runs the registration of a store that understands `level`, unless the cluster writes already what it cannot read.
+   * The level does not rise meanwhile.
+   */
+  async admit(id: StoreId, level: number, register: () => Promise<Refusal | undefined>): Promise<Refusal | undefined> {
+    const needed = Math.max(this.featureLevel, this.#raising?.level ?? 0);
+    if (level < needed) {
+      return tooOld(`store ${id}`, level, needed);
+    }
+    this.#joining++;
+    try {
+      const refusal = await register();
+      if (refusal === undefined) {
+        const known = this.#stores.get(id);
+        this.#stores.set(id, { offsetMs: known?.offsetMs, version: known?.version ?? '', featureLevel: level });
+      }
+      return refusal;
+    } finally {
+      this.#joining--;
+    }
+  }
+
+  // ------------------------------------------------------------------------------------------------------- time
+
+  /** Looks at all clocks. To be called again and again: the time must notice when this process has slept. */
+  follow(): void {
+    const processes = this.#processes().filter(({ sight }) => !isSilent(sight));
+    const offsets = processes.flatMap(({ sight }) => sight?.offsetMs ?? []);
+    const monoMs = this.#options.clock.monoMs();
+    if (!this.#isTimeKnown && offsets.length < processes.length && monoMs - this.#startedMs < SETTLE_MS) {
+      return;
+    }
+    const offsetMs = medianOffset(offsets, processes.length);
+    if (offsetMs !== undefined) {
+      this.#time.follow(monoMs, offsetMs);
+      this.#isTimeKnown = this.#time.nowMs(monoMs) !== undefined;
+    }
+  }
+
+  /** Cluster time; undefined while too few clocks are known. What other processes are told comes from `report`. */
+  nowMs(): number | undefined {
+    return this.#time.nowMs(this.#options.clock.monoMs());
+  }
+
+  /** What a store is told. @throws as a proposal, when the lead is lost */
+  async report(): Promise<ClusterReport> {
+    await this.#raiseLevel();
+    const { featureLevel } = this;
+    // Nothing is stamped with cluster time before the level that also keeps the bound.
+    return { timeMs: featureLevel < PD_STATE_LEVEL ? this.nowMs() : await this.#tell(), featureLevel };
+  }
+
+  async #tell(): Promise<number | undefined> {
+    const { log } = this.#options;
+    const nowMs = this.nowMs();
+    if (nowMs === undefined) {
+      return undefined;
+    }
+    while (log.state.timeReservedMs <= nowMs) {
+      this.#reserving ??= this.#propose({ type: 'reserve-time', untilMs: nowMs + RESERVED_AHEAD_MS }).finally(() => {
+        this.#reserving = undefined;
+      });
+      await this.#reserving;
+    }
+    return Math.min(this.nowMs() ?? nowMs, log.state.timeReservedMs - 1);
+  }
+
+  // ------------------------------------------------------------------------------------------------------- level
+
+  get featureLevel(): number {
+    return this.#options.log.state.featureLevel;
+  }
+
+  /**
+   * The members of this service that are not known to understand a level, whatever the stores do. A member that was
+   * upgraded a moment ago is still known by its old program, so it gets the time to be heard anew.
+   */
+  async membersBelow(level: number): Promise<readonly string[]> {
+    const { clock, members } = this.#options;
+    const below = (): readonly MemberSight[] =>
+      members().filter(({ sight }) => Math.max(this.featureLevel, sight?.featureLevel ?? 0) < level);
+    for (let waitedMs = 0; waitedMs < REDIALLED_BY_MS && below().length > 0; waitedMs += LOOK_AGAIN_MS) {
+      await sleep(clock, LOOK_AGAIN_MS, 'pd-member-level');
+    }
+    return below().map(({ name }) => name);
+  }
+
+  /** Raises the level as soon as every process has a higher one. */
+  async #raiseLevel(): Promise<void> {
+    const { placement, logger } = this.#options;
+    if (this.#raising === undefined) {
+      const level = Math.min(...this.#processes().map(({ sight }) => sight?.featureLevel ?? 0), FEATURE_LEVEL);
+      // Before the first store there is nobody to raise it for, and whoever founds the cluster may be of any release.
+      if (level <= this.featureLevel || this.#joining > 0 || !placement.cluster.bootstrapped) {
+        return;
+      }
+      const done = this.#propose({ type: 'raise-level', level })
+        .then(() => {
+          logger.info({ featureLevel: level }, 'every process supports a newer feature level, which is now in use');
+          placement.event({ type: 'feature-level', message: `the cluster uses feature level ${level} from now on` });
+        })
+        .finally(() => {
+          this.#raising = undefined;
+        });
+      this.#raising = { level, done };
+    }
+    await this.#raising.done;
+  }
+
+  async #propose(command: PdCommand): Promise<PdResult> {
+    const result = await this.#options.log.propose(command);
+    assert(result.type === 'done', 'only the leader changes time and level', { command: command.type });
+    return result;
+  }
+
+  // ------------------------------------------------------------------------------------------------------- views
+
+  #registered(): StoreInfo[] {
+    return this.#options.placement.cluster
+      .stores()
+      .filter(({ record }) => record.store.state !== 'tombstone' && !record.physicallyDestroyed);
+  }
+
+  #processes(): { readonly sight: ProcessSight | undefined }[] {
+    return [
+      ...this.#options.members(),
+      ...this.#registered().map(({ record }) => ({ sight: this.#stores.get(record.store.id) })),
+    ];
+  }
+
+  /** The store's clock minus cluster time; undefined while either is not known. */
+  differenceOfStore(id: StoreId): number | undefined {
+    return this.#differenceOf(this.#stores.get(id));
+  }
+
+  /** The braid version that the store runs; undefined until the store has reported to this leader. */
+  versionOfStore(id: StoreId): string | undefined {
+    return this.#stores.get(id)?.version;
+  }
+
+  #differenceOf(sight: ProcessSight | undefined): number | undefined {
+    const timeMs = this.nowMs();
+    return sight?.offsetMs === undefined || timeMs === undefined
+      ? undefined
+      : Math.round(sight.offsetMs + this.#options.clock.monoMs() - timeMs);
+  }
+
+  /** Placement members first. */
+  status(): ProcessesStatus {
+    const { clock, members } = this.#options;
+    const processes: ProcessStatus[] = [
+      ...members().map(({ id, name, sight }) => ({
+        role: 'pd' as const,
+        id,
+        name: `placement member ${name}`,
+        sight,
+        differenceMs: this.#differenceOf(sight),
+      })),
+      ...this.#registered().map(({ record }) => {
+        const { id } = record.store;
+        const sight = this.#stores.get(id);
+        return { role: 'store' as const, id, name: `store ${id}`, sight, differenceMs: this.#differenceOf(sight) };
+      }),
+    ];
+    return {
+      timeMs: this.nowMs(),
+      featureLevel: this.featureLevel,
+      processes,
+      ledMs: clock.monoMs() - this.#startedMs,
+    };
+  }
+}
+
+/** Why a process may not take part. */
+export const tooOld = (who: string, level: number, needed: number): Refusal =>
+  refuse(
+    'ProgramTooOld',
+    `${who} runs braid ${versionOfLevel(level)} (feature level ${level}), but this cluster uses feature level ${needed}, which it cannot read`,
+    `install braidkv ${versionOfLevel(needed)} or newer for this process, and restart it`,
+    { feature_level: level, needed_feature_level: needed },
+  );

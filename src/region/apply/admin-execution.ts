@@ -1,0 +1,100 @@
+/**
+ * What the execution of an admin command starts from and what it answers. Each folder executes its own commands: it computes
+ * the new descriptor, writes region records into the apply batch and says what the replica must know. A refused command
+ * leaves the batch untouched. Where going on could corrupt data the store stops (`ctx.abort`).
+ */
+import { type PeerId, regionId } from '../../base/ids.ts';
+import type { Stamp } from '../../codec/command.ts';
+import { decodeRegionLocalState, encodeRegionLocalState } from '../../codec/raft-records.ts';
+import type { RegionError } from '../../codec/region-error.ts';
+import type { ApplyState, RegionLocalState } from '../../codec/store-record.ts';
+import { regionStateKey } from '../../engine/keyspace.ts';
+import type { WriteBatch } from '../../env/engine.ts';
+import type { Region, RegionEpoch } from '../../meta/region.ts';
+import type { Entry } from '../../raft/types.ts';
+import type { OwnHash } from '../consistency/own-hash.ts';
+import type { StoreContext } from '../context.ts';
+import type { AdminRefusal, ExecResult } from '../messages.ts';
+import type { CatchUpLogs } from '../merge/messages.ts';
+import { messageOnly } from '../refusal.ts';
+
+/** The state of the region right before the entry. */
+export interface AdminInput {
+  readonly ctx: StoreContext;
+  readonly peerId: PeerId;
+  readonly region: Region;
+  readonly applyState: ApplyState;
+  readonly isMerging: boolean;
+  readonly entry: Entry;
+  /** Everything before the entry is durable in the engine and `batch` is empty. */
+  readonly isFlushed: boolean;
+  /** The source that has released this region for CommitMerge; 0 if none. */
+  readonly releasedBy: number;
+  readonly batch: WriteBatch;
+  /** The epoch with which the command was proposed. */
+  readonly epoch: RegionEpoch;
+  /** The replica's part in consistency checks. */
+  readonly hash: OwnHash;
+  /** Time that the entry brings; undefined in format 1. */
+  readonly stamp: Stamp | undefined;
+}
+
+export type AdminExecution =
+  /** The command reads the engine or needs an exact index: write what is pending and come again. */
+  | { readonly type: 'flush-first' }
+  /** CommitMerge, first pass: ask the source to complete its log, wait until it releases this region, come again. */
+  | { readonly type: 'wait-for-source'; readonly request: CatchUpLogs }
+  /** VerifyHash after a reload: wait until this replica has hashed its own data, and execute the command again. */
+  | { readonly type: 'wait-for-hash' }
+  /** No effect, on all replicas alike. */
+  | { readonly type: 'refused'; readonly error: RegionError; readonly refusal?: AdminRefusal }
+  | {
+      readonly type: 'applied';
+      readonly region: Region;
+      readonly isMerging: boolean;
+      readonly applyState: ApplyState;
+      readonly result: ExecResult | undefined;
+      /** Resulting regions for whoever proposed the command. */
+      readonly regions: readonly Region[];
+      /** Clean tasks to start once the batch is durable. */
+      readonly cleanTasks: readonly number[];
+    };
+
+type Applied = Extract<AdminExecution, { type: 'applied' }>;
+
+export const refusedBy = (refusal: AdminRefusal): AdminExecution => ({
+  type: 'refused',
+  refusal,
+  error: messageOnly(`${refusal.code}: ${refusal.message}`),
+});
+
+export function applied(input: AdminInput, change: Partial<Applied>): Applied {
+  const region = change.region ?? input.region;
+  return {
+    type: 'applied',
+    region,
+    isMerging: input.isMerging,
+    applyState: input.applyState,
+    result: undefined,
+    regions: [region],
+    cleanTasks: [],
+    ...change,
+  };
+}
+
+/** The apply state of a command that counts as a commit: one that changes where keys are written from now on. */
+export const committed = ({ applyState }: AdminInput, commitTs: bigint): { readonly applyState: ApplyState } => ({
+  applyState: { ...applyState, maxTs: commitTs },
+});
+
+export function putRegion(batch: WriteBatch, state: RegionLocalState): void {
+  batch.put(regionStateKey(state.region.id), encodeRegionLocalState(state));
+}
+
+export const putNormal = (batch: WriteBatch, region: Region): void =>
+  putRegion(batch, { state: 'normal', region, mergeState: undefined });
+
+export function readRegionState(ctx: StoreContext, region: number): RegionLocalState | undefined {
+  const bytes = ctx.engine.getSync(regionStateKey(regionId(region)));
+  return bytes === undefined ? undefined : decodeRegionLocalState(bytes);
+}

@@ -1,0 +1,223 @@
+/**
+ * The batches of one applier: effects of executed entries collect in one, and several with plain writes may be on their way
+ * to the disk at once. Later entries read through the buffers of those.
+ */
+import type { RegionId } from '../../base/ids.ts';
+import { NO_ITEMS, withItem, withoutFirst } from '../../base/short-list.ts';
+import { MIB } from '../../base/units.ts';
+import { encodeApplyState } from '../../codec/raft-records.ts';
+import type { ApplyState } from '../../codec/store-record.ts';
+import { applyStateKey } from '../../engine/keyspace.ts';
+import type { WriteBatch } from '../../env/engine.ts';
+import type { StoredChange } from '../changes/recorder.ts';
+import type { StoreContext } from '../context.ts';
+import type { EntryOutcome, ExecResult, PendingProposal } from '../messages.ts';
+import { WriteBuffer } from '../write/buffer.ts';
+
+/** Batches of plain writes on their way to the disk at once. */
+const FLIGHTS_MAX = 8;
+/** Later plain writes join a batch that has not left yet, until it holds this much. */
+const JOINED_BYTES_MAX: number = MIB;
+
+/** Effects of executed entries that are not handed to the engine yet. */
+export interface Pending {
+  readonly batch: WriteBatch;
+  readonly writes: WriteBuffer;
+  readonly outcomes: { readonly proposal: PendingProposal; readonly outcome: EntryOutcome }[];
+  readonly results: ExecResult[];
+  readonly cleanTasks: number[];
+  /** Records of the history; changes in the order of their keys. */
+  readonly changes: StoredChange[];
+  entries: number;
+  /** Bytes of region records in `batch`. */
+  adminBytes: number;
+  /** Keys that a delete-range removed. */
+  keysDeleted: number;
+}
+
+/** A batch on its way to the disk. */
+export interface Flight {
+  readonly number: number;
+  readonly pending: Pending;
+  /** Undefined for a page of a delete-range, which changes data only. */
+  readonly applyState: ApplyState | undefined;
+}
+
+interface PlainFlight extends Flight {
+  applyState: ApplyState;
+}
+
+function drain({ writes, changes }: Pending, batch: WriteBatch): void {
+  writes.drainTo(batch);
+  for (const [key, value] of changes) {
+    batch.put(key, value);
+  }
+}
+
+export class ApplyBatches {
+  readonly #ctx: StoreContext;
+  readonly #regionId: RegionId;
+  /** Plain writes, oldest first. */
+  #flights: readonly PlainFlight[] = NO_ITEMS;
+  /** The last of them, until it leaves. */
+  #open: PlainFlight | undefined;
+  /** Made when it is needed: most regions rest. */
+  #pending: Pending | undefined;
+  #number = 0;
+  /** Of the newest batch whose end was reported. */
+  #reported = 0;
+  #isGivenUp = false;
+
+  constructor(ctx: StoreContext, regionId: RegionId) {
+    this.#ctx = ctx;
+    this.#regionId = regionId;
+  }
+
+  #newPending(): Pending {
+    return {
+      batch: this.#ctx.engine.createBatch(),
+      writes: new WriteBuffer(this.#ctx.engine, () => this.#flights.map((flight) => flight.pending.writes)),
+      outcomes: [],
+      results: [],
+      cleanTasks: [],
+      changes: [],
+      entries: 0,
+      adminBytes: 0,
+      keysDeleted: 0,
+    };
+  }
+
+  /** What executed entries add to. */
+  get pending(): Pending {
+    this.#pending ??= this.#newPending();
+    return this.#pending;
+  }
+
+  /** Nothing executed is waiting for the disk. */
+  get isFlushed(): boolean {
+    if (this.#pending === undefined) {
+      return true;
+    }
+    const { entries, batch, writes, outcomes, results } = this.pending;
+    return entries === 0 && batch.count === 0 && writes.count === 0 && outcomes.length === 0 && results.length === 0;
+  }
+
+  /** Nobody has to wait for what is pending. */
+  get isPlain(): boolean {
+    const { results, cleanTasks, batch } = this.pending;
+    return results.length === 0 && cleanTasks.length === 0 && batch.count === 0;
+  }
+
+  /** Plain writes are on their way to the disk. */
+  get isFlying(): boolean {
+    return this.#flights.length > 0;
+  }
+
+  /** As many as may be. */
+  get isFull(): boolean {
+    return this.#flights.length >= FLIGHTS_MAX;
+  }
+
+  /** See {@link ApplyFsm.conflictIndex}. */
+  conflictIndex(keys: readonly Uint8Array[] | undefined): number {
+    let index = 0;
+    for (const { pending, applyState } of this.#flights) {
+      if (keys === undefined || pending.writes.touches(keys)) {
+        index = applyState.appliedIndex;
+      }
+    }
+    return index;
+  }
+
+  /** Hands plain writes over and answers their proposers, without waiting for the disk. */
+  sendPlain(applyState: ApplyState): void {
+    const { pending } = this;
+    const open = this.#open;
+    this.#pending = undefined;
+    if (open !== undefined && open.pending.writes.bytes < JOINED_BYTES_MAX) {
+      open.pending.writes.takeOver(pending.writes);
+      pending.changes.forEach((change) => open.pending.changes.push(change));
+      open.pending.entries += pending.entries;
+      open.applyState = applyState;
+      if (open.pending.entries > this.#ctx.config.mergeMaxLogGap) {
+        // A region does not merge while a replica has twice as many to apply.
+        this.#ctx.flushWrites();
+      }
+    } else {
+      const flight = { number: ++this.#number, pending, applyState };
+      this.#flights = withItem(this.#flights, flight);
+      this.#open = flight;
+      this.#ctx.writeLazily(
+        (batch) => this.#isGivenUp || this.#close(flight, batch),
+        () => this.#isGivenUp || this.#report(flight.number),
+      );
+    }
+    for (const { proposal, outcome } of pending.outcomes.splice(0)) {
+      proposal.complete(outcome);
+    }
+    if (pending.changes.length > 0) {
+      this.#ctx.meta.feeds.wake(this.#regionId);
+    }
+  }
+
+  #close(flight: PlainFlight, batch: WriteBatch): void {
+    const { pending, applyState } = flight;
+    if (this.#open === flight) {
+      this.#open = undefined;
+    }
+    drain(pending, batch);
+    batch.put(applyStateKey(this.#regionId), encodeApplyState(applyState));
+  }
+
+  /** Of plain writes that are not durable, oldest first. Undefined while the news that some are is on its way. */
+  get unwritten(): readonly WriteBuffer[] | undefined {
+    const isNewsDue = (this.#flights[0]?.number ?? Infinity) <= this.#reported;
+    return isNewsDue ? undefined : this.#flights.map(({ pending }) => pending.writes);
+  }
+
+  /** Somebody else writes those: they neither leave from here any more, nor are they reported. */
+  giveUp(): void {
+    this.#isGivenUp = true;
+  }
+
+  /** Records of executed entries that may not be in the engine yet. */
+  changesOnTheWay(): readonly StoredChange[] {
+    return this.#flights.flatMap((flight) => flight.pending.changes);
+  }
+
+  /** The newest commit timestamp whose entry is executed and answered; undefined if that is on disk. */
+  get newestTs(): bigint | undefined {
+    return this.#flights.at(-1)?.applyState.maxTs;
+  }
+
+  /** Hands over a batch to wait for. @param applyState undefined for a page of a delete-range, which moves no index */
+  send(applyState: ApplyState | undefined): Flight {
+    const { pending } = this;
+    if (applyState === undefined) {
+      // The buffered effects of the entry itself wait for the last page.
+      this.#pending = { ...this.#newPending(), writes: pending.writes, changes: pending.changes };
+    } else {
+      drain(pending, pending.batch);
+      pending.batch.put(applyStateKey(this.#regionId), encodeApplyState(applyState));
+      this.#pending = undefined;
+    }
+    const number = ++this.#number;
+    this.#ctx.write(pending.batch, () => this.#report(number));
+    return { number, pending, applyState };
+  }
+
+  #report(batchNumber: number): void {
+    this.#reported = batchNumber;
+    this.#ctx.router.toApply(this.#regionId, { type: 'batch-written', batchNumber });
+  }
+
+  /** The oldest plain writes, if it is their batch that is durable. */
+  takeWritten(number: number): PlainFlight | undefined {
+    const oldest = this.#flights[0];
+    if (oldest?.number !== number) {
+      return undefined;
+    }
+    this.#flights = withoutFirst(this.#flights);
+    return oldest;
+  }
+}

@@ -1,0 +1,766 @@
+/**
+ * The apply FSM of one region; the file to read first. It executes committed entries in log order and turns them into batches
+ * of data and apply state. This file dispatches, pauses and resumes. The folder of each subject executes its own commands.
+ *
+ * ```text
+ * 'apply' ─► entry ─┬─ write ─► ../write/execute.ts ─► buffer ─► the proposer is answered ─┐
+ *                   └─ admin command ─► admin-commands.ts ─► the executor of its row ──────┤
+ *                               'applied' to the peer FSM ◄─ durable ◄─ apply-batches.ts ◄─┘
+ * ```
+ *
+ * Batches of plain writes are pipelined: later entries execute while earlier batches are being written, and read through their
+ * buffers. A plain write is answered when its entry has been executed, because the entry is committed and its result cannot
+ * change. A reader must therefore check `conflictIndex`. Admin commands, range deletions, snapshots and the end of the FSM wait
+ * until all batches are durable, and so does the result for the peer FSM. After a crash the entries after the durable applied
+ * index are executed again. None of their effects is on disk, except for pages of a range deletion, which are deleted again.
+ *
+ * The apply FSM never reads a clock, draws a random number or awaits a promise. Its counterpart in TiKV is
+ * `components/raftstore/src/store/fsm/apply.rs` (`ApplyFsm`, `ApplyDelegate`).
+ */
+import { assert, unreachable } from '../../base/assert.ts';
+import { BoundedQueue } from '../../base/bounded-queue.ts';
+import type { PeerId, RegionId } from '../../base/ids.ts';
+import { NO_ITEMS } from '../../base/short-list.ts';
+import { MIB } from '../../base/units.ts';
+import type { AdminCommand, RaftCommand } from '../../codec/command.ts';
+import type { ApplyState } from '../../codec/store-record.ts';
+import type { FailpointName } from '../../env/failpoint-names.ts';
+import { STAMPED_LEVEL } from '../../meta/feature-level.ts';
+import { tsMs } from '../../meta/timestamp.ts';
+import { findPeer, type Region } from '../../meta/region.ts';
+import type { ConfChangeV2, Entry, Snapshot } from '../../raft/types.ts';
+import type { ApplyRegistration, StoreContext } from '../context.ts';
+import type { ApplyTask, EntryOutcome, ExecResult, PendingProposal } from '../messages.ts';
+import { askToCatchUp, releaseTarget } from '../merge/catch-up.ts';
+import { messageOnly } from '../refusal.ts';
+import { isBiased } from '../bias.ts';
+import { freezeRegion } from '../snapshot/generate.ts';
+import { ApplyBatches, type Flight, type Pending } from './apply-batches.ts';
+import { decodePayload, type Payload, takeProposal } from './apply-entry.ts';
+import type { HistoryTail } from '../changes/read.ts';
+import { Recording } from '../changes/recorder.ts';
+import { OwnHash } from '../consistency/own-hash.ts';
+import { advance, withCommit } from '../log/apply-state.ts';
+import type { AdminExecution, AdminInput } from './admin-execution.ts';
+import { checkEpochAtApply, execAdmin, execConfChange, failpointOf } from './admin-commands.ts';
+import type { WriteBuffer, WriteTarget } from '../write/buffer.ts';
+import { RangeDeletion } from '../write/delete-range.ts';
+import { executeWrite, type WriteResult } from '../write/execute.ts';
+import { checkOpsInRegion, deletedRanges } from '../write/operations.ts';
+
+/** A batch this large is written although more entries are waiting. */
+const BATCH_BYTES_MAX: number = 4 * MIB;
+const BATCH_ENTRIES_MAX = 4096;
+/** Tasks waiting in one FSM beyond which something is badly wrong; they may never be refused. */
+const TASKS_WARN = 10_000;
+/** How long a step held back by a failpoint waits before it is tried again. */
+const PAUSE_RETRY_MS = 10;
+
+type Task<T extends ApplyTask['type']> = Extract<ApplyTask, { type: T }>;
+
+type RunState =
+  | { readonly type: 'running' }
+  /** The next step needs every pipelined batch to be durable, or there are too many of them. */
+  | { readonly type: 'draining' }
+  /** A failpoint holds the next step back. */
+  | { readonly type: 'paused' }
+  /** A batch is in flight; `resume` says what its completion continues. */
+  | { readonly type: 'writing'; readonly flight: Flight; readonly deletion: RangeDeletion | undefined }
+  /** CommitMerge waits until the source on this store is complete and releases this region. */
+  | { readonly type: 'wait-for-source' }
+  /** The verdict of a reload waits until this replica has read its own data. */
+  | { readonly type: 'wait-for-hash' }
+  | { readonly type: 'wait-range-page'; readonly deletion: RangeDeletion }
+  | { readonly type: 'stopped' };
+
+const NOTHING_WRITTEN: EntryOutcome = Object.freeze({ type: 'write-applied', results: [], firstTs: 0n });
+const RUNNING: RunState = Object.freeze({ type: 'running' });
+
+/** What is left of an applier that has nothing to do. */
+export interface ApplyRest extends ApplyRegistration {
+  /** If a verdict may still ask for it. */
+  readonly hash?: OwnHash;
+}
+
+/** The state of an applier that only waits for the disk. The fast path can continue from it. */
+export interface ApplierState {
+  /** With the durable state. */
+  readonly rest: ApplyRest;
+  /** What is executed, and its effects beyond the durable state. */
+  readonly applyState: ApplyState;
+  readonly unwritten: readonly WriteBuffer[];
+}
+
+export class ApplyFsm {
+  readonly #ctx: StoreContext;
+  readonly regionId: RegionId;
+  readonly #peerId: PeerId;
+  #region: Region;
+  #applyState: ApplyState;
+  /** What the engine certainly holds. */
+  #durable: ApplyState;
+  #isMerging: boolean;
+  /** A conf change removed this replica: nothing after that entry is applied. */
+  #isRemoved = false;
+  #state: RunState = RUNNING;
+  readonly #batches: ApplyBatches;
+  readonly #recording: Recording;
+  readonly #tasks: BoundedQueue<ApplyTask> = new BoundedQueue(TASKS_WARN);
+  #task: ApplyTask | undefined;
+  /** Commit position of the newest task of this incarnation. */
+  #lastCommitIndex = 0;
+  /** Position inside the current apply task. */
+  #next = 0;
+  #payload: { readonly index: number; readonly payload: Payload } | undefined;
+  #proposals: readonly PendingProposal[] = NO_ITEMS;
+  /** Source of the CommitMerge about to run its second pass; 0 if none. */
+  #releasedBy = 0;
+  readonly #hash: OwnHash;
+
+  constructor(ctx: StoreContext, registration: ApplyRest) {
+    const { region, peerId, applyState, isMerging, hash } = registration;
+    assert(findPeer(region, peerId) !== undefined, 'apply FSM for a peer that is not a member', {
+      region: region.id,
+      peerId,
+    });
+    assert(applyState.truncatedIndex <= applyState.appliedIndex, 'log is compacted beyond the applied index', {
+      region: region.id,
+      truncatedIndex: applyState.truncatedIndex,
+      appliedIndex: applyState.appliedIndex,
+    });
+    this.#ctx = ctx;
+    this.regionId = region.id;
+    this.#peerId = peerId;
+    this.#region = region;
+    this.#applyState = applyState;
+    this.#durable = applyState;
+    this.#isMerging = isMerging;
+    this.#hash = hash ?? new OwnHash(ctx, region.id);
+    this.#batches = new ApplyBatches(ctx, region.id);
+    this.#recording = new Recording(ctx.engine, applyState.maxTs);
+    if (applyState.maxTs !== 0n) {
+      this.#noteStamp(tsMs(applyState.maxTs));
+    }
+  }
+
+  /** A stamped entry proves that the whole cluster reads them, also to a process that has just started. */
+  #noteStamp(timeMs: number): void {
+    this.#ctx.cluster.notePassed(timeMs);
+    this.#ctx.cluster.observe({ timeMs: undefined, featureLevel: STAMPED_LEVEL });
+  }
+
+  /** The FSM is dead and may be forgotten; tasks given to it are still answered. */
+  get isStopped(): boolean {
+    return this.#state.type === 'stopped';
+  }
+
+  get peerId(): PeerId {
+    return this.#peerId;
+  }
+
+  /** All that a new applier needs to take the place of this one; undefined while it has work, or knows more than that. */
+  get rest(): ApplyRest | undefined {
+    return this.#isOnlyWriting && !this.#batches.isFlying && this.#applyState === this.#durable
+      ? this.#registration
+      : undefined;
+  }
+
+  /** The same for the fast path, which also takes over plain writes that are not durable yet. */
+  get handOverState(): ApplierState | undefined {
+    const unwritten = this.#isOnlyWriting ? this.#batches.unwritten : undefined;
+    return unwritten && { rest: this.#registration, applyState: this.#applyState, unwritten };
+  }
+
+  get #registration(): ApplyRest {
+    const rest = { peerId: this.#peerId, region: this.#region, applyState: this.#durable, isMerging: this.#isMerging };
+    return this.#hash.isInUse ? { ...rest, hash: this.#hash } : rest;
+  }
+
+  get #isOnlyWriting(): boolean {
+    const isIdle =
+      this.#state.type === 'running' &&
+      this.#task === undefined &&
+      this.#tasks.length === 0 &&
+      this.#proposals.length === 0 &&
+      this.#batches.isFlushed;
+    const knowsMore =
+      this.#isRemoved || this.#releasedBy !== 0 || this.#hash.isBusy || this.#region.capture !== undefined;
+    return isIdle && !knowsMore;
+  }
+
+  /** The fast path has taken over the {@link handOverState}. */
+  giveUp(): void {
+    this.#batches.giveUp();
+  }
+
+  /** Handles one task of the mailbox. Batches are collected until {@link endRound}. */
+  handle(task: ApplyTask): void {
+    switch (task.type) {
+      case 'batch-written':
+        this.#onBatchWritten(task.batchNumber);
+        break;
+      case 'range-page':
+        this.#onRangePage(task);
+        break;
+      case 'hash-computed':
+        this.#onHashComputed(task);
+        break;
+      case 'retry':
+        if (this.#state.type === 'paused') {
+          this.#state = RUNNING;
+        }
+        break;
+      case 'released':
+        if (this.#state.type === 'wait-for-source') {
+          this.#releasedBy = task.sourceId;
+          this.#state = RUNNING;
+        }
+        break;
+      case 'apply':
+      case 'gen-snapshot':
+      case 'destroy':
+      case 'release-target':
+        if (this.#state.type === 'stopped') {
+          this.#answerDead(task);
+        } else {
+          if (!this.#tasks.push(task)) {
+            this.#ctx.log.warn({ region: this.regionId, waiting: this.#tasks.length }, 'apply is falling behind');
+            this.#tasks.forcePush(task);
+          }
+        }
+        break;
+      default:
+        unreachable(task);
+    }
+    this.#run();
+  }
+
+  /** Continues where the fast path has stopped, with the effects of what it has executed up to `applyState`, which are not durable yet. */
+  takeOver(writes: readonly WriteBuffer[], applyState: ApplyState): void {
+    const { pending } = this.#batches;
+    writes.forEach((each) => pending.writes.takeOver(each));
+    pending.entries = applyState.appliedIndex - this.#durable.appliedIndex;
+    this.#applyState = applyState;
+    this.#batches.sendPlain(applyState);
+  }
+
+  /** The store loop has handed over everything of this round: what was collected goes to the engine. */
+  endRound(): void {
+    if (this.#state.type === 'running' && !this.#batches.isFlushed) {
+      this.#submitPlain();
+    }
+  }
+
+  /** The store ends: whoever waits for an entry hears that its outcome is open. Nothing is executed any more. */
+  abandon(mail: readonly ApplyTask[]): void {
+    const written = this.#state.type === 'writing' ? this.#state.flight.pending.outcomes : [];
+    this.#state = { type: 'stopped' };
+    this.#hash.stop();
+    const waiting = [...written, ...this.#batches.pending.outcomes].map(({ proposal }) => proposal);
+    const tasks = [...this.#tasks.drain(), ...mail];
+    const queued = tasks.flatMap((task) => (task.type === 'apply' ? task.proposals : []));
+    for (const proposal of [...waiting, ...this.#takeProposals(), ...queued]) {
+      proposal.complete({ type: 'lead-lost' });
+    }
+  }
+
+  /**
+   * Index that must be applied durably before the engine may be read for `keys` (undefined: for anything): writes to
+   * them may have been answered although their batch is still on its way. 0 if the engine may be read now.
+   */
+  conflictIndex(keys: readonly Uint8Array[] | undefined): number {
+    return this.#batches.conflictIndex(keys);
+  }
+
+  /** What readers of the history may see that is not on disk yet. */
+  historyTail(): HistoryTail {
+    const { maxTs: durableTs } = this.#durable;
+    return {
+      changes: this.#batches.changesOnTheWay(),
+      newestTs: this.#batches.newestTs ?? durableTs,
+      durableTs,
+      expiringTs: this.#recording.expiringTs,
+    };
+  }
+
+  // -------------------------------------------------------------------------------------------------- batches
+
+  /** Hands plain writes over without waiting for them; anything else in the batch makes it one to wait for. */
+  #submitPlain(): void {
+    if (!this.#batches.isPlain) {
+      this.#submit(undefined);
+      return;
+    }
+    this.#batches.sendPlain(this.#applyState);
+    if (this.#batches.isFull) {
+      this.#drain();
+    } else if (this.#applyState.appliedTerm > this.#durable.appliedTerm) {
+      // A new leader uses no lease and takes no command before an entry of its term is applied.
+      this.#ctx.flushWrites();
+    }
+  }
+
+  /** Executes nothing more until every pipelined batch is durable. */
+  #drain(): void {
+    this.#state = { type: 'draining' };
+    this.#ctx.flushWrites();
+  }
+
+  /** Hands the pending batch to the engine. With `deletion` it is a page of keys and moves no index. */
+  #submit(deletion: RangeDeletion | undefined): void {
+    assert(this.#state.type !== 'writing', 'two apply batches in flight', { region: this.regionId });
+    const flight = this.#batches.send(deletion === undefined ? this.#applyState : undefined);
+    this.#state = { type: 'writing', flight, deletion };
+  }
+
+  #onBatchWritten(batchNumber: number): void {
+    const plain = this.#batches.takeWritten(batchNumber);
+    if (plain !== undefined) {
+      this.#durable = plain.applyState;
+      this.#report(this.#hash.takeEarly(), plain.pending);
+      if (this.#state.type === 'draining' && !this.#batches.isFlying) {
+        this.#state = RUNNING;
+      }
+      return;
+    }
+    assert(
+      this.#state.type === 'writing' && this.#state.flight.number === batchNumber,
+      'unexpected end of an apply batch',
+      {
+        region: this.regionId,
+        batchNumber,
+        state: this.#state.type,
+      },
+    );
+    const { flight, deletion } = this.#state;
+    this.#state = RUNNING;
+    if (deletion !== undefined) {
+      this.#askForPage(deletion);
+      return;
+    }
+    const { pending, applyState } = flight;
+    assert(applyState !== undefined, 'an apply batch without its state', { region: this.regionId });
+    this.#durable = applyState;
+    for (const { proposal, outcome } of pending.outcomes) {
+      proposal.complete(outcome);
+    }
+    this.#report([...pending.results, ...this.#hash.takeEarly()], pending);
+    if (pending.changes.length > 0) {
+      this.#ctx.meta.feeds.wake(this.regionId);
+    }
+    for (const task of pending.cleanTasks) {
+      this.#ctx.workers.startCleaning(task);
+    }
+  }
+
+  #report(results: readonly ExecResult[], written: Pick<Pending, 'writes' | 'keysDeleted'> | undefined): void {
+    const ranges = written?.keysDeleted ?? 0;
+    this.#ctx.router.toReplica(this.regionId, {
+      type: 'applied',
+      result: {
+        peerId: this.#peerId,
+        applyState: this.#durable,
+        results,
+        keysWritten: (written?.writes.count ?? 0) + ranges,
+        bytesWritten: written?.writes.bytes ?? 0,
+        keysDeleted: (written?.writes.deletes ?? 0) + ranges,
+      },
+    });
+  }
+
+  #onHashComputed({ index, hash, read }: Task<'hash-computed'>): void {
+    const results = this.#hash.computed(index, hash, read, this.#durable.appliedIndex);
+    if (results.length > 0) {
+      this.#report(results, undefined);
+    }
+    if (this.#state.type === 'wait-for-hash') {
+      this.#state = RUNNING;
+    }
+  }
+
+  // -------------------------------------------------------------------------------------------------- tasks
+
+  #run(): void {
+    while (this.#state.type === 'running') {
+      const task = this.#task ?? this.#takeTask();
+      if (task === undefined) {
+        return;
+      }
+      if (this.#runTask(task)) {
+        this.#task = undefined;
+      }
+    }
+  }
+
+  #takeTask(): ApplyTask | undefined {
+    const task = this.#tasks.shift();
+    if (task?.type === 'apply') {
+      assert(task.commitIndex >= this.#lastCommitIndex, 'commit position goes back', {
+        region: this.regionId,
+        commitIndex: task.commitIndex,
+        before: this.#lastCommitIndex,
+      });
+      this.#lastCommitIndex = task.commitIndex;
+      this.#applyState = withCommit(this.#applyState, task.commitIndex, task.commitTerm);
+      this.#proposals = this.#proposals.length === 0 ? task.proposals : [...this.#proposals, ...task.proposals];
+      this.#next = 0;
+    }
+    this.#task = task;
+    return task;
+  }
+
+  #takeProposals(): readonly PendingProposal[] {
+    const proposals = this.#proposals;
+    this.#proposals = NO_ITEMS;
+    return proposals;
+  }
+
+  /** Runs a task as far as possible; true when it is finished. False with a state that says what it waits for. */
+  #runTask(task: ApplyTask): boolean {
+    switch (task.type) {
+      case 'apply':
+        return this.#runEntries(task);
+      case 'gen-snapshot':
+        return this.#flushed() && this.#generateSnapshot(task);
+      case 'destroy':
+        return this.#flushed() && this.#destroy(task);
+      case 'release-target':
+        return this.#flushed() && this.#releaseTarget(task);
+      default:
+        throw new Error(`task ${task.type} is not queued`);
+    }
+  }
+
+  /** Whether everything executed is durable; if not, sees to it, and the state says what is waited for. */
+  #flushed(): boolean {
+    if (!this.#batches.isFlushed) {
+      this.#submit(undefined);
+      return false;
+    }
+    if (this.#batches.isFlying) {
+      this.#drain();
+      return false;
+    }
+    return true;
+  }
+
+  #answerDead(task: ApplyTask): void {
+    switch (task.type) {
+      case 'apply':
+        for (const proposal of task.proposals) {
+          proposal.complete({ type: 'region-removed' });
+        }
+        return;
+      case 'gen-snapshot':
+        this.#answerSnapshot(task.requestId, undefined);
+        return;
+      case 'destroy':
+        this.#reportDestroyed(task.mergeFromSnapshot);
+        return;
+      default:
+        return;
+    }
+  }
+
+  #answerSnapshot(requestId: number, snapshot: Snapshot | undefined): void {
+    this.#ctx.router.toReplica(this.regionId, { type: 'snapshot-generated', requestId, snapshot });
+  }
+
+  /** Freezes everything applied so far for sending. Only a normal region may serve as a source. */
+  #generateSnapshot(task: Task<'gen-snapshot'>): boolean {
+    if (this.#isMerging || this.#isRemoved) {
+      this.#answerSnapshot(task.requestId, undefined);
+      return true;
+    }
+    const { failpoints } = this.#ctx;
+    if (isBiased(failpoints, 'bias::fail-snapshot-generation', this.regionId)) {
+      this.#answerSnapshot(task.requestId, undefined);
+      return true;
+    }
+    failpoints.hit('snapshot::before-freeze', this.regionId);
+    const frozen = freezeRegion(this.#ctx, this.#region, this.#durable);
+    failpoints.hit('snapshot::after-freeze', this.regionId);
+    this.#answerSnapshot(task.requestId, frozen);
+    return true;
+  }
+
+  #destroy(task: Task<'destroy'>): boolean {
+    this.#stop();
+    this.#reportDestroyed(task.mergeFromSnapshot);
+    return true;
+  }
+
+  #reportDestroyed(mergeFromSnapshot: boolean): void {
+    this.#ctx.router.toReplica(this.regionId, { type: 'apply-destroyed', peerId: this.#peerId, mergeFromSnapshot });
+  }
+
+  #releaseTarget({ request }: Task<'release-target'>): boolean {
+    const source = { regionId: this.regionId, isMerging: this.#isMerging, appliedIndex: this.#durable.appliedIndex };
+    releaseTarget(this.#ctx, source, request, () => this.#stop());
+    return true;
+  }
+
+  #stop(): void {
+    assert(this.#batches.isFlushed && !this.#batches.isFlying, 'apply FSM stops with unwritten effects', {
+      region: this.regionId,
+    });
+    this.#state = { type: 'stopped' };
+    this.#hash.stop();
+    for (const proposal of this.#takeProposals()) {
+      proposal.complete({ type: 'region-removed' });
+    }
+    for (const task of this.#tasks.drain()) {
+      this.#answerDead(task);
+    }
+  }
+
+  /** Whether a failpoint holds the step back. */
+  #isHeld(name: FailpointName): boolean {
+    if (this.#ctx.failpoints.hit(name, this.regionId)?.type !== 'pause') {
+      return false;
+    }
+    if (!this.#flushed()) {
+      // What stands before the step takes effect; then the point is asked again.
+      return true;
+    }
+    this.#state = { type: 'paused' };
+    const { router, clock } = this.#ctx;
+    clock.setTimer(PAUSE_RETRY_MS, () => router.toApply(this.regionId, { type: 'retry' }), 'apply-paused');
+    return true;
+  }
+
+  // -------------------------------------------------------------------------------------------------- entries
+
+  #runEntries(task: Task<'apply'>): boolean {
+    while (this.#next < task.entries.length) {
+      if (this.#isRemoved) {
+        break;
+      }
+      const { entries, adminBytes, writes } = this.#batches.pending;
+      if (entries >= BATCH_ENTRIES_MAX || writes.bytes + adminBytes >= BATCH_BYTES_MAX) {
+        this.#submitPlain();
+        if (this.#state.type !== 'running') {
+          return false;
+        }
+      }
+      const entry = task.entries[this.#next] as Entry;
+      if (!this.#execute(entry)) {
+        return false;
+      }
+    }
+    if (this.#isRemoved) {
+      // The proposals of the entries that are not applied; answered with the batch that holds the removal.
+      for (const proposal of this.#takeProposals()) {
+        this.#batches.pending.outcomes.push({ proposal, outcome: { type: 'region-removed' } });
+      }
+    }
+    return true;
+  }
+
+  /** Executes one entry; false if it has to be tried again later (the state says when). */
+  #execute(entry: Entry): boolean {
+    if (this.#payload?.index !== entry.index) {
+      const { appliedIndex } = this.#applyState;
+      if (entry.index !== appliedIndex + 1) {
+        this.#ctx.abort(`region ${this.regionId} is to apply entry ${entry.index} but has applied ${appliedIndex}`);
+      }
+      this.#payload = { index: entry.index, payload: this.#decode(entry) };
+    }
+    const { payload } = this.#payload;
+    switch (payload.type) {
+      case 'noop':
+        this.#finishEntry(entry, NOTHING_WRITTEN);
+        return true;
+      case 'conf-change':
+        return this.#executeConfChange(entry, payload.confChange, payload.command);
+      case 'command':
+        if (payload.command.type === 'write') {
+          return this.#executeWrite(entry, payload.command);
+        }
+        return this.#executeAdmin(entry, payload.command, payload.command.command);
+    }
+  }
+
+  /** An entry this program cannot read stops the store: skipping it would make this replica differ from the others. */
+  #decode(entry: Entry): Payload {
+    try {
+      const payload = decodePayload(entry);
+      if (payload.type === 'command' && payload.command.stamp !== undefined) {
+        this.#noteStamp(payload.command.stamp.nowMs);
+      }
+      return payload;
+    } catch (cause) {
+      return this.#ctx.abort(`entry ${entry.index} of region ${this.regionId} cannot be decoded`, cause);
+    }
+  }
+
+  /** @param maxTs the region's newest commit timestamp from here on, if the entry moved it */
+  #finishEntry(entry: Entry, outcome: EntryOutcome, maxTs: bigint = this.#applyState.maxTs): void {
+    this.#applyState = advance(this.#applyState, entry.index, entry.term, maxTs);
+    this.#payload = undefined;
+    this.#next++;
+    this.#batches.pending.entries++;
+    this.#proposals = takeProposal(this.#proposals, entry, outcome, this.#batches.pending.outcomes);
+  }
+
+  // -------------------------------------------------------------------------------------------------- data
+
+  #executeWrite(entry: Entry, command: Extract<RaftCommand, { type: 'write' }>): boolean {
+    const error = checkEpochAtApply(command, this.#region) ?? checkOpsInRegion(command.ops, this.#region);
+    if (error !== undefined) {
+      this.#finishEntry(entry, { type: 'refused', error });
+      return true;
+    }
+    if (this.#isHeld('apply::before-write')) {
+      return false;
+    }
+    const ranges = deletedRanges(command.ops);
+    if (ranges.length === 0) {
+      this.#finishWrite(entry, executeWrite(command, this.#target(), this.#applyState.maxTs));
+      return true;
+    }
+    // Keys of the ranges leave in batches of their own, before the batch that advances the applied index. Nothing else
+    // of the entry may be on disk by then, or a repetition after a crash would compare against its own effects.
+    if (!this.#flushed()) {
+      return false;
+    }
+    const written = executeWrite(command, this.#target(), this.#applyState.maxTs);
+    this.#askForPage(new RangeDeletion(ranges, written));
+    return false;
+  }
+
+  /** Where an entry writes to: a region whose changes are recorded notes them on the way. */
+  #target(): WriteTarget {
+    const { writes, changes } = this.#batches.pending;
+    return this.#recording.target(writes, changes, this.#region);
+  }
+
+  #finishWrite(entry: Entry, { results, firstTs, maxTs }: WriteResult): void {
+    this.#finishEntry(entry, { type: 'write-applied', results, firstTs }, maxTs);
+  }
+
+  #askForPage(deletion: RangeDeletion): void {
+    this.#state = { type: 'wait-range-page', deletion };
+    deletion.askForPage(this.#ctx, this.regionId);
+  }
+
+  #onRangePage(task: Task<'range-page'>): void {
+    assert(this.#state.type === 'wait-range-page', 'unexpected page of keys', { region: this.regionId });
+    const { deletion } = this.#state;
+    if (deletion.takePage(task, this.#batches.pending.batch)) {
+      this.#submit(deletion);
+      return;
+    }
+    this.#state = RUNNING;
+    this.#batches.pending.keysDeleted = deletion.keysDeleted;
+    this.#finishWrite(this.#currentEntry(), deletion.written);
+  }
+
+  #currentEntry(): Entry {
+    assert(this.#task?.type === 'apply', 'no entry is being applied', { region: this.regionId });
+    const entry = this.#task.entries[this.#next];
+    assert(entry !== undefined, 'no entry is being applied', { region: this.regionId });
+    return entry;
+  }
+
+  // -------------------------------------------------------------------------------------------------- admin
+
+  #input(entry: Entry, { epoch, stamp }: RaftCommand): AdminInput {
+    return {
+      ctx: this.#ctx,
+      peerId: this.#peerId,
+      region: this.#region,
+      applyState: this.#applyState,
+      isMerging: this.#isMerging,
+      entry,
+      isFlushed: this.#batches.isFlushed && !this.#batches.isFlying,
+      releasedBy: this.#releasedBy,
+      batch: this.#batches.pending.batch,
+      epoch,
+      stamp,
+      hash: this.#hash,
+    };
+  }
+
+  #executeAdmin(entry: Entry, envelope: RaftCommand, command: AdminCommand): boolean {
+    if (this.#releasedBy === 0 && this.#isHeld(failpointOf(command.type))) {
+      return false;
+    }
+    const error = checkEpochAtApply(envelope, this.#region);
+    if (error !== undefined) {
+      this.#finishEntry(entry, { type: 'refused', error });
+      return true;
+    }
+    return this.#conclude(entry, execAdmin(this.#input(entry, envelope), command));
+  }
+
+  #executeConfChange(entry: Entry, confChange: ConfChangeV2, envelope: RaftCommand | undefined): boolean {
+    if (this.#isHeld(failpointOf('change-peer'))) {
+      return false;
+    }
+    const command =
+      envelope?.type === 'admin' && envelope.command.type === 'change-peer' ? envelope.command : undefined;
+    const execution: AdminExecution =
+      envelope === undefined || command === undefined
+        ? { type: 'refused', error: messageOnly('the conf change carries no command') }
+        : this.#checkedConfChange(entry, confChange, envelope, command);
+    if (execution.type === 'refused') {
+      // The Raft core must hear of it as well: it must not change its configuration.
+      this.#batches.pending.results.push({
+        type: 'change-peer',
+        index: entry.index,
+        confChange,
+        changes: command?.changes ?? [],
+        region: this.#region,
+        applied: false,
+      });
+    }
+    return this.#conclude(entry, execution);
+  }
+
+  #checkedConfChange(
+    entry: Entry,
+    confChange: ConfChangeV2,
+    envelope: RaftCommand,
+    command: Extract<AdminCommand, { type: 'change-peer' }>,
+  ): AdminExecution {
+    const error = checkEpochAtApply(envelope, this.#region);
+    return error === undefined
+      ? execConfChange(this.#input(entry, envelope), command, confChange)
+      : { type: 'refused', error };
+  }
+
+  #conclude(entry: Entry, execution: AdminExecution): boolean {
+    switch (execution.type) {
+      case 'flush-first':
+        assert(!this.#flushed(), 'an admin command asks for a flush that is done', { region: this.regionId });
+        return false;
+      case 'wait-for-source':
+        this.#state = { type: 'wait-for-source' };
+        askToCatchUp(this.#ctx, execution.request);
+        return false;
+      case 'wait-for-hash':
+        this.#state = { type: 'wait-for-hash' };
+        return false;
+      case 'refused':
+        this.#finishEntry(entry, execution);
+        return true;
+      case 'applied': {
+        this.#releasedBy = 0;
+        this.#region = execution.region;
+        this.#applyState = execution.applyState;
+        this.#isMerging = execution.isMerging;
+        this.#batches.pending.adminBytes = this.#batches.pending.batch.bytes;
+        this.#batches.pending.cleanTasks.push(...execution.cleanTasks);
+        if (execution.result !== undefined) {
+          this.#batches.pending.results.push(execution.result);
+        }
+        if (findPeer(execution.region, this.#peerId) === undefined) {
+          this.#isRemoved = true;
+        }
+        this.#finishEntry(entry, { type: 'admin-applied', regions: execution.regions });
+        return true;
+      }
+    }
+  }
+}

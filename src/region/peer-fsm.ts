@@ -1,0 +1,223 @@
+/**
+ * The peer FSM of one region: it receives messages and produces effects through the context. Its state is the `Replica`, and
+ * the decisions are made in the folder of each subject. A round calls `handle` for each message, and then `endRound`.
+ */
+import { unreachable } from '../base/assert.ts';
+import type { WriteBatch } from '../env/engine.ts';
+import { lookAtSize, onMeasured } from './split/measure.ts';
+import { onSplitIds } from './split/propose.ts';
+import { attendHistory, onHistoryListed } from './changes/retention.ts';
+import { onHashProgress, tickConsistencyCheck } from './consistency/compare.ts';
+import { onCatchUpLogs } from './merge/catch-up.ts';
+import { onMergeResult, onSourceApplyStopped, proposeCommitMerge } from './merge/commit.ts';
+import { checkMerge, resumeMerge } from './merge/schedule.ts';
+import { isBiased } from './bias.ts';
+import type { ReplicaMsg } from './messages.ts';
+import { fence, leaveLead } from './consistency/fence.ts';
+import { onAdmin } from './admin-request.ts';
+import { onApplied } from './handle-applied.ts';
+import { onPeerMessage } from './handle-message.ts';
+import { collectReady, mustWait, onPersisted } from './handle-ready.ts';
+import { continueDestroy, onApplyDestroyed, onDestroyedOnDisk, startDestroy } from './ending/life-cycle.ts';
+import { checkStale, onPdRegion } from './ending/still-wanted.ts';
+import { reviewSleep, sleepsThrough, stir } from './hibernation/sleep.ts';
+import { attendMaintenance } from './maintenance/duties.ts';
+import { maybeCompactLog } from './log/compaction.ts';
+import { answerForgotten } from './proposals.ts';
+import { retryHeld } from './retry-held.ts';
+import { addWrite, proposeBatch } from './write/propose.ts';
+import type { Replica } from './replica.ts';
+import { addRead, repeatReadIndex, sendReadIndex, serveReads } from './read/read.ts';
+import { noteRefusal, onReportTick, reportIfDue } from './report/heartbeat.ts';
+import { onSnapshotGenerated } from './snapshot/offer.ts';
+import { acceptSnapshot, onSnapshotInstalled, onSnapshotPersisted } from './snapshot/accept.ts';
+
+export class PeerFsm {
+  readonly replica: Replica;
+
+  constructor(replica: Replica) {
+    this.replica = replica;
+  }
+
+  get isDead(): boolean {
+    return this.replica.ending.life.type === 'dead';
+  }
+
+  handle(msg: ReplicaMsg): void {
+    const { replica: peer } = this;
+    stir(peer, msg);
+    switch (msg.type) {
+      case 'peer-message':
+        onPeerMessage(peer, msg.message);
+        return;
+      case 'write':
+        addWrite(peer, msg.request, false);
+        return;
+      case 'read':
+        addRead(peer, msg.request, false);
+        return;
+      case 'admin':
+        onAdmin(peer, msg.request);
+        return;
+      case 'propose-commit-merge':
+        proposeCommitMerge(peer, msg.expectedEpoch, msg.targetPeerId, msg.command);
+        return;
+      case 'raft-tick':
+        if (peer.isActive && !sleepsThrough(peer, msg.ticks)) {
+          peer.node.advanceTicks(msg.ticks);
+          answerForgotten(peer);
+          retryHeld(peer);
+          repeatReadIndex(peer);
+          serveReads(peer);
+        }
+        return;
+      case 'check-merge':
+        checkMerge(peer);
+        return;
+      case 'maintenance-tick':
+        maintain(peer);
+        return;
+      case 'pd-heartbeat-tick':
+        onReportTick(peer);
+        return;
+      case 'split-check-tick':
+        lookAtSize(peer);
+        return;
+      case 'persisted':
+        if (msg.peerId === peer.peer.id) {
+          const snapshot = onPersisted(peer, msg.readyNumber);
+          if (snapshot !== null) {
+            onSnapshotPersisted(peer);
+          }
+          continueDestroy(peer);
+        }
+        return;
+      case 'applied':
+        onApplied(peer, msg.result);
+        return;
+      case 'apply-destroyed':
+        if (msg.peerId === peer.peer.id) {
+          if (msg.mergeFromSnapshot) {
+            onSourceApplyStopped(peer);
+          } else {
+            onApplyDestroyed(peer);
+          }
+        }
+        return;
+      case 'catch-up-logs':
+        onCatchUpLogs(peer, msg.request);
+        return;
+      case 'merge-result':
+        onMergeResult(peer, msg.targetRegionId, msg.targetPeer, msg.kind);
+        return;
+      case 'region-overlapped':
+        onOverlapped(peer);
+        return;
+      case 'destroy':
+        if (msg.peerId === peer.peer.id && peer.isActive) {
+          startDestroy(peer, false, 'it is no longer a member');
+        }
+        return;
+      case 'destroyed-on-disk':
+        onDestroyedOnDisk(peer, msg.peerId);
+        return;
+      case 'snapshot-generated':
+        onSnapshotGenerated(peer, msg.requestId, msg.snapshot);
+        return;
+      case 'snapshot-sent':
+        if (peer.isActive) {
+          peer.node.reportSnapshot(msg.toPeer, msg.ok);
+        }
+        return;
+      case 'snapshot-received':
+        if (msg.message.to.id === peer.peer.id) {
+          acceptSnapshot(peer, msg.message, msg.staged);
+        } else {
+          peer.ctx.workers.discardStaged(msg.staged.stagingId);
+          onPeerMessage(peer, { ...msg.message, body: { type: 'wake-up' } });
+        }
+        return;
+      case 'snapshot-installed':
+        if (msg.peerId === peer.peer.id) {
+          onSnapshotInstalled(peer, msg.sizeBytes, msg.keys);
+        }
+        return;
+      case 'hash-progress':
+        onHashProgress(peer);
+        return;
+      case 'log-measured':
+        if (msg.peerId === peer.peer.id) {
+          peer.storage.logSize.estimate(msg.sizeBytes);
+        }
+        return;
+      case 'split-checked':
+        onMeasured(peer, msg);
+        return;
+      case 'split-ids':
+        onSplitIds(peer, msg.attempt, msg.ids, msg.failure);
+        return;
+      case 'history-listed':
+        onHistoryListed(peer, msg);
+        return;
+      case 'unreachable':
+        for (const member of peer.region.peers) {
+          if (member.storeId === msg.storeId && peer.isActive) {
+            peer.node.reportUnreachable(member.id);
+          }
+        }
+        return;
+      case 'pd-region':
+        onPdRegion(peer, msg.region, msg.owners);
+        return;
+      case 'inherit-fence':
+        fence(peer, peer.appliedIndex, msg.reason);
+        return;
+      case 'step-refused':
+        noteRefusal(peer, msg.step, msg.refusal);
+        return;
+      default:
+        unreachable(msg);
+    }
+  }
+
+  /** Ends the replica's part of a round. @returns the number of the `persisted` message to post when `batch` is durable */
+  endRound(batch: WriteBatch): number | undefined {
+    const { replica: peer } = this;
+    proposeBatch(peer);
+    sendReadIndex(peer);
+    reviewSleep(peer);
+    const written = collectReady(peer, batch);
+    serveReads(peer);
+    reportIfDue(peer);
+    peer.checkInvariants();
+    return written;
+  }
+
+  /** Whether another round is needed although no mail arrived. */
+  get hasMore(): boolean {
+    return !mustWait(this.replica) && this.replica.node.hasReady();
+  }
+}
+
+function maintain(peer: Replica): void {
+  if (isBiased(peer.ctx.failpoints, 'bias::skip-maintenance', peer.regionId)) {
+    return;
+  }
+  checkStale(peer);
+  maybeCompactLog(peer);
+  tickConsistencyCheck(peer);
+  leaveLead(peer);
+  resumeMerge(peer);
+  attendMaintenance(peer);
+  attendHistory(peer);
+}
+
+/** A snapshot elsewhere needs this range: find out whether this replica still belongs to a group. */
+function onOverlapped(peer: Replica): void {
+  if (!peer.isActive) {
+    return;
+  }
+  // It must not campaign before its time: candidates forget their leader, and with it the promise not to elect another
+  // while that leader's lease may last. Two followers that did so at once would depose a leader that still serves.
+  peer.broadcast({ type: 'check-stale-peer' });
+}

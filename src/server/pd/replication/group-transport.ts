@@ -1,0 +1,190 @@
+/** Traffic between the members of the placement service: a link to each other member, and the calls they make here. */
+import type { Clock } from '../../../env/clock.ts';
+import type { Logger } from '../../../env/log.ts';
+import { type Net, RpcError, RpcStatus } from '../../../env/net.ts';
+import type { Rng } from '../../../env/rng.ts';
+import { describeMember } from '../../../pd/replication/errors.ts';
+import type { GroupTransport, PdGroup } from '../../../pd/replication/group-loop.ts';
+import { type Member, type Membership, wasRemoved } from '../../../pd/replication/membership.ts';
+import type { Message } from '../../../raft/types.ts';
+import { unaryCall } from '../../../rpc/call.ts';
+import { type ServiceBuilder, toRpcError } from '../../../rpc/service-builder.ts';
+import { groupMethods } from '../../../rpc/services/group.ts';
+import { ACK_EVERY_FRAMES } from '../../transport/ack-watch.ts';
+import { checkMember, type GroupIdentity, groupMetadata, refuseRemoved } from './group-identity.ts';
+import { GroupLink } from './group-link.ts';
+
+/** Deadline of sending the whole state to one member. */
+const SNAPSHOT_TIMEOUT_MS = 60_000;
+/** The state travels in one call, whose progress cannot be seen. So the timeout grows by what a very slow link needs. */
+const SNAPSHOT_BYTES_PER_MS_MIN = 32;
+
+export interface GroupTransportOptions {
+  readonly env: { readonly net: Net; readonly clock: Clock; readonly rng: Rng; readonly log: Logger };
+  readonly identity: () => GroupIdentity;
+  /** Where a member may be that does not answer at its address. */
+  readonly elsewhere: (to: Member) => readonly string[];
+  readonly onUnreachable: (id: number) => void;
+  readonly onRemoved: () => void;
+}
+
+export class RpcGroupTransport implements GroupTransport {
+  readonly #options: GroupTransportOptions;
+  readonly #links = new Map<number, GroupLink>();
+  readonly #dirty = new Set<GroupLink>();
+  /** Members that have introduced themselves from other addresses than the membership has for them. */
+  readonly #moved = new Map<number, { readonly from: string; readonly to: string }>();
+  #isClosed = false;
+
+  constructor(options: GroupTransportOptions) {
+    this.#options = options;
+  }
+
+  /** A member that has proved its identity calls from where it is now; the membership learns it when somebody leads. */
+  introduced({ id, address }: Member): void {
+    const known = this.#options.identity().membership.members.find((member) => member.id === id)?.address;
+    if (known === undefined || known === address) {
+      this.#moved.delete(id);
+    } else {
+      this.#moved.set(id, { from: known, to: address });
+    }
+  }
+
+  /** The member with the address at which it is now, as far as this one knows. */
+  located(member: Member): Member {
+    const moved = this.#moved.get(member.id);
+    return moved?.from === member.address ? { ...member, address: moved.to } : member;
+  }
+
+  send(recipient: Member, message: Message): void {
+    if (this.#isClosed) {
+      return;
+    }
+    const to = this.located(recipient);
+    let link = this.#links.get(to.id);
+    if (link !== undefined && link.home !== to.address && link.address !== to.address) {
+      link.close();
+      this.#dirty.delete(link);
+      link = undefined;
+    }
+    if (link === undefined) {
+      const { env, identity, elsewhere, onUnreachable, onRemoved } = this.#options;
+      link = new GroupLink({ env, identity, elsewhere: () => elsewhere(to), onUnreachable, onRemoved, to });
+      this.#links.set(to.id, link);
+    }
+    link.send(message);
+    this.#dirty.add(link);
+  }
+
+  flush(): void {
+    for (const link of this.#dirty) {
+      link.flush();
+    }
+    this.#dirty.clear();
+    const { membership } = this.#options.identity();
+    if (this.#links.size > membership.members.length) {
+      this.#closeRemoved(membership);
+    }
+  }
+
+  #closeRemoved(membership: Membership): void {
+    for (const [id, link] of this.#links) {
+      if (wasRemoved(membership, id)) {
+        link.close();
+        this.#links.delete(id);
+      }
+    }
+  }
+
+  sendSnapshot(recipient: Member, message: Message, done: (ok: boolean) => void): void {
+    const { env, identity } = this.#options;
+    const located = this.located(recipient);
+    const to = { ...located, address: this.#links.get(located.id)?.address ?? located.address };
+    const channel = env.net.dial(to.address);
+    const frame = { messages: [message], sender: undefined };
+    unaryCall(channel, groupMethods.installSnapshot, frame, {
+      timeoutMs: SNAPSHOT_TIMEOUT_MS + Math.ceil((message.snapshot?.data.length ?? 0) / SNAPSHOT_BYTES_PER_MS_MIN),
+      metadata: groupMetadata(identity(), to),
+    }).then(
+      () => {
+        channel.close();
+        done(true);
+      },
+      (cause: unknown) => {
+        channel.close();
+        env.log.warn(
+          { to: describeMember(to), reason: cause instanceof Error ? cause.message : String(cause) },
+          'the snapshot could not be sent to another PD member',
+        );
+        done(false);
+      },
+    );
+  }
+
+  close(): void {
+    this.#isClosed = true;
+    for (const link of this.#links.values()) {
+      link.close();
+    }
+  }
+}
+
+/** Adds the calls of other members. @param options.group undefined while this member has no place in a group */
+export function addGroupTraffic(
+  builder: ServiceBuilder,
+  options: {
+    readonly identity: () => GroupIdentity;
+    readonly group: () => PdGroup | undefined;
+    /** Another member has said who and where it is. */
+    readonly onIntroduced: (from: Member) => void;
+  },
+): void {
+  const { identity } = options;
+  const group = (): PdGroup => {
+    const running = options.group();
+    if (running === undefined) {
+      throw new RpcError(RpcStatus.UNAVAILABLE, 'this member is starting');
+    }
+    return running;
+  };
+  const take = (from: Member, messages: readonly Message[]): void => {
+    refuseRemoved(identity().membership, from);
+    for (const message of messages) {
+      if (message.from !== from.id) {
+        throw new RpcError(RpcStatus.INVALID_ARGUMENT, `member ${from.id} sent a message from member ${message.from}`);
+      }
+      group().receive(message, from);
+    }
+  };
+  builder.stream(groupMethods.raft, (stream, call) => {
+    const orCancel = (step: () => void): void => {
+      try {
+        step();
+      } catch (cause) {
+        const error = toRpcError(cause);
+        stream.cancel(error.status, error.message);
+      }
+    };
+    orCancel(() => {
+      group();
+      const from = checkMember(call, identity());
+      options.onIntroduced(from);
+      let frames = 0;
+      stream.send({});
+      stream.onMessage = ({ messages, sender }) =>
+        orCancel(() => {
+          take(from, messages);
+          group().heard(from.id, sender);
+          if (++frames % ACK_EVERY_FRAMES === 0) {
+            stream.send({});
+          }
+        });
+    });
+    stream.onHalfClose = () => stream.end();
+  });
+  builder.unary(groupMethods.installSnapshot, ({ messages }, call) => {
+    group();
+    take(checkMember(call, identity()), messages);
+    return {};
+  });
+}

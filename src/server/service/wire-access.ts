@@ -1,0 +1,207 @@
+/**
+ * The protobuf side of a store's data services. It refuses requests that are not meant for this store, builds request headers,
+ * and converts region errors. The reads themselves are in `src/kv`.
+ */
+import type { WriteOp } from '../../codec/command.ts';
+import type { DataValue } from '../../codec/data-value.ts';
+import { toWireRegionError } from '../../codec/error-wire.ts';
+import { formatRegionError } from '../../codec/region-error.ts';
+import type { Clock } from '../../env/clock.ts';
+import type { Error as WireRegionError } from '../../gen/errorpb.ts';
+import type { Context } from '../../gen/kvrpcpb.ts';
+import {
+  type Page,
+  type PageRequest,
+  RegionAccess,
+  type RegionAccessOptions,
+  type Values,
+} from '../../kv/region-access.ts';
+import { TIME_UNKNOWN } from '../../kv/stored-value.ts';
+import type { Region } from '../../meta/region.ts';
+import type { ClusterView } from '../../region/cluster-view.ts';
+import type { RequestHeader, WriteOutcome } from '../../region/messages.ts';
+import { headerOf, NO_CONTEXT, refuseContext, refuseMode, type StoreIdentity } from './request-context.ts';
+
+export interface KvOptions extends RegionAccessOptions {
+  readonly identity: StoreIdentity;
+  readonly clock: Clock;
+  /** Decides what has expired, and when a time to live begins. */
+  readonly cluster: Pick<ClusterView, 'nowMs' | 'passedMs' | 'awaitsTime' | 'featureLevel'>;
+  readonly enableTtl: boolean;
+  readonly keySizeMaxBytes: number;
+}
+
+/** What a caller knows about its own deadline. */
+export interface CallInfo {
+  /** Monotonic time of arrival. */
+  readonly nowMs: number;
+  /** Time the caller waits; undefined if it did not say. */
+  readonly timeoutMs: number | undefined;
+  /** Another store passed it on; it goes no further. */
+  readonly isForwarded?: boolean;
+}
+
+export type Respond<T> = (response: T) => void;
+
+/** At most one of both says something: an obstacle of the region, or a refusal for good. */
+export type Fail = (regionError: WireRegionError | undefined, error: string) => void;
+
+export interface RangeRead {
+  readonly keys: readonly Uint8Array[];
+  /** See {@link ReadRequest.scanEnd}. */
+  readonly scanEnd?: Uint8Array | undefined;
+  /** Only the history is read, which a paused region still shows. */
+  readonly isHistory?: boolean;
+  /** The reader waits for what follows, and so is content with what a sleeper has: that need not wake for it. */
+  readonly isPatient?: boolean;
+  /** See {@link ReadRequest.openedAt}. */
+  readonly openedAt?: number | undefined;
+}
+
+/** For what a write needs the time. */
+export interface TimeNeeds {
+  readonly hasTtl: boolean;
+  readonly hasCondition?: boolean;
+}
+
+export type Written = Extract<WriteOutcome, { type: 'ok' }>;
+
+export class WireAccess {
+  readonly #options: KvOptions;
+  readonly #regions: RegionAccess;
+
+  constructor(options: KvOptions) {
+    this.#options = options;
+    this.#regions = new RegionAccess(options);
+  }
+
+  get storeId(): number {
+    return this.#options.identity.storeId;
+  }
+
+  /** Answers a request that is not for this store or its mode; true if it did. */
+  refuse(context: Context | undefined, cf: string, fail: Fail): boolean {
+    const refusal = refuseContext(context, this.#options.identity);
+    if (refusal !== undefined) {
+      fail(toWireRegionError(refusal), '');
+      return true;
+    }
+    return this.refuseText(refuseMode(context, cf), fail);
+  }
+
+  refuseText(problem: string | undefined, fail: Fail): boolean {
+    if (problem === undefined) {
+      return false;
+    }
+    fail(undefined, problem);
+    return true;
+  }
+
+  /** `allowed` runs when the engine may be read, in that very turn. */
+  read(
+    context: Context | undefined,
+    call: CallInfo,
+    { keys, scanEnd, isHistory, isPatient = false, openedAt }: RangeRead,
+    fail: Fail,
+    allowed: (region: Region) => void,
+  ): void {
+    this.#options.backend.read({
+      header: headerOf(context ?? NO_CONTEXT, call.nowMs, call.timeoutMs),
+      keys,
+      isPointRead: false,
+      ...(scanEnd === undefined ? {} : { scanEnd }),
+      ...(isHistory === true ? { isHistory, isPatient } : {}),
+      ...(openedAt === undefined ? {} : { openedAt }),
+      replicaRead: context?.replicaRead ?? false,
+      respond: (outcome) => {
+        if (outcome.type === 'ok') {
+          allowed(outcome.region);
+        } else {
+          fail(toWireRegionError(outcome.error), '');
+        }
+      },
+    });
+  }
+
+  write(
+    context: Context | undefined,
+    call: CallInfo,
+    ops: readonly WriteOp[],
+    answer: (regionError: WireRegionError | undefined, error: string, written?: Written) => void,
+  ): void {
+    this.#options.backend.write({
+      header: headerOf(context ?? NO_CONTEXT, call.nowMs, call.timeoutMs),
+      ops,
+      respond: (outcome) => {
+        if (outcome.type === 'ok') {
+          answer(undefined, '', outcome);
+        } else if (outcome.error.type === 'maintenance' && outcome.error.code === 'MaintenanceDraining') {
+          // It may last for days: an obstacle of the region would make every client ask again and again.
+          answer(undefined, formatRegionError(outcome.error));
+        } else {
+          answer(toWireRegionError(outcome.error), '');
+        }
+      },
+    });
+  }
+
+  /** See {@link RegionAccess.get}. */
+  get(
+    context: Context | undefined,
+    call: CallInfo,
+    keys: readonly Uint8Array[],
+    fail: Fail,
+    found: (values: Values) => void,
+  ): void {
+    const header = headerOf(context ?? NO_CONTEXT, call.nowMs, call.timeoutMs);
+    this.#regions.get(
+      header,
+      context?.replicaRead ?? false,
+      keys,
+      (error) => fail(toWireRegionError(error), ''),
+      found,
+    );
+  }
+
+  /** See {@link RegionAccess.readPage}. A scan may run for a long time, so each page has a deadline of its own. */
+  readPage<Entry>(
+    context: Context | undefined,
+    { timeoutMs }: Pick<CallInfo, 'timeoutMs'>,
+    request: PageRequest,
+    entryOf: (key: Uint8Array, value: DataValue) => Entry,
+  ): Promise<Page<Entry>> {
+    const header = (): RequestHeader => headerOf(context ?? NO_CONTEXT, this.#options.clock.monoMs(), timeoutMs);
+    return this.#regions.readPage(request, header, entryOf);
+  }
+
+  readFailure(failure: unknown): WireRegionError {
+    return toWireRegionError(this.#regions.errorOf(failure));
+  }
+
+  /**
+   * Answers a write that needs the time of the cluster while this store does not know it; true if it did.
+   * @param hasCondition what it compares with may have ended while this store was down
+   */
+  refuseUntimed({ hasTtl, hasCondition }: TimeNeeds, fail: Fail): boolean {
+    const { cluster, enableTtl } = this.#options;
+    const isNeeded =
+      (hasTtl && cluster.nowMs() === undefined) || (hasCondition === true && enableTtl && cluster.awaitsTime());
+    return this.refuseForNow(isNeeded ? TIME_UNKNOWN : undefined, fail);
+  }
+
+  /** Answers what can be done a little later; true if there is a reason. */
+  refuseForNow(reason: string | undefined, fail: Fail): boolean {
+    if (reason === undefined) {
+      return false;
+    }
+    fail(toWireRegionError({ type: 'server-is-busy', reason, backoffMs: 0 }), '');
+    return true;
+  }
+
+  keyProblem(key: Uint8Array): string | undefined {
+    const { keySizeMaxBytes } = this.#options;
+    return key.length > keySizeMaxBytes
+      ? `max key size exceeded, size: ${key.length}, limit: ${keySizeMaxBytes}`
+      : undefined;
+  }
+}

@@ -2,7 +2,8 @@
  * Refuses a flag that names what a command acts on if it is given twice. The parser would keep only the last value, and the
  * command would silently skip the other one. For plain settings the last value wins, so that aliases can be overridden.
  */
-import type { Command } from 'commander';
+import { isDeepStrictEqual } from 'node:util';
+import type { Command, Option } from 'commander';
 import { UsageError } from './failure.ts';
 
 const TARGET_FLAGS: ReadonlySet<string> = new Set(
@@ -11,14 +12,23 @@ const TARGET_FLAGS: ReadonlySet<string> = new Set(
   value-column value-columns`.split(/\s+/),
 );
 
+/** Returns whether the option's parser has added the value to the earlier ones instead of replacing them. */
+function hasCollected(command: Command, option: Option, value: string): boolean {
+  const parsed: unknown = command.getOptionValue(option.attributeName());
+  if ((option.parseArg?.length ?? 0) > 1) {
+    return true;
+  }
+  // A parser whose second parameter has a default does not show that parameter in its length.
+  const alone = option.parseArg?.<unknown>(value, undefined);
+  return Array.isArray(parsed) && Array.isArray(alone) && !isDeepStrictEqual(parsed, alone);
+}
+
 export function refuseRepeatedTargets(command: Command): void {
   for (const option of command.options) {
-    // A parser that takes the earlier value collects all of them.
-    const isCollected = (option.parseArg?.length ?? 0) > 1;
-    if (option.required && !isCollected && TARGET_FLAGS.has(option.name())) {
+    if (option.required && TARGET_FLAGS.has(option.name())) {
       let first: string | undefined;
       command.on(`option:${option.name()}`, (value: string) => {
-        if (first !== undefined && first !== value) {
+        if (first !== undefined && first !== value && !hasCollected(command, option, value)) {
           throw new UsageError(
             `--${option.name()} is given twice, as ${JSON.stringify(first)} and as ${JSON.stringify(value)}`,
             /s>$|<list>$/.test(option.flags)

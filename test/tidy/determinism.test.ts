@@ -46,6 +46,17 @@ const JOBS = [
   'src/region/snapshot/receive.ts',
   'src/region/snapshot/send.ts',
   'src/region/split/check.ts',
+  'src/region/split/size-scan.ts',
+] as const;
+
+/** These parts of PD wait for its log, so that the logic beside them can be synchronous. */
+const PD_MANAGERS = [
+  'src/pd/documents/document-manager.ts',
+  'src/pd/documents/pause-manager.ts',
+  'src/pd/schedule/controls.ts',
+  'src/pd/schedule/operator-waits.ts',
+  'src/pd/schedule/scheduler-manager.ts',
+  'src/pd/schedule/split-requests.ts',
 ] as const;
 
 const deterministic = readSources('src').filter(({ path }) => !isIn(path, ...WORLD));
@@ -89,7 +100,9 @@ describe('deterministic code', () => {
   });
 
   test('is synchronous where it decides', () => {
-    const files = deterministic.filter(({ path }) => isIn(path, ...SYNCHRONOUS) && !isIn(path, ...JOBS));
+    const files = deterministic.filter(
+      ({ path }) => isIn(path, ...SYNCHRONOUS) && !isIn(path, ...JOBS, ...PD_MANAGERS),
+    );
     expect(places(/\basync\s+(function\b|\(|[#\w]+\s*(\(|<|=>))|\bawait\s|\bPromise\./, files)).toEqual([]);
   });
 });

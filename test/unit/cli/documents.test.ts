@@ -121,7 +121,7 @@ describe('commands about documents', () => {
     const reasons = fake.asked.map((request) => (request as { header: { reason: string } }).header.reason);
     expect(reasons).toEqual(['new shop', 'shop closed', '']);
     const long = await fake.run(['ctl', 'apply', '-f', path, '--reason', 'x'.repeat(513)]);
-    expect([long.code, long.stderr]).toEqual([1, expect.stringContaining('at most 512')]);
+    expect([long.code, long.stderr]).toEqual([1, expect.stringContaining('the limit is 512')]);
     expect(fake.asked).toHaveLength(3);
     const described = await fake.run(['ctl', 'describe', 'partition', 'part1', '-o', 'json']);
     expect(JSON.parse(described.stdout)).toMatchObject({ lastChange: { by: 'cli', reason: 'to try it' } });

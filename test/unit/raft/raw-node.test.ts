@@ -543,7 +543,7 @@ describe('configuration and start', () => {
     storage.setHardState({ term: 5, vote: 0, commit: 3 });
     expect(() => new LabNode(1, { storage })).toThrow(RaftInvariantError);
     // A term behind the log would let this member lead a term that is over.
-    expect(() => new LabNode(1, { ...TRIO, terms: [1, 3], hardState: { term: 2 } })).toThrow(/behind its log/);
+    expect(() => new LabNode(1, { ...TRIO, terms: [1, 3], hardState: { term: 2 } })).toThrow(/but its log has term 3/);
   });
 
   test('a member that failed must not be used any more', () => {

@@ -115,13 +115,13 @@ export function checkRegion(facts: RegionFacts, storeId: number): Finding[] {
     add('LogEnd', `the log ends at ${last}, but ${Math.max(commit, apply.truncatedIndex)} is committed`);
   }
   if (log.count > 0 && log.lastIndex > last) {
-    add('LogEnd', `there are entries up to ${log.lastIndex} behind the last index ${last}`);
+    add('LogEnd', `there are entries up to ${log.lastIndex} after the last index ${last}`);
   }
   if (apply.appliedIndex > commit) {
     add('AppliedBeyondCommit', `${apply.appliedIndex} is applied, but only ${commit} committed`);
   }
   if (apply.appliedIndex < apply.truncatedIndex) {
-    add('LogGap', `the log begins behind ${apply.truncatedIndex}, but only ${apply.appliedIndex} is applied`);
+    add('LogGap', `the log begins after ${apply.truncatedIndex}, but only ${apply.appliedIndex} is applied`);
   }
   const present = log.count > 0 && log.lastIndex >= first;
   if (last >= first && (!present || log.firstIndex > first)) {
@@ -242,7 +242,7 @@ async function sumRows(
         }
         sums.sizeBytes += record.value.length;
         if (!family.isValidValue(record.value)) {
-          onBad(key, 'the bytes are no stored value');
+          onBad(key, 'the bytes are not a valid stored value');
         }
         onRow(key, record.value, record.key);
       }

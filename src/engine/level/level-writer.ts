@@ -137,7 +137,7 @@ export class LevelWriter {
       betweenAppends: (work) => this.#toJournal.alone(work),
       onFailure: (error) => {
         if (!(error instanceof EngineClosedError)) {
-          this.#gate.poison(`a file of the journal cannot be given up: ${nativeErrorMessage(error)}`, error);
+          this.#gate.poison(`a file of the journal cannot be released: ${nativeErrorMessage(error)}`, error);
         }
       },
     });

@@ -138,7 +138,7 @@ describe('an encrypted cluster', () => {
   });
 
   test('a watch outlives its certificate if the files were renewed, and says why it exits if they were not', async () => {
-    const lifeMs = 8_000;
+    const lifeMs = 15_000;
     const issued = ours.issue({ toDays: lifeMs / 86_400_000 });
     const expiredAtMs = Date.now() + lifeMs + 1_000;
     const [renewed, expired] = ['renewed', 'expired'].map(
@@ -155,7 +155,11 @@ describe('an encrypted cluster', () => {
     const seenBy = (watches: Program[], value: string) =>
       waitFor(
         `the watches to print ${value}`,
-        async () => (await db.put('w', value)) && watches.every(({ stdout }) => stdout.includes(value)),
+        async () => {
+          await db.put('w', value);
+          watches.forEach(({ stdout, stderr }) => expect(stdout, stderr).toContain(value));
+          return true;
+        },
       );
     await seenBy([renewed, expired], 'before');
     ours.write(cluster.directory.path, ours.issue(), 'renewed');

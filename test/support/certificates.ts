@@ -151,7 +151,7 @@ export function createAuthority(name = 'test authority'): Authority {
           issuer: name,
           publicKey: pair.publicKey,
           notBeforeMs: nowMs + (options.fromDays ?? -1) * DAY_MS,
-          notAfterMs: nowMs + (options.toDays ?? 5) * DAY_MS,
+          notAfterMs: Date.now() + (options.toDays ?? 5) * DAY_MS,
           extensions: [
             extension(OID_KEY_USAGE, true, bits(Buffer.from([0x80]), 7)),
             extension(OID_EXTENDED_KEY_USAGE, false, sequence(oid(OID_SERVER_AUTH), oid(OID_CLIENT_AUTH))),

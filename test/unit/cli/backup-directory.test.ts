@@ -4,7 +4,7 @@ import * as promises from 'node:fs/promises';
 import { hostname } from 'node:os';
 import { basename, join } from 'node:path';
 import { pack } from 'tar-stream';
-import { afterEach, describe, expect, test, vi } from 'vitest';
+import { afterEach, describe, expect, onTestFinished, test, vi } from 'vitest';
 import { utf8 } from '../../../src/base/bytes.ts';
 import { RefusedError } from '../../../src/client/core/errors.ts';
 import { DirectoryLock } from '../../../src/cli/backup/directory-lock.ts';
@@ -12,6 +12,7 @@ import { DirectoryOutput } from '../../../src/cli/backup/directory-output.ts';
 import { writeWhole } from '../../../src/cli/backup/file-writing.ts';
 import type { BackupOrigin } from '../../../src/cli/backup/format/manifest.ts';
 import { StreamOutput } from '../../../src/cli/backup/stream-output.ts';
+import { brokenOff } from '../../support/region-fake.ts';
 import { backupDirectory, ENTRIES, RULE, World } from './backup-world.ts';
 import { type RunOptions, type RunOutcome, runAlone } from './harness.ts';
 
@@ -334,6 +335,30 @@ test('an interruption ends the check of a backup before a corrupt file is reache
   ]) {
     const { code, stdout, stderr } = await new World().run(args, { signal: AbortSignal.abort(new Error('stop')) });
     expect([code, stdout, stderr.includes(rangeName(3))]).toEqual([130, '', false]);
+  }
+});
+
+test('the table of a verification says whether the backup is corrupt', async () => {
+  const dir = await backupOf(new World(ENTRIES));
+  expect((await runAlone(['backup', 'verify', dir])).stdout).toMatch(/verified +the backup is intact/);
+  fs.rmSync(join(dir, rangeName(1)));
+  expect((await runAlone(['backup', 'verify', dir])).stdout).toMatch(/verified +corrupt[^]*range-000001/);
+});
+
+test('backup and restore retry for a minute, even with a shorter --timeout', async () => {
+  const dir = fresh();
+  let nowMs = 0;
+  const now = vi.spyOn(performance, 'now').mockImplementation(() => nowMs);
+  onTestFinished(() => now.mockRestore());
+  for (const command of ['backup', 'restore']) {
+    let steps = 0;
+    const world = new World(ENTRIES, 7n, () => {
+      if (steps++ === 0) {
+        nowMs += 59_000;
+        throw brokenOff();
+      }
+    });
+    expect(await world.run([command, dir, '--timeout', '5s'])).toMatchObject({ code: 0 });
   }
 });
 

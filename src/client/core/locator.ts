@@ -2,7 +2,7 @@
 import { compareBytes, EMPTY_BYTES } from '../../base/bytes.ts';
 import type { RegionId, StoreId } from '../../base/ids.ts';
 import type { TimerId } from '../../env/clock.ts';
-import type { Region } from '../../meta/region.ts';
+import type { Peer, Region } from '../../meta/region.ts';
 import { backoffMs } from './backoff.ts';
 import type { Call } from './call.ts';
 import { LOOKUP_REGIONS, LOOKUPS_MAX, PD_TRY_TIMEOUT_MS, RELOADS_MAX, STORE_BACKOFF_CAP_MS } from './defaults.ts';
@@ -14,6 +14,8 @@ import type { Tracer } from './trace.ts';
 
 /** A region whose leader is unknown is asked for again no sooner than this. */
 const RELOAD_INTERVAL_MS = 100;
+
+const DROPPED_ROUTES_MAX = 1024;
 
 export interface LocatorOptions {
   readonly env: ClientEnv;
@@ -48,6 +50,9 @@ export class Locator {
   readonly #reloading = new Map<RegionId, number>();
   readonly #addresses = new Map<StoreId, string>();
   #isPrefetching = false;
+  #hasReloadFailed = false;
+  /** Routes that a store has refuted. They are better than none if PD turns out to be down. */
+  readonly #dropped = new Map<RegionId, { readonly region: Region; readonly rotation: number }>();
 
   constructor(options: LocatorOptions, owner: LocatorOwner) {
     this.#env = options.env;
@@ -58,9 +63,9 @@ export class Locator {
     this.cache = new RegionCache(options.regionCacheMax);
   }
 
-  /** Whether the last lookup has failed. */
+  /** Whether PD failed to answer the last request for a region. */
   get isPdDown(): boolean {
-    return this.#lookupFailures > 0;
+    return this.#lookupFailures > 0 || this.#hasReloadFailed;
   }
 
   cached({ kind, args }: Call): CachedRegion | undefined {
@@ -73,6 +78,16 @@ export class Locator {
     call.phase = 'routing';
     this.#waiting.push(call);
     this.#pumpLookups();
+  }
+
+  /** Keeps a route that was dropped from the cache after `peer` refused a call. The call may end before PD is known to be down. */
+  keepAsFallback({ region }: CachedRegion, peer: Peer): void {
+    this.#dropped.delete(region.id);
+    this.#dropped.set(region.id, { region, rotation: region.peers.findIndex(({ id }) => id === peer.id) + 1 });
+    const [oldest] = this.#dropped.keys();
+    if (this.#dropped.size > DROPPED_ROUTES_MAX && oldest !== undefined) {
+      this.#dropped.delete(oldest);
+    }
   }
 
   knownAddress(store: StoreId): string | undefined {
@@ -142,6 +157,7 @@ export class Locator {
       for (const call of waiting) {
         call.cause = failure;
       }
+      this.#restoreDroppedRoutes();
       this.#waiting = waiting.filter((call) => !this.#retriesOnOldRoute(call));
       this.#lookupTimer ??= this.#env.clock.setTimer(
         delayMs,
@@ -154,6 +170,7 @@ export class Locator {
       return;
     }
     this.#lookupFailures = 0;
+    this.#hasReloadFailed = false;
     for (const call of waiting) {
       if (this.cached(call) !== undefined) {
         this.#owner.dispatch(call);
@@ -168,16 +185,19 @@ export class Locator {
     this.#pumpLookups();
   }
 
-  /** After a failed look-up, puts the region that the call last used back into the cache and tries its next replica. */
-  #retriesOnOldRoute(call: Call): boolean {
-    const { entry } = call;
-    if (entry !== undefined && this.cached(call) === undefined) {
-      const restored = this.cache.insert(entry.region, undefined);
+  /** After a failed lookup, puts the dropped routes back into the cache, each starting at its next replica. */
+  #restoreDroppedRoutes(): void {
+    for (const { region, rotation } of this.#dropped.values()) {
+      const restored = this.cache.byId(region.id) === undefined ? this.cache.insert(region, undefined) : undefined;
       if (restored !== undefined) {
-        restored.rotation = entry.region.peers.findIndex(({ id }) => id === call.peer?.id) + 1;
+        restored.rotation = rotation;
         restored.needsReload = true;
       }
     }
+    this.#dropped.clear();
+  }
+
+  #retriesOnOldRoute(call: Call): boolean {
     if (this.cached(call) === undefined) {
       return false;
     }
@@ -233,6 +253,7 @@ export class Locator {
       (route) => {
         done();
         this.#lookupFailures = 0;
+        this.#hasReloadFailed = false;
         if (route !== undefined) {
           this.cache.insert(route.region, route.leader);
           this.#prefetchAddresses(route.region);
@@ -240,6 +261,7 @@ export class Locator {
       },
       () => {
         // The cached view stays; the next failed try asks again.
+        this.#hasReloadFailed = true;
         done();
       },
     );

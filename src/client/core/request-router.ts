@@ -447,6 +447,7 @@ export class RequestRouter implements StoreConnOwner {
         if (this.cache.learnEpochs(entry, error.currentRegions, peer.storeId) === 'updated') {
           this.#retryNow(call, cause);
         } else {
+          this.locator.keepAsFallback(entry, peer);
           this.#retryLater(call, cause, 0);
         }
         return;
@@ -513,6 +514,7 @@ export class RequestRouter implements StoreConnOwner {
   #distrustRoute(call: Call, entry: CachedRegion, peer: Peer): void {
     if (!this.locator.isPdDown) {
       this.cache.drop(entry);
+      this.locator.keepAsFallback(entry, peer);
     } else {
       entry.needsReload = true;
       this.#tryNextReplica(call, entry, peer);
@@ -525,8 +527,11 @@ export class RequestRouter implements StoreConnOwner {
       this.#retryLater(call, cause, 0);
       return;
     }
-    const isKnownPeer = this.cache.setLeader(entry, leader);
-    if (isKnownPeer && this.#pool.isAvailable(leader.storeId)) {
+    if (!this.cache.setLeader(entry, leader) && this.locator.isPdDown) {
+      // The leader joined after the region was cached, and PD cannot confirm it. A store checks only the version of the epoch.
+      entry.leader = leader;
+    }
+    if (entry.leader !== undefined && this.#pool.isAvailable(leader.storeId)) {
       this.#retryNow(call, cause);
       return;
     }

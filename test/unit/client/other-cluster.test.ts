@@ -57,3 +57,28 @@ test.each([
   await cluster.clock.drive(db.put('k', 'new'));
   expect(cluster.get('k')).toBe('new');
 });
+
+test('while PD is down, a route is not lost with a call that ends before the lookup does', async () => {
+  const { cluster, db } = await open();
+  cluster.net.setReach('pd:1', 'down');
+  const former = cluster.regionOf('k').leader?.storeId as number;
+  cluster.setLeader('k', (former % 3) + 1);
+  cluster.interfere = ({ store }) =>
+    store === former ? { regionError: { regionNotFound: { regionId: 1 } } } : 'serve';
+  await cluster.clock.drive(db.put('k', 'lost', { timeoutMs: 200 }).catch(() => {}));
+  await cluster.clock.drive(db.put('k', 'new'));
+  expect(cluster.get('k')).toBe('new');
+});
+
+test('while PD is down, a client follows a leader that joined after the region was cached', async () => {
+  const cluster = new FakeCluster({ stores: 4 });
+  const db = await cluster.clock.drive(connectWith(cluster.env, { pd: 'pd:1' }));
+  await cluster.clock.drive(db.put('k', 'old'));
+  await cluster.clock.advance(100);
+  cluster.net.setReach('pd:1', 'down');
+  cluster.movePeer('k', 1, 4);
+  cluster.stopStore(1);
+  await cluster.clock.advance(10);
+  await cluster.clock.drive(db.put('k', 'new', { timeoutMs: 20_000 }));
+  expect(cluster.get('k')).toBe('new');
+});

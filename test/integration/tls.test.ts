@@ -153,14 +153,11 @@ describe('an encrypted cluster', () => {
     ) as [Program, Program];
     const db = await cluster.client();
     const seenBy = (watches: Program[], value: string) =>
-      waitFor(
-        `the watches to print ${value}`,
-        async () => {
-          await db.put('w', value);
-          watches.forEach(({ stdout, stderr }) => expect(stdout, stderr).toContain(value));
-          return true;
-        },
-      );
+      waitFor(`the watches to print ${value}`, async () => {
+        await db.put('w', value);
+        watches.forEach(({ stdout, stderr }) => expect(stdout, stderr).toContain(value));
+        return true;
+      });
     await seenBy([renewed, expired], 'before');
     ours.write(cluster.directory.path, ours.issue(), 'renewed');
     await waitFor('the certificate to expire', () => Date.now() > expiredAtMs);

@@ -1,8 +1,9 @@
-/** `docs/internals/merge.md` names the script that covers each line; every name must be the title of a test. */
+/** Every id in the tables of `docs/internals/merge.md` has tests in the index, and every name there is the title of a test. */
 import { describe, expect, test } from 'vitest';
 import { listFiles, readText } from './source-tree.ts';
 
 const DOC = 'docs/internals/merge.md';
+const INDEX = 'test/scenario/merge-index.md';
 
 /** Titles of all tests, as patterns: parts that a template fills in match anything. */
 function titles(): RegExp[] {
@@ -24,8 +25,8 @@ function titles(): RegExp[] {
 }
 
 /** Cells of the table rows whose first cell matches. */
-function rows(first: RegExp): string[][] {
-  return readText(DOC)
+function rows(path: string, first: RegExp): string[][] {
+  return readText(path)
     .split('\n')
     .filter((line) => line.startsWith('|'))
     .map((line) =>
@@ -39,36 +40,30 @@ function rows(first: RegExp): string[][] {
 
 const namesIn = (cell: string): string[] => [...cell.matchAll(/`([^`]+)`/g)].map(([, name]) => name as string);
 
+const idsIn = (path: string, pattern: RegExp): string[] => rows(path, pattern).map(([id = '']) => id);
+
 describe('the document about merges', () => {
   const known = titles();
   const isTitle = (name: string): boolean => known.some((title) => title.test(name));
 
-  test('has every race once, each with a script that exists', () => {
-    const races = rows(/^R\d+$/);
-    const numbers = races.map(([id = '']) => Number(id.slice(1)));
+  test('has every race once, every crash point, and the cases of a store that missed a merge', () => {
+    const numbers = idsIn(DOC, /^R\d+$/).map((id) => Number(id.slice(1)));
     expect(numbers).toEqual([...new Set(numbers)].toSorted((x, y) => x - y));
     expect(numbers.length).toBeGreaterThanOrEqual(50);
-    for (const [id, , , covered = ''] of races) {
+    expect(new Set(idsIn(DOC, /^C\d+$/)).size).toBe(11);
+    expect(idsIn(DOC, /^F\d+$/).length).toBeGreaterThan(8);
+  });
+
+  test('has a script that exists for every check, crash point, missed merge and race', () => {
+    const anyId = /^[PCFR]\d+$/;
+    expect(idsIn(INDEX, anyId)).toEqual(idsIn(DOC, anyId));
+    for (const [id, covered = ''] of rows(INDEX, anyId)) {
       const names = namesIn(covered);
       expect(
         names.filter((name) => !isTitle(name)),
         `${id}`,
       ).toEqual([]);
       expect(names.length, `scripts of ${id}`).toBeGreaterThan(0);
-    }
-  });
-
-  test('has a script for every line of the crash table and of what a returning store finds', () => {
-    const crashes = rows(/^C\d+$/);
-    expect(new Set(crashes.map(([id]) => id)).size).toBe(11);
-    const text = readText(DOC);
-    const found = text.slice(text.indexOf('## What a store finds'), text.indexOf('## Races'));
-    const returning = found.split('\n').filter((line) => line.startsWith('| ') && !line.startsWith('| situation'));
-    expect(returning.length).toBeGreaterThan(8);
-    for (const line of [...crashes.map((cells) => cells.at(-1) ?? ''), ...returning]) {
-      const names = namesIn(line);
-      expect(names.length, line).toBeGreaterThan(0);
-      expect(names.filter((name) => !isTitle(name))).toEqual([]);
     }
   });
 });

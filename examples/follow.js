@@ -1,5 +1,5 @@
 /**
- * Prints the changes of a range and goes on where it stopped:
+ * Prints the changes of a range and, after a restart, resumes where it stopped:
  *
  *   node examples/follow.js 127.0.0.1:2379 order/ position.txt
  */
@@ -14,7 +14,7 @@ try {
   for await (const change of db.watch(prefix(range), saved === undefined ? { initial: true } : { from: saved })) {
     process.stdout.write(`${change.type} ${change.key} ${change.value ?? ''}\n`);
     if (change.position !== undefined) {
-      // Written whole or not at all: half a position is none.
+      // The rename is atomic, so a crash cannot leave a partly written position.
       await writeFile(`${file}.new`, change.position);
       await rename(`${file}.new`, file);
     }
@@ -23,7 +23,7 @@ try {
   if (!(error instanceof GapError)) {
     throw error;
   }
-  process.stderr.write('changes were missed while this program was away: remove the file to begin anew\n');
+  process.stderr.write('changes expired before they were read: delete the position file to start again\n');
   process.exitCode = 1;
 } finally {
   await db.close();

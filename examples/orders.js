@@ -1,6 +1,6 @@
 /**
- * Prints made-up orders as tab-separated text, the same ones every time: `node examples/orders.js > orders.tsv`.
- * The first argument says how many; the default makes several regions in a cluster of `braid dev`.
+ * Prints sample orders as tab-separated text, the same on every run: `node examples/orders.js > orders.tsv`.
+ * The first argument is the number of orders. The default fills several regions of a `braid dev` cluster.
  */
 const CITIES = ['Aarhus', 'Bergen', 'Córdoba', 'Dresden', 'Évora', 'Fez', 'Göteborg', 'Hanoi', 'İzmir', 'Kyiv'];
 const GOODS = ['tea', 'paper', 'lamp', 'kettle', 'blanket', 'notebook', 'chair', 'clock', 'map', 'bicycle bell'];

@@ -9,7 +9,7 @@ type Name = keyof GroupConfig;
 const FLAGS: Readonly<Record<Name, readonly [word: string, meaning: string]>> = {
   sink: ['sink', 'stdout, jsonl:DIRECTORY, kafka://HOST:9092/TOPIC, or the URL of a webhook'],
   format: ['format', 'record format'],
-  encoding: ['encoding', 'random seed for keys and values'],
+  encoding: ['encoding', 'encoding of keys and values'],
   sessionTimeoutMs: ['session-timeout', 'replace a task that sends no heartbeat for this long'],
   heartbeatMs: ['heartbeat', 'interval between heartbeats'],
   checkpointMs: ['checkpoint-every', 'interval between checkpoints'],

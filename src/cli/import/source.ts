@@ -127,7 +127,9 @@ class FileSource implements ImportSource {
       const code = error instanceof Error ? ((error as NodeJS.ErrnoException).code ?? error.message) : String(error);
       throw new InputFileError(
         `the file cannot be read completely: ${code}`,
-        this.isCompressed ? 'the compressed file is incomplete: download or create it again' : 'check the disk',
+        this.isCompressed
+          ? 'the compressed file is incomplete or corrupt: download or create it again'
+          : 'check the disk',
         { cause: error },
       );
     }

@@ -53,7 +53,7 @@ const MOTIVES: Readonly<Record<string, string>> = {
   'joint-state-checker': 'a membership change was incomplete',
   'balance-region': 'data was unevenly distributed across stores',
   'balance-leader': 'leaders were unevenly distributed across stores',
-  'hot-region': 'one store had most of the traffic',
+  'hot-region': 'one store had a large share of the traffic',
   'evict-leader': 'leaders are evicted from the store',
 };
 

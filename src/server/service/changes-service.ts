@@ -47,7 +47,7 @@ const PASSING_CAPTURE_MS = 3_600_000;
 
 function admitCapture({ role = 'admin' }: ServerCall, { forMs, retentionMs }: CaptureRequest): void {
   const lasts = forMs === 0 || Math.max(forMs, retentionMs) > PASSING_CAPTURE_MS;
-  const denial = lasts ? denialOf(role, 'admin', 'the requested recording time exceeds one hour') : undefined;
+  const denial = lasts ? denialOf(role, 'admin', 'recording for more than one hour') : undefined;
   if (denial !== undefined) {
     throw new RpcError(RpcStatus.PERMISSION_DENIED, denial);
   }

@@ -220,7 +220,7 @@ export const TLS_CODES: readonly CodeEntry[] = entriesOf('TLS', 'not made', [
   [
     'not-a-key',
     'A file holds no private key that can be read without a password.',
-    'Provide a certificate in PEM format.',
+    'Provide an unencrypted private key in PEM format.',
   ],
   ['incomplete', 'There is a certificate without a key, or a key without a certificate.', 'Give both.'],
   [

@@ -80,7 +80,7 @@ export const STORE_CODES: readonly CodeEntry[] = entriesOf(
   'not made',
   Object.entries(STEP_REFUSALS).map(([code, { outlook, hint }]) => [
     code,
-    `${MEANINGS[code as keyof typeof STEP_REFUSALS]} ${outlook === 'lasting' ? 'No action is needed. The operator is canceled.' : 'No action is needed. PD sends the step again.'}`,
+    `${MEANINGS[code as keyof typeof STEP_REFUSALS]} ${outlook === 'lasting' ? 'The operator is canceled.' : 'PD sends the step again.'}`,
     sentence(hint),
     code === 'OutcomeUnknown' ? 'unknown' : 'not made',
   ]),

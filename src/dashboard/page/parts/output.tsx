@@ -128,7 +128,7 @@ export function Look({ title, look, values = {}, ...extras }: LookProps): VNode 
       {value ? (
         <Printout output={value} name={title} {...extras} />
       ) : (
-        error === undefined && <Empty isBusy>Sending…</Empty>
+        error === undefined && <Empty isBusy>Loading…</Empty>
       )}
     </Card>
   );

@@ -58,10 +58,12 @@ export function stagesOf(depth: Depth): readonly (readonly Gate[])[] {
         check('page-types', binary('typescript', 'tsc'), '-p', 'src/dashboard/page'),
         check('format', binary('@biomejs/biome', 'biome'), 'format', '.'),
       ],
-      [vitest('unit', ['unit', 'unit-isolated', 'conformance'], 12)],
-      [vitest('models', ['contract', 'property'], 12)],
-      [vitest('simulation', ['scenario', 'sim'], 12)],
-      [vitest('integration', ['integration-paired', 'integration'], 20)],
+      // The simulation uses the processor time that the other two gates leave, one after the other.
+      [
+        vitest('unit', ['unit', 'unit-isolated', 'conformance', 'contract'], 20),
+        { ...vitest('simulation', ['scenario', 'sim', 'property'], 40), isBackground: true },
+        vitest('integration', ['integration-paired', 'integration'], 20),
+      ],
     ];
   }
   return [

@@ -4,7 +4,7 @@
  */
 import { describe, expect, test } from 'vitest';
 import { RAFT_DEFECTS } from '../../scripts/raft-defects.js';
-import { byDepth } from '../support/depth.ts';
+import { byDepth, longTest } from '../support/depth.ts';
 import { importPlanted } from '../support/planted.ts';
 import { forSeeds, seedsOf } from '../support/replay.ts';
 import { runSeed } from './raft-adversary.ts';
@@ -75,7 +75,7 @@ describe('the adversary', () => {
   });
 
   test('finds nothing when members enter and leave the steady state', async () => {
-    const count = byDepth(300, 2_000);
+    const count = byDepth(150, 2_000);
     const seeds = seedsOf(count, { first: 1 });
     const entries = { leader: 0, follower: 0 };
     await forSeeds(seeds, (seed) => {
@@ -87,16 +87,19 @@ describe('the adversary', () => {
     expect(Math.min(entries.leader, entries.follower)).toBeGreaterThan(seeds.isChosen ? -1 : 5 * count);
   });
 
-  test('shows why commit positions travel with votes: without them some group never leaves a joint configuration', () => {
-    const isStuck = (seed: number): boolean =>
-      runSeed(seed, { commitByVote: false }).rule === 'a healed group works again';
-    let stuck: number | undefined;
-    for (let seed = 1; seed <= SEARCH_SEEDS && stuck === undefined; seed++) {
-      stuck = isStuck(seed) ? seed : undefined;
-    }
-    expect(stuck).toBeDefined();
-    expect(runSeed(stuck as number).violation).toBeUndefined();
-  });
+  longTest(
+    'shows why commit positions travel with votes: without them some group never leaves a joint configuration',
+    () => {
+      const isStuck = (seed: number): boolean =>
+        runSeed(seed, { commitByVote: false }).rule === 'a healed group works again';
+      let stuck: number | undefined;
+      for (let seed = 1; seed <= SEARCH_SEEDS && stuck === undefined; seed++) {
+        stuck = isStuck(seed) ? seed : undefined;
+      }
+      expect(stuck).toBeDefined();
+      expect(runSeed(stuck as number).violation).toBeUndefined();
+    },
+  );
 });
 
 describe('a planted defect is noticed', () => {

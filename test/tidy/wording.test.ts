@@ -33,11 +33,12 @@ const FIXED_TEXTS: ReadonlySet<string> = new Set([
   'placement member ',
 ]);
 
-const CHECKS_MANUAL = false;
+/** `silent` is the name of a log level. */
+const LOG_LEVELS = 'warn, error, silent';
 
 const findingsIn = (place: string, text: string): string[] =>
   REPLACED.flatMap(([pattern, instead]) => {
-    const found = pattern.exec(text.toLowerCase());
+    const found = pattern.exec(text.toLowerCase().replace(LOG_LEVELS, ''));
     return found === null ? [] : [`${place}: "${found[0]}" (write: ${instead})`];
   });
 
@@ -89,7 +90,7 @@ test('the texts of the program have no replaced word', () => {
 });
 
 test('the pages for users have no replaced word', () => {
-  const manual = CHECKS_MANUAL ? listFiles('docs').filter((path) => path.endsWith('.md')) : [];
+  const manual = listFiles('docs').filter((path) => path.endsWith('.md'));
   const paths = ['README.md', 'observability/runbook.md', 'observability/alerts.yml', ...manual];
   expect(paths.flatMap(findingsInPage)).toEqual([]);
 });

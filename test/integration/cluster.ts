@@ -163,20 +163,11 @@ export async function braid(
   return ended;
 }
 
-/** A port that was free a moment ago. */
-export async function freePort(): Promise<number> {
-  const server = createServer();
-  await new Promise<void>((resolve, reject) => {
-    server.once('error', reject);
-    server.listen(0, '127.0.0.1', resolve);
-  });
-  const bound = server.address();
-  await new Promise((resolve) => server.close(resolve));
-  if (bound === null || typeof bound === 'string') {
-    throw new Error('no port was bound');
-  }
-  return bound.port;
-}
+/** Returns a free port that no process can get by listening on port 0 or by opening a connection. */
+export const freePort = (): Promise<number> => freePortBase(1);
+
+/** These ports were returned before, and their programs may not be listening yet. */
+const handedOut = new Set<number>();
 
 /**
  * Below those that systems give to outgoing connections, which could take one before its program listens. So could the other of two
@@ -185,7 +176,7 @@ export async function freePort(): Promise<number> {
 const PORT_BASES: readonly [number, number] =
   Number(process.env['VITEST_POOL_ID']) % 2 === 0 ? [21_000, 26_000] : [27_000, 32_000];
 
-/** A first port with `count` free ones behind it. */
+/** A first port with `count` free ones after it. */
 export async function freePortBase(count: number): Promise<number> {
   const isFree = (port: number): Promise<boolean> =>
     new Promise((resolve) => {
@@ -198,7 +189,8 @@ export async function freePortBase(count: number): Promise<number> {
     const base = randomInt(...PORT_BASES);
     let free = true;
     for (let port = base; free && port < base + count; port++) {
-      free = await isFree(port);
+      free = !handedOut.has(port) && (await isFree(port));
+      handedOut.add(port);
     }
     if (free) {
       return base;

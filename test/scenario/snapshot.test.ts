@@ -354,7 +354,7 @@ describe('snapshots', () => {
 
   scenario('P-11 a snapshot asked for while apply is slow holds all that was applied before', async (scene) => {
     const cluster = await scene.start({ stores: 4, config: EARLY_GC });
-    scene.traffic(['m~', 'n~'], 6);
+    const traffic = scene.traffic(['m~', 'n~'], 6);
     const resume = scene.pause(1, 'apply::before-write', 1);
     await cluster.advance(200);
     const learner = cluster.admin(1, {
@@ -367,6 +367,8 @@ describe('snapshots', () => {
     cluster.machine(1).disk.setBehavior({ writeDelayMs: [30, 90] });
     await cluster.until('data on store 4', () => scene.status(4, 1)?.state === 'normal');
     cluster.machine(1).disk.setBehavior({ writeDelayMs: [0.1, 1] });
+    // While six clients write, all replicas are idle at the same moment only by chance.
+    await traffic.stop();
     await cluster.settle();
   });
 

@@ -72,7 +72,7 @@ export function stagesOf(depth: Depth): readonly (readonly Gate[])[] {
     // results do not depend on how much of it they get.
     [
       vitest('integration', ['integration'], 45),
-      { ...vitest('simulation', ['scenario', 'sim', 'property'], 60), isBackground: true },
+      { ...vitest('simulation', ['scenario', 'sim', 'property'], 70), isBackground: true },
       releases,
     ],
     [vitest('integration-paired', ['integration-paired', 'contract', 'unit', 'unit-isolated'], 30)],

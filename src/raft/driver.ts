@@ -1,5 +1,5 @@
 /**
- * Drives one core for whoever runs it: nothing leaves before what it promises is durable. docs/internals/raft.md says why.
+ * Drives one Raft core for its owner: nothing leaves before what it promises is durable. docs/internals/raft.md says why.
  *
  * ```text
  * ready ─┬─► messages of a leader ──────────────────────────────► send

@@ -582,7 +582,7 @@ export class RaftStore {
     }
   }
 
-  /** While its disk is stalled, a store hands its leaders over and campaigns for nothing. It goes on as a follower. */
+  /** While its disk is stalled, a store hands its leaders over and does not campaign. It continues as a follower. */
   #watchDisk(nowMs: number): void {
     const hasChanged = this.#diskWatch.tick(nowMs, this.#engine.writes);
     const isStalled = this.#diskWatch.stall !== undefined;

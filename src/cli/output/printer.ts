@@ -229,7 +229,7 @@ export class Printer {
   }
 
   /**
-   * Prints a result. If nobody reads it, the command continues, so that its exit code still says what happened. Only
+   * Prints a result. If the reader has gone, the command continues, so that its exit code still says what happened. Only
    * {@link stream} ends a command when the reader goes away, because there printing is all of its work.
    */
   async text(data: string | Uint8Array): Promise<void> {

@@ -17,7 +17,7 @@ export const storeEnvironment = (env: Readonly<Record<string, string | undefined
 /**
  * The size of libuv's thread pool is fixed before the first line of a program runs. If nobody has set it, the same
  * command is started again as a child with the right size, and this process only passes signals on.
- * @returns the child's exit code, or undefined if this process may go on itself
+ * @returns the child's exit code, or undefined if this process may continue itself
  */
 export function runWithThreadPool(): Promise<number | undefined> {
   return process.env[POOL_VARIABLE] === undefined ? runAsChild() : runUnlessFirstProcess();
@@ -26,7 +26,7 @@ export function runWithThreadPool(): Promise<number | undefined> {
 /**
  * A process whose disk hangs cannot exit and has itself killed (`endProcess`). The kernel ignores that signal for process 1 of
  * a container, so process 1 only supervises a child.
- * @returns the child's exit code, or undefined if this process may go on itself
+ * @returns the child's exit code, or undefined if this process may continue itself
  */
 export function runUnlessFirstProcess(): Promise<number | undefined> {
   return process.pid === 1 ? runAsChild() : Promise.resolve(undefined);

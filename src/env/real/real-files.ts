@@ -1,4 +1,4 @@
-/** The operating system's files behind the FileSystem seam. */
+/** The operating system's implementation of the FileSystem interface. */
 import { closeSync, constants, openSync, read, readSync } from 'node:fs';
 import { type FileHandle, open, readdir, readFile, rename, rm } from 'node:fs/promises';
 import type { FileSystem, ReadableFile, WritableFile } from '../files.ts';

@@ -48,7 +48,7 @@ export interface RebuildPlan {
   readonly clusterTimeMs: number;
 }
 
-/** The address of a store that nobody knows. It is replaced when the store starts. */
+/** The placeholder for an unknown store address. It is replaced when the store starts. */
 const NO_ADDRESS = '127.0.0.1:0';
 
 /** @throws RecoveryRefusedError */

@@ -76,7 +76,7 @@ export class SplitRequests {
       );
     }
     const running = this.#ctx.placement.controller.runningOn(region.id);
-    // Only splits that somebody asked for divide a pinned region; the size of a region is no reason.
+    // Only splits that the administrator requested divide a pinned region; the size of a region is no reason.
     const { resources } = this.#ctx.placement;
     const paused = resources.pausedReason(known);
     if (paused !== undefined) {

@@ -161,20 +161,41 @@ groups:
           runbook: observability/runbook.md#braiddrainwithoutprogress
   - name: braid-changes
     rules:
+      # PD judges task groups. The window of a minute keeps an alert pending while a task restarts again and again.
       - alert: BraidGroupBehind
-        expr: max by (cluster, group) (braid_group_lag_seconds) > 300
-        for: 5m
+        expr: max by (cluster, group, cause) (max_over_time(braid_group_problem{code="GroupLagging"}[1m])) == 1
+        for: 10m
         labels: { severity: warning }
         annotations:
-          summary: "task group {{ $labels.group }} is {{ $value | humanizeDuration }} behind"
+          summary: "task group {{ $labels.group }} lags by more than its limit (cause: {{ $labels.cause }})"
           runbook: observability/runbook.md#braidgroupbehind
+      - alert: BraidGroupStalled
+        expr: max by (cluster, group, cause) (max_over_time(braid_group_problem{code="GroupStalled"}[1m])) == 1
+        for: 2m
+        labels: { severity: critical }
+        annotations:
+          summary: "task group {{ $labels.group }} cannot deliver (cause: {{ $labels.cause }})"
+          runbook: observability/runbook.md#braidgroupstalled
       - alert: BraidGroupDegraded
-        expr: max by (cluster, group) (braid_group_state{state="degraded"}) == 1
+        expr: max by (cluster, group, cause) (max_over_time(braid_group_problem{code="GroupDegraded"}[1m])) == 1
         for: 1m
         labels: { severity: critical }
         annotations:
-          summary: "task group {{ $labels.group }} has a partition that cannot continue"
+          summary: "task group {{ $labels.group }} has a partition that cannot continue (cause: {{ $labels.cause }})"
           runbook: observability/runbook.md#braidgroupdegraded
+      - alert: BraidGroupHistoryExpiring
+        expr: max by (cluster, group, cause) (max_over_time(braid_group_problem{code="GroupHistoryExpiring"}[1m])) == 1
+        for: 2m
+        labels: { severity: critical }
+        annotations:
+          summary: "task group {{ $labels.group }} is about to miss changes (cause: {{ $labels.cause }})"
+          runbook: observability/runbook.md#braidgrouphistoryexpiring
+      - alert: BraidGroupHistoryCut
+        expr: max by (cluster, group, cause) (max_over_time(braid_group_problem{code="GroupHistoryCut"}[1m])) == 1
+        labels: { severity: critical }
+        annotations:
+          summary: "changes are being deleted before task group {{ $labels.group }} has delivered them (cause: {{ $labels.cause }})"
+          runbook: observability/runbook.md#braidgrouphistorycut
       - alert: BraidStreamPositionExpiring
         expr: max by (cluster, stream) (braid_stream_pinned_seconds / braid_stream_retention_max_seconds) > 0.8
         for: 5m

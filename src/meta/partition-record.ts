@@ -1,4 +1,5 @@
 /** What the checkpoints of a task group say of one partition. Stored as JSON: keys are hex, timestamps decimal. */
+import type { DeliveryFailure } from './delivery-failure.ts';
 
 export interface PartitionProgress {
   /** The sink has acknowledged everything up to this change. */
@@ -8,6 +9,8 @@ export interface PartitionProgress {
   readonly watermark: string;
   /** The key at which the initial scan goes on. */
   readonly scanFrom?: string | undefined;
+  /** Why the position does not move. Read it with `asFailure`. */
+  readonly failure?: DeliveryFailure | undefined;
 }
 
 export interface PartitionRecord {

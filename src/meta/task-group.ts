@@ -6,6 +6,8 @@ export const TASKS_MAX = 256;
 /** Tasks that are started together share their first generation. */
 export const REBALANCE_DELAY_MS = 1_000;
 export const REBALANCE_DELAY_MAX_MS = 60_000;
+/** The default for the lag above which a group is reported. The watermark of a quiet partition is up to 15 s old. */
+export const MAX_LAG_MS = 60_000;
 
 /** Names become parts of Kafka topics and of file names. */
 export const isGroupName = (name: string): boolean => /^[A-Za-z0-9][A-Za-z0-9._-]{0,127}$/.test(name);
@@ -31,6 +33,15 @@ export interface GroupMember {
 /** Of a group that was given no settings. */
 export const NO_CONFIG = '{}';
 
+export interface GroupProblem {
+  readonly code: 'GroupDegraded' | 'GroupHistoryCut' | 'GroupHistoryExpiring' | 'GroupStalled' | 'GroupLagging';
+  /** The cause as one of a few fixed words, for the labels of metrics. */
+  readonly cause: string;
+  /** Names the group and the cause. */
+  readonly message: string;
+  readonly hint: string;
+}
+
 export interface GroupSummary extends GroupDefinition {
   /** Its settings, as a JSON object. */
   readonly config: string;
@@ -45,6 +56,8 @@ export interface GroupSummary extends GroupDefinition {
   readonly unowned: number;
   /** Of the partition that is furthest behind. */
   readonly lagMs: number;
+  /** The most serious one first. PD before 0.6.0 reports none. */
+  readonly problems: GroupProblem[];
 }
 
 export interface Checkpoint {

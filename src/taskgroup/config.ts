@@ -1,5 +1,5 @@
 /** What the cluster keeps for all tasks of a group: their settings, their sink, and how many of them are advised. */
-import { REBALANCE_DELAY_MAX_MS, REBALANCE_DELAY_MS, TASKS_MAX } from '../meta/task-group.ts';
+import { MAX_LAG_MS, REBALANCE_DELAY_MAX_MS, REBALANCE_DELAY_MS, TASKS_MAX } from '../meta/task-group.ts';
 import { ALLOWED_SETTINGS, type Allowed, DEFAULT_GROUP_SETTINGS, type GroupSettings, POSITIVE } from './settings.ts';
 import { ENCODINGS, type Encoding, FORMATS, type Format } from './sinks/format-names.ts';
 
@@ -10,6 +10,8 @@ export interface GroupConfig extends GroupSettings {
   readonly encoding: Encoding;
   /** The first task of an empty group waits so long for others. On Kafka the broker decides. */
   readonly rebalanceDelayMs: number;
+  /** PD reports a group that lags by more than this as a problem. */
+  readonly maxLagMs: number;
   /** These three shape `recommendedTasks`. Nothing starts or refuses a task because of them. */
   readonly tasksMin: number;
   readonly tasksMax: number;
@@ -22,6 +24,7 @@ export const DEFAULT_GROUP_CONFIG: GroupConfig = {
   encoding: 'utf8',
   ...DEFAULT_GROUP_SETTINGS,
   rebalanceDelayMs: REBALANCE_DELAY_MS,
+  maxLagMs: MAX_LAG_MS,
   tasksMin: 1,
   tasksMax: TASKS_MAX,
   desiredPartitionsPerTask: 100,
@@ -32,6 +35,7 @@ export const ALLOWED_CONFIG: Readonly<Record<Exclude<keyof GroupConfig, 'sink'>,
   encoding: ENCODINGS,
   ...ALLOWED_SETTINGS,
   rebalanceDelayMs: { least: 0, most: REBALANCE_DELAY_MAX_MS },
+  maxLagMs: POSITIVE,
   tasksMin: { least: 1, most: TASKS_MAX },
   tasksMax: { least: 1, most: TASKS_MAX },
   desiredPartitionsPerTask: POSITIVE,

@@ -1,11 +1,13 @@
 /** A group as an onlooker sees it in the sync topic and the checkpoints. Looking causes no rebalance. */
 import { sleep } from '../env/clock.ts';
+import { asFailure, type DeliveryFailure, taskFailureIn } from '../meta/delivery-failure.ts';
+import type { GroupProblem } from '../meta/task-group.ts';
 import { tsMs } from '../meta/timestamp.ts';
 import { lowWatermark, partitionRecords } from '../meta/partition-record.ts';
 import type { GroupBackend } from './backend.ts';
+import type { CheckpointEntry } from './checkpoint-store.ts';
 import { type GroupConfig, recommendTasks } from './config.ts';
 import { weightsIn } from './protocol/balance.ts';
-import type { Records } from './protocol/claims.ts';
 import { type Consolidated, emptyConsolidated, mergeMessage, openOffers } from './protocol/merge-state.ts';
 import type { LoggedMessage, PartitionState } from './protocol/message.ts';
 import { type Attempts, persist, settlesWithin } from './run/patience.ts';
@@ -26,6 +28,8 @@ export interface PartitionView {
   /** Its part in the load of a task: 1, or more where tasks weigh bytes. */
   readonly weight: number;
   readonly parents: readonly string[];
+  /** Why its position does not move. */
+  readonly failure?: DeliveryFailure | undefined;
 }
 
 export interface GroupView {
@@ -44,6 +48,10 @@ export interface GroupView {
   readonly recommendedTasks: number;
   /** The settings that the group was given. */
   readonly config: Partial<GroupConfig>;
+  /** As PD judges them, the most serious first. */
+  readonly problems: readonly GroupProblem[];
+  /** Why a task last exited or failed to start, unless the group has worked since. */
+  readonly taskFailure?: DeliveryFailure | undefined;
 }
 
 /** What the coordinator says. */
@@ -52,6 +60,7 @@ export interface Standing {
   /** Task ids of the members: the sync topic does not tell when the last ones have crashed. */
   readonly live?: readonly string[];
   readonly config?: Partial<GroupConfig>;
+  readonly problems?: readonly GroupProblem[];
 }
 
 type Stores = Omit<GroupBackend, 'membership'>;
@@ -66,7 +75,7 @@ async function catchUp(reader: SyncReader, signal: AbortSignal): Promise<Consoli
 
 export async function describeGroup({ syncLog, checkpoints }: Stores, standing: Standing): Promise<GroupView> {
   const cim = await catchUp(new SyncReader(syncLog), new AbortController().signal);
-  return viewOf(cim, partitionRecords(await checkpoints.read()), standing);
+  return viewOf(cim, await checkpoints.read(), standing);
 }
 
 /** A view when tasks say something, and each second. Every rebalance is shown, however short. */
@@ -81,16 +90,15 @@ export async function* followGroup(
   let reading: Promise<LoggedMessage[]> | undefined;
   for (let news: LoggedMessage[] = []; ; ) {
     const [standing, entries] = await persist(attempts, () => Promise.all([ask(), checkpoints.read()]));
-    const records = partitionRecords(entries);
     for (const entry of news.splice(0)) {
       const { type, generation = 0 } = entry.message;
       if (type === 'NEW_EPOCH' && generation > cim.generation) {
         // The answers may be cut off the topic already.
-        yield viewOf({ ...cim, answeredGeneration: generation }, records, standing);
+        yield viewOf({ ...cim, answeredGeneration: generation }, entries, standing);
       }
       mergeMessage(cim, entry);
     }
-    yield viewOf(cim, records, standing);
+    yield viewOf(cim, entries, standing);
     await sleep(env.clock, PAUSE_MS, 'group-follow', signal);
     reading ??= persist(attempts, () => reader.next(signal));
     if (await settlesWithin(env.clock, QUIET_MS, reading)) {
@@ -99,7 +107,9 @@ export async function* followGroup(
   }
 }
 
-function viewOf(cim: Consolidated, records: Records, { nowMs, live, config = {} }: Standing): GroupView {
+function viewOf(cim: Consolidated, entries: readonly CheckpointEntry[], standing: Standing): GroupView {
+  const { nowMs, live, config = {}, problems = [] } = standing;
+  const records = partitionRecords(entries);
   const weights = weightsIn(cim.states);
   const members = live ?? cim.members;
   const offers = openOffers(cim.states)
@@ -120,7 +130,9 @@ function viewOf(cim: Consolidated, records: Records, { nowMs, live, config = {} 
             : (cim.states.get(owner)?.data?.[token]?.state ?? 'CREATED');
       const lagMs = state === 'FINISHED' ? 0 : Math.max(0, Math.round(nowMs - tsMs(BigInt(progress.watermark))));
       const weight = state === 'OPEN' ? (weights.get(token) ?? 1) : 0;
-      return { token, state: state === 'OPEN' ? held : state, owner, ts: progress.watermark, lagMs, weight, parents };
+      const failure = state === 'OPEN' ? asFailure(progress.failure) : undefined;
+      const ts = progress.watermark;
+      return { token, state: state === 'OPEN' ? held : state, owner, ts, lagMs, weight, parents, failure };
     });
   const open = partitions.filter(({ token }) => records.get(token)?.state === 'OPEN');
   const isSettled =
@@ -145,5 +157,7 @@ function viewOf(cim: Consolidated, records: Records, { nowMs, live, config = {} 
     watermark: lowWatermark(records.values())?.toString() ?? null,
     recommendedTasks: recommendTasks(members.length, open.length, config),
     config,
+    problems,
+    taskFailure: taskFailureIn(entries),
   };
 }

@@ -2,7 +2,8 @@
 import { findStream } from './origin.ts';
 import type { PartitionState } from './protocol/message.ts';
 import { hasEnded, newTask, type Task } from './protocol/task-state.ts';
-import { Latch } from './run/patience.ts';
+import { storeTaskFailure } from './run/failures.ts';
+import { Latch, settlesWithin } from './run/patience.ts';
 import { TaskLoop, type TaskSeams } from './run/task-loop.ts';
 import { drawUuid } from './run/uuid.ts';
 import { groupSettings } from './settings.ts';
@@ -10,6 +11,8 @@ import type { RunningTask, TaskOptions, TaskStatus } from './task-options.ts';
 
 /** At the start only: a task that has been a member outlasts any outage. */
 const SYNC_LIMIT_MS = 60_000;
+/** How long a task that fails delays its exit to store the reason. */
+const STORE_FAILURE_MS = 2_000;
 
 function statusOf(task: Task): TaskStatus {
   const { taskID, phase, generation, leadership, data } = task;
@@ -67,7 +70,13 @@ export function runTask(options: TaskOptions, seams?: TaskSeams): RunningTask {
     }
   };
 
-  const done = live();
+  const done = live().catch(async (error: unknown) => {
+    if (!isStopped) {
+      const storing = storeTaskFailure(options.backend.checkpoints, task.taskID, error, env.clock.wallMs());
+      await settlesWithin(env.clock, STORE_FAILURE_MS, storing);
+    }
+    throw error;
+  });
   const ready = Promise.race([active.opened, done]);
   // A caller may look at either of the two.
   ready.catch(() => undefined);

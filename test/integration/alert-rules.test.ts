@@ -28,8 +28,11 @@ const CASES: Readonly<Record<string, readonly [series: string, sound: string, fa
   ProblemPersists: ['braid_pd_problem', '0', '1'],
   PauseOverdue: ['braid_maintenance_overdue_regions', '0', '1'],
   DrainWithoutProgress: ['braid_maintenance_drain_keys', '100-1', '100'],
-  GroupBehind: ['braid_group_lag_seconds', '5', '0+60'],
-  GroupDegraded: ['braid_group_state{state="degraded"}', '0', '1'],
+  GroupBehind: ['braid_group_problem{code="GroupLagging"}', '0', '1'],
+  GroupStalled: ['braid_group_problem{code="GroupStalled"}', '0', '1'],
+  GroupDegraded: ['braid_group_problem{code="GroupDegraded"}', '0', '1'],
+  GroupHistoryExpiring: ['braid_group_problem{code="GroupHistoryExpiring"}', '0', '1'],
+  GroupHistoryCut: ['braid_group_problem{code="GroupHistoryCut"}', '0', '1'],
   StreamPositionExpiring: ['braid_stream_pinned_seconds', '10', '90'],
   HistoryCut: ['braid_changes_history_cut', '0', '1'],
 };

@@ -2,6 +2,7 @@
 import { describe, expect, test } from 'vitest';
 import { AppError } from '../../src/base/app-error.ts';
 import { SILENT_LOGGER } from '../../src/env/log.ts';
+import { refusedRecord } from '../../src/meta/delivery-failure.ts';
 import { describeGroup, followGroup, type GroupView } from '../../src/taskgroup/describe.ts';
 import type { SyncMessage, TaskState } from '../../src/taskgroup/protocol/message.ts';
 import { planReset } from '../../src/taskgroup/reset.ts';
@@ -424,6 +425,80 @@ describe('failures', () => {
     story.stream.exists = true;
     story.coordinator.generations.length = 0;
     await fails(story.start(), 'epochs of another group');
+  });
+});
+
+describe('the failure that holds a partition up', () => {
+  const failureIn = async (story: Story): Promise<unknown> => (await story.view()).partitions[0]?.failure;
+
+  test('is stored once it lasts, keeps its time under the next task, and ends with an acknowledgement', async () => {
+    const story = new Story(1);
+    let isDown = true;
+    const down = new AppError('Sink', 'status 503', { retry: 'backoff', hint: 'repair it' });
+    const options = sinkOf(() => (isDown ? Promise.reject(down) : Promise.resolve()));
+    story.write(1);
+    const first = story.start(options);
+    await story.run(4_000);
+    expect(await failureIn(story)).toBeUndefined();
+    await story.run(8_000);
+    const failure = await failureIn(story);
+    expect(failure).toMatchObject({ source: 'sink', taskID: first.taskID, message: 'status 503', hint: 'repair it' });
+    await story.outcome(first.task.stop());
+    const second = story.start(options);
+    await story.run(12_000);
+    expect(await failureIn(story)).toEqual({ ...(failure as object), taskID: second.taskID });
+    isDown = false;
+    await story.run(4_000);
+    expect(await failureIn(story)).toBeUndefined();
+  });
+
+  test('is no failure while the sink acknowledges a part of each attempt', async () => {
+    const story = new Story(1);
+    story.write(...Array.from({ length: 40 }, (_, key) => key));
+    story.start(
+      sinkOf((_records, _signal, onSafe) => {
+        onSafe?.(1);
+        return Promise.reject(new AppError('Sink', 'status 429', { retry: 'backoff' }));
+      }),
+    );
+    await story.run(12_000);
+    expect(await failureIn(story)).toBeUndefined();
+  });
+
+  test('names a refused record after the task has exited', async () => {
+    const story = new Story(1);
+    const record = refusedRecord({ key: Uint8Array.of(97, 255), ts: 7n }, 900);
+    story.write(1);
+    const { task } = story.start(
+      sinkOf(() => Promise.reject(new AppError('Sink', 'too large', { details: { record } }))),
+    );
+    await expect(story.outcome(task.done)).rejects.toThrow('too large');
+    const failure = { message: 'too large', record: { key: 'a\\xff', revision: '7', sizeBytes: 900 } };
+    expect(await story.view()).toMatchObject({ state: 'empty', partitions: [{ failure }], taskFailure: failure });
+  });
+
+  test('may be a sink that never answers, or a stream that cannot be read', async () => {
+    const story = new Story(1);
+    story.write(1);
+    const { task } = story.start(sinkOf(() => new Promise(() => {})));
+    await story.run(65_000);
+    expect(await failureIn(story)).toMatchObject({ source: 'sink', message: expect.stringContaining('a minute') });
+    await story.outcome(task.stop());
+    (await story.join()).wire.trouble('stream', 'cut', 30_000);
+    await story.run(28_000);
+    expect(await failureIn(story)).toMatchObject({ source: 'stream' });
+    await story.run(15_000);
+    expect(await failureIn(story)).toBeUndefined();
+  });
+
+  test('a task that cannot open its sink says so until another task works', async () => {
+    const story = new Story(1);
+    const { task } = story.start({ openSink: () => Promise.reject(new AppError('Sink', 'no such directory')) });
+    await expect(story.outcome(task.done)).rejects.toThrow('no such directory');
+    expect((await story.view()).taskFailure).toMatchObject({ source: 'task', message: 'no such directory' });
+    story.start();
+    await story.run(3_000);
+    expect((await story.view()).taskFailure).toBeUndefined();
   });
 });
 

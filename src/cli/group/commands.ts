@@ -66,7 +66,7 @@ export function registerGroupCommands(program: Command, app: App): void {
 function listCommand(group: Command, app: App): void {
   addCommand(group, app, {
     usage: 'list',
-    summary: 'List groups with their state, tasks and lag',
+    summary: 'List groups with their state, tasks, lag and problems',
     examples: ['braid group list', 'braid group list --where state=degraded -w'],
     modes: LIST_MODES,
     mode: 'table',
@@ -93,7 +93,7 @@ function watchLimits(session: Session): ReturnType<Session['limits']> {
 function describeCommand(group: Command, app: App): void {
   addCommand<Watched>(group, app, {
     usage: 'describe <name>',
-    summary: 'Show a group: generation, epoch, leader, tasks, partition owners, lag and open offers',
+    summary: 'Show a group: problems, generation, epoch, leader, tasks, partition owners, lag and open offers',
     details: 'Use -o wide to include finished partitions that the group still tracks.',
     arguments: NAME,
     examples: ['braid group describe orders', 'braid group describe orders -w'],

@@ -26,6 +26,7 @@ const FLAGS: Readonly<Record<Name, readonly [word: string, meaning: string]>> = 
     'rebalance-delay',
     'how long the first task waits for others to join; on Kafka the broker decides',
   ],
+  maxLagMs: ['max-lag', 'lag above which "ctl check" and the alerts report the group'],
   tasksMin: ['tasks-min', 'minimum number of tasks that "group describe" recommends'],
   tasksMax: ['tasks-max', 'maximum number of tasks that "group describe" recommends'],
   desiredPartitionsPerTask: [
@@ -35,7 +36,7 @@ const FLAGS: Readonly<Record<Name, readonly [word: string, meaning: string]>> = 
 };
 
 export const GROUP_NAMES: readonly Name[] = Object.keys(FLAGS) as Name[];
-const SHARED_ONLY: readonly Name[] = ['rebalanceDelayMs', 'tasksMin', 'tasksMax', 'desiredPartitionsPerTask'];
+const SHARED_ONLY: readonly Name[] = ['rebalanceDelayMs', 'maxLagMs', 'tasksMin', 'tasksMax', 'desiredPartitionsPerTask'];
 /** What one task may have for itself. */
 export const TASK_NAMES: readonly Name[] = GROUP_NAMES.filter((name) => !SHARED_ONLY.includes(name));
 

@@ -1,12 +1,13 @@
 /** How groups, their partitions and their messages are printed. Field names are API. */
-import { formatDurationMs } from '../../base/units.ts';
+import { formatBytes, formatDurationMs } from '../../base/units.ts';
 import type { GroupDescription, GroupMessage, GroupSummary } from '../../client/group/groups.ts';
+import type { DeliveryFailure } from '../../meta/delivery-failure.ts';
 import type { TaskState } from '../../taskgroup/protocol/message.ts';
-import { type ListShape, type Single, section } from '../output/printer.ts';
+import { type ListShape, type Section, section, type Single } from '../output/printer.ts';
 import type { Column } from '../output/table.ts';
 import { GROUP_NAMES, settingText, wordOf } from './config-flags.ts';
 
-type ColumnsOf<Part extends 'tasks' | 'partitions' | 'offers'> = readonly Column<GroupDescription[Part][number]>[];
+type ColumnsOf<Part extends 'tasks' | 'partitions' | 'offers' | 'problems'> = readonly Column<GroupDescription[Part][number]>[];
 
 const backendOf = (brokers: string): string => brokers || 'embedded';
 
@@ -22,7 +23,9 @@ export const GROUP_SHAPE: ListShape<GroupSummary> = {
     { head: 'partitions', cell: ({ partitions }) => partitions, align: 'right' },
     { head: 'unowned', cell: ({ unowned }) => unowned, align: 'right' },
     { head: 'lag', cell: ({ lagMs }) => formatDurationMs(lagMs), align: 'right' },
+    { head: 'problem', cell: ({ problems }) => problems.map(({ code }) => code).join(',') },
     { head: 'leader', cell: ({ members }) => members[0]?.taskId ?? '', isWide: true },
+    { head: 'cause', cell: ({ problems }) => problems.map(({ message }) => message).join('. ') },
   ],
   toObject: ({ members, ...group }) => ({ ...group, tasks: members.length, leader: members[0]?.taskId ?? null }),
   name: ({ name }) => name,
@@ -49,6 +52,44 @@ const OFFER_COLUMNS: ColumnsOf<'offers'> = [
   { head: 'from', cell: ({ from }) => from },
   { head: 'to', cell: ({ to }) => to },
 ];
+
+const PROBLEM_COLUMNS: ColumnsOf<'problems'> = [
+  { head: 'code', cell: ({ code }) => code },
+  { head: 'problem', cell: ({ message }) => message },
+  { head: 'next step', cell: ({ hint }) => hint },
+];
+
+interface FailureRow extends DeliveryFailure {
+  readonly partitions: number;
+}
+
+const FAILURE_COLUMNS: readonly Column<FailureRow>[] = [
+  { head: 'task', cell: ({ taskID }) => taskID },
+  { head: 'since', cell: ({ sinceMs }) => new Date(sinceMs).toISOString() },
+  { head: 'partitions', cell: ({ partitions }) => partitions, align: 'right' },
+  { head: 'key', cell: ({ record }) => record?.key ?? '' },
+  { head: 'revision', cell: ({ record }) => record?.revision ?? '' },
+  { head: 'size', cell: ({ record }) => (record === undefined ? '' : formatBytes(record.sizeBytes)), align: 'right' },
+  { head: 'error', cell: ({ message }) => message },
+];
+
+/** A sink that is down fails all partitions of its task, so equal errors share a row. */
+function failureRows({ partitions, taskFailure }: GroupDescription): readonly FailureRow[] {
+  const rows = new Map<string, FailureRow>();
+  const add = (failure: DeliveryFailure | undefined, count: number): void => {
+    if (failure !== undefined) {
+      const id = JSON.stringify([failure.taskID, failure.message, failure.record]);
+      const { sinceMs, partitions: before } = rows.get(id) ?? { ...failure, partitions: 0 };
+      rows.set(id, { ...failure, sinceMs: Math.min(sinceMs, failure.sinceMs), partitions: before + count });
+    }
+  };
+  partitions.forEach(({ failure }) => add(failure, 1));
+  add(taskFailure, 0);
+  return [...rows.values()];
+}
+
+const sectionIfAny = <Row>(title: string, columns: readonly Column<Row>[], rows: readonly Row[]): Section[] =>
+  rows.length === 0 ? [] : [section(title, columns, rows)];
 
 export const definitionOf = ({
   name,
@@ -83,8 +124,10 @@ export const descriptionOf = (group: GroupDescription, isWide: boolean): Single 
     { name: 'watermark', value: group.watermark ?? '', isWide: true },
   ],
   sections: [
+    ...sectionIfAny('problems', PROBLEM_COLUMNS, group.problems),
+    ...sectionIfAny('failures', FAILURE_COLUMNS, failureRows(group)),
     section('tasks', TASK_COLUMNS, group.tasks),
-    ...(group.offers.length === 0 ? [] : [section('offers', OFFER_COLUMNS, group.offers)]),
+    ...sectionIfAny('offers', OFFER_COLUMNS, group.offers),
     section(
       'partitions',
       PARTITION_COLUMNS.filter((column) => isWide || column.isWide !== true),

@@ -243,7 +243,7 @@ export class Groups {
 
   async #standing(name: string, options: CallOptions): Promise<Standing> {
     const { group, nowMs } = await this.#find(name, options);
-    return { nowMs, live: group.members.map(({ taskId }) => taskId), config: group.config };
+    return { nowMs, live: group.members.map(({ taskId }) => taskId), config: group.config, problems: group.problems };
   }
 
   /** Keeps the backend open while somebody reads. Following outlasts outages, and its signal is its usual end. */

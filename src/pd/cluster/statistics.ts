@@ -2,6 +2,7 @@
 import { formatRange } from '../../base/key-range.ts';
 import { isPlain, maintenanceOf } from '../../meta/maintenance.ts';
 import { isInJointState } from '../../meta/region.ts';
+import type { GroupProblem } from '../../meta/task-group.ts';
 import type { Cluster } from './cluster.ts';
 import { type RegionInfo, learnersOf, votersOf } from './region-info.ts';
 import { absentMs, type StoreInfo, isLowOnSpace, isPaused, livenessOf } from './store-info.ts';
@@ -24,7 +25,8 @@ export interface Problem {
     | 'MemberSilent'
     | 'ClockDiffers'
     | 'ClusterTimeUnknown'
-    | 'UpgradeUnfinished';
+    | 'UpgradeUnfinished'
+    | GroupProblem['code'];
   readonly message: string;
   readonly hint: string;
   readonly storeId?: number;

@@ -18,6 +18,7 @@ export interface StreamKeeperOptions {
 export class StreamKeeper {
   readonly #options: StreamKeeperOptions;
   readonly #crowded: Map<number, number> = new Map();
+  readonly #spaceCuts: Map<number, number> = new Map();
 
   constructor(options: StreamKeeperOptions) {
     this.#options = options;
@@ -32,12 +33,18 @@ export class StreamKeeper {
     return this.#options.nowMs() ?? this.#options.log.state.timeReservedMs;
   }
 
+  /** By store: the latest time before which it had changes deleted for lack of space, also if it has room again. */
+  get spaceCuts(): ReadonlyMap<number, number> {
+    return this.#spaceCuts;
+  }
+
   /** The answer to a store's report. Leaders decide what is forgotten, so all stores hear of one that has no room. */
   ordersFor({ storeId, historyCutMs = 0 }: StoreHeartbeat): HistoryOrders {
     if (historyCutMs === 0) {
       this.#crowded.delete(storeId);
     } else {
       this.#crowded.set(storeId, historyCutMs);
+      this.#spaceCuts.set(storeId, Math.max(historyCutMs, this.#spaceCuts.get(storeId) ?? 0));
     }
     const { nowMs } = this;
     return {

@@ -64,3 +64,13 @@ export function orderOf(stream: Stream, nowMs: number): StreamOrder {
     keepsMs: Math.ceil(Math.min(wantedMs, stream.retentionMaxMs)),
   };
 }
+
+/**
+ * The cluster time at which a change from `changeMs` may be deleted, which is the inverse of {@link orderOf}.
+ * @param isRenewed a running consumer keeps renewing its pin
+ */
+export function keptUntilMs(stream: Stream, changeMs: number, isRenewed: boolean): number {
+  const pinEnds = stream.pins.filter(({ fromMs }) => fromMs <= changeMs).map(({ setAtMs }) => setAtMs + PIN_LASTS_MS);
+  const wantedMs = isRenewed ? Number.POSITIVE_INFINITY : Math.max(changeMs + stream.retentionMs, ...pinEnds);
+  return Math.min(wantedMs, changeMs + stream.retentionMaxMs);
+}

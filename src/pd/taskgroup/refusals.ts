@@ -70,7 +70,7 @@ function demand(holds: boolean, rule: string): void {
 const demandId = (id: string, what: string): void =>
   demand(id !== '' && id.length <= ID_CHARS_MAX, `${what} must have 1 to ${ID_CHARS_MAX} characters`);
 
-/** The coordinator reads one of the settings; the others are for tasks to check. */
+/** The coordinator depends on one of the settings; the others are for clients to check. */
 function isConfig(text: string): boolean {
   try {
     const { rebalanceDelayMs: delayMs = 0 } = JSON.parse(text) as { readonly rebalanceDelayMs?: number };

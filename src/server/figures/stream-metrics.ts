@@ -38,4 +38,7 @@ export function addStreamMetrics(metrics: Metrics, leading: Leading): void {
   ofGroups('braid_group_state', '1 for the state that the group is in.', ({ state }) =>
     by('state', { empty: 0, rebalancing: 0, stable: 0, degraded: 0, [state]: 1 }),
   );
+  ofGroups('braid_group_problem', '1 for each problem that "braid group list" shows.', ({ problems }) =>
+    problems.map(({ code, cause }) => [{ code, cause }, 1]),
+  );
 }

@@ -59,6 +59,7 @@ import {
   storesSummary,
 } from './admin-wire.ts';
 import type { ServiceContext } from './context.ts';
+import { groupSummaries } from './group-summary.ts';
 import { memberProblems, memberToWire } from './member-calls.ts';
 
 /** Regions, events and operators in one answer at most. */
@@ -154,6 +155,7 @@ export function problemsOf(context: ServiceContext): Problem[] {
     ...documentProblems(placement.resources.store),
     ...memberProblems(context.members()),
     ...(node.isBootstrapped ? processProblems(node.processes.status()) : []),
+    ...groupSummaries(node).flatMap(({ problems }) => problems),
   ];
 }
 

@@ -1,20 +1,34 @@
 /** Task groups at a glance, from what the placement service keeps of them: for lists, metrics and the dashboard. */
+import { taskFailureIn } from '../../meta/delivery-failure.ts';
 import { tsMs } from '../../meta/timestamp.ts';
 import { lowWatermark, partitionRecords } from '../../meta/partition-record.ts';
 import type { GroupSummary } from '../../meta/task-group.ts';
 import type { PdNode } from '../../pd/pd-node.ts';
+import type { Stream } from '../../pd/stream/stream.ts';
 import type { GroupCoordinator } from '../../pd/taskgroup/coordinator.ts';
+import { type GroupFacts, groupProblems } from '../../pd/taskgroup/health.ts';
 
 /** What lags are measured against. A new leader that has yet to hear enough clocks goes by its own. */
 export const lagTimeOf = (node: PdNode): number => Math.floor(node.processes.nowMs() ?? node.taskGroups.wallMs());
 
-export function summaryOf({ group, liveMembers }: GroupCoordinator, nowMs: number): GroupSummary {
+/** A store that lacks space has history deleted in every region that it holds a replica of. */
+function spaceCutOf(node: PdNode, { range }: Stream): GroupFacts['spaceCut'] {
+  const holds = (id: number): boolean =>
+    node.placement.cluster.tree.overlaps(range).some(({ region }) => region.peers.some(({ storeId }) => storeId === id));
+  return [...node.streams.spaceCuts]
+    .map(([storeId, beforeMs]) => ({ storeId, beforeMs }))
+    .toSorted((a, b) => b.beforeMs - a.beforeMs)
+    .find(({ storeId }) => holds(storeId));
+}
+
+export function summaryOf(node: PdNode, { group, liveMembers }: GroupCoordinator, nowMs: number): GroupSummary {
   const { name, createdMs, stream, brokers, config, generation, isRebalancing } = group.head;
-  const open = [...partitionRecords(group.checkpoints.values()).values()].filter(({ state }) => state !== 'FINISHED');
+  const checkpoints = [...group.checkpoints.values()];
+  const open = [...partitionRecords(checkpoints).values()].filter(({ state }) => state !== 'FINISHED');
   const running = new Set(liveMembers.map(({ taskId }) => taskId));
   const watermark = lowWatermark(open);
   const phase = running.size === 0 ? 'empty' : isRebalancing ? 'rebalancing' : 'stable';
-  return {
+  const summary: GroupFacts['group'] = {
     name,
     createdMs,
     stream,
@@ -27,8 +41,18 @@ export function summaryOf({ group, liveMembers }: GroupCoordinator, nowMs: numbe
     unowned: open.filter(({ owner }) => !running.has(owner)).length,
     lagMs: watermark === undefined ? 0 : Math.max(0, nowMs - tsMs(watermark)),
   };
+  const source = node.streams.all.find((one) => one.name === stream);
+  const problems = groupProblems({
+    group: summary,
+    open,
+    taskFailure: taskFailureIn(checkpoints),
+    stream: source,
+    spaceCut: source && spaceCutOf(node, source),
+    nowMs,
+  });
+  return { ...summary, problems };
 }
 
 /** In the order of their names. */
 export const groupSummaries = (node: PdNode): GroupSummary[] =>
-  node.taskGroups.all().map((coordinator) => summaryOf(coordinator, lagTimeOf(node)));
+  node.taskGroups.all().map((coordinator) => summaryOf(node, coordinator, lagTimeOf(node)));

@@ -73,7 +73,7 @@ export function addTaskGroupService(builder: ServiceBuilder, context: ServiceCon
   serve(methods.writeCheckpoints, (request) => of(request).writeCheckpoints(request));
   serve(methods.list, ({ name }) => {
     const nowMs = lagTimeOf(node);
-    const found = name === undefined ? groupSummaries(node) : [summaryOf(groups.named(name), nowMs)];
+    const found = name === undefined ? groupSummaries(node) : [summaryOf(node, groups.named(name), nowMs)];
     return { groups: found, nowMs };
   });
   serve(methods.evict, (request) => groups.evict(refOf(request), request.member, authorOf(request)).then(nothing));

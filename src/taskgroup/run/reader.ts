@@ -10,6 +10,7 @@ import type {
   PartitionStart,
   StreamInfo,
 } from '../../changestream/index.ts';
+import { asFailure, type DeliveryFailure } from '../../meta/delivery-failure.ts';
 import { laterTs } from '../../meta/timestamp.ts';
 import type { PartitionProgress } from '../../meta/partition-record.ts';
 import { newRecord, noSuchStream } from '../origin.ts';
@@ -17,6 +18,7 @@ import { type Claim, finishPartition, readClaimed, storeProgress } from '../prot
 import type { ReaderEnd } from '../protocol/task-state.ts';
 import type { GroupSettings } from '../settings.ts';
 import type { Sink, SinkChange, SinkRecord, SinkReset } from '../sink.ts';
+import { failureOf } from './failures.ts';
 import type { Lease } from './lease.ts';
 import type { Ledger } from './ledger.ts';
 import { isRefusal, persist, STOPPED, type TaskEnv } from './patience.ts';
@@ -24,6 +26,9 @@ import { isRefusal, persist, STOPPED, type TaskEnv } from './patience.ts';
 /** When nothing was stored for so long, reading waits for the checkpoint: all of it would come again. */
 const UNSTORED_MS_MAX = 30_000;
 const HELD_UP_MS = 60_000;
+const HELD_UP: Error = new Error('the sink has acknowledged nothing for a minute or more');
+/** A failure that passes sooner is not stored for the operator. */
+const STALL_MS = 5_000;
 /** How long a handover waits for the sink. Tasks are added because it is slow, and a page may take it minutes. */
 const RELEASE_MS = 2_000;
 const LAPSED: Error = new Error('the membership of the task is not confirmed');
@@ -66,6 +71,8 @@ export class PartitionReader {
   #storing: Promise<void> | undefined;
   /** When to complain of the sink, while it has a page. */
   #warnAtMs = Number.POSITIVE_INFINITY;
+  /** When the first of the current row of failures happened. */
+  #failingSinceMs: number | undefined;
   #releasedMs: number | undefined;
   #isClosing = false;
   #isLost = false;
@@ -104,6 +111,9 @@ export class PartitionReader {
     if (clock.monoMs() >= this.#warnAtMs) {
       this.#warnAtMs = Number.POSITIVE_INFINITY;
       log.warn({ token: this.#claim.token }, 'a partition has been waiting a minute for an acknowledgement');
+      if (this.#progress.failure === undefined) {
+        this.#showFailure('sink', HELD_UP, HELD_UP_MS);
+      }
     }
   }
 
@@ -315,11 +325,16 @@ export class PartitionReader {
     const offerRest = (): Promise<void> => {
       const [from, wanted] = [safe, this.#delivering.signal];
       const onSafe = (count: number): void => {
-        safe = Math.max(safe, from + count);
+        if (from + count > safe) {
+          safe = from + count;
+          this.#warnAtMs = env.clock.monoMs() + HELD_UP_MS;
+          this.#clearFailure('sink');
+        }
         this.#passRecord(records[safe - 1]);
       };
       return sink.write(records.toSpliced(0, from), wanted, onSafe).catch((error: unknown) => {
         wanted.throwIfAborted();
+        this.#noteFailure('sink', error, isSinkBroken(error));
         throw error;
       });
     };
@@ -327,7 +342,34 @@ export class PartitionReader {
     await persist({ env, signal, what: 'write to the sink', isFinal: isSinkBroken }, () =>
       lease.whenValid(signal, offerRest),
     );
+    safe = records.length;
     this.#warnAtMs = Number.POSITIVE_INFINITY;
+    this.#clearFailure('sink');
+  }
+
+  #noteFailure(source: DeliveryFailure['source'], error: unknown, isFinal: boolean): void {
+    const nowMs = this.#context.env.clock.monoMs();
+    const failingMs = nowMs - (this.#failingSinceMs ??= nowMs);
+    if (isFinal || failingMs >= STALL_MS) {
+      this.#showFailure(source, error, failingMs);
+    }
+  }
+
+  /** The next checkpoint stores it. A failure that a former owner stored keeps its time. */
+  #showFailure(source: DeliveryFailure['source'], error: unknown, failingMs: number): void {
+    const before = asFailure(this.#progress.failure);
+    const sinceMs = before?.sinceMs ?? this.#context.env.clock.wallMs() - failingMs;
+    const failure = failureOf(source, this.#claim.owner, error, sinceMs);
+    if (JSON.stringify(failure) !== JSON.stringify(before)) {
+      this.#progress = { ...this.#progress, failure };
+    }
+  }
+
+  #clearFailure(source: DeliveryFailure['source']): void {
+    this.#failingSinceMs = undefined;
+    if (this.#progress.failure?.source === source) {
+      this.#progress = { ...this.#progress, failure: undefined };
+    }
   }
 
   /** Moves the position into a page. A sink may tell of a record twice, or late. */
@@ -346,10 +388,16 @@ export class PartitionReader {
     }
   }
 
-  #ask<T>(call: () => Promise<T>): Promise<T> {
-    return persist(
-      { env: this.#context.env, signal: this.#reading.signal, what: 'read the stream', isFinal: isRefusal },
+  async #ask<T>(call: () => Promise<T>): Promise<T> {
+    const isFinal = (error: unknown): boolean => {
+      this.#noteFailure('stream', error, isRefusal(error));
+      return isRefusal(error);
+    };
+    const answer = await persist(
+      { env: this.#context.env, signal: this.#reading.signal, what: 'read the stream', isFinal },
       call,
     );
+    this.#clearFailure('stream');
+    return answer;
   }
 }

@@ -68,6 +68,31 @@ export const STATUS_CODES: readonly CodeEntry[] = entriesOf('ctl status', 'none 
   ],
   ['AssignmentBlocked', 'An operator that an Assignment needs was refused.', 'braid ctl describe assignment NAME.'],
   ['AssignmentStalled', 'Too many operators of an Assignment failed.', 'braid ctl retry assignment NAME.'],
+  [
+    'GroupDegraded',
+    'A task group has stopped, because changes were deleted before it read them.',
+    'Reset the group, or restart its tasks with --on-expired backfill or skip.',
+  ],
+  [
+    'GroupHistoryCut',
+    'Changes that a task group has not delivered are being deleted, or its stream was dropped.',
+    'Start its tasks, and raise the retention of the stream or add disk space. Reset the group if it missed changes.',
+  ],
+  [
+    'GroupHistoryExpiring',
+    'A task group lags by more than 80 % of the time for which its stream retains changes.',
+    'Let the group catch up, or raise the retention of the stream.',
+  ],
+  [
+    'GroupStalled',
+    'The sink of a task group keeps failing, its stream cannot be read, or its last task exited with an error.',
+    'Fix the cause that the message names: braid group describe NAME.',
+  ],
+  [
+    'GroupLagging',
+    'A task group is further behind than its maxLagMs allows.',
+    'Start or add tasks, or speed up the sink. If the lag is expected: braid group set NAME --max-lag DURATION.',
+  ],
 ]);
 
 export const CHECK_CODES: readonly CodeEntry[] = entriesOf('ctl check', 'none asked for', [

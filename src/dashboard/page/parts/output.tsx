@@ -32,6 +32,13 @@ function cellOf(head: string, text = '', links: Extras['links'] = {}): Component
   if (/^(state|status|outcome)$/.test(head) && /^[\w-]+$/.test(text)) {
     return <Badge word={text} />;
   }
+  if (head === 'problem' && /^\w+(,\w+)*$/.test(text)) {
+    return text.split(',').map((code) => (
+      <div key={code}>
+        <Link view="code" id={code} />
+      </div>
+    ));
+  }
   const unixMs = /^\d{4}-\d\d-\d\dT[\d:.]+Z$/.test(text) ? Date.parse(text) : 0;
   return unixMs > 0 ? <time title={text}>{momentText(unixMs)}</time> : <Linked text={text} />;
 }

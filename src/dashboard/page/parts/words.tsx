@@ -40,7 +40,7 @@ export function Linked({ text }: { readonly text: string }): VNode {
 
 const TONES = [
   ['good', /^(ok|up|on|success|done|ready|available|completed?|stable|passed|open)$/i],
-  ['bad', /^(down|disconnected|error|failed|timeout|unavailable|expired|no leader)$/i],
+  ['bad', /^(down|disconnected|error|failed|timeout|unavailable|degraded|expired|no leader)$/i],
   ['warn', /^(refused|paused|draining|removing|canceled|replaced|off)$/i],
 ] as const;
 

@@ -9,6 +9,8 @@ export interface PartitionProgress {
   readonly watermark: string;
   /** The key at which the initial scan goes on. */
   readonly scanFrom?: string | undefined;
+  /** The group was restored without its changes after this timestamp, and the sink has not got the `reset` record yet. */
+  readonly lostAfter?: string | undefined;
   /** Why the position does not move. Read it with `asFailure`. */
   readonly failure?: DeliveryFailure | undefined;
 }

@@ -6,7 +6,8 @@ import { type PartitionRecord, partitionKey } from '../meta/partition-record.ts'
 import type { CheckpointStore } from './checkpoint-store.ts';
 import type { GroupOrigin } from './task-options.ts';
 
-const INIT_KEY = 'init';
+export const INIT_KEY = 'init';
+export const initValue = (stream: string): string => JSON.stringify({ stream });
 
 export const noSuchStream = (name: string): AppError =>
   new AppError('InvalidArgument', `there is no stream ${name}`, {
@@ -37,11 +38,15 @@ export function newRecord({ partition, after, parents }: PartitionStart, scans =
   };
 }
 
-/** The checkpoints of a group that has read nothing yet, by key. */
+/**
+ * The checkpoints of a group that has read nothing yet, by key.
+ * @param lostAfter for a restored group whose sink lacks the changes after this timestamp
+ */
 export async function firstCheckpoints(
   { source, from, initial }: GroupOrigin,
   info: StreamInfo,
   generation: number,
+  lostAfter?: bigint,
 ): Promise<Map<string, string>> {
   const roots = await source.roots(info, from);
   if (roots === 'gap') {
@@ -49,11 +54,12 @@ export async function firstCheckpoints(
       hint: 'start at a later time, at the earliest retained change, or now',
     });
   }
-  const entries = roots.map(
-    (root) =>
-      [partitionKey(root.partition.token), JSON.stringify({ ...newRecord(root, initial), generation })] as const,
-  );
-  return new Map(entries).set(INIT_KEY, JSON.stringify({ stream: info.name }));
+  const entries = roots.map((root) => {
+    const record = newRecord(root, initial);
+    const progress = { ...record.progress, lostAfter: lostAfter?.toString() };
+    return [partitionKey(root.partition.token), JSON.stringify({ ...record, progress, generation })] as const;
+  });
+  return new Map(entries).set(INIT_KEY, initValue(info.name));
 }
 
 /** Does nothing if the group has begun. Of two leaders that try, one wins. */

@@ -3,7 +3,7 @@ import { basename } from 'node:path';
 import { Readable, pipeline } from 'node:stream';
 import { extract } from 'tar-stream';
 import { InputFileError } from '../failure.ts';
-import { DOCUMENTS_FILE, MANIFEST_FILE, isRangeFileName } from './format/manifest.ts';
+import { DOCUMENTS_FILE, GROUPS_FILE, isRangeFileName, MANIFEST_FILE } from './format/manifest.ts';
 
 export interface ArchivedFile {
   readonly name: string;
@@ -11,7 +11,7 @@ export interface ArchivedFile {
   readonly content: AsyncIterable<Uint8Array>;
 }
 
-const isOurs = (name: string): boolean => name === MANIFEST_FILE || name === DOCUMENTS_FILE || isRangeFileName(name);
+const isOurs = (name: string): boolean => [MANIFEST_FILE, DOCUMENTS_FILE, GROUPS_FILE].includes(name) || isRangeFileName(name);
 
 /** The files of a backup in the order of the stream; others and the names of folders are left out. @throws InputFileError */
 export async function* readArchive(source: AsyncIterable<Uint8Array>): AsyncGenerator<ArchivedFile, void, undefined> {

@@ -6,6 +6,7 @@ import { compareBytes, prefixEnd, startsWith } from '../../base/bytes.ts';
 import { FULL_RANGE, type KeyRange, subtractRange } from '../../base/key-range.ts';
 import { KIB, formatBytes } from '../../base/units.ts';
 import type { AdminClient } from '../../client/admin/admin.ts';
+import { TASK_GROUP_LEVEL } from '../../meta/feature-level.ts';
 import { type App, addCommand } from '../command.ts';
 import { count, flag, sizeBytes } from '../common-options.ts';
 import { exportText, inApplyOrder, isWorthKeeping } from '../ctl/document-export.ts';
@@ -19,10 +20,13 @@ import { formatNumberOf, parseKey } from '../text-form.ts';
 import { contentSingle } from './content.ts';
 import { DirectoryOutput } from './directory-output.ts';
 import { estimateBytes } from './estimate.ts';
+import { groupsText } from './format/groups-file.ts';
 import {
   type BackupOrigin,
   DOCUMENTS_FILE,
   type DocumentsFile,
+  GROUPS_FILE,
+  type GroupsFile,
   type Manifest,
   inKeyOrder,
   requireTiling,
@@ -50,7 +54,7 @@ export const PATIENCE_MS = 60_000;
 export function registerBackupCommand(program: Command, app: App): Command {
   return addCommand<BackupFlags>(program, app, {
     usage: 'backup <dir>',
-    summary: 'Back up the entries, documents and settings of a running cluster',
+    summary: 'Back up the entries, documents, settings and task groups of a running cluster',
     details: [
       'DIR is created. With -, the backup is written to stdout as a tar archive.',
       'Each region is saved as a consistent snapshot, but different regions are saved at different times.',
@@ -71,7 +75,7 @@ export function registerBackupCommand(program: Command, app: App): Command {
       flag('--prefix <key>', 'only keys with this prefix; may be repeated').argParser(
         (text: string, before: readonly string[] | undefined) => [...(before ?? []), text],
       ),
-      flag('--no-documents', 'omit Partitions, Assignments, placement rules, schedulers, streams and settings'),
+      flag('--no-documents', 'omit Partitions, Assignments, placement rules, schedulers, streams, task groups and settings'),
       flag('--concurrency <regions>', 'number of regions read concurrently')
         .default(CONCURRENCY_DEFAULT)
         .argParser(count(1, CONCURRENCY_MAX)),
@@ -185,7 +189,10 @@ async function writeBackup(
     requireTiling(dir, origin.ranges, files);
     await progress.clear();
     const documents = flags.documents ? await writeDocuments(admin, output, limits) : undefined;
-    const manifest: Manifest = { ...origin, finishedAtMs: Date.now(), files, documents };
+    // The positions are read after the entries, so that a group that keeps up has passed the revisions of the files.
+    const hasGroups = flags.documents && origin.featureLevel >= TASK_GROUP_LEVEL;
+    const groups = hasGroups ? await writeGroups(admin, output, limits) : undefined;
+    const manifest: Manifest = { ...origin, finishedAtMs: Date.now(), files, documents, groups };
     await output.finish(manifest);
     return manifest;
   } catch (error) {
@@ -211,4 +218,23 @@ async function writeDocuments(
     documents: kept.length,
     sha256: createHash('sha256').update(text).digest('hex'),
   };
+}
+
+/** A group whose stream was dropped has nothing to read, and is left out. */
+async function writeGroups(
+  admin: AdminClient,
+  output: BackupOutput,
+  limits: { readonly timeoutMs: number; readonly signal: AbortSignal },
+): Promise<GroupsFile | undefined> {
+  const [saved, streams] = await Promise.all([admin.groups.save(limits), admin.streams.list(limits)]);
+  const groups = saved.flatMap((group) => {
+    const stream = streams.find(({ name }) => name === group.stream);
+    return stream === undefined ? [] : { ...group, range: stream.range };
+  });
+  if (groups.length === 0) {
+    return undefined;
+  }
+  const text = groupsText(groups);
+  await output.writeGroups(text);
+  return { file: GROUPS_FILE, groups: groups.length, sha256: createHash('sha256').update(text).digest('hex') };
 }

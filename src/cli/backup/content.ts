@@ -18,7 +18,7 @@ const rangeObject = ({ start, end }: KeyRange, format: KeyFormat): object => ({
 
 /** @param more fields behind those of the manifest */
 export function contentSingle(manifest: Manifest, format: KeyFormat, more: Partial<Single> = {}): Single {
-  const { files, documents } = manifest;
+  const { files, documents, groups } = manifest;
   const entries = files.reduce((sum, file) => sum + file.entries, 0);
   const bytes = files.reduce((sum, file) => sum + file.bytes, 0);
   const fileBytes = files.reduce((sum, file) => sum + file.fileBytes, 0);
@@ -45,6 +45,7 @@ export function contentSingle(manifest: Manifest, format: KeyFormat, more: Parti
       sizeBytes: bytes,
       fileBytes,
       documents: documents?.documents ?? null,
+      groups: groups?.groups ?? 0,
       position,
       files: files.map((file) => ({
         file: file.file,
@@ -74,6 +75,7 @@ export function contentSingle(manifest: Manifest, format: KeyFormat, more: Parti
             : `${new Date(first).toISOString()}${last === first ? '' : `, the latest region ${formatAge(last - first)} later`}`,
       },
       { name: 'documents', value: documents === undefined ? 'left out' : documents.documents },
+      ...(groups === undefined ? [] : [{ name: 'task groups', value: groups.groups }]),
       { name: 'program', value: manifest.braidVersion, isWide: true },
       { name: 'position', value: position ?? 'not known', isWide: true },
       ...(more.fields ?? []),

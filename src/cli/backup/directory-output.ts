@@ -5,6 +5,7 @@
  * ```text
  * manifest.json         what the backup holds; missing = not finished
  * documents.yaml        as `braid ctl apply -f` takes it
+ * groups.json           task groups, if there are any
  * range-000001.braid …  entries
  * unfinished.jsonl      the journal: what the backup is of, then a line for every whole range file
  * ```
@@ -20,6 +21,7 @@ import { FileWriteError, NewFile, PART_ENDING, writeWhole } from './file-writing
 import {
   type BackupOrigin,
   DOCUMENTS_FILE,
+  GROUPS_FILE,
   FILES_MAX,
   MANIFEST_FILE,
   type Manifest,
@@ -109,6 +111,10 @@ export class DirectoryOutput implements BackupOutput {
     return writeWhole(join(this.#path, DOCUMENTS_FILE), text);
   }
 
+  writeGroups(text: string): Promise<void> {
+    return writeWhole(join(this.#path, GROUPS_FILE), text);
+  }
+
   async finish(manifest: Manifest): Promise<void> {
     await writeWhole(join(this.#path, MANIFEST_FILE), manifestText(manifest));
     await rm(join(this.#path, JOURNAL_FILE), { force: true });
@@ -139,7 +145,7 @@ async function requireOurs(path: string): Promise<void> {
     });
   }
   const isLeftOver = (name: string): boolean =>
-    name === LOCK_FILE || name === DOCUMENTS_FILE || name.endsWith(PART_ENDING) || isRangeFileName(name);
+    [LOCK_FILE, DOCUMENTS_FILE, GROUPS_FILE].includes(name) || name.endsWith(PART_ENDING) || isRangeFileName(name);
   const foreign = names.includes(JOURNAL_FILE) ? undefined : names.find((name) => !isLeftOver(name));
   if (foreign !== undefined) {
     throw new AppError('Refused', `${path} is not empty: it contains ${foreign}`, {

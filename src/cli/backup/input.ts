@@ -12,8 +12,9 @@ import { InputFileError } from '../failure.ts';
 import { readArchive } from './archive.ts';
 import { JOURNAL_FILE } from './directory-output.ts';
 import { FileWriteError, NewFile } from './file-writing.ts';
+import { type BackedUpGroup, parseGroups } from './format/groups-file.ts';
 import { readListing } from './listing.ts';
-import { type DocumentsFile, MANIFEST_FILE, type Manifest, type RangeFile, parseManifest } from './format/manifest.ts';
+import { type DocumentsFile, type GroupsFile, type Manifest, MANIFEST_FILE, parseManifest, type RangeFile } from './format/manifest.ts';
 import { DamagedBackupError, RangeReader } from './format/range-reader.ts';
 
 export class BackupInput implements AsyncDisposable {
@@ -80,14 +81,21 @@ export class BackupInput implements AsyncDisposable {
   /** The text of the documents; undefined if the backup has none. @throws InputFileError */
   async documents(): Promise<string | undefined> {
     const { documents } = this.manifest;
-    if (documents === undefined) {
-      return undefined;
-    }
-    const path = join(this.#path, documents.file);
+    return documents && this.#text(documents);
+  }
+
+  /** @throws InputFileError */
+  async groups(): Promise<readonly BackedUpGroup[]> {
+    const { groups } = this.manifest;
+    return groups === undefined ? [] : parseGroups(await this.#text(groups), join(this.#path, groups.file));
+  }
+
+  async #text(listed: DocumentsFile | GroupsFile): Promise<string> {
+    const path = join(this.#path, listed.file);
     const bytes = await readListing(path).catch((cause: unknown) => {
       throw cause instanceof InputFileError ? cause : unreadable(path, cause);
     });
-    requireSameDocuments(path, documents, bytes);
+    requireSameText(path, listed, bytes);
     return fromUtf8(bytes);
   }
 
@@ -98,8 +106,8 @@ export class BackupInput implements AsyncDisposable {
   }
 }
 
-export function requireSameDocuments(name: string, documents: DocumentsFile, bytes: Uint8Array): void {
-  if (createHash('sha256').update(bytes).digest('hex') !== documents.sha256) {
+export function requireSameText(name: string, listed: DocumentsFile | GroupsFile, bytes: Uint8Array): void {
+  if (createHash('sha256').update(bytes).digest('hex') !== listed.sha256) {
     throw new DamagedBackupError(name, 'its checksum is wrong');
   }
 }

@@ -1,4 +1,4 @@
-/** Reads the files of a backup that are needed in one piece: its manifest, its unfinished manifest and its documents. */
+/** Reads the files of a backup that are needed in one piece: its manifest, its unfinished manifest, its documents and its groups. */
 import { readFile, stat } from 'node:fs/promises';
 import { MANIFEST_BYTES_MAX, tooLarge } from './format/manifest.ts';
 

@@ -19,6 +19,7 @@ export interface BackupOutput {
   readonly fileBytesMax: number;
   openRange(): Promise<RangeOutput>;
   writeDocuments(text: string): Promise<void>;
+  writeGroups(text: string): Promise<void>;
   /** Makes it a finished backup. */
   finish(manifest: Manifest): Promise<void>;
   /** Gives everything back, whether the backup is finished or not. */

@@ -1,4 +1,4 @@
-/** `braid restore`: the entries of a backup, its documents and its region borders into a cluster. */
+/** `braid restore`: the entries of a backup, its documents, its task groups and its region borders into a cluster. */
 import type { Command } from 'commander';
 import { AppError } from '../../base/app-error.ts';
 import { FULL_RANGE, rangesEqual } from '../../base/key-range.ts';
@@ -13,7 +13,7 @@ import { EXIT_DONE, EXIT_PARTLY, type ExitCode } from '../exit-code.ts';
 import { UsageError } from '../failure.ts';
 import { parseYaml } from '../output/yaml-reader.ts';
 import { COMMON_MODES } from '../output/mode.ts';
-import type { Single } from '../output/printer.ts';
+import { section, type Single } from '../output/printer.ts';
 import { ProgressLine } from '../output/progress.ts';
 import type { Session } from '../session.ts';
 import { formatAge, formatCount, formatKey, formatNumberOf, parseKey } from '../text-form.ts';
@@ -23,6 +23,7 @@ import { BackupInput, checkRange } from './input.ts';
 import { KeyMapping } from './key-mapping.ts';
 import { Patience } from './patience.ts';
 import { CONFLICT_POLICIES, type ConflictPolicy, PuttingBack, type RestoreCounts } from './put-back.ts';
+import { GROUP_OUTCOME_COLUMNS, type GroupOutcome, isClusterEmpty, restoreGroups } from './restore-groups.ts';
 import { splitAhead } from './split-ahead.ts';
 
 interface RestoreFlags {
@@ -32,6 +33,7 @@ interface RestoreFlags {
   readonly toPrefix?: string;
   /** Undefined: if the cluster has none of its own. */
   readonly documents?: boolean;
+  readonly groups: boolean;
   readonly concurrency: number;
 }
 
@@ -44,6 +46,7 @@ export function registerRestoreCommand(program: Command, app: App): void {
       'Entries that the cluster already has, with the same value and expiry, are skipped, so running the command again resumes an interrupted restore.',
       'A conflict is a key that has a different value in the cluster. Expired entries are skipped.',
       'Documents and settings are restored if you restore the whole backup and the cluster has no documents of its own.',
+      'Task groups that the cluster lacks are created if their streams exist, and the command prints what each delivers next.',
       'With -, the backup is read from stdin and first copied to TMPDIR.',
     ].join(' '),
     arguments: { dir: 'directory of a backup, or - for stdin' },
@@ -66,7 +69,8 @@ export function registerRestoreCommand(program: Command, app: App): void {
       flag('--prefix <key>', 'only keys with this prefix'),
       flag('--to-prefix <key>', 'replace --prefix with this prefix'),
       flag('--documents', 'restore documents and settings even if the cluster has its own'),
-      flag('--no-documents', 'omit them'),
+      flag('--no-documents', 'omit them, and the task groups'),
+      flag('--no-groups', 'omit the task groups'),
       flag('--concurrency <files>', 'number of files restored concurrently')
         .default(CONCURRENCY_DEFAULT)
         .argParser(count(1, CONCURRENCY_MAX)),
@@ -115,6 +119,7 @@ class RestoreRun {
   async run(): Promise<ExitCode> {
     const { dryRun, onConflict } = this.#flags;
     const documents = await this.#wantedDocuments();
+    const restoreWantedGroups = await this.#prepareGroups();
     // Comparing reads every file to its end, so it checks them, too.
     const plan = dryRun === true || onConflict === 'refuse' ? await this.#put(true) : undefined;
     if (plan === undefined) {
@@ -123,7 +128,8 @@ class RestoreRun {
     const isRefused = onConflict === 'refuse' && plan !== undefined && plan.counts.conflicts > 0;
     if (dryRun === true) {
       const problem = await this.#applyDocuments(documents, true);
-      await this.#print(plan as PuttingBack, problem === undefined ? documents.length : 0);
+      const applied = problem === undefined ? documents.length : 0;
+      await this.#print(plan as PuttingBack, applied, await restoreWantedGroups(applied > 0));
       await this.#session.printer.note('dry run: nothing was changed');
     }
     if (isRefused) {
@@ -135,13 +141,14 @@ class RestoreRun {
     const problem = await this.#applyDocuments(documents, false);
     // Where nothing is missing there is no need to look again.
     const done = plan?.counts.written === 0 ? plan : await this.#write();
-    await this.#print(done, problem === undefined ? documents.length : 0);
+    const groups = await restoreWantedGroups(false);
+    await this.#print(done, problem === undefined ? documents.length : 0, groups);
     if (problem !== undefined) {
       await this.#session.io.stderr.write(
         `the entries were restored, but the documents were not: ${problem.message}\nnext: correct documents.yaml in the backup and pass it to "braid ctl apply -f", or use --no-documents\n`,
       );
     }
-    const isPartly = problem !== undefined || (onConflict === 'refuse' && done.counts.conflicts > 0);
+    const isPartly = problem !== undefined || groups.some(({ outcome }) => outcome === 'refused') || (onConflict === 'refuse' && done.counts.conflicts > 0);
     return isPartly ? EXIT_PARTLY : EXIT_DONE;
   }
 
@@ -217,14 +224,26 @@ class RestoreRun {
     }
   }
 
+  /** Whether more than entries is restored: by default only with the whole backup. */
+  get #isAboutCluster(): boolean {
+    const { documents, toPrefix } = this.#flags;
+    return documents ?? (rangesEqual(this.#keys.range, FULL_RANGE) && toPrefix === undefined);
+  }
+
+  /** Reads the groups and looks at the cluster before anything is written. The result restores them afterwards. */
+  async #prepareGroups(): Promise<(willGetStreams: boolean) => Promise<readonly GroupOutcome[]>> {
+    const [admin, limits, { manifest }] = [this.#admin, this.#limits, this.#input];
+    const { groups: isWanted, toPrefix, dryRun } = this.#flags;
+    const groups = isWanted && this.#isAboutCluster ? await this.#input.groups() : [];
+    const isCopy = groups.length > 0 && toPrefix === undefined && (await isClusterEmpty(admin, limits));
+    return (willGetStreams) =>
+      restoreGroups(groups, { admin, limits, manifest, isCopy, isDryRun: dryRun === true, willGetStreams });
+  }
+
   /** Documents that are to be restored, as plain values. */
   async #wantedDocuments(): Promise<readonly unknown[]> {
-    const { documents, toPrefix } = this.#flags;
-    if (documents === false) {
-      return [];
-    }
-    const isWhole = rangesEqual(this.#keys.range, FULL_RANGE) && toPrefix === undefined;
-    if (documents === undefined && !isWhole) {
+    const { documents } = this.#flags;
+    if (!this.#isAboutCluster) {
       return [];
     }
     const text = await this.#input.documents();
@@ -280,12 +299,13 @@ class RestoreRun {
     );
   }
 
-  async #print({ counts, conflictKeys }: PuttingBack, documents: number): Promise<void> {
+  async #print({ counts, conflictKeys }: PuttingBack, documents: number, groups: readonly GroupOutcome[]): Promise<void> {
     await this.#session.printer.single(
       summarySingle(counts, {
         isDryRun: this.#flags.dryRun === true,
         conflictKeys: conflictKeys.map((key) => formatKey(key, this.#session.options.keyFormat)),
         documents,
+        groups,
         elapsedMs: this.#session.elapsedMs,
       }),
     );
@@ -296,11 +316,12 @@ interface SummaryFacts {
   readonly isDryRun: boolean;
   readonly conflictKeys: readonly string[];
   readonly documents: number;
+  readonly groups: readonly GroupOutcome[];
   readonly elapsedMs: number;
 }
 
 function summarySingle(counts: RestoreCounts, facts: SummaryFacts): Single {
-  const { isDryRun, conflictKeys, documents, elapsedMs } = facts;
+  const { isDryRun, conflictKeys, documents, groups, elapsedMs } = facts;
   return {
     document: {
       kind: 'RestoreSummary',
@@ -315,6 +336,7 @@ function summarySingle(counts: RestoreCounts, facts: SummaryFacts): Single {
       kept: counts.kept,
       conflictKeys,
       documents,
+      groups,
       elapsedMs: Math.round(elapsedMs),
     },
     fields: [
@@ -332,5 +354,6 @@ function summarySingle(counts: RestoreCounts, facts: SummaryFacts): Single {
       { name: 'documents', value: documents },
       { name: 'time', value: formatAge(elapsedMs) },
     ],
+    sections: groups.length === 0 ? [] : [section('Task groups', GROUP_OUTCOME_COLUMNS, groups)],
   };
 }

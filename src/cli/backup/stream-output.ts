@@ -8,6 +8,7 @@ import { MIB } from '../../base/units.ts';
 import {
   type BackupOrigin,
   DOCUMENTS_FILE,
+  GROUPS_FILE,
   MANIFEST_FILE,
   type Manifest,
   manifestText,
@@ -53,6 +54,10 @@ export class StreamOutput implements BackupOutput {
 
   writeDocuments(text: string): Promise<void> {
     return this.#add(DOCUMENTS_FILE, utf8(text));
+  }
+
+  writeGroups(text: string): Promise<void> {
+    return this.#add(GROUPS_FILE, utf8(text));
   }
 
   async finish(manifest: Manifest): Promise<void> {

@@ -12,15 +12,15 @@ import type { Session } from '../session.ts';
 import { readArchive } from './archive.ts';
 import { contentSingle } from './content.ts';
 import {
-  DOCUMENTS_FILE,
   MANIFEST_BYTES_MAX,
   MANIFEST_FILE,
   type Manifest,
+  isRangeFileName,
   parseManifest,
   tooLarge,
 } from './format/manifest.ts';
 import { RangeReader } from './format/range-reader.ts';
-import { BackupInput, checkRange, requireSameDocuments, requireSameRange } from './input.ts';
+import { BackupInput, checkRange, requireSameRange, requireSameText } from './input.ts';
 
 export function registerVerifyCommand(backup: Command, app: App): void {
   addCommand<object>(backup, app, {
@@ -77,6 +77,9 @@ async function verifyDirectory(session: Session, dir: string): Promise<Verified>
   await noting(damage, async () => {
     await input.documents();
   });
+  await noting(damage, async () => {
+    await input.groups();
+  });
   await progress.clear();
   return { manifest, damage };
 }
@@ -85,17 +88,15 @@ async function verifyDirectory(session: Session, dir: string): Promise<Verified>
 async function verifyStream(session: Session): Promise<Verified> {
   const readers = new Map<string, RangeReader>();
   const broken = new Map<string, string>();
-  let documents: Uint8Array | undefined;
-  let manifestText: string | undefined;
+  const texts = new Map<string, Uint8Array>();
   const progress = new EntryProgress(session, 0);
   for await (const { name, content } of readArchive(session.io.stdin)) {
-    if (name === MANIFEST_FILE || name === DOCUMENTS_FILE) {
+    if (!isRangeFileName(name)) {
       const bytes = await readAll(content, MANIFEST_BYTES_MAX);
       if (bytes === undefined) {
         throw tooLarge(`${name} in the stream`);
       }
-      documents = name === DOCUMENTS_FILE ? bytes : documents;
-      manifestText = name === MANIFEST_FILE ? fromUtf8(bytes) : manifestText;
+      texts.set(name, bytes);
       continue;
     }
     const damage: string[] = [];
@@ -109,13 +110,14 @@ async function verifyStream(session: Session): Promise<Verified> {
     damage.forEach((what) => broken.set(name, what));
   }
   await progress.clear();
-  if (manifestText === undefined) {
+  const manifestBytes = texts.get(MANIFEST_FILE);
+  if (manifestBytes === undefined) {
     throw new InputFileError(
       'the stream ends without a manifest: the backup is not finished',
       'create the backup again',
     );
   }
-  const manifest = parseManifest(manifestText, `${MANIFEST_FILE} in the stream`);
+  const manifest = parseManifest(fromUtf8(manifestBytes), `${MANIFEST_FILE} in the stream`);
   const damage: string[] = [];
   for (const file of manifest.files) {
     const reader = readers.get(file.file);
@@ -125,11 +127,11 @@ async function verifyStream(session: Session): Promise<Verified> {
       await noting(damage, () => requireSameRange(reader, file));
     }
   }
-  await noting(damage, () => {
-    if (manifest.documents !== undefined) {
-      requireSameDocuments(DOCUMENTS_FILE, manifest.documents, documents ?? new Uint8Array(0));
+  for (const listed of [manifest.documents, manifest.groups]) {
+    if (listed !== undefined) {
+      await noting(damage, () => requireSameText(listed.file, listed, texts.get(listed.file) ?? new Uint8Array(0)));
     }
-  });
+  }
   return { manifest, damage };
 }
 

@@ -1,6 +1,7 @@
 /** Task groups of a cluster: running a task, and looking after groups. The code of tasks is loaded when it is needed. */
 import { onAbort } from '../../base/abort.ts';
 import type { ChangeSource } from '../../changestream/index.ts';
+import { lowWatermark, partitionRecords } from '../../meta/partition-record.ts';
 import type { GroupDefinition } from '../../meta/task-group.ts';
 import type { UnaryMethod } from '../../rpc/method.ts';
 import { taskGroupMethods as methods } from '../../rpc/services/task-groups.ts';
@@ -8,6 +9,7 @@ import { DEFAULT_GROUP_CONFIG, type GroupConfig } from '../../taskgroup/config.t
 import type { GroupView, Standing } from '../../taskgroup/describe.ts';
 import type { SyncMessage } from '../../taskgroup/protocol/message.ts';
 import { type Attempts, STOPPED, isRefusal, persist } from '../../taskgroup/run/patience.ts';
+import type { RestoredStart, SavedGroup } from '../../taskgroup/saved.ts';
 import type { RunningTask } from '../../taskgroup/task-options.ts';
 import type { DocumentCalls } from '../admin/documents.ts';
 import { InvalidArgumentError, RefusedError } from '../core/errors.ts';
@@ -229,6 +231,51 @@ export class Groups {
       await this.#source().unpin(group.stream, name);
       await kafka?.drop();
     });
+  }
+
+  /** Every group with its settings and positions, for a backup. Brokers are not contacted. */
+  async save(options: CallOptions = {}): Promise<readonly SavedGroup[]> {
+    const { savedPartitions } = await import('../../taskgroup/saved.ts');
+    const saved: SavedGroup[] = [];
+    for (const group of await this.list(options)) {
+      const { name, stream, brokers, config } = group;
+      try {
+        const { entries } = await this.#call(methods.readCheckpoints, { group, keys: [] }, options);
+        saved.push({ name, stream, brokers, config, partitions: savedPartitions(entries) });
+      } catch (error) {
+        // A group that was dropped in the meantime is not saved.
+        if (!(error instanceof RefusedError && error.reason === 'GroupNotFound')) {
+          throw error;
+        }
+      }
+    }
+    return saved;
+  }
+
+  /**
+   * Creates a group that {@link save} returned. Brokers are not contacted. May be repeated.
+   * @returns false if the group already has positions, which then stay as they are
+   * @throws RefusedError `GroupDiffers` if it exists with another stream, backend or settings
+   */
+  async restore(saved: SavedGroup, start: RestoredStart, options: CallOptions = {}): Promise<boolean> {
+    const { restoredCheckpoints } = await import('../../taskgroup/saved.ts');
+    const { name, stream, brokers } = saved;
+    const source = this.#source();
+    const entries = [...(await restoredCheckpoints(saved, start, source))].map(([key, value]) => ({ key, value }));
+    const config = JSON.stringify(saved.config);
+    const { createdMs } = await this.#call(methods.create, { name, stream, brokers, config }, options);
+    const watermark = lowWatermark(partitionRecords(entries).values());
+    if (watermark === undefined) {
+      return true;
+    }
+    const transactions = [{ changes: entries.map((entry) => ({ ...entry, expect: 0 })) }];
+    const group = { name, createdMs };
+    const { versions } = await this.#call(methods.writeCheckpoints, { group, transactions }, options, true);
+    if (versions[0] === 0) {
+      return false;
+    }
+    await source.pin(stream, name, watermark);
+    return true;
   }
 
   /** `before` is the text of its settings. */

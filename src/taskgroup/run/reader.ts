@@ -180,6 +180,10 @@ export class PartitionReader {
   async #follow(partition: Partition): Promise<ReaderEnd> {
     const { source, stream, waitMs } = this.#context;
     const { signal } = this.#reading;
+    if (this.#progress.lostAfter !== undefined) {
+      await this.#tellReset(partition, 'backfill');
+      await this.#advance({ ...this.#progress, lostAfter: undefined });
+    }
     while (this.#progress.scanFrom !== undefined) {
       const next = await this.#scanPage(partition, keyOf(this.#progress.scanFrom));
       await this.#advance({ ...this.#progress, scanFrom: next && toHex(next) });
@@ -246,7 +250,7 @@ export class PartitionReader {
   }
 
   #tellReset(partition: Partition, action: SinkReset['action']): Promise<void> {
-    const ts = BigInt(this.#progress.watermark);
+    const ts = BigInt(this.#progress.lostAfter ?? this.#progress.watermark);
     return this.#write([{ type: 'reset', token: partition.token, ts, range: this.#keysOf(partition), action }]);
   }
 

@@ -14,13 +14,14 @@ import { countIn, keyIn, OBJECTS_MAX, parseFields, revisionIn } from './range-te
 
 export const MANIFEST_FILE = 'manifest.json';
 export const DOCUMENTS_FILE = 'documents.yaml';
+export const GROUPS_FILE = 'groups.json';
 const FORMAT = 'braid-backup';
 
 /** A manifest within these limits is read with a heap of 512 MiB. */
 export const MANIFEST_BYTES_MAX: number = 96 * MIB;
 export const FILES_MAX = 400_000;
 
-/** @param name of a manifest, of its unfinished form, or of the documents */
+/** @param name of a manifest, of its unfinished form, of the documents or of the groups */
 export const tooLarge = (name: string): InputFileError =>
   new InputFileError(
     `${name} exceeds the limits of a backup: ${formatBytes(MANIFEST_BYTES_MAX)}, and ${FILES_MAX} range files`,
@@ -49,6 +50,12 @@ export interface DocumentsFile {
   readonly sha256: string;
 }
 
+export interface GroupsFile {
+  readonly file: typeof GROUPS_FILE;
+  readonly groups: number;
+  readonly sha256: string;
+}
+
 /** What a backup is of; the same for every run that goes on with it. */
 export interface BackupOrigin {
   readonly clusterId: string;
@@ -67,6 +74,8 @@ export interface Manifest extends BackupOrigin {
   readonly files: readonly RangeFile[];
   /** Undefined if documents were left out. */
   readonly documents: DocumentsFile | undefined;
+  /** Undefined if no task group was saved. Versions before 0.6.0 neither write nor read this field. */
+  readonly groups?: GroupsFile | undefined;
 }
 
 type Json = Record<string, unknown>;
@@ -102,6 +111,7 @@ export function manifestText(manifest: Manifest): string {
     ...originToJson(manifest),
     finishedAt: new Date(manifest.finishedAtMs).toISOString(),
     documents: manifest.documents ?? null,
+    groups: manifest.groups,
     files: manifest.files.map(fileToJson),
   };
   const { files, ...head } = values;
@@ -130,11 +140,12 @@ export function parseManifest(text: string, name: string): Manifest {
   const finishedAtMs = timeIn(values, 'finishedAt');
   const files = Array.isArray(values['files']) ? (values['files'] as unknown[]).map(fileFromJson) : [undefined];
   const documents = documentsFrom(values['documents']);
-  if (finishedAtMs === undefined || documents === undefined || !files.every((file) => file !== undefined)) {
+  const groups = groupsFrom(values['groups']);
+  if (finishedAtMs === undefined || documents === undefined || groups === undefined || !files.every((file) => file !== undefined)) {
     throw new DamagedBackupError(name, 'a field is missing or invalid');
   }
   requireTiling(name, origin.ranges, files);
-  return { ...origin, finishedAtMs, files, documents: documents ?? undefined };
+  return { ...origin, finishedAtMs, files, documents: documents ?? undefined, groups: groups ?? undefined };
 }
 
 /** The part of a manifest that is known from the start. @throws InputFileError, DamagedBackupError */
@@ -222,6 +233,19 @@ function documentsFrom(value: unknown): DocumentsFile | null | undefined {
   return fields?.['file'] !== DOCUMENTS_FILE || documents === undefined || typeof sha256 !== 'string'
     ? undefined
     : { file: DOCUMENTS_FILE, documents, sha256 };
+}
+
+/** Null if there are none, undefined if the value makes no sense. */
+function groupsFrom(value: unknown): GroupsFile | null | undefined {
+  if (value === undefined) {
+    return null;
+  }
+  const fields = asFields(value);
+  const groups = countIn(fields, 'groups');
+  const sha256 = fields?.['sha256'];
+  return fields?.['file'] !== GROUPS_FILE || groups === undefined || typeof sha256 !== 'string'
+    ? undefined
+    : { file: GROUPS_FILE, groups, sha256 };
 }
 
 /** The files hold every key that was asked for once. */

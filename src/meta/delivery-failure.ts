@@ -29,6 +29,8 @@ export const TASK_FAILURE_KEY = 'failure';
 
 /** Every partition of a group can store a failure, and the checkpoints of all groups share one limit. */
 const TEXT_CHARS_MAX = 512;
+/** The latest time that JavaScript can print. */
+const DATE_MS_MAX = 8.64e15;
 
 export const shortened = (text: string): string =>
   text.length > TEXT_CHARS_MAX ? `${text.slice(0, TEXT_CHARS_MAX)}...` : text;
@@ -50,7 +52,7 @@ export function asRefusedRecord(value: unknown): RefusedRecord | undefined {
 export function asFailure(value: unknown): DeliveryFailure | undefined {
   const { source, taskID, message, hint, sinceMs, record } = (value ?? {}) as Partial<DeliveryFailure>;
   const isKnown = source === 'sink' || source === 'stream' || source === 'task';
-  const isTime = typeof sinceMs === 'number' && !Number.isNaN(new Date(sinceMs).getTime());
+  const isTime = typeof sinceMs === 'number' && sinceMs >= 0 && sinceMs <= DATE_MS_MAX;
   return isKnown && isTime && typeof taskID === 'string' && typeof message === 'string'
     ? {
         source,

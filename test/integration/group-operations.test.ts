@@ -4,7 +4,6 @@ import { appendFileSync } from 'node:fs';
 import { createServer } from 'node:http';
 import type { AddressInfo } from 'node:net';
 import { afterAll, beforeAll, expect, onTestFinished, test } from 'vitest';
-import { utf8 } from '../../src/base/bytes.ts';
 import { REAL_CONNECTOR } from '../../src/cli/session.ts';
 import { type Braid, prefix } from '../../src/index.ts';
 import { type RunOutcome, runWith } from '../unit/cli/harness.ts';
@@ -38,18 +37,24 @@ async function expectEverywhere(group: string, code: string, cause: string, text
       expect.stringMatching(new RegExp(`${code}.*group ${group} .*${text}`)),
     ]);
   }
-  const metrics = await (await fetch(`http://${cluster.pd.statusAddress}/metrics`)).text();
-  expect(metrics).toMatch(new RegExp(`^braid_group_problem\\{group="${group}".*code="${code}",cause="${cause}"\\} 1`, 'm'));
+  const metrics = await (await fetch(`http://${cluster.pdAddress}/metrics`)).text();
+  expect(metrics).toMatch(
+    new RegExp(`^braid_group_problem\\{group="${group}".*code="${code}",cause="${cause}"\\} 1`, 'm'),
+  );
 }
 
-test('lag, a stalled sink and a dropped stream show in every view with their cause', { timeout: LIMIT_MS }, async () => {
+test('lag, a stalled sink and a dropped stream show in every view with their cause', {
+  timeout: LIMIT_MS,
+}, async () => {
   const { groups, streams } = db.admin();
   let status = 204;
-  const receiver = createServer((request, response) => request.resume().on('end', () => response.writeHead(status).end()));
+  const receiver = createServer((request, response) =>
+    request.resume().on('end', () => response.writeHead(status).end()),
+  );
   await once(receiver.listen(0, '127.0.0.1'), 'listening');
   onTestFinished(() => receiver.close().closeAllConnections());
   const sink = `http://127.0.0.1:${(receiver.address() as AddressInfo).port}/secret`;
-  await streams.create('mail', { range: prefix(utf8('mail/')) });
+  await streams.create('mail', { range: prefix('mail/') });
   await groups.create('mail', { sink, maxLagMs: 1, rebalanceDelayMs: 0, sessionTimeoutMs: LIMIT_MS });
   await expectEverywhere('mail', 'GroupLagging', 'no-task', 'no task is running');
 
@@ -91,7 +96,7 @@ async function next(client: Braid, group: string, count: number): Promise<string
 test('a restored group delivers next what the restore says', { timeout: LIMIT_MS }, async () => {
   const { groups, streams } = db.admin();
   const settings = { rebalanceDelayMs: 0, sessionTimeoutMs: LIMIT_MS, sink: 'jsonl:./out' };
-  await streams.create('orders', { range: prefix(utf8('o/')) });
+  await streams.create('orders', { range: prefix('o/') });
   await groups.create('behind', { ...settings, stream: 'orders' });
   for (const key of ['o/1', 'o/2', 'o/3']) {
     await db.put(key, 'v');
@@ -120,14 +125,16 @@ test('a restored group delivers next what the restore says', { timeout: LIMIT_MS
   expect(await copy.admin().groups.get('behind')).toMatchObject({ stream: 'orders', config: settings });
   expect(await next(copy, 'behind', 3)).toEqual(['backfill', 'o/1*', 'o/2*', 'o/3*']);
   await copy.put('o/4', 'v');
-  expect([await next(copy, 'behind', 1), await next(copy, 'current', 1)]).toEqual([['o/4'], ['o/4']]);
+  // If the group stopped before it saw the end of its scan, the scan finds the new key.
+  expect((await next(copy, 'behind', 1)).join()).toMatch(/^o\/4\*?$/);
+  expect(await next(copy, 'current', 1)).toEqual(['o/4']);
 
   // The cluster now has an entry that the sink of the group has not got from the original.
   await copy.admin().groups.drop('current');
   expect(await restore(other)).toEqual(['behind kept null', 'current restored initial']);
   await copy.admin().groups.drop('current');
   await run(other, 'stream', 'drop', 'orders', '--yes');
-  await copy.admin().streams.create('orders', { range: prefix(utf8('p/')) });
+  await copy.admin().streams.create('orders', { range: prefix('p/') });
   expect(await restore(other)).toEqual(['behind kept null', 'current skipped null']);
 
   appendFileSync(`${backup}/groups.json`, ' ');

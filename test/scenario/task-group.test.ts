@@ -484,7 +484,9 @@ describe('the failure that holds a partition up', () => {
     await story.run(65_000);
     expect(await failureIn(story)).toMatchObject({ source: 'sink', message: expect.stringContaining('a minute') });
     await story.outcome(task.stop());
-    (await story.join()).wire.trouble('stream', 'cut', 30_000);
+    const { wire } = story.start();
+    await story.run(3_000);
+    wire.trouble('stream', 'cut', 30_000);
     await story.run(28_000);
     expect(await failureIn(story)).toMatchObject({ source: 'stream' });
     await story.run(15_000);

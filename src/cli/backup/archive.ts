@@ -11,7 +11,8 @@ export interface ArchivedFile {
   readonly content: AsyncIterable<Uint8Array>;
 }
 
-const isOurs = (name: string): boolean => [MANIFEST_FILE, DOCUMENTS_FILE, GROUPS_FILE].includes(name) || isRangeFileName(name);
+const isOurs = (name: string): boolean =>
+  [MANIFEST_FILE, DOCUMENTS_FILE, GROUPS_FILE].includes(name) || isRangeFileName(name);
 
 /** The files of a backup in the order of the stream; others and the names of folders are left out. @throws InputFileError */
 export async function* readArchive(source: AsyncIterable<Uint8Array>): AsyncGenerator<ArchivedFile, void, undefined> {

@@ -75,7 +75,10 @@ export function registerBackupCommand(program: Command, app: App): Command {
       flag('--prefix <key>', 'only keys with this prefix; may be repeated').argParser(
         (text: string, before: readonly string[] | undefined) => [...(before ?? []), text],
       ),
-      flag('--no-documents', 'omit Partitions, Assignments, placement rules, schedulers, streams, task groups and settings'),
+      flag(
+        '--no-documents',
+        'omit Partitions, Assignments, placement rules, schedulers, streams, task groups and settings',
+      ),
       flag('--concurrency <regions>', 'number of regions read concurrently')
         .default(CONCURRENCY_DEFAULT)
         .argParser(count(1, CONCURRENCY_MAX)),

@@ -14,7 +14,14 @@ import { JOURNAL_FILE } from './directory-output.ts';
 import { FileWriteError, NewFile } from './file-writing.ts';
 import { type BackedUpGroup, parseGroups } from './format/groups-file.ts';
 import { readListing } from './listing.ts';
-import { type DocumentsFile, type GroupsFile, type Manifest, MANIFEST_FILE, parseManifest, type RangeFile } from './format/manifest.ts';
+import {
+  type DocumentsFile,
+  type GroupsFile,
+  type Manifest,
+  MANIFEST_FILE,
+  parseManifest,
+  type RangeFile,
+} from './format/manifest.ts';
 import { DamagedBackupError, RangeReader } from './format/range-reader.ts';
 
 export class BackupInput implements AsyncDisposable {

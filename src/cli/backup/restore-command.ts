@@ -148,7 +148,10 @@ class RestoreRun {
         `the entries were restored, but the documents were not: ${problem.message}\nnext: correct documents.yaml in the backup and pass it to "braid ctl apply -f", or use --no-documents\n`,
       );
     }
-    const isPartly = problem !== undefined || groups.some(({ outcome }) => outcome === 'refused') || (onConflict === 'refuse' && done.counts.conflicts > 0);
+    const isPartly =
+      problem !== undefined ||
+      groups.some(({ outcome }) => outcome === 'refused') ||
+      (onConflict === 'refuse' && done.counts.conflicts > 0);
     return isPartly ? EXIT_PARTLY : EXIT_DONE;
   }
 
@@ -299,7 +302,11 @@ class RestoreRun {
     );
   }
 
-  async #print({ counts, conflictKeys }: PuttingBack, documents: number, groups: readonly GroupOutcome[]): Promise<void> {
+  async #print(
+    { counts, conflictKeys }: PuttingBack,
+    documents: number,
+    groups: readonly GroupOutcome[],
+  ): Promise<void> {
     await this.#session.printer.single(
       summarySingle(counts, {
         isDryRun: this.#flags.dryRun === true,

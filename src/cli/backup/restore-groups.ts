@@ -4,12 +4,14 @@ import { FULL_RANGE, intersectRanges, rangesEqual, rangesOverlap } from '../../b
 import type { StreamInfo } from '../../changestream/index.ts';
 import type { AdminClient } from '../../client/admin/admin.ts';
 import { PermissionDeniedError, RefusedError } from '../../client/core/errors.ts';
-import type { CallOptions } from '../../client/core/options.ts';
 import { lowWatermark } from '../../meta/partition-record.ts';
 import type { RestoredStart } from '../../taskgroup/saved.ts';
 import type { Column } from '../output/table.ts';
+import type { Session } from '../session.ts';
 import type { BackedUpGroup } from './format/groups-file.ts';
 import type { Manifest, RangeFile } from './format/manifest.ts';
+
+type Limits = ReturnType<Session['limits']>;
 
 export interface GroupOutcome {
   readonly name: string;
@@ -34,7 +36,7 @@ const REMARKS: Readonly<Record<RestoredStart, string>> = {
 
 export interface GroupRestore {
   readonly admin: AdminClient;
-  readonly limits: CallOptions;
+  readonly limits: Limits;
   readonly manifest: Manifest;
   /** The cluster was empty and the keys keep their names, so it holds nothing that the backup lacks. */
   readonly isCopy: boolean;
@@ -43,7 +45,7 @@ export interface GroupRestore {
   readonly willGetStreams: boolean;
 }
 
-export async function isClusterEmpty(admin: AdminClient, limits: CallOptions): Promise<boolean> {
+export async function isClusterEmpty(admin: AdminClient, limits: Limits): Promise<boolean> {
   for await (const part of admin.regionData(limits).parts(FULL_RANGE, { keysOnly: true })) {
     for await (const entries of part) {
       if (entries.length > 0) {
@@ -105,7 +107,11 @@ async function restoreGroup(group: BackedUpGroup, run: GroupRestore): Promise<Om
   if (!isDryRun && !(await admin.groups.restore(group, start ?? 'now', limits))) {
     return kept;
   }
-  return { outcome: 'restored', start, remark: start === null ? 'its first task decides where it starts' : REMARKS[start] };
+  return {
+    outcome: 'restored',
+    start,
+    remark: start === null ? 'its first task decides where it starts' : REMARKS[start],
+  };
 }
 
 async function startOf(
@@ -121,6 +127,7 @@ async function startOf(
   if (String(admin.clusterId) !== manifest.clusterId) {
     return isCopy && hadDeliveredAll(group, manifest.files) ? 'now' : 'initial';
   }
-  const isRetained = stream !== undefined && (await admin.streams.source().roots(stream, { type: 'time', ts })) !== 'gap';
+  const isRetained =
+    stream !== undefined && (await admin.streams.source().roots(stream, { type: 'time', ts })) !== 'gap';
   return isRetained ? 'position' : 'initial';
 }

@@ -36,7 +36,13 @@ const FLAGS: Readonly<Record<Name, readonly [word: string, meaning: string]>> = 
 };
 
 export const GROUP_NAMES: readonly Name[] = Object.keys(FLAGS) as Name[];
-const SHARED_ONLY: readonly Name[] = ['rebalanceDelayMs', 'maxLagMs', 'tasksMin', 'tasksMax', 'desiredPartitionsPerTask'];
+const SHARED_ONLY: readonly Name[] = [
+  'rebalanceDelayMs',
+  'maxLagMs',
+  'tasksMin',
+  'tasksMax',
+  'desiredPartitionsPerTask',
+];
 /** What one task may have for itself. */
 export const TASK_NAMES: readonly Name[] = GROUP_NAMES.filter((name) => !SHARED_ONLY.includes(name));
 

@@ -7,7 +7,9 @@ import { type ListShape, type Section, section, type Single } from '../output/pr
 import type { Column } from '../output/table.ts';
 import { GROUP_NAMES, settingText, wordOf } from './config-flags.ts';
 
-type ColumnsOf<Part extends 'tasks' | 'partitions' | 'offers' | 'problems'> = readonly Column<GroupDescription[Part][number]>[];
+type ColumnsOf<Part extends 'tasks' | 'partitions' | 'offers' | 'problems'> = readonly Column<
+  GroupDescription[Part][number]
+>[];
 
 const backendOf = (brokers: string): string => brokers || 'embedded';
 

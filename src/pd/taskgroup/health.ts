@@ -2,6 +2,7 @@
  * The one place that decides whether a task group is in trouble, and why. `ctl check`, `ctl status`, `group list`,
  * `group describe`, the dashboard and the alerts all show what {@link groupProblems} returns.
  */
+import { isoTime } from '../../base/iso-time.ts';
 import { formatBytes, formatDurationMs, formatNumberOf } from '../../base/units.ts';
 import { asFailure, type DeliveryFailure } from '../../meta/delivery-failure.ts';
 import { lowWatermark, type PartitionRecord } from '../../meta/partition-record.ts';
@@ -32,7 +33,7 @@ export function groupProblems(facts: GroupFacts): GroupProblem[] {
   return found.filter((problem) => problem !== undefined);
 }
 
-const timeText = (ms: number): string => new Date(ms).toISOString().replace(/\.\d+Z$/, 'Z');
+const timeText = (ms: number): string => isoTime(ms).replace(/\.\d+Z$/, 'Z');
 const shareText = (count: number, { open }: GroupFacts): string =>
   `${count} of ${formatNumberOf(open.length, 'partition')}`;
 
@@ -102,7 +103,11 @@ function lagCause(facts: GroupFacts): readonly [cause: string, text: string, ste
       : ['no-task', `no task is running, or its tasks cannot reach ${brokers}`, `check the brokers, ${start}`];
   }
   if (unowned > 0) {
-    return ['unowned', `no task has claimed ${shareText(unowned, facts)}`, `see "braid group log ${name}" and the logs of its tasks`];
+    return [
+      'unowned',
+      `no task has claimed ${shareText(unowned, facts)}`,
+      `see "braid group log ${name}" and the logs of its tasks`,
+    ];
   }
   if (facts.open.some(({ progress }) => progress.scanFrom !== undefined)) {
     return ['initial-scan', 'it is still delivering the initial entries', 'wait, or add tasks'];

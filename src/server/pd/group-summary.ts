@@ -14,7 +14,9 @@ export const lagTimeOf = (node: PdNode): number => Math.floor(node.processes.now
 /** A store that lacks space has history deleted in every region that it holds a replica of. */
 function spaceCutOf(node: PdNode, { range }: Stream): GroupFacts['spaceCut'] {
   const holds = (id: number): boolean =>
-    node.placement.cluster.tree.overlaps(range).some(({ region }) => region.peers.some(({ storeId }) => storeId === id));
+    node.placement.cluster.tree
+      .overlaps(range)
+      .some(({ region }) => region.peers.some(({ storeId }) => storeId === id));
   return [...node.streams.spaceCuts]
     .map(([storeId, beforeMs]) => ({ storeId, beforeMs }))
     .toSorted((a, b) => b.beforeMs - a.beforeMs)

@@ -1,5 +1,5 @@
 /** The messages of a task: its own state, and those of the others as it has read them. */
-import { isoTime } from './iso-time.ts';
+import { isoTime } from '../../base/iso-time.ts';
 import type { MessageType, TaskState } from './message.ts';
 import type { Task, Turn } from './task-state.ts';
 

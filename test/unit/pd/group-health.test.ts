@@ -98,7 +98,11 @@ test.each<[string, Case, RegExp[]]>([
   ],
   ['a failed task beside running ones', { taskFailure: { ...FAILURE, source: 'task' } }, []],
   ['a malformed failure', { progress: { failure: { sinceMs: 'x' } as never } }, []],
-  ['lost history', { lagMs: 9 * DAY_MS, state: 'FAILED' }, [/^GroupDegraded .*after 2030-01-01T00:00:00Z were deleted/]],
+  [
+    'lost history',
+    { lagMs: 9 * DAY_MS, state: 'FAILED' },
+    [/^GroupDegraded .*after 2030-01-01T00:00:00Z were deleted/],
+  ],
   ['a dropped stream', { stream: undefined }, [/^GroupHistoryCut stream-dropped/]],
   ['an unread group past the retention', { lagMs: 2 * HOUR_MS, group: STOPPED }, [/^GroupHistoryCut retention/, LAG]],
   ['an unread group with a pin', { lagMs: 2 * HOUR_MS, group: STOPPED, stream: pinned(2 * HOUR_MS, HOUR_MS) }, [LAG]],

@@ -3,7 +3,7 @@ import fc from 'fast-check';
 import { describe, expect, test } from 'vitest';
 import { fromUtf8, utf8 } from '../../../src/base/bytes.ts';
 import { heartbeatTopic, syncTopic } from '../../../src/taskgroup/backend.ts';
-import { isoTime } from '../../../src/taskgroup/protocol/iso-time.ts';
+import { isoTime } from '../../../src/base/iso-time.ts';
 import { type Consolidated, emptyConsolidated, mergeMessage } from '../../../src/taskgroup/protocol/merge-state.ts';
 import type { Holding, MessageType, SyncMessage, TaskState } from '../../../src/taskgroup/protocol/message.ts';
 import { decodeMessage, encodeMessage, MessageAssembler } from '../../../src/taskgroup/protocol/message-text.ts';

@@ -141,7 +141,12 @@ export function parseManifest(text: string, name: string): Manifest {
   const files = Array.isArray(values['files']) ? (values['files'] as unknown[]).map(fileFromJson) : [undefined];
   const documents = documentsFrom(values['documents']);
   const groups = groupsFrom(values['groups']);
-  if (finishedAtMs === undefined || documents === undefined || groups === undefined || !files.every((file) => file !== undefined)) {
+  if (
+    finishedAtMs === undefined ||
+    documents === undefined ||
+    groups === undefined ||
+    !files.every((file) => file !== undefined)
+  ) {
     throw new DamagedBackupError(name, 'a field is missing or invalid');
   }
   requireTiling(name, origin.ranges, files);

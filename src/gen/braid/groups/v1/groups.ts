@@ -48,6 +48,17 @@ export interface Summary {
   lagMs: number;
   /** Its settings, as a JSON object. */
   config: string;
+  /** What keeps it from delivering, the most serious first. */
+  problems: Problem[];
+}
+
+export interface Problem {
+  /** GroupDegraded, GroupHistoryCut, GroupHistoryExpiring, GroupStalled or GroupLagging. */
+  code: string;
+  message: string;
+  hint: string;
+  /** The cause as one of a few fixed words, such as `sink` or `no-task`. */
+  cause: string;
 }
 
 export interface Checkpoint {
@@ -421,6 +432,7 @@ function createBaseSummary(): Summary {
     unowned: 0,
     lagMs: 0,
     config: "",
+    problems: [],
   };
 }
 
@@ -458,6 +470,9 @@ export const Summary: MessageFns<Summary> = {
     }
     if (message.config !== "") {
       writer.uint32(90).string(message.config);
+    }
+    for (const v of message.problems) {
+      Problem.encode(v!, writer.uint32(98).fork()).join();
     }
     return writer;
   },
@@ -563,6 +578,14 @@ export const Summary: MessageFns<Summary> = {
             message.config = reader.string();
             continue;
           }
+          case 12: {
+            if (tag !== 98) {
+              break;
+            }
+
+            message.problems.push(Problem.decode(reader, reader.uint32()));
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -591,6 +614,98 @@ export const Summary: MessageFns<Summary> = {
     message.unowned = object.unowned ?? 0;
     message.lagMs = object.lagMs ?? 0;
     message.config = object.config ?? "";
+    message.problems = object.problems?.map((e) => Problem.fromPartial(e)) || [];
+    return message;
+  },
+};
+
+function createBaseProblem(): Problem {
+  return { code: "", message: "", hint: "", cause: "" };
+}
+
+export const Problem: MessageFns<Problem> = {
+  encode(message: Problem, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.code !== "") {
+      writer.uint32(10).string(message.code);
+    }
+    if (message.message !== "") {
+      writer.uint32(18).string(message.message);
+    }
+    if (message.hint !== "") {
+      writer.uint32(26).string(message.hint);
+    }
+    if (message.cause !== "") {
+      writer.uint32(34).string(message.cause);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): Problem {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseProblem();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.code = reader.string();
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.message = reader.string();
+            continue;
+          }
+          case 3: {
+            if (tag !== 26) {
+              break;
+            }
+
+            message.hint = reader.string();
+            continue;
+          }
+          case 4: {
+            if (tag !== 34) {
+              break;
+            }
+
+            message.cause = reader.string();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<Problem>): Problem {
+    return Problem.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<Problem>): Problem {
+    const message = createBaseProblem();
+    message.code = object.code ?? "";
+    message.message = object.message ?? "";
+    message.hint = object.hint ?? "";
+    message.cause = object.cause ?? "";
     return message;
   },
 };

@@ -64,7 +64,7 @@ export const COMMAND_GROUPS: readonly CommandGroup[] = [
     commands: [
       {
         usage: 'backup [options] <dir>',
-        summary: 'Back up the entries, documents and settings of a running cluster',
+        summary: 'Back up the entries, documents, settings and task groups of a running cluster',
       },
       { usage: 'restore [options] <dir>', summary: 'Restore a backup into an empty or non-empty cluster' },
     ],

@@ -4,6 +4,7 @@
  */
 import { readFileSync } from 'node:fs';
 import { parse as parseToml, TomlError } from 'smol-toml';
+import { withoutCredentials } from '../base/credentials.ts';
 import { decodeTextFile, TextEncodingError } from '../base/text-file.ts';
 import { closestName } from '../client/core/options.ts';
 import { checkPlacementConfig } from '../pd/defaults.ts';
@@ -83,7 +84,7 @@ function checkStoreConfig(config: StoreProcessConfig): void {
   for (const endpoint of server.pd) {
     if (!isAddress(stripScheme(endpoint))) {
       throw new ConfigError(
-        `server.pd contains "${endpoint}", which is not an address`,
+        `server.pd contains "${withoutCredentials(endpoint)}", which is not an address`,
         'write endpoints as host:port, for example 127.0.0.1:2379',
       );
     }

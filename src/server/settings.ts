@@ -523,7 +523,7 @@ const DURATION_MS_MAX: number = 2 ** 31 - 1;
 
 /** `host:port`; the host may be a name, an IPv4 address, or an IPv6 address in brackets. */
 export const isAddress = (text: string): boolean => {
-  const match = /^(?:\[[0-9A-Fa-f:.]+\]|[^\s:/[\]]+):(\d{1,5})$/.exec(text);
+  const match = /^(?:\[[0-9A-Fa-f:.]+\]|[^\s:/@[\]]+):(\d{1,5})$/.exec(text);
   return match !== null && Number(match[1]) <= 65_535;
 };
 

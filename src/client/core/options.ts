@@ -1,4 +1,5 @@
 /** Options of `connect` and of single calls: checking, defaults, and the nearest valid name for a misspelled one. */
+import { withoutCredentials } from '../../base/credentials.ts';
 import type { Logger } from '../../env/log.ts';
 import {
   CONNECT_TIMEOUT_MS_DEFAULT,
@@ -130,9 +131,9 @@ export function resolveOptions(options: ConnectOptions): ResolvedOptions {
 
 /** `host:port` of an endpoint that may be written with a scheme; throws when it is not an address. */
 export function parseEndpoint(text: string): string {
-  const match = /^(?:https?:\/\/)?([^/\s]+:(\d{1,5}))\/?$/.exec(text.trim());
+  const match = /^(?:https?:\/\/)?([^/\s@]+:(\d{1,5}))\/?$/.exec(text.trim());
   if (match === null || Number(match[2]) > 65_535) {
-    throw new InvalidArgumentError(`${JSON.stringify(text)} is not an endpoint`, {
+    throw new InvalidArgumentError(`${JSON.stringify(withoutCredentials(text))} is not an endpoint`, {
       hint: 'write PD endpoints as host:port, for example 127.0.0.1:2379',
     });
   }

@@ -45,6 +45,13 @@ export function cutAt(text: string, separator: string): readonly [before: string
   return at < 0 ? [text, ''] : [text.substring(0, at), text.substring(at + separator.length)];
 }
 
+/**
+ * Quotes a part of an address for a message, with a space before it. The result is empty if the part may be a secret: a
+ * password with an unescaped `#`, `?` or `/` ends up anywhere before the `@`, and a long word may be a token.
+ */
+export const quoteUnlessSecret = (part: string, address: string): string =>
+  address.includes('@') || !/^[\w .:/-]{0,24}$/.test(part) ? '' : ` ${JSON.stringify(part)}`;
+
 /** @param owner names what has the options, for messages */
 export function parseOptions<T extends OptionTable>(text: string, table: T, owner: string): OptionsOf<T> {
   const found: Record<string, unknown> = {};
@@ -53,11 +60,13 @@ export function parseOptions<T extends OptionTable>(text: string, table: T, owne
   for (const [name, value] of new URLSearchParams(text.replaceAll('+', '%2B'))) {
     const kind = Object.hasOwn(table, name) ? table[name] : undefined;
     if (kind === undefined) {
-      throw badAddress(`${owner} has no option ${JSON.stringify(name)}`, hint);
+      const quoted = quoteUnlessSecret(name, text);
+      throw badAddress(`${owner} has no ${quoted === '' ? 'such option' : `option${quoted}`}`, hint);
     }
     found[name] = kind.parse(value);
     if (found[name] === undefined) {
-      throw badAddress(`${name} of ${owner} must be ${kind.expected}, not ${JSON.stringify(value)}`, hint);
+      const quoted = quoteUnlessSecret(value, text);
+      throw badAddress(`${name} of ${owner} must be ${kind.expected}${quoted && `, not${quoted}`}`, hint);
     }
   }
   return found as OptionsOf<T>;

@@ -1,11 +1,11 @@
 /** The settings of a group as the cluster keeps them, checked on their way in and on their way out. */
 import { badAddress } from './address-options.ts';
-import { ALLOWED_CONFIG, DEFAULT_GROUP_CONFIG, type GroupConfig } from './config.ts';
+import { ALLOWED_CONFIG, DEFAULT_GROUP_CONFIG, type GroupConfig, skippedIds } from './config.ts';
 import { allowedOf, demand, groupSettings } from './settings.ts';
 import { parseSink } from './sinks/target.ts';
 
 /** Readers of the cluster see the text, and the cluster must not choose which file of a task's machine is sent where. */
-function requireNoSecret(sink: string): void {
+function requireNoSecret(sink: string, flag: string, variable: string): void {
   const target = parseSink(sink);
   const secret =
     target.kind === 'webhook'
@@ -16,7 +16,7 @@ function requireNoSecret(sink: string): void {
   if (secret !== undefined) {
     throw badAddress(
       'a sink that contains a password, token or key cannot be stored in the cluster',
-      'give it to each task with --sink or BRAID_SINK',
+      `give it to each task with ${flag} or ${variable}`,
     );
   }
 }
@@ -28,8 +28,17 @@ export function checkConfig(config: Partial<GroupConfig>): void {
   groupSettings(config);
   if (config.sink !== undefined) {
     demand(typeof config.sink === 'string', 'sink must be a string, such as jsonl:./out');
-    requireNoSecret(config.sink);
+    requireNoSecret(config.sink, '--sink', 'BRAID_SINK');
   }
+  const { deadLetter = '', skipRecords = '' } = config;
+  demand(
+    typeof deadLetter === 'string' && typeof skipRecords === 'string',
+    'deadLetter and skipRecords must be strings',
+  );
+  if (deadLetter !== '') {
+    requireNoSecret(deadLetter, '--dead-letter', 'BRAID_DEAD_LETTER');
+  }
+  skippedIds(config);
 }
 
 /** In the order of names, so that equal settings have one text. Null removes a setting. @throws AppError `InvalidArgument` */

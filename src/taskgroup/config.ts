@@ -1,9 +1,28 @@
 /** What the cluster keeps for all tasks of a group: their settings, their sink, and how many of them are advised. */
 import { MAX_LAG_MS, REBALANCE_DELAY_MAX_MS, REBALANCE_DELAY_MS, TASKS_MAX } from '../meta/task-group.ts';
-import { ALLOWED_SETTINGS, type Allowed, DEFAULT_GROUP_SETTINGS, type GroupSettings, POSITIVE } from './settings.ts';
+import {
+  ALLOWED_SETTINGS,
+  type Allowed,
+  DEFAULT_GROUP_SETTINGS,
+  demand,
+  type GroupSettings,
+  POSITIVE,
+} from './settings.ts';
 import { ENCODINGS, type Encoding, FORMATS, type Format } from './sinks/format-names.ts';
 
-export interface GroupConfig extends GroupSettings {
+const REFUSAL_ACTIONS = ['stop', 'skip', 'dead-letter'] as const;
+
+/** What `braid group run` does with a record that its sink refuses. */
+export interface RefusalSettings {
+  /** Defaults to `dead-letter` if there is a dead-letter sink, and otherwise to `stop`. */
+  readonly onRefused: (typeof REFUSAL_ACTIONS)[number];
+  /** The sink that receives refused records. Like `sink`, it may hold no secret if it is stored. */
+  readonly deadLetter: string;
+  /** The ids of refused records to skip, separated by commas. The error of a refusal shows the id. */
+  readonly skipRecords: string;
+}
+
+export interface GroupConfig extends GroupSettings, RefusalSettings {
   /** Where `braid group run` delivers. Everybody who may read sees it, so it may hold no password and name no secret. */
   readonly sink: string;
   readonly format: Format;
@@ -22,6 +41,9 @@ export const DEFAULT_GROUP_CONFIG: GroupConfig = {
   sink: 'stdout',
   format: 'native',
   encoding: 'utf8',
+  onRefused: 'stop',
+  deadLetter: '',
+  skipRecords: '',
   ...DEFAULT_GROUP_SETTINGS,
   rebalanceDelayMs: REBALANCE_DELAY_MS,
   maxLagMs: MAX_LAG_MS,
@@ -30,9 +52,13 @@ export const DEFAULT_GROUP_CONFIG: GroupConfig = {
   desiredPartitionsPerTask: 100,
 };
 
-export const ALLOWED_CONFIG: Readonly<Record<Exclude<keyof GroupConfig, 'sink'>, Allowed>> = {
+/** The settings that are free text. */
+type TextSetting = 'sink' | 'deadLetter' | 'skipRecords';
+
+export const ALLOWED_CONFIG: Readonly<Record<Exclude<keyof GroupConfig, TextSetting>, Allowed>> = {
   format: FORMATS,
   encoding: ENCODINGS,
+  onRefused: REFUSAL_ACTIONS,
   ...ALLOWED_SETTINGS,
   rebalanceDelayMs: { least: 0, most: REBALANCE_DELAY_MAX_MS },
   maxLagMs: POSITIVE,
@@ -40,6 +66,22 @@ export const ALLOWED_CONFIG: Readonly<Record<Exclude<keyof GroupConfig, 'sink'>,
   tasksMax: { least: 1, most: TASKS_MAX },
   desiredPartitionsPerTask: POSITIVE,
 };
+
+/** The dead-letter sink, if it is used. @throws AppError `InvalidArgument` */
+export function deadLetterOf({ onRefused, deadLetter = '' }: Partial<RefusalSettings>): string | undefined {
+  demand(onRefused !== 'dead-letter' || deadLetter !== '', 'refused records need a dead-letter sink, but none is set');
+  return deadLetter !== '' && (onRefused ?? 'dead-letter') === 'dead-letter' ? deadLetter : undefined;
+}
+
+/** @throws AppError `InvalidArgument` */
+export function skippedIds({ skipRecords = '' }: Partial<RefusalSettings>): readonly string[] {
+  const ids = skipRecords.split(/[\s,]+/).filter((id) => id !== '');
+  demand(
+    ids.every((id) => /^(\d+\/\d+|initial\/[\da-f]+|children|reset|watermark)$/.test(id)),
+    'records to skip must be ids such as 471414979055583232/0, as the error of a refusal shows them',
+  );
+  return ids;
+}
 
 /** A fifth more while tasks have too many partitions; as many as are busy when more than half are idle. */
 export function recommendTasks(tasks: number, partitions: number, config: Partial<GroupConfig>): number {

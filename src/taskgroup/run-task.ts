@@ -3,7 +3,8 @@ import { findStream } from './origin.ts';
 import type { PartitionState } from './protocol/message.ts';
 import { hasEnded, newTask, type Task } from './protocol/task-state.ts';
 import { storeTaskFailure } from './run/failures.ts';
-import { Latch, settlesWithin } from './run/patience.ts';
+import { Latch, STOPPED, settlesWithin } from './run/patience.ts';
+import { awaitSink } from './run/readiness.ts';
 import { TaskLoop, type TaskSeams } from './run/task-loop.ts';
 import { drawUuid } from './run/uuid.ts';
 import { groupSettings } from './settings.ts';
@@ -36,7 +37,8 @@ export function runTask(options: TaskOptions, seams?: TaskSeams): RunningTask {
   const active = new Latch();
   let task = fresh();
   let loop: TaskLoop | undefined;
-  let isStopped = false;
+  const stopping = new AbortController();
+  const { signal } = stopping;
   let told = '';
 
   const afterStep = (): void => {
@@ -57,10 +59,14 @@ export function runTask(options: TaskOptions, seams?: TaskSeams): RunningTask {
     const info = await findStream(options);
     const sink = await options.openSink(task.taskID);
     try {
-      for (let syncLimitMs = SYNC_LIMIT_MS; !isStopped; syncLimitMs = Number.POSITIVE_INFINITY) {
+      for (let syncLimitMs = SYNC_LIMIT_MS; !signal.aborted; syncLimitMs = Number.POSITIVE_INFINITY) {
         if (hasEnded(task)) {
           env.log.warn({ taskID: task.taskID }, 'this task is no longer a member of its group; rejoining');
           task = fresh();
+        }
+        await awaitSink(sink, { ...options, info, taskID: task.taskID, signal });
+        if (signal.aborted) {
+          return;
         }
         loop = new TaskLoop(task, { ...options, info, sink, seams, syncLimitMs, afterStep });
         await loop.run();
@@ -71,7 +77,7 @@ export function runTask(options: TaskOptions, seams?: TaskSeams): RunningTask {
   };
 
   const done = live().catch(async (error: unknown) => {
-    if (!isStopped) {
+    if (!signal.aborted) {
       const storing = storeTaskFailure(options.backend.checkpoints, task.taskID, error, env.clock.wallMs());
       await settlesWithin(env.clock, STORE_FAILURE_MS, storing);
     }
@@ -85,7 +91,7 @@ export function runTask(options: TaskOptions, seams?: TaskSeams): RunningTask {
     done,
     status: () => statusOf(task),
     stop: () => {
-      isStopped = true;
+      stopping.abort(STOPPED);
       loop?.stop();
       return done.catch(() => undefined);
     },

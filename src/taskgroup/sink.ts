@@ -40,6 +40,11 @@ export type SinkRecord =
 
 export interface Sink {
   /**
+   * Resolves if the destination can take records now. The task calls it before each join, and repeats it after a
+   * rejection, unless that is an `AppError` that is not retryable, which ends the task.
+   */
+  prepare?(signal: AbortSignal): Promise<void>;
+  /**
    * Resolves when the records are safe, which moves the position. The records of one call belong to one partition, and
    * its next call waits for this one; calls for different partitions overlap. After a rejection the records come again,
    * unless it is an `AppError` that is not retryable, which ends the task.

@@ -3,14 +3,19 @@ import { once } from 'node:events';
 import { mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { type FileHandle, open } from 'node:fs/promises';
 import { createServer, type IncomingMessage, type ServerResponse } from 'node:http';
+import { createServer as createTlsServer } from 'node:https';
 import type { AddressInfo } from 'node:net';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { json } from 'node:stream/consumers';
+import { setImmediate } from 'node:timers/promises';
 import { beforeEach, describe, expect, onTestFinished, test, vi } from 'vitest';
 import { sleep } from '../../src/env/clock.ts';
+import { createAuthority } from '../support/certificates.ts';
+import { freePorts } from '../support/free-ports.ts';
 import { ManualClock } from '../support/manual-clock.ts';
-import { changeOf, testSink, WANTED, WATERMARK } from '../support/sink-records.ts';
+import { changeOf, keysIn, nameOf, testSink, unpreparedSink, WANTED, WATERMARK } from '../support/sink-records.ts';
+import { type Conditions, type Fault, sinkContract } from './sink-contract.ts';
 
 let directory: string;
 beforeEach(() => {
@@ -21,12 +26,20 @@ beforeEach(() => {
   };
 });
 
-const nameOf = (record: unknown): string => (record as { key?: string }).key ?? (record as { type: string }).type;
-const namesIn = (lines: string): string[] =>
-  lines
-    .trimEnd()
-    .split('\n')
-    .map((line) => nameOf(JSON.parse(line)));
+const ERROR_CODES: Readonly<Record<Fault, string>> = {
+  'rate-limit': 'EMFILE',
+  'full-disk': 'ENOSPC',
+  permanent: 'EIO',
+};
+const systemError = (code: string): Error =>
+  Object.assign(new Error(code === 'ENOSPC' ? 'no space left' : code), { code });
+
+/** Returns the fault of the next attempt. */
+function faultsOf({ faultAt }: Conditions): () => Fault | undefined {
+  let attempt = 0;
+  return () => faultAt?.(attempt++);
+}
+
 const changes = (keys: string) => [...keys].map((key) => changeOf(key));
 
 describe('JSON lines', () => {
@@ -40,6 +53,30 @@ describe('JSON lines', () => {
     return Object.getPrototypeOf(handle) as FileHandle;
   };
 
+  sinkContract('files', async (conditions) => {
+    const nextFault = faultsOf(conditions);
+    const prototype = await handles();
+    vi.spyOn(prototype, 'appendFile').mockImplementation(async function (this: FileHandle, data) {
+      const bytes = data as Uint8Array;
+      const fault = nextFault();
+      const isTooLarge = (await this.stat()).size + bytes.length > (conditions.bytesMax ?? Number.POSITIVE_INFINITY);
+      const code = fault === undefined ? (isTooLarge ? 'EFBIG' : undefined) : ERROR_CODES[fault];
+      await this.write(code === undefined ? bytes : bytes.subarray(0, bytes.length / 2));
+      if (code !== undefined) {
+        throw systemError(code);
+      }
+    });
+    const sync = vi.spyOn(prototype, 'sync');
+    if (conditions.isDown === true) {
+      sync.mockRejectedValue(systemError('ENOSPC'));
+    }
+    return {
+      text: `jsonl:${directory}`,
+      comeUp: () => Promise.resolve(sync.mockRestore()),
+      received: () => Promise.resolve(files().flatMap(keysIn)),
+    };
+  });
+
   test('rotate by size, and every byte of every file is synced before it is acknowledged', async () => {
     const synced = new Map<number, number>();
     vi.spyOn(await handles(), 'sync').mockImplementation(async function (this: FileHandle) {
@@ -48,7 +85,7 @@ describe('JSON lines', () => {
     });
     const sink = await testSink(`jsonl://${directory}?rotate-size=400B`);
     await sink.write([...changes('abcde'), WATERMARK], WANTED);
-    expect(files().map(namesIn)).toEqual([
+    expect(files().map(keysIn)).toEqual([
       ['a', 'b'],
       ['c', 'd'],
       ['e', 'watermark'],
@@ -76,7 +113,7 @@ describe('JSON lines', () => {
     });
     await expect(sink.write(changes('b'), WANTED)).rejects.toMatchObject({ code: 'Sink', retryable: true });
     await sink.write(changes('b'), WANTED);
-    expect(files().map(namesIn)).toEqual([['a'], ['b']]);
+    expect(files().map(keysIn)).toEqual([['a'], ['b']]);
   });
 
   test('are not written into a file that was deleted', async () => {
@@ -84,7 +121,7 @@ describe('JSON lines', () => {
     await sink.write(changes('a'), WANTED);
     rmSync(directory, { recursive: true });
     await sink.write(changes('b'), WANTED);
-    expect(files().map(namesIn)).toEqual([['b']]);
+    expect(files().map(keysIn)).toEqual([['b']]);
   });
 
   test('refuse a file as their directory at once', async () => {
@@ -94,6 +131,29 @@ describe('JSON lines', () => {
 });
 
 describe('standard output', () => {
+  sinkContract(
+    'standard output',
+    (conditions) => {
+      const nextFault = faultsOf(conditions);
+      let lines = '';
+      const stdout = async (text: string): Promise<void> => {
+        const fault = nextFault();
+        // A slow reader of a pipe makes the write wait.
+        await (fault === undefined || fault === 'rate-limit'
+          ? setImmediate()
+          : Promise.reject(systemError(ERROR_CODES[fault])));
+        lines += text;
+      };
+      return Promise.resolve({
+        text: 'stdout',
+        options: { stdout },
+        comeUp: () => Promise.resolve(),
+        received: () => Promise.resolve(keysIn(lines)),
+      });
+    },
+    { isPipe: true },
+  );
+
   test('gets what waited in one piece, without what was called off', async () => {
     const pieces: string[] = [];
     const sink = await testSink('stdout', { stdout: (text) => Promise.resolve(void pieces.push(text)) });
@@ -106,7 +166,7 @@ describe('standard output', () => {
       false,
       true,
     ]);
-    expect(pieces.map(namesIn)).toEqual([['a'], ['b', 'd']]);
+    expect(pieces.map(keysIn)).toEqual([['a'], ['b', 'd']]);
   });
 
   test('ends the task when it is closed', async () => {
@@ -120,22 +180,106 @@ describe('standard output', () => {
 describe('a webhook', () => {
   async function receiver(
     answer: (response: ServerResponse, names: string[]) => unknown = (response) => response.end(),
+    port = 0,
   ) {
-    const seen: { request: IncomingMessage; names: string[] }[] = [];
+    const seen: { request: IncomingMessage; names: string[]; body: unknown }[] = [];
     const server = createServer((request, response) => {
       json(request).then(
         (records) => {
-          const names = (records as unknown[]).map(nameOf);
-          seen.push({ request, names });
+          const names = [records].flat().map(nameOf);
+          seen.push({ request, names, body: records });
           answer(response, names);
         },
         () => response.destroy(),
       );
     });
-    await once(server.listen(0, '127.0.0.1'), 'listening');
+    await once(server.listen(port, '127.0.0.1'), 'listening');
     onTestFinished(() => server.close().closeAllConnections());
     return { seen, host: `127.0.0.1:${(server.address() as AddressInfo).port}` };
   }
+
+  sinkContract('webhook', async (conditions) => {
+    const statuses: Readonly<Record<Fault, number>> = { 'rate-limit': 429, 'full-disk': 507, permanent: 403 };
+    const nextFault = faultsOf(conditions);
+    const stored: string[] = [];
+    const [port] = await freePorts(1);
+    const comeUp = async (): Promise<void> => {
+      await receiver((response, names) => {
+        const fault = nextFault();
+        const isTooLarge =
+          Number(response.req.headers['content-length']) > (conditions.bytesMax ?? Number.POSITIVE_INFINITY);
+        const status = fault === undefined ? (isTooLarge ? 413 : 204) : statuses[fault];
+        stored.push(...(status === 204 ? names : []));
+        response.writeHead(status).end();
+      }, port);
+    };
+    if (conditions.isDown !== true) {
+      await comeUp();
+    }
+    return { text: `http://127.0.0.1:${port}`, comeUp, received: () => Promise.resolve(stored) };
+  });
+
+  test('gets single CloudEvents over one connection, and no request before the first record', async () => {
+    const { host, seen } = await receiver((response) => response.end('thanks'));
+    await (await testSink(`http://${host}#single`, { format: 'cloudevents' })).write(changes('ab'), WANTED);
+    const request = { headers: { 'content-type': 'application/cloudevents+json' } };
+    expect(seen).toMatchObject([...'ab'].map((subject) => ({ request, body: { specversion: '1.0', subject } })));
+    expect(seen[1]?.request.socket).toBe(seen[0]?.request.socket);
+  });
+
+  test.each([400, 422])('has the one record found that it answers with %i', async (status) => {
+    const { host, seen } = await receiver((response, names) =>
+      response.writeHead(names.includes('e') ? status : 200).end(),
+    );
+    await (await testSink(`http://${host}`, { onRefused: 'skip' })).write(changes('abcdefghij'), WANTED);
+    expect(seen.flatMap(({ names }) => (names.includes('e') ? [] : names)).join('')).toBe('abcdfghij');
+  });
+
+  test('gets smaller batches when it closes the connection instead of answering 413', async () => {
+    const { host } = await receiver((response, names) => (names.length > 2 ? response.destroy() : response.end()));
+    const sink = await testSink(`http://${host}`);
+    await expect(sink.write(changes('abcd'), WANTED)).rejects.toMatchObject({ retryable: true });
+    await sink.write(changes('abcd'), WANTED);
+  });
+
+  test('gets one request for the retries of all partitions', async () => {
+    const { host, seen } = await receiver((response) => response.writeHead(503).end());
+    const sink = await testSink(`http://${host}`);
+    await expect(sink.write(changes('a'), WANTED)).rejects.toThrow('503');
+    await Promise.allSettled(changes('abc').map((record) => sink.write([record], WANTED)));
+    expect(seen.map(({ names }) => names.join(''))).toEqual(['a', 'abc']);
+  });
+
+  test('acknowledges with its status, even if its response never ends', async () => {
+    const { host, seen } = await receiver((response) => response.write('more'));
+    await (await testSink(`http://${host}#batch=1`)).write(changes('ab'), WANTED);
+    expect(seen).toHaveLength(2);
+  });
+
+  test('with an untrusted certificate or without TLS fails permanently', async () => {
+    const server = createTlsServer(createAuthority().issue());
+    await once(server.listen(0, '127.0.0.1'), 'listening');
+    onTestFinished(() => void server.close());
+    for (const [host, hint] of [
+      [`127.0.0.1:${(server.address() as AddressInfo).port}`, 'NODE_EXTRA_CA_CERTS'],
+      [(await receiver()).host, 'http or https'],
+    ] as const) {
+      const failure = { retryable: false, hint: expect.stringContaining(hint) };
+      const sink = await unpreparedSink(`https://${host}`);
+      await expect(sink.prepare(WANTED)).rejects.toMatchObject(failure);
+      await expect(sink.write(changes('a'), WANTED)).rejects.toMatchObject(failure);
+    }
+  });
+
+  test('waits while its token file is replaced', async () => {
+    const token = join(directory, 'token');
+    const text = `http://${(await receiver()).host}#token-file=${token}`;
+    await expect(testSink(text)).rejects.toMatchObject({ retryable: false });
+    writeFileSync(token, 'old');
+    const sink = await testSink(text);
+    rmSync(token);
+    await expect(sink.write(changes('a'), WANTED)).rejects.toMatchObject({ retryable: true });
+  });
 
   test('gets batches in order, its query and the newest token', async () => {
     const { host, seen } = await receiver();
@@ -168,19 +312,22 @@ describe('a webhook', () => {
     [302, false],
     [401, false],
     [413, false],
+    [501, false],
   ])('acknowledges nothing with %i; tried again: %s', async (status, retryable) => {
     const { host } = await receiver((response) => response.writeHead(status, { location: '/login' }).end());
     const sink = await testSink(`http://${host}/secret`);
     await expect(sink.write(changes('a'), WANTED)).rejects.toMatchObject({
       retryable,
-      message: `the webhook at http://${host} answered with status ${status}`,
+      message: expect.stringMatching(`(^|refused: )the webhook at http://${host} answered with status ${status}$`),
     });
   });
 
   test('is left alone for as long as it asks', async () => {
     const { host } = await receiver((response) => response.writeHead(429, { 'retry-after': '1' }).end());
     const sinceMs = performance.now();
-    await expect((await testSink(`http://${host}`)).write(changes('a'), WANTED)).rejects.toThrow('429');
+    const sink = await testSink(`http://${host}`);
+    await expect(sink.write(changes('a'), WANTED)).rejects.toThrow('429');
+    await expect(sink.write(changes('b'), WANTED)).rejects.toThrow('429');
     expect(performance.now() - sinceMs).toBeGreaterThanOrEqual(1000);
   });
 

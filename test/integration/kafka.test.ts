@@ -1,13 +1,39 @@
 /** The Kafka backend and the Kafka sink on a real broker, looked at through the ordinary clients of the library. */
-import { Admin, Consumer, compatibilityPartitioner, stringDeserializers } from '@platformatic/kafka';
+import { once } from 'node:events';
+import { connect as connectTcp, createServer, type Socket } from 'node:net';
+import {
+  Admin,
+  apiVersionsV3,
+  Consumer,
+  compatibilityPartitioner,
+  findCoordinatorV4,
+  joinGroupV9,
+  leaveGroupV5,
+  metadataV12,
+  ProtocolError,
+  stringDeserializers,
+} from '@platformatic/kafka';
 import { afterAll, beforeAll, describe, expect, onTestFinished, test, vi } from 'vitest';
 import { fromUtf8, utf8 } from '../../src/base/bytes.ts';
+import { ENTRY_BYTES_MAX } from '../../src/client/core/defaults.ts';
+import { sleep } from '../../src/env/clock.ts';
 import { SILENT_LOGGER } from '../../src/env/log.ts';
 import { realClock } from '../../src/env/real/real-clock.ts';
-import { type KafkaBackend, type KafkaBackendOptions, openKafkaBackend } from '../../src/taskgroup/kafka/backend.ts';
+import { parseKafkaAddress } from '../../src/taskgroup/kafka/address.ts';
+import {
+  type KafkaBackend,
+  type KafkaBackendOptions,
+  openKafkaBackend,
+  reachBrokers,
+} from '../../src/taskgroup/kafka/backend.ts';
+import { KafkaCluster } from '../../src/taskgroup/kafka/cluster.ts';
 import { Connections } from '../../src/taskgroup/kafka/connections.ts';
+import type { KafkaRequests } from '../../src/taskgroup/kafka/versions.ts';
 import { eventually, groupContract, settled, TestMember } from '../contract/group-contract.ts';
+import { type Conditions, type Destination, type Fault, sinkContract } from '../contract/sink-contract.ts';
+import { freePorts } from '../support/free-ports.ts';
 import { BROKER_START_MS, canRunBroker, startBroker, type TestBroker } from '../support/kafka-broker.ts';
+import { ManualClock } from '../support/manual-clock.ts';
 import { MemoryGroups } from '../support/memory-group.ts';
 import { changeOf, TS, testSink, WANTED, WATERMARK } from '../support/sink-records.ts';
 import { TestCluster, waitFor } from './cluster.ts';
@@ -77,6 +103,69 @@ function loseAnswer(instead: () => void = () => {}): void {
   });
 }
 
+async function createTopic(topic: string, settings: Readonly<Record<string, string>>, partitions = 1): Promise<void> {
+  const configs = Object.entries(settings).map(([name, value]) => ({ name, value }));
+  await admin.createTopics({ topics: [topic], partitions, configs });
+}
+
+/** All records of a topic. */
+async function contentsOf(topic: string): ReturnType<typeof consume> {
+  const consumer = new Consumer({ ...client(), groupId: 'offsets' });
+  onTestFinished(() => consumer.close(true));
+  const ends = (await consumer.listOffsets({ topics: [topic] })).get(topic) ?? [];
+  const count = Number(ends.reduce((sum, end) => sum + end, 0n));
+  return count === 0 ? [] : consume(topic, count);
+}
+
+/** Replaces some requests of every connection until the test ends. */
+function replaceRequests(replace: (api: KafkaRequests) => Partial<KafkaRequests>): void {
+  const { use } = Connections.prototype;
+  const spy = vi.spyOn(Connections.prototype, 'use').mockImplementation(function (
+    this: Connections,
+    to,
+    signal,
+    request,
+  ) {
+    return use.call(this, to, signal, (connection, api) => request(connection, { ...api, ...replace(api) }));
+  });
+  onTestFinished(() => spy.mockRestore());
+}
+
+/** Listens on `port` until the test ends. */
+async function listen(port: number, onConnection: (socket: Socket) => void): Promise<void> {
+  const server = createServer((socket) => onConnection(socket.on('error', () => {})));
+  await once(server.listen(port, '127.0.0.1'), 'listening');
+  onTestFinished(() => void server.close());
+}
+
+const FAULT_REASONS: Readonly<Record<Fault, string>> = {
+  'rate-limit': 'THROTTLING_QUOTA_EXCEEDED',
+  'full-disk': 'KAFKA_STORAGE_ERROR',
+  permanent: 'TOPIC_AUTHORIZATION_FAILED',
+};
+let topics = 0;
+
+/** The size limit is the broker's own. The faults are injected, because a single broker exits when its disk is full. */
+async function topicDestination({ bytesMax = 2 ** 20, faultAt, isDown }: Conditions): Promise<Destination> {
+  const topic = `contract-${topics++}`;
+  await createTopic(topic, { 'max.message.bytes': String(bytesMax) });
+  let attempt = 0;
+  replaceRequests(({ produce }) => ({
+    produce: (...given) => {
+      const fault = faultAt?.(attempt++);
+      return fault === undefined ? produce(...given) : Promise.reject(new ProtocolError(FAULT_REASONS[fault]));
+    },
+  }));
+  const [port = 0] = await freePorts(1);
+  const forward = (socket: Socket): void =>
+    void socket.pipe(connectTcp(Number(new URL(broker.url).port), '127.0.0.1').on('error', () => {})).pipe(socket);
+  return {
+    text: `${isDown === true ? `kafka://127.0.0.1:${port}` : broker.url}/${topic}`,
+    comeUp: () => listen(port, forward),
+    received: async () => (await contentsOf(topic)).map(({ key }) => key),
+  };
+}
+
 // The broker is a Java program.
 describe.skipIf(!canRunBroker())('Kafka', () => {
   beforeAll(async () => {
@@ -89,6 +178,7 @@ describe.skipIf(!canRunBroker())('Kafka', () => {
   });
 
   groupContract('Kafka', open);
+  sinkContract('Kafka', topicDestination);
 
   test('carries tasks of the built program, which the cluster lists and evicts', { timeout: 240_000 }, async () => {
     await using cluster = await TestCluster.start({ stores: 1 });
@@ -215,6 +305,111 @@ describe.skipIf(!canRunBroker())('Kafka', () => {
     await expect(sink.write([changeOf('c')], gone.signal)).rejects.toThrow('aborted');
     await sink.write([changeOf('d')], WANTED);
     expect((await consume('lossy', 4)).map(({ key }) => key)).toEqual([...'abcd']);
+  });
+
+  test('a partition that refuses its batch repeats nothing in the others', async () => {
+    await createTopic('uneven', { 'max.message.bytes': '20000' }, 3);
+    const sink = await testSink(`${broker.url}/uneven`, { onRefused: 'skip' });
+    const keys = Array.from({ length: 30 }, (_, i) => `key/${i}`);
+    await sink.write([changeOf('big', 'x'.repeat(30_000)), ...keys.map((key) => changeOf(key))], WANTED);
+    expect((await contentsOf('uneven')).map(({ key }) => key).toSorted()).toEqual(keys.toSorted());
+  });
+
+  test('a deleted range that is sent again is followed by the later changes again', async () => {
+    await createTopic('repeated', { 'max.message.bytes': '20000' }, 2);
+    const sink = await testSink(`${broker.url}/repeated`, { onRefused: 'skip' });
+    const keys = Array.from({ length: 10 }, (_, i) => `key/${i}`);
+    const range = changeOf('a', '', { type: 'delete-range', end: utf8('z') });
+    await sink.write([range, ...keys.map((key) => changeOf(key)), changeOf('big', 'x'.repeat(30_000))], WANTED);
+    const found = await contentsOf('repeated');
+    const surviving = [0, 1].flatMap((partition) => {
+      const records = found.filter((one) => one.partition === partition);
+      return records.slice(records.findLastIndex(({ headers }) => headers['op'] === 'deleteRange') + 1);
+    });
+    expect(surviving.map(({ key }) => key).toSorted()).toEqual(keys);
+  });
+
+  test('an old task notices added partitions, and agrees with a new task', async () => {
+    const clock = new ManualClock();
+    const warnings: string[] = [];
+    const records = Array.from({ length: 12 }, (_, i) => changeOf(`key/${i}`));
+    await createTopic('growing', {});
+    await testSink(`${broker.url}/growing`);
+    const old = await testSink(`${broker.url}/growing`, { clock, warn: (text) => warnings.push(text) });
+    await old.write([changeOf('first')], WANTED);
+    await admin.createPartitions({ topics: [{ name: 'growing', count: 4, assignments: null }] });
+    await eventually(async () => {
+      const { topics: found } = await admin.metadata({ topics: ['growing'], forceUpdate: true });
+      expect(found.get('growing')?.partitionsCount).toBe(4);
+    });
+    await (await testSink(`${broker.url}/growing`)).write(records, WANTED);
+    await clock.settle(sleep(clock, 500, 'test'));
+    await old.write(records, WANTED);
+    const places = (await contentsOf('growing')).map(({ key, partition }) => `${key} in ${partition}`);
+    expect(new Set(places).size).toBe(records.length + 1);
+    expect(warnings).toEqual([expect.stringContaining('now has 4 partitions instead of 1')]);
+  });
+
+  test('a compacted sync topic fails permanently, with its reason', async () => {
+    await createTopic('compacted_connector_sync', { 'cleanup.policy': 'compact' });
+    await expect((await connect('compacted')).syncLog.append(utf8('{}'))).rejects.toMatchObject({
+      retryable: false,
+      hint: expect.stringContaining('set cleanup.policy of compacted_connector_sync to delete'),
+    });
+  });
+
+  /** The broker appears to support only the older versions of some requests, by the number of the request. */
+  function limitVersions(newest: Readonly<Record<number, number>>): void {
+    const { async: ask } = apiVersionsV3.api;
+    const spy = vi.spyOn(apiVersionsV3.api, 'async').mockImplementation(async (...given) => {
+      const answer = await ask(...given);
+      return {
+        ...answer,
+        apiKeys: answer.apiKeys.map((one) => ({ ...one, maxVersion: newest[one.apiKey] ?? one.maxVersion })),
+      };
+    });
+    onTestFinished(() => spy.mockRestore());
+  }
+
+  test('a group works with the request versions of Kafka 3.0', async () => {
+    limitVersions({ [metadataV12.api.key]: 11, [joinGroupV9.api.key]: 7, [leaveGroupV5.api.key]: 4 });
+    const newer = [metadataV12, joinGroupV9, leaveGroupV5].map(({ api }) => vi.spyOn(api, 'async'));
+    onTestFinished(() => newer.forEach((spy) => spy.mockRestore()));
+    const backend = await connect('elder');
+    const member = new TestMember(backend, 'a');
+    await settled(member);
+    await member.session.leave();
+    expect(await backend.members()).toEqual([]);
+    expect(newer.flatMap(({ mock }) => mock.calls)).toEqual([]);
+  });
+
+  test('an older broker is refused immediately', async () => {
+    limitVersions({ [findCoordinatorV4.api.key]: 3 });
+    await expect(reachBrokers(broker.url, realClock(), undefined)).rejects.toMatchObject({
+      retryable: false,
+      hint: expect.stringContaining('Kafka 3.0 or newer'),
+    });
+  });
+
+  test('a listener that only hangs up is not tried for ever', async () => {
+    const clock = new ManualClock();
+    const kafka = await KafkaCluster.open(
+      parseKafkaAddress(broker.secured.url.replace('kafkas', 'kafka')),
+      clock,
+      undefined,
+      (opened) => Promise.resolve(opened),
+    );
+    onTestFinished(() => kafka.close());
+    const ask = () => kafka.askAny('test', (to, api) => api.metadata(to, [], false, false));
+    await expect(ask()).rejects.toMatchObject({ retryable: true });
+    await clock.settle(sleep(clock, 30_000, 'test'));
+    await expect(ask()).rejects.toMatchObject({ retryable: false, hint: expect.stringContaining('kafkas://') });
+  });
+
+  test('the largest change fits a topic that the sink made', { timeout: 120_000 }, async () => {
+    const value = new Uint8Array(ENTRY_BYTES_MAX - 1).fill(1);
+    const sink = await testSink(`${broker.url}/largest`, { format: 'cloudevents' });
+    await expect(sink.write([changeOf('k', '', { value, previous: value })], WANTED)).resolves.toBeUndefined();
   });
 
   test('a large value fits a topic that the sink made; another topic says what to raise', async () => {

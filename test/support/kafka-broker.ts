@@ -117,7 +117,7 @@ function untilReady(url: string, child: ChildProcess): Promise<void> {
   return KafkaCluster.open(parseKafkaAddress(url), realClock(), gone.signal, async (kafka) => {
     const attempt = (): Promise<void> =>
       kafka.askAny('start', async (to, api) => {
-        if ((await api.metadataV12.api.async(to, [], false, false)).brokers.length === 0) {
+        if ((await api.metadata(to, [], false, false)).brokers.length === 0) {
           throw new Error('not registered yet');
         }
       });

@@ -20,9 +20,32 @@ export function changeOf(key: string, value = 'v', more: Partial<SinkChange> = {
   };
 }
 
-export async function testSink(text: string, more: Partial<SinkOptions> = {}): Promise<Sink> {
+export const nameOf = (record: unknown): string =>
+  (record as { key?: string }).key ?? (record as { type: string }).type;
+
+/** The key of each JSON line, or the type of a control record. */
+export const keysIn = (lines: string): string[] =>
+  lines
+    .split('\n')
+    .filter((line) => line !== '')
+    .map((line) => nameOf(JSON.parse(line)));
+
+export async function unpreparedSink(text: string, more: Partial<SinkOptions> = {}): Promise<Required<Sink>> {
   const stdout = (): Promise<void> => Promise.reject(new Error('closed'));
-  const sink = await openSink(text, { ...ORIGIN, clock: realClock(), taskID: 'orders-1', stdout, ...more });
+  const sink = await openSink(text, {
+    ...ORIGIN,
+    clock: realClock(),
+    taskID: 'orders-1',
+    stdout,
+    warn: () => {},
+    ...more,
+  });
   onTestFinished(() => sink.close());
+  return sink;
+}
+
+export async function testSink(text: string, more: Partial<SinkOptions> = {}): Promise<Sink> {
+  const sink = await unpreparedSink(text, more);
+  await sink.prepare(WANTED);
   return sink;
 }

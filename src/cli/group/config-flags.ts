@@ -10,6 +10,9 @@ const FLAGS: Readonly<Record<Name, readonly [word: string, meaning: string]>> = 
   sink: ['sink', 'stdout, jsonl:DIRECTORY, kafka://HOST:9092/TOPIC, or the URL of a webhook'],
   format: ['format', 'record format'],
   encoding: ['encoding', 'encoding of keys and values'],
+  onRefused: ['on-refused', 'what to do with a record that the sink refuses'],
+  deadLetter: ['dead-letter', 'sink for refused records; implies --on-refused dead-letter'],
+  skipRecords: ['skip-records', 'refused records to skip, by the ids that their errors show, separated by commas'],
   sessionTimeoutMs: ['session-timeout', 'replace a task that sends no heartbeat for this long'],
   heartbeatMs: ['heartbeat', 'interval between heartbeats'],
   checkpointMs: ['checkpoint-every', 'interval between checkpoints'],
@@ -59,9 +62,15 @@ export function settingText(name: Name, value: string | number): string {
 export function settingFlag(name: Name): Option {
   const [word, meaning] = FLAGS[name];
   const taking = (kind: string, more = ''): Option =>
-    flag(`--${word} <${kind}>`, `${meaning}${more} (default: ${settingText(name, DEFAULT_GROUP_CONFIG[name])})`);
-  if (name === 'sink') {
+    flag(
+      `--${word} <${kind}>`,
+      `${meaning}${more} (default: ${settingText(name, DEFAULT_GROUP_CONFIG[name]) || 'none'})`,
+    );
+  if (name === 'sink' || name === 'deadLetter') {
     return taking('sink');
+  }
+  if (name === 'skipRecords') {
+    return taking('ids');
   }
   const allowed = ALLOWED_CONFIG[name];
   if (!('least' in allowed)) {

@@ -2,7 +2,8 @@
 import type { Command, Option } from 'commander';
 import { onAbort } from '../../base/abort.ts';
 import type { GroupStart } from '../../client/group/options.ts';
-import { DEFAULT_GROUP_CONFIG } from '../../taskgroup/config.ts';
+import { DEFAULT_GROUP_CONFIG, skippedIds } from '../../taskgroup/config.ts';
+import { ALLOWED_SETTINGS, allowedOf } from '../../taskgroup/settings.ts';
 import { type App, addCommand } from '../command.ts';
 import { count, flag, revision } from '../common-options.ts';
 import { moment } from '../ctl/moment.ts';
@@ -11,7 +12,7 @@ import { UsageError } from '../failure.ts';
 import { packageVersion } from '../package-version.ts';
 import type { Session } from '../session.ts';
 import { TASK_NAMES, settingFlag, settingsOf } from './config-flags.ts';
-import { statusTeller, taskLogger } from './task-remarks.ts';
+import { statusTeller, taskLogger, warningTeller } from './task-remarks.ts';
 
 export interface OriginFlags {
   readonly stream?: string;
@@ -83,8 +84,10 @@ export function runCommand(group: Command, app: App): void {
 async function runUntil(stop: AbortController, session: Session, group: string, flags: RunFlags): Promise<void> {
   const { openSink, parseSink } = await import('../../taskgroup/sinks/open.ts');
   const own = settingsOf(flags);
-  const { sink = DEFAULT_GROUP_CONFIG.sink, format: _format, encoding: _encoding, ...settings } = own;
-  parseSink(sink);
+  const settings = allowedOf(ALLOWED_SETTINGS, own);
+  // A mistake in these flags must not leave a new group behind.
+  [own.sink, own.deadLetter].filter((text) => text !== undefined).forEach(parseSink);
+  skippedIds(own);
   const admin = await session.admin();
   const { stream, from, kafka, workers } = flags;
   const { signal } = stop;
@@ -99,7 +102,7 @@ async function runUntil(stop: AbortController, session: Session, group: string, 
       fail(error);
       throw error;
     });
-  const about = { cluster: String(admin.clusterId), version: packageVersion(), stdout, signal };
+  const about = { cluster: String(admin.clusterId), version: packageVersion(), stdout, warn: warningTeller(session) };
   const log = taskLogger(session);
   const work = async (ordinal: number): Promise<void> => {
     const task = await admin.groups.run({
@@ -113,8 +116,10 @@ async function runUntil(stop: AbortController, session: Session, group: string, 
       log,
       onStatus: statusTeller(session),
       openSink: ({ config, ...opening }) => {
-        const { sink: target, format, encoding } = { ...DEFAULT_GROUP_CONFIG, ...config, ...own };
-        return openSink(target, { ...about, ...opening, format, encoding, stream: opening.stream.name });
+        // A task's own dead-letter sink overrides the policy of its group.
+        const implied = own.deadLetter === undefined ? {} : ({ onRefused: 'dead-letter' } as const);
+        const { sink = DEFAULT_GROUP_CONFIG.sink, ...chosen } = { ...config, ...implied, ...own };
+        return openSink(sink, { ...chosen, ...about, ...opening, stream: opening.stream.name });
       },
     });
     await task.done;

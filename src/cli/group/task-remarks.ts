@@ -41,6 +41,12 @@ export function statusTeller({ printer }: Session): (status: TaskStatus) => void
   };
 }
 
+/** Prints every warning, because each names another record or event. */
+export const warningTeller =
+  ({ io }: Session) =>
+  (text: string): void =>
+    void io.stderr.write(stamped(`warning: ${text}\n`));
+
 const fieldText = ([name, value]: [string, unknown]): string =>
   value instanceof Error
     ? `; ${value.message}${value instanceof AppError && value.hint !== undefined ? ` (${value.hint})` : ''}`

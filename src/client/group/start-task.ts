@@ -1,6 +1,7 @@
 /** Makes a connection a task of a group. Checks all it can before the group is created, so that a mistake leaves nothing. */
 import { onAbort } from '../../base/abort.ts';
 import { checkConfig } from '../../taskgroup/config-text.ts';
+import { parseKafkaAddress } from '../../taskgroup/kafka/address.ts';
 import { findStream } from '../../taskgroup/origin.ts';
 import { runTask } from '../../taskgroup/run-task.ts';
 import { groupSettings } from '../../taskgroup/settings.ts';
@@ -23,6 +24,10 @@ export async function startTask(
   checkConfig(config);
   const settings = groupSettings(options, config);
   const stream = await findStream(origin);
+  if (kafka !== undefined) {
+    // PD must not be sent a wrong address, which may hold a password.
+    parseKafkaAddress(kafka);
+  }
   const brokers = withoutOptions(kafka ?? known?.brokers ?? '');
   if (known === undefined || (known.brokers !== '' && known.brokers !== brokers)) {
     await requireBrokers(core, kafka, signal);

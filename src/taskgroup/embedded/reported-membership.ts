@@ -4,7 +4,7 @@
  */
 import type { GroupCalls, GroupMember } from '../../meta/task-group.ts';
 import type { Membership } from '../membership.ts';
-import { isFinal } from './session.ts';
+import { isRefusal } from '../run/patience.ts';
 
 export const reportedMembership = (membership: Membership, calls: GroupCalls): Membership => ({
   join: (options) => {
@@ -23,7 +23,7 @@ export const reportedMembership = (membership: Membership, calls: GroupCalls): M
         }
       } catch (error) {
         // Everything else is tried again with the next heartbeat.
-        if (isFinal(error) && !isOver) {
+        if (isRefusal(error) && !isOver) {
           isOver = true;
           onEvent({ type: 'failed', error });
         }

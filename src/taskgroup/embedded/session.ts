@@ -1,20 +1,13 @@
 /** One member's side of the group protocol. A heartbeat is always under way, so that news reach the member at once. */
-import { AppError } from '../../base/app-error.ts';
 import { sleep } from '../../env/clock.ts';
 import type { Env } from '../../env/env.ts';
-import { RpcStatus } from '../../env/net.ts';
 import type { GroupCalls, MemberStanding } from '../../meta/task-group.ts';
 import type { JoinOptions, MemberSession, MembershipEvent } from '../membership.ts';
+import { isRefusal } from '../run/patience.ts';
 
 const RETRY_MS = 200;
 /** A held heartbeat vouches for the moment it was sent, so a member's knowledge is up to two holds old. */
 const HOLDS_PER_SESSION_MIN = 6;
-const FINAL_CODES: readonly string[] = ['Refused', 'ClientClosed', 'ClusterMismatch', 'PermissionDenied'];
-
-/** Whether asking the coordinator again would not help. */
-export const isFinal = (error: unknown): error is AppError =>
-  error instanceof AppError &&
-  (FINAL_CODES.includes(error.code) || error.details['status'] === RpcStatus.PERMISSION_DENIED);
 
 export class EmbeddedSession implements MemberSession {
   readonly #env: Pick<Env, 'clock' | 'log'>;
@@ -56,7 +49,7 @@ export class EmbeddedSession implements MemberSession {
       try {
         await this.#call();
       } catch (error) {
-        if (isFinal(error)) {
+        if (isRefusal(error)) {
           this.#endWith({ type: 'failed', error });
         } else if (!signal.aborted) {
           this.#env.log.warn({ cause: error }, 'the group coordinator is unreachable');

@@ -35,11 +35,14 @@ export interface KafkaBackend extends GroupBackend {
   close(): Promise<void>;
 }
 
-/** Resolves when a broker answers. Creates nothing. */
+/** Resolves when a broker answers that supports the requests of a group. Creates nothing. */
 export const reachBrokers = (brokers: string, clock: Clock, signal: AbortSignal | undefined): Promise<void> =>
   KafkaCluster.open(parseKafkaAddress(brokers), clock, signal, async (kafka) => {
     await kafka.patiently(() =>
-      kafka.askAny('its brokers', (to, api) => api.metadataV12.api.async(to, [], false, false)),
+      kafka.askAny('its brokers', (to, api) => {
+        api.requireAll();
+        return api.metadata(to, [], false, false);
+      }),
     );
     kafka.close();
   });
@@ -67,7 +70,7 @@ export async function openKafkaBackend(options: KafkaBackendOptions): Promise<Ka
           const topics = [{ name: syncTopic(name) }, { name: heartbeatTopic(name) }];
           await kafka.patiently(() =>
             kafka
-              .askAny(`topics of ${name}`, (to, api) => api.deleteTopicsV6.api.async(to, topics, REQUEST_MS))
+              .askController(`topics of ${name}`, (to, api) => api.deleteTopics(to, topics, REQUEST_MS))
               .catch(tolerating('UNKNOWN_TOPIC_OR_PARTITION')),
           );
         },

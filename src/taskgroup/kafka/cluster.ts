@@ -2,13 +2,12 @@
  * A Kafka cluster: which broker to ask, and asking again while it moves things around. The library speaks the protocol; its
  * consumer is not used, because it tells nobody which heartbeat was answered and silently joins again after a lost session.
  */
-import type { Connection } from '@platformatic/kafka';
 import { AppError } from '../../base/app-error.ts';
 import { type Clock, sleep } from '../../env/clock.ts';
 import { withinTime } from '../time-limit.ts';
 import { type BrokerAddress, brokerText, type KafkaAddress } from './address.ts';
-import { Connections } from './connections.ts';
-import { KafkaError, kafkaErrorOf, tolerating } from './failure.ts';
+import { Connections, type Request } from './connections.ts';
+import { isHangUp, KafkaError, kafkaErrorOf, reasonOf, tolerating } from './failure.ts';
 import { type KafkaLibrary, loadKafkaLibrary } from './library.ts';
 
 export const REQUEST_MS = 15_000;
@@ -40,10 +39,8 @@ export interface RequestLimits {
   readonly limitMs?: number;
 }
 
-export type Request<T> = (connection: Connection, api: KafkaLibrary) => Promise<T>;
-
 export class KafkaCluster {
-  readonly api: KafkaLibrary;
+  readonly library: KafkaLibrary;
   readonly clock: Clock;
   readonly #connections: Connections;
   readonly #closed = new AbortController();
@@ -51,11 +48,13 @@ export class KafkaCluster {
   readonly #brokers: Map<string, BrokerAddress>;
   readonly #topics = new Map<string, TopicInfo>();
   readonly #coordinators = new Map<string, BrokerAddress>();
+  #hasBeenAnswered = false;
+  #firstHangUpMs: number | undefined;
 
-  private constructor(api: KafkaLibrary, address: KafkaAddress, clock: Clock) {
-    this.api = api;
+  private constructor(library: KafkaLibrary, address: KafkaAddress, clock: Clock) {
+    this.library = library;
     this.clock = clock;
-    this.#connections = new Connections(api, address);
+    this.#connections = new Connections(library, address);
     this.#brokers = new Map(address.brokers.map((broker) => [brokerText(broker), broker]));
   }
 
@@ -103,12 +102,20 @@ export class KafkaCluster {
     { signal, limitMs = REQUEST_MS }: RequestLimits = {},
   ): Promise<T> {
     try {
-      return await withinTime(this.clock, limitMs, [signal, this.#closed.signal], (ended) =>
-        this.#connections.use(broker, ended, (connection) => request(connection, this.api)),
+      const answer = await withinTime(this.clock, limitMs, [signal, this.#closed.signal], (ended) =>
+        this.#connections.use(broker, ended, request),
       );
+      this.#hasBeenAnswered = true;
+      return answer;
     } catch (cause) {
       signal?.throwIfAborted();
       const error = kafkaErrorOf(`Kafka at ${brokerText(broker)}, ${about}`, cause);
+      if (this.#isWrongListener(cause)) {
+        throw new KafkaError(`Kafka at ${brokerText(broker)} closes every connection without an answer`, undefined, {
+          hint: 'check that this is the port of a broker, and whether it requires TLS (kafkas://) or authentication',
+          cause,
+        });
+      }
       if (error.retryable) {
         this.#topics.clear();
         this.#coordinators.clear();
@@ -117,6 +124,17 @@ export class KafkaCluster {
       }
       throw error;
     }
+  }
+
+  /** A listener that needs TLS or authentication hangs up. So does a proxy while its broker starts, but not for long. */
+  #isWrongListener(cause: unknown): boolean {
+    const nowMs = this.clock.monoMs();
+    this.#hasBeenAnswered ||= reasonOf(cause) !== undefined;
+    if (this.#hasBeenAnswered || !isHangUp(cause)) {
+      return false;
+    }
+    this.#firstHangUpMs ??= nowMs;
+    return nowMs - this.#firstHangUpMs >= PATIENCE_MS;
   }
 
   askAny<T>(about: string, request: Request<T>, limits?: RequestLimits): Promise<T> {
@@ -128,15 +146,20 @@ export class KafkaCluster {
     const about = `consumer group ${group}`;
     let broker = this.#coordinators.get(group);
     if (broker === undefined) {
-      const found = await this.askAny(
-        about,
-        (to, api) => api.findCoordinatorV4.api.async(to, GROUP_COORDINATOR, [group]),
-        limits,
-      );
+      const found = await this.askAny(about, (to, api) => api.findCoordinator(to, GROUP_COORDINATOR, [group]), limits);
       broker = found.coordinators[0] as BrokerAddress;
       this.#coordinators.set(group, broker);
     }
     return this.ask(broker, about, request, limits);
+  }
+
+  /** Brokers that use ZooKeeper do not forward the requests that create or delete topics. */
+  async askController<T>(about: string, request: Request<T>, limits?: RequestLimits): Promise<T> {
+    const { brokers, controllerId } = await this.askAny(about, (to, api) => api.metadata(to, [], false, false), limits);
+    const controller = brokers.find(({ nodeId }) => nodeId === controllerId);
+    return controller === undefined
+      ? this.askAny(about, request, limits)
+      : this.ask(controller, about, request, limits);
   }
 
   /** Creates the topic if it is missing, and fails in a way that can pass until it is there. */
@@ -146,11 +169,9 @@ export class KafkaCluster {
 
   async freshTopic(spec: TopicSpec, limits?: RequestLimits): Promise<TopicInfo> {
     const { name } = spec;
-    const found = await this.askAny(
-      `topic ${name}`,
-      (to, api) => api.metadataV12.api.async(to, [name], false, false),
-      limits,
-    ).catch(tolerating('UNKNOWN_TOPIC_OR_PARTITION'));
+    const found = await this.askAny(`topic ${name}`, (to, api) => api.metadata(to, [name], false, false), limits).catch(
+      tolerating('UNKNOWN_TOPIC_OR_PARTITION'),
+    );
     if (found === undefined) {
       await spec.confirm?.();
       await this.#create(spec, limits);
@@ -179,9 +200,9 @@ export class KafkaCluster {
       assignments: [],
     };
     const createWith = (configs: { name: string; value: string }[]): Promise<unknown> =>
-      this.askAny(
+      this.askController(
         `creating topic ${name}`,
-        (to, api) => api.createTopicsV7.api.async(to, [{ ...topic, configs }], REQUEST_MS, false),
+        (to, api) => api.createTopics(to, [{ ...topic, configs }], REQUEST_MS, false),
         limits,
       ).catch(tolerating('TOPIC_ALREADY_EXISTS'));
     await createWith(Object.entries(settings).map(([setting, value]) => ({ name: setting, value }))).catch(

@@ -9,6 +9,7 @@ import { readSecretFile } from '../../env/real/secret-file.ts';
 import { type BrokerAddress, brokerText, type KafkaAddress } from './address.ts';
 import { reasonOf } from './failure.ts';
 import type { KafkaLibrary } from './library.ts';
+import { type KafkaRequests, negotiate } from './versions.ts';
 
 /** The library's own time-outs leave a connection unusable, so the signal of the caller has to come first. */
 const NEVER_MS = 2 ** 31 - 1;
@@ -36,21 +37,21 @@ function discard(connection: Connection): void {
   connection.emit('close');
 }
 
+export type Request<T> = (connection: Connection, api: KafkaRequests) => Promise<T>;
+
 export class Connections {
   readonly #library: KafkaLibrary;
   readonly #address: KafkaAddress;
   readonly #idle = new Map<string, Connection[]>();
+  /** Kept for each connection, because a broker can be upgraded or downgraded between two. */
+  readonly #requests = new WeakMap<Connection, KafkaRequests>();
 
   constructor(library: KafkaLibrary, address: KafkaAddress) {
     this.#library = library;
     this.#address = address;
   }
 
-  async use<T>(
-    broker: BrokerAddress,
-    signal: AbortSignal,
-    request: (connection: Connection) => Promise<T>,
-  ): Promise<T> {
+  async use<T>(broker: BrokerAddress, signal: AbortSignal, request: Request<T>): Promise<T> {
     const idle = this.#idle.get(brokerText(broker)) ?? [];
     this.#idle.set(brokerText(broker), idle);
     while (idle.at(-1)?.isConnected() === false) {
@@ -67,7 +68,9 @@ export class Connections {
       await new Promise<void>((resolve, reject) => {
         void connection.connect(broker.host, broker.port, (error) => (error === null ? resolve() : reject(error)));
       });
-      return await request(connection);
+      const api = this.#requests.get(connection) ?? (await negotiate(this.#library, connection, brokerText(broker)));
+      this.#requests.set(connection, api);
+      return await request(connection, api);
     } catch (error) {
       isSound = reasonOf(error) !== undefined;
       throw error;

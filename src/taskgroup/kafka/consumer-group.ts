@@ -5,7 +5,8 @@
 import { fromUtf8 } from '../../base/bytes.ts';
 import { heartbeatTopic, syncTopic } from '../backend.ts';
 import type { JoinOptions, Member } from '../membership.ts';
-import { type KafkaCluster, type Request, REQUEST_MS, type RequestLimits } from './cluster.ts';
+import { type KafkaCluster, REQUEST_MS, type RequestLimits } from './cluster.ts';
+import type { Request } from './connections.ts';
 import { tolerating } from './failure.ts';
 
 const PROTOCOL_TYPE = 'consumer';
@@ -37,7 +38,7 @@ export class ConsumerGroup {
     signal: AbortSignal,
   ): Promise<Seat & { readonly members: readonly Member[] }> {
     const rebalanceMs = 2 * sessionTimeoutMs;
-    const metadata = this.#cluster.api.Writer.create()
+    const metadata = this.#cluster.library.Writer.create()
       .appendInt16(PROTOCOL_VERSION)
       .appendInt32(1)
       .appendString(heartbeatTopic(this.#name), false)
@@ -45,17 +46,7 @@ export class ConsumerGroup {
     const protocols = [{ name: this.#protocol, metadata }];
     const answer = await this.#ask(
       (to, api) =>
-        api.joinGroupV9.api.async(
-          to,
-          this.#name,
-          sessionTimeoutMs,
-          rebalanceMs,
-          memberId,
-          null,
-          PROTOCOL_TYPE,
-          protocols,
-          null,
-        ),
+        api.joinGroup(to, this.#name, sessionTimeoutMs, rebalanceMs, memberId, null, PROTOCOL_TYPE, protocols, null),
       { signal, limitMs: rebalanceMs + REQUEST_MS },
     );
     const members = answer.members.map((member) => this.#memberOf(member.memberId, member.metadata));
@@ -71,7 +62,7 @@ export class ConsumerGroup {
   ): Promise<number> {
     const assignments = members.map((member) => ({
       memberId: member.memberId,
-      assignment: this.#cluster.api.Writer.create()
+      assignment: this.#cluster.library.Writer.create()
         .appendInt16(PROTOCOL_VERSION)
         .appendInt32(1)
         .appendString(heartbeatTopic(this.#name), false)
@@ -85,30 +76,26 @@ export class ConsumerGroup {
         .appendInt32(generation).buffer,
     }));
     const { assignment } = await this.#ask(
-      (to, api) =>
-        api.syncGroupV5.api.async(to, this.#name, round, memberId, null, PROTOCOL_TYPE, this.#protocol, assignments),
+      (to, api) => api.syncGroup(to, this.#name, round, memberId, null, PROTOCOL_TYPE, this.#protocol, assignments),
       { signal },
     );
     return assignment.readInt32BE(assignment.length - Int32Array.BYTES_PER_ELEMENT);
   }
 
   async heartbeat({ memberId, round }: Seat, limits: RequestLimits): Promise<void> {
-    await this.#ask((to, api) => api.heartbeatV4.api.async(to, this.#name, round, memberId, null), limits);
+    await this.#ask((to, api) => api.heartbeat(to, this.#name, round, memberId, null), limits);
   }
 
   async remove(memberId: string, limits?: RequestLimits): Promise<void> {
     await this.#cluster
-      .patiently(
-        () => this.#ask((to, api) => api.leaveGroupV5.api.async(to, this.#name, [{ memberId }]), limits),
-        limits,
-      )
+      .patiently(() => this.#ask((to, api) => api.leaveGroup(to, this.#name, [{ memberId }]), limits), limits)
       .catch(tolerating('UNKNOWN_MEMBER_ID', 'GROUP_ID_NOT_FOUND'));
   }
 
   /** During a rebalance the broker does not tell task ids; they are empty then. */
   async members(): Promise<readonly Member[]> {
     const { groups } = await this.#cluster.patiently(() =>
-      this.#ask((to, api) => api.describeGroupsV5.api.async(to, [this.#name], false)),
+      this.#ask((to, api) => api.describeGroups(to, [this.#name], false)),
     );
     return groups
       .filter(({ protocolData }) => protocolData === '' || protocolData === this.#protocol)
@@ -124,7 +111,7 @@ export class ConsumerGroup {
     const topics = [{ name: syncTopic(this.#name), partitions }];
     await this.#cluster.askCoordinator(
       group,
-      (to, api) => api.offsetCommitV8.api.async(to, group, NO_GENERATION, '', null, topics),
+      (to, api) => api.offsetCommit(to, group, NO_GENERATION, '', null, topics),
       limits,
     );
   }
@@ -132,9 +119,7 @@ export class ConsumerGroup {
   /** Never fails: what is left over expires with the broker's retention of offsets. */
   async forgetReader(taskID: string, limits?: RequestLimits): Promise<void> {
     const group = this.#readerGroup(taskID);
-    await this.#cluster
-      .askCoordinator(group, (to, api) => api.deleteGroupsV2.api.async(to, [group]), limits)
-      .catch(() => {});
+    await this.#cluster.askCoordinator(group, (to, api) => api.deleteGroups(to, [group]), limits).catch(() => {});
   }
 
   #readerGroup(taskID: string): string {
@@ -149,7 +134,7 @@ export class ConsumerGroup {
     if (subscription === null || subscription.length === 0) {
       return { memberId, taskID: '' };
     }
-    const reader = this.#cluster.api.Reader.from(Buffer.from(subscription));
+    const reader = this.#cluster.library.Reader.from(Buffer.from(subscription));
     reader.readInt16();
     reader.readArray((topics) => topics.readString(false), false, false);
     return { memberId, taskID: fromUtf8(reader.readBytes(false)) };

@@ -19,11 +19,15 @@ interface Cause extends Error {
   readonly canRetry?: boolean;
   readonly serverErrorMessage?: string | null;
   readonly memberId?: string;
+  readonly response?: unknown;
 }
 
 /** Kafka calls them final for the request, but a later one can succeed. */
 const PASSING = ['UNKNOWN_SERVER_ERROR', 'BROKER_NOT_AVAILABLE'];
 
+export const OLD_BROKER_HINT = 'braid needs Kafka 3.0 or newer: upgrade the brokers';
+
+/** A failure that has a hint here is permanent. */
 const HINTS: readonly (readonly [RegExp, string])[] = [
   [
     /AUTHORIZATION/,
@@ -35,6 +39,9 @@ const HINTS: readonly (readonly [RegExp, string])[] = [
     'check ca, cert and key in the address, and that the certificate of the broker names its host',
   ],
   [/TOO_LARGE/, 'raise max.message.bytes of the topic, then start the task again'],
+  [/INVALID_RECORD/, 'check what the topic requires of its records'],
+  [/UNSUPPORTED_VERSION/, OLD_BROKER_HINT],
+  [/UNSUPPORTED_COMPRESSION/, 'set compression.type of the topic to producer'],
   [
     /INVALID_SESSION_TIMEOUT/,
     'choose a session timeout that the broker allows: group.min.session.timeout.ms is 6 s unless it was changed',
@@ -49,8 +56,23 @@ function causesOf(error: unknown): readonly Cause[] {
   return error instanceof Error ? [error, ...[error.cause, ...((error as Cause).errors ?? [])].flatMap(causesOf)] : [];
 }
 
-export const reasonOf = (error: unknown): string | undefined =>
-  causesOf(error).find(({ apiId }) => apiId !== undefined)?.apiId;
+/** The library reports each invalid record of a batch as an unknown error, before the real error of the batch. */
+function refusalOf(error: unknown): Cause | undefined {
+  const refusals = causesOf(error).filter(({ apiId }) => apiId !== undefined);
+  return refusals.find(({ apiId }) => apiId !== 'UNKNOWN_SERVER_ERROR') ?? refusals[0];
+}
+
+export const reasonOf = (error: unknown): string | undefined => refusalOf(error)?.apiId;
+
+/** The response that reported the error. Other parts of its request may have succeeded. */
+export const responseOf = (error: unknown): unknown =>
+  causesOf(error).find(({ response }) => response !== undefined)?.response;
+
+/** Whether the peer accepted the connection, and closed it instead of answering. */
+export const isHangUp = (error: unknown): boolean =>
+  causesOf(error).some(
+    ({ code, message }) => code === 'ECONNRESET' || code === 'EPIPE' || message === 'Connection closed',
+  );
 
 /** The id that a coordinator hands out by refusing the first request to join. */
 export const offeredMemberId = (error: unknown): string | undefined =>
@@ -71,8 +93,9 @@ export function kafkaErrorOf(subject: string, error: unknown): AppError {
     return error;
   }
   const causes = causesOf(error);
-  const refusal = causes.find(({ apiId }) => apiId !== undefined);
+  const refusal = refusalOf(error);
   const root = refusal ?? causes.at(-1);
+  const explained = causes.find(({ serverErrorMessage }) => Boolean(serverErrorMessage))?.serverErrorMessage;
   const word = refusal?.apiId ?? String(root?.code);
   const hint = HINTS.find(([pattern]) => pattern.test(word))?.[1];
   const canPass = hint === undefined && (refusal?.canRetry !== false || PASSING.includes(word));
@@ -80,7 +103,7 @@ export function kafkaErrorOf(subject: string, error: unknown): AppError {
     refusal === undefined
       ? 'check that the brokers are running, that their advertised addresses are reachable, and whether they require TLS or authentication'
       : 'check the broker log';
-  return new KafkaError(`${subject}: ${root?.serverErrorMessage ?? root?.message ?? String(error)}`, refusal?.apiId, {
+  return new KafkaError(`${subject}: ${explained ?? root?.message ?? String(error)}`, refusal?.apiId, {
     retry: canPass ? 'backoff' : 'never',
     hint: hint ?? usualHint,
     cause: error,

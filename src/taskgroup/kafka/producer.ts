@@ -1,11 +1,11 @@
 /** An idempotent producer of one topic: all replicas in sync have a record before it counts, and a repeated request adds nothing. */
-import type { MessageRecord, NumericMap } from '@platformatic/kafka';
+import type { MessageRecord, NumericMap, produceV9 } from '@platformatic/kafka';
 import { AppError } from '../../base/app-error.ts';
 import { portionsOf } from '../../base/portions.ts';
 import { KIB } from '../../base/units.ts';
 import type { BrokerAddress } from './address.ts';
 import { type KafkaCluster, REQUEST_MS, type TopicSpec } from './cluster.ts';
-import { KafkaError, reasonOf } from './failure.ts';
+import { KafkaError, reasonOf, responseOf } from './failure.ts';
 
 const ACKS_ALL = -1;
 /** Below what brokers take unless they are told otherwise. A larger record goes alone. */
@@ -45,6 +45,14 @@ const messageOf = (topic: string, { partition, key, value, headers = {} }: Outgo
 const sizeOf = ({ key, value }: OutgoingRecord): number =>
   (key?.length ?? 0) + (value?.length ?? 0) + RECORD_OVERHEAD_BYTES;
 
+function acceptedPartitions(outcome: PromiseSettledResult<unknown>): readonly number[] {
+  const response = outcome.status === 'fulfilled' ? outcome.value : responseOf(outcome.reason);
+  const { responses = [] } = (response ?? {}) as Partial<produceV9.ProduceResponse>;
+  return responses
+    .flatMap(({ partitionResponses }) => partitionResponses)
+    .flatMap(({ index, errorCode }) => (errorCode === 0 ? index : []));
+}
+
 export class Producer {
   readonly #cluster: KafkaCluster;
   readonly #topic: TopicSpec;
@@ -56,12 +64,16 @@ export class Producer {
     this.#topic = topic;
   }
 
-  /** Calls take turns. Resolves with the first offset of the last request, which is that of a single record. */
-  send(records: readonly OutgoingRecord[], signal?: AbortSignal): Promise<number> {
+  /**
+   * Calls take turns. Resolves with the first offset of the last request, which is that of a single record.
+   *
+   * @param stored receives each record that the brokers have acknowledged, also if other partitions fail
+   */
+  send(records: readonly OutgoingRecord[], signal?: AbortSignal, stored?: Set<OutgoingRecord>): Promise<number> {
     const sent = this.#last.then(async () => {
       let offset = 0;
       for (const portion of portionsOf(records, sizeOf, REQUEST_BYTES)) {
-        offset = await this.#sendPortion(portion, signal);
+        offset = await this.#sendPortion(portion, signal, stored ?? new Set());
       }
       return offset;
     });
@@ -69,13 +81,26 @@ export class Producer {
     return sent;
   }
 
-  async #sendPortion(records: readonly OutgoingRecord[], signal: AbortSignal | undefined): Promise<number> {
+  async #sendPortion(
+    records: readonly OutgoingRecord[],
+    signal: AbortSignal | undefined,
+    stored: Set<OutgoingRecord>,
+  ): Promise<number> {
     const identity = this.#identity ?? (await this.#newIdentity(signal));
     // It is kept only after a success: other records under numbers that may have been used would be dropped as repeats.
     this.#identity = undefined;
     let offset: number;
     try {
-      offset = await this.#cluster.patiently(() => this.#attempt(identity, records, signal), { signal });
+      offset = await this.#cluster.patiently(
+        () =>
+          this.#attempt(
+            identity,
+            records.filter((record) => !stored.has(record)),
+            signal,
+            stored,
+          ),
+        { signal },
+      );
     } catch (error) {
       const reason = reasonOf(error);
       throw error instanceof AppError && FORGOTTEN.includes(reason ?? '')
@@ -94,18 +119,19 @@ export class Producer {
       () =>
         cluster.askAny(
           `producer for ${this.#topic.name}`,
-          (to, api) => api.initProducerIdV4.api.async(to, null, REQUEST_MS, -1n, -1),
+          (to, api) => api.initProducerId(to, null, REQUEST_MS, -1n, -1),
           { signal },
         ),
       { signal },
     );
-    return { producerId, producerEpoch, sequences: new cluster.api.NumericMap(), sent: 0 };
+    return { producerId, producerEpoch, sequences: new cluster.library.NumericMap(), sent: 0 };
   }
 
   async #attempt(
     identity: Identity,
     records: readonly OutgoingRecord[],
     signal: AbortSignal | undefined,
+    stored: Set<OutgoingRecord>,
   ): Promise<number> {
     const { name } = this.#topic;
     const { leaders } = await this.#cluster.topic(this.#topic, { signal });
@@ -117,11 +143,12 @@ export class Producer {
       return this.#cluster.ask(
         leader,
         `topic ${name}`,
-        (to, api) => api.produceV9.api.async(to, ACKS_ALL, REQUEST_MS, messages, identity),
+        (to, api) => api.produce(to, ACKS_ALL, REQUEST_MS, messages, identity),
         { signal },
       );
     });
-    await Promise.allSettled(requests);
+    const accepted = new Set((await Promise.allSettled(requests)).flatMap(acceptedPartitions));
+    records.filter(({ partition }) => accepted.has(partition)).forEach((record) => stored.add(record));
     const [answer] = await Promise.all(requests);
     return Number(typeof answer === 'object' ? answer.responses[0]?.partitionResponses[0]?.baseOffset : undefined);
   }

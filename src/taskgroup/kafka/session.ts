@@ -9,13 +9,13 @@
  *
  * Heartbeats go on while a join waits for a dead member, so that the living ones know they may keep reading.
  */
-import { AppError } from '../../base/app-error.ts';
 import { type Clock, sleep } from '../../env/clock.ts';
 import type { Logger } from '../../env/log.ts';
 import type { CheckpointStore } from '../checkpoint-store.ts';
 import type { JoinOptions, Member, MemberSession, MembershipEvent } from '../membership.ts';
+import { isRefusal } from '../run/patience.ts';
 import type { ConsumerGroup, Seat } from './consumer-group.ts';
-import { KafkaError, offeredMemberId, reasonOf } from './failure.ts';
+import { offeredMemberId, reasonOf } from './failure.ts';
 import { nextGeneration } from './group-records.ts';
 
 const REJOIN_MS = 200;
@@ -165,10 +165,7 @@ export class KafkaSession implements MemberSession {
     const { clock, log } = this.#context;
     if (reasonOf(error) === 'UNKNOWN_MEMBER_ID') {
       this.#endWith({ type: 'expired' });
-    } else if (
-      (error instanceof KafkaError && !error.retryable) ||
-      (error instanceof AppError && error.code === 'ClientClosed')
-    ) {
+    } else if (isRefusal(error)) {
       this.#endWith({ type: 'failed', error });
     } else if (!this.#ended.signal.aborted && clock.monoMs() >= this.#quietUntilMs) {
       this.#quietUntilMs = clock.monoMs() + WARN_EVERY_MS;

@@ -5,8 +5,9 @@ import { syncTopic } from '../backend.ts';
 import type { CheckpointStore } from '../checkpoint-store.ts';
 import type { SyncEntry, SyncLog } from '../sync-log.ts';
 import type { BrokerAddress } from './address.ts';
-import { type KafkaCluster, type Request, REQUEST_MS, type TopicSpec } from './cluster.ts';
-import { tolerating } from './failure.ts';
+import { type KafkaCluster, REQUEST_MS, type TopicSpec } from './cluster.ts';
+import type { Request } from './connections.ts';
+import { KafkaError, reasonOf, tolerating } from './failure.ts';
 import { type LogStart, settleLogStart } from './group-records.ts';
 import { Producer } from './producer.ts';
 
@@ -50,8 +51,18 @@ export class KafkaSyncLog implements SyncLog {
     return this.#position;
   }
 
-  append(value: Uint8Array): Promise<number> {
-    return this.#producer.send([{ partition: 0, value }]);
+  async append(value: Uint8Array): Promise<number> {
+    try {
+      return await this.#producer.send([{ partition: 0, value }]);
+    } catch (cause) {
+      // The messages have no key, which is what a compacted topic refuses. It would also drop messages that tasks need.
+      throw reasonOf(cause) === 'INVALID_RECORD'
+        ? new KafkaError((cause as Error).message, 'INVALID_RECORD', {
+            hint: `the sync topic must not be compacted: set cleanup.policy of ${this.#topic.name} to delete, or delete the topic`,
+            cause,
+          })
+        : cause;
+    }
   }
 
   async bounds(): Promise<{ readonly begin: number; readonly end: number }> {
@@ -67,9 +78,7 @@ export class KafkaSyncLog implements SyncLog {
 
   async truncateBefore(offset: number): Promise<void> {
     const partitions = [{ partitionIndex: 0, offset: BigInt(Math.min(offset, await this.#offset(LATEST))) }];
-    await this.#ask(
-      () => (to, api) => api.deleteRecordsV2.api.async(to, [{ name: this.#topic.name, partitions }], REQUEST_MS),
-    );
+    await this.#ask(() => (to, api) => api.deleteRecords(to, [{ name: this.#topic.name, partitions }], REQUEST_MS));
   }
 
   /** @param requestFor gets the first offset that belongs to this group */
@@ -88,7 +97,7 @@ export class KafkaSyncLog implements SyncLog {
     ];
     return this.#ask(
       (start) => async (to, api) => {
-        const { topics } = await api.listOffsetsV7.api.async(to, NONE, READ_UNCOMMITTED, asked);
+        const { topics } = await api.listOffsets(to, NONE, READ_UNCOMMITTED, asked);
         return Math.max(start, Number(topics[0]?.partitions[0]?.offset));
       },
       signal,
@@ -110,18 +119,7 @@ export class KafkaSyncLog implements SyncLog {
         ];
         // This version names topics by their name, whatever the field is called.
         const asked = [{ topicId: this.#topic.name, partitions }];
-        const { responses } = await api.fetchV12.api.async(
-          to,
-          WAIT_MS,
-          1,
-          FETCH_BYTES,
-          READ_UNCOMMITTED,
-          0,
-          NONE,
-          asked,
-          [],
-          '',
-        );
+        const { responses } = await api.fetch(to, WAIT_MS, 1, FETCH_BYTES, READ_UNCOMMITTED, 0, NONE, asked, [], '');
         return (responses[0]?.partitions[0]?.records ?? [])
           .flatMap(({ firstOffset, records }) =>
             records.map(({ offsetDelta, value }) => ({

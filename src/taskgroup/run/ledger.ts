@@ -11,7 +11,7 @@ import {
   type Rule,
 } from '../protocol/claims.ts';
 import type { Inquiry, TaskInput } from '../protocol/task-state.ts';
-import { type Attempts, persist, type TaskEnv } from './patience.ts';
+import { type Attempts, isRefusal, persist, type TaskEnv } from './patience.ts';
 
 const BATCH_RULES_MAX = 1_000;
 
@@ -21,7 +21,7 @@ interface Waiting {
   reject(cause: unknown): void;
 }
 
-/** Calls are tried until their outcome is known, and reject only when `signal` has aborted. */
+/** Calls are tried until their outcome is known, and reject only when `signal` has aborted or the store refuses them. */
 export class Ledger {
   readonly #store: CheckpointStore;
   readonly #attempts: Attempts;
@@ -30,7 +30,7 @@ export class Ledger {
 
   constructor(env: TaskEnv, store: CheckpointStore, signal: AbortSignal) {
     this.#store = store;
-    this.#attempts = { env, signal, what: 'reach the checkpoints' };
+    this.#attempts = { env, signal, what: 'reach the checkpoints', isFinal: isRefusal };
   }
 
   run<T>(rule: Rule<T>): Promise<T> {

@@ -2,6 +2,7 @@
 import { AppError } from '../../base/app-error.ts';
 import { exponentialMs } from '../../base/backoff.ts';
 import { type Clock, sleep } from '../../env/clock.ts';
+import { RpcStatus } from '../../env/net.ts';
 import type { TaskOptions } from '../task-options.ts';
 
 export type TaskEnv = TaskOptions['env'];
@@ -22,10 +23,18 @@ const REFUSALS: readonly string[] = [
   'ClientClosed',
   'Tls',
   'Gap',
+  'InvalidArgument',
 ];
 
-/** Whether asking the cluster again would bring the same answer. */
-export const isRefusal = (error: unknown): boolean => error instanceof AppError && REFUSALS.includes(error.code);
+/**
+ * Whether asking the cluster or Kafka again would bring the same answer. `retryable` cannot tell that for the cluster: a
+ * write with an unknown outcome is not retryable for a program, but the writes of a task are safe to repeat.
+ */
+export const isRefusal = (error: unknown): error is AppError =>
+  error instanceof AppError &&
+  (REFUSALS.includes(error.code) ||
+    error.details['status'] === RpcStatus.PERMISSION_DENIED ||
+    (['Kafka', 'InputFile'].includes(error.code) && !error.retryable));
 
 export interface Attempts {
   readonly env: TaskEnv;

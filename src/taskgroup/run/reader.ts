@@ -76,7 +76,9 @@ export class PartitionReader {
   #releasedMs: number | undefined;
   #isClosing = false;
   #isLost = false;
-  /** Rejects if the sink is broken. */
+  /** Why a checkpoint was refused. */
+  #refusal: AppError | undefined;
+  /** Rejects if the sink is broken, or the cluster refuses a call. */
   readonly ended: Promise<ReaderEnd>;
 
   constructor(context: ReaderContext, claim: Claim) {
@@ -143,7 +145,10 @@ export class PartitionReader {
       }
     };
     this.#unstored = undefined;
-    this.#storing = this.#context.ledger.run(storeProgress(this.#claim, progress)).then(over, () => over());
+    this.#storing = this.#context.ledger.run(storeProgress(this.#claim, progress)).then(over, (error: unknown) => {
+      this.#refusal = isRefusal(error) ? error : undefined;
+      over();
+    });
   }
 
   /** Resolves when what was acknowledged so far is stored, or the claim is lost. */
@@ -173,6 +178,9 @@ export class PartitionReader {
         throw error;
       }
       await this.flush();
+      if (this.#refusal !== undefined) {
+        throw this.#refusal;
+      }
       return { type: this.#isLost ? 'lost' : 'released', token };
     }
   }
@@ -336,17 +344,24 @@ export class PartitionReader {
         }
         this.#passRecord(records[safe - 1]);
       };
-      return sink.write(records.toSpliced(0, from), wanted, onSafe).catch((error: unknown) => {
+      const onAllSafe = (): void => {
+        safe = records.length;
+      };
+      return sink.write(records.toSpliced(0, from), wanted, onSafe).then(onAllSafe, (error: unknown) => {
         wanted.throwIfAborted();
         this.#noteFailure('sink', error, isSinkBroken(error));
-        throw error;
+        // After a partial success the backoff starts again, or a rate limit would slow a long page down more and more.
+        if (safe === from || isSinkBroken(error)) {
+          throw error;
+        }
       });
     };
     this.#warnAtMs = env.clock.monoMs() + HELD_UP_MS;
-    await persist({ env, signal, what: 'write to the sink', isFinal: isSinkBroken }, () =>
-      lease.whenValid(signal, offerRest),
-    );
-    safe = records.length;
+    while (safe < records.length) {
+      await persist({ env, signal, what: 'write to the sink', isFinal: isSinkBroken }, () =>
+        lease.whenValid(signal, offerRest),
+      );
+    }
     this.#warnAtMs = Number.POSITIVE_INFINITY;
     this.#clearFailure('sink');
   }

@@ -75,14 +75,14 @@ export class TaskLoop {
     };
     this.#watermarks = new Watermarks(this.#context, options.group, signal);
     this.#syncReader = new SyncReader(backend.syncLog, options.seams?.decode);
-    const isFinal = (_error: unknown, failingMs: number): boolean =>
-      settings.onMembershipLoss === 'stop' && failingMs > settings.sessionTimeoutMs;
+    const isFinal = (error: unknown, failingMs: number): boolean =>
+      isRefusal(error) || (settings.onMembershipLoss === 'stop' && failingMs > settings.sessionTimeoutMs);
     this.#link = new SyncLink(
       backend.syncLog,
       this.#syncReader,
       settings.syncFullStateMaxBytes,
       { env, signal, what: 'reach the sync topic', isFinal },
-      () => this.#post({ type: 'expired' }),
+      (error) => (isRefusal(error) ? this.#ending.open({ type: 'failed', error }) : this.#post({ type: 'expired' })),
     );
   }
 

@@ -1,7 +1,7 @@
 /** The leader tells how far the whole group has come: the stream, which keeps what lies behind, and its own sink. */
 import { lowWatermark } from '../../meta/partition-record.ts';
 import { noSuchStream } from '../origin.ts';
-import { persist } from './patience.ts';
+import { isRefusal, persist } from './patience.ts';
 import { isSinkBroken, type ReaderContext } from './reader.ts';
 
 const WATERMARK_MS = 10_000;
@@ -40,13 +40,16 @@ export class Watermarks {
   async #pin(): Promise<void> {
     const { env, ledger, source, stream } = this.#context;
     const ts = lowWatermark((await ledger.all()).values());
-    const exists = await persist({ env, signal: this.#signal, what: 'pin the history of the stream' }, async () => {
-      const isThere = (await source.stream(stream.name)) !== undefined;
-      if (isThere && ts !== undefined) {
-        await source.pin(stream.name, this.#group, ts);
-      }
-      return isThere;
-    });
+    const exists = await persist(
+      { env, signal: this.#signal, what: 'pin the history of the stream', isFinal: isRefusal },
+      async () => {
+        const isThere = (await source.stream(stream.name)) !== undefined;
+        if (isThere && ts !== undefined) {
+          await source.pin(stream.name, this.#group, ts);
+        }
+        return isThere;
+      },
+    );
     if (!exists) {
       throw noSuchStream(stream.name);
     }

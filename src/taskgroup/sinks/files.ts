@@ -1,11 +1,10 @@
 /** JSON lines in numbered files, `<task id>-000001.jsonl` and on. A file is complete once the next one exists. */
-import { type FileHandle, open, rm } from 'node:fs/promises';
+import { type FileHandle, open, rm, writeFile } from 'node:fs/promises';
 import { dirname, join, resolve } from 'node:path';
-import { portionsOf } from '../../base/portions.ts';
 import { MIB } from '../../base/units.ts';
 import type { Clock } from '../../env/clock.ts';
 import { makeDirectories, syncDirectory } from '../../env/real/directories.ts';
-import { type Formatted, type Outlet, SinkError } from './outlet.ts';
+import { BatchFailure, type Formatted, type Outlet, SinkError } from './outlet.ts';
 import type { FileTarget } from './target.ts';
 
 /** Those that can pass while the task waits. */
@@ -15,42 +14,58 @@ interface OpenFile {
   readonly path: string;
   readonly handle: FileHandle;
   readonly openedMs: number;
-  /** Of whole lines. */
+  /** The size of its synced lines. */
   bytes: number;
 }
 
 export class FileOutlet implements Outlet {
+  readonly batchMax: Outlet['batchMax'];
   readonly #target: FileTarget;
   readonly #taskID: string;
   readonly #clock: Clock;
   #file: OpenFile | undefined;
   #number = 0;
 
-  private constructor(target: FileTarget, taskID: string, clock: Clock) {
+  constructor(target: FileTarget, taskID: string, clock: Clock) {
+    this.batchMax = { bytes: Math.min(MIB, target.rotateBytes), records: Number.POSITIVE_INFINITY };
     this.#target = target;
     this.#taskID = taskID;
     this.#clock = clock;
   }
 
-  /** Begins the first file, so that a task that cannot write does not join. */
-  static async open(target: FileTarget, taskID: string, clock: Clock): Promise<FileOutlet> {
-    const outlet = new FileOutlet(target, taskID, clock);
-    await outlet.#begin().catch((cause: unknown) => outlet.#fail(cause));
-    return outlet;
+  async prepare(): Promise<void> {
+    try {
+      const { path } = await this.#fileFor(0);
+      // A full disk still has room for an empty file.
+      const probe = `${path}.probe`;
+      try {
+        await writeFile(probe, '\n');
+      } finally {
+        await rm(probe, { force: true });
+      }
+    } catch (cause) {
+      throw await this.#abandonFile(cause);
+    }
   }
 
-  async deliver(records: readonly Formatted[]): Promise<void> {
-    const lines = records.map(({ json }) => Buffer.from(`${json}\n`));
+  async deliver(batch: readonly Formatted[]): Promise<void> {
+    const bytes = Buffer.from(batch.map(({ json }) => `${json}\n`).join(''));
     try {
-      for (const portion of portionsOf(lines, (line) => line.length, Math.min(MIB, this.#target.rotateBytes))) {
-        const bytes = Buffer.concat(portion);
-        const file = await this.#fileFor(bytes.length);
-        await file.handle.appendFile(bytes);
-        file.bytes += bytes.length;
-      }
-      await this.#file?.handle.sync();
+      const file = await this.#fileFor(bytes.length);
+      await file.handle.appendFile(bytes);
+      await file.handle.sync();
+      file.bytes += bytes.length;
     } catch (cause) {
-      await this.#fail(cause);
+      const wasEmpty = this.#file?.bytes === 0;
+      const failure = await this.#abandonFile(cause);
+      if ((cause as NodeJS.ErrnoException).code !== 'EFBIG') {
+        throw failure;
+      }
+      // The file system or the process has a maximum file size. The batch may fit into a new file.
+      if (wasEmpty) {
+        throw new BatchFailure(new SinkError(failure.message, { hint: 'raise the maximum file size', cause }));
+      }
+      await this.deliver(batch);
     }
   }
 
@@ -73,7 +88,6 @@ export class FileOutlet implements Outlet {
       if (!isDue && (await file.handle.stat()).nlink > 0) {
         return file;
       }
-      await file.handle.sync();
       await this.close();
     }
     return this.#begin();
@@ -98,11 +112,11 @@ export class FileOutlet implements Outlet {
   }
 
   /** The file is given up without its torn line: after a failed sync, a later one would vouch for pages that were dropped. */
-  async #fail(cause: unknown): Promise<never> {
+  async #abandonFile(cause: unknown): Promise<SinkError> {
     await this.#file?.handle.truncate(this.#file.bytes).catch(() => {});
     await this.close().catch(() => {});
     const { code = '', message } = cause as NodeJS.ErrnoException;
-    throw new SinkError(`cannot write to the directory ${this.#target.directory}: ${message}`, {
+    return new SinkError(`cannot write to the directory ${this.#target.directory}: ${message}`, {
       retry: SHORTAGES.includes(code) ? 'backoff' : 'never',
       hint: 'check that it is a directory, and check its permissions and free space; the group resumes where it stopped',
       cause,

@@ -1,62 +1,57 @@
 /** Opens a sink from the text that names it. */
-import { portionsOf } from '../../base/portions.ts';
-import { MIB } from '../../base/units.ts';
 import type { Clock } from '../../env/clock.ts';
-import type { Sink } from '../sink.ts';
+import { deadLetterOf, type RefusalSettings, skippedIds } from '../config.ts';
+import type { Sink, SinkRecord } from '../sink.ts';
 import { FileOutlet } from './files.ts';
 import { type FormatOptions, formatRecord } from './format.ts';
-import { type Outlet, QueuedSink, SinkError } from './outlet.ts';
+import type { Formatted, Outlet } from './outlet.ts';
+import { QueuedSink } from './queued-sink.ts';
+import { stdoutOutlet } from './stdout.ts';
 import { parseSink, type SinkTarget } from './target.ts';
 import { TopicOutlet } from './topic.ts';
 import { WebhookOutlet } from './webhook.ts';
 
 export { parseSink };
 
-export interface SinkOptions extends FormatOptions {
+export interface SinkOptions extends FormatOptions, Partial<RefusalSettings> {
   readonly clock: Clock;
   readonly taskID: string;
   /** Resolves when the system has taken the text. */
   readonly stdout: (text: string) => Promise<void>;
-  /** Gives up the opening. */
-  readonly signal?: AbortSignal | undefined;
+  /** Receives what the operator must know although delivery continues. */
+  readonly warn: (text: string) => void;
 }
-
-const stdoutOutlet = ({ stdout }: SinkOptions): Outlet => ({
-  deliver: async (records) => {
-    for (const portion of portionsOf(records, ({ json }) => json.length, MIB)) {
-      await stdout(portion.map(({ json }) => `${json}\n`).join('')).catch((cause: unknown) => {
-        // A pipe that was closed does not open again, so the records must not be offered for ever.
-        throw new SinkError(`cannot write to standard output: ${(cause as Error).message}`, {
-          hint: 'restart the task; the group resumes where it stopped',
-          cause,
-        });
-      });
-    }
-  },
-  close: () => Promise.resolve(),
-});
 
 async function openOutlet(target: SinkTarget, options: SinkOptions): Promise<Outlet> {
   switch (target.kind) {
     case 'stdout':
-      return stdoutOutlet(options);
+      return stdoutOutlet(options.stdout);
     case 'jsonl':
-      return FileOutlet.open(target, options.taskID, options.clock);
+      return new FileOutlet(target, options.taskID, options.clock);
     case 'kafka':
-      return TopicOutlet.open(target, options.format, options.clock, options.signal);
+      return TopicOutlet.open(target, options);
     case 'webhook':
-      return WebhookOutlet.open(target, options, options.clock);
+      return new WebhookOutlet(target, options, options.clock);
   }
 }
 
-export async function openSink(text: string, options: SinkOptions): Promise<Sink> {
+/** Does not contact the destination. `prepare` does that. */
+export async function openSink(text: string, options: SinkOptions): Promise<Required<Sink>> {
+  const { clock, taskID, warn } = options;
   const target = parseSink(text);
+  const deadLetter = deadLetterOf(options);
   // Readers of a foreign format expect nothing but changes.
   const hasControl = target.hasControl ?? (options.format ?? 'native') === 'native';
-  return new QueuedSink(await openOutlet(target, options), (records) => {
-    const nowMs = options.clock.wallMs();
-    return records
-      .filter(({ type }) => hasControl || type === 'change')
-      .map((record) => ({ record, json: formatRecord(record, options, nowMs) }));
-  });
+  const format = (record: SinkRecord): Formatted | undefined =>
+    hasControl || record.type === 'change'
+      ? { record, json: formatRecord(record, options, clock.wallMs()) }
+      : undefined;
+  const action =
+    deadLetter === undefined
+      ? options.onRefused === 'skip'
+        ? 'skip'
+        : 'stop'
+      : { deadLetter: await openSink(deadLetter, { ...options, taskID: `${taskID}-refused`, onRefused: 'stop' }) };
+  const refusals = { action, skipRecords: skippedIds(options), warn } as const;
+  return new QueuedSink(await openOutlet(target, options), { clock, format, refusals });
 }

@@ -2,10 +2,21 @@
 import { homedir } from 'node:os';
 import { unescape } from 'node:querystring';
 import { MIB } from '../../base/units.ts';
-import { badAddress, COUNT, cutAt, DURATION, parseOptions, SIZE, SWITCH, TEXT } from '../address-options.ts';
+import {
+  badAddress,
+  COUNT,
+  cutAt,
+  DURATION,
+  parseOptions,
+  quoteUnlessSecret,
+  SIZE,
+  SWITCH,
+  TEXT,
+} from '../address-options.ts';
 import { ACCESS_OPTIONS, type KafkaAddress, parseKafkaPlace, TOPIC } from '../kafka/address.ts';
 
 const FORMS = 'write stdout, jsonl:DIRECTORY, kafka://HOST:9092/TOPIC or the http(s) URL of a webhook';
+const ESCAPES = 'in a user or password, write # as %23, ? as %3F and / as %2F';
 const ROTATE_BYTES = 128 * MIB;
 const ROTATE_MS = 3_600_000;
 const WEBHOOK_MS = 30_000;
@@ -33,11 +44,15 @@ export interface TopicTarget extends Target<'kafka'> {
 
 export interface WebhookTarget extends Target<'webhook'> {
   readonly url: string;
+  /** Names the webhook in messages, without its secrets. */
+  readonly name: string;
   /** `name:password` */
   readonly user: string | undefined;
   readonly tokenFile: string | undefined;
   readonly timeoutMs: number;
   readonly batch: number;
+  /** The body of a request is one record instead of an array. */
+  readonly isSingle: boolean;
 }
 
 export type SinkTarget = Target<'stdout'> | FileTarget | TopicTarget | WebhookTarget;
@@ -88,22 +103,33 @@ function topicTarget(place: string, query: string): TopicTarget {
 /** The query belongs to the receiver, so options stand in the fragment, which is never sent. */
 function webhookTarget(text: string): WebhookTarget {
   const [place, fragment] = cutAt(text, '#');
+  // An option can have an @ only in its value.
+  if (fragment.split('&').some((option) => cutAt(option, '=')[0].includes('@'))) {
+    throw badAddress('the user or password of the webhook contains a #', ESCAPES);
+  }
   if (!/^https?:\/\//i.test(place) || !URL.canParse(place)) {
-    throw badAddress('the webhook is not an http or https URL', 'write https://HOST/PATH');
+    throw badAddress('the webhook is not an http or https URL', `write https://HOST/PATH; ${ESCAPES}`);
   }
   const options = parseOptions(
     fragment,
-    { 'token-file': TEXT, timeout: DURATION, batch: COUNT, control: SWITCH },
+    { 'token-file': TEXT, timeout: DURATION, batch: COUNT, single: SWITCH, control: SWITCH },
     'the webhook',
   );
+  const { single: isSingle = false, batch = isSingle ? 1 : WEBHOOK_RECORDS } = options;
+  if (isSingle && batch > 1) {
+    throw badAddress('single and batch of the webhook cannot be used together', 'omit one of them');
+  }
   const { origin, pathname, search, username, password } = new URL(place);
   return {
     kind: 'webhook',
     url: origin + pathname + search,
+    // Paths and queries are often secret. Before a later @, the origin may be the start of a password that was not escaped.
+    name: (pathname + search + fragment).includes('@') ? 'the webhook' : `the webhook at ${origin}`,
     user: username + password === '' ? undefined : unescape(`${username}:${password}`),
     tokenFile: options['token-file'],
     timeoutMs: options.timeout ?? WEBHOOK_MS,
-    batch: options.batch ?? WEBHOOK_RECORDS,
+    batch,
+    isSingle,
     hasControl: options.control ?? false,
   };
 }
@@ -126,6 +152,6 @@ export function parseSink(text: string): SinkTarget {
     case 'webhook':
       return webhookTarget(text.replace(/^webhook:/i, ''));
     default:
-      throw badAddress(`${JSON.stringify(scheme)} is not a known kind of sink`, FORMS);
+      throw badAddress(`the text${quoteUnlessSecret(scheme, text)} is not a known kind of sink`, FORMS);
   }
 }

@@ -1,81 +1,128 @@
 /** Records in a Kafka topic. The key of the change is the key of the record, which keeps the order of each key. */
+import { AppError } from '../../base/app-error.ts';
 import { utf8 } from '../../base/bytes.ts';
-import { MIB } from '../../base/units.ts';
+import { KIB, MIB } from '../../base/units.ts';
 import type { Clock } from '../../env/clock.ts';
 import { KafkaCluster, type TopicSpec } from '../kafka/cluster.ts';
+import { isHangUp, reasonOf } from '../kafka/failure.ts';
 import { type OutgoingRecord, Producer } from '../kafka/producer.ts';
-import type { Format } from './format-names.ts';
-import { operationOf } from './format.ts';
-import type { Formatted, Outlet } from './outlet.ts';
+import { type FormatOptions, operationOf } from './format.ts';
+import { BatchFailure, type Formatted, type Outlet } from './outlet.ts';
 import type { TopicTarget } from './target.ts';
 
-/** Room for the largest value and the one before it, both in hex. */
-const MESSAGE_BYTES = 40 * MIB;
+/**
+ * The largest record has a value and a previous value of 8 MiB each, in which JSON escapes every byte as six. The rest is
+ * for keys and other fields. The total stays below the 100 MiB that a broker accepts in one request by default.
+ */
+export const MESSAGE_BYTES: number = 2 * 6 * 8 * MIB + MIB;
+const TOPIC_SETTINGS = { 'max.message.bytes': String(MESSAGE_BYTES) };
+const BATCH_BYTES = 512 * KIB;
+/** Tasks can disagree on the number of partitions for this long after partitions were added. */
+const PARTITION_COUNT_MS = 500;
+/** The task repeats `prepare` and logs its failures, so it only has to outlast the creation of a topic. */
+const PREPARE_MS = 3_000;
+/** The errors with which a broker refuses the records of a request. */
+const RECORD_REASONS = ['MESSAGE_TOO_LARGE', 'RECORD_LIST_TOO_LARGE', 'INVALID_RECORD'];
+
+interface TopicOptions extends FormatOptions {
+  readonly clock: Clock;
+  readonly warn: (text: string) => void;
+}
+
+const isRange = ({ record }: Formatted): boolean => record.type === 'change' && record.change.type === 'delete-range';
+
+/** A broker hangs up on a request above its `socket.request.max.bytes`. */
+const mayBeDueToRecords = (error: unknown): error is AppError =>
+  error instanceof AppError && (RECORD_REASONS.includes(reasonOf(error) ?? '') || (error.retryable && isHangUp(error)));
 
 export class TopicOutlet implements Outlet {
+  readonly batchMax: Outlet['batchMax'] = { bytes: BATCH_BYTES, records: Number.POSITIVE_INFINITY };
   readonly #kafka: KafkaCluster;
   readonly #target: TopicTarget;
+  readonly #warn: TopicOptions['warn'];
   readonly #topic: TopicSpec;
+  readonly #controlTopic: TopicSpec | undefined;
   readonly #changes: Producer;
   readonly #control: Producer | undefined;
   readonly #contentType: Readonly<Record<string, string>>;
+  #partitions: { readonly count: number; readonly askedMs: number } | undefined;
 
-  private constructor(kafka: KafkaCluster, target: TopicTarget, format: Format | undefined) {
+  private constructor(kafka: KafkaCluster, target: TopicTarget, { format, warn }: TopicOptions) {
     const { topic, partitions, controlTopic } = target;
     this.#kafka = kafka;
     this.#target = target;
-    this.#topic = { name: topic, partitions, settings: { 'max.message.bytes': String(MESSAGE_BYTES) } };
+    this.#warn = warn;
+    this.#topic = { name: topic, partitions, settings: TOPIC_SETTINGS };
+    this.#controlTopic =
+      controlTopic === undefined ? undefined : { name: controlTopic, partitions: 1, settings: TOPIC_SETTINGS };
     this.#changes = new Producer(kafka, this.#topic);
-    this.#control =
-      controlTopic === undefined ? undefined : new Producer(kafka, { name: controlTopic, partitions: 1, settings: {} });
+    this.#control = this.#controlTopic && new Producer(kafka, this.#controlTopic);
     this.#contentType = format === 'cloudevents' ? { 'content-type': 'application/cloudevents+json' } : {};
   }
 
-  static open(
-    target: TopicTarget,
-    format: Format | undefined,
-    clock: Clock,
-    signal: AbortSignal | undefined,
-  ): Promise<TopicOutlet> {
-    return KafkaCluster.open(target.address, clock, signal, async (kafka) => {
-      const outlet = new TopicOutlet(kafka, target, format);
-      await kafka.patiently(() => kafka.topic(outlet.#topic));
-      return outlet;
-    });
+  static open(target: TopicTarget, options: TopicOptions): Promise<TopicOutlet> {
+    return KafkaCluster.open(target.address, options.clock, undefined, (kafka) =>
+      Promise.resolve(new TopicOutlet(kafka, target, options)),
+    );
   }
 
-  async deliver(records: readonly Formatted[], signal: AbortSignal): Promise<void> {
+  /** Creates the topics if they are missing. */
+  async prepare(signal: AbortSignal): Promise<void> {
     const kafka = this.#kafka;
-    // A deleted range has to reach partitions that were added lately, too.
-    const hasRange = records.some(({ record }) => record.type === 'change' && record.change.type === 'delete-range');
-    const { leaders } = await kafka.patiently(
-      () => (hasRange ? kafka.freshTopic(this.#topic, { signal }) : kafka.topic(this.#topic, { signal })),
-      { signal },
-    );
-    await this.#changes.send(
-      records.flatMap((one) => this.#recordsOf(one, leaders.length)),
-      signal,
-    );
-    // After the changes, which they vouch for.
-    const control = records.filter(({ record }) => record.type !== 'change');
-    await this.#control?.send(
-      control.map(({ record, json }) => ({
-        partition: 0,
-        key: utf8(record.type),
-        value: utf8(json),
-        headers: this.#contentType,
-      })),
-      signal,
-    );
+    for (const topic of [this.#topic, this.#controlTopic].filter((spec) => spec !== undefined)) {
+      await kafka.patiently(() => kafka.freshTopic(topic, { signal }), { signal, limitMs: PREPARE_MS });
+    }
+  }
+
+  async deliver(batch: readonly Formatted[], signal: AbortSignal, onSafe: (one: Formatted) => void): Promise<void> {
+    // A deleted range has to reach every partition, however new.
+    const partitions = await this.#partitionCount(batch.some(isRange) ? 0 : PARTITION_COUNT_MS, signal);
+    const parts = new Map(batch.map((one) => [one, this.#recordsOf(one, partitions)]));
+    const partsOf = (isChange: boolean): OutgoingRecord[] =>
+      [...parts].flatMap(([{ record }, outgoing]) => ((record.type === 'change') === isChange ? outgoing : []));
+    const stored = new Set<OutgoingRecord>();
+    try {
+      await this.#changes.send(partsOf(true), signal, stored);
+      // Control records follow the changes that they vouch for.
+      await this.#control?.send(partsOf(false), signal, stored);
+    } catch (error) {
+      for (const [one, outgoing] of parts) {
+        if (outgoing.every((part) => stored.has(part))) {
+          onSafe(one);
+        } else if (isRange(one)) {
+          // The range is sent to all partitions again, so the later changes must follow it again.
+          break;
+        }
+      }
+      throw mayBeDueToRecords(error) ? new BatchFailure(error) : error;
+    }
   }
 
   close(): Promise<void> {
     return Promise.resolve(this.#kafka.close());
   }
 
+  async #partitionCount(ageMaxMs: number, signal: AbortSignal): Promise<number> {
+    const kafka = this.#kafka;
+    const known = this.#partitions;
+    const askedMs = kafka.clock.monoMs();
+    if (known !== undefined && askedMs - known.askedMs < ageMaxMs) {
+      return known.count;
+    }
+    const { leaders } = await kafka.patiently(() => kafka.freshTopic(this.#topic, { signal }), { signal });
+    const count = leaders.length;
+    if (known !== undefined && count !== known.count) {
+      this.#warn(
+        `the Kafka topic ${this.#topic.name} now has ${count} partitions instead of ${known.count}, so some keys continue in another partition`,
+      );
+    }
+    this.#partitions = { count, askedMs };
+    return count;
+  }
+
   #recordsOf({ record, json }: Formatted, partitions: number): readonly OutgoingRecord[] {
     if (record.type !== 'change') {
-      return [];
+      return [{ partition: 0, key: utf8(record.type), value: utf8(json), headers: this.#contentType }];
     }
     const { token, change } = record;
     const headers = { ts: String(change.ts), seq: String(change.number), token, op: operationOf(change) };
@@ -86,7 +133,7 @@ export class TopicOutlet implements Outlet {
       return Array.from({ length: partitions }, (_, partition) => ({ partition, key, ...content }));
     }
     // As Kafka's Java producer chooses, so that the topic can be joined with others.
-    const partition = (this.#kafka.api.murmur2(Buffer.from(change.key)) & 0x7fff_ffff) % partitions;
+    const partition = (this.#kafka.library.murmur2(Buffer.from(change.key)) & 0x7fff_ffff) % partitions;
     const one = { partition, key: change.key, ...content };
     return change.type === 'delete' && this.#target.hasTombstones
       ? [one, { ...one, value: undefined, headers }]

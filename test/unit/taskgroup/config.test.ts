@@ -36,6 +36,8 @@ test.each([
   [{ sink: 'https://example.com/#token-file=token' }, 'cannot be stored in the cluster'],
   [{ sink: 'kafka://broker/topic?user=me&password-file=password' }, 'cannot be stored in the cluster'],
   [{ sink: 'kafkas://broker/topic?cert=cert&key=key' }, 'cannot be stored in the cluster'],
+  [{ deadLetter: 'https://me:secret@example.com/' }, 'cannot be stored in the cluster'],
+  [{ skipRecords: 'order/1' }, 'must be ids'],
 ])('%j is not kept', (config, why) => {
   expect(() => configText(config)).toThrow(why);
 });

@@ -1,0 +1,62 @@
+/** What happens to a record that its destination refuses, and how messages name that record. */
+import { AppError } from '../../base/app-error.ts';
+import { escapeKey, toHex } from '../../base/bytes.ts';
+import { hash64 } from '../../base/hash.ts';
+import { formatCount } from '../../base/units.ts';
+import { refusedRecord } from '../../meta/delivery-failure.ts';
+import type { Sink, SinkRecord } from '../sink.ts';
+import type { Formatted } from './outlet.ts';
+
+const SHOWN_KEY_BYTES = 200;
+
+export interface RefusalPolicy {
+  readonly action: 'stop' | 'skip' | { readonly deadLetter: Sink };
+  /** The ids of records that are skipped instead of stopping the task. */
+  readonly skipRecords: readonly string[];
+  /** Receives one line for each record that was skipped or sent to the dead-letter sink. */
+  readonly warn: (text: string) => void;
+}
+
+/** The id stays the same when the record is delivered again. A repeated initial scan has other revisions, so it uses the key. */
+function idOf(record: SinkRecord): string {
+  if (record.type !== 'change') {
+    return record.type;
+  }
+  const { ts, number, key, isInitial } = record.change;
+  return isInitial === true ? `initial/${toHex(hash64(key))}` : `${ts}/${number}`;
+}
+
+export function nameOf({ record, json }: Formatted): string {
+  const size = `${formatCount(Buffer.byteLength(json))} bytes`;
+  if (record.type !== 'change') {
+    return `the ${record.type} record (revision ${record.ts}, ${size})`;
+  }
+  const { key, ts } = record.change;
+  const shown = escapeKey(key.subarray(0, SHOWN_KEY_BYTES)) + (key.length > SHOWN_KEY_BYTES ? '...' : '');
+  return `the record of key ${shown} (revision ${ts}, ${size})`;
+}
+
+/** Resolves when delivery may continue after the record. @throws AppError that is not retryable, if the task must stop */
+export async function handleRefusal(
+  { action, skipRecords, warn }: RefusalPolicy,
+  one: Formatted,
+  failure: AppError,
+  signal: AbortSignal,
+): Promise<void> {
+  const id = idOf(one.record);
+  const refusal = `${nameOf(one)} was refused: ${failure.message}`;
+  if (typeof action === 'object') {
+    await action.deadLetter.write([one.record], signal);
+    warn(`${refusal}; it was written to the dead-letter sink`);
+  } else if (action === 'skip' || skipRecords.includes(id)) {
+    warn(`${refusal}; it was skipped`);
+  } else {
+    const { record, json } = one;
+    const skipFlag = `--skip-records ${[...skipRecords, id].join(',')}`;
+    throw new AppError(failure.code, refusal, {
+      hint: `${failure.hint}. To continue without this record, restart the task with ${skipFlag}; --on-refused and --dead-letter handle every refused record`,
+      details: record.type === 'change' ? { record: refusedRecord(record.change, Buffer.byteLength(json)) } : {},
+      cause: failure,
+    });
+  }
+}

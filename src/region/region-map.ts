@@ -10,6 +10,7 @@ import { KeyMap } from '../base/key-map.ts';
 import { compareBytes, equalBytes } from '../base/bytes.ts';
 import type { PeerMessage } from '../codec/peer-message.ts';
 import type { Region } from '../meta/region.ts';
+import { ExpiryQueue } from './changes/expiry-queue.ts';
 import { Feeds } from './changes/feeds.ts';
 import { StoreCounters } from './counters.ts';
 import { HeardMerges } from './merge/heard-merges.ts';
@@ -30,6 +31,7 @@ export class StoreMeta {
   readonly heardMerges: HeardMerges = new HeardMerges();
   readonly counters: StoreCounters = new StoreCounters();
   readonly redirects: Redirects = new Redirects();
+  readonly expiries: ExpiryQueue = new ExpiryQueue((key) => this.regionOfKey(key));
   readonly feeds: Feeds = new Feeds();
   readonly #pendingMsgs: PeerMessage[] = [];
 

@@ -35,8 +35,8 @@ import { failEverything } from '../region/ending/fail-everything.ts';
 import type { Replica } from '../region/replica.ts';
 import { refusalOf, regionNotFound, storageError } from '../region/refusal.ts';
 import type { SnapshotReceiver } from '../region/snapshot/receive.ts';
-import { TTL_SWEEP_DEFAULTS, TtlSweeper, type TtlSweeperOptions } from './jobs/ttl-sweep.ts';
-import { WATCHED_SWEEP, WatchedExpiry } from './jobs/watched-expiry.ts';
+import { type ExpiryHost, TTL_SWEEP_DEFAULTS, TtlSweeper } from './jobs/ttl-sweep.ts';
+import { WatchedExpiry } from './jobs/watched-expiry.ts';
 import { createWorkers, type StoreWorkers } from './jobs/workers.ts';
 import { loadRegions } from './load.ts';
 import type { StoreCounters } from '../region/counters.ts';
@@ -96,7 +96,7 @@ export class RaftStore {
   readonly #writer: StoreWriter;
   readonly #workers: StoreWorkers;
   readonly #diskWatch: DiskWatch;
-  readonly #sweepers: readonly TtlSweeper[];
+  readonly #sweepers: readonly (TtlSweeper | WatchedExpiry)[];
   #isStopped = false;
   /** Why the store can use its disk no more. */
   #failure: string | undefined;
@@ -196,19 +196,21 @@ export class RaftStore {
       flushWrites: () => this.#writer.flush(),
       abort: (reason, cause) => this.#loop.abort(reason, cause),
     };
-    const sweep: TtlSweeperOptions = {
-      ...TTL_SWEEP_DEFAULTS,
-      passIntervalMs: options.config.expiryCheckMs,
+    const host: ExpiryHost = {
       isLeader: (region) => this.mailboxes.replicaOf(region)?.isLeader === true,
-      onExpired: (region, keys) => {
-        const request = removalOf(keys, region, storeId, env.clock.monoMs());
-        if (request !== undefined) {
+      onExpired: (region, keys, done) => {
+        const request = removalOf(keys, region, storeId, env.clock.monoMs(), ({ type }) => done?.(type === 'ok'));
+        if (request === undefined) {
+          done?.(false);
+        } else {
           this.write(request);
         }
       },
     };
-    const watched = { ...sweep, ...WATCHED_SWEEP, choice: new WatchedExpiry(this.#ctx) };
-    this.#sweepers = [sweep, watched].map((each) => new TtlSweeper(this.#ctx, each));
+    this.#sweepers = [
+      new TtlSweeper(this.#ctx, { ...TTL_SWEEP_DEFAULTS, passIntervalMs: options.config.expiryCheckMs, ...host }),
+      new WatchedExpiry(this.#ctx, host),
+    ];
   }
 
   /** Loads every region of the store. Nothing moves before {@link start}. */

@@ -3,9 +3,9 @@ import { unreachable } from '../base/assert.ts';
 import type { StoreId } from '../base/ids.ts';
 import type { RegionStep } from '../meta/heartbeat.ts';
 import { findPeerOnStore, type Region } from '../meta/region.ts';
+import type { Expiry } from '../region/changes/expiry-queue.ts';
 import type { AdminRequestBody, ReplicaMsg, WriteRequest } from '../region/messages.ts';
 import { serverIsBusy } from '../region/refusal.ts';
-import type { ExpiredKey } from './jobs/ttl-sweep.ts';
 import { answerLost } from './answer-lost.ts';
 import type { Mailboxes } from './mailboxes.ts';
 
@@ -45,10 +45,11 @@ export function bodyOfStep(step: RegionStep): AdminRequestBody {
 
 /** Gives back the space of values whose time has run out; each is removed only if nothing newer took its place. */
 export function removalOf(
-  keys: readonly ExpiredKey[],
+  keys: readonly Expiry[],
   region: Region,
   storeId: number,
   nowMonoMs: number,
+  respond: WriteRequest['respond'],
 ): WriteRequest | undefined {
   const peer = findPeerOnStore(region, storeId as StoreId);
   return peer === undefined
@@ -62,6 +63,6 @@ export function removalOf(
           deadlineMonoMs: nowMonoMs + EXPIRE_DEADLINE_MS,
         },
         ops: keys.map(({ key, expireAtMs }) => ({ type: 'expire', key, expireAtMs })),
-        respond: () => {},
+        respond,
       };
 }

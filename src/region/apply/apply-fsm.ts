@@ -137,7 +137,8 @@ export class ApplyFsm {
     this.#isMerging = isMerging;
     this.#hash = hash ?? new OwnHash(ctx, region.id);
     this.#batches = new ApplyBatches(ctx, region.id);
-    this.#recording = new Recording(ctx.engine, applyState.maxTs);
+    this.#recording = new Recording(ctx.engine, ctx.meta.expiries);
+    this.#recording.noteDurable(region);
     if (applyState.maxTs !== 0n) {
       this.#noteStamp(tsMs(applyState.maxTs));
     }
@@ -279,7 +280,6 @@ export class ApplyFsm {
       changes: this.#batches.changesOnTheWay(),
       newestTs: this.#batches.newestTs ?? durableTs,
       durableTs,
-      expiringTs: this.#recording.expiringTs,
     };
   }
 
@@ -341,6 +341,7 @@ export class ApplyFsm {
     const { pending, applyState } = flight;
     assert(applyState !== undefined, 'an apply batch without its state', { region: this.regionId });
     this.#durable = applyState;
+    this.#recording.noteDurable(this.#region);
     for (const { proposal, outcome } of pending.outcomes) {
       proposal.complete(outcome);
     }

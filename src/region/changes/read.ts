@@ -32,8 +32,6 @@ export interface HistoryTail {
   readonly newestTs: bigint;
   /** Later changes are in `changes`, all of them; undefined if nobody knows. */
   readonly durableTs?: bigint;
-  /** No later commit has recorded a value with a time to live. */
-  readonly expiringTs?: bigint;
 }
 
 /** Behind a change: its commit, and its number within that. */

@@ -4,6 +4,7 @@ import { changeRest, encodeChange, type Change, SIZE_TS, tsRest } from '../../co
 import { decodeDataValue, isExpired } from '../../codec/data-value.ts';
 import type { Engine } from '../../env/engine.ts';
 import { tsMs } from '../../meta/timestamp.ts';
+import type { ExpiryQueue } from './expiry-queue.ts';
 import { recordedBytes } from './parts.ts';
 import { historyKey } from '../../engine/keyspace.ts';
 import type { Capture } from '../../meta/capture.ts';
@@ -19,12 +20,21 @@ export class Recording {
   #openTs: bigint | undefined;
   /** Of all changes ever recorded in the open part. */
   bytes = 0;
-  /** No later commit has recorded a value with a time to live. */
-  expiringTs: bigint;
+  /** The part of the history for which the expiry queue was told to scan the region. */
+  #scannedOpenTs: bigint | undefined;
+  readonly expiries: ExpiryQueue;
 
-  constructor(engine: Engine, maxTs: bigint) {
+  constructor(engine: Engine, expiries: ExpiryQueue) {
     this.#engine = engine;
-    this.expiringTs = maxTs;
+    this.expiries = expiries;
+  }
+
+  /** Call when the disk holds this descriptor. A new part of the history may cover values that no recorder has seen. */
+  noteDurable(region: Region): void {
+    if (region.capture !== undefined && region.capture.openTs !== this.#scannedOpenTs) {
+      this.#scannedOpenTs = region.capture.openTs;
+      this.expiries.scan(region);
+    }
   }
 
   /** Where the next entry writes to. @param changes takes the records, if the region is recorded */
@@ -77,8 +87,9 @@ class Recorder implements WriteTarget {
     const previous = existed && this.#capture.keepsPrevious ? before.value : undefined;
     this.#buffer.put(key, stored);
     this.#note({ type: 'put', key, value, expireAtMs, previous, existed });
+    this.#forgetExpiry(key, found);
     if (expireAtMs !== 0) {
-      this.#recording.expiringTs = this.#commitTs;
+      this.#recording.expiries.add({ key, expireAtMs });
     }
   }
 
@@ -86,6 +97,7 @@ class Recorder implements WriteTarget {
     const before = this.#buffer.read(key);
     const previous = before !== undefined && this.#capture.keepsPrevious ? valueOf(before).value : undefined;
     this.#buffer.delete(key);
+    this.#forgetExpiry(key, before);
     if (before !== undefined) {
       this.#note({ type: 'delete', key, previous, cause: hasExpired ? 'ttl' : 'client' });
     }
@@ -94,6 +106,13 @@ class Recorder implements WriteTarget {
   deleteRange(range: KeyRange): void {
     this.#buffer.deleteRange(range);
     this.#note({ type: 'delete-range', start: range.start, end: range.end });
+  }
+
+  #forgetExpiry(key: Uint8Array, stored: Uint8Array | undefined): void {
+    const expireAtMs = stored === undefined ? 0 : valueOf(stored).expireAtMs;
+    if (expireAtMs !== 0) {
+      this.#recording.expiries.remove({ key, expireAtMs });
+    }
   }
 
   #note(change: Change): void {

@@ -5,27 +5,23 @@
  */
 import { keyAfter, copyBytes } from '../../base/bytes.ts';
 import type { RegionId } from '../../base/ids.ts';
+import type { KeyRange } from '../../base/key-range.ts';
 import { KIB } from '../../base/units.ts';
 import { decodeDataValue, isExpired } from '../../codec/data-value.ts';
 import { dataRange, userKeyOf } from '../../engine/keyspace.ts';
 import type { TimerId } from '../../env/clock.ts';
+import type { Engine } from '../../env/engine.ts';
 import type { Region } from '../../meta/region.ts';
+import type { Expiry } from '../../region/changes/expiry-queue.ts';
 import type { StoreContext } from '../../region/context.ts';
 import { stopOnReadFailure } from '../../region/jobs/engine-failure.ts';
 import { refusedRead } from '../../region/maintenance/gate.ts';
 
-export interface ExpiredKey {
-  readonly key: Uint8Array;
-  readonly expireAtMs: number;
-}
-
-/** Leaves regions out of a pass. */
-export interface SweepChoice {
-  /** Whether the page that begins at `from` is to be read. */
-  takes(region: Region, from: Uint8Array): boolean;
-  /** @param dueMs the first end of a value in the page */
-  onPage(region: Region, dueMs: number, isLast: boolean): void;
-  onPassEnd(): void;
+/** What the jobs that remove expired values need from their store. */
+export interface ExpiryHost {
+  readonly isLeader: (region: RegionId) => boolean;
+  /** Proposes the removal of at least one value, and calls `done` with the result. */
+  readonly onExpired: (region: Region, keys: readonly Expiry[], done?: (isCommitted: boolean) => void) => void;
 }
 
 export interface SweepPace {
@@ -37,14 +33,6 @@ export interface SweepPace {
   readonly pageKeys: number;
 }
 
-export interface TtlSweeperOptions extends SweepPace {
-  readonly choice?: SweepChoice;
-  /** Only these regions are looked at: those whose leader is here and can propose. */
-  readonly isLeader: (region: RegionId) => boolean;
-  /** Never called with an empty list. */
-  readonly onExpired: (region: Region, keys: readonly ExpiredKey[]) => void;
-}
-
 export const TTL_SWEEP_DEFAULTS: SweepPace = Object.freeze({
   pageIntervalMs: 100,
   passIntervalMs: 600_000,
@@ -54,18 +42,43 @@ export const TTL_SWEEP_DEFAULTS: SweepPace = Object.freeze({
 const PAGE_BYTES: number = 256 * KIB;
 const PAGE_SHARE_MIN = 0.1;
 
+interface ExpiryPage {
+  /** The values of the page that have a TTL. */
+  readonly expiries: readonly Expiry[];
+  readonly keys: number;
+  readonly bytes: number;
+  /** The user key at which the next page starts. It is undefined at the end of the range. */
+  readonly next: Uint8Array | undefined;
+}
+
+/** Reads the first page of a range of user keys. */
+export async function readExpiries(engine: Engine, range: KeyRange, limit: number): Promise<ExpiryPage> {
+  const { entries, more } = await engine.scan({ range: dataRange(range), limit, maxBytes: PAGE_BYTES });
+  const expiries: Expiry[] = [];
+  let bytes = 0;
+  for (const [stored, value] of entries) {
+    const expireAtMs = decodeDataValue(value)?.expireAtMs ?? 0;
+    bytes += stored.length + value.length;
+    if (expireAtMs !== 0) {
+      expiries.push({ key: copyBytes(userKeyOf(stored)), expireAtMs });
+    }
+  }
+  const last = more ? entries.at(-1) : undefined;
+  return { expiries, keys: entries.length, bytes, next: last && keyAfter(userKeyOf(last[0])) };
+}
+
 type SweepContext = Pick<StoreContext, 'engine' | 'clock' | 'cluster' | 'meta' | 'abort'>;
 
 export class TtlSweeper {
   readonly #ctx: SweepContext;
-  readonly #options: TtlSweeperOptions;
+  readonly #options: SweepPace & ExpiryHost;
   #timer: TimerId | undefined;
   #isStopped = false;
   /** User key where the pass continues. */
   #from: Uint8Array = new Uint8Array(0);
   #reading: Promise<void> | undefined;
 
-  constructor(ctx: SweepContext, options: TtlSweeperOptions) {
+  constructor(ctx: SweepContext, options: SweepPace & ExpiryHost) {
     this.#ctx = ctx;
     this.#options = options;
   }
@@ -98,7 +111,6 @@ export class TtlSweeper {
 
   #endPass(): void {
     this.#from = new Uint8Array(0);
-    this.#options.choice?.onPassEnd();
     this.#arm(this.#options.passIntervalMs);
   }
 
@@ -127,10 +139,8 @@ export class TtlSweeper {
   #nextRegion(): Region | undefined {
     for (const region of this.#ctx.meta.from(this.#from)) {
       // A region at rest keeps what has expired until it serves again.
-      const isServed = refusedRead(region) === undefined && this.#options.isLeader(region.id);
-      const from = Buffer.compare(region.range.start, this.#from) > 0 ? region.range.start : this.#from;
-      if (isServed && (this.#options.choice?.takes(region, from) ?? true)) {
-        this.#from = from;
+      if (refusedRead(region) === undefined && this.#options.isLeader(region.id)) {
+        this.#from = Buffer.compare(region.range.start, this.#from) > 0 ? region.range.start : this.#from;
         return region;
       }
     }
@@ -140,27 +150,14 @@ export class TtlSweeper {
   /** @returns how much of a full page it was: many small regions take no longer than a large one */
   async #readPage(region: Region): Promise<number> {
     const { engine, cluster } = this.#ctx;
-    const page = await engine.scan({
-      range: dataRange({ start: this.#from, end: region.range.end }),
-      limit: this.#options.pageKeys,
-      maxBytes: PAGE_BYTES,
-    });
+    const { pageKeys } = this.#options;
+    const page = await readExpiries(engine, { start: this.#from, end: region.range.end }, pageKeys);
     const nowMs = cluster.nowMs();
-    const expired: ExpiredKey[] = [];
-    let dueMs = Number.POSITIVE_INFINITY;
-    for (const [stored, bytes] of page.entries) {
-      const value = decodeDataValue(bytes);
-      dueMs = Math.min(dueMs, value?.expireAtMs || dueMs);
-      if (value !== undefined && isExpired(value.expireAtMs, nowMs)) {
-        expired.push({ key: copyBytes(userKeyOf(stored)), expireAtMs: value.expireAtMs });
-      }
-    }
-    this.#options.choice?.onPage(region, dueMs, !page.more);
-    const last = page.entries[page.entries.length - 1];
-    this.#from = page.more && last !== undefined ? keyAfter(userKeyOf(last[0])) : region.range.end;
+    const expired = page.expiries.filter(({ expireAtMs }) => isExpired(expireAtMs, nowMs));
+    this.#from = page.next ?? region.range.end;
     if (expired.length > 0 && !this.#isStopped) {
       this.#options.onExpired(region, expired);
     }
-    return page.more ? 1 : Math.max(PAGE_SHARE_MIN, page.entries.length / this.#options.pageKeys);
+    return page.next === undefined ? Math.max(PAGE_SHARE_MIN, page.keys / pageKeys) : 1;
   }
 }

@@ -11,7 +11,6 @@ import { findOutdated, type ToldOrders } from '../../../src/region/changes/outda
 import { HistoryRoom } from '../../../src/region/changes/room.ts';
 import type { Capture } from '../../../src/meta/capture.ts';
 import { NO_MAINTENANCE } from '../../../src/meta/maintenance.ts';
-import { WatchedExpiry } from '../../../src/store/jobs/watched-expiry.ts';
 import {
   adminEntry,
   del,
@@ -155,15 +154,20 @@ test('a put over an expired value has no previous one', async () => {
   ]);
 });
 
-test('a value with a time to live brings the sweep back to a region that had none', async () => {
+test('the expiry queue holds the current TTL of each recorded value', async () => {
   const s = await recorded();
-  const [choice, swept] = [new WatchedExpiry(s.ctx), { ...region, capture: CAPTURE }];
-  choice.takes(swept, region.range.start);
-  choice.onPage(swept, Number.POSITIVE_INFINITY, true);
-  for (const [i, expireAtMs] of [0, 900].entries()) {
-    s.apply(1, [stampedEntry(7 + i, EPOCH, 60, [put('c', 'v', expireAtMs)])]);
+  expect([...s.meta.expiries.scans.keys()]).toEqual([region.id]);
+  const steps = [
+    [put('c', 'v', 0), []],
+    [put('c', 'v', 900), [900]],
+    [put('c', 'v', 800), [800]],
+    [put('c', 'v', 800), [800]],
+    [del('c'), []],
+  ] as const;
+  for (const [i, [op, queued]] of steps.entries()) {
+    s.apply(1, [stampedEntry(7 + i, EPOCH, 60, [op])]);
     await s.run();
-    expect(choice.takes(swept, region.range.start)).toBe(expireAtMs !== 0);
+    expect(s.meta.expiries.nextDue(1_000, 10).map(({ expireAtMs }) => expireAtMs)).toEqual(queued);
   }
 });
 

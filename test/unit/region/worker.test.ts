@@ -1,14 +1,14 @@
-import { describe, expect, it, vi } from 'vitest';
+import { describe, expect, it } from 'vitest';
 import { fromUtf8, utf8 } from '../../../src/base/bytes.ts';
 import type { KeyRange } from '../../../src/base/key-range.ts';
 import { encodeDataValue } from '../../../src/codec/data-value.ts';
 import { dataKey, pendingCleanRange } from '../../../src/engine/keyspace.ts';
 import { NO_MAINTENANCE } from '../../../src/meta/maintenance.ts';
 import type { Region } from '../../../src/meta/region.ts';
+import type { Expiry } from '../../../src/region/changes/expiry-queue.ts';
 import { JobQueue } from '../../../src/region/jobs/job-queue.ts';
 import { FOUND_KEYS_MAX } from '../../../src/region/split/check.ts';
-import { TtlSweeper, type ExpiredKey } from '../../../src/store/jobs/ttl-sweep.ts';
-import { WATCHED_SWEEP, WatchedExpiry } from '../../../src/store/jobs/watched-expiry.ts';
+import { TtlSweeper } from '../../../src/store/jobs/ttl-sweep.ts';
 import { sketchRegion, StoreHarness } from '../../support/store-harness.ts';
 
 const range = (start: string, end: string): KeyRange => ({ start: utf8(start), end: utf8(end) });
@@ -292,10 +292,10 @@ describe('sweeping expired values', () => {
     s: StoreHarness,
     leaders: readonly number[],
   ): Promise<{
-    readonly found: { readonly region: number; readonly keys: readonly ExpiredKey[] }[];
+    readonly found: { readonly region: number; readonly keys: readonly Expiry[] }[];
     readonly sweeper: TtlSweeper;
   }> {
-    const found: { region: number; keys: readonly ExpiredKey[] }[] = [];
+    const found: { region: number; keys: readonly Expiry[] }[] = [];
     const sweeper = new TtlSweeper(s.ctx, {
       passIntervalMs: PASS_MS,
       pageIntervalMs: 10,
@@ -327,33 +327,6 @@ describe('sweeping expired values', () => {
     await sweeper.stop();
     await rest(s, 5 * PASS_MS);
     expect(found.flatMap(({ keys }) => keys)).toHaveLength(10);
-  });
-
-  it('looks at regions whose changes are recorded often, until nothing there can end', async () => {
-    const s = await StoreHarness.open();
-    s.ctx.cluster.observe({ timeMs: s.clock.wallMs(), featureLevel: 1 });
-    s.own(sketchRegion({ id: 1, end: 'm' }));
-    const capture = { openTs: 1n, keepsPrevious: false, retentionMs: 1, untilMs: 0 };
-    s.own({ ...sketchRegion({ id: 2, start: 'm' }), capture });
-    await fill(s, ['a', 'x'], 'v', 1);
-    const found: number[] = [];
-    const sweeper = new TtlSweeper(s.ctx, {
-      ...WATCHED_SWEEP,
-      choice: new WatchedExpiry(s.ctx),
-      isLeader: () => true,
-      onExpired: (region) => found.push(region.id),
-    });
-    sweeper.start();
-    await s.run(() => found.length === 3);
-    expect(s.clock.monoMs()).toBeLessThan(61_000);
-    await fill(s, ['x'], 'v', Math.floor(s.clock.wallMs() / 1000) * 1000 + 90_000);
-    const scan = vi.spyOn(s.ctx.engine, 'scan');
-    await s.run(() => found.length === 4);
-    expect(s.clock.monoMs()).toBeLessThan(171_000);
-    // Once to learn when the value ends, and once then.
-    expect(scan).toHaveBeenCalledTimes(2);
-    expect(found).toEqual([2, 2, 2, 2]);
-    await s.wait(sweeper.stop());
   });
 
   it('leaves the data of regions at rest alone', async () => {

@@ -11,6 +11,7 @@ export type {
   DeleteByRevisionResult,
   DeleteRangeOptions,
   DeleteRangeProgress,
+  DeleteRangeResult,
   DetailedEntry,
   Input,
   KeyValue,
@@ -25,6 +26,7 @@ export type {
   UpdateOptions,
   UpdateResult,
   WithDetails,
+  WriteRevision,
   WriteManyOptions,
   WriteOp,
 } from './client/kv/kv-types.ts';

@@ -3,6 +3,7 @@ import { afterAll, beforeAll, describe, expect, test, vi } from 'vitest';
 import { utf8 } from '../../src/base/bytes.ts';
 import { type Braid, type Submission, all, connect, json, prefix, range } from '../../src/index.ts';
 import { type TestCluster, startCluster } from '../../src/testing/index.ts';
+import { take } from './watching.ts';
 
 const text = (bytes: Uint8Array | undefined): string | undefined =>
   bytes === undefined ? undefined : Buffer.from(bytes).toString();
@@ -64,6 +65,39 @@ describe('a cluster of three stores', () => {
     expect(down.map(({ value }) => value)).toEqual([599, 598, 597]);
     await view.deleteRange(range('k0100', 'k0900'));
     expect(await view.scan(all()).toArray()).toHaveLength(200);
+  });
+
+  test('with details, every write returns the revision that a watch reports for it', async () => {
+    const view = db.sub('revisions/');
+    const watch = view.watch(prefix(''));
+    await watch.ready;
+    const details = { details: true } as const;
+    const first = await view.put('a', '1', details);
+    expect(await view.put('a', '2', { ...details, ifAbsent: true })).toEqual({
+      written: false,
+      revision: first.revision,
+    });
+    const results: unknown[] = [first, await view.put('b', '1', { ...details, ifAbsent: true, ttlMs: 60_000 })];
+    const swapped = await view.compareAndSwap('a', { ...details, expected: '1', value: '2' });
+    results.push(
+      swapped,
+      await view.compareAndSwap('a', { ...details, ifRevision: swapped.revision as bigint, value: undefined }),
+      await view.update('b', () => undefined, details),
+      ...(await view.writeMany([{ type: 'put', key: 'c', value: '1' }], details)),
+      ...(await view.writeMany([{ type: 'delete', key: 'c' }], details)),
+    );
+    const again = await view.update('c', () => '2', details);
+    results.push(
+      again,
+      await view.delete('c', { ...details, ifRevision: again.revision as bigint }),
+      await view.put('d', '1', details),
+      await view.delete('d', details),
+      await view.deleteRange(prefix(''), details),
+    );
+    const changes = await take(watch, results.length);
+    expect(results).toMatchObject(changes.map(({ revision }) => ({ revision })));
+    // Programs may serialize the results that they have always got, and JSON has no bigint.
+    expect(JSON.stringify([await view.put('e', '1'), await view.delete('e')])).toBe('[{"written":true},null]');
   });
 
   test('many updates of a value that another program spelled all count, and it goes on to expire', async () => {

@@ -4,6 +4,7 @@
  */
 import { compareBytes, equalBytes } from '../../base/bytes.ts';
 import type { CallLimits } from '../core/call.ts';
+import { DATA_WRITE } from './data-calls.ts';
 import { BATCH_DELETE, BATCH_GET } from './raw-calls.ts';
 import type { Entry } from './records.ts';
 import type { ClientCore } from '../core/client-core.ts';
@@ -153,7 +154,8 @@ function* matchEntries(
 }
 
 export type WriteResult =
-  | { readonly type: 'written' }
+  /** `revision` is present only with the option `details`. */
+  | { readonly type: 'written'; readonly revision?: bigint | undefined }
   /** `error.outcome` tells whether the write may have taken effect all the same. */
   | { readonly type: 'failed'; readonly error: BraidError };
 
@@ -166,7 +168,7 @@ const WRITTEN: WriteResult = Object.freeze({ type: 'written' });
 export async function writeMany(
   core: ClientCore,
   writes: readonly BatchWrite[],
-  atomic: 'region' | 'none',
+  { atomic, hasDetails }: { readonly atomic: 'region' | 'none'; readonly hasDetails: boolean },
   limits: CallLimits,
 ): Promise<readonly WriteResult[]> {
   const items = itemsOf(writes, (write) => write.key);
@@ -178,20 +180,19 @@ export async function writeMany(
     });
   }
   const results = new Array<WriteResult>(writes.length).fill(WRITTEN);
-  const fail = (failed: readonly Item<BatchWrite>[], error: unknown): void => {
-    const result: WriteResult = {
+  const settle = (settled: readonly Item<BatchWrite>[], result: WriteResult): void => {
+    for (const position of settled.flatMap(({ at }) => at)) {
+      results[position] = result;
+    }
+  };
+  const fail = (failed: readonly Item<BatchWrite>[], error: unknown): void =>
+    settle(failed, {
       type: 'failed',
       error:
         error instanceof BraidError
           ? error
           : new BraidError('Internal', String(error), { cause: error, outcome: 'unknown' }),
-    };
-    for (const { at } of failed) {
-      for (const position of at) {
-        results[position] = result;
-      }
-    }
-  };
+    });
   const run = (group: readonly Item<BatchWrite>[], isPut: boolean): Promise<void> =>
     runGroups(
       {
@@ -202,13 +203,14 @@ export async function writeMany(
           if (atomic === 'region') {
             requireFitsEntry(sent);
           }
-          await (isPut
-            ? putEntries(
-                core,
-                sent.map((item) => item.what as Put),
-                limits,
-              )
-            : core.run(BATCH_DELETE, { keys: sent.map((item) => item.key) }, limits, () => {}));
+          const ops = sent.map((item) => item.what);
+          if (hasDetails) {
+            await core.run(DATA_WRITE, ops, limits, ({ revision }) => settle(sent, { type: 'written', revision }));
+          } else if (isPut) {
+            await putEntries(core, ops as Put[], limits);
+          } else {
+            await core.run(BATCH_DELETE, { keys: sent.map((item) => item.key) }, limits, () => {});
+          }
         },
         onError: fail,
       },

@@ -18,11 +18,15 @@ export interface ValueSwap {
   /** Undefined deletes. */
   readonly value: Uint8Array | undefined;
   readonly ttlMs: number;
+  /** The outcome must have a revision, which TiKV's call cannot carry. */
+  readonly hasDetails: boolean;
 }
 
 export interface SwapOutcome {
   readonly swapped: boolean;
   readonly previous: Uint8Array | undefined;
+  /** See {@link reportedRevision}. */
+  readonly revision?: bigint | undefined;
 }
 
 /**
@@ -53,17 +57,18 @@ export async function swapByValue(
 }
 
 function swapOnce(core: ClientCore, swap: ValueSwap, limits: CallLimits): Promise<SwapOutcome> {
-  const { key, expected, value, ttlMs } = swap;
+  const { key, expected, value, ttlMs, hasDetails } = swap;
   const roughly = (): Promise<SwapOutcome> =>
     core.run(COMPARE_AND_SWAP, { key, expected, value, ttlSeconds: toSeconds(ttlMs) }, limits, (outcome) => outcome);
-  if (isWholeSeconds(ttlMs)) {
+  if (isWholeSeconds(ttlMs) && !hasDetails) {
     return roughly();
   }
   const condition: WriteCondition = expected === undefined ? { type: 'absent' } : { type: 'value', value: expected };
-  return orRaw(async () => {
-    const { written, previous } = await writeIf(core, { key, value, ttlMs, condition }, limits);
-    return { swapped: written, previous: previous?.value };
-  }, roughly);
+  const exactly = async (): Promise<SwapOutcome> => {
+    const outcome = await writeIf(core, { key, value, ttlMs, condition }, limits);
+    return { swapped: outcome.written, previous: outcome.previous?.value, revision: reportedRevision(outcome) };
+  };
+  return hasDetails ? exactly() : orRaw(exactly, roughly);
 }
 
 export interface ConditionalOutcome {
@@ -72,7 +77,11 @@ export interface ConditionalOutcome {
   readonly previous: StoredEntry | undefined;
 }
 
-/** One write on a condition; needs the data service. */
+/** Returns the revision of the write, or that of the value which failed its condition. */
+export const reportedRevision = ({ written, revision, previous }: ConditionalOutcome): bigint | undefined =>
+  written ? revision : previous?.revision;
+
+/** Sends one write, with or without a condition, through the data service. */
 export const writeIf = (core: ClientCore, op: DataWrite, limits: CallLimits): Promise<ConditionalOutcome> =>
   core.run(DATA_WRITE, [op], limits, ({ written, revision, previous }) => ({
     written,
@@ -98,6 +107,7 @@ export type Change = { readonly type: 'keep' } | { readonly type: 'write'; reado
 
 export interface UpdatedEntry {
   readonly value: Uint8Array | undefined;
+  /** The revision of the write, even of a delete, or that of the value which was kept. */
   readonly revision: bigint | undefined;
 }
 
@@ -154,7 +164,7 @@ async function tryUpdate(
   }
   const life = ttlMs > 0 ? { ttlMs } : { expireAtMs: current?.expireAtMs };
   const outcome = await writeIf(core, { key, value, ...life, condition: stillHolds(current) }, limits);
-  return outcome.written ? { value, revision: value === undefined ? undefined : outcome.revision } : undefined;
+  return outcome.written ? { value, revision: outcome.revision } : undefined;
 }
 
 function requireTime(core: ClientCore, key: Uint8Array, attempts: number, limits: CallLimits): void {

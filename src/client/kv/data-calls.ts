@@ -54,12 +54,25 @@ export const DATA_WRITE: CallKind<readonly DataWrite[], Written> = {
       refusal(reply.regionError, reply.error) ??
       answered({
         written: reply.written,
-        revision: reply.revision === '0' ? undefined : BigInt(reply.revision),
+        revision: revisionOf(reply),
         previous: reply.previous.map(({ exists, entry }) =>
           exists && entry !== undefined ? storedEntryOf(entry, copy) : undefined,
         ),
       })
     );
+  }),
+};
+
+/** Deletes one region's part of the range. The answer is the revision of the deletion. */
+export const DATA_DELETE_RANGE: CallKind<Range, bigint | undefined> = {
+  ...byRange('deleteRange'),
+  method: dataMethods.deleteRange.path,
+  isWrite: true,
+  transport: ownRpc(async ({ range }, { channel, context, regionRange, timeoutMs }) => {
+    const { start, end } = partInRegion(range, regionRange);
+    const request = { context, startKey: start, endKey: end };
+    const reply = await unaryCall(channel, dataMethods.deleteRange, request, { timeoutMs });
+    return refusal(reply.regionError, reply.error) ?? answered(revisionOf(reply));
   }),
 };
 
@@ -128,6 +141,9 @@ function openScan(
     openedAtVersion: openedAt,
   });
 }
+
+const revisionOf = ({ revision }: { readonly revision: string }): bigint | undefined =>
+  revision === '0' ? undefined : BigInt(revision);
 
 const copy = (bytes: Uint8Array): Uint8Array => owned(bytes, Infinity);
 

@@ -14,9 +14,18 @@ export interface ReadOptions extends CallOptions {
   readonly read?: ReadMode;
 }
 
-/** Asks for entries with revision and expiry. Needs stores of at least this release. */
+/** Asks a read for entries with their revision and expiry, and a write for its revision. */
 export interface WithDetails {
   readonly details: true;
+}
+
+/** What a write adds to its result with `details: true`. */
+export interface WriteRevision {
+  /**
+   * The revision of the write, which its change has in a watch. If a condition failed, it is the revision of the value that the key
+   * holds. It is undefined if there is no such value, or if the cluster has not reached feature level 2.
+   */
+  readonly revision: bigint | undefined;
 }
 
 /** An entry with what is known of it besides its value. */
@@ -107,6 +116,10 @@ export interface DeleteRangeProgress {
   readonly regionsDone: number;
   /** Everything of the range below this raw key is deleted; undefined = the whole range. */
   readonly doneBelow: Uint8Array | undefined;
+}
+
+export interface DeleteRangeResult {
+  readonly regionsDone: number;
 }
 
 export interface DeleteRangeOptions extends CallOptions {

@@ -5,14 +5,15 @@
 import { EMPTY_BYTES, concatBytes, copyBytes, equalBytes, keyAfter, prefixEnd } from '../../base/bytes.ts';
 import type { KeyRange } from '../../base/key-range.ts';
 import type { Peer, Region } from '../../meta/region.ts';
-import { tsAt } from '../../meta/timestamp.ts';
+import { laterTs, tsAt } from '../../meta/timestamp.ts';
 import { AdminClient } from '../admin/admin.ts';
 import { type BatchWrite, type WriteResult, getMany, writeMany } from './batch.ts';
 import { type CallLimits, type ReadMode, keyText } from '../core/call.ts';
 import { type Codec, type KeyCodec, bytesCodec, encodeKey } from './codecs.ts';
+import { DATA_DELETE_RANGE } from './data-calls.ts';
 import { DELETE, DELETE_RANGE, GET, PUT, SCAN } from './raw-calls.ts';
 import type { StoredEntry } from './records.ts';
-import { readOne, swapByValue, updateEntry, writeIf } from './compare.ts';
+import { readOne, reportedRevision, swapByValue, updateEntry, writeIf } from './compare.ts';
 import type { ClientCore } from '../core/client-core.ts';
 import {
   DRAIN_MS_DEFAULT,
@@ -40,6 +41,7 @@ import type {
   DeleteByRevisionOptions,
   DeleteByRevisionResult,
   DeleteRangeOptions,
+  DeleteRangeResult,
   DetailedEntry,
   Input,
   KeyValue,
@@ -56,6 +58,7 @@ import type {
   WithDetails,
   WriteManyOptions,
   WriteOp,
+  WriteRevision,
 } from './kv-types.ts';
 import { type CallOptions, requireCount, requireKnownOptions, requireTimeoutMs } from '../core/options.ts';
 import { requireNonEmptyRange } from './ranges.ts';
@@ -81,12 +84,13 @@ const CALL_OPTIONS = ['timeoutMs', 'signal'] as const;
 const READ_OPTIONS = [...CALL_OPTIONS, 'read'] as const;
 const VIEW_OPTIONS = [...READ_OPTIONS, ...POLICY_OPTIONS] as const;
 const GET_OPTIONS = [...READ_OPTIONS, 'details'] as const;
-const DELETE_OPTIONS = [...CALL_OPTIONS, 'ifRevision'] as const;
-const UPDATE_OPTIONS = [...CALL_OPTIONS, 'ttlMs'] as const;
-const PUT_OPTIONS = [...CALL_OPTIONS, 'ttlMs', 'ifAbsent'] as const;
-const CAS_OPTIONS = [...CALL_OPTIONS, 'expected', 'ifRevision', 'value', 'ttlMs'] as const;
-const WRITE_MANY_OPTIONS = [...CALL_OPTIONS, 'atomic'] as const;
-const DELETE_RANGE_OPTIONS = [...CALL_OPTIONS, 'onProgress'] as const;
+const WRITE_OPTIONS = [...CALL_OPTIONS, 'details'] as const;
+const DELETE_OPTIONS = [...WRITE_OPTIONS, 'ifRevision'] as const;
+const UPDATE_OPTIONS = [...WRITE_OPTIONS, 'ttlMs'] as const;
+const PUT_OPTIONS = [...WRITE_OPTIONS, 'ttlMs', 'ifAbsent'] as const;
+const CAS_OPTIONS = [...WRITE_OPTIONS, 'expected', 'ifRevision', 'value', 'ttlMs'] as const;
+const WRITE_MANY_OPTIONS = [...WRITE_OPTIONS, 'atomic'] as const;
+const DELETE_RANGE_OPTIONS = [...WRITE_OPTIONS, 'onProgress'] as const;
 const SCAN_OPTIONS = [
   ...READ_OPTIONS,
   'reverse',
@@ -104,7 +108,7 @@ const CODEC_OPTIONS = ['key', 'value'] as const;
 
 const WRITE_OP: Shape = {
   fields: ['type', 'key', 'value', 'ttlMs'],
-  misplaced: [...WRITE_MANY_OPTIONS, 'ifAbsent', 'ifRevision', 'expected'],
+  misplaced: [...CALL_OPTIONS, 'atomic', 'ifAbsent', 'ifRevision', 'expected'],
   unsupported: /^(if|unless|onlyIf|expect)([A-Z_]|$)|^(condition|[nx]x$|[ep]x$|[Ee]xpir)|^(ttl|TTL)|(Ttl|TTL)$/,
   hint: 'an operation takes type, key, value and ttlMs; for a condition, use put with ifAbsent or compareAndSwap',
 };
@@ -188,17 +192,24 @@ export class Braid<K = Uint8Array, V = Uint8Array> implements AsyncDisposable {
    * const lock = () => db.put('lock', 'mine', { ifAbsent: true, ttlMs: 60_000 });
    * console.log((await lock()).written, (await lock()).written); // → true false
    */
+  put(key: Input<K>, value: Input<V>, options: PutOptions & WithDetails): Promise<PutResult & WriteRevision>;
+  put(key: Input<K>, value: Input<V>, options?: PutOptions): Promise<PutResult>;
   put(key: Input<K>, value: Input<V>, options?: PutOptions): Promise<PutResult> {
     return this.#attempt('put', () => {
       const rawKey = this.#key(key);
       const rawValue = this.#value(value, rawKey);
       const limits = this.#limits(options, 'put', PUT_OPTIONS);
       const ttlMs = ttlMsOf(options?.ttlMs);
+      const hasDetails = wantsDetails(options);
       if (requireFlag(options?.ifAbsent, 'ifAbsent')) {
-        const swap = { key: rawKey, expected: undefined, value: rawValue, ttlMs };
-        return swapByValue(this.#core, swap, undefined, limits).then(({ swapped }) =>
-          swapped ? WRITTEN : NOT_WRITTEN,
+        const swap = { key: rawKey, expected: undefined, value: rawValue, ttlMs, hasDetails };
+        return swapByValue(this.#core, swap, undefined, limits).then(({ swapped, revision }) =>
+          hasDetails ? { written: swapped, revision } : swapped ? WRITTEN : NOT_WRITTEN,
         );
+      }
+      if (hasDetails) {
+        const write = { key: rawKey, value: rawValue, ttlMs };
+        return writeIf(this.#core, write, limits).then(({ written, revision }) => ({ written, revision }));
       }
       return isWholeSeconds(ttlMs)
         ? this.#core.run(PUT, { key: rawKey, value: rawValue, ttlSeconds: toSeconds(ttlMs) }, limits, () => WRITTEN)
@@ -207,20 +218,25 @@ export class Braid<K = Uint8Array, V = Uint8Array> implements AsyncDisposable {
   }
 
   /** Removes a key. Removing one that has no value succeeds. With `ifRevision`, only the value that has this revision. */
-  delete(key: Input<K>, options: DeleteByRevisionOptions): Promise<DeleteByRevisionResult>;
+  delete(key: Input<K>, options: DeleteByRevisionOptions & Partial<WithDetails>): Promise<DeleteByRevisionResult>;
+  delete(key: Input<K>, options: CallOptions & WithDetails): Promise<WriteRevision>;
   delete(key: Input<K>, options?: CallOptions): Promise<void>;
-  delete(key: Input<K>, options?: CallOptions | DeleteByRevisionOptions): Promise<DeleteByRevisionResult | void> {
-    return this.#attempt<DeleteByRevisionResult | void>('delete', () => {
-      const rawKey = this.#key(key);
+  delete(key: Input<K>, options?: CallOptions): Promise<DeleteByRevisionResult | WriteRevision | void> {
+    return this.#attempt<DeleteByRevisionResult | WriteRevision | void>('delete', () => {
+      const write = { key: this.#key(key), value: undefined };
       const limits = this.#limits(options, 'delete', DELETE_OPTIONS);
-      const revision = revisionOf('delete', options);
-      if (revision === undefined) {
-        return this.#core.run(DELETE, { key: rawKey }, limits, () => undefined);
+      const hasDetails = wantsDetails(options);
+      const ifRevision = revisionOf('delete', options);
+      if (ifRevision === undefined) {
+        return hasDetails
+          ? writeIf(this.#core, write, limits).then(({ revision }) => ({ revision }))
+          : this.#core.run(DELETE, write, limits, () => undefined);
       }
-      const condition = { type: 'revision', revision } as const;
-      return writeIf(this.#core, { key: rawKey, value: undefined, condition }, limits).then(
-        ({ written, previous }) => ({ deleted: written, revision: written ? undefined : previous?.revision }),
-      );
+      const condition = { type: 'revision', revision: ifRevision } as const;
+      return writeIf(this.#core, { ...write, condition }, limits).then((outcome) => ({
+        deleted: outcome.written,
+        revision: outcome.written && !hasDetails ? undefined : reportedRevision(outcome),
+      }));
     });
   }
 
@@ -231,7 +247,14 @@ export class Braid<K = Uint8Array, V = Uint8Array> implements AsyncDisposable {
    * await db.put('door', 'open');
    * console.log((await db.compareAndSwap('door', { expected: 'open', value: 'shut' })).swapped); // → true
    */
-  compareAndSwap(key: Input<K>, options: SwapByRevisionOptions<V>): Promise<SwapByRevisionResult<V>>;
+  compareAndSwap(
+    key: Input<K>,
+    options: SwapByRevisionOptions<V> & Partial<WithDetails>,
+  ): Promise<SwapByRevisionResult<V>>;
+  compareAndSwap(
+    key: Input<K>,
+    options: CompareAndSwapOptions<V> & WithDetails,
+  ): Promise<CompareAndSwapResult<V> & WriteRevision>;
   compareAndSwap(key: Input<K>, options: CompareAndSwapOptions<V>): Promise<CompareAndSwapResult<V>>;
   compareAndSwap(
     key: Input<K>,
@@ -247,22 +270,26 @@ export class Braid<K = Uint8Array, V = Uint8Array> implements AsyncDisposable {
       const rawKey = this.#key(key);
       const value = options.value === undefined ? undefined : this.#value(options.value, rawKey);
       const ttlMs = ttlMsOf(options.ttlMs);
+      const hasDetails = wantsDetails(options);
       const revision = revisionOf('compareAndSwap', options);
       const previousOf = (swapped: boolean, previous: Uint8Array | undefined): V | undefined =>
         previous === undefined ? undefined : this.#previous(rawKey, previous, swapped);
       if (revision === undefined) {
         const { expected: wanted } = options as CompareAndSwapOptions<V>;
         const expected = wanted === undefined ? undefined : this.#value(wanted, rawKey);
-        return swapByValue(this.#core, { key: rawKey, expected, value, ttlMs }, this.#speller(), limits).then(
-          ({ swapped, previous }) => ({ swapped, previous: previousOf(swapped, previous) }),
-        );
+        const swap = { key: rawKey, expected, value, ttlMs, hasDetails };
+        return swapByValue(this.#core, swap, this.#speller(), limits).then((outcome) => ({
+          swapped: outcome.swapped,
+          previous: previousOf(outcome.swapped, outcome.previous),
+          ...(hasDetails ? { revision: outcome.revision } : {}),
+        }));
       }
       const condition = { type: 'revision', revision } as const;
       return writeIf(this.#core, { key: rawKey, value, ttlMs, condition }, limits).then(
         (outcome): SwapByRevisionResult<V> => ({
           swapped: outcome.written,
           previous: previousOf(outcome.written, outcome.previous?.value),
-          revision: outcome.written ? (value === undefined ? undefined : outcome.revision) : outcome.previous?.revision,
+          revision: outcome.written && value === undefined && !hasDetails ? undefined : reportedRevision(outcome),
         }),
       );
     });
@@ -280,13 +307,14 @@ export class Braid<K = Uint8Array, V = Uint8Array> implements AsyncDisposable {
   update(
     key: Input<K>,
     change: (current: V | undefined) => Input<V> | undefined | Promise<Input<V> | undefined>,
-    options?: UpdateOptions,
+    options?: UpdateOptions & Partial<WithDetails>,
   ): Promise<UpdateResult<V>> {
     return this.#attempt('update', async () => {
       const limits = this.#limits(options, 'update', UPDATE_OPTIONS);
       const rawKey = this.#key(key);
       const { value: codec } = this.#view;
       const ttlMs = ttlMsOf(options?.ttlMs);
+      const hasDetails = wantsDetails(options);
       const { value, revision } = await updateEntry(
         this.#core,
         rawKey,
@@ -300,7 +328,9 @@ export class Braid<K = Uint8Array, V = Uint8Array> implements AsyncDisposable {
         },
         { ttlMs, limits },
       );
-      return { value: value === undefined ? undefined : decodeValue(codec, rawKey, value), revision };
+      return value === undefined
+        ? { value, revision: hasDetails ? revision : undefined }
+        : { value: decodeValue(codec, rawKey, value), revision };
     });
   }
 
@@ -311,7 +341,10 @@ export class Braid<K = Uint8Array, V = Uint8Array> implements AsyncDisposable {
    * const results = await db.writeMany([{ type: 'put', key: 'a', value: '1' }, { type: 'delete', key: 'b' }]);
    * console.log(results.map(({ type }) => type)); // → [ 'written', 'written' ]
    */
-  writeMany(ops: readonly WriteOp<K, V>[], options?: WriteManyOptions): Promise<readonly WriteResult[]> {
+  writeMany(
+    ops: readonly WriteOp<K, V>[],
+    options?: WriteManyOptions & Partial<WithDetails>,
+  ): Promise<readonly WriteResult[]> {
     return this.#attempt('writeMany', async () => {
       const limits = this.#limits(options, 'writeMany', WRITE_MANY_OPTIONS);
       this.#core.requireOpen('writeMany', limits.signal);
@@ -335,7 +368,7 @@ export class Braid<K = Uint8Array, V = Uint8Array> implements AsyncDisposable {
             );
         }
       });
-      return writeMany(this.#core, writes, atomic, limits);
+      return writeMany(this.#core, writes, { atomic, hasDetails: wantsDetails(options) }, limits);
     });
   }
 
@@ -347,27 +380,34 @@ export class Braid<K = Uint8Array, V = Uint8Array> implements AsyncDisposable {
    * await db.deleteRange(prefix('cache/'));
    * console.log(await db.has('cache/1')); // → false
    */
-  deleteRange(range: KeyRange, options?: DeleteRangeOptions): Promise<{ readonly regionsDone: number }> {
+  deleteRange(range: KeyRange, options: DeleteRangeOptions & WithDetails): Promise<DeleteRangeResult & WriteRevision>;
+  deleteRange(range: KeyRange, options?: DeleteRangeOptions): Promise<DeleteRangeResult>;
+  deleteRange(range: KeyRange, options?: DeleteRangeOptions): Promise<DeleteRangeResult> {
     return this.#attempt('deleteRange', async () => {
       requireNonEmptyRange(range, 'deleteRange');
       requireKnownOptions('deleteRange', options, DELETE_RANGE_OPTIONS);
       let rest: KeyRange | undefined = this.#range(range);
+      const hasDetails = wantsDetails(options);
       let regionsDone = 0;
+      let newest = 0n;
       while (rest !== undefined) {
         const limits = this.#limits(options, 'deleteRange', DELETE_RANGE_OPTIONS);
         this.#core.requireOpen('deleteRange', limits.signal);
         const { start, end }: KeyRange = rest;
         const reached: Uint8Array = await this.#core.run(
-          DELETE_RANGE,
+          hasDetails ? DATA_DELETE_RANGE : DELETE_RANGE,
           { range: { start, end } },
           limits,
-          (_, { region }) => region.range.end,
+          (revision, { region }) => {
+            newest = laterTs(newest, revision ?? 0n);
+            return region.range.end;
+          },
         );
         regionsDone++;
         rest = nextPart(reached, end);
         options?.onProgress?.({ regionsDone, doneBelow: rest?.start });
       }
-      return { regionsDone };
+      return hasDetails ? { regionsDone, revision: newest === 0n ? undefined : newest } : { regionsDone };
     });
   }
 
@@ -704,6 +744,9 @@ export function rootView(core: ClientCore): Braid {
     policy: core.options.policy,
   });
 }
+
+const wantsDetails = (options: object | undefined): boolean =>
+  requireFlag((options as Partial<WithDetails> | undefined)?.details, 'details');
 
 function nextPart(reached: Uint8Array, end: Uint8Array): KeyRange | undefined {
   const isEnd = reached.length === 0 || (end.length > 0 && Buffer.compare(reached, end) >= 0);

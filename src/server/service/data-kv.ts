@@ -8,6 +8,7 @@ import type { Expectation, WriteOp } from '../../codec/command.ts';
 import { type DataValue, EXPIRY_MS_MAX } from '../../codec/data-value.ts';
 import type {
   Condition,
+  DeleteRangeRequest,
   Entry,
   GetReply,
   GetRequest,
@@ -49,6 +50,10 @@ export class DataKv {
     this.#redirector.run(this.#write, request, call, respond);
   }
 
+  deleteRange(request: DeleteRangeRequest, call: CallInfo, respond: Respond<WriteReply>): void {
+    this.#redirector.run(this.#deleteRange, request, call, respond);
+  }
+
   readonly #get: Plan<GetRequest, GetReply> = {
     method: dataMethods.get,
     isWrite: false,
@@ -64,6 +69,14 @@ export class DataKv {
     cut: uncut,
     run: (request, call, respond) => this.#writeHere(request, call, respond),
     failed: (regionError, error) => ({ regionError, error, written: false, revision: NO_REVISION, previous: [] }),
+  };
+  readonly #deleteRange: Plan<DeleteRangeRequest, WriteReply> = {
+    method: dataMethods.deleteRange,
+    isWrite: true,
+    span: ({ startKey, endKey }) => ({ type: 'ranges', ranges: [{ start: startKey, end: endKey }] }),
+    cut: uncut,
+    run: (request, call, respond) => this.#deleteRangeHere(request, call, respond),
+    failed: this.#write.failed,
   };
 
   // ------------------------------------------------------------------------------------------------- reads
@@ -123,6 +136,18 @@ export class DataKv {
       }
       respond({ error: '', written, revision: written ? String(done.commitTs) : NO_REVISION, previous });
     });
+  }
+
+  #deleteRangeHere(request: DeleteRangeRequest, call: CallInfo, respond: Respond<WriteReply>): void {
+    const { context, startKey, endKey } = request;
+    const fail: Fail = (regionError, error) => respond(this.#write.failed(regionError, error, context));
+    if (!this.#access.refuse(context, '', fail)) {
+      this.#access.deleteRange(context, call, { start: startKey, end: endKey }, (regionError, error, done) =>
+        done === undefined
+          ? fail(regionError, error)
+          : respond({ error: '', written: true, revision: String(done.commitTs), previous: [] }),
+      );
+    }
   }
 
   #problem(ops: readonly WireOp[]): string | undefined {

@@ -38,6 +38,9 @@ export class DataService {
     addMeasuredCall(options, dataMethods.write, 'data_write', (request, call, respond) =>
       this.#kv.write(request, call, respond),
     );
+    addMeasuredCall(options, dataMethods.deleteRange, 'data_write', (request, call, respond) =>
+      this.#kv.deleteRange(request, call, respond),
+    );
     builder.unary(dataMethods.versions, ({ storeId, regionIds }) => {
       const { identity, backend } = this.#options;
       const regions = storeId === identity.storeId ? (backend.regionsIn?.(FULL_RANGE) ?? []) : [];

@@ -2,6 +2,7 @@
  * The protobuf side of a store's data services. It refuses requests that are not meant for this store, builds request headers,
  * and converts region errors. The reads themselves are in `src/kv`.
  */
+import { isEmptyRange, type KeyRange } from '../../base/key-range.ts';
 import type { WriteOp } from '../../codec/command.ts';
 import type { DataValue } from '../../codec/data-value.ts';
 import { toWireRegionError } from '../../codec/error-wire.ts';
@@ -66,6 +67,8 @@ export interface TimeNeeds {
 
 export type Written = Extract<WriteOutcome, { type: 'ok' }>;
 
+type WriteAnswer = (regionError: WireRegionError | undefined, error: string, written?: Written) => void;
+
 export class WireAccess {
   readonly #options: KvOptions;
   readonly #regions: RegionAccess;
@@ -123,12 +126,7 @@ export class WireAccess {
     });
   }
 
-  write(
-    context: Context | undefined,
-    call: CallInfo,
-    ops: readonly WriteOp[],
-    answer: (regionError: WireRegionError | undefined, error: string, written?: Written) => void,
-  ): void {
+  write(context: Context | undefined, call: CallInfo, ops: readonly WriteOp[], answer: WriteAnswer): void {
     this.#options.backend.write({
       header: headerOf(context ?? NO_CONTEXT, call.nowMs, call.timeoutMs),
       ops,
@@ -143,6 +141,14 @@ export class WireAccess {
         }
       },
     });
+  }
+
+  deleteRange(context: Context | undefined, call: CallInfo, range: KeyRange, answer: WriteAnswer): void {
+    if (isEmptyRange(range)) {
+      answer(undefined, 'the start of the range is not before its end');
+    } else {
+      this.write(context, call, [{ type: 'delete-range', range }], answer);
+    }
   }
 
   /** See {@link RegionAccess.get}. */

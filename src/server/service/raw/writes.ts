@@ -1,6 +1,5 @@
 /** Raw writes. Each becomes one request to the raftstore, which carries it out as a whole or not at all. */
 import { EMPTY_BYTES } from '../../../base/bytes.ts';
-import { isEmptyRange } from '../../../base/key-range.ts';
 import type { WriteOp } from '../../../codec/command.ts';
 import type { Handler } from './raw-call.ts';
 
@@ -63,10 +62,8 @@ export const deleteKeys: Handler<'RawBatchDelete'> = ({ access }, { context, key
 
 export const deleteRange: Handler<'RawDeleteRange'> = ({ access }, request, call, _respond, answer) => {
   const { context, startKey, endKey, cf } = request;
-  const range = { start: startKey, end: endKey };
-  const problem = isEmptyRange(range) ? 'the start of the range is not before its end' : undefined;
-  if (!access.refuse(context, cf, answer) && !access.refuseText(problem, answer)) {
-    access.write(context, call, [{ type: 'delete-range', range }], answer);
+  if (!access.refuse(context, cf, answer)) {
+    access.deleteRange(context, call, { start: startKey, end: endKey }, answer);
   }
 };
 

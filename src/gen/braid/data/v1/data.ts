@@ -72,6 +72,15 @@ export interface WriteOp {
   condition?: Condition | undefined;
 }
 
+export interface DeleteRangeRequest {
+  context?:
+    | Context
+    | undefined;
+  /** [start, end); an empty end has no bound. */
+  startKey: Uint8Array;
+  endKey: Uint8Array;
+}
+
 export interface Condition {
   is?:
     | //
@@ -735,6 +744,87 @@ export const WriteOp: MessageFns<WriteOp> = {
   },
 };
 
+function createBaseDeleteRangeRequest(): DeleteRangeRequest {
+  return { context: undefined, startKey: new Uint8Array(0), endKey: new Uint8Array(0) };
+}
+
+export const DeleteRangeRequest: MessageFns<DeleteRangeRequest> = {
+  encode(message: DeleteRangeRequest, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.context !== undefined) {
+      Context.encode(message.context, writer.uint32(10).fork()).join();
+    }
+    if (message.startKey.length !== 0) {
+      writer.uint32(18).bytes(message.startKey);
+    }
+    if (message.endKey.length !== 0) {
+      writer.uint32(26).bytes(message.endKey);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): DeleteRangeRequest {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseDeleteRangeRequest();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.context = Context.decode(reader, reader.uint32());
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.startKey = reader.bytes();
+            continue;
+          }
+          case 3: {
+            if (tag !== 26) {
+              break;
+            }
+
+            message.endKey = reader.bytes();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<DeleteRangeRequest>): DeleteRangeRequest {
+    return DeleteRangeRequest.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<DeleteRangeRequest>): DeleteRangeRequest {
+    const message = createBaseDeleteRangeRequest();
+    message.context = (object.context !== undefined && object.context !== null)
+      ? Context.fromPartial(object.context)
+      : undefined;
+    message.startKey = object.startKey ?? new Uint8Array(0);
+    message.endKey = object.endKey ?? new Uint8Array(0);
+    return message;
+  },
+};
+
 function createBaseCondition(): Condition {
   return { is: undefined };
 }
@@ -1309,6 +1399,15 @@ export const DataDefinition = {
     write: {
       name: "Write",
       requestType: WriteRequest as typeof WriteRequest,
+      requestStream: false,
+      responseType: WriteReply as typeof WriteReply,
+      responseStream: false,
+      options: {},
+    },
+    /** Deletes a range that lies in one region. The reply has no previous values. */
+    deleteRange: {
+      name: "DeleteRange",
+      requestType: DeleteRangeRequest as typeof DeleteRangeRequest,
       requestStream: false,
       responseType: WriteReply as typeof WriteReply,
       responseStream: false,

@@ -7,12 +7,18 @@ import { matchesShown, type PageCommand, type PageStep } from '../support/manual
 import { freePortBase, waitFor } from './cluster.ts';
 
 const PORTS = 64;
+const OTHER_PORTS = 16;
 const LIMIT_MS = 300_000;
 /** The addresses that pages show for a first and a second cluster. The reader's own clusters may be using them. */
 const FIRST_PD = '127.0.0.1:2379';
 const SECOND_PD = '127.0.0.1:12379';
 /** These commands keep running, so each gets its own terminal. */
 const SERVER = /^(npm ci && npm start|(npx )?braid dev\b)/;
+/** `braid dev` prints its "ready" line some lines before the last one. A task is ready when it has its partitions. */
+const DEV_READY = /^Ctrl-C stops.*\n/m;
+const READY = /^ready\b|generation \d+, reads/m;
+/** The machines that pages name. All of them are this one in a test. */
+const OTHER_ADDRESS = /\b10\.0\.0\.\d+(:\d+)?|\b127\.0\.0\.1:2390\b/g;
 
 /** A shell in its own process group, so that Ctrl-C reaches everything that it started. */
 class Terminal {
@@ -34,8 +40,8 @@ class Terminal {
   }
 
   async waitReady(line: string): Promise<void> {
-    await waitFor(line, () => /^Ctrl-C stops.*\n/m.test(this.output) || this.#isClosed, LIMIT_MS);
-    expect(this.output, line).toMatch(/^ready/m);
+    await waitFor(line, () => (SERVER.test(line) ? DEV_READY : READY).test(this.output) || this.#isClosed, LIMIT_MS);
+    expect(this.output, line).toMatch(READY);
   }
 
   /** Variables keep their values from one line to the next. */
@@ -61,18 +67,21 @@ export class PageRunner implements AsyncDisposable {
   readonly #cwd: string;
   readonly #env: NodeJS.ProcessEnv;
   readonly #shell: Terminal;
-  readonly #servers: Terminal[] = [];
+  /** The processes in the background, with the command of each. */
+  readonly #servers: Map<Terminal, string> = new Map();
   /** The port that stands in for each address that the page shows. */
   readonly #ports: Map<string, number>;
+  #nextPort: number;
 
   static async open(cwd: string, env: NodeJS.ProcessEnv): Promise<PageRunner> {
-    return new PageRunner(cwd, env, await freePortBase(PORTS));
+    return new PageRunner(cwd, env, await freePortBase(PORTS + OTHER_PORTS));
   }
 
   private constructor(cwd: string, env: NodeJS.ProcessEnv, port: number) {
     this.#cwd = cwd;
     this.#env = env;
     this.#ports = new Map([[FIRST_PD, port]]);
+    this.#nextPort = port + PORTS;
     this.#shell = new Terminal([], cwd, { ...env, BRAID_PD: `127.0.0.1:${port}` });
   }
 
@@ -80,6 +89,14 @@ export class PageRunner implements AsyncDisposable {
     for (const step of steps) {
       if (step.type === 'file') {
         writeFileSync(join(this.#cwd, step.name), this.#withRealPorts(step.text));
+        continue;
+      }
+      if (step.type === 'start') {
+        await Promise.all(step.lines.map((line) => (SERVER.test(line) ? this.startServer(line) : this.#start(line))));
+        continue;
+      }
+      if (step.type === 'stop') {
+        await this.#stop(step.text);
         continue;
       }
       let output = '';
@@ -102,9 +119,30 @@ export class PageRunner implements AsyncDisposable {
     const port = this.#ports.get(address) ?? (await freePortBase(PORTS));
     this.#ports.set(address, port);
     const server = new Terminal(['-c', line], this.#cwd, { ...this.#env, BRAID_PORT_BASE: String(port) });
-    this.#servers.push(server);
+    this.#servers.set(server, line);
     await server.waitReady(line);
     return server.output;
+  }
+
+  /** A command without addresses would listen on the default ports, which the reader's own cluster may be using. */
+  async #start(line: string): Promise<void> {
+    const server = new Terminal(['-c', this.#withRealPorts(line)], this.#cwd, {
+      ...this.#env,
+      BRAID_PD: this.#withRealPorts(FIRST_PD),
+      BRAID_ADDR: '127.0.0.1:0',
+      BRAID_STATUS_ADDR: '127.0.0.1:0',
+    });
+    this.#servers.set(server, line);
+    await server.waitReady(line);
+  }
+
+  async #stop(text: string): Promise<void> {
+    const matching = [...this.#servers].filter(([, line]) => line.includes(text));
+    expect(matching, `processes that match "${text}"`).not.toEqual([]);
+    for (const [server] of matching.toReversed()) {
+      await server.close();
+      this.#servers.delete(server);
+    }
   }
 
   async #runCommand({ line, exitCode }: PageCommand): Promise<string> {
@@ -114,13 +152,21 @@ export class PageRunner implements AsyncDisposable {
   }
 
   #withRealPorts(text: string): string {
-    return text.replaceAll(/127\.0\.0\.1:\d+/g, (address) =>
-      this.#ports.has(address) ? `127.0.0.1:${this.#ports.get(address)}` : address,
-    );
+    const local = (address: string): string => `127.0.0.1:${this.#ports.get(address)}`;
+    return text
+      .replaceAll('/var/lib/braid', join(this.#cwd, 'var'))
+      .replaceAll(/127\.0\.0\.1:\d+/g, (address) => (this.#ports.has(address) ? local(address) : address))
+      .replaceAll(OTHER_ADDRESS, (address) => {
+        if (!address.includes(':')) {
+          return '127.0.0.1';
+        }
+        this.#ports.set(address, this.#ports.get(address) ?? this.#nextPort++);
+        return local(address);
+      });
   }
 
   async [Symbol.asyncDispose](): Promise<void> {
-    for (const terminal of [this.#shell, ...this.#servers.toReversed()]) {
+    for (const terminal of [this.#shell, ...[...this.#servers.keys()].toReversed()]) {
       await terminal.close();
     }
   }

@@ -30,6 +30,17 @@ test('a page yields its files, commands, exit codes and output', () => {
   expect(() => stepsOf(block('text output', 'x'), false)).toThrow('does not follow');
 });
 
+test('a page starts and stops processes, and runs hidden commands', () => {
+  const page = `${block('sh background', 'pd\nstore')}<!-- test: run put -->\n<!-- test: stop pd -->\n<!-- test: start pd -->\n`;
+  expect(stepsOf(page, false)).toEqual([
+    { type: 'start', lines: ['pd', 'store'] },
+    { type: 'commands', commands: [{ line: 'put', exitCode: 0 }] },
+    { type: 'stop', text: 'pd' },
+    { type: 'start', lines: ['pd'] },
+  ]);
+  expect(() => stepsOf('<!-- test: rnu put -->', false)).toThrow('not rnu');
+});
+
 test.each([
   ['a   b\n\nc', 'a b\nc\n', false, true],
   ['a\nwarning\nb\n', 'a\nb\n', false, false],

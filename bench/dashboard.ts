@@ -36,7 +36,7 @@ async function processorShare(when: string): Promise<void> {
   };
   const before = hundredths();
   await sleep(SAMPLE_S * 1000);
-  console.log(`placement member, ${when}: ${((hundredths() - before) / SAMPLE_S).toFixed(1)} % of a core`);
+  console.log(`PD member, ${when}: ${((hundredths() - before) / SAMPLE_S).toFixed(1)} % of a core`);
 }
 
 await admin.setSwitch('scheduling', false);
@@ -74,7 +74,7 @@ for (let i = 0; i < MERGES; i++) {
   ]);
   const { createdUnixMs = 0, finishedUnixMs = 0 } = await admin.waitOperator(Number(stdout));
   console.log(
-    `from "braid ctl region merge" until the border is gone: ${goneMs - startMs} ms (command ${createdUnixMs - startMs}, merge ${finishedUnixMs - createdUnixMs}, page ${goneMs - finishedUnixMs})`,
+    `from "braid ctl region merge" until the boundary is gone: ${goneMs - startMs} ms (command ${createdUnixMs - startMs}, merge ${finishedUnixMs - createdUnixMs}, page ${goneMs - finishedUnixMs})`,
   );
 }
 cluster.pd.child.kill('SIGSTOP');

@@ -70,7 +70,7 @@ const program = addRunFlags(new Command('jepsen'))
   .addHelpText('after', HELP)
   .hook('preSubcommand', (root) => {
     if (root.options.some((option) => root.getOptionValueSource(option.attributeName()) === 'cli')) {
-      root.error('error: the flags of a command stand behind its name');
+      root.error('error: the flags of a command must follow its name');
     }
   })
   .action(runOne);

@@ -123,7 +123,7 @@ export async function soak(
       const store = rng.pick(cluster.stores);
       return hurt(rng, store.program, () => store.start());
     }),
-    again('placement leader', 80_000, async (rng) => {
+    again('PD leader', 80_000, async (rng) => {
       await admin.status();
       const number = Math.max(0, cluster.pdAddress.split(',').indexOf(admin.leader ?? '')) + 1;
       return hurt(rng, cluster.pdMember(number), () => cluster.startPdMember(number));

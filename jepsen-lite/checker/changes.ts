@@ -69,7 +69,7 @@ function flawOf(
       return `got ${showValue(name)}, which no write explains`;
     }
     if (BigInt(revision) <= BigInt(last?.revision ?? -1) || write.operation.returnNs < latestCallNs) {
-      return `got #${write.operation.i}, ${showValue(name)}, behind a later change`;
+      return `got #${write.operation.i}, ${showValue(name)}, after a later change`;
     }
     if (previous !== undefined && previous !== before) {
       return `was told that #${write.operation.i} replaced ${showValue(previous)}, not ${showValue(before)}`;

@@ -106,7 +106,7 @@ export abstract class Service {
       this.#fail(
         end === 'SIGKILL'
           ? new RunFailure('invalid', `${this.name} was killed from outside; is the machine short of memory?`)
-          : new RunFailure('crash', `${this.name} ended by itself (${end}):\n${lastWords}`),
+          : new RunFailure('crash', `${this.name} exited unexpectedly (${end}):\n${lastWords}`),
       );
     }
   }

@@ -59,7 +59,7 @@ export const CLOCK_FAULTS: readonly Fault[] = [
   },
   {
     name: 'clock-pd',
-    about: 'the clock of the placement leader jumps',
+    about: 'the clock of the PD leader jumps',
     strike: async (strike) => jump(strike, await placementLeader(strike)),
   },
   {

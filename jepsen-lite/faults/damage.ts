@@ -12,7 +12,7 @@ import { aReplica, type Effect, type Fault, stakeOf, type Strike } from './fault
 const EXPOSURE_MS = 5000;
 
 const madeAnew = ({ layout }: Strike, storeId: number): Promise<boolean> =>
-  demand(`the replicas of store ${storeId} to be made anew`, () =>
+  demand(`the replicas of store ${storeId} to be rebuilt`, () =>
     layout.look().then(() => layout.heldBy(storeId).length === 0),
   );
 
@@ -154,7 +154,7 @@ async function loseDisk(strike: Strike): Promise<Effect> {
   await victim.kill();
   strike.hit(victim.name);
   await replace(strike, victim);
-  return stake && `${stake}, were made anew`;
+  return stake && `${stake}, were rebuilt`;
 }
 
 export const DAMAGE_FAULTS: readonly Fault[] = [
@@ -166,5 +166,5 @@ export const DAMAGE_FAULTS: readonly Fault[] = [
     about: 'a store starts from a copy of its directory from before its last start',
     strike: rollBack,
   },
-  { name: 'lose-disk', about: 'a store is gone for good, and an empty one takes its address', strike: loseDisk },
+  { name: 'lose-disk', about: 'a store is lost permanently, and an empty one takes its address', strike: loseDisk },
 ];

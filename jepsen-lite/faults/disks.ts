@@ -91,11 +91,8 @@ export const DISK_FAULTS: readonly Fault[] = [
   powerLoss('power-majority', 'a majority of the stores', (strike) =>
     lineUp(strike).slice(0, Math.floor(strike.plan.stores / 2) + 1),
   ),
-  powerLoss('power-all', 'all stores at once', ({ cluster }) => cluster.stores),
-  powerLoss('power-pd', 'all placement members and a store', (strike) => [
-    ...strike.cluster.placement,
-    aLeader(strike),
-  ]),
+  powerLoss('power-all', 'all stores simultaneously', ({ cluster }) => cluster.stores),
+  powerLoss('power-pd', 'all PD members and a store', (strike) => [...strike.cluster.placement, aLeader(strike)]),
   troubled('disk-full', 'writes of a store fail with ENOSPC', 'flush', 'writes failed'),
   troubled('sync-fails', 'syncs of a store fail with EIO', 'fdatasync', 'syncs failed'),
   troubled('disk-slow', 'syncs of a store take 200 ms', 'slow', 'syncs were slow'),

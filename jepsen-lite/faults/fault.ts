@@ -4,7 +4,7 @@ import type { Member } from '../cluster/member.ts';
 import type { Stage } from '../run/stage.ts';
 import { demand } from '../run/waiting.ts';
 
-export type Need = 'ledger' | 'cuts' | 'proxies' | 'three placement members' | 'consumers' | 'tasks' | 'old version';
+export type Need = 'ledger' | 'cuts' | 'proxies' | 'three PD members' | 'consumers' | 'tasks' | 'old version';
 
 export interface Strike extends Stage {
   readonly rng: Rng;
@@ -54,7 +54,7 @@ export const aLeader = (strike: Strike): Member => lineUp(strike)[0];
 export const aReplica = (strike: Strike): Member => lineUp(strike)[inTurn<0 | 1>(strike, [0, 1])];
 
 export const placementLeader = ({ admin, cluster }: Strike): Promise<Member> =>
-  demand('a placement leader', async () => {
+  demand('a PD leader', async () => {
     const leader = (await admin.placementMembers()).find(({ isLeader }) => isLeader);
     return cluster.placement.find(({ name }) => name === leader?.name);
   });

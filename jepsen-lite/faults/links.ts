@@ -86,7 +86,7 @@ export const LINK_FAULTS: readonly Fault[] = [
   cut('cut', 'a leader is cut off from all other servers', (strike) => around(strike, aLeader(strike).name)),
   cut('cut-one-way', 'a leader hears nobody, or nobody hears it', halfDeaf),
   cut('partition', 'stores fall into two sides, two sides with a bridge, or a ring', partition),
-  cut('cut-pd', 'no store reaches the placement service', ({ cluster }) => [
+  cut('cut-pd', 'no store reaches PD', ({ cluster }) => [
     'all stores',
     bothWays(namesOf(cluster.stores), namesOf(cluster.placement)),
   ]),
@@ -119,7 +119,7 @@ export const LINK_FAULTS: readonly Fault[] = [
     ({ cluster }) => ['all stores', oneWay(namesOf(cluster.stores), [CLIENTS])],
     ({ rng }) => ({ type: 'reset', chance: 0.05, rng }),
   ),
-  proxied('flip-bits', 'bits flip between stores, and between placement members', amongPeers, ({ rng }) => ({
+  proxied('flip-bits', 'bits flip between stores, and between PD members', amongPeers, ({ rng }) => ({
     type: 'flip',
     chance: 0.05,
     rng,

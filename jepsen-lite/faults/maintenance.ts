@@ -47,7 +47,7 @@ async function reload(strike: Strike): Promise<Effect> {
     const job = await maintenance.reloadStatus();
     return job?.state !== 'running' && (job ?? { done: 0 });
   });
-  return started !== undefined && done > 0 && `${done} regions were read anew and compared`;
+  return started !== undefined && done > 0 && `${done} regions were read again and compared`;
 }
 
 /** @returns whether the state came into force; without a majority elsewhere the cluster refuses it */

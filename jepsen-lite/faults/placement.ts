@@ -10,7 +10,7 @@ const FAILOVER_LIMIT_MS = 20_000;
 
 export async function placementIsWhole({ admin, cluster }: Strike): Promise<void> {
   await demand(
-    'all placement members to vote',
+    'all PD members to vote',
     async () =>
       (await admin.placementMembers()).filter(({ isVoter, isAnswering }) => isVoter && isAnswering).length ===
       cluster.placement.length,
@@ -21,7 +21,7 @@ async function succession({ admin }: Strike, old: Member): Promise<Effect> {
   const next = await within(ELECTION_LIMIT_MS, async () =>
     (await admin.placementMembers()).find(({ isLeader, name }) => isLeader && name !== old.name),
   );
-  return next !== undefined && `${next.name} took the lead`;
+  return next !== undefined && `${next.name} became the leader`;
 }
 
 async function kill(strike: Strike): Promise<Effect> {
@@ -76,32 +76,32 @@ async function killStoreWithoutPlacement(strike: Strike): Promise<Effect> {
   strike.hit(victim.name);
   await layout.writable(FAILOVER_LIMIT_MS);
   await cluster.start();
-  return stake && `died with ${stake} while all placement members were down; the others took writes`;
+  return stake && `died with ${stake} while all PD members were down; the others took writes`;
 }
 
 export const PLACEMENT_FAULTS: readonly Fault[] = [
-  { name: 'kill-pd', about: 'kill -9 of the placement leader', strike: kill },
+  { name: 'kill-pd', about: 'kill -9 of the PD leader', strike: kill },
   {
     name: 'pause-pd',
-    about: 'SIGSTOP of the placement leader until another one leads',
-    needs: ['three placement members'],
+    about: 'SIGSTOP of the PD leader until another one leads',
+    needs: ['three PD members'],
     strike: pause,
   },
   {
     name: 'isolate-pd',
-    about: 'the placement leader is cut off until another one leads',
-    needs: ['three placement members', 'cuts'],
+    about: 'the PD leader is cut off until another one leads',
+    needs: ['three PD members', 'cuts'],
     strike: isolate,
   },
   {
     name: 'replace-pd',
-    about: 'the placement leader loses its disk, is removed, and joins anew',
-    needs: ['three placement members'],
+    about: 'the PD leader loses its disk, is removed, and joins again',
+    needs: ['three PD members'],
     strike: replace,
   },
   {
     name: 'kill-without-pd',
-    about: 'kill -9 of all placement members, and then of a store that leads',
+    about: 'kill -9 of all PD members, and then of a store that leads',
     strike: killStoreWithoutPlacement,
   },
 ];

@@ -40,7 +40,7 @@ async function pause(strike: Strike, victim: Member, minMs: number, maxMs: numbe
     return strike.hold(minMs, maxMs);
   });
   await strike.layout.refresh();
-  return stake && `stood still with ${stake}; then it led ${strike.layout.ledBy(victim.storeId).length}`;
+  return stake && `was paused with ${stake}; then it led ${strike.layout.ledBy(victim.storeId).length}`;
 }
 
 async function crashAtPoint(strike: Strike): Promise<Effect> {
@@ -68,7 +68,7 @@ export const PROCESS_FAULTS: readonly Fault[] = [
   },
   {
     name: 'kill-all',
-    about: 'kill -9 of all stores and placement members at once',
+    about: 'kill -9 of all stores and PD members simultaneously',
     strike: (strike) => kill(strike, strike.cluster.all),
   },
   {

@@ -50,7 +50,7 @@ export class Message {
   #take(count: number): Uint8Array {
     this.#at += count;
     if (this.#at > this.#bytes.length) {
-      throw new RangeError('a field ends behind its message');
+      throw new RangeError('a field extends beyond its message');
     }
     return this.#bytes.subarray(this.#at - count, this.#at);
   }

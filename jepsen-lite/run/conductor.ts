@@ -47,7 +47,7 @@ async function setStage(): Promise<Stage> {
   const cluster = await Cluster.prepare(plan, directory, fail);
   await cluster.start();
   const pd = cluster.endpoints;
-  const admin = await demand('the placement service', () => connectAdmin({ pd, timeoutMs: ADMIN_TIMEOUT_MS }));
+  const admin = await demand('PD', () => connectAdmin({ pd, timeoutMs: ADMIN_TIMEOUT_MS }));
   const { connectWith } = await sdkOf(cluster.program, plan.defect);
   const connect: Stage['connect'] = (timeoutMs) => {
     const grpc = createGrpcNet();

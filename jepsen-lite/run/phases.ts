@@ -63,7 +63,7 @@ export async function playPhases(stage: Stage): Promise<void> {
   await load.readBack('leader');
   await load.catchUp();
 
-  enter('reading', 'everything is read back, before and after all machines go down at once');
+  enter('reading', 'everything is read back, before and after all machines go down simultaneously');
   await load.readBack('follower');
   await Promise.all([...cluster.all, ...stage.consumers].map((service) => service.kill()));
   cluster.all.forEach(({ disk }) => disk.losePower(rng));

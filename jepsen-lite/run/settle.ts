@@ -13,7 +13,7 @@ const LACKS: Readonly<Record<Need, (plan: Plan) => string | false>> = {
   ledger: () => !hasLedger() && 'Linux and a C compiler (cc)',
   cuts: () => false,
   proxies: ({ network }) => network === 'namespaces' && '--network proxies',
-  'three placement members': () => false,
+  'three PD members': () => false,
   consumers: ({ workloads }) =>
     workloads.every((name) => workloadNamed(name).readers === undefined) && 'the workload watch or group',
   tasks: ({ workloads }) => !workloads.includes('group') && 'the workload group',
@@ -60,6 +60,6 @@ export function settle(plan: Plan): Plan {
   if (obstacles.length > 0) {
     throw new RunFailure('invalid', obstacles.join('; '));
   }
-  const placementMembers = Math.max(plan.placementMembers, needs(plan, 'three placement members') ? 3 : 1);
+  const placementMembers = Math.max(plan.placementMembers, needs(plan, 'three PD members') ? 3 : 1);
   return { ...plan, placementMembers, network: networkOf(plan) };
 }

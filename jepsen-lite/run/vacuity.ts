@@ -43,7 +43,7 @@ const between = (operations: readonly Operation[], fromMs: number, toMs: number)
 export function unproven(plan: Plan, record: RunRecord, operations: readonly Operation[]): string[] {
   const during = between(operations, startOf(record, 'during'), startOf(record, 'after'));
   return [
-    ...changesOf(plan).map((kind) => effectsOf(record, kind) === 0 && `no ${kind} was carried out`),
+    ...changesOf(plan).map((kind) => effectsOf(record, kind) === 0 && `no ${kind} was executed`),
     ...plan.workloads.flatMap((name) => {
       const answered = answeredOf(during, name);
       const { mustMeet } = workloadNamed(name);

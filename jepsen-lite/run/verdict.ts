@@ -7,10 +7,10 @@ export const VERDICTS: Readonly<
   Record<Verdict, { readonly word: string; readonly exitCode: number; readonly meaning: string }>
 > = {
   'wrong-result': { word: 'wrong result', exitCode: 1, meaning: 'an answer or a replica breaks a promise' },
-  crash: { word: 'crashed', exitCode: 3, meaning: 'a process ended by itself' },
+  crash: { word: 'crashed', exitCode: 3, meaning: 'a process exited unexpectedly' },
   'no-progress': { word: 'stuck', exitCode: 2, meaning: 'the cluster did not recover from a fault that was over' },
-  invalid: { word: 'invalid', exitCode: 5, meaning: 'the run could not be carried out as asked' },
-  vacuous: { word: 'vacuous', exitCode: 4, meaning: 'a fault had no effect, or a workload no contention' },
+  invalid: { word: 'invalid', exitCode: 5, meaning: 'the run could not be executed as requested' },
+  vacuous: { word: 'inconclusive', exitCode: 4, meaning: 'a fault had no effect, or a workload no contention' },
   pass: { word: 'pass', exitCode: 0, meaning: 'every fault had an effect, and every promise was kept' },
 };
 

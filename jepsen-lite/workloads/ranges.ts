@@ -2,7 +2,7 @@
 import { endOf, plainKeys } from './keys.ts';
 import { freshValue, type Turn, type Workload } from './workload.ts';
 
-const BORDER = 'a border of regions';
+const BORDER = 'a region boundary';
 
 /** A key at which regions may be split, or the very next one. */
 const nearBorder = ({ rng, prefix }: Turn): string => rng.pick(plainKeys(prefix)) + rng.pick(['', '\u0000']);
@@ -57,13 +57,13 @@ function batch(turn: Turn): Promise<unknown> {
 export const RANGE_WORKLOADS: readonly Workload[] = [
   {
     name: 'scan',
-    about: 'scans in both directions show each key once, across moving borders',
+    about: 'scans in both directions show each key once, across moving boundaries',
     mustMeet: BORDER,
     step: scan,
   },
   {
     name: 'delete-range',
-    about: 'a deleted range takes its keys and no others, for good',
+    about: 'a deleted range takes its keys and no others, permanently',
     mustMeet: BORDER,
     step: deleteRange,
   },

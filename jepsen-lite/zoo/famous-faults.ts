@@ -54,7 +54,7 @@ export const FAMOUS_FAULTS: readonly FamousFault[] = [
   {
     name: 'stale-follower-read',
     seen: 'TiKV #16069',
-    trigger: 'a follower is read right behind a write',
+    trigger: 'a follower is read right after a write',
     promise: 'reads of followers are linearizable',
     guard: 'a follower answers once it has applied the read index',
     defect: 'read-index-not-awaited',
@@ -87,9 +87,9 @@ export const FAMOUS_FAULTS: readonly FamousFault[] = [
   {
     name: 'missing-query-results',
     seen: 'TigerBeetle 0.16, analysed by Jepsen',
-    trigger: 'random queries meet a case that orderly ones never did; here a key on the border of two regions',
+    trigger: 'random queries meet a case that orderly ones never did; here a key on the boundary of two regions',
     promise: 'a query shows everything that matches',
-    guard: 'a scan goes on exactly where the last region ended',
+    guard: 'a scan continues exactly where the last region ended',
     defect: 'scan-skips-at-region-borders',
   },
   {
@@ -209,7 +209,7 @@ export const FAMOUS_FAULTS: readonly FamousFault[] = [
   {
     name: 'ghost-of-a-failed-merge',
     seen: 'TiKV #6460',
-    trigger: 'a merge is rolled back and tried again while something of the first attempt is under way',
+    trigger: 'a merge is rolled back and tried again while something of the first attempt is in flight',
     promise: 'attempts to merge do not mix',
     guard: 'an attempt is known by the index of its first entry',
     defect: 'rollback-votes-outlive-their-attempt',
@@ -220,7 +220,7 @@ export const FAMOUS_FAULTS: readonly FamousFault[] = [
     seen: 'TiKV #18129',
     trigger: 'a merge begins while a replica has less in its log than is committed',
     promise: 'every replica of the source can be completed',
-    guard: 'the merge carries everything behind the shortest log',
+    guard: 'the merge carries everything after the shortest log',
     defect: 'merge-from-commit-index',
     scenario: [
       'merge-catch-up',
@@ -259,7 +259,7 @@ export const FAMOUS_FAULTS: readonly FamousFault[] = [
     seen: 'TiKV #12470',
     trigger: 'a store dies between two writes that install a snapshot',
     promise: 'a snapshot is installed whole or again',
-    guard: 'it is called installed only behind its last chunk',
+    guard: 'it is called installed only after its last chunk',
     defect: 'installed-before-copied',
     scenario: [
       'snapshot',

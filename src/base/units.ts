@@ -62,7 +62,11 @@ export function formatDurationMs(ms: number): string {
     return `${s.toFixed(1)}s`;
   }
   const m = Math.floor(s / 60);
-  return m < 60 ? `${m}m${Math.round(s % 60)}s` : `${Math.floor(m / 60)}h${m % 60}m`;
+  if (m < 60) {
+    return `${m}m${Math.floor(s % 60)}s`;
+  }
+  const h = Math.floor(m / 60);
+  return h < 48 ? `${h}h${m % 60}m` : `${Math.floor(h / 24)}d${h % 24}h`;
 }
 
 /** Milliseconds as people read them: `850ms`, `12.3s`, `4m05s`, `2h07m`, `3d4h`. */

@@ -15,6 +15,7 @@ import {
   rangesOverlap,
   subtractRange,
 } from '../base/key-range.ts';
+import { formatNumberOf } from '../base/units.ts';
 import { encodeRegionLocalState } from '../codec/raft-records.ts';
 import { RecordError } from '../codec/record.ts';
 import { INIT_LOG_INDEX } from '../codec/store-record.ts';
@@ -368,7 +369,7 @@ async function checkOrphans(
       findings.push({
         code: 'OrphanRows',
         regionId: 0,
-        detail: `${sum.keys} rows (${sum.sizeBytes} bytes) from ${formatKey(first)} to ${formatKey(last)} belong to no region of this store`,
+        detail: `no region of this store owns ${formatNumberOf(sum.keys, 'row')} (${sum.sizeBytes} bytes) from ${formatKey(first)} to ${formatKey(last)}`,
         more: {
           startKey: formatKey(first),
           endKey: formatKey(keyAfter(last)),

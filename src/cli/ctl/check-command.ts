@@ -1,5 +1,6 @@
 /** `braid ctl check`: what is not as it should be, for monitors: the exit code tells. */
 import type { Command } from 'commander';
+import { formatNumberOf } from '../../base/units.ts';
 import type { AdminClient } from '../../client/admin/admin.ts';
 import type { PlacementMember, ProcessInfo, StoreInfo } from '../../client/admin/admin-wire.ts';
 import { ServerRefusedError, briefOf } from '../../client/core/errors.ts';
@@ -233,7 +234,7 @@ async function checkRegions(session: Session, admin: AdminClient, staleAfterMs: 
     await session.printer.note('region sizes were not checked, because PD did not report its settings');
   }
   await session.printer.note(
-    findings.length === 0 ? `all ${regions.length} regions are healthy` : `${findings.length} findings`,
+    findings.length === 0 ? `all ${regions.length} regions are healthy` : formatNumberOf(findings.length, 'finding'),
   );
   return findings.length === 0 ? EXIT_DONE : EXIT_NO;
 }

@@ -2,7 +2,7 @@
 import type { Command } from 'commander';
 import { compareBytes } from '../../base/bytes.ts';
 import { type ProcessesInfo, REGION_FILTERS, type RegionFilter } from '../../client/admin/admin-wire.ts';
-import { formatBytes } from '../../base/units.ts';
+import { formatBytes, formatNumberOf } from '../../base/units.ts';
 import { type App, addCommand } from '../command.ts';
 import {
   choice,
@@ -158,11 +158,11 @@ function statusCommand(ctl: Command, app: App): void {
             value: isHealthy
               ? 'ok'
               : status.bootstrapped
-                ? `${status.problems.length} problems`
+                ? formatNumberOf(status.problems.length, 'problem')
                 : 'not bootstrapped: no store has joined yet',
           },
           {
-            name: 'placement',
+            name: 'PD members',
             value: status.members.map((m) => `${m.name}${m.isLeader ? '*' : ''} ${m.clientUrls.join(' ')}`).join(', '),
           },
           { name: 'uptime', value: formatAge(status.uptimeMs) },
@@ -183,7 +183,7 @@ function statusCommand(ctl: Command, app: App): void {
           },
           {
             name: 'regions',
-            value: `${formatCount(regions.total)}${concerns.length === 0 ? '' : ` (${concerns.join(', ')})`}, ${formatCount(regions.keys)} keys, ${formatBytes(regions.sizeBytes)}, ${status.maxReplicas} replicas`,
+            value: `${formatCount(regions.total)}${concerns.length === 0 ? '' : ` (${concerns.join(', ')})`}, ${formatNumberOf(regions.keys, 'key')}, ${formatBytes(regions.sizeBytes)}, ${formatNumberOf(status.maxReplicas, 'replica')}`,
           },
           { name: 'operators', value: `${status.runningOperators} running` },
         ],

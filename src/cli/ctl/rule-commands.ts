@@ -1,5 +1,6 @@
 /** `braid ctl rule …`: placement rules, which say how many replicas a key range has and on which stores. */
 import type { Command, Option } from 'commander';
+import { formatNumberOf } from '../../base/units.ts';
 import type {
   RuleChange,
   RuleChangeOptions,
@@ -216,7 +217,7 @@ export function ruleCommands(rule: Command, app: App): void {
       const { regionsToChange } = planned;
       await confirmByName(
         session,
-        `Placement rule ${nameOf(name)} will be deleted; replicas of ${regionsToChange} regions will change.`,
+        `Placement rule ${nameOf(name)} will be deleted; replicas of ${formatNumberOf(regionsToChange, 'region')} will change.`,
         nameOf(name),
         flags.yes,
       );
@@ -263,7 +264,7 @@ async function report(session: Session, change: RuleChange, isDryRun: true | und
   const effect =
     outcome === 'unchanged'
       ? 'is unchanged'
-      : `${isDryRun === true ? 'would be' : 'was'} ${outcome}: ${regionsToSplit} regions are split, replicas of ${regionsToChange} regions change`;
+      : `${isDryRun === true ? 'would be' : 'was'} ${outcome}: it splits ${formatNumberOf(regionsToSplit, 'region')} and changes the replicas of ${formatNumberOf(regionsToChange, 'region')}`;
   await session.printer.note(`${isDryRun === true ? 'dry run: ' : ''}placement rule ${nameOf(rule)} ${effect}`);
   return show(session, rule, { outcome, regionsToSplit, regionsToChange });
 }

@@ -1,5 +1,5 @@
 /** How stores, regions, operators and events look, in tables and in documents. Field names are API. */
-import { formatBytes } from '../../base/units.ts';
+import { formatBytes, formatNumberOf } from '../../base/units.ts';
 import type { KeyRange } from '../../base/key-range.ts';
 import type {
   AdminPeer,
@@ -100,7 +100,7 @@ export function storeObject(store: StoreInfo): Record<string, unknown> {
 
 /** Who lets the store rest, until when and why, and what it still leads. */
 export const storePauseText = ({ by, untilUnixMs, reason, leadersLeft }: StorePause): string =>
-  `by ${by} until ${timeText(untilUnixMs) ?? ''}${reason === '' ? '' : `: ${reason}`}${leadersLeft === 0 ? '' : `; still holds ${leadersLeft} leaders`}`;
+  `by ${by} until ${timeText(untilUnixMs) ?? ''}${reason === '' ? '' : `: ${reason}`}${leadersLeft === 0 ? '' : `; still holds ${formatNumberOf(leadersLeft, 'leader')}`}`;
 
 export function storeSingle(store: StoreInfo): Single {
   return {
@@ -140,7 +140,7 @@ export function storeSingle(store: StoreInfo): Single {
       { name: 'clock', value: `${differenceText(store.clockDifferenceMs)} from cluster time` },
       {
         name: 'regions',
-        value: `${store.regionCount} (${store.leaderCount} leaders, ${store.learnerCount} learners, ${store.pendingPeerCount} pending)`,
+        value: `${store.regionCount} (${formatNumberOf(store.leaderCount, 'leader')}, ${formatNumberOf(store.learnerCount, 'learner')}, ${store.pendingPeerCount} pending)`,
       },
       { name: 'region size', value: formatBytes(store.regionSizeBytes) },
       {
@@ -416,7 +416,7 @@ export function regionSingle({ region, previous, next }: RegionView, format: Key
             ? 'none'
             : `peer ${region.leader.id} on store ${region.leader.storeId}, term ${region.term}`,
       },
-      { name: 'size', value: `${formatBytes(region.sizeBytes)}, ${formatCount(region.keys)} keys` },
+      { name: 'size', value: `${formatBytes(region.sizeBytes)}, ${formatNumberOf(region.keys, 'key')}` },
       {
         name: 'traffic',
         value: `${formatBytes(region.bytesWrittenPerSecond)}/s written, ${formatBytes(region.bytesReadPerSecond)}/s read`,

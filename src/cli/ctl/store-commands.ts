@@ -1,6 +1,6 @@
 /** `braid ctl store …`: changing stores. Emptying one is long work: it shows progress, an estimate and what blocks it. */
 import type { Command, Option } from 'commander';
-import { formatBytes } from '../../base/units.ts';
+import { formatBytes, formatNumberOf } from '../../base/units.ts';
 import type { AdminClient } from '../../client/admin/admin.ts';
 import type { StoreInfo, StoreSettingsChange } from '../../client/admin/admin-wire.ts';
 import { DeadlineExceededError } from '../../client/core/errors.ts';
@@ -228,7 +228,7 @@ export async function drainStore(session: Session, storeId: number, flags: Drain
     physicallyDestroyed,
     dryRun: true,
   });
-  const plan = `${before.regionCount} replicas (${formatBytes(before.regionSizeBytes)}) and ${before.leaderCount} leaders will move away from store ${storeId}; then it is removed.`;
+  const plan = `${formatNumberOf(before.regionCount, 'replica')} (${formatBytes(before.regionSizeBytes)}) and ${formatNumberOf(before.leaderCount, 'leader')} will move away from store ${storeId}; then it is removed.`;
   if (flags.dryRun === true) {
     await session.printer.note(`dry run: ${plan}`);
     return show(session, before);
@@ -256,7 +256,7 @@ export function drainLine(store: StoreInfo, nowUnixMs: number): string {
     return `store ${store.id} is empty and removed`;
   }
   if (removal === undefined || removal.peers === 0) {
-    return `store ${store.id}: ${store.regionCount} replicas left`;
+    return `store ${store.id}: ${formatNumberOf(store.regionCount, 'replica')} left`;
   }
   const done = Math.max(0, removal.peers - store.regionCount);
   const percent = Math.min(100, Math.floor((100 * done) / removal.peers));
@@ -294,7 +294,7 @@ async function watchDrain(session: Session, admin: AdminClient, storeId: number)
       return store;
     }
     if (performance.now() > limitMs) {
-      throw new DeadlineExceededError(`store ${storeId} still holds ${store.regionCount} replicas`, {
+      throw new DeadlineExceededError(`store ${storeId} still holds ${formatNumberOf(store.regionCount, 'replica')}`, {
         hint: `draining continues; check it with: braid ctl explain store ${storeId}`,
       });
     }

@@ -1,11 +1,11 @@
 /** How replicas of an offline store look: as rows of a list, and one of them with everything. */
 import type { KeyRange } from '../../base/key-range.ts';
-import { formatBytes } from '../../base/units.ts';
+import { formatBytes, formatNumberOf } from '../../base/units.ts';
 import { tsMs } from '../../meta/timestamp.ts';
 import { formatEpoch, formatRegion, type Peer, type Region } from '../../meta/region.ts';
 import type { Field, Single } from '../output/printer.ts';
 import type { Column } from '../output/table.ts';
-import { formatCount, formatEnd, formatKey, formatStart, type KeyFormat } from '../text-form.ts';
+import { formatEnd, formatKey, formatStart, type KeyFormat } from '../text-form.ts';
 import { commitOf, lastPosition, type RegionFacts } from '../../offline/store-content.ts';
 
 const ROLE_MARKS: Readonly<Record<Peer['role'], string>> = {
@@ -128,7 +128,7 @@ export function regionSingle(
         ]),
     { name: 'commit', value: commitOf(facts) },
     { name: 'last', value: `${last.index} (term ${last.term})` },
-    { name: 'log', value: `${formatCount(log.count)} entries, ${formatBytes(log.bytes)}` },
+    { name: 'log', value: `${formatNumberOf(log.count, 'entry', 'entries')}, ${formatBytes(log.bytes)}` },
     ...(merge === undefined
       ? []
       : [
@@ -155,7 +155,7 @@ export function regionSingle(
     { name: 'redirects', value: facts.redirects },
     ...(rows === undefined
       ? []
-      : [{ name: 'data', value: `${formatCount(rows.keys)} rows, ${formatBytes(rows.bytes)}` }]),
+      : [{ name: 'data', value: `${formatNumberOf(rows.keys, 'row')}, ${formatBytes(rows.bytes)}` }]),
     ...facts.bad.map(({ what, reason }) => ({ name: 'problem', value: `${what}: ${reason}` })),
   ];
   return {

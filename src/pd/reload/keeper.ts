@@ -1,4 +1,5 @@
 /** Runs the one reload of the cluster for one leadership: admits it, writes each step before it is taken, gives up on regions. */
+import { formatNumberOf } from '../../base/units.ts';
 import type { Clock } from '../../env/clock.ts';
 import type { KeyRange } from '../../base/key-range.ts';
 import { isUndecided, maintenanceOf } from '../../meta/maintenance.ts';
@@ -83,7 +84,7 @@ export class ReloadKeeper {
         order.storeId === 0
           ? ''
           : ` of store ${order.storeId}${order.isAuthoritative ? ', whose data is authoritative' : ''}`;
-      await this.#write(job, [told(job, `started: ${total} regions${of}`, order)]);
+      await this.#write(job, [told(job, `started: ${formatNumberOf(total, 'region')}${of}`, order)]);
       return ok(job);
     });
   }

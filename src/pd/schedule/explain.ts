@@ -1,7 +1,7 @@
 /** Why the service does, or does not do, something with a region, a store or a scheduler. Changes nothing. */
 import type { StoreId } from '../../base/ids.ts';
 import { escapeKey } from '../../base/bytes.ts';
-import { formatBytes, formatDurationMs } from '../../base/units.ts';
+import { formatBytes, formatDurationMs, formatNumberOf } from '../../base/units.ts';
 import { maintenanceOf } from '../../meta/maintenance.ts';
 import type { Cluster } from '../cluster/cluster.ts';
 import { type RegionInfo, isHealthy, votersOf } from '../cluster/region-info.ts';
@@ -219,7 +219,7 @@ export function explainStore(context: ExplainContext, id: StoreId, blockers: rea
     ),
     fine(
       'data',
-      `${load?.regions ?? 0} replicas, ${formatBytes(load?.sizeBytes ?? 0)}, weight ${regionWeight}, score ${load === undefined ? 0 : formatBytes(regionScore(load))}`,
+      `${formatNumberOf(load?.regions ?? 0, 'replica')}, ${formatBytes(load?.sizeBytes ?? 0)}, weight ${regionWeight}, score ${load === undefined ? 0 : formatBytes(regionScore(load))}`,
     ),
     fine('traffic', `${formatBytes(ledTraffic(cluster, id))} per second through its leaders`),
     ...blockers.map((refusal) => ({ name: 'keeps-it-from-being-removed', detail: '', refusal })),
@@ -261,16 +261,16 @@ export function explainScheduler(context: ExplainContext, name: string): Finding
         },
   );
   const describe: Readonly<Partial<Record<SwitchName, (load: ReturnType<typeof projectedLoads>[number]) => string>>> = {
-    'balance-leader': (load) => `${load.leaders} leaders, score ${round(leaderScore(load))}`,
+    'balance-leader': (load) => `${formatNumberOf(load.leaders, 'leader')}, score ${round(leaderScore(load))}`,
     'balance-region': (load) =>
-      `${load.regions} replicas, ${formatBytes(load.sizeBytes)}, score ${formatBytes(regionScore(load))}`,
+      `${formatNumberOf(load.regions, 'replica')}, ${formatBytes(load.sizeBytes)}, score ${formatBytes(regionScore(load))}`,
     'evict-leader': (load) =>
-      `${settingsOf(cluster.store(load.storeId)).leadersEvicted ? 'leaders are evicted' : 'can hold leaders'}, ${load.leaders} leaders`,
+      `${settingsOf(cluster.store(load.storeId)).leadersEvicted ? 'leaders are evicted' : 'can hold leaders'}, ${formatNumberOf(load.leaders, 'leader')}`,
     'hot-region': (load) => `${formatBytes(ledTraffic(cluster, load.storeId))} a second`,
     'grant-leader': (load) =>
       `${cluster.schedulers.record('grant-leader').stores.includes(load.storeId) ? 'receives all leaders that it can' : 'holds the remaining leaders'}, leader of ${load.leaders} of ${load.regions} regions`,
     'shuffle-leader': (load) => `leader of ${load.leaders} of ${load.regions} regions`,
-    'shuffle-region': (load) => `${load.regions} replicas`,
+    'shuffle-region': (load) => formatNumberOf(load.regions, 'replica'),
   };
   const text = describe[known.name];
   if (text !== undefined) {

@@ -34,7 +34,9 @@ describe('durations', () => {
     [999, '999ms'],
     [1500, '1.5s'],
     [61_000, '1m1s'],
+    [119_700, '1m59s'],
     [3_600_000, '1h0m'],
+    [604_800_000, '7d0h'],
   ])('%d prints as %j', (ms, text) => {
     expect(formatDurationMs(ms)).toBe(text);
   });

@@ -116,7 +116,9 @@ describe('ctl rule', () => {
     ];
     const { code, stderr } = await admin.run([...args, ...more, ...last]);
     expect(code).toBe(0);
-    expect(stderr).toContain('placement rule tenants/a was created: 1 regions are split, replicas of 2 regions change');
+    expect(stderr).toContain(
+      'placement rule tenants/a was created: it splits 1 region and changes the replicas of 2 regions',
+    );
     expect(admin.changes).toMatchObject([
       {
         dryRun: false,

@@ -458,7 +458,7 @@ describe('braid offline verify', () => {
     const { report } = await verify(directory);
     expect(report).toMatchObject({ rowsBeingCleaned: 2 });
     expect(report.findings).toMatchObject([
-      { code: 'OrphanRows', detail: expect.stringContaining('1 rows') as string, startKey: 'c' },
+      { code: 'OrphanRows', detail: expect.stringContaining('1 row ') as string, startKey: 'c' },
     ]);
   });
 

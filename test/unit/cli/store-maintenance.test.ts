@@ -18,7 +18,7 @@ describe('a store', () => {
     expect(admin.storeChanges).toMatchObject([
       { storeId: 3, to: 'paused', forMs: 1_200_000, force: false, dryRun: false, header: { reason: 'upgrade' } },
     ]);
-    expect(stderr).toContain('store 3 still holds 1 leaders');
+    expect(stderr).toContain('store 3 still holds 1 leader ');
     expect(stderr).toContain('restart it, then: braid ctl maintenance resume --store 3');
     expect(stdout).toMatch(/paused +by ada until 1970-01-01T00:01:00.000Z: upgrade\n/);
     const detached = new FakeAdmin();

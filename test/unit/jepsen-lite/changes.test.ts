@@ -55,8 +55,8 @@ test.each([
   ['a1 a2 b3 -4', 'no write explains'],
   ['a1 r2 b3 -4', 'no write explains'],
   ['a1 -2 b3 -4', 'no write explains'],
-  ['b1 -2 a3', 'behind a later change'],
-  ['a2 b1 -3', 'behind a later change'],
+  ['b1 -2 a3', 'after a later change'],
+  ['a2 b1 -3', 'after a later change'],
   ['a1 b2u -3', 'replaced u, not a'],
 ])('%s is wrong: %s', (log, words) => {
   expect(check([log])).toContain(words);

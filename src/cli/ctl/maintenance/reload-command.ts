@@ -1,6 +1,7 @@
 /** `braid ctl maintenance reload`: regions whose data were touched behind the stores' back, one after the other. */
 import type { Command } from 'commander';
 import type { KeyRange } from '../../../base/key-range.ts';
+import { formatNumberOf } from '../../../base/units.ts';
 import type { AdminClient } from '../../../client/admin/admin.ts';
 import type { RegionDetails } from '../../../client/admin/admin-wire.ts';
 import { uncomparedRemark } from '../../../client/core/defaults.ts';
@@ -94,7 +95,7 @@ async function reload(session: Session, ids: readonly string[], flags: ReloadFla
     return EXIT_DONE;
   }
   if (authoritative) {
-    const plan = `The data of ${regions.length} regions on other stores will be lost where it differs from store ${storeId}.`;
+    const plan = `The data of ${formatNumberOf(regions.length, 'region')} on other stores will be lost where it differs from store ${storeId}.`;
     await confirmByName(session, plan, String(storeId), flags.yes);
   }
   const on = storeId === undefined ? {} : { storeId };

@@ -1,4 +1,5 @@
 /** The state of a region in words and as fields: what clients may do with it, who wants it so, and how far it drained. */
+import { formatNumberOf } from '../../../base/units.ts';
 import type { RegionDetails, RegionMaintenance } from '../../../client/admin/admin-wire.ts';
 import type { ReloadInfo } from '../../../client/admin/maintenance.ts';
 import { formatCount } from '../../text-form.ts';
@@ -26,7 +27,7 @@ function keysText({ maintenance, keys }: RegionDetails): string {
   }
   const { keysAtStart } = maintenance;
   return keysAtStart === undefined || keysAtStart < keys
-    ? `${formatCount(keys)} keys left`
+    ? `${formatNumberOf(keys, 'key')} left`
     : `${formatCount(keys)} of ${formatCount(keysAtStart)} keys left (${percentGone(keys, keysAtStart)} % done)`;
 }
 

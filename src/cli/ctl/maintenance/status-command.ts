@@ -1,5 +1,6 @@
 /** `braid ctl maintenance status`: every region and store that is not simply available. */
 import type { Command } from 'commander';
+import { formatNumberOf } from '../../../base/units.ts';
 import type { AdminClient } from '../../../client/admin/admin.ts';
 import type { AuditEntry, RegionDetails, StoreInfo } from '../../../client/admin/admin-wire.ts';
 import { ServerRefusedError } from '../../../client/core/errors.ts';
@@ -154,7 +155,7 @@ function causeOf(store: StoreInfo, drain: AuditEntry | undefined): Partial<Statu
         sinceUnixMs: removal?.sinceUnixMs,
         by: drain?.actor ?? '',
         reason: drain?.reason ?? '',
-        progress: `${regionCount} replicas`,
+        progress: formatNumberOf(regionCount, 'replica'),
       }
     : {};
 }

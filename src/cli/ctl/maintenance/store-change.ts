@@ -1,5 +1,6 @@
 /** Stores that people let rest, empty or have take part again, in the words that regions have for the same. */
 import type { Option } from 'commander';
+import { formatNumberOf } from '../../../base/units.ts';
 import type { AdminClient } from '../../../client/admin/admin.ts';
 import type { StoreInfo } from '../../../client/admin/admin-wire.ts';
 import { DeadlineExceededError, RefusedError } from '../../../client/core/errors.ts';
@@ -78,7 +79,9 @@ async function pauseStore(
     });
   const store = await (dryRun || flags.detach === true ? pause() : caughtUp(session, pause));
   if (dryRun) {
-    await session.printer.note(`dry run: ${store.leaderCount} leaders would leave store ${id}; nothing was changed`);
+    await session.printer.note(
+      `dry run: ${formatNumberOf(store.leaderCount, 'leader')} would leave store ${id}; nothing was changed`,
+    );
     return show(session, store);
   }
   if (flags.detach === true) {
@@ -90,7 +93,7 @@ async function pauseStore(
     line: ({ pause }) =>
       pause?.leadersLeft === 0
         ? `waiting until store ${id} has closed its database`
-        : `store ${id} still holds ${pause?.leadersLeft ?? 0} leaders that could move to other stores`,
+        : `store ${id} still holds ${formatNumberOf(pause?.leadersLeft ?? 0, 'leader')} that could move to other stores`,
     limitMs: Number.POSITIVE_INFINITY,
     hint: `find out why they have not moved: braid ctl region list --store ${id}`,
   });

@@ -745,8 +745,8 @@ export function rootView(core: ClientCore): Braid {
   });
 }
 
-const wantsDetails = (options: object | undefined): boolean =>
-  requireFlag((options as Partial<WithDetails> | undefined)?.details, 'details');
+const wantsDetails = (options: (CallOptions & Partial<WithDetails>) | undefined): boolean =>
+  requireFlag(options?.details, 'details');
 
 function nextPart(reached: Uint8Array, end: Uint8Array): KeyRange | undefined {
   const isEnd = reached.length === 0 || (end.length > 0 && Buffer.compare(reached, end) >= 0);

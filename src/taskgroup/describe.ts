@@ -1,6 +1,7 @@
 /** A group as an onlooker sees it in the sync topic and the checkpoints. Looking causes no rebalance. */
 import { sleep } from '../env/clock.ts';
 import { asFailure, type DeliveryFailure, taskFailureIn } from '../meta/delivery-failure.ts';
+import { skippedIn, type SkippedRecords } from '../meta/skipped-records.ts';
 import type { GroupProblem } from '../meta/task-group.ts';
 import { tsMs } from '../meta/timestamp.ts';
 import { lowWatermark, partitionRecords } from '../meta/partition-record.ts';
@@ -52,6 +53,7 @@ export interface GroupView {
   readonly problems: readonly GroupProblem[];
   /** Why a task last exited or failed to start, unless the group has worked since. */
   readonly taskFailure?: DeliveryFailure | undefined;
+  readonly skipped?: SkippedRecords | undefined;
 }
 
 /** What the coordinator says. */
@@ -159,5 +161,6 @@ function viewOf(cim: Consolidated, entries: readonly CheckpointEntry[], standing
     config,
     problems,
     taskFailure: taskFailureIn(entries),
+    skipped: skippedIn(entries),
   };
 }

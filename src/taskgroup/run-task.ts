@@ -2,9 +2,10 @@
 import { findStream } from './origin.ts';
 import type { PartitionState } from './protocol/message.ts';
 import { hasEnded, newTask, type Task } from './protocol/task-state.ts';
-import { storeTaskFailure } from './run/failures.ts';
+import { failureOf, storeTaskFailure } from './run/failures.ts';
 import { Latch, STOPPED, settlesWithin } from './run/patience.ts';
 import { awaitSink } from './run/readiness.ts';
+import { SkipCounter } from './run/skip-counter.ts';
 import { TaskLoop, type TaskSeams } from './run/task-loop.ts';
 import { drawUuid } from './run/uuid.ts';
 import { groupSettings } from './settings.ts';
@@ -12,7 +13,7 @@ import type { RunningTask, TaskOptions, TaskStatus } from './task-options.ts';
 
 /** At the start only: a task that has been a member outlasts any outage. */
 const SYNC_LIMIT_MS = 60_000;
-/** How long a task that fails delays its exit to store the reason. */
+/** How long a task delays its exit to store why it has failed, or what it has skipped. */
 const STORE_FAILURE_MS = 2_000;
 
 function statusOf(task: Task): TaskStatus {
@@ -57,7 +58,10 @@ export function runTask(options: TaskOptions, seams?: TaskSeams): RunningTask {
 
   const live = async (): Promise<void> => {
     const info = await findStream(options);
-    const sink = await options.openSink(task.taskID);
+    const skipped = new SkipCounter(options.backend.checkpoints);
+    const sink = await options.openSink(task.taskID, (refusal) =>
+      skipped.add(failureOf('sink', task.taskID, refusal, env.clock.wallMs())),
+    );
     try {
       for (let syncLimitMs = SYNC_LIMIT_MS; !signal.aborted; syncLimitMs = Number.POSITIVE_INFINITY) {
         if (hasEnded(task)) {
@@ -73,6 +77,9 @@ export function runTask(options: TaskOptions, seams?: TaskSeams): RunningTask {
       }
     } finally {
       await sink.close();
+      if (skipped.storing !== undefined) {
+        await settlesWithin(env.clock, STORE_FAILURE_MS, skipped.storing);
+      }
     }
   };
 

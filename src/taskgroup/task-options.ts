@@ -34,8 +34,11 @@ export interface TaskOptions extends GroupOrigin {
   /** Its number among the tasks of its process, which is part of its id; default 1. */
   readonly ordinal?: number | undefined;
   readonly backend: GroupBackend;
-  /** Called once, with the first task id, before the task joins. The task closes the sink. */
-  readonly openSink: (taskID: string) => Promise<Sink>;
+  /**
+   * Called once, with the first task id, before the task joins. The task closes the sink, which calls `onSkipped` for each
+   * refused record that it continues without.
+   */
+  readonly openSink: (taskID: string, onSkipped: (refusal: Error) => void) => Promise<Sink>;
   readonly settings?: Partial<GroupSettings>;
   /** Called when the status has changed. */
   readonly onStatus?: (status: TaskStatus) => void;

@@ -1,6 +1,7 @@
 /** Which failures a task waits out and which end it, and that it joins only with a ready sink. Time is virtual. */
 import { describe, expect, test } from 'vitest';
 import { AppError } from '../../src/base/app-error.ts';
+import { describeGroup, type GroupView } from '../../src/taskgroup/describe.ts';
 import { KafkaError } from '../../src/taskgroup/kafka/failure.ts';
 import type { Sink, SinkRecord } from '../../src/taskgroup/sink.ts';
 import type { TaskOptions } from '../../src/taskgroup/task-options.ts';
@@ -23,6 +24,12 @@ async function endOf(world: GroupWorld, { task }: TaskProcess): Promise<unknown>
   return end;
 }
 
+async function viewOf(world: GroupWorld): Promise<GroupView> {
+  const view = describeGroup(world.connect().backend, { nowMs: 0 });
+  await world.run(5_000);
+  return view;
+}
+
 describe('a task whose sink is not ready', () => {
   function startWaiting(world: GroupWorld) {
     const sink = { isUp: false, records: [] as SinkRecord[] };
@@ -43,6 +50,7 @@ describe('a task whose sink is not ready', () => {
     world.stream.write(1);
     await world.run(120_000);
     expect(world.coordinator.seats.size).toBe(0);
+    expect(await viewOf(world)).toMatchObject({ state: 'empty', taskFailure: { message: DOWN.message } });
     sink.isUp = true;
     await world.run(10_000);
     expect(sink.records.filter(({ type }) => type === 'change')).toHaveLength(1);
@@ -90,6 +98,22 @@ test('a partial success is not repeated, and does not lengthen the backoff', asy
   }
   await world.run(500);
   expect([taken.length, new Set(taken).size]).toEqual([20, 20]);
+});
+
+test('the records that the sinks of all tasks skip are counted for describe', async () => {
+  const world = new GroupWorld(1, 2);
+  const reports: ((refusal: Error) => void)[] = [];
+  const sink: Sink = { write: () => Promise.resolve(), close: () => Promise.resolve() };
+  const openSink: TaskOptions['openSink'] = (_taskID, onSkipped) => {
+    reports.push(onSkipped);
+    return Promise.resolve(sink);
+  };
+  world.start({ openSink });
+  world.start({ openSink });
+  await world.run(3_000);
+  [...reports, ...reports].forEach((report) => report(new Error('k was refused')));
+  await world.run(1_000);
+  expect(await viewOf(world)).toMatchObject({ skipped: { count: 4, last: { message: 'k was refused' } } });
 });
 
 describe('a task exits with the reason', () => {

@@ -124,6 +124,15 @@ export const descriptionOf = (group: GroupDescription, isWide: boolean): Single 
     { name: 'open offers', value: group.offers.length },
     { name: 'recommended tasks', value: group.recommendedTasks },
     { name: 'watermark', value: group.watermark ?? '', isWide: true },
+    ...(group.skipped === undefined
+      ? []
+      : [
+          { name: 'skipped records', value: group.skipped.count },
+          {
+            name: 'last skipped',
+            value: `${new Date(group.skipped.last.sinceMs).toISOString()} ${group.skipped.last.message}`,
+          },
+        ]),
   ],
   sections: [
     ...sectionIfAny('problems', PROBLEM_COLUMNS, group.problems),

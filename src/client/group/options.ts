@@ -46,6 +46,8 @@ export interface RunOptions extends JoinOptions {
     readonly stream: StreamInfo;
     readonly clock: Clock;
     readonly config: Partial<GroupConfig>;
+    /** Reports a refused record that the sink continues without, for `describe`. */
+    readonly onSkipped: (refusal: Error) => void;
   }) => Promise<Sink>;
 }
 

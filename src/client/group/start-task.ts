@@ -41,7 +41,7 @@ export async function startTask(
     ordinal,
     backend,
     settings,
-    openSink: (taskID) => options.openSink({ taskID, stream, clock, config }),
+    openSink: (taskID, onSkipped) => options.openSink({ taskID, stream, clock, config, onSkipped }),
     ...(onStatus === undefined ? {} : { onStatus }),
   });
   const forget = signal && onAbort(signal, () => void task.stop());

@@ -2,7 +2,7 @@
 import type { MessageRecord, NumericMap, produceV9 } from '@platformatic/kafka';
 import { AppError } from '../../base/app-error.ts';
 import { portionsOf } from '../../base/portions.ts';
-import { KIB } from '../../base/units.ts';
+import { KIB, MIB } from '../../base/units.ts';
 import type { BrokerAddress } from './address.ts';
 import { type KafkaCluster, REQUEST_MS, type TopicSpec } from './cluster.ts';
 import { KafkaError, reasonOf, responseOf } from './failure.ts';
@@ -10,6 +10,8 @@ import { KafkaError, reasonOf, responseOf } from './failure.ts';
 const ACKS_ALL = -1;
 /** Below what brokers take unless they are told otherwise. A larger record goes alone. */
 const REQUEST_BYTES = 512 * KIB;
+/** A large record needs more time than other requests, or it would never pass a slow link. */
+const MS_PER_MIB = 1_000;
 /** Framing and headers of a record, at most. */
 const RECORD_OVERHEAD_BYTES = 200;
 /** Sequence numbers have 31 bits. */
@@ -138,13 +140,15 @@ export class Producer {
     // A topic that was created anew may have fewer partitions; any broker says so.
     const leaderOf = ({ partition }: OutgoingRecord): BrokerAddress =>
       (leaders[partition] ?? leaders[0]) as BrokerAddress;
+    const limitMs =
+      REQUEST_MS + Math.floor(records.reduce((sum, record) => sum + sizeOf(record), 0) / MIB) * MS_PER_MIB;
     const requests = [...new Set(records.map(leaderOf))].map((leader) => {
       const messages = records.filter((record) => leaderOf(record) === leader).map((record) => messageOf(name, record));
       return this.#cluster.ask(
         leader,
         `topic ${name}`,
         (to, api) => api.produce(to, ACKS_ALL, REQUEST_MS, messages, identity),
-        { signal },
+        { signal, limitMs },
       );
     });
     const accepted = new Set((await Promise.allSettled(requests)).flatMap(acceptedPartitions));

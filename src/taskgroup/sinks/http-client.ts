@@ -6,6 +6,9 @@ import { connect as connectTcp, isIP } from 'node:net';
 import { connect as connectTls } from 'node:tls';
 import { urlToHttpOptions } from 'node:url';
 
+/** An unused connection is closed before the server or a firewall drops it. This does not limit a request. */
+const IDLE_MS = 4_000;
+
 export interface HttpAnswer {
   readonly status: number;
   readonly retryAfter: string | undefined;
@@ -22,7 +25,7 @@ export class HttpClient {
   constructor(url: string) {
     this.#url = new URL(url);
     this.#isTls = this.#url.protocol === 'https:';
-    this.#agent = new (this.#isTls ? https : http).Agent({ keepAlive: true });
+    this.#agent = new (this.#isTls ? https : http).Agent({ keepAlive: true, timeout: IDLE_MS });
   }
 
   /** Resolves when the server has accepted a connection, including its TLS handshake. No request is sent. */

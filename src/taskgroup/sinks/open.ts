@@ -6,6 +6,7 @@ import { FileOutlet } from './files.ts';
 import { type FormatOptions, formatRecord } from './format.ts';
 import type { Formatted, Outlet } from './outlet.ts';
 import { QueuedSink } from './queued-sink.ts';
+import type { RefusalPolicy } from './refusals.ts';
 import { stdoutOutlet } from './stdout.ts';
 import { parseSink, type SinkTarget } from './target.ts';
 import { TopicOutlet } from './topic.ts';
@@ -20,6 +21,8 @@ export interface SinkOptions extends FormatOptions, Partial<RefusalSettings> {
   readonly stdout: (text: string) => Promise<void>;
   /** Receives what the operator must know although delivery continues. */
   readonly warn: (text: string) => void;
+  /** Called, after a warning, for each refused record that the sink continues without. */
+  readonly onSkipped?: (refusal: Error) => void;
 }
 
 async function openOutlet(target: SinkTarget, options: SinkOptions): Promise<Outlet> {
@@ -35,23 +38,32 @@ async function openOutlet(target: SinkTarget, options: SinkOptions): Promise<Out
   }
 }
 
+async function refusalPolicy(options: SinkOptions): Promise<RefusalPolicy> {
+  const { taskID, onRefused, warn } = options;
+  const skipRecords = skippedIds(options);
+  const onSkipped = (refusal: Error): void => {
+    warn(refusal.message);
+    options.onSkipped?.(refusal);
+  };
+  const text = deadLetterOf(options);
+  if (text === undefined) {
+    return { action: onRefused === 'skip' ? 'skip' : 'stop', skipRecords, onSkipped };
+  }
+  // The other id keeps its files apart from those of the sink in the same directory.
+  const deadLetter = await openSink(text, { ...options, taskID: `${taskID}-refused`, onRefused: 'stop' });
+  return { action: { deadLetter }, skipRecords, onSkipped };
+}
+
 /** Does not contact the destination. `prepare` does that. */
 export async function openSink(text: string, options: SinkOptions): Promise<Required<Sink>> {
-  const { clock, taskID, warn } = options;
+  const { clock } = options;
   const target = parseSink(text);
-  const deadLetter = deadLetterOf(options);
   // Readers of a foreign format expect nothing but changes.
   const hasControl = target.hasControl ?? (options.format ?? 'native') === 'native';
   const format = (record: SinkRecord): Formatted | undefined =>
     hasControl || record.type === 'change'
       ? { record, json: formatRecord(record, options, clock.wallMs()) }
       : undefined;
-  const action =
-    deadLetter === undefined
-      ? options.onRefused === 'skip'
-        ? 'skip'
-        : 'stop'
-      : { deadLetter: await openSink(deadLetter, { ...options, taskID: `${taskID}-refused`, onRefused: 'stop' }) };
-  const refusals = { action, skipRecords: skippedIds(options), warn } as const;
+  const refusals = await refusalPolicy(options);
   return new QueuedSink(await openOutlet(target, options), { clock, format, refusals });
 }

@@ -126,37 +126,53 @@ export class QueuedSink implements Sink {
       }
       batch.writes.forEach((write) => this.#report(write));
     } catch (error) {
-      this.#pauseAfter(error);
+      // Any other error is a defect, which the task would retry for ever.
+      const failure = error instanceof AppError ? error : new AppError('Internal', String(error), { cause: error });
+      this.#pauseAfter(failure);
       for (const write of batch.writes) {
         this.#report(write);
-        this.#reject(write, error);
+        this.#reject(write, failure);
       }
     }
     this.#batch = undefined;
   }
 
   #fill(batch: Batch): void {
+    const { places, writes } = batch;
     for (const write of this.#writes) {
-      for (let index = write.safeCount; index < write.records.length; index++) {
-        if (batch.places.size >= this.#outlet.batchMax.records) {
-          return;
+      writes.add(write);
+      const before = places.size;
+      if (!this.#fillFrom(write, batch)) {
+        if (places.size === before) {
+          writes.delete(write);
         }
-        const one = write.safeLater.has(index) ? undefined : this.#options.format(write.records[index] as SinkRecord);
-        // One more byte separates the record from the next.
-        const bytes = one === undefined ? 0 : Buffer.byteLength(one.json) + 1;
-        if (one === undefined) {
-          write.safeLater.add(index);
-        } else if (batch.places.size === 0 || batch.bytes + bytes <= this.#limit.bytes) {
-          batch.places.set(one, { write, index });
-          batch.bytes += bytes;
-        } else {
-          batch.isCut = true;
-          return;
-        }
-        batch.writes.add(write);
+        return;
       }
-      batch.writes.add(write);
     }
+  }
+
+  /** Returns false if the batch is full before the write ends. */
+  #fillFrom(write: Write, batch: Batch): boolean {
+    const { places } = batch;
+    for (let index = write.safeCount; index < write.records.length; index++) {
+      if (places.size >= this.#outlet.batchMax.records) {
+        return false;
+      }
+      const one = write.safeLater.has(index) ? undefined : this.#options.format(write.records[index] as SinkRecord);
+      if (one === undefined) {
+        write.safeLater.add(index);
+        continue;
+      }
+      // One more byte separates the record from the next.
+      const bytes = batch.bytes + Buffer.byteLength(one.json) + 1;
+      if (places.size > 0 && bytes > this.#limit.bytes) {
+        batch.isCut = true;
+        return false;
+      }
+      places.set(one, { write, index });
+      batch.bytes = bytes;
+    }
+    return true;
   }
 
   async #send({ places, bytes, isCut, unwanted }: Batch): Promise<void> {
@@ -198,8 +214,8 @@ export class QueuedSink implements Sink {
   }
 
   /** The pause holds for all partitions. Otherwise the retries would grow with their number. */
-  #pauseAfter(error: unknown): void {
-    if (error instanceof AppError && error.retryable) {
+  #pauseAfter(error: AppError): void {
+    if (error.retryable) {
       const ownMs = exponentialMs(PAUSE_MIN_MS, this.#failures++, PAUSE_MAX_MS);
       this.#pausedUntilMs = this.#options.clock.monoMs() + Math.max(ownMs, Number(error.details['retryAfterMs'] ?? 0));
     }

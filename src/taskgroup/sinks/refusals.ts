@@ -13,8 +13,8 @@ export interface RefusalPolicy {
   readonly action: 'stop' | 'skip' | { readonly deadLetter: Sink };
   /** The ids of records that are skipped instead of stopping the task. */
   readonly skipRecords: readonly string[];
-  /** Receives one line for each record that was skipped or sent to the dead-letter sink. */
-  readonly warn: (text: string) => void;
+  /** Called for each record that was skipped or sent to the dead-letter sink. */
+  readonly onSkipped: (refusal: AppError) => void;
 }
 
 /** The id stays the same when the record is delivered again. A repeated initial scan has other revisions, so it uses the key. */
@@ -38,25 +38,26 @@ export function nameOf({ record, json }: Formatted): string {
 
 /** Resolves when delivery may continue after the record. @throws AppError that is not retryable, if the task must stop */
 export async function handleRefusal(
-  { action, skipRecords, warn }: RefusalPolicy,
+  { action, skipRecords, onSkipped }: RefusalPolicy,
   one: Formatted,
   failure: AppError,
   signal: AbortSignal,
 ): Promise<void> {
-  const id = idOf(one.record);
+  const { record, json } = one;
+  const id = idOf(record);
   const refusal = `${nameOf(one)} was refused: ${failure.message}`;
-  if (typeof action === 'object') {
-    await action.deadLetter.write([one.record], signal);
-    warn(`${refusal}; it was written to the dead-letter sink`);
-  } else if (action === 'skip' || skipRecords.includes(id)) {
-    warn(`${refusal}; it was skipped`);
-  } else {
-    const { record, json } = one;
+  const details = record.type === 'change' ? { record: refusedRecord(record.change, Buffer.byteLength(json)) } : {};
+  if (action === 'skip' || skipRecords.includes(id)) {
+    onSkipped(new AppError(failure.code, `${refusal}; it was skipped`, { details }));
+  } else if (action === 'stop') {
     const skipFlag = `--skip-records ${[...skipRecords, id].join(',')}`;
     throw new AppError(failure.code, refusal, {
-      hint: `${failure.hint}. To continue without this record, restart the task with ${skipFlag}; --on-refused and --dead-letter handle every refused record`,
-      details: record.type === 'change' ? { record: refusedRecord(record.change, Buffer.byteLength(json)) } : {},
+      hint: `${failure.hint}; or restart the task with ${skipFlag} to continue without this record; --on-refused and --dead-letter handle all refused records`,
+      details,
       cause: failure,
     });
+  } else {
+    await action.deadLetter.write([record], signal);
+    onSkipped(new AppError(failure.code, `${refusal}; it was written to the dead-letter sink`, { details }));
   }
 }

@@ -3,7 +3,7 @@ import { AppError } from '../../base/app-error.ts';
 import { utf8 } from '../../base/bytes.ts';
 import { KIB, MIB } from '../../base/units.ts';
 import type { Clock } from '../../env/clock.ts';
-import { KafkaCluster, type TopicSpec } from '../kafka/cluster.ts';
+import { KafkaCluster, type TopicInfo, type TopicSpec } from '../kafka/cluster.ts';
 import { isHangUp, reasonOf } from '../kafka/failure.ts';
 import { type OutgoingRecord, Producer } from '../kafka/producer.ts';
 import { type FormatOptions, operationOf } from './format.ts';
@@ -19,8 +19,8 @@ const TOPIC_SETTINGS = { 'max.message.bytes': String(MESSAGE_BYTES) };
 const BATCH_BYTES = 512 * KIB;
 /** Tasks can disagree on the number of partitions for this long after partitions were added. */
 const PARTITION_COUNT_MS = 500;
-/** The task repeats `prepare` and logs its failures, so it only has to outlast the creation of a topic. */
-const PREPARE_MS = 3_000;
+/** The task retries failures and reports them, so a look-up only has to outlast the creation of a topic. */
+const LOOKUP_MS = 3_000;
 /** The errors with which a broker refuses the records of a request. */
 const RECORD_REASONS = ['MESSAGE_TOO_LARGE', 'RECORD_LIST_TOO_LARGE', 'INVALID_RECORD'];
 
@@ -68,9 +68,8 @@ export class TopicOutlet implements Outlet {
 
   /** Creates the topics if they are missing. */
   async prepare(signal: AbortSignal): Promise<void> {
-    const kafka = this.#kafka;
     for (const topic of [this.#topic, this.#controlTopic].filter((spec) => spec !== undefined)) {
-      await kafka.patiently(() => kafka.freshTopic(topic, { signal }), { signal, limitMs: PREPARE_MS });
+      await this.#lookUp(topic, signal);
     }
   }
 
@@ -102,14 +101,17 @@ export class TopicOutlet implements Outlet {
     return Promise.resolve(this.#kafka.close());
   }
 
+  #lookUp(topic: TopicSpec, signal: AbortSignal): Promise<TopicInfo> {
+    return this.#kafka.patiently(() => this.#kafka.freshTopic(topic, { signal }), { signal, limitMs: LOOKUP_MS });
+  }
+
   async #partitionCount(ageMaxMs: number, signal: AbortSignal): Promise<number> {
-    const kafka = this.#kafka;
     const known = this.#partitions;
-    const askedMs = kafka.clock.monoMs();
+    const askedMs = this.#kafka.clock.monoMs();
     if (known !== undefined && askedMs - known.askedMs < ageMaxMs) {
       return known.count;
     }
-    const { leaders } = await kafka.patiently(() => kafka.freshTopic(this.#topic, { signal }), { signal });
+    const { leaders } = await this.#lookUp(this.#topic, signal);
     const count = leaders.length;
     if (known !== undefined && count !== known.count) {
       this.#warn(

@@ -55,9 +55,10 @@ export function partitionRecords(
 export function parsePartitionRecord(text: string): PartitionRecord | undefined {
   try {
     const record = JSON.parse(text) as PartitionRecord;
-    const { startTs, progress, parents, children, owner } = record;
+    const { start, end, startTs, progress, parents, children, owner } = record;
     const hasTimes = [startTs, progress.ts, progress.watermark].every((ts) => /^\d{1,20}$/.test(ts));
-    return hasTimes && Array.isArray(parents) && Array.isArray(children) && typeof owner === 'string'
+    const hasTexts = [start, end, owner].every((text) => typeof text === 'string');
+    return hasTimes && hasTexts && Array.isArray(parents) && Array.isArray(children)
       ? record
       : undefined;
   } catch {

@@ -2,7 +2,9 @@
  * The one place that decides whether a task group is in trouble, and why. `ctl check`, `ctl status`, `group list`,
  * `group describe`, the dashboard and the alerts all show what {@link groupProblems} returns.
  */
+import { EMPTY_BYTES, fromHex } from '../../base/bytes.ts';
 import { isoTime } from '../../base/iso-time.ts';
+import { rangesOverlap } from '../../base/key-range.ts';
 import { formatBytes, formatDurationMs, formatNumberOf } from '../../base/units.ts';
 import { asFailure, type DeliveryFailure } from '../../meta/delivery-failure.ts';
 import { lowWatermark, type PartitionRecord } from '../../meta/partition-record.ts';
@@ -21,6 +23,8 @@ export interface GroupFacts {
   readonly taskFailure: DeliveryFailure | undefined;
   /** Undefined if the stream was dropped. */
   readonly stream: Stream | undefined;
+  /** All streams of the cluster. A region retains its changes for as long as any stream in its range needs them. */
+  readonly streams: readonly Stream[];
   /** The latest cluster time before which a store has had changes of the stream deleted for lack of space. */
   readonly spaceCut: { readonly storeId: number; readonly beforeMs: number } | undefined;
   readonly nowMs: number;
@@ -144,9 +148,12 @@ function history(facts: GroupFacts): GroupProblem | undefined {
       hint: `add disk space and ${catchUp}; ${recover}`,
     };
   }
-  const leftMs = keptUntilMs(stream, positionMs, isRead) - nowMs;
-  const keptMs = group.lagMs + leftMs;
-  const limit = `stream ${stream.name} retains changes for it for ${formatDurationMs(keptMs)}`;
+  const endangered = firstToExpire(facts, stream);
+  if (endangered === undefined) {
+    return undefined;
+  }
+  const leftMs = endangered.untilMs - nowMs;
+  const limit = `they are retained for ${formatDurationMs(endangered.untilMs - endangered.changeMs)}`;
   const hint = `${catchUp}, or raise retention and maxRetention of stream ${stream.name}`;
   if (leftMs <= 0) {
     return {
@@ -156,12 +163,32 @@ function history(facts: GroupFacts): GroupProblem | undefined {
       hint: `${hint}; ${recover}`,
     };
   }
-  return group.lagMs < EXPIRING_SHARE * keptMs
-    ? undefined
-    : {
-        code: 'GroupHistoryExpiring',
-        cause: 'retention',
-        message: `${position}, and any later changes start to be deleted in ${formatDurationMs(leftMs)}: ${limit}`,
-        hint,
-      };
+  return {
+    code: 'GroupHistoryExpiring',
+    cause: 'retention',
+    message: `${position}, and any later changes start to be deleted in ${formatDurationMs(leftMs)}: ${limit}`,
+    hint,
+  };
+}
+
+interface Retained {
+  readonly changeMs: number;
+  readonly untilMs: number;
+}
+
+/** Of the partitions that have used most of their retention, the position that loses its history first. */
+function firstToExpire({ group, open, streams, nowMs }: GroupFacts, own: Stream): Retained | undefined {
+  const isExpiring = ({ changeMs, untilMs }: Retained): boolean => nowMs - changeMs >= EXPIRING_SHARE * (untilMs - changeMs);
+  const expiring = open.flatMap(({ state, start, end, progress }): readonly Retained[] => {
+    const changeMs = tsMs(BigInt(progress.watermark));
+    const ownMs = keptUntilMs(own, changeMs, group.members.length > 0);
+    if (state !== 'OPEN' || !isExpiring({ changeMs, untilMs: ownMs })) {
+      return [];
+    }
+    const range = { start: fromHex(start) ?? EMPTY_BYTES, end: fromHex(end) ?? EMPTY_BYTES };
+    const sharing = streams.filter((stream) => rangesOverlap(stream.range, range));
+    const untilMs = Math.max(ownMs, ...sharing.map((stream) => keptUntilMs(stream, changeMs, false)));
+    return [{ changeMs, untilMs }].filter(isExpiring);
+  });
+  return expiring.toSorted((a, b) => a.untilMs - b.untilMs)[0];
 }

@@ -49,6 +49,7 @@ export function summaryOf(node: PdNode, { group, liveMembers }: GroupCoordinator
     open,
     taskFailure: taskFailureIn(checkpoints),
     stream: source,
+    streams: node.streams.all,
     spaceCut: source && spaceCutOf(node, source),
     nowMs,
   });

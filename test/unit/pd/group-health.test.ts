@@ -33,7 +33,7 @@ interface Case extends Partial<Omit<GroupFacts, 'group' | 'open'>> {
 
 function problemsOf({ lagMs = 1_000, group, state = 'OPEN', progress, ...facts }: Case): string[] {
   const ts = String(tsAt(NOW_MS - lagMs));
-  const partition = { state, progress: { ts, number: 0, watermark: ts, ...progress } } as PartitionRecord;
+  const partition = { state, start: '', end: '', progress: { ts, number: 0, watermark: ts, ...progress } } as PartitionRecord;
   return groupProblems({
     group: {
       name: 'mail',
@@ -52,6 +52,7 @@ function problemsOf({ lagMs = 1_000, group, state = 'OPEN', progress, ...facts }
     open: [partition],
     taskFailure: undefined,
     stream: STREAM,
+    streams: [],
     spaceCut: undefined,
     nowMs: NOW_MS,
     ...facts,
@@ -115,6 +116,11 @@ test.each<[string, Case, RegExp[]]>([
     'a pin that has lapsed',
     { lagMs: 25 * HOUR_MS, group: STOPPED, stream: pinned(25 * HOUR_MS, 25 * HOUR_MS) },
     [/^GroupHistoryCut retention/, LAG],
+  ],
+  [
+    'an unread group whose region another stream retains for longer',
+    { lagMs: 2 * HOUR_MS, group: STOPPED, streams: [{ ...STREAM, name: 'audit', retentionMs: DAY_MS }] },
+    [LAG],
   ],
   ['a running group far behind', { lagMs: 5 * DAY_MS }, [LAG]],
   ['a running group near the maximum retention', { lagMs: 6 * DAY_MS }, [/^GroupHistoryExpiring/, LAG]],

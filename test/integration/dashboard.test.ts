@@ -276,6 +276,17 @@ describe.skipIf(CHROMIUM === undefined)('the dashboard', () => {
     await waitFor('one region', async () => (await columns().count()) === 1);
   });
 
+  test('names a task group that is in trouble, and the cause', async () => {
+    await admin.streams.create('orders');
+    await admin.groups.create('orders', { maxLagMs: 1 });
+    await show(page, 'streams');
+    await page.getByRole('table', { name: 'Problems' }).getByText(/group orders is .* behind: no task is running/).waitFor();
+    await page.getByRole('table', { name: 'Task groups' }).getByText('GroupLagging').waitFor();
+    expect(await inspect(page, 'streams-with-problem')).toEqual([]);
+    await admin.groups.drop('orders');
+    await page.getByRole('table', { name: 'Problems' }).waitFor({ state: 'detached' });
+  });
+
   test('names the store that is missing in its sentence', async () => {
     await show(page, 'overview');
     const link = page

@@ -1,8 +1,8 @@
 /** Task groups at a glance, from what the placement service keeps of them: for lists, metrics and the dashboard. */
 import { taskFailureIn } from '../../meta/delivery-failure.ts';
 import { tsMs } from '../../meta/timestamp.ts';
-import { lowWatermark, partitionRecords } from '../../meta/partition-record.ts';
-import type { GroupSummary } from '../../meta/task-group.ts';
+import { lowWatermark, type PartitionRecord, partitionRecords } from '../../meta/partition-record.ts';
+import type { Checkpoint, GroupSummary } from '../../meta/task-group.ts';
 import type { PdNode } from '../../pd/pd-node.ts';
 import type { Stream } from '../../pd/stream/stream.ts';
 import type { GroupCoordinator } from '../../pd/taskgroup/coordinator.ts';
@@ -10,6 +10,15 @@ import { type GroupFacts, groupProblems } from '../../pd/taskgroup/health.ts';
 
 /** What lags are measured against. A new leader that has yet to hear enough clocks goes by its own. */
 export const lagTimeOf = (node: PdNode): number => Math.floor(node.processes.nowMs() ?? node.taskGroups.wallMs());
+
+/** The dashboard and monitors ask often, and most checkpoints have not changed since. */
+const parsed = new WeakMap<Checkpoint, readonly PartitionRecord[]>();
+
+function recordsIn(checkpoint: Checkpoint): readonly PartitionRecord[] {
+  const records = parsed.get(checkpoint) ?? [...partitionRecords([checkpoint]).values()];
+  parsed.set(checkpoint, records);
+  return records;
+}
 
 /** A store that lacks space has history deleted in every region that it holds a replica of. */
 function spaceCutOf(node: PdNode, { range }: Stream): GroupFacts['spaceCut'] {
@@ -26,7 +35,7 @@ function spaceCutOf(node: PdNode, { range }: Stream): GroupFacts['spaceCut'] {
 export function summaryOf(node: PdNode, { group, liveMembers }: GroupCoordinator, nowMs: number): GroupSummary {
   const { name, createdMs, stream, brokers, config, generation, isRebalancing } = group.head;
   const checkpoints = [...group.checkpoints.values()];
-  const open = [...partitionRecords(checkpoints).values()].filter(({ state }) => state !== 'FINISHED');
+  const open = checkpoints.flatMap(recordsIn).filter(({ state }) => state !== 'FINISHED');
   const running = new Set(liveMembers.map(({ taskId }) => taskId));
   const watermark = lowWatermark(open);
   const phase = running.size === 0 ? 'empty' : isRebalancing ? 'rebalancing' : 'stable';

@@ -14,6 +14,8 @@ type Row = Readonly<Record<string, string | undefined>>;
 interface Extras {
   /** The views that the cells of these columns lead to. */
   readonly links?: Readonly<Record<string, string>>;
+  /** The head of a column that the view shows in another form. */
+  readonly omitted?: string;
   readonly action?: (row: Row) => ComponentChildren;
   readonly empty?: ComponentChildren;
   readonly isLatestFirst?: boolean;
@@ -35,7 +37,7 @@ function cellOf(head: string, text = '', links: Extras['links'] = {}): Component
   if (head === 'problem' && /^\w+(,\w+)*$/.test(text)) {
     return text.split(',').map((code) => (
       <div key={code}>
-        <Link view="code" id={code} />
+        <span class="badge bad">{code}</span>
       </div>
     ));
   }
@@ -63,6 +65,7 @@ function Printed({
   table,
   name,
   links,
+  omitted,
   action,
   empty,
   isLatestFirst,
@@ -87,7 +90,7 @@ function Printed({
     );
   }
   const columns = heads
-    .filter((head) => head !== '' && rows.some((row) => row[head] !== undefined))
+    .filter((head) => head !== '' && head !== omitted && rows.some((row) => row[head] !== undefined))
     .map(
       (head): Column<Row> =>
         head === 'lag'

@@ -2,37 +2,24 @@
 import type { ComponentChildren, VNode } from 'preact';
 import { useContext } from 'preact/hooks';
 import { formatBytes, formatCount, formatNumberOf } from '../../../base/units.ts';
-import type { Problem } from '../../../client/admin/admin-wire.ts';
 import type { HeatMap } from '../../model.ts';
 import { sumOf } from '../../spans.ts';
 import { LiveContext, useCluster } from '../live.ts';
 import { ChangeList, changesOf } from '../parts/changes.tsx';
 import { Card } from '../parts/layout.tsx';
+import { causesFirst, Problems } from '../parts/problems.tsx';
 import { RegionMap } from '../parts/region-map.tsx';
-import { type Column, Table } from '../parts/table.tsx';
-import { Link, Linked, rateText, storeState } from '../parts/words.tsx';
+import { Linked, rateText, storeState } from '../parts/words.tsx';
 import { useAnswer } from '../requests.ts';
 import { linkTo, periodMs } from '../route.ts';
 
 const CHANGES_SHOWN = 6;
-
-const PROBLEM_COLUMNS: readonly Column<Problem>[] = [
-  { head: 'problem', value: ({ message }) => message, cell: ({ message }) => <Linked text={message} /> },
-  { head: 'next step', value: ({ hint }) => hint, cell: ({ hint }) => <Linked text={hint} /> },
-  { head: 'code', value: ({ code }) => code, cell: ({ code }) => <Link view="code" id={code} /> },
-];
 
 const TROUBLES = [
   ['withoutLeader', 'without-leader', 'without a leader'],
   ['withDownPeers', 'down-peer', 'with a replica down'],
   ['underReplicated', 'under-replicated', 'under-replicated'],
 ] as const;
-
-/** What is wrong with a store is mostly the cause of what is wrong with regions. */
-const causesFirst = (problems: readonly Problem[]): Problem[] => {
-  const rank = ({ storeId, regionId }: Problem): number => (regionId !== undefined ? 2 : storeId === undefined ? 1 : 0);
-  return problems.toSorted((a, b) => rank(a) - rank(b));
-};
 
 function Health(): VNode {
   const { problems, regions, stores, regionRows } = useCluster();
@@ -156,11 +143,7 @@ export function Overview(): VNode {
       <Card title="Key space">
         <RegionMap regions={regionRows} />
       </Card>
-      {problems.length > 0 && (
-        <Card title="Problems">
-          <Table name="Problems" columns={PROBLEM_COLUMNS} rows={causesFirst(problems)} />
-        </Card>
-      )}
+      <Problems problems={problems} />
       <Card title="Latest changes" tools={<a href={linkTo('timeline')}>Full timeline</a>}>
         <ChangeList
           changes={changesOf(cluster)

@@ -1,10 +1,13 @@
 /** Streams, the task groups that read them, and how far each is behind. */
 import type { VNode } from 'preact';
+import { useCluster } from '../live.ts';
 import { Look } from '../parts/output.tsx';
+import { isOfGroup, Problems } from '../parts/problems.tsx';
 import { parameter } from '../route.ts';
 
 export const Streams = (): VNode => (
   <>
+    <Problems problems={useCluster().problems.filter(isOfGroup)} />
     <Look
       title="Streams"
       look="streams"
@@ -18,6 +21,7 @@ export const Streams = (): VNode => (
     <Look
       title="Task groups"
       look="groups"
+      omitted="cause"
       links={{ name: 'group', stream: 'stream' }}
       empty={
         <>

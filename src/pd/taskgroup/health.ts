@@ -70,7 +70,9 @@ function stalled(facts: GroupFacts): GroupProblem | undefined {
   const { source, message, hint, sinceMs, record } = failure;
   const duration = formatDurationMs(Math.max(0, nowMs - Math.min(sinceMs, oldest?.sinceMs ?? sinceMs)));
   const where = isEmpty ? 'and has no running task' : `in ${shareText(failures.length, facts)}`;
-  const what = { sink: 'its sink failed', stream: 'reading the stream failed', task: 'its last task failed' }[source];
+  const what = { sink: 'its sink failed', stream: 'reading the stream failed', task: 'a task exited or cannot start' }[
+    source
+  ];
   const refused =
     record === undefined || message.includes(record.revision)
       ? ''
@@ -178,7 +180,8 @@ interface Retained {
 
 /** Of the partitions that have used most of their retention, the position that loses its history first. */
 function firstToExpire({ group, open, streams, nowMs }: GroupFacts, own: Stream): Retained | undefined {
-  const isExpiring = ({ changeMs, untilMs }: Retained): boolean => nowMs - changeMs >= EXPIRING_SHARE * (untilMs - changeMs);
+  const isExpiring = ({ changeMs, untilMs }: Retained): boolean =>
+    nowMs - changeMs >= EXPIRING_SHARE * (untilMs - changeMs);
   const expiring = open.flatMap(({ state, start, end, progress }): readonly Retained[] => {
     const changeMs = tsMs(BigInt(progress.watermark));
     const ownMs = keptUntilMs(own, changeMs, group.members.length > 0);

@@ -1,64 +1,25 @@
 /** A real Kafka broker on loopback. It needs Java 17 or newer, and Maven, which fetches the broker once. */
-import { type ChildProcess, execFile, spawn, spawnSync } from 'node:child_process';
+import { type ChildProcess, execFile, spawn } from 'node:child_process';
 import { once } from 'node:events';
-import { existsSync, mkdirSync, mkdtempSync, readFileSync, renameSync, rmSync, writeFileSync } from 'node:fs';
-import { homedir, tmpdir } from 'node:os';
-import { delimiter, join } from 'node:path';
+import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
 import { promisify } from 'node:util';
 import { realClock } from '../../src/env/real/real-clock.ts';
 import { parseKafkaAddress } from '../../src/taskgroup/kafka/address.ts';
 import { KafkaCluster } from '../../src/taskgroup/kafka/cluster.ts';
 import { createAuthority } from './certificates.ts';
 import { freePorts } from './free-ports.ts';
+import { canRunJava, classpathOf, type JavaLibraries } from './maven.ts';
 
-const VERSION = '4.1.1';
-const CACHE = join(process.env['XDG_CACHE_HOME'] ?? join(homedir(), '.cache'), 'braid-tests', `kafka-${VERSION}`);
-const CLASSPATH_FILE = join(CACHE, 'classpath');
-const FETCH_MS = 300_000;
+const BROKER: JavaLibraries = { id: 'kafka-4.1.1', artifacts: ['org.apache.kafka:kafka_2.13:4.1.1'] };
 /** For hooks that start a broker. */
 export const BROKER_START_MS = 300_000;
 /** A short life on few cores: no optimising compiler, no threads for garbage. */
 const JVM = ['-Xmx400m', '-XX:TieredStopAtLevel=1', '-XX:+UseSerialGC'];
 
-const classpath = (): string => readFileSync(CLASSPATH_FILE, 'utf8');
-
-function fetchBroker(): boolean {
-  if (existsSync(CLASSPATH_FILE) && classpath().split(delimiter).every(existsSync)) {
-    return true;
-  }
-  const artifact = (group: string, name: string, version: string): string =>
-    `<groupId>${group}</groupId><artifactId>${name}</artifactId><version>${version}</version>`;
-  mkdirSync(CACHE, { recursive: true });
-  const project = mkdtempSync(join(CACHE, 'fetch-'));
-  const needs = `<dependencies><dependency>${artifact('org.apache.kafka', 'kafka_2.13', VERSION)}</dependency></dependencies>`;
-  writeFileSync(
-    join(project, 'pom.xml'),
-    `<project><modelVersion>4.0.0</modelVersion>${artifact('braid', 'broker', '0')}${needs}</project>`,
-  );
-  const { status } = spawnSync('mvn', ['--batch-mode', 'dependency:build-classpath', '-Dmdep.outputFile=found'], {
-    cwd: project,
-    stdio: 'ignore',
-    timeout: FETCH_MS,
-  });
-  if (status === 0) {
-    renameSync(join(project, 'found'), CLASSPATH_FILE);
-  }
-  rmSync(project, { recursive: true });
-  return status === 0;
-}
-
 /** False, with a notice, where no broker can run. */
-export function canRunBroker(): boolean {
-  const { stderr } = spawnSync('java', ['-version'], { encoding: 'utf8' });
-  const hasJava = Number(/version "(\d+)/.exec(stderr ?? '')?.[1]) >= 17;
-  if (hasJava && fetchBroker()) {
-    return true;
-  }
-  process.stderr.write(
-    `Kafka is not tested: ${hasJava ? 'Maven is missing or cannot fetch the broker' : 'there is no Java 17 or newer'}\n`,
-  );
-  return false;
-}
+export const canRunBroker = (): boolean => canRunJava('Kafka', BROKER);
 
 export interface TestBroker {
   /** `kafka://127.0.0.1:PORT` */
@@ -132,7 +93,7 @@ export async function startBroker(): Promise<TestBroker> {
   const ports = await freePorts(3);
   const config = configure(directory, ports);
   const url = `kafka://127.0.0.1:${ports[0]}`;
-  const java = [...JVM, '-cp', classpath()];
+  const java = [...JVM, '-cp', classpathOf(BROKER)];
   let child: ChildProcess | undefined;
   const killNow = (): boolean => child?.kill('SIGKILL') ?? false;
   const kill = async (): Promise<void> => {

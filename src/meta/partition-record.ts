@@ -58,9 +58,7 @@ export function parsePartitionRecord(text: string): PartitionRecord | undefined 
     const { start, end, startTs, progress, parents, children, owner } = record;
     const hasTimes = [startTs, progress.ts, progress.watermark].every((ts) => /^\d{1,20}$/.test(ts));
     const hasTexts = [start, end, owner].every((text) => typeof text === 'string');
-    return hasTimes && hasTexts && Array.isArray(parents) && Array.isArray(children)
-      ? record
-      : undefined;
+    return hasTimes && hasTexts && Array.isArray(parents) && Array.isArray(children) ? record : undefined;
   } catch {
     return undefined;
   }

@@ -30,10 +30,10 @@ export function checkConfig(config: Partial<GroupConfig>): void {
     demand(typeof config.sink === 'string', 'sink must be a string, such as jsonl:./out');
     requireNoSecret(config.sink, '--sink', 'BRAID_SINK');
   }
-  const { deadLetter = '', skipRecords = '' } = config;
+  const { deadLetter = '', skipRecords = '', keyIndex = '' } = config;
   demand(
-    typeof deadLetter === 'string' && typeof skipRecords === 'string',
-    'deadLetter and skipRecords must be strings',
+    [deadLetter, skipRecords, keyIndex].every((text) => typeof text === 'string'),
+    'deadLetter, skipRecords and keyIndex must be strings',
   );
   if (deadLetter !== '') {
     requireNoSecret(deadLetter, '--dead-letter', 'BRAID_DEAD_LETTER');

@@ -27,6 +27,8 @@ export interface GroupConfig extends GroupSettings, RefusalSettings {
   readonly sink: string;
   readonly format: Format;
   readonly encoding: Encoding;
+  /** A key prefix under which `braid group run` lists the delivered keys, to deliver a deleted range key by key. */
+  readonly keyIndex: string;
   /** The first task of an empty group waits so long for others. On Kafka the broker decides. */
   readonly rebalanceDelayMs: number;
   /** PD reports a group that lags by more than this as a problem. */
@@ -41,6 +43,7 @@ export const DEFAULT_GROUP_CONFIG: GroupConfig = {
   sink: 'stdout',
   format: 'native',
   encoding: 'utf8',
+  keyIndex: '',
   onRefused: 'stop',
   deadLetter: '',
   skipRecords: '',
@@ -53,7 +56,7 @@ export const DEFAULT_GROUP_CONFIG: GroupConfig = {
 };
 
 /** The settings that are free text. */
-type TextSetting = 'sink' | 'deadLetter' | 'skipRecords';
+type TextSetting = 'sink' | 'keyIndex' | 'deadLetter' | 'skipRecords';
 
 export const ALLOWED_CONFIG: Readonly<Record<Exclude<keyof GroupConfig, TextSetting>, Allowed>> = {
   format: FORMATS,

@@ -3,11 +3,14 @@ import type { KeyRange } from '../base/key-range.ts';
 import type { RawChange } from '../changestream/index.ts';
 import type { GroupSettings } from './settings.ts';
 
+/** In a stream of keys only, `value` is empty for every put, whatever the key holds. */
 export interface SinkChange extends RawChange {
   /** An entry found by the initial scan, not a write. */
   readonly isInitial?: boolean;
   /** Its commit has no later change in the stream. */
   readonly isLast?: boolean;
+  /** One of the deletes that stand for a deleted range. They all have its `ts` and `number`. */
+  readonly isOfRange?: boolean;
 }
 
 /** Changes of `range` behind `ts` are gone, so what a consumer holds of these keys may be wrong. */

@@ -280,7 +280,10 @@ describe.skipIf(CHROMIUM === undefined)('the dashboard', () => {
     await admin.streams.create('orders');
     await admin.groups.create('orders', { maxLagMs: 1 });
     await show(page, 'streams');
-    await page.getByRole('table', { name: 'Problems' }).getByText(/group orders is .* behind: no task is running/).waitFor();
+    await page
+      .getByRole('table', { name: 'Problems' })
+      .getByText(/group orders is .* behind: no task is running/)
+      .waitFor();
     await page.getByRole('table', { name: 'Task groups' }).getByText('GroupLagging').waitFor();
     expect(await inspect(page, 'streams-with-problem')).toEqual([]);
     await admin.groups.drop('orders');

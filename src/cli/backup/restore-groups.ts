@@ -57,7 +57,7 @@ export async function isClusterEmpty(admin: AdminClient, limits: Limits): Promis
 }
 
 /** Whether the sink had acknowledged every change that the files of the backup contain. */
-export function hadDeliveredAll({ partitions, range }: BackedUpGroup, files: readonly RangeFile[]): boolean {
+function hadDeliveredAll({ partitions, range }: BackedUpGroup, files: readonly RangeFile[]): boolean {
   return Object.values(partitions).every(({ state, start, end, progress }) => {
     const keys = intersectRanges({ start: fromHex(start) as Uint8Array, end: fromHex(end) as Uint8Array }, range);
     if (state === 'FINISHED' || keys === undefined) {
@@ -125,7 +125,9 @@ async function startOf(
   }
   // A position means nothing in the history of another cluster.
   if (String(admin.clusterId) !== manifest.clusterId) {
-    return isCopy && hadDeliveredAll(group, manifest.files) ? 'now' : 'initial';
+    // A key index may have been saved earlier than the keys that it lists. An initial scan completes it.
+    const hasIndex = (group.config.keyIndex ?? '') !== '';
+    return isCopy && !hasIndex && hadDeliveredAll(group, manifest.files) ? 'now' : 'initial';
   }
   const isRetained =
     stream !== undefined && (await admin.streams.source().roots(stream, { type: 'time', ts })) !== 'gap';

@@ -10,6 +10,7 @@ const FLAGS: Readonly<Record<Name, readonly [word: string, meaning: string]>> = 
   sink: ['sink', 'stdout, jsonl:DIRECTORY, kafka://HOST:9092/TOPIC, or the URL of a webhook'],
   format: ['format', 'record format'],
   encoding: ['encoding', 'encoding of keys and values'],
+  keyIndex: ['key-index', 'list the delivered keys under this key prefix, and deliver deleted ranges key by key'],
   onRefused: ['on-refused', 'what to do with a record that the sink refuses'],
   deadLetter: ['dead-letter', 'sink for refused records; implies --on-refused dead-letter'],
   skipRecords: ['skip-records', 'refused records to skip, by the ids that their errors show, separated by commas'],
@@ -40,6 +41,7 @@ const FLAGS: Readonly<Record<Name, readonly [word: string, meaning: string]>> = 
 
 export const GROUP_NAMES: readonly Name[] = Object.keys(FLAGS) as Name[];
 const SHARED_ONLY: readonly Name[] = [
+  'keyIndex',
   'rebalanceDelayMs',
   'maxLagMs',
   'tasksMin',
@@ -69,8 +71,8 @@ export function settingFlag(name: Name): Option {
   if (name === 'sink' || name === 'deadLetter') {
     return taking('sink');
   }
-  if (name === 'skipRecords') {
-    return taking('ids');
+  if (name === 'skipRecords' || name === 'keyIndex') {
+    return taking(name === 'keyIndex' ? 'prefix' : 'ids');
   }
   const allowed = ALLOWED_CONFIG[name];
   if (!('least' in allowed)) {

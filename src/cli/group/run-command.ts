@@ -12,6 +12,7 @@ import { UsageError } from '../failure.ts';
 import { packageVersion } from '../package-version.ts';
 import type { Session } from '../session.ts';
 import { TASK_NAMES, settingFlag, settingsOf } from './config-flags.ts';
+import { openKeyIndex } from './key-index.ts';
 import { statusTeller, taskLogger, warningTeller } from './task-remarks.ts';
 
 export interface OriginFlags {
@@ -115,11 +116,13 @@ async function runUntil(stop: AbortController, session: Session, group: string, 
       signal,
       log,
       onStatus: statusTeller(session),
-      openSink: ({ config, ...opening }) => {
+      openSink: async ({ config, ...opening }) => {
         // A task's own dead-letter sink overrides the policy of its group.
         const implied = own.deadLetter === undefined ? {} : ({ onRefused: 'dead-letter' } as const);
-        const { sink = DEFAULT_GROUP_CONFIG.sink, ...chosen } = { ...config, ...implied, ...own };
-        return openSink(sink, { ...chosen, ...about, ...opening, stream: opening.stream.name });
+        const { sink = DEFAULT_GROUP_CONFIG.sink, keyIndex = '', ...chosen } = { ...config, ...implied, ...own };
+        const { name, values } = opening.stream;
+        const index = keyIndex === '' ? undefined : openKeyIndex(await session.db(), keyIndex, group, opening.stream);
+        return openSink(sink, { ...chosen, ...about, ...opening, stream: name, values, index });
       },
     });
     await task.done;

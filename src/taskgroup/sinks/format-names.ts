@@ -1,6 +1,7 @@
 /** The forms that records can take; apart from their code, which help texts do not need. */
 
-export const FORMATS = ['native', 'debezium', 'cloudevents'] as const;
+/** `debezium-strict` holds only what standard readers accept, and `debezium-schema` adds a schema to each such record. */
+export const FORMATS = ['native', 'debezium', 'debezium-strict', 'debezium-schema', 'cloudevents'] as const;
 export type Format = (typeof FORMATS)[number];
 
 /** How bytes are written. None loses any: `json` falls back to `utf8`, and that to `base64`. */

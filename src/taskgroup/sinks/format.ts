@@ -1,8 +1,11 @@
 /** A record as one line of JSON: braid's own, Debezium's envelope, or that inside a CloudEvent. */
-import { escapeKey, toHex } from '../../base/bytes.ts';
+import { AppError } from '../../base/app-error.ts';
+import { escapeKey, toHex, utf8 } from '../../base/bytes.ts';
 import type { KeyRange } from '../../base/key-range.ts';
+import type { StreamInfo } from '../../changestream/index.ts';
 import { tsMs } from '../../meta/timestamp.ts';
 import type { SinkChange, SinkRecord } from '../sink.ts';
+import { ENVELOPE_SCHEMA, KEY_SCHEMA } from './debezium-schema.ts';
 import { encodeValue, jsonOf, keyFields } from './encoding.ts';
 import type { Encoding, Format } from './format-names.ts';
 
@@ -12,6 +15,8 @@ export interface FormatOptions {
   /** Default `utf8`. */
   readonly encoding?: Encoding | undefined;
   readonly stream: string;
+  /** What the changes hold; default `new`. */
+  readonly values?: StreamInfo['values'] | undefined;
   /** The id of the cluster. */
   readonly cluster: string;
   /** The version of braid. */
@@ -21,6 +26,13 @@ export interface FormatOptions {
 type Shape = (record: SinkRecord, options: FormatOptions, nowMs: number) => object;
 
 export const operationOf = ({ type }: SinkChange): string => (type === 'delete-range' ? 'deleteRange' : type);
+
+export const isStrict = ({ format }: FormatOptions): boolean =>
+  format === 'debezium-strict' || format === 'debezium-schema';
+
+/** A stream of keys only does not know the value, which is not the same as an empty one. */
+const valueOf = ({ type, value }: SinkChange, { values }: FormatOptions): Uint8Array | undefined =>
+  type === 'put' && values !== 'keys' ? value : undefined;
 
 const causeOf = ({ isExpiry }: SinkChange): string => (isExpiry ? 'ttl' : 'client');
 
@@ -50,12 +62,14 @@ function controlFields(record: Exclude<SinkRecord, { readonly type: 'change' }>,
 }
 
 /** Timestamps are strings everywhere: they have more digits than readers of JSON keep. */
-const native: Shape = (record, { encoding = 'utf8' }, nowMs) => {
+const native: Shape = (record, options, nowMs) => {
+  const { encoding = 'utf8' } = options;
   if (record.type !== 'change') {
     return { type: record.type, ...controlFields(record, encoding), deliveredAt: nowMs };
   }
   const { token, change } = record;
-  const value = change.type === 'put' ? encodeValue(change.value, encoding) : undefined;
+  const written = valueOf(change, options);
+  const value = written && encodeValue(written, encoding);
   const old = change.previous && encodeValue(change.previous, encoding);
   return {
     type: 'change',
@@ -78,20 +92,30 @@ const native: Shape = (record, { encoding = 'utf8' }, nowMs) => {
   };
 };
 
-function debeziumChange(change: SinkChange, encoding: Encoding): object {
-  const key = keyFields('key', change.key, encoding);
+/** The text key `/w==` and the byte FF differ only in their encoding, so a primary key needs it in every row. */
+function rowKey(key: Uint8Array, options: FormatOptions): object {
+  const fields = keyFields('key', key, options.encoding ?? 'utf8');
+  return isStrict(options) ? { ...fields, keyEncoding: fields['keyEncoding'] ?? 'utf8' } : fields;
+}
+
+function debeziumChange(change: SinkChange, options: FormatOptions): object {
+  const { format, encoding: wanted = 'utf8' } = options;
+  // A schema gives the value one type, so it cannot be embedded as JSON.
+  const encoding = format === 'debezium-schema' && wanted === 'json' ? 'utf8' : wanted;
+  const key = rowKey(change.key, options);
   const row = (bytes: Uint8Array | undefined): object => {
     const value = bytes && encodeValue(bytes, encoding);
     return { ...key, value: value?.field ?? null, encoding: value?.encoding ?? null };
   };
   switch (change.type) {
     case 'put': {
-      const before = change.previous === undefined ? null : row(change.previous);
-      const written = change.existed === true || before !== null ? 'u' : 'c';
+      const written = change.existed === true || change.previous !== undefined ? 'u' : 'c';
+      const op = change.isInitial === true ? 'r' : written;
+      const hasBefore = change.previous !== undefined || (op === 'u' && isStrict(options));
       return {
-        before,
-        after: { ...row(change.value), expires_at: change.expireAtMs },
-        op: change.isInitial === true ? 'r' : written,
+        before: hasBefore ? row(change.previous) : null,
+        after: { ...row(valueOf(change, options)), expires_at: change.expireAtMs },
+        op,
       };
     }
     case 'delete':
@@ -110,7 +134,7 @@ const debezium: Shape = (record, options, nowMs) => {
   }
   const { token, change } = record;
   return {
-    ...debeziumChange(change, options.encoding ?? 'utf8'),
+    ...debeziumChange(change, options),
     ts_ms: nowMs,
     source: {
       version: options.version,
@@ -128,14 +152,20 @@ const debezium: Shape = (record, options, nowMs) => {
   };
 };
 
-/** The same when a record comes again. Entries of a scan have no number within their commit, so their key stands in. */
+const debeziumSchema: Shape = (record, options, nowMs) => {
+  const payload = debezium(record, options, nowMs);
+  return record.type === 'change' ? { schema: ENVELOPE_SCHEMA, payload } : payload;
+};
+
+/** The same when a record comes again. Entries of a scan and the deletes of a range share a number, so their key counts. */
 function identityOf(record: SinkRecord): string {
   if (record.type !== 'change') {
     const action = record.type === 'reset' ? `-${record.action}` : '';
     return `${'token' in record ? record.token : 'all'}/${record.ts}/${record.type}${action}`;
   }
-  const { ts, number, key, isInitial } = record.change;
-  return `${record.token}/${ts}/${isInitial === true ? `r${toHex(key)}` : number}`;
+  const { ts, number, key, isInitial, isOfRange } = record.change;
+  const ofKey = isOfRange === true ? `d${toHex(key)}` : '';
+  return `${record.token}/${ts}/${isInitial === true ? `r${toHex(key)}` : number}${ofKey}`;
 }
 
 const cloudevents: Shape = (record, options, nowMs) => ({
@@ -150,10 +180,52 @@ const cloudevents: Shape = (record, options, nowMs) => ({
   data: debezium(record, options, nowMs),
 });
 
-const SHAPES: Readonly<Record<Format, Shape>> = { native, debezium, cloudevents };
+const SHAPES: Readonly<Record<Format, Shape>> = {
+  native,
+  debezium,
+  'debezium-strict': debezium,
+  'debezium-schema': debeziumSchema,
+  cloudevents,
+};
 
 /** Without a line end. `nowMs` is the moment of delivery; `more` are fields to add. */
 export function formatRecord(record: SinkRecord, options: FormatOptions, nowMs: number, more?: object): string {
   const shape = Object.assign(SHAPES[options.format ?? 'native'](record, options, nowMs), more);
   return options.encoding === 'json' ? jsonOf(shape) : JSON.stringify(shape);
+}
+
+/** The key of a Kafka record. Kafka Connect reads it with a converter too, so a strict format writes it as JSON. */
+export function formatKey(key: Uint8Array, options: FormatOptions): Uint8Array {
+  if (!isStrict(options)) {
+    return key;
+  }
+  const payload = rowKey(key, options);
+  return utf8(JSON.stringify(options.format === 'debezium-schema' ? { schema: KEY_SCHEMA, payload } : payload));
+}
+
+/** Why a strict format does not write a deleted range. */
+export const rangeRefusal = ({ format }: FormatOptions): AppError =>
+  new AppError('Sink', `the format ${format} has no record for a deleted range`, {
+    hint: 'delete keys one by one, or use a group with --key-index; to add an index to a group, clear the receiver and run "braid group set" and "braid group reset --to initial"',
+  });
+
+/** What standard readers will not be able to read, or will get wrong. */
+export function formatWarning(
+  options: FormatOptions,
+  { isKafka, expandsRanges }: { readonly isKafka: boolean; readonly expandsRanges: boolean },
+): string | undefined {
+  const hasOld = options.values === 'old+new';
+  if (isStrict(options)) {
+    return hasOld
+      ? undefined
+      : 'the "before" row of updates and deletes holds only the key, because previous values are not read; in Flink, declare a primary key and set table.exec.source.cdc-events-duplicate';
+  }
+  const rejected = [
+    ...(hasOld ? [] : ['Flink rejects its updates, which have no "before" row']),
+    ...(expandsRanges ? [] : ['Flink rejects its deleted ranges']),
+    ...(isKafka ? ["Kafka Connect's JsonConverter rejects its record keys"] : []),
+  ];
+  return options.format === 'debezium' && rejected.length > 0
+    ? `standard readers cannot read all of the format debezium: ${rejected.join('; ')}. For them, use --format debezium-strict, and --key-index in a group whose stream has deleted ranges`
+    : undefined;
 }

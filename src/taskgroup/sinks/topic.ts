@@ -6,7 +6,7 @@ import type { Clock } from '../../env/clock.ts';
 import { KafkaCluster, type TopicInfo, type TopicSpec } from '../kafka/cluster.ts';
 import { isHangUp, reasonOf } from '../kafka/failure.ts';
 import { type OutgoingRecord, Producer } from '../kafka/producer.ts';
-import { type FormatOptions, operationOf } from './format.ts';
+import { formatKey, type FormatOptions, operationOf } from './format.ts';
 import { BatchFailure, type Formatted, type Outlet } from './outlet.ts';
 import type { TopicTarget } from './target.ts';
 
@@ -39,6 +39,7 @@ export class TopicOutlet implements Outlet {
   readonly batchMax: Outlet['batchMax'] = { bytes: BATCH_BYTES, records: Number.POSITIVE_INFINITY };
   readonly #kafka: KafkaCluster;
   readonly #target: TopicTarget;
+  readonly #format: FormatOptions;
   readonly #warn: TopicOptions['warn'];
   readonly #topic: TopicSpec;
   readonly #controlTopic: TopicSpec | undefined;
@@ -47,10 +48,12 @@ export class TopicOutlet implements Outlet {
   readonly #contentType: Readonly<Record<string, string>>;
   #partitions: { readonly count: number; readonly askedMs: number } | undefined;
 
-  private constructor(kafka: KafkaCluster, target: TopicTarget, { format, warn }: TopicOptions) {
+  private constructor(kafka: KafkaCluster, target: TopicTarget, options: TopicOptions) {
+    const { format, warn } = options;
     const { topic, partitions, controlTopic } = target;
     this.#kafka = kafka;
     this.#target = target;
+    this.#format = options;
     this.#warn = warn;
     this.#topic = { name: topic, partitions, settings: TOPIC_SETTINGS };
     this.#controlTopic =
@@ -134,9 +137,10 @@ export class TopicOutlet implements Outlet {
       const key = utf8(`deleteRange/${token}/${change.ts}/${change.number}`);
       return Array.from({ length: partitions }, (_, partition) => ({ partition, key, ...content }));
     }
+    const key = formatKey(change.key, this.#format);
     // As Kafka's Java producer chooses, so that the topic can be joined with others.
-    const partition = (this.#kafka.library.murmur2(Buffer.from(change.key)) & 0x7fff_ffff) % partitions;
-    const one = { partition, key: change.key, ...content };
+    const partition = (this.#kafka.library.murmur2(Buffer.from(key)) & 0x7fff_ffff) % partitions;
+    const one = { partition, key, ...content };
     return change.type === 'delete' && this.#target.hasTombstones
       ? [one, { ...one, value: undefined, headers }]
       : [one];

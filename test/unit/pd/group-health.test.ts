@@ -33,7 +33,12 @@ interface Case extends Partial<Omit<GroupFacts, 'group' | 'open'>> {
 
 function problemsOf({ lagMs = 1_000, group, state = 'OPEN', progress, ...facts }: Case): string[] {
   const ts = String(tsAt(NOW_MS - lagMs));
-  const partition = { state, start: '', end: '', progress: { ts, number: 0, watermark: ts, ...progress } } as PartitionRecord;
+  const partition = {
+    state,
+    start: '',
+    end: '',
+    progress: { ts, number: 0, watermark: ts, ...progress },
+  } as PartitionRecord;
   return groupProblems({
     group: {
       name: 'mail',

@@ -4,8 +4,8 @@ import { describe, expect, test } from 'vitest';
 import { utf8 } from '../../../src/base/bytes.ts';
 import { parseKafkaAddress } from '../../../src/taskgroup/kafka/address.ts';
 import type { SinkRecord } from '../../../src/taskgroup/sink.ts';
-import type { Encoding, Format } from '../../../src/taskgroup/sinks/format-names.ts';
-import { formatRecord } from '../../../src/taskgroup/sinks/format.ts';
+import { type Encoding, ENCODINGS, type Format, FORMATS } from '../../../src/taskgroup/sinks/format-names.ts';
+import { formatKey, formatRecord, formatWarning } from '../../../src/taskgroup/sinks/format.ts';
 import { parseSink } from '../../../src/taskgroup/sinks/target.ts';
 import { changeOf, ORIGIN, TS, WATERMARK } from '../../support/sink-records.ts';
 
@@ -82,6 +82,46 @@ describe('formats', () => {
     [{ op: 'm', message: { prefix: 'deleteRange' } }, range],
   ])('Debezium, $op', (expected, record) => {
     expect(parsed(record, 'debezium')).toMatchObject(expected);
+  });
+
+  test.each(FORMATS)('%s tells a value that a stream of keys omits from an empty one', (format) => {
+    for (const more of [{}, { isInitial: true }, { existed: true }]) {
+      for (const encoding of ENCODINGS) {
+        const of = (values: 'keys' | 'new'): string =>
+          formatRecord(changeOf('k', '', more), { ...ORIGIN, format, encoding, values }, 9);
+        expect([of('keys').includes('"value":""'), of('new').includes('"value":""')]).toEqual([false, true]);
+      }
+    }
+  });
+
+  test('strict Debezium gives every update a before row, and every key its encoding', () => {
+    const key = { key: 'k', keyEncoding: 'utf8' };
+    expect(parsed(changeOf('k', 'v', { existed: true }), 'debezium-strict')).toMatchObject({
+      before: { ...key, value: null },
+      after: { ...key, value: 'v' },
+      op: 'u',
+    });
+    expect(parsed(changeOf('k', 'v', { existed: true, isInitial: true }), 'debezium-strict')['before']).toBeNull();
+    const keyIn = (format: Format): string => Buffer.from(formatKey(utf8('k'), { ...ORIGIN, format })).toString();
+    expect([keyIn('debezium'), keyIn('debezium-strict')]).toEqual(['k', JSON.stringify(key)]);
+  });
+
+  test('Debezium warns of exactly what standard readers reject', () => {
+    const warning = (format: Format, isSafe: boolean): string | undefined =>
+      formatWarning(
+        { ...ORIGIN, format, values: isSafe ? 'old+new' : 'new' },
+        { isKafka: !isSafe, expandsRanges: isSafe },
+      );
+    expect(warning('debezium', false)).toMatch(/updates.*deleted ranges.*record keys/);
+    expect(warning('debezium-strict', false)).toMatch(/primary key/);
+    expect([warning('debezium', true), warning('debezium-schema', true), warning('native', false)].join('')).toBe('');
+  });
+
+  test('the deletes of a range have different CloudEvents ids', () => {
+    const [a, b] = ['a', 'b'].map((key) =>
+      parsed(changeOf(key, '', { type: 'delete', isOfRange: true }), 'cloudevents'),
+    );
+    expect(a?.['id']).not.toBe(b?.['id']);
   });
 
   test('CloudEvents', () => {

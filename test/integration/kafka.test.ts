@@ -34,10 +34,13 @@ import { type Conditions, type Destination, type Fault, sinkContract } from '../
 import { freePorts } from '../support/free-ports.ts';
 import { BROKER_START_MS, canRunBroker, startBroker, type TestBroker } from '../support/kafka-broker.ts';
 import { ManualClock } from '../support/manual-clock.ts';
+import { splitAtKafka } from '../support/manual-page.ts';
 import { MemoryGroups } from '../support/memory-group.ts';
 import { changeOf, TS, testSink, WANTED, WATERMARK } from '../support/sink-records.ts';
+import { readText } from '../tidy/source-tree.ts';
 import { TestCluster, waitFor } from './cluster.ts';
 import { STREAM, Tasks, Writer, createStream, keyOf } from './group/tasks.ts';
+import { runGuide } from './run-guide.ts';
 
 let broker: TestBroker;
 let admin: Admin;
@@ -205,6 +208,12 @@ describe.skipIf(!canRunBroker())('Kafka', () => {
     expect((await batches.next()).value?.changes).toMatchObject([{ value: utf8('behind it') }]);
     expect((await admin.describeGroups({ groups: ['program'] })).get('program')?.members.size).toBe(1);
     await batches.return();
+  });
+
+  test('the Kafka examples of the manual work and print what is shown', { timeout: 240_000 }, async () => {
+    const { after } = splitAtKafka(readText('docs/developing/sinks.md'));
+    expect(after).toContain('braid group run');
+    await runGuide(after, Number(new URL(broker.url).port));
   });
 
   test('shows the group on its heartbeat topic, and each task in a group of its own on the sync topic', async () => {

@@ -18,7 +18,7 @@ const SERVER = /^(npm ci && npm start|(npx )?braid dev\b)/;
 const DEV_READY = /^Ctrl-C stops.*\n/m;
 const READY = /^ready\b|generation \d+, reads/m;
 /** The machines that pages name. All of them are this one in a test. */
-const OTHER_ADDRESS = /\b10\.0\.0\.\d+(:\d+)?|\b127\.0\.0\.1:2390\b/g;
+const OTHER_ADDRESS = /\b10\.0\.0\.\d+(:\d+)?|\b127\.0\.0\.1:(?:2390|8088)\b/g;
 
 /** A shell in its own process group, so that Ctrl-C reaches everything that it started. */
 class Terminal {
@@ -83,6 +83,11 @@ export class PageRunner implements AsyncDisposable {
     this.#ports = new Map([[FIRST_PD, port]]);
     this.#nextPort = port + PORTS;
     this.#shell = new Terminal([], cwd, { ...env, BRAID_PD: `127.0.0.1:${port}` });
+  }
+
+  /** Replaces an address that the page shows with a port on which the test has started a server. */
+  standIn(address: string, port: number): void {
+    this.#ports.set(address, port);
   }
 
   async run(steps: readonly PageStep[]): Promise<void> {

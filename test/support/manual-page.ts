@@ -86,6 +86,12 @@ export function stepsOf(page: string, isLong: boolean): PageStep[] {
   return steps;
 }
 
+/** The examples after the marker `<!-- tested with Kafka -->` need a broker, and run in a cluster of their own. */
+export function splitAtKafka(page: string): { readonly before: string; readonly after: string } {
+  const [before = '', after = ''] = page.split(/^<!-- tested with Kafka -->$/m);
+  return { before, after };
+}
+
 const QUANTITY = /\d+(?:[.,]\d+)*(?:(?: ?(?:[KMGT]iB|B)|ms|s)\b)?/g;
 
 /** Column widths depend on the values, so runs of spaces and empty lines are not compared. */

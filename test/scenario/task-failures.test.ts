@@ -3,6 +3,7 @@ import { describe, expect, test } from 'vitest';
 import { AppError } from '../../src/base/app-error.ts';
 import { describeGroup, type GroupView } from '../../src/taskgroup/describe.ts';
 import { KafkaError } from '../../src/taskgroup/kafka/failure.ts';
+import { Latch } from '../../src/taskgroup/run/patience.ts';
 import type { Sink, SinkRecord } from '../../src/taskgroup/sink.ts';
 import type { TaskOptions } from '../../src/taskgroup/task-options.ts';
 import { GroupWorld, type TaskProcess } from '../sim/group/world.ts';
@@ -54,6 +55,20 @@ describe('a task whose sink is not ready', () => {
     sink.isUp = true;
     await world.run(10_000);
     expect(sink.records.filter(({ type }) => type === 'change')).toHaveLength(1);
+  });
+
+  test('misses nothing that is written while a slow sink prepares', async () => {
+    const world = new GroupWorld(1, 1);
+    const records: SinkRecord[] = [];
+    const prepared = new Latch();
+    const write: Sink['write'] = (more) => Promise.resolve(void records.push(...more));
+    world.start({ from: { type: 'now' }, ...sinkOf({ prepare: () => prepared.opened, write }) });
+    await world.run(1_000);
+    world.stream.write(1);
+    await world.run(5_000);
+    prepared.open();
+    await world.run(5_000);
+    expect(records.filter(({ type }) => type === 'change')).toHaveLength(1);
   });
 
   test('does not join again after it has lost its membership', async () => {

@@ -5,8 +5,11 @@ import { beginGroup } from '../origin.ts';
 import type { Sink } from '../sink.ts';
 import type { TaskOptions } from '../task-options.ts';
 import { storeTaskFailure } from './failures.ts';
-import { isRefusal, persist, STOPPED } from './patience.ts';
+import { isRefusal, persist, STOPPED, settlesWithin } from './patience.ts';
 import { isSinkBroken } from './reader.ts';
+
+/** A destination that drops packets takes long to fail, so the start is reserved after this time at the latest. */
+const QUICK_MS = 500;
 
 interface WaitOptions extends TaskOptions {
   readonly info: StreamInfo;
@@ -29,22 +32,23 @@ async function reserveStart(options: WaitOptions): Promise<void> {
 export async function awaitSink(sink: Sink, options: WaitOptions): Promise<void> {
   const { env, backend, taskID, signal } = options;
   const sinceMs = env.clock.wallMs();
-  let isReserved = false;
+  let reserving: Promise<void> | undefined;
+  const reserve = (): Promise<void> =>
+    (reserving ??= persist({ env, signal, what: 'find the first partitions', isFinal: isRefusal }, () =>
+      reserveStart(options),
+    ));
   const attempt = async (): Promise<void> => {
-    try {
-      await sink.prepare?.(signal);
-    } catch (error) {
+    const preparing = sink.prepare?.(signal);
+    if (preparing !== undefined && !(await settlesWithin(env.clock, QUICK_MS, preparing))) {
+      await reserve();
+    }
+    await preparing?.catch(async (error: unknown) => {
       if (!isSinkBroken(error) && !signal.aborted) {
-        if (!isReserved) {
-          await persist({ env, signal, what: 'find the first partitions', isFinal: isRefusal }, () =>
-            reserveStart(options),
-          );
-          isReserved = true;
-        }
+        await reserve();
         await storeTaskFailure(backend.checkpoints, taskID, error, sinceMs);
       }
       throw error;
-    }
+    });
   };
   await persist({ env, signal, what: 'join until the sink is ready', isFinal: isSinkBroken }, attempt).catch(
     (error: unknown) => {

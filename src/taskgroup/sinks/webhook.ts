@@ -15,6 +15,7 @@ const BODY_STATUSES = [400, 413, 422];
 const TEMPORARY_STATUSES = [408, 425, 429];
 /** Not implemented and HTTP version not supported are the server errors that do not pass. */
 const PERMANENT_SERVER_STATUSES = [501, 505];
+const CONNECT_MS = 10_000;
 const RETRY_AFTER_MS_MAX = 300_000;
 
 /** The codes of connection errors that no retry fixes, with their hints. */
@@ -68,7 +69,8 @@ export class WebhookOutlet implements Outlet {
   async prepare(signal: AbortSignal): Promise<void> {
     await this.#authorization();
     try {
-      await withinTime(this.#clock, this.#target.timeoutMs, [signal], (ended) => this.#client.reach(ended));
+      const limitMs = Math.min(this.#target.timeoutMs, CONNECT_MS);
+      await withinTime(this.#clock, limitMs, [signal], (ended) => this.#client.reach(ended));
     } catch (error) {
       signal.throwIfAborted();
       throw this.#connectionFailure(error as NodeJS.ErrnoException);

@@ -161,14 +161,14 @@ function history(facts: GroupFacts): GroupProblem | undefined {
     return {
       code: 'GroupHistoryCut',
       cause: 'retention',
-      message: `${position}, and any later changes are being deleted: ${limit}`,
+      message: `${position}, and any later changes may already be deleted: ${limit}`,
       hint: `${hint}; ${recover}`,
     };
   }
   return {
     code: 'GroupHistoryExpiring',
     cause: 'retention',
-    message: `${position}, and any later changes start to be deleted in ${formatDurationMs(leftMs)}: ${limit}`,
+    message: `${position}, and any later changes may be deleted in ${formatDurationMs(leftMs)}: ${limit}`,
     hint,
   };
 }

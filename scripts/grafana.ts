@@ -67,7 +67,7 @@ const ROWS: Readonly<Record<string, readonly Panel[]>> = {
   ],
   'Streams and task groups': [
     ['Lag', 's', max('group', 'braid_group_lag_seconds')],
-    ['Problems', 'short', max('group, code, cause', 'braid_group_problem')],
+    ['Problems', 'short', max('group, code', 'braid_group_problem')],
     ['Partitions', 'short', max('group, state', 'braid_group_partitions')],
     [
       'Retention used',

@@ -33,8 +33,16 @@ export interface GroupMember {
 /** Of a group that was given no settings. */
 export const NO_CONFIG = '{}';
 
+export const GROUP_PROBLEM_CODES = [
+  'GroupDegraded',
+  'GroupHistoryCut',
+  'GroupHistoryExpiring',
+  'GroupStalled',
+  'GroupLagging',
+] as const;
+
 export interface GroupProblem {
-  readonly code: 'GroupDegraded' | 'GroupHistoryCut' | 'GroupHistoryExpiring' | 'GroupStalled' | 'GroupLagging';
+  readonly code: (typeof GROUP_PROBLEM_CODES)[number];
   /** The cause as one of a few fixed words, for the labels of metrics. */
   readonly cause: string;
   /** Names the group and the cause. */

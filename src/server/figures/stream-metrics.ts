@@ -1,5 +1,5 @@
 /** Metrics of streams and task groups, from the leader of the placement service. Partitions are counted, never named. */
-import type { GroupSummary } from '../../meta/task-group.ts';
+import { GROUP_PROBLEM_CODES, type GroupSummary } from '../../meta/task-group.ts';
 import { livePins, type Stream } from '../../pd/stream/stream.ts';
 import { by, type Metrics, only, type Samples } from '../metrics.ts';
 import { groupSummaries } from '../pd/group-summary.ts';
@@ -38,7 +38,10 @@ export function addStreamMetrics(metrics: Metrics, leading: Leading): void {
   ofGroups('braid_group_state', '1 for the state that the group is in.', ({ state }) =>
     by('state', { empty: 0, rebalancing: 0, stable: 0, degraded: 0, [state]: 1 }),
   );
-  ofGroups('braid_group_problem', '1 for each problem that "braid group list" shows.', ({ problems }) =>
-    problems.map(({ code, cause }) => [{ code, cause }, 1]),
+  ofGroups('braid_group_problem', '1 for each problem that "braid group list" shows, otherwise 0.', ({ problems }) =>
+    GROUP_PROBLEM_CODES.map((code) => {
+      const cause = problems.find((problem) => problem.code === code)?.cause;
+      return [{ code, cause: cause ?? 'none' }, Number(cause !== undefined)];
+    }),
   );
 }

@@ -1,11 +1,12 @@
 /**
- * How long after the answer to a put those who watch its key see it, in braid and in etcd, one after the other:
+ * How long after the answer to a put those who watch its key see it, in braid and in etcd, and what idle watchers cost writers:
  *
  *   npm run bench:watch                          1, 100 and 1000 watchers
- *   npm run bench:watch -- --watchers 10 --puts 500
+ *   npm run bench:watch -- --watchers 10 --puts 500 --idle-watchers 0
  *
  * One client writes, one put after the other. All watchers follow the same prefix in this process: braid's in one client, where
- * they share pages, etcd's on streams of their own over a few connections. A delivery before the answer counts as zero.
+ * they share pages, etcd's on streams of their own over a few connections. A delivery before the answer counts as zero,
+ * so the time from the start of the put is printed, too.
  */
 import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
@@ -15,20 +16,24 @@ import { prefix } from '../src/client/kv/ranges.ts';
 import { connect } from '../src/client/real.ts';
 import { Histogram } from '../src/cli/bench/histogram.ts';
 import { formatUs } from '../src/cli/bench/shapes.ts';
-import { formatTable } from '../src/cli/output/table.ts';
+import { type Column, formatTable } from '../src/cli/output/table.ts';
 import { startBraid } from './braid-cluster.ts';
 import { findEtcd, startEtcd } from './etcd/etcd-cluster.ts';
 import { EtcdTarget } from './etcd/etcd-target.ts';
 import { EtcdWatcher } from './etcd/etcd-watcher.ts';
+import { measureWatchCost, type WatchCost } from './watch-cost.ts';
 
 const PREFIX = 'watched/';
 const VALUE = Buffer.alloc(256, 'v');
-const WARM_UP_PUTS = 50;
+/** Enough for the JavaScript compiler to reach its steady state. */
+const WARM_UP_PUTS = 500;
 const US_PER_MS = 1000;
 
 interface Flags {
   readonly watchers: string;
   readonly puts: string;
+  readonly idleWatchers: string;
+  readonly rounds: string;
 }
 
 interface Peer {
@@ -76,8 +81,13 @@ async function openEtcd(directory: string): Promise<Peer> {
   };
 }
 
-/** Delivery times of all watchers, in microseconds behind the answer. */
-async function measure(peer: Peer, watchers: number, puts: number): Promise<Histogram> {
+/** Delivery times of all watchers, in microseconds. */
+interface Latency {
+  readonly afterAnswer: Histogram;
+  readonly afterStart: Histogram;
+}
+
+async function measure(peer: Peer, watchers: number, puts: number): Promise<Latency> {
   const seen = new Map<string, { left: number; times: number[]; done: () => void }>();
   const onKey = (key: string): void => {
     const entry = seen.get(key);
@@ -90,60 +100,109 @@ async function measure(peer: Peer, watchers: number, puts: number): Promise<Hist
     }
   };
   await Promise.all(Array.from({ length: watchers }, () => peer.watch(onKey)));
-  const histogram = new Histogram();
+  const latency = { afterAnswer: new Histogram(), afterStart: new Histogram() };
   for (let i = -WARM_UP_PUTS; i < puts; i++) {
     const key = `${PREFIX}${i}`;
     const times: number[] = [];
     const delivered = new Promise<void>((done) => seen.set(key, { left: watchers, times, done }));
+    const startedMs = performance.now();
     await peer.put(key);
     const answeredMs = performance.now();
     await delivered;
     seen.delete(key);
     if (i >= 0) {
       for (const atMs of times) {
-        histogram.record(Math.max(0, Math.round((atMs - answeredMs) * US_PER_MS)));
+        latency.afterAnswer.record(Math.max(0, Math.round((atMs - answeredMs) * US_PER_MS)));
+        latency.afterStart.record(Math.round((atMs - startedMs) * US_PER_MS));
       }
     }
   }
-  return histogram;
+  return latency;
 }
 
 const flags = new Command()
   .option('--watchers <counts>', 'how many watch at a time, separated by commas', '1,100,1000')
-  .option('--puts <count>', 'puts that are measured', '300')
+  .option('--puts <count>', 'puts that are measured', '500')
+  .option(
+    '--idle-watchers <count>',
+    'watchers of disjoint prefixes whose cost to puts is measured; 0 skips this',
+    '10000',
+  )
+  .option('--rounds <count>', 'rounds of puts beside the idle watchers', '30')
   .parse()
   .opts<Flags>();
 
-const rows: { peer: string; watchers: number; p50: number; p99: number }[] = [];
-for (const watchers of flags.watchers.split(',').map(Number)) {
-  for (const [name, open] of [
-    ['braid', openBraid],
-    ['etcd', openEtcd],
-  ] as const) {
-    if (name === 'etcd' && findEtcd() === undefined) {
-      process.stderr.write('etcd is not installed: braid alone\n');
-      continue;
-    }
-    const directory = mkdtempSync(join(tmpdir(), 'braid-watch-'));
-    const peer = await open(directory);
-    try {
-      const histogram = await measure(peer, watchers, Number(flags.puts));
-      rows.push({ peer: name, watchers, p50: histogram.quantile(0.5), p99: histogram.quantile(0.99) });
-    } finally {
-      await peer.close();
-      rmSync(directory, { recursive: true, force: true });
-    }
+async function inDirectory<T>(work: (directory: string) => Promise<T>): Promise<T> {
+  const directory = mkdtempSync(join(tmpdir(), 'braid-watch-'));
+  try {
+    return await work(directory);
+  } finally {
+    rmSync(directory, { recursive: true, force: true });
   }
 }
+
+const latencyOf = (open: typeof openBraid, watchers: number): Promise<Latency> =>
+  inDirectory(async (directory) => {
+    const peer = await open(directory);
+    try {
+      return await measure(peer, watchers, Number(flags.puts));
+    } finally {
+      await peer.close();
+    }
+  });
+
+const hasEtcd = findEtcd() !== undefined;
+if (!hasEtcd) {
+  process.stderr.write('etcd is not installed: braid alone\n');
+}
+const rows: { peer: string; watchers: number; latency: Latency; etcd?: Latency | undefined }[] = [];
+for (const watchers of flags.watchers.split(',').map(Number)) {
+  const latency = await latencyOf(openBraid, watchers);
+  const etcd = hasEtcd ? await latencyOf(openEtcd, watchers) : undefined;
+  rows.push({ peer: 'braid', watchers, latency, etcd }, ...(etcd ? [{ peer: 'etcd', watchers, latency: etcd }] : []));
+}
+type Row = (typeof rows)[number];
+const quantile = (head: string, of: keyof Latency, share: number): Column<Row> => ({
+  head,
+  cell: ({ latency }) => formatUs(latency[of].quantile(share)),
+  align: 'right',
+});
+const ratio = (head: string, of: keyof Latency): Column<Row> => ({
+  head,
+  cell: ({ latency, etcd }) =>
+    etcd === undefined ? '' : (latency[of].quantile(0.5) / Math.max(1, etcd[of].quantile(0.5))).toFixed(2),
+  align: 'right',
+});
 process.stdout.write(
-  formatTable(
+  formatTable<Row>(
     [
-      { head: 'peer', cell: ({ peer }: (typeof rows)[number]) => peer },
+      { head: 'peer', cell: ({ peer }) => peer },
       { head: 'watchers', cell: ({ watchers }) => watchers, align: 'right' },
-      { head: 'p50', cell: ({ p50 }) => formatUs(p50), align: 'right' },
-      { head: 'p99', cell: ({ p99 }) => formatUs(p99), align: 'right' },
+      quantile('p50', 'afterAnswer', 0.5),
+      quantile('p99', 'afterAnswer', 0.99),
+      ratio('p50 to etcd', 'afterAnswer'),
+      quantile('p50 from start', 'afterStart', 0.5),
+      ratio('to etcd', 'afterStart'),
     ],
     rows,
     true,
   ),
 );
+
+if (Number(flags.idleWatchers) > 0) {
+  const costs = await inDirectory((directory) =>
+    measureWatchCost(directory, Number(flags.idleWatchers), Number(flags.rounds)),
+  );
+  const table = formatTable<WatchCost>(
+    [
+      { head: 'writing clients', cell: ({ clients }) => clients, align: 'right' },
+      { head: 'idle watchers', cell: ({ watchers }) => watchers, align: 'right' },
+      { head: 'puts/s', cell: ({ putsPerSecond }) => Math.round(putsPerSecond), align: 'right' },
+      { head: 'to no watcher', cell: ({ toNone }) => toNone.toFixed(2), align: 'right' },
+      { head: 'to one watcher', cell: ({ toOne }) => toOne.toFixed(2), align: 'right' },
+    ],
+    costs,
+    true,
+  );
+  process.stdout.write(`\n${table}`);
+}

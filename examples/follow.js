@@ -11,11 +11,15 @@ const db = (await connect({ pd: [pd] })).withCodec({ key: utf8, value: utf8 });
 
 const saved = await readFile(file, 'utf8').catch(() => undefined);
 try {
-  for await (const change of db.watch(prefix(range), saved === undefined ? { initial: true } : { from: saved })) {
-    process.stdout.write(`${change.type} ${change.key} ${change.value ?? ''}\n`);
-    if (change.position !== undefined) {
+  const watch = db.watch(prefix(range), saved === undefined ? { initial: true } : { from: saved });
+  for await (const event of watch.events()) {
+    if (event.type !== 'synced' && event.type !== 'progress') {
+      process.stdout.write(`${event.type} ${event.key} ${event.value ?? ''}\n`);
+    }
+    // Progress keeps the saved position recent while nothing changes. The entries of the initial scan have no position.
+    if (event.position !== undefined) {
       // The rename is atomic, so a crash cannot leave a partly written position.
-      await writeFile(`${file}.new`, change.position);
+      await writeFile(`${file}.new`, event.position);
       await rename(`${file}.new`, file);
     }
   }

@@ -2,9 +2,11 @@
 
 const BOUNDARY = 'src/region/changes/boundary.ts';
 const EXECUTE = 'src/region/changes/execute.ts';
+const FEEDS = 'src/region/changes/feeds.ts';
 const OUTDATED = 'src/region/changes/outdated.ts';
 const READ = 'src/region/changes/read.ts';
 const RECORDER = 'src/region/changes/recorder.ts';
+const SUMMARIES = 'src/region/changes/summaries.ts';
 const WATCH = 'src/changestream/watch.ts';
 
 /** Sets up races of a few milliseconds, and times beyond a short history, which seeds seldom reach. */
@@ -145,8 +147,8 @@ const LIST = [
     name: 'recording-ends-under-a-stream',
     test: APPLY_TEST,
     file: OUTDATED,
-    find: ' && streamsOver(orders, range).length === 0;',
-    replace: ';',
+    find: 'streamsOver(orders, range).length === 0;',
+    replace: 'true;',
   },
   {
     name: 'parent-kept-by-the-range-of-its-holder',
@@ -165,6 +167,37 @@ const LIST = [
     file: RECORDER,
     find: 'this.bytes = recordedBytes(',
     replace: 'this.bytes = 0 * recordedBytes(',
+  },
+  {
+    name: 'deleted-range-wakes-no-reader',
+    test: 'test/unit/region/feeds.test.ts',
+    file: FEEDS,
+    find: 'rangesOverlap(range, change))',
+    replace: 'range === change)',
+  },
+  {
+    name: 'filter-drops-deleted-ranges',
+    file: READ,
+    find: '? rangesOverlap(range, change) :',
+    replace: '? false :',
+  },
+  {
+    name: 'summary-omits-deletes',
+    file: SUMMARIES,
+    find: '    this.#summary.noteKey(key, this.#keysMax);\n    this.#target.delete(',
+    replace: '    this.#target.delete(',
+  },
+  {
+    name: 'merged-summary-omits-the-source',
+    file: SUMMARIES,
+    find: '[own, other]',
+    replace: '[own]',
+  },
+  {
+    name: 'watch-continues-without-proof',
+    file: 'src/changestream/recovery.ts',
+    find: 'isUnchanged &&= answer.isUnchanged;',
+    replace: '',
   },
 ];
 

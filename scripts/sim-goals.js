@@ -90,13 +90,15 @@ export const GOALS = [
   },
   ...['split', 'merged', 'rolled back', 'merged by snapshot', 'installed', 'moved away']
     .map((event) => `recorded replicas ${event}`)
-    .concat('recording stores crashed', 'watch-forgotten', 'watch-resumed')
+    .concat('recording stores crashed', 'watch-forgotten', 'watch-resumed', 'watch-proved-unchanged')
     .map((name) => ({ name, profiles: ['history'], actions: name })),
-  ...['chained merges read', 'truncations of history', 'watermarks of quiet regions'].map((name) => ({
-    name,
-    profiles: ['history'],
-    checks: name,
-  })),
+  ...['chained merges read', 'truncations of history', 'watermarks of quiet regions', 'progress of watches'].map(
+    (name) => ({
+      name,
+      profiles: ['history'],
+      checks: name,
+    }),
+  ),
   { name: 'a store recovers from a stalled disk', profiles: ['storage'], marks: 'the disk is no longer stalled' },
   { name: 'paused regions merge', profiles: ['maintenance'], checks: 'merges while paused' },
   { name: 'a replica is created by a message', profiles: LITE, marks: 'created a replica for a message' },

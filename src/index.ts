@@ -84,7 +84,15 @@ export type {
   Streams,
   StreamSummary,
 } from './client/admin/streams.ts';
-export { type Change, Watch, type WatchOptions } from './client/watch/typed-watch.ts';
+export type { WatchState } from './changestream/connection.ts';
+export type { Change, RangeBound } from './client/watch/decode-change.ts';
+export {
+  type ReachedOptions,
+  Watch,
+  type WatchEvent,
+  type WatchOptions,
+  type WatchProgress,
+} from './client/watch/typed-watch.ts';
 export {
   type DocumentChange,
   type DocumentCondition,

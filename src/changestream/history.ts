@@ -1,4 +1,5 @@
 /** The history of changes as readers know it: parts, their changes, and what stores answer about them. */
+import type { KeyRange } from '../base/key-range.ts';
 import type { Clock } from '../env/clock.ts';
 import { type HistoryPart, tokenOf } from '../meta/capture.ts';
 import type { ChangePosition, RawChange } from './change.ts';
@@ -44,9 +45,13 @@ export type HistoryReply =
       readonly throughTs: bigint | undefined;
       /** The same, but it moves on in a quiet region; never a position to read from. */
       readonly watermarkTs: bigint | undefined;
+      /** Where to continue if there is more. Without it, the reader continues after the last change. */
+      readonly next?: ChangePosition | undefined;
     }
   /** The part, or what follows the asked position, was forgotten. */
   | { readonly type: 'forgotten' }
+  /** `end` is where the region ends. */
+  | { readonly type: 'checked'; readonly isUnchanged: boolean; readonly end: Uint8Array }
   | {
       readonly type: 'parts';
       readonly parts: readonly KnownPart[];
@@ -58,23 +63,46 @@ export type HistoryReply =
 
 export type ReplyOfType<T extends HistoryReply['type']> = Extract<HistoryReply, { readonly type: T }>;
 
+export interface PageOptions {
+  /** Only changes of these keys are wanted. Stores before 0.6.0 send the others, too. */
+  readonly range: KeyRange;
+  readonly signal?: AbortSignal | undefined;
+  /** The wait may be extended while the client has many other reads waiting. */
+  readonly mayWaitLonger?: boolean;
+  /** The page must come from the leader, which alone gives the watermark of a quiet region. */
+  readonly needsLeader?: boolean;
+  /** Called when an attempt has failed and the read is tried again. */
+  readonly onRetry?: ((cause: unknown) => void) | undefined;
+}
+
 /** How readers reach the region of a key. Every call ends by a deadline, or with its signal. */
 export interface HistoryAccess {
   readonly clock: Clock;
   /** Where the region of a key ends, as far as that is known without asking its store. */
   regionEnd(key: Uint8Array, signal?: AbortSignal): Promise<Uint8Array>;
   capture(key: Uint8Array, terms: CaptureTerms, signal?: AbortSignal): Promise<ReplyOfType<'captured'>>;
+  /** As {@link capture}, but a recent call for the same region may serve instead. */
+  renew(key: Uint8Array, terms: CaptureTerms, signal?: AbortSignal): Promise<HistoryPart>;
+  /** Whether the keys of the range in its first region certainly had no change after `afterTs` and up to `throughTs`. */
+  checkUnchanged(
+    range: KeyRange,
+    afterTs: bigint,
+    throughTs: bigint,
+    signal?: AbortSignal,
+  ): Promise<ReplyOfType<'checked'>>;
   parts(key: Uint8Array, signal?: AbortSignal): Promise<ReplyOfType<'parts'>>;
   page(
     part: PartName,
     after: ChangePosition,
     waitMs: number,
-    signal?: AbortSignal,
+    options: PageOptions,
   ): Promise<ReplyOfType<'changes' | 'forgotten'>>;
+  /** Runs `task` once the current page has been delivered to all watches that share it. */
+  afterDelivery(task: () => void): void;
   /** When to ask again after so many failures; undefined if that is of no use. */
   retryMs(cause: unknown, failures: number): number | undefined;
   /** What users are told. */
-  error(kind: 'gap' | 'aborted' | 'unsettled' | 'no-position' | 'other-range', cause?: unknown): Error;
+  error(kind: 'gap' | 'aborted' | 'closed' | 'unsettled' | 'no-position' | 'other-range', cause?: unknown): Error;
 }
 
 export type PartName = Pick<HistoryPart, 'start' | 'openTs'>;

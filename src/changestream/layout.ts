@@ -32,7 +32,7 @@ export interface LayoutContext extends Walk {
 
 /** Sees to it that every region of the range records its changes. */
 export const recordAll = ({ terms, ...walk }: LayoutContext): Promise<void> =>
-  visitAll(walk, async (key) => (await walk.access.capture(key, terms, walk.signal)).part.end);
+  visitAll(walk, async (key) => (await walk.access.renew(key, terms, walk.signal)).end);
 
 /** As {@link recordAll}; answers where the history of the regions stands now. */
 export async function captureAll(context: LayoutContext): Promise<readonly Reached[]> {
@@ -151,11 +151,10 @@ function partsAt(
 }
 
 /** Regions forget at their own pace: what lies before a part that is gone or cut would lead into a gap, and is left out. */
-function oldestOf(
+export function usableParts(
   lineage: ReadonlyMap<string, KnownPart | undefined>,
-  written: readonly Reached[],
   range: KeyRange,
-): Omit<Beginning, 'recordedTs'> {
+): ReadonlyMap<string, KnownPart> {
   const kept = [...lineage.values()].flatMap((part) => part ?? []);
   const isGone = (part: HistoryPart): boolean => lineage.get(nameOf(part)) === undefined;
   const holes: HistoryPart[] = kept.flatMap(({ parents }) => parents.filter(isGone));
@@ -175,8 +174,17 @@ function oldestOf(
       holes.push(part);
     }
   }
+  return usable;
+}
+
+function oldestOf(
+  lineage: ReadonlyMap<string, KnownPart | undefined>,
+  written: readonly Reached[],
+  range: KeyRange,
+): Omit<Beginning, 'recordedTs'> {
+  const usable = usableParts(lineage, range);
   // A recording that has ended meanwhile is told by the first read.
-  const reached = written.filter(isGone);
+  const reached = written.filter((part) => lineage.get(nameOf(part)) === undefined);
   const waiting: Child[] = [];
   for (const part of usable.values()) {
     const parents = part.parents.filter((parent) => usable.has(nameOf(parent)));

@@ -35,3 +35,10 @@ export function waitMsOf({ waitMsMax }: Pace, parts: number, regionId: number): 
   const share = 1 - (regionId % WAIT_LENGTHS) / (2 * WAIT_LENGTHS);
   return Math.max(WAIT_MS_MIN, Math.round(share * Math.min(waitMsMax, parts * WAIT_MS_PER_PART)));
 }
+
+const WAIT_MS_PER_READ = 20;
+const SHARED_WAIT_MS_MAX = MINUTE_MS;
+
+/** Thousands of idle watches in one client would keep it busy with empty pages, so each waits longer when there are many. */
+export const extendedWaitMs = (waitMs: number, waitingReads: number, random: number): number =>
+  Math.max(waitMs, Math.round((1 - random / 2) * Math.min(SHARED_WAIT_MS_MAX, waitingReads * WAIT_MS_PER_READ)));

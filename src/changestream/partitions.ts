@@ -59,17 +59,24 @@ export const partitionReader = (access: HistoryAccess): Pick<ChangeSource, 'root
     let changes: readonly RawChange[] = [];
     // Stores cut pages by size, also inside a commit.
     for (let from: ChangePosition = after; ; ) {
-      const page = await access.page(partition, from, changes.length === 0 ? waitMs : 0, signal);
+      const page = await access.page(partition, from, changes.length === 0 ? waitMs : 0, {
+        range: stream.range,
+        signal,
+      });
       if (page.type === 'forgotten') {
         return { type: 'gap' };
       }
       const { closing, throughTs, watermarkTs = 0n } = page;
       changes = [...changes, ...page.changes];
-      from = changes.at(-1) ?? after;
+      from = page.next ?? changes.at(-1) ?? from;
       const lastTs = from.ts;
+      // A page that holds only changes of other keys moves the position, too.
+      const passedTs = changes.length === 0 && lastTs > after.ts + 1n ? lastTs - 1n : undefined;
       const wholeTs =
         closing?.endTs ??
-        (throughTs === undefined ? changes.findLast(({ ts }) => ts < lastTs)?.ts : laterTs(throughTs, lastTs));
+        (throughTs === undefined
+          ? (changes.findLast(({ ts }) => ts < lastTs)?.ts ?? passedTs)
+          : laterTs(throughTs, lastTs));
       if (wholeTs !== undefined) {
         const ts = laterTs(wholeTs, after.ts);
         return {

@@ -5,8 +5,8 @@
 import type { ChangePosition } from './change.ts';
 import { encodePosition, type Progress, type Reached } from './position.ts';
 
-/** Steps behind a picture before the next one is worth its price. */
-const STEPS_MIN = 1_024;
+/** The steps after a picture before the next one is worth its price. With more, they outlive the young generation of the heap. */
+const STEPS_MIN = 16;
 
 /** What changes only with a new picture. */
 export type Setting = Omit<Progress, 'reached' | 'othersAfterTs'>;

@@ -4,10 +4,13 @@
  * parts behind it; they begin when all that lie before them have been read, and so every key has its changes in order.
  */
 import { onAbort } from '../base/abort.ts';
-import type { KeyRange } from '../base/key-range.ts';
+import { type KeyRange, rangeContains } from '../base/key-range.ts';
 import type { TimerId } from '../env/clock.ts';
+import { earlierTs, laterTs } from '../meta/timestamp.ts';
 import { behind, type ChangePosition, clip, type RawChange } from './change.ts';
-import { type Closing, type HistoryAccess, nameOf, type ReplyOfType, tokenOf } from './history.ts';
+import { Connection, type StateListener } from './connection.ts';
+import { type Goal, Goals } from './goals.ts';
+import { type Closing, type HistoryAccess, nameOf, type PageOptions, type ReplyOfType, tokenOf } from './history.ts';
 import { regionKeys, type Walk } from './lanes.ts';
 import {
   type Beginning,
@@ -15,13 +18,21 @@ import {
   childrenIn,
   continues,
   findBeginning,
-  type Known,
   type LayoutContext,
   recordAll,
 } from './layout.ts';
 import { type Pace, paceOf, WIDE_FROM_PARTS, waitMsOf } from './pace.ts';
-import { decodePosition, type Expected, markOf, type Reached, stillAhead } from './position.ts';
+import {
+  decodePosition,
+  type Expected,
+  markOf,
+  type Progress,
+  type Reached,
+  stillAhead,
+  throughTs,
+} from './position.ts';
 import { type Moment, NO_SETTING, ProgressLog, type Setting } from './progress-log.ts';
+import { findContinuation, type Standing } from './recovery.ts';
 import { passScanned, type Scanned } from './scanned.ts';
 import type { StartPoint } from './source.ts';
 
@@ -33,6 +44,7 @@ export interface WatchOptions {
   readonly start: WatchStart;
   readonly keepsPrevious: boolean;
   readonly signal: AbortSignal | undefined;
+  readonly onState?: StateListener | undefined;
 }
 
 export interface WatchedChange {
@@ -45,6 +57,13 @@ interface Reading extends Reached {
   readonly name: string;
   readonly token: string;
   after: ChangePosition;
+  /** No change up to this timestamp will follow. In a quiet region it is later than the position. */
+  watermarkTs: bigint;
+  /** Its page has arrived, and was not read to its end yet. */
+  hasPage: boolean;
+  isProbed: boolean;
+  readonly options: PageOptions;
+  readonly askAgain: () => void;
 }
 
 /** An answer that was not read to its end yet. */
@@ -53,6 +72,11 @@ interface Fetched {
   readonly page: ReplyOfType<'changes'>;
   next: number;
 }
+
+/** While changes are delivered, which carry positions themselves, progress is reported at most this often. */
+const PROGRESS_MS = 1_000;
+
+const completeTs = (part: Reading): bigint => laterTs(throughTs(part), part.watermarkTs);
 
 const expectedOf = ({ parents, ...part }: Child): Expected => ({ ...part, missing: parents.map(nameOf) });
 
@@ -71,20 +95,36 @@ export class RawWatch {
   readonly #timers: Set<TimerId> = new Set();
   readonly #forgetSignal: (() => void) | undefined;
   #wake: () => void = () => {};
+  /** The watch is looking for retained history to continue with, and reads nothing meanwhile. */
+  #isRecovering = false;
+  #goals: Goals<Reading> | undefined;
+  #revision = 0n;
+  /** Which kind of page has moved the watch since progress was last considered. */
+  #movedBy: 'changes' | 'heartbeat' | undefined = 'heartbeat';
+  /** The latest progress; undefined if the reader wants none. */
+  #reported: { readonly revision: bigint; readonly atMs: number } | undefined;
+  readonly connection: Connection;
   #failure: { readonly cause: unknown } | undefined;
   /** Resolves when every region of the range records its changes: whatever is written from then on is seen. */
   readonly ready: Promise<void>;
 
-  constructor({ access, range, start, keepsPrevious, signal }: WatchOptions) {
+  constructor({ access, range, start, keepsPrevious, signal, onState }: WatchOptions) {
+    this.connection = new Connection(access.clock, (state, cause) => {
+      try {
+        onState?.(state, cause);
+      } catch (error) {
+        this.fail(error);
+      }
+    });
     this.#walk = { access, range, signal: this.#stopped.signal };
     this.#keepsPrevious = keepsPrevious;
     this.#forgetSignal =
-      signal === undefined ? undefined : onAbort(signal, () => this.#fail(access.error('aborted', signal.reason)));
+      signal === undefined ? undefined : onAbort(signal, () => this.fail(access.error('aborted', signal.reason)));
     // While one waits for the signal, those who come and go with every page cost next to nothing.
     onAbort(this.ended, () => this.#onEnded());
     this.ready = this.#begin(start);
     // Who reads hears of it, too; nobody has to look at both.
-    this.ready.catch((cause: unknown) => this.#fail(cause));
+    this.ready.catch((cause: unknown) => this.fail(cause));
   }
 
   /** Where to go on after a restart: behind everything that was read. */
@@ -102,21 +142,64 @@ export class RawWatch {
     this.#note({ scanned });
   }
 
-  /** The next change; undefined when the watch was closed. */
-  async next(): Promise<WatchedChange | undefined> {
-    while (!this.#isEnded) {
+  /** Every change up to this revision has been read. */
+  get revision(): bigint {
+    if (this.#parts.size > 0) {
+      this.#revision = laterTs(this.#revision, [...this.#parts.values()].map(completeTs).reduce(earlierTs));
+    }
+    return this.#revision;
+  }
+
+  /**
+   * Returns what is there to read, without waiting. It throws if the watch has failed.
+   * - `progress`: {@link moment} or {@link revision} has moved, and no change is waiting. It comes only if it is asked for.
+   * - `nothing`: call again after {@link changed}.
+   */
+  poll(withProgress: boolean): WatchedChange | 'progress' | 'nothing' | 'closed' {
+    if (!this.#isEnded) {
+      // The reader is back, so it has handled everything that it was given.
+      this.#goals?.settle();
       const change = this.#take();
       if (change !== undefined) {
         return change;
       }
-      await new Promise<void>((resolve) => {
-        this.#wake = resolve;
-      });
+      this.#goals?.settle();
+      return withProgress && this.#isProgressDue() ? 'progress' : 'nothing';
     }
     if (this.#failure !== undefined) {
       throw this.#failure.cause;
     }
-    return undefined;
+    return 'closed';
+  }
+
+  /** Resolves when {@link poll} may have something new. */
+  changed(): Promise<void> {
+    return this.#isEnded ? Promise.resolve() : new Promise(this.#setWake);
+  }
+
+  readonly #setWake = (wake: () => void): void => {
+    this.#wake = wake;
+  };
+
+  /**
+   * Resolves when the reader has handled every change up to a revision, of one key or of all.
+   * @param signal ends the wait, which then rejects with its reason
+   */
+  reached(goal: Goal, signal: AbortSignal | undefined): Promise<void> {
+    if (this.#isEnded) {
+      return Promise.reject(this.#endCause);
+    }
+    this.#goals ??= new Goals({
+      partsBefore: (one) => this.#partsBefore(one),
+      probe: (part) => this.#probe(part),
+      later: (delayMs, run) => this.#later(delayMs, run),
+    });
+    this.#wake();
+    return this.#goals.wait(goal, signal);
+  }
+
+  get #endCause(): Error {
+    return (this.#failure?.cause as Error | undefined) ?? this.#walk.access.error('closed');
   }
 
   close(): void {
@@ -130,9 +213,12 @@ export class RawWatch {
       this.#walk.access.clock.clearTimer(timer);
     }
     this.#wake();
+    this.#goals?.fail(this.#endCause);
+    this.connection.onEnded(this.#failure?.cause);
   }
 
-  #fail(cause: unknown): void {
+  /** Ends the watch with an error, unless it has ended already. */
+  fail(cause: unknown): void {
     if (!this.#isEnded) {
       this.#failure = { cause };
       this.close();
@@ -152,35 +238,69 @@ export class RawWatch {
   }
 
   async #begin(start: WatchStart): Promise<void> {
-    if (start.type === 'position') {
-      await this.#resume(start.position);
-    } else {
-      const { reached, waiting, recordedTs } = await this.#find(start);
-      this.#readAll(reached, { expected: waiting.map(expectedOf), recordedTs, rangeMark: markOf(this.#walk.range) });
-    }
-    this.#later(this.#pace.renewMs, () => this.#renew());
-  }
-
-  async #resume(position: string): Promise<void> {
     const { access, range } = this.#walk;
-    const progress = decodePosition(position);
     const rangeMark = markOf(range);
-    if (progress === undefined || (progress.rangeMark ?? rangeMark) !== rangeMark) {
+    const progress = start.type === 'position' ? decodePosition(start.position) : undefined;
+    if (start.type === 'position' && (progress === undefined || (progress.rangeMark ?? rangeMark) !== rangeMark)) {
       throw access.error(progress === undefined ? 'no-position' : 'other-range');
     }
-    const { reached, othersAfterTs: ts, ...setting } = progress;
-    // With all parts listed this only renews the recording.
-    const found = await this.#find(ts === undefined ? { type: 'now' } : { type: 'time', ts }, progress);
-    this.#readAll(ts === undefined ? reached : found.reached, { ...setting, rangeMark });
+    this.#pace = paceOf((await regionKeys(this.#walk, WIDE_FROM_PARTS)).length);
+    this.#setting = { ...NO_SETTING, scanned: progress?.scanned ?? [], rangeMark };
+    await (progress === undefined ? this.#beginAt(start as StartPoint) : this.#resume(progress));
+    this.#later(this.#pace.renewMs, () => this.#renew());
+    this.connection.onReady();
   }
 
-  async #find(from: StartPoint, known?: Known): Promise<Beginning> {
-    this.#pace = paceOf((await regionKeys(this.#walk, WIDE_FROM_PARTS)).length);
-    const found = await findBeginning(this.#layout, from, known);
+  async #beginAt(from: StartPoint): Promise<void> {
+    const found = await findBeginning(this.#layout, from);
+    const othersAfterTs = from.type === 'time' ? from.ts : undefined;
+    this.#readFrom(found === 'gap' ? await this.#continuation({ reached: [], expected: [], othersAfterTs }) : found);
+  }
+
+  async #resume(progress: Progress): Promise<void> {
+    const { reached, expected, recordedTs, othersAfterTs: ts } = progress;
+    // With all parts listed this only renews the recording.
+    const found = await findBeginning(
+      this.#layout,
+      ts === undefined ? { type: 'now' } : { type: 'time', ts },
+      progress,
+    );
+    if (found === 'gap') {
+      this.#readFrom(await this.#continuation(progress));
+    } else {
+      this.#readAll(ts === undefined ? reached : found.reached, { expected, recordedTs });
+    }
+  }
+
+  async #continuation(standing: Standing): Promise<Beginning> {
+    const found = await findContinuation(this.#layout, standing);
     if (found === 'gap') {
       throw this.#walk.access.error('gap');
     }
     return found;
+  }
+
+  #readFrom({ reached, waiting, recordedTs }: Beginning): void {
+    this.#readAll(reached, { expected: waiting.map(expectedOf), recordedTs });
+  }
+
+  /** Some of the history is gone. Pages that were not read yet are dropped, and are fetched again from the new beginning. */
+  #recover(failures: number = 0): void {
+    const parts = [...this.#parts.values()];
+    this.#isRecovering = true;
+    this.#fetched.length = 0;
+    this.#continuation({ reached: parts, expected: this.#setting.expected, othersAfterTs: undefined }).then(
+      (found) => {
+        this.#isRecovering = false;
+        this.#parts.clear();
+        this.#readFrom(found);
+        [this, ...parts].forEach((activity) => this.connection.onSuccess(activity));
+      },
+      (cause: unknown) => {
+        this.connection.onFailure(this, cause);
+        this.#retry(cause, failures, () => this.#recover(failures + 1));
+      },
+    );
   }
 
   #renew(failures: number = 0): void {
@@ -194,7 +314,7 @@ export class RawWatch {
   #retry(cause: unknown, failures: number, again: () => void): void {
     const delayMs = this.#walk.access.retryMs(cause, failures);
     if (delayMs === undefined) {
-      this.#fail(cause);
+      this.fail(cause);
     } else {
       this.#later(delayMs, again);
     }
@@ -222,7 +342,25 @@ export class RawWatch {
     const readings = parts.map((part) => {
       // A spread would give every reading a shape of its own.
       const { start, end, openTs, regionId, after } = part;
-      const reading: Reading = { start, end, openTs, regionId, after, name: nameOf(part), token: tokenOf(part) };
+      const reading: Reading = {
+        start,
+        end,
+        openTs,
+        regionId,
+        after,
+        name: nameOf(part),
+        token: tokenOf(part),
+        watermarkTs: 0n,
+        hasPage: false,
+        isProbed: false,
+        askAgain: () => this.#ask(reading),
+        options: {
+          range: this.#walk.range,
+          signal: this.ended,
+          mayWaitLonger: true,
+          onRetry: (cause) => this.#isCurrent(reading) && this.connection.onFailure(reading, cause),
+        },
+      };
       this.#parts.set(reading.name, reading);
       return reading;
     });
@@ -232,24 +370,42 @@ export class RawWatch {
     this.#note(changed);
   }
 
+  #isCurrent(part: Reading): boolean {
+    return !this.#isEnded && !this.#isRecovering && this.#parts.get(part.name) === part;
+  }
+
   #ask(part: Reading, failures: number = 0): void {
-    const { access } = this.#walk;
-    if (this.#isEnded) {
+    if (!this.#isCurrent(part)) {
       return;
     }
-    const waitMs = waitMsOf(this.#pace, this.#parts.size, part.regionId);
-    access.page(part, part.after, waitMs, this.ended).then(
-      (page) => {
-        if (page.type === 'forgotten') {
-          this.#fail(access.error('gap'));
-        } else {
-          this.#queue({ part, page, next: 0 });
-          this.#wake();
+    // After a failure the answer must not wait, because it also tells that the region is back.
+    const waitMs = failures > 0 ? 0 : waitMsOf(this.#pace, this.#parts.size, part.regionId);
+    this.#walk.access.page(part, part.after, waitMs, part.options).then(
+      (page) => this.#isCurrent(part) && this.#onPage(part, page),
+      (cause: unknown) => {
+        if (this.#isCurrent(part)) {
+          // Whatever failed, the history is where it was.
+          this.connection.onFailure(part, cause);
+          this.#retry(cause, failures, () => this.#ask(part, failures + 1));
         }
       },
-      // Whatever failed, the history is where it was.
-      (cause: unknown) => this.#retry(cause, failures, () => this.#ask(part, failures + 1)),
     );
+  }
+
+  #onPage(part: Reading, page: ReplyOfType<'changes' | 'forgotten'>): void {
+    if (page.type === 'forgotten') {
+      this.#recover();
+      return;
+    }
+    this.connection.onSuccess(part);
+    const isStill = page.changes.length === 0 && page.watermarkTs === part.after.ts;
+    part.hasPage = true;
+    this.#queue({ part, page, next: 0 });
+    if (isStill && this.#reported !== undefined) {
+      // A follower of a quiet region cannot tell that time has passed, but a reader of progress must hear it.
+      this.#probe(part);
+    }
+    this.#wake();
   }
 
   /** The next change of any part, in turn. */
@@ -277,23 +433,33 @@ export class RawWatch {
     if (fetched.next < page.changes.length) {
       this.#fetched.push(fetched);
     } else if (page.closing === undefined) {
-      if (page.throughTs !== undefined && page.throughTs >= part.after.ts) {
-        this.#advance(part, behind(page.throughTs));
-      }
-      // First the change is delivered, to all watches that share the page.
-      this.#walk.access.clock.defer(() => this.#ask(part), 'client-watch');
+      part.hasPage = false;
+      this.#pass(part, page);
+      this.#walk.access.afterDelivery(part.askAgain);
     } else {
-      this.#finish(part.name, page.closing);
+      this.#finish(part, page.closing);
     }
   }
 
-  #finish(own: string, closing: Closing): void {
-    const { access, range } = this.#walk;
+  /** Moves a part to the end of a page whose changes have all been read. */
+  #pass(part: Reading, { changes, throughTs: ts, watermarkTs = 0n, next }: ReplyOfType<'changes'>): void {
+    const after = ts === undefined ? next : behind(ts);
+    if (after !== undefined && after.ts >= part.after.ts) {
+      this.#advance(part, after);
+    }
+    part.watermarkTs = laterTs(part.watermarkTs, watermarkTs);
+    this.#movedBy = changes.length === 0 ? 'heartbeat' : (this.#movedBy ?? 'changes');
+  }
+
+  #finish(part: Reading, closing: Closing): void {
+    const { range } = this.#walk;
+    const own = part.name;
     const { expected, recordedTs } = this.#setting;
     const children = childrenIn(range, closing);
     // A neighbour whose recording has ended is no parent. Its own reading tells the gap, too, but perhaps behind later changes.
     if (children.some((child) => child.openTs > recordedTs && !continues(child, range))) {
-      this.#fail(access.error('gap'));
+      this.#advance(part, behind(closing.endTs));
+      this.#recover();
       return;
     }
     this.#parts.delete(own);
@@ -314,5 +480,55 @@ export class RawWatch {
     if (this.#log.step(part.name, after)) {
       this.#note({ scanned: stillAhead(this.#setting.scanned, [...this.#parts.values()]) });
     }
+  }
+
+  // ------------------------------------------------------------------------------------------------- progress
+
+  #isProgressDue(): boolean {
+    const movedBy = this.#movedBy;
+    if (movedBy === undefined) {
+      return false;
+    }
+    this.#movedBy = undefined;
+    const atMs = this.#walk.access.clock.monoMs();
+    const last = this.#reported;
+    const isDue =
+      last === undefined ||
+      atMs - last.atMs >= PROGRESS_MS ||
+      (movedBy === 'heartbeat' && this.revision > last.revision);
+    if (isDue) {
+      this.#reported = { revision: this.revision, atMs };
+    }
+    return isDue;
+  }
+
+  /** The parts that may still have a change which a goal waits for. */
+  #partsBefore({ ts, key }: Goal): readonly Reading[] {
+    const parts = [...this.#parts.values()];
+    const holders = key === undefined ? [] : parts.filter((part) => rangeContains(part, key));
+    return (holders.length > 0 ? holders : parts).filter((part) => completeTs(part) < ts);
+  }
+
+  /** Asks the leader how far a part is complete, without waiting for its long poll. Changes still come with that poll. */
+  #probe(part: Reading): void {
+    if (part.isProbed || part.hasPage || !this.#isCurrent(part)) {
+      return;
+    }
+    const { access, range, signal } = this.#walk;
+    part.isProbed = true;
+    access.page(part, part.after, 0, { range, signal, needsLeader: true }).then(
+      (page) => {
+        part.isProbed = false;
+        const isEmpty = page.type === 'changes' && page.changes.length === 0 && page.closing === undefined;
+        if (isEmpty && !part.hasPage && this.#isCurrent(part)) {
+          this.#pass(part, { ...page, next: undefined });
+          this.#wake();
+        }
+      },
+      // The long poll meets the same failure, and decides what it means.
+      () => {
+        part.isProbed = false;
+      },
+    );
   }
 }

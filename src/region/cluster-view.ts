@@ -16,6 +16,8 @@ import type { StoreId } from '../base/ids.ts';
 const AWAITED_MS = 30_000;
 /** A view that is further ahead does not wait for the cluster. */
 const FAR_AHEAD_MS = 1_000;
+/** A longer time between two orders from PD means that the store or PD was down or suspended. */
+const INTERRUPTION_MS = 60_000;
 
 export class ClusterView {
   /** Stores whose disks are nearly full, as the placement service said last. */
@@ -57,7 +59,10 @@ export class ClusterView {
       const downToMs = isFarAhead ? Math.max(mostMs, offsetMs - (monoMs - this.#observedMs) / 2) : mostMs;
       this.#offsetMs = Math.max(leastMs, Math.min(offsetMs, downToMs));
       this.#observedMs = monoMs;
-      this.#history = { streams: [], crowded: new Map(), ...history, atMs: Math.floor(timeMs) };
+      const atMs = Math.floor(timeMs);
+      const last = this.#history;
+      const sinceMs = last === undefined || atMs - last.atMs > INTERRUPTION_MS ? atMs : (last.sinceMs ?? atMs);
+      this.#history = { streams: [], crowded: new Map(), ...history, atMs, sinceMs };
     }
   }
 

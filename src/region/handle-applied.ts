@@ -1,5 +1,6 @@
 /** What a replica does with the results of applied entries: they arrive after their batch is durable, in log order. */
 import { unreachable } from '../base/assert.ts';
+import { concernsReaders } from './changes/feeds.ts';
 import { onChangePeerApplied } from './membership/change.ts';
 import { onSplitApplied } from './split/propose.ts';
 import { onHashComputed, onHashVerified } from './consistency/compare.ts';
@@ -48,7 +49,7 @@ export function onApplied(replica: Replica, result: ApplyResult): void {
   for (const exec of result.results) {
     onExecResult(replica, exec, firstIndex);
   }
-  if (result.results.length > 0) {
+  if (result.results.some(concernsReaders)) {
     // Whoever reads the history of the region may find its end there, or the region elsewhere.
     replica.ctx.meta.feeds.wake(replica.regionId);
   }

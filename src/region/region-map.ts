@@ -12,6 +12,7 @@ import type { PeerMessage } from '../codec/peer-message.ts';
 import type { Region } from '../meta/region.ts';
 import { ExpiryQueue } from './changes/expiry-queue.ts';
 import { Feeds } from './changes/feeds.ts';
+import { Summaries } from './changes/summaries.ts';
 import { StoreCounters } from './counters.ts';
 import { HeardMerges } from './merge/heard-merges.ts';
 import { MergedAway } from './merge/merged-away.ts';
@@ -33,6 +34,7 @@ export class StoreMeta {
   readonly redirects: Redirects = new Redirects();
   readonly expiries: ExpiryQueue = new ExpiryQueue((key) => this.regionOfKey(key));
   readonly feeds: Feeds = new Feeds();
+  readonly summaries: Summaries = new Summaries();
   readonly #pendingMsgs: PeerMessage[] = [];
 
   /** Puts an initialized region into the range index. */

@@ -2,6 +2,8 @@
  * A store: all replicas of one process, as the servers and tools around it use them. What arrives becomes mail of a
  * replica (`mailboxes.ts`), which the rounds of the loop handle (`loop.ts`).
  */
+import type { EndWait, Interest, Wake } from '../region/changes/feeds.ts';
+import type { Summaries } from '../region/changes/summaries.ts';
 import { countBytesRead } from '../region/report/heartbeat.ts';
 import { LeaseClock } from '../raft/lease.ts';
 import type { RegionId } from '../base/ids.ts';
@@ -345,9 +347,18 @@ export class RaftStore {
     return replica === undefined ? 0n : quietThroughTs(replica);
   }
 
-  /** `wake` is called once, when the region has changes or is another one. @returns forgets the wish */
-  awaitChange(region: RegionId, wake: () => void): () => void {
-    return this.#ctx.meta.feeds.wait(region, wake);
+  /** See {@link Feeds.wait}. */
+  awaitChange(region: RegionId, wake: Wake, interest?: Interest): EndWait {
+    const { feeds, regions, expiries } = this.#ctx.meta;
+    const known = regions.get(region);
+    if (known !== undefined && interest !== undefined) {
+      expiries.noteWatched(known, interest.range);
+    }
+    return feeds.wait(region, wake, interest);
+  }
+
+  get summaries(): Summaries {
+    return this.#ctx.meta.summaries;
   }
 
   admin(request: AdminRequest): void {

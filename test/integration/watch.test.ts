@@ -5,9 +5,9 @@ import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { createInterface } from 'node:readline';
-import { afterAll, beforeAll, describe, expect, test } from 'vitest';
+import { afterAll, beforeAll, describe, expect, test, vi } from 'vitest';
 import { utf8 } from '../../src/base/bytes.ts';
-import { type Braid, GapError, prefix } from '../../src/index.ts';
+import { type Braid, from, GapError, json, prefix, utf8 as utf8Codec } from '../../src/index.ts';
 import { startCluster, type TestCluster } from '../../src/testing/index.ts';
 import { brief, carryOut, take, text } from './watching.ts';
 
@@ -19,6 +19,9 @@ describe('watches', () => {
     cluster = await startCluster({ stores: 3 });
     db = await cluster.connect();
   });
+
+  const revisionOf = async (key: string, value: string): Promise<bigint> =>
+    (await db.put(key, value, { details: true })).revision as bigint;
 
   afterAll(async () => {
     await cluster.close();
@@ -36,7 +39,7 @@ describe('watches', () => {
     await view.put('a3', 'z');
     await view.deleteRange(prefix('a'));
     const seen = await take(watch, 5);
-    expect(seen.map(brief)).toEqual(['a1=x', 'a1=y', '-a1', 'a3=z', '-plain/a..plain/b']);
+    expect(seen.map(brief)).toEqual(['a1=x', 'a1=y', '-a1', 'a3=z', '-a..b']);
     const [first, second, third] = seen;
     expect(first?.type === 'put' && first.previous).toBeUndefined();
     expect(second?.type === 'put' && text(second.previous)).toBe('x');
@@ -156,6 +159,89 @@ describe('watches', () => {
     const second = await follow('put follow/d 4', async () => undefined);
     expect([['put follow/d 4'], ['put follow/c 3', 'put follow/d 4']]).toContainEqual(second);
     rmSync(directory, { recursive: true });
+  });
+
+  test('tells when the scan is complete and how far it has come, but only through events()', async () => {
+    const view = db.sub('events/');
+    await view.put('a', '1');
+    const watch = view.watch(prefix(''), { initial: true });
+    const seen: string[] = [];
+    let position = '';
+    const loop = (async () => {
+      for await (const event of watch.events()) {
+        seen.push(event.type);
+        position = event.position ?? position;
+      }
+    })();
+    await watch.synced;
+    expect(seen.slice(0, 2)).toEqual(['put', 'synced']);
+    // No change arrives for a write outside the range.
+    const revision = await revisionOf('events0', 'outside');
+    await watch.reached(revision);
+    await vi.waitFor(() => expect(seen.at(-1)).toBe('progress'));
+    expect(watch.revision).toBeGreaterThanOrEqual(revision);
+    watch.close();
+    await loop;
+    await view.put('b', '2');
+    expect((await take(view.watch(prefix(''), { from: position }), 1)).map(brief)).toEqual(['b=2']);
+    await expect(watch.reached(revision)).rejects.toThrow('the watch was closed');
+  });
+
+  test('follows one key from a revision, and waits for a write in a range of several regions', async () => {
+    const view = db.sub('one/');
+    await carryOut(db, async () => db.admin().splitRegion((await view.locate('m')).id, [utf8('one/m')]));
+    const wide = view.watch(prefix(''), { read: 'follower' });
+    await wide.ready;
+    const seen = take(wide, 4);
+    const first = await revisionOf('one/a', '1');
+    await view.put('aa', 'longer key');
+    const second = await revisionOf('one/a', '2');
+    expect((await take(view.watchKey('a', { from: first }), 1)).map(brief)).toEqual(['a=2']);
+    await wide.reached(second, { key: 'a' });
+    await wide.reached(second);
+    await expect(wide.reached(2n ** 62n, { timeoutMs: 20 })).rejects.toMatchObject({ code: 'DeadlineExceeded' });
+    await view.put('z', '3');
+    expect((await seen).map(brief)).toEqual(['a=1', 'aa=longer key', 'a=2', 'z=3']);
+  });
+
+  test('skips entries that the codecs cannot read, and decodes the bounds of a deleted range', async () => {
+    const view = db.sub('bad/');
+    const typed = view.withCodec({ key: utf8Codec, value: json() });
+    await view.put('a', '{');
+    const [bad, states]: [unknown[], string[]] = [[], []];
+    const watch = typed.watch(prefix(''), {
+      initial: true,
+      onBadEntry: ({ key, error }) => bad.push([text(key), error.code]),
+      onState: (state) => states.push(state),
+    });
+    const changes = watch[Symbol.asyncIterator]();
+    const first = changes.next();
+    await watch.synced;
+    await view.put('b', '}');
+    await view.deleteRange(from('c'));
+    expect((await first).value).toMatchObject({ type: 'deleteRange', key: 'c', end: '', range: from('c') });
+    await view.deleteRange({ start: utf8('a'), end: Uint8Array.of(0x61, 0xff) });
+    expect((await changes.next()).value).toMatchObject({ key: 'a', end: undefined });
+    await changes.return();
+    expect(bad).toEqual([
+      ['a', 'Codec'],
+      ['b', 'Codec'],
+    ]);
+    expect(states).toEqual(['connected', 'closed']);
+  });
+
+  test('a reader that lags receives its own changes from among many pages of others', async () => {
+    const watch = db.watch(prefix('lag/a'));
+    await watch.ready;
+    const { position } = watch;
+    watch.close();
+    await db.put('lag/a1', 'first');
+    for (let i = 0; i < 4; i++) {
+      await db.put(`lag/b${i}`, new Uint8Array(600_000));
+    }
+    await db.put('lag/a2', 'last');
+    const seen = await take(db.watch(prefix('lag/a'), { from: position }), 2);
+    expect(seen.map(brief)).toEqual(['lag/a1=first', 'lag/a2=last']);
   });
 
   test('says so when history is gone', async () => {

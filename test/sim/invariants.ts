@@ -41,6 +41,7 @@
  *   H2   at rest all replicas hold the same history    H3   what was to be kept is not forgotten
  *   H4   the value before a change is the one that was there
  *   H5   no change follows below a watermark           H6   partitions tile keys and time, and name each other
+ *   H7   no change follows below the revision that a watch reports as its progress
  */
 import type { RegionCache } from '../../src/client/core/region-cache.ts';
 import type { PeerMessage } from '../../src/codec/peer-message.ts';

@@ -11,6 +11,7 @@ import { AbortError, UnavailableError } from '../../src/client/core/errors.ts';
 import { CAPTURE, READ_CHANGES } from '../../src/client/watch/history-calls.ts';
 import type { ReadPage } from '../../src/client/watch/read-stream.ts';
 import { SharedPages } from '../../src/client/watch/shared-pages.ts';
+import { SharedRenewals } from '../../src/client/watch/shared-renewals.ts';
 import { toWirePeer } from '../../src/codec/meta-wire.ts';
 import type { Channel, ServiceTable } from '../../src/env/net.ts';
 import type { Rng } from '../../src/env/rng.ts';
@@ -54,13 +55,15 @@ export class WatchCore {
   readonly #host: WatchHost;
   readonly #rng: Rng;
   readonly #services: WeakMap<RaftStore, ServiceTable> = new WeakMap();
-  readonly pages: SharedPages = new SharedPages();
+  readonly pages: SharedPages;
+  readonly renewals: SharedRenewals = new SharedRenewals();
   readonly env: { readonly clock: SimClock; readonly rng: Rng };
 
   constructor(host: WatchHost, rng: Rng) {
     this.#host = host;
     this.#rng = rng;
     this.env = { clock: new SimClock(host.cluster.scheduler, 0, rng.fork('clock')), rng };
+    this.pages = new SharedPages(this.env.clock);
   }
 
   /** Like a cache that knows of no split yet. */

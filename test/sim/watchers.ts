@@ -8,6 +8,7 @@ import type { Moment } from '../../src/changestream/progress-log.ts';
 import { RawWatch, type WatchStart } from '../../src/changestream/watch.ts';
 import type { HistoryAccess } from '../../src/changestream/history.ts';
 import type { Rng } from '../../src/env/rng.ts';
+import { nextOf } from '../support/raw-watch.ts';
 import { keyName } from './case.ts';
 import { violated } from './invariants/observed.ts';
 import type { WatchLife, WatchOracle } from './invariants/watch-oracle.ts';
@@ -20,6 +21,8 @@ const REMEMBERED_MAX = 12;
 /** Time that watchers have to see everything once all is healed. */
 const CATCH_UP_MS = 60_000;
 const LOOK_MS = 250;
+/** Some watchers stay away for up to this long between two watches, which is longer than a short retention. */
+const ABSENCE_MS = 2_500;
 
 export interface WatchersHost {
   readonly cluster: {
@@ -58,6 +61,7 @@ class Watcher {
   readonly #access: HistoryAccess;
   readonly #name: string;
   #isSlow: boolean;
+  #isHurried = false;
   #lives = 0;
   #life: WatchLife | undefined;
   #remembered: Remembered[] = [];
@@ -69,7 +73,15 @@ class Watcher {
     this.#host = host;
     this.#name = name;
     this.#rng = rng;
-    this.#access = host.oracle.partitions.overhear(host.access(rng.fork('core')));
+    const access = host.oracle.partitions.overhear(host.access(rng.fork('core')));
+    this.#access = {
+      ...access,
+      checkUnchanged: async (...args) => {
+        const answer = await access.checkUnchanged(...args);
+        host.count(answer.isUnchanged ? 'watch-proved-unchanged' : 'watch-not-proved');
+        return answer;
+      },
+    };
     this.#isSlow = rng.chance(0.3);
   }
 
@@ -83,6 +95,7 @@ class Watcher {
   /** The time to catch up is the cluster's: a slow reader would sleep through it behind a thousand changes. */
   hurry(): void {
     this.#isSlow = false;
+    this.#isHurried = true;
   }
 
   async stop(): Promise<void> {
@@ -101,6 +114,10 @@ class Watcher {
     while (!this.#isStopped) {
       try {
         await this.#watchOnce();
+        if (!this.#isStopped && !this.#isHurried && this.#rng.chance(0.3)) {
+          this.#watch?.close();
+          await this.#host.cluster.sleep(this.#rng.float() * ABSENCE_MS);
+        }
       } catch (error) {
         if (error instanceof GapError) {
           this.#onGap(error);
@@ -135,7 +152,10 @@ class Watcher {
     const rng = this.#rng;
     const { keys, cluster, kept = ['', ''] } = this.#host;
     const i = rng.below(keys);
-    const [start, end] = rng.chance(0.5) ? kept : [keyName(i), keyName(i + 1 + rng.below(keys))];
+    // A range of one key is often quiet while its region is busy.
+    const [start, end] = rng.chance(0.4)
+      ? kept
+      : [keyName(i), keyName(i + 1 + (rng.chance(0.5) ? 0 : rng.below(keys)))];
     const kind = rng.float();
     const fromTs = BigInt(Math.floor(WALL_START_MS + cluster.scheduler.nowMs - rng.float() * 2_000)) << 18n;
     const isBack = kind >= 0.6 && kind < 0.8;
@@ -149,6 +169,7 @@ class Watcher {
         fromTs: isBack ? fromTs : undefined,
         keepsPrevious: rng.chance(0.3),
         seen: [],
+        completeTs: 0n,
       },
       start: isBack ? { type: 'time', ts: fromTs } : { type: kind < 0.6 ? 'now' : 'earliest' },
     };
@@ -162,6 +183,7 @@ class Watcher {
       return undefined;
     }
     life.seen.length = saved.count;
+    life.completeTs = 0n;
     this.#remembered = [saved];
     return { life, start: { type: 'position', position: saved.moment.encode() } };
   }
@@ -191,11 +213,15 @@ class Watcher {
   async #follow(watch: RawWatch, life: WatchLife): Promise<void> {
     const restartAfter = this.#rng.chance(0.6) ? 1 + this.#rng.below(40) : Number.POSITIVE_INFINITY;
     for (let i = 0; i < restartAfter; i++) {
-      const change = (await watch.next())?.change;
-      if (change === undefined) {
+      const next = await nextOf(watch, true);
+      if (next === undefined) {
         return;
       }
-      this.#host.oracle.onChange(life, change);
+      if (next !== 'progress') {
+        this.#host.oracle.onChange(life, next.change);
+      } else if (this.#host.timesAgree) {
+        this.#host.oracle.onProgress(life, watch.revision);
+      }
       this.#remembered.push({ moment: watch.moment, count: life.seen.length });
       if (this.#remembered.length > REMEMBERED_MAX) {
         this.#remembered.shift();

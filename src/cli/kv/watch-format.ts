@@ -1,6 +1,7 @@
 /** `braid watch --format`: changes as the records that sinks write, for consumers that know those. */
 import { EMPTY_BYTES } from '../../base/bytes.ts';
-import type { Change } from '../../client/watch/typed-watch.ts';
+import type { Change } from '../../client/watch/decode-change.ts';
+import type { WatchProgress } from '../../client/watch/typed-watch.ts';
 import type { SinkRecord } from '../../taskgroup/sink.ts';
 import { type FormatOptions, formatRecord } from '../../taskgroup/sinks/format.ts';
 
@@ -29,3 +30,7 @@ function recordOf(seen: Seen): SinkRecord {
 
 export const formattedLine = (seen: Seen, options: FormatOptions, hasPosition: boolean): string =>
   `${formatRecord(recordOf(seen), options, Date.now(), hasPosition ? { position: seen.position } : undefined)}\n`;
+
+/** No sink format has a record for the progress of a watch, so it has the same form in all of them. */
+export const progressLine = ({ type, revision, position }: WatchProgress): string =>
+  `${JSON.stringify({ type, revision: String(revision), position })}\n`;

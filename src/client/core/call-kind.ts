@@ -64,6 +64,8 @@ export interface CallKind<Args = unknown, Answer = unknown> {
   lastKey?(args: Args): Uint8Array;
   /** If true, a paused region ends the call, whatever the maintenance policy says. */
   endsAtPause?(args: Args): boolean;
+  /** Called when an attempt has failed and the next one has to wait. */
+  onRetry?(args: Args, cause: unknown): void;
   /** The bytes of the keys and values, for the size limits of messages. */
   payloadBytes(args: Args): number;
   /** Describes the call for error messages. */

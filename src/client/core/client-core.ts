@@ -10,6 +10,7 @@ import { RequestRouter } from './request-router.ts';
 import type { ClientEnv } from './store-conn.ts';
 import { Tracer } from './trace.ts';
 import { SharedPages } from '../watch/shared-pages.ts';
+import { SharedRenewals } from '../watch/shared-renewals.ts';
 
 const LOCATE: CallKind<Uint8Array, undefined> = {
   method: '',
@@ -27,7 +28,8 @@ export class ClientCore {
   readonly router: RequestRouter;
   /** Updates of the same key wait for each other here. */
   readonly updates: KeyTurns;
-  readonly pages: SharedPages = new SharedPages();
+  readonly pages: SharedPages;
+  readonly renewals: SharedRenewals = new SharedRenewals();
   /** Undefined where nobody can listen. */
   readonly tracer: Tracer | undefined;
   /** Tasks of groups, which need the connection to store their positions and leave. Each removes itself. */
@@ -40,6 +42,7 @@ export class ClientCore {
     const tracer = (options.onTrace ?? env.telemetry) === undefined ? undefined : new Tracer(this.env, options.onTrace);
     this.tracer = tracer;
     this.pd = new PdClient({ env: this.env, endpoints: options.pd, name: options.name, tracer });
+    this.pages = new SharedPages(this.env.clock);
     this.updates = new KeyTurns(this.env.clock);
     this.router = new RequestRouter({
       env: this.env,

@@ -572,6 +572,7 @@ export class RequestRouter implements StoreConnOwner {
     call.attempts++;
     call.immediate = 0;
     call.phase = 'backoff';
+    call.kind.onRetry?.(call.args, cause);
     const delayMs = Math.max(atLeastMs, backoffMs(this.#env.rng, call.backoffs, REGION_BACKOFF_CAP_MS));
     call.backoffs++;
     if (this.#env.clock.monoMs() + delayMs >= call.dueMs) {

@@ -5,11 +5,11 @@ import type { TimerId } from '../../env/clock.ts';
 import type { SinkReset } from '../../taskgroup/sink.ts';
 import type { RunningTask } from '../../taskgroup/task-options.ts';
 import type { ClientCore } from '../core/client-core.ts';
-import { type EntryCodecs, badEntryHandler } from '../kv/entry-codec.ts';
-import { CodecError, DeadlineExceededError, briefOf } from '../core/errors.ts';
+import type { EntryCodecs } from '../kv/entry-codec.ts';
+import { DeadlineExceededError } from '../core/errors.ts';
 import type { BadEntry } from '../kv/kv-types.ts';
 import { requireKnownOptions, requireTimeoutMs } from '../core/options.ts';
-import { type ChangeContent, decodeChange } from '../watch/typed-watch.ts';
+import { type ChangeContent, decodeOrReport } from '../watch/decode-change.ts';
 import { AckSink, type Page } from './ack-sink.ts';
 import type { Groups } from './groups.ts';
 import { JOIN_OPTIONS, type JoinOptions } from './options.ts';
@@ -194,15 +194,8 @@ export class GroupChanges<K, V> implements AsyncIterable<GroupChange<K, V>>, Asy
         page.ack(index);
         this.#touch(page);
       };
-      let content: ChangeContent<K, V>;
-      try {
-        content = decodeChange(this.#view, raw, page.token);
-      } catch (cause) {
-        if (onBadEntry === undefined) {
-          throw cause;
-        }
-        const error = cause instanceof CodecError ? cause : new CodecError(briefOf(cause), { cause });
-        badEntryHandler(this.#view.prefix, onBadEntry)([raw.key, raw.value], error);
+      const content = decodeOrReport(this.#view, raw, page.token, onBadEntry);
+      if (content === undefined) {
         ack();
         continue;
       }

@@ -5,7 +5,8 @@ import { InvalidArgumentError } from '../core/errors.ts';
 import { requireKnownOptions } from '../core/options.ts';
 import { prefix as prefixRange, requireNonEmptyRange } from '../kv/ranges.ts';
 import type { Streams } from '../admin/streams.ts';
-import type { Change, Watch, WatchOptions } from '../watch/typed-watch.ts';
+import type { Change } from '../watch/decode-change.ts';
+import type { Watch, WatchOptions } from '../watch/typed-watch.ts';
 import type { Acknowledged } from './changes.ts';
 import { viewOfStream } from './stream-view.ts';
 import { requireFlag } from '../core/stray-fields.ts';
@@ -18,8 +19,9 @@ export interface SoloOptions {
   readonly stream?: string;
   readonly prefix?: string | Uint8Array;
   readonly range?: KeyRange;
-  /** `now` (default), `earliest`, `initial` (every entry that is there, then what changes), a moment, or a `position`. */
-  readonly from?: string | Date | undefined;
+  /** `now` (default), `earliest`, `initial` (every entry that is there, then what changes), a moment, a revision or a `position`. */
+  readonly from?: string | Date | bigint | undefined;
+  readonly onBadEntry?: WatchOptions['onBadEntry'];
   /** A change is acknowledged when the loop asks for the next one. */
   readonly autoAck?: boolean;
   /** Ends the loop. */
@@ -57,6 +59,7 @@ export class SoloChanges<K, V> implements AsyncIterable<SoloChange<K, V>>, Async
       'range',
       'from',
       'autoAck',
+      'onBadEntry',
       'signal',
     ]);
     if ([options.stream, options.prefix, options.range].filter((one) => one !== undefined).length !== 1) {
@@ -75,7 +78,7 @@ export class SoloChanges<K, V> implements AsyncIterable<SoloChange<K, V>>, Async
 
   /**
    * Pass it back as `from` to go on behind all that was acknowledged without a gap. Undefined before `ready`, and from
-   * `initial` until the first change behind the entries.
+   * `initial` until all entries are acknowledged. It also advances while the range is quiet.
    */
   get position(): string | undefined {
     const [oldest = this.#latest] = this.#pending;
@@ -99,7 +102,11 @@ export class SoloChanges<K, V> implements AsyncIterable<SoloChange<K, V>>, Async
     try {
       // Nothing is read before the first position is noted. The watch itself tells whether it has failed or was closed.
       await Promise.allSettled([this.ready]);
-      for await (const change of await this.#opened) {
+      for await (const change of (await this.#opened).events()) {
+        if (change.type === 'synced' || change.type === 'progress') {
+          this.#latest = change;
+          continue;
+        }
         const ack = this.#hold(change);
         yield Object.assign(change, { ack });
         if (autoAck === true) {
@@ -129,9 +136,13 @@ export class SoloChanges<K, V> implements AsyncIterable<SoloChange<K, V>>, Async
   }
 
   async #open(host: SoloHost<K, V>): Promise<Watch<K, V>> {
-    const { stream, prefix = '', range = prefixRange(prefix), from = 'now', signal } = this.#options;
+    const { stream, prefix = '', range = prefixRange(prefix), from = 'now', signal, onBadEntry } = this.#options;
     const limits = signal === undefined ? {} : { signal };
-    const options = { ...limits, ...(from === 'initial' ? { initial: true } : { from }) };
+    const options = {
+      ...limits,
+      ...(onBadEntry && { onBadEntry }),
+      ...(from === 'initial' ? { initial: true } : { from }),
+    };
     if (stream === undefined) {
       requireNonEmptyRange(range, 'changes');
       return host.watch(host.rawRange(range), host.view, options);

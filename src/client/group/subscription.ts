@@ -5,7 +5,7 @@ import { Latch, settlesWithin } from '../../taskgroup/run/patience.ts';
 import type { ClientCore } from '../core/client-core.ts';
 import { InvalidArgumentError } from '../core/errors.ts';
 import { requireCount } from '../core/options.ts';
-import type { ChangeContent } from '../watch/typed-watch.ts';
+import type { ChangeContent } from '../watch/decode-change.ts';
 import type { Acknowledged, ChangesOptions } from './changes.ts';
 import type { SoloOptions } from './solo-changes.ts';
 

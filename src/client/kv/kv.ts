@@ -2,7 +2,7 @@
  * The data interface of the SDK. A `Braid` is a cheap immutable view: `sub`, `withCodec` and `with` make further views
  * that share one connection. Bytes passed in are read before the call returns; bytes handed out belong to the caller.
  */
-import { EMPTY_BYTES, concatBytes, copyBytes, equalBytes, keyAfter, prefixEnd } from '../../base/bytes.ts';
+import { concatBytes, copyBytes, EMPTY_BYTES, equalBytes, keyAfter, prefixEnd } from '../../base/bytes.ts';
 import type { KeyRange } from '../../base/key-range.ts';
 import type { Peer, Region } from '../../meta/region.ts';
 import { laterTs, tsAt } from '../../meta/timestamp.ts';
@@ -102,7 +102,8 @@ const SCAN_OPTIONS = [
   'onBadEntry',
   'copy',
 ] as const;
-const WATCH_OPTIONS = [...CALL_OPTIONS, 'from', 'initial', 'previous', 'read'] as const;
+const WATCH_OPTIONS = [...CALL_OPTIONS, 'from', 'initial', 'previous', 'read', 'onBadEntry', 'onState'] as const;
+const REACHED_OPTIONS = [...CALL_OPTIONS, 'key'] as const;
 const CLOSE_OPTIONS = ['drainMs'] as const;
 const CODEC_OPTIONS = ['key', 'value'] as const;
 
@@ -458,6 +459,12 @@ export class Braid<K = Uint8Array, V = Uint8Array> implements AsyncDisposable {
     return this.#watch(this.#range(range), this.#view, options);
   }
 
+  /** Watches a single key, as {@link watch} does a range. */
+  watchKey(key: Input<K>, options: WatchOptions = {}): Watch<K, V> {
+    const start = this.#key(key);
+    return this.#watch({ start, end: keyAfter(start) }, this.#view, options);
+  }
+
   #watch(whole: KeyRange, view: EntryCodecs<K, V>, options: WatchOptions): Watch<K, V> {
     const { timeoutMs, signal, read } = this.#limits(options, 'watch', WATCH_OPTIONS);
     this.#core.requireOpen('watch', signal);
@@ -469,6 +476,10 @@ export class Braid<K = Uint8Array, V = Uint8Array> implements AsyncDisposable {
       keepsPrevious: options.previous ?? false,
       signal,
       view,
+      onBadEntry: requireCallback(options.onBadEntry, 'onBadEntry'),
+      onState: requireCallback(options.onState, 'onState'),
+      rawKey: (key) => this.#rawKey(key),
+      limits: (given) => this.#limits({ timeoutMs, ...given }, 'reached', REACHED_OPTIONS),
       initial: requireFlag(options.initial, 'initial')
         ? (rest, ended) => new RegionData(core, { timeoutMs, signal: ended }).parts(rest)
         : undefined,
@@ -760,11 +771,23 @@ function watchStart(from: WatchOptions['from']): WatchStart {
   if (typeof from === 'string') {
     return { type: 'position', position: from };
   }
-  const ms = typeof from?.getTime === 'function' ? from.getTime() : Number.NaN;
+  if (typeof from === 'bigint' && from >= 0n && from < 2n ** 63n) {
+    return { type: 'time', ts: from };
+  }
+  const ms = typeof from !== 'bigint' && typeof from?.getTime === 'function' ? from.getTime() : Number.NaN;
   if (!(ms >= 0)) {
-    throw new InvalidArgumentError(`watch: from must be 'now', 'earliest', a position or a Date, got ${String(from)}`);
+    throw new InvalidArgumentError(
+      `watch: from must be 'now', 'earliest', a position, a revision or a Date, got ${String(from)}`,
+    );
   }
   return { type: 'time', ts: tsAt(ms) };
+}
+
+function requireCallback<F>(callback: F | undefined, name: string): F | undefined {
+  if (callback !== undefined && typeof callback !== 'function') {
+    throw new InvalidArgumentError(`${name} must be a function, got ${typeof callback}`);
+  }
+  return callback;
 }
 
 function requireReadMode(read: ReadMode | undefined): ReadMode | undefined {

@@ -1,28 +1,30 @@
 /** How readers of changes reach stores through a client, and what its users are told when that fails. */
+import type { KeyRange } from '../../base/key-range.ts';
 import { type HistoryAccess, nameOf } from '../../changestream/history.ts';
+import { extendedWaitMs } from '../../changestream/pace.ts';
 import { backoffMs } from '../core/backoff.ts';
 import type { CallKind } from '../core/call-kind.ts';
 import type { ReadMode } from '../core/call.ts';
 import type { ClientCore } from '../core/client-core.ts';
-import { AbortError, BraidError, GapError, InvalidArgumentError, UnavailableError } from '../core/errors.ts';
-import { CAPTURE, LIST_PARTS, READ_CHANGES } from './history-calls.ts';
+import {
+  AbortError,
+  BraidError,
+  GapError,
+  InvalidArgumentError,
+  UnavailableError,
+  UnsupportedError,
+} from '../core/errors.ts';
+import { CAPTURE, CHECK_UNCHANGED, LIST_PARTS, READ_CHANGES } from './history-calls.ts';
 
 /** A store that holds an answer back so much longer than it was asked to counts as silent. */
 const WAIT_MARGIN_MS = 10_000;
 const BACKOFF_CAP_MS = 2_000;
-const FINAL_CODES: ReadonlySet<string> = new Set([
-  'Unsupported',
-  'ClientClosed',
-  'Aborted',
-  'ServerRefused',
-  'ClusterMismatch',
-  'Codec',
-  'PermissionDenied',
-  'Tls',
-]);
+
+const textOf = (bytes: Uint8Array): string => Buffer.from(bytes).toString('latin1');
 
 /** @param read where pages come from; only leaders begin recordings, and give watermarks of quiet regions */
 export function historyAccess(core: ClientCore, timeoutMs: number, read: ReadMode = 'leader'): HistoryAccess {
+  const { clock, rng } = core.env;
   const run = <Args, Answer>(
     kind: CallKind<Args, Answer>,
     args: Args,
@@ -30,33 +32,45 @@ export function historyAccess(core: ClientCore, timeoutMs: number, read: ReadMod
     signal: AbortSignal | undefined,
     from: ReadMode = 'leader',
   ): Promise<Answer> =>
-    core.run(
-      kind,
-      args,
-      { dueMs: core.env.clock.monoMs() + forMs, timeoutMs: forMs, signal, read: from },
-      (answer) => answer,
-    );
+    core.run(kind, args, { dueMs: clock.monoMs() + forMs, timeoutMs: forMs, signal, read: from }, (answer) => answer);
+  const regionEnd: HistoryAccess['regionEnd'] = async (key, signal) =>
+    (await core.locate(key, { dueMs: clock.monoMs() + timeoutMs, timeoutMs, signal, read: 'leader' })).region.range.end;
+  const capture: HistoryAccess['capture'] = (key, terms, signal) => run(CAPTURE, { key, ...terms }, timeoutMs, signal);
+  // A watch asks for every page with the same range.
+  let named: { readonly range: KeyRange; readonly name: string } | undefined;
   return {
-    clock: core.env.clock,
-    regionEnd: async (key, signal) =>
-      (await core.locate(key, { dueMs: core.env.clock.monoMs() + timeoutMs, timeoutMs, signal, read: 'leader' })).region
-        .range.end,
-    capture: (key, terms, signal) => run(CAPTURE, { key, ...terms }, timeoutMs, signal),
+    clock,
+    regionEnd,
+    capture,
+    renew: async (key, terms, signal) => {
+      const name = JSON.stringify([textOf(await regionEnd(key, signal)), terms]);
+      return core.renewals.join(clock, name, key, async () => (await capture(key, terms, signal)).part);
+    },
+    checkUnchanged: ({ start: key, end }, afterTs, throughTs, signal) =>
+      run(CHECK_UNCHANGED, { key, end, afterTs, throughTs }, timeoutMs, signal).catch((cause: unknown) => {
+        if (cause instanceof UnsupportedError) {
+          // Stores before 0.6.0 keep no summary of changes.
+          return { type: 'checked', isUnchanged: false, end };
+        }
+        throw cause;
+      }),
     parts: (key, signal) => run(LIST_PARTS, { key }, timeoutMs, signal),
-    page: (part, after, waitMs, signal) =>
-      core.pages.join(`${nameOf(part)} ${after.ts}.${after.number} ${waitMs} ${read}`, signal, (unwanted) =>
-        run(
-          READ_CHANGES,
-          { key: part.start, openTs: part.openTs, after, waitMs },
-          waitMs + WAIT_MARGIN_MS,
-          unwanted,
-          read,
-        ),
-      ),
+    page: (part, after, askedMs, options) => {
+      const { range, mayWaitLonger = false, needsLeader = false } = options;
+      const from = needsLeader ? 'leader' : read;
+      if (named?.range !== range) {
+        named = { range, name: JSON.stringify([textOf(range.start), textOf(range.end)]) };
+      }
+      const name = `${named.name} ${nameOf(part)} ${after.ts}.${after.number} ${askedMs} ${from}`;
+      return core.pages.join(name, options, (unwanted, onRetry) => {
+        const waitMs = mayWaitLonger && askedMs > 0 ? extendedWaitMs(askedMs, core.pages.size, rng.float()) : askedMs;
+        const args = { key: part.start, openTs: part.openTs, after, range, waitMs, onRetry };
+        return run(READ_CHANGES, args, waitMs + WAIT_MARGIN_MS, unwanted, from);
+      });
+    },
+    afterDelivery: (task) => core.pages.afterDelivery(task),
     retryMs: (cause, failures) =>
-      cause instanceof BraidError && !FINAL_CODES.has(cause.code)
-        ? backoffMs(core.env.rng, failures, BACKOFF_CAP_MS)
-        : undefined,
+      cause instanceof BraidError && cause.retryable ? backoffMs(rng, failures, BACKOFF_CAP_MS) : undefined,
     error,
   };
 }
@@ -69,11 +83,13 @@ const error: HistoryAccess['error'] = (kind, cause) => {
       });
     case 'aborted':
       return new AbortError('the watch was aborted', { cause });
+    case 'closed':
+      return new AbortError('the watch was closed');
     case 'unsettled':
       return new UnavailableError('the regions of the watched range kept changing', { hint: 'try again' });
     case 'no-position':
       return new InvalidArgumentError('this is not a valid watch position', {
-        hint: 'pass the position property of a change that you received',
+        hint: 'pass the position property of a change that you received; a revision must be a bigint, or given with --revision',
       });
     case 'other-range':
       return new InvalidArgumentError('this position belongs to a watch of a different range', {

@@ -1,5 +1,6 @@
 /** Calls of braid.changes.v1.Changes. Bytes are the receiver's own: pages are kept until they are read. */
 import { EMPTY_BYTES } from '../../base/bytes.ts';
+import type { KeyRange } from '../../base/key-range.ts';
 import type { RawChange } from '../../changestream/change.ts';
 import type { CaptureTerms, HistoryPart, ReplyOfType } from '../../changestream/history.ts';
 import type { ChangePosition } from '../../changestream/index.ts';
@@ -62,7 +63,9 @@ export const CAPTURE: CallKind<OneKey & CaptureTerms, ReplyOfType<'captured'>> =
 interface ChangesArgs extends OneKey {
   readonly openTs: bigint;
   readonly after: ChangePosition;
-  readonly waitMs: number;
+  readonly range: KeyRange;
+  waitMs: number;
+  readonly onRetry: (cause: unknown) => void;
 }
 
 /** Reads the next changes of one part of the history. */
@@ -71,13 +74,19 @@ export const READ_CHANGES: CallKind<ChangesArgs, ReplyOfType<'changes' | 'forgot
   method: changesMethods.readMany.path,
   isWrite: false,
   isLongPoll: true,
-  transport: ownRpc(async ({ key, openTs, after, waitMs }, target) => {
+  onRetry(args, cause) {
+    // The next answer must not wait, because it also tells the reader that the region is back.
+    args.waitMs = 0;
+    args.onRetry(cause);
+  },
+  transport: ownRpc(async ({ key, openTs, after, range, waitMs }, target) => {
     const request = {
       context: target.context,
       startKey: key,
       openTs: String(openTs),
       afterTs: String(after.ts),
       afterNumber: after.number,
+      range: { startKey: range.start, endKey: range.end },
       waitMs,
     };
     const reply = await target.shared(readsOnStream)(request, target.timeoutMs);
@@ -86,7 +95,7 @@ export const READ_CHANGES: CallKind<ChangesArgs, ReplyOfType<'changes' | 'forgot
 };
 
 function changesOf(reply: ReplyOf<typeof changesMethods.read>): ReplyOfType<'changes' | 'forgotten'> {
-  const { closing } = reply;
+  const { closing, next } = reply;
   return reply.isForgotten
     ? { type: 'forgotten' }
     : {
@@ -99,6 +108,7 @@ function changesOf(reply: ReplyOf<typeof changesMethods.read>): ReplyOfType<'cha
         },
         throughTs: known(reply.throughTs),
         watermarkTs: known(reply.watermarkTs),
+        next: next && { ts: BigInt(next.ts), number: next.number },
       };
 }
 
@@ -123,6 +133,29 @@ export const LIST_PARTS: CallKind<OneKey, ReplyOfType<'parts'>> = {
     return (
       refusal(reply.regionError, reply.error) ??
       answered({ type: 'parts', end: Uint8Array.from(reply.endKey), lagMs: reply.lagMs, parts } as const)
+    );
+  }),
+};
+
+interface CheckArgs extends OneKey {
+  /** The end of the range that begins at the key. */
+  readonly end: Uint8Array;
+  readonly afterTs: bigint;
+  readonly throughTs: bigint;
+}
+
+/** Asks the region of the key whether its part of a range had no change during a time. */
+export const CHECK_UNCHANGED: CallKind<CheckArgs, ReplyOfType<'checked'>> = {
+  ...byKey('data-check'),
+  method: changesMethods.checkUnchanged.path,
+  isWrite: false,
+  transport: ownRpc(async ({ key, end, afterTs, throughTs }, { channel, context, timeoutMs }) => {
+    const range = { startKey: key, endKey: end };
+    const request = { context, range, afterTs: String(afterTs), throughTs: String(throughTs) };
+    const reply = await unaryCall(channel, changesMethods.checkUnchanged, request, { timeoutMs });
+    return (
+      refusal(reply.regionError, reply.error) ??
+      answered({ type: 'checked', isUnchanged: reply.isUnchanged, end: Uint8Array.from(reply.endKey) } as const)
     );
   }),
 };

@@ -1,84 +1,83 @@
-/** Watches as users see them: keys and values through the codecs of their view. */
-import { copyBytes, keyAfter } from '../../base/bytes.ts';
-import { isEmptyRange, type KeyRange } from '../../base/key-range.ts';
-import { decodeKey, decodeValue, type EntryCodecs } from '../kv/entry-codec.ts';
-import type { ReadMode } from '../core/call.ts';
-import type { StoredEntry } from '../kv/records.ts';
-import type { CallOptions } from '../core/options.ts';
+/** A watch as programs use it: the initial scan, decoded changes, progress and the connection state. */
+import { onAbort } from '../../base/abort.ts';
+import { EMPTY_BYTES } from '../../base/bytes.ts';
 import type { RawChange } from '../../changestream/change.ts';
+import type { WatchState } from '../../changestream/connection.ts';
 import type { Moment } from '../../changestream/progress-log.ts';
-import type { Scanned } from '../../changestream/scanned.ts';
-import { RawWatch, type WatchedChange, type WatchOptions as RawWatchOptions } from '../../changestream/watch.ts';
-import { sleep } from '../../env/clock.ts';
+import { RawWatch, type WatchOptions as RawWatchOptions } from '../../changestream/watch.ts';
+import type { CallLimits, ReadMode } from '../core/call.ts';
+import { AbortError, DeadlineExceededError, InvalidArgumentError } from '../core/errors.ts';
+import type { CallOptions } from '../core/options.ts';
+import type { EntryCodecs } from '../kv/entry-codec.ts';
+import type { BadEntry, Input } from '../kv/kv-types.ts';
+import type { StoredEntry } from '../kv/records.ts';
+import { type Change, type ChangeContent, decodeOrReport } from './decode-change.ts';
+import { initialPages, type ReadInitial } from './initial-scan.ts';
 
 export interface WatchOptions extends CallOptions {
   /**
-   * Where to begin: `now` (default), at the `position` of a change that was read before, at a moment, or as early as history
-   * is kept. What is not kept any more is a `GapError`, never skipped.
+   * Where to begin: `now` (default), after a `position` that was read before, after a revision, at a moment, or as early as
+   * history is kept. If a change since then may be lost, the watch fails with a `GapError`.
    */
-  readonly from?: 'now' | 'earliest' | Date | string;
+  readonly from?: 'now' | 'earliest' | Date | string | bigint;
   /** Begin with everything that is there, as puts with `isInitial`, then go on with what changes. */
   readonly initial?: boolean;
   /** Changes tell the value that was replaced or deleted, from now on. */
   readonly previous?: boolean;
   /** `follower` takes the changes from another replica than the leader when one can serve; they come a little later. */
   readonly read?: ReadMode;
+  /**
+   * Called for each entry or change that the codecs cannot read, which the watch then leaves out. Without it, such an entry ends
+   * the watch with a CodecError.
+   */
+  readonly onBadEntry?: (entry: BadEntry) => void;
+  /** Called whenever `state` changes. `cause` says why the watch is reconnecting or has failed. If it throws, the watch fails. */
+  readonly onState?: (state: WatchState, cause: unknown) => void;
 }
 
-interface ChangeBase<K> {
-  readonly key: K;
-  /** Grows with every change of the key. All changes of one commit share it. */
+/** `synced` comes once, after the initial scan or at the start. `progress` comes while no change is waiting. */
+export type WatchProgress = ({ readonly type: 'synced' } | { readonly type: 'progress' }) & {
+  /** Every change up to this revision has been delivered. */
   readonly revision: bigint;
-  /** Its number within the commit. */
-  readonly sequence: number;
-  /** Token of the partition that recorded it; empty for what was there at the beginning. */
-  readonly partition: string;
-}
-
-export type Change<K, V> = ChangeContent<K, V> & {
-  /** Pass it back as `from` to go on behind this change. Made when it is read; undefined before the first scan is complete. */
-  readonly position: string | undefined;
+  /** Pass it as `from` to resume here. */
+  readonly position: string;
 };
 
-export type ChangeContent<K, V> =
-  | (ChangeBase<K> & {
-      readonly type: 'put';
-      readonly value: V;
-      /** Unix milliseconds of cluster time; undefined = never. */
-      readonly expiresAt: number | undefined;
-      /** With the option `previous`, or in a stream that keeps them, the value before, if there was one. */
-      readonly previous: V | undefined;
-      /** The key had a value before. */
-      readonly existed: boolean;
-      /** It was there when the watch began. */
-      readonly isInitial: boolean;
-    })
-  | (ChangeBase<K> & {
-      readonly type: 'delete';
-      readonly previous: V | undefined;
-      /** `ttl`: its time was over. */
-      readonly cause: 'client' | 'ttl';
-    })
-  /** All keys from `key` to `end`, without their values. Both are raw. */
-  | (ChangeBase<Uint8Array> & { readonly type: 'deleteRange'; readonly end: Uint8Array });
+export type WatchEvent<K, V> = Change<K, V> | WatchProgress;
 
-/** One region of the range as of one moment. */
-export interface InitialPart extends AsyncIterable<readonly StoredEntry[]> {
-  readonly range: KeyRange;
-  readonly revision: bigint | undefined;
+export interface ReachedOptions<K> extends CallOptions {
+  /** Wait only for the changes of this key, which is quicker if the watch spans several regions. */
+  readonly key?: Input<K>;
 }
 
 export interface TypedWatchOptions<K, V> extends RawWatchOptions {
   readonly view: EntryCodecs<K, V>;
   /** Reads the range as it is; undefined if nobody wants that. */
-  readonly initial: ((rest: KeyRange, ended: AbortSignal) => AsyncIterable<InitialPart>) | undefined;
+  readonly initial: ReadInitial | undefined;
+  readonly onBadEntry: WatchOptions['onBadEntry'];
+  readonly rawKey: (key: Input<K>) => Uint8Array;
+  /** Checks the options of {@link Watch.reached}. */
+  readonly limits: (options: CallOptions | undefined) => CallLimits;
 }
 
-/** The position is made when it is read. All changes share one getter: one each would give each a shape of its own. */
-class CommittedChange {
+const initialChange = ({ key, value, revision = 0n, expireAtMs }: StoredEntry): RawChange & { isInitial: true } => ({
+  type: 'put',
+  key,
+  value,
+  end: EMPTY_BYTES,
+  expireAtMs,
+  previous: undefined,
+  isExpiry: false,
+  isInitial: true,
+  ts: revision,
+  number: 0,
+});
+
+/** The position is made when it is read. All events share one getter: one each would give each a shape of its own. */
+class Positioned {
   static readonly #POSITION: PropertyDescriptor = {
     enumerable: true,
-    get(this: CommittedChange): string {
+    get(this: Positioned): string {
       return this.#moment.encode();
     },
   };
@@ -87,7 +86,7 @@ class CommittedChange {
 
   constructor(moment: Moment) {
     this.#moment = moment;
-    Object.defineProperty(this, 'position', CommittedChange.#POSITION);
+    Object.defineProperty(this, 'position', Positioned.#POSITION);
   }
 }
 
@@ -105,6 +104,8 @@ class CommittedChange {
 export class Watch<K, V> implements AsyncIterable<Change<K, V>>, AsyncDisposable {
   readonly #options: TypedWatchOptions<K, V>;
   readonly #raw: RawWatch;
+  #synced: Promise<void> | undefined;
+  #isSynced = false;
   /** Resolves when every region of the range records its changes: whatever is written from then on is seen. */
   readonly ready: Promise<void>;
 
@@ -114,9 +115,59 @@ export class Watch<K, V> implements AsyncIterable<Change<K, V>>, AsyncDisposable
     this.ready = this.#raw.ready;
   }
 
-  /** Where to go on behind everything that was read. */
+  /** Where to resume after everything that was delivered. It also advances while the range is quiet. */
   get position(): string {
     return this.#raw.moment.encode();
+  }
+
+  /** Every change up to this revision has been delivered. It is 0 until the initial scan is complete. */
+  get revision(): bigint {
+    return this.#isSynced ? this.#raw.revision : 0n;
+  }
+
+  get state(): WatchState {
+    return this.#raw.connection.state;
+  }
+
+  /** Resolves when the loop over the watch has handled the last entry of the initial scan. Rejects if the watch ends first. */
+  get synced(): Promise<void> {
+    this.#synced ??= this.#isSynced ? Promise.resolve() : this.#raw.reached({ ts: 0n, key: undefined }, undefined);
+    return this.#synced;
+  }
+
+  /**
+   * Resolves when the loop over the watch has handled every change up to a revision, such as that of the program's own write.
+   * The loop must keep running meanwhile, so do not await this inside it.
+   */
+  async reached(revision: bigint, options?: ReachedOptions<K>): Promise<void> {
+    const { access, limits, rawKey } = this.#options;
+    const { timeoutMs, signal } = limits(options);
+    if (typeof revision !== 'bigint') {
+      throw new InvalidArgumentError(`reached needs a revision, which is a bigint, got ${String(revision)}`, {
+        hint: 'a write returns its revision with the option { details: true }',
+      });
+    }
+    const key = options?.key === undefined ? undefined : rawKey(options.key);
+    const stop = new AbortController();
+    const what = `waiting for the watch to reach revision ${revision}`;
+    const abort = (): void => stop.abort(new AbortError(`${what} was aborted`, { cause: signal?.reason }));
+    const expire = (): void =>
+      stop.abort(
+        new DeadlineExceededError(`${what} took longer than ${timeoutMs} ms; the watch is ${this.state}`, {
+          hint: 'a loop must be reading the watch, and must not itself await reached',
+        }),
+      );
+    if (signal?.aborted === true) {
+      abort();
+    }
+    const stopListening = signal && onAbort(signal, abort);
+    const timer = access.clock.setTimer(timeoutMs, expire, 'client-watch');
+    try {
+      await this.#raw.reached({ ts: revision, key }, stop.signal);
+    } finally {
+      stopListening?.();
+      access.clock.clearTimer(timer);
+    }
   }
 
   /** Ends the watch and every loop over it. */
@@ -129,117 +180,69 @@ export class Watch<K, V> implements AsyncIterable<Change<K, V>>, AsyncDisposable
     return Promise.resolve();
   }
 
-  async *[Symbol.asyncIterator](): AsyncGenerator<Change<K, V>, void, undefined> {
+  [Symbol.asyncIterator](): AsyncGenerator<Change<K, V>, void, undefined> {
+    return this.#events(false) as AsyncGenerator<Change<K, V>, void, undefined>;
+  }
+
+  /** The changes, and between them the events `synced` and `progress`. Loop over this instead of over the watch itself. */
+  events(): AsyncGenerator<WatchEvent<K, V>, void, undefined> {
+    return this.#events(true);
+  }
+
+  async *#events(withProgress: boolean): AsyncGenerator<WatchEvent<K, V>, void, undefined> {
+    const raw = this.#raw;
     try {
       try {
         await this.ready;
         yield* this.#scan();
       } catch (cause) {
         // The watch knows best why it has ended, and whether that is a failure.
-        if (!this.#raw.ended.aborted) {
+        if (!raw.ended.aborted) {
           throw cause;
         }
       }
-      for (let raw = await this.#raw.next(); raw !== undefined; raw = await this.#raw.next()) {
-        yield this.#change(raw, this.#raw.moment);
+      this.#isSynced = !raw.ended.aborted;
+      if (withProgress && this.#isSynced) {
+        yield this.#progress('synced');
       }
+      for (let next = raw.poll(withProgress); next !== 'closed'; next = raw.poll(withProgress)) {
+        if (next === 'nothing') {
+          await raw.changed();
+        } else if (next === 'progress') {
+          yield this.#progress('progress');
+        } else {
+          const content = this.#decode(next.change, next.token);
+          if (content !== undefined) {
+            yield Object.assign(new Positioned(raw.moment), content);
+          }
+        }
+      }
+    } catch (cause) {
+      raw.fail(cause);
+      throw cause;
     } finally {
       this.close();
     }
   }
 
-  /** What is there, if that is wanted. After a failure it goes on behind the last key, as of a later moment. */
   async *#scan(): AsyncGenerator<Change<K, V>, void, undefined> {
     const { initial, access, range } = this.#options;
-    if (initial === undefined) {
-      return;
-    }
-    const { ended } = this.#raw;
-    const scanned: Scanned[] = [];
-    for (let rest = range, failures = 0; !isEmptyRange(rest); failures++) {
-      try {
-        for await (const part of initial(rest, ended)) {
-          const at = scanned.length;
-          const whole = { start: copyBytes(part.range.start), end: copyBytes(part.range.end), ts: part.revision ?? 0n };
-          for await (const entries of part) {
-            for (const entry of entries) {
-              ended.throwIfAborted();
-              scanned[at] = { ...whole, end: keyAfter(entry.key) };
-              yield this.#initial(entry);
-            }
-          }
-          scanned[at] = whole;
+    for await (const entries of initial === undefined ? [] : initialPages(this.#raw, access, range, initial)) {
+      for (const entry of entries) {
+        this.#raw.ended.throwIfAborted();
+        const content = this.#decode(initialChange(entry), '');
+        if (content !== undefined) {
+          yield Object.assign(content, { position: undefined });
         }
-        break;
-      } catch (cause) {
-        const delayMs = access.retryMs(cause, failures);
-        if (delayMs === undefined) {
-          throw cause;
-        }
-        await sleep(access.clock, delayMs, 'client-watch', ended);
-        rest = { start: scanned.at(-1)?.end ?? range.start, end: range.end };
       }
     }
-    this.#raw.passOver(scanned);
   }
 
-  #initial({ key, value, revision, expireAtMs }: StoredEntry): Change<K, V> {
-    const { view } = this.#options;
-    return {
-      type: 'put',
-      key: decodeKey(view, key),
-      value: decodeValue(view.value, key, value),
-      expiresAt: expireAtMs,
-      previous: undefined,
-      revision: revision ?? 0n,
-      sequence: 0,
-      partition: '',
-      existed: false,
-      isInitial: true,
-      position: undefined,
-    };
+  #progress(type: WatchProgress['type']): WatchProgress {
+    return Object.assign(new Positioned(this.#raw.moment), { type, revision: this.revision });
   }
 
-  #change({ change, token }: WatchedChange, moment: Moment): Change<K, V> {
-    return Object.assign(new CommittedChange(moment), decodeChange(this.#options.view, change, token));
-  }
-}
-
-/** @throws CodecError */
-export function decodeChange<K, V>(
-  view: EntryCodecs<K, V>,
-  raw: RawChange & { readonly isInitial?: boolean },
-  partition: string,
-): ChangeContent<K, V> {
-  // Readers share pages, and whoever keeps one value must not keep a whole page.
-  const key = copyBytes(raw.key);
-  const { ts: revision, number: sequence } = raw;
-  const previous = raw.previous === undefined ? undefined : decodeValue(view.value, key, copyBytes(raw.previous));
-  switch (raw.type) {
-    case 'put':
-      return {
-        type: 'put',
-        key: decodeKey(view, key),
-        value: decodeValue(view.value, key, copyBytes(raw.value)),
-        expiresAt: raw.expireAtMs,
-        previous,
-        existed: raw.existed === true,
-        isInitial: raw.isInitial === true,
-        revision,
-        sequence,
-        partition,
-      };
-    case 'delete':
-      return {
-        type: 'delete',
-        key: decodeKey(view, key),
-        previous,
-        cause: raw.isExpiry ? 'ttl' : 'client',
-        revision,
-        sequence,
-        partition,
-      };
-    case 'delete-range':
-      return { type: 'deleteRange', key, end: copyBytes(raw.end), revision, sequence, partition };
+  #decode(change: RawChange, token: string): ChangeContent<K, V> | undefined {
+    return decodeOrReport(this.#options.view, change, token, this.#options.onBadEntry);
   }
 }

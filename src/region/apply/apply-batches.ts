@@ -155,9 +155,6 @@ export class ApplyBatches {
     for (const { proposal, outcome } of pending.outcomes.splice(0)) {
       proposal.complete(outcome);
     }
-    if (pending.changes.length > 0) {
-      this.#ctx.meta.feeds.wake(this.#regionId);
-    }
   }
 
   #close(flight: PlainFlight, batch: WriteBatch): void {

@@ -29,6 +29,7 @@ import { STAMPED_LEVEL } from '../../meta/feature-level.ts';
 import { tsMs } from '../../meta/timestamp.ts';
 import { findPeer, type Region } from '../../meta/region.ts';
 import type { ConfChangeV2, Entry, Snapshot } from '../../raft/types.ts';
+import { concernsReaders } from '../changes/feeds.ts';
 import type { ApplyRegistration, StoreContext } from '../context.ts';
 import type { ApplyTask, EntryOutcome, ExecResult, PendingProposal } from '../messages.ts';
 import { askToCatchUp, releaseTarget } from '../merge/catch-up.ts';
@@ -291,7 +292,10 @@ export class ApplyFsm {
       this.#submit(undefined);
       return;
     }
+    const sinceTs = this.#batches.newestTs ?? this.#durable.maxTs;
+    const { changes: records } = this.#batches.pending;
     this.#batches.sendPlain(this.#applyState);
+    this.#ctx.meta.feeds.publish(this.regionId, { sinceTs, throughTs: this.#applyState.maxTs, records });
     if (this.#batches.isFull) {
       this.#drain();
     } else if (this.#applyState.appliedTerm > this.#durable.appliedTerm) {
@@ -340,14 +344,17 @@ export class ApplyFsm {
     }
     const { pending, applyState } = flight;
     assert(applyState !== undefined, 'an apply batch without its state', { region: this.regionId });
+    const sinceTs = this.#durable.maxTs;
     this.#durable = applyState;
     this.#recording.noteDurable(this.#region);
     for (const { proposal, outcome } of pending.outcomes) {
       proposal.complete(outcome);
     }
     this.#report([...pending.results, ...this.#hash.takeEarly()], pending);
-    if (pending.changes.length > 0) {
+    if (pending.results.some(concernsReaders)) {
       this.#ctx.meta.feeds.wake(this.regionId);
+    } else {
+      this.#ctx.meta.feeds.publish(this.regionId, { sinceTs, throughTs: applyState.maxTs, records: pending.changes });
     }
     for (const task of pending.cleanTasks) {
       this.#ctx.workers.startCleaning(task);
@@ -633,7 +640,8 @@ export class ApplyFsm {
   /** Where an entry writes to: a region whose changes are recorded notes them on the way. */
   #target(): WriteTarget {
     const { writes, changes } = this.#batches.pending;
-    return this.#recording.target(writes, changes, this.#region);
+    const target = this.#ctx.meta.summaries.observe(this.#region, this.#applyState.maxTs, writes);
+    return this.#recording.target(target, changes, this.#region);
   }
 
   #finishWrite(entry: Entry, { results, firstTs, maxTs }: WriteResult): void {
@@ -692,7 +700,12 @@ export class ApplyFsm {
       this.#finishEntry(entry, { type: 'refused', error });
       return true;
     }
-    return this.#conclude(entry, execAdmin(this.#input(entry, envelope), command));
+    const input = this.#input(entry, envelope);
+    const execution = execAdmin(input, command);
+    if (execution.type === 'applied') {
+      this.#ctx.meta.summaries.noteAdmin(input, command, execution);
+    }
+    return this.#conclude(entry, execution);
   }
 
   #executeConfChange(entry: Entry, confChange: ConfChangeV2, envelope: RaftCommand | undefined): boolean {

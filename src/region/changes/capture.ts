@@ -8,7 +8,8 @@
  * placement       streams, with each answer to a store's report ─► leader ─► SetCapture entry
  * every replica   'apply' SetCapture ─► a part of the history opens (execute.ts)
  *                 'apply' writes     ─► recorder.ts: one record for each change, beside the data
- *                                       └─► feeds.ts wakes readers, who read what is not on disk yet, too (read.ts)
+ *                                       ├─► feeds.ts wakes the readers of those keys (read.ts serves the others)
+ *                                       └─► summaries.ts: which keys changed when, beyond the end of the recording
  *                 'apply' a split or a merge ─► boundary.ts: parts end and others begin, naming each other
  * leader          'maintenance-tick' ─► retention.ts: what is outdated (outdated.ts) ─► DropHistory entry
  *                                    └─► listing.ts: its parts ─► report ─► the catalogue of placement
@@ -84,5 +85,4 @@ export function onCaptureApplied(replica: Replica, region: Region): void {
   carryListing(replica, region);
   replica.region = region;
   replica.ctx.meta.regions.set(replica.regionId, region);
-  replica.ctx.meta.feeds.wake(replica.regionId);
 }

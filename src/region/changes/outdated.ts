@@ -13,6 +13,8 @@ const PARTS_MAX = 256;
 export interface ToldOrders extends HistoryOrders {
   /** Ages count up to this cluster time only: a store that hears nothing may have missed a stream or a pin. */
   readonly atMs: number;
+  /** The store has received orders without a long interruption since this cluster time. The default is always. */
+  readonly sinceMs?: number;
 }
 
 export interface Outdated {
@@ -31,8 +33,15 @@ export const crowdedCutMs = ({ crowded }: HistoryOrders, { peers }: Region): num
 export const keepsMsOf = (orders: HistoryOrders, range: KeyRange, capture: Capture): number =>
   Math.max(capture.retentionMs, ...streamsOver(orders, range).map(({ keepsMs }) => keepsMs));
 
-export const isUnwanted = (orders: ToldOrders, range: KeyRange, { untilMs }: Capture): boolean =>
-  untilMs !== 0 && orders.atMs >= untilMs && streamsOver(orders, range).length === 0;
+/** Watchers could not read or renew while the cluster was down or suspended, so they get one more retention period afterwards. */
+const isInGrace = ({ atMs, sinceMs = -Infinity }: ToldOrders, { retentionMs }: Capture): boolean =>
+  atMs - sinceMs < retentionMs;
+
+export const isUnwanted = (orders: ToldOrders, range: KeyRange, capture: Capture): boolean =>
+  capture.untilMs !== 0 &&
+  orders.atMs >= capture.untilMs &&
+  !isInGrace(orders, capture) &&
+  streamsOver(orders, range).length === 0;
 
 export async function findOutdated(
   engine: Engine,
@@ -43,7 +52,12 @@ export async function findOutdated(
   const parts = await listParts(engine, region.range);
   // By the range of the part: one from before a split may hold changes of a stream that its region lies outside of.
   const cutTsOf = (part: KeptPart): bigint =>
-    tsAt(Math.max(orders.atMs - keepsMsOf(orders, part, capture), crowdedCutMs(orders, region)));
+    tsAt(
+      Math.max(
+        isInGrace(orders, capture) ? 0 : orders.atMs - keepsMsOf(orders, part, capture),
+        crowdedCutMs(orders, region),
+      ),
+    );
   const old = parts.filter((part) => part.endTs !== undefined && part.endTs <= cutTsOf(part)).slice(0, PARTS_MAX);
   const left = parts.filter((part) => !old.includes(part));
   // A region that is not recorded has no history at all.

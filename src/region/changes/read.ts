@@ -3,7 +3,7 @@
  * is shown at once, as its answer was given, although it may not be on this disk yet.
  */
 import { keyAfter } from '../../base/bytes.ts';
-import { type KeyRange, rangeContains } from '../../base/key-range.ts';
+import { FULL_RANGE, type KeyRange, rangeContains, rangesOverlap } from '../../base/key-range.ts';
 import {
   type Change,
   type Closing,
@@ -47,15 +47,21 @@ export interface FoundChange extends ChangePosition {
 /** Stands behind all changes of a commit. */
 const NUMBER_MAX: number = 2 ** 32 - 1;
 
+export interface ChangesPage {
+  readonly type: 'page';
+  readonly changes: readonly FoundChange[];
+  /** Set when the part ends with this page. */
+  readonly closing: Closing | undefined;
+  /** Everything up to this timestamp has been read; undefined if there is more to read at once. */
+  readonly throughTs: bigint | undefined;
+  /** The last change that was examined, if there is more to read. It may lie outside the range. */
+  readonly next: ChangePosition | undefined;
+  /** The size of all changes that were examined. */
+  readonly bytesRead: number;
+}
+
 export type HistoryPage =
-  | {
-      readonly type: 'page';
-      readonly changes: readonly FoundChange[];
-      /** Set when the part ends with this page. */
-      readonly closing: Closing | undefined;
-      /** Everything up to this timestamp has been read; undefined if there is more to read at once. */
-      readonly throughTs: bigint | undefined;
-    }
+  | ChangesPage
   /** The part, or its changes up to `upToTs`, were forgotten. */
   | { readonly type: 'forgotten'; readonly upToTs: bigint | undefined };
 
@@ -72,23 +78,65 @@ const keysAfter = ({ start, openTs }: PartName, after: ChangePosition): KeyRange
 const freshIn = ({ changes }: HistoryTail, keys: KeyRange): readonly StoredChange[] =>
   changes.filter(([key]) => rangeContains(keys, key));
 
-function pageOf(entries: readonly StoredChange[], throughTs: bigint | undefined): HistoryPage {
-  const changes: FoundChange[] = [];
-  let closing: Closing | undefined;
-  let bytes = 0;
-  for (const [key, value] of entries) {
-    if (bytes > PAGE_BYTES) {
-      return { type: 'page', changes, closing, throughTs: undefined };
-    }
-    bytes += value.length;
+/** Returns the newest commit that a reader at this position has read completely. */
+export const wholeTs = ({ ts, number }: ChangePosition): bigint => (number === NUMBER_MAX ? ts : ts - 1n);
+
+/** Returns the position after a commit, unless the reader is further already. */
+export const passedTo = (after: ChangePosition, ts: bigint): ChangePosition =>
+  ts >= after.ts ? { ts, number: NUMBER_MAX } : after;
+
+/** Decodes the changes among records of the history. */
+export function* changesIn(records: readonly StoredChange[]): Generator<FoundChange, void, undefined> {
+  for (const [key, value] of records) {
     const { ts, number } = readRest(partsOfHistoryKey(key).rest);
-    if (ts === LAST_TS) {
-      closing = decodeClosing(value);
-    } else {
-      changes.push({ ts, number, change: decodeChange(value) });
+    if (ts > SIZE_TS && ts < LAST_TS) {
+      yield { ts, number, change: decodeChange(value) };
     }
   }
-  return { type: 'page', changes, closing, throughTs };
+}
+
+const touches = (range: KeyRange, change: Change): boolean =>
+  change.type === 'delete-range' ? rangesOverlap(range, change) : rangeContains(range, change.key);
+
+/** A change costs about this much on the wire, apart from its keys and values. */
+const CHANGE_BYTES = 32;
+
+const bytesOf = (change: Change): number =>
+  change.type === 'delete-range'
+    ? change.start.length + change.end.length
+    : change.key.length + (change.previous?.length ?? 0) + (change.type === 'put' ? change.value.length : 0);
+
+function filledPage(found: Iterable<FoundChange>, throughTs: bigint | undefined, range: KeyRange): ChangesPage {
+  const changes: FoundChange[] = [];
+  let last: FoundChange | undefined;
+  let bytesRead = 0;
+  for (const one of found) {
+    if (bytesRead > PAGE_BYTES) {
+      return { type: 'page', changes, closing: undefined, throughTs: undefined, next: last, bytesRead };
+    }
+    bytesRead += CHANGE_BYTES + bytesOf(one.change);
+    last = one;
+    if (touches(range, one.change)) {
+      changes.push(one);
+    }
+  }
+  const next = throughTs === undefined ? last : undefined;
+  return { type: 'page', changes, closing: undefined, throughTs, next, bytesRead };
+}
+
+/** Makes a page of the changes that a waiting reader was given. */
+export const pageAfter = (after: ChangePosition, changes: readonly FoundChange[], throughTs: bigint): ChangesPage =>
+  filledPage(
+    changes.filter(({ ts, number }) => ts > after.ts || (ts === after.ts && number > after.number)),
+    throughTs,
+    FULL_RANGE,
+  );
+
+function pageOf(entries: readonly StoredChange[], throughTs: bigint | undefined, range: KeyRange): ChangesPage {
+  const page = filledPage(changesIn(entries), throughTs, range);
+  const [key, value] = entries.at(-1) ?? [];
+  const isClosed = key !== undefined && readRest(partsOfHistoryKey(key).rest).ts === LAST_TS;
+  return isClosed && page.next === undefined ? { ...page, closing: decodeClosing(value as Uint8Array) } : page;
 }
 
 /** The page of somebody who keeps up, or has lost his place; undefined if it takes a scan of the disk. */
@@ -97,10 +145,11 @@ export function readRecent(
   tail: HistoryTail,
   part: PartName,
   after: ChangePosition,
+  range: KeyRange,
 ): HistoryPage | undefined {
   if (readOpening(engine, part) === undefined) {
     // The reader may know of the part from a replica that has applied its split or merge before this one.
-    return part.openTs > tail.newestTs ? pageOf([], tail.newestTs) : { type: 'forgotten', upToTs: undefined };
+    return part.openTs > tail.newestTs ? pageOf([], tail.newestTs, range) : { type: 'forgotten', upToTs: undefined };
   }
   const floor = forgottenUpTo(engine, part);
   if (floor !== undefined && after.ts < floor) {
@@ -110,7 +159,7 @@ export function readRecent(
   // A watch may begin behind the end of a part that ended in this very moment: it still has to hear what follows.
   const isOpen = engine.getSync(historyKey(start, openTs, tsRest(LAST_TS))) === undefined;
   const keepsUp = tail.durableTs !== undefined && (after.ts > tail.durableTs || isBehind(after, tail.durableTs));
-  return isOpen && keepsUp ? pageOf(freshIn(tail, keysAfter(part, after)), tail.newestTs) : undefined;
+  return isOpen && keepsUp ? pageOf(freshIn(tail, keysAfter(part, after)), tail.newestTs, range) : undefined;
 }
 
 /** The caller has made sure, in this very turn, that this store holds the region of the part's start key. */
@@ -119,19 +168,22 @@ export async function readHistory(
   tail: HistoryTail,
   part: PartName,
   after: ChangePosition,
+  range: KeyRange = FULL_RANGE,
 ): Promise<HistoryPage> {
-  const recent = readRecent(engine, tail, part, after);
+  const recent = readRecent(engine, tail, part, after, range);
   if (recent !== undefined) {
     return recent;
   }
-  const range = keysAfter(part, after);
+  const keys = keysAfter(part, after);
   // Taken in one turn with `tail`: what left the tail is in the snapshot.
   const snapshot = engine.snapshot();
   try {
-    const { entries, more } = await engine.scan({ range, limit: PAGE_CHANGES, maxBytes: PAGE_BYTES, snapshot });
+    const { entries, more } = await engine.scan({ range: keys, limit: PAGE_CHANGES, maxBytes: PAGE_BYTES, snapshot });
     const last = entries.at(-1)?.[0];
-    const rest = last === undefined ? range : { start: keyAfter(last), end: range.end };
-    return more ? pageOf(entries, undefined) : pageOf([...entries, ...freshIn(tail, rest)], tail.newestTs);
+    const rest = last === undefined ? keys : { start: keyAfter(last), end: keys.end };
+    return more
+      ? pageOf(entries, undefined, range)
+      : pageOf([...entries, ...freshIn(tail, rest)], tail.newestTs, range);
   } finally {
     snapshot.close();
   }

@@ -9,7 +9,7 @@ import { recordedBytes } from './parts.ts';
 import { historyKey } from '../../engine/keyspace.ts';
 import type { Capture } from '../../meta/capture.ts';
 import type { Region } from '../../meta/region.ts';
-import type { WriteBuffer, WriteTarget } from '../write/buffer.ts';
+import type { WriteTarget } from '../write/buffer.ts';
 
 /** Stored key and value. */
 export type StoredChange = readonly [Uint8Array, Uint8Array];
@@ -38,7 +38,7 @@ export class Recording {
   }
 
   /** Where the next entry writes to. @param changes takes the records, if the region is recorded */
-  target(buffer: WriteBuffer, changes: StoredChange[], { range, capture }: Region): WriteTarget {
+  target(buffer: WriteTarget, changes: StoredChange[], { range, capture }: Region): WriteTarget {
     if (capture === undefined) {
       return buffer;
     }
@@ -52,7 +52,7 @@ export class Recording {
 
 class Recorder implements WriteTarget {
   readonly #recording: Recording;
-  readonly #buffer: WriteBuffer;
+  readonly #buffer: WriteTarget;
   readonly #changes: StoredChange[];
   readonly #start: Uint8Array;
   readonly #capture: Capture;
@@ -61,7 +61,7 @@ class Recorder implements WriteTarget {
   /** The value of the entry's one record of the part's size; it grows until the batch is handed over. */
   #size: DataView | undefined;
 
-  constructor(recording: Recording, buffer: WriteBuffer, changes: StoredChange[], start: Uint8Array, capture: Capture) {
+  constructor(recording: Recording, buffer: WriteTarget, changes: StoredChange[], start: Uint8Array, capture: Capture) {
     this.#recording = recording;
     this.#buffer = buffer;
     this.#changes = changes;
@@ -71,6 +71,7 @@ class Recorder implements WriteTarget {
 
   /** What follows belongs to this commit. */
   beginCommit(commitTs: bigint): void {
+    this.#buffer.beginCommit?.(commitTs);
     this.#commitTs = commitTs;
     this.#number = 0;
   }

@@ -75,7 +75,6 @@ export function onHistoryDropped(
   const { ctx } = replica;
   replica.region = region;
   ctx.meta.regions.set(replica.regionId, region);
-  ctx.meta.feeds.wake(replica.regionId);
   for (const part of dropped) {
     historyOf(replica).listing = undefined;
     ctx.workers.deleteStored(droppedKeys(part));

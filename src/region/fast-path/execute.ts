@@ -60,7 +60,8 @@ function execute(path: FastPath, { entry, proposal }: PendingEntry, command: Wri
   const { index, term } = entry;
   ctx.cluster.notePassed(command.stamp?.nowMs ?? 0);
   const writes = waiting?.writes ?? new WriteBuffer(ctx.engine);
-  const { results, firstTs, maxTs } = executeWrite(command, writes, before.maxTs);
+  const target = ctx.meta.summaries.observe(path.region, before.maxTs, writes);
+  const { results, firstTs, maxTs } = executeWrite(command, target, before.maxTs);
   const applyState = advance(withCommit(before, index, term), index, term, maxTs);
   if (waiting === undefined) {
     path.waiting = { writes, applyState };

@@ -1,46 +1,31 @@
 /** braid.changes.v1.Changes of a store: whoever watches a range asks for its history part by part. */
 import { EMPTY_BYTES } from '../../base/bytes.ts';
-import type { RegionId } from '../../base/ids.ts';
-import type { PartName } from '../../codec/command.ts';
+import { intersectRanges } from '../../base/key-range.ts';
 import { toWireRegionError } from '../../codec/error-wire.ts';
 import type {
   CaptureReply,
   CaptureRequest,
+  CheckUnchangedReply,
+  CheckUnchangedRequest,
   ListPartsReply,
   ListPartsRequest,
-  ReadReply,
-  ReadRequest,
 } from '../../gen/braid/changes/v1/changes.ts';
 import { laterTs, tsMs } from '../../meta/timestamp.ts';
 import type { Region } from '../../meta/region.ts';
 import { keptBytes, listParts } from '../../region/changes/parts.ts';
-import {
-  type ChangePosition,
-  type HistoryPage,
-  type HistoryTail,
-  readHistory,
-  readRecent,
-} from '../../region/changes/read.ts';
 import { openPart } from '../../region/changes/boundary.ts';
 import type { AdminOutcome } from '../../region/messages.ts';
-import { sleep } from '../../env/clock.ts';
 import { RpcError, RpcStatus, type ServerCall } from '../../env/net.ts';
 import { denialOf } from '../../rpc/roles.ts';
 import type { ServiceBuilder } from '../../rpc/service-builder.ts';
 import { changesMethods } from '../../rpc/services/changes.ts';
-import { newBulkLimiter } from './bulk-reads.ts';
-import { busyReply, bytesOf, NO_PAGE, partToWire, replyOf } from './changes-wire.ts';
+import { ChangeReads, type ChangesBackend } from './changes-read.ts';
+import { partToWire } from './changes-wire.ts';
 import { addMeasuredCall } from './measured-call.ts';
 import { ReadStreams } from './read-streams.ts';
 import { type CallInfo, type Fail, type KvOptions, WireAccess, type Respond } from './wire-access.ts';
 import { headerOf, NO_CONTEXT } from './request-context.ts';
 import type { RequestMetrics } from './request-metrics.ts';
-import { NotNowError } from '../../kv/stored-value.ts';
-
-/** Longest time an answer waits for a change. */
-const WAIT_MS_MAX = 300_000;
-/** Pages that are read from the disk at a time. Whoever else is behind is told to ask again. */
-const CATCHING_UP_MAX = 64;
 
 /** Watches ask for less. A recording that outlasts its reader by more takes space as a stream does. */
 const PASSING_CAPTURE_MS = 3_600_000;
@@ -53,15 +38,6 @@ function admitCapture({ role = 'admin' }: ServerCall, { forMs, retentionMs }: Ca
   }
 }
 
-export interface ChangesBackend {
-  /** See {@link HistoryTail}; undefined while the region has no applier here, or is fenced. */
-  historyTail(region: RegionId): HistoryTail | undefined;
-  /** No commit of the region up to this timestamp will follow; 0 if nobody can say so. */
-  quietThroughTs(region: RegionId): bigint;
-  /** `wake` is called once, when the region has changes or is another one. @returns forgets the wish */
-  awaitChange(region: RegionId, wake: () => void): () => void;
-}
-
 export interface ChangesServiceOptions extends KvOptions {
   readonly metrics: RequestMetrics;
   readonly history: ChangesBackend;
@@ -71,15 +47,15 @@ export class ChangesService {
   readonly #options: ChangesServiceOptions;
   readonly #access: WireAccess;
   readonly #streams: ReadStreams;
-  readonly #bulkLimiter = newBulkLimiter();
-  #catchingUp = 0;
+  readonly #reads: ChangeReads;
 
   constructor(options: ChangesServiceOptions) {
     this.#options = options;
     this.#access = new WireAccess(options);
+    this.#reads = new ChangeReads(options, this.#access);
     this.#streams = new ReadStreams((request, timeoutMs, respond) => {
       const nowMs = options.clock.monoMs();
-      this.#read(request, { nowMs, timeoutMs }, (reply) => {
+      this.#reads.read(request, { nowMs, timeoutMs }, (reply) => {
         options.metrics.done('changes_read', options.clock.monoMs() - nowMs, reply.regionError !== undefined);
         respond(reply);
       });
@@ -101,11 +77,14 @@ export class ChangesService {
       (request, call, respond) => this.#capture(request, call, respond),
     );
     addMeasuredCall(options, changesMethods.read, 'changes_read', (request, call, respond) =>
-      this.#read(request, call, respond),
+      this.#reads.read(request, call, respond),
     );
     builder.stream(changesMethods.readMany, (stream) => this.#streams.serve(stream));
     addMeasuredCall(options, changesMethods.listParts, 'changes_parts', (request, call, respond) =>
       this.#listParts(request, call, respond),
+    );
+    addMeasuredCall(options, changesMethods.checkUnchanged, 'changes_check', (request, call, respond) =>
+      this.#checkUnchanged(request, call, respond),
     );
   }
 
@@ -147,86 +126,24 @@ export class ChangesService {
     });
   }
 
-  #read(request: ReadRequest, call: CallInfo, respond: Respond<ReadReply>): void {
-    const { clock, history, engine } = this.#options;
-    const { context, startKey: start } = request;
-    const part = { start, openTs: BigInt(request.openTs) };
-    const after = { ts: BigInt(request.afterTs), number: request.afterNumber };
-    const waitMs = Math.min(request.waitMs, WAIT_MS_MAX);
-    // Behind the longest wait the last look answers, whatever it found.
-    let isDue = waitMs === 0;
-    let wakeUp: () => void = () => {};
-    const timer = clock.setTimer(
-      waitMs,
-      () => {
-        isDue = true;
-        wakeUp();
-      },
-      'changes-wait',
-    );
-    const answer = (reply: ReadReply): void => {
-      wakeUp();
-      clock.clearTimer(timer);
-      respond(reply);
-    };
-    const fail: Fail = (regionError, error) => answer({ ...NO_PAGE, regionError, error });
-    const look = (): void =>
-      this.#access.read(context, call, { keys: [start], isHistory: true, isPatient: !isDue }, fail, lookAt);
-    const lookAt = ({ id }: Region): void => {
+  #checkUnchanged(request: CheckUnchangedRequest, call: CallInfo, respond: Respond<CheckUnchangedReply>): void {
+    const { context, range: { startKey: start = EMPTY_BYTES, endKey: end = EMPTY_BYTES } = {} } = request;
+    const { history } = this.#options;
+    const fail: Fail = (regionError, error) => respond({ regionError, error, isUnchanged: false, endKey: EMPTY_BYTES });
+    if (this.#access.refuse(context, '', fail)) {
+      return;
+    }
+    this.#access.read(context, call, { keys: [start], isHistory: true }, fail, ({ id, range }) => {
       const tail = history.historyTail(id);
       if (tail === undefined) {
-        answer(busyReply(`region ${id} is starting`));
+        this.#access.refuseForNow(`region ${id} is starting`, fail);
         return;
       }
-      const quietTs = history.quietThroughTs(id);
-      // Before the look, so that nothing comes in between unnoticed.
-      const woken = new Promise<void>((resolve) => {
-        const forget = history.awaitChange(id, () => wakeUp());
-        wakeUp = () => {
-          forget();
-          resolve();
-        };
-      });
-      this.#page(tail, part, after)
-        .then((page) => (isEmpty(page) && !isDue ? woken.then(() => onWoken(id)) : answer(replyOf(page, quietTs))))
-        .catch((failure: unknown) => fail(this.#access.readFailure(failure), ''));
-    };
-    // What was just executed is committed whoever leads now: it leaves with the writer's answer, not a round later.
-    const onWoken = (region: RegionId): void => {
-      const tail = history.historyTail(region);
-      const page = tail === undefined || tail.changes.length === 0 ? undefined : readRecent(engine, tail, part, after);
-      if (page?.type === 'page' && page.changes.length > 0) {
-        answer(replyOf(page, 0n));
-      } else {
-        look();
-      }
-    };
-    if (!this.#access.refuse(context, '', fail)) {
-      look();
-    }
-  }
-
-  async #page(tail: HistoryTail, part: PartName, after: ChangePosition): Promise<HistoryPage> {
-    const { clock, engine } = this.#options;
-    const recent = readRecent(engine, tail, part, after);
-    if (recent !== undefined) {
-      return recent;
-    }
-    if (this.#catchingUp >= CATCHING_UP_MAX) {
-      const reason = `${CATCHING_UP_MAX} other readers of changes are catching up`;
-      throw new NotNowError({ type: 'server-is-busy', reason, backoffMs: 0 });
-    }
-    this.#catchingUp++;
-    try {
-      const page = await readHistory(engine, tail, part, after);
-      const delayMs = this.#bulkLimiter.delayMs(bytesOf(page), clock.monoMs());
-      if (delayMs > 0) {
-        await sleep(clock, delayMs, 'changes-pace');
-      }
-      return page;
-    } finally {
-      this.#catchingUp--;
-    }
+      const keys = intersectRanges({ start, end }, range);
+      const afterTs = BigInt(request.afterTs);
+      const throughTs = keys && history.summaries.unchangedThrough(id, tail.newestTs, keys, afterTs);
+      respond({ error: '', isUnchanged: (throughTs ?? afterTs) >= BigInt(request.throughTs), endKey: range.end });
+    });
   }
 
   #listParts({ context }: ListPartsRequest, call: CallInfo, respond: Respond<ListPartsReply>): void {
@@ -268,6 +185,3 @@ function refuseAdmin(outcome: Exclude<AdminOutcome, { type: 'ok' }>, fail: Fail)
     '',
   );
 }
-
-const isEmpty = (page: HistoryPage): boolean =>
-  page.type === 'page' && page.changes.length === 0 && page.closing === undefined;

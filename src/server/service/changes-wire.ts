@@ -30,7 +30,7 @@ export function replyOf(page: HistoryPage, quietTs: bigint): ReadReply {
   if (page.type === 'forgotten') {
     return { ...NO_PAGE, isForgotten: true };
   }
-  const { changes, closing, throughTs } = page;
+  const { changes, closing, throughTs, next } = page;
   return {
     error: '',
     isForgotten: false,
@@ -44,18 +44,10 @@ export function replyOf(page: HistoryPage, quietTs: bigint): ReadReply {
             parents: closing.parents.map(partToWire),
           },
     throughTs: String(throughTs ?? 0n),
+    next: next && { ts: String(next.ts), number: next.number },
     watermarkTs: String(throughTs === undefined ? 0n : (closing?.endTs ?? laterTs(throughTs, quietTs))),
   };
 }
-
-const bytesOfChange = (change: Change): number =>
-  change.type === 'delete-range'
-    ? change.start.length + change.end.length
-    : change.key.length + (change.previous?.length ?? 0) + (change.type === 'put' ? change.value.length : 0);
-
-/** Of keys and values. */
-export const bytesOf = (page: HistoryPage): number =>
-  page.type === 'page' ? page.changes.reduce((sum, { change }) => sum + bytesOfChange(change), 0) : 0;
 
 const TYPES: Readonly<Record<Change['type'], Change_Type>> = {
   put: Change_Type.PUT,

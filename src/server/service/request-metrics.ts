@@ -20,6 +20,7 @@ const REQUEST_TYPES = [
   'changes_capture',
   'changes_read',
   'changes_parts',
+  'changes_check',
   'data_write',
   'data_scan',
   'other',

@@ -22,6 +22,8 @@ export interface WatchLife {
   readonly fromTs: bigint | undefined;
   readonly keepsPrevious: boolean;
   readonly seen: RawChange[];
+  /** The running watch has reported that it has delivered every change up to this revision. */
+  completeTs: bigint;
 }
 
 interface KeyCourse {
@@ -47,10 +49,19 @@ export class WatchOracle {
 
   /** Notes what a watch tells, at the moment it does: reads that begin later must show it (I21). */
   onChange(life: WatchLife, change: RawChange): void {
+    if (change.ts <= life.completeTs) {
+      violated('H7', `${life.name} was told a change at ${change.ts} after its progress to ${life.completeTs}`);
+    }
     life.seen.push(change);
     if (change.type === 'put') {
       this.#reads.onWatched(textOf(change.key), fromUtf8(change.value));
     }
+  }
+
+  /** H7: no change follows at or below a revision that was reported as progress. */
+  onProgress(life: WatchLife, revision: bigint): void {
+    this.#tally.add('progress of watches');
+    life.completeTs = revision;
   }
 
   /** H1: for each key every version once, in order. @returns what is still missing at the end; undefined if nothing is */

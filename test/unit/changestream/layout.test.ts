@@ -12,6 +12,7 @@ import {
 } from '../../../src/changestream/layout.ts';
 import { RawWatch } from '../../../src/changestream/watch.ts';
 import { ManualClock } from '../../support/manual-clock.ts';
+import { nextOf } from '../../support/raw-watch.ts';
 
 const part = (start: string, end: string, openTs: bigint, parents: readonly KnownPart[] = []): KnownPart => ({
   start: utf8(start),
@@ -138,6 +139,7 @@ describe('many regions', () => {
 
   test('are asked side by side, and once', async () => {
     const { context, asked } = changing(Infinity, 0, false);
+    context.access.renew = async (key, terms) => (await context.access.capture(key, terms)).part;
     await recordAll(context);
     expect(asked).toEqual({ all: 256, now: 0, most: 64 });
   });
@@ -176,11 +178,16 @@ describe('many regions', () => {
 });
 
 test('a watch does not go on in a merged part of whose keys some had ceased to be recorded', async () => {
-  const closing = { endTs: 30n, parents: [low], children: [part('', '', 30n)] };
+  const half = part('', '', 30n, [low]);
+  const closing = { endTs: 30n, parents: [low], children: [half] };
+  let captures = 0;
   const { access, range } = everything({
     clock: new ManualClock(),
     regionEnd: async (key) => holding([low, high], key).end,
-    capture: async (key) => ({ type: 'captured', part: holding([low, high], key), ts: 21n }),
+    capture: async (key) =>
+      ++captures > 2
+        ? { type: 'captured', part: half, ts: 31n }
+        : { type: 'captured', part: holding([low, high], key), ts: 21n },
     page: async (asked) => {
       expect(asked.openTs).toBe(20n);
       // The answer that would tell the gap is late.
@@ -188,9 +195,11 @@ test('a watch does not go on in a merged part of whose keys some had ceased to b
         ? new Promise<never>(() => {})
         : { type: 'changes', changes: [], closing, throughTs: 30n, watermarkTs: 30n };
     },
+    parts: async () => ({ type: 'parts', parts: [{ ...low, endTs: 30n }, half], end: utf8(''), lagMs: 0 }),
+    checkUnchanged: async () => ({ type: 'checked', isUnchanged: false, end: utf8('') }),
     retryMs: () => undefined,
     error: (kind) => new Error(kind),
   });
   const watch = new RawWatch({ access, range, start: { type: 'now' }, keepsPrevious: false, signal: undefined });
-  await expect(watch.next()).rejects.toThrow('gap');
+  await expect(nextOf(watch)).rejects.toThrow('gap');
 });

@@ -1,7 +1,7 @@
 /** The order in which a subscription calls its handler, and how it ends. Time is virtual. */
 import fc from 'fast-check';
 import { expect, test } from 'vitest';
-import { EMPTY_BYTES } from '../../../src/base/bytes.ts';
+import { FULL_RANGE } from '../../../src/base/key-range.ts';
 import { type ChangeHandler, type Feed, Subscription } from '../../../src/client/group/subscription.ts';
 import { sleep } from '../../../src/env/clock.ts';
 import { Latch } from '../../../src/taskgroup/run/patience.ts';
@@ -35,7 +35,7 @@ function subscribe(
           isStale: () => key === STALE,
         };
         yield key === RANGE
-          ? { ...at, type: 'deleteRange', key: EMPTY_BYTES, end: EMPTY_BYTES }
+          ? { ...at, type: 'deleteRange', key: undefined, end: undefined, range: FULL_RANGE }
           : { ...at, type: 'delete', key, previous: undefined, cause: 'client' };
       }
       await closed.opened;

@@ -61,6 +61,20 @@ export interface ReadRequest {
   afterNumber: number;
   /** How long the answer may wait for a change. */
   waitMs: number;
+  /** Only changes of these keys are wanted. The default is all keys. Stores before 0.6.0 ignore it. */
+  range?: Range | undefined;
+}
+
+export interface Range {
+  startKey: Uint8Array;
+  /** Exclusive; empty has no bound. */
+  endKey: Uint8Array;
+}
+
+/** The place after a change. */
+export interface Position {
+  ts: string;
+  number: number;
 }
 
 export interface ReadReply {
@@ -77,6 +91,8 @@ export interface ReadReply {
   isForgotten: boolean;
   /** No change up to this timestamp will follow. Moves on in a quiet region, too; never a position to read from. */
   watermarkTs: string;
+  /** Where the next read continues if more changes follow immediately. With a range, it can lie after the last of `changes`. */
+  next?: Position | undefined;
 }
 
 export interface ReadManyRequest {
@@ -159,6 +175,28 @@ export interface KeptPart {
   forgottenTs: string;
   /** Of the changes that are kept, on each replica. */
   bytes: number;
+}
+
+export interface CheckUnchangedRequest {
+  context?:
+    | Context
+    | undefined;
+  /** It begins in the region. The answer covers only the keys of that region. */
+  range?:
+    | Range
+    | undefined;
+  /** The time begins after this timestamp and includes `through_ts`. */
+  afterTs: string;
+  throughTs: string;
+}
+
+export interface CheckUnchangedReply {
+  regionError?: Error | undefined;
+  error: string;
+  /** False if a key has changed, or if the store cannot rule that out. */
+  isUnchanged: boolean;
+  /** Where the region ends. */
+  endKey: Uint8Array;
 }
 
 function createBaseCaptureRequest(): CaptureRequest {
@@ -439,7 +477,15 @@ export const Part: MessageFns<Part> = {
 };
 
 function createBaseReadRequest(): ReadRequest {
-  return { context: undefined, startKey: new Uint8Array(0), openTs: "0", afterTs: "0", afterNumber: 0, waitMs: 0 };
+  return {
+    context: undefined,
+    startKey: new Uint8Array(0),
+    openTs: "0",
+    afterTs: "0",
+    afterNumber: 0,
+    waitMs: 0,
+    range: undefined,
+  };
 }
 
 export const ReadRequest: MessageFns<ReadRequest> = {
@@ -461,6 +507,9 @@ export const ReadRequest: MessageFns<ReadRequest> = {
     }
     if (message.waitMs !== 0) {
       writer.uint32(48).uint32(message.waitMs);
+    }
+    if (message.range !== undefined) {
+      Range.encode(message.range, writer.uint32(58).fork()).join();
     }
     return writer;
   },
@@ -526,6 +575,14 @@ export const ReadRequest: MessageFns<ReadRequest> = {
             message.waitMs = reader.uint32();
             continue;
           }
+          case 7: {
+            if (tag !== 58) {
+              break;
+            }
+
+            message.range = Range.decode(reader, reader.uint32());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -551,6 +608,141 @@ export const ReadRequest: MessageFns<ReadRequest> = {
     message.afterTs = object.afterTs ?? "0";
     message.afterNumber = object.afterNumber ?? 0;
     message.waitMs = object.waitMs ?? 0;
+    message.range = (object.range !== undefined && object.range !== null) ? Range.fromPartial(object.range) : undefined;
+    return message;
+  },
+};
+
+function createBaseRange(): Range {
+  return { startKey: new Uint8Array(0), endKey: new Uint8Array(0) };
+}
+
+export const Range: MessageFns<Range> = {
+  encode(message: Range, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.startKey.length !== 0) {
+      writer.uint32(10).bytes(message.startKey);
+    }
+    if (message.endKey.length !== 0) {
+      writer.uint32(18).bytes(message.endKey);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): Range {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseRange();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.startKey = reader.bytes();
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.endKey = reader.bytes();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<Range>): Range {
+    return Range.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<Range>): Range {
+    const message = createBaseRange();
+    message.startKey = object.startKey ?? new Uint8Array(0);
+    message.endKey = object.endKey ?? new Uint8Array(0);
+    return message;
+  },
+};
+
+function createBasePosition(): Position {
+  return { ts: "0", number: 0 };
+}
+
+export const Position: MessageFns<Position> = {
+  encode(message: Position, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.ts !== "0") {
+      writer.uint32(8).uint64(message.ts);
+    }
+    if (message.number !== 0) {
+      writer.uint32(16).uint32(message.number);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): Position {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBasePosition();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 8) {
+              break;
+            }
+
+            message.ts = reader.uint64().toString();
+            continue;
+          }
+          case 2: {
+            if (tag !== 16) {
+              break;
+            }
+
+            message.number = reader.uint32();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<Position>): Position {
+    return Position.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<Position>): Position {
+    const message = createBasePosition();
+    message.ts = object.ts ?? "0";
+    message.number = object.number ?? 0;
     return message;
   },
 };
@@ -564,6 +756,7 @@ function createBaseReadReply(): ReadReply {
     throughTs: "0",
     isForgotten: false,
     watermarkTs: "0",
+    next: undefined,
   };
 }
 
@@ -589,6 +782,9 @@ export const ReadReply: MessageFns<ReadReply> = {
     }
     if (message.watermarkTs !== "0") {
       writer.uint32(56).uint64(message.watermarkTs);
+    }
+    if (message.next !== undefined) {
+      Position.encode(message.next, writer.uint32(66).fork()).join();
     }
     return writer;
   },
@@ -662,6 +858,14 @@ export const ReadReply: MessageFns<ReadReply> = {
             message.watermarkTs = reader.uint64().toString();
             continue;
           }
+          case 8: {
+            if (tag !== 66) {
+              break;
+            }
+
+            message.next = Position.decode(reader, reader.uint32());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -690,6 +894,7 @@ export const ReadReply: MessageFns<ReadReply> = {
     message.throughTs = object.throughTs ?? "0";
     message.isForgotten = object.isForgotten ?? false;
     message.watermarkTs = object.watermarkTs ?? "0";
+    message.next = (object.next !== undefined && object.next !== null) ? Position.fromPartial(object.next) : undefined;
     return message;
   },
 };
@@ -1360,6 +1565,192 @@ export const KeptPart: MessageFns<KeptPart> = {
   },
 };
 
+function createBaseCheckUnchangedRequest(): CheckUnchangedRequest {
+  return { context: undefined, range: undefined, afterTs: "0", throughTs: "0" };
+}
+
+export const CheckUnchangedRequest: MessageFns<CheckUnchangedRequest> = {
+  encode(message: CheckUnchangedRequest, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.context !== undefined) {
+      Context.encode(message.context, writer.uint32(10).fork()).join();
+    }
+    if (message.range !== undefined) {
+      Range.encode(message.range, writer.uint32(18).fork()).join();
+    }
+    if (message.afterTs !== "0") {
+      writer.uint32(24).uint64(message.afterTs);
+    }
+    if (message.throughTs !== "0") {
+      writer.uint32(32).uint64(message.throughTs);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): CheckUnchangedRequest {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseCheckUnchangedRequest();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.context = Context.decode(reader, reader.uint32());
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.range = Range.decode(reader, reader.uint32());
+            continue;
+          }
+          case 3: {
+            if (tag !== 24) {
+              break;
+            }
+
+            message.afterTs = reader.uint64().toString();
+            continue;
+          }
+          case 4: {
+            if (tag !== 32) {
+              break;
+            }
+
+            message.throughTs = reader.uint64().toString();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<CheckUnchangedRequest>): CheckUnchangedRequest {
+    return CheckUnchangedRequest.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<CheckUnchangedRequest>): CheckUnchangedRequest {
+    const message = createBaseCheckUnchangedRequest();
+    message.context = (object.context !== undefined && object.context !== null)
+      ? Context.fromPartial(object.context)
+      : undefined;
+    message.range = (object.range !== undefined && object.range !== null) ? Range.fromPartial(object.range) : undefined;
+    message.afterTs = object.afterTs ?? "0";
+    message.throughTs = object.throughTs ?? "0";
+    return message;
+  },
+};
+
+function createBaseCheckUnchangedReply(): CheckUnchangedReply {
+  return { regionError: undefined, error: "", isUnchanged: false, endKey: new Uint8Array(0) };
+}
+
+export const CheckUnchangedReply: MessageFns<CheckUnchangedReply> = {
+  encode(message: CheckUnchangedReply, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.regionError !== undefined) {
+      Error.encode(message.regionError, writer.uint32(10).fork()).join();
+    }
+    if (message.error !== "") {
+      writer.uint32(18).string(message.error);
+    }
+    if (message.isUnchanged !== false) {
+      writer.uint32(24).bool(message.isUnchanged);
+    }
+    if (message.endKey.length !== 0) {
+      writer.uint32(34).bytes(message.endKey);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): CheckUnchangedReply {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseCheckUnchangedReply();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.regionError = Error.decode(reader, reader.uint32());
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.error = reader.string();
+            continue;
+          }
+          case 3: {
+            if (tag !== 24) {
+              break;
+            }
+
+            message.isUnchanged = reader.bool();
+            continue;
+          }
+          case 4: {
+            if (tag !== 34) {
+              break;
+            }
+
+            message.endKey = reader.bytes();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<CheckUnchangedReply>): CheckUnchangedReply {
+    return CheckUnchangedReply.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<CheckUnchangedReply>): CheckUnchangedReply {
+    const message = createBaseCheckUnchangedReply();
+    message.regionError = (object.regionError !== undefined && object.regionError !== null)
+      ? Error.fromPartial(object.regionError)
+      : undefined;
+    message.error = object.error ?? "";
+    message.isUnchanged = object.isUnchanged ?? false;
+    message.endKey = object.endKey ?? new Uint8Array(0);
+    return message;
+  },
+};
+
 export type ChangesDefinition = typeof ChangesDefinition;
 export const ChangesDefinition = {
   name: "Changes",
@@ -1398,6 +1789,15 @@ export const ChangesDefinition = {
       requestType: ListPartsRequest as typeof ListPartsRequest,
       requestStream: false,
       responseType: ListPartsReply as typeof ListPartsReply,
+      responseStream: false,
+      options: {},
+    },
+    /** Whether a range certainly had no change during a time, even if the history of that time is gone. */
+    checkUnchanged: {
+      name: "CheckUnchanged",
+      requestType: CheckUnchangedRequest as typeof CheckUnchangedRequest,
+      requestStream: false,
+      responseType: CheckUnchangedReply as typeof CheckUnchangedReply,
       responseStream: false,
       options: {},
     },

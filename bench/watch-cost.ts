@@ -1,0 +1,89 @@
+/**
+ * What idle watchers cost the writers of their region. Three clusters run side by side: without a watcher, with one, and with
+ * many watchers of disjoint prefixes. They take the same puts in short alternating rounds, because the speed of a machine drifts.
+ */
+import { join } from 'node:path';
+import type { Braid } from '../src/client/kv/kv.ts';
+import { prefix } from '../src/client/kv/ranges.ts';
+import { connect } from '../src/client/real.ts';
+import { startBraid } from './braid-cluster.ts';
+
+const VALUE = Buffer.alloc(256, 'v');
+const KEYS = 10_000;
+const ROUND_MS = 250;
+const WARM_UP_ROUNDS = 6;
+const STARTED_TOGETHER = 200;
+
+export interface WatchCost {
+  readonly clients: number;
+  readonly watchers: number;
+  readonly putsPerSecond: number;
+  /** The median over the rounds of the rate divided by the rate without a watcher, and by the rate with one. */
+  readonly toNone: number;
+  readonly toOne: number;
+}
+
+const median = (values: readonly number[]): number => values.toSorted((a, b) => a - b)[values.length >> 1] as number;
+
+async function startWatchers(db: Braid, count: number): Promise<void> {
+  for (let first = 0; first < count; first += STARTED_TOGETHER) {
+    const watches = Array.from({ length: Math.min(STARTED_TOGETHER, count - first) }, (_, i) =>
+      db.watch(prefix(`tenant/${first + i}/config/`)),
+    );
+    await Promise.all(watches.map(({ ready }) => ready));
+  }
+}
+
+/** The keys lie between the watched prefixes. */
+async function putsPerSecond(db: Braid, clients: number): Promise<number> {
+  const startMs = performance.now();
+  let puts = 0;
+  const write = async (): Promise<void> => {
+    for (; performance.now() - startMs < ROUND_MS; puts++) {
+      await db.put(`tenant/${Math.floor(Math.random() * KEYS)}/data`, VALUE);
+    }
+  };
+  await Promise.all(Array.from({ length: clients }, write));
+  return (1_000 * puts) / (performance.now() - startMs);
+}
+
+export async function measureWatchCost(directory: string, many: number, rounds: number): Promise<WatchCost[]> {
+  const stops: (() => Promise<void>)[] = [];
+  try {
+    const setups: { watchers: number; writer: Braid }[] = [];
+    for (const watchers of [0, 1, many]) {
+      const cluster = await startBraid({ directory: join(directory, String(setups.length)) });
+      stops.push(() => cluster.stop());
+      const open = async (): Promise<Braid> => {
+        const db = await connect({ pd: [cluster.pd], timeoutMs: 60_000 });
+        stops.push(() => db.close({ drainMs: 0 }));
+        return db;
+      };
+      await startWatchers(await open(), watchers);
+      setups.push({ watchers, writer: await open() });
+    }
+    const costs: WatchCost[] = [];
+    for (const clients of [64, 1]) {
+      const rates: number[][] = [];
+      for (let round = -WARM_UP_ROUNDS; round < rounds; round++) {
+        const row: number[] = [];
+        for (const turn of setups.keys()) {
+          const at = (turn + round + WARM_UP_ROUNDS) % setups.length;
+          row[at] = await putsPerSecond(setups[at]?.writer as Braid, clients);
+        }
+        rates.push(row);
+      }
+      const measured = rates.slice(WARM_UP_ROUNDS);
+      for (const [at, { watchers }] of setups.entries()) {
+        const ratioTo = (base: number): number => median(measured.map((row) => Number(row[at]) / Number(row[base])));
+        const rate = median(measured.map((row) => Number(row[at])));
+        costs.push({ clients, watchers, putsPerSecond: rate, toNone: ratioTo(0), toOne: ratioTo(1) });
+      }
+    }
+    return costs;
+  } finally {
+    for (const stop of stops.toReversed()) {
+      await stop();
+    }
+  }
+}

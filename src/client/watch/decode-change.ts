@@ -1,0 +1,124 @@
+/** Changes as users see them: keys and values through the codecs of their view. */
+import { copyBytes, EMPTY_BYTES, startsWith } from '../../base/bytes.ts';
+import type { KeyRange } from '../../base/key-range.ts';
+import type { RawChange } from '../../changestream/change.ts';
+import { briefOf, CodecError } from '../core/errors.ts';
+import type { Codec } from '../kv/codecs.ts';
+import { badEntryHandler, decodeKey, decodeValue, type EntryCodecs, ownKey } from '../kv/entry-codec.ts';
+import type { BadEntry } from '../kv/kv-types.ts';
+
+interface ChangeBase<K> {
+  readonly key: K;
+  /** Grows with every change of the key. All changes of one commit share it. */
+  readonly revision: bigint;
+  /** Its number within the commit. */
+  readonly sequence: number;
+  /** Token of the partition that recorded it; empty for what was there at the beginning. */
+  readonly partition: string;
+}
+
+export type Change<K, V> = ChangeContent<K, V> & {
+  /** Pass it back as `from` to go on behind this change. Made when it is read; undefined before the first scan is complete. */
+  readonly position: string | undefined;
+};
+
+export type ChangeContent<K, V> =
+  | (ChangeBase<K> & {
+      readonly type: 'put';
+      readonly value: V;
+      /** Unix milliseconds of cluster time; undefined = never. */
+      readonly expiresAt: number | undefined;
+      /** With the option `previous`, or in a stream that keeps them, the value before, if there was one. */
+      readonly previous: V | undefined;
+      /** The key had a value before. */
+      readonly existed: boolean;
+      /** It was there when the watch began. */
+      readonly isInitial: boolean;
+    })
+  | (ChangeBase<K> & {
+      readonly type: 'delete';
+      readonly previous: V | undefined;
+      /** `ttl`: its time was over. */
+      readonly cause: 'client' | 'ttl';
+    })
+  /** All keys from `key` up to, but not including, `end`. An empty `end` is the end of the view. */
+  | (ChangeBase<RangeBound<K>> & {
+      readonly type: 'deleteRange';
+      readonly end: RangeBound<K>;
+      /** The same bounds as bytes without the prefix of the view, as `scan` and `deleteRange` take them. */
+      readonly range: KeyRange;
+    });
+
+/** A bound of a range need not be a valid key. It is undefined if the key codec cannot decode it. */
+export type RangeBound<K> = K extends Uint8Array ? K : K | undefined;
+
+function decodeBound<K>(codec: Codec<K>, bound: Uint8Array): RangeBound<K> {
+  try {
+    return codec.decode(bound) as RangeBound<K>;
+  } catch {
+    return undefined as RangeBound<K>;
+  }
+}
+
+/** @throws CodecError */
+function decodeChange<K, V>(
+  view: EntryCodecs<K, V>,
+  raw: RawChange & { readonly isInitial?: boolean },
+  partition: string,
+): ChangeContent<K, V> {
+  // Readers share pages, and whoever keeps one value must not keep a whole page.
+  const key = copyBytes(raw.key);
+  const { ts: revision, number: sequence } = raw;
+  const previous = raw.previous === undefined ? undefined : decodeValue(view.value, key, copyBytes(raw.previous));
+  switch (raw.type) {
+    case 'put':
+      return {
+        type: 'put',
+        key: decodeKey(view, key),
+        value: decodeValue(view.value, key, copyBytes(raw.value)),
+        expiresAt: raw.expireAtMs,
+        previous,
+        existed: raw.existed === true,
+        isInitial: raw.isInitial === true,
+        revision,
+        sequence,
+        partition,
+      };
+    case 'delete':
+      return {
+        type: 'delete',
+        key: decodeKey(view, key),
+        previous,
+        cause: raw.isExpiry ? 'ttl' : 'client',
+        revision,
+        sequence,
+        partition,
+      };
+    case 'delete-range': {
+      const { prefix } = view;
+      const end = startsWith(raw.end, prefix) ? ownKey(prefix, copyBytes(raw.end)) : EMPTY_BYTES;
+      const range = { start: ownKey(prefix, key), end };
+      const bounds = { key: decodeBound(view.key, range.start), end: decodeBound(view.key, end) };
+      return { type: 'deleteRange', ...bounds, range, revision, sequence, partition };
+    }
+  }
+}
+
+/** Returns undefined for a change that the codecs cannot read and that `onBadEntry` has taken. */
+export function decodeOrReport<K, V>(
+  view: EntryCodecs<K, V>,
+  raw: RawChange & { readonly isInitial?: boolean },
+  partition: string,
+  onBadEntry: ((entry: BadEntry) => void) | undefined,
+): ChangeContent<K, V> | undefined {
+  try {
+    return decodeChange(view, raw, partition);
+  } catch (cause) {
+    if (onBadEntry === undefined) {
+      throw cause;
+    }
+    const error = cause instanceof CodecError ? cause : new CodecError(briefOf(cause), { cause });
+    badEntryHandler(view.prefix, onBadEntry)([copyBytes(raw.key), copyBytes(raw.value)], error);
+    return undefined;
+  }
+}

@@ -1,0 +1,58 @@
+/** The entries that a watch begins with. */
+import { copyBytes, keyAfter } from '../../base/bytes.ts';
+import { isEmptyRange, type KeyRange } from '../../base/key-range.ts';
+import type { HistoryAccess } from '../../changestream/history.ts';
+import type { Scanned } from '../../changestream/scanned.ts';
+import type { RawWatch } from '../../changestream/watch.ts';
+import { sleep } from '../../env/clock.ts';
+import type { StoredEntry } from '../kv/records.ts';
+
+/** One region of the range as of one moment. */
+export interface InitialPart extends AsyncIterable<readonly StoredEntry[]> {
+  readonly range: KeyRange;
+  readonly revision: bigint | undefined;
+}
+
+export type ReadInitial = (rest: KeyRange, ended: AbortSignal) => AsyncIterable<InitialPart>;
+
+/**
+ * Yields the entries page by page, and then tells the watch which changes they contain. After a temporary failure it continues
+ * after the last key, as of a later moment.
+ */
+export async function* initialPages(
+  watch: RawWatch,
+  access: HistoryAccess,
+  range: KeyRange,
+  read: ReadInitial,
+): AsyncGenerator<readonly StoredEntry[], void, undefined> {
+  const { ended, connection } = watch;
+  const scanned: Scanned[] = [];
+  for (let rest = range, failures = 0; !isEmptyRange(rest); failures++) {
+    try {
+      for await (const part of read(rest, ended)) {
+        connection.onSuccess(read);
+        const at = scanned.length;
+        const whole = { start: copyBytes(part.range.start), end: copyBytes(part.range.end), ts: part.revision ?? 0n };
+        for await (const entries of part) {
+          const last = entries.at(-1);
+          if (last !== undefined) {
+            scanned[at] = { ...whole, end: keyAfter(last.key) };
+            yield entries;
+          }
+        }
+        scanned[at] = whole;
+      }
+      break;
+    } catch (cause) {
+      const delayMs = access.retryMs(cause, failures);
+      if (delayMs === undefined) {
+        throw cause;
+      }
+      connection.onFailure(read, cause);
+      await sleep(access.clock, delayMs, 'client-watch', ended);
+      rest = { start: scanned.at(-1)?.end ?? range.start, end: range.end };
+    }
+  }
+  connection.onSuccess(read);
+  watch.passOver(scanned);
+}

@@ -1,0 +1,214 @@
+/**
+ * A bounded summary of which keys of a region were written, and when. It can prove that a range had no change during a time
+ * whose history was deleted or never recorded. To stay small it merges neighboring keys and close times, so it may report a
+ * change that did not happen. It never omits one.
+ */
+import { commonPrefixLength, compareBytes, copyBytes, keyAfter, prefixEnd } from '../../base/bytes.ts';
+import {
+  compareEnds,
+  isBeforeEnd,
+  intersectRanges,
+  type KeyRange,
+  rangesEqual,
+  rangesOverlap,
+} from '../../base/key-range.ts';
+import { earlierTs, laterTs, tsAt } from '../../meta/timestamp.ts';
+
+/** A longer key stands for all keys that begin with the same bytes. */
+const KEY_BYTES_MAX = 128;
+const RANGES_MAX = 32;
+const PERIODS_MAX = 4;
+/** A write that follows the previous one more closely than this extends its period. */
+const PAUSE_MIN: bigint = tsAt(50);
+
+/** Both bounds are inclusive. */
+interface Period {
+  readonly fromTs: bigint;
+  toTs: bigint;
+}
+
+/** Keys of the range may have changed during these periods, which are in order. */
+interface Activity extends KeyRange {
+  periods: Period[];
+}
+
+/** The longest pauses remain, because only a pause longer than the retention needs a proof. */
+function mergedPeriods(all: readonly Period[]): Period[] {
+  const periods: Period[] = [];
+  for (const { fromTs, toTs } of all.toSorted((a, b) => Number(a.fromTs - b.fromTs))) {
+    const last = periods.at(-1);
+    if (last !== undefined && fromTs <= last.toTs + PAUSE_MIN) {
+      last.toTs = laterTs(last.toTs, toTs);
+    } else {
+      periods.push({ fromTs, toTs });
+    }
+    dropShortestPause(periods);
+  }
+  return periods;
+}
+
+function dropShortestPause(periods: Period[]): void {
+  if (periods.length > PERIODS_MAX) {
+    const pauses = periods.slice(1).map(({ fromTs }, i) => fromTs - (periods[i] as Period).toTs);
+    const at = pauses.indexOf(pauses.reduce(earlierTs));
+    const [removed] = periods.splice(at + 1, 1) as [Period];
+    (periods[at] as Period).toTs = removed.toTs;
+  }
+}
+
+/** @param activities sorted by their start keys */
+const joined = (activities: readonly Activity[]): Activity => ({
+  start: (activities[0] as Activity).start,
+  end: activities.map(({ end }) => end).reduce((a, b) => (compareEnds(a, b) >= 0 ? a : b)),
+  periods: mergedPeriods(activities.flatMap(({ periods }) => periods)),
+});
+
+/**
+ * Joins sorted activities until at most `count` remain. The branches of their key tree share that number equally, so a prefix
+ * with few keys stays exact beside a prefix with very many.
+ */
+function reduced(activities: readonly Activity[], count: number): readonly Activity[] {
+  if (activities.length <= count) {
+    return activities;
+  }
+  const depth = commonPrefixLength((activities[0] as Activity).start, (activities.at(-1) as Activity).start);
+  const branches: Activity[][] = [];
+  for (const [i, activity] of activities.entries()) {
+    if (i === 0 || activity.start[depth] !== activities[i - 1]?.start[depth]) {
+      branches.push([]);
+    }
+    branches.at(-1)?.push(activity);
+  }
+  if (branches.length >= count) {
+    const boundary = (i: number): number => Math.floor((i * branches.length) / count);
+    return Array.from({ length: count }, (_, i) => joined(branches.slice(boundary(i), boundary(i + 1)).flat()));
+  }
+  const kept = new Map<Activity[], readonly Activity[]>();
+  let left = count;
+  for (const branch of branches.toSorted((a, b) => a.length - b.length)) {
+    const share = reduced(branch, Math.floor(left / (branches.length - kept.size)));
+    kept.set(branch, share);
+    left -= share.length;
+  }
+  return branches.flatMap((branch) => kept.get(branch) ?? []);
+}
+
+const byStart = (a: KeyRange, b: KeyRange): number => compareBytes(a.start, b.start);
+
+const clipped = (activities: readonly Activity[], range: KeyRange): Activity[] =>
+  activities.flatMap((activity) => {
+    const shared = intersectRanges(activity, range);
+    return shared === undefined ? [] : { ...shared, periods: activity.periods.map((period) => ({ ...period })) };
+  });
+
+export class ChangeSummary {
+  readonly range: KeyRange;
+  /** The newest commit that the summary covers. */
+  throughTs: bigint;
+  /** Single keys and runs of keys. They are sorted and do not overlap. */
+  #keys: Activity[] = [];
+  /** Deleted ranges, and ranges whose past is unknown. They may overlap, so they are kept apart from the keys. */
+  #ranges: Activity[] = [];
+
+  private constructor(range: KeyRange, throughTs: bigint) {
+    this.range = range;
+    this.throughTs = throughTs;
+  }
+
+  /** Returns a summary which assumes that every key may have changed up to `unknownTs`. */
+  static startingAt(range: KeyRange, throughTs: bigint, unknownTs: bigint): ChangeSummary {
+    const summary = new ChangeSummary(range, throughTs);
+    summary.#ranges = [{ ...range, periods: [{ fromTs: 0n, toTs: unknownTs }] }];
+    return summary;
+  }
+
+  /** Returns the summary of a region that a split or a merge has made from others. */
+  static inherited(range: KeyRange, throughTs: bigint, parents: readonly ChangeSummary[]): ChangeSummary {
+    const summary = new ChangeSummary(range, throughTs);
+    for (const parent of parents.toSorted((a, b) => byStart(a.range, b.range))) {
+      const shared = intersectRanges(parent.range, range) ?? range;
+      summary.#keys.push(...clipped(parent.#keys, shared));
+      clipped(parent.#ranges, shared).forEach((activity) => summary.#addRange(activity));
+    }
+    return summary;
+  }
+
+  /** Notes a write of the commit `throughTs`. @param keysMax the number of keys and runs that the summary may hold */
+  noteKey(key: Uint8Array, keysMax: number): void {
+    const at = this.#firstEndingAfter(key);
+    const next = this.#keys[at];
+    const ts = this.throughTs;
+    if (next !== undefined && compareBytes(next.start, key) <= 0) {
+      const last = next.periods.at(-1) as Period;
+      if (ts <= last.toTs + PAUSE_MIN) {
+        last.toTs = ts;
+      } else {
+        next.periods.push({ fromTs: ts, toTs: ts });
+        dropShortestPause(next.periods);
+      }
+      return;
+    }
+    const start = copyBytes(key.subarray(0, KEY_BYTES_MAX));
+    const end = key.length < KEY_BYTES_MAX ? keyAfter(start) : prefixEnd(start);
+    // A region boundary may have cut the run of a long key, so the new run takes only the room between its neighbors.
+    const room = { start: this.#keys[at - 1]?.end ?? start, end: next?.start ?? end };
+    this.#keys.splice(at, 0, {
+      ...(intersectRanges({ start, end }, room) as KeyRange),
+      periods: [{ fromTs: ts, toTs: ts }],
+    });
+    if (this.#keys.length > keysMax) {
+      this.#keys = [...reduced(this.#keys, keysMax >> 1)];
+    }
+  }
+
+  /** Notes that the commit `throughTs` deleted a range. */
+  noteRange({ start, end }: KeyRange): void {
+    const ts = this.throughTs;
+    this.#addRange({ start: copyBytes(start), end: copyBytes(end), periods: [{ fromTs: ts, toTs: ts }] });
+  }
+
+  /** Returns the latest timestamp up to which the range certainly had no change after `afterTs`. It is at least `afterTs`. */
+  unchangedThrough(range: KeyRange, afterTs: bigint): bigint {
+    let throughTs = this.throughTs;
+    const limitBy = ({ periods }: Activity): void => {
+      const first = periods.find(({ toTs }) => toTs > afterTs);
+      throughTs = first === undefined ? throughTs : earlierTs(throughTs, first.fromTs - 1n);
+    };
+    this.#ranges.filter((activity) => rangesOverlap(activity, range)).forEach(limitBy);
+    for (let at = this.#firstEndingAfter(range.start); at < this.#keys.length && throughTs > afterTs; at++) {
+      const activity = this.#keys[at] as Activity;
+      if (!isBeforeEnd(activity.start, range.end)) {
+        break;
+      }
+      limitBy(activity);
+    }
+    return laterTs(throughTs, afterTs);
+  }
+
+  #addRange(activity: Activity): void {
+    const ranges = this.#ranges;
+    const same = ranges.findIndex((other) => rangesEqual(other, activity));
+    ranges.push(same < 0 ? activity : joined([activity, ...ranges.splice(same, 1)]));
+    if (ranges.length > RANGES_MAX) {
+      // The two ranges that together share the longest prefix cover the fewest other keys when they are joined.
+      ranges.sort(byStart);
+      const pairs = ranges.slice(1).map((next, i) => joined([ranges[i] as Activity, next]));
+      const depths = pairs.map(({ start, end }) => commonPrefixLength(start, end));
+      const at = depths.indexOf(Math.max(...depths));
+      ranges.splice(at, 2, pairs[at] as Activity);
+    }
+  }
+
+  #firstEndingAfter(key: Uint8Array): number {
+    let [low, high] = [0, this.#keys.length];
+    while (low < high) {
+      const middle = (low + high) >>> 1;
+      if (isBeforeEnd(key, (this.#keys[middle] as Activity).end)) {
+        high = middle;
+      } else {
+        low = middle + 1;
+      }
+    }
+    return low;
+  }
+}

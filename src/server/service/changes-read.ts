@@ -1,0 +1,151 @@
+/** One long poll for the changes of a part: it answers with the next page, and waits while the range has none. */
+import { EMPTY_BYTES } from '../../base/bytes.ts';
+import type { RegionId } from '../../base/ids.ts';
+import { intersectRanges, type KeyRange } from '../../base/key-range.ts';
+import type { PartName } from '../../codec/command.ts';
+import { sleep } from '../../env/clock.ts';
+import type { ReadReply, ReadRequest } from '../../gen/braid/changes/v1/changes.ts';
+import { NotNowError } from '../../kv/stored-value.ts';
+import type { Region } from '../../meta/region.ts';
+import { earlierTs } from '../../meta/timestamp.ts';
+import { openPart } from '../../region/changes/boundary.ts';
+import type { EndWait, Interest, Wake, Wakeup } from '../../region/changes/feeds.ts';
+import { isSamePart } from '../../region/changes/parts.ts';
+import {
+  type ChangePosition,
+  type HistoryPage,
+  type HistoryTail,
+  pageAfter,
+  passedTo,
+  readHistory,
+  readRecent,
+  wholeTs,
+} from '../../region/changes/read.ts';
+import type { Summaries } from '../../region/changes/summaries.ts';
+import { newBulkLimiter } from './bulk-reads.ts';
+import { busyReply, NO_PAGE, replyOf } from './changes-wire.ts';
+import type { CallInfo, Fail, KvOptions, Respond, WireAccess } from './wire-access.ts';
+
+/** The longest time that an answer waits for a change. */
+const WAIT_MS_MAX = 300_000;
+/** The pages that are read from the disk at a time. Further readers that lag are told to ask again. */
+const CATCHING_UP_MAX = 64;
+
+export interface ChangesBackend {
+  readonly summaries: Pick<Summaries, 'unchangedThrough'>;
+  /** See {@link HistoryTail}; undefined while the region has no applier here, or is fenced. */
+  historyTail(region: RegionId): HistoryTail | undefined;
+  /** No commit of the region up to this timestamp will follow; 0 if nobody can say so. */
+  quietThroughTs(region: RegionId): bigint;
+  /** Calls `wake` once, when the range has changes or the region itself has changed. */
+  awaitChange(region: RegionId, wake: Wake, interest: Interest): EndWait;
+}
+
+const isCaughtUp = (page: HistoryPage): boolean =>
+  page.type === 'page' && page.changes.length === 0 && page.closing === undefined && page.throughTs !== undefined;
+
+export class ChangeReads {
+  readonly #options: KvOptions & { readonly history: ChangesBackend };
+  readonly #access: WireAccess;
+  readonly #bulkLimiter = newBulkLimiter();
+  #catchingUp = 0;
+
+  constructor(options: KvOptions & { readonly history: ChangesBackend }, access: WireAccess) {
+    this.#options = options;
+    this.#access = access;
+  }
+
+  read(request: ReadRequest, call: CallInfo, respond: Respond<ReadReply>): void {
+    const { clock, history } = this.#options;
+    const { context, startKey: start } = request;
+    const part = { start, openTs: BigInt(request.openTs) };
+    const range = { start: request.range?.startKey ?? EMPTY_BYTES, end: request.range?.endKey ?? EMPTY_BYTES };
+    const waitMs = Math.min(request.waitMs, WAIT_MS_MAX);
+    let after: ChangePosition = { ts: BigInt(request.afterTs), number: request.afterNumber };
+    let isDue = waitMs === 0;
+    /** Ends the current wait, if there is one. */
+    let stopWaiting: () => void = () => {};
+    const timer = clock.setTimer(
+      waitMs,
+      () => {
+        isDue = true;
+        stopWaiting();
+      },
+      'changes-wait',
+    );
+    const answer = (reply: ReadReply): void => {
+      stopWaiting();
+      clock.clearTimer(timer);
+      respond(reply);
+    };
+    const fail: Fail = (regionError, error) => answer({ ...NO_PAGE, regionError, error });
+    const look = (): void =>
+      this.#access.read(context, call, { keys: [start], isHistory: true, isPatient: !isDue }, fail, lookAt);
+    const lookAt = (region: Region): void => {
+      const { id } = region;
+      const tail = history.historyTail(id);
+      if (tail === undefined) {
+        answer(busyReply(`region ${id} is starting`));
+        return;
+      }
+      const quietTs = history.quietThroughTs(id);
+      after = passedTo(after, this.#unchangedThrough(region, tail, part, range, after));
+      // The wait begins before the page is read, so that no change falls between the two.
+      const woken = new Promise<Wakeup>((resolve) => {
+        const endWait = history.awaitChange(id, resolve, { range, sinceTs: tail.newestTs });
+        stopWaiting = () => resolve({ quietTs: endWait(), changes: [], throughTs: 0n });
+      });
+      this.#page(tail, part, after, range)
+        .then((page) =>
+          isCaughtUp(page) && !isDue ? woken.then((wakeup) => onWoken(id, wakeup)) : answer(replyOf(page, quietTs)),
+        )
+        .catch((failure: unknown) => fail(this.#access.readFailure(failure), ''));
+    };
+    // What was just executed is committed whichever replica leads now, so it leaves together with the writer's answer.
+    const onWoken = (region: RegionId, { quietTs, changes, throughTs }: Wakeup): void => {
+      after = passedTo(after, quietTs);
+      const page = pageAfter(after, changes, throughTs);
+      if (page.changes.length > 0 && history.historyTail(region) !== undefined) {
+        answer(replyOf(page, 0n));
+      } else {
+        look();
+      }
+    };
+    if (!this.#access.refuse(context, '', fail)) {
+      look();
+    }
+  }
+
+  /** A reader of a quiet range skips the changes of other keys without reading them, even if they were deleted since. */
+  #unchangedThrough(region: Region, tail: HistoryTail, part: PartName, range: KeyRange, after: ChangePosition): bigint {
+    const open = openPart(region);
+    const keys = open !== undefined && isSamePart(open, part) ? intersectRanges(open, range) : undefined;
+    const { summaries } = this.#options.history;
+    const readTs = wholeTs(after);
+    const throughTs = keys && summaries.unchangedThrough(region.id, tail.newestTs, keys, readTs);
+    return earlierTs(throughTs ?? 0n, tail.newestTs);
+  }
+
+  async #page(tail: HistoryTail, part: PartName, after: ChangePosition, range: KeyRange): Promise<HistoryPage> {
+    const { clock, engine } = this.#options;
+    const recent = readRecent(engine, tail, part, after, range);
+    if (recent !== undefined) {
+      return recent;
+    }
+    if (this.#catchingUp >= CATCHING_UP_MAX) {
+      const reason = `${CATCHING_UP_MAX} other readers of changes are catching up`;
+      throw new NotNowError({ type: 'server-is-busy', reason, backoffMs: 0 });
+    }
+    this.#catchingUp++;
+    try {
+      const page = await readHistory(engine, tail, part, after, range);
+      const delayMs = this.#bulkLimiter.delayMs(page.type === 'page' ? page.bytesRead : 0, clock.monoMs());
+      if (delayMs > 0) {
+        await sleep(clock, delayMs, 'changes-pace');
+      }
+      return page;
+    } finally {
+      this.#catchingUp--;
+    }
+  }
+}

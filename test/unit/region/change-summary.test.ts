@@ -1,0 +1,67 @@
+/** The summary of a region's changes never omits one, and stays exact for quiet keys beside busy ones. */
+import fc from 'fast-check';
+import { expect, test } from 'vitest';
+import { EMPTY_BYTES, prefixEnd, utf8 } from '../../../src/base/bytes.ts';
+import { FULL_RANGE, isEmptyRange, type KeyRange, rangeContains, rangesOverlap } from '../../../src/base/key-range.ts';
+import { tsAt } from '../../../src/meta/timestamp.ts';
+import { ChangeSummary } from '../../../src/region/changes/summary.ts';
+
+const prefix = (text: string): KeyRange => ({ start: utf8(text), end: prefixEnd(utf8(text)) });
+
+function write(summary: ChangeSummary, key: string, ms: number): void {
+  summary.throughTs = tsAt(ms);
+  summary.noteKey(utf8(key), 16);
+}
+
+test('no change is omitted, whatever is merged, split or deleted', () => {
+  const letters = fc.string({ unit: fc.constantFrom('a', 'b', 'c'), minLength: 1, maxLength: 4 });
+  const key = fc.tuple(fc.constantFrom('', 'b'.repeat(127)), letters).map((parts) => utf8(parts.join('')));
+  const range = fc.record({ start: key, end: fc.oneof(key, fc.constant(EMPTY_BYTES)) }).filter((r) => !isEmptyRange(r));
+  const step = fc.record({ pauseMs: fc.integer({ min: 1, max: 300 }), kind: fc.nat(9), key, range });
+  const steps = fc.array(step, { minLength: 20, maxLength: 150, size: 'max' });
+  const property = fc.property(steps, fc.array(fc.tuple(range, fc.nat(150)), { minLength: 10 }), (all, questions) => {
+    let summary = ChangeSummary.startingAt(FULL_RANGE, 0n, 0n);
+    const changes: { ts: bigint; touches: (keys: KeyRange) => boolean }[] = [];
+    for (const one of all) {
+      const ts = summary.throughTs + tsAt(one.pauseMs);
+      summary.throughTs = ts;
+      if (one.kind === 0) {
+        const halves = [
+          { start: EMPTY_BYTES, end: one.key },
+          { start: one.key, end: EMPTY_BYTES },
+        ].map((half) => ChangeSummary.inherited(half, ts, [summary]));
+        summary = ChangeSummary.inherited(FULL_RANGE, ts, halves);
+      } else if (one.kind < 3) {
+        summary.noteRange(one.range);
+        changes.push({ ts, touches: (keys) => rangesOverlap(keys, one.range) });
+      } else {
+        summary.noteKey(one.key, 8);
+        changes.push({ ts, touches: (keys) => rangeContains(keys, one.key) });
+      }
+    }
+    for (const [keys, at] of questions) {
+      const afterTs = changes[at % changes.length]?.ts ?? 0n;
+      const throughTs = summary.unchangedThrough(keys, afterTs);
+      expect(changes.filter(({ ts, touches }) => ts > afterTs && ts <= throughTs && touches(keys))).toEqual([]);
+    }
+  });
+  fc.assert(property, { seed: 33, numRuns: 100 });
+});
+
+test('a quiet prefix stays exact beside thousands of busy keys and deleted ranges', () => {
+  const summary = ChangeSummary.startingAt(FULL_RANGE, tsAt(1), tsAt(1));
+  write(summary, 'config/quiet/a', 10);
+  for (let i = 0; i < 3_000; i++) {
+    write(
+      summary,
+      i % 10 === 0 ? 'config/busy/a' : `${i % 2 === 0 ? 'album' : 'photo'}/${(i * 7_919) % 10_007}`,
+      20 + i,
+    );
+    summary.noteRange(prefix(`photo/${i}/`));
+  }
+  write(summary, 'config/quiet/a', 5_000);
+  expect(summary.unchangedThrough(prefix('config/quiet/'), tsAt(10))).toBe(tsAt(5_000) - 1n);
+  expect(summary.unchangedThrough(prefix('empty/'), tsAt(1))).toBe(tsAt(5_000));
+  expect(summary.unchangedThrough(prefix('config/busy/'), tsAt(100))).toBe(tsAt(100));
+  expect(summary.unchangedThrough(prefix('empty/'), 5n)).toBe(5n);
+});

@@ -137,20 +137,18 @@ describe('an encrypted cluster', () => {
     );
   });
 
-  test('a watch outlives its certificate if the files were renewed, and says why it exits if they were not', async () => {
-    const lifeMs = 15_000;
+  test('a watch and a task outlive their certificate if the files were renewed, and say why they exit if not', async () => {
+    const lifeMs = 20_000;
+    expect(await run(['stream', 'create', 'w', '--prefix', 'w'])).toMatchObject({ code: 0 });
     const issued = ours.issue({ toDays: lifeMs / 86_400_000 });
     const expiredAtMs = Date.now() + lifeMs + 1_000;
-    const [renewed, expired] = ['renewed', 'expired'].map(
-      (name) =>
-        new Program([
-          'watch',
-          'w',
-          '--pd',
-          cluster.pdAddress,
-          ...flags(ours.write(cluster.directory.path, issued, name)),
-        ]),
-    ) as [Program, Program];
+    const [renewed, expired] = ['renewed', 'expired'].map((name) => {
+      const connection = ['--pd', cluster.pdAddress, ...flags(ours.write(cluster.directory.path, issued, name))];
+      return [
+        new Program(['watch', 'w', ...connection]),
+        new Program(['group', 'run', name, '--stream', 'w', '--sink', 'stdout', ...connection]),
+      ];
+    }) as [Program[], Program[]];
     const db = await cluster.client();
     const seenBy = (watches: Program[], value: string) =>
       waitFor(`the watches to print ${value}`, async () => {
@@ -158,14 +156,16 @@ describe('an encrypted cluster', () => {
         watches.forEach(({ stdout, stderr }) => expect(stdout, stderr).toContain(value));
         return true;
       });
-    await seenBy([renewed, expired], 'before');
+    await seenBy([...renewed, ...expired], 'first-value');
     ours.write(cluster.directory.path, ours.issue(), 'renewed');
     await waitFor('the certificate to expire', () => Date.now() > expiredAtMs);
     await cluster.killAll();
     await cluster.startAll();
-    await seenBy([renewed], 'after');
-    await renewed.kill();
-    expect(await expired.ended).toMatchObject({ code: 1, stderr: expect.stringMatching(/expired/) });
+    await seenBy(renewed, 'second-value');
+    await Promise.all(renewed.map((program) => program.kill()));
+    for (const { ended } of expired) {
+      expect(await ended).toMatchObject({ code: 1, stderr: expect.stringMatching(/certificate.*expired/) });
+    }
   });
 
   test('renewed files are used by running processes without a restart', async () => {

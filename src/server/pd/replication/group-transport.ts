@@ -14,7 +14,7 @@ import { ACK_EVERY_FRAMES } from '../../transport/ack-watch.ts';
 import { checkMember, type GroupIdentity, groupMetadata, refuseRemoved } from './group-identity.ts';
 import { GroupLink } from './group-link.ts';
 
-/** Deadline of sending the whole state to one member. */
+/** The connection fails within seconds if the member stops answering. This deadline only ends a call that never completes. */
 const SNAPSHOT_TIMEOUT_MS = 60_000;
 /** The state travels in one call, whose progress cannot be seen. So the timeout grows by what a very slow link needs. */
 const SNAPSHOT_BYTES_PER_MS_MIN = 32;

@@ -76,6 +76,13 @@ describe('documents as users write them', () => {
     expect(made.placement.resources.store.partition('part1')?.status.ready).toBe(false);
   });
 
+  test('a Partition with an empty bound is applied with a warning', () => {
+    const text = 'kind: Partition\nmetadata: { name: p }\nspec:\n  primary: pod1\n  range:\n    start: a\n    end:\n';
+    expect(apply(world(), yaml(text)).results).toMatchObject([
+      { outcome: 'created', warnings: [expect.stringContaining('spec.range.end is empty')] },
+    ]);
+  });
+
   test('a missing kind beside a range is a Partition, and status in an entry is its type', () => {
     const made = world();
     const loose = exampleText('move').replace('kind: Partition\n', '').replace('type: primary', 'status: primary');

@@ -17,7 +17,7 @@ const sources = readdirSync(SRC, { recursive: true, encoding: 'utf8' })
 /** Types and fields that hold codes: a union of words, perhaps composed ones. */
 const UNIONS = [
   /\btype \w*(?:Code|Refusal|TlsProblem) =(\s*(?:\||')[^;{]+);/g,
-  /\breadonly code:((?:\s*\|?\s*(?:'\w+'|`[^`]+`))+);/g,
+  /\breadonly code:((?:\s*\|?\s*(?:'\w+'|`[^`]+`|\w+\['code'\]))+);/g,
 ];
 /** Words of errors that are thrown, and codes where they are given. */
 const PLACES = [/\bsuper\('([A-Z]\w+)',/g, /\bcode: '([A-Z]\w+)'/g, /\bcode = '([A-Z]\w+)'/g];
@@ -37,7 +37,7 @@ const found = new Set(
   sources.flatMap((text) => [
     ...UNIONS.flatMap((pattern) =>
       [...text.matchAll(pattern)].flatMap(([, union]) => [
-        ...wordsIn((union as string).replaceAll(/`[^`]*`|\/\*\*[^*]*\*\//g, '')),
+        ...wordsIn((union as string).replaceAll(/`[^`]*`|\['code'\]|\/\*\*[^*]*\*\//g, '')),
         ...composedIn(union as string),
       ]),
     ),

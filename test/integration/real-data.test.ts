@@ -1,16 +1,18 @@
 /**
  * 63,436 real rows through the command line, on real processes: imported while a store is killed, read back by scan and
- * by get, and again after every process was killed at once. Skipped with a notice where the data is absent.
+ * by get, and again after every process was killed at once. They are also backed up and restored. Skipped with a notice where the data is absent.
  */
 import { existsSync, readFileSync, writeFileSync } from 'node:fs';
 import { gunzipSync } from 'node:zlib';
 import { afterEach, describe, expect, test } from 'vitest';
 import { fromUtf8 } from '../../src/base/bytes.ts';
 import { all, type Braid } from '../../src/index.ts';
+import { backUpAndRestore, start } from './busy-backup.ts';
 import { braid, Program, TestCluster, waitFor } from './cluster.ts';
 
 const DATA = process.env['BRAID_TEST_ROWS'] ?? '../shared/data/debian-packages.tsv.gz';
 const ROWS = 63_436;
+const columns = ['package', 'version', 'section', 'size', 'description'];
 /** The split size of `braid dev`. */
 const DEMO_REGIONS = [
   'raftstore.region-max-size=1MiB',
@@ -56,27 +58,32 @@ async function expectRows(client: Braid, expected: ReadonlyMap<string, string>):
   }
 }
 
+/** Writes the rows to a file in the cluster's directory, and returns the entries that an import must store. */
+function unpackInto({ directory }: TestCluster): { file: string; expected: Map<string, string> } {
+  const file = directory.join('packages.tsv');
+  const content = gunzipSync(readFileSync(DATA));
+  writeFileSync(file, content);
+  const expected = new Map<string, string>();
+  for (const line of content.toString('utf8').split('\n')) {
+    if (line.length > 0) {
+      const fields = line.split('\t');
+      expected.set(
+        fields[0] as string,
+        JSON.stringify(Object.fromEntries(columns.map((name, i) => [name, fields[i]]))),
+      );
+    }
+  }
+  expect(expected.size).toBe(ROWS);
+  return { file, expected };
+}
+
 describe('the package list', () => {
   // The rows are input only and not part of the project.
   test.skipIf(!existsSync(DATA))(
     'survives a killed store and a power cut of all (skipped without the data file: set BRAID_TEST_ROWS)',
     async () => {
       cluster = await TestCluster.start({ storeSettings: DEMO_REGIONS });
-      const file = cluster.directory.join('packages.tsv');
-      const content = gunzipSync(readFileSync(DATA));
-      writeFileSync(file, content);
-      const columns = ['package', 'version', 'section', 'size', 'description'];
-      const expected = new Map<string, string>();
-      for (const line of content.toString('utf8').split('\n')) {
-        if (line.length > 0) {
-          const fields = line.split('\t');
-          expected.set(
-            fields[0] as string,
-            JSON.stringify(Object.fromEntries(columns.map((name, i) => [name, fields[i]]))),
-          );
-        }
-      }
-      expect(expected.size).toBe(ROWS);
+      const { file, expected } = unpackInto(cluster);
       const names = [...expected.keys()];
 
       const loading = new Program([
@@ -149,5 +156,19 @@ describe('the package list', () => {
       await expectRows(client, expected);
     },
     300_000,
+  );
+
+  // This test needs the same file.
+  test.skipIf(!existsSync(DATA))(
+    'comes back from a backup of a busy cluster (skipped without the data file: set BRAID_TEST_ROWS)',
+    async () => {
+      const from = await start(3);
+      const { file, expected } = unpackInto(from);
+      const args = ['--key-column', 'package', '--columns', columns.join(','), '--pd', from.pdAddress];
+      const imported = await braid(['import', file, ...args], { limitMs: 180_000 });
+      expect(imported.code, imported.stderr).toBe(0);
+      await backUpAndRestore(from, expected, '2MiB');
+    },
+    900_000,
   );
 });

@@ -4,7 +4,7 @@
  */
 import { readdirSync, readFileSync } from 'node:fs';
 import { defineConfig, type Plugin, type ViteUserConfig } from 'vitest/config';
-import { bundledTests } from './scripts/bundled-tests.js';
+import { bundledTests } from './scripts/bundled-tests.ts';
 import { plantedSource } from './scripts/planting.js';
 import type { Choice } from './scripts/replay-choice.js';
 import { findDefect } from './scripts/sim-defects.js';
@@ -15,12 +15,13 @@ const SECOND_MS = 1_000;
 const choice = JSON.parse(process.env['TEST_REPLAY'] ?? '{}') as Choice;
 const defect = choice.defect === undefined ? undefined : findDefect(choice.defect);
 
-function pluginsOf(name: string): Plugin[] {
+/** Files that share their workers are also bundled. */
+function pluginsOf(name: string, { include = [], isolate }: Project): Plugin[] {
   if (defect !== undefined) {
     return [{ name: 'planted-defect', enforce: 'pre', transform: (_code, id) => plantedSource(defect, id) }];
   }
   // Only for whole runs: watch mode does not see into a bundle.
-  return process.env['CI'] !== undefined && ['scenario', 'sim'].includes(name) ? [bundledTests] : [];
+  return process.env['CI'] !== undefined && isolate === false ? [bundledTests(name, include)] : [];
 }
 
 /** The files with real processes that `npm test` runs. The long suite runs the others. */
@@ -86,16 +87,16 @@ const filesIn = (...folders: string[]): string[] =>
     )
     .filter((path) => path.endsWith('.test.ts') && isInSuite(path));
 
-const project = (name: string, limitMs: number, more: Project = {}): ViteUserConfig => ({
-  plugins: pluginsOf(name),
-  test: {
+function project(name: string, limitMs: number, more: Project = {}): ViteUserConfig {
+  const test = {
     name,
     include: more.include ?? filesIn(name),
     testTimeout: limitMs,
     ...more,
     setupFiles: ['test/support/replay-line.ts', ...(more.setupFiles ?? [])],
-  },
-});
+  };
+  return { plugins: pluginsOf(name, test), test };
+}
 const properties = ['test/support/property-seed.ts'];
 const unitFiles = filesIn('unit', 'tidy');
 const integrationFiles = filesIn('integration');
@@ -116,10 +117,10 @@ const config: ViteUserConfig = defineConfig({
       project('unit-isolated', 20 * SECOND_MS, { include: unitFiles.filter(needsOwnWorker), setupFiles: properties }),
       project('contract', 60 * SECOND_MS, { hookTimeout: 60 * SECOND_MS }),
       // The limits of tests on virtual time only catch hangs. The long suite runs these tests at low priority.
-      project('property', 600 * SECOND_MS, { setupFiles: properties }),
+      project('property', 600 * SECOND_MS, { isolate: false, setupFiles: properties }),
       project('conformance', 60 * SECOND_MS),
-      project('scenario', 600 * SECOND_MS),
-      project('sim', 900 * SECOND_MS, { hookTimeout: 300 * SECOND_MS }),
+      project('scenario', 600 * SECOND_MS, { isolate: false }),
+      project('sim', 900 * SECOND_MS, { isolate: false, hookTimeout: 300 * SECOND_MS }),
       project('integration-paired', 180 * SECOND_MS, {
         hookTimeout: 120 * SECOND_MS,
         include: integrationFiles.filter((path) => PAIRED.has(path)),

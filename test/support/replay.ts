@@ -12,6 +12,8 @@ import { byDepth } from './depth.ts';
 const { env } = process;
 const choice = JSON.parse(env['TEST_REPLAY'] ?? '{}') as Choice;
 
+export const IS_REPLAY: boolean = env['TEST_REPLAY'] !== undefined;
+
 function whole(name: string, min = 0): number | undefined {
   const text = env[name];
   if (text === undefined) {

@@ -2,7 +2,7 @@
  * A scripted scenario: the same script over many seeds of message delay, disk delay and actor scheduling, with the
  * invariants watched all the time. At the end everything heals, and the cluster must come to rest with one owner for
  * every key and nothing left over. The first seed is calm (fair actors, quick network), so that a script that fails
- * there fails for its own reason. The quick suite runs one seed of each script and the long suite ten.
+ * there fails for its own reason. The quick suite runs one seed of each script and the long suite the other nine.
  * `SCENARIO_SEEDS` sets the number of seeds, `SCENARIO_FIRST_SEED` the first.
  *
  * A script speaks through one object, whose words lie beside this file by their job: `stage.ts` (the cluster, rows,
@@ -12,8 +12,8 @@
 import { crc32 } from 'node:zlib';
 import { expect, test } from 'vitest';
 import type { RaftstoreConfig } from '../../../src/region/config.ts';
-import { byDepth, longTest } from '../../support/depth.ts';
-import { forSeeds, seedsOf } from '../../support/replay.ts';
+import { byDepth, IS_LONG, longTest } from '../../support/depth.ts';
+import { forSeeds, IS_REPLAY, seedsOf } from '../../support/replay.ts';
 import { Requests } from './requests.ts';
 import type { StageOptions } from './stage.ts';
 
@@ -46,15 +46,19 @@ export function scenario(name: string, options: ScenarioOptions, script: Script)
 export function scenario(name: string, ...rest: [Script] | [ScenarioOptions, Script]): void {
   const [options, script] = rest.length === 1 ? [undefined, rest[0]] : rest;
   const { seedsMax = SEEDS, ...stage } = options ?? {};
+  // The title chooses the quick seed, so that calm and rough seeds occur, with and without the fast path.
+  const quickSeed = 1 + (crc32(name) % SEEDS);
   const seeds = seedsOf(byDepth(1, Math.min(SEEDS, seedsMax)), {
-    // The title chooses the quick seed, so that calm and rough seeds occur, with and without the fast path.
-    first: byDepth(1 + (crc32(name) % SEEDS), 1),
+    first: byDepth(quickSeed, 1),
     firstVariable: 'SCENARIO_FIRST_SEED',
     countVariable: 'SCENARIO_SEEDS',
   });
   const register = seedsMax < SEEDS ? longTest : test;
   register(name, { timeout: 30_000 + seeds.count * MS_PER_SEED }, async () => {
     await forSeeds(seeds, async (seed) => {
+      if (seed === quickSeed && IS_LONG && !IS_REPLAY && !seeds.isChosen && seedsMax >= SEEDS) {
+        return;
+      }
       const s = new Scenario(seed);
       try {
         if (options !== undefined) {

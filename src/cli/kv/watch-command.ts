@@ -159,9 +159,14 @@ async function printRecords(
   flags: WatchFlags,
   found: AsyncIterable<readonly Seen[]>,
 ): Promise<void> {
-  const { formattedLine, progressLine } = await import('./watch-format.ts');
+  const { formattedLine, progressLine, watchWarning } = await import('./watch-format.ts');
   const { format, encoding, stream = 'watch' } = flags;
-  const options = { format, encoding, stream, cluster, version: packageVersion() };
+  const values = flags.previous === true ? 'old+new' : 'new';
+  const options = { format, encoding, stream, values, cluster, version: packageVersion() } as const;
+  const warning = watchWarning(options);
+  if (warning !== undefined) {
+    await session.printer.note(`warning: ${warning}`);
+  }
   for await (const changes of found) {
     const lines = changes.map((event) =>
       isProgress(event) ? progressLine(event) : formattedLine(event, options, hasPositions(flags)),

@@ -1,5 +1,6 @@
 /** What the checkpoints of a task group say of one partition. Stored as JSON: keys are hex, timestamps decimal. */
 import type { DeliveryFailure } from './delivery-failure.ts';
+import { tsMs } from './timestamp.ts';
 
 export interface PartitionProgress {
   /** The sink has acknowledged everything up to this change. */
@@ -9,6 +10,8 @@ export interface PartitionProgress {
   readonly watermark: string;
   /** The key at which the initial scan goes on. */
   readonly scanFrom?: string | undefined;
+  /** The cluster time at which the group was told to start, until its first page. In a quiet region the position is older. */
+  readonly startMs?: number | undefined;
   /** The group was restored without its changes after this timestamp, and the sink has not got the `reset` record yet. */
   readonly lostAfter?: string | undefined;
   /** Why the position does not move. Read it with `asFailure`. */
@@ -78,3 +81,11 @@ export function lowWatermark(records: Iterable<PartitionRecord>): bigint | undef
   }
   return low;
 }
+
+/** The cluster time that the lag of a partition counts from. Unlike the watermark, it is only an estimate. */
+export const reachedMs = ({ progress: { watermark, startMs } }: PartitionRecord): number =>
+  Math.max(tsMs(BigInt(watermark)), Number.isSafeInteger(startMs) ? (startMs as number) : 0);
+
+/** The earliest {@link reachedMs}; undefined without partitions. */
+export const lowReachedMs = (records: readonly PartitionRecord[]): number | undefined =>
+  records.length === 0 ? undefined : records.reduce((low, record) => Math.min(low, reachedMs(record)), Infinity);

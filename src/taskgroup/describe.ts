@@ -3,8 +3,7 @@ import { sleep } from '../env/clock.ts';
 import { asFailure, type DeliveryFailure, taskFailureIn } from '../meta/delivery-failure.ts';
 import { skippedIn, type SkippedRecords } from '../meta/skipped-records.ts';
 import type { GroupProblem } from '../meta/task-group.ts';
-import { tsMs } from '../meta/timestamp.ts';
-import { lowWatermark, partitionRecords } from '../meta/partition-record.ts';
+import { lowWatermark, partitionRecords, reachedMs } from '../meta/partition-record.ts';
 import type { GroupBackend } from './backend.ts';
 import type { CheckpointEntry } from './checkpoint-store.ts';
 import { type GroupConfig, recommendTasks } from './config.ts';
@@ -122,7 +121,8 @@ function viewOf(cim: Consolidated, entries: readonly CheckpointEntry[], standing
     .sort(([, a], [, b]) =>
       a.start === b.start ? Number(BigInt(a.startTs) - BigInt(b.startTs)) : a.start < b.start ? -1 : 1,
     )
-    .map(([token, { state, owner: holder, progress, parents }]): PartitionView => {
+    .map(([token, record]): PartitionView => {
+      const { state, owner: holder, progress, parents } = record;
       const owner = offered.get(token)?.from ?? (members.includes(holder) ? holder : null);
       const held =
         owner === null
@@ -130,7 +130,7 @@ function viewOf(cim: Consolidated, entries: readonly CheckpointEntry[], standing
           : offered.has(token)
             ? 'SHARED'
             : (cim.states.get(owner)?.data?.[token]?.state ?? 'CREATED');
-      const lagMs = state === 'FINISHED' ? 0 : Math.max(0, Math.round(nowMs - tsMs(BigInt(progress.watermark))));
+      const lagMs = state === 'FINISHED' ? 0 : Math.max(0, Math.round(nowMs - reachedMs(record)));
       const weight = state === 'OPEN' ? (weights.get(token) ?? 1) : 0;
       const failure = state === 'OPEN' ? asFailure(progress.failure) : undefined;
       const ts = progress.watermark;

@@ -43,7 +43,7 @@ export function newRecord({ partition, after, parents }: PartitionStart, scans =
  * @param lostAfter for a restored group whose sink lacks the changes after this timestamp
  */
 export async function firstCheckpoints(
-  { source, from, initial }: GroupOrigin,
+  { source, from, initial, startMs }: GroupOrigin,
   info: StreamInfo,
   generation: number,
   lostAfter?: bigint,
@@ -56,7 +56,7 @@ export async function firstCheckpoints(
   }
   const entries = roots.map((root) => {
     const record = newRecord(root, initial);
-    const progress = { ...record.progress, lostAfter: lostAfter?.toString() };
+    const progress = { ...record.progress, startMs, lostAfter: lostAfter?.toString() };
     return [partitionKey(root.partition.token), JSON.stringify({ ...record, progress, generation })] as const;
   });
   return new Map(entries).set(INIT_KEY, initValue(info.name));

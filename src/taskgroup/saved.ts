@@ -35,6 +35,7 @@ export async function restoredCheckpoints(
   { stream, partitions }: SavedGroup,
   start: RestoredStart,
   source: GroupOrigin['source'],
+  nowMs: number,
 ): Promise<Map<string, string>> {
   const watermark = lowWatermark(Object.values(partitions));
   if (watermark === undefined) {
@@ -47,6 +48,6 @@ export async function restoredCheckpoints(
       initValue(stream),
     );
   }
-  const origin: GroupOrigin = { source, stream, from: { type: 'now' }, initial: start === 'initial' };
+  const origin: GroupOrigin = { source, stream, from: { type: 'now' }, initial: start === 'initial', startMs: nowMs };
   return firstCheckpoints(origin, await findStream(origin), 0, start === 'initial' ? watermark : undefined);
 }

@@ -25,6 +25,8 @@ export interface GroupOrigin {
   readonly from: StartPoint;
   /** Begin with the entries that are there. */
   readonly initial?: boolean;
+  /** The cluster time that `from` stands for, if it is known. The lag of a new group counts from it. */
+  readonly startMs?: number;
 }
 
 export interface TaskOptions extends GroupOrigin {

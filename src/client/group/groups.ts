@@ -261,7 +261,11 @@ export class Groups {
     const { restoredCheckpoints } = await import('../../taskgroup/saved.ts');
     const { name, stream, brokers } = saved;
     const source = this.#source();
-    const entries = [...(await restoredCheckpoints(saved, start, source))].map(([key, value]) => ({ key, value }));
+    const { nowMs } = await this.#call(methods.list, {}, options);
+    const entries = [...(await restoredCheckpoints(saved, start, source, nowMs))].map(([key, value]) => ({
+      key,
+      value,
+    }));
     const config = JSON.stringify(saved.config);
     const { createdMs } = await this.#call(methods.create, { name, stream, brokers, config }, options);
     const watermark = lowWatermark(partitionRecords(entries).values());

@@ -2,7 +2,7 @@
 import type { StreamInfo } from '../../changestream/index.ts';
 import type { Clock } from '../../env/clock.ts';
 import type { Logger } from '../../env/log.ts';
-import { tsAt } from '../../meta/timestamp.ts';
+import { tsAt, tsMs } from '../../meta/timestamp.ts';
 import type { GroupSummary as KeptSummary } from '../../meta/task-group.ts';
 import type { GroupConfig } from '../../taskgroup/config.ts';
 import { DEFAULT_GROUP_SETTINGS, type GroupSettings } from '../../taskgroup/settings.ts';
@@ -66,12 +66,12 @@ export const JOIN_OPTIONS: readonly string[] = [
 const AHEAD_MAX_MS = 5_000;
 
 /** @param nowMs cluster time @throws InvalidArgumentError */
-export function startOf(start: GroupStart, nowMs: number): Pick<GroupOrigin, 'from' | 'initial'> {
+export function startOf(start: GroupStart, nowMs: number): Pick<GroupOrigin, 'from' | 'initial' | 'startMs'> {
   if (start === 'initial') {
-    return { from: { type: 'now' }, initial: true };
+    return { from: { type: 'now' }, initial: true, startMs: nowMs };
   }
   if (start === 'now' || start === 'earliest') {
-    return { from: { type: start } };
+    return { from: { type: start }, ...(start === 'now' ? { startMs: nowMs } : {}) };
   }
   const isDate = typeof start === 'object' && start?.getTime?.() >= 0;
   const ts = typeof start === 'bigint' ? start : isDate ? tsAt(start.getTime()) : -1n;
@@ -85,5 +85,5 @@ export function startOf(start: GroupStart, nowMs: number): Pick<GroupOrigin, 'fr
       hint: 'check its time zone, or start from now',
     });
   }
-  return { from: { type: 'time', ts } };
+  return { from: { type: 'time', ts }, startMs: tsMs(ts) };
 }

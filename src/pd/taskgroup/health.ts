@@ -7,9 +7,8 @@ import { isoTime } from '../../base/iso-time.ts';
 import { rangesOverlap } from '../../base/key-range.ts';
 import { formatBytes, formatDurationMs, formatNumberOf } from '../../base/units.ts';
 import { asFailure, type DeliveryFailure } from '../../meta/delivery-failure.ts';
-import { lowWatermark, type PartitionRecord } from '../../meta/partition-record.ts';
+import { lowReachedMs, type PartitionRecord, reachedMs } from '../../meta/partition-record.ts';
 import { type GroupProblem, type GroupSummary, MAX_LAG_MS } from '../../meta/task-group.ts';
-import { tsMs } from '../../meta/timestamp.ts';
 import { keptUntilMs, type Stream } from '../stream/stream.ts';
 
 /** A group is warned once its oldest undelivered change has used this share of the time for which it is retained. */
@@ -44,14 +43,14 @@ const shareText = (count: number, { open }: GroupFacts): string =>
 function degraded(facts: GroupFacts): GroupProblem | undefined {
   const { name } = facts.group;
   const failed = facts.open.filter(({ state }) => state === 'FAILED');
-  const watermark = lowWatermark(failed);
-  if (watermark === undefined) {
+  const positionMs = lowReachedMs(failed);
+  if (positionMs === undefined) {
     return undefined;
   }
   return {
     code: 'GroupDegraded',
     cause: 'history-gone',
-    message: `group ${name} has stopped in ${shareText(failed.length, facts)}: changes after ${timeText(tsMs(watermark))} were deleted before it read them`,
+    message: `group ${name} has stopped in ${shareText(failed.length, facts)}: changes after ${timeText(positionMs)} were deleted before it read them`,
     hint: `stop its tasks and run "braid group reset ${name} --to initial", or restart them with --on-expired backfill or skip`,
   };
 }
@@ -133,15 +132,22 @@ function history(facts: GroupFacts): GroupProblem | undefined {
       hint: `run "braid group drop ${name}", or create the stream again and reset the group`,
     };
   }
-  const watermark = lowWatermark(open.filter(({ state }) => state === 'OPEN'));
-  if (watermark === undefined) {
+  const positionMs = lowReachedMs(open.filter(({ state }) => state === 'OPEN'));
+  if (positionMs === undefined) {
     return undefined;
   }
-  const positionMs = tsMs(watermark);
   const isRead = group.members.length > 0;
   const position = `group ${name} has delivered up to ${timeText(positionMs)}${isRead ? '' : ' and has no running task'}`;
   const catchUp = isRead ? 'let the group catch up' : `start a task with "braid group run ${name}"`;
   const recover = `if it has missed changes, run "braid group reset ${name} --to initial"`;
+  if (!isRead && stream.createdWallMs > Math.max(group.createdMs, positionMs)) {
+    return {
+      code: 'GroupHistoryCut',
+      cause: 'stream-dropped',
+      message: `${position}, and stream ${stream.name} was dropped and created again after that`,
+      hint: `${catchUp}; ${recover}`,
+    };
+  }
   if (spaceCut !== undefined && spaceCut.beforeMs > positionMs) {
     return {
       code: 'GroupHistoryCut',
@@ -182,8 +188,9 @@ interface Retained {
 function firstToExpire({ group, open, streams, nowMs }: GroupFacts, own: Stream): Retained | undefined {
   const isExpiring = ({ changeMs, untilMs }: Retained): boolean =>
     nowMs - changeMs >= EXPIRING_SHARE * (untilMs - changeMs);
-  const expiring = open.flatMap(({ state, start, end, progress }): readonly Retained[] => {
-    const changeMs = tsMs(BigInt(progress.watermark));
+  const expiring = open.flatMap((record): readonly Retained[] => {
+    const { state, start, end } = record;
+    const changeMs = reachedMs(record);
     const ownMs = keptUntilMs(own, changeMs, group.members.length > 0);
     if (state !== 'OPEN' || !isExpiring({ changeMs, untilMs: ownMs })) {
       return [];

@@ -1,7 +1,6 @@
 /** Task groups at a glance, from what the placement service keeps of them: for lists, metrics and the dashboard. */
 import { taskFailureIn } from '../../meta/delivery-failure.ts';
-import { tsMs } from '../../meta/timestamp.ts';
-import { lowWatermark, type PartitionRecord, partitionRecords } from '../../meta/partition-record.ts';
+import { lowReachedMs, type PartitionRecord, partitionRecords } from '../../meta/partition-record.ts';
 import type { Checkpoint, GroupSummary } from '../../meta/task-group.ts';
 import type { PdNode } from '../../pd/pd-node.ts';
 import type { Stream } from '../../pd/stream/stream.ts';
@@ -37,7 +36,6 @@ export function summaryOf(node: PdNode, { group, liveMembers }: GroupCoordinator
   const checkpoints = [...group.checkpoints.values()];
   const open = checkpoints.flatMap(recordsIn).filter(({ state }) => state !== 'FINISHED');
   const running = new Set(liveMembers.map(({ taskId }) => taskId));
-  const watermark = lowWatermark(open);
   const phase = running.size === 0 ? 'empty' : isRebalancing ? 'rebalancing' : 'stable';
   const summary: GroupFacts['group'] = {
     name,
@@ -50,7 +48,7 @@ export function summaryOf(node: PdNode, { group, liveMembers }: GroupCoordinator
     members: [...liveMembers],
     partitions: open.length,
     unowned: open.filter(({ owner }) => !running.has(owner)).length,
-    lagMs: watermark === undefined ? 0 : Math.max(0, nowMs - tsMs(watermark)),
+    lagMs: Math.max(0, nowMs - (lowReachedMs(open) ?? nowMs)),
   };
   const source = node.streams.all.find((one) => one.name === stream);
   const problems = groupProblems({

@@ -127,6 +127,16 @@ test.each<[string, Case, RegExp[]]>([
     { lagMs: 2 * HOUR_MS, group: STOPPED, streams: [{ ...STREAM, name: 'audit', retentionMs: DAY_MS }] },
     [LAG],
   ],
+  [
+    'a stream that was created again',
+    { group: STOPPED, stream: { ...STREAM, createdWallMs: NOW_MS } },
+    [/^GroupHistoryCut stream-dropped/],
+  ],
+  [
+    'a new group in a region that has been quiet for days',
+    { lagMs: 9 * DAY_MS, group: { ...STOPPED, lagMs: 5 }, progress: { startMs: NOW_MS - 5 } },
+    [],
+  ],
   ['a running group far behind', { lagMs: 5 * DAY_MS }, [LAG]],
   ['a running group near the maximum retention', { lagMs: 6 * DAY_MS }, [/^GroupHistoryExpiring/, LAG]],
   ['a running group past it', { lagMs: 8 * DAY_MS }, [/^GroupHistoryCut retention/, LAG]],

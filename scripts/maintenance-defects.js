@@ -17,8 +17,8 @@ const LIST = [
       },
       {
         file: 'src/region/apply/admin-commands.ts',
-        find: "'set-maintenance': { epoch: epochRule('vc', 'v')",
-        replace: "'set-maintenance': { epoch: epochRule('vc', '')",
+        find: "'set-maintenance': {\n    epoch: epochRule('vc', 'v')",
+        replace: "'set-maintenance': {\n    epoch: epochRule('vc', '')",
       },
     ],
   },

@@ -26,11 +26,11 @@ function plant(defect, file, source) {
 /** Why a defect does not fit the source as it is now; undefined if it does. */
 export function misfit(defect) {
   try {
-    const isIdle = [...new Set(defect.edits.map(({ file }) => file))].every((file) => {
+    const changed = [...new Set(defect.edits.map(({ file }) => file))].filter((file) => {
       const source = readFileSync(join(ROOT, file), 'utf8');
-      return plant(defect, file, source) === source;
+      return plant(defect, file, source) !== source;
     });
-    return isIdle ? `defect ${defect.name} changes nothing` : undefined;
+    return changed.length === 0 ? `defect ${defect.name} changes nothing` : undefined;
   } catch (error) {
     return error.message;
   }

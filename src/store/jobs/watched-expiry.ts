@@ -25,6 +25,8 @@ const WATCHED_PAGES_MAX = 16;
 const SCAN_BYTES_PER_SECOND: number = 12 * MIB;
 /** This burst lets the first watch of a full region scan it without a pause. */
 const SCAN_BURST_MS = 10_000;
+/** No watcher waits for the scan of a follower, so it pauses after each page. */
+const FOLLOWER_PAUSE_MS = 50;
 
 type Context = Pick<StoreContext, 'engine' | 'clock' | 'cluster' | 'meta' | 'abort'>;
 
@@ -146,7 +148,9 @@ export class WatchedExpiry {
       for (let rest: KeyRange | undefined = scan.range; rest !== undefined; ) {
         const page = await this.#readPage(rest);
         rest = page.rest;
-        await sleep(clock, this.#limiter.delayMs(page.bytes, clock.monoMs()), 'watched-expiry', this.#stopping.signal);
+        const pauseMs = rest === undefined || this.#host.isLeader(scan.regionId) ? 0 : FOLLOWER_PAUSE_MS;
+        const delayMs = Math.max(pauseMs, this.#limiter.delayMs(page.bytes, clock.monoMs()));
+        await sleep(clock, delayMs, 'watched-expiry', this.#stopping.signal);
       }
       this.#queue.endScan(scan.regionId);
     }

@@ -281,9 +281,9 @@ export class AdminClient implements AsyncDisposable {
     return new AdminClient(this.#core, { owns: false, actor, reason: this.#reason });
   }
 
-  /** Whole entries of regions, with expiry and revision, for tools that copy data. Shares the connection. */
-  regionData(limits: RegionDataLimits): RegionData {
-    return new RegionData(this.#core, limits);
+  /** Whole entries of regions, with expiry and revision, for tools that copy data. It shares the connection and, by default, its timeout. */
+  regionData(limits: Partial<RegionDataLimits> = {}): RegionData {
+    return new RegionData(this.#core, { ...limits, timeoutMs: limits.timeoutMs ?? this.#core.options.timeoutMs });
   }
 
   /** `host:port` of the placement leader, as far as known. */

@@ -90,7 +90,7 @@ test('below admin only these methods have a name that does not say that they loo
       .join(' ');
   expect(others('read')).toBe('BatchCommands Capture FinishedOperators RawChecksum Tso Versions');
   expect(others('write')).toBe(
-    'Append Heartbeat Join Leave Open PinStream RawBatchDelete RawBatchPut RawCompareAndSwap RawDelete RawDeleteRange RawPut Report Truncate Write WriteCheckpoints',
+    'Append DeleteRange Heartbeat Join Leave Open PinStream RawBatchDelete RawBatchPut RawCompareAndSwap RawDelete RawDeleteRange RawPut Report Truncate Write WriteCheckpoints',
   );
   expect(roleNeededFor('/braid.admin.v1.Admin/GetSomethingNew')).toBe('admin');
 });

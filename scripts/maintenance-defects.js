@@ -1,6 +1,6 @@
 /**
  * Planted defects of regions that people rest, drain, lock and reload; see `sim-defects.js`. Scripted scenarios, not seeds, find
- * `unavailable-for-ever`, `verdict-is-not-awaited` and `fence-follows-the-split-later`.
+ * `unavailable-for-ever` and `fence-follows-the-split-later`.
  */
 
 const GATE = 'src/region/maintenance/gate.ts';
@@ -152,6 +152,7 @@ const LIST = [
   },
   {
     name: 'verdict-is-not-awaited',
+    test: 'test/scenario/reload.test.ts',
     file: 'src/region/consistency/execute.ts',
     find: '!hash.isReadyFor(index, region)',
     replace: 'false',

@@ -1,7 +1,7 @@
 /**
  * How long after the answer to a put those who watch its key see it, in braid and in etcd, and what idle watchers cost writers:
  *
- *   npm run bench:watch                          1, 100 and 1000 watchers
+ *   npm run bench:watch                          1 and 1000 watchers, then 10,000 idle ones
  *   npm run bench:watch -- --watchers 10 --puts 500 --idle-watchers 0
  *
  * One client writes, one put after the other. All watchers follow the same prefix in this process: braid's in one client, where
@@ -26,7 +26,9 @@ import { measureWatchCost, type WatchCost } from './watch-cost.ts';
 const PREFIX = 'watched/';
 const VALUE = Buffer.alloc(256, 'v');
 /** Enough for the JavaScript compiler to reach its steady state. */
-const WARM_UP_PUTS = 500;
+const WARM_UP_MS = 4_000;
+/** The systems take turns after this many puts, because the speed of a machine drifts. */
+const PUTS_PER_TURN = 20;
 const US_PER_MS = 1000;
 
 interface Flags {
@@ -87,7 +89,8 @@ interface Latency {
   readonly afterStart: Histogram;
 }
 
-async function measure(peer: Peer, watchers: number, puts: number): Promise<Latency> {
+/** Starts the watchers. Returns a function that makes one put, waits for its deliveries, and records them. */
+async function startWatchers(peer: Peer, watchers: number): Promise<(latency?: Latency) => Promise<void>> {
   const seen = new Map<string, { left: number; times: number[]; done: () => void }>();
   const onKey = (key: string): void => {
     const entry = seen.get(key);
@@ -100,9 +103,9 @@ async function measure(peer: Peer, watchers: number, puts: number): Promise<Late
     }
   };
   await Promise.all(Array.from({ length: watchers }, () => peer.watch(onKey)));
-  const latency = { afterAnswer: new Histogram(), afterStart: new Histogram() };
-  for (let i = -WARM_UP_PUTS; i < puts; i++) {
-    const key = `${PREFIX}${i}`;
+  let puts = 0;
+  return async (latency) => {
+    const key = `${PREFIX}${puts++}`;
     const times: number[] = [];
     const delivered = new Promise<void>((done) => seen.set(key, { left: watchers, times, done }));
     const startedMs = performance.now();
@@ -110,25 +113,42 @@ async function measure(peer: Peer, watchers: number, puts: number): Promise<Late
     const answeredMs = performance.now();
     await delivered;
     seen.delete(key);
-    if (i >= 0) {
-      for (const atMs of times) {
-        latency.afterAnswer.record(Math.max(0, Math.round((atMs - answeredMs) * US_PER_MS)));
-        latency.afterStart.record(Math.round((atMs - startedMs) * US_PER_MS));
+    for (const atMs of times) {
+      latency?.afterAnswer.record(Math.max(0, Math.round((atMs - answeredMs) * US_PER_MS)));
+      latency?.afterStart.record(Math.round((atMs - startedMs) * US_PER_MS));
+    }
+  };
+}
+
+/** Returns the latency of each peer. */
+async function measure(peers: readonly Peer[], watchers: number, puts: number): Promise<Latency[]> {
+  const runs: { put: (latency: Latency) => Promise<void>; latency: Latency }[] = [];
+  for (const peer of peers) {
+    const put = await startWatchers(peer, watchers);
+    for (const endMs = performance.now() + WARM_UP_MS; performance.now() < endMs; ) {
+      await put();
+    }
+    runs.push({ put, latency: { afterAnswer: new Histogram(), afterStart: new Histogram() } });
+  }
+  for (let done = 0; done < puts; done += PUTS_PER_TURN) {
+    for (const { put, latency } of runs) {
+      for (let i = 0; i < PUTS_PER_TURN; i++) {
+        await put(latency);
       }
     }
   }
-  return latency;
+  return runs.map(({ latency }) => latency);
 }
 
 const flags = new Command()
-  .option('--watchers <counts>', 'how many watch at a time, separated by commas', '1,100,1000')
-  .option('--puts <count>', 'puts that are measured', '500')
+  .option('--watchers <counts>', 'how many watch at a time, separated by commas', '1,1000')
+  .option('--puts <count>', 'puts that are measured', '300')
   .option(
     '--idle-watchers <count>',
     'watchers of disjoint prefixes whose cost to puts is measured; 0 skips this',
     '10000',
   )
-  .option('--rounds <count>', 'rounds of puts beside the idle watchers', '30')
+  .option('--rounds <count>', 'rounds of puts beside the idle watchers', '20')
   .parse()
   .opts<Flags>();
 
@@ -141,24 +161,21 @@ async function inDirectory<T>(work: (directory: string) => Promise<T>): Promise<
   }
 }
 
-const latencyOf = (open: typeof openBraid, watchers: number): Promise<Latency> =>
-  inDirectory(async (directory) => {
-    const peer = await open(directory);
-    try {
-      return await measure(peer, watchers, Number(flags.puts));
-    } finally {
-      await peer.close();
-    }
-  });
-
 const hasEtcd = findEtcd() !== undefined;
 if (!hasEtcd) {
   process.stderr.write('etcd is not installed: braid alone\n');
 }
 const rows: { peer: string; watchers: number; latency: Latency; etcd?: Latency | undefined }[] = [];
 for (const watchers of flags.watchers.split(',').map(Number)) {
-  const latency = await latencyOf(openBraid, watchers);
-  const etcd = hasEtcd ? await latencyOf(openEtcd, watchers) : undefined;
+  const [latency, etcd] = (await inDirectory(async (directory) => {
+    const peers = [await openBraid(join(directory, 'braid'))];
+    try {
+      peers.push(...(hasEtcd ? [await openEtcd(join(directory, 'etcd'))] : []));
+      return await measure(peers, watchers, Number(flags.puts));
+    } finally {
+      await Promise.all(peers.map((peer) => peer.close()));
+    }
+  })) as [Latency, Latency?];
   rows.push({ peer: 'braid', watchers, latency, etcd }, ...(etcd ? [{ peer: 'etcd', watchers, latency: etcd }] : []));
 }
 type Row = (typeof rows)[number];

@@ -20,7 +20,7 @@ export class Connection {
   readonly #clock: Clock;
   readonly #onState: StateListener;
   /** The latest failure of each activity that is being retried. */
-  readonly #failing: Map<unknown, unknown> = new Map();
+  #failing: Map<unknown, unknown> | undefined;
   #timer: TimerId | undefined;
 
   constructor(clock: Clock, onState: StateListener) {
@@ -33,15 +33,16 @@ export class Connection {
   }
 
   onFailure(activity: unknown, cause: unknown): void {
+    this.#failing ??= new Map();
     this.#failing.set(activity, cause);
     if (this.state === 'connected') {
-      const report = (): void => this.#enter('reconnecting', this.#failing.values().next().value);
+      const report = (): void => this.#enter('reconnecting', this.#failing?.values().next().value);
       this.#timer ??= this.#clock.setTimer(GRACE_MS, report, 'client-watch');
     }
   }
 
   onSuccess(activity: unknown): void {
-    if (this.#failing.delete(activity) && this.#failing.size === 0) {
+    if (this.#failing?.delete(activity) === true && this.#failing.size === 0) {
       this.#enter('connected', undefined);
     }
   }

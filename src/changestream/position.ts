@@ -81,6 +81,9 @@ export const throughTs = ({ after }: Reached): bigint => (after.number === LAST_
 
 /** Readings that changes may still come from before. */
 export function stillAhead(scanned: readonly Scanned[], reached: readonly Reached[]): readonly Scanned[] {
+  if (scanned.length === 0) {
+    return scanned;
+  }
   const firstTs = reached.map(throughTs).reduce(earlierTs, 2n ** 64n);
   return scanned.filter(({ ts }) => firstTs < ts);
 }

@@ -6,7 +6,7 @@ import type { ChangePosition } from './change.ts';
 import { encodePosition, type Progress, type Reached } from './position.ts';
 
 /** The steps after a picture before the next one is worth its price. With more, they outlive the young generation of the heap. */
-const STEPS_MIN = 16;
+const STEPS_MIN = 64;
 
 /** What changes only with a new picture. */
 export type Setting = Omit<Progress, 'reached' | 'othersAfterTs'>;

@@ -59,6 +59,8 @@ interface Reading extends Reached {
   after: ChangePosition;
   /** No change up to this timestamp will follow. In a quiet region it is later than the position. */
   watermarkTs: bigint;
+  /** False once the part is finished, or the watch has ended or is looking for another place to continue. */
+  isActive: boolean;
   /** Its page has arrived, and was not read to its end yet. */
   hasPage: boolean;
   isProbed: boolean;
@@ -95,8 +97,6 @@ export class RawWatch {
   readonly #timers: Set<TimerId> = new Set();
   readonly #forgetSignal: (() => void) | undefined;
   #wake: () => void = () => {};
-  /** The watch is looking for retained history to continue with, and reads nothing meanwhile. */
-  #isRecovering = false;
   #goals: Goals<Reading> | undefined;
   #revision = 0n;
   /** Which kind of page has moved the watch since progress was last considered. */
@@ -208,6 +208,7 @@ export class RawWatch {
   }
 
   #onEnded(): void {
+    this.#stopReading();
     this.#forgetSignal?.();
     for (const timer of this.#timers) {
       this.#walk.access.clock.clearTimer(timer);
@@ -287,11 +288,9 @@ export class RawWatch {
   /** Some of the history is gone. Pages that were not read yet are dropped, and are fetched again from the new beginning. */
   #recover(failures: number = 0): void {
     const parts = [...this.#parts.values()];
-    this.#isRecovering = true;
-    this.#fetched.length = 0;
+    this.#stopReading();
     this.#continuation({ reached: parts, expected: this.#setting.expected, othersAfterTs: undefined }).then(
       (found) => {
-        this.#isRecovering = false;
         this.#parts.clear();
         this.#readFrom(found);
         [this, ...parts].forEach((activity) => this.connection.onSuccess(activity));
@@ -351,6 +350,7 @@ export class RawWatch {
         name: nameOf(part),
         token: tokenOf(part),
         watermarkTs: 0n,
+        isActive: !this.#isEnded,
         hasPage: false,
         isProbed: false,
         askAgain: () => this.#ask(reading),
@@ -358,7 +358,7 @@ export class RawWatch {
           range: this.#walk.range,
           signal: this.ended,
           mayWaitLonger: true,
-          onRetry: (cause) => this.#isCurrent(reading) && this.connection.onFailure(reading, cause),
+          onRetry: (cause) => reading.isActive && this.connection.onFailure(reading, cause),
         },
       };
       this.#parts.set(reading.name, reading);
@@ -370,20 +370,23 @@ export class RawWatch {
     this.#note(changed);
   }
 
-  #isCurrent(part: Reading): boolean {
-    return !this.#isEnded && !this.#isRecovering && this.#parts.get(part.name) === part;
+  #stopReading(): void {
+    this.#fetched.length = 0;
+    for (const part of this.#parts.values()) {
+      part.isActive = false;
+    }
   }
 
   #ask(part: Reading, failures: number = 0): void {
-    if (!this.#isCurrent(part)) {
+    if (!part.isActive) {
       return;
     }
     // After a failure the answer must not wait, because it also tells that the region is back.
     const waitMs = failures > 0 ? 0 : waitMsOf(this.#pace, this.#parts.size, part.regionId);
     this.#walk.access.page(part, part.after, waitMs, part.options).then(
-      (page) => this.#isCurrent(part) && this.#onPage(part, page),
+      (page) => part.isActive && this.#onPage(part, page),
       (cause: unknown) => {
-        if (this.#isCurrent(part)) {
+        if (part.isActive) {
           // Whatever failed, the history is where it was.
           this.connection.onFailure(part, cause);
           this.#retry(cause, failures, () => this.#ask(part, failures + 1));
@@ -418,7 +421,10 @@ export class RawWatch {
       if (scanned !== undefined && scanned !== this.#setting.scanned) {
         this.#note({ scanned });
       }
-      this.#advance(part, { ts: change.ts, number: change.number });
+      // After its last change, a page that has reached the present moves the position further anyway.
+      if (fetched.next < page.changes.length || page.throughTs === undefined || page.closing !== undefined) {
+        this.#advance(part, { ts: change.ts, number: change.number });
+      }
       this.#queue(fetched);
       if (seen !== undefined && scanned !== undefined) {
         return { token: part.token, change: seen };
@@ -462,6 +468,7 @@ export class RawWatch {
       this.#recover();
       return;
     }
+    part.isActive = false;
     this.#parts.delete(own);
     const known = new Set(expected.map(nameOf));
     const fresh = children.filter((child) => !known.has(nameOf(child)));
@@ -511,7 +518,7 @@ export class RawWatch {
 
   /** Asks the leader how far a part is complete, without waiting for its long poll. Changes still come with that poll. */
   #probe(part: Reading): void {
-    if (part.isProbed || part.hasPage || !this.#isCurrent(part)) {
+    if (part.isProbed || part.hasPage || !part.isActive) {
       return;
     }
     const { access, range, signal } = this.#walk;
@@ -520,7 +527,7 @@ export class RawWatch {
       (page) => {
         part.isProbed = false;
         const isEmpty = page.type === 'changes' && page.changes.length === 0 && page.closing === undefined;
-        if (isEmpty && !part.hasPage && this.#isCurrent(part)) {
+        if (isEmpty && !part.hasPage && part.isActive) {
           this.#pass(part, { ...page, next: undefined });
           this.#wake();
         }

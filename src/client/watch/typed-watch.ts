@@ -73,8 +73,18 @@ const initialChange = ({ key, value, revision = 0n, expireAtMs }: StoredEntry): 
   number: 0,
 });
 
-/** The position is made when it is read. All events share one getter: one each would give each a shape of its own. */
-class Positioned {
+/** A constructor that returns its argument lets a subclass add private fields to an existing object. */
+const Existing = function (object: object): object {
+  return object;
+} as unknown as new (
+  object: object,
+) => object;
+
+/**
+ * Gives an event its position, which is encoded only when it is read. All events share one getter, because one for each would
+ * give each a shape of its own. The event is extended in place, because copying it takes a tenth of the time of a delivery.
+ */
+class Positioned extends Existing {
   static readonly #POSITION: PropertyDescriptor = {
     enumerable: true,
     get(this: Positioned): string {
@@ -82,11 +92,15 @@ class Positioned {
     },
   };
   readonly #moment: Moment;
-  declare readonly position: string;
 
-  constructor(moment: Moment) {
+  private constructor(event: object, moment: Moment) {
+    super(event);
     this.#moment = moment;
     Object.defineProperty(this, 'position', Positioned.#POSITION);
+  }
+
+  static at<Event extends object>(moment: Moment, event: Event): Event & { readonly position: string } {
+    return new Positioned(event, moment) as unknown as Event & { readonly position: string };
   }
 }
 
@@ -213,7 +227,7 @@ export class Watch<K, V> implements AsyncIterable<Change<K, V>>, AsyncDisposable
         } else {
           const content = this.#decode(next.change, next.token);
           if (content !== undefined) {
-            yield Object.assign(new Positioned(raw.moment), content);
+            yield Positioned.at(raw.moment, content);
           }
         }
       }
@@ -239,7 +253,7 @@ export class Watch<K, V> implements AsyncIterable<Change<K, V>>, AsyncDisposable
   }
 
   #progress(type: WatchProgress['type']): WatchProgress {
-    return Object.assign(new Positioned(this.#raw.moment), { type, revision: this.revision });
+    return Positioned.at(this.#raw.moment, { type, revision: this.revision });
   }
 
   #decode(change: RawChange, token: string): ChangeContent<K, V> | undefined {

@@ -31,6 +31,9 @@ const WAIT_MS_MAX = 300_000;
 /** The pages that are read from the disk at a time. Further readers that lag are told to ask again. */
 const CATCHING_UP_MAX = 64;
 
+/** The readers that get a change before its writer gets the answer. More would delay that answer noticeably. */
+const BEFORE_WRITER_MAX = 4;
+
 export interface ChangesBackend {
   readonly summaries: Pick<Summaries, 'unchangedThrough'>;
   /** See {@link HistoryTail}; undefined while the region has no applier here, or is fenced. */
@@ -49,6 +52,7 @@ export class ChangeReads {
   readonly #access: WireAccess;
   readonly #bulkLimiter = newBulkLimiter();
   #catchingUp = 0;
+  #wokenInEvent = 0;
 
   constructor(options: KvOptions & { readonly history: ChangesBackend }, access: WireAccess) {
     this.#options = options;
@@ -91,28 +95,53 @@ export class ChangeReads {
       const quietTs = history.quietThroughTs(id);
       after = passedTo(after, this.#unchangedThrough(region, tail, part, range, after));
       // The wait begins before the page is read, so that no change falls between the two.
-      const woken = new Promise<Wakeup>((resolve) => {
-        const endWait = history.awaitChange(id, resolve, { range, sinceTs: tail.newestTs });
-        stopWaiting = () => resolve({ quietTs: endWait(), changes: [], throughTs: 0n });
-      });
+      let early: Wakeup | undefined;
+      let onWakeup: Wake = (wakeup) => {
+        early ??= wakeup;
+      };
+      const endWait = history.awaitChange(id, (wakeup) => onWakeup(wakeup), { range, sinceTs: tail.newestTs });
+      stopWaiting = () => onWakeup({ quietTs: endWait(), changes: [], throughTs: 0n });
       this.#page(tail, part, after, range)
-        .then((page) =>
-          isCaughtUp(page) && !isDue ? woken.then((wakeup) => onWoken(id, wakeup)) : answer(replyOf(page, quietTs)),
-        )
+        .then((page) => {
+          if (!isCaughtUp(page) || isDue) {
+            answer(replyOf(page, quietTs));
+          } else if (early === undefined) {
+            onWakeup = (wakeup) => {
+              onWakeup = () => {};
+              this.#soon(() => onWoken(id, wakeup));
+            };
+          } else {
+            onWoken(id, early);
+          }
+        })
         .catch((failure: unknown) => fail(this.#access.readFailure(failure), ''));
     };
-    // What was just executed is committed whichever replica leads now, so it leaves together with the writer's answer.
+    // What was just executed is committed whichever replica leads now, so it leaves without another check of the leader.
     const onWoken = (region: RegionId, { quietTs, changes, throughTs }: Wakeup): void => {
       after = passedTo(after, quietTs);
       const page = pageAfter(after, changes, throughTs);
       if (page.changes.length > 0 && history.historyTail(region) !== undefined) {
         answer(replyOf(page, 0n));
       } else {
-        look();
+        // The store is in the middle of the event that woke this reader.
+        queueMicrotask(look);
       }
     };
     if (!this.#access.refuse(context, '', fail)) {
       look();
+    }
+  }
+
+  #soon(serve: () => void): void {
+    if (this.#wokenInEvent++ === 0) {
+      queueMicrotask(() => {
+        this.#wokenInEvent = 0;
+      });
+    }
+    if (this.#wokenInEvent <= BEFORE_WRITER_MAX) {
+      serve();
+    } else {
+      queueMicrotask(serve);
     }
   }
 

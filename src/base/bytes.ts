@@ -33,6 +33,10 @@ export function equalBytes(a: Uint8Array, b: Uint8Array): boolean {
 }
 
 /** A copy that owns its memory. Use it for every byte string kept longer than the call that delivered it. */
+/** Returns one character for each byte. Such strings sort like their bytes. */
+export const toLatin1 = (bytes: Uint8Array): string =>
+  Buffer.from(bytes.buffer, bytes.byteOffset, bytes.length).toString('latin1');
+
 export function commonPrefixLength(a: Uint8Array, b: Uint8Array): number {
   let length = 0;
   while (length < a.length && a[length] === b[length]) {

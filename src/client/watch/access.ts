@@ -1,4 +1,5 @@
 /** How readers of changes reach stores through a client, and what its users are told when that fails. */
+import { toLatin1 } from '../../base/bytes.ts';
 import type { KeyRange } from '../../base/key-range.ts';
 import { type HistoryAccess, nameOf } from '../../changestream/history.ts';
 import { extendedWaitMs } from '../../changestream/pace.ts';
@@ -19,8 +20,6 @@ import { CAPTURE, CHECK_UNCHANGED, LIST_PARTS, READ_CHANGES } from './history-ca
 /** A store that holds an answer back so much longer than it was asked to counts as silent. */
 const WAIT_MARGIN_MS = 10_000;
 const BACKOFF_CAP_MS = 2_000;
-
-const textOf = (bytes: Uint8Array): string => Buffer.from(bytes).toString('latin1');
 
 /** @param read where pages come from; only leaders begin recordings, and give watermarks of quiet regions */
 export function historyAccess(core: ClientCore, timeoutMs: number, read: ReadMode = 'leader'): HistoryAccess {
@@ -43,7 +42,7 @@ export function historyAccess(core: ClientCore, timeoutMs: number, read: ReadMod
     regionEnd,
     capture,
     renew: async (key, terms, signal) => {
-      const name = JSON.stringify([textOf(await regionEnd(key, signal)), terms]);
+      const name = JSON.stringify([toLatin1(await regionEnd(key, signal)), terms]);
       return core.renewals.join(clock, name, key, async () => (await capture(key, terms, signal)).part);
     },
     checkUnchanged: ({ start: key, end }, afterTs, throughTs, signal) =>
@@ -59,7 +58,7 @@ export function historyAccess(core: ClientCore, timeoutMs: number, read: ReadMod
       const { range, mayWaitLonger = false, needsLeader = false } = options;
       const from = needsLeader ? 'leader' : read;
       if (named?.range !== range) {
-        named = { range, name: JSON.stringify([textOf(range.start), textOf(range.end)]) };
+        named = { range, name: JSON.stringify([toLatin1(range.start), toLatin1(range.end)]) };
       }
       const name = `${named.name} ${nameOf(part)} ${after.ts}.${after.number} ${askedMs} ${from}`;
       return core.pages.join(name, options, (unwanted, onRetry) => {

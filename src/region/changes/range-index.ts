@@ -2,14 +2,11 @@
  * Finds the items whose key ranges contain a key, in a time that does not depend on how many other ranges there are. Each item
  * is filed under a prefix that all keys of its range share, so a search looks only at the prefixes of its key.
  */
-import { commonPrefixLength, equalBytes, prefixEnd } from '../../base/bytes.ts';
+import { commonPrefixLength, equalBytes, prefixEnd, toLatin1 } from '../../base/bytes.ts';
 import { type KeyRange, rangeContains } from '../../base/key-range.ts';
 
-const textOf = (bytes: Uint8Array): string =>
-  Buffer.from(bytes.buffer, bytes.byteOffset, bytes.length).toString('latin1');
-
 const prefixOf = ({ start, end }: KeyRange): string =>
-  textOf(equalBytes(end, prefixEnd(start)) ? start : start.subarray(0, commonPrefixLength(start, end)));
+  toLatin1(equalBytes(end, prefixEnd(start)) ? start : start.subarray(0, commonPrefixLength(start, end)));
 
 export class RangeIndex<Item extends { readonly range: KeyRange }> {
   /** The items by the length of their prefix, and then by that prefix. */
@@ -38,7 +35,7 @@ export class RangeIndex<Item extends { readonly range: KeyRange }> {
   }
 
   containing(key: Uint8Array): Item[] {
-    const text = textOf(key);
+    const text = toLatin1(key);
     const found: Item[] = [];
     for (const [length, level] of this.#levels) {
       const items = length > text.length ? undefined : level.get(text.slice(0, length));

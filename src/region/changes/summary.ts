@@ -3,7 +3,7 @@
  * whose history was deleted or never recorded. To stay small it merges neighboring keys and close times, so it may report a
  * change that did not happen. It never omits one.
  */
-import { commonPrefixLength, compareBytes, copyBytes, keyAfter, prefixEnd } from '../../base/bytes.ts';
+import { commonPrefixLength, compareBytes, copyBytes, keyAfter, prefixEnd, toLatin1 } from '../../base/bytes.ts';
 import {
   compareEnds,
   isBeforeEnd,
@@ -16,10 +16,14 @@ import { earlierTs, laterTs, tsAt } from '../../meta/timestamp.ts';
 
 /** A longer key stands for all keys that begin with the same bytes. */
 const KEY_BYTES_MAX = 128;
+/** Keys that share fewer bytes probably belong to different prefixes of the application. */
+const RUN_PREFIX_MIN = 3;
 const RANGES_MAX = 32;
 const PERIODS_MAX = 4;
-/** A write that follows the previous one more closely than this extends its period. */
-const PAUSE_MIN: bigint = tsAt(50);
+/** A write that follows the previous one more closely than this extends its period. It is far less than any retention. */
+const PAUSE_MIN: bigint = tsAt(5_000);
+/** It sorts after the text of every key. */
+const NO_END = '\u0100';
 
 /** Both bounds are inclusive. */
 interface Period {
@@ -93,6 +97,25 @@ function reduced(activities: readonly Activity[], count: number): readonly Activ
   return branches.flatMap((branch) => kept.get(branch) ?? []);
 }
 
+function addWrite(periods: Period[], ts: bigint): void {
+  const last = periods.at(-1) as Period;
+  if (ts <= last.toTs + PAUSE_MIN) {
+    last.toTs = ts;
+  } else {
+    periods.push({ fromTs: ts, toTs: ts });
+    dropShortestPause(periods);
+  }
+}
+
+/** Ascending keys extend a run of joined keys that is nearly as wide already. Otherwise they would fill the summary again and again. */
+function continuesRun({ start, end }: KeyRange, key: Uint8Array): boolean {
+  const depth = commonPrefixLength(start, end);
+  return depth < start.length && commonPrefixLength(start, key) >= Math.max(depth - 1, RUN_PREFIX_MIN);
+}
+
+const endText = (end: Uint8Array): string => (end.length === 0 ? NO_END : toLatin1(end));
+const boundsOf = ({ start, end }: KeyRange): string[] => [toLatin1(start), endText(end)];
+
 const byStart = (a: KeyRange, b: KeyRange): number => compareBytes(a.start, b.start);
 
 const clipped = (activities: readonly Activity[], range: KeyRange): Activity[] =>
@@ -107,6 +130,8 @@ export class ChangeSummary {
   throughTs: bigint;
   /** Single keys and runs of keys. They are sorted and do not overlap. */
   #keys: Activity[] = [];
+  /** The start and the end of each of them as text, which every write searches. That is much faster than comparing bytes. */
+  #bounds: string[] = [];
   /** Deleted ranges, and ranges whose past is unknown. They may overlap, so they are kept apart from the keys. */
   #ranges: Activity[] = [];
 
@@ -130,34 +155,36 @@ export class ChangeSummary {
       summary.#keys.push(...clipped(parent.#keys, shared));
       clipped(parent.#ranges, shared).forEach((activity) => summary.#addRange(activity));
     }
+    summary.#bounds = summary.#keys.flatMap(boundsOf);
     return summary;
   }
 
   /** Notes a write of the commit `throughTs`. @param keysMax the number of keys and runs that the summary may hold */
   noteKey(key: Uint8Array, keysMax: number): void {
-    const at = this.#firstEndingAfter(key);
+    const bound = this.#boundsUpTo(key);
+    const at = bound >> 1;
     const next = this.#keys[at];
     const ts = this.throughTs;
-    if (next !== undefined && compareBytes(next.start, key) <= 0) {
-      const last = next.periods.at(-1) as Period;
-      if (ts <= last.toTs + PAUSE_MIN) {
-        last.toTs = ts;
-      } else {
-        next.periods.push({ fromTs: ts, toTs: ts });
-        dropShortestPause(next.periods);
-      }
+    if (next !== undefined && bound % 2 === 1) {
+      addWrite(next.periods, ts);
       return;
     }
+    const previous = this.#keys[at - 1];
     const start = copyBytes(key.subarray(0, KEY_BYTES_MAX));
     const end = key.length < KEY_BYTES_MAX ? keyAfter(start) : prefixEnd(start);
     // A region boundary may have cut the run of a long key, so the new run takes only the room between its neighbors.
-    const room = { start: this.#keys[at - 1]?.end ?? start, end: next?.start ?? end };
-    this.#keys.splice(at, 0, {
-      ...(intersectRanges({ start, end }, room) as KeyRange),
-      periods: [{ fromTs: ts, toTs: ts }],
-    });
+    const run = intersectRanges({ start, end }, { start: previous?.end ?? start, end: next?.start ?? end }) as KeyRange;
+    if (previous !== undefined && continuesRun(previous, key)) {
+      addWrite(previous.periods, ts);
+      this.#keys[at - 1] = { start: previous.start, end: run.end, periods: previous.periods };
+      this.#bounds[bound - 1] = endText(run.end);
+      return;
+    }
+    this.#keys.splice(at, 0, { start: run.start, end: run.end, periods: [{ fromTs: ts, toTs: ts }] });
+    this.#bounds.splice(bound, 0, toLatin1(run.start), endText(run.end));
     if (this.#keys.length > keysMax) {
       this.#keys = [...reduced(this.#keys, keysMax >> 1)];
+      this.#bounds = this.#keys.flatMap(boundsOf);
     }
   }
 
@@ -175,7 +202,7 @@ export class ChangeSummary {
       throughTs = first === undefined ? throughTs : earlierTs(throughTs, first.fromTs - 1n);
     };
     this.#ranges.filter((activity) => rangesOverlap(activity, range)).forEach(limitBy);
-    for (let at = this.#firstEndingAfter(range.start); at < this.#keys.length && throughTs > afterTs; at++) {
+    for (let at = this.#boundsUpTo(range.start) >> 1; at < this.#keys.length && throughTs > afterTs; at++) {
       const activity = this.#keys[at] as Activity;
       if (!isBeforeEnd(activity.start, range.end)) {
         break;
@@ -199,11 +226,13 @@ export class ChangeSummary {
     }
   }
 
-  #firstEndingAfter(key: Uint8Array): number {
-    let [low, high] = [0, this.#keys.length];
-    while (low < high) {
+  /** Counts the bounds that are not after the key. The count is odd if the key lies in a run. */
+  #boundsUpTo(key: Uint8Array): number {
+    const text = toLatin1(key);
+    let low = 0;
+    for (let high = this.#bounds.length; low < high; ) {
       const middle = (low + high) >>> 1;
-      if (isBeforeEnd(key, (this.#keys[middle] as Activity).end)) {
+      if (text < (this.#bounds[middle] as string)) {
         high = middle;
       } else {
         low = middle + 1;

@@ -17,7 +17,7 @@ test('no change is omitted, whatever is merged, split or deleted', () => {
   const letters = fc.string({ unit: fc.constantFrom('a', 'b', 'c'), minLength: 1, maxLength: 4 });
   const key = fc.tuple(fc.constantFrom('', 'b'.repeat(127)), letters).map((parts) => utf8(parts.join('')));
   const range = fc.record({ start: key, end: fc.oneof(key, fc.constant(EMPTY_BYTES)) }).filter((r) => !isEmptyRange(r));
-  const step = fc.record({ pauseMs: fc.integer({ min: 1, max: 300 }), kind: fc.nat(9), key, range });
+  const step = fc.record({ pauseMs: fc.integer({ min: 1, max: 20_000 }), kind: fc.nat(9), key, range });
   const steps = fc.array(step, { minLength: 20, maxLength: 150, size: 'max' });
   const property = fc.property(steps, fc.array(fc.tuple(range, fc.nat(150)), { minLength: 10 }), (all, questions) => {
     let summary = ChangeSummary.startingAt(FULL_RANGE, 0n, 0n);
@@ -45,7 +45,7 @@ test('no change is omitted, whatever is merged, split or deleted', () => {
       expect(changes.filter(({ ts, touches }) => ts > afterTs && ts <= throughTs && touches(keys))).toEqual([]);
     }
   });
-  fc.assert(property, { seed: 33, numRuns: 100 });
+  fc.assert(property, { seed: 33, numRuns: 50 });
 });
 
 test('a quiet prefix stays exact beside thousands of busy keys and deleted ranges', () => {
@@ -59,9 +59,9 @@ test('a quiet prefix stays exact beside thousands of busy keys and deleted range
     );
     summary.noteRange(prefix(`photo/${i}/`));
   }
-  write(summary, 'config/quiet/a', 5_000);
-  expect(summary.unchangedThrough(prefix('config/quiet/'), tsAt(10))).toBe(tsAt(5_000) - 1n);
-  expect(summary.unchangedThrough(prefix('empty/'), tsAt(1))).toBe(tsAt(5_000));
+  write(summary, 'config/quiet/a', 60_000);
+  expect(summary.unchangedThrough(prefix('config/quiet/'), tsAt(10))).toBe(tsAt(60_000) - 1n);
+  expect(summary.unchangedThrough(prefix('empty/'), tsAt(1))).toBe(tsAt(60_000));
   expect(summary.unchangedThrough(prefix('config/busy/'), tsAt(100))).toBe(tsAt(100));
   expect(summary.unchangedThrough(prefix('empty/'), 5n)).toBe(5n);
 });

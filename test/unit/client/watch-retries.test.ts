@@ -1,0 +1,109 @@
+/** A watch retries what can pass, says so, and fails immediately for the rest. */
+import { expect, test, vi } from 'vitest';
+import { EMPTY_BYTES } from '../../../src/base/bytes.ts';
+import { FULL_RANGE } from '../../../src/base/key-range.ts';
+import { RawWatch } from '../../../src/changestream/watch.ts';
+import type { CallKind } from '../../../src/client/core/call-kind.ts';
+import type { ClientCore } from '../../../src/client/core/client-core.ts';
+import {
+  DeadlineExceededError,
+  InvalidArgumentError,
+  PermissionDeniedError,
+  RefusedError,
+  UnavailableError,
+  UnsupportedError,
+} from '../../../src/client/core/errors.ts';
+import { historyAccess } from '../../../src/client/watch/access.ts';
+import { CAPTURE, CHECK_UNCHANGED } from '../../../src/client/watch/history-calls.ts';
+import { SharedPages } from '../../../src/client/watch/shared-pages.ts';
+import { SharedRenewals } from '../../../src/client/watch/shared-renewals.ts';
+import { ManualClock } from '../../support/manual-clock.ts';
+
+const PART = { ...FULL_RANGE, openTs: 1n, regionId: 1 };
+const HEARTBEAT = { type: 'changes', changes: [], throughTs: 5n, watermarkTs: 6n };
+
+/** A client whose reads of changes wait until the test answers them. */
+function client() {
+  const clock = new ManualClock();
+  const reads: { waitMs: number; resolve: (page: unknown) => void; reject: (cause: unknown) => void }[] = [];
+  const run = vi.fn((kind: CallKind, { waitMs }: { waitMs: number }) =>
+    kind === CAPTURE
+      ? Promise.resolve({ part: PART, ts: 5n })
+      : kind === CHECK_UNCHANGED
+        ? Promise.reject(new UnsupportedError('an old store'))
+        : new Promise((resolve, reject) => reads.push({ waitMs, resolve, reject })),
+  );
+  const core = {
+    env: { clock, rng: { float: () => 0.5, below: () => 1 } },
+    pages: new SharedPages(clock),
+    renewals: new SharedRenewals(),
+    locate: async () => ({ region: { range: FULL_RANGE } }),
+    run,
+  };
+  const access = historyAccess(core as unknown as ClientCore, 1_000);
+  const states: unknown[] = [];
+  const watch = async (): Promise<RawWatch> => {
+    const onState = (state: string, cause: unknown): number => states.push([state, cause]);
+    const options = { access, range: FULL_RANGE, keepsPrevious: false, signal: undefined, onState };
+    const started = new RawWatch({ ...options, start: { type: 'now' } });
+    await started.ready;
+    states.length = 0;
+    return started;
+  };
+  return { clock, reads, run, access, states, watch };
+}
+
+const settled = (): Promise<void> => new Promise((resolve) => setImmediate(resolve));
+
+test.each([new UnavailableError('down'), new DeadlineExceededError('slow')])(
+  '%s is retried and reported',
+  async (cause) => {
+    const { clock, reads, states, watch } = client();
+    await watch();
+    reads[0]?.reject(cause);
+    await settled();
+    for (let steps = 0; steps < 5 && reads.length < 2; steps++) {
+      await clock.step();
+    }
+    expect([states, reads[1]?.waitMs]).toEqual([[], 0]);
+    await clock.step();
+    reads[1]?.resolve(HEARTBEAT);
+    await settled();
+    expect(states).toEqual([
+      ['reconnecting', cause],
+      ['connected', undefined],
+    ]);
+  },
+);
+
+test.each([new PermissionDeniedError('no role'), new InvalidArgumentError('wrong'), new RefusedError('Why', 'no')])(
+  '%s ends the watch',
+  async (cause) => {
+    const { reads, states, watch } = client();
+    const failed = await watch();
+    reads[0]?.reject(cause);
+    await settled();
+    expect(states).toEqual([['closed', cause]]);
+    expect(() => failed.poll(false)).toThrow(cause);
+  },
+);
+
+test('an old store proves nothing, which is no error', async () => {
+  expect(await client().access.checkUnchanged(FULL_RANGE, 1n, 2n)).toMatchObject({ isUnchanged: false });
+});
+
+test('many watches of one range share their reads and renewals, and all hear of progress', async () => {
+  const { clock, reads, run, access, watch } = client();
+  const watches = await Promise.all(Array.from({ length: 40 }, watch));
+  expect(reads).toHaveLength(1);
+  reads[0]?.resolve(HEARTBEAT);
+  await settled();
+  // The later groups of watches are told in turns of their own.
+  await clock.step();
+  await clock.step();
+  await settled();
+  expect(new Set(watches.map(({ revision }) => revision))).toEqual(new Set([6n]));
+  run.mockClear();
+  await Promise.all(watches.map(() => access.renew(EMPTY_BYTES, { keepsPrevious: false, retentionMs: 1, forMs: 1 })));
+  expect(run.mock.calls.filter(([kind]) => kind === CAPTURE)).toHaveLength(1);
+});

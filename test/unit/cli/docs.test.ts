@@ -42,7 +42,7 @@ function shownOn(path: string): string[][] {
     ([, code]) => code as string,
   );
   return [...lines, ...inText]
-    .flatMap((line) => line.replace(/\s#.*$/, '').split(/\s(?:\||&&|&|>)(?:\s|$)|\$\(|\)(?= --|$)|<\(/))
+    .flatMap((line) => line.replace(/\s#.*$/, '').split(/\s(?:\||&&|&|>)(?:\s|$)|"?\$\(|\)"?(?= --|$)|<\(/))
     .map((part) => /^(?:npx )?braid (.+)$/.exec(part.trim())?.[1])
     .filter((words) => words !== undefined)
     .map((words) => words.trim().split(/\s+(?=(?:[^']*'[^']*')*[^']*$)(?=(?:[^"]*"[^"]*")*[^"]*$)/));

@@ -1,11 +1,11 @@
-/** Timestamps of messages, for code that has no `Date`. */
+/** Formats timestamps for messages, for code that cannot use `Date`. */
 
 const DAY_MS = 86_400_000;
 
 const pad = (value: number, digits = 2): string => String(Math.floor(value)).padStart(digits, '0');
 const leapDays = (year: number): number => (year % 4 === 0 && (year % 100 !== 0 || year % 400 === 0) ? 1 : 0);
 
-/** ISO 8601 in UTC, from 1970 on. Later moments sort later as texts. */
+/** Formats a time from 1970 onward as ISO 8601 in UTC. The strings sort in chronological order. */
 export function isoTime(unixMs: number): string {
   let [year, month, day] = [1970, 1, Math.floor(unixMs / DAY_MS)];
   while (day >= 365 + leapDays(year)) {

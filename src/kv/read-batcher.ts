@@ -1,7 +1,7 @@
 /**
- * Single-key reads that become allowed in the same synchronous turn go to the engine as one call. The call is made in
- * a microtask of that turn, before any other input is handled: nothing the permission depends on (lease, region range)
- * can have changed, and every write acknowledged before is visible.
+ * Combines the single-key reads that are permitted in the same synchronous turn into one engine call. The call is made in a microtask of
+ * that turn, before any other input is handled. Therefore nothing that the permission depends on (the lease, the region's range) can have
+ * changed, and every previously acknowledged write is visible.
  */
 import { assert } from '../base/assert.ts';
 import type { Engine } from '../env/engine.ts';
@@ -9,7 +9,7 @@ import type { Engine } from '../env/engine.ts';
 /** Called exactly once, with the stored bytes, with undefined for a missing key, or with the reason of a failure. */
 export type ReadDone = (stored: Uint8Array | undefined, failure: Error | undefined) => void;
 
-/** Keys per engine call; more are split, so that one call does not keep a thread for long. */
+/** The maximum number of keys per engine call. Larger batches are split so that one call does not occupy a thread for long. */
 export const READ_BATCH_KEYS_MAX = 256;
 
 export class ReadBatcher {

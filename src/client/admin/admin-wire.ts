@@ -1,4 +1,7 @@
-/** The administration service's answers in the SDK's words: what the command line prints and the dashboard shows. */
+/**
+ * The SDK types for responses of the admin service, and their conversion from the wire format. The command line and the dashboard display
+ * these types.
+ */
 import { copyBytes } from '../../base/bytes.ts';
 import type { KeyRange } from '../../base/key-range.ts';
 import type { Method } from '../../rpc/method.ts';
@@ -40,18 +43,18 @@ export interface Problem {
   readonly code: string;
   readonly message: string;
   readonly hint: string;
-  /** Undefined when no store is concerned. */
+  /** The affected store, or undefined if the problem does not concern a store. */
   readonly storeId: number | undefined;
   readonly regionId: number | undefined;
 }
 
-/** What a store or placement member runs with. */
+/** The effective settings of a store or PD member. */
 export interface ProcessSettings {
-  /** Of the program; empty if it does not say. */
+  /** The version of the binary, or an empty string if the process does not report it. */
   readonly version: string;
   /** `store` or `pd` */
   readonly role: string;
-  /** By `section.key`, in the order of the configuration file. */
+  /** The settings by `section.key`, in the order of the configuration file. */
   readonly settings: ReadonlyMap<string, ProcessSetting>;
   /** When its certificate expires. It is absent without TLS, and for versions that do not report it. */
   readonly certificateExpiryUnixMs?: number;
@@ -60,9 +63,9 @@ export interface ProcessSettings {
 }
 
 export interface ProcessSetting {
-  /** Durations are milliseconds, sizes bytes. */
+  /** The value. Durations are in milliseconds and sizes are in bytes. */
   readonly value: unknown;
-  /** As it is written in a file, such as `"96MiB"`. */
+  /** The value as it is written in a configuration file, such as `"96MiB"`. */
   readonly text: string;
   /** `default`, `file`, `environment` or `flag` */
   readonly origin: string;
@@ -89,11 +92,11 @@ export interface PlacementMember {
   readonly id: number;
   readonly clientUrls: readonly string[];
   readonly isLeader: boolean;
-  /** A member that has just joined votes when it has caught up. */
+  /** Whether the member votes. A new member becomes a voter after it has caught up. */
   readonly isVoter: boolean;
-  /** Heard from within the last election timeout. */
+  /** Whether the leader has heard from the member within the last election timeout. */
   readonly isAnswering: boolean;
-  /** Log entries it is behind the leader. */
+  /** The number of log entries by which the member lags behind the leader. */
   readonly lag: number;
 }
 
@@ -121,7 +124,7 @@ export interface RegionsSummary {
   readonly holes: number;
   readonly sizeBytes: number;
   readonly keys: number;
-  /** Regions whose leader has reported since the placement leader started. */
+  /** The number of regions whose leader has reported since the PD leader started. */
   readonly reported: number;
 }
 
@@ -132,9 +135,9 @@ export interface ClusterStatus {
   readonly stores: StoresSummary;
   readonly regions: RegionsSummary;
   readonly runningOperators: number;
-  /** Empty means healthy. */
+  /** The current problems. The list is empty if the cluster is healthy. */
   readonly problems: readonly Problem[];
-  /** Before enough regions were heard from nothing is scheduled. */
+  /** The progress of PD's warm-up. PD schedules nothing until enough regions have reported. */
   readonly warmup: {
     readonly done: boolean;
     readonly reportedRegions: number;
@@ -144,13 +147,13 @@ export interface ClusterStatus {
   };
   readonly maxReplicas: number;
   readonly uptimeMs: number;
-  /** Undefined from a placement service of the first release. */
+  /** Undefined if PD runs the first release, which does not report this. */
   readonly processes?: ProcessesInfo | undefined;
 }
 
-/** What all processes have agreed on, and what each of them says of itself. */
+/** The values that all processes have agreed on, and what each process reports about itself. */
 export interface ProcessesInfo {
-  /** By which entries expire; undefined while too few clocks are known: nothing expires then. */
+  /** The cluster time, by which entries expire. It is undefined while too few clocks are known, and nothing expires then. */
   readonly clusterUnixMs: number | undefined;
   /** Commands and formats up to this level are in use. */
   readonly featureLevel: number;
@@ -162,11 +165,11 @@ export interface ProcessInfo {
   readonly name: string;
   readonly role: string;
   readonly id: number;
-  /** Its clock minus cluster time; undefined while either is not known. */
+  /** The process's clock minus cluster time, or undefined while either is unknown. */
   readonly clockDifferenceMs: number | undefined;
-  /** What it understands; undefined until it has reported to the placement leader. */
+  /** The highest feature level that the process supports, or undefined until it has reported to the PD leader. */
   readonly featureLevel: number | undefined;
-  /** Of its program; undefined if it does not say. */
+  /** The version of the binary, or undefined if the process does not report it. */
   readonly version: string | undefined;
 }
 
@@ -198,53 +201,59 @@ export interface StoreInfo {
   readonly applyingSnapshots: number;
   /** Why a store that is being removed is not removed yet. */
   readonly blockers: readonly Problem[];
-  /** Set by an administrator: leaders are moved away and none is moved there. */
+  /** Whether an administrator has evicted leaders: PD moves leaders off the store and moves none to it. */
   readonly leadersEvicted: boolean;
   readonly leaderWeight: number;
   readonly regionWeight: number;
-  /** Large peers added or removed per minute and direction; 0 = no limit. */
+  /** The maximum number of large peers added per minute, and separately of those removed. 0 means no limit. */
   readonly limitPerMinute: number;
-  /** False while the limit is the cluster's. */
+  /** Whether the store has its own limit. It is false while the cluster-wide limit applies. */
   readonly limitIsOwn: boolean;
-  /** Undefined while the store is not being emptied. */
-  /** Changes of the settings, the labels and the wanted state since the store joined; what `expectVersion` compares. */
+  /** The number of changes to the settings, labels and target state since the store joined. `expectVersion` is compared with it. */
   readonly settingsVersion: number;
-  /** Its clock minus cluster time; undefined while either is not known. */
+  /** The store's clock minus cluster time, or undefined while either is unknown. */
   readonly clockDifferenceMs?: number | undefined;
-  /** Why the store serves nothing although it answers, for how long, and how often it has tried to open its database since. */
+  /**
+   * Present if the store is reachable but serves no data. It gives the reason, the duration so far, and the number of attempts to reopen
+   * the database.
+   */
   readonly storageError?: { readonly reason: string; readonly forMs: number; readonly attempts: number } | undefined;
+  /** The progress of the store's removal, or undefined while the store is not being removed. */
   readonly removal: { readonly sinceUnixMs: number; readonly peers: number; readonly sizeBytes: number } | undefined;
-  /** What keeps its data, such as `level` or `lmdb`; undefined until the store has said so. */
+  /** The storage engine, such as `level` or `lmdb`, or undefined until the store has reported it. */
   readonly engine?: string | undefined;
-  /** Undefined unless people let the store rest. */
+  /** Undefined unless an administrator has paused the store. */
   readonly pause?: StorePause | undefined;
-  /** It has closed its database, because people made it unavailable. */
+  /** Whether the store has closed its database because an administrator made it unavailable. */
   readonly isClosed?: boolean;
 }
 
-/** Leaders leave the store and none comes, nothing is begun there, and its replicas are not replaced while it is away. */
+/**
+ * A maintenance pause of a store. PD moves leaders off the store, moves none to it, starts no operations on it, and does not replace its
+ * replicas while it is down.
+ */
 export interface StorePause {
   readonly sinceUnixMs: number;
   readonly untilUnixMs: number;
   readonly by: string;
   readonly reason: string;
-  /** Regions with another voter that the store still leads. */
+  /** The number of regions that the store still leads and that have another voter. */
   readonly leadersLeft: number;
-  /** It is to close its database when they are gone. */
+  /** Whether the store must close its database once those leaders have moved. */
   readonly unavailable?: boolean | undefined;
 }
 
-/** What an administrator changes about a store; absent parts stay as they are. */
+/** A change to the settings of a store. Omitted fields keep their values. */
 export interface StoreSettingsChange {
   readonly leadersEvicted?: boolean;
-  /** 0.01 to 100. */
+  /** A weight from 0.01 to 100. */
   readonly leaderWeight?: number;
   readonly regionWeight?: number;
-  /** 0 = no limit, null = the cluster's limit. */
+  /** 0 means no limit, and null restores the cluster-wide limit. */
   readonly limitPerMinute?: number | null;
-  /** Added to those the store has; an empty value removes a label. */
+  /** Labels to add to the store's existing ones. An empty value removes a label. */
   readonly labels?: Readonly<Record<string, string>>;
-  /** The labels take the place of those the store has. */
+  /** Whether `labels` replaces all existing labels of the store. */
   readonly replaceLabels?: boolean;
 }
 
@@ -280,48 +289,48 @@ export interface RegionDetails {
   readonly keys: number;
   readonly downPeers: readonly { readonly peer: AdminPeer; readonly downSeconds: number }[];
   readonly pendingPeers: readonly AdminPeer[];
-  /** Of the running operator. */
+  /** The id of the region's running operator, if there is one. */
   readonly operatorId: number | undefined;
-  /** A merge of this region is prepared. */
+  /** Whether a merge of this region has been prepared. */
   readonly merging: boolean;
   readonly bytesWrittenPerSecond: number;
   readonly bytesReadPerSecond: number;
   /** Undefined before the leader's first report. */
   readonly lastReportAgeMs: number | undefined;
-  /** Neither split nor merged automatically. */
+  /** Whether the region is excluded from automatic splits and merges. */
   readonly pinned: boolean;
-  /** Name of the Partition that has this range. */
+  /** The name of the Partition that owns this range. */
   readonly partition: string | undefined;
   /** The latest comparison of the replicas. */
   readonly consistency: ConsistencyCheck | undefined;
-  /** Peers whose data differ from the others'; they serve nothing. */
+  /** The ids of peers whose data differs from that of the others. These peers serve no requests. */
   readonly damagedPeerIds: readonly number[];
-  /** Undefined unless it is paused: then the placement service does nothing with it. */
+  /** Undefined unless the region is paused. PD performs no operations on a paused region. */
   readonly pause: RegionPause | undefined;
-  /** What clients may do with it; undefined until somebody changes that: then everything. */
+  /** The maintenance state, which limits what clients may do. It is undefined until it is first changed, and nothing is limited then. */
   readonly maintenance?: RegionMaintenance | undefined;
-  /** Why it is in error: the disks of a majority have failed, or no replica is known to be right. */
+  /** Why the region is in the error state: the disks of a majority have failed, or no replica is known to be correct. */
   readonly fault?: string;
 }
 
 export interface RegionMaintenance {
   readonly mode: MaintenanceMode;
-  /** Grows with every change. */
+  /** A number that increases with every change. */
   readonly version: number;
   readonly sinceUnixMs: number;
-  /** When it serves again by itself; undefined = when somebody says so. */
+  /** When the region resumes service automatically. If it is undefined, an administrator must resume the region. */
   readonly untilUnixMs: number | undefined;
   readonly by: string;
   readonly reason: string;
-  /** Somebody has the region for himself; a `reload` gives it back by itself. */
+  /** The exclusive lock on the region, if there is one. A lock of kind `reload` is released automatically. */
   readonly lock: { readonly kind: string; readonly holder: string } | undefined;
-  /** It drains whenever it serves. */
+  /** Whether the region drains whenever it is serving. */
   readonly draining: boolean;
-  /** When it began to drain; undefined if they were not counted. */
+  /** The number of keys when draining started, or undefined if they were not counted. */
   readonly keysAtStart: number | undefined;
-  /** It drains, and no key is left. */
+  /** Whether the region is draining and has no keys left. */
   readonly drained: boolean;
-  /** What follows then. */
+  /** What the cluster does with the region after it is drained. */
   readonly afterDrain?: AfterDrain;
 }
 
@@ -329,22 +338,22 @@ export interface RegionPause {
   readonly reason: string;
   readonly actor: string;
   readonly sinceUnixMs: number;
-  /** Undefined = until it is resumed. */
+  /** When the pause expires. If it is undefined, the pause lasts until the region is resumed. */
   readonly untilUnixMs: number | undefined;
-  /** The region that was named; another one after a split or a merge. */
+  /** The region that the pause request named. After a split or a merge, it may differ from the current region. */
   readonly regionId: number;
 }
 
-/** What became of a request to pause or resume a region. */
+/** The result of a request to pause or resume a region. */
 export interface PauseAnswer {
   readonly changed: boolean;
   readonly stoppedOperatorIds: readonly number[];
-  /** Merges that the stores finish or roll back by themselves. */
+  /** The ids of merge operators that cannot be stopped. The stores finish or roll back these merges on their own. */
   readonly goingOperatorIds: readonly number[];
 }
 
 export interface ConsistencyCheck {
-  /** Log index behind which the replicas were compared. */
+  /** The log index after which the replicas were compared. */
   readonly index: number;
   readonly unixMs: number;
   /** `consistent`, `divergent`, `unclear` or `incomplete`. */
@@ -362,7 +371,7 @@ export interface RegionList {
   readonly regions: readonly RegionDetails[];
   /** Gaps between the listed regions. */
   readonly holes: readonly KeyRange[];
-  /** Whether there are more regions than asked for. */
+  /** Whether more regions exist than were requested. */
   readonly more: boolean;
 }
 
@@ -400,17 +409,19 @@ export interface OperatorStep {
   readonly state: StepState;
   readonly startedUnixMs: number | undefined;
   readonly finishedUnixMs: number | undefined;
-  /** Last thing known, such as the store's refusal; may be empty. */
+  /** The latest information about the step, such as a store's refusal. It may be empty. */
   readonly detail: string;
   readonly current: boolean;
-  /** How often the command was sent. */
+  /** The number of times the command was sent. */
   readonly sends: number;
   readonly phase: string;
   readonly timeoutMs: number;
 }
 
 export interface OperatorPhase {
-  /** For merges `align prepare catch-up commit` (or `rollback`), for moves `add-learner promote transfer remove`. */
+  /**
+   * The phases of a merge are `align prepare catch-up commit` (or `rollback`). Those of a move are `add-learner promote transfer remove`.
+   */
   readonly name: string;
   readonly state: StepState;
   readonly startedUnixMs: number | undefined;
@@ -421,17 +432,17 @@ export interface OperatorPhase {
 export interface OperatorInfo {
   readonly id: number;
   readonly regionId: number;
-  /** The other half of a merge pair. */
+  /** For a merge, the other region of the pair. */
   readonly relatedRegionId: number | undefined;
   readonly relatedOperatorId: number | undefined;
-  /** Who made it, such as `admin-merge-region`. */
+  /** The origin of the operator, such as `admin-merge-region`. */
   readonly desc: string;
-  /** What it does, such as `merge region 7 into 8`. */
+  /** A summary of what the operator does, such as `merge region 7 into 8`. */
   readonly brief: string;
   readonly kinds: readonly string[];
   readonly priority: OperatorPriority;
   readonly status: OperatorStatus;
-  /** Stable word for an end without success; empty otherwise. */
+  /** A stable code for why the operator finished without success. It is empty otherwise. */
   readonly reasonCode: string;
   readonly reason: string;
   readonly hint: string;
@@ -439,37 +450,37 @@ export interface OperatorInfo {
   readonly startedUnixMs: number | undefined;
   readonly finishedUnixMs: number | undefined;
   readonly timeoutMs: number;
-  /** The region's epoch when the operator was made. */
+  /** The region's epoch when the operator was created. */
   readonly epoch: RegionEpoch;
   readonly steps: readonly OperatorStep[];
   readonly phases: readonly OperatorPhase[];
-  /** False once a merge was prepared: only the stores decide then between commit and rollback. */
+  /** False once a merge has been prepared, because only the stores then decide between commit and rollback. */
   readonly cancelable: boolean;
   readonly isMergeSource: boolean;
   readonly isMergeTarget: boolean;
-  /** Given by the one who asked. */
+  /** The reason that the requester gave. */
   readonly note: string;
-  /** The last step a store would not carry out. */
+  /** The last step that a store refused to execute. */
   readonly lastRefusal: StepRefusal | undefined;
 }
 
-/** Every word with which a store refuses a step. */
+/** All codes with which a store can refuse a step. */
 export { STEP_REFUSALS } from '../../meta/step-refusal.ts';
 
-/** A step of an operator that a store refused; it changed nothing. */
+/** An operator step that a store refused. The step changed nothing. */
 export interface StepRefusal {
-  /** Stable word such as `LogGapTooLarge`. */
+  /** A stable code, such as `LogGapTooLarge`. */
   readonly code: string;
   readonly message: string;
   /** What to do next. */
   readonly hint: string;
   readonly storeId: number;
   readonly regionId: number;
-  /** Of the latest one. */
+  /** The time of the latest refusal. */
   readonly unixMs: number;
-  /** How often in a row. */
+  /** The number of consecutive refusals. */
   readonly count: number;
-  /** The operator was ended for it; else the step is sent again. */
+  /** Whether the refusal ended the operator. If not, PD sends the step again. */
   readonly lasting: boolean;
   readonly step: string;
 }
@@ -477,7 +488,7 @@ export interface StepRefusal {
 export interface MergeCheck {
   readonly name: string;
   readonly passed: boolean;
-  /** Why it did not pass. */
+  /** Why the check failed. */
   readonly refusal: { readonly code: string; readonly message: string; readonly hint: string } | undefined;
 }
 
@@ -486,7 +497,7 @@ export interface MergeExplanation {
   readonly checks: readonly MergeCheck[];
   /** The steps the merge would take. */
   readonly steps: readonly OperatorStep[];
-  /** What a store refused of the latest attempt. */
+  /** A store's refusal from the latest merge attempt, if there was one. */
   readonly lastRefusal: StepRefusal | undefined;
 }
 
@@ -494,11 +505,11 @@ export interface SwitchInfo {
   readonly name: string;
   readonly enabled: boolean;
   readonly description: string;
-  /** Why it does nothing now although it is on; empty when it works or is off. */
+  /** Why the checker or scheduler is idle although it is on. It is empty if it is working or off. */
   readonly idleReason: string;
-  /** When one that is off goes on again by itself; undefined = when it is switched on. */
+  /** When a switch that is off turns on again automatically. If it is undefined, the switch stays off until it is switched on. */
   readonly offUntilUnixMs: number | undefined;
-  /** How often it was set. */
+  /** The number of times the switch was set. */
   readonly version: number;
 }
 
@@ -511,41 +522,41 @@ export interface ClusterEvent {
   readonly storeId: number | undefined;
   readonly operatorId: number | undefined;
   readonly actor: string;
-  /** What the actor gave as the reason; empty when none was given. */
+  /** The reason that the actor gave, or an empty string if there was none. */
   readonly reason: string;
-  /** Its number in the audit log; undefined for events that are not kept there. */
+  /** The event's sequence number in the audit log, or undefined if the event is not recorded there. */
   readonly auditSequence: number | undefined;
 }
 
 /** An entry of the audit log. */
 export interface AuditEntry {
-  /** From 1, without gaps, whoever leads. */
+  /** The sequence number. Numbers start at 1 and have no gaps, even across changes of the PD leader. */
   readonly sequence: number;
   readonly unixMs: number;
-  /** The word of the event that tells of the same. */
+  /** The type of the corresponding cluster event. */
   readonly type: string;
   readonly message: string;
   readonly regionId: number | undefined;
   readonly storeId: number | undefined;
   readonly operatorId: number | undefined;
-  /** Empty for what the placement service did by itself. */
+  /** Who made the change. It is empty for changes that PD made automatically. */
   readonly actor: string;
   readonly reason: string;
 }
 
 export interface AuditPage {
   readonly entries: readonly AuditEntry[];
-  /** Entries before this number are forgotten. */
+  /** Entries before this sequence number have been discarded. */
   readonly oldestSequence: number;
-  /** Of the latest entry; 0 = there is none. */
+  /** The sequence number of the latest entry, or 0 if there is none. */
   readonly lastSequence: number;
 }
 
 export interface ClusterEvents {
   readonly events: readonly ClusterEvent[];
-  /** Events before this sequence number are forgotten. */
+  /** Events before this sequence number have been discarded. */
   readonly oldestSequence: number;
-  /** The placement lead that noted them; sequence numbers begin again with every lead. */
+  /** The term of the PD leader that recorded the events. Sequence numbers restart with every term. */
   readonly term: number;
 }
 
@@ -565,7 +576,7 @@ const PRIORITIES: readonly OperatorPriority[] = ['low', 'medium', 'high', 'urgen
 const STEP_STATES: readonly StepState[] = ['waiting', 'running', 'done', 'failed', 'skipped'];
 const ROLES: readonly PeerRole[] = ['voter', 'learner', 'incoming-voter', 'demoting-voter'];
 
-/** Whether an operator will not change any more. */
+/** Returns whether the status is final. */
 export const isEnded = (status: OperatorStatus): boolean =>
   status !== 'created' && status !== 'running' && status !== 'unknown';
 

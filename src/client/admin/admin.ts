@@ -1,7 +1,7 @@
 /**
- * Administration of a cluster through braid.admin.v1: what the command line and the dashboard use. A request that the
- * cluster refuses becomes `RefusedError`, and nothing was changed. Changing requests are sent once; when their answer
- * is lost the error says that the outcome is unknown.
+ * The client for cluster administration (braid.admin.v1), which the command line and the dashboard use. If the cluster refuses a request,
+ * the call throws `RefusedError` and nothing has changed. A request that changes something is sent only once. If its response is lost, the
+ * error says that the outcome is unknown.
  */
 import { sleep } from '../../env/clock.ts';
 import type { UnaryMethod } from '../../rpc/method.ts';
@@ -70,41 +70,41 @@ import { type CallOptions, parseEndpoint, requireKnownOptions, requireTimeoutMs 
 import { refuseAmbiguity, refuseStrayFields } from '../core/stray-fields.ts';
 
 export interface OperatorRequestOptions extends CallOptions {
-  /** Only plan: the operator that comes back has id 0 and nothing was started. */
+  /** Plans the change without starting it. The returned operator has id 0. */
   readonly dryRun?: boolean;
-  /** Refused unless the region (of a merge: the source) has exactly this epoch. */
+  /** The request is refused unless the region (for a merge, the source region) has exactly this epoch. */
   readonly expectEpoch?: { readonly confVer: number; readonly version: number };
-  /** Kept with the operator. */
+  /** A note that is stored with the operator. */
   readonly reason?: string;
 }
 
-/** What became of a wish for a change. */
+/** The result of a request to start an operator. */
 export type Submission =
   | { readonly type: 'started'; readonly operator: OperatorInfo }
-  /** The answer to a dry run. */
+  /** The result of a dry run. */
   | { readonly type: 'planned'; readonly operator: OperatorInfo }
   | { readonly type: 'nothing-to-do' };
 
 export interface ListRegionsOptions extends CallOptions {
-  /** First region is the one that contains this key. */
+  /** The list starts with the region that contains this key. */
   readonly start?: Uint8Array;
-  /** Exclusive. */
+  /** The exclusive end of the key range to list. */
   readonly end?: Uint8Array;
   readonly storeId?: number;
   readonly filter?: RegionFilter;
-  /** Regions in all. Default: all there are. */
+  /** The maximum total number of regions. Default: no limit. */
   readonly limit?: number;
 }
 
 export interface WaitOperatorOptions {
-  /** How long to wait, ms. Default: as long as the operator itself may take, and a little more. */
+  /** How long to wait, in milliseconds. Default: the operator's own timeout plus a small margin. */
   readonly timeoutMs?: number;
   readonly signal?: AbortSignal;
   /** Called with the first state and after every change of a step or phase. */
   readonly onProgress?: (operator: OperatorInfo) => void;
 }
 
-/** A change is refused with `Conflict` unless what it changes has this version, so that nothing unseen is overwritten. */
+/** The change is refused with `Conflict` unless its target has this version. This prevents overwriting a concurrent change. */
 export interface ExpectVersion {
   readonly expectVersion?: number;
 }
@@ -131,13 +131,13 @@ const SETTINGS: readonly (keyof StoreSettingsChange)[] = [
 ];
 const OPERATOR_OPTIONS = [...CALL_OPTIONS, 'dryRun', 'expectEpoch', 'reason'] as const;
 
-/** Regions asked for in one message. */
+/** The number of regions requested in one message. */
 const REGION_PAGE = 512;
-/** Time left for the answer beyond what the service was asked to hold it. */
+/** The extra time allowed for a long-poll response, beyond the time that PD was asked to wait. */
 const HOLD_MARGIN_MS = 2000;
-/** Wait for an operator beyond its own time limit. */
+/** How long the client waits for an operator beyond the operator's own timeout. */
 const OPERATOR_MARGIN_MS = 10_000;
-/** Time between two questions, for a service that answers at once although it was asked to hold. */
+/** The delay between two polls when the client does not ask PD to hold the response for at least this long. */
 const OPERATOR_POLL_MS = 50;
 
 /** braid.admin.v1.SplitPolicy */
@@ -168,7 +168,7 @@ function present<T>(value: T | undefined, what: string): T {
   return value;
 }
 
-/** Equal as long as nothing happened that a listener would show. */
+/** Returns a string that changes only when the operator makes progress that `onProgress` should report. */
 const progressKey = (operator: OperatorInfo): string =>
   JSON.stringify([
     operator.status,
@@ -207,7 +207,7 @@ function directFailure(endpoint: string, subject: string, cause: unknown): unkno
   );
 }
 
-/** Longest reason for a change. */
+/** The maximum length of the reason for a change, in characters. */
 export const REASON_CHARS_MAX = 512;
 
 export class AdminClient implements AsyncDisposable {
@@ -219,16 +219,16 @@ export class AdminClient implements AsyncDisposable {
   readonly documents: Documents;
   /** Placement rules. */
   readonly rules: Rules;
-  /** Consumers of streams. */
+  /** Consumer groups of streams. */
   readonly groups: Groups;
-  /** Ranges whose changes are kept while nobody listens. */
+  /** Streams: key ranges whose changes are retained even while no consumer is connected. */
   readonly streams: Streams;
   /** Checkers and schedulers. */
   readonly schedulers: Schedulers;
-  /** States of regions. */
+  /** Maintenance states of regions and stores. */
   readonly maintenance: Maintenance;
 
-  /** `owns` decides whether `close` closes the connection, too. */
+  /** If `owns` is true, `close` also closes the connection. */
   constructor(
     core: ClientCore,
     options: { readonly owns: boolean; readonly actor?: string; readonly reason?: string },
@@ -251,9 +251,9 @@ export class AdminClient implements AsyncDisposable {
   }
 
   /**
-   * The same client, whose changes are recorded with this reason: in the list of events, and in the documents that are
-   * changed. Shares the connection, which stays with this one.
-   * @throws InvalidArgumentError above {@link REASON_CHARS_MAX} characters
+   * Returns a client whose changes are recorded with this reason, both in the event list and in the changed documents. It shares this
+   * client's connection and does not close it.
+   * @throws InvalidArgumentError if the reason is longer than {@link REASON_CHARS_MAX} characters
    */
   withReason(reason: string): AdminClient {
     if (reason.length > REASON_CHARS_MAX) {
@@ -268,9 +268,9 @@ export class AdminClient implements AsyncDisposable {
   }
 
   /**
-   * The same client, whose changes are recorded as those of `actor`: in the list of events, the audit log, and the
-   * documents that are changed. Shares the connection, which stays with this one.
-   * @throws InvalidArgumentError for an empty name, and above {@link ACTOR_CHARS_MAX} characters
+   * Returns a client whose changes are attributed to `actor` in the event list, the audit log and the changed documents. It shares this
+   * client's connection and does not close it.
+   * @throws InvalidArgumentError if the name is empty or longer than {@link ACTOR_CHARS_MAX} characters
    */
   withActor(actor: string): AdminClient {
     if (actor === '' || actor.length > ACTOR_CHARS_MAX) {
@@ -281,12 +281,15 @@ export class AdminClient implements AsyncDisposable {
     return new AdminClient(this.#core, { owns: false, actor, reason: this.#reason });
   }
 
-  /** Whole entries of regions, with expiry and revision, for tools that copy data. It shares the connection and, by default, its timeout. */
+  /**
+   * Returns an interface for tools that copy data. It reads and writes complete entries, including expiry and revision. It shares this
+   * client's connection and, by default, its timeout.
+   */
   regionData(limits: Partial<RegionDataLimits> = {}): RegionData {
     return new RegionData(this.#core, { ...limits, timeoutMs: limits.timeoutMs ?? this.#core.options.timeoutMs });
   }
 
-  /** `host:port` of the placement leader, as far as known. */
+  /** The `host:port` of the PD leader, if the client knows it. */
   get leader(): string | undefined {
     return this.#core.pd.leader;
   }
@@ -299,12 +302,12 @@ export class AdminClient implements AsyncDisposable {
     return statusFromWire(await this.#read(adminMethods.getStatus, { header: this.#header() }, options));
   }
 
-  /** Members of the placement service, as its leader sees them. */
+  /** Returns the PD members as the PD leader sees them. */
   async placementMembers(options?: CallOptions): Promise<readonly PlacementMember[]> {
     return (await this.placementMembership(options)).members;
   }
 
-  /** The members together with the version of the membership, which grows with every change of it. */
+  /** Returns the PD members and the membership version, which increases with every membership change. */
   async placementMembership(
     options?: CallOptions,
   ): Promise<{ readonly members: readonly PlacementMember[]; readonly version: number }> {
@@ -313,9 +316,9 @@ export class AdminClient implements AsyncDisposable {
   }
 
   /**
-   * The settings that the process at `address` runs with, a store or a placement member, asked directly.
+   * Returns the effective settings of the store or PD member at `address`. The request goes directly to that process.
    * @param address `host:port` or a URL
-   * @throws UnavailableError, TlsError, ServerRefusedError for a server that is not of braid
+   * @throws UnavailableError, TlsError, or ServerRefusedError if the server is not a braid process
    */
   async settings(address: string, options: CallOptions = {}): Promise<ProcessSettings> {
     return processSettingsFromWire(
@@ -324,7 +327,8 @@ export class AdminClient implements AsyncDisposable {
   }
 
   /**
-   * Those of the regions whose replica on the store has not applied their latest split, merge or change of state, asked directly.
+   * Returns those of `regions` whose replica on the store has not yet applied the region's latest split, merge or state change. The
+   * request goes directly to the store.
    * @throws UnavailableError, TlsError
    */
   async behindOn(
@@ -366,9 +370,9 @@ export class AdminClient implements AsyncDisposable {
   }
 
   /**
-   * Takes a member out of the placement service for good.
-   * @param member name or id
-   * @param options `expectVersion`: of the membership
+   * Removes a member from PD permanently.
+   * @param member the member's name or id
+   * @param options `expectVersion` is the expected membership version
    * @throws RefusedError, for example `WouldLoseQuorum` or `MemberIsLeader`
    */
   async removePlacementMember(
@@ -386,9 +390,9 @@ export class AdminClient implements AsyncDisposable {
   }
 
   /**
-   * Lets another member of the placement service lead; resolves when the handover has begun.
-   * @param member name or id; without it the service chooses
-   * @param options `expectVersion`: of the membership
+   * Transfers PD leadership to another member. Resolves when the transfer has started.
+   * @param member the name or id of the new leader; if it is omitted, PD chooses one
+   * @param options `expectVersion` is the expected membership version
    */
   async transferPlacementLeader(member?: string, options: CallOptions & ExpectVersion = {}): Promise<PlacementMember> {
     const request = { header: this.#header(), member: member ?? '', ...expectedVersion(options) };
@@ -429,7 +433,7 @@ export class AdminClient implements AsyncDisposable {
     return storeInfoFromWire(present(reply.store, 'store'));
   }
 
-  /** Changes labels, weights, limits, and whether a store leads; they survive restarts. */
+  /** Changes a store's labels, weights, limit and leader eviction. The settings survive restarts. */
   async setStoreSettings(
     id: number,
     change: StoreSettingsChange,
@@ -452,7 +456,7 @@ export class AdminClient implements AsyncDisposable {
     return storeInfoFromWire(present(reply.store, 'store'));
   }
 
-  /** What is, or is not, done about a region, a store, or a checker or scheduler, and why. Changes nothing. */
+  /** Explains what PD is or is not doing about a region, a store, a checker or a scheduler, and why. It changes nothing. */
   async explain(
     what: { readonly regionId: number } | { readonly storeId: number } | { readonly scheduler: string },
     options: CallOptions = {},
@@ -476,7 +480,7 @@ export class AdminClient implements AsyncDisposable {
     );
   }
 
-  /** Regions in key order with the gaps between them. */
+  /** Returns regions in key order, and the gaps between them. */
   async regions(options: ListRegionsOptions = {}): Promise<RegionList> {
     requireKnownOptions('regions', options, [...CALL_OPTIONS, 'start', 'end', 'storeId', 'filter', 'limit']);
     const regions: RegionDetails[] = [];
@@ -507,7 +511,7 @@ export class AdminClient implements AsyncDisposable {
     }
   }
 
-  /** One region by id or by a key in it, with its neighbours. */
+  /** Returns one region and its neighbours. The region is selected by its id or by a key that it contains. */
   async region(which: number | { readonly key: Uint8Array }, options?: CallOptions): Promise<RegionNeighbourhood> {
     const reply = await this.#read(
       adminMethods.getRegion,
@@ -527,7 +531,7 @@ export class AdminClient implements AsyncDisposable {
     };
   }
 
-  /** Replaces the replica on one store by one on another. */
+  /** Moves a region's replica from one store to another. */
   async moveRegion(
     regionId: number,
     move: { readonly fromStore: number; readonly toStore: number },
@@ -551,8 +555,8 @@ export class AdminClient implements AsyncDisposable {
   }
 
   /**
-   * Moves the next replica of a region to other storage: to a store, or to stores that keep their data with another engine.
-   * Ask again when that move has ended, until there is nothing to do.
+   * Moves the next replica of a region to a given store, or to a store that uses a given storage engine. After that move has finished,
+   * call this method again until the result is `nothing-to-do`.
    */
   async migrateRegion(
     regionId: number,
@@ -578,7 +582,7 @@ export class AdminClient implements AsyncDisposable {
     return this.#submit(adminMethods.migrateRegion, request, options);
   }
 
-  /** Merges the source into the touching target, which keeps its id. */
+  /** Merges the source region into the adjacent target region, which keeps its id. */
   async mergeRegions(
     merge: { readonly source: number; readonly target: number },
     options: OperatorRequestOptions = {},
@@ -594,12 +598,12 @@ export class AdminClient implements AsyncDisposable {
     );
   }
 
-  /** Splits at the given keys, or in the middle if none are given. */
+  /** Splits a region at the given keys, or in the middle if no keys are given. */
   splitRegion(
     regionId: number,
     keys: readonly Uint8Array[] = [],
     options: OperatorRequestOptions & {
-      /** Also if the region is paused for maintenance. */
+      /** Splits the region even if it is paused for maintenance. */
       readonly force?: boolean;
     } = {},
   ): Promise<Submission> {
@@ -653,7 +657,7 @@ export class AdminClient implements AsyncDisposable {
     );
   }
 
-  /** Running operators. */
+  /** Returns the running operators. */
   async operators(
     options: CallOptions & { readonly kind?: string; readonly includeWaiting?: boolean } = {},
   ): Promise<readonly OperatorInfo[]> {
@@ -667,12 +671,12 @@ export class AdminClient implements AsyncDisposable {
     );
   }
 
-  /** One operator, running or ended not too long ago. */
+  /** Returns one operator that is running or has finished recently. */
   operator(which: number | { readonly regionId: number }, options: CallOptions = {}): Promise<OperatorInfo> {
     return this.#operator(which, 0, options);
   }
 
-  /** Ended operators, latest first. */
+  /** Returns finished operators, newest first. */
   async finishedOperators(
     options: CallOptions & { readonly limit?: number; readonly regionId?: number; readonly sinceUnixMs?: number } = {},
   ): Promise<readonly OperatorInfo[]> {
@@ -690,7 +694,10 @@ export class AdminClient implements AsyncDisposable {
     return reply.operators.map(operatorFromWire);
   }
 
-  /** The operator as it ended. One that is not `cancelable` is only forgotten; the stores finish the merge. */
+  /**
+   * Cancels an operator and returns its final state. If the operator is not `cancelable`, PD only stops tracking it, and the stores finish
+   * the merge.
+   */
   async cancelOperator(which: number | { readonly regionId: number }, options?: CallOptions): Promise<OperatorInfo> {
     const reply = await this.#change(
       adminMethods.cancelOperator,
@@ -701,8 +708,8 @@ export class AdminClient implements AsyncDisposable {
   }
 
   /**
-   * Waits until an operator has ended and returns it. Throws `OperatorFailedError` when it ended without success,
-   * `DeadlineExceededError` when it still runs at the deadline; waiting less never stops the operator.
+   * Waits until an operator has finished and returns it. Throws `OperatorFailedError` if the operator did not succeed, and
+   * `DeadlineExceededError` if it is still running at the deadline. Ending the wait early never stops the operator.
    */
   async waitOperator(id: number, options: WaitOperatorOptions = {}): Promise<OperatorInfo> {
     requireKnownOptions('waitOperator', options, ['timeoutMs', 'signal', 'onProgress']);
@@ -733,7 +740,7 @@ export class AdminClient implements AsyncDisposable {
           },
         );
       }
-      // With a listener, ask often enough for it to see the steps; without one, let the service hold the answer.
+      // With `onProgress`, poll often enough to report the steps. Otherwise use a long poll, in which PD holds the response.
       const holdMs = onProgress === undefined ? Math.min(leftMs, OPERATOR_WAIT_MS_MAX) : 0;
       if (holdMs < OPERATOR_POLL_MS) {
         await sleep(clock, Math.min(leftMs, OPERATOR_POLL_MS), 'client-operator-poll', signal);
@@ -742,7 +749,7 @@ export class AdminClient implements AsyncDisposable {
     }
   }
 
-  /** All checks of a merge with their outcome; changes nothing. */
+  /** Returns the outcome of every check that a merge must pass. It changes nothing. */
   async explainMerge(
     merge: { readonly source: number; readonly target: number },
     options: CallOptions & { readonly automatic?: boolean } = {},
@@ -756,14 +763,17 @@ export class AdminClient implements AsyncDisposable {
     return explanationFromWire(await this.#read(adminMethods.explainMerge, request, options, ['automatic']));
   }
 
-  /** Checkers and schedulers that can be switched off. */
+  /** Returns the checkers and schedulers that can be switched off. */
   async switches(options?: CallOptions): Promise<readonly SwitchInfo[]> {
     return (await this.#read(adminMethods.listSwitches, { header: this.#header() }, options)).switches.map(
       switchFromWire,
     );
   }
 
-  /** @param options `offMs`: how long one that is switched off stays so; without it until it is switched on */
+  /**
+   * Switches a checker or scheduler on or off.
+   * @param options `offMs` is how long it stays off; by default, it stays off until it is switched on
+   */
   async setSwitch(
     name: string,
     enabled: boolean,
@@ -780,15 +790,18 @@ export class AdminClient implements AsyncDisposable {
     return switchFromWire(present(reply.switch, 'switch'));
   }
 
-  /** Keeps a region from being split or merged automatically, or lets it again. @returns whether that changed anything */
+  /**
+   * Pins or unpins a region. A pinned region is not split or merged automatically.
+   * @returns whether the call changed anything
+   */
   async pinRegion(regionId: number, pinned: boolean, options: CallOptions & ExpectEpoch = {}): Promise<boolean> {
     const request = { header: this.#header(), regionId, pinned, ...expectedEpoch(options) };
     return (await this.#change(adminMethods.pinRegion, request, options, ['expectEpoch'])).changed;
   }
 
   /**
-   * Stops everything that the placement service does with a region, requests of administrators included. Its data is
-   * served as before. The pause belongs to the region's keys and survives restarts.
+   * Stops all PD operations on a region, including those that administrators request. The region continues to serve its data. The pause
+   * applies to the region's key range and survives restarts.
    */
   async pauseRegion(
     regionId: number,
@@ -805,15 +818,15 @@ export class AdminClient implements AsyncDisposable {
     return pauseAnswerFromWire(await this.#change(adminMethods.pauseRegion, request, options, known));
   }
 
-  /** Takes all of the region's keys out of their pauses. */
+  /** Removes all of the region's keys from any pause that covers them. */
   async resumeRegion(regionId: number, options: CallOptions & ExpectEpoch = {}): Promise<PauseAnswer> {
     const request = { header: this.#header(), regionId, ...expectedEpoch(options) };
     return pauseAnswerFromWire(await this.#change(adminMethods.resumeRegion, request, options, ['expectEpoch']));
   }
 
   /**
-   * What happened in the cluster, latest last. `afterTerm` is the lead that `afterSequence` counts in, as an earlier
-   * answer named it: under another leader numbers begin again and every event is new.
+   * Returns cluster events, oldest first. `afterTerm` is the PD leader term that `afterSequence` belongs to, as returned by an earlier
+   * call. Sequence numbers restart under a new leader, so every event counts as new if the term differs.
    */
   async events(
     options: CallOptions & {
@@ -833,8 +846,9 @@ export class AdminClient implements AsyncDisposable {
   }
 
   /**
-   * What people changed and what was removed, oldest first: kept with the state of the placement service, over restarts
-   * and changes of its lead. One answer holds at most 1000 entries; ask again behind the last one.
+   * Returns the audit log, oldest first: what administrators changed and what was removed. The log is stored with PD's state, so it
+   * survives restarts and leader changes. One response holds at most 1000 entries. To get more, pass the sequence number of the last entry
+   * as `afterSequence`.
    */
   async audit(
     options: CallOptions & { readonly afterSequence?: number; readonly limit?: number } = {},
@@ -911,7 +925,7 @@ export class AdminClient implements AsyncDisposable {
       readonly once: boolean;
       readonly known: readonly string[];
       readonly tryTimeoutMs?: number;
-      /** The answer says more about a refusal than its reason. */
+      /** Returns a response that contains a refusal instead of throwing, because the response has further details. */
       readonly keepsRefusal?: boolean;
     },
   ): Promise<Reply> {
@@ -920,7 +934,7 @@ export class AdminClient implements AsyncDisposable {
       fields: ['confVer', 'version'],
     });
     this.#core.requireOpen(method.path, options?.signal);
-    // A question is asked again elsewhere when the leader does not answer; a change is sent once and waited for.
+    // A read is retried on another member if the leader does not respond. A change is sent only once, so it waits for the response.
     const tryTimeoutMs =
       how.tryTimeoutMs ?? (how.once ? Math.max(PD_TRY_TIMEOUT_MS, options?.timeoutMs ?? 0) : ADMIN_TRY_TIMEOUT_MS);
     const timeoutMs = Math.max(

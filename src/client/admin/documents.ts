@@ -1,6 +1,6 @@
 /**
- * Documents of a cluster (Partition, Assignment, PlacementRule, Scheduler, Config, Stream): apply, list, delete, retry, watch. Specs and statuses are plain
- * objects in the words of the documents; the placement service alone reads and writes them.
+ * Applies, lists, deletes, retries and watches the documents of a cluster (Partition, Assignment, PlacementRule, Scheduler, Config,
+ * Stream). Specs and statuses are plain objects with the same field names as in the documents. Only PD interprets and produces them.
  */
 import { sleep } from '../../env/clock.ts';
 import type { UnaryMethod } from '../../rpc/method.ts';
@@ -36,28 +36,28 @@ export interface DocumentInfo {
   };
   readonly createdUnixMs: number;
   readonly spec: Readonly<Record<string, unknown>>;
-  /** Exactly the words of the documents; null while there is nothing to say. */
+  /** The status exactly as it appears in the document, or null while there is none. */
   readonly status: unknown;
   readonly conditions: readonly DocumentCondition[];
-  /** Regions that serve a Partition's range at the moment. */
+  /** For a Partition, the regions that currently serve its range. */
   readonly regions: readonly RegionDetails[];
-  /** Names of the pods on the stores of these regions. */
+  /** The pod names of the stores that hold these regions. */
   readonly pods: ReadonlyMap<number, string>;
-  /** Of an Assignment: how long old routes are still served, ms. */
+  /** For an Assignment, how much longer the old routes are served, in milliseconds. */
   readonly remainingMs: number;
-  /** An Assignment that completed; a Partition that is served as its spec says. */
+  /** True for an Assignment that has completed, and for a Partition that is served as its spec requires. */
   readonly settled: boolean;
-  /** Who made the latest change that was asked for, and why; empty for documents the service made itself. */
+  /** Who requested the latest change, and why. Both are empty for documents that PD created itself. */
   readonly changedBy: string;
   readonly changeReason: string;
   /**
-   * What else is known: of a PlacementRule its regions, of a Scheduler its parameters, of a Config every setting with its
-   * value and where that comes from, of a Stream its pins. Undefined for other kinds.
+   * Additional observed state: the regions of a PlacementRule, the parameters of a Scheduler, every setting of a Config with its value and
+   * origin, or the pins of a Stream. It is undefined for other kinds.
    */
   readonly observed: Readonly<Record<string, unknown>> | undefined;
   /**
-   * Of a Partition that an Assignment is changing: the spec that a file has to have, null if the Assignment has made the
-   * Partition. Undefined when it is the spec.
+   * For a Partition that an Assignment is changing, the spec that an applied file must contain, or null if the Assignment created the
+   * Partition. It is undefined if it equals `spec`.
    */
   readonly written: Readonly<Record<string, unknown>> | null | undefined;
 }
@@ -77,7 +77,7 @@ export interface DocumentResult {
 
 export interface DocumentList {
   readonly documents: readonly DocumentInfo[];
-  /** Watch from here to see every later change. */
+  /** Pass this version to `watch` to receive every later change. */
   readonly version: number;
 }
 
@@ -87,7 +87,7 @@ export interface DocumentChange {
   readonly document: DocumentInfo;
 }
 
-/** Some documents of a request were refused, and so nothing was changed. `results` has one entry per document. */
+/** Some documents of a request were refused, so nothing was changed. `results` has one entry per document. */
 export class DocumentsRefusedError extends RefusedError {
   readonly results: readonly DocumentResult[];
 
@@ -102,7 +102,7 @@ export class DocumentsRefusedError extends RefusedError {
   }
 }
 
-/** How the calls of this file reach the placement service; `AdminClient` provides it. */
+/** The means of sending admin requests to PD, which `AdminClient` provides. */
 export interface DocumentCalls {
   readonly core: ClientCore;
   readonly header: () => WireHeader;
@@ -119,9 +119,9 @@ export interface DocumentCalls {
   ) => Promise<Reply>;
 }
 
-/** Time left for the answer of a watch beyond what the service was asked to hold it. */
+/** The extra time allowed for a watch response, beyond the time that PD was asked to wait. */
 const HOLD_MARGIN_MS = 2_000;
-/** Pause after a failed watch call. */
+/** The delay before a failed watch call is retried. */
 const WATCH_RETRY_MS = 200;
 
 export class Documents {
@@ -131,7 +131,10 @@ export class Documents {
     this.#calls = calls;
   }
 
-  /** Creates and changes documents, all of them or none. @throws DocumentsRefusedError */
+  /**
+   * Creates and changes documents atomically: either all are applied or none.
+   * @throws DocumentsRefusedError
+   */
   apply(
     documents: readonly unknown[],
     options: CallOptions & { readonly dryRun?: boolean } = {},
@@ -144,10 +147,7 @@ export class Documents {
     return this.#results(adminMethods.applyDocuments, request, options, ['dryRun']);
   }
 
-  /**
-   * Deletes a document. An Assignment that cannot be taken back any more ends after the step that runs; its outcome is
-   * `ending`.
-   */
+  /** Deletes a document. An Assignment that can no longer be rolled back ends after its current step, and the outcome is `ending`. */
   async delete(
     kind: DocumentKind,
     name: string,
@@ -164,7 +164,7 @@ export class Documents {
     return results[0] as DocumentResult;
   }
 
-  /** Lets an Assignment go on after it failed too often. */
+  /** Resumes an Assignment that stopped after too many failures. */
   async retryAssignment(
     name: string,
     options: CallOptions & { readonly expectVersion?: number } = {},
@@ -175,8 +175,8 @@ export class Documents {
   }
 
   /**
-   * Documents of a kind, of a name, or all. A name that is not there is refused. Without a kind only what somebody has
-   * written: not the rule, the schedulers and the settings that every cluster begins with.
+   * Lists all documents, or those with a given kind or name. An unknown name is refused. Without a kind, the list holds only documents
+   * that a user has written. It omits the default rule, schedulers and settings that every cluster starts with.
    */
   async list(
     options: CallOptions & { readonly kind?: DocumentKind; readonly name?: string } = {},
@@ -195,8 +195,8 @@ export class Documents {
   }
 
   /**
-   * Every change of Partitions and Assignments above a version in its order, one by one, until the signal aborts. After a restart of the placement
-   * service changes in between may be missing; then every document comes as it is now.
+   * Yields every change to Partitions and Assignments after `afterVersion`, in order, until the signal aborts. After a restart of PD,
+   * intermediate changes may be missing. In that case the watch yields the current state of every document.
    */
   async *watch(options: {
     readonly afterVersion: number;

@@ -1,4 +1,4 @@
-/** States of regions: resting, draining, taking away and resuming them, and what is in which state. */
+/** Maintenance of regions and stores: pausing, draining, making unavailable, resuming and reloading them. */
 import type { KeyRange } from '../../base/key-range.ts';
 import type { AfterDrain, MaintenanceMode } from '../../meta/maintenance.ts';
 import type { UnaryMethod } from '../../rpc/method.ts';
@@ -23,7 +23,7 @@ type ReplyOf<M> = M extends UnaryMethod<infer _Request, infer Reply> ? Reply : n
 type WireWhich = NonNullable<RequestOf<(typeof adminMethods)['setMaintenance']>['which']>;
 type WireResult = ReplyOf<(typeof adminMethods)['setMaintenance']>['results'][number];
 
-/** One region, the region of a key, or all that have a part of a range or of the range of a Partition. */
+/** Selects one region by id, the region that contains a key, or all regions that overlap a range or a Partition's range. */
 export type RegionChoice =
   | { readonly regionId: number }
   | { readonly key: Uint8Array }
@@ -31,54 +31,54 @@ export type RegionChoice =
   | { readonly partition: string };
 
 export interface SetMaintenanceOptions extends CallOptions {
-  /** How long, by the time of the cluster; without it until somebody says otherwise. For `paused` and `unavailable`. */
+  /** How long the `paused` or `unavailable` state lasts, in cluster time. By default, it lasts until it is changed. */
   readonly forMs?: number;
-  /** Refused unless the region, which has to be the only one, has this version of its maintenance; 0 = never changed. */
+  /** The request is refused unless it selects exactly one region and that region has this maintenance version. 0 means never changed. */
   readonly expectVersion?: number;
-  /** Also if somebody else has the region for himself; that ends. */
+  /** Makes the change even if another actor has locked the region, and releases that lock. */
   readonly force?: boolean;
-  /** A paused region is paused again when it is reloaded. */
+  /** Pauses a paused region again after it is reloaded. */
   readonly keepPaused?: boolean;
-  /** For `draining`: what the cluster does with each region when no key is left in it. Default: as planned before, or nothing. */
+  /** For `draining`, what the cluster does with each region once it has no keys left. Default: the earlier plan if any, else nothing. */
   readonly afterDrain?: AfterDrain | 'none';
-  /** Only plan: operators that come back have id 0, and nothing was started. */
+  /** Plans the change without starting it. The returned operators have id 0. */
   readonly dryRun?: boolean;
 }
 
 export interface SetStoreMaintenanceOptions extends CallOptions {
-  /** How long the store may rest. Default: 30 minutes. */
+  /** How long the pause may last. Default: 30 minutes. */
   readonly forMs?: number;
-  /** Also if regions lose their majority with the store. */
+  /** Makes the change even if regions would lose their majority without the store. */
   readonly force?: boolean;
-  /** Refused unless the settings of the store have this version. */
+  /** The request is refused unless the store's settings have this version. */
   readonly expectVersion?: number;
-  /** Only plan. */
+  /** Plans the change without making it. */
   readonly dryRun?: boolean;
 }
 
-/** What becomes of one region. */
+/** The result for one region. */
 export interface MaintenanceResult {
-  /** As it was before. */
+  /** The region before the change. */
   readonly region: RegionDetails;
-  /** Undefined if the region is refused, or as wanted already. */
+  /** Undefined if the change was refused for this region, or if the region is already in the requested state. */
   readonly operator: OperatorInfo | undefined;
   readonly refusal: { readonly code: string; readonly message: string; readonly hint: string } | undefined;
 }
 
 export interface ReloadOptions extends CallOptions, Pick<SetMaintenanceOptions, 'keepPaused' | 'expectVersion'> {
-  /** Only regions with a replica on this store. */
+  /** Reloads only regions that have a replica on this store. */
   readonly storeId?: number;
-  /** The data of that store are right: replicas that differ from them are replaced. Default: the majority is right. */
+  /** Treats the data on that store as correct, and replaces replicas that differ from it. By default, the majority is correct. */
   readonly authoritative?: boolean;
 }
 
-/** A region that has had its turn in a reload. */
+/** The result for a region that a reload has processed. */
 export interface ReloadResult {
   readonly regionId: number;
   readonly range: KeyRange;
-  /** Its state before. */
+  /** The region's state before the reload. */
   readonly from: string;
-  /** Why it was not reloaded; undefined if it was. */
+  /** Why the region was not reloaded, or undefined if it was. */
   readonly code: string | undefined;
   readonly message: string;
 }
@@ -90,13 +90,13 @@ export interface ReloadInfo {
   readonly reason: string;
   readonly sinceUnixMs: number;
   readonly storeId: number | undefined;
-  /** Whose turn it is. */
+  /** The region that is currently being reloaded. */
   readonly regionId: number | undefined;
-  /** Regions when it began, regions that have had their turn, and those of them that were not reloaded. */
+  /** `total` counts the regions at the start, `done` those processed so far, and `failed` those processed but not reloaded. */
   readonly total: number;
   readonly done: number;
   readonly failed: number;
-  /** The latest 64, oldest first. */
+  /** The latest 64 results, oldest first. */
   readonly results: readonly ReloadResult[];
 }
 
@@ -108,11 +108,12 @@ export class Maintenance {
   }
 
   /**
-   * Starts an operator for each region that is not as wanted; the state is in force when that has ended, see `waitOperator`.
-   * @param to a mode; `resume`: serve again, and go on draining if that was interrupted; or `reload`, for one region: it is
-   *   unavailable until its replicas are compared, then it serves again by itself. `lock` keeps a region from being changed, split,
-   *   merged or moved until the same actor says `unlock`.
-   * @throws RefusedError if all of it is refused, or the only region
+   * Starts an operator for each region that is not in the requested state. The state is in effect once that operator has finished; see
+   * `waitOperator`.
+   * @param to a maintenance mode or an action. `resume` returns the region to service and continues an interrupted drain. `reload` takes
+   *   one region and makes it unavailable until its replicas have been compared; it then resumes service automatically. `lock` prevents a
+   *   region from being changed, split, merged or moved until the same actor sends `unlock`.
+   * @throws RefusedError if the whole request is refused, or if it selects a single region and that region is refused
    */
   async set(
     which: RegionChoice,
@@ -134,7 +135,7 @@ export class Maintenance {
         ...(options.expectVersion === undefined ? {} : { expectVersion: options.expectVersion }),
       };
       const known = ['forMs', 'expectVersion', 'dryRun', 'force', 'keepPaused', 'afterDrain'];
-      // Later parts of a range are refused one by one: what was begun before has to be told.
+      // Refusals in later parts of a range are reported per region, because the caller must learn which operators have already started.
       const how = { once: true, known, keepsRefusal: results.length > 0 };
       const reply = await this.#calls.call(adminMethods.setMaintenance, request, options, how);
       if (reply.refusal !== undefined && reply.results.length === 0) {
@@ -149,9 +150,9 @@ export class Maintenance {
   }
 
   /**
-   * Lets a store rest, for example while it is restarted: leaders leave it and none comes, nothing is begun there, and its
-   * replicas are not replaced while it is away. It may stop when its `pause.leadersLeft` is 0. One that is `unavailable`
-   * then closes its database, too: see `isClosed`. `available` ends both.
+   * Pauses a store, for example for a restart. PD moves leaders off the store, moves none to it, starts no operations on it, and does not
+   * replace its replicas while it is down. The store can be stopped once its `pause.leadersLeft` is 0. With `unavailable`, the store then
+   * also closes its database; see `isClosed`. `available` ends both states.
    * @throws RefusedError, for example `WouldLoseQuorum`
    */
   async setStore(
@@ -178,7 +179,7 @@ export class Maintenance {
   }
 
   /**
-   * Has the placement service reload every region with a part of the ranges, one after the other; see `reloadStatus`.
+   * Asks PD to reload every region that overlaps the ranges, one at a time. Use `reloadStatus` to follow the progress.
    * @throws RefusedError, for example `ReloadInProgress`
    */
   async reload(ranges: readonly KeyRange[], options: ReloadOptions = {}): Promise<ReloadInfo> {
@@ -201,13 +202,13 @@ export class Maintenance {
     return reload;
   }
 
-  /** The reload that runs, or ran last; undefined if there never was one. */
+  /** Returns the running or most recent reload, or undefined if there has never been one. */
   async reloadStatus(options?: CallOptions): Promise<ReloadInfo | undefined> {
     const request = { header: this.#calls.header() };
     return reloadFromWire(await this.#calls.call(adminMethods.getReload, request, options, { once: false, known: [] }));
   }
 
-  /** Ends the reload that runs, if one does. The region whose turn it is comes back by itself. */
+  /** Cancels the running reload, if there is one. The region that is being reloaded resumes service automatically. */
   async cancelReload(options?: CallOptions): Promise<ReloadInfo | undefined> {
     const request = { header: this.#calls.header() };
     return reloadFromWire(

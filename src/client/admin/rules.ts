@@ -1,4 +1,4 @@
-/** Placement rules of a cluster: list, set, delete. The placement service checks them and says what they change. */
+/** Lists, sets and deletes the placement rules of a cluster. PD validates each change and reports its effect. */
 import type { UnaryMethod } from '../../rpc/method.ts';
 import { adminMethods } from '../../rpc/services/admin.ts';
 import type { DocumentCalls } from './documents.ts';
@@ -23,42 +23,42 @@ export interface RuleSettings {
   readonly id: string;
   /** Rules apply in the order of index, group, id. Default 0. */
   readonly index?: number;
-  /** Rules before this one do not hold where it does. Default false. */
+  /** Whether this rule disables earlier rules within its range. Default: false. */
   readonly override?: boolean;
-  /** First key. Default: the first of all. */
+  /** The first key of the range. Default: the start of the key space. */
   readonly start?: Uint8Array;
-  /** Exclusive. Default: no end. */
+  /** The exclusive end of the range. Default: no upper bound. */
   readonly end?: Uint8Array;
   readonly role: 'leader' | 'voter' | 'follower' | 'learner';
   readonly count: number;
-  /** A store must meet all of them. */
+  /** The constraints that a store must all meet. */
   readonly constraints?: readonly RuleConstraint[];
-  /** Default: those of the cluster. */
+  /** Default: the cluster's location labels. */
   readonly locationLabels?: readonly string[];
-  /** One of the location labels that two replicas of this rule never share. */
+  /** One of the location labels. Two replicas of this rule never have the same value for it. */
   readonly isolationLevel?: string;
 }
 
 export interface RuleInfo extends Required<RuleSettings> {
-  /** Grows with every change of any rule; 0 for the rule that every cluster begins with. */
+  /** A number that increases with every change to any rule. It is 0 for the default rule that every cluster starts with. */
   readonly version: number;
 }
 
 export interface RuleChange {
   readonly outcome: 'created' | 'changed' | 'unchanged' | 'deleted';
-  /** As it is to be; of a deletion as it was. */
+  /** The rule after the change. For a deletion, it is the deleted rule. */
   readonly rule: RuleInfo;
-  /** Regions that will be split at a border of rules. */
+  /** The number of regions that will be split at a rule boundary. */
   readonly regionsToSplit: number;
-  /** Regions in the rule's range whose replicas will have to change. */
+  /** The number of regions in the rule's range whose replicas will have to change. */
   readonly regionsToChange: number;
 }
 
 export interface RuleChangeOptions extends CallOptions {
   readonly dryRun?: boolean;
-  /** Refused unless the rule has this version; 0 = it must not exist. */
+  /** The request is refused unless the rule has this version. 0 means that the rule must not exist. */
   readonly expectVersion?: number;
-  /** Kept with the event. */
+  /** The reason, which is recorded with the event. */
   readonly reason?: string;
 }
 
@@ -84,7 +84,10 @@ export class Rules {
     this.#calls = calls;
   }
 
-  /** In the order they apply: all, those of a group, one, or those that hold at a key. A name that is not there is refused. */
+  /**
+   * Returns rules in the order in which they apply: all rules, those of a group, a single rule, or those in effect at a key. An unknown
+   * name is refused.
+   */
   async list(
     options: CallOptions & { readonly group?: string; readonly id?: string; readonly key?: Uint8Array } = {},
   ): Promise<readonly RuleInfo[]> {
@@ -101,7 +104,7 @@ export class Rules {
     return rules.map(ruleFromWire);
   }
 
-  /** Creates a rule or takes the place of the one with its name. */
+  /** Creates a rule, or replaces the rule that has the same group and id. */
   async set(rule: RuleSettings, options: RuleChangeOptions = {}): Promise<RuleChange> {
     requireKnownOptions('set', rule, SETTINGS);
     for (const constraint of rule.constraints ?? []) {

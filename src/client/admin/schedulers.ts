@@ -1,4 +1,4 @@
-/** Checkers and schedulers of a cluster: what they are set to, adding and removing them, their parameters. */
+/** Lists, adds, removes and configures the checkers and schedulers of a cluster. */
 import type { UnaryMethod } from '../../rpc/method.ts';
 import { adminMethods } from '../../rpc/services/admin.ts';
 import type { DocumentCalls } from './documents.ts';
@@ -16,38 +16,38 @@ export interface SchedulerParameter {
   readonly description: string;
   readonly value: number;
   readonly default: number;
-  /** Smallest and largest value, both allowed. */
+  /** The minimum and maximum values, both inclusive. */
   readonly min: number;
   readonly max: number;
 }
 
 export interface SchedulerInfo {
   readonly name: string;
-  /** `all` is the switch of everything automatic. */
+  /** `all` is the master switch for all automatic scheduling. */
   readonly kind: 'checker' | 'scheduler' | 'all';
   readonly description: string;
   readonly state: 'on' | 'off' | 'removed' | 'not-added';
-  /** Why it does nothing now although it is on; empty when it works or is not on. */
+  /** Why the checker or scheduler is idle although it is on. It is empty if it is working or not on. */
   readonly idleReason: string;
-  /** When one that is off goes on again by itself; undefined = when it is switched on. */
+  /** When a checker or scheduler that is off turns on again automatically. If it is undefined, it stays off until it is switched on. */
   readonly offUntilUnixMs: number | undefined;
-  /** Stores that it is about. */
+  /** The stores that the scheduler applies to. */
   readonly storeIds: readonly number[];
-  /** Grows with each change; 0 = never changed. Pauses do not count. */
+  /** A number that increases with each change other than a pause. 0 means never changed. */
   readonly version: number;
   readonly parameters: readonly SchedulerParameter[];
 }
 
 export interface SchedulerChangeOptions extends CallOptions {
   readonly dryRun?: boolean;
-  /** Refused unless the checker or scheduler has this version. */
+  /** The request is refused unless the checker or scheduler has this version. */
   readonly expectVersion?: number;
 }
 
 export interface SchedulerChanged {
-  /** Whether anything changed, or would. */
+  /** Whether anything changed or, in a dry run, would change. */
   readonly changed: boolean;
-  /** As it is, or would be after a dry run. */
+  /** The state after the change or, in a dry run, the state that would result. */
   readonly scheduler: SchedulerInfo;
 }
 
@@ -60,7 +60,7 @@ export class Schedulers {
     this.#calls = calls;
   }
 
-  /** All of them, those that were removed or not added included. */
+  /** Returns all checkers and schedulers, including those that were removed or never added. */
   async list(options: CallOptions = {}): Promise<readonly SchedulerInfo[]> {
     const request = { header: this.#calls.header() };
     const how = { once: false, known: [] };
@@ -68,12 +68,18 @@ export class Schedulers {
     return schedulers.map(schedulerFromWire);
   }
 
-  /** @param options `storeId`: the store that `grant-leader` or `evict-leader` is to be about */
+  /**
+   * Adds a scheduler.
+   * @param options `storeId` is the store that `grant-leader` or `evict-leader` applies to
+   */
   add(name: string, options: SchedulerChangeOptions & { readonly storeId?: number } = {}): Promise<SchedulerChanged> {
     return this.#change(name, { $case: 'add', value: { storeId: options.storeId ?? 0 } }, options);
   }
 
-  /** @param options `storeId`: leave this store alone; without it the scheduler takes no part at all */
+  /**
+   * Removes a scheduler.
+   * @param options `storeId` removes only this store from the scheduler; without it, the whole scheduler is removed
+   */
   remove(
     name: string,
     options: SchedulerChangeOptions & { readonly storeId?: number } = {},
@@ -81,7 +87,7 @@ export class Schedulers {
     return this.#change(name, { $case: 'remove', value: { storeId: options.storeId ?? 0 } }, options);
   }
 
-  /** Sets parameters of a checker or scheduler, or gives them back to their defaults: all together, or nothing. */
+  /** Sets parameters of a checker or scheduler, or resets them to their defaults. Either all changes are applied or none. */
   configure(
     name: string,
     values: Readonly<Record<string, number>>,

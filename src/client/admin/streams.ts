@@ -1,4 +1,4 @@
-/** Streams: ranges whose changes are kept while nobody listens. Each is a document of the kind Stream. */
+/** Manages streams: key ranges whose changes are retained even while no consumer is connected. Each is a document of kind Stream. */
 import { fromHex, toHex } from '../../base/bytes.ts';
 import { FULL_RANGE, type KeyRange } from '../../base/key-range.ts';
 import { Catalogue } from '../../changestream/catalogue.ts';
@@ -16,19 +16,19 @@ import { historyAccess } from '../watch/access.ts';
 import { changeSource } from '../watch/change-source.ts';
 
 export interface StreamOptions extends CallOptions {
-  /** All keys unless given. */
+  /** The key range of the stream. Default: all keys. */
   readonly range?: KeyRange | undefined;
-  /** What consumers get of each change; `new` unless given. */
+  /** Which values consumers receive with each change. Default: `new`. */
   readonly values?: StreamInfo['values'] | undefined;
-  /** A day unless given. */
+  /** How long changes are retained. Default: one day. */
   readonly retentionMs?: number | undefined;
-  /** How long pins may keep a change; a week, or the retention if that is longer, unless given. */
+  /** How long pins may retain a change. Default: one week, or the retention if that is longer. */
   readonly maxRetentionMs?: number | undefined;
 }
 
 export interface StreamPin {
   readonly holder: string;
-  /** Changes from this cluster time on are kept for it. */
+  /** The pin retains changes from this cluster time onward. */
   readonly fromUnixMs: number;
   readonly lagMs: number;
 }
@@ -40,34 +40,34 @@ export interface StreamSummary extends StreamInfo {
 }
 
 export interface StreamPartition extends Partition {
-  /** Tokens; also of those that are forgotten. */
+  /** The tokens of the parent partitions, including those that have been discarded. */
   readonly parents: readonly string[];
   readonly keptFromUnixMs: number;
-  /** Undefined while it is being written. */
+  /** When the partition was closed, or undefined while it is still being written. */
   readonly closedUnixMs: number | undefined;
-  /** Age of its watermark; undefined once it is closed. */
+  /** The age of the partition's watermark, or undefined once the partition is closed. */
   readonly lagMs: number | undefined;
-  /** On each replica, with the changes of its region's keys beside the stream. */
+  /** The size on each replica. It includes changes to keys of the region that are outside the stream's range. */
   readonly bytes: number;
 }
 
 export interface ListedPartition extends Partition {
-  /** The region that serves it now. */
+  /** The region that currently serves the partition. */
   readonly holder: number;
-  /** Revision of its end; undefined while it is being written. */
+  /** The revision at which the partition ends, or undefined while it is still being written. */
   readonly endTs: bigint | undefined;
-  /** Tokens; also of those that are forgotten, or lie beside the stream. */
+  /** The tokens of the parent partitions, including those that have been discarded or are outside the stream's range. */
   readonly parents: readonly string[];
   readonly children: readonly string[];
 }
 
 export interface StreamDetails extends StreamSummary {
-  /** Oldest first. */
+  /** The partitions, oldest first. */
   readonly partitions: readonly StreamPartition[];
   readonly bytes: number;
-  /** Age of the oldest watermark. */
+  /** The age of the oldest watermark. */
   readonly lagMs: number;
-  /** Regions that have not begun to record yet. */
+  /** The number of regions that have not started recording yet. */
   readonly unrecordedRegions: number;
 }
 
@@ -81,7 +81,7 @@ export class Streams {
   }
 
   /**
-   * Resolves when every region of the range records its changes. May be repeated.
+   * Creates a stream, and resolves when every region of its range records changes. The call is idempotent.
    * @throws RefusedError `Conflict` if the stream exists with other settings
    */
   async create(name: string, options: StreamOptions = {}): Promise<StreamSummary> {
@@ -118,11 +118,11 @@ export class Streams {
   }
 
   async get(name: string, options?: CallOptions): Promise<StreamSummary> {
-    // An empty name would ask for all.
+    // An empty name would select all streams.
     return summaryOf(await this.#documents.get('Stream', name === '' ? '""' : name, options));
   }
 
-  /** Asks every region of the stream what it keeps. */
+  /** Returns the details of a stream by asking each of its regions which changes it retains. */
   async show(name: string, options: CallOptions = {}): Promise<StreamDetails> {
     const stream = await this.get(name, options);
     const { parts, unrecorded } = await new Catalogue(this.#access(options), stream.range, options.signal).survey();
@@ -145,7 +145,7 @@ export class Streams {
     };
   }
 
-  /** From the catalogue of the placement service, oldest first: no store has to answer, but it may be seconds behind. */
+  /** Returns the stream's partitions from PD's catalogue, oldest first. No store has to respond, but the list may be a few seconds old. */
   async partitions(name: string, options?: CallOptions): Promise<readonly ListedPartition[]> {
     const { range } = await this.get(name, options);
     const request = { header: this.#calls.header(), startKey: range.start, endKey: range.end };
@@ -160,12 +160,14 @@ export class Streams {
     });
   }
 
-  /** Its history goes, as far as no watcher and no other stream wants it. */
+  /** Deletes a stream. Its history is discarded, except for what a watcher or another stream still needs. */
   async drop(name: string, options?: CallOptions): Promise<void> {
     await this.#documents.delete('Stream', name, options);
   }
 
-  /** Keeps changes behind a revision beyond the retention, up to `maxRetentionMs`. Ends a day after it was last set. */
+  /**
+   * Retains the changes after `revision` beyond the retention period, up to `maxRetentionMs`. A pin expires one day after it was last set.
+   */
   pin(name: string, holder: string, revision: bigint, options?: CallOptions): Promise<void> {
     return this.#pin(name, holder, Math.max(0, tsMs(revision)), options);
   }
@@ -174,7 +176,7 @@ export class Streams {
     return this.#pin(name, holder, undefined, options);
   }
 
-  /** For consumers that share the partitions of a stream among themselves. */
+  /** Returns a change source for consumers that divide the partitions of a stream among themselves. */
   source(): ChangeSource {
     return changeSource(this.#calls.core, this);
   }

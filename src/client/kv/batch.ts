@@ -1,6 +1,6 @@
 /**
- * Calls with many keys: sorts them, groups them by region, runs the groups at the same time, and groups again what a
- * split or merge has moved meanwhile. A group is one command, so it is atomic on its region.
+ * Executes multi-key calls. The keys are sorted and grouped by region, and the groups run concurrently. Keys that a split or merge has
+ * moved in the meantime are regrouped. Each group is one command, so it is atomic within its region.
  */
 import { compareBytes, equalBytes } from '../../base/bytes.ts';
 import type { CallLimits } from '../core/call.ts';
@@ -14,25 +14,25 @@ import { putEntries } from './exact-ttl.ts';
 import type { CachedRegion } from '../core/region-cache.ts';
 import { RegroupSignal } from '../core/request-router.ts';
 
-/** A write before it is grouped. Undefined `value` deletes. */
+/** A write before it is grouped. An undefined `value` deletes the key. */
 export interface BatchWrite {
   readonly key: Uint8Array;
   readonly value: Uint8Array | undefined;
-  /** 0 = for ever. */
+  /** The time to live. 0 means that the entry never expires. */
   readonly ttlMs: number;
 }
 
 type Put = BatchWrite & { readonly value: Uint8Array };
 
-/** One key of a batch; `at` lists the positions in the caller's array that stand for it. */
+/** One key of a batch. `at` lists the positions in the caller's array that have this key. */
 export interface Item<T> {
   readonly key: Uint8Array;
   readonly at: number[];
-  /** Of the last position, which wins. */
+  /** The input at the last of those positions, which overrides the earlier ones. */
   readonly what: T;
 }
 
-/** Sorted by key; duplicates become one item whose last occurrence counts. */
+/** Returns the items sorted by key. Inputs with the same key become one item, in which the last input wins. */
 export function itemsOf<T>(inputs: readonly T[], keyOf: (input: T) => Uint8Array): Item<T>[] {
   const order = inputs.map((_, i) => i);
   const keys = inputs.map(keyOf);
@@ -54,10 +54,10 @@ export function itemsOf<T>(inputs: readonly T[], keyOf: (input: T) => Uint8Array
 export interface GroupRun<T> {
   readonly core: ClientCore;
   readonly limits: CallLimits;
-  /** How many of the first items of one region may go into one command; at least 1. */
+  /** Returns how many of the leading items of one region fit into one command. The result is at least 1. */
   readonly fit: (items: readonly Item<T>[]) => number;
   readonly send: (items: readonly Item<T>[]) => Promise<void>;
-  /** Called for the items of every group that failed; throwing ends the whole run. */
+  /** Called with the items of each group that failed. If it throws, the whole run fails. */
   readonly onError: (items: readonly Item<T>[], error: unknown) => void;
 }
 
@@ -82,7 +82,7 @@ export async function runGroups<T>(run: GroupRun<T>, items: readonly Item<T>[]):
     rest = rest.slice(count);
     const sent = sendGroup(run, group).finally(() => running.delete(sent));
     running.add(sent);
-    // The failure of a group surfaces in the race or at the end.
+    // A group's failure propagates through this race or through the final `Promise.all`.
     if (running.size >= BATCH_GROUPS_MAX) {
       await Promise.race(running);
     }
@@ -102,7 +102,7 @@ async function sendGroup<T>(run: GroupRun<T>, group: readonly Item<T>[]): Promis
   }
 }
 
-/** Values in the order of `keys`, undefined where there is none. Rejects when any region could not be read. */
+/** Returns the values in the order of `keys`, with undefined for a missing key. Rejects if any region could not be read. */
 export async function getMany(
   core: ClientCore,
   keys: readonly Uint8Array[],
@@ -119,7 +119,7 @@ export async function getMany(
         core.run(BATCH_GET, { keys: items.map((item) => item.key) }, limits, (entries) => {
           for (const [item, value] of matchEntries(items, entries)) {
             item.at.forEach((position, n) => {
-              // Callers own what they get, so two positions never share bytes.
+              // The caller owns the returned bytes, so two positions never share a buffer.
               values[position] = n === 0 ? value : new Uint8Array(value);
             });
           }
@@ -156,14 +156,14 @@ function* matchEntries(
 export type WriteResult =
   /** `revision` is present only with the option `details`. */
   | { readonly type: 'written'; readonly revision?: bigint | undefined }
-  /** `error.outcome` tells whether the write may have taken effect all the same. */
+  /** `error.outcome` tells whether the write may have taken effect despite the error. */
   | { readonly type: 'failed'; readonly error: BraidError };
 
 const WRITTEN: WriteResult = Object.freeze({ type: 'written' });
 
 /**
- * Results in the order of `writes`. With `region`, all writes that lie in one region at the moment of writing happen
- * together or not at all; the protocol has no command with puts and deletes together, so a batch holds only one kind.
+ * Returns the results in the order of `writes`. With `atomic: 'region'`, all writes that are in the same region at the time of the write
+ * succeed or fail together. The protocol has no command that combines puts and deletes, so an atomic batch holds only one kind.
  */
 export async function writeMany(
   core: ClientCore,

@@ -1,27 +1,27 @@
 /**
- * How typed keys and values become bytes. A codec used for keys must keep order: `compareBytes(encode(a), encode(b))`
- * has the sign of `a` compared with `b`; those are the ones typed `KeyCodec`.
+ * Codecs convert typed keys and values to and from bytes. A codec for keys must preserve order: `compareBytes(encode(a), encode(b))` has
+ * the same sign as the comparison of `a` with `b`. Such codecs have the type `KeyCodec`.
  */
 import { concatBytes, hasHalfPair, utf8 } from '../../base/bytes.ts';
 import { CodecError, InvalidArgumentError } from '../core/errors.ts';
 
 export interface Codec<T> {
-  /** The result is read before the call that caused it returns; it may be kept by the codec. */
+  /** Encodes a value. The client reads the result before the call that needed it returns, so the codec may keep the buffer. */
   encode(value: T): Uint8Array;
-  /** `bytes` belongs to the codec. Throws when it is not an encoding of this codec. */
+  /** Decodes a value and takes ownership of `bytes`. Throws if `bytes` is not a valid encoding for this codec. */
   decode(bytes: Uint8Array): T;
 }
 
-/** A codec whose encoding keeps the order of the values. */
+/** A codec whose encoding preserves the order of the values. */
 export interface KeyCodec<T> extends Codec<T> {
   readonly ordered: true;
 }
 
-// A byte-order mark is part of the text: without it a key would be another one.
+// A byte-order mark is kept as part of the text, because removing it would produce a different key.
 const strictDecoder = new TextDecoder('utf-8', { fatal: true, ignoreBOM: true });
 const U64_MAX = 2n ** 64n - 1n;
 
-/** Text as UTF-8; ordered by code point. */
+/** Encodes text as UTF-8. Keys sort by code point. */
 export const utf8Codec: KeyCodec<string> = {
   ordered: true,
   encode(value) {
@@ -39,7 +39,7 @@ export const utf8Codec: KeyCodec<string> = {
   },
 };
 
-/** Bytes as they are; a string stands for its UTF-8 bytes. This is what a plain connection uses. */
+/** Passes bytes through unchanged, and encodes a string as UTF-8. This is the default codec of a connection. */
 export const bytesCodec: KeyCodec<Uint8Array> = {
   ordered: true,
   encode(value: Uint8Array | string) {
@@ -59,7 +59,7 @@ export const bytesCodec: KeyCodec<Uint8Array> = {
 const isBrokenText = (key: unknown): boolean =>
   typeof key === 'string' ? hasHalfPair(key) : Array.isArray(key) && key.some(isBrokenText);
 
-/** UTF-8 has one sign in place of every half of a surrogate pair, so different keys with them would become one. */
+/** Encodes a key and rejects unpaired surrogates. UTF-8 encoding replaces each of them with U+FFFD, so different keys would collide. */
 export function encodeKey<K>(codec: Codec<K>, key: K): Uint8Array {
   const bytes = codec.encode(key);
   if (isBrokenText(key) && Buffer.from(bytes).includes('\uFFFD')) {
@@ -70,7 +70,7 @@ export function encodeKey<K>(codec: Codec<K>, key: K): Uint8Array {
   return bytes;
 }
 
-/** Integers from 0 to 2^64-1 as eight bytes, big end first. */
+/** Encodes integers from 0 to 2^64-1 as eight big-endian bytes. */
 export const u64be: KeyCodec<bigint> = {
   ordered: true,
   encode(value) {
@@ -89,9 +89,9 @@ export const u64be: KeyCodec<bigint> = {
   },
 };
 
-/** A tuple codec, which can also encode the first elements alone as the common prefix of all tuples that start so. */
+/** A codec for tuples. It can also encode only the leading elements, which gives the common prefix of all tuples that start with them. */
 export interface TupleCodec<T extends readonly unknown[]> extends KeyCodec<T> {
-  /** Bytes with which every tuple begins whose first elements are `elements`; use it with `prefix()`. */
+  /** Returns the byte prefix of all tuples that start with `elements`. Pass it to `prefix()` to get a key range. */
   prefix(...elements: Partial<T>): Uint8Array;
 }
 
@@ -100,9 +100,9 @@ const ESCAPED_ZERO = 0xff;
 const TERMINATOR = 0x01;
 
 /**
- * Several keys in one, ordered element by element. Zero bytes inside an element become 00 ff and every element ends
- * with 00 01, which sorts a shorter element before every longer one (the scheme of CockroachDB's key encoding,
- * cockroachdb/cockroach: pkg/util/encoding/encoding.go).
+ * Returns a codec for composite keys, which sort element by element. A zero byte inside an element becomes 00 ff, and every element ends
+ * with 00 01, so an element sorts before every longer element that starts with it. This is the scheme of CockroachDB's key encoding
+ * (cockroachdb/cockroach: pkg/util/encoding/encoding.go).
  * @example
  * const key = tuple(utf8, u64be);
  * const orders = db.withCodec({ key });

@@ -1,4 +1,4 @@
-/** Writes that depend on what a key holds: by value, by revision, and the loop of reading, changing and writing. */
+/** Conditional writes: by value, by revision, and the read-modify-write loop. */
 import { equalBytes } from '../../base/bytes.ts';
 import { backoffMs } from '../core/backoff.ts';
 import { type CallLimits, keyText } from '../core/call.ts';
@@ -13,9 +13,9 @@ import { sleep } from '../../env/clock.ts';
 
 export interface ValueSwap {
   readonly key: Uint8Array;
-  /** Undefined expects absence. */
+  /** The expected value. Undefined means that the key must be absent. */
   readonly expected: Uint8Array | undefined;
-  /** Undefined deletes. */
+  /** The new value. Undefined deletes the key. */
   readonly value: Uint8Array | undefined;
   readonly ttlMs: number;
   /** The outcome must have a revision, which TiKV's call cannot carry. */
@@ -30,8 +30,8 @@ export interface SwapOutcome {
 }
 
 /**
- * Swaps if the key holds the expected value. `spell` gives the bytes a codec would write for stored ones: when another
- * program spelled the expected value in its own way, the swap is asked for once more in that spelling.
+ * Swaps if the key holds the expected value. `spell` re-encodes stored bytes with the caller's codec. If another program stored the
+ * expected value in a different encoding, the swap is retried with the stored bytes as the expected value.
  */
 export async function swapByValue(
   core: ClientCore,
@@ -92,7 +92,7 @@ export const writeIf = (core: ClientCore, op: DataWrite, limits: CallLimits): Pr
 export const readOne = (core: ClientCore, key: Uint8Array, limits: CallLimits): Promise<StoredEntry | undefined> =>
   core.run(DATA_GET, { keys: [key] }, limits, ({ entries }) => entries[0]);
 
-/** That a key still holds what was seen. */
+/** Returns the condition that a key is unchanged since `seen` was read. */
 export function stillHolds(seen: StoredEntry | undefined): WriteCondition {
   if (seen === undefined) {
     return { type: 'absent' };
@@ -102,7 +102,7 @@ export function stillHolds(seen: StoredEntry | undefined): WriteCondition {
     : { type: 'revision', revision: seen.revision };
 }
 
-/** What `change` makes of a value: nothing to do, or the new one, where undefined deletes. */
+/** The result of `change`: either keep the value or write a new one. Writing undefined deletes the key. */
 export type Change = { readonly type: 'keep' } | { readonly type: 'write'; readonly value: Uint8Array | undefined };
 
 export interface UpdatedEntry {
@@ -111,7 +111,7 @@ export interface UpdatedEntry {
   readonly revision: bigint | undefined;
 }
 
-/** Reads, changes and writes until nobody else wrote in between. Returns what the key holds now. */
+/** Repeats read, change and write until no other write intervenes. Returns the key's resulting value and revision. */
 export async function updateEntry(
   core: ClientCore,
   key: Uint8Array,
@@ -124,7 +124,7 @@ export async function updateEntry(
   const tryOnce = (): Promise<UpdatedEntry | undefined> =>
     tryUpdate(core, key, (current) => updates.runCallback(name, () => change(current)), options);
   core.requireOpen('update', limits.signal);
-  // An update inside the callback of another one must not wait for that one's turn to end.
+  // An update inside the callback of another update of the same key must not wait for the outer update to finish.
   const nested = updates.isInCallback(name) ? await tryOnce() : undefined;
   if (nested !== undefined) {
     return nested;
@@ -145,7 +145,7 @@ export async function updateEntry(
   }
 }
 
-/** Undefined if somebody else wrote in between. */
+/** Makes one update attempt. Returns undefined if another writer changed the key in between. */
 async function tryUpdate(
   core: ClientCore,
   key: Uint8Array,

@@ -1,4 +1,4 @@
-/** A view's codecs on stored entries. What they cannot read becomes an error that names the key. */
+/** Applies a view's codecs to stored entries. A decoding failure becomes an error that names the key. */
 import { escapeKey } from '../../base/bytes.ts';
 import { keyText } from '../core/call.ts';
 import type { Codec } from './codecs.ts';
@@ -13,7 +13,7 @@ export interface EntryCodecs<K, V> {
   readonly value: Codec<V>;
 }
 
-/** @throws CodecError with the key; errors of the user's own checks pass as they are */
+/** @throws CodecError that names the key. Errors from the user's own validation are rethrown unchanged. */
 export function decodeValue<V>(codec: Codec<V>, key: Uint8Array, value: Uint8Array): V {
   try {
     return codec.decode(value);
@@ -22,7 +22,7 @@ export function decodeValue<V>(codec: Codec<V>, key: Uint8Array, value: Uint8Arr
   }
 }
 
-/** Without the view's prefix. */
+/** Returns the key without the view's prefix. */
 export const ownKey = (prefix: Uint8Array, key: Uint8Array): Uint8Array =>
   prefix.length === 0 ? key : key.subarray(prefix.length);
 
@@ -34,7 +34,10 @@ export function decodeKey<K>({ prefix, key: codec }: EntryCodecs<K, unknown>, ke
   }
 }
 
-/** One entry of a scan. @throws CodecError */
+/**
+ * Decodes one entry of a scan.
+ * @throws CodecError
+ */
 export function decodeEntry<K, V>(
   codecs: EntryCodecs<K, V>,
   [rawKey, rawValue, stored]: ScannedEntry,
@@ -51,7 +54,7 @@ export function decodeEntry<K, V>(
   }
 }
 
-/** Hands an unreadable entry over as it is stored. */
+/** Returns a callback that passes an undecodable entry to `handler` as raw bytes. */
 export const badEntryHandler =
   (prefix: Uint8Array, handler: (entry: BadEntry) => void) =>
   ([key, value]: ScannedEntry, error: CodecError): void =>

@@ -1,7 +1,7 @@
 /**
- * The entries of one region as of one moment, page by page, as `braid.data.v1.Data/Scan` streams them. Pages are pulled:
- * while nobody asks, the store is held back, and at most a few pages wait here. Never goes on elsewhere: another stream
- * would be another moment.
+ * Reads a snapshot of one region page by page from `braid.data.v1.Data/Scan`. The reader pulls the pages. While it does not, backpressure
+ * pauses the store, so at most a few pages are buffered here. A broken stream is never resumed, because a new stream would read a
+ * different snapshot.
  */
 import type { Clock, TimerId } from '../../env/clock.ts';
 import { type Channel, RpcError, RpcStatus, type StreamEnd } from '../../env/net.ts';
@@ -14,7 +14,7 @@ export type ScanRequest = RequestOf<typeof dataMethods.scan>;
 export type ScanPage = ReplyOf<typeof dataMethods.scan>;
 type Entry = ScanPage['entries'][number];
 
-/** Pages waiting to be asked for before the store is held back. */
+/** The number of buffered pages at which the stream is paused. */
 const PAGES_WAITING_MAX = 2;
 
 interface Waiting {
@@ -28,7 +28,7 @@ export class EntryStream {
   readonly #stream: TypedStream<ScanRequest, ScanPage>;
   readonly #pages: ScanPage[] = [];
   #isPaused = false;
-  /** The last page has come. */
+  /** Whether the last page has arrived. */
   #isDone = false;
   #end: StreamEnd | undefined;
   #waiting: Waiting | undefined;
@@ -46,8 +46,8 @@ export class EntryStream {
   }
 
   /**
-   * The next page, undefined behind the last one; so the first is always there. One question at a time. Rejects with RpcError when the stream broke or
-   * nothing came within `timeoutMs`; the stream is closed then.
+   * Returns the next page, or undefined after the last one. There is always at least one page. Only one call may be pending at a time.
+   * Rejects with RpcError if the stream broke or nothing arrived within `timeoutMs`; the stream is then closed.
    */
   next(timeoutMs: number): Promise<ScanPage | undefined> {
     return new Promise((resolve, reject) => {
@@ -65,11 +65,11 @@ export class EntryStream {
     });
   }
 
-  /** Ends it whatever is still to come. Idempotent. */
+  /** Closes the stream and discards any remaining pages. It is idempotent. */
   close(): void {
     this.#pages.length = 0;
     if (this.#isPaused) {
-      // Its end comes behind what still waits to be delivered.
+      // The end of the stream is delivered after the pending messages, so the stream must be resumed.
       this.#isPaused = false;
       this.#stream.resume();
     }
@@ -122,7 +122,7 @@ export class EntryStream {
 
 const asReceived = (bytes: Uint8Array): Uint8Array => bytes;
 
-/** `take` decides whether the bytes may stay views of the received message. */
+/** Converts a wire entry. `take` either copies the bytes or leaves them as views of the received message. */
 export const storedEntryOf = (
   { key, value, expireAtMs, revision }: Entry,
   take: (bytes: Uint8Array) => Uint8Array = asReceived,

@@ -1,6 +1,6 @@
 /**
- * Times to live to the millisecond. Raw calls know whole seconds; the data service knows more, and where a store lacks it
- * a second that has begun counts as a whole one.
+ * Times to live with millisecond precision. The raw calls support only whole seconds, and the data service supports milliseconds. If a
+ * store lacks the data service, the time is rounded up to whole seconds.
  */
 import { keyAfter } from '../../base/bytes.ts';
 import type { CallLimits } from '../core/call.ts';
@@ -10,10 +10,10 @@ import type { PutEntry, StoredEntry } from './records.ts';
 import type { ClientCore } from '../core/client-core.ts';
 import { InvalidArgumentError, UnsupportedError } from '../core/errors.ts';
 
-/** Longest time to live: moments stay exact numbers. */
+/** The maximum time to live. It keeps expiry times within the range of exact integers. */
 const TTL_MS_MAX: number = 2 ** 40 * 1000;
 
-/** Whole milliseconds, 0 = for ever. */
+/** Validates a time to live and rounds it up to whole milliseconds. Returns 0, meaning no expiry, if none is given. */
 export function ttlMsOf(ttlMs: number | undefined): number {
   if (ttlMs === undefined) {
     return 0;
@@ -30,7 +30,7 @@ export const isWholeSeconds = (ttlMs: number): boolean => ttlMs % 1000 === 0;
 
 export const toSeconds = (ttlMs: number): number => Math.ceil(ttlMs / 1000);
 
-/** What `exactly` does, or what `roughly` does if a store does not know how. */
+/** Runs `exactly`, and falls back to `roughly` if the store does not support it. */
 export async function orRaw<R>(exactly: () => Promise<R>, roughly: () => Promise<R>): Promise<R> {
   try {
     return await exactly();
@@ -42,7 +42,7 @@ export async function orRaw<R>(exactly: () => Promise<R>, roughly: () => Promise
   }
 }
 
-/** Stores entries of one region at once. */
+/** Writes entries of one region in a single command. */
 export function putEntries(
   core: ClientCore,
   entries: readonly { readonly key: Uint8Array; readonly value: Uint8Array; readonly ttlMs: number }[],
@@ -57,7 +57,7 @@ export function putEntries(
     : orRaw(() => core.run(DATA_WRITE, entries, limits, () => undefined), roughly);
 }
 
-/** Remaining time to live in ms, Infinity without one, undefined without a value. */
+/** Returns the remaining time to live in milliseconds, Infinity if the entry never expires, or undefined if the key has no value. */
 export function remainingTtl(core: ClientCore, key: Uint8Array, limits: CallLimits): Promise<number | undefined> {
   const range = { start: key, end: keyAfter(key) };
   return orRaw(
@@ -74,6 +74,6 @@ function remainingMs({ expireAtMs, revision }: StoredEntry, nowMs: number | unde
     return Infinity;
   }
   const leftMs = Math.max(1, expireAtMs - (nowMs ?? 0));
-  // Values without a revision end at a whole second, which may lie up to one second after the moment that was asked for.
+  // A value without a revision expires on a whole second, which may be up to one second later than the requested time.
   return revision === undefined && leftMs > 1000 ? Math.floor(leftMs / 1000) * 1000 : leftMs;
 }

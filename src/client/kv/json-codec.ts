@@ -1,6 +1,6 @@
 /**
- * Values as JSON text. JavaScript's numbers hold about 16 digits, those of JSON any number of them; other programs write
- * ids with more. Such a number is an error or a bigint, but never silently another one.
+ * A codec that stores values as JSON text. A JavaScript number holds about 16 digits, but a JSON number can have any length, and other
+ * programs write longer ids. Such a number causes an error or becomes a bigint. It is never rounded unless the caller asks for that.
  */
 import { parse, stringify } from 'lossless-json';
 import { utf8 } from '../../base/bytes.ts';
@@ -9,20 +9,20 @@ import { CodecError, InvalidArgumentError } from '../core/errors.ts';
 import { refuseStrayFields } from '../core/stray-fields.ts';
 
 /**
- * What becomes of a number that JavaScript's `number` cannot hold: an error (`exact`), a `bigint` for whole numbers
- * beyond 2^53 and an error for others, or the nearest `number`.
+ * How to decode a number that JavaScript's `number` cannot represent. `exact` throws an error. `bigint` returns a `bigint` for integers
+ * beyond 2^53 and throws for other such numbers. `nearest` returns the nearest `number`.
  */
 export type JsonNumbers = 'exact' | 'bigint' | 'nearest';
 
 export interface JsonOptions<T> {
-  /** Turns what was parsed into the wanted type and throws otherwise. */
+  /** Converts the parsed value to the desired type, and throws if the value is invalid. */
   readonly validate?: (value: unknown) => T;
-  /** Default `exact`. With `bigint`, bigints are written, too. */
+  /** Default: `exact`. With `bigint`, the codec can also encode bigints. */
   readonly numbers?: JsonNumbers;
 }
 
 /**
- * JSON text. Not for keys: object order and number formats do not sort.
+ * Returns a codec for JSON text. It is not suitable for keys, because property order and number formats do not preserve sort order.
  * @example
  * await db.put('user', '{"id": 9007199254740993}');
  * const users = db.withCodec({ value: json<{ id: bigint }>({ numbers: 'bigint' }) });
@@ -95,13 +95,13 @@ function inexact(literal: string, numbers: JsonNumbers): CodecError {
   });
 }
 
-/** Any other number has at most 15 digits and no exponent, and every such one survives. */
+/** Matches numbers that may be inexact. Any other number has at most 15 digits and no exponent, so it is parsed without loss. */
 const MAY_BE_INEXACT = /\d[\d.]{15}|\d[eE][+-]?\d/;
 
 const QUOTE = 0x22;
 const BACKSLASH = 0x5c;
 
-/** The numbers of a valid JSON text as they are written. */
+/** Yields the number literals of a valid JSON text as they are written. */
 function* numberLiterals(text: string): Generator<string, void, undefined> {
   const next = /"|-?\d[\d.eE+-]*/g;
   for (let found = next.exec(text); found !== null; found = next.exec(text)) {
@@ -113,7 +113,7 @@ function* numberLiterals(text: string): Generator<string, void, undefined> {
   }
 }
 
-/** Behind the quote that ends the string whose content begins at `at`. */
+/** Returns the index after the closing quote of the string whose content begins at `at`. */
 function stringEnd(text: string, at: number): number {
   for (let i = at; i < text.length; i++) {
     const code = text.charCodeAt(i);
@@ -129,12 +129,12 @@ function stringEnd(text: string, at: number): number {
 
 const isWhole = (literal: string): boolean => /^-?\d+$/.test(literal);
 
-/** Digits that `toPrecision` can be asked for. */
+/** The maximum number of digits that `toPrecision` accepts. */
 const PRECISION_MAX = 100;
 
 /**
- * Whether a literal means the number it becomes: as JavaScript writes that number, or as one of the programs that write
- * every double with a fixed count of digits (0.10000000000000001).
+ * Returns whether a literal parses without loss. That is the case if it matches the parsed number either as JavaScript prints it, or as
+ * printed by programs that write every double with a fixed number of digits (0.10000000000000001).
  */
 function isExact(literal: string): boolean {
   const value = Number(literal);
@@ -146,7 +146,7 @@ function isExact(literal: string): boolean {
   return plain(String(value)) === wanted || (digits <= PRECISION_MAX && plain(value.toPrecision(digits)) === wanted);
 }
 
-/** One spelling for each number: its digits without zeros at either end, then the power of ten. */
+/** Returns the canonical form of a number: its digits without leading or trailing zeros, followed by the power of ten. */
 function plain(literal: string): string {
   const [, whole = '', fraction = '', exponent = '0'] = /^-?(\d+)(?:\.(\d+))?(?:[eE]([+-]?\d+))?$/.exec(literal) ?? [];
   const digits = `${whole}${fraction}`.replace(/^0+/, '');

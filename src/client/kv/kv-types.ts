@@ -6,15 +6,15 @@ import type { ReadMode } from '../core/call.ts';
 import type { BraidError } from '../core/errors.ts';
 import type { CallOptions } from '../core/options.ts';
 
-/** What may be passed where a `T` is stored: where bytes are stored, a string stands for its UTF-8 bytes. */
+/** The type that is accepted where a `T` is stored. Where bytes are stored, a string is also accepted and is encoded as UTF-8. */
 export type Input<T> = Uint8Array extends T ? T | string : T;
 
 export interface ReadOptions extends CallOptions {
-  /** `leader` (default) reads at the leader; `follower` at another replica when one can serve. Both are linearizable. */
+  /** `leader` (default) reads from the leader. `follower` reads from another replica if one can serve the read. Both are linearizable. */
   readonly read?: ReadMode;
 }
 
-/** Asks a read for entries with their revision and expiry, and a write for its revision. */
+/** Makes a read return entries with their revision and expiry, and makes a write return its revision. */
 export interface WithDetails {
   readonly details: true;
 }
@@ -28,18 +28,18 @@ export interface WriteRevision {
   readonly revision: bigint | undefined;
 }
 
-/** An entry with what is known of it besides its value. */
+/** An entry with its revision and expiry. */
 export interface DetailedEntry<K, V> {
   readonly key: K;
   readonly value: V;
-  /** Grows with every change of the key; undefined for a value that was written before values had revisions. */
+  /** A number that increases with every change to the key. It is undefined for a value written before the cluster supported revisions. */
   readonly revision: bigint | undefined;
-  /** When it disappears, Unix milliseconds of cluster time; undefined = never. */
+  /** When the entry expires, in Unix milliseconds of cluster time, or undefined if it never expires. */
   readonly expireAtMs: number | undefined;
 }
 
 export interface PutOptions extends CallOptions {
-  /** The entry lives this long, ms, and not longer than the next whole second where stores count in seconds. */
+  /** The time to live in milliseconds. On stores that support only seconds, it is rounded up to a whole second. */
   readonly ttlMs?: number;
   /** Write only if the key has no value. */
   readonly ifAbsent?: boolean;
@@ -52,8 +52,8 @@ export interface PutResult {
 
 export interface CompareAndSwapOptions<V> extends CallOptions {
   /**
-   * The value the key must have; undefined = it must have none. It is the same value if the view's codec writes the same
-   * bytes for it, however another program spelled it.
+   * The value that the key must have. Undefined means that the key must have no value. Two values are equal if the view's codec encodes
+   * them to the same bytes, even if another program stored the value in a different encoding.
    */
   readonly expected: Input<V> | undefined;
   /** The value to write; undefined deletes the key. */
@@ -63,7 +63,7 @@ export interface CompareAndSwapOptions<V> extends CallOptions {
 
 export interface CompareAndSwapResult<V> {
   readonly swapped: boolean;
-  /** What the key held before; undefined = nothing. */
+  /** The key's previous value, or undefined if it had none. */
   readonly previous: V | undefined;
 }
 
@@ -76,7 +76,7 @@ export interface SwapByRevisionOptions<V> extends CallOptions {
 }
 
 export interface SwapByRevisionResult<V> extends CompareAndSwapResult<V> {
-  /** What the key's value has now, for the next try or change; undefined if there is none. */
+  /** The key's current revision, for use in a retry or the next change. It is undefined if there is none. */
   readonly revision: bigint | undefined;
 }
 
@@ -86,19 +86,19 @@ export interface DeleteByRevisionOptions extends CallOptions {
 }
 
 export interface DeleteByRevisionResult {
-  /** False: the key had no value, or one with another revision. */
+  /** False if the key had no value or had another revision. */
   readonly deleted: boolean;
-  /** Of the value that is still there. */
+  /** The revision of the value that was not deleted. After a successful delete with `details`, it is the revision of the delete. */
   readonly revision: bigint | undefined;
 }
 
 export interface UpdateOptions extends CallOptions {
-  /** Without it the entry goes on to expire when it would have. */
+  /** The new time to live in milliseconds. If it is omitted, the entry keeps its current expiry. */
   readonly ttlMs?: number;
 }
 
 export interface UpdateResult<V> {
-  /** What the key holds now; undefined = nothing. */
+  /** The key's value after the update, or undefined if it has none. */
   readonly value: V | undefined;
   readonly revision: bigint | undefined;
 }
@@ -108,13 +108,16 @@ export type WriteOp<K, V> =
   | { readonly type: 'delete'; readonly key: Input<K> };
 
 export interface WriteManyOptions extends CallOptions {
-  /** `region`: writes in one region happen together or not at all. `none` (default): each for itself. Never across regions. */
+  /**
+   * With `region`, the writes in one region succeed or fail together. With `none` (default), each write is independent. Writes are never
+   * atomic across regions.
+   */
   readonly atomic?: 'region' | 'none';
 }
 
 export interface DeleteRangeProgress {
   readonly regionsDone: number;
-  /** Everything of the range below this raw key is deleted; undefined = the whole range. */
+  /** All keys of the range below this raw key have been deleted. It is undefined once the whole range has been deleted. */
   readonly doneBelow: Uint8Array | undefined;
 }
 
@@ -128,32 +131,35 @@ export interface DeleteRangeOptions extends CallOptions {
 }
 
 export interface ScanOptions<K> extends ReadOptions {
-  /** Descending order. */
+  /** Returns the entries in descending key order. */
   readonly reverse?: boolean;
   /** Values are not read; `value` is undefined in every entry. */
   readonly keysOnly?: boolean;
-  /** Entries in all. */
+  /** The maximum total number of entries. */
   readonly limit?: number;
-  /** Entries fetched at a time, 1 to 10240. Fewer when values are large. Default: pages of 256, of which a long scan fetches up to eight at a time. */
+  /**
+   * The number of entries fetched at a time, from 1 to 10240. Fewer are fetched when values are large. By default, a page has 256 entries,
+   * and a long scan fetches up to eight pages at a time.
+   */
   readonly pageSize?: number;
-  /** Go on behind this key, the last one an earlier scan returned. */
+  /** Continues after this key, which is the last key that an earlier scan returned. */
   readonly resume?: Input<K>;
   /**
-   * False is faster: the bytes of keys and values are views of the received message, and any that is kept keeps all of it in
-   * memory. Default true.
+   * Whether keys and values are copied. Default: true. False is faster, but the bytes are then views of the received message, so keeping
+   * any of them keeps the whole message in memory.
    */
   readonly copy?: boolean;
   /**
-   * Called for each entry that the codecs cannot read, which the scan then leaves out. Without it such an entry ends the
-   * scan with a CodecError.
+   * Called for each entry that the codecs cannot decode, which the scan then skips. Without this callback, such an entry ends the scan
+   * with a CodecError.
    */
   readonly onBadEntry?: (entry: BadEntry) => void;
 }
 
-/** An entry that the codecs of a view cannot read, as it is stored; the key without the view's prefix. */
+/** The raw bytes of an entry that a view's codecs cannot decode. The key does not include the view's prefix. */
 export interface BadEntry {
   readonly key: Uint8Array;
-  /** Empty in a scan of keys. */
+  /** The stored value. It is empty in a `keysOnly` scan. */
   readonly value: Uint8Array;
   readonly error: BraidError;
 }
@@ -163,13 +169,13 @@ export interface KeyValue<K, V> {
   readonly value: V;
 }
 
-/** A region as the routing sees it. Keys are raw: prefixes and codecs of a view do not apply. */
+/** The routing information of a region. Its keys are raw: the prefix and codecs of a view do not apply. */
 export interface RegionInfo {
   readonly id: RegionId;
   readonly range: KeyRange;
   readonly epoch: RegionEpoch;
   readonly peers: readonly PeerInfo[];
-  /** Undefined while unknown. */
+  /** The leader, or undefined while it is unknown. */
   readonly leader: PeerInfo | undefined;
 }
 

@@ -1,6 +1,6 @@
 /**
- * The data interface of the SDK. A `Braid` is a cheap immutable view: `sub`, `withCodec` and `with` make further views
- * that share one connection. Bytes passed in are read before the call returns; bytes handed out belong to the caller.
+ * The data interface of the SDK. A `Braid` is a cheap, immutable view. `sub`, `withCodec` and `with` create further views that share one
+ * connection. Bytes passed in are read before the call returns, and returned bytes belong to the caller.
  */
 import { concatBytes, copyBytes, EMPTY_BYTES, equalBytes, keyAfter, prefixEnd } from '../../base/bytes.ts';
 import type { KeyRange } from '../../base/key-range.ts';
@@ -121,14 +121,14 @@ export class Braid<K = Uint8Array, V = Uint8Array> implements AsyncDisposable {
   readonly #core: ClientCore;
   readonly #view: ViewSettings<K, V>;
 
-  /** For `connect`; views come from `sub`, `withCodec` and `with`. */
+  /** Used by `connect`. Applications create views with `sub`, `withCodec` and `with`. */
   constructor(core: ClientCore, view: ViewSettings<K, V>) {
     this.#core = core;
     this.#view = view;
   }
 
   /**
-   * The value of a key; undefined if it has none. Linearizable. With `details` the whole entry.
+   * Returns the value of a key, or undefined if the key has none. The read is linearizable. With `details`, returns the whole entry.
    * @example
    * await db.put('greeting', 'hello');
    * console.log(await db.withCodec({ value: utf8 }).get('greeting')); // → hello
@@ -150,7 +150,8 @@ export class Braid<K = Uint8Array, V = Uint8Array> implements AsyncDisposable {
   }
 
   /**
-   * Values in the order of the keys, undefined where a key has none. Each key is read linearizably, not all at one moment.
+   * Returns the values in the order of `keys`, with undefined for a key that has none. Each key is read linearizably, but the keys are not
+   * read as one snapshot.
    * @example
    * await db.put('b', '2');
    * console.log(await db.withCodec({ value: utf8 }).getMany(['a', 'b'])); // → [ undefined, '2' ]
@@ -167,7 +168,7 @@ export class Braid<K = Uint8Array, V = Uint8Array> implements AsyncDisposable {
     });
   }
 
-  /** Whether a key has a value. Does not transfer the value. */
+  /** Returns whether a key has a value, without transferring the value. */
   has(key: Input<K>, options?: ReadOptions): Promise<boolean> {
     return this.#attempt('has', () => {
       const start = this.#key(key);
@@ -181,7 +182,7 @@ export class Braid<K = Uint8Array, V = Uint8Array> implements AsyncDisposable {
     });
   }
 
-  /** Remaining time to live in ms, Infinity if the entry never expires, undefined if there is none. */
+  /** Returns the remaining time to live in milliseconds, Infinity if the entry never expires, or undefined if the key has no value. */
   ttl(key: Input<K>, options?: ReadOptions): Promise<number | undefined> {
     return this.#attempt('ttl', () =>
       remainingTtl(this.#core, this.#key(key), this.#limits(options, 'ttl', READ_OPTIONS)),
@@ -218,7 +219,7 @@ export class Braid<K = Uint8Array, V = Uint8Array> implements AsyncDisposable {
     });
   }
 
-  /** Removes a key. Removing one that has no value succeeds. With `ifRevision`, only the value that has this revision. */
+  /** Deletes a key. Deleting a key that has no value succeeds. With `ifRevision`, the key is deleted only if it has that revision. */
   delete(key: Input<K>, options: DeleteByRevisionOptions & Partial<WithDetails>): Promise<DeleteByRevisionResult>;
   delete(key: Input<K>, options: CallOptions & WithDetails): Promise<WriteRevision>;
   delete(key: Input<K>, options?: CallOptions): Promise<void>;
@@ -242,7 +243,7 @@ export class Braid<K = Uint8Array, V = Uint8Array> implements AsyncDisposable {
   }
 
   /**
-   * Writes or deletes if the key holds what is expected, or a value with the expected revision. Safe beside all other
+   * Writes or deletes a key if it has the expected value or the expected revision. It is safe to use concurrently with all other kinds of
    * writes.
    * @example
    * await db.put('door', 'open');
@@ -297,10 +298,9 @@ export class Braid<K = Uint8Array, V = Uint8Array> implements AsyncDisposable {
   }
 
   /**
-   * Reads a value, calls `change` with it, and writes the result unless the key was written in between. In that case it
-   * starts again with the newer value, until the deadline. So `change` may be called several times. It may modify its
-   * argument and return it; undefined deletes the key. Nothing is written if it returns its argument unchanged and there
-   * is no `ttlMs`.
+   * Reads a value, calls `change` with it, and writes the result unless the key was written in between. In that case it retries with the
+   * newer value until the deadline, so `change` may be called several times. `change` may modify its argument and return it. Returning
+   * undefined deletes the key. Nothing is written if `change` returns its argument unchanged and there is no `ttlMs`.
    * @example
    * const counters = db.withCodec({ value: json<number>() });
    * console.log((await counters.update('visits', (count) => (count ?? 0) + 1)).value); // → 1
@@ -336,8 +336,8 @@ export class Braid<K = Uint8Array, V = Uint8Array> implements AsyncDisposable {
   }
 
   /**
-   * Many writes with one result each, in the order of `ops`. When a key occurs more than once its last write counts and
-   * the others share its result. Rejects only for invalid arguments; failures are results.
+   * Performs many writes and returns one result for each, in the order of `ops`. If a key occurs more than once, its last write wins and
+   * the others share that result. The promise rejects only for invalid arguments. Failed writes are reported in the results.
    * @example
    * const results = await db.writeMany([{ type: 'put', key: 'a', value: '1' }, { type: 'delete', key: 'b' }]);
    * console.log(results.map(({ type }) => type)); // → [ 'written', 'written' ]
@@ -374,8 +374,8 @@ export class Braid<K = Uint8Array, V = Uint8Array> implements AsyncDisposable {
   }
 
   /**
-   * Deletes every key of a range, region by region; the deadline holds for each region. Not one atomic step: readers
-   * may see keys disappear in between. After a failure, call it again.
+   * Deletes every key in a range, one region at a time. The timeout applies to each region separately. The deletion is not atomic, so
+   * readers may see a partly deleted range. After a failure, call it again.
    * @example
    * await db.put('cache/1', 'x');
    * await db.deleteRange(prefix('cache/'));
@@ -413,8 +413,8 @@ export class Braid<K = Uint8Array, V = Uint8Array> implements AsyncDisposable {
   }
 
   /**
-   * Entries of a range in key order, read page by page while iterating. Nothing is read before the first step. With
-   * `details` they have their revision and expiry.
+   * Returns the entries of a range in key order. They are fetched page by page during iteration, and nothing is read before iteration
+   * starts. With `details`, each entry includes its revision and expiry.
    * @example
    * await Promise.all([db.put('log/1', 'a'), db.put('log/2', 'b')]);
    * const [last] = await db.withCodec({ key: utf8 }).scan(prefix('log/'), { reverse: true, limit: 1 }).toArray();
@@ -451,8 +451,8 @@ export class Braid<K = Uint8Array, V = Uint8Array> implements AsyncDisposable {
   }
 
   /**
-   * Changes of a range as they happen, in the order of their commits for each key. Survives failures of the cluster, splits,
-   * merges and moves; goes on after a restart at the position of the last change that was handled.
+   * Returns the changes in a range as they happen, in commit order for each key. The watch survives cluster failures, splits, merges and
+   * moves. After a restart, it can resume from the position of the last change that was handled.
    */
   watch(range: KeyRange, options: WatchOptions = {}): Watch<K, V> {
     requireNonEmptyRange(range, 'watch');
@@ -487,11 +487,11 @@ export class Braid<K = Uint8Array, V = Uint8Array> implements AsyncDisposable {
   }
 
   /**
-   * Makes this program a task of a group: it gets the changes of its share of a stream, at least once and for each key in
-   * order. The group goes on behind what was acknowledged, whichever task comes or goes.
+   * Joins a group as one of its tasks. The task receives the changes in its share of a stream, at least once and in order for each key.
+   * When tasks join or leave, the group continues after the acknowledged changes.
    */
   changes(options: ChangesOptions): GroupChanges<K, V>;
-  /** Without a group the program gets all changes, and `position` follows what it has acknowledged. */
+  /** Without a group, the caller receives all changes, and `position` tracks the changes that it has acknowledged. */
   changes(options: SoloOptions): SoloChanges<K, V>;
   changes(options: ChangesOptions | SoloOptions): GroupChanges<K, V> | SoloChanges<K, V> {
     return this.#changes({ ...options, signal: options?.signal ?? this.#view.signal });
@@ -512,7 +512,7 @@ export class Braid<K = Uint8Array, V = Uint8Array> implements AsyncDisposable {
   }
 
   /**
-   * Calls `handler` for each of the {@link changes}: for a key in order, for different keys side by side.
+   * Calls `handler` for each of the {@link changes}: in order for the same key, and concurrently for different keys.
    * @example
    * const subscription = db.withCodec({ key: utf8 }).subscribe({ prefix: 'job/' }, (change) => {
    *   console.log(change.type, change.key); // → put job/1
@@ -531,7 +531,7 @@ export class Braid<K = Uint8Array, V = Uint8Array> implements AsyncDisposable {
     return new Subscription(host, { ...options, signal: options?.signal ?? this.#view.signal }, handler);
   }
 
-  /** The region that holds a key, as far as this client knows; asks the placement service only if it does not know. */
+  /** Returns the region that contains a key, from the client's cache. PD is asked only on a cache miss. */
   locate(key: Input<K>, options?: CallOptions): Promise<RegionInfo> {
     return this.#attempt('locate', () =>
       this.#core
@@ -540,7 +540,7 @@ export class Braid<K = Uint8Array, V = Uint8Array> implements AsyncDisposable {
     );
   }
 
-  /** The regions of a range in key order, fresh from the placement service. */
+  /** Returns the regions of a range in key order. They are fetched from PD, not from the cache. */
   regions(range: KeyRange, options?: CallOptions): Promise<readonly RegionInfo[]> {
     return this.#attempt('regions', async () => {
       requireNonEmptyRange(range, 'regions');
@@ -562,7 +562,7 @@ export class Braid<K = Uint8Array, V = Uint8Array> implements AsyncDisposable {
   }
 
   /**
-   * A view of the keys that start with `prefix`, which is put before every key and taken off every returned one.
+   * Returns a view of the keys that start with `prefix`. The view prepends the prefix to every key and strips it from every returned key.
    * @example
    * await db.sub('users/').put('ann', 'Ann');
    * console.log(await db.has('users/ann')); // → true
@@ -574,7 +574,7 @@ export class Braid<K = Uint8Array, V = Uint8Array> implements AsyncDisposable {
     });
   }
 
-  /** A view with other types of keys or values. */
+  /** Returns a view that uses other codecs for keys or values. */
   withCodec<K2 = K, V2 = V>(codecs: { readonly key?: KeyCodec<K2>; readonly value?: Codec<V2> }): Braid<K2, V2> {
     requireKnownOptions('withCodec', codecs, CODEC_OPTIONS);
     const { key, value } = this.#view;
@@ -585,7 +585,7 @@ export class Braid<K = Uint8Array, V = Uint8Array> implements AsyncDisposable {
     });
   }
 
-  /** A view with other defaults for the calls made through it. */
+  /** Returns a view with other default options for its calls. */
   with(options: ReadOptions & MaintenancePolicy): Braid<K, V> {
     requireKnownOptions('with', options, VIEW_OPTIONS);
     return new Braid(this.#core, {
@@ -597,18 +597,21 @@ export class Braid<K = Uint8Array, V = Uint8Array> implements AsyncDisposable {
     });
   }
 
-  /** Administration of the cluster over this connection. Closing it leaves the connection open. */
+  /** Returns a client for cluster administration that uses this connection. Closing that client leaves the connection open. */
   admin(): AdminClient {
     return new AdminClient(this.#core, { owns: false });
   }
 
-  /** Takes no new calls, waits up to `drainMs` (default 5000) for running ones, then ends the rest. Closes all views. */
+  /**
+   * Closes the connection and all its views. Rejects new calls, waits up to `drainMs` (default 5000) for running calls, and then cancels
+   * the rest.
+   */
   close(options: { readonly drainMs?: number } = {}): Promise<void> {
     requireKnownOptions('close', options, CLOSE_OPTIONS);
     return this.#core.close(options.drainMs ?? DRAIN_MS_DEFAULT);
   }
 
-  /** Ends everything now; running calls fail with `ClientClosedError`. */
+  /** Closes the connection immediately. Running calls fail with `ClientClosedError`. */
   destroy(): void {
     this.#core.destroy();
   }
@@ -617,7 +620,7 @@ export class Braid<K = Uint8Array, V = Uint8Array> implements AsyncDisposable {
     return this.close();
   }
 
-  /** Invalid arguments reject like every other failure instead of throwing. */
+  /** Runs an operation so that invalid arguments reject the promise, like any other failure, instead of throwing synchronously. */
   #attempt<R>(operation: string, start: () => Promise<R>): Promise<R> {
     try {
       return this.#core.request(operation, start);
@@ -633,7 +636,7 @@ export class Braid<K = Uint8Array, V = Uint8Array> implements AsyncDisposable {
       : detailed(decodeKey(this.#view, found.key), decodeValue(value, found.key, found.value), found);
   }
 
-  /** What a conditional write found; if that cannot be read, the error tells that the write happened all the same. */
+  /** Decodes the previous value that a conditional write found. If decoding fails after a successful write, the error reports the write. */
   #previous(key: Uint8Array, previous: Uint8Array, written: boolean): V {
     try {
       return decodeValue(this.#view.value, key, previous);
@@ -648,7 +651,7 @@ export class Braid<K = Uint8Array, V = Uint8Array> implements AsyncDisposable {
     }
   }
 
-  /** How this view's codec would write a stored value; undefined where there is only one way to write it. */
+  /** Returns a function that re-encodes a stored value with this view's codec, or undefined for raw bytes, which have only one encoding. */
   #speller(): ((stored: Uint8Array) => Uint8Array | undefined) | undefined {
     const codec = this.#view.value;
     if (codec === (bytesCodec as unknown)) {
@@ -658,7 +661,7 @@ export class Braid<K = Uint8Array, V = Uint8Array> implements AsyncDisposable {
       try {
         return codec.encode(codec.decode(stored));
       } catch {
-        // Another kind of value altogether: it is not the expected one.
+        // The codec cannot decode the stored value, so it is not the expected value.
         return undefined;
       }
     };
@@ -672,7 +675,7 @@ export class Braid<K = Uint8Array, V = Uint8Array> implements AsyncDisposable {
     return equalBytes(stored, encoded) || equalBytes(this.#speller()?.(stored) ?? stored, encoded);
   }
 
-  /** The key of an entry, which is never empty. */
+  /** Encodes the key of an entry, which must not be empty. */
   #key(key: Input<K>): Uint8Array {
     const raw = this.#rawKey(key);
     if (raw.length === 0) {
@@ -707,7 +710,7 @@ export class Braid<K = Uint8Array, V = Uint8Array> implements AsyncDisposable {
     return encoded === value ? copyBytes(encoded) : encoded;
   }
 
-  /** The view's part of the key space that a range means. */
+  /** Converts a range of this view to a range of raw keys. */
   #range(range: KeyRange): KeyRange {
     const { prefix } = this.#view;
     if (prefix.length === 0) {
@@ -743,7 +746,7 @@ export class Braid<K = Uint8Array, V = Uint8Array> implements AsyncDisposable {
   }
 }
 
-/** A connection without prefix, with bytes as keys and values. */
+/** Returns the root view of a connection: it has no prefix, and its keys and values are bytes. */
 export function rootView(core: ClientCore): Braid {
   return new Braid(core, {
     prefix: EMPTY_BYTES,
@@ -797,7 +800,7 @@ function requireReadMode(read: ReadMode | undefined): ReadMode | undefined {
   return read;
 }
 
-/** The revision that a conditional call names; undefined if it names none. */
+/** Returns the validated `ifRevision` option, or undefined if the option is absent. */
 function revisionOf(call: string, options: object | undefined): bigint | undefined {
   if (options === undefined || !('ifRevision' in options)) {
     return undefined;

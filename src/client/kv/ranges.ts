@@ -1,4 +1,4 @@
-/** Key ranges as users write them: half-open, strings are UTF-8. */
+/** Functions that create key ranges. Ranges are half-open, and strings are encoded as UTF-8. */
 import { EMPTY_BYTES, prefixEnd } from '../../base/bytes.ts';
 import { FULL_RANGE, type KeyRange, formatRange, isEmptyRange } from '../../base/key-range.ts';
 import { type KeyCodec, encodeKey, utf8Codec } from './codecs.ts';
@@ -8,15 +8,15 @@ import { refuseStrayFields, type Shape } from '../core/stray-fields.ts';
 const toBytes = (value: string | Uint8Array): Uint8Array =>
   typeof value === 'string' ? encodeKey(utf8Codec, value) : value;
 
-/** All keys that start with `p`. */
+/** Returns the range of all keys that start with `p`. */
 export function prefix(p: string | Uint8Array): KeyRange {
   const start = toBytes(p);
   return { start, end: prefixEnd(start) };
 }
 
-/** Keys from `start` (inclusive) to `end` (exclusive). An empty `end` means no bound. */
+/** Returns the range from `start` (inclusive) to `end` (exclusive). An empty `end` means no upper bound. */
 export function range(start: string | Uint8Array, end: string | Uint8Array): KeyRange;
-/** The same with typed keys; undefined leaves that side open. */
+/** Returns the range between two typed keys. An undefined bound leaves that side open. */
 export function range<K>(start: K | undefined, end: K | undefined, codec: KeyCodec<K>): KeyRange;
 export function range<K>(start: K | undefined, end: K | undefined, codec?: KeyCodec<K>): KeyRange {
   if (codec === undefined) {
@@ -28,20 +28,20 @@ export function range<K>(start: K | undefined, end: K | undefined, codec?: KeyCo
   };
 }
 
-/** Keys at and after `start`. */
+/** Returns the range of all keys at or after `start`. */
 export const from = (start: string | Uint8Array): KeyRange => ({ start: toBytes(start), end: EMPTY_BYTES });
 
-/** Every key. */
+/** Returns the range of all keys. */
 export const all = (): KeyRange => FULL_RANGE;
 
-/** Other stores take these inside the range. Ignoring `limit` in `deleteRange` would delete more than the caller meant. */
+/** Other databases accept these options inside the range. Ignoring `limit` in `deleteRange` would delete more than the caller meant. */
 const RANGE: Shape = {
   fields: ['start', 'end'],
   unsupported: /^(limit|reverse|keysOnly|details|pageSize|resume|initial|timeoutMs|signal|inclusive|[gl]te?)$/,
   hint: 'a range has only start and end; pass options as the second argument',
 };
 
-/** Refuses ranges that cannot hold a key; they are nearly always swapped arguments. */
+/** Rejects a range that cannot contain a key, which nearly always results from swapped arguments. */
 export function requireNonEmptyRange(value: KeyRange, call: string): void {
   if (!(value?.start instanceof Uint8Array && value.end instanceof Uint8Array)) {
     throw new InvalidArgumentError(`${call} needs a key range`, {

@@ -1,6 +1,6 @@
 /**
- * Entries as they are stored, with expiry and revision, for tools that copy them from one cluster to another: whole
- * regions out, each as of one moment, and batches in, if wanted only where nothing newer is. Keys are raw.
+ * Access to stored entries, including expiry and revision, for tools that copy data between clusters. It reads whole regions, each as one
+ * snapshot, and writes batches, optionally only where no newer value exists. Keys are raw.
  */
 import type { RegionId } from '../../base/ids.ts';
 import { type KeyRange, compareEnds } from '../../base/key-range.ts';
@@ -16,45 +16,51 @@ import { BraidError, InvalidArgumentError, ServerRefusedError, UnavailableError,
 import { refuseStrayFields } from '../core/stray-fields.ts';
 
 export interface RegionDataLimits {
-  /** For each request, and for each page of a region that is waited for. */
+  /** The timeout for each request, and for each wait for a page of a region. */
   readonly timeoutMs: number;
   readonly signal?: AbortSignal | undefined;
 }
 
 export interface ReadRegionOptions {
-  /** Values stay empty. */
+  /** Reads only the keys and leaves the values empty. */
   readonly keysOnly?: boolean;
 }
 
-/** The entries of one region, or of a part of it, as of one moment. */
+/** A snapshot of the entries of one region, or of a part of it. */
 export interface RegionPart extends AsyncIterable<readonly StoredEntry[]> {
   readonly regionId: RegionId;
-  /** Begins where the asked range begins and ends where it or the region ends; go on there. */
+  /**
+   * The range of this part. It starts where the requested range starts, and ends where that range or the region ends. The next part starts
+   * at its end.
+   */
   readonly range: KeyRange;
-  /** Cluster time of that moment, Unix milliseconds; undefined if the store does not know it: nothing has expired then. */
+  /**
+   * The cluster time of the snapshot, in Unix milliseconds. It is undefined if the store does not know the time, and nothing has expired
+   * then.
+   */
   readonly nowMs: number | undefined;
   /**
-   * The newest revision that the region had given at that moment; whatever changes later gets a higher one. Undefined
-   * if there was none yet, or the store does not say.
+   * The newest revision that the region had assigned at the time of the snapshot. Every later change gets a higher one. It is undefined if
+   * there was no revision yet, or if the store does not report it.
    */
   readonly revision: bigint | undefined;
-  /** For a part that is not read to its end: lets the store forget it. Leaving the loop does the same. */
+  /** Releases the snapshot on the store. Call it for a part that is not read to its end. Leaving the loop has the same effect. */
   close(): void;
 }
 
 export interface EntryToWrite {
   readonly key: Uint8Array;
   readonly value: Uint8Array;
-  /** Unix milliseconds of cluster time; undefined = never. */
+  /** When the entry expires, in Unix milliseconds of cluster time, or undefined if it never expires. */
   readonly expireAtMs?: number | undefined;
-  /** What `if-older` compares; undefined is older than every revision. */
+  /** The revision that `if-older` compares. Undefined counts as older than every revision. */
   readonly revision?: bigint | undefined;
 }
 
 export interface WriteEntriesOptions {
   /**
-   * `always` (default) overwrites, `if-absent` keeps every value that is there, `if-older` keeps those with the same or a
-   * higher revision.
+   * `always` (default) overwrites existing values. `if-absent` keeps every existing value. `if-older` keeps existing values that have the
+   * same or a higher revision.
    */
   readonly when?: 'always' | 'if-absent' | 'if-older';
 }
@@ -63,7 +69,7 @@ export type EntryOutcome =
   | { readonly type: 'written' }
   /** The key has a value that `when` protects. */
   | { readonly type: 'kept' }
-  /** `error.outcome` tells whether the write may have taken effect all the same. */
+  /** `error.outcome` tells whether the write may have taken effect despite the error. */
   | { readonly type: 'failed'; readonly error: BraidError };
 
 const WRITE_CONDITIONS = {
@@ -92,10 +98,10 @@ export class RegionData {
   }
 
   /**
-   * Opens the region that holds `range.start`, cut to `range`. When the region's leader moves or its store stops while
-   * the part is read, the loop throws a retryable UnavailableError: what was read stays true, and the same call reads it
-   * all again as of a later moment; starting behind the last key instead would join two moments.
-   * @throws UnsupportedError if the store belongs to an older release
+   * Opens a snapshot of the region that contains `range.start`, limited to `range`. If the region's leader moves or its store stops during
+   * the read, the iteration throws a retryable UnavailableError. The entries read so far remain valid, and repeating the call reads the
+   * whole part again from a later snapshot. Resuming after the last key instead would mix two snapshots.
+   * @throws UnsupportedError if the store runs an older release
    */
   async read(range: KeyRange, options: ReadRegionOptions = {}): Promise<RegionPart> {
     refuseStrayFields('the options of read', options, {
@@ -121,7 +127,7 @@ export class RegionData {
     };
   }
 
-  /** Every region of a range in key order, one after the other; a part must be read or closed before the next one. */
+  /** Yields one part for each region of a range, in key order. Each part must be read or closed before the next one is requested. */
   async *parts(range: KeyRange, options: ReadRegionOptions = {}): AsyncGenerator<RegionPart, void, undefined> {
     let start: Uint8Array | undefined = range.start;
     while (start !== undefined) {
@@ -133,8 +139,8 @@ export class RegionData {
   }
 
   /**
-   * Writes entries with their expiry, grouped by region, and says of each what became of it, in their order. When a key
-   * occurs more than once, its last entry counts and the others share its outcome.
+   * Writes entries with their expiry, grouped by region, and returns the outcome of each in input order. If a key occurs more than once,
+   * its last entry wins and the others share that outcome.
    */
   async write(entries: readonly EntryToWrite[], options: WriteEntriesOptions = {}): Promise<readonly EntryOutcome[]> {
     this.#core.requireOpen('writing entries', this.#limits.signal);
@@ -156,7 +162,7 @@ export class RegionData {
     await runGroups(
       {
         core: this.#core,
-        // The deadline is one of each request, however many there are.
+        // Each request gets its own deadline, regardless of the number of requests.
         get limits(): CallLimits {
           return callLimits();
         },
@@ -198,9 +204,9 @@ export class RegionData {
   }
 
   /**
-   * Each request writes all or nothing and tells what its keys held. So items are sent on the condition that their keys
-   * still hold what is known; after a refusal that knowledge is fresh, those that `isProtected` names are dropped, and
-   * the rest is sent again until nobody else wrote in between.
+   * Writes the items that `isProtected` does not exclude. Each request is atomic and returns the previous entries of its keys. Items are
+   * therefore sent on the condition that their keys still match the known entries. If a condition fails, the response updates the known
+   * entries, protected items are dropped, and the rest are sent again until no other write intervenes.
    */
   async #writeUnless(
     items: readonly Item<EntryToWrite>[],
@@ -228,7 +234,7 @@ export class RegionData {
         if (!(error instanceof ServerRefusedError) || rest.length === 1) {
           throw error;
         }
-        // Until every process of the cluster has this release, a request takes one condition.
+        // Until every process in the cluster supports multiple conditions, a request may carry only one.
         for (const item of rest) {
           await this.#writeUnless([item], current, isProtected, onKept);
         }

@@ -1,9 +1,8 @@
 /**
- * Ordered reading of a range, page by page. A page comes from one command to one region and is therefore one moment of that
- * region; the next page goes on behind the last key returned. Only when a store returned fewer entries than asked for,
- * which it does only when its region has no more, does the scan step over to the end of exactly that region, as the
- * store checked it by epoch. So whatever splits or merges meanwhile, a key that was there all the time is returned
- * once, in order.
+ * Reads a range in key order, page by page. Each page comes from one command to one region, so it is a snapshot of that region. The next
+ * page continues after the last key returned. A store returns fewer entries than requested only if its region has no more. Only then does
+ * the scan skip to the end of that region, whose boundaries the store has verified by its epoch. Therefore a key that exists throughout
+ * the scan is returned exactly once and in order, regardless of concurrent splits and merges.
  */
 import { compareBytes, copyBytes, keyAfter } from '../../base/bytes.ts';
 import { type KeyRange, compareEnds, isEmptyRange } from '../../base/key-range.ts';
@@ -16,59 +15,59 @@ import type { ClientCore } from '../core/client-core.ts';
 import { KEY_BYTES_MAX, SCAN_PAGE_BYTES_TARGET } from '../core/defaults.ts';
 import { CodecError, EntryTooLargeError, InvalidArgumentError, MaintenanceError } from '../core/errors.ts';
 
-/** An entry as it comes from a store, with what else is known of it if that was asked for. */
+/** An entry as received from a store. `stored` holds its revision and expiry if details were requested. */
 export type ScannedEntry = readonly [key: Uint8Array, value: Uint8Array, stored?: StoredEntry];
 
 export interface ScanPlan<T> {
   readonly core: ClientCore;
-  /** Raw keys; what was already read before a resume is cut off. */
+  /** The range in raw keys. For a resumed scan, it excludes the part that was already read. */
   readonly range: KeyRange;
   readonly reverse: boolean;
   readonly keysOnly: boolean;
-  /** Entries come with revision and expiry. */
+  /** Whether entries include their revision and expiry. */
   readonly hasDetails: boolean;
-  /** Every key and value gets memory of its own. */
+  /** Whether every key and value is copied into its own buffer. */
   readonly copies: boolean;
-  /** Entries in all; undefined = all there are. */
+  /** The maximum total number of entries, or undefined for no limit. */
   readonly limit: number | undefined;
   readonly pageSize: number;
-  /** Entries that a long scan comes to ask a store for at a time; not below `pageSize`. */
+  /** The maximum number of entries per request, which a long scan gradually reaches. It is at least `pageSize`. */
   readonly askMax: number;
-  /** Bounds of each page, made when the page is asked for. */
+  /** Returns the limits for one page. It is called when the page is requested. */
   readonly limits: () => CallLimits;
   readonly decode: (entry: ScannedEntry) => T;
-  /** Takes entries that `decode` cannot read; undefined ends the scan with its error. */
+  /** Receives the entries that `decode` cannot read. If it is undefined, the scan fails with the decoding error. */
   readonly onBadEntry: ((entry: ScannedEntry, error: CodecError) => void) | undefined;
 }
 
 export interface ScanPage<T, K> {
   readonly entries: readonly T[];
-  /** Give it to the option `resume` of a later scan of the same range to go on behind this page; undefined at the end. */
+  /** Pass this key as the `resume` option of a later scan of the same range to continue after this page. It is undefined at the end. */
   readonly resume: K | undefined;
 }
 
-/** Above every legal key: what a descending scan without an upper bound starts from, since the protocol needs a bound. */
+/** A key above every legal key. A descending scan without an upper bound starts here, because the protocol requires a bound. */
 const ABOVE_ALL_KEYS: Uint8Array = new Uint8Array(KEY_BYTES_MAX + 1).fill(0xff);
 
-/** How much less a page asks for after one that was too large. */
+/** The factor by which the requested number of entries shrinks after a response was too large. */
 const SMALLER_PAGE_FACTOR = 16;
 
 interface RawPage {
   readonly entries: readonly ScannedEntry[];
-  /** What is left; undefined at the end. */
+  /** The remaining range, or undefined at the end. */
   readonly rest: KeyRange | undefined;
   /** Undefined if the next page is the first of another region. */
   readonly cursor: Cursor | undefined;
 }
 
-/** A scan inside one region, which may go on for a while when that is paused. */
+/** The state of a scan within one region. A scan that has started may continue for a while after the region is paused. */
 interface Cursor {
-  /** Version of the epoch in which the region gave the first page. */
+  /** The region's epoch version when it returned the first page. */
   readonly openedAt: number;
   readonly isPaused: boolean;
 }
 
-/** Entries one at a time, in order. Reading ahead by one request; ends only at the end of the range, else it throws. */
+/** Iterates over entries in order, and reads ahead by one request. The iteration never ends early without throwing an error. */
 export class Scan<T extends { readonly key: K }, K> implements AsyncIterable<T> {
   readonly #plan: ScanPlan<T>;
 
@@ -82,7 +81,7 @@ export class Scan<T extends { readonly key: K }, K> implements AsyncIterable<T> 
     }
   }
 
-  /** Pages of at most `pageSize` entries, never over a region's border; none is empty. */
+  /** Yields pages of at most `pageSize` entries. A page is never empty and never crosses a region boundary. */
   async *pages(): AsyncGenerator<ScanPage<T, K>, void, undefined> {
     const { core, reverse, limit, copies, pageSize } = this.#plan;
     let left = limit ?? Infinity;
@@ -98,10 +97,10 @@ export class Scan<T extends { readonly key: K }, K> implements AsyncIterable<T> 
       left -= page.entries.length;
       ask = adaptPage(ask, page.entries, this.#plan.askMax);
       next = page.rest === undefined || left <= 0 ? undefined : this.#page(page.rest, Math.min(ask, left), page.cursor);
-      // A page that is read ahead and then not wanted must not become an unhandled rejection.
+      // A prefetched page that is never consumed must not cause an unhandled rejection.
       next?.catch(() => {});
       if (next !== undefined) {
-        // Its request leaves at the end of this turn; then the store works while this page is read.
+        // The next request is sent at the end of this turn. Waiting for that lets the store work while the caller reads this page.
         await new Promise<void>((resolve) => core.env.clock.defer(resolve, 'client-scan'));
       }
       for (let at = 0; at < page.entries.length; at += pageSize) {
@@ -115,7 +114,7 @@ export class Scan<T extends { readonly key: K }, K> implements AsyncIterable<T> 
     }
   }
 
-  /** All entries, at most `max`; more than that is an error, because a cut-off result would look complete. */
+  /** Returns all entries as an array. Throws if there are more than `max`, because a truncated result would look complete. */
   async toArray(options: { readonly max?: number } = {}): Promise<T[]> {
     const max = options.max ?? Infinity;
     const all: T[] = [];
@@ -173,13 +172,13 @@ export class Scan<T extends { readonly key: K }, K> implements AsyncIterable<T> 
       if (!(error instanceof EntryTooLargeError) || limit === 1) {
         throw error;
       }
-      // So many values do not fit into one answer; a single one always does.
+      // This many values do not fit into one response. A single value always does.
       return this.#fetch(range, Math.ceil(limit / SMALLER_PAGE_FACTOR), cursor);
     }
   }
 }
 
-/** Entries with details have been copied on their way. */
+/** Copies the bytes of an entry. Entries with details have already been copied. */
 const copied = (entry: ScannedEntry): ScannedEntry =>
   entry[2] === undefined ? [copyBytes(entry[0]), copyBytes(entry[1])] : entry;
 
@@ -203,13 +202,13 @@ function restBelow(
   limit: number,
 ): KeyRange | undefined {
   const end = entries.length >= limit ? (entries.at(-1) as ScannedEntry)[0] : region.start;
-  // An empty upper bound would mean "no bound"; here it means that nothing lies below.
+  // An empty upper bound would mean "no bound", but here it means that no keys remain below.
   return end.length === 0 || compareBytes(end, range.start) <= 0 ? undefined : { start: range.start, end };
 }
 
 const nonEmpty = (range: KeyRange): KeyRange | undefined => (isEmptyRange(range) ? undefined : range);
 
-/** Fewer entries after a heavy page, slowly more after a light one, never above `askMax`. */
+/** Returns the size of the next request: smaller after a large page, and doubled after a small one, but never above `askMax`. */
 function adaptPage(ask: number, entries: readonly ScannedEntry[], askMax: number): number {
   let bytes = 0;
   for (const [key, value] of entries) {
@@ -221,13 +220,13 @@ function adaptPage(ask: number, entries: readonly ScannedEntry[], askMax: number
   return bytes * 2 <= SCAN_PAGE_BYTES_TARGET ? Math.min(askMax, ask * 2) : ask;
 }
 
-/** What is left of a range behind `resume`, the last key read. */
+/** Returns the part of a range that remains after `resume`, the last key read. */
 export function rangeAfter(range: KeyRange, resume: Uint8Array, reverse: boolean): KeyRange {
   if (!reverse) {
     return compareBytes(resume, range.start) < 0 ? range : { start: keyAfter(resume), end: range.end };
   }
   if (resume.length === 0) {
-    // Nothing lies below the empty key: an empty range, not an unbounded one.
+    // No key sorts below the empty key, so the result is an empty range, not an unbounded one.
     return { start: Uint8Array.of(0), end: Uint8Array.of(0) };
   }
   return compareEnds(resume, range.end) >= 0 ? range : { start: range.start, end: resume };

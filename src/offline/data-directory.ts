@@ -1,4 +1,7 @@
-/** What the directory named on the command line is, and opening it for reading. Everything it may be instead is refused by name. */
+/**
+ * Identifies the directory named on the command line and opens it. A directory of any other kind is refused with an error that says
+ * what it is.
+ */
 import { readdir, stat } from 'node:fs/promises';
 import { join } from 'node:path';
 import { AppError } from '../base/app-error.ts';
@@ -11,17 +14,17 @@ import { readStoreIdent } from '../store/bootstrap.ts';
 import { DATABASE, IDENT_FILE, readIdentFile } from '../server/data-dir.ts';
 import { DirectoryInUseError, FrozenCopy } from './frozen-copy.ts';
 
-/** The directory cannot be worked on. */
+/** The directory cannot be used by an offline command. */
 export class OfflineDirectoryError extends AppError {
   constructor(message: string, hint: string, cause?: unknown) {
     super('DataDir', message, { hint, ...(cause === undefined ? {} : { cause }) });
   }
 }
 
-/** What can be told from the names of files alone. */
+/** The kind of a directory, as far as it can be determined without opening the database. */
 export type DirectoryKind =
   | { readonly type: 'store'; readonly ident: StoreIdent; readonly databasePath: string }
-  /** Perhaps of a placement member: a database without a store around it. */
+  /** A database without a store directory around it, possibly that of a PD member. */
   | { readonly type: 'bare'; readonly databasePath: string };
 
 export type OpenDirectory =
@@ -29,7 +32,7 @@ export type OpenDirectory =
   | {
       readonly type: 'placement';
       readonly path: string;
-      /** Undefined when the database is damaged. */
+      /** Undefined when the database is corrupt. */
       readonly content: Exclude<DiskContent, { type: 'empty' }> | undefined;
       readonly copy: FrozenCopy;
     };
@@ -52,7 +55,7 @@ async function namesIn(path: string): Promise<readonly string[]> {
   }
 }
 
-/** @throws OfflineDirectoryError, DataDirError for a damaged IDENT */
+/** @throws OfflineDirectoryError, or DataDirError for a corrupt IDENT file */
 export async function directoryKind(path: string): Promise<DirectoryKind> {
   const names = await namesIn(path);
   const databasePath = join(path, DATABASE);
@@ -115,7 +118,10 @@ export async function openDirectory(path: string): Promise<OpenDirectory> {
   }
 }
 
-/** The same for what only stores have. @throws OfflineDirectoryError for a placement member */
+/**
+ * Like {@link openDirectory}, for commands that need a store.
+ * @throws OfflineDirectoryError for the directory of a PD member
+ */
 export async function openStoreDirectory(path: string): Promise<Extract<OpenDirectory, { type: 'store' }>> {
   const opened = await openDirectory(path);
   if (opened.type === 'store') {
@@ -130,7 +136,10 @@ export interface OpenStore extends AsyncDisposable {
   readonly engine: Engine;
 }
 
-/** The store cannot start until it is disposed of. @throws OfflineDirectoryError, DirectoryInUseError, EngineOpenError */
+/**
+ * Opens the database of a store for writing. The store cannot start until the result is disposed of.
+ * @throws OfflineDirectoryError, DirectoryInUseError, EngineOpenError
+ */
 export async function openStoreForWriting(directory: string): Promise<OpenStore> {
   const kind = await directoryKind(directory);
   if (kind.type !== 'store') {
@@ -177,7 +186,7 @@ async function placementContent(
   return content;
 }
 
-/** The file and the database tell the same store, as {@link openDataDir} of the store process demands. */
+/** Checks that the IDENT file and the database name the same store, as {@link openDataDir} requires in the store process. */
 export async function requireIdent(path: string, ident: StoreIdent, engine: Engine): Promise<void> {
   const stored = await readStoreIdent(engine);
   if (stored === undefined || stored.storeId !== ident.storeId || stored.clusterId !== ident.clusterId) {

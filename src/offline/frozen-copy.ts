@@ -1,10 +1,10 @@
 /**
- * A database that nobody uses, opened for reading without a change to its directory.
+ * Opens a database that is not in use for reading, without changing its directory.
  *
- * LevelDB has no such mode: every open replays the write-ahead log into new tables and deletes files. So a scratch
- * directory is opened instead, in which tables, which never change, are links to the real ones, and logs and manifests
- * are copies. The lock is the real one: a link to it makes a second, empty scratch database take it, so that as long as
- * this is open no process can start on the directory, and nothing is opened while one uses it.
+ * LevelDB has no read-only mode: every open replays the write-ahead log into new tables and deletes files. A scratch directory is
+ * therefore opened instead. Its tables, which never change, are links to the real ones, and its logs and manifests are copies. A
+ * second, empty scratch database takes the real lock through a link. As a result no process can start on the directory while the
+ * copy is open, and no copy can be opened while a process uses the directory.
  *
  * ```text
  * <scratch>/lock/LOCK        -> <database>/LOCK          held from before the first byte is read
@@ -12,7 +12,7 @@
  * <scratch>/db/CURRENT, MANIFEST-*, *.log, SUSPECT       copies
  * ```
  *
- * LMDB has such a mode: its file is read where it is, while the lock is held in the same way.
+ * LMDB has a read-only mode, so its file is read in place. The lock is held in the same way.
  */
 import { constants, copyFile, mkdir, mkdtemp, readdir, readFile, rm, stat, symlink } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
@@ -25,15 +25,15 @@ import { scanWal, type WalFinding } from '../engine/level/wal-scan.ts';
 import { CorruptionError, type Engine, EngineOpenError } from '../env/engine.ts';
 
 const LOCK = 'LOCK';
-/** Folder of the lock beside an LMDB file. */
+/** The folder next to an LMDB file that contains the lock. */
 const LMDB_OWNER = 'owner';
 const SCRATCH_PREFIX = 'braid-offline-';
 /** Files whose content changes while the database is in use. */
 const COPIED = /^(?:CURRENT|SUSPECT|MANIFEST-\d+|\d+\.log)$/;
-/** No open changes what is in them. */
+/** Files whose content does not change when the database is opened. */
 const LINKED = /^\d+\.(?:ldb|sst|values|raft)$/;
 
-/** A process uses the directory. */
+/** A running process is using the directory. */
 export class DirectoryInUseError extends AppError {
   constructor(path: string, cause?: unknown) {
     super('EngineOpen', `${path} is in use by a running process`, {
@@ -43,7 +43,7 @@ export class DirectoryInUseError extends AppError {
   }
 }
 
-/** There is no room for the scratch copy, or no right to make it. */
+/** The scratch copy cannot be created, for lack of free space or of permission. */
 export class ScratchError extends AppError {
   constructor(cause: unknown) {
     super(
@@ -57,14 +57,14 @@ export class ScratchError extends AppError {
   }
 }
 
-/** What one log file of a database looks like. */
+/** The size and scan result of one write-ahead log file. */
 export interface LogFile {
   readonly name: string;
   readonly sizeBytes: number;
   readonly finding: WalFinding;
 }
 
-/** Files of a database, as they are in its own directory. */
+/** A summary of the files in the database's original directory. */
 export interface DatabaseFiles {
   readonly tables: number;
   readonly tableBytes: number;
@@ -73,10 +73,10 @@ export interface DatabaseFiles {
 
 export type FrozenState =
   | { readonly type: 'sound'; readonly engine: Engine }
-  /** The database is one of ours and has lost or damaged records; it cannot be read. */
+  /** The database is a braid database, but has lost or corrupt records and cannot be read. */
   | { readonly type: 'damaged'; readonly error: EngineOpenError };
 
-/** Holds the lock of a database until it is disposed of. Nothing that is done with it reaches the directory. */
+/** Holds the lock of a database until it is disposed of. No operation on the copy changes the original directory. */
 export class FrozenCopy implements AsyncDisposable {
   readonly files: DatabaseFiles;
   readonly state: FrozenState;
@@ -89,8 +89,8 @@ export class FrozenCopy implements AsyncDisposable {
   }
 
   /**
-   * @param path directory of the database itself
-   * @throws DirectoryInUseError; EngineOpenError for anything that is no database of this program
+   * @param path the directory of the database itself
+   * @throws DirectoryInUseError, or EngineOpenError if the directory is not a database that this binary can open
    */
   static async open(path: string): Promise<FrozenCopy> {
     const scratch = await makeScratch();
@@ -112,7 +112,7 @@ export class FrozenCopy implements AsyncDisposable {
         throw isNoSpace(error) ? new ScratchError(error) : error;
       });
       if (!hasLock && (await exists(join(path, LOCK)))) {
-        // It was started on while its files were being copied.
+        // A process started on the directory while its files were being copied.
         throw new DirectoryInUseError(path);
       }
       return new FrozenCopy(files, await openCopy(path, join(scratch, 'db'), opened), close);
@@ -137,7 +137,7 @@ export class FrozenCopy implements AsyncDisposable {
     }
   }
 
-  /** @throws EngineOpenError when the database is damaged */
+  /** @throws EngineOpenError when the database is corrupt */
   get engine(): Engine {
     if (this.state.type === 'damaged') {
       throw this.state.error;
@@ -158,7 +158,10 @@ async function makeScratch(): Promise<string> {
   }
 }
 
-/** Takes the lock of the database. Without a lock file, as in a copy that left it out, nobody can hold it. */
+/**
+ * Takes the lock of the database. Returns false if there is no lock file, as in a copy that omitted it: no process holds the lock
+ * then.
+ */
 async function holdLock(path: string, scratch: string, opened: Engine[], named: string = path): Promise<boolean> {
   if (!(await exists(join(path, LOCK)))) {
     return false;
@@ -214,7 +217,7 @@ async function openCopy(path: string, copy: string, opened: Engine[]): Promise<F
     if (!(error instanceof EngineOpenError)) {
       throw error;
     }
-    // The user knows the directory, not its copy.
+    // The error must name the user's directory, not the scratch copy.
     const named = new EngineOpenError(
       error.message.replaceAll(copy, path),
       (error.hint ?? '').replaceAll(copy, path),

@@ -1,6 +1,6 @@
 /**
- * Writes rows into the replicas of one store, past the Raft log. What is written depends only on the rows and on the
- * replica, so that two stores with the same state and the same source still agree afterwards.
+ * Writes rows into the replicas of one store, bypassing the Raft log. What is written depends only on the rows and on the replica,
+ * so that two stores with the same state and the same source still agree afterwards.
  */
 import { equalBytes, keyAfter } from '../base/bytes.ts';
 import { KeyMap } from '../base/key-map.ts';
@@ -22,22 +22,25 @@ export interface LoadRow {
 }
 
 export interface LoadSource extends AsyncDisposable {
-  /** The keys that the source speaks for: a backup may be of some prefixes only. */
+  /** The key ranges that the source covers. A backup may contain only some prefixes. */
   readonly ranges: readonly KeyRange[];
-  /** Reads it from its beginning, each time it is called. @throws InputFileError at anything that is not a sound row */
+  /**
+   * Reads the source from its beginning each time it is called.
+   * @throws InputFileError for anything that is not a valid row
+   */
   rows(): AsyncIterable<readonly LoadRow[]>;
 }
 
 const BATCH_ROWS = 1024;
 const BATCH_BYTES: number = 4 * MIB;
 
-/** A replica that is loaded, and what becomes of it. */
+/** A replica that rows are loaded into, with the statistics of the load. */
 export class LoadTarget {
   readonly facts: RegionFacts;
   readonly region: Region;
-  /** The ranges in which the rows that it has now are deleted. */
+  /** The ranges in which the replica's existing rows are deleted. */
   readonly cleared: readonly KeyRange[];
-  /** Rows of the source that are for it, and their key and value bytes. */
+  /** The number of source rows that belong to this replica, and their key and value bytes. */
   rows = 0;
   bytes = 0;
   written = 0;
@@ -49,12 +52,15 @@ export class LoadTarget {
     this.cleared = replaced.flatMap((range) => intersectRanges(range, region.range) ?? []);
   }
 
-  /** Later than every revision that a client has seen in the region, so that a condition on an old one fails. */
+  /**
+   * The revision of loaded rows. It is later than every revision that a client has seen in the region, so a condition on an old one
+   * fails.
+   */
   get revision(): bigint {
     return nextCommitTs(this.facts.apply?.maxTs ?? 0n, undefined);
   }
 
-  /** By the time of the region's last commit. */
+  /** Whether the row had expired by the time of the region's last commit. */
   hasExpired({ expireAtMs = 0 }: LoadRow): boolean {
     return isExpired(expireAtMs, tsMs(this.revision));
   }
@@ -88,7 +94,7 @@ export class StoreLoad {
     targets.forEach((target) => this.#byStart.set(target.region.range.start, target));
   }
 
-  /** Reads all of the source, which checks it, and counts. Writes nothing. */
+  /** Reads the whole source, which validates it, and counts the rows to load, skip and delete. Writes nothing. */
   async plan(): Promise<void> {
     for await (const rows of this.#source.rows()) {
       this.#signal.throwIfAborted();
@@ -109,7 +115,7 @@ export class StoreLoad {
     }
   }
 
-  /** It is not atomic: after an interruption it must be run again. */
+  /** Performs the load. It is not atomic, so it must be run again after an interruption. */
   async write(): Promise<void> {
     for (const target of this.targets) {
       for await (const keys of this.#clearedKeys(target)) {
@@ -175,7 +181,7 @@ export class StoreLoad {
     await this.#engine.write(batch);
   }
 
-  /** A row that is there already keeps its revision, so that it does not make the replicas differ. */
+  /** Whether an identical row is already stored. Such a row keeps its revision, so that the load does not make the replicas differ. */
   #has({ key, value, expireAtMs = 0 }: LoadRow): boolean {
     try {
       const stored = this.#engine.getSync(dataKey(key));

@@ -1,6 +1,6 @@
 /**
- * Reads ranges of an engine page by page, past damaged values: the engine refuses a page with one, so such a page is
- * read again value by value, and what cannot be read is handed on as damage.
+ * Reads ranges of an engine page by page, and continues past corrupt values. The engine refuses a page that contains one, so such a
+ * page is read again value by value, and each value that cannot be read is reported as corrupt.
  */
 import { keyAfter } from '../base/bytes.ts';
 import { isEmptyRange, type KeyRange } from '../base/key-range.ts';
@@ -14,10 +14,13 @@ export type WalkedRecord =
   | { readonly type: 'record'; readonly key: Uint8Array; readonly value: Uint8Array }
   /** The value under this key does not match its checksum. */
   | { readonly type: 'damaged'; readonly key: Uint8Array; readonly reason: string }
-  /** The database cannot read its files behind this key; the walk ends. */
+  /** The database cannot read its files after this key, so the walk ends. */
   | { readonly type: 'unreadable'; readonly key: Uint8Array; readonly reason: string };
 
-/** Pages of records in key order, at most about 1 MiB each. @throws only what is no damage */
+/**
+ * Yields pages of records in key order, at most about 1 MiB each.
+ * @throws any error other than corruption
+ */
 export async function* walkRecords(
   engine: Engine,
   range: KeyRange,
@@ -50,7 +53,7 @@ const nextStart = (start: Uint8Array, entries: readonly (readonly [Uint8Array, U
   return last === undefined ? start : keyAfter(last[0]);
 };
 
-/** One page of keys, each value read by itself. */
+/** Scans one page of keys and reads each value separately. */
 async function walkDamaged(
   engine: Engine,
   range: KeyRange,
@@ -76,7 +79,10 @@ async function walkDamaged(
   return { records, next: more ? nextStart(range.start, entries) : undefined };
 }
 
-/** The message of damage. @throws anything else */
+/**
+ * Returns the message of a corruption error.
+ * @throws any other error
+ */
 export function reasonOf(error: unknown): string {
   if (error instanceof CorruptionError) {
     return error.message;

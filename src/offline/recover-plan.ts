@@ -1,15 +1,16 @@
 /**
- * What `braid offline unsafe-recover` would do: pure decisions over what the directories of the surviving stores say.
+ * Plans `braid offline unsafe-recover`. The functions here are pure, and decide from what the directories of the surviving stores
+ * contain.
  *
  * A region is lost when so many of its voters were on lost stores that no majority is left, in either half of a joint
- * configuration. Of its surviving replicas the one with the greatest (last term, last index) goes on alone: by Raft's
- * election rule its log has everything that any survivor knows to be committed. The others are left as they are: they
- * have no majority without the lost ones and are replaced by the placement service.
+ * configuration. The surviving replica with the greatest (last term, last index) continues as the only voter: by Raft's election
+ * rule its log has everything that any survivor knows to be committed. The other survivors are left unchanged. They have no
+ * majority without the lost replicas, and PD replaces them.
  *
- * Entries behind the applied index count from then on, but those that change membership or range were proposed for the
- * old members: their epoch check would refuse them, and with a range change every write behind it. A log with a
- * range change behind the applied index is therefore only declared committed; the store applies it at its next start,
- * and a second run finds regions as they are then.
+ * Entries after the applied index count as committed from then on. However, those that change the membership or the range were
+ * proposed for the old members: their epoch check would refuse them, and after a range change every later write as well. A log with
+ * a range change after the applied index is therefore only marked as committed. The store applies it at its next start, and a
+ * second run works on the resulting regions.
  */
 import { compareBytes } from '../base/bytes.ts';
 import { rangeCovers, rangesOverlap } from '../base/key-range.ts';
@@ -28,40 +29,40 @@ export const RANGE_CHANGES: ReadonlySet<AdminType> = new Set([
   'rollback-merge',
 ]);
 
-/** One directory, read. */
+/** The content of one surviving store's directory. */
 export interface Survivor {
   readonly directory: string;
   readonly ident: StoreIdent;
   readonly regions: readonly RegionFacts[];
-  /** Of regions with entries behind the applied index: the kinds of admin commands among them. */
+  /** For each region with entries after the applied index, the types of the admin commands among those entries. */
   readonly tails: ReadonlyMap<number, ReadonlySet<AdminType>>;
-  /** Of the same regions: the merges among those commands, in log order. */
+  /** For the same regions, the merges among those commands, in log order. */
   readonly takeovers: ReadonlyMap<number, readonly PendingTakeover[]>;
-  /** Regions that an earlier run made go on alone. */
+  /** The regions that an earlier run reduced to a single voter. */
   readonly recovered: ReadonlySet<number>;
 }
 
 export type RecoverRefusal =
-  /** A store that is not lost has a replica too, and nobody looked at it. */
+  /** A store that is not lost also has a replica, but its directory was not given. */
   | 'DirectoryMissing'
   /** The replica's records contradict each other. */
   | 'Damaged'
-  /** Every survivor was found to differ from the others. */
+  /** The data of every survivor was found to differ from that of the other replicas. */
   | 'Fenced'
   /** Another replica here owns some of the keys at a later version. */
   | 'Overtaken'
-  /** PrepareMerge was applied, and the target may take the data in. */
+  /** PrepareMerge was applied, and the target may absorb the data. */
   | 'MergePrepared';
 
 export type RecoverAction =
-  /** Goes on as the only voter. */
+  /** The replica continues as the only voter. */
   | { readonly type: 'recover'; readonly after: Region }
-  /** The store has to start once before; see the head of this file. */
+  /** The store has to start once before the region can be recovered; see the comment at the top of this file. */
   | {
       readonly type: 'start-first';
       readonly reason: string;
       readonly commitsLog: boolean;
-      /** Where the committed part ends, if it is not the whole log. */
+      /** The last entry to mark as committed, if that is not the end of the log. */
       readonly commitsTo?: { readonly index: number; readonly term: number };
     }
   | { readonly type: 'refused'; readonly code: RecoverRefusal; readonly reason: string; readonly remedy: string };
@@ -70,19 +71,19 @@ export interface RegionPlan {
   readonly region: Region;
   readonly chosen: Survivor;
   readonly facts: RegionFacts;
-  /** Undefined only in a damaged replica. */
+  /** Undefined only for a corrupt replica. */
   readonly peer: Peer | undefined;
-  /** Entries that count although nobody knew them to be committed, or that are not applied yet. */
+  /** The number of entries that take effect but are not applied yet, including those that were not known to be committed. */
   readonly unappliedEntries: number;
   readonly lostPeers: readonly Peer[];
-  /** Replicas that survived as well and do not know more. */
+  /** The other surviving replicas, which were not chosen. */
   readonly others: readonly { readonly storeId: number; readonly lastTerm: number; readonly lastIndex: number }[];
   readonly action: RecoverAction;
 }
 
 export interface RecoverPlan {
   readonly regions: readonly RegionPlan[];
-  /** Live regions of the directories that have their majority. */
+  /** The number of live regions in the directories that still have a majority. */
   readonly healthy: number;
 }
 
@@ -91,7 +92,7 @@ interface Replica {
   readonly facts: RegionFacts & { readonly local: NonNullable<RegionFacts['local']> };
 }
 
-/** Whether no majority of voters is left, in one half of a joint configuration at least. */
+/** Whether no majority of voters is left. In a joint configuration, losing it in one half is enough. */
 export function lostMajority({ peers }: Region, lost: ReadonlySet<number>): boolean {
   const isShort = (half: readonly Peer[]): boolean =>
     half.filter(({ storeId }) => !lost.has(storeId)).length * 2 <= half.length;
@@ -101,7 +102,7 @@ export function lostMajority({ peers }: Region, lost: ReadonlySet<number>): bool
   );
 }
 
-/** Orders replicas by how much they know, best first. */
+/** Orders replicas by how up to date they are, the most up to date first. */
 function byKnowledge(a: Replica, b: Replica): number {
   const [x, y] = [lastPosition(a.facts), lastPosition(b.facts)];
   return (
@@ -113,8 +114,8 @@ function byKnowledge(a: Replica, b: Replica): number {
 }
 
 /**
- * The region with one voter. Every peer that goes and every change of role counts as one membership change, as if they
- * had been made one by one; `ahead` raises both counters above that.
+ * Returns the region with `survivor` as its only voter. Every removed peer and every change of role counts as one membership
+ * change, as if they had been made one by one. Both epoch counters are then raised by `ahead`.
  */
 export function soleVoterRegion(region: Region, survivor: Peer, ahead: number): Region {
   const changes = region.peers.length - 1 + (survivor.role === 'voter' ? 0 : 1);
@@ -130,7 +131,7 @@ export function soleVoterRegion(region: Region, survivor: Peer, ahead: number): 
 
 export interface PlanOptions {
   readonly lostStores: ReadonlySet<number>;
-  /** How far epochs are raised beyond what was changed. */
+  /** The amount by which epochs are raised in addition to the membership changes. */
   readonly epochAhead: number;
 }
 
@@ -141,11 +142,11 @@ export function planRecovery(survivors: readonly Survivor[], options: PlanOption
       replicas.set(facts.id, [...(replicas.get(facts.id) ?? []), { survivor, facts }]);
     }
   }
-  // The most knowing replica of each region tells what the region is.
+  // The most up-to-date replica of each region supplies its descriptor.
   const best = [...replicas.values()].map((all) => all.toSorted(byKnowledge)[0] as Replica);
   const survivingOf = (id: number): readonly Surviving[] =>
     (replicas.get(id) ?? []).map(({ survivor, facts }) => ({ storeId: survivor.ident.storeId, facts }));
-  // Its data live on in another region here; what is left of it elsewhere goes by itself.
+  // The data of a merged region now belongs to another region here. Its remaining replicas elsewhere are removed automatically.
   const merged = new Set(
     survivors.flatMap(({ regions }) =>
       regions
@@ -156,7 +157,7 @@ export function planRecovery(survivors: readonly Survivor[], options: PlanOption
   const plans: RegionPlan[] = [];
   for (const { survivor, facts } of best) {
     const { region } = facts.local;
-    // Recovered before, and not believed: its epoch is raised once more.
+    // The region was recovered before, but PD did not accept it, so its epoch is raised once more.
     const isRaised = options.epochAhead > 0 && survivor.recovered.has(region.id) && region.peers.length === 1;
     if (merged.has(region.id) || (!isRaised && !lostMajority(region, options.lostStores))) {
       continue;
@@ -255,7 +256,7 @@ function planRegion(
   const dead = survivor.takeovers
     .get(region.id)
     ?.find((one) => isGivenUp(one, survivor.ident.storeId, survivingOf(one.sourceId)));
-  // The raised epoch refuses a merge that was given up.
+  // A merge that the source has abandoned needs no start first, because the raised epoch makes the region refuse it.
   if (changes.length > 0 && dead?.isFirstChange !== true) {
     return {
       ...base,
@@ -271,9 +272,9 @@ function planRegion(
 }
 
 /**
- * A region in the middle of a merge may go on only if its target cannot have taken it in, now or later: the target is
- * recovered, too, which raises its epoch, so that the merge is refused there and this region rolls it back by itself;
- * or the membership of the target has changed since and its range has not, with the same effect.
+ * Adjusts the plan of a merge source. It may be recovered only if its target has not absorbed it and never will. That holds if the
+ * target is recovered too: this raises the target's epoch, so the target refuses the merge and the source rolls it back
+ * automatically. It also holds, with the same effect, if the target's membership has changed since and its range has not.
  */
 function afterTarget(plan: RegionPlan, plans: readonly RegionPlan[], best: readonly Replica[]): RegionPlan {
   const merge = plan.facts.local?.mergeState;
@@ -311,7 +312,7 @@ function afterTarget(plan: RegionPlan, plans: readonly RegionPlan[], best: reado
   };
 }
 
-/** By source: the region whose log takes it in. */
+/** Maps each merge source to the target region whose log contains the CommitMerge that absorbs it. */
 function takersOf(
   best: readonly Replica[],
   survivingOf: Known['survivingOf'],
@@ -325,7 +326,7 @@ function takersOf(
   );
 }
 
-/** A source that another region's log takes in is left as it is until that has happened. */
+/** Leaves a source unchanged until the target has applied the CommitMerge in its log that absorbs the source. */
 function afterTaker(plan: RegionPlan, takers: ReturnType<typeof takersOf>): RegionPlan {
   const taker = takers.get(plan.region.id);
   return taker === undefined || plan.action.type === 'refused'
@@ -340,6 +341,6 @@ function afterTaker(plan: RegionPlan, takers: ReturnType<typeof takersOf>): Regi
       };
 }
 
-/** Voters on lost stores, of how many. */
+/** Formats the number of voters on lost stores and the total number of voters, such as "2 of 3". */
 export const lostVoters = ({ region, lostPeers }: RegionPlan): string =>
   `${lostPeers.filter(({ role }) => isVoterRole(role)).length} of ${region.peers.filter(({ role }) => isVoterRole(role)).length}`;

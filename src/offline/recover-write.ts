@@ -1,4 +1,4 @@
-/** Carries a recovery plan out: per region one synced batch, and before it a durable note of what it replaces. */
+/** Executes a recovery plan. For each region it writes a durable backup of the records that it replaces, and then one synced batch. */
 import { open, readFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { toHex } from '../base/bytes.ts';
@@ -11,11 +11,11 @@ import { initialRaftState } from '../region/log/storage.ts';
 import type { RegionPlan } from './recover-plan.ts';
 import { lastPosition } from './store-content.ts';
 
-/** File in the directory of the store: one JSON line per changed region, with its records as they were. */
+/** The backup file in the store's directory. It has one JSON line per changed region, with the region's previous records. */
 export const BACKUP_FILE = 'unsafe-recover.jsonl';
 /**
- * Terms jump by this. The lost replicas may have held elections that the survivor never heard of, and the placement
- * service believes nobody of an earlier term.
+ * The amount by which the term is raised. The lost replicas may have held elections that the survivor never heard of, and PD
+ * ignores reports from an earlier term.
  */
 export const TERMS_AHEAD = 1000;
 
@@ -31,7 +31,7 @@ async function writeBackup(directory: string, line: object): Promise<void> {
   await syncDirectory(directory);
 }
 
-/** Regions of the directory that earlier runs made go on alone. */
+/** Returns the regions of the directory that earlier runs reduced to a single voter. */
 export async function recoveredBefore(directory: string): Promise<ReadonlySet<number>> {
   let text: string;
   try {
@@ -44,7 +44,7 @@ export async function recoveredBefore(directory: string): Promise<ReadonlySet<nu
   }
   return new Set(
     text.split('\n').flatMap((line) => {
-      // A crash may have left half a line, of a region that was not changed then.
+      // A crash may have left a partial line. The region of such a line was not changed.
       const [, action, id] = /^\{"at":"[^"]*","action":"([a-z-]+)","regionId":(\d+),.*\}$/.exec(line) ?? [];
       return action === 'recover' ? [Number(id)] : [];
     }),
@@ -52,8 +52,8 @@ export async function recoveredBefore(directory: string): Promise<ReadonlySet<nu
 }
 
 /**
- * Makes what the plan says durable. A crash before the batch leaves the region as it was and a note that says so twice;
- * after it the new state, which a second run takes for healthy.
+ * Writes the planned change durably. A crash before the batch leaves the region unchanged, and a second run then writes its backup
+ * line again. A crash after the batch leaves the new state, which a second run treats as healthy.
  * @returns whether anything was changed
  */
 export async function carryOut(
@@ -68,7 +68,7 @@ export async function carryOut(
     return false;
   }
   const last = lastPosition(facts);
-  // The store would make up the same for a region that a split has just created.
+  // A region that a split has just created has no Raft state yet. It gets the initial state that the store would create.
   const isOwn = facts.raft?.peerId === peer.id && facts.raft.lastIndex > 0;
   const raft = isOwn && facts.raft !== undefined ? facts.raft : initialRaftState(peer.id, facts.raft);
   const batch = engine.createBatch();

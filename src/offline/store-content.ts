@@ -1,6 +1,6 @@
 /**
- * What the records of a store say, region by region. Reads with the decoders of the store itself and never gives up at
- * a record that cannot be understood: the rest is what a person who asks has left. Judging is the business of `verify`.
+ * Reads the records of a store, region by region, with the store's own decoders. It never stops at a record that cannot be decoded,
+ * because the remaining records may be all that the administrator has left. Checking the records is the job of `verify`.
  */
 import { equalBytes } from '../base/bytes.ts';
 import { logIndex, type RegionId, regionId } from '../base/ids.ts';
@@ -46,29 +46,29 @@ import { CorruptionError, type Engine } from '../env/engine.ts';
 import type { Entry } from '../raft/types.ts';
 import { reasonOf, walkRecords } from './record-walk.ts';
 
-/** A record that is damaged, or whose bytes mean nothing to this program. */
+/** A record that is corrupt, or that this binary cannot decode. */
 export interface BadRecord {
-  /** What it should be, for people. */
+  /** A human-readable description of what the record should be. */
   readonly what: string;
   readonly reason: string;
 }
 
 export interface LogFacts {
-  /** Entries on disk, also compacted ones that are not deleted yet. */
+  /** The number of entries on disk, including compacted ones that are not deleted yet. */
   readonly count: number;
-  /** Keys and values. */
+  /** The total size of the keys and values. */
   readonly bytes: number;
-  /** 0 without entries. */
+  /** The index of the first entry, or 0 if there are no entries. */
   readonly firstIndex: number;
   readonly lastIndex: number;
   readonly lastTerm: number;
-  /** Ranges of indexes that are missing between entries, both ends included; the first ones. */
+  /** The first few ranges of indexes that are missing between entries. Both ends are inclusive. */
   readonly gaps: readonly { readonly from: number; readonly to: number }[];
-  /** Indexes at which the term goes down; the first ones. */
+  /** The first few indexes at which the term decreases. */
   readonly termDrops: readonly number[];
 }
 
-/** State of a replica on this store; `uninitialized` has voted and waits for its first snapshot. */
+/** The state of a replica on this store. An `uninitialized` replica has voted and is waiting for its first snapshot. */
 export type ReplicaState = RegionLocalState['state'] | 'uninitialized' | 'unreadable';
 
 export interface RegionFacts {
@@ -85,7 +85,7 @@ export interface RegionFacts {
   readonly log: LogFacts;
   readonly redirects: number;
   readonly bad: readonly BadRecord[];
-  /** Estimate of the data on disk; 0 for replicas without data. */
+  /** The estimated size of the data on disk, or 0 for a replica without data. */
   readonly approximateBytes: number;
 }
 
@@ -108,12 +108,15 @@ export interface StoreFacts {
   readonly bad: readonly BadRecord[];
 }
 
-/** The largest log index there can be. */
+/** The largest possible log index. */
 export const INDEX_MAX: number = Number.MAX_SAFE_INTEGER;
-/** So many of a kind are kept, of as many as there are. */
+/** The maximum number of examples that are kept of each kind of problem. */
 const EXAMPLES_MAX = 16;
 
-/** Runs `read`; a record that cannot be read becomes an entry of `bad`. @throws anything but damage */
+/**
+ * Runs `read`. A record that cannot be read becomes an entry of `bad`.
+ * @throws any error other than corruption or a decoding error
+ */
 async function attempt<T>(bad: BadRecord[], what: string, read: () => Promise<T> | T): Promise<T | undefined> {
   try {
     return await read();
@@ -129,7 +132,7 @@ const hasData = (state: ReplicaState): boolean => state === 'normal' || state ==
 export const isLive = (facts: RegionFacts): facts is RegionFacts & { readonly local: RegionLocalState } =>
   hasData(facts.state) && facts.local !== undefined;
 
-/** Index up to which the log is known to be committed. */
+/** Returns the index up to which the log is known to be committed. */
 export const commitOf = ({ raft, apply }: RegionFacts): number => Math.max(raft?.commit ?? 0, apply?.commitIndex ?? 0);
 
 /** The last log position of the replica, which elections compare. */
@@ -197,7 +200,7 @@ function tryEntry(value: Uint8Array, index: number, what: string, bad: BadRecord
   }
 }
 
-/** Everything about one region; undefined when there is no record of it. */
+/** Reads all metadata of one region. Returns undefined if the store has no record of it. */
 export async function readRegion(engine: Engine, id: RegionId): Promise<RegionFacts | undefined> {
   const bad: BadRecord[] = [];
   const record = async <T>(what: string, key: Uint8Array, decode: (bytes: Uint8Array) => T): Promise<T | undefined> =>
@@ -240,7 +243,7 @@ export async function readRegion(engine: Engine, id: RegionId): Promise<RegionFa
   };
 }
 
-/** Ids of all regions with any record, ascending. */
+/** Returns the ids of all regions that have any record, in ascending order. */
 export async function regionIds(engine: Engine): Promise<RegionId[]> {
   const ids = new Set<RegionId>();
   for await (const page of walkRecords(engine, regionStateRange())) {
@@ -248,7 +251,7 @@ export async function regionIds(engine: Engine): Promise<RegionId[]> {
       ids.add(regionIdOfStateKey(key));
     }
   }
-  // Replicas without a state have a vote; their other records are skipped without being read.
+  // A replica without a region state still has a vote. Only one key is read per region, and its other records are skipped.
   const local = { start: regionLocalRange(regionId(0)).start, end: regionStateRange().start };
   for (let { start } = local; ; ) {
     const page = await engine.scan({ range: { start, end: local.end }, limit: 1, keysOnly: true });
@@ -318,7 +321,7 @@ async function cleaningRanges(engine: Engine, bad: BadRecord[]): Promise<readonl
   return ranges;
 }
 
-/** @param onRegion called before each region is read, with how many of how many are done */
+/** @param onRegion called before each region is read, with the number of regions done and the total */
 export async function readStore(
   engine: Engine,
   onRegion: (done: number, total: number) => Promise<void>,
@@ -347,7 +350,10 @@ export async function readStore(
   };
 }
 
-/** Log entries of a region from `from` to `to`, both included, page by page. @throws CorruptionError, RecordError */
+/**
+ * Yields the log entries of a region from `from` to `to`, both inclusive, page by page.
+ * @throws CorruptionError, RecordError
+ */
 export async function* readEntries(
   engine: Engine,
   id: RegionId,

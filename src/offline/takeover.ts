@@ -1,31 +1,31 @@
 /**
- * Merges that a target's log holds and nobody has applied. Until the target has done so, its source must stay as it is:
- * the target completes it and takes its data in. A source that went on alone would keep the target waiting for ever, or
- * serve the same keys on another store.
+ * Merges that are in a target's log but have not been applied. The source must stay unchanged until the target has applied the
+ * merge, because the target completes the source's log and absorbs its data. A source that was recovered on its own would keep the
+ * target waiting forever, or serve the same keys on another store.
  */
 import { isLive, type RegionFacts } from './store-content.ts';
 
-/** A CommitMerge behind the applied index of a region. */
+/** A CommitMerge after the applied index of a region. */
 export interface PendingTakeover {
   readonly sourceId: number;
-  /** Log index of the source's PrepareMerge: which attempt it is. */
+  /** The log index of the source's PrepareMerge, which identifies the merge attempt. */
   readonly commit: number;
-  /** The entry in front of it. */
+  /** The position of the entry before the CommitMerge. */
   readonly before: { readonly index: number; readonly term: number };
-  /** Nothing in front of it changes the range of the region. */
+  /** Whether no earlier unapplied entry changes the range of the region. */
   readonly isFirstChange: boolean;
 }
 
-/** Replicas of one region. */
+/** One surviving replica of a region. */
 export interface Surviving {
   readonly storeId: number;
   readonly facts: RegionFacts;
 }
 
 /**
- * Whether the source is known to have given this attempt up. A merge is committed or rolled back, never both, so nobody
- * had committed the entry, nor any behind it.
- * @param onStore of the target's replica: its source is there until the target has taken it in
+ * Whether the source is known to have abandoned this merge attempt. A merge is committed or rolled back, never both, so in that
+ * case neither the CommitMerge entry nor any entry after it was committed.
+ * @param onStore the store of the target's replica, which keeps a replica of the source until the target has absorbed it
  */
 export const isGivenUp = ({ commit }: PendingTakeover, onStore: number, sources: readonly Surviving[]): boolean =>
   !sources.some(({ storeId, facts }) => storeId === onStore && isLive(facts)) ||

@@ -1,6 +1,6 @@
 /**
- * The checks of `braid offline verify` on a store: what every record must satisfy for the store to start and to keep
- * its promises. Only looks; each broken rule is a finding.
+ * The checks that `braid offline verify` runs on a store: the rules that every record must satisfy for the store to start and to
+ * keep its guarantees. The checks change nothing, and report each violated rule as a finding.
  */
 import { AppError } from '../base/app-error.ts';
 import { InvariantError } from '../base/assert.ts';
@@ -30,7 +30,7 @@ import { INDEX_MAX, isLive, readEntries, type RegionFacts, type StoreFacts } fro
 export type FindingCode =
   /** The write-ahead log lost acknowledged batches, or the database cannot be opened. */
   | 'DamagedDatabase'
-  /** A record does not match its checksum, or its bytes mean nothing. */
+  /** A record does not match its checksum, or cannot be decoded. */
   | 'BadRecord'
   /** A live replica does not list this store. */
   | 'NotOnThisStore'
@@ -38,37 +38,37 @@ export type FindingCode =
   | 'MissingRecord'
   /** Entries between the truncated and the last index are missing. */
   | 'LogGap'
-  /** The log ends before what is committed, or goes on behind its own last index. */
+  /** The log ends before the commit index, or has entries after its recorded last index. */
   | 'LogEnd'
-  /** Terms of entries go down. */
+  /** An entry has a lower term than the entry before it. */
   | 'TermOrder'
-  /** Applied further than committed. */
+  /** The applied index is greater than the commit index. */
   | 'AppliedBeyondCommit'
   /** Two live replicas own the same keys. */
   | 'OverlappingRanges'
-  /** Rows that no replica owns and that nobody is going to delete. */
+  /** There are rows that no replica owns and that are not scheduled for deletion. */
   | 'OrphanRows'
-  /** The store would refuse to start, for another reason than those above. */
+  /** The store would refuse to start for a reason other than those above. */
   | 'WouldNotStart';
 
 export interface Finding {
   readonly code: FindingCode;
-  /** 0 when it is about no region. */
+  /** The affected region, or 0 if the finding does not concern a region. */
   readonly regionId: number;
   readonly detail: string;
-  /** What documents say beyond that. */
+  /** Additional fields for the output document. */
   readonly more?: Readonly<Record<string, unknown>>;
 }
 
-/** What was counted in one live region. */
+/** The totals of one live region. */
 export interface RegionSum {
   readonly id: number;
   readonly appliedIndex: number;
   readonly keys: number;
   readonly sizeBytes: number;
   /**
-   * The hash that replicas compare: of every stored pair and the region's state. Two stores at the same applied index
-   * must have the same one. Undefined for a replica that is being installed.
+   * The consistency hash, which covers every stored pair and the region's state. Two replicas at the same applied index must have
+   * the same hash. It is undefined for a replica that is installing a snapshot.
    */
   readonly hash: string | undefined;
 }
@@ -81,12 +81,12 @@ export interface Verification {
   readonly cleaningRows: number;
 }
 
-/** Findings of one kind that are listed one by one. */
+/** The maximum number of bad rows that are listed individually. */
 const ROW_FINDINGS_MAX = 100;
-/** Places shown of rows without an owner. */
+/** The maximum number of ranges of orphan rows that are listed. */
 const ORPHAN_RANGES_MAX = 100;
 
-/** The checks of one replica's records. */
+/** Checks the records of one replica. */
 export function checkRegion(facts: RegionFacts, storeId: number): Finding[] {
   const findings: Finding[] = [];
   const { id, local, raft, apply, log } = facts;
@@ -107,7 +107,7 @@ export function checkRegion(facts: RegionFacts, storeId: number): Finding[] {
     add('MissingRecord', 'the apply state is missing');
     return findings;
   }
-  // A split writes the regions it makes without raft states; the store makes them up at its start.
+  // A split writes its new regions without a Raft state. The store creates the initial state when it starts.
   const isFresh = raft === undefined || raft.lastIndex < INIT_LOG_INDEX || raft.peerId !== peer?.id;
   const last = isFresh ? INIT_LOG_INDEX : raft.lastIndex;
   const commit = Math.max(isFresh ? INIT_LOG_INDEX : raft.commit, apply.commitIndex);
@@ -140,7 +140,7 @@ export function checkRegion(facts: RegionFacts, storeId: number): Finding[] {
   return findings;
 }
 
-/** Whether what every log entry holds is understood; the last thing looked at, for it reads all of them. */
+/** Checks that the command of every log entry can be decoded. This check of a region runs last, because it reads all entries. */
 export async function checkEntries(engine: Engine, facts: RegionFacts): Promise<Finding[]> {
   const findings: Finding[] = [];
   try {
@@ -161,7 +161,7 @@ export async function checkEntries(engine: Engine, facts: RegionFacts): Promise<
       }
     }
   } catch (error) {
-    // The record itself is a finding of the region's records already.
+    // An unreadable record has already been reported by the check of the region's records.
     if (!(error instanceof CorruptionError || error instanceof RecordError)) {
       throw error;
     }
@@ -169,11 +169,11 @@ export async function checkEntries(engine: Engine, facts: RegionFacts): Promise<
   return findings;
 }
 
-/** Live regions in key order; two that overlap are a finding. */
+/** Walks the live regions in key order and reports those that overlap. */
 export function checkOverlaps(regions: readonly RegionFacts[]): Finding[] {
   const live = liveInOrder(regions);
   const findings: Finding[] = [];
-  // Compared with the one before that reaches furthest, so that a wide one is found against each it covers.
+  // Each region is compared with the earlier region that ends last, so that a wide region is reported with each one that it covers.
   let widest: Region | undefined;
   for (const { region } of live) {
     if (widest !== undefined && rangesOverlap(widest.range, region.range)) {
@@ -204,7 +204,7 @@ export const liveInOrder = (regions: readonly RegionFacts[]): readonly LiveRegio
     .map((facts) => ({ facts, region: facts.local.region }))
     .toSorted((a, b) => compareBytes(a.region.range.start, b.region.range.start));
 
-/** Ranges of user keys that no live region owns. */
+/** Returns the ranges of user keys that no live region owns. */
 export function unownedRanges(regions: readonly RegionFacts[]): readonly KeyRange[] {
   let rest: readonly KeyRange[] = [FULL_RANGE];
   for (const { region } of liveInOrder(regions)) {
@@ -258,11 +258,11 @@ export interface VerifyOptions {
   readonly facts: StoreFacts;
   readonly storeId: number;
   readonly formatKey: (key: Uint8Array) => string;
-  /** Called now and then with the rows read so far. */
+  /** Called periodically with the number of regions done and of rows read so far. */
   readonly onRows: (regionsDone: number, rows: number) => Promise<void>;
 }
 
-/** All checks of a store whose database could be opened. */
+/** Runs all checks on a store whose database could be opened. */
 export async function verifyStore({ engine, facts, storeId, formatKey, onRows }: VerifyOptions): Promise<Verification> {
   const findings: Finding[] = facts.bad.map(({ what, reason }) => ({
     code: 'BadRecord',
@@ -326,7 +326,7 @@ export async function verifyStore({ engine, facts, storeId, formatKey, onRows }:
   return { findings, regions: sums, rows, rowBytes, cleaningRows: outside.cleaningRows };
 }
 
-/** Rows that no live region owns: findings unless they are about to be deleted anyway. */
+/** Reports rows that no live region owns, unless they are scheduled for deletion. */
 async function checkOrphans(
   engine: Engine,
   facts: StoreFacts,
@@ -385,10 +385,7 @@ async function checkOrphans(
   return { findings, cleaningRows };
 }
 
-/**
- * Loads the regions as the store itself does at its start. It deletes leftovers in passing, which happens in the
- * scratch copy.
- */
+/** Loads the regions as the store does when it starts. Loading also deletes leftover records, but only in the scratch copy. */
 async function checkStart(engine: Engine, storeId: number): Promise<Finding[]> {
   try {
     await loadRegions(engine, storeId);

@@ -193,7 +193,7 @@ export class PeerFsm {
     return written;
   }
 
-  /** Whether another round is needed although no mail arrived. */
+  /** Whether another round is needed although no message has arrived. */
   get hasMore(): boolean {
     return !mustWait(this.replica) && this.replica.node.hasReady();
   }
@@ -212,12 +212,12 @@ function maintain(peer: Replica): void {
   attendHistory(peer);
 }
 
-/** A snapshot elsewhere needs this range: find out whether this replica still belongs to a group. */
+/** A snapshot of another region needs this range, so check whether this replica is still a member of its Raft group. */
 function onOverlapped(peer: Replica): void {
   if (!peer.isActive) {
     return;
   }
-  // It must not campaign before its time: candidates forget their leader, and with it the promise not to elect another
-  // while that leader's lease may last. Two followers that did so at once would depose a leader that still serves.
+  // The replica must not campaign before its election timeout. A candidate forgets its leader, and so no longer refuses to vote
+  // while that leader's lease may be valid. Two followers that did so simultaneously would depose a leader that still serves.
   peer.broadcast({ type: 'check-stale-peer' });
 }

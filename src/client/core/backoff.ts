@@ -1,6 +1,6 @@
 /**
- * Delays between tries: exponential from a base to a cap with full jitter ("Exponential Backoff And Jitter", AWS
- * architecture blog), so that clients which failed together do not come back together.
+ * Computes the delays between retries: exponential backoff from a base to a cap, with full jitter ("Exponential Backoff And
+ * Jitter", AWS architecture blog), so that clients that failed together do not retry together.
  */
 import { exponentialMs } from '../../base/backoff.ts';
 import type { Rng } from '../../env/rng.ts';

@@ -15,14 +15,14 @@ import type { MaintenancePolicy } from './maintenance-policy.ts';
 
 export type ReadMode = 'leader' | 'follower';
 
-/** Printed length of a key in messages. */
+/** The maximum number of key bytes that a message prints. */
 const KEY_TEXT_MAX = 48;
 
-/** What bounds one call. */
+/** The limits and options of one call. */
 export interface CallLimits {
-  /** Moment on the monotonic clock, ms. */
+  /** The deadline on the monotonic clock, in ms. */
   readonly dueMs: number;
-  /** What the caller asked for, for messages. */
+  /** The timeout that the caller asked for, which error messages report. */
   readonly timeoutMs: number;
   readonly signal: AbortSignal | undefined;
   readonly read: ReadMode;
@@ -33,34 +33,34 @@ export class Call implements WheelItem {
   readonly kind: CallKind;
   readonly args: unknown;
   readonly isWrite: boolean;
-  /** What the caller asked for; the deadline is `dueMs`. */
+  /** The timeout that the caller asked for. The deadline is `dueMs`. */
   readonly timeoutMs: number;
   readonly signal: AbortSignal | undefined;
   readonly policy: MaintenancePolicy | undefined;
-  /** Decided afresh when a follower refuses. */
+  /** Which replica serves a read. It changes to `leader` when a follower refuses the call. */
   read: ReadMode;
-  /** Called once with the answer and the region it came from. What it throws becomes the call's error. */
+  /** Called once with the answer and the region it came from. If it throws, the call fails with that error. */
   readonly onAnswer: (answer: unknown, entry: CachedRegion) => void;
   readonly onError: (error: unknown) => void;
 
   phase: CallPhase | 'done' = 'routing';
   entry: CachedRegion | undefined;
   peer: Peer | undefined;
-  /** Rotation of the region entry when it was routed; tells late refusals from news. */
+  /** The `rotation` of the region entry when the call was routed. It tells outdated refusals from those with new information. */
   rotation = 0;
   conn: StoreConn | undefined;
   requestId = 0;
-  /** When it was handed to the connection last, ms on the monotonic clock. */
+  /** The time at which the call was last sent, in ms on the monotonic clock. */
   sentMs = 0;
-  /** Tries that ended in a refusal or a failure. */
+  /** The number of attempts that ended in a refusal or a failure. */
   attempts = 0;
-  /** Exponent of the next delay. */
+  /** The exponent of the next backoff delay. */
   backoffs = 0;
-  /** Retries without delay in a row. */
+  /** The number of consecutive retries without a delay. */
   immediate = 0;
-  /** Only while somebody listens. */
+  /** The caller's asynchronous context. It is set only while telemetry has a listener. */
   scope: Scope | undefined = undefined;
-  /** Why the last try failed. */
+  /** The reason why the last attempt failed. */
   cause: unknown = undefined;
   backoffTimer: TimerId | undefined;
   /** Stops listening to the caller's signal. */
@@ -100,7 +100,7 @@ export class Call implements WheelItem {
     return this.kind.describe(this.args);
   }
 
-  /** Where the last try went, for error messages. */
+  /** Describes where the last attempt was sent, for error messages. */
   where(): string {
     if (this.entry === undefined) {
       return 'no region found yet';
@@ -110,7 +110,7 @@ export class Call implements WheelItem {
   }
 }
 
-/** A key as error messages print it. */
+/** Formats a key for error messages. */
 export function keyText(key: Uint8Array): string {
   if (key.length === 0) {
     return 'the empty key';

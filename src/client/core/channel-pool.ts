@@ -1,4 +1,4 @@
-/** One connection per store, made on first use. */
+/** Keeps one connection per store and creates it on first use. */
 import type { StoreId } from '../../base/ids.ts';
 import type { Tracer } from './trace.ts';
 import { StoreConn, type ClientEnv, type StoreConnOwner } from './store-conn.ts';

@@ -1,4 +1,4 @@
-/** What all views of one connection share: the env, the router, the placement client and their end of life. */
+/** The state that all views of one connection share: the environment, the router and the PD client. It also closes them. */
 import type { CallKind } from './call-kind.ts';
 import { Call, type CallLimits, keyText } from './call.ts';
 import { AbortError, ClientClosedError } from './errors.ts';
@@ -30,9 +30,9 @@ export class ClientCore {
   readonly updates: KeyTurns;
   readonly pages: SharedPages;
   readonly renewals: SharedRenewals = new SharedRenewals();
-  /** Undefined where nobody can listen. */
+  /** Undefined if there is neither an `onTrace` hook nor telemetry. */
   readonly tracer: Tracer | undefined;
-  /** Tasks of groups, which need the connection to store their positions and leave. Each removes itself. */
+  /** The running tasks of task groups, which need the connection to store their positions and leave. Each removes itself from the set. */
   readonly consumers: Set<{ close(): Promise<void> }> = new Set();
   #ended: Promise<void> | undefined;
 
@@ -55,7 +55,7 @@ export class ClientCore {
     });
   }
 
-  /** Runs what is one request to the user, however many commands it takes. */
+  /** Runs an operation that telemetry reports as one request, however many commands it takes. */
   request<R>(operation: string, start: () => Promise<R>): Promise<R> {
     const { telemetry } = this.env;
     return telemetry?.isHeard === true ? telemetry.request(operation, start) : start();
@@ -78,7 +78,7 @@ export class ClientCore {
     return this.run(LOCATE, key, limits, (_, entry) => entry);
   }
 
-  /** Throws unless the client is in use and the signal has not fired; for work that is not one call. */
+  /** Throws if the client is closed or the signal is aborted. Operations that are not a single call use this check. */
   requireOpen(what: string, signal: AbortSignal | undefined): void {
     if (this.#ended !== undefined) {
       throw new ClientClosedError(`${what}: the client is closed`);
@@ -88,7 +88,7 @@ export class ClientCore {
     }
   }
 
-  /** Stops accepting, waits up to `drainMs` for running calls, then ends the rest. The first call decides. */
+  /** Stops accepting calls, waits up to `drainMs` for running calls, then cancels the rest. Only the first `drainMs` takes effect. */
   close(drainMs: number): Promise<void> {
     if (this.consumers.size > 0) {
       return Promise.all([...this.consumers].map((consumer) => consumer.close())).then(() => this.close(drainMs));

@@ -1,6 +1,6 @@
 /**
- * The SDK's errors. `code` is stable and the same word in logs, docs and on the command line; `outcome` tells whether
- * a write may have taken effect; `hint` says what to do next. Every message names what was tried.
+ * The errors of the SDK. `code` is stable, and is the same in logs, in the documentation and on the command line. `outcome` tells
+ * whether a write may have taken effect. `hint` says what to do next. Every message names the operation that failed.
  */
 import { AppError, type AppErrorOptions } from '../../base/app-error.ts';
 import { TlsFailure, type TlsProblem } from '../../rpc/tls-failure.ts';
@@ -12,11 +12,11 @@ import {
 } from '../../codec/region-error.ts';
 import { isDenial } from '../../rpc/roles.ts';
 
-/** Where a call was when its deadline passed. */
+/** The phase that a call was in when its deadline passed. */
 export type CallPhase = 'connecting' | 'routing' | 'queued' | 'in-flight' | 'backoff';
 
 /**
- * Base of everything the SDK throws.
+ * The base class of all errors that the SDK throws.
  * @example
  * const error = await db.put('', 'no key').catch((thrown: unknown) => thrown);
  * if (error instanceof BraidError) {
@@ -25,12 +25,12 @@ export type CallPhase = 'connecting' | 'routing' | 'queued' | 'in-flight' | 'bac
  */
 export class BraidError extends AppError {
   constructor(code: string, message: string, options: AppErrorOptions = {}) {
-    // What may have taken effect must be looked at, not repeated.
+    // A call that may have taken effect must not be retried: the caller has to check its result first.
     super(code, message, options.outcome === 'unknown' ? { ...options, retry: 'never' } : options);
   }
 }
 
-/** The deadline passed. `outcome` is `unknown` only for a write that a store had been sent. */
+/** The deadline passed. `outcome` is `unknown` only for a write that had already been sent to a store. */
 export class DeadlineExceededError extends BraidError {
   declare readonly code: 'DeadlineExceeded';
 
@@ -39,7 +39,7 @@ export class DeadlineExceededError extends BraidError {
   }
 }
 
-/** Until the deadline, too many stores of the region had a full disk. The write was not applied; reads and deletes work. */
+/** Too many stores of the region had a full disk until the deadline passed. The write was not applied. Reads and deletes still work. */
 export class DiskFullError extends BraidError {
   declare readonly code: 'DiskFull';
 
@@ -49,7 +49,7 @@ export class DiskFullError extends BraidError {
   }
 }
 
-/** A write was sent and its fate is unknown: the connection broke, or the cluster itself could not tell. */
+/** A write was sent, but its outcome is unknown: the connection broke, or the cluster itself could not determine the outcome. */
 export class UndeterminedResultError extends BraidError {
   declare readonly code: 'UndeterminedResult';
 
@@ -72,7 +72,7 @@ export class UnavailableError extends BraidError {
   }
 }
 
-/** Key and value together, or an atomic batch, exceed what one raft entry may hold. */
+/** A key and its value together, or an atomic batch, exceed the maximum size of one Raft entry. */
 export class EntryTooLargeError extends BraidError {
   declare readonly code: 'EntryTooLarge';
 
@@ -95,7 +95,7 @@ export class InvalidArgumentError extends BraidError {
 export const emptyKey = (): InvalidArgumentError =>
   new InvalidArgumentError('the key is empty', { hint: 'a key must have at least one byte' });
 
-/** The client has as many unanswered calls as it may have. */
+/** The client already has the maximum number of unanswered calls, which the `queueMax` option sets. */
 export class QueueFullError extends BraidError {
   declare readonly code: 'QueueFull';
 
@@ -128,7 +128,7 @@ export class AbortError extends BraidError {
 export const REBUILD_PD_HINT = 'if PD lost its data directory, rebuild it with "braid pd recover --from-stores"';
 export const REPLACED_CLUSTER_HINT: string = `if the cluster was replaced, connect again; ${REBUILD_PD_HINT}`;
 
-/** The endpoints belong to different clusters, or to another one than before. */
+/** The endpoints belong to different clusters, or to a cluster other than the one that the client first connected to. */
 export class ClusterMismatchError extends BraidError {
   declare readonly code: 'ClusterMismatch';
 
@@ -141,8 +141,8 @@ export class ClusterMismatchError extends BraidError {
 }
 
 /**
- * No connection because of TLS: certificates that cannot be used, or that one side does not accept, or only one side
- * that speaks it. `reason` is a stable word; no retry helps.
+ * The connection failed because of TLS: a certificate is unusable, one side rejects the other's certificate, or only one side uses
+ * TLS. `reason` is a stable identifier of the problem. Retrying does not help.
  */
 export class TlsError extends BraidError {
   declare readonly code: 'Tls';
@@ -154,7 +154,7 @@ export class TlsError extends BraidError {
   }
 }
 
-/** The TLS failure behind an error of the transport, as users get it; undefined if that is something else. */
+/** Returns the `TlsError` for a transport error that a TLS failure caused, or undefined for any other error. */
 export function tlsErrorOf(error: unknown): TlsError | undefined {
   const failure = error instanceof TlsFailure ? error : error instanceof Error ? error.cause : undefined;
   return failure instanceof TlsFailure
@@ -165,7 +165,7 @@ export function tlsErrorOf(error: unknown): TlsError | undefined {
     : undefined;
 }
 
-/** A server refused a command for a reason that no retry changes. */
+/** A server refused a command for a permanent reason. Retrying does not help. */
 export class ServerRefusedError extends BraidError {
   declare readonly code: 'ServerRefused';
 
@@ -186,11 +186,14 @@ export class PermissionDeniedError extends BraidError {
   }
 }
 
-/** The error for a refusal for good. @param said the server's own words */
+/**
+ * Creates the error for a permanent refusal.
+ * @param said the server's message
+ */
 export const serverRefusal = (what: string, said: string, options: AppErrorOptions = {}): BraidError =>
   new (isDenial(said) ? PermissionDeniedError : ServerRefusedError)(`${what}: ${said}`, options);
 
-/** The cluster's stores belong to an older release that cannot do what was asked. */
+/** The cluster's stores run an older version that does not support the call. */
 export class UnsupportedError extends BraidError {
   declare readonly code: 'Unsupported';
 
@@ -202,7 +205,7 @@ export class UnsupportedError extends BraidError {
   }
 }
 
-/** The states in which calls are refused. */
+/** The maintenance states in which a region refuses calls. */
 export type RefusingMode = 'draining' | 'paused' | 'unavailable' | 'error';
 
 export const REFUSING_MODES: Readonly<Record<MaintenanceCode, RefusingMode>> = {
@@ -213,9 +216,9 @@ export const REFUSING_MODES: Readonly<Record<MaintenanceCode, RefusingMode>> = {
 };
 
 /**
- * People have put the region of the keys into a state that does not take the call, and no retry helps until they change it.
- * `code` says which: `MaintenanceDraining` for values that are to be stored while the region is emptied; with
- * `onPaused: 'fail'` also `MaintenancePaused` and `MaintenanceUnavailable`, which are `retryable`.
+ * The region that holds the keys is in a maintenance state that does not accept the call. Retrying does not help until that state
+ * ends. `code` names the state. `MaintenanceDraining` means that a value was to be stored while the region is being emptied. With
+ * `onPaused: 'fail'`, the code can also be `MaintenancePaused` or `MaintenanceUnavailable`; these two are `retryable`.
  */
 export class MaintenanceError extends BraidError {
   declare readonly code: MaintenanceCode;
@@ -231,7 +234,7 @@ export class MaintenanceError extends BraidError {
   }
 }
 
-/** A watch asked for changes that are not kept any more: some were missed, and nobody can say which. */
+/** A watch asked for changes that are no longer retained. It has missed some changes, and it is not possible to tell which. */
 export class GapError extends BraidError {
   declare readonly code: 'Gap';
 
@@ -240,7 +243,7 @@ export class GapError extends BraidError {
   }
 }
 
-/** Stored bytes that the view's codec cannot decode. */
+/** The view's codec cannot decode the stored bytes. */
 export class CodecError extends BraidError {
   declare readonly code: 'Codec';
 
@@ -249,7 +252,7 @@ export class CodecError extends BraidError {
   }
 }
 
-/** An administrative request that the placement service refused; nothing was changed. `reason` is its stable word. */
+/** PD refused an administrative request, and nothing was changed. `reason` is a stable identifier of the cause. */
 export class RefusedError extends BraidError {
   declare readonly code: 'Refused';
   readonly reason: string;
@@ -260,7 +263,7 @@ export class RefusedError extends BraidError {
   }
 }
 
-/** The error for a refusal as the placement service answers it. */
+/** Converts a refusal in a PD response into an error. */
 export const refusedError = (refusal: {
   readonly code: string;
   readonly message: string;
@@ -272,7 +275,7 @@ export const refusedError = (refusal: {
     details: { ...Object.fromEntries(refusal.details), reason: refusal.code },
   });
 
-/** An operator ended without success; `details` carry its status, reason and ids. */
+/** An operator ended without success. `details` contains its status, reason and ids. */
 export class OperatorFailedError extends BraidError {
   declare readonly code: 'OperatorFailed';
 
@@ -281,7 +284,7 @@ export class OperatorFailedError extends BraidError {
   }
 }
 
-/** Codes of region errors, as users see them in the cause of an error. */
+/** The codes of region errors, which appear in the `cause` of an error. */
 export type RegionErrorCode =
   | 'NotLeader'
   | 'RegionNotFound'
@@ -323,7 +326,7 @@ const REGION_ERROR_CODES: Readonly<Record<Exclude<RegionErrorType, 'maintenance'
 export const regionErrorCode = (error: RegionError): RegionErrorCode =>
   error.type === 'maintenance' ? error.code : REGION_ERROR_CODES[error.type];
 
-/** A store's refusal of one try. Users meet it only as the `cause` of the error that ended the call. */
+/** A store refused one attempt of a call. This error appears only as the `cause` of the error that ended the call. */
 export class RegionRefusalError extends BraidError {
   declare readonly code: RegionErrorCode;
   readonly regionError: RegionError;
@@ -337,7 +340,7 @@ export class RegionRefusalError extends BraidError {
   }
 }
 
-/** One line of what went wrong, for messages that list several failures. */
+/** Describes an error in one line, for messages that list several failures. */
 export function briefOf(error: unknown): string {
   if (error instanceof Error) {
     const code = error instanceof AppError ? `${error.code}: ` : '';
@@ -346,10 +349,13 @@ export function briefOf(error: unknown): string {
   return String(error);
 }
 
-/** For errors that come by the thousand while time is short. Their stack would show nothing but the event loop. */
+/**
+ * Creates an error without a stack trace. Use it for errors that occur by the thousand under overload, whose stack would show only
+ * the event loop.
+ */
 export function withoutStack<T extends Error>(make: () => T): T {
   const limit = Error.stackTraceLimit;
-  // Not an assignment, which throws where the built-ins are frozen.
+  // An assignment would throw if the built-ins are frozen, whereas `Reflect.set` does not.
   Reflect.set(Error, 'stackTraceLimit', 0);
   try {
     return make();

@@ -13,7 +13,7 @@ export class KeyTurns {
   readonly #clock: Clock;
   /** The callers for each key, in order of arrival. The first one has the turn. */
   readonly #queues = new Map<string, Set<Waiter>>();
-  /** The number of running callbacks of the program for each key. */
+  /** The number of application callbacks that are running for each key. */
   readonly #callbacks = new Map<string, number>();
 
   constructor(clock: Clock) {
@@ -51,7 +51,7 @@ export class KeyTurns {
     });
   }
 
-  /** Whether the program is computing a new value for the key. An update that starts now may be a part of that computation. */
+  /** Whether the application is computing a new value for the key. An update that starts now may be a part of that computation. */
   isInCallback(key: string): boolean {
     return this.#callbacks.has(key);
   }

@@ -1,18 +1,18 @@
-/** What a call does when its region is under maintenance, and how the application hears of that. */
+/** Defines what a call does when its region is under maintenance, and how the application is notified. */
 import type { MaintenanceCode, RegionError } from '../../codec/region-error.ts';
 import type { Env } from '../../env/env.ts';
 import { briefOf, InvalidArgumentError, type RefusingMode, REFUSING_MODES } from './errors.ts';
 
 export interface MaintenancePolicy {
-  /** In a region that is paused or unavailable: `wait` (default) until the deadline, or `fail` with a `MaintenanceError`. */
+  /** What a call does in a paused or unavailable region: `wait` (default) until the deadline, or `fail` with a `MaintenanceError`. */
   readonly onPaused?: 'wait' | 'fail';
-  /** True tries a put into a draining region again until the deadline. By default it fails at once. */
+  /** If true, a put into a draining region is retried until the deadline. By default it fails immediately. */
   readonly retryOnDraining?: boolean;
 }
 
 export const POLICY_OPTIONS = ['onPaused', 'retryOnDraining'] as const;
 
-/** @param base holds where the options say nothing */
+/** @param base supplies the values that `options` does not set */
 export function requirePolicy(options: MaintenancePolicy, base: MaintenancePolicy = {}): MaintenancePolicy {
   const { onPaused = base.onPaused ?? 'wait', retryOnDraining = base.retryOnDraining ?? false } = options;
   if (onPaused !== 'wait' && onPaused !== 'fail') {
@@ -24,28 +24,31 @@ export function requirePolicy(options: MaintenancePolicy, base: MaintenancePolic
   return { onPaused, retryOnDraining };
 }
 
-/** Whether the refusal ends the call. Draining may take days; for a store in error other replicas serve. */
+/**
+ * Whether the refusal ends the call. By default draining does, because it may take days. A storage error never does, because other
+ * replicas can serve the call.
+ */
 export const givesUp = (policy: MaintenancePolicy | undefined, code: MaintenanceCode): boolean =>
   code === 'MaintenanceDraining'
     ? policy?.retryOnDraining !== true
     : code !== 'StorageError' && policy?.onPaused === 'fail';
 
-/** A region has refused a call because of its state. */
+/** Reports that a region has refused a call because of its maintenance state. */
 export interface MaintenanceEvent {
   readonly regionId: number;
   readonly mode: RefusingMode;
   readonly by: string;
   readonly reason: string;
-  /** When it serves again by itself; undefined = when somebody says so. */
+  /** The Unix time in ms at which the region resumes automatically. Undefined if an administrator has to resume it. */
   readonly untilUnixMs: number | undefined;
 }
 
-/** Called synchronously; what it throws is logged and forgotten. */
+/** The hook is called synchronously. An exception that it throws is logged and otherwise ignored. */
 export type MaintenanceHook = (event: MaintenanceEvent) => void;
 
 const REPEAT_MS = 1_000;
 
-/** Tells of each region and state once a second, however many calls are refused. */
+/** Reports each combination of region and state once per second, however many calls are refused. */
 export class MaintenanceNotices {
   readonly #env: Pick<Env, 'clock' | 'log'>;
   readonly #hook: MaintenanceHook;

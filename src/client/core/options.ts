@@ -1,4 +1,4 @@
-/** Options of `connect` and of single calls: checking, defaults, and the nearest valid name for a misspelled one. */
+/** The options of `connect` and of single calls: validation, defaults, and suggestions for misspelled option names. */
 import { withoutCredentials } from '../../base/credentials.ts';
 import type { Logger } from '../../env/log.ts';
 import {
@@ -14,54 +14,57 @@ import type { TraceHook } from './trace.ts';
 import type { SpanTracer } from '../telemetry/spans.ts';
 import { type MaintenanceHook, type MaintenancePolicy, POLICY_OPTIONS, requirePolicy } from './maintenance-policy.ts';
 
-/** Certificates for an encrypted cluster: each a path of a PEM file, or its content as bytes. */
+/** The certificates for a cluster that uses TLS. Each field is either the path of a PEM file or the content of one as bytes. */
 export interface TlsOptions {
-  /** Certificates of the authorities that sign those of the cluster. */
+  /** The certificates of the CAs that sign the cluster's certificates. */
   readonly ca: string | Uint8Array;
-  /** Certificate of this client. Servers of braid demand one; leave it out, with `key`, for others that do not. */
+  /** The certificate of this client. Braid servers require one. Omit both `cert` and `key` for other servers that do not. */
   readonly cert?: string | Uint8Array;
-  /** Private key of `cert`. */
+  /** The private key of `cert`. */
   readonly key?: string | Uint8Array;
 }
 
 export interface ConnectOptions extends MaintenancePolicy {
-  /** Placement endpoints as `host:port`, one or more of the same cluster. `https://host:port` demands `tls`. */
+  /** One or more PD endpoints of the same cluster, as `host:port`. The form `https://host:port` requires `tls`. */
   readonly pd: readonly string[] | string;
-  /** Default: plain text. Files are read again when they change, so a renewed certificate needs no restart. */
+  /** The TLS certificates. Files are reloaded when they change, so a renewed certificate needs no restart. Default: no encryption. */
   readonly tls?: TlsOptions;
-  /** Shown in the servers' logs. */
+  /** The name of this client, which is shown in the servers' logs. */
   readonly name?: string;
-  /** Deadline of every call, ms. Default 5000. */
+  /** The timeout of every call, in ms. Default: 5000. */
   readonly timeoutMs?: number;
-  /** Deadline of `connect` itself, ms. Default 5000. */
+  /** The timeout of `connect` itself, in ms. Default: 5000. */
   readonly connectTimeoutMs?: number;
-  /** True returns without contacting the cluster; the first call does. */
+  /** If true, `connect` returns without contacting the cluster, and the first call connects instead. */
   readonly lazy?: boolean;
   /**
-   * True lets `connect` reject as soon as no endpoint takes a connection. By default it tries until `connectTimeoutMs`, for
-   * programs that start together with their cluster.
+   * If true, `connect` rejects as soon as no endpoint accepts a connection. By default it retries until `connectTimeoutMs` has
+   * passed, which suits applications that start together with their cluster.
    */
   readonly failFast?: boolean;
-  /** Unanswered calls before `QueueFullError`. Default 65536. */
+  /** The maximum number of unanswered calls. Further calls fail with `QueueFullError`. Default: 65536. */
   readonly queueMax?: number;
-  /** Unanswered commands per store; more wait in the client. Default 4096. */
+  /** The maximum number of unanswered commands per store. Further commands wait in the client. Default: 4096. */
   readonly maxInFlightPerStore?: number;
-  /** Regions remembered. Default 100000. */
+  /** The maximum number of regions in the client's routing cache. Default: 100000. */
   readonly regionCacheMax?: number;
-  /** Where the SDK reports reconnects and route changes. Default: nowhere. */
+  /** The logger to which the SDK reports reconnects and route changes. Default: no logging. */
   readonly log?: Logger;
-  /** Told what the client does on its way to an answer: calls, retries, leaders. Default: nobody. */
+  /** A hook that receives an event for each RPC, each retry and each change of the PD leader. Default: none. */
   readonly onTrace?: TraceHook;
-  /** Told once a second of each region that refuses calls because of its state, so that load can be shed. Default: nobody. */
+  /**
+   * A hook that is called once per second for each region that refuses calls because of its maintenance state, so that the
+   * application can shed load. Default: none.
+   */
   readonly onMaintenance?: MaintenanceHook;
-  /** Makes spans of OpenTelemetry: `trace.getTracer('braidkv')` of `@opentelemetry/api`. Default: no spans. */
+  /** The tracer that creates OpenTelemetry spans: `trace.getTracer('braidkv')` from `@opentelemetry/api`. Default: no spans. */
   readonly tracer?: SpanTracer;
 }
 
 export interface CallOptions {
-  /** Deadline of this call, ms. */
+  /** The timeout of this call, in ms. */
   readonly timeoutMs?: number;
-  /** Ends the call at once when it aborts. A write that was already sent then has an unknown outcome. */
+  /** A signal that cancels the call immediately when it aborts. A write that was already sent then has an unknown outcome. */
   readonly signal?: AbortSignal;
 }
 
@@ -129,7 +132,7 @@ export function resolveOptions(options: ConnectOptions): ResolvedOptions {
   };
 }
 
-/** `host:port` of an endpoint that may be written with a scheme; throws when it is not an address. */
+/** Returns the `host:port` of an endpoint that may be written with a scheme. Throws if the text is not an address. */
 export function parseEndpoint(text: string): string {
   const match = /^(?:https?:\/\/)?([^/\s@]+:(\d{1,5}))\/?$/.exec(text.trim());
   if (match === null || Number(match[2]) > 65_535) {
@@ -151,7 +154,7 @@ function requireHook<Hook>(hook: Hook, name: string): Hook {
 
 const TLS_OPTION_NAMES: readonly (keyof TlsOptions)[] = ['ca', 'cert', 'key'];
 
-/** Only the form; what the files hold is looked at when the connection is made. */
+/** Validates only the shape of the options. The content of the files is checked when the connection is made. */
 export function requireTlsOptions(tls: TlsOptions | undefined): TlsOptions | undefined {
   if (tls === undefined) {
     return undefined;
@@ -173,7 +176,7 @@ export function requireTlsOptions(tls: TlsOptions | undefined): TlsOptions | und
   return tls;
 }
 
-/** Refuses `https://` without certificates, and `http://` with them: neither would be what is written. */
+/** Rejects `https://` without certificates and `http://` with them, because the connection would not match the scheme. */
 export function requireScheme(endpoint: string, hasTls: boolean): void {
   const scheme = /^https?(?=:\/\/)/.exec(endpoint.trim())?.[0];
   if (scheme === 'https' && !hasTls) {
@@ -201,7 +204,7 @@ function endpoints(pd: unknown, hasTls: boolean): readonly string[] {
   return [...new Set(list.map((entry) => parseEndpoint(String(entry))))];
 }
 
-/** Refuses an unknown name and names the closest valid one. Undefined options are fine. */
+/** Rejects an unknown option name and suggests the closest valid one. `options` may be undefined. */
 export function requireKnownOptions(call: string, options: object | undefined, known: readonly string[]): void {
   if (options === undefined) {
     return;
@@ -220,7 +223,7 @@ export function requireKnownOptions(call: string, options: object | undefined, k
   }
 }
 
-/** Positive milliseconds within the platform's timer range; undefined passes through. */
+/** Requires a positive number of milliseconds within the platform's timer range. Undefined is returned unchanged. */
 export function requireTimeoutMs(value: number | undefined, name: string): number | undefined {
   if (value !== undefined && !(typeof value === 'number' && value > 0 && value <= TIMEOUT_MS_MAX)) {
     throw new InvalidArgumentError(
@@ -230,7 +233,7 @@ export function requireTimeoutMs(value: number | undefined, name: string): numbe
   return value;
 }
 
-/** A positive integer; undefined passes through. */
+/** Requires a positive integer. Undefined is returned unchanged. */
 export function requireCount(
   value: number | undefined,
   name: string,
@@ -242,7 +245,7 @@ export function requireCount(
   return value;
 }
 
-/** The known word with the smallest edit distance, unless even that one is another word altogether. */
+/** Returns the known name with the smallest edit distance from `word`, or undefined if even that name is too different. */
 export function closestName(word: string, known: readonly string[]): string | undefined {
   let best: string | undefined;
   let bestDistance = Infinity;
@@ -258,7 +261,7 @@ export function closestName(word: string, known: readonly string[]): string | un
     : undefined;
 }
 
-/** Levenshtein distance with two rows. */
+/** Computes the Levenshtein distance, keeping only two rows of the matrix. */
 export function editDistance(a: string, b: string): number {
   let previous = Array.from({ length: b.length + 1 }, (_, i) => i);
   for (let i = 1; i <= a.length; i++) {

@@ -1,6 +1,6 @@
 /**
- * Routing questions to the placement service. Knows its members, follows its leader, holds the cluster id every answer
- * must carry. Must never cache regions; that is the region cache's business.
+ * Sends routing queries to PD. The client tracks the PD members, follows the leader, and holds the cluster id that every response
+ * must carry. It must never cache regions, which is the job of the region cache.
  */
 import type { RegionId, StoreId } from '../../base/ids.ts';
 import { sleep } from '../../env/clock.ts';
@@ -40,7 +40,7 @@ export interface PdClientOptions {
 }
 
 export interface PdHeader {
-  /** Decimal. */
+  /** The cluster id as a decimal string. */
   readonly clusterId: string;
   readonly senderId: number;
   readonly callerId: string;
@@ -54,18 +54,18 @@ interface PdError {
 
 interface Members {
   readonly clusterId: bigint;
-  /** `host:port`; undefined during an election. */
+  /** The leader's `host:port`, or undefined during an election. */
   readonly leader: string | undefined;
   readonly addresses: readonly string[];
 }
 
-/** pdpb.ErrorType of a cluster without a first store. */
+/** The pdpb.ErrorType of a cluster that has no store yet. */
 const NOT_BOOTSTRAPPED = 2;
 
-/** How long other endpoints are waited for after the first one said who leads, if its answer is in doubt. */
+/** How long discovery waits for other endpoints if the first response names no leader, or one that recently failed. */
 const DISCOVERY_GRACE_MS = 100;
 
-/** When answers of several endpoints are compared at the start, how long slow ones are waited for. */
+/** How long `connect` waits for slow endpoints when it compares the cluster ids of all endpoints. */
 const IDENTITY_GRACE_MS = 200;
 
 export class PdClient {
@@ -74,15 +74,15 @@ export class PdClient {
   readonly #tracer: Tracer | undefined;
   readonly #channels = new Map<string, Channel>();
   readonly #userEndpoints: ReadonlySet<string>;
-  /** Endpoints in the order they are tried; the user's first, then members that introduced themselves. */
+  /** The endpoints in the order in which they are tried: the user's first, then the members that PD reported. */
   #endpoints: readonly string[];
   #leader: string | undefined;
   #clusterId = 0n;
-  /** Latest failure of each endpoint since it last worked. */
+  /** The latest failure of each endpoint since it last worked. */
   readonly #failures = new Map<string, string>();
-  /** Those of them where nobody took the connection. */
+  /** The failed endpoints that did not accept the connection. */
   readonly #refusing = new Set<string>();
-  /** Those of them that no retry mends. */
+  /** The endpoints that failed because of TLS, which no retry fixes. */
   readonly #tlsFailures = new Map<string, TlsError>();
   #discovery: Promise<string> | undefined;
   #isClosed = false;
@@ -96,12 +96,12 @@ export class PdClient {
     this.#userEndpoints = new Set(options.endpoints);
   }
 
-  /** 0 until an endpoint has answered. */
+  /** The cluster id, or 0 until an endpoint has answered. */
   get clusterId(): bigint {
     return this.#clusterId;
   }
 
-  /** `host:port` of the leader as far as known. */
+  /** The `host:port` of the leader, if it is known. */
   get leader(): string | undefined {
     return this.#leader;
   }
@@ -110,17 +110,17 @@ export class PdClient {
     return this.#endpoints;
   }
 
-  /** Set while the latest answer of the placement service says that it belongs to another cluster. */
+  /** The error that is set while the latest response from PD says that it belongs to another cluster. */
   get mismatch(): ClusterMismatchError | undefined {
     return this.#mismatch;
   }
 
-  /** For a store that starts while the placement service is down: its data directory names its cluster. */
+  /** Sets the cluster id without asking PD. A store that starts while PD is down takes the id from its data directory. */
   assumeCluster(clusterId: bigint): void {
     this.#clusterId = clusterId;
   }
 
-  /** The error to give a user when routing did not succeed; undefined if the service answers. */
+  /** Returns the error to give the user when routing has failed, or undefined if no PD endpoint is failing. */
   unavailableError(what: string): UnavailableError | undefined {
     if (this.#failures.size === 0) {
       return undefined;
@@ -137,8 +137,8 @@ export class PdClient {
   }
 
   /**
-   * Finds the members and the leader and fixes the cluster id. Endpoints of different clusters are refused. With
-   * `failFast` it gives up as soon as no endpoint takes a connection.
+   * Finds the members and the leader, and records the cluster id. Rejects if the endpoints belong to different clusters. With
+   * `failFast` it gives up as soon as no endpoint accepts a connection.
    */
   async connect(timeoutMs: number, failFast = false): Promise<void> {
     const deadlineMs = this.#env.clock.monoMs() + timeoutMs;
@@ -160,7 +160,7 @@ export class PdClient {
     return fromWireRoute(reply);
   }
 
-  /** The region directly left of the one that contains `key`. */
+  /** Returns the region immediately before the one that contains `key`. */
   async getPreviousRegion(key: Uint8Array, timeoutMs: number): Promise<RegionRoute | undefined> {
     const reply = await this.#ask(
       pdMethods.getPrevRegion,
@@ -179,7 +179,7 @@ export class PdClient {
     return fromWireRoute(reply);
   }
 
-  /** At most `limit` regions in key order, beginning with the one that contains `start`. An empty end means no bound. */
+  /** Returns at most `limit` regions in key order, beginning with the one that contains `start`. An empty `end` means no bound. */
   async scanRegions(
     start: Uint8Array,
     end: Uint8Array,
@@ -191,7 +191,7 @@ export class PdClient {
     return regions.map(fromWireRoute).filter((route) => route !== undefined);
   }
 
-  /** Rejects for ids that the placement service never gave out. */
+  /** Rejects if PD never allocated the id. */
   async getStore(id: StoreId, timeoutMs: number): Promise<Store> {
     const { store } = await this.#ask(pdMethods.getStore, { header: this.#header(), storeId: id }, timeoutMs);
     if (store === undefined) {
@@ -206,9 +206,9 @@ export class PdClient {
   }
 
   /**
-   * Calls the leader, follows leader changes and tries again until the deadline. Only for calls that may be repeated,
-   * unless `once` is set: then a request that may have arrived is not sent again.
-   * @param request a function makes it anew for each try: for what is only true when it leaves
+   * Calls the leader, follows leader changes and retries until the deadline. The call must be safe to repeat unless `once` is set,
+   * in which case a request that may have arrived is not sent again.
+   * @param request the request, or a function that builds it for each attempt if its content is valid only at the time of sending
    */
   async call<Request, Reply>(
     method: UnaryMethod<Request, Reply>,
@@ -260,7 +260,7 @@ export class PdClient {
     });
   }
 
-  /** A call of pdpb.PD: as `call`, and a header error becomes an exception. */
+  /** Calls a method of pdpb.PD like `call` does, and throws if the response header contains an error. */
   async #ask<Request, Reply extends { readonly header?: { readonly error?: PdError | undefined } | undefined }>(
     method: UnaryMethod<Request, Reply>,
     request: Request,
@@ -291,7 +291,7 @@ export class PdClient {
     return { clusterId: String(this.#clusterId), senderId: 0, callerId: this.#name, callerComponent: 'braidkv' };
   }
 
-  /** Asks one endpoint who the members are. */
+  /** Asks one endpoint for the list of members. */
   async #members(endpoint: string, timeoutMs: number): Promise<Members> {
     const reply = await this.#unary(endpoint, pdMethods.getMembers, { header: this.#header() }, { timeoutMs });
     const clusterId = BigInt(reply.header?.clusterId ?? 0);
@@ -352,13 +352,13 @@ export class PdClient {
       cause instanceof RpcError &&
       (cause.status === RpcStatus.UNAVAILABLE || cause.status === RpcStatus.DEADLINE_EXCEEDED)
     ) {
-      // A fresh channel next time: the transport's own reconnect delays must not add to ours.
+      // The next attempt uses a new channel, so that the transport's own reconnect delays do not add to ours.
       this.#channels.get(address)?.close();
       this.#channels.delete(address);
     }
   }
 
-  /** Runs `step` until it succeeds, fails for good or the deadline passes. */
+  /** Runs `step` until it succeeds, fails permanently or the deadline passes. */
   async #retrying<R>(
     what: string,
     deadlineMs: number,
@@ -368,7 +368,7 @@ export class PdClient {
     for (let attempt = 0; ; attempt++) {
       const leftMs = deadlineMs - this.#env.clock.monoMs();
       try {
-        // A first try is made even when nearly no time is left, so that its failure can be named.
+        // The first attempt is made even if almost no time is left, so that the error can report its failure.
         const result = await step(Math.max(1, leftMs));
         this.#mismatch = undefined;
         return result;
@@ -398,7 +398,7 @@ export class PdClient {
     }
   }
 
-  /** One search for all callers that need one. */
+  /** Finds the leader. Concurrent callers share one discovery. */
   #findLeader(): Promise<string> {
     this.#discovery ??= this.#discover().finally(() => {
       this.#discovery = undefined;
@@ -407,8 +407,9 @@ export class PdClient {
   }
 
   /**
-   * Asks all endpoints at once who leads and takes the first answer that names a member which did not fail lately. One
-   * that did fail is taken when nobody names another soon: it may be back, or its followers do not know yet.
+   * Asks all endpoints for the leader simultaneously, and takes the first response that names a member with no recent failure. A
+   * member that did fail is accepted if no endpoint names another one soon: it may have recovered, or its followers may not have
+   * noticed the failure yet.
    */
   async #discover(): Promise<string> {
     let last: unknown = new RpcError(RpcStatus.UNAVAILABLE, 'no PD member reports a leader');
@@ -434,7 +435,7 @@ export class PdClient {
           } else {
             resolve({ members, leader });
           }
-          // Those that do not answer soon after the first one are not waited for.
+          // Stop waiting for endpoints that do not respond soon after the first one.
           sleep(this.#env.clock, DISCOVERY_GRACE_MS, 'client-discovery', grace.signal).then(
             () => resolve(doubtful),
             () => undefined,
@@ -463,14 +464,14 @@ export class PdClient {
       if (last instanceof RpcError && last.status === RpcStatus.PERMISSION_DENIED) {
         throw refusalOf('connect', last);
       }
-      // Whatever the endpoints said, none of them is a member that knows the leader, and that may change.
+      // None of the endpoints is a member that knows the leader. That may change, so the error is retryable whatever they returned.
       throw new RpcError(RpcStatus.UNAVAILABLE, briefOf(last), { cause: last });
     }
     this.#acceptMembers(found.members, found.leader);
     return found.leader;
   }
 
-  /** Certificates that no endpoint takes do not become better by waiting; one that answers is reason to go on. */
+  /** Throws if every endpoint failed because of TLS, which waiting does not fix. If any endpoint did not, retries continue. */
   #throwIfTls(): void {
     const [first] = this.#tlsFailures.values();
     if (first !== undefined && this.#endpoints.every((endpoint) => this.#tlsFailures.has(endpoint))) {
@@ -500,12 +501,12 @@ export class PdClient {
     this.#leader = leader;
     const introduced = members.addresses.filter((address) => !this.#endpoints.includes(address));
     this.#endpoints = [...this.#endpoints, ...introduced].filter(
-      // A member that left stays only if nobody was introduced in its place or the user named it.
+      // A member that has left the cluster stays in the list only if the user named it.
       (address) => address === leader || members.addresses.includes(address) || this.#userEndpoints.has(address),
     );
   }
 
-  /** Asks every endpoint for its cluster; endpoints that do not answer soon after the first one are not waited for. */
+  /** Asks every endpoint for its cluster id. Does not wait for endpoints that do not respond soon after the first one. */
   async #compareIdentities(timeoutMs: number): Promise<void> {
     const seen = new Map<bigint, string>();
     let answered: () => void = () => {};
@@ -537,7 +538,7 @@ export class PdClient {
   }
 }
 
-/** Failures that another endpoint, or the same one a little later, may not have. */
+/** Whether the failure may not recur at another endpoint, or at the same endpoint a little later. */
 function isRoutingFailure(cause: unknown): boolean {
   return (
     cause instanceof RpcError &&
@@ -548,7 +549,7 @@ function isRoutingFailure(cause: unknown): boolean {
   );
 }
 
-/** Members that do not lead say so in words. */
+/** A member that is not the leader reports this only in the text of its error message. */
 const isRefusedByFollower = (cause: unknown): boolean =>
   cause instanceof RpcError && /not leader|no leader|not primary|is not served/.test(cause.message);
 

@@ -1,6 +1,6 @@
 /**
- * What the client believes about regions: ranges, epochs, leaders. A belief may be wrong; every request carries the
- * epoch it was routed by, and the store refuses it when that epoch is no longer its own. Two rules keep an old view
+ * The client's cache of regions: ranges, epochs and leaders. An entry may be stale, so every request carries the epoch it was
+ * routed by, and the store refuses the request if its own epoch differs. Two rules keep an old view
  * from replacing a newer one (tikv/client-go: internal/locate/region_cache.go): a region is refused if the cached one
  * with its id has a higher `version` or `confVer`, or if any cached region that overlaps it has a higher `version`.
  */
@@ -10,16 +10,16 @@ import { KeyMap } from '../../base/key-map.ts';
 import { isBeforeEnd } from '../../base/key-range.ts';
 import { type Peer, type Region, epochsEqual, findPeer, findPeerOnStore, isEpochStale } from '../../meta/region.ts';
 
-/** Entries looked at by one round of eviction at most, so that an insert never walks the whole cache. */
+/** The maximum number of entries that one eviction round examines, so that an insert never walks the whole cache. */
 const EVICTION_STEPS_MAX = 64;
 
 /** One cached region. Only the cache creates, changes and drops entries; a dropped one has `inCache` false. */
 export class CachedRegion {
   readonly region: Region;
-  /** Undefined while unknown. Always one of the region's peers. */
+  /** The leader, or undefined while it is unknown. It is always one of the region's peers. */
   leader: Peer | undefined;
   inCache = true;
-  /** The placement service should be asked again although the entry may still be used meanwhile. */
+  /** Whether the region should be reloaded from PD. The entry may still be used in the meantime. */
   needsReload = false;
   /** How many replicas were tried since the leader was last known. */
   rotation = 0;
@@ -36,20 +36,20 @@ export class CachedRegion {
   }
 }
 
-/** What an epoch refusal taught the cache. */
+/** The result of updating the cache from an `EpochNotMatch` error. */
 export type EpochLesson =
-  /** The store is behind the cached view: try again a little later. */
+  /** The store lags behind the cached view, so the call is retried a little later. */
   | 'store-behind'
-  /** Newer regions are cached now: try again at once. */
+  /** Newer regions are now cached, so the call is retried immediately. */
   | 'updated'
-  /** The region was dropped: ask the placement service. */
+  /** The region was dropped from the cache and must be looked up in PD. */
   | 'dropped';
 
 export class RegionCache {
   readonly #max: number;
   readonly #byStart = new KeyMap<CachedRegion>();
   readonly #byId = new Map<RegionId, CachedRegion>();
-  /** Start key at which the next eviction round begins. */
+  /** The start key at which the next eviction round begins. */
   #hand: Uint8Array = EMPTY_BYTES;
 
   constructor(max: number) {
@@ -64,7 +64,7 @@ export class RegionCache {
     return this.#byId.get(id);
   }
 
-  /** The cached region that contains `key`. */
+  /** Returns the cached region that contains `key`. */
   locate(key: Uint8Array): CachedRegion | undefined {
     const found = this.#byStart.floor(key);
     if (found === undefined || !isBeforeEnd(key, found[1].region.range.end)) {
@@ -74,7 +74,7 @@ export class RegionCache {
     return found[1];
   }
 
-  /** The cached region that contains the keys directly below `end`; `end` must not be empty. */
+  /** Returns the cached region that contains the keys immediately before `end`, which must not be empty. */
   locateBefore(end: Uint8Array): CachedRegion | undefined {
     const found = this.#byStart.lower(end);
     if (found === undefined) {
@@ -88,14 +88,14 @@ export class RegionCache {
     return found[1];
   }
 
-  /** Entries in key order, for tools and tests. */
+  /** Returns the entries in key order, for tools and tests. */
   entries(): CachedRegion[] {
     return [...this.#byStart.values()];
   }
 
   /**
-   * Takes over a region unless it is older than what is cached. With equal epochs only a known leader is taken over.
-   * Returns the entry now cached under the region's id, undefined if the region was refused as stale.
+   * Caches a region unless it is older than what is cached. If the epochs are equal, only the leader is updated, if one is given.
+   * Returns the entry that is now cached under the region's id, or undefined if the region was refused as stale.
    */
   insert(region: Region, leader: Peer | undefined): CachedRegion | undefined {
     const same = this.#byId.get(region.id);
@@ -105,7 +105,7 @@ export class RegionCache {
       }
       if (epochsEqual(region.epoch, same.region.epoch)) {
         same.needsReload = false;
-        // The rotation goes on: the placement service may name the old leader for a long time.
+        // The rotation is not reset, because PD may keep naming the old leader for a long time.
         same.leader = leader === undefined ? same.leader : findPeer(same.region, leader.id);
         return same;
       }
@@ -129,7 +129,7 @@ export class RegionCache {
     return entry;
   }
 
-  /** Forgets the entry, so that the next look-up asks the placement service and takes whatever it says. */
+  /** Removes the entry, so that the next lookup asks PD and accepts whatever it returns. */
   drop(entry: CachedRegion): void {
     if (!entry.inCache) {
       return;
@@ -139,7 +139,7 @@ export class RegionCache {
     this.#byStart.delete(entry.region.range.start);
   }
 
-  /** A store named the leader. False if the peer is unknown to the cached region, which then needs a reload. */
+  /** Records the leader that a store named. Returns false if the cached region lacks that peer; the entry then needs a reload. */
   setLeader(entry: CachedRegion, leader: Peer): boolean {
     const peer = findPeer(entry.region, leader.id);
     if (peer === undefined) {
@@ -152,7 +152,7 @@ export class RegionCache {
     return true;
   }
 
-  /** The leader is not where it was thought to be and nobody said where it is. */
+  /** Records that the cached leader is wrong and that the new one is unknown. */
   forgetLeader(entry: CachedRegion): void {
     entry.leader = undefined;
     entry.rotation++;
@@ -161,7 +161,7 @@ export class RegionCache {
     }
   }
 
-  /** Learns from a refusal with `EpochNotMatch`; `answeredBy` is the store that sent it. */
+  /** Updates the cache from an `EpochNotMatch` error. `answeredBy` is the store that sent it. */
   learnEpochs(entry: CachedRegion, current: readonly Region[], answeredBy: StoreId): EpochLesson {
     if (current.length === 0) {
       this.drop(entry);
@@ -179,7 +179,7 @@ export class RegionCache {
     for (const region of current) {
       const before = this.#byId.get(region.id);
       const isKnown = before !== undefined && epochsEqual(before.region.epoch, region.epoch);
-      // The store that answered leads its own region of old, so most likely its parts as well.
+      // The store that answered was the leader of the old region, so it is most likely the leader of its parts as well.
       const leader = isKnown ? undefined : findPeerOnStore(region, answeredBy);
       inserted = this.insert(region, leader) !== undefined || inserted;
     }
@@ -202,7 +202,10 @@ export class RegionCache {
     return found;
   }
 
-  /** Second chance: walks on from where the last round stopped and drops the first entry not used since the round before. */
+  /**
+   * Evicts one entry with the second-chance algorithm: continues from where the last round stopped, and drops the first entry that
+   * has not been used since it was last examined.
+   */
   #evict(keep: CachedRegion): void {
     let victim: CachedRegion | undefined;
     for (let step = 0; step < EVICTION_STEPS_MAX; step++) {

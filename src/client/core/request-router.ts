@@ -1,7 +1,7 @@
 /**
- * Brings calls to the region they belong to, until one store answers or the deadline passes. Owns routing, the
- * treatment of every region error (wire-protocol rules of errorpb.Error) and the life of calls. Two rules above all:
- * a call ends exactly once, no later than its deadline; a write whose fate is unknown is never sent again.
+ * Routes each call to its region and retries it until a store answers or the deadline passes. The router is responsible for
+ * routing, for handling every region error (by the wire-protocol rules of errorpb.Error) and for the lifecycle of calls. It keeps
+ * two main rules: a call ends exactly once, no later than its deadline, and a write whose outcome is unknown is never sent again.
  *
  *   start ─► routing ─► connecting/queued ─► in-flight ─► answered
  *              ▲                 │ unsent        │ refused, or lost and not a write
@@ -58,7 +58,7 @@ export interface RequestRouterOptions {
 
 /** The region a batch was grouped by has changed: the caller must group its keys again. */
 export class RegroupSignal extends Error {
-  /** Why the last try failed, if there was one. */
+  /** The reason why the last attempt failed, if there was one. */
   override readonly cause: unknown;
 
   constructor(cause: unknown) {
@@ -67,7 +67,7 @@ export class RegroupSignal extends Error {
   }
 }
 
-/** Longest wait a busy server may ask for, ms. */
+/** The maximum delay that a busy server may ask for, in ms. */
 const BUSY_HINT_MS_MAX = 1000;
 export class RequestRouter implements StoreConnOwner {
   readonly locator: Locator;
@@ -83,7 +83,7 @@ export class RequestRouter implements StoreConnOwner {
   #closed: ClientClosedError | undefined;
   #onIdle: (() => void)[] = [];
 
-  /** Stores whose address answered for another cluster the last time it answered. */
+  /** The stores whose address last answered as a member of another cluster. */
   readonly #foreignStores = new Set<StoreId>();
 
   constructor(options: RequestRouterOptions) {
@@ -110,7 +110,7 @@ export class RequestRouter implements StoreConnOwner {
     });
   }
 
-  /** Calls accepted and not yet ended. */
+  /** The number of calls that were accepted and have not ended yet. */
   get active(): number {
     return this.#active;
   }
@@ -154,12 +154,12 @@ export class RequestRouter implements StoreConnOwner {
     this.#closed ??= new ClientClosedError('the client is closed');
   }
 
-  /** Ends every call now. */
+  /** Cancels all calls immediately. */
   destroy(): void {
     this.stopAccepting();
     this.locator.stop();
     this.#pool.close(this.#closed);
-    // What the connections did not hand back waits for a route, a delay or nothing at all.
+    // The calls that the connections did not hand back are waiting for a route, for a backoff delay or only for their deadline.
     this.#deadlines.drain().forEach((call) => this.#fail(call, this.#closedError(call, false)));
   }
 
@@ -201,7 +201,7 @@ export class RequestRouter implements StoreConnOwner {
     this.#pool.conn(peer.storeId).enqueue(call);
   }
 
-  /** Where to send a call now; undefined if no store of the region can be reached. */
+  /** Chooses the peer to send a call to. Returns undefined if no store of the region is reachable. */
   #choosePeer(entry: CachedRegion, call: Call): Peer | undefined {
     const { leader } = entry;
     if (call.read === 'follower') {
@@ -240,7 +240,7 @@ export class RequestRouter implements StoreConnOwner {
     return followers.length === 0 ? undefined : this.#env.rng.pick(followers);
   }
 
-  /** Certificates that no store of the region takes do not become better by waiting. */
+  /** Returns a TLS error if the stores of all voters failed with one, because waiting does not fix that. */
   #tlsErrorOfAll(entry: CachedRegion): TlsError | undefined {
     const errors = entry.region.peers
       .filter(({ role }) => isVoterRole(role))
@@ -273,7 +273,7 @@ export class RequestRouter implements StoreConnOwner {
       case 'refused':
         this.#onRefused(call, entry, reply.error);
         if (reply.error.type === 'maintenance') {
-          // Last, because the listener may abort the call.
+          // This comes last because the listener may abort the call.
           this.#notices?.tell(reply.error);
         }
         return;
@@ -291,7 +291,7 @@ export class RequestRouter implements StoreConnOwner {
         if (this.#foreignStores.size > 0 && peer !== undefined) {
           this.#foreignStores.delete(peer.storeId);
         }
-        // An answer proves who leads, unless any replica may serve.
+        // An answer proves that this peer is the leader, unless any replica was allowed to serve the call.
         if (call.read === 'leader' && peer !== undefined && entry.leader !== peer && entry.inCache) {
           this.cache.setLeader(entry, peer);
         }
@@ -313,7 +313,7 @@ export class RequestRouter implements StoreConnOwner {
     this.#retryAfterFailure(call, cause);
   }
 
-  /** Ends it as its deadline would, but now: the caller can do something else, and its memory is free. */
+  /** Fails the call now instead of at its deadline, so that the caller can do something else and the call's memory is freed. */
   onTooLate(call: Call): void {
     const { phase, attempts, timeoutMs, cause } = call;
     const text = `${call.describe()} would take longer than ${Math.round(timeoutMs)} ms and was not sent: ${call.where()} is overloaded`;
@@ -360,7 +360,7 @@ export class RequestRouter implements StoreConnOwner {
     }
   }
 
-  /** Tells of a command that had been sent. */
+  /** Emits the trace event for a command that was sent. */
   #traceRpc(call: Call, outcome: string, message: string): void {
     if (this.#tracer?.isHeard !== true) {
       return;
@@ -431,11 +431,11 @@ export class RequestRouter implements StoreConnOwner {
       return;
     }
     if (call.read === 'follower') {
-      // Whatever kept the follower from serving, the leader decides.
+      // Whatever the follower's reason for refusing was, the retry goes to the leader.
       call.read = 'leader';
     }
     if (!entry.inCache) {
-      // Another call has learnt better meanwhile.
+      // The entry has been replaced or dropped in the meantime, so the call needs a new route.
       this.#retryNow(call, cause);
       return;
     }
@@ -510,7 +510,10 @@ export class RequestRouter implements StoreConnOwner {
     this.#retryLater(call, cause, 0);
   }
 
-  /** A store does not have the replica. While the placement service is down, the other replicas are the only source. */
+  /**
+   * Handles a store that does not have the replica. While PD is down the entry is kept, because only the other replicas can supply
+   * a route.
+   */
   #distrustRoute(call: Call, entry: CachedRegion, peer: Peer): void {
     if (!this.locator.isPdDown) {
       this.cache.drop(entry);
@@ -543,7 +546,7 @@ export class RequestRouter implements StoreConnOwner {
     this.#retryLater(call, cause, 0);
   }
 
-  /** Many calls fail together when a leader goes; only the first of them moves on to the next replica. */
+  /** Moves on to the next replica. Many calls fail together when a leader is lost, so only the first of them advances the rotation. */
   #tryNextReplica(call: Call, entry: CachedRegion, asked: Peer): void {
     const { leader } = entry;
     const isStillBelieved = leader !== undefined && leader.id !== asked.id && this.#pool.isAvailable(leader.storeId);
@@ -554,7 +557,7 @@ export class RequestRouter implements StoreConnOwner {
 
   // -------------------------------------------------------------------------------------------------------- retries
 
-  /** For refusals that named a better route. */
+  /** Retries without a delay. This is for refusals that named a better route. */
   #retryNow(call: Call, cause: unknown): void {
     if (call.immediate >= IMMEDIATE_RETRIES_MAX) {
       this.#retryLater(call, cause, 0);
@@ -590,7 +593,7 @@ export class RequestRouter implements StoreConnOwner {
     );
   }
 
-  // --------------------------------------------------------------------------------------------------------- endings
+  // --------------------------------------------------------------------------------------------------------- completion
 
   #onDeadline(call: Call): void {
     const { phase } = call;

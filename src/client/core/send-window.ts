@@ -1,19 +1,19 @@
 /**
- * What is sent to a store that gets more than it can take. In a plain queue every call would leave just before its
- * deadline: the store would work for callers who have given up, and their writes would end with an open outcome.
+ * Limits what is sent to an overloaded store. With a plain queue every call would be sent just before its deadline: the store would
+ * work for callers that have given up, and their writes would end with an unknown outcome.
  */
 import { MIB } from '../../base/units.ts';
 import type { Call } from './call.ts';
 
-/** More than this only waits in the store, where it cannot be taken back. */
+/** The limit of bytes in flight. Anything more would only queue in the store, where it cannot be cancelled. */
 const IN_FLIGHT_BYTES: number = 4 * MIB;
-/** So many may always be under way, or a few for a region without a majority would hold up all others. */
+/** This many calls may always be in flight. Otherwise a few calls to a region without a majority would block all others. */
 const IN_FLIGHT_MIN = 256;
-/** Calls over which the mean size is taken. */
+/** The number of calls over which the mean size is computed. */
 const SIZE_SAMPLES = 64;
-/** A slow answer counts for one to two such spans. */
+/** A slow response is remembered for one to two periods of this length. */
 const MEMORY_MS = 2_000;
-/** Of its deadline: an answer that takes longer shows that too much waits in the store. */
+/** A response that takes longer than this fraction of its timeout shows that too much is queued in the store. */
 const SLOW_SHARE = 1 / 4;
 const OPENING_MIN = 1 / 16;
 const OPENING_GROWTH = 1.25;
@@ -24,9 +24,9 @@ export class SendWindow {
   #spanEndMs = 0;
   #slowestMs = 0;
   #slowestBeforeMs = 0;
-  /** Until then the store counts as overloaded, because a call was left unsent. */
+  /** The store counts as overloaded until this time, because a call was dropped without being sent. */
   #shedsUntilMs = 0;
-  /** The share of the limits that is used, and when it was last halved. */
+  /** The fraction of the limits that may be used, and the time at which it was last halved. */
   #opening = 1;
   #narrowedMs = 0;
 
@@ -45,7 +45,7 @@ export class SendWindow {
     this.#meanBytes += (bytes - this.#meanBytes) / SIZE_SAMPLES;
   }
 
-  /** The call was answered, or given up. */
+  /** Records that the call was answered or abandoned. */
   noteEnded({ sentMs }: Call, nowMs: number): void {
     if (nowMs >= this.#spanEndMs) {
       this.#slowestBeforeMs = nowMs < this.#spanEndMs + MEMORY_MS ? this.#slowestMs : 0;
@@ -57,8 +57,8 @@ export class SendWindow {
   }
 
   /**
-   * An answer has come while others wait for room; the window is halved at most once in a round trip. Calls that got no answer
-   * say nothing about load: their region may have no majority.
+   * Records a response that arrived while other calls were waiting for the window. A slow response halves the window, at most once
+   * per round trip. Calls that got no response say nothing about load, because their region may have no majority.
    */
   noteAnsweredInCrowd({ sentMs, timeoutMs }: Call, nowMs: number): void {
     if (nowMs - sentMs > SLOW_SHARE * timeoutMs && sentMs >= this.#narrowedMs) {
@@ -68,13 +68,13 @@ export class SendWindow {
   }
 
   /**
-   * Whether a call is better given up, unsent, because its answer might come too late.
-   * @param waiting calls behind it: as long as they all have room, nobody gains by that
+   * Whether a call should be dropped without being sent, because its response might arrive too late.
+   * @param waiting the number of calls queued after it; as long as they all fit into the window, dropping it gains nothing
    */
   isTooLate({ dueMs, timeoutMs }: Call, nowMs: number, inFlight: number, waiting: number): boolean {
-    // While calls are lost anyway it is better those that have waited: the others keep time for a stall of the store.
+    // While calls are being shed anyway, drop those that have waited, so that the others have enough time left to survive a stall.
     const neededMs = nowMs < this.#shedsUntilMs ? Infinity : 2 * Math.max(this.#slowestMs, this.#slowestBeforeMs);
-    // Fresh calls always leave, however slow the store was.
+    // A call that has only just started is always sent, however slow the store has been.
     const isLate = dueMs - nowMs < Math.min(neededMs, 0.75 * timeoutMs) && !this.hasRoom(inFlight + waiting);
     if (isLate) {
       this.#shedsUntilMs = nowMs + MEMORY_MS;

@@ -1,7 +1,7 @@
 /**
- * The connection to one store: a health probe first, then one stream on which everything issued in one turn of the
- * event loop leaves together. Must never decide where a command goes or whether it is tried again; it tells its owner
- * how each ended: answered, never sent, or sent without an answer.
+ * The connection to one store. It runs a health probe first, and then opens one stream on which all commands issued in one turn of
+ * the event loop are sent together. It must never decide where a command goes or whether it is retried. It only tells its owner how
+ * each command ended: answered, never sent, or sent without an answer.
  *
  *        first call            probe served                     stream ends, answers stop
  *   idle ──────────► connecting ────────────► open ───────────────────────────────────► down
@@ -9,8 +9,8 @@
  *                        └──────────────► down ◄── failed ── probing ◄───────────────────┘
  *                                                              └── served ──► open
  *
- * Calls are accepted while idle, connecting and open. A message is only handed to a stream whose connection a probe
- * has just shown to work, so that "sent" is rarely said of a write that never left this process.
+ * Calls are accepted in the states idle, connecting and open. A message is written to a stream only after a probe has shown that
+ * the connection works, so that a write that never left this process is rarely reported as sent.
  */
 import { BoundedQueue } from '../../base/bounded-queue.ts';
 import type { StoreId } from '../../base/ids.ts';
@@ -43,30 +43,30 @@ import {
   probeHealth,
 } from './wire.ts';
 
-/** Calls taken back while queued are swept out once there are more of them than this and than calls still wanted. */
+/** Released calls are removed from the queue once they outnumber both this limit and the calls that are still wanted. */
 const RELEASED_MAX = 256;
 
 /**
- * So many reads leave for an idle store before the turn is over, or client and store would only ever work in turns. Writes
- * stay together: each message of them costs a sync on every replica.
+ * When this many reads are queued for an idle store, they are sent before the event loop turn ends. Otherwise the client and the
+ * store would never work in parallel. Writes stay together, because each message of writes costs a sync on every replica.
  */
 const READS_AHEAD = 32;
 
-/** Time by which the transport's deadline of a unary call comes after the call's own. */
+/** The transport's deadline of a unary call is this much later than the call's own deadline. */
 const UNARY_MARGIN_MS = 100;
 
 export type ClientEnv = Pick<Env, 'clock' | 'rng' | 'net' | 'log'> & { readonly telemetry?: Telemetry };
 
-/** Who hears how calls ended. Every call given to `enqueue` comes back exactly once unless it is released before. */
+/** Receives the outcome of calls. Every call given to `enqueue` is reported exactly once, unless it is released first. */
 export interface StoreConnOwner {
   onReply(call: Call, reply: Reply): void;
   /** The store certainly never saw the call. */
   onUnsent(call: Call, cause: unknown): void;
   /** The call was sent and no answer will come. */
   onLost(call: Call, cause: unknown): void;
-  /** The store gets more than it can take, and the call is not sent because the answer would come too late. */
+  /** The store is overloaded, and the call is not sent because the answer would come too late. */
   onTooLate(call: Call): void;
-  /** `host:port` of the store; `refresh` says that the one given last time did not work. */
+  /** Returns the `host:port` of the store. `refresh` means that the address returned last time did not work. */
   addressOf(store: StoreId, refresh: boolean): Promise<string>;
 }
 
@@ -74,7 +74,7 @@ export interface StoreConnOptions {
   readonly env: ClientEnv;
   readonly storeId: StoreId;
   readonly maxInFlight: number;
-  /** Upper bound of calls the owner has at all. */
+  /** The maximum number of calls that the owner has in total. */
   readonly queueMax: number;
   readonly tracer?: Tracer | undefined;
   readonly clusterId: () => string;
@@ -85,7 +85,7 @@ type State =
   | { readonly type: 'idle' }
   | { readonly type: 'connecting' }
   | { readonly type: 'open'; readonly channel: Channel }
-  /** Silent, but not broken: writes that were sent still wait for their answers, everything else goes elsewhere. */
+  /** The store is unresponsive, but the connection is intact. Sent writes keep waiting for their answers; other calls are rerouted. */
   | { readonly type: 'stalled'; readonly channel: Channel; readonly cause: unknown }
   | { readonly type: 'down'; readonly untilMs: number; readonly attempt: number; readonly cause: unknown }
   | { readonly type: 'probing'; readonly attempt: number; readonly cause: unknown }
@@ -107,21 +107,21 @@ export class StoreConn {
   #isClusterConfirmed = false;
   /** Why the address is wrong. The connection is closed once everything in flight has been answered. */
   #distrust: { readonly cause: unknown } | undefined;
-  /** What calls have created for the current channel, by the function that created it. */
+  /** The objects that calls have created for the current channel, keyed by the function that created each. */
   readonly #shared = new Map<unknown, unknown>();
   readonly #queue: BoundedQueue<Call>;
   #inFlight = new Map<number, Call>();
   #sentSinceCopy = 0;
   #nextRequestId = 1;
-  /** Calls in the queue that their owner took back, at most. */
+  /** An upper bound on the number of calls in the queue that the owner has released. */
   #released = 0;
   #flushScheduled = false;
-  /** Queued since the last write or flush. */
+  /** The number of reads queued since the last write or flush. */
   #readsInRow = 0;
   #lastHeardMs = 0;
   #stallTimer: TimerId | undefined;
   #stallProbeRuns = false;
-  /** Calls that the store holds back until something changes: however many, they keep no other call waiting. */
+  /** The number of long polls, which the store holds until something changes. They do not count against the send window. */
   #awaitingChanges = 0;
 
   constructor(options: StoreConnOptions) {
@@ -148,7 +148,7 @@ export class StoreConn {
     return this.#address;
   }
 
-  /** Why the store is not available; undefined while it is. */
+  /** The reason why the store is unavailable, or undefined while it is available. */
   get downCause(): unknown {
     const { type } = this.#state;
     return type === 'down' || type === 'probing' || type === 'stalled' ? this.#state.cause : undefined;
@@ -175,7 +175,7 @@ export class StoreConn {
     }
   }
 
-  /** The owner ends the call by itself (deadline, abort), before changing its phase; a late answer is dropped. */
+  /** Called when the owner ends a call itself (deadline, abort), before it changes the call's phase. A late answer is dropped. */
   release(call: Call): void {
     if (call.phase === 'in-flight') {
       this.#noteEnded(call, this.#env.clock.monoMs());
@@ -198,7 +198,7 @@ export class StoreConn {
     }
   }
 
-  /** Probes a store that is down, once its delay is over. Called by whoever would like to use it. */
+  /** Probes a store that is down, once its backoff delay has passed. The router calls this when it wants to use the store. */
   probeIfDue(): void {
     if (this.#state.type === 'down' && this.#env.clock.monoMs() >= this.#state.untilMs) {
       const { attempt, cause } = this.#state;
@@ -235,7 +235,7 @@ export class StoreConn {
         return;
       }
       this.#address = address;
-      // A fresh channel for every try: the transport's own reconnect delays must not add to ours.
+      // Every attempt uses a new channel, so that the transport's own reconnect delays do not add to ours.
       channel = this.#env.net.dial(address);
       await this.#probe(channel, Math.min(PROBE_TIMEOUT_MS * Math.max(1, attempt), PROBE_TIMEOUT_MS_MAX));
     } catch (cause) {
@@ -270,8 +270,8 @@ export class StoreConn {
   }
 
   /**
-   * The store does not answer, not even a probe. Reads are asked elsewhere; a write that was sent can only be answered
-   * here, and giving the connection up would make its outcome unknown before its deadline.
+   * Handles a store that does not respond, not even to a probe. Reads are retried elsewhere. A write that was sent can only be
+   * answered on this connection, and closing it would make the write's outcome unknown before its deadline.
    */
   #stall(channel: Channel, cause: unknown): void {
     this.#env.log.warn(
@@ -299,7 +299,7 @@ export class StoreConn {
     }
   }
 
-  /** Every answer counts, on the stream or to a call of its own. */
+  /** Records that the store has responded, either on the stream or to a unary call. */
   #onHeard(): void {
     this.#lastHeardMs = this.#env.clock.monoMs();
     if (this.#state.type === 'stalled') {
@@ -314,7 +314,7 @@ export class StoreConn {
     this.#flush();
   }
 
-  /** Nothing can be sent now. Everything held goes back to the owner, who finds other routes. */
+  /** Marks the store as down and hands all calls back to the owner, which finds other routes. */
   #goDown(cause: unknown, attempt: number): void {
     const ceiling = backoffCeilingMs(attempt, STORE_BACKOFF_CAP_MS);
     const untilMs = this.#env.clock.monoMs() + (ceiling / 2) * (1 + this.#env.rng.float());
@@ -351,7 +351,7 @@ export class StoreConn {
     this.#returnCalls(lost, cause);
   }
 
-  /** Hands back sent calls that will get no answer here, and everything that was not sent yet. */
+  /** Hands back the sent calls that will get no answer here, and all calls that have not been sent yet. */
   #returnCalls(lost: readonly Call[], cause: unknown): void {
     const unsent = this.#queue.drain().filter((call) => this.#isHeld(call));
     this.#released = 0;
@@ -399,8 +399,9 @@ export class StoreConn {
   }
 
   /**
-   * Once a map has reached V8's old generation, the tables that it leaves behind keep answered calls alive until the next full
-   * collection, and every small one takes ten times as long. A copy is young again.
+   * Replaces the map of in-flight calls with a copy from time to time. Once a map has reached V8's old generation, its discarded
+   * hash tables keep answered calls alive until the next full collection, and every minor collection takes ten times as long. A
+   * copy starts in the young generation again.
    */
   #keepYoung(): void {
     if (++this.#sentSinceCopy > 16 * this.#inFlight.size) {
@@ -496,7 +497,7 @@ export class StoreConn {
     try {
       decodeReplies(message, this.#callOf, this.#onReply);
     } catch (cause) {
-      // The rest of the stream cannot be trusted; what was sent is lost.
+      // The rest of the stream cannot be trusted, so the calls in flight are reported as lost.
       this.#goDown(cause, 0);
       return;
     }
@@ -537,7 +538,7 @@ export class StoreConn {
     transport: Extract<CallKind['transport'], { type: 'unary' }>,
   ): Promise<void> {
     const id = call.requestId;
-    // The call's own deadline comes first and words the error.
+    // The call's own deadline expires first, so that it determines the error message.
     const timeoutMs = Math.max(0, Math.ceil(call.dueMs - this.#env.clock.monoMs())) + UNARY_MARGIN_MS;
     const awaiting = Number(call.kind.isLongPoll === true);
     this.#awaitingChanges += awaiting;
@@ -586,7 +587,7 @@ export class StoreConn {
     }
   }
 
-  /** While answers are owed, silence leads to a probe, and a failed probe to giving the connection up. */
+  /** Arms the stall timer while calls are in flight. If the store sends nothing it is probed, and a failed probe marks it as stalled. */
   #watchForStall(): void {
     if (this.#stallTimer === undefined && this.#inFlight.size > 0) {
       this.#lastHeardMs = Math.max(this.#lastHeardMs, this.#env.clock.monoMs());
@@ -642,7 +643,7 @@ export class StoreConn {
   }
 }
 
-/** Statuses with which a server turns a call away before it does anything. */
+/** Whether the status is one with which a server rejects a call before it executes anything. */
 function isRefusal(error: RpcError): boolean {
   return (
     error.status === RpcStatus.INVALID_ARGUMENT ||

@@ -57,7 +57,7 @@ export function refuseAmbiguity(what: string, object: object, alternatives: read
   }
 }
 
-/** Returns a switch of the options. Other values are refused, because `1` or `'true'` would be taken as off. */
+/** Returns the value of a boolean option. Other truthy values are refused, because `1` or `'true'` would be treated as false. */
 export function requireFlag(value: unknown, name: string): boolean {
   if (value !== true && Boolean(value)) {
     throw new InvalidArgumentError(`${name} must be true or false, but it is a value of type ${typeof value}`);

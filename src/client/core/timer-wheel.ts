@@ -1,20 +1,20 @@
 /**
- * Deadlines of many calls with one timer (hashed timing wheel, Varghese and Lauck 1987). Adding and removing cost a
- * few assignments; the platform timer is set only for the earliest slot in use, so that an idle client has none.
+ * Tracks the deadlines of many calls with one timer (hashed timing wheel, Varghese and Lauck 1987). Adding or removing an item
+ * costs a few assignments. The platform timer is set only for the earliest slot in use, so an idle client has no timer.
  */
 import type { Clock, TimerId } from '../../env/clock.ts';
 
-/** What can wait in a wheel. The fields belong to the wheel. */
+/** An item that can wait in a wheel. The wheel manages these fields. */
 export interface WheelItem {
-  /** Moment on the monotonic clock, ms. Must not change while the item is in the wheel. */
+  /** The due time on the monotonic clock, in ms. It must not change while the item is in the wheel. */
   dueMs: number;
-  /** -1 while the item is in no wheel. */
+  /** The item's slot, or -1 while the item is not in a wheel. */
   wheelSlot: number;
   wheelPrevious: WheelItem | undefined;
   wheelNext: WheelItem | undefined;
 }
 
-/** Width of one slot, ms: how much later than its due moment an item may be served because others share the timer. */
+/** The width of one slot, in ms. An item may fire up to this much after its due time, because items share the timer. */
 const SLOT_MS = 4;
 const SLOTS = 2048;
 
@@ -25,9 +25,9 @@ export class TimerWheel<T extends WheelItem> {
   readonly #slots: (T | undefined)[] = new Array<T | undefined>(SLOTS).fill(undefined);
   #count = 0;
   #timer: TimerId | undefined;
-  /** Tick (multiple of SLOT_MS) for which the timer is set. */
+  /** The tick (in units of SLOT_MS) for which the timer is set. */
   #armedTick = Infinity;
-  /** All slots of ticks up to this one have been served. */
+  /** The slots of all ticks up to this one have been processed. */
   #servedTick: number;
 
   constructor(clock: Clock, tag: string, onDue: (item: T) => void) {
@@ -129,7 +129,7 @@ export class TimerWheel<T extends WheelItem> {
     this.#armNext();
   };
 
-  /** Wakes at the next slot in use, even if its items are due only in a later round of the wheel. */
+  /** Sets the timer for the next slot in use, even if its items are due only in a later revolution of the wheel. */
   #armNext(): void {
     if (this.#count === 0) {
       return;

@@ -1,66 +1,66 @@
 /**
- * What a client does on its way to an answer, told to whoever asked for it with the option `onTrace`: which calls went
- * where and how they ended, what is tried again and why, who leads the placement service. The same goes to the
- * telemetry of the process. Nothing is put together while nobody listens.
+ * Reports what a client does to the `onTrace` hook: which calls were sent where and how they ended, what is retried and why, and
+ * which member is the PD leader. The same events go to the telemetry of the process. No events are built while there is no
+ * listener.
  */
 import type { ClientEnv } from './store-conn.ts';
 import { briefOf } from './errors.ts';
 import { RpcError, RpcStatus } from '../../env/net.ts';
 
 interface TraceEventBase {
-  /** When it was over, ms since the client was made. */
+  /** The time at which the event ended, in ms since the client was created. */
   readonly atMs: number;
 }
 
-/** One message to a server and what came back. Commands to stores that share a stream are told one by one. */
+/** One request to a server and its result. Commands that share a stream to a store are reported individually. */
 export interface RpcTraceEvent extends TraceEventBase {
   readonly type: 'rpc';
-  /** Full name, such as `/tikvpb.Tikv/RawGet`. */
+  /** The full name of the method, such as `/tikvpb.Tikv/RawGet`. */
   readonly method: string;
-  /** `host:port` */
+  /** The server's address, as `host:port`. */
   readonly endpoint: string;
   readonly durationMs: number;
   /** `ok`, the code of a region error, or the name of a gRPC status in capitals. */
   readonly outcome: string;
-  /** Empty unless it failed. */
+  /** The error message. It is empty unless the request failed. */
   readonly message: string;
   readonly storeId: number | undefined;
   readonly regionId: number | undefined;
-  /** Tries of the same call before this one. */
+  /** The number of earlier attempts of the same call. */
   readonly retries: number;
 }
 
-/** Something is tried again after `delayMs`. */
+/** An operation will be retried after `delayMs`. */
 export interface RetryTraceEvent extends TraceEventBase {
   readonly type: 'retry';
-  /** For example `get of "k"`. */
+  /** A description of the operation, for example `get of "k"`. */
   readonly what: string;
-  /** Tries so far. */
+  /** The number of attempts so far. */
   readonly attempts: number;
   readonly delayMs: number;
   readonly reason: string;
 }
 
-/** Another member of the placement service is asked from now on. */
+/** The client has found a new PD leader and sends its PD requests there from now on. */
 export interface LeaderTraceEvent extends TraceEventBase {
   readonly type: 'leader';
-  /** `host:port` */
+  /** The leader's address, as `host:port`. */
   readonly endpoint: string;
 }
 
 export type TraceEvent = RpcTraceEvent | RetryTraceEvent | LeaderTraceEvent;
 
-/** Called synchronously; what it throws is logged and forgotten. */
+/** The hook is called synchronously. An exception that it throws is logged and otherwise ignored. */
 export type TraceHook = (event: TraceEvent) => void;
 
-/** The asynchronous context of a caller. Calls share streams, so their answers arrive in that of somebody else. */
+/** The asynchronous context of a caller. Calls share streams, so an answer may arrive in the context of another caller. */
 export interface Scope {
   runInAsyncScope(run: () => void): void;
 }
 
-/** Listeners of a real process, who may come and go at any time. */
+/** The telemetry listeners of a real process, which may subscribe and unsubscribe at any time. */
 export interface Telemetry {
-  /** Nothing else is called while this is false. */
+  /** Whether there is a listener. No method of this interface is called while this is false. */
   readonly isHeard: boolean;
   request<R>(operation: string, start: () => Promise<R>): Promise<R>;
   scope(): Scope;
@@ -88,7 +88,7 @@ export class Tracer {
     return this.#hook !== undefined || this.#env.telemetry?.isHeard === true;
   }
 
-  /** @param scope of the call that it belongs to, if that is not the present one */
+  /** @param scope the asynchronous context of the call that the event belongs to, if it is not the current one */
   emit(untimed: Untimed<TraceEvent>, scope?: Scope): void {
     if (scope !== undefined) {
       scope.runInAsyncScope(() => this.emit(untimed));
@@ -106,7 +106,7 @@ export class Tracer {
     }
   }
 
-  /** Runs a call of its own and tells how it ended. */
+  /** Runs a unary call and emits an event with its outcome. */
   async call<R>(what: { readonly method: string; readonly endpoint: string }, run: () => Promise<R>): Promise<R> {
     if (!this.isHeard) {
       return run();
@@ -134,7 +134,7 @@ export class Tracer {
   }
 }
 
-/** The word for a failed call. */
+/** Returns the `outcome` of the trace event for a failed call. */
 export function outcomeOf(cause: unknown): string {
   if (cause instanceof RpcError) {
     return STATUS_NAMES.get(cause.status) ?? String(cause.status);

@@ -1,7 +1,7 @@
 /**
- * What the execution of an admin command starts from and what it answers. Each folder executes its own commands: it computes
- * the new descriptor, writes region records into the apply batch and says what the replica must know. A refused command
- * leaves the batch untouched. Where going on could corrupt data the store stops (`ctx.abort`).
+ * The input and the result of executing an admin command. Each folder executes its own commands: it computes the new descriptor,
+ * writes region records into the apply batch and returns what the replica must know. A refused command leaves the batch untouched.
+ * If continuing could corrupt data, the store stops (`ctx.abort`).
  */
 import { type PeerId, regionId } from '../../base/ids.ts';
 import type { Stamp } from '../../codec/command.ts';
@@ -33,20 +33,20 @@ export interface AdminInput {
   readonly batch: WriteBatch;
   /** The epoch with which the command was proposed. */
   readonly epoch: RegionEpoch;
-  /** The replica's part in consistency checks. */
+  /** The replica's own state for consistency checks. */
   readonly hash: OwnHash;
-  /** Time that the entry brings; undefined in format 1. */
+  /** The time that the entry carries. It is undefined in format 1. */
   readonly stamp: Stamp | undefined;
 }
 
 export type AdminExecution =
-  /** The command reads the engine or needs an exact index: write what is pending and come again. */
+  /** The command reads the engine or needs an exact index: write what is pending, then execute the command again. */
   | { readonly type: 'flush-first' }
-  /** CommitMerge, first pass: ask the source to complete its log, wait until it releases this region, come again. */
+  /** CommitMerge, first pass: ask the source to complete its log, wait until it releases this region, then execute it again. */
   | { readonly type: 'wait-for-source'; readonly request: CatchUpLogs }
   /** VerifyHash after a reload: wait until this replica has hashed its own data, and execute the command again. */
   | { readonly type: 'wait-for-hash' }
-  /** No effect, on all replicas alike. */
+  /** The command has no effect. All replicas refuse it alike. */
   | { readonly type: 'refused'; readonly error: RegionError; readonly refusal?: AdminRefusal }
   | {
       readonly type: 'applied';
@@ -54,7 +54,7 @@ export type AdminExecution =
       readonly isMerging: boolean;
       readonly applyState: ApplyState;
       readonly result: ExecResult | undefined;
-      /** Resulting regions for whoever proposed the command. */
+      /** The resulting regions, which are returned to the proposer of the command. */
       readonly regions: readonly Region[];
       /** Clean tasks to start once the batch is durable. */
       readonly cleanTasks: readonly number[];
@@ -82,7 +82,7 @@ export function applied(input: AdminInput, change: Partial<Applied>): Applied {
   };
 }
 
-/** The apply state of a command that counts as a commit: one that changes where keys are written from now on. */
+/** Returns the apply state for a command that counts as a commit, which is one that changes where keys are written from now on. */
 export const committed = ({ applyState }: AdminInput, commitTs: bigint): { readonly applyState: ApplyState } => ({
   applyState: { ...applyState, maxTs: commitTs },
 });

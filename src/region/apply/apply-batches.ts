@@ -1,6 +1,6 @@
 /**
- * The batches of one applier: effects of executed entries collect in one, and several with plain writes may be on their way
- * to the disk at once. Later entries read through the buffers of those.
+ * The write batches of one applier. The effects of executed entries collect in one pending batch, and several batches of plain
+ * writes may be in flight to the disk simultaneously. Later entries read through the buffers of those batches.
  */
 import type { RegionId } from '../../base/ids.ts';
 import { NO_ITEMS, withItem, withoutFirst } from '../../base/short-list.ts';
@@ -14,28 +14,28 @@ import type { StoreContext } from '../context.ts';
 import type { EntryOutcome, ExecResult, PendingProposal } from '../messages.ts';
 import { WriteBuffer } from '../write/buffer.ts';
 
-/** Batches of plain writes on their way to the disk at once. */
+/** The maximum number of batches of plain writes in flight. */
 const FLIGHTS_MAX = 8;
-/** Later plain writes join a batch that has not left yet, until it holds this much. */
+/** Later plain writes join a batch that has not been submitted yet, until it holds this many bytes. */
 const JOINED_BYTES_MAX: number = MIB;
 
-/** Effects of executed entries that are not handed to the engine yet. */
+/** The effects of executed entries that have not been handed to the engine yet. */
 export interface Pending {
   readonly batch: WriteBatch;
   readonly writes: WriteBuffer;
   readonly outcomes: { readonly proposal: PendingProposal; readonly outcome: EntryOutcome }[];
   readonly results: ExecResult[];
   readonly cleanTasks: number[];
-  /** Records of the history; changes in the order of their keys. */
+  /** The records for the change history, in the order of their keys. */
   readonly changes: StoredChange[];
   entries: number;
-  /** Bytes of region records in `batch`. */
+  /** The size of the region records in `batch`, in bytes. */
   adminBytes: number;
-  /** Keys that a delete-range removed. */
+  /** The number of keys that a delete-range removed. */
   keysDeleted: number;
 }
 
-/** A batch on its way to the disk. */
+/** A batch that is being written to disk. */
 export interface Flight {
   readonly number: number;
   readonly pending: Pending;
@@ -57,14 +57,14 @@ function drain({ writes, changes }: Pending, batch: WriteBatch): void {
 export class ApplyBatches {
   readonly #ctx: StoreContext;
   readonly #regionId: RegionId;
-  /** Plain writes, oldest first. */
+  /** The in-flight batches of plain writes, oldest first. */
   #flights: readonly PlainFlight[] = NO_ITEMS;
-  /** The last of them, until it leaves. */
+  /** The newest of those batches, until it is submitted to the engine. */
   #open: PlainFlight | undefined;
-  /** Made when it is needed: most regions rest. */
+  /** The pending batch. It is created on demand, because most regions are idle. */
   #pending: Pending | undefined;
   #number = 0;
-  /** Of the newest batch whose end was reported. */
+  /** The number of the newest batch whose completion was reported. */
   #reported = 0;
   #isGivenUp = false;
 
@@ -87,13 +87,13 @@ export class ApplyBatches {
     };
   }
 
-  /** What executed entries add to. */
+  /** The batch to which executed entries add their effects. */
   get pending(): Pending {
     this.#pending ??= this.#newPending();
     return this.#pending;
   }
 
-  /** Nothing executed is waiting for the disk. */
+  /** Whether the pending batch is empty. Batches in flight are not considered. */
   get isFlushed(): boolean {
     if (this.#pending === undefined) {
       return true;
@@ -102,18 +102,18 @@ export class ApplyBatches {
     return entries === 0 && batch.count === 0 && writes.count === 0 && outcomes.length === 0 && results.length === 0;
   }
 
-  /** Nobody has to wait for what is pending. */
+  /** Whether the pending batch holds only plain writes, so that the applier does not have to wait for it. */
   get isPlain(): boolean {
     const { results, cleanTasks, batch } = this.pending;
     return results.length === 0 && cleanTasks.length === 0 && batch.count === 0;
   }
 
-  /** Plain writes are on their way to the disk. */
+  /** Whether any batch of plain writes is in flight. */
   get isFlying(): boolean {
     return this.#flights.length > 0;
   }
 
-  /** As many as may be. */
+  /** Whether the maximum number of batches is in flight. */
   get isFull(): boolean {
     return this.#flights.length >= FLIGHTS_MAX;
   }
@@ -140,7 +140,7 @@ export class ApplyBatches {
       open.pending.entries += pending.entries;
       open.applyState = applyState;
       if (open.pending.entries > this.#ctx.config.mergeMaxLogGap) {
-        // A region does not merge while a replica has twice as many to apply.
+        // A region cannot merge while one of its replicas has twice this many entries to apply.
         this.#ctx.flushWrites();
       }
     } else {
@@ -166,28 +166,34 @@ export class ApplyBatches {
     batch.put(applyStateKey(this.#regionId), encodeApplyState(applyState));
   }
 
-  /** Of plain writes that are not durable, oldest first. Undefined while the news that some are is on its way. */
+  /**
+   * The buffers of plain writes that are not durable, oldest first. Undefined while a `batch-written` message for one of them has
+   * been sent but not handled.
+   */
   get unwritten(): readonly WriteBuffer[] | undefined {
     const isNewsDue = (this.#flights[0]?.number ?? Infinity) <= this.#reported;
     return isNewsDue ? undefined : this.#flights.map(({ pending }) => pending.writes);
   }
 
-  /** Somebody else writes those: they neither leave from here any more, nor are they reported. */
+  /** Called when the fast path takes over the unwritten buffers. This object then neither writes nor reports them. */
   giveUp(): void {
     this.#isGivenUp = true;
   }
 
-  /** Records of executed entries that may not be in the engine yet. */
+  /** Returns the history records of executed entries that may not be in the engine yet. */
   changesOnTheWay(): readonly StoredChange[] {
     return this.#flights.flatMap((flight) => flight.pending.changes);
   }
 
-  /** The newest commit timestamp whose entry is executed and answered; undefined if that is on disk. */
+  /** The newest commit timestamp whose entry is executed and answered, or undefined if that entry is already on disk. */
   get newestTs(): bigint | undefined {
     return this.#flights.at(-1)?.applyState.maxTs;
   }
 
-  /** Hands over a batch to wait for. @param applyState undefined for a page of a delete-range, which moves no index */
+  /**
+   * Submits a batch that the applier must wait for.
+   * @param applyState undefined for a page of a delete-range, which does not advance the applied index
+   */
   send(applyState: ApplyState | undefined): Flight {
     const { pending } = this;
     if (applyState === undefined) {
@@ -208,7 +214,7 @@ export class ApplyBatches {
     this.#ctx.router.toApply(this.#regionId, { type: 'batch-written', batchNumber });
   }
 
-  /** The oldest plain writes, if it is their batch that is durable. */
+  /** Removes and returns the oldest batch of plain writes, if it is the batch `number` that has become durable. */
   takeWritten(number: number): PlainFlight | undefined {
     const oldest = this.#flights[0];
     if (oldest?.number !== number) {

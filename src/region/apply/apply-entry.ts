@@ -1,4 +1,4 @@
-/** What a committed entry turns out to be, and who proposed it. */
+/** Decodes a committed entry and matches it with its proposal. */
 import { assert } from '../../base/assert.ts';
 import { NO_ITEMS } from '../../base/short-list.ts';
 import type { RaftCommand } from '../../codec/command.ts';
@@ -12,7 +12,7 @@ export type Payload =
   | { readonly type: 'command'; readonly command: RaftCommand }
   | { readonly type: 'conf-change'; readonly confChange: ConfChangeV2; readonly command: RaftCommand | undefined };
 
-/** @throws RecordError and others for an entry of a newer program */
+/** @throws RecordError or another error for an entry that a newer version wrote */
 export function decodePayload(entry: Entry): Payload {
   if (entry.type === EntryType.ConfChangeV2) {
     const confChange = decodeConfChangeV2(entry.data);
@@ -24,8 +24,8 @@ export function decodePayload(entry: Entry): Payload {
 }
 
 /**
- * Takes the proposal of `entry` out of the queue and notes its outcome. Older proposals that were waiting have lost their
- * place in the log.
+ * Takes the proposal of `entry` out of the queue and records its outcome. Older proposals that are still waiting were overwritten
+ * in the log.
  * @returns the rest of the queue
  */
 export function takeProposal(

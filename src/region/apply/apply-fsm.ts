@@ -52,7 +52,7 @@ import { checkOpsInRegion, deletedRanges } from '../write/operations.ts';
 /** A batch this large is written although more entries are waiting. */
 const BATCH_BYTES_MAX: number = 4 * MIB;
 const BATCH_ENTRIES_MAX = 4096;
-/** Tasks waiting in one FSM beyond which something is badly wrong; they may never be refused. */
+/** A warning is logged when more tasks than this wait in one FSM. It is not a limit, because tasks must never be refused. */
 const TASKS_WARN = 10_000;
 /** How long a step held back by a failpoint waits before it is tried again. */
 const PAUSE_RETRY_MS = 10;
@@ -65,11 +65,11 @@ type RunState =
   | { readonly type: 'draining' }
   /** A failpoint holds the next step back. */
   | { readonly type: 'paused' }
-  /** A batch is in flight; `resume` says what its completion continues. */
+  /** A batch is in flight. `deletion` is the range deletion to continue when the batch is durable, if there is one. */
   | { readonly type: 'writing'; readonly flight: Flight; readonly deletion: RangeDeletion | undefined }
   /** CommitMerge waits until the source on this store is complete and releases this region. */
   | { readonly type: 'wait-for-source' }
-  /** The verdict of a reload waits until this replica has read its own data. */
+  /** VerifyHash after a reload waits until this replica has hashed its own data. */
   | { readonly type: 'wait-for-hash' }
   | { readonly type: 'wait-range-page'; readonly deletion: RangeDeletion }
   | { readonly type: 'stopped' };
@@ -77,17 +77,17 @@ type RunState =
 const NOTHING_WRITTEN: EntryOutcome = Object.freeze({ type: 'write-applied', results: [], firstTs: 0n });
 const RUNNING: RunState = Object.freeze({ type: 'running' });
 
-/** What is left of an applier that has nothing to do. */
+/** The state that is kept of an idle applier. */
 export interface ApplyRest extends ApplyRegistration {
-  /** If a verdict may still ask for it. */
+  /** The replica's own hash, if a VerifyHash may still need it. */
   readonly hash?: OwnHash;
 }
 
 /** The state of an applier that only waits for the disk. The fast path can continue from it. */
 export interface ApplierState {
-  /** With the durable state. */
+  /** The applier's registration, with the durable apply state. */
   readonly rest: ApplyRest;
-  /** What is executed, and its effects beyond the durable state. */
+  /** The apply state of everything executed. `unwritten` holds the effects that are not durable yet. */
   readonly applyState: ApplyState;
   readonly unwritten: readonly WriteBuffer[];
 }
@@ -98,7 +98,7 @@ export class ApplyFsm {
   readonly #peerId: PeerId;
   #region: Region;
   #applyState: ApplyState;
-  /** What the engine certainly holds. */
+  /** The apply state that is known to be durable in the engine. */
   #durable: ApplyState;
   #isMerging: boolean;
   /** A conf change removed this replica: nothing after that entry is applied. */
@@ -108,13 +108,13 @@ export class ApplyFsm {
   readonly #recording: Recording;
   readonly #tasks: BoundedQueue<ApplyTask> = new BoundedQueue(TASKS_WARN);
   #task: ApplyTask | undefined;
-  /** Commit position of the newest task of this incarnation. */
+  /** The commit index of the newest task of this incarnation. */
   #lastCommitIndex = 0;
-  /** Position inside the current apply task. */
+  /** The position of the next entry in the current apply task. */
   #next = 0;
   #payload: { readonly index: number; readonly payload: Payload } | undefined;
   #proposals: readonly PendingProposal[] = NO_ITEMS;
-  /** Source of the CommitMerge about to run its second pass; 0 if none. */
+  /** The source of the CommitMerge that is about to run its second pass, or 0 if there is none. */
   #releasedBy = 0;
   readonly #hash: OwnHash;
 
@@ -145,13 +145,13 @@ export class ApplyFsm {
     }
   }
 
-  /** A stamped entry proves that the whole cluster reads them, also to a process that has just started. */
+  /** A stamped entry proves that the whole cluster can read stamped entries. Even a process that has just started can rely on that. */
   #noteStamp(timeMs: number): void {
     this.#ctx.cluster.notePassed(timeMs);
     this.#ctx.cluster.observe({ timeMs: undefined, featureLevel: STAMPED_LEVEL });
   }
 
-  /** The FSM is dead and may be forgotten; tasks given to it are still answered. */
+  /** Whether the FSM has stopped and may be discarded. Tasks given to it are still answered. */
   get isStopped(): boolean {
     return this.#state.type === 'stopped';
   }
@@ -160,14 +160,14 @@ export class ApplyFsm {
     return this.#peerId;
   }
 
-  /** All that a new applier needs to take the place of this one; undefined while it has work, or knows more than that. */
+  /** The state that a new applier needs to replace this one. Undefined while this one has work, or has state that would be lost. */
   get rest(): ApplyRest | undefined {
     return this.#isOnlyWriting && !this.#batches.isFlying && this.#applyState === this.#durable
       ? this.#registration
       : undefined;
   }
 
-  /** The same for the fast path, which also takes over plain writes that are not durable yet. */
+  /** Like {@link rest}, but for the fast path, which also takes over plain writes that are not durable yet. */
   get handOverState(): ApplierState | undefined {
     const unwritten = this.#isOnlyWriting ? this.#batches.unwritten : undefined;
     return unwritten && { rest: this.#registration, applyState: this.#applyState, unwritten };
@@ -246,14 +246,17 @@ export class ApplyFsm {
     this.#batches.sendPlain(applyState);
   }
 
-  /** The store loop has handed over everything of this round: what was collected goes to the engine. */
+  /** Submits the collected effects to the engine. The store loop calls this after it has delivered all tasks of the round. */
   endRound(): void {
     if (this.#state.type === 'running' && !this.#batches.isFlushed) {
       this.#submitPlain();
     }
   }
 
-  /** The store ends: whoever waits for an entry hears that its outcome is open. Nothing is executed any more. */
+  /**
+   * Stops the FSM when the store shuts down. Every waiting proposer is told that its outcome is unknown, and nothing more is
+   * executed.
+   */
   abandon(mail: readonly ApplyTask[]): void {
     const written = this.#state.type === 'writing' ? this.#state.flight.pending.outcomes : [];
     this.#state = { type: 'stopped' };
@@ -267,14 +270,14 @@ export class ApplyFsm {
   }
 
   /**
-   * Index that must be applied durably before the engine may be read for `keys` (undefined: for anything): writes to
-   * them may have been answered although their batch is still on its way. 0 if the engine may be read now.
+   * Returns the index that must be durably applied before `keys` (any key, if undefined) may be read from the engine. Writes to
+   * those keys may have been answered although their batch is still in flight. Returns 0 if the engine may be read now.
    */
   conflictIndex(keys: readonly Uint8Array[] | undefined): number {
     return this.#batches.conflictIndex(keys);
   }
 
-  /** What readers of the history may see that is not on disk yet. */
+  /** Returns the part of the change history that readers may see but that is not on disk yet. */
   historyTail(): HistoryTail {
     const { maxTs: durableTs } = this.#durable;
     return {
@@ -286,7 +289,7 @@ export class ApplyFsm {
 
   // -------------------------------------------------------------------------------------------------- batches
 
-  /** Hands plain writes over without waiting for them; anything else in the batch makes it one to wait for. */
+  /** Submits plain writes without waiting for them. If the batch holds anything else, the FSM waits until it is durable. */
   #submitPlain(): void {
     if (!this.#batches.isPlain) {
       this.#submit(undefined);
@@ -299,7 +302,7 @@ export class ApplyFsm {
     if (this.#batches.isFull) {
       this.#drain();
     } else if (this.#applyState.appliedTerm > this.#durable.appliedTerm) {
-      // A new leader uses no lease and takes no command before an entry of its term is applied.
+      // A new leader cannot use its lease or accept a command until an entry of its term is applied.
       this.#ctx.flushWrites();
     }
   }
@@ -310,7 +313,7 @@ export class ApplyFsm {
     this.#ctx.flushWrites();
   }
 
-  /** Hands the pending batch to the engine. With `deletion` it is a page of keys and moves no index. */
+  /** Hands the pending batch to the engine. With `deletion`, the batch is a page of keys and does not advance the applied index. */
   #submit(deletion: RangeDeletion | undefined): void {
     assert(this.#state.type !== 'writing', 'two apply batches in flight', { region: this.regionId });
     const flight = this.#batches.send(deletion === undefined ? this.#applyState : undefined);
@@ -423,7 +426,7 @@ export class ApplyFsm {
     return proposals;
   }
 
-  /** Runs a task as far as possible; true when it is finished. False with a state that says what it waits for. */
+  /** Runs a task as far as possible. Returns true if it is finished. Otherwise the state says what it is waiting for. */
   #runTask(task: ApplyTask): boolean {
     switch (task.type) {
       case 'apply':
@@ -439,7 +442,7 @@ export class ApplyFsm {
     }
   }
 
-  /** Whether everything executed is durable; if not, sees to it, and the state says what is waited for. */
+  /** Whether everything executed is durable. If not, this starts the flush and sets the state to what the FSM is waiting for. */
   #flushed(): boolean {
     if (!this.#batches.isFlushed) {
       this.#submit(undefined);
@@ -528,7 +531,7 @@ export class ApplyFsm {
       return false;
     }
     if (!this.#flushed()) {
-      // What stands before the step takes effect; then the point is asked again.
+      // The entries before this step become durable first. The failpoint is then evaluated again.
       return true;
     }
     this.#state = { type: 'paused' };
@@ -557,7 +560,7 @@ export class ApplyFsm {
       }
     }
     if (this.#isRemoved) {
-      // The proposals of the entries that are not applied; answered with the batch that holds the removal.
+      // The remaining entries are not applied. Their proposals are answered with the batch that holds the removal.
       for (const proposal of this.#takeProposals()) {
         this.#batches.pending.outcomes.push({ proposal, outcome: { type: 'region-removed' } });
       }
@@ -565,7 +568,7 @@ export class ApplyFsm {
     return true;
   }
 
-  /** Executes one entry; false if it has to be tried again later (the state says when). */
+  /** Executes one entry. Returns false if it has to be retried later; the state says when. */
   #execute(entry: Entry): boolean {
     if (this.#payload?.index !== entry.index) {
       const { appliedIndex } = this.#applyState;
@@ -589,7 +592,7 @@ export class ApplyFsm {
     }
   }
 
-  /** An entry this program cannot read stops the store: skipping it would make this replica differ from the others. */
+  /** An entry that this binary cannot decode stops the store, because skipping it would make this replica differ from the others. */
   #decode(entry: Entry): Payload {
     try {
       const payload = decodePayload(entry);
@@ -602,7 +605,7 @@ export class ApplyFsm {
     }
   }
 
-  /** @param maxTs the region's newest commit timestamp from here on, if the entry moved it */
+  /** @param maxTs the region's newest commit timestamp after this entry, if the entry advanced it */
   #finishEntry(entry: Entry, outcome: EntryOutcome, maxTs: bigint = this.#applyState.maxTs): void {
     this.#applyState = advance(this.#applyState, entry.index, entry.term, maxTs);
     this.#payload = undefined;
@@ -627,8 +630,8 @@ export class ApplyFsm {
       this.#finishWrite(entry, executeWrite(command, this.#target(), this.#applyState.maxTs));
       return true;
     }
-    // Keys of the ranges leave in batches of their own, before the batch that advances the applied index. Nothing else
-    // of the entry may be on disk by then, or a repetition after a crash would compare against its own effects.
+    // The keys of the ranges are deleted in separate batches, before the batch that advances the applied index. No other effect of
+    // the entry may be on disk by then, or a replay after a crash would compare against the entry's own effects.
     if (!this.#flushed()) {
       return false;
     }
@@ -637,7 +640,7 @@ export class ApplyFsm {
     return false;
   }
 
-  /** Where an entry writes to: a region whose changes are recorded notes them on the way. */
+  /** Returns the target that an entry writes to. If the region's changes are recorded, the target also records them. */
   #target(): WriteTarget {
     const { writes, changes } = this.#batches.pending;
     const target = this.#ctx.meta.summaries.observe(this.#region, this.#applyState.maxTs, writes);
@@ -719,7 +722,7 @@ export class ApplyFsm {
         ? { type: 'refused', error: messageOnly('the conf change carries no command') }
         : this.#checkedConfChange(entry, confChange, envelope, command);
     if (execution.type === 'refused') {
-      // The Raft core must hear of it as well: it must not change its configuration.
+      // The Raft core must also be told of the refusal, so that it does not change its configuration.
       this.#batches.pending.results.push({
         type: 'change-peer',
         index: entry.index,

@@ -26,7 +26,7 @@ import { headerOf, NO_CONTEXT, refuseContext, refuseMode, type StoreIdentity } f
 export interface KvOptions extends RegionAccessOptions {
   readonly identity: StoreIdentity;
   readonly clock: Clock;
-  /** Decides what has expired, and when a time to live begins. */
+  /** The cluster time, which decides what has expired and when a time to live begins. */
   readonly cluster: Pick<ClusterView, 'nowMs' | 'passedMs' | 'awaitsTime' | 'featureLevel'>;
   readonly enableTtl: boolean;
   readonly keySizeMaxBytes: number;
@@ -34,32 +34,32 @@ export interface KvOptions extends RegionAccessOptions {
 
 /** What a caller knows about its own deadline. */
 export interface CallInfo {
-  /** Monotonic time of arrival. */
+  /** The arrival time of the request on the monotonic clock. */
   readonly nowMs: number;
-  /** Time the caller waits; undefined if it did not say. */
+  /** How long the caller waits, or undefined if it did not say. */
   readonly timeoutMs: number | undefined;
-  /** Another store passed it on; it goes no further. */
+  /** Whether another store forwarded the request. Such a request is not forwarded again. */
   readonly isForwarded?: boolean;
 }
 
 export type Respond<T> = (response: T) => void;
 
-/** At most one of both says something: an obstacle of the region, or a refusal for good. */
+/** Reports a failure. At most one argument is set: `regionError` for a retryable region error, or `error` for a permanent refusal. */
 export type Fail = (regionError: WireRegionError | undefined, error: string) => void;
 
 export interface RangeRead {
   readonly keys: readonly Uint8Array[];
   /** See {@link ReadRequest.scanEnd}. */
   readonly scanEnd?: Uint8Array | undefined;
-  /** Only the history is read, which a paused region still shows. */
+  /** Whether only the change history is read, which a paused region still allows. */
   readonly isHistory?: boolean;
-  /** The reader waits for what follows, and so is content with what a sleeper has: that need not wake for it. */
+  /** Whether the reader waits for later changes. The state of a hibernated replica is then enough, so the replica need not wake. */
   readonly isPatient?: boolean;
   /** See {@link ReadRequest.openedAt}. */
   readonly openedAt?: number | undefined;
 }
 
-/** For what a write needs the time. */
+/** The reasons why a write needs the cluster time. */
 export interface TimeNeeds {
   readonly hasTtl: boolean;
   readonly hasCondition?: boolean;
@@ -82,7 +82,7 @@ export class WireAccess {
     return this.#options.identity.storeId;
   }
 
-  /** Answers a request that is not for this store or its mode; true if it did. */
+  /** Refuses a request that is not meant for this store or its mode. Returns true if it refused the request. */
   refuse(context: Context | undefined, cf: string, fail: Fail): boolean {
     const refusal = refuseContext(context, this.#options.identity);
     if (refusal !== undefined) {
@@ -100,7 +100,7 @@ export class WireAccess {
     return true;
   }
 
-  /** `allowed` runs when the engine may be read, in that very turn. */
+  /** Calls `allowed` when the engine may be read. The permission holds only for that turn of the event loop. */
   read(
     context: Context | undefined,
     call: CallInfo,
@@ -134,7 +134,7 @@ export class WireAccess {
         if (outcome.type === 'ok') {
           answer(undefined, '', outcome);
         } else if (outcome.error.type === 'maintenance' && outcome.error.code === 'MaintenanceDraining') {
-          // It may last for days: an obstacle of the region would make every client ask again and again.
+          // Draining may last for days, and a region error would make every client retry all that time.
           answer(undefined, formatRegionError(outcome.error));
         } else {
           answer(toWireRegionError(outcome.error), '');
@@ -185,8 +185,9 @@ export class WireAccess {
   }
 
   /**
-   * Answers a write that needs the time of the cluster while this store does not know it; true if it did.
-   * @param hasCondition what it compares with may have ended while this store was down
+   * Refuses a write that needs the cluster time while this store does not know it. Returns true if it refused the write.
+   * @param hasCondition whether the write has a condition; the value that it compares with may have expired while this store was
+   * down
    */
   refuseUntimed({ hasTtl, hasCondition }: TimeNeeds, fail: Fail): boolean {
     const { cluster, enableTtl } = this.#options;
@@ -195,7 +196,7 @@ export class WireAccess {
     return this.refuseForNow(isNeeded ? TIME_UNKNOWN : undefined, fail);
   }
 
-  /** Answers what can be done a little later; true if there is a reason. */
+  /** Refuses a request with a retryable error if `reason` is given. Returns true if it refused the request. */
   refuseForNow(reason: string | undefined, fail: Fail): boolean {
     if (reason === undefined) {
       return false;

@@ -1,6 +1,6 @@
 /**
- * Decides whether a document that makes sense by itself fits the cluster and the other documents, and plans the change
- * that it means. Works on a draft, so that the documents of one file may build on each other; refusing one leaves no trace.
+ * Decides whether a well-formed document fits the cluster and the other documents, and plans the resulting change. Works on a draft,
+ * so that the documents of one file can build on each other. A refused document leaves the draft unchanged.
  */
 import { formatRange, intersectRanges, isEmptyRange, rangesEqual, rangesOverlap } from '../../base/key-range.ts';
 import { compareBytes, escapeKey } from '../../base/bytes.ts';
@@ -52,7 +52,7 @@ export type Admitted =
 
 const no = (refusal: Refusal): Admitted => ({ type: 'refused', refusal });
 
-/** Documents of both kinds together at most. */
+/** The maximum number of Partitions and Assignments together. */
 export const RESOURCES_MAX = 20_000;
 
 export function admitDocument(draft: ResourceDraft, document: ParsedDocument, facts: AdmissionFacts): Admitted {
@@ -84,7 +84,10 @@ export function admitDocument(draft: ResourceDraft, document: ParsedDocument, fa
   return { type: 'ok', outcome: before === undefined ? 'created' : 'changed', before, after: planned };
 }
 
-/** An Assignment that is under way changes documents: the file from which they came still says what is wanted. */
+/**
+ * Whether `spec` matches the stored or the originally written spec. A running Assignment edits specs, but the user's file still
+ * counts as unchanged.
+ */
 function isAsWritten(view: ResourceView, before: Resource, spec: Resource['spec']): boolean {
   if (specsEqual(before.spec, spec)) {
     return true;
@@ -118,7 +121,7 @@ const newMeta = (name: string, facts: AdmissionFacts): ResourceMeta => ({
   createdWallMs: facts.wallMs,
 });
 
-/** A changed spec; the version is given when the change is planned. */
+/** Returns the Partition with a new spec. The resource version is assigned when the change is planned. */
 export function withSpec(partition: Partition, spec: PartitionSpec): Partition {
   return { ...partition, spec, meta: { ...partition.meta, generation: partition.meta.generation + 1 } };
 }
@@ -150,7 +153,7 @@ function planPartition(
   if (before !== undefined) {
     const changed = withSpec(before, spec);
     if (before.spec.form !== spec.form) {
-      // The other way of writing has another status; it is found anew from what the regions show.
+      // The other form of the spec has a different status, which is computed again from the regions.
       return { ...changed, status: NO_PARTITION_STATUS };
     }
     const isReady = before.status.ready && primaryOf(before.spec) === primaryOf(spec);
@@ -209,7 +212,7 @@ function checkOverlap(view: ResourceView, name: string, range: KeyRange): Refusa
       );
     }
   }
-  // What lies between the parts of a merge is taken in with them, also while the merge waits for its parts.
+  // A merge also absorbs the gaps between its parts, so they are reserved even while the merge waits for its parts.
   for (const assignment of view.activeAssignments()) {
     const held = mergedRangeOf(view, assignment);
     if (held !== undefined && rangesOverlap(held, range)) {
@@ -224,7 +227,7 @@ function checkOverlap(view: ResourceView, name: string, range: KeyRange): Refusa
   return undefined;
 }
 
-/** From the first to the last part of a merge; undefined for other Assignments, and while a part is not known. */
+/** Returns the range from the first to the last part of a merge; undefined for other Assignments, and while a part is unknown. */
 function mergedRangeOf(view: ResourceView, { spec, status }: Assignment): KeyRange | undefined {
   if (spec.type !== 'InWorkerMerge') {
     return undefined;
@@ -236,7 +239,7 @@ function mergedRangeOf(view: ResourceView, { spec, status }: Assignment): KeyRan
     : { start: first.spec.range.start, end: last.spec.range.end };
 }
 
-/** A Partition is one region, and a region has one list of placement rules. */
+/** Refuses a range with a placement rule boundary inside: a Partition is one region, and a region has one list of rules. */
 function checkRuleBorders(path: string, range: KeyRange, facts: AdmissionFacts): Refusal | undefined {
   const [border] = facts.ruleBordersIn(range);
   return border === undefined
@@ -384,7 +387,7 @@ function checkMove(
 
 export const mergedNameOf = (assignment: string, spec: MergeSpec): string => spec.mergedName ?? `${assignment}-merged`;
 
-/** Parts in key order; undefined if one of them does not exist. */
+/** Returns the parts in key order; undefined if one of them does not exist. */
 export function sortedParts(view: ResourceView, spec: MergeSpec): Partition[] | undefined {
   const parts = spec.partitions.map((name) => view.partition(name));
   if (parts.some((part) => part === undefined)) {
@@ -393,7 +396,7 @@ export function sortedParts(view: ResourceView, spec: MergeSpec): Partition[] | 
   return (parts as Partition[]).sort((a, b) => compareBytes(a.spec.range.start, b.spec.range.start));
 }
 
-/** Ranges between consecutive parts. */
+/** Returns the ranges between consecutive parts. */
 export function gapsBetween(parts: readonly Partition[]): KeyRange[] {
   const gaps: KeyRange[] = [];
   for (const [i, part] of parts.entries()) {
@@ -485,7 +488,7 @@ function checkSize(spec: MergeSpec, range: KeyRange, facts: AdmissionFacts): Ref
 
 // ----------------------------------------------------------------------------------------------------------- deleting
 
-/** Plans a deletion. An Assignment that cannot be taken back ends by itself after the step that runs. */
+/** Plans a deletion. An Assignment that cannot be undone immediately is marked as aborting, and is removed after its current step. */
 export function admitDelete(
   draft: ResourceDraft,
   kind: ResourceKind,

@@ -1,6 +1,6 @@
 /**
- * Decides by itself that two small Partitions become one, and writes an Assignment that says so, as a user could have.
- * What it decides is visible, can be deleted, and goes the way of every Assignment.
+ * Decides automatically to merge two small Partitions, and writes an Assignment for it, as a user could. The decision is therefore
+ * visible, can be deleted, and is executed like any other Assignment.
  */
 import { isLeftNeighbour } from '../../base/key-range.ts';
 import type { RegionInfo } from '../cluster/region-info.ts';
@@ -9,13 +9,13 @@ import { isSameRange } from './partition-phase.ts';
 import { type Partition, primaryOf } from './resource.ts';
 import { type ResourceStore, servingPartitions } from './resource-store.ts';
 
-/** Names of its Assignments start with this. */
+/** The name prefix of the Assignments that the assigner creates. */
 export const ASSIGNER_PREFIX = 'auto-merge-';
 
-/** Checks about pins: named regions are pinned against everything but this. */
+/** The pin checks, which the assigner ignores: the region of a Partition is pinned against all other automatic changes. */
 const PIN_CHECKS: ReadonlySet<string> = new Set(['source-not-pinned', 'target-not-pinned']);
 
-/** The next Assignment to apply; undefined while one of its own is active, or nothing is small enough. */
+/** Returns the next Assignment to apply; undefined while an automatic merge is active, or if no Partitions are small enough. */
 export function proposeMerge(
   store: ResourceStore,
   merge: MergeCheckContext,
@@ -41,7 +41,7 @@ export function proposeMerge(
   return undefined;
 }
 
-/** Side by side on one pod, at rest, and small by the rules of all automatic merges. */
+/** Whether two Partitions are adjacent, on the same pod, idle, and small enough by the rules for all automatic merges. */
 function fits(
   left: Partition,
   right: Partition,

@@ -1,4 +1,4 @@
-/** What the phases of all Assignments share: how a step is described, conditions, and the rest of the proxy time. */
+/** Code shared by the phases of all Assignments: the description of a step, conditions, and the remaining proxy time. */
 import type { StoreId } from '../../base/ids.ts';
 import type { Facts } from './facts.ts';
 import { type Wish, condition } from './partition-phase.ts';
@@ -14,11 +14,11 @@ import {
 } from './resource.ts';
 import type { ResourceView } from './resource-store.ts';
 
-/** What stores do about requests for regions that are gone; see the redirects of `docs/internals/merge.md`. */
+/** Controls how stores redirect requests for regions that no longer exist; see the redirects in `docs/internals/merge.md`. */
 export interface Redirects {
   /** Asks all live stores, or one, to forget their redirects of these regions. Idempotent. */
   retire(regions: readonly number[], on?: StoreId): void;
-  /** Whether all live stores have. A store that is down, or knows no redirects, has nothing to forget. */
+  /** Whether all live stores have dropped these redirects. A store that is down, or has no redirects, has nothing to drop. */
   areRetired(regions: readonly number[]): boolean;
 }
 
@@ -29,11 +29,11 @@ export interface StepContext {
   readonly newUid: () => string;
   /** Time since the document's remaining time was last written, or since this process first saw it. */
   readonly sinceSavedMs: number;
-  /** The operator it wished for was refused several times in a row. */
+  /** Set if the operator that the document requested was refused several times in a row. */
   readonly blocked: Condition | undefined;
 }
 
-/** Puts and deletes are written together; the wish is carried out only when there is nothing to write. */
+/** One step of an Assignment. Puts and deletes are written atomically; `wish` is executed only if there is nothing to write. */
 export interface AssignmentStep {
   readonly puts: readonly Resource[];
   readonly deletes: readonly { readonly kind: ResourceKind; readonly name: string }[];
@@ -42,7 +42,7 @@ export interface AssignmentStep {
 
 export const NOTHING: AssignmentStep = { puts: [], deletes: [] };
 
-/** The Assignment with a changed status and all that is written with it. */
+/** Returns a step that writes the Assignment with a changed status, together with the given puts and deletes. */
 export function change(
   assignment: Assignment,
   status: Partial<AssignmentStatus>,
@@ -55,7 +55,7 @@ export function change(
   };
 }
 
-/** Ends an Assignment that was deleted. */
+/** Returns a step that removes an Assignment that a user has deleted. */
 export function remove(
   assignment: Assignment,
   more: { readonly puts?: readonly Resource[]; readonly deletes?: readonly string[] } = {},
@@ -69,7 +69,7 @@ export function remove(
   };
 }
 
-/** Failures in a row after which only a user starts an Assignment again. */
+/** The number of consecutive failures after which only a user can restart an Assignment. */
 export const FAILURES_MAX = 10;
 const BACKOFF_MS = 1_000;
 const BACKOFF_MS_MAX = 60_000;
@@ -77,7 +77,7 @@ const BACKOFF_MS_MAX = 60_000;
 export const backoffMs = (failures: number): number =>
   Math.min(BACKOFF_MS_MAX, BACKOFF_MS * 2 ** Math.max(0, failures - 1));
 
-/** Why nothing may be tried at the moment. */
+/** Returns the condition that explains why no operator may be started now; undefined if one may. */
 function restOf({ tries }: AssignmentStatus, facts: Facts): Condition | undefined {
   if (tries.failures >= FAILURES_MAX) {
     return condition('Stalled', `${tries.failures} operators failed, the last one: ${tries.reason}`);
@@ -87,7 +87,7 @@ function restOf({ tries }: AssignmentStatus, facts: Facts): Condition | undefine
     : undefined;
 }
 
-/** Conditions that stay for the whole life of an Assignment. */
+/** Returns the conditions that remain until the Assignment is removed. */
 function lasting({ status }: Assignment): Condition[] {
   const conditions: Condition[] = [];
   if (status.aborting) {
@@ -96,7 +96,7 @@ function lasting({ status }: Assignment): Condition[] {
   return conditions;
 }
 
-/** Stays in its phase: says what it waits for, or wishes for an operator unless that has to rest. */
+/** Keeps the Assignment in its phase: records what it waits for, or requests an operator unless it is backing off or stalled. */
 export function stay(
   assignment: Assignment,
   { facts, blocked }: StepContext,
@@ -113,18 +113,18 @@ export function stay(
   return isResting ? NOTHING : { ...NOTHING, wish };
 }
 
-/** How long old routes are still served, after the time that has passed since it was written. */
+/** Returns how much longer old routes are served: the stored remaining time minus the time since it was written. */
 export function remainingMs(status: AssignmentStatus, context: StepContext): number {
   return Math.max(0, status.remainingMs - Math.max(0, Math.floor(context.sinceSavedMs)));
 }
 
-/** The remaining time is written in steps, so that a restarted service goes on counting where the last one was. */
+/** Whether to write the remaining time now. It is written at intervals, so that a restarted PD continues the countdown. */
 export function savesRemaining(status: AssignmentStatus, now: number, thresholdMs: number): boolean {
   const step = Math.min(5_000, Math.max(200, thresholdMs / 12));
   return now < status.remainingMs && (now === 0 || status.remainingMs - now >= step);
 }
 
-/** A Partition with another spec. */
+/** Returns the Partition with a new spec. */
 export const respecified = (partition: Partition, spec: PartitionSpec, ready: boolean): Partition => ({
   ...partition,
   spec,

@@ -1,6 +1,6 @@
 /**
- * The settings of the placement service as a document: there is one Config, called `placement`, and its spec names what
- * is set at run time. A setting that the spec does not name has the value of the file.
+ * PD's settings as a document. There is one Config, named `placement`, and its spec lists the settings made at run time. A setting
+ * that the spec omits has its value from the configuration file.
  */
 import {
   NO_SETTINGS,
@@ -15,11 +15,11 @@ import {
 import type { Result } from '../schedule/verdict.ts';
 import { DocumentError, envelopeOf, fail, headOf, isAbsent, isFields, reading, textOf } from './fields.ts';
 
-/** The only Config there is. */
+/** The name of the only Config. */
 export const CONFIG_NAME = 'placement';
 
 export interface ParsedConfig {
-  /** Given to be refused when the settings have changed since; undefined = any. */
+  /** If set, the document is refused unless the settings still have this version. */
   readonly resourceVersion: number | undefined;
   readonly values: RunTimeSettings['values'];
   readonly warnings: readonly string[];
@@ -64,7 +64,7 @@ function parse(document: unknown): ParsedConfig {
   return { resourceVersion: head.resourceVersion, values, warnings };
 }
 
-/** Settings that share a word with the unknown one; all of them if none does. */
+/** Returns a hint that lists the settings that share a word with the unknown name, or all settings if none does. */
 function settingNames(name: string): string {
   const words = new Set(name.toLowerCase().split(/[^a-z]+/));
   const names = RUN_TIME_SETTINGS.map((setting) => setting.name);
@@ -72,7 +72,7 @@ function settingNames(name: string): string {
   return `settings are ${(related.length > 0 ? related : names).join(', ')}; see "braid ctl describe config placement"`;
 }
 
-/** What is set at run time, in the order of the settings; names of newer programs come last. */
+/** Returns the run-time settings in their defined order. Names that only newer versions know come last. */
 export function configSpecShown({ values }: RunTimeSettings): Readonly<Record<string, unknown>> {
   const known = RUN_TIME_SETTINGS.flatMap((setting) => {
     const value = values.get(setting.name);

@@ -1,6 +1,6 @@
 /**
- * Changes documents, placement rules and settings for one leadership, one after the other: plans on what all earlier
- * changes left, writes, then lets it take effect. Also drives what the documents ask for, and wakes those who watch.
+ * Serializes changes of documents, placement rules and settings during one PD leadership. Each change is planned on the result of
+ * all earlier ones, written, and then applied. Also runs the reconciler and wakes watchers.
  */
 import { assert } from '../../base/assert.ts';
 import type { Clock } from '../../env/clock.ts';
@@ -24,7 +24,7 @@ import type { Refusal, Result } from '../schedule/verdict.ts';
 import type { DocumentChanges, PlainCommand } from '../state/pd-state.ts';
 import type { RegionLog } from '../state/state-log.ts';
 
-/** Changes of documents written per round of the reconciler; the next round goes on. */
+/** The maximum number of changes that one call of `reconcile` writes; the next call continues. */
 const RECONCILE_ROUNDS_MAX = 32;
 
 export interface DocumentManagerOptions {
@@ -32,9 +32,9 @@ export interface DocumentManagerOptions {
   readonly log: Pick<RegionLog, 'state'>;
   readonly auditor: Auditor;
   readonly placement: Placement;
-  /** Runs a change of the placement logic and carries out what follows from it. */
+  /** Runs a change on the placement logic and executes its effects. */
   readonly act: <T>(change: (placement: Placement) => T) => T;
-  /** Settings changed and are durable. */
+  /** Called after changed settings have become durable. */
   readonly onSettings: () => void;
 }
 
@@ -43,7 +43,7 @@ export class DocumentManager {
   readonly #placement: Placement;
   readonly #log: DocumentManagerOptions['log'];
   readonly #watchers = new Set<() => void>();
-  /** Each change is planned on what the one before left. */
+  /** The chain of changes. Each change is planned on the result of the previous one. */
   #changes: Promise<unknown> = Promise.resolve();
   #isReconciling = false;
   #stopped = false;
@@ -54,7 +54,7 @@ export class DocumentManager {
     this.#log = options.log;
   }
 
-  /** Wakes everybody who waits, at once; nothing is driven any more. */
+  /** Wakes all watchers immediately and stops reconciling. */
   stop(): void {
     this.#stopped = true;
     for (const wake of [...this.#watchers]) {
@@ -62,22 +62,22 @@ export class DocumentManager {
     }
   }
 
-  /** Resolves when what was begun is written or given up. */
+  /** Resolves when all changes started so far have been written or have failed. */
   get settled(): Promise<unknown> {
     return this.#changes;
   }
 
-  /** Runs a change after all earlier ones: also those of others that the documents are about. */
+  /** Runs a change after all earlier ones. Other components also use it for changes to state that documents depend on. */
   inTurn<T>(run: () => Promise<T>): Promise<T> {
     const done = this.#changes.then(run);
-    // The chain goes on after a failure; the caller sees it.
+    // The chain continues after a failure; the caller receives the error.
     this.#changes = done.catch(() => undefined);
     return done;
   }
 
   /**
-   * Plans a change of the placement rules on what all earlier ones left, writes it, then lets it take effect. Changes of
-   * rules and of documents go one after the other: either may forbid the other one.
+   * Plans a change of the placement rules on the result of all earlier changes, writes it, then applies it. Changes of rules and of
+   * documents are serialized, because either may forbid the other.
    */
   changeRules(
     plan: (placement: Placement, version: number) => Result<RulePlan>,
@@ -109,7 +109,7 @@ export class DocumentManager {
 
   // ------------------------------------------------------------------------------------------- documents of all kinds
 
-  /** Creates and changes documents, all of them or none. */
+  /** Creates and changes documents atomically. */
   apply(
     documents: readonly unknown[],
     options: { readonly dryRun: boolean; readonly author: Author },
@@ -117,7 +117,7 @@ export class DocumentManager {
     return this.#changeAll(() => planDocuments(this.#view(options.author), documents), options);
   }
 
-  /** @param expectVersion 0 is not checked */
+  /** Deletes a document. An `expectVersion` of 0 is not checked. */
   delete(
     kind: string,
     name: string,
@@ -191,7 +191,7 @@ export class DocumentManager {
 
   // ---------------------------------------------------------------------------------------- Partitions, Assignments
 
-  /** Plans a change of Partitions and Assignments, writes it, then lets it take effect. `author`: a person asks for it. */
+  /** Plans a change of Partitions and Assignments, writes it, then applies it. `author` is set if a user requested the change. */
   change(
     plan: () => DocumentPlan,
     options: { readonly dryRun: boolean; readonly author?: Author },
@@ -206,7 +206,7 @@ export class DocumentManager {
     });
   }
 
-  /** Documents go on while there is something to write; operators are started by the last round. */
+  /** Runs reconciler rounds while there is something to write; the last round starts the operators. */
   reconcile(): Promise<void> | undefined {
     if (this.#isReconciling || this.#placement.resources.store.version === 0) {
       return undefined;
@@ -226,7 +226,7 @@ export class DocumentManager {
     });
   }
 
-  /** Applies what the service decides by itself. Refused is what does not fit any more when its turn comes. */
+  /** Applies the Assignment that PD proposes automatically. It is refused if it no longer fits when its turn comes. */
   assign(): Promise<unknown> | undefined {
     if (this.#placement.proposeAssignment() === undefined) {
       return undefined;
@@ -245,7 +245,7 @@ export class DocumentManager {
     this.#placement.resources.store.apply(change);
   }
 
-  /** Resolves with the changes above a version, or with none of them after `waitMs`; undefined if they are forgotten. */
+  /** Resolves with the changes after a version, or with an empty list after `waitMs`; undefined if they are no longer retained. */
   async wait(version: number, waitMs: number): Promise<readonly WatchedChange[] | undefined> {
     const { store } = this.#placement.resources;
     const known = store.changesAfter(version);
@@ -268,7 +268,7 @@ export class DocumentManager {
   }
 }
 
-/** One command for everything, so that all of it is changed or nothing; undefined if nothing is. */
+/** Returns a single command for all changes, so that they are atomic; undefined if there are none. */
 function commandFor(changes: DocumentChanges): PlainCommand | undefined {
   const kinds = Object.keys(changes);
   if (kinds.length === 1 && changes.resources !== undefined) {
@@ -280,14 +280,14 @@ function commandFor(changes: DocumentChanges): PlainCommand | undefined {
   return kinds.length === 0 ? undefined : { type: 'change-documents', ...changes };
 }
 
-/** Kinds of documents with events of their own. */
+/** The event types of the document kinds that have their own. */
 const EVENT_OF: Readonly<Record<string, EventType>> = {
   PlacementRule: 'rule-changed',
   Scheduler: 'scheduler-changed',
   Config: 'config-changed',
 };
 
-/** What people are told of a change of documents. */
+/** Returns the events that tell administrators about a change of documents. */
 const eventsOf = (
   results: readonly { readonly kind: string; readonly name: string; readonly outcome: string }[],
   author: Author,

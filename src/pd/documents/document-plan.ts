@@ -1,6 +1,7 @@
 /**
- * Plans a request for documents of all kinds: Partitions and Assignments, placement rules, schedulers, streams, and the settings
- * of the service. All documents are taken or none, and those of one request fit each other. Pure; nothing takes effect here.
+ * Plans a request with documents of any kind: Partitions, Assignments, placement rules, schedulers, streams and PD's settings.
+ * Either all documents are accepted or none, and the documents of one request must be consistent with each other. The functions are
+ * pure; nothing takes effect here.
  */
 import type { Cluster } from '../cluster/cluster.ts';
 import type { Author } from '../cluster/events.ts';
@@ -61,24 +62,24 @@ export interface ConfigDocument {
 export type AnyDocument = Resource | RuleDocument | SchedulerDocument | ConfigDocument | StreamDocument;
 export type AnyResult = DocumentResult<AnyDocument>;
 
-/** What a request means. With a refusal nothing is to be changed. */
+/** The planned effect of a request. If `refusal` is set, nothing may be changed. */
 export interface DocumentsPlan {
   readonly refusal: Refusal | undefined;
-  /** One per document, in their order. */
+  /** One result per document, in request order. */
   readonly results: readonly AnyResult[];
   /** Empty if nothing is to be written. */
   readonly changes: DocumentChanges;
 }
 
-/** What a request is planned on. */
+/** The state on which a request is planned. */
 export interface DocumentsView extends StreamsView {
   readonly cluster: Cluster;
   readonly resources: Resources;
   readonly rules: RulePlanView;
   readonly settings: RunTimeSettings;
-  /** Switches that were ever set. */
+  /** The switches that have been set at least once. */
   readonly switches: ReadonlyMap<string, SwitchSetting>;
-  /** How often each of them was set. */
+  /** The number of times each switch has been set. */
   readonly switchVersions: ReadonlyMap<string, number>;
   readonly author: Author | undefined;
 }
@@ -211,9 +212,9 @@ const settingsChange = ({ settings }: DocumentsView, draft: RunTimeSettings): Se
 
 interface RulesPlan {
   readonly results: readonly AnyResult[];
-  /** Why the rules cannot hold together. */
+  /** The reason why the rules are not valid in combination. */
   readonly problem: Refusal | undefined;
-  /** As they are to be. */
+  /** The rules after the change. */
   readonly set: RuleSet;
   readonly change: RuleChange | undefined;
 }
@@ -273,7 +274,7 @@ const admitRule = (
     resourceVersion,
   ) ?? refusalOfRule(rule, config.locationLabels);
 
-/** Rules that name no location labels keep replicas apart by those of the cluster. */
+/** Checks the isolation level of rules without location labels, which use the cluster's labels to keep replicas apart. */
 function isolationProblem(set: RuleSet, { locationLabels }: PlacementConfig): Refusal | undefined {
   const known = locationLabels.map((label) => label.toLowerCase());
   const broken = set.rules.find(
@@ -326,7 +327,7 @@ function planSchedulers(view: DocumentsView, documents: readonly unknown[]): Sch
     if ('code' in planned) {
       return unreadable(document, planned);
     }
-    // The last document about a scheduler counts.
+    // The last document for a scheduler wins.
     schedulers.delete(name);
     switches.delete(name);
     if (planned !== before.record) {
@@ -350,7 +351,7 @@ function planSchedulers(view: DocumentsView, documents: readonly unknown[]): Sch
   };
 }
 
-/** The record as it is to be: the current one if nothing of it changes. */
+/** Returns the record after the change, which is the current record if nothing in it changes. */
 function planScheduler(
   view: DocumentsView,
   before: SchedulerDocument,
@@ -480,8 +481,8 @@ const noSuchConfig = (name: string): Refusal =>
   refuse('ResourceNotFound', `there is no Config ${name}`, `the only Config is named ${CONFIG_NAME}`, { name });
 
 /**
- * Documents of a kind, or the one of a name. Without a kind only what somebody has written: not the rule and the settings
- * that every cluster begins with.
+ * Returns the documents of a kind, or the one with the given name. Without a kind, returns only documents that were written
+ * explicitly, not the default rule and settings that every cluster starts with.
  */
 export function listDocuments(view: DocumentsView, kind: string, name: string): readonly AnyDocument[] | Refusal {
   const known = DOCUMENT_KINDS.find((candidate) => candidate.toLowerCase() === kind.toLowerCase());

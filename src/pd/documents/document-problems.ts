@@ -1,10 +1,10 @@
-/** Documents that are not true and do not become so by themselves, for whoever asks what is wrong with the cluster. */
+/** Reports, as cluster problems, the documents whose spec is not met and will not be met without intervention. */
 import type { Problem } from '../cluster/statistics.ts';
 import type { Condition, Resource } from './resource.ts';
 import type { ResourceStore } from './resource-store.ts';
 
 const PROBLEMS_MAX = 16;
-/** Other conditions pass, or are as wanted. */
+/** The conditions that count as problems. The others are temporary or intended. */
 const LASTING = ['Unhealthy', 'Blocked', 'Stalled'] as const;
 const lastingType = ({ type }: Condition): (typeof LASTING)[number] | undefined => LASTING.find((one) => one === type);
 
@@ -15,7 +15,7 @@ export function documentProblems(store: ResourceStore): Problem[] {
     for (const condition of resource.status.conditions) {
       const { message } = condition;
       const type = lastingType(condition);
-      // An Assignment repeats what its Partition says.
+      // An Assignment repeats the conditions of its Partition, so duplicates are skipped.
       if (type !== undefined && !seen.has(message) && found.length < PROBLEMS_MAX) {
         seen.add(message);
         const { kind, meta } = resource;

@@ -1,6 +1,6 @@
 /**
- * Partitions whose pod is on its way out are moved to another one, by an Assignment as a user could have written it: a
- * pod that still answers hands over in the phases of every move, one that is gone is replaced.
+ * Moves Partitions off a pod that is being removed, with an Assignment like one that a user could write. A pod that still exists
+ * hands over through the usual phases of a move; a pod that is gone is replaced.
  */
 import type { StoreId } from '../../base/ids.ts';
 import type { Cluster } from '../cluster/cluster.ts';
@@ -10,12 +10,12 @@ import type { ClusterFacts } from './facts.ts';
 import { type Partition, primaryOf } from './resource.ts';
 import { type ResourceStore, servingPartitions } from './resource-store.ts';
 
-/** Names of its Assignments start with this. */
+/** The name prefix of the Assignments that evacuation creates. */
 export const EVACUATION_PREFIX = 'auto-move-';
-/** Moves under way at a time. */
+/** The maximum number of concurrent moves. */
 const MOVES_MAX = 4;
 
-/** What evacuation looks at. */
+/** The state that evacuation reads. */
 export interface EvacuationView {
   readonly store: ResourceStore;
   readonly cluster: Cluster;
@@ -23,7 +23,7 @@ export interface EvacuationView {
   readonly nowMs: number;
 }
 
-/** The next Assignment to apply; undefined if no pod is leaving, or none could take over. */
+/** Returns the next Assignment to apply; undefined if no pod is leaving, or no other pod can take over. */
 export function proposeEvacuation(view: EvacuationView): unknown {
   const { store, facts } = view;
   const running = store.activeAssignments().filter(({ meta }) => meta.name.startsWith(EVACUATION_PREFIX));
@@ -45,11 +45,11 @@ export function proposeEvacuation(view: EvacuationView): unknown {
   return undefined;
 }
 
-/** Most of the time there are none, and no Partition has to be looked at. */
+/** Whether any store is leaving. Usually none is, and then no Partition has to be checked. */
 const hasLeavingPods = ({ cluster }: EvacuationView): boolean =>
   cluster.stores().some(({ record }) => record.store.state !== 'up');
 
-/** The pod that is to serve a Partition whose own one is leaving; undefined if it is not, or nobody could. */
+/** Returns the pod that should take over a Partition; undefined if its primary is not leaving, or no pod can take over. */
 export function successorOf(view: EvacuationView, partition: Partition): string | undefined {
   const { cluster, facts } = view;
   const from = primaryOf(partition.spec);

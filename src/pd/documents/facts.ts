@@ -1,4 +1,4 @@
-/** What reconcilers and admission may know: the region map, pods, running operators. A view, never a copy. */
+/** The cluster state that reconcilers and admission may read: the region map, pods and running operators. It is a view, not a copy. */
 import { equalBytes } from '../../base/bytes.ts';
 import type { StoreId } from '../../base/ids.ts';
 import { type KeyRange, compareEnds, rangeContains } from '../../base/key-range.ts';
@@ -18,16 +18,16 @@ export const POD_LABEL = 'name';
 export interface Facts {
   readonly config: PlacementConfig;
   readonly wallMs: number;
-  /** Regions that share a key with the range, in key order; undefined while a part of it is in no known region. */
+  /** Returns the regions that overlap the range, in key order; undefined while a part of the range is in no known region. */
   regionsIn(range: KeyRange): readonly RegionInfo[] | undefined;
   regionAt(key: Uint8Array): RegionInfo | undefined;
   storeOfPod(pod: string): StoreId | undefined;
   podOfStore(store: StoreId): string | undefined;
-  /** Up, heard from recently, and not resting. */
+  /** Whether the store is up, has reported recently, and is not paused. */
   isUsable(store: StoreId): boolean;
-  /** People let it rest. */
+  /** Whether an administrator has paused the store. */
   isPaused(store: StoreId): boolean;
-  /** It is being emptied, and answers. */
+  /** Whether the store is being drained and is still reachable. */
   isLeaving(store: StoreId): boolean;
   runningOn(info: RegionInfo): Operator | undefined;
   /** Whether another store could take the replica that is on `store`. */

@@ -6,11 +6,11 @@ import { fromHex, utf8 } from '../../base/bytes.ts';
 import { type Refusal, type RefusalCode, type Result, ok, refuse, refused } from '../schedule/verdict.ts';
 import type { KeyEncoding } from './resource.ts';
 
-/** Longest start or end of a range. */
+/** The maximum length of the start or end key of a range. */
 export const RANGE_KEY_BYTES_MAX: number = 4_096;
-/** Longest name of a document or a pod. */
+/** The maximum length of the name of a document or a pod. */
 export const NAME_CHARS_MAX: number = 63;
-/** Pods in one Partition, parts in one Assignment, entries of any other list. */
+/** The maximum number of pods in a Partition, parts in an Assignment, or entries in any other list. */
 export const ENTRIES_MAX: number = 64;
 
 export const API_VERSION = 'braid/v1';
@@ -36,7 +36,7 @@ export function isFields(value: unknown): value is Fields {
   return typeof value === 'object' && value !== null && !Array.isArray(value);
 }
 
-/** An object of which every field must be known. */
+/** Reads an object and refuses unknown fields. */
 export function fieldsOf(value: unknown, path: string, known: readonly string[]): Fields {
   if (!isFields(value)) {
     fail(path, isAbsent(value) ? 'is missing' : 'must be an object', `write the fields ${known.join(', ')} below it`);
@@ -121,16 +121,16 @@ export function keyOf(value: unknown, path: string, encoding: KeyEncoding): Uint
 export const encodingOf = (value: unknown, path: string): KeyEncoding =>
   isAbsent(value) ? 'text' : wordOf<KeyEncoding>(value, path, ['text', 'hex']);
 
-/** What every document has beside its kind and its spec. */
+/** The fields that every document has besides its kind and its spec. */
 export interface DocumentHead {
-  /** Not checked yet: kinds have different names. */
+  /** The name, not yet validated, because the rules for names differ between kinds. */
   readonly name: unknown;
-  /** Given to be refused when the document has changed since; undefined = any. */
+  /** If set, the document is refused unless the stored one still has this version. */
   readonly resourceVersion: number | undefined;
   readonly uid: string | undefined;
 }
 
-/** The fields of a document, of which nothing but the version of its form was read. */
+/** Returns the top-level fields of a document. Of their values, only `apiVersion` is validated. */
 export function envelopeOf(document: unknown): Fields {
   const fields = fieldsOf(document, 'the document', ['apiVersion', 'kind', 'metadata', 'spec', 'status']);
   if (!isAbsent(fields['apiVersion']) && fields['apiVersion'] !== API_VERSION) {
@@ -161,7 +161,7 @@ export function headOf(fields: Fields, warnings: string[]): DocumentHead {
   };
 }
 
-/** Runs a reader, and makes a value of its refusal. */
+/** Runs a reader and converts a thrown {@link DocumentError} into a refused result. */
 export function reading<T>(read: () => T): Result<T> {
   try {
     return ok(read());

@@ -1,7 +1,7 @@
 /**
- * Assignments of type InWorkerMerge: several Partitions become one. A function of the documents and of what the region
- * map shows, so that a restarted service computes the same. The chain is merged neighbor by neighbor into the region of
- * one part, the target; that a part is merged is seen by the target's range alone, never remembered.
+ * Executes Assignments of type InWorkerMerge, which merge several Partitions into one. Each step is a function of the documents and
+ * the region map, so a restarted PD computes the same step. The regions are merged neighbor by neighbor into the region of one part,
+ * the target. Whether a part has been merged is derived only from the target's range, never from stored state.
  */
 import type { StoreId } from '../../base/ids.ts';
 import { type KeyRange, compareEnds, formatRange, rangeCovers, rangesEqual } from '../../base/key-range.ts';
@@ -125,7 +125,7 @@ const NO_RANGE: KeyRange = { start: new Uint8Array([0]), end: new Uint8Array([0]
 
 const regionOf = (part: Partition, facts: Facts): RegionInfo | undefined => facts.regionAt(part.spec.range.start);
 
-/** The part that needs the fewest bytes copied to where it is; then the larger one, then the leftmost. */
+/** Chooses the part whose stores need the fewest bytes copied to them. Ties go to the larger part, then to the leftmost. */
 function chooseTarget(parts: readonly Partition[], regions: readonly RegionInfo[], facts: Facts): Partition {
   const costOf = (info: RegionInfo): number =>
     regions.reduce((sum, other) => {
@@ -149,13 +149,13 @@ function chooseTarget(parts: readonly Partition[], regions: readonly RegionInfo[
   return best?.part ?? (parts[0] as Partition);
 }
 
-// ------------------------------------------------------------------------------------------------------------ looking
+// -------------------------------------------------------------------------------------------------------- observing
 
 interface Seen {
   readonly target: RegionInfo;
   /** Regions of the range that are not the target, in key order. */
   readonly others: readonly RegionInfo[];
-  /** The target has taken in another region already. */
+  /** Whether the target has already absorbed another region. */
   readonly hasBegun: boolean;
   /** Parts inside the target's range. */
   readonly merged: ReadonlySet<string>;
@@ -177,7 +177,7 @@ function look(plan: MergePlan, facts: Facts): Seen | undefined {
   };
 }
 
-/** A merge of this Assignment was sent and may still be committed. */
+/** Whether a merge of this region has been sent and may still be committed. */
 const isSent = (info: RegionInfo, facts: Facts): boolean => {
   const running = facts.runningOn(info);
   return (
@@ -187,7 +187,7 @@ const isSent = (info: RegionInfo, facts: Facts): boolean => {
 
 // ------------------------------------------------------------------------------------------------------------ loading
 
-/** What keeps the regions from being merged one after the other; no conditions and no wish when nothing does. */
+/** What prevents the regions from being merged in sequence. If nothing does, there are no conditions and no requested operator. */
 interface Alignment {
   readonly aligned: boolean;
   readonly conditions: readonly Condition[];
@@ -209,7 +209,7 @@ function align(plan: MergePlan, seen: Seen, facts: Facts): Alignment {
   for (const source of seen.others) {
     const problem = alignOne(source, seen.target, podStore, facts);
     if (problem !== undefined && 'wish' in problem) {
-      // The others are aligned at the same time: each tick starts one more of them.
+      // The other regions are aligned concurrently: each tick starts one more operator.
       return { aligned: false, conditions: [], wish: problem.wish };
     }
     waiting ??= problem;
@@ -224,7 +224,7 @@ interface Problem {
   readonly message: string;
 }
 
-/** One region: healthy, on the target's stores with the same roles, led from the common pod. */
+/** Checks that a region is healthy, is on the target's stores with the same roles, and has its leader on the common pod. */
 function alignOne(
   info: RegionInfo,
   target: RegionInfo | undefined,
@@ -307,7 +307,7 @@ function asProxy(part: Partition, pod: string): Partition {
 const isProxy = (part: Partition | undefined): boolean =>
   part?.spec.pods.every((pod) => pod.type === 'proxy') === true && part.spec.pods.length > 0;
 
-/** Changes of the parts that became proxies. */
+/** Returns the named parts that are not proxies yet, converted to proxies. */
 function proxiesOf(names: readonly string[], plan: MergePlan, { view }: StepContext): Partition[] {
   return names
     .map((name) => view.partition(name))
@@ -340,7 +340,7 @@ function follow(
       { puts: merged === undefined ? puts : [...puts, served(merged, plan.pod)] },
     );
   }
-  // The target's own part answers under its old route until the whole range is served.
+  // The target's own part keeps serving under its old route until the whole range is served.
   const done = plan.parts.map((part) => part.name).filter((name) => name !== plan.target && seen.merged.has(name));
   const fresh = done.filter((name) => status.parts.find(([part]) => part === name)?.[1] !== 'proxy');
   if (fresh.length > 0) {
@@ -369,11 +369,11 @@ function follow(
     : stay(assignment, context, absorbed(plan), { type: 'merge', source: next, target: seen.target });
 }
 
-/** The merged part with its pod: it is served. */
+/** Returns the merged Partition, marked as ready and with its pod as the primary. */
 const served = (merged: Partition, pod: string): Partition =>
   respecified(merged, { ...merged.spec, pods: pod === '' ? [] : [{ name: pod, type: 'primary' }] }, true);
 
-/** The smaller one of the two neighbors of the target; gaps come before the part behind them anyway. */
+/** Returns the smaller of the target's two neighbors. A gap is always merged before the part on its far side. */
 function nextSource(seen: Seen, plan: MergePlan): RegionInfo | undefined {
   const { range } = seen.target.region;
   const left = seen.others.find(
@@ -426,8 +426,8 @@ function proxy(assignment: Assignment, spec: MergeSpec, plan: MergePlan, context
 // ----------------------------------------------------------------------------------------------------------- aborting
 
 /**
- * Deleted: what is not merged keeps its name; what is merged gets a Partition of the merged range. A merge that was sent
- * is waited for, because only the stores know how it ends.
+ * Aborts a deleted Assignment. Unmerged parts keep their names, and the merged parts become one Partition of the merged range. A
+ * merge that has been sent is awaited, because only the stores know its outcome.
  */
 function abort(assignment: Assignment, plan: MergePlan, seen: Seen, context: StepContext): AssignmentStep {
   const { facts, view } = context;

@@ -1,6 +1,6 @@
 /**
- * Assignments of types InterWorkerMove, New and InWorkerSplit. A move edits the Partition's spec as a user would, one
- * edit at a time, and watches its status; what the edits mean is the Partition's own business.
+ * Executes Assignments of types InterWorkerMove, New and InWorkerSplit. A move edits the Partition's spec as a user would, one edit
+ * at a time, and watches its status. The reconciliation of the Partition executes the edits.
  */
 import type { KeyRange } from '../../base/key-range.ts';
 import { isInJointState } from '../../meta/region.ts';
@@ -35,7 +35,7 @@ import {
 const samePods = (a: readonly PodAssignment[], b: readonly PodAssignment[]): boolean =>
   a.length === b.length && a.every((pod, i) => pod.name === b[i]?.name && pod.type === b[i]?.type);
 
-/** A spec with other pods; the status stays as it is until the stores have followed. */
+/** Returns the Partition with other pods in its spec. The status is unchanged until the stores have applied the change. */
 function withPods(partition: Partition, pods: readonly PodAssignment[]): Partition {
   const { ready, conditions } = partition.status;
   const next = respecified(partition, { ...partition.spec, pods }, ready);
@@ -65,7 +65,7 @@ export function stepMove(assignment: Assignment, spec: MoveSpec, context: StepCo
   const moved: PodAssignment[] = [{ name: spec.to, type: 'primary' }, ...others];
   const { phase, aborting } = assignment.status;
   if (aborting) {
-    // Before the new primary has the word, the move is taken back; after that, the old one is only let go earlier.
+    // Until the spec names the new primary, the move is undone. After that, the old primary is only released earlier.
     if (phase === '') {
       return remove(assignment);
     }
@@ -73,7 +73,7 @@ export function stepMove(assignment: Assignment, spec: MoveSpec, context: StepCo
       ? [{ name: spec.from, type: 'primary' as const }, ...others]
       : moved;
     const next = withPods(partition, pods);
-    // Nobody looks after the move any more: until the new primary leads, the Partition is not served as it says.
+    // No Assignment tracks the move from here on, so the Partition is not ready until the primary in its spec is the leader.
     const ready = podOf(partition, primaryOf(next.spec) ?? '') === 'primary';
     return remove(assignment, {
       puts: samePods(partition.spec.pods, pods) ? [] : [{ ...next, status: { ...next.status, ready } }],
@@ -135,7 +135,7 @@ function endMove(
   if (podOf(partition, spec.from) !== undefined || podOf(partition, spec.to) !== 'primary') {
     return stay(assignment, context, partition.status.conditions);
   }
-  // The threshold was the time for old clients: what the removed replica knows of the new leader is not used after it.
+  // The threshold was the grace period for old clients. After it, the removed replica no longer redirects to the new leader.
   const region = context.facts.regionAt(partition.spec.range.start)?.region.id;
   const store = context.facts.storeOfPod(spec.from);
   if (region !== undefined && store !== undefined) {
@@ -232,7 +232,7 @@ export function stepSplit(assignment: Assignment, spec: SplitSpec, context: Step
     : stay(assignment, context, []);
 }
 
-/** A split that was under way before the Partition was may leave a border where none belongs: it is taken out again. */
+/** Requests an operator that removes an unwanted boundary, which a split started before the Partition existed may have left. */
 function forged(ranges: readonly KeyRange[], { facts }: StepContext): Wish | undefined {
   for (const range of ranges) {
     const shape = shapeOf(range, facts);
@@ -267,7 +267,7 @@ function beginSplit(assignment: Assignment, spec: SplitSpec, parent: Partition, 
   );
 }
 
-/** Both halves have reported: the parent's name goes, its parts are served where it was. */
+/** Finishes a split after both halves have reported: the parent is deleted, and its parts are served on the parent's pods. */
 function endSplit(assignment: Assignment, parent: Partition, plan: SplitPlan, { view }: StepContext): AssignmentStep {
   const children = plan.names
     .map((name) => view.partition(name))

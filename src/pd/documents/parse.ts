@@ -1,7 +1,7 @@
 /**
- * Reads documents as users write them: plain values, as JSON or YAML parsers give them. Every refusal names the path of
- * the field and what is expected there. Accepts the forms of older documents: a missing kind beside `spec.range`,
- * `status` for `type` in an entry of `assignedPods`, and a status that is ignored with a warning.
+ * Parses documents as users write them: plain values from a JSON or YAML parser. Every refusal names the path of the field and what
+ * is expected there. Also accepts the forms of older documents: a missing kind if `spec.range` is present, `status` instead of
+ * `type` in an entry of `assignedPods`, and a status, which is ignored with a warning.
  */
 import { type KeyRange, isEmptyRange } from '../../base/key-range.ts';
 import { parseDurationMs } from '../../base/units.ts';
@@ -37,11 +37,11 @@ import {
   type ResourceKind,
 } from './resource.ts';
 
-/** A document that makes sense by itself; whether it fits the cluster is decided later. */
+/** A well-formed document. Admission decides later whether it fits the cluster. */
 export interface ParsedDocument {
   readonly kind: ResourceKind;
   readonly name: string;
-  /** Given to be refused when the document has changed since; undefined = any. */
+  /** If set, the document is refused unless the stored one still has this version. */
   readonly resourceVersion: number | undefined;
   readonly uid: string | undefined;
   readonly spec: PartitionSpec | AssignmentSpec;

@@ -1,6 +1,6 @@
 /**
- * What a Partition needs next: one region with exactly its range, its replicas and leader where the document says, and
- * a status that tells how far it is. A function of the document and of what the region map shows; it keeps nothing.
+ * Computes the next step for a Partition. The goal is one region with exactly its range, with replicas and leader where the document
+ * specifies, and a status that shows the progress. Each step is a stateless function of the document and the region map.
  */
 import { compareBytes } from '../../base/bytes.ts';
 import type { StoreId } from '../../base/ids.ts';
@@ -33,20 +33,20 @@ export type Wish =
       readonly wanted: ReadonlyMap<StoreId, WantedRole>;
       readonly brief: string;
     }
-  /** Another store takes over the replica; which one is chosen by placement. */
+  /** Moves the replica to another store, which the placement logic chooses. */
   | { readonly type: 'replace'; readonly region: RegionInfo; readonly store: StoreId }
   | {
       readonly type: 'maintain';
       readonly region: RegionInfo;
       readonly to: MaintenanceMode;
-      /** Who wrote it so. */
+      /** The author of the document that specifies this mode. */
       readonly author: Author | undefined;
     }
   | { readonly type: 'cancel'; readonly region: RegionInfo };
 
 export interface PartitionStep {
   readonly status: PartitionStatus;
-  /** Carried out only when the status is as it was. */
+  /** The requested operator. It is executed only if the status is unchanged. */
   readonly wish: Wish | undefined;
 }
 
@@ -59,7 +59,7 @@ export type Shape =
   | { readonly type: 'wait'; readonly condition: Condition }
   | { readonly type: 'wish'; readonly wish: Wish };
 
-/** Splits at the borders of a range, then merges what is divided inside, until one region has exactly this range. */
+/** Splits at the boundaries of a range, then merges the regions inside it, until one region has exactly this range. */
 export function shapeOf(range: KeyRange, facts: Facts): Shape {
   const regions = facts.regionsIn(range);
   const [first, last] = [regions?.[0], regions?.at(-1)];
@@ -104,15 +104,15 @@ function whenFree(info: RegionInfo, facts: Facts, range: KeyRange, wish: Wish): 
 const bordersMissing = (range: KeyRange): Condition =>
   condition('WaitingForRegions', `no region has exactly the range ${formatRange(range)} yet`);
 
-// -------------------------------------------------------------------------------------------------------- one step on
+// ---------------------------------------------------------------------------------------------------------- next step
 
-/** The next status, and what to do if it is the same as before. */
+/** Returns the next status, and the operator to run if the status is unchanged. */
 export function stepPartition(partition: Partition, facts: Facts): PartitionStep {
   const { spec, status } = partition;
   const shape = shapeOf(spec.range, facts);
   if (shape.type !== 'one') {
     const conditions = [shape.type === 'wait' ? shape.condition : bordersMissing(spec.range)];
-    // A status that was reached says where the range is served; a region that is unknown for a moment takes nothing away.
+    // The status says where the range is served, so it is kept while a region is briefly unknown.
     return { status: { ...status, conditions }, wish: shape.type === 'wish' ? shape.wish : undefined };
   }
   const { region } = shape;
@@ -126,7 +126,7 @@ export function stepPartition(partition: Partition, facts: Facts): PartitionStep
   if (maintenance === undefined || maintenance === mode) {
     return step;
   }
-  // Clients are kept out, or let in, before anything is moved.
+  // The maintenance mode, which blocks or admits clients, is changed before anything is moved.
   const missing = condition('WaitingForRegions', `region ${region.region.id} is ${mode}, not ${maintenance} yet`);
   return {
     status: { ...step.status, ready: false, conditions: [...step.status.conditions, missing] },
@@ -134,7 +134,7 @@ export function stepPartition(partition: Partition, facts: Facts): PartitionStep
   };
 }
 
-/** Pods are looked at one by one if the document says so, and while an Assignment moves the Partition between them. */
+/** Whether pods are tracked individually: if the document lists them, and while an Assignment moves the Partition between pods. */
 function isMoving({ spec, status }: Partition): boolean {
   const primary = primaryOf(spec);
   return (
@@ -144,7 +144,7 @@ function isMoving({ spec, status }: Partition): boolean {
   );
 }
 
-/** Keeps the old value when nothing changed, so that the caller sees at once that there is nothing to write. */
+/** Returns the old status object if nothing changed, so that the caller sees immediately that there is nothing to write. */
 function statusOf(
   before: PartitionStatus,
   ready: boolean,
@@ -162,7 +162,7 @@ function statusOf(
 const isLeaderOn = (info: RegionInfo, store: StoreId | undefined): boolean =>
   store !== undefined && info.leader?.storeId === store && !isInJointState(info.region);
 
-/** A Partition written with `primary`: ready once its region is served there. Passing elections take nothing away. */
+/** Steps a Partition written with `primary`. It is ready once its region is served there, and stays ready during elections. */
 function stepWords(partition: Partition, region: RegionInfo, facts: Facts): PartitionStep {
   const { spec, status } = partition;
   const pod = primaryOf(spec);
@@ -177,7 +177,7 @@ function stepWords(partition: Partition, region: RegionInfo, facts: Facts): Part
     }
     wish = lead.wish;
   }
-  // A pod that is gone serves nothing, whatever it did before.
+  // A pod that no longer exists serves nothing, regardless of its previous status.
   const pods: PartitionStatus['pods'] =
     pod === undefined || store === undefined
       ? []
@@ -188,7 +188,7 @@ function stepWords(partition: Partition, region: RegionInfo, facts: Facts): Part
   return { status: statusOf(status, ready, pods, conditions), wish };
 }
 
-/** What is wrong with pods, whatever else is under way: an operator may wait for one of them for long. */
+/** Returns conditions for unhealthy pods, even while an operator runs, because it may wait a long time for one of them. */
 function unhealthy(pods: readonly string[], facts: Facts): Condition[] {
   return pods.flatMap((pod) => {
     const store = facts.storeOfPod(pod);
@@ -212,8 +212,8 @@ interface Lead {
 const notCaughtUp = (message: string): Lead => ({ wish: undefined, condition: condition('NotCaughtUp', message) });
 
 /**
- * Makes the replica on `store` lead. `demoted` is the store whose replica becomes a learner when the new primary takes
- * its vote over; undefined lets the replica that leads now keep or lose its vote as the number of voters demands.
+ * Makes the replica on `store` the leader. `demoted` is the store whose replica becomes a learner when the new primary takes over
+ * its vote. If it is undefined, the current leader keeps or loses its vote, depending on the number of voters.
  */
 function bringPrimary(region: RegionInfo, store: StoreId, demoted: StoreId | undefined, facts: Facts): Lead {
   const id = region.region.id;
@@ -249,14 +249,14 @@ const rolesOf = (region: RegionInfo): Map<StoreId, WantedRole> =>
 
 // ------------------------------------------------------------------------------------------------------- assigned pods
 
-/** A Partition written with `assignedPods`: every pod has a status of its own. */
+/** Steps a Partition written with `assignedPods`, in which every pod has its own status. */
 function stepPods(partition: Partition, region: RegionInfo, facts: Facts): PartitionStep {
   const { spec, status } = partition;
   const before = new Map(status.pods);
   const pods = podsNow(partition, region, facts);
   const now = new Map(pods);
   const primary = primaryOf(spec);
-  // With a scalar status it is served as long as some pod serves it.
+  // A Partition with a scalar status is ready as long as some pod serves it.
   const ready =
     spec.form === 'pods'
       ? primary !== undefined && now.get(primary) === 'primary'
@@ -271,7 +271,7 @@ function stepPods(partition: Partition, region: RegionInfo, facts: Facts): Parti
   return { status: next, wish: plan.wish };
 }
 
-/** What each pod is now: those of the spec first, then those on their way out. */
+/** Returns the current status of each pod in the spec and of each pod that is leaving. */
 function podsNow(partition: Partition, region: RegionInfo, facts: Facts): (readonly [string, PodStatus])[] {
   const { spec, status } = partition;
   const before = new Map(status.pods);
@@ -283,7 +283,7 @@ function podsNow(partition: Partition, region: RegionInfo, facts: Facts): (reado
       pods.set(pod, value);
     }
   };
-  // Pods keep the order in which they came, so that a status reads the same from step to step.
+  // Pods stay in the order in which they were added, so that the status is stable from step to step.
   for (const pod of [...before.keys(), ...spec.pods.map(({ name }) => name)]) {
     if (pods.has(pod)) {
       continue;
@@ -296,7 +296,7 @@ function podsNow(partition: Partition, region: RegionInfo, facts: Facts): (reado
   return [...pods];
 }
 
-/** A pod that the spec names no more is shown until its replica is gone. */
+/** A pod that is no longer in the spec is shown until its replica is removed. */
 const leavingStatus = (peer: Peer | undefined): PodStatus | undefined =>
   peer === undefined ? undefined : 'unassigning';
 
@@ -310,7 +310,7 @@ function podStatus(
   const holdsData = peer !== undefined && !isPending(region, peer);
   switch (entry.type) {
     case 'primary':
-      // Until the new primary leads, it is what it was; a passing election does not take the word away.
+      // The new primary keeps its previous status until it is the leader. After that, an election does not reset the status.
       if (isTaken) {
         return 'primary';
       }
@@ -335,7 +335,7 @@ function podStatus(
 interface PodPlan {
   readonly wish: Wish | undefined;
   readonly conditions: readonly Condition[];
-  /** A pod on its way out whose replica stays, without its name in the status. */
+  /** A leaving pod that keeps its replica but is no longer listed in the status. */
   readonly kept: string | undefined;
 }
 
@@ -361,7 +361,7 @@ function planPods(
   if (store === undefined) {
     return nothing;
   }
-  // Whoever leads instead of a pod that cannot brings the others along, or nobody could ever take over.
+  // If the primary is unusable, the current leader still adds the other pods. Otherwise no pod could ever take over.
   if (!isLeaderOn(region, store) && facts.isUsable(store)) {
     const plan = planPrimary(partition, region, before, store, facts);
     return { ...plan, conditions: [...sick, ...plan.conditions] };
@@ -397,7 +397,7 @@ function planPods(
 const isMissing = (region: RegionInfo, store: StoreId | undefined, facts: Facts): boolean =>
   store !== undefined && facts.isUsable(store) && peerOn(region, store) === undefined;
 
-/** The primary of the spec does not lead yet. It may only take over when it follows already, or when nobody has led. */
+/** Plans for a primary that is not the leader yet. It may take over only if it is already a follower, or if no other pod was primary. */
 function planPrimary(
   partition: Partition,
   region: RegionInfo,
@@ -423,7 +423,7 @@ function planPrimary(
   return { wish: lead.wish, conditions: lead.condition === undefined ? [] : [lead.condition], kept: undefined };
 }
 
-/** Removes the replica of a pod that was shown as `unassigning`; one that counts gets a replacement first. */
+/** Removes the replica of a pod that was shown as `unassigning`. A voter that is still needed is replaced first. */
 function planLeaving(
   partition: Partition,
   region: RegionInfo,
@@ -447,7 +447,7 @@ function planLeaving(
       const brief = `remove region ${region.region.id} from store ${store}`;
       return { wish: { type: 'reshape', region, wanted, brief }, conditions: [], kept: undefined };
     }
-    // A learner that an administrator or an earlier step left here becomes a voter before this vote goes.
+    // A learner left by an administrator or an earlier step is promoted before this voter is removed.
     const learner = region.region.peers.find(
       (other) => other.role === 'learner' && !isPending(region, other) && other.storeId !== store,
     );

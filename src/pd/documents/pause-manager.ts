@@ -1,4 +1,4 @@
-/** Pauses and resumes regions for one leadership: plans on what is known, writes, then lets it take effect. */
+/** Pauses and resumes regions during one PD leadership: plans a change on the current state, writes it, then applies it. */
 import type { RegionId } from '../../base/ids.ts';
 import type { Clock } from '../../env/clock.ts';
 import { PAUSES_MAX } from '../cluster/pauses.ts';
@@ -11,17 +11,17 @@ import type { RegionLog } from '../state/state-log.ts';
 
 export interface PauseOptions {
   readonly reason: string;
-  /** 0 = until it is resumed. */
+  /** The duration of the pause; 0 means until it is resumed. */
   readonly forMs: number;
   readonly actor: string;
-  /** Refused unless the region has exactly this epoch. */
+  /** If set, the request is refused unless the region has exactly this epoch. */
   readonly expectEpoch?: RegionEpoch;
 }
 
 /** What became of the operators on the paused regions. */
 export interface PauseOutcome {
   readonly stopped: readonly Operator[];
-  /** Merges that the stores finish or roll back by themselves. */
+  /** The merges that the stores finish or roll back on their own. */
   readonly going: readonly Operator[];
 }
 
@@ -29,7 +29,7 @@ export interface PauseManagerOptions {
   readonly clock: Pick<Clock, 'wallMs'>;
   readonly log: Pick<RegionLog, 'propose' | 'state'>;
   readonly auditor: Auditor;
-  /** Runs a change of the placement logic and carries out what follows from it. */
+  /** Runs a change on the placement logic and executes its effects. */
   readonly act: <T>(change: (placement: Placement) => T) => T;
 }
 
@@ -47,7 +47,7 @@ export class PauseManager {
     this.#act = options.act;
   }
 
-  /** Stops everything that the placement service does with a region. A crash before it is durable leaves it as it was. */
+  /** Stops all PD activity on a region. A crash before the pause is durable leaves the region as it was. */
   async pause(id: RegionId, options: PauseOptions): Promise<Result<PauseOutcome>> {
     const { reason, forMs, actor, expectEpoch } = options;
     const planned = this.#act((placement) => placement.planPause(id, reason, forMs, actor, expectEpoch));
@@ -77,7 +77,7 @@ export class PauseManager {
     });
   }
 
-  /** Whether anything of the region was paused. */
+  /** Resumes a region, and returns whether any part of it was paused. */
   async resume(
     id: RegionId,
     options: { readonly actor: string; readonly reason?: string; readonly expectEpoch?: RegionEpoch },
@@ -109,7 +109,7 @@ export class PauseManager {
     return ok(true);
   }
 
-  /** Forgets pauses whose time is over; they have had no effect since then. Undefined when there is nothing to do. */
+  /** Deletes expired pauses, which have had no effect since they expired. Returns undefined if there is nothing to do. */
   forgetOver(): Promise<void> | undefined {
     const over = this.#act(({ resources }) => resources.pauses.over());
     if (over.length === 0 || this.#isForgetting) {

@@ -1,4 +1,4 @@
-/** `spec.range` of documents that hold for all keys without it. */
+/** Reads and renders `spec.range` for documents that apply to all keys if it is omitted. */
 import { equalBytes, fromUtf8, toHex, utf8 } from '../../base/bytes.ts';
 import type { KeyRange } from '../../base/key-range.ts';
 import { type Fields, encodingOf, fieldsOf, isAbsent, isFields, keyOf } from './fields.ts';
@@ -31,7 +31,7 @@ export function warnOfEmptyRange(value: unknown, warnings: string[]): void {
   }
 }
 
-/** The field as its author may have written it. */
+/** Renders the field as a user would write it. */
 export function rangeShown({ start, end }: KeyRange): Fields {
   const isText = [start, end].every(isPlainText);
   const shown = (key: Uint8Array): string => (isText ? fromUtf8(key) : toHex(key));
@@ -43,6 +43,6 @@ export function rangeShown({ start, end }: KeyRange): Fields {
   return Object.keys(range).length === 0 ? {} : { range };
 }
 
-/** Whether a key can be written as text and read again, and looks like what it is. */
+/** Whether a key has no control characters and survives a round trip through text. */
 export const isPlainText = (key: Uint8Array): boolean =>
   key.every((byte) => byte >= 0x20 && byte !== 0x7f) && equalBytes(utf8(fromUtf8(key)), key);

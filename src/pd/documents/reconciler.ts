@@ -1,6 +1,6 @@
 /**
- * Makes documents true, step by step: looks at a document and at the region map, writes what changed, and only when
- * nothing is to be written asks for an operator. Level-triggered: nothing it needs after a restart is kept here.
+ * Reconciles the cluster with the documents, step by step: compares a document with the region map, writes what changed, and
+ * requests an operator only if there is nothing to write. It is level-triggered and keeps no state that is needed after a restart.
  */
 import type { Clock } from '../../env/clock.ts';
 import type { OperatorController } from '../schedule/operator/controller.ts';
@@ -32,11 +32,11 @@ export interface ReconcilerOptions {
   readonly redirects: Redirects;
 }
 
-/** Partitions looked at per round, of those at rest and of the others. Also bounds what is written in one piece. */
+/** The maximum number of settled Partitions, and of unsettled ones, checked per round. It also bounds the size of one write. */
 const PARTITIONS_PER_ROUND_MAX = 256;
-/** Documents whose refusals are remembered. */
+/** The maximum number of documents whose refusals are remembered. */
 const BLOCKED_MAX = 1_024;
-/** Refusals in a row after which a document says so. */
+/** The number of consecutive refusals after which a document gets the `Blocked` condition. */
 const BLOCKED_AFTER = 5;
 
 interface Blocked {
@@ -44,7 +44,7 @@ interface Blocked {
   readonly times: number;
 }
 
-/** Takes a bounded number of items per round, others the next time. */
+/** Takes a bounded number of items per round, and continues with the next items in the following round. */
 class RoundRobin {
   #next = 0;
 
@@ -62,7 +62,7 @@ export class Reconciler {
   readonly #factory: OperatorFactory;
   readonly #clock: ReconcilerOptions['clock'];
   readonly #redirects: Redirects;
-  /** When the remaining time of a document was last written, monotonic; for those this process has seen. */
+  /** The monotonic time at which each document's remaining time was last written, for the documents that this process has seen. */
   readonly #savedAtMs = new Map<string, { readonly remainingMs: number; readonly atMs: number }>();
   readonly #blocked = new Map<string, Blocked>();
   readonly #settled = new RoundRobin();
@@ -76,14 +76,14 @@ export class Reconciler {
     this.#redirects = options.redirects;
   }
 
-  /** Whether there is anything to look at. */
+  /** Whether there is nothing to check, because no document has ever been written. */
   get isIdle(): boolean {
     return this.#resources.store.version === 0;
   }
 
   /**
-   * One look at the documents that may need something. What is to be written comes back as one change; operators that
-   * the others wished for were started.
+   * Checks the documents that may need work once. Returns all required writes as one change, and starts the operators requested by
+   * documents that have nothing to write.
    */
   round(): ResourceChange | undefined {
     const { store } = this.#resources;
@@ -115,7 +115,7 @@ export class Reconciler {
     const active = store.activeAssignments();
     this.#forget(active);
     yield* active;
-    // Splits and merges hold the Partitions they are about; of a move the Partition itself does the work.
+    // Splits and merges lock their Partitions. In a move, the reconciliation of the Partition itself does the work.
     const held = new Set(
       active.flatMap(({ spec, status }) =>
         spec.type === 'InWorkerMerge'
@@ -134,7 +134,7 @@ export class Reconciler {
     yield* this.#settled.take(settled);
   }
 
-  /** Only documents that are still there are remembered. */
+  /** Drops the state kept for Assignments that are no longer active, and bounds the remembered refusals. */
   #forget(active: readonly Assignment[]): void {
     const uids = new Set(active.map(({ meta }) => meta.uid));
     for (const uid of this.#savedAtMs.keys()) {
@@ -216,7 +216,7 @@ export class Reconciler {
     return change(assignment, { tries: { failures, retryAtWallMs, lastOperatorId: ended.id, reason } });
   }
 
-  // ---------------------------------------------------------------------------------------------------------- wishes
+  // ----------------------------------------------------------------------------------------------- operator requests
 
   #carryOut(resource: Resource, wish: Wish, facts: ClusterFacts): void {
     const refusal = this.#submit(wish, { name: makerOf(resource), kind: 'admin', priority: 'high' }, facts);

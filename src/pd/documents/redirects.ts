@@ -1,16 +1,16 @@
 /**
- * The placement service's half of retiring redirects. Stores send requests for regions that changed or were merged away
- * on to where the keys went, and list those regions in every report. When nobody needs that any more, because an
- * Assignment says so or the threshold has passed, each store is told in the answer to its report, again and again until
- * a report comes without them. Nothing is kept over a restart: whoever waits asks again, and the threshold begins anew.
+ * PD's side of retiring redirects. Stores redirect requests for regions that changed or were merged away to the new location of the
+ * keys, and list those regions in every report. A redirect is no longer needed when an Assignment says so or the threshold has
+ * passed. PD then tells each store in the response to every report, until a report no longer lists the region. No state survives a
+ * restart: a waiting Assignment asks again, and the threshold starts again.
  */
 import type { RegionId, StoreId } from '../../base/ids.ts';
 import type { Cluster } from '../cluster/cluster.ts';
 import type { Redirects } from './assignment-step.ts';
 
-/** A wish that nobody has repeated for so long is forgotten. */
+/** A request to retire redirects is dropped if it has not been repeated for this long. */
 const WISH_MS_MAX = 60_000;
-/** Region ids whose redirects are timed; the oldest go first. */
+/** The maximum number of regions whose redirects are timed; the oldest are evicted first. */
 const TIMED_MAX = 20_000;
 
 interface Wish {
@@ -20,11 +20,11 @@ interface Wish {
 
 export interface RedirectsOptions {
   readonly cluster: Cluster;
-  /** Monotonic. */
+  /** Returns the monotonic time. */
   readonly nowMs: () => number;
-  /** Whether somebody will ask by himself when the redirects of this region end. */
+  /** Whether a document decides when the redirects of this region end, so that the threshold does not apply. */
   readonly isKept: (region: RegionId) => boolean;
-  /** Regions for which documents make the store a proxy. */
+  /** Returns the regions for which documents make the store a proxy. */
   readonly proxiedOn: (store: StoreId) => readonly RegionId[];
 }
 
@@ -32,9 +32,9 @@ const wishKey = (region: number, on?: StoreId): string => (on === undefined ? `$
 
 export class ClusterRedirects implements Redirects {
   readonly #options: RedirectsOptions;
-  /** When somebody asked for a region's redirects to be retired, on all stores or on one. */
+  /** The times at which the retirement of a region's redirects was requested, on all stores or on one. */
   readonly #wishes = new Map<string, Wish>();
-  /** When a store first told of a region's redirects. */
+  /** The time at which a store first reported a region's redirects. */
   readonly #toldMs = new Map<RegionId, number>();
 
   constructor(options: RedirectsOptions) {
@@ -58,14 +58,14 @@ export class ClusterRedirects implements Redirects {
     }
   }
 
-  /** Stores that are down or silent do not count: they forget by themselves, or report when they are back. */
+  /** Ignores stores that are down or unreachable: they drop their redirects on their own, or report them when they are back. */
   areRetired(regions: readonly number[]): boolean {
     const { cluster, nowMs } = this.#options;
     return cluster
       .stores()
       .filter(({ record }) => cluster.isUsable(record.store.id, nowMs()))
       .every(
-        // A store that has not reported to this service yet may still redirect.
+        // A store that has not reported to this PD leader yet may still redirect.
         ({ stats, seenAtMs }) =>
           stats !== undefined &&
           regions.every((region) => {
@@ -76,7 +76,7 @@ export class ClusterRedirects implements Redirects {
       );
   }
 
-  /** Stores that still answer for what the region was, as they told last. */
+  /** Returns the stores that still redirect requests for the region, according to their latest reports. */
   holders(region: number): StoreId[] {
     return this.#options.cluster
       .stores()
@@ -84,7 +84,7 @@ export class ClusterRedirects implements Redirects {
       .map(({ record }) => record.store.id);
   }
 
-  /** What to tell a store in the answer to its latest report. */
+  /** Returns the regions whose redirects a store should retire, for the response to its latest report. */
   toRetireOn(store: StoreId): readonly RegionId[] {
     const { cluster, nowMs, isKept } = this.#options;
     const now = nowMs();
@@ -100,14 +100,14 @@ export class ClusterRedirects implements Redirects {
       }
       const isDue = now - toldMs >= cluster.config.proxyThresholdMs && !isKept(region);
       if (isDue) {
-        // Should the region change again its redirects are timed anew.
+        // If the region changes again, the timer for its redirects restarts.
         this.#toldMs.delete(region);
       }
       return isDue;
     });
   }
 
-  /** Regions that the store has to send requests on for, whatever their age: the time is counted in the documents. */
+  /** Returns the regions whose redirects the store must keep regardless of age, because the documents track their time. */
   toKeepOn(store: StoreId): readonly RegionId[] {
     const { cluster, isKept, proxiedOn } = this.#options;
     const reported = cluster.store(store)?.stats?.redirectedRegions ?? [];

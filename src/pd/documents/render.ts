@@ -1,4 +1,4 @@
-/** Documents as they are shown: the fields of docs/operating/documents.md, nothing more. Details go beside the status. */
+/** Renders documents with exactly the fields of docs/operating/documents.md. Further details are reported outside the status. */
 import { fromUtf8, toHex } from '../../base/bytes.ts';
 import type { KeyRange } from '../../base/key-range.ts';
 import type { Assignment, AssignmentSpec, KeyEncoding, Partition, PartitionSpec, Resource } from './resource.ts';
@@ -7,7 +7,7 @@ type Shown = Readonly<Record<string, unknown>>;
 
 const keyText = (key: Uint8Array, encoding: KeyEncoding): string => (encoding === 'hex' ? toHex(key) : fromUtf8(key));
 
-/** Open ends are left out. */
+/** Renders a range, omitting unbounded ends. */
 function rangeShown(range: KeyRange, encoding: KeyEncoding): Shown {
   return {
     ...(range.start.length === 0 ? {} : { start: keyText(range.start, encoding) }),
@@ -71,7 +71,7 @@ function assignmentSpecShown(spec: AssignmentSpec): Shown {
 export const specShown = (resource: Resource): Shown =>
   resource.kind === 'Partition' ? partitionSpecShown(resource.spec) : assignmentSpecShown(resource.spec);
 
-/** Null while there is nothing to say. */
+/** Renders the status; null while there is nothing to report. */
 export function statusShown(resource: Resource): unknown {
   return resource.kind === 'Partition' ? partitionStatusShown(resource) : assignmentStatusShown(resource);
 }

@@ -1,7 +1,6 @@
 /**
- * All documents as far as they are durable, and what changed lately, for those who watch. Changes come in through
- * {@link ResourceStore.apply} after they were written; a draft plans several changes on top of each other without
- * touching anything.
+ * Holds all durable documents, and the recent changes for watchers. Changes arrive through {@link ResourceStore.apply} after they
+ * have been written. A draft plans several changes on top of each other without modifying the store.
  */
 import { assert } from '../../base/assert.ts';
 import { compareBytes } from '../../base/bytes.ts';
@@ -17,24 +16,24 @@ import {
   resourceKey,
 } from './resource.ts';
 
-/** Written together or not at all, and only on top of the version it was planned on. */
+/** A change that is written atomically, and only on top of the version on which it was planned. */
 export interface ResourceChange {
   readonly baseVersion: number;
-  /** With their new resource versions, which are above `baseVersion`. */
+  /** The documents to write, with their new resource versions, which are greater than `baseVersion`. */
   readonly puts: readonly Resource[];
   readonly deletes: readonly { readonly kind: ResourceKind; readonly name: string }[];
-  /** The largest resource version given out so far. */
+  /** The largest resource version assigned so far. */
   readonly version: number;
 }
 
 export interface WatchedChange {
   readonly version: number;
   readonly type: 'put' | 'deleted';
-  /** As it became, or as it was when it was deleted. */
+  /** The document after the change, or its last state if it was deleted. */
   readonly resource: Resource;
 }
 
-/** Changes remembered for watchers. */
+/** The number of changes retained for watchers. */
 const CHANGES_MAX = 4_096;
 
 /** Documents by kind and name, in the order of their names. */
@@ -42,7 +41,7 @@ export abstract class ResourceView {
   abstract get(kind: ResourceKind, name: string): Resource | undefined;
   abstract all(): Iterable<Resource>;
   abstract get size(): number;
-  /** Partitions that serve a part of the range, in key order. Those that an Assignment is making do not count. */
+  /** Returns the Partitions that serve a part of the range, in key order, except those that an Assignment is still creating. */
   abstract servingIn(range: KeyRange): Partition[];
 
   partition(name: string): Partition | undefined {
@@ -79,18 +78,18 @@ export class ResourceStore extends ResourceView {
   #changes: WatchedChange[] = [];
   /** Versions up to this one may be missing in the list of changes. */
   #forgotten = 0;
-  /** Partitions that serve, in key order; undefined after a change until somebody asks. */
+  /** The cached serving Partitions, in key order; undefined after a change until the next lookup. */
   #ranges: readonly Partition[] | undefined;
   #active: readonly Assignment[] | undefined;
   readonly #lists = new Map<ResourceKind, readonly Resource[]>();
   readonly #listeners = new Set<() => void>();
 
-  /** The largest resource version given out. */
+  /** The largest resource version assigned so far. */
   get version(): number {
     return this.#version;
   }
 
-  /** Takes over what is durable. Watchers that saw an earlier state get the whole list. */
+  /** Loads the durable state. Watchers that saw an earlier state get the whole list. */
   load(resources: Iterable<Resource>, version: number): void {
     this.#byKey.clear();
     for (const resource of resources) {
@@ -125,7 +124,7 @@ export class ResourceStore extends ResourceView {
     return this.#active;
   }
 
-  /** The change is durable. */
+  /** Applies a change that has become durable. */
   apply(change: ResourceChange): void {
     assert(change.baseVersion === this.#version, 'a change of documents was planned on another state', {
       base: change.baseVersion,
@@ -161,13 +160,13 @@ export class ResourceStore extends ResourceView {
     }
   }
 
-  /** Called after every change until the returned function is called. */
+  /** Calls `listener` after every change, until the returned function is called. */
   onChange(listener: () => void): () => void {
     this.#listeners.add(listener);
     return () => this.#listeners.delete(listener);
   }
 
-  /** Changes above a version in their order; undefined when some of them are forgotten, or were made elsewhere. */
+  /** Returns the changes after a version, in order; undefined if some are no longer retained, or were made on another member. */
   changesAfter(version: number): readonly WatchedChange[] | undefined {
     if (version < this.#forgotten || version > this.#version) {
       return undefined;
@@ -191,7 +190,7 @@ export class ResourceStore extends ResourceView {
   }
 }
 
-/** Partitions that may not overlap each other, in key order. */
+/** Returns the serving Partitions, which must not overlap each other, in key order. */
 export function servingPartitions(view: ResourceView): Partition[] {
   const hidden = new Set(view.activeAssignments().flatMap(hiddenPartitionsOf));
   return view
@@ -202,7 +201,7 @@ export function servingPartitions(view: ResourceView): Partition[] {
 
 const byStart = (a: Partition, b: Partition): number => compareBytes(a.spec.range.start, b.spec.range.start);
 
-/** Index of the last one that starts at or before `key`; 0 if there is none. */
+/** Returns the index of the last Partition that starts at or before `key`; 0 if there is none. */
 function firstAtOrBefore(sorted: readonly Partition[], key: Uint8Array): number {
   let low = 0;
   let high = sorted.length;
@@ -220,7 +219,7 @@ function firstAtOrBefore(sorted: readonly Partition[], key: Uint8Array): number 
 /** Changes planned on top of each other; nothing happens until the resulting change is written and applied. */
 export class ResourceDraft extends ResourceView {
   readonly #base: ResourceStore;
-  /** Undefined = deleted. */
+  /** The changed documents by key; undefined marks a deletion. */
   readonly #changed = new Map<string, Resource | undefined>();
 
   constructor(base: ResourceStore) {
@@ -284,7 +283,7 @@ export class ResourceDraft extends ResourceView {
     this.#changed.set(resourceKey(kind, name), undefined);
   }
 
-  /** Undefined when nothing was planned. */
+  /** Returns the planned change; undefined if nothing was planned. */
   change(): ResourceChange | undefined {
     if (this.#changed.size === 0) {
       return undefined;

@@ -1,7 +1,7 @@
 /**
- * Partition and Assignment documents as the placement service keeps them. A Partition names a range and the pods that
- * serve it; an Assignment is one wanted transition. Users write specs, only the placement service writes status. Values
- * are immutable; every change makes a new one with a larger resource version.
+ * Partition and Assignment documents as PD stores them. A Partition names a range and the pods that serve it; an Assignment is one
+ * requested transition. Users write specs, and only PD writes the status. Values are immutable: every change creates a new value
+ * with a larger resource version.
  */
 import type { KeyRange } from '../../base/key-range.ts';
 import type { MaintenanceMode } from '../../meta/maintenance.ts';
@@ -10,24 +10,24 @@ import type { Author } from '../cluster/events.ts';
 export const RESOURCE_KINDS = ['Partition', 'Assignment'] as const;
 export type ResourceKind = (typeof RESOURCE_KINDS)[number];
 
-/** Everything that can be written as a document: also what is set for the placement service itself. */
+/** All kinds of documents, including those that configure PD itself. */
 export const DOCUMENT_KINDS = ['Partition', 'Assignment', 'PlacementRule', 'Scheduler', 'Config', 'Stream'] as const;
 export type DocumentKind = (typeof DOCUMENT_KINDS)[number];
 
 export interface ResourceMeta {
   readonly name: string;
-  /** Never used twice, also when a document of this name is deleted and created again. */
+  /** An id that is never reused, even if a document with this name is deleted and created again. */
   readonly uid: string;
-  /** Grows with every change of the spec. */
+  /** A counter that increases with every change of the spec. */
   readonly generation: number;
-  /** Grows with every change; unique over all documents of the cluster. 0 before it was written. */
+  /** A version that increases with every change and is unique across all documents of the cluster; 0 before the first write. */
   readonly resourceVersion: number;
   readonly createdWallMs: number;
-  /** Who made the latest change that was asked for, and why; undefined for documents the service made itself. */
+  /** The author and reason of the latest requested change; undefined for documents that PD created itself. */
   readonly author?: Author;
 }
 
-/** Something worth knowing about a document at the moment. Present means true. */
+/** A notable fact about a document's current state. A condition is listed only while it is true. */
 export interface Condition {
   readonly type: ConditionType;
   readonly message: string;
@@ -36,19 +36,19 @@ export interface Condition {
 export const CONDITION_TYPES = [
   // Its regions are not all known, have no leader, or still have to be split or merged.
   'WaitingForRegions',
-  // A pod that is to become primary, or a replica a merge needs, does not hold the data yet.
+  // A pod that is to become primary, or a replica that a merge needs, does not have the data yet.
   'NotCaughtUp',
   // A region or a store it needs is not healthy.
   'Unhealthy',
   // The operator it needs was refused; the message says why. It is tried again.
   'Blocked',
-  // An operator failed; the next try waits a little.
+  // An operator failed; the next attempt follows after a backoff.
   'Retrying',
   // Too many operators failed; `retry assignment` starts again.
   'Stalled',
-  // Unnamed regions between the parts belong to the merged part as well.
+  // The regions between the parts that belong to no Partition are also included in the merged Partition.
   'AbsorbedRanges',
-  // It was deleted while it could not be taken back; it ends after the step that runs.
+  // It was deleted when it could not be undone immediately; it ends after the current step.
   'Aborting',
   // A pod left the document but keeps an ordinary replica, because there is no other store for it.
   'ReplicaKept',
@@ -68,19 +68,19 @@ export interface PodAssignment {
 }
 
 export interface PartitionSpec {
-  /** How it was written: `primary`/`proxy`, or `assignedPods`. Decides how spec and status are shown. */
+  /** The form in which the spec was written: `primary`/`proxy`, or `assignedPods`. It determines how spec and status are shown. */
   readonly form: 'primary' | 'pods';
   readonly range: KeyRange;
   readonly encoding: KeyEncoding;
   readonly pods: readonly PodAssignment[];
-  /** What clients may do with it; undefined leaves that to whoever changes the region. */
+  /** The operations that clients may perform on the range. If undefined, the mode is set directly on the region. */
   readonly maintenance?: MaintenanceMode;
 }
 
 export interface PartitionStatus {
-  /** One region has exactly the range and is served where the spec says. */
+  /** Whether one region has exactly the range and is served where the spec says. */
   readonly ready: boolean;
-  /** What each pod has become, in the order in which they came. */
+  /** The current status of each pod, in the order in which the pods were added. */
   readonly pods: readonly (readonly [pod: string, status: PodStatus])[];
   readonly conditions: readonly Condition[];
 }
@@ -119,11 +119,11 @@ export interface MergeSpec {
   readonly partitions: readonly string[];
   readonly mergedName: string | undefined;
   readonly gapPolicy: GapPolicy | undefined;
-  /** Refuse parts whose primaries are on different pods instead of moving leadership. */
+  /** Whether to refuse parts whose primaries are on different pods, instead of transferring leadership. */
   readonly strict: boolean;
-  /** Also merge what is large enough to be split again; the result stays in one region. */
+  /** Whether to merge even if the result is large enough to be split again. The result stays one region. */
   readonly force: boolean;
-  /** Undefined takes the cluster's. */
+  /** The time for which old routes are still served; undefined uses the cluster's setting. */
   readonly proxyThresholdMs: number | undefined;
 }
 
@@ -137,21 +137,21 @@ export interface MoveSpec {
 
 export type AssignmentSpec = NewSpec | SplitSpec | MergeSpec | MoveSpec;
 
-/** Empty until the transition was planned. */
+/** The phase of an Assignment; empty until the transition has been planned. */
 export type Phase = '' | 'loading' | 'following' | 'proxying' | 'completed';
 
 export interface MergePlan {
   readonly mergedName: string;
-  /** From the first part's start to the last part's end. */
+  /** The range from the start of the first part to the end of the last part. */
   readonly range: KeyRange;
-  /** Where the merged part is served. */
+  /** The pod that serves the merged Partition. */
   readonly pod: string;
-  /** In key order. */
+  /** The parts, in key order. */
   readonly parts: readonly { readonly name: string; readonly range: KeyRange }[];
-  /** The part whose region takes in all others. */
+  /** The part whose region absorbs all others. */
   readonly target: string;
   readonly absorbed: readonly KeyRange[];
-  /** Regions that end in the target, and the target itself: stores redirect requests for them. Known from `following` on. */
+  /** The target and the regions merged into it, for which stores redirect requests. Set from the `following` phase on. */
   readonly regions: readonly number[];
 }
 
@@ -160,10 +160,10 @@ export interface SplitPlan {
   readonly names: readonly [left: string, right: string];
 }
 
-/** Counts failures, so that a restarted service goes on where the last one was. */
+/** The failure count, which is stored so that a restarted PD continues from it. */
 export interface Tries {
   readonly failures: number;
-  /** Wall clock before which nothing is tried. */
+  /** The wall-clock time before which no new attempt is made. */
   readonly retryAtWallMs: number;
   /** The latest operator that was counted. */
   readonly lastOperatorId: number;
@@ -174,7 +174,7 @@ export const NO_TRIES: Tries = { failures: 0, retryAtWallMs: 0, lastOperatorId: 
 
 export interface AssignmentStatus {
   readonly phase: Phase;
-  /** `mergedPart` of a merge, `fromPart` of a split; of a move the two pods are in `parts`. */
+  /** The `mergedPart` of a merge or the `fromPart` of a split. A move has its two pods in `parts`. */
   readonly main: string;
   /** `subParts` of a merge, `splits` of a split, `fromPod` and `toPod` of a move. */
   readonly parts: readonly (readonly [name: string, state: string])[];
@@ -183,7 +183,7 @@ export interface AssignmentStatus {
   /** Time for which old routes are still served, as of the last write. */
   readonly remainingMs: number;
   readonly tries: Tries;
-  /** Deleted by a user after it could not be taken back. */
+  /** Whether a user deleted the Assignment when it could no longer be undone immediately. */
   readonly aborting: boolean;
   readonly conditions: readonly Condition[];
 }
@@ -216,7 +216,7 @@ export const resourceKey = (kind: ResourceKind, name: string): string => `${kind
 export const primaryOf = (spec: PartitionSpec): string | undefined =>
   spec.pods.find((pod) => pod.type === 'primary')?.name;
 
-/** Whether a Partition is served just as its spec says. */
+/** Whether a Partition is served exactly as its spec says. */
 export function isServed({ spec, status }: Partition): boolean {
   if (spec.form === 'primary') {
     return status.ready;
@@ -227,7 +227,7 @@ export function isServed({ spec, status }: Partition): boolean {
 
 export const isActive = (assignment: Assignment): boolean => assignment.status.phase !== 'completed';
 
-/** Partitions an Assignment is about, those it makes included. */
+/** Returns the Partitions that an Assignment affects, including those that it creates. */
 export function partitionsOf({ spec, status }: Assignment): readonly string[] {
   switch (spec.type) {
     case 'InWorkerMerge':
@@ -240,7 +240,7 @@ export function partitionsOf({ spec, status }: Assignment): readonly string[] {
   }
 }
 
-/** Partitions that an active Assignment has made and that are not served yet; they overlap those they come from. */
+/** Returns the Partitions that an active Assignment has created and that are not served yet. They overlap their source Partitions. */
 export function hiddenPartitionsOf({ spec, status }: Assignment): readonly string[] {
   if (status.phase === 'completed') {
     return [];
@@ -251,7 +251,7 @@ export function hiddenPartitionsOf({ spec, status }: Assignment): readonly strin
   return spec.type === 'InWorkerSplit' && status.split !== undefined ? status.split.names : [];
 }
 
-/** Whether two specs wish the same; how keys were written does not count. */
+/** Whether two specs are equal, ignoring the encoding in which keys were written. */
 export function specsEqual(a: Resource['spec'], b: Resource['spec']): boolean {
   return canonical(a) === canonical(b);
 }

@@ -1,6 +1,6 @@
 /**
- * Partition and Assignment documents of a cluster: takes documents in, plans what they change, says which regions they
- * hold, and reconciles. Synchronous; the owner writes a planned change and hands it back through `store.apply`.
+ * Manages the Partition and Assignment documents of a cluster: admits documents, plans their changes, and tells which regions they
+ * claim. All methods are synchronous; the owner writes a planned change and passes it back through `store.apply`.
  */
 import type { RegionId, StoreId } from '../../base/ids.ts';
 import { rangesEqual, rangesOverlap } from '../../base/key-range.ts';
@@ -31,9 +31,9 @@ import {
 } from './resource.ts';
 import { type ResourceChange, ResourceDraft, ResourceStore } from './resource-store.ts';
 
-/** Documents taken in one request at most. */
+/** The maximum number of documents in one request. */
 export const DOCUMENTS_PER_REQUEST_MAX = 1_000;
-/** Makers of operators that documents ask for start with this. */
+/** The prefixes of the `maker` of operators that documents request. */
 export const DOCUMENT_MAKERS = ['partition/', 'assignment/'] as const;
 
 export interface DocumentResult<D = Resource> {
@@ -46,7 +46,7 @@ export interface DocumentResult<D = Resource> {
   readonly after: D | undefined;
 }
 
-/** What a request means. With a refusal nothing is to be changed. */
+/** The planned effect of a request. If `refusal` is set, nothing may be changed. */
 export interface DocumentPlan {
   readonly refusal: Refusal | undefined;
   readonly results: readonly DocumentResult[];
@@ -67,7 +67,7 @@ export class Resources implements RegionClaims {
   readonly #controller: OperatorController;
   readonly #clock: ResourcesOptions['clock'];
   readonly #rng: Rng;
-  /** Pinned by administrators. */
+  /** The regions that administrators have pinned. */
   #pins: ReadonlySet<RegionId> = new Set();
 
   constructor(options: ResourcesOptions) {
@@ -83,7 +83,7 @@ export class Resources implements RegionClaims {
     return new ClusterFacts(this.#cluster, this.#controller, { wallMs, monoMs: this.#clock.monoMs() });
   }
 
-  /** The version it is created on is a part of it: a later leader of this process draws the same random numbers again. */
+  /** Returns a new uid. It includes the version, because a later leadership in this process draws the same random numbers again. */
   newUid(): string {
     const words = Array.from({ length: 3 }, () => this.#rng.u32().toString(16).padStart(8, '0'));
     return `${(this.store.version + 1).toString(16).padStart(8, '0')}${words.join('')}`;
@@ -92,8 +92,8 @@ export class Resources implements RegionClaims {
   // -------------------------------------------------------------------------------------------------- documents in
 
   /**
-   * All documents or none: the first refusal makes the whole request fail.
-   * @param rules the placement rules as they are to be, if the same request changes them
+   * Plans all documents or none: the first refusal fails the whole request.
+   * @param rules the placement rules after the change, if the same request changes them
    */
   planApply(documents: readonly unknown[], author?: Author, rules: RuleSet = this.#cluster.rules): DocumentPlan {
     const tooMany = refusalOfCount(documents.length);
@@ -139,7 +139,7 @@ export class Resources implements RegionClaims {
       return { refusal, results: [], change: undefined };
     }
     const draft = new ResourceDraft(this.store);
-    // A transition that was not planned yet has touched nothing; the others are taken back by their reconciler.
+    // A transition that has not been planned yet has changed nothing. The reconciler undoes the others.
     const admitted = admitDelete(
       draft,
       known,
@@ -152,8 +152,8 @@ export class Resources implements RegionClaims {
   }
 
   /**
-   * Forgets the failures of an Assignment, so that it goes on at once.
-   * @param expectVersion refused unless it has this version; 0 = whatever it has
+   * Resets the failures of an Assignment, so that it continues immediately.
+   * @param expectVersion the version that the Assignment must have; 0 accepts any version
    */
   planRetry(name: string, author?: Author, expectVersion = 0): DocumentPlan {
     const draft = new ResourceDraft(this.store);
@@ -183,7 +183,7 @@ export class Resources implements RegionClaims {
     return planOf(authored(results, draft, author), draft);
   }
 
-  /** Documents of a kind, or the one of a name. */
+  /** Returns the documents of a kind, or the one with the given name. */
   list(kind: string, name: string): Resource[] | Refusal {
     const kinds = RESOURCE_KINDS.filter((known) => kind === '' || known.toLowerCase() === kind.toLowerCase());
     if (kinds.length === 0) {
@@ -207,7 +207,7 @@ export class Resources implements RegionClaims {
     return this.#pins.has(region);
   }
 
-  /** Partitions with a part of the region's range. */
+  /** Returns the Partitions that overlap the region's range. */
   partitionsOn(info: RegionInfo): readonly Partition[] {
     return this.store.servingIn(info.region.range);
   }
@@ -217,7 +217,7 @@ export class Resources implements RegionClaims {
     return this.partitionsOn(info).find(({ spec }) => rangesEqual(spec.range, info.region.range));
   }
 
-  /** Why nothing automatic may split, merge or balance a region; undefined if it may. */
+  /** Returns the reason why a region may not be split, merged or balanced automatically; undefined if it may. */
   pinnedReason(info: RegionInfo): Refusal | undefined {
     if (this.store.version === 0 && this.#pins.size === 0) {
       return undefined;
@@ -243,7 +243,7 @@ export class Resources implements RegionClaims {
       : undefined;
   }
 
-  /** Whether the documents want a replica on this store to stay as it is. */
+  /** Whether the documents require the replica on this store to stay unchanged. */
   protects(info: RegionInfo, store: StoreId): boolean {
     const partitions = this.store.version === 0 ? [] : this.partitionsOn(info);
     if (partitions.length === 0) {
@@ -264,8 +264,8 @@ export class Resources implements RegionClaims {
   }
 
   /**
-   * Whether the replica on a store that is being emptied goes by itself, in the steps of a move: its pod serves the region
-   * and hands over, or is the proxy of the new one.
+   * Whether a move will remove the replica on a store that is being drained. That is the case if its pod serves the region and will
+   * hand over, or is the proxy of the new primary.
    */
   isHandingOver(info: RegionInfo, store: StoreId): boolean {
     if (this.store.version === 0 || this.#cluster.liveness(store, this.#clock.monoMs()) !== 'up') {
@@ -292,9 +292,9 @@ export class Resources implements RegionClaims {
       .map(({ id }) => id);
   }
 
-  /** Why an operator of somebody else may not run on a region; the controller asks before it admits one. */
+  /** Returns the reason why an operator may not run on a region. The controller calls this before it admits an operator. */
   guard(operator: Operator, info: RegionInfo): Refusal | undefined {
-    // What clients may do with a region is no matter of who moves, splits and merges it.
+    // The maintenance mode of a region is independent of who may move, split and merge it.
     if (operator.maker === 'joint-state-checker' || operator.steps.every(({ type }) => type === 'set-maintenance')) {
       return undefined;
     }
@@ -314,7 +314,7 @@ export class Resources implements RegionClaims {
     );
     const isAdmin = operator.maker.startsWith('admin-');
     if (isSplitOrMerge) {
-      // An administrator who names the region knows about a pin by hand; a Partition would no longer be one region.
+      // An administrator who names the region overrides a manual pin, but not a Partition, which would no longer be one region.
       return isAdmin && this.partitionsOn(info).length === 0 ? undefined : this.pinnedReason(info);
     }
     const taken = operator.steps.find(
@@ -325,7 +325,7 @@ export class Resources implements RegionClaims {
     return taken === undefined ? undefined : this.pinnedReason(info);
   }
 
-  /** Why a region of a split or merge that is under way may not be changed by anybody else. */
+  /** Returns the refusal for a region that an Assignment is splitting or merging, and that nothing else may change. */
   lockedReason(info: RegionInfo): Refusal | undefined {
     const lock = this.lockOn(info);
     return lock === undefined
@@ -342,7 +342,7 @@ export class Resources implements RegionClaims {
     return this.pauses.refusalFor(info) ?? lockedByPeople(info);
   }
 
-  /** Why people may not bring the region into a state: its document would take it back. */
+  /** Returns the reason why an administrator may not set this maintenance mode: the region's Partition would revert it. */
   maintenanceClaim(info: RegionInfo, { to, lock }: Pick<MaintenanceWish, 'to' | 'lock'>): Refusal | undefined {
     const { meta, spec } = this.partitionOf(info) ?? {};
     const { maintenance } = info.region;
@@ -375,7 +375,7 @@ export class Resources implements RegionClaims {
     );
   }
 
-  /** The split or merge that holds a region of its range. Moves hold nothing: their Partition's pods are protected. */
+  /** Returns the split or merge that locks the region's range. Moves lock nothing: the pods of their Partition are protected. */
   lockOn(info: RegionInfo): Assignment | undefined {
     const { range } = info.region;
     return this.store.activeAssignments().find((assignment) => {
@@ -385,7 +385,7 @@ export class Resources implements RegionClaims {
   }
 }
 
-/** Replicas may be repaired until the first merge or split was sent. */
+/** Whether replicas may be repaired, which is allowed during the `loading` and `following` phases of a merge or split. */
 const mayBeRepaired = ({ status }: Assignment): boolean => status.phase === 'loading' || status.phase === 'following';
 
 export const resourceNotFound = (kind: string, name: string): Refusal =>
@@ -404,7 +404,7 @@ function resultOf(admitted: Admitted): Omit<DocumentResult, 'kind' | 'name' | 'w
     : { outcome: admitted.outcome, refusal: undefined, before: admitted.before, after: admitted.after };
 }
 
-/** Whatever was changed and is still there says who asked for it and why. */
+/** Records the author and reason in every document that was changed and still exists. */
 function authored(
   results: readonly DocumentResult[],
   draft: ResourceDraft,
@@ -419,7 +419,7 @@ function authored(
     ) {
       return result;
     }
-    // A later document of the same request may have changed it again: that one is what counts.
+    // A later document of the same request may have changed it again, and the latest version wins.
     const latest = draft.get(after.kind, after.meta.name) ?? after;
     const signed = { ...latest, meta: { ...latest.meta, author } };
     draft.put(signed);
@@ -427,7 +427,7 @@ function authored(
   });
 }
 
-/** Why so many documents are not taken in one request; undefined if they are. */
+/** Returns the refusal for a request with too many documents; undefined if the count is acceptable. */
 export const refusalOfCount = (count: number): Refusal | undefined =>
   count > DOCUMENTS_PER_REQUEST_MAX
     ? refuse(
@@ -437,7 +437,7 @@ export const refusalOfCount = (count: number): Refusal | undefined =>
       )
     : undefined;
 
-/** What can be told about a document that could not be read. */
+/** Extracts the kind and name, as far as possible, from a document that could not be parsed. */
 export function nameLike(document: unknown): { readonly kind: string; readonly name: string } {
   const text = (value: unknown): string => (typeof value === 'string' ? value.substring(0, 64) : '');
   const fields = (value: unknown): Record<string, unknown> =>

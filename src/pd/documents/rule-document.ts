@@ -12,15 +12,15 @@ import { type Refusal, type Result, refuse } from '../schedule/verdict.ts';
 import { envelopeOf, fail, fieldsOf, flagOf, headOf, isAbsent, listOf, reading, textOf, wordOf } from './fields.ts';
 import { rangeOf, rangeShown, warnOfEmptyRange } from './range-field.ts';
 
-/** A rule that can be read; whether it fits the others is decided later. */
+/** A parsed rule. Whether it is consistent with the other rules is decided later. */
 export interface ParsedRule {
-  /** Given to be refused when the rule has changed since; undefined = any. */
+  /** If set, the document is refused unless the rule still has this version. */
   readonly resourceVersion: number | undefined;
   readonly rule: PlacementRule;
   readonly warnings: readonly string[];
 }
 
-/** `group/id`; a word alone is a rule of the group `default`. Undefined for anything else. */
+/** Parses `group/id`; a single word names a rule of the group `default`. Returns undefined for anything else. */
 export function parseRuleName(text: string): { readonly group: string; readonly id: string } | undefined {
   const [first, second, ...more] = text.split('/');
   if (first === undefined || first === '' || second === '' || more.length > 0) {
@@ -94,7 +94,7 @@ function integerOf(value: unknown, path: string): number {
   return value as number;
 }
 
-/** Why a rule makes no sense by itself, with the path of the field in its document. */
+/** Returns the reason why a rule is invalid on its own, with the path of the field in its document. */
 export function refusalOfRule(rule: PlacementRule, clusterLabels: readonly string[]): Refusal | undefined {
   const problem = problemOfRule(rule, clusterLabels);
   if (problem === undefined) {
@@ -105,7 +105,7 @@ export function refusalOfRule(rule: PlacementRule, clusterLabels: readonly strin
   return refuse('InvalidRule', `${path}: ${why}`, hint, { path, rule: ruleName(rule) });
 }
 
-/** The spec as its author may have written it: what has its default is left out, role and count never are. */
+/** Renders the spec as a user would write it. Fields with default values are omitted, except role and count. */
 export function ruleSpecShown(rule: PlacementRule): Readonly<Record<string, unknown>> {
   return {
     ...rangeShown(rule.range),

@@ -1,6 +1,6 @@
 /**
- * Checkers and schedulers as documents: whether they are on, and their parameters. What the spec does not name has its
- * default. A pause for a time is no part of the document, nor is whether a scheduler was added at all.
+ * Checkers and schedulers as documents: whether they are enabled, and their parameters. Anything that the spec omits has its
+ * default. The document includes neither a temporary pause nor whether a scheduler has been added.
  */
 import { parseDurationMs, parseSizeBytes } from '../../base/units.ts';
 import { type ParameterSpec, type ParameterUnit, isWholeUnit, parametersOf } from '../schedule/parameters.ts';
@@ -23,7 +23,7 @@ import {
 
 export interface ParsedScheduler {
   readonly name: SwitchName;
-  /** Given to be refused when the parameters have changed since; undefined = any. */
+  /** If set, the document is refused unless the stored one still has this version. */
   readonly resourceVersion: number | undefined;
   readonly enabled: boolean;
   readonly parameters: readonly { readonly name: string; readonly value: number }[];
@@ -79,7 +79,7 @@ function parametersIn(name: SwitchName, written: unknown): ParsedScheduler['para
   });
 }
 
-/** Whether a value is in range is decided where the change is planned. */
+/** Parses a parameter value. Its range is checked when the change is planned. */
 function valueOf(spec: ParameterSpec, value: unknown, path: string): number {
   const isDuration = spec.unit === 'milliseconds';
   if (isDuration || spec.unit.startsWith('bytes')) {
@@ -117,22 +117,22 @@ const KIND_OF: Readonly<Record<ParameterUnit, Parameters<typeof formatValue>[0][
 export const parameterShown = ({ unit }: ParameterSpec, value: number): unknown =>
   formatValue({ kind: KIND_OF[unit] }, value);
 
-/** One checker or scheduler as it was set. */
+/** The configuration of one checker or scheduler. */
 export interface SchedulerDocument {
   readonly kind: 'Scheduler';
   readonly record: SchedulerRecord;
   readonly name: SwitchName;
-  /** Grows with every change of the switch and of the record. */
+  /** A version that increases with every change of the switch or of the record. */
   readonly version: number;
-  /** Whether it is on, apart from a pause that ends by itself. */
+  /** Whether it is enabled, ignoring a pause that expires automatically. */
   readonly enabled: boolean;
 }
 
-/** On for good, or off only for a time. */
+/** Whether a checker or scheduler is enabled, or only disabled temporarily. */
 export const isLastingOn = (name: SwitchName, setting: SwitchSetting | undefined): boolean =>
   setting === undefined ? switchInfo(name).enabledByDefault : setting.enabled || setting.untilWallMs !== undefined;
 
-/** Whether nothing of it differs from the defaults. */
+/** Whether the document has only default values. */
 export const isUnchanged = ({ name, record, enabled }: SchedulerDocument): boolean =>
   record.parameters.length === 0 && enabled === switchInfo(name).enabledByDefault;
 

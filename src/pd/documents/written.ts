@@ -1,10 +1,10 @@
 /**
- * What somebody has written of a Partition, while an Assignment changes its document: a file with this and the Assignment
- * means the same at every moment of the transition, also on another cluster.
+ * Reconstructs the spec of a Partition as the user wrote it, while an Assignment changes the document. A file with this spec and the
+ * Assignment has the same meaning at every point of the transition, even on another cluster.
  */
 import type { Assignment, Partition, PartitionSpec, PodAssignment } from './resource.ts';
 
-/** Undefined for a Partition that the Assignment has made. */
+/** Returns the spec as the user wrote it; undefined for a Partition that the Assignment has created. */
 export function writtenSpec({ meta, spec }: Partition, lock: Assignment | undefined): PartitionSpec | undefined {
   const { spec: transition, status } = lock ?? {};
   switch (transition?.type) {

@@ -1,4 +1,4 @@
-/** Settings of the Raft group the members of the placement service form. One set of defaults, one check. */
+/** Settings of the Raft group that the PD members form, with their defaults and their validation. */
 import { assert } from '../../base/assert.ts';
 import { MIB } from '../../base/units.ts';
 
@@ -7,16 +7,16 @@ export interface GroupConfig {
   readonly tickMs: number;
   /** Ticks between a leader's heartbeats. */
   readonly heartbeatTicks: number;
-  /** Ticks without a leader before an election; the wait is drawn from one to two times this. */
+  /** The number of ticks without a leader before an election. The actual timeout is random, between one and two times this. */
   readonly electionTicks: number;
   /**
-   * How long a leader serves without hearing from a majority, counted from the moment it asked them. Shorter than the
-   * shortest election timeout, so that no other leader can exist meanwhile.
+   * How long a leader serves without hearing from a majority, counted from when it sent the request. It is shorter than the shortest
+   * election timeout, so that no other leader can exist in the meantime.
    */
   readonly leaderLeaseMs: number;
-  /** Log entries kept behind the applied ones for members that lag; those that lag more receive the whole state. */
+  /** The number of applied log entries kept for lagging members. Members that lag further receive a snapshot. */
   readonly logKeepEntries: number;
-  /** Payload bytes of applied entries kept at most. */
+  /** The maximum payload bytes of the applied entries that are kept. */
   readonly logKeepBytes: number;
 }
 
@@ -29,7 +29,7 @@ export const DEFAULT_GROUP_CONFIG: GroupConfig = Object.freeze({
   logKeepBytes: 8 * MIB,
 });
 
-/** First broken relation between settings as a sentence that begins with a setting, or undefined. */
+/** Returns the first violated constraint as a sentence that starts with the name of a setting; undefined if there is none. */
 export function checkGroupConfig(config: GroupConfig): string | undefined {
   const { tickMs, heartbeatTicks, electionTicks, leaderLeaseMs, logKeepEntries, logKeepBytes } = config;
   if (!(tickMs >= 1)) {

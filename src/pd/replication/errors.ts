@@ -1,11 +1,11 @@
-/** Why a member of the placement service does not carry out what it was asked. */
+/** The errors with which a PD member rejects or fails a request. */
 import { AppError } from '../../base/app-error.ts';
 import type { Member } from './membership.ts';
 
 /** How another member is named in errors and logs. */
 export const describeMember = (member: Member): string => `${member.name} at ${member.address}`;
 
-/** This member does not lead, or not certainly; nothing was done. The leader, if it is known, is named. */
+/** This member is not the leader, or cannot be sure that it is. Nothing was applied. The error names the leader if it is known. */
 export class NotLeaderError extends AppError {
   readonly leader: Member | undefined;
 
@@ -26,7 +26,7 @@ export class NotLeaderError extends AppError {
   }
 }
 
-/** The member lost the lead, or stopped, while a change was on its way: a later leader may carry it out or not. */
+/** The member lost leadership or stopped while a change was in flight. A later leader may or may not apply the change. */
 export class LeadershipLostError extends AppError {
   constructor() {
     super('LeadershipLost', 'leadership was lost before the change was confirmed; the change may have been applied', {

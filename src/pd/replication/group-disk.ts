@@ -1,6 +1,6 @@
 /**
- * The database of one member as a whole: how it is founded, taken over from an older program, joined, loaded, copied
- * into a snapshot and replaced by one. Everything here is one atomic batch or only reads.
+ * Operations on the whole database of one PD member: founding a Raft group, upgrading from an older version, joining, loading, and
+ * creating and installing snapshots. Each operation is either one atomic batch or read-only.
  */
 import { keyAfter } from '../../base/bytes.ts';
 import type { KeyRange } from '../../base/key-range.ts';
@@ -40,22 +40,22 @@ import {
 } from './membership.ts';
 
 const PAGE_MAX = 1_000;
-/** Largest state that is sent as a whole. */
+/** The maximum size of a snapshot, which is sent in one piece. */
 export const SNAPSHOT_BYTES_MAX: number = 512 * 1024 * 1024;
 const SNAPSHOT_VERSION = 1;
 
-/** A group begins as if a snapshot at this position had been installed: nobody can ask for what was before. */
+/** A Raft group starts as if a snapshot had been installed at this position, so no member can request earlier entries. */
 const FOUNDING_POSITION: LogPosition = Object.freeze({ index: 1, term: 1 });
 const NO_POSITION: LogPosition = Object.freeze({ index: 0, term: 0 });
 
 export type DiskContent =
   | { readonly type: 'empty' }
-  /** Written by a program that knew no groups: the only member of its cluster. */
+  /** Written by a version without PD replication; it belongs to the only member of its cluster. */
   | { readonly type: 'ungrouped'; readonly clusterId: bigint }
-  /** `clusterId` is 0 until the first log entry of a new cluster decided it. */
+  /** `clusterId` is 0 until the first log entry of a new cluster has set it. */
   | { readonly type: 'member'; readonly ident: GroupIdent; readonly clusterId: bigint };
 
-/** @throws EngineOpenError for a database of something else, RecordError */
+/** @throws EngineOpenError if the database does not belong to PD, RecordError */
 export async function inspectDisk(engine: Engine): Promise<DiskContent> {
   const saved = await engine.get(IDENT_KEY);
   const { state } = await loadState(engine);
@@ -67,7 +67,7 @@ export async function inspectDisk(engine: Engine): Promise<DiskContent> {
   return state.meta === undefined ? { type: 'empty' } : { type: 'ungrouped', clusterId };
 }
 
-/** Makes the directory that of a group of one. What it holds already becomes the first state of the group. */
+/** Initializes the directory as a single-member Raft group. Any existing content becomes the initial state. */
 export async function foundGroup(engine: Engine, member: Member, clusterId: bigint): Promise<GroupIdent> {
   const ident: GroupIdent = { memberId: member.id, name: member.name, clusterId };
   const batch = engine.createBatch();
@@ -79,7 +79,7 @@ export async function foundGroup(engine: Engine, member: Member, clusterId: bigi
   return ident;
 }
 
-/** Makes an empty directory that of a member the group has admitted; the group will send it everything. */
+/** Initializes an empty directory for a member that has been admitted. The leader will send it the whole state. */
 export async function joinGroup(engine: Engine, ident: GroupIdent): Promise<void> {
   const batch = engine.createBatch();
   batch.put(IDENT_KEY, encodeIdent(ident));
@@ -94,7 +94,7 @@ export async function renameMember(engine: Engine, ident: GroupIdent): Promise<v
   await engine.write(batch);
 }
 
-/** Everything a restarting member continues with. @throws EngineOpenError, RecordError */
+/** Loads the state from which a restarting member continues. @throws EngineOpenError, RecordError */
 export async function loadGroup(engine: Engine): Promise<SavedGroup> {
   const [raft, applied, members] = await engine.getMany([RAFT_KEY, APPLIED_KEY, MEMBERS_KEY]);
   if (raft === undefined || applied === undefined) {
@@ -122,8 +122,8 @@ export const loadGroupRegions = (engine: Engine): Promise<readonly Region[]> => 
 // ------------------------------------------------------------------------------------------------------- snapshots
 
 /**
- * The whole replicated state at the position the database is at. Applied position, membership and state are written in
- * the same batches, so one view of the engine shows them together.
+ * Creates a snapshot of the whole replicated state at the applied position of the database. The applied position, membership and
+ * state are written in the same batches, so they are consistent within one engine snapshot.
  */
 export async function makeSnapshot(engine: Engine): Promise<Snapshot | undefined> {
   const view = engine.snapshot();
@@ -142,7 +142,7 @@ export async function makeSnapshot(engine: Engine): Promise<Snapshot | undefined
   }
 }
 
-/** Replaces everything by a snapshot in one batch. A crash before it leaves the old state, after it the new one. */
+/** Replaces everything with a snapshot in one batch, so a crash leaves either the old state or the new one. */
 export async function installSnapshot(
   engine: Engine,
   {

@@ -1,16 +1,16 @@
 /**
- * One member of the replicated placement service as a synchronous state machine: ticks, messages and proposals go in,
- * batches to write, messages to send and results come out. It owns the Raft core, its log, the membership, the
- * deterministic state and the leader's lease; it reads no clock but the monotonic one it is given and awaits nothing.
- * The loop in `group-loop.ts` runs its effects and reports back.
+ * One PD member as a synchronous state machine. Its inputs are ticks, messages and proposals; its outputs are batches to write,
+ * messages to send and results. It owns the Raft core, its log, the membership, the deterministic state and the leader's lease. It
+ * reads only the monotonic clock that it is given, and awaits nothing. The loop in `group-loop.ts` runs its effects and reports
+ * back.
  *
  * ```text
  * propose ─► Raft log ─► batch (synced) ─► majority ─► committed ─► PdState.apply ─► result
  *                                                                        └► changed records join the next batch
  * ```
  *
- * A member serves only while it leads, has applied an entry of its own term, holds the lease and has waited out the
- * lease an earlier leader may have held.
+ * A member serves only while it is the leader, has applied an entry of its own term, holds the lease, and has waited for any lease
+ * of an earlier leader to expire.
  */
 import { assert } from '../../base/assert.ts';
 import type { WriteBatch } from '../../env/engine.ts';
@@ -57,26 +57,26 @@ import {
   wasRemoved,
 } from './membership.ts';
 
-/** Proposals without a result at one time; more are refused. */
+/** The maximum number of pending proposals; further ones are refused. */
 export const PROPOSALS_MAX = 10_000;
-/** Payload bytes proposed and not applied. */
+/** The maximum payload bytes that are proposed but not yet applied. */
 const UNCOMMITTED_BYTES_MAX: number = 64 * 1024 * 1024;
 const APPEND_BYTES_MAX: number = 1024 * 1024;
 const APPEND_INFLIGHT_MAX = 64;
-/** Rounds of one `collect`: each hands out what the one before made possible. */
+/** The maximum number of Ready rounds in one `collect`. Each round handles the work that the previous one enabled. */
 const READIES_MAX = 64;
-/** Unknown members remembered. */
+/** The maximum number of unknown members that are remembered. */
 const PASSING_MAX = 16;
 
 /** What became of a proposal. */
 export type ProposalOutcome =
   | { readonly type: 'applied'; readonly result: PdResult }
-  /** Certainly without effect. */
+  /** The proposal definitely had no effect. */
   | { readonly type: 'not-leader' }
   | { readonly type: 'busy' }
   /** A membership change that is not possible now. */
   | { readonly type: 'refused'; readonly reason: string }
-  /** A later leader may have carried it out, or not. */
+  /** A later leader may or may not have applied the proposal. */
   | { readonly type: 'lost' };
 
 export type GroupEffect =
@@ -89,13 +89,13 @@ export type GroupEffect =
       readonly type: 'install';
       readonly snapshot: Snapshot;
       readonly hardState: HardState;
-      /** Came behind the snapshot and follow it in the log. */
+      /** The entries that arrived after the snapshot and follow it in the log. */
       readonly entries: readonly Entry[];
     }
-  /** Leads and has applied everything earlier leaders can have committed. */
+  /** This member is the leader and has applied everything that earlier leaders can have committed. */
   | { readonly type: 'lead'; readonly term: number }
   | { readonly type: 'step-down'; readonly term: number }
-  /** The membership without this member is in force. */
+  /** A membership that excludes this member has taken effect. */
   | { readonly type: 'removed' };
 
 export interface SavedGroup extends Omit<SavedLog, 'confState'> {
@@ -112,7 +112,7 @@ export interface GroupFsmOptions {
   /** Uniform integer in [0, n). */
   readonly random: (n: number) => number;
   readonly log: Logger;
-  /** The process was started before and may have forgotten whose lease it supports. */
+  /** Whether the process has run before, and so may have forgotten which leader's lease it supports. */
   readonly restarted: boolean;
 }
 
@@ -128,7 +128,7 @@ interface Answer {
 }
 
 export class GroupFsm {
-  /** What it does for its Raft core. */
+  /** The callbacks through which the driver executes the output of the Raft core. */
   static readonly #effectsForCore: Effects<GroupFsm, WriteBatch> = {
     promises: (fsm) => fsm.#storage.hardState,
     send: (fsm, message) => fsm.#send(message),
@@ -165,14 +165,14 @@ export class GroupFsm {
   #waiting: Waiting[] = [];
   /** Proposers of membership changes that are applied and not yet durable, oldest first. */
   readonly #changesApplied: Answer[] = [];
-  /** How many of them are in a batch. */
+  /** The number of entries of `#changesApplied` that are already in a batch. */
   #changesWritten = 0;
   readonly #progress: ProgressView[] = [];
-  /** When each member was last heard from. The core's own mark is taken back at every check of the quorum. */
+  /** The time at which each member was last heard from. The core's own activity flag is reset at every quorum check. */
   readonly #heardMs = new Map<number, number>();
   /**
-   * Senders this member does not know yet: one that joins knows nobody before its first snapshot, and one that was away
-   * for long may be led by a member that joined meanwhile.
+   * Senders that this member does not know yet. A joining member knows no others before its first snapshot, and a member that was
+   * down for a long time may have a leader that joined in the meantime.
    */
   readonly #passing = new Map<number, Member>();
 
@@ -242,7 +242,7 @@ export class GroupFsm {
     return this.#lead.term !== undefined;
   }
 
-  /** The leader as far as known, this member included. */
+  /** The current leader, if known. It may be this member. */
   get leader(): Member | undefined {
     return this.#node.lead === 0 ? undefined : findMember(this.#membership, this.#node.lead);
   }
@@ -255,7 +255,7 @@ export class GroupFsm {
     return this.#node.lastIndex;
   }
 
-  /** Whether nothing but a membership change in progress stands against another one. */
+  /** Whether a membership change is in progress, which blocks another one. */
   get changesMembership(): boolean {
     return this.#node.pendingConfIndex > this.#applied.index || this.#node.isJoint;
   }
@@ -264,7 +264,7 @@ export class GroupFsm {
     return this.#node.leadTransferee;
   }
 
-  /** A leader's view of every member, itself included; overwritten by the next call. Empty on others. */
+  /** Returns the leader's view of every member, including itself; empty on a non-leader. The next call overwrites the entries. */
   progress(): readonly ProgressView[] {
     const count = this.#node.forEachProgressInto(this.#progress);
     return this.#progress.slice(0, count);
@@ -278,8 +278,8 @@ export class GroupFsm {
   }
 
   /**
-   * Whether this member may answer as the leader of `term` at this moment. The lease is counted from when the majority
-   * was asked; a process that was stopped for longer finds it expired before anything else.
+   * Whether this member may answer as the leader of `term` right now. The lease counts from when the request was sent to the
+   * majority, so a process that was suspended for longer finds it expired before it answers anything.
    */
   servesTerm(term: number): boolean {
     return (
@@ -289,14 +289,14 @@ export class GroupFsm {
     );
   }
 
-  /** From when on the lease of an earlier leader is certainly over; 0 for a member that does not lead. */
+  /** The time from which any earlier leader's lease has definitely expired; 0 on a member that is not the leader. */
   get serveFromMs(): number {
     return this.#lead.serveFromMs;
   }
 
   // ------------------------------------------------------------------------------------------------------ input
 
-  /** A group of one needs no election timeout. */
+  /** Campaigns immediately if this member is the only voter, which needs no election timeout. */
   start(): void {
     if (isSoleVoter(this.#membership, this.id)) {
       this.#node.campaign();
@@ -309,7 +309,7 @@ export class GroupFsm {
     this.#renewLease();
   }
 
-  /** A message from another member. Whatever makes no sense is dropped. */
+  /** Handles a message from another member. Invalid messages are dropped. */
   receive(message: Message): void {
     const { from } = message;
     const result = this.#node.step(message);
@@ -324,7 +324,7 @@ export class GroupFsm {
     }
   }
 
-  /** Asks for a command to be carried out in `term`; `done` is called exactly once. */
+  /** Proposes a command in `term`; `done` is called exactly once. */
   propose(term: number, command: GroupCommand, done: (outcome: ProposalOutcome) => void): void {
     if (this.#refused(term, done)) {
       return;
@@ -333,7 +333,7 @@ export class GroupFsm {
     this.#await(result, done);
   }
 
-  /** Asks for a membership change; `done` is called exactly once. */
+  /** Proposes a membership change; `done` is called exactly once. */
   proposeChange(term: number, change: ConfChangeV2, done: (outcome: ProposalOutcome) => void): void {
     if (this.#refused(term, done)) {
       return;
@@ -369,7 +369,6 @@ export class GroupFsm {
     }
   }
 
-  /** Starts handing the lead to another voter. The lease ends when that one is told to take over. */
   /** A barred member does not campaign. */
   bar(isBarred: boolean): void {
     this.#node.barred = isBarred;
@@ -379,6 +378,7 @@ export class GroupFsm {
     return this.#node.leadTransferee !== 0;
   }
 
+  /** Starts transferring leadership to another voter. The lease ends when that voter is told to take over. */
   transferLeader(to: number): void {
     this.#node.transferLeader(to);
   }
@@ -391,17 +391,17 @@ export class GroupFsm {
     this.#node.reportSnapshot(id, ok);
   }
 
-  /** The snapshot asked for; undefined if it could not be made. */
+  /** Delivers the requested snapshot; undefined if it could not be created. */
   snapshotMade(snapshot: Snapshot | undefined): void {
     this.#storage.offerSnapshot(snapshot);
   }
 
-  /** Everything up to batch `number` is durable. */
+  /** Call when all batches up to `number` are durable. */
   persisted(number: number): void {
     this.#driver.persisted(number, this, GroupFsm.#effectsForCore);
   }
 
-  /** The snapshot is durable; `saved` is what the database holds now. */
+  /** Call when the snapshot is durable; `saved` is what the database holds now. */
   installed(
     saved: { readonly state: PdState; readonly membership: Membership },
     { snapshot, hardState, entries }: Extract<GroupEffect, { type: 'install' }>,
@@ -418,7 +418,7 @@ export class GroupFsm {
     this.persisted(this.#driver.lastNumber);
   }
 
-  /** The process stops or cannot write any more: nobody gets an answer that would be a promise. */
+  /** Call when the process stops or can no longer write. Pending proposals end as lost, and nothing more is acknowledged. */
   abandon(): void {
     this.#stepDown();
     for (const { done } of this.#changesApplied.splice(0)) {
@@ -441,8 +441,8 @@ export class GroupFsm {
   }
 
   /**
-   * Takes what the core wants done. The batch must be written in order with those of earlier calls; then `persisted`
-   * must be called with the returned number. Undefined: nothing waits for this batch (it may be empty).
+   * Collects the pending work of the Raft core. The batch must be written in order with those of earlier calls, and then `persisted`
+   * must be called with the returned number. Returns undefined if nothing waits for this batch, which may be empty.
    */
   collect(batch: WriteBatch): number | undefined {
     let mustReport: number | undefined;
@@ -480,14 +480,14 @@ export class GroupFsm {
     }
     const number = this.#driver.carryOut(ready, batch, this, GroupFsm.#effectsForCore);
     this.#announce();
-    // The installation of a snapshot reports by itself.
+    // A snapshot installation reports its own completion, through `installed`.
     return this.#isInstalling ? undefined : number;
   }
 
   #send(message: Message): void {
     const to = findMember(this.#membership, message.to) ?? this.#passing.get(message.to);
     if (message.type === MsgType.TimeoutNow) {
-      // The other one may win at any later time of this term without waiting for the lease.
+      // The transferee may win an election at any later time in this term, without waiting for the lease to expire.
       this.#lead.handOver();
     }
     if (to === undefined) {
@@ -499,7 +499,7 @@ export class GroupFsm {
     this.#effects.push({ type: message.type === MsgType.Snap ? 'send-snapshot' : 'send', to, message });
   }
 
-  /** Remembers how to answer somebody this member does not know yet. */
+  /** Remembers the address of a sender that this member does not know yet, so that it can reply. */
   introduce(member: Member): void {
     const { id } = member;
     const isUnknown = findMember(this.#membership, id) === undefined && !wasRemoved(this.#membership, id);
@@ -544,7 +544,7 @@ export class GroupFsm {
     }
     const { term, command } = decodeGroupEntry(entry.data);
     if (term !== entry.term) {
-      // Proposed for another leadership: it must not take effect in this one.
+      // The command was proposed in another term, so it must not take effect in this one.
       return { outcome: { type: 'not-leader' }, membersChanged: false };
     }
     switch (command.type) {
@@ -571,7 +571,7 @@ export class GroupFsm {
     const wasAlone = isSoleVoter(this.#membership, this.id);
     this.#membership = changedMembership(this.#membership, change, this.#node.applyConfChange(change));
     if (wasAlone && !isSoleVoter(this.#membership, this.id)) {
-      // Until now nobody else could lead, and the new voter alone is no majority.
+      // Until now no other member could be the leader, and the new voter alone is not a majority.
       this.#lead.renewAlone(this.#monoMs());
       this.#renewLease();
     }
@@ -606,14 +606,14 @@ export class GroupFsm {
       if (entry.type === EntryType.Normal) {
         head.done(answer);
       } else {
-        // Whoever asked may now switch off a member that was removed. Until this member has the new membership on disk
-        // it would need that one's vote after a restart.
+        // Once answered, the caller may shut down a removed member. The answer therefore waits until the new membership is on disk:
+        // before that, this member would need the removed member's vote after a restart.
         this.#changesApplied.push({ done: head.done, outcome: answer });
       }
     }
   }
 
-  /** Members that lag less than the kept part of the log need no snapshot. */
+  /** Truncates the log, but keeps recent entries so that members with a small lag need no snapshot. */
   #compact(batch: WriteBatch): void {
     const { logKeepEntries, logKeepBytes } = this.#config;
     const { truncated, bytes } = this.#storage;
@@ -649,7 +649,7 @@ export class GroupFsm {
     }
   }
 
-  // ------------------------------------------------------------------------------------------------------ leading
+  // --------------------------------------------------------------------------------------------------- leadership
 
   #changeRole(role: Role): void {
     this.#role = role;
@@ -685,7 +685,7 @@ export class GroupFsm {
     }
   }
 
-  /** Asks the majority whether it still follows; the answer is worth the time since the question. */
+  /** Asks the majority to confirm the leadership. The renewed lease counts from the time of the request. */
   #renewLease(): void {
     const context = isSoleVoter(this.#membership, this.id) ? undefined : this.#lead.ask(this.#monoMs());
     if (context !== undefined) {
@@ -694,8 +694,8 @@ export class GroupFsm {
   }
 
   /**
-   * A handover that came to nothing: the other one may still take over in this term, so the lease stays void, and
-   * nobody would serve. Giving up the lead makes room for a new term, in which it cannot.
+   * Steps down after a failed leadership transfer. The transferee may still take over in this term, so the lease stays invalid and
+   * no member would serve. Stepping down allows a new term, in which the old transfer has no effect.
    */
   #settleTransfer(): void {
     if (this.#lead.isHandedOver && this.#node.leadTransferee === 0) {

@@ -1,6 +1,6 @@
 /**
- * Runs one member's state machine: one loop that takes its inputs, writes its batches in order, sends its messages and
- * feeds completions back. Everything that waits is here.
+ * Runs one member's state machine in a loop that takes its inputs, writes its batches in order, sends its messages and feeds
+ * completions back. All asynchronous work is in this file.
  */
 import { RecordError } from '../../codec/record.ts';
 import { DiskWatch } from '../../engine/disk-watch.ts';
@@ -31,23 +31,23 @@ import {
   planTransfer,
 } from './membership-change.ts';
 
-/** What a member says of itself to the others. */
+/** Returns the report that a member sends to the others about itself. */
 export const ownReport = (clock: Pick<Clock, 'wallMs'>): ProcessReport => ({
   wallMs: clock.wallMs(),
   featureLevel: FEATURE_LEVEL,
   version: '',
 });
 
-/** How messages reach other members. May lose, repeat and delay them. */
+/** Delivers messages to other members. It may lose, duplicate and delay them. */
 export interface GroupTransport {
   send(to: Member, message: Message): void;
-  /** Lets everything sent so far leave. */
+  /** Sends all queued messages. */
   flush(): void;
   /** `done` is called exactly once, later. */
   sendSnapshot(to: Member, message: Message, done: (ok: boolean) => void): void;
 }
 
-/** A group of one has nobody to talk to. */
+/** The transport of a single-member Raft group, which has no other members to send to. */
 export const NO_TRANSPORT: GroupTransport = {
   send: () => undefined,
   flush: () => undefined,
@@ -57,19 +57,19 @@ export const NO_TRANSPORT: GroupTransport = {
 };
 
 export interface GroupEvents {
-  /** This member leads and has applied everything earlier leaders can have committed. */
+  /** Called when this member is the leader and has applied everything that earlier leaders can have committed. */
   readonly onLead: (term: number) => void;
   readonly onStepDown: (term: number) => void;
-  /** This member was removed for good. */
+  /** Called when this member has been removed permanently. */
   readonly onRemoved: () => void;
 }
 
 export interface MemberStatus extends Member {
   readonly isLeader: boolean;
   readonly isVoter: boolean;
-  /** As the leader sees it; undefined if this member does not lead. */
+  /** Whether the leader has heard from the member recently; undefined if this member is not the leader. */
   readonly isAnswering: boolean | undefined;
-  /** Entries behind the leader's commit index; undefined if this member does not lead. */
+  /** The number of entries by which the member lags behind the commit index; undefined if this member is not the leader. */
   readonly lag: number | undefined;
 }
 
@@ -83,7 +83,7 @@ export interface GroupStatus {
   readonly appliedIndex: number;
 }
 
-/** A member that came or went, and the entry that the audit log kept with it; absent for a dry run. */
+/** A member that was added or removed, with the audit log entry of the change. A dry run has no entry. */
 export interface ChangedMember extends Member {
   readonly audit?: AuditEntry;
 }
@@ -91,7 +91,7 @@ export interface ChangedMember extends Member {
 const changedMember = (member: Member, audit: AuditInput, sequence: number | undefined): ChangedMember =>
   sequence === undefined ? member : { ...member, audit: { ...audit, sequence } };
 
-/** Repeats of a join that meets a change in progress. */
+/** The maximum number of rounds of a join. A round may first have to remove an old learner of the same name. */
 const JOIN_ROUNDS_MAX = 3;
 
 export interface PdGroupOptions {
@@ -114,7 +114,7 @@ export class PdGroup {
   readonly #diskWatch: DiskWatch;
   readonly #transport: GroupTransport;
   readonly #events: GroupEvents;
-  /** What other members said of themselves. */
+  /** The latest report of each other member about itself. */
   readonly #sights = new Map<number, ProcessSight>();
   #timer: TimerId | undefined;
   #isScheduled = false;
@@ -122,7 +122,7 @@ export class PdGroup {
   #isMakingSnapshot = false;
   /** Resolves when every batch handed out so far is durable. Never rejects. */
   #lastWrite: Promise<void> = Promise.resolve();
-  /** Round in which the membership was last looked at for promotions. */
+  /** Whether the promotion of a learner is in flight. */
   #promoting = false;
 
   constructor(options: PdGroupOptions) {
@@ -146,14 +146,14 @@ export class PdGroup {
     });
   }
 
-  /** Begins to tick, to vote and, in a group of one, to lead. */
+  /** Starts ticking and voting. The only member of a Raft group also becomes the leader. */
   start(): void {
     this.#guard(() => this.#fsm.start());
     this.#armTick();
     this.#schedule();
   }
 
-  /** Stops at once as far as promises go; waits for what is being written. Idempotent. */
+  /** Stops acknowledging anything immediately, then waits for the writes in flight. Idempotent. */
   async close(): Promise<void> {
     if (!this.#isClosed) {
       this.#isClosed = true;
@@ -187,12 +187,12 @@ export class PdGroup {
     return this.#fsm.term;
   }
 
-  /** Index before the first log entry that is kept. */
+  /** The index before the first log entry that is kept. */
   get logBegin(): number {
     return this.#fsm.truncated.index;
   }
 
-  /** Term in which this member leads; undefined if it does not. */
+  /** The term in which this member is the leader; undefined if it is not the leader. */
   get leadTerm(): number | undefined {
     return this.#fsm.isLeader ? this.#fsm.term : undefined;
   }
@@ -201,7 +201,7 @@ export class PdGroup {
     return this.#fsm.serveFromMs;
   }
 
-  /** Whether an answer as the leader of `term` is allowed at this moment. To be asked after the last wait. */
+  /** Whether this member may answer as the leader of `term` right now. Call it after the last `await` before the answer. */
   servesTerm(term: number): boolean {
     return !this.#isClosed && this.#fsm.servesTerm(term);
   }
@@ -230,7 +230,7 @@ export class PdGroup {
     };
   }
 
-  /** Every member as this one sees it, itself included. */
+  /** Returns the status of every member as this one sees it, including itself. */
   sights(): readonly MemberSight[] {
     const { clock } = this.#env;
     return this.membership.members.map(({ id, name }) => ({
@@ -242,12 +242,12 @@ export class PdGroup {
 
   // ------------------------------------------------------------------------------------------------------ input
 
-  /** What another member says of itself. @param report undefined from a member of the first release */
+  /** Records another member's report about itself. @param report undefined if the member runs the first release */
   heard(id: number, report: ProcessReport | undefined): void {
     this.#sights.set(id, sightOf(report, this.#env.clock.monoMs()));
   }
 
-  /** A message of another member. @param from how to answer it */
+  /** Handles a message from another member. @param from the sender, with the address for replies */
   receive(message: Message, from: Member): void {
     if (!this.#isClosed) {
       this.#guard(() => {
@@ -258,7 +258,7 @@ export class PdGroup {
     }
   }
 
-  /** Sending to this member failed. */
+  /** Call when sending to member `id` has failed. */
   unreachable(id: number): void {
     if (!this.#isClosed) {
       this.#guard(() => this.#fsm.unreachable(id));
@@ -267,8 +267,9 @@ export class PdGroup {
   }
 
   /**
-   * Carries out a command in `term`, the term of the caller's leadership. Resolves when it is applied, which is after
-   * a majority made it durable. @throws NotLeaderError (nothing happened), LeadershipLostError (unknown), GroupBusyError
+   * Executes a command in `term`, the term of the caller's leadership. Resolves when the command is applied, which is after a
+   * majority has made it durable.
+   * @throws NotLeaderError (not applied), LeadershipLostError (outcome unknown), GroupBusyError
    */
   async propose(term: number, command: GroupCommand): Promise<PdResult> {
     const outcome = await this.#ask((done) => this.#fsm.propose(term, command, done));
@@ -354,13 +355,13 @@ export class PdGroup {
     return done.type === 'refused' ? done : ok(changedMember(member, audit, done.value));
   }
 
-  /** To whom the lead would go. @throws NotLeaderError */
+  /** Returns the member to which leadership would be transferred. @throws NotLeaderError */
   planTransfer(which: string | undefined, options: MemberChangeOptions = {}): Result<Member> {
     this.#requireLead();
     return planTransfer(this.#view(), which, options);
   }
 
-  /** Starts handing over; the answer says to whom. @throws NotLeaderError */
+  /** Starts a leadership transfer and returns its target. @throws NotLeaderError */
   transferLeader(which: string | undefined, options: MemberChangeOptions = {}): Result<Member> {
     const plan = this.planTransfer(which, options);
     if (plan.type === 'ok' && plan.value.id !== this.id) {
@@ -371,7 +372,7 @@ export class PdGroup {
     return plan;
   }
 
-  /** Makes a member's new name or address known. @throws as `propose` */
+  /** Replicates a member's new name or address. @throws as `propose` */
   async updateMember(member: Member): Promise<void> {
     await this.propose(this.#requireLead(), { type: 'member', member });
   }
@@ -384,7 +385,7 @@ export class PdGroup {
     return term;
   }
 
-  /** @returns the number of the entry that the audit log kept with it */
+  /** Proposes a membership change. @returns the sequence number of its audit log entry */
   async #change(term: number, change: ConfChangeV2): Promise<Result<number | undefined>> {
     this.#log.info({ change: describeChange(change) }, 'changing the members of PD');
     const outcome = await this.#ask((done) => this.#fsm.proposeChange(term, change, done));
@@ -428,7 +429,7 @@ export class PdGroup {
       this.#config.tickMs,
       () => {
         if (!this.#isClosed) {
-          // One tick, however late: a stall must not look like silence of the leader.
+          // Tick only once, however late the timer is: a local stall must not look like an unreachable leader.
           this.#guard(() => this.#fsm.tick());
           this.#watchDisk();
           this.#promote();
@@ -440,7 +441,7 @@ export class PdGroup {
     );
   }
 
-  /** While its disk is stalled, a member hands the leadership over and does not campaign. */
+  /** While its disk is stalled, a member transfers leadership away and does not campaign. */
   #watchDisk(): void {
     const hasChanged = this.#diskWatch.tick(this.#env.clock.monoMs(), this.#engine.writes);
     const isStalled = this.#diskWatch.stall !== undefined;
@@ -494,7 +495,7 @@ export class PdGroup {
     );
   }
 
-  /** The engine has stopped by itself; nothing is promised any more. */
+  /** Handles a failed write. The engine has already stopped, so nothing more is acknowledged. */
   #writeFailed(cause: unknown): void {
     this.#isClosed = true;
     this.#fsm.abandon();
@@ -531,7 +532,7 @@ export class PdGroup {
     }
   }
 
-  /** Those who removed it may still need its vote until they have its removal on disk. */
+  /** Leaves after a delay, because the other members may need this member's vote until they have its removal on disk. */
   #leaveSoon(): void {
     const { electionTicks, tickMs } = this.#config;
     this.#env.clock.setTimer(2 * electionTicks * tickMs, () => this.#isClosed || this.#events.onRemoved(), 'pd-leave');
@@ -596,14 +597,14 @@ export class PdGroup {
       );
   }
 
-  /** A broken invariant stops the process: going on could let members differ. */
+  /** Runs a step, and aborts the process on a broken invariant, because continuing could make the members diverge. */
   #guard(step: () => void): void {
     try {
       step();
     } catch (cause) {
       this.#isClosed = true;
       const reason = cause instanceof Error ? cause.message : String(cause);
-      // A log entry that only a newer program understands: going on without it would make this member differ.
+      // A RecordError means a log entry that only a newer version understands. Skipping it would make this member diverge.
       this.#env.abort(cause instanceof RecordError ? 'storage' : 'bug', reason, cause);
     }
   }

@@ -1,12 +1,12 @@
 /**
- * What a member keeps on disk besides the state itself, and what its log entries hold.
+ * The records that a member keeps on disk besides the state itself, and the content of its log entries.
  *
  * ```text
- * 'group/ident'        who this member is; written once, proves that the directory belongs to a group
+ * 'group/ident'        the identity of this member; written once, proves that the directory belongs to a Raft group
  * 'group/raft'         term, vote and commit index
  * 'group/applied'      last applied entry, and where the log begins
  * 'group/log/' index   log entries
- * 'pd/members'         the membership; like everything below 'pd/' part of the state and of its snapshots
+ * 'pd/members'         the membership; like every key under 'pd/', it is part of the state and of its snapshots
  * ```
  */
 import { concatBytes, prefixEnd, utf8 } from '../../base/bytes.ts';
@@ -40,11 +40,11 @@ export function logKey(index: number): Uint8Array {
   return concatBytes(LOG_PREFIX, out);
 }
 
-/** Who a directory belongs to. Only the name may change. */
+/** The identity of the member that owns a directory. Only the name may change. */
 export interface GroupIdent {
   readonly memberId: number;
   readonly name: string;
-  /** 0 in the directory of the founder: the cluster id is the first thing its log decides. */
+  /** The cluster id; 0 in the founder's directory, because the first entry of its log sets the id. */
   readonly clusterId: bigint;
 }
 
@@ -101,16 +101,16 @@ export interface RegionChanges {
   readonly deletes: readonly RegionId[];
 }
 
-/** What a normal entry asks for. */
+/** The command in a normal log entry. */
 export type GroupCommand =
   | { readonly type: 'command'; readonly command: PdCommand }
-  /** Region descriptors for whoever leads next. */
+  /** Region descriptors, saved for the next leader. */
   | { readonly type: 'regions'; readonly changes: RegionChanges }
   /** A member announces a new address. */
   | { readonly type: 'member'; readonly member: Member };
 
 export interface GroupEntry {
-  /** Term of the leader that proposed it. An entry of another term has no effect. */
+  /** The term of the leader that proposed the command. If the log entry has a different term, the command has no effect. */
   readonly term: number;
   readonly command: GroupCommand;
 }
@@ -135,7 +135,7 @@ export function encodeGroupEntry({ term, command }: GroupEntry): Uint8Array {
   }
 }
 
-/** @throws RecordError for entries that only a newer program knows */
+/** @throws RecordError for entries that only a newer version understands */
 export function decodeGroupEntry(bytes: Uint8Array): GroupEntry {
   const { fields: f } = decodeRecord(bytes, 'entry of the placement log', VERSION, 3);
   const term = fieldInt(f[1], 'term of the proposer');

@@ -1,7 +1,7 @@
 /**
- * The log of one member as its Raft core sees it. It is short (applied entries are dropped soon), so all of it is in
- * memory; the durable copy is written by the batches the FSM fills. A batch handed to the write queue counts as stored:
- * the queue keeps the order, and nothing that promises its content leaves before it is durable.
+ * The log of one member as its Raft core sees it. The log is short, because applied entries are dropped soon, so all of it is in
+ * memory. The durable copy is written by the batches that the FSM fills. A batch counts as stored once it is in the write queue: the
+ * queue preserves the order, and no message that acknowledges its content is sent before it is durable.
  */
 import { assert } from '../../base/assert.ts';
 import { decodeEntry, encodeEntry } from '../../codec/raft-records.ts';
@@ -11,14 +11,14 @@ import type { ConfState, Entry, HardState, LogErrorCode, LogStorage, Snapshot } 
 import { EMPTY_BYTES } from '../../base/bytes.ts';
 import { type LogPosition, encodeHardState, logKey, RAFT_KEY } from './group-record.ts';
 
-/** Encoded bytes of an entry beside its payload, about. */
+/** The approximate encoded size of an entry without its payload. */
 const ENTRY_OVERHEAD_BYTES = 32;
 
 export interface SavedLog {
   readonly hardState: HardState;
   readonly confState: ConfState;
   readonly truncated: LogPosition;
-  /** In order, the first one directly behind `truncated`. */
+  /** The entries in order, starting directly after `truncated`. */
   readonly entries: readonly Entry[];
 }
 
@@ -30,7 +30,7 @@ export class GroupStorage implements LogStorage {
   #hardState: HardState;
   #truncated: LogPosition;
   #bytes = 0;
-  /** A member asked for a snapshot that is not there. */
+  /** Whether a member needs a snapshot that is not available yet. */
   #wanted = false;
   #snapshot: Snapshot | undefined;
 
@@ -73,7 +73,10 @@ export class GroupStorage implements LogStorage {
     return this.#memory.entries(lo, hi, maxSize);
   }
 
-  /** A snapshot that reaches the kept log, or null while one is being made. A member only takes one that lists it. */
+  /**
+   * Returns a snapshot that connects to the kept log, or null while one is being created. It must list the peer, or the peer rejects
+   * it.
+   */
   snapshot(forPeer: number): Snapshot | null {
     if (this.#snapshot !== undefined && this.#snapshot.metadata.index >= this.#truncated.index) {
       const { voters, learners } = this.#snapshot.metadata.confState;
@@ -112,7 +115,7 @@ export class GroupStorage implements LogStorage {
     this.#snapshot = snapshot;
   }
 
-  /** Adds new entries, which replace the suffix from their first index on, and promises to `batch`. */
+  /** Adds new entries and the hard state to `batch`. The entries replace the log from their first index on. */
   append(batch: WriteBatch, entries: readonly Entry[], hardState: HardState | undefined): void {
     const first = entries[0];
     const last = entries[entries.length - 1];
@@ -136,7 +139,7 @@ export class GroupStorage implements LogStorage {
     }
   }
 
-  /** A commit index alone is written with whatever comes next. */
+  /** Records a new commit index in memory. It is written with the next append. */
   noteCommit(commit: number): void {
     this.#hardState = { ...this.#hardState, commit: Math.max(commit, this.#hardState.commit) };
   }
@@ -153,7 +156,7 @@ export class GroupStorage implements LogStorage {
     this.#bytes = sizeOf(this.#from(index + 1));
   }
 
-  /** The log is what a snapshot left: its position, and what came behind it. The installation wrote that already. */
+  /** Resets the log to a snapshot's position and the entries after it. The installation has already written them to disk. */
   reset(snapshot: Snapshot, hardState: HardState, entries: readonly Entry[]): void {
     this.#memory.applySnapshot(snapshot);
     this.#memory.append(entries);

@@ -1,16 +1,16 @@
 /**
- * Whether a member leads, since when, and until when it may answer: the lease, the questions that renew it, and the wait
- * for the lease of an earlier leader. Knows nothing of logs and messages.
+ * Tracks whether a member is the leader and during which time it may answer: the lease, the requests that renew it, and the wait for
+ * an earlier leader's lease to expire. It does not depend on logs or messages.
  */
 import { Lease } from '../../raft/lease.ts';
 
-/** Unanswered lease renewals remembered. */
+/** The maximum number of unanswered lease renewals that are remembered. */
 const RENEWALS_MAX = 64;
 const CONTEXT_BYTES = 8;
 
 type State =
   | { readonly type: 'no' }
-  /** `announced` once an entry of the own term is applied, `handedOver` once another one was told to take over. */
+  /** `announced` is set once an entry of this term is applied, and `handedOver` once another member was told to take over. */
   | {
       readonly type: 'yes';
       readonly term: number;
@@ -28,8 +28,8 @@ export class Lead {
   readonly #renewals = new Map<number, number>();
 
   /**
-   * @param options.firstRenewal drawn at random: answers to an earlier life of this member must not look like answers
-   *   to this one's questions
+   * @param options.firstRenewal a random number, so that responses to an earlier incarnation of this member are not
+   *   mistaken for responses to this one's requests
    */
   constructor(options: { readonly leaseMs: number; readonly firstRenewal: number }) {
     this.#lengthMs = options.leaseMs;
@@ -37,12 +37,12 @@ export class Lead {
     this.#nextRenewal = options.firstRenewal;
   }
 
-  /** Term of the leadership; undefined on a member that does not lead. */
+  /** The term of the leadership; undefined on a member that is not the leader. */
   get term(): number | undefined {
     return this.#state.type === 'yes' ? this.#state.term : undefined;
   }
 
-  /** From when on the lease of an earlier leader is certainly over; 0 for a member that does not lead. */
+  /** The time from which any earlier leader's lease has definitely expired; 0 on a member that is not the leader. */
   get serveFromMs(): number {
     return this.#state.type === 'yes' ? this.#state.serveFromMs : 0;
   }
@@ -52,7 +52,7 @@ export class Lead {
     return this.#state.type === 'yes' && this.#state.handedOver;
   }
 
-  /** @param isAlone whether no other leader can have existed beside this member */
+  /** Begins a leadership. @param isAlone whether this member is the only one that can have been the leader */
   begin(term: number, nowMs: number, isAlone: boolean): void {
     this.#lease.expire();
     this.#renewals.clear();
@@ -65,7 +65,7 @@ export class Lead {
     };
   }
 
-  /** Returns the term if it was announced that this member leads. */
+  /** Ends the leadership, and returns its term if it had been announced. */
   end(): number | undefined {
     const state = this.#state;
     this.#state = { type: 'no' };
@@ -74,7 +74,7 @@ export class Lead {
     return state.type === 'yes' && state.announced ? state.term : undefined;
   }
 
-  /** An entry of the own term is applied. Returns the term the first time. */
+  /** Call when an entry of this term has been applied. Returns the term on the first call only. */
   announce(): number | undefined {
     if (this.#state.type === 'no' || this.#state.announced) {
       return undefined;
@@ -83,7 +83,7 @@ export class Lead {
     return this.#state.term;
   }
 
-  /** The lease is void for the rest of the term. */
+  /** Invalidates the lease for the rest of the term. */
   handOver(): void {
     if (this.#state.type === 'yes') {
       this.#lease.forbid(this.#state.term);
@@ -91,7 +91,10 @@ export class Lead {
     }
   }
 
-  /** Whether answers as the leader of `term` are allowed. @param isAlone no lease is needed: nobody else can lead */
+  /**
+   * Whether this member may answer as the leader of `term`.
+   * @param isAlone whether no other member can be the leader, so that no lease is needed
+   */
   serves(term: number, nowMs: number, isAlone: boolean): boolean {
     const state = this.#state;
     if (state.type === 'no' || state.term !== term || !state.announced || state.handedOver) {
@@ -100,14 +103,14 @@ export class Lead {
     return nowMs >= state.serveFromMs && (isAlone || this.#lease.isValid(nowMs));
   }
 
-  /** Nobody else could lead until now. */
+  /** Renews the lease without asking, because no other member could be the leader until now. */
   renewAlone(nowMs: number): void {
     if (this.#state.type === 'yes') {
       this.#lease.renew(nowMs, this.#state.term);
     }
   }
 
-  /** The context of a question to the majority; undefined if an answer would be of no use. */
+  /** Returns the context for a lease renewal request to the majority; undefined if a response would be useless. */
   ask(nowMs: number): Uint8Array | undefined {
     const state = this.#state;
     if (state.type === 'no' || !state.announced || state.handedOver) {
@@ -124,7 +127,7 @@ export class Lead {
     return context;
   }
 
-  /** The majority answered: the lease counts from when it was asked. */
+  /** Call when the majority has responded. The lease counts from when the request was sent. */
   answered(context: Uint8Array): void {
     if (context.length !== CONTEXT_BYTES || this.#state.type === 'no') {
       return;

@@ -1,7 +1,6 @@
 /**
- * Whether a change of the group's members is possible now, as pure functions of what the leader sees. One change at a
- * time; a new member is a learner until it has caught up; nothing is changed that would leave fewer answering voters
- * than a majority.
+ * Decides whether a change of the PD members is possible now, as pure functions of the leader's view. Only one change runs at a
+ * time, a new member is a learner until it has caught up, and no change may leave less than a majority of the voters reachable.
  */
 import type { ProgressView } from '../../raft/ready.ts';
 import { ConfChangeTransition, ConfChangeType, type ConfChangeV2 } from '../../raft/types.ts';
@@ -21,20 +20,20 @@ import {
   memberNamed,
 } from './membership.ts';
 
-/** What the leader knows of its group. */
+/** The leader's view of its Raft group. */
 export interface GroupView {
-  /** The leader itself. */
+  /** The leader's own id. */
   readonly self: number;
   readonly membership: Membership;
   readonly progress: readonly ProgressView[];
   readonly commitIndex: number;
-  /** A change is on its way. */
+  /** Whether a membership change is in progress. */
   readonly isChanging: boolean;
   /** Whether a member was heard from within the last election timeout. */
   readonly isAnswering: (id: number) => boolean;
 }
 
-/** A learner that lags by more entries is not promoted, and nobody that lags by more takes over the lead. */
+/** The maximum lag, in entries, of a learner that is promoted or of a member that takes over leadership. */
 export const LAG_MAX = 128;
 
 export const describeChange = (change: ConfChangeV2): string =>
@@ -60,7 +59,7 @@ const isCaughtUp = (view: GroupView, id: number): boolean =>
 const changing = (): Refusal =>
   refuse('MembershipChanging', 'another membership change is in progress', 'try again in a moment');
 
-/** A change, and what people are told of it. */
+/** A membership change and its audit log entry. */
 interface AuditedChange {
   readonly change: ConfChangeV2;
   readonly audit: AuditInput;
@@ -68,13 +67,13 @@ interface AuditedChange {
 
 export type JoinPlan =
   | ({ readonly type: 'add'; readonly member: Member } & AuditedChange)
-  /** A learner of this name never came up: it goes first, because its id must not be used again. */
+  /** A learner with this name never started. It is removed first, because its id must not be reused. */
   | ({ readonly type: 'replace'; readonly old: Member } & AuditedChange);
 
-/** Who asks for a change of the members, when, and on which version of the membership it was made. */
+/** The author of a membership change, and the version of the membership on which it is based. */
 export interface MemberChangeOptions {
   readonly author?: Author;
-  /** Refused unless the membership has this version. */
+  /** If set, the change is refused unless the membership has this version. */
   readonly expectVersion?: number;
 }
 
@@ -86,7 +85,7 @@ const removal = (id: number, audit: AuditInput): AuditedChange => ({
 const removedAudit = ({ name }: Member, author: Author | undefined, wallMs: number): AuditInput =>
   auditOf({ type: 'member-removed', message: `the PD member ${name} was removed`, ...author }, wallMs);
 
-/** Why a change that was made for another membership is not carried out. */
+/** Returns the refusal for a change that is based on another version of the membership. */
 const membershipConflict = ({ membership }: GroupView, expected: number | undefined): Refusal | undefined =>
   expected === undefined || expected === membership.version
     ? undefined
@@ -160,7 +159,7 @@ export function planJoin(
   });
 }
 
-/** A learner that has caught up becomes a voter. Undefined if there is nothing to do now. */
+/** Plans the promotion of a learner that has caught up. Returns undefined if there is nothing to do now. */
 export function planPromotion(view: GroupView): ConfChangeV2 | undefined {
   if (view.isChanging) {
     return undefined;
@@ -234,7 +233,7 @@ export function planRemoval(
   return ok({ member: found.value, ...removal(id, removedAudit(found.value, options.author, wallMs)) });
 }
 
-/** Chooses who leads next. @param which name or id; undefined takes the voter that is furthest */
+/** Chooses the next leader. @param which name or id; undefined chooses the most up-to-date voter */
 export function planTransfer(
   view: GroupView,
   which: string | undefined,

@@ -1,33 +1,33 @@
 /**
- * Who belongs to the group of the placement service. Part of the replicated state: it changes only when an entry is
- * applied, in the same way on every member.
+ * The members of PD's Raft group. The membership is part of the replicated state: it changes only when an entry is applied, in the
+ * same way on every member.
  */
 import { assert } from '../../base/assert.ts';
 import { RecordError, decodeRecord, encodeRecord, fieldArray, fieldInt } from '../../codec/record.ts';
 import { type AuditInput, packAudit, unpackAudit } from '../state/audit-log.ts';
 import { ConfChangeType, type ConfChangeV2, type ConfState } from '../../raft/types.ts';
 
-/** Names of members: what people type, and what file systems and shells leave alone. */
+/** Valid member names. They are easy to type and need no escaping in file systems and shells. */
 export const MEMBER_NAME_PATTERN: RegExp = /^[A-Za-z0-9][A-Za-z0-9_.-]{0,62}$/;
-/** More members make every change slower and nothing safer. */
+/** The maximum number of members. More would make every change slower without adding safety. */
 export const MEMBERS_MAX = 9;
 
 export interface Member {
-  /** Never 0, never given to another member again. */
+  /** The member's id, which is never 0 and never reused. */
   readonly id: number;
-  /** Unique, for people. */
+  /** A unique, human-readable name. */
   readonly name: string;
   /** `host:port` for clients, stores and the other members. */
   readonly address: string;
 }
 
 export interface Membership {
-  /** In the order of their ids. */
+  /** The members, sorted by id. */
   readonly members: readonly Member[];
   readonly confState: ConfState;
-  /** The highest id ever given; ids up to it that are not in `members` were removed. */
+  /** The highest id ever assigned. Ids up to it that are not in `members` were removed. */
   readonly lastId: number;
-  /** Changes since the group was founded. */
+  /** The number of changes since the Raft group was founded. */
   readonly version: number;
 }
 
@@ -39,7 +39,7 @@ export const NO_CONF_STATE: ConfState = Object.freeze({
   autoLeave: false,
 });
 
-/** What a member that has just joined knows. */
+/** The membership of a member that has just joined and knows no members yet. */
 export const EMPTY_MEMBERSHIP: Membership = Object.freeze({
   members: Object.freeze([]),
   confState: NO_CONF_STATE,
@@ -47,7 +47,7 @@ export const EMPTY_MEMBERSHIP: Membership = Object.freeze({
   version: 0,
 });
 
-/** The group of one that founds a cluster. */
+/** Returns the single-member membership that founds a cluster. */
 export const foundingMembership = (member: Member): Membership => ({
   members: [member],
   confState: { ...NO_CONF_STATE, voters: [member.id] },
@@ -63,17 +63,17 @@ export const memberNamed = (membership: Membership, name: string): Member | unde
 
 export const isVoter = (membership: Membership, id: number): boolean => membership.confState.voters.includes(id);
 
-/** Whether `id` once belonged to the group and was removed. */
+/** Whether `id` was once a member and has been removed. */
 export const wasRemoved = (membership: Membership, id: number): boolean =>
   id <= membership.lastId && findMember(membership, id) === undefined;
 
-/** Whether this member alone is the majority, now and in any configuration on its way. */
+/** Whether this member alone is a majority, including in the outgoing half of a joint configuration. */
 export const isSoleVoter = ({ confState }: Membership, id: number): boolean =>
   confState.voters.length === 1 && confState.voters[0] === id && confState.votersOutgoing.length === 0;
 
 const byId = (a: Member, b: Member): number => a.id - b.id;
 
-/** The membership after a committed change. @param confState what the core says the change led to */
+/** Returns the membership after a committed change. @param confState the resulting configuration from the Raft core */
 export function changedMembership(before: Membership, change: ConfChangeV2, confState: ConfState): Membership {
   let { members, lastId } = before;
   for (const { type, nodeId } of change.changes) {
@@ -109,7 +109,7 @@ export const updatedMembership = (before: Membership, updated: Member): Membersh
   version: before.version + 1,
 });
 
-/** What people are told of a change; undefined if it does not say. */
+/** Returns the audit log entry that a change carries; undefined if it has none. */
 export function auditOfChange({ changes: [first], context }: ConfChangeV2): AuditInput | undefined {
   if (context.length === 0 || first === undefined) {
     return undefined;
@@ -120,7 +120,7 @@ export function auditOfChange({ changes: [first], context }: ConfChangeV2): Audi
   return packed === undefined ? undefined : unpackAudit(packed);
 }
 
-/** What a removal carries. */
+/** Encodes the context of a removal, which is its audit log entry. */
 export const encodeRemoval = (audit: AuditInput): Uint8Array => encodeRecord(VERSION, [packAudit(audit)]);
 
 // ------------------------------------------------------------------------------------------------------- records
@@ -144,7 +144,7 @@ function unpackMember(fields: readonly unknown[]): Member {
   };
 }
 
-/** @param audit what people are told of its joining; part of the change alone */
+/** @param audit the audit log entry for the join; it is included only in the membership change */
 export const encodeMember = (member: Member, audit?: AuditInput): Uint8Array =>
   encodeRecord(VERSION, [...packMember(member), ...(audit === undefined ? [] : [packAudit(audit)])]);
 
@@ -161,7 +161,7 @@ export function encodeMembership({ members, confState, lastId, version }: Member
     learnersNext,
     autoLeave,
     lastId,
-    // Absent in records of older programs.
+    // The version is absent in records written by older releases.
     ...(version === 0 ? [] : [version]),
   ]);
 }

@@ -27,7 +27,7 @@ export interface Inventory {
   readonly regions: readonly Region[];
   /** The largest id of a store, region or replica in its records, including destroyed replicas. */
   readonly largestId: number;
-  /** Cluster time has reached this Unix time, in milliseconds. */
+  /** A Unix time, in milliseconds, that cluster time is known to have reached. */
   readonly timeMs: number;
   readonly featureLevel: number;
 }
@@ -44,7 +44,7 @@ export interface RebuildPlan {
   readonly idsAbove: number;
   /** All timestamps given out from now on are later. */
   readonly timestampsFromMs: number;
-  /** Cluster time does not jump, because values would expire early. It only must not go back. */
+  /** The cluster time to continue from. It does not jump ahead, because values would expire early; it only must not go back. */
   readonly clusterTimeMs: number;
 }
 
@@ -127,7 +127,7 @@ function firstHole(sorted: readonly Region[]): KeyRange | undefined {
   return sorted.length > 0 && equalBytes(covered, EMPTY_BYTES) ? undefined : { start: covered, end: EMPTY_BYTES };
 }
 
-/** A removal that any store knows of counts. Otherwise the description of the latest start counts. */
+/** Merges the store lists. A removal that any store knows of wins; otherwise the description from the latest start wins. */
 function knownStores(inventories: readonly Inventory[], holders: ReadonlySet<Store['id']>): Store[] {
   const stores = new Map<number, Store>();
   for (const id of holders) {
@@ -145,7 +145,7 @@ function knownStores(inventories: readonly Inventory[], holders: ReadonlySet<Sto
   return [...stores.values()].toSorted((a, b) => a.id - b.id);
 }
 
-/** Assuming the default instead would add or remove replicas of every region. */
+/** Returns the median voter count of the regions. Assuming the default instead could add or remove replicas of every region. */
 function usualVoterCount(regions: readonly Region[]): number {
   const counts = regions
     .map(({ peers }) => peers.filter(({ role }) => isVoterRole(role)).length)

@@ -1,10 +1,10 @@
 /**
- * Recovery of a placement service whose majority is lost for good: one member that is left becomes a group of one.
+ * Recovers a PD whose majority is permanently lost: one surviving member becomes a single-member Raft group.
  *
- * What the lost members decided after the last message that reached this one is unknown, and so is whether they told
- * somebody. Hence everything in the log counts as decided, also what was never known to be committed, and whatever must
- * not repeat jumps: ids, timestamps and versions of documents. Everything happens in one batch: a crash before it leaves
- * the member as it was, after it the new group. (The idea is that of tikv/pd's pd-recover and etcd's forced new cluster.)
+ * It is unknown what the lost members committed after the last message that reached the survivor, and whether they exposed it to
+ * clients or stores. Therefore every entry in the log counts as committed, even if it was never known to be, and all values that
+ * must not repeat jump ahead: ids, timestamps and document versions. Everything is written in one batch, so a crash leaves either
+ * the unchanged member or the new Raft group. (The idea is that of tikv/pd's pd-recover and etcd's forced new cluster.)
  */
 import { AppError } from '../../base/app-error.ts';
 import { encodeRegion } from '../../codec/raft-records.ts';
@@ -33,10 +33,10 @@ import {
   updatedMembership,
 } from './membership.ts';
 
-/** Versions of documents jump by this, so that nobody holds a version that will be given again. */
+/** The amount by which document versions jump, so that no client holds a version that will be assigned again. */
 export const RECOVERY_VERSIONS_AHEAD = 1_000_000;
 
-/** The directory is not one a placement service can be recovered from. */
+/** PD cannot be recovered from this directory. */
 export class RecoveryRefusedError extends AppError {
   constructor(message: string, hint: string) {
     super('Refused', message, { hint });
@@ -44,21 +44,21 @@ export class RecoveryRefusedError extends AppError {
 }
 
 export interface RecoveryOptions {
-  /** Unix time now, ms. */
+  /** The current Unix time, in milliseconds. */
   readonly wallMs: number;
   readonly idsAhead: number;
   readonly timeAheadMs: number;
-  /** Only say what would change. */
+  /** Whether to only report what would change. */
   readonly isDryRun: boolean;
 }
 
-/** What was changed, or would be. */
+/** The changes that a recovery made, or would make in a dry run. */
 export interface Recovery {
   readonly clusterId: bigint;
   readonly survivor: Member;
   /** Members that can never come back. */
   readonly lost: readonly Member[];
-  /** Entries of the log that nobody knew to be committed and that count now. */
+  /** The number of log entries that were not known to be committed and now count as committed. */
   readonly unconfirmedEntries: number;
   /** All ids given out from now on are larger. */
   readonly ids: { readonly before: number; readonly after: number };
@@ -68,7 +68,7 @@ export interface Recovery {
 }
 
 /**
- * Makes a member a group of one. The engine stays open.
+ * Turns a member into a single-member Raft group. The engine stays open.
  * @throws RecoveryRefusedError, EngineOpenError, RecordError
  */
 export async function recoverGroup(engine: Engine, options: RecoveryOptions): Promise<Recovery> {
@@ -149,7 +149,7 @@ export async function recoverGroup(engine: Engine, options: RecoveryOptions): Pr
   batch.put(
     RAFT_KEY,
     encodeHardState({
-      // A vote of the old group counts for nothing in the new one, and its terms are over.
+      // A vote in the old Raft group is invalid in the new one, which starts with a later term.
       term: Math.max(saved.hardState.term, position.term) + 1,
       vote: 0,
       commit: position.index,
@@ -170,7 +170,7 @@ export async function recoverGroup(engine: Engine, options: RecoveryOptions): Pr
   };
 }
 
-/** Carries out what the log holds behind the applied position. Who belongs to the group is decided by the caller. */
+/** Applies the log entries after the applied position. The caller decides which members remain. */
 function replay(
   batch: WriteBatch,
   state: PdState,
@@ -185,7 +185,7 @@ function replay(
     }
     if (entry.type !== EntryType.Normal) {
       const given = decodeConfChangeV2(entry.data).changes.map(({ nodeId }) => nodeId);
-      // Ids of members are never given again, not even those of a change that may not have been made.
+      // Member ids are never reused, not even those of a change that may not have been committed.
       membership = { ...membership, lastId: Math.max(membership.lastId, ...given) };
       continue;
     }

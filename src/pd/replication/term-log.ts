@@ -1,6 +1,6 @@
 /**
- * The log as one leadership sees it: everything is proposed in that one term, so nothing a former leader still had in
- * mind can take effect in a later leadership, not even one of the same member.
+ * The log as one leadership sees it. Everything is proposed in that leadership's term, so no work left over from a former leader can
+ * take effect in a later leadership, not even in one of the same member.
  */
 import type { RegionId } from '../../base/ids.ts';
 import type { Clock, TimerId } from '../../env/clock.ts';
@@ -10,9 +10,9 @@ import type { RegionLog } from '../state/state-log.ts';
 import { GroupBusyError } from './errors.ts';
 import type { PdGroup } from './group-loop.ts';
 
-/** Region changes in one entry. */
+/** The maximum number of region changes in one entry. */
 const REGIONS_PER_ENTRY_MAX = 1_024;
-/** Pause after the group was too busy for region changes; nobody waits for them. */
+/** The delay before region changes are retried after a GroupBusyError. No caller waits for them. */
 const BUSY_PAUSE_MS = 500;
 
 export class TermLog implements RegionLog {
@@ -56,7 +56,7 @@ export class TermLog implements RegionLog {
     }
   }
 
-  /** Region changes that were not written yet are forgotten: leaders of regions report again. */
+  /** Discards the region changes that have not been written yet. The region leaders will report them again. */
   close(): void {
     this.#isClosed = true;
     this.#regions.clear();

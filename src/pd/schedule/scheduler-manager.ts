@@ -1,4 +1,4 @@
-/** Changes checkers and schedulers for one leadership: plans on what is set, writes, then lets it take effect. */
+/** Changes checkers and schedulers during one PD leadership: plans a change on the current settings, writes it, then applies it. */
 import { assert } from '../../base/assert.ts';
 import type { Auditor } from '../auditor.ts';
 import type { Author } from '../cluster/events.ts';
@@ -9,9 +9,9 @@ import { type Result, ok } from './verdict.ts';
 import type { RegionLog } from '../state/state-log.ts';
 
 export interface SchedulerChangeOptions extends Author {
-  /** Only plan. */
+  /** Whether to only plan the change. */
   readonly dryRun: boolean;
-  /** Refuse unless the checker or scheduler has exactly this version; undefined = whatever it has. */
+  /** If set, the change is refused unless the checker or scheduler has exactly this version. */
   readonly expectVersion: number | undefined;
 }
 
@@ -19,7 +19,7 @@ export interface SchedulerManagerOptions {
   readonly log: Pick<RegionLog, 'state'>;
   readonly auditor: Auditor;
   readonly placement: Placement;
-  /** Runs a change after all earlier ones of documents and schedulers: each is planned on what the one before left. */
+  /** Runs a change after all earlier changes of documents and schedulers, so that it is planned on their result. */
   readonly inTurn: <T>(run: () => Promise<T>) => Promise<T>;
 }
 
@@ -36,7 +36,7 @@ export class SchedulerManager {
     this.#inTurn = options.inTurn;
   }
 
-  /** Takes over what earlier leaders have written. */
+  /** Loads the scheduler records from the replicated state, including those that earlier leaders wrote. */
   load(): void {
     this.#placement.cluster.setSchedulers(this.#log.state.schedulers.values());
   }

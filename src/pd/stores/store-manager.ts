@@ -1,4 +1,4 @@
-/** Changes stores for one leadership: plans on what all earlier changes left, writes, then lets it take effect. */
+/** Changes stores during one PD leadership: plans each change on the result of all earlier ones, writes it, then applies it. */
 import { assert } from '../../base/assert.ts';
 import type { StoreId } from '../../base/ids.ts';
 import type { Clock } from '../../env/clock.ts';
@@ -12,11 +12,11 @@ import type { Refusal, Result } from '../schedule/verdict.ts';
 import { type StorePauseWish, pausesOver, planStorePause, planStoreResume } from './store-pause.ts';
 import type { StoreTarget } from './store-planner.ts';
 
-/** Who asks for a change of a store, and on which version of its settings it was made. */
+/** The author of a store change, and the version of the store's settings on which it is based. */
 export interface StoreChangeOptions {
   readonly actor: string;
   readonly reason?: string;
-  /** Refused unless the settings have this version. */
+  /** If set, the change is refused unless the settings have this version. */
   readonly expectVersion?: number;
 }
 
@@ -31,14 +31,14 @@ export interface StoreManagerOptions {
   readonly placement: Placement;
 }
 
-/** Nothing to write, or a record and what people are told of it. */
+/** A record to write with its event for administrators; undefined if there is nothing to write. */
 type Planned = { readonly record: StoreRecord; readonly event?: EventInput } | undefined;
 
 export class StoreManager {
   readonly #clock: StoreManagerOptions['clock'];
   readonly #auditor: Auditor;
   readonly #placement: Placement;
-  /** Changes run one after the other: each is planned on what the one before left. */
+  /** The chain of changes. They run in sequence, and each is planned on the result of the previous one. */
   #changes: Promise<unknown> = Promise.resolve();
 
   constructor(options: StoreManagerOptions) {
@@ -47,12 +47,12 @@ export class StoreManager {
     this.#placement = options.placement;
   }
 
-  /** Resolves when all changes so far have ended, whichever way. */
+  /** Resolves when all changes so far have succeeded or failed. */
   async flush(): Promise<void> {
     await this.#changes;
   }
 
-  /** A store announces itself; `starts` counts its starts, this one included. */
+  /** Registers a store that announces itself. `starts` is the number of its starts, including this one. */
   async put(store: Store, starts: number | undefined): Promise<Refusal | undefined> {
     const eventOf = (current: StoreRecord | undefined): { readonly event?: EventInput } => {
       const event = { type: 'store-joined', storeId: store.id } as const;
@@ -72,7 +72,7 @@ export class StoreManager {
     return result.type === 'refused' ? result.refusal : undefined;
   }
 
-  /** An administrator wants a store emptied, gone or back. */
+  /** Drains, removes or restores a store at an administrator's request. */
   async setState(id: StoreId, target: StoreTarget, options: StoreStateOptions): Promise<Refusal | undefined> {
     const { actor, reason = '' } = options;
     const event: EventInput = {
@@ -95,7 +95,7 @@ export class StoreManager {
     return result.type === 'refused' ? result.refusal : undefined;
   }
 
-  /** An administrator changes settings or labels of a store. */
+  /** Changes the settings or labels of a store at an administrator's request. */
   async setSettings(
     id: StoreId,
     change: StoreSettingsChange,
@@ -118,7 +118,7 @@ export class StoreManager {
     return result.type === 'refused' ? result.refusal : undefined;
   }
 
-  /** An administrator lets a store rest, or has it take part again. */
+  /** Pauses a store at an administrator's request, or resumes it if `wish` is undefined. */
   async setPause(
     id: StoreId,
     wish: StorePauseWish | undefined,
@@ -144,7 +144,7 @@ export class StoreManager {
     return result.type === 'refused' ? result.refusal : undefined;
   }
 
-  /** Has stores take part again that have rested as long as they may. */
+  /** Resumes the stores whose pause has expired. */
   async endPauses(): Promise<void> {
     const view = { cluster: this.#placement.cluster, clock: this.#clock };
     for (const id of pausesOver(view)) {
@@ -157,7 +157,7 @@ export class StoreManager {
     }
   }
 
-  /** Keeps when a store was heard from. */
+  /** Persists the time of a store's latest heartbeat. */
   async noteHeartbeat(id: StoreId, wallMs: number): Promise<void> {
     await this.#plan(id, (current) => ({
       type: 'ok',
@@ -165,7 +165,7 @@ export class StoreManager {
     }));
   }
 
-  /** Marks an emptied store as removed, unless something was put there since. */
+  /** Marks a drained store as removed, unless it has received a replica in the meantime. */
   async removeEmpty(id: StoreId): Promise<void> {
     const event: EventInput = { type: 'store-state', message: `store ${id} is empty and was removed`, storeId: id };
     await this.#plan(id, () => {
@@ -174,7 +174,7 @@ export class StoreManager {
     });
   }
 
-  /** Plans a store's next record after all earlier changes are in place, writes it, then lets it take effect. */
+  /** Plans a store's next record after all earlier changes have been applied, writes it, then applies it. */
   #plan(id: StoreId, plan: (current: StoreRecord | undefined) => Result<Planned>): Promise<Result<Planned>> {
     const run = async (): Promise<Result<Planned>> => {
       const planned = plan(this.#placement.cluster.store(id)?.record);
@@ -189,7 +189,7 @@ export class StoreManager {
       return planned;
     };
     const done = this.#changes.then(run);
-    // The chain goes on after a failure; the caller sees it.
+    // The chain continues after a failure; the caller receives the error.
     this.#changes = done.catch(() => undefined);
     return done;
   }

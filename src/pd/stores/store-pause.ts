@@ -1,6 +1,6 @@
 /**
- * Stores that people let rest, for example while they are restarted: what becomes of the record, and whether the rest of
- * the cluster can do without the store. Only plans: nothing takes effect here.
+ * Plans the pausing of stores by an administrator, for example during a restart: the new store record, and whether the rest of the
+ * cluster can operate without the store. Nothing takes effect here.
  */
 import type { StoreId } from '../../base/ids.ts';
 import type { Clock } from '../../env/clock.ts';
@@ -13,17 +13,17 @@ import { sidesOf } from '../schedule/operator/quorum-guard.ts';
 import { type Refusal, type Result, ok, refuse, refused, storeNotFound } from '../schedule/verdict.ts';
 import { storeConflict, storeRemoved } from './store-planner.ts';
 
-/** How long a store may rest unless somebody says otherwise. */
+/** The default duration of a store's pause. */
 const PAUSE_DEFAULT_MS: number = 30 * 60_000;
-/** Regions named in one refusal. */
+/** The maximum number of regions named in one refusal. */
 const NAMED_MAX = 8;
 
 export interface StorePauseWish {
-  /** 0 = half an hour: one that does not come back is replaced in the end. */
+  /** The duration of the pause. 0 means half an hour, so that a store that does not come back is eventually replaced. */
   readonly forMs: number;
   readonly actor: string;
   readonly reason: string;
-  /** Also if regions lose their majority with the store. */
+  /** Whether to pause even if regions lose their majority without the store. */
   readonly force: boolean;
   readonly isUnavailable?: boolean;
 }
@@ -33,7 +33,7 @@ export interface StorePauseView {
   readonly clock: Pick<Clock, 'monoMs' | 'wallMs'>;
 }
 
-/** The record of a store that is to rest. */
+/** Returns the record that pauses a store. */
 export function planStorePause(
   { cluster, clock }: StorePauseView,
   id: StoreId,
@@ -69,7 +69,7 @@ export function planStorePause(
   return ok({ ...record.value, settings: changedSettings(record.value, { pause }) });
 }
 
-/** The record of a store that is to take part again; undefined if it does. */
+/** Returns the record that resumes a store; undefined if it is not paused. */
 export function planStoreResume(
   cluster: Cluster,
   id: StoreId,
@@ -82,21 +82,21 @@ export function planStoreResume(
   return ok({ ...record.value, settings: changedSettings(record.value, { pause: undefined }) });
 }
 
-/** Stores whose time to rest is over. */
+/** Returns the stores whose pause has expired. */
 export const pausesOver = ({ cluster, clock }: StorePauseView): readonly StoreId[] =>
   cluster
     .stores()
     .filter((info) => (settingsOf(info).pause?.untilWallMs ?? Number.POSITIVE_INFINITY) <= clock.wallMs())
     .map(({ record }) => record.store.id);
 
-/** Regions that the store leads although another voter could. */
+/** Counts the regions that have their leader on the store and have another voter that could be the leader. */
 export const leadersLeft = ({ tree }: Cluster, id: StoreId): number =>
   [...tree.ofStore(id).leaders].filter((region) => {
     const info = tree.get(region);
     return info !== undefined && votersOf(info.region).length > 1;
   }).length;
 
-/** Whether the store is to keep its database closed. Its leaders leave first, so that no client notices. */
+/** Whether the store should keep its database closed. Its leaders are moved away first, so that no client notices. */
 export function isToBeClosed(cluster: Cluster, id: StoreId): boolean {
   const info = cluster.store(id);
   return (
@@ -116,12 +116,12 @@ function changeable(cluster: Cluster, id: StoreId, expectVersion: number | undef
   return info.record.store.state === 'tombstone' ? refused(storeRemoved(id)) : ok(info.record);
 }
 
-/** Why the cluster cannot do without the store; undefined if every region keeps a majority that it has with it. */
+/** Returns the reason why the cluster needs the store; undefined if no region would lose its majority without it. */
 function quorumRefusal(cluster: Cluster, id: StoreId, nowMs: number): Refusal | undefined {
   const atRisk: RegionInfo[] = [];
   const missing = new Set<StoreId>();
   let isPassing = true;
-  // One that is only paused still votes.
+  // A store that is only paused still votes.
   const isRunning = isPaused(cluster.store(id));
   for (const region of cluster.tree.ofStore(id).peers) {
     const info = cluster.tree.get(region);
@@ -154,12 +154,12 @@ function quorumRefusal(cluster: Cluster, id: StoreId, nowMs: number): Refusal | 
     away === ''
       ? 'clients of these regions would wait until the store is resumed: use --force if that is acceptable'
       : 'wait until they are back and have caught up, or use --force',
-    // Replicas that are only behind catch up within moments: whoever has the time asks again.
+    // Replicas that only lag catch up within moments, so `passing` tells a caller that can wait to try again.
     { store_id: id, regions: ids.slice(0, NAMED_MAX).join(','), ...(isPassing ? { passing: 'true' } : {}) },
   );
 }
 
-/** Whether the replica takes part, if perhaps not with all data yet. */
+/** Whether the replica participates in its Raft group, even if it does not have all data yet. */
 function isAnswering(cluster: Cluster, info: RegionInfo, peer: Peer, nowMs: number): boolean {
   const store = cluster.store(peer.storeId);
   return (

@@ -1,6 +1,6 @@
 /**
- * What becomes of a store's record when the store announces itself, when an administrator wants it emptied, gone or
- * back, and when its settings change; and what keeps it from going. Only plans: nothing takes effect here.
+ * Plans a store's next record when the store announces itself, when an administrator drains, removes or restores it, and when its
+ * settings change. Also reports what blocks its removal. Nothing takes effect here.
  */
 import type { StoreId } from '../../base/ids.ts';
 import type { Clock } from '../../env/clock.ts';
@@ -24,12 +24,12 @@ import { checkLeaderTarget } from '../schedule/filter/store-filter.ts';
 import type { OperatorController } from '../schedule/operator/controller.ts';
 import { type Refusal, type Result, ok, refuse, refused, storeNotFound, versionConflict } from '../schedule/verdict.ts';
 
-/** Where an administrator wants a store. */
+/** The state that an administrator requests for a store. */
 export type StoreTarget = 'up' | 'removing' | 'removed';
 
-/** Blockers listed per store at most. */
+/** The maximum number of blockers listed per store. */
 const BLOCKERS_MAX = 16;
-/** How long it counts what a store wanted to be called when it was refused; it announces itself again until then. */
+/** How long a refused store's claim to a pod name stays valid. The store announces itself again within this time. */
 const CLAIM_MS = 60_000;
 
 export interface StorePlannerView {
@@ -41,7 +41,7 @@ export interface StorePlannerView {
 
 export class StorePlanner {
   readonly #view: StorePlannerView;
-  /** Pods that restarted stores want to be while another store still has the name. */
+  /** The pod names that restarted stores have claimed while another store still has the name. */
   readonly #claims = new Map<StoreId, { readonly pod: string; readonly atMs: number }>();
 
   constructor(view: StorePlannerView) {
@@ -49,10 +49,10 @@ export class StorePlanner {
   }
 
   /**
-   * The record to write for a store that announces itself, or why it may not join. A store that is known proves by its
-   * count of starts, which only its directory holds, that it is the one: it takes the address at which it is now, even if
-   * another store was there before. That one is not there any more, and announces itself where it is.
-   * @param starts how often the store has started, this time included; undefined if it does not say
+   * Returns the record to write for a store that announces itself, or the reason why it may not join. A known store proves its
+   * identity with its start count, which only its directory holds. It then gets its current address, even if another store had that
+   * address before. That other store is no longer there, and announces its own new address.
+   * @param starts the number of times the store has started, including this one; undefined if it does not report it
    */
   planPutStore(store: Store, starts: number | undefined): Result<StoreRecord> {
     if (store.id === 0) {
@@ -113,13 +113,13 @@ export class StorePlanner {
     });
   }
 
-  /** What a store is called, or wants to be since it was started again: stores may have changed names with each other. */
+  /** Returns a store's pod name, or the name that it has claimed since its restart, because stores may have swapped names. */
   #podOf({ id, labels }: Store, nowMs: number): string | undefined {
     const claim = this.#claims.get(id);
     return claim !== undefined && nowMs - claim.atMs < CLAIM_MS ? claim.pod : podNameOf(labels);
   }
 
-  /** The record to write so that a store goes where an administrator wants it; undefined if it is there. */
+  /** Returns the record that puts a store into the requested state; undefined if it is already in that state. */
   planStoreState(
     id: StoreId,
     target: StoreTarget,
@@ -299,7 +299,7 @@ export class StorePlanner {
       .map(({ record }) => removedRecord(record));
   }
 
-  /** What keeps a removing store from being removed, most common causes first. */
+  /** Returns the reasons why a removing store cannot be removed yet, most common causes first. */
   removalBlockers(id: StoreId): Refusal[] {
     const info = this.#view.cluster.store(id);
     if (info === undefined || info.record.store.state !== 'offline') {
@@ -346,8 +346,8 @@ export const storeConflict = (info: StoreInfo, expected: number | undefined): Re
 };
 
 /**
- * A start has a larger count than all before it, unless the same process repeats its announcement. A disk that was
- * put back to an earlier state counts from there again.
+ * Whether the store's directory was restored to an earlier state, from which its start count then continues. Normally each start has
+ * a larger count than all earlier ones, unless the same process repeats its announcement.
  */
 const isRolledBack = (known: StoreRecord, store: Store, starts: number): boolean =>
   known.starts !== undefined &&

@@ -1,9 +1,9 @@
 /**
- * What the leader of the placement service knows of every process of the cluster – its clock and what it understands –
- * and what follows for all: cluster time, and the feature level. Both go out with the answers to store reports.
+ * Tracks, on the PD leader, the clock and the supported feature level of every process in the cluster, and derives cluster time and
+ * the cluster's feature level from them. Both are sent in the responses to store reports.
  *
- * A leader begins anew: until enough processes have reported to it, it tells no time, and until all have, the level
- * stays. Times that were told are below a durable bound, so that the next leader tells none before them.
+ * A new leader starts without this data. It reports no time until enough processes have reported to it, and does not raise the level
+ * until all have. Every reported time is below a durable bound, so that the next leader never reports an earlier one.
  */
 import { assert } from '../../base/assert.ts';
 import type { StoreId } from '../../base/ids.ts';
@@ -20,11 +20,11 @@ import { ClusterClock, medianOffset } from './cluster-clock.ts';
 import type { ProcessStatus, ProcessesStatus } from './process-problems.ts';
 import { type MemberSight, type ProcessSight, sightOf } from './process-sight.ts';
 
-/** How far the durable bound of the time reaches ahead: a restart that is quicker waits for the rest of it. */
+/** How far the durable time bound is ahead of cluster time. A restart that is faster than this waits for the remainder. */
 const RESERVED_AHEAD_MS = 250;
-/** How long a new leader waits for the processes beyond a majority before it tells a time. */
+/** How long a new leader waits for the processes beyond a majority before it reports a time. */
 const SETTLE_MS = 3_000;
-/** The leader dials a restarted member within a second. Callers give a call two. */
+/** How long to wait for a restarted member. The leader redials it within one second, and callers time out after two. */
 const REDIALLED_BY_MS = 1_500;
 const LOOK_AGAIN_MS = 50;
 
@@ -36,7 +36,7 @@ export interface ProcessManagerOptions {
   readonly members: () => readonly MemberSight[];
 }
 
-/** Whether a process that was heard belongs to a program that tells no time. */
+/** Whether a process has reported, but runs a version that does not report its time. */
 const isSilent = (sight: ProcessSight | undefined): boolean => sight !== undefined && sight.offsetMs === undefined;
 
 export class ProcessManager {
@@ -47,7 +47,7 @@ export class ProcessManager {
   #isTimeKnown = false;
   #reserving: Promise<unknown> | undefined;
   #raising: { readonly level: number; readonly done: Promise<unknown> } | undefined;
-  /** Stores whose registration is under way. */
+  /** The number of store registrations in flight. */
   #joining = 0;
 
   constructor(options: ProcessManagerOptions) {
@@ -58,15 +58,15 @@ export class ProcessManager {
 
   // ------------------------------------------------------------------------------------------------------- reports
 
-  /** A store reported. @param report undefined from a store of the first release */
+  /** Records a store's report. @param report undefined if the store runs the first release */
   onStore(id: StoreId, report: ProcessReport | undefined): void {
     this.#stores.set(id, sightOf(report, this.#options.clock.monoMs()));
     this.follow();
   }
 
   /**
-   * Runs the registration of a store that understands `level`, unless the cluster writes already what it cannot read.
-   * The level does not rise meanwhile.
+   * Runs the registration of a store that supports `level`, unless the cluster already writes data that the store cannot read. The
+   * cluster's level is not raised during the registration.
    */
   async admit(id: StoreId, level: number, register: () => Promise<Refusal | undefined>): Promise<Refusal | undefined> {
     const needed = Math.max(this.featureLevel, this.#raising?.level ?? 0);
@@ -88,7 +88,7 @@ export class ProcessManager {
 
   // ------------------------------------------------------------------------------------------------------- time
 
-  /** Looks at all clocks. To be called again and again: the time must notice when this process has slept. */
+  /** Updates cluster time from all clocks. Call it periodically, so that cluster time detects when this process was suspended. */
   follow(): void {
     const processes = this.#processes().filter(({ sight }) => !isSilent(sight));
     const offsets = processes.flatMap(({ sight }) => sight?.offsetMs ?? []);
@@ -103,16 +103,16 @@ export class ProcessManager {
     }
   }
 
-  /** Cluster time; undefined while too few clocks are known. What other processes are told comes from `report`. */
+  /** Returns cluster time; undefined while too few clocks are known. The time sent to other processes comes from `report`. */
   nowMs(): number | undefined {
     return this.#time.nowMs(this.#options.clock.monoMs());
   }
 
-  /** What a store is told. @throws as a proposal, when the lead is lost */
+  /** Returns the cluster report for a store. @throws the errors of a proposal, if leadership is lost */
   async report(): Promise<ClusterReport> {
     await this.#raiseLevel();
     const { featureLevel } = this;
-    // Nothing is stamped with cluster time before the level that also keeps the bound.
+    // Nothing is stamped with cluster time below the feature level that also persists the bound.
     return { timeMs: featureLevel < PD_STATE_LEVEL ? this.nowMs() : await this.#tell(), featureLevel };
   }
 
@@ -138,8 +138,8 @@ export class ProcessManager {
   }
 
   /**
-   * The members of this service that are not known to understand a level, whatever the stores do. A member that was
-   * upgraded a moment ago is still known by its old program, so it gets the time to be heard anew.
+   * Returns the PD members that are not known to support a level, regardless of the stores. A member that was just upgraded is still
+   * known with its old version, so this waits briefly for it to report again.
    */
   async membersBelow(level: number): Promise<readonly string[]> {
     const { clock, members } = this.#options;
@@ -151,12 +151,12 @@ export class ProcessManager {
     return below().map(({ name }) => name);
   }
 
-  /** Raises the level as soon as every process has a higher one. */
+  /** Raises the level as soon as every process supports a higher one. */
   async #raiseLevel(): Promise<void> {
     const { placement, logger } = this.#options;
     if (this.#raising === undefined) {
       const level = Math.min(...this.#processes().map(({ sight }) => sight?.featureLevel ?? 0), FEATURE_LEVEL);
-      // Before the first store there is nobody to raise it for, and whoever founds the cluster may be of any release.
+      // The level is not raised before the first store exists, because the store that bootstraps the cluster may run any release.
       if (level <= this.featureLevel || this.#joining > 0 || !placement.cluster.bootstrapped) {
         return;
       }
@@ -211,7 +211,7 @@ export class ProcessManager {
       : Math.round(sight.offsetMs + this.#options.clock.monoMs() - timeMs);
   }
 
-  /** Placement members first. */
+  /** Returns the status of all processes, PD members first. */
   status(): ProcessesStatus {
     const { clock, members } = this.#options;
     const processes: ProcessStatus[] = [
@@ -237,7 +237,7 @@ export class ProcessManager {
   }
 }
 
-/** Why a process may not take part. */
+/** Returns the refusal for a process whose version is too old for the cluster. */
 export const tooOld = (who: string, level: number, needed: number): Refusal =>
   refuse(
     'ProgramTooOld',

@@ -1,4 +1,4 @@
-/** How members of the placement service introduce themselves to each other: metadata of their calls. */
+/** The call metadata with which PD members identify themselves to each other. */
 import { RpcError, RpcStatus, type ServerCall } from '../../../env/net.ts';
 import { FEATURE_LEVEL, FIRST_FEATURE_LEVEL } from '../../../meta/feature-level.ts';
 import { addressee, isAddressee } from '../../addressee.ts';
@@ -12,17 +12,17 @@ const FROM_ADDRESS = 'braid-from-address';
 const TO_ID = 'braid-to-member';
 const FEATURE_LEVEL_KEY = 'braid-feature-level';
 
-/** Who a member is at this moment. */
+/** The current identity of a member. */
 export interface GroupIdentity {
-  /** 0 before the cluster has one. */
+  /** The cluster id; 0 until the cluster has one. */
   readonly clusterId: bigint;
   readonly self: Member;
   readonly membership: Membership;
-  /** What the entries of its log need. */
+  /** The feature level that the entries of its log require. */
   readonly featureLevel: number;
 }
 
-/** Words in the refusal of a member that was removed, by which it recognizes that. */
+/** The text in a refusal from which a member recognizes that it was removed. */
 export const REMOVED_WORDS = 'was removed from the cluster';
 
 export const groupMetadata = (identity: GroupIdentity, to: Member): Readonly<Record<string, string>> => ({
@@ -35,8 +35,8 @@ export const groupMetadata = (identity: GroupIdentity, to: Member): Readonly<Rec
 });
 
 /**
- * The calling member. An address may have been given to another member, or another cluster, since the caller learned
- * it, and a message for somebody else must never be stepped.
+ * Validates and returns the calling member. An address may have been reassigned to another member or cluster since the caller
+ * learned it, and a message meant for another member must never reach the Raft core.
  * @throws RpcError FAILED_PRECONDITION
  */
 export function checkMember(call: ServerCall, identity: GroupIdentity): Member {

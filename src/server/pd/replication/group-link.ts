@@ -1,6 +1,6 @@
 /**
- * The stream to one other member of the placement service: sends each round's messages as one frame, reconnects with
- * growing pauses. Messages may be dropped at any time; Raft repeats what matters.
+ * The stream to one other PD member. It sends each round's messages as one frame, and reconnects with exponential backoff. Messages
+ * may be dropped at any time; Raft retransmits what it needs.
  */
 import { exponentialMs } from '../../../base/backoff.ts';
 import type { Clock, TimerId } from '../../../env/clock.ts';
@@ -18,24 +18,24 @@ import { groupMethods } from '../../../rpc/services/group.ts';
 import { AckWatch } from '../../transport/ack-watch.ts';
 import { type GroupIdentity, REMOVED_WORDS, groupMetadata } from './group-identity.ts';
 
-/** Unsent bytes above which messages are dropped: the other member does not take them. */
+/** The number of unsent bytes above which messages are dropped, because the other member is not reading them. */
 const BUFFERED_BYTES_MAX: number = 16 * 1024 * 1024;
-/** Bounds of the pause after a broken connection. */
+/** The bounds of the backoff after a broken connection. */
 const PAUSE_MIN_MS = 50;
 const PAUSE_MAX_MS = 1_000;
-/** A connection that lived so long was a good one: the next pause is short again. */
+/** A connection that lasted this long counts as healthy and resets the backoff. */
 const GOOD_CONNECTION_MS = 3_000;
-/** Failures at its address after which a member is looked for elsewhere, too, every other time. */
+/** The number of failures at a member's address after which every second attempt tries an alternative address. */
 const PATIENCE = 3;
 
 export interface GroupLinkOptions {
   readonly env: { readonly net: Net; readonly clock: Clock; readonly rng: Rng; readonly log: Logger };
   readonly to: Member;
-  /** Where else the member may be if it does not answer at its address; it is recognized by its id. */
+  /** Returns alternative addresses to try if the member is unreachable at its own. The member is recognized by its id. */
   readonly elsewhere: () => readonly string[];
   readonly identity: () => GroupIdentity;
   readonly onUnreachable: (id: number) => void;
-  /** The other member knows that this one was removed. */
+  /** Called when the other member reports that this one was removed. */
   readonly onRemoved: () => void;
 }
 
@@ -54,12 +54,12 @@ type LinkState =
 export class GroupLink {
   readonly #options: GroupLinkOptions;
   readonly #acks: AckWatch;
-  /** Frames since the last acknowledgement; undefined as long as there was none, because older members send none. */
+  /** The number of frames since the last acknowledgement; undefined until the first one, because older members send none. */
   #framesUnacked: number | undefined;
   #state: LinkState = { type: 'idle' };
   #queue: Message[] = [];
   #failures = 0;
-  /** Where the member was found, or is tried now. */
+  /** The address at which the member was found, or that is being tried now. */
   #address: string;
 
   constructor(options: GroupLinkOptions) {
@@ -68,12 +68,12 @@ export class GroupLink {
     this.#address = options.to.address;
   }
 
-  /** Where the member should be. */
+  /** The member's expected address. */
   get home(): string {
     return this.#options.to.address;
   }
 
-  /** Where messages go at the moment. */
+  /** The address to which messages are currently sent. */
   get address(): string {
     return this.#address;
   }
@@ -84,7 +84,7 @@ export class GroupLink {
     }
   }
 
-  /** Lets everything taken since the last call leave. */
+  /** Sends all messages queued since the last call. */
   flush(): void {
     if (this.#queue.length === 0) {
       return;
@@ -126,7 +126,7 @@ export class GroupLink {
     this.#state = { type: 'open', channel, stream, sinceMs };
     this.#framesUnacked = undefined;
     stream.onMessage = () => {
-      // The first one only greets.
+      // The first message is only a greeting, not an acknowledgement.
       if (this.#framesUnacked !== undefined) {
         this.#acks.acknowledged();
       }
@@ -172,7 +172,7 @@ export class GroupLink {
       'pd-link-pause',
     );
     this.#state = { type: 'pausing', timer };
-    // One line when it starts and few afterwards: a member may be away for hours.
+    // Warn at the first failure and rarely afterwards, because a member may be down for hours.
     const fields = { to: describeMember({ ...to, address: this.#address }), reason, failures: this.#failures };
     if (Number.isInteger(Math.log2(this.#failures))) {
       env.log.warn(fields, 'no connection to another PD member');

@@ -1,4 +1,4 @@
-/** Traffic between the members of the placement service: a link to each other member, and the calls they make here. */
+/** The traffic between PD members: an outgoing link to each other member, and the handlers for their incoming calls. */
 import type { Clock } from '../../../env/clock.ts';
 import type { Logger } from '../../../env/log.ts';
 import { type Net, RpcError, RpcStatus } from '../../../env/net.ts';
@@ -16,13 +16,13 @@ import { GroupLink } from './group-link.ts';
 
 /** The connection fails within seconds if the member stops answering. This deadline only ends a call that never completes. */
 const SNAPSHOT_TIMEOUT_MS = 60_000;
-/** The state travels in one call, whose progress cannot be seen. So the timeout grows by what a very slow link needs. */
+/** The slowest supported link. A snapshot is sent in one call without visible progress, so its timeout grows with its size. */
 const SNAPSHOT_BYTES_PER_MS_MIN = 32;
 
 export interface GroupTransportOptions {
   readonly env: { readonly net: Net; readonly clock: Clock; readonly rng: Rng; readonly log: Logger };
   readonly identity: () => GroupIdentity;
-  /** Where a member may be that does not answer at its address. */
+  /** Returns alternative addresses for a member that is unreachable at its own. */
   readonly elsewhere: (to: Member) => readonly string[];
   readonly onUnreachable: (id: number) => void;
   readonly onRemoved: () => void;
@@ -32,7 +32,7 @@ export class RpcGroupTransport implements GroupTransport {
   readonly #options: GroupTransportOptions;
   readonly #links = new Map<number, GroupLink>();
   readonly #dirty = new Set<GroupLink>();
-  /** Members that have introduced themselves from other addresses than the membership has for them. */
+  /** The members that have introduced themselves with an address other than the one in the membership. */
   readonly #moved = new Map<number, { readonly from: string; readonly to: string }>();
   #isClosed = false;
 
@@ -40,7 +40,7 @@ export class RpcGroupTransport implements GroupTransport {
     this.#options = options;
   }
 
-  /** A member that has proved its identity calls from where it is now; the membership learns it when somebody leads. */
+  /** Records the current address of a member that has proved its identity. The membership is updated once there is a leader. */
   introduced({ id, address }: Member): void {
     const known = this.#options.identity().membership.members.find((member) => member.id === id)?.address;
     if (known === undefined || known === address) {
@@ -50,7 +50,7 @@ export class RpcGroupTransport implements GroupTransport {
     }
   }
 
-  /** The member with the address at which it is now, as far as this one knows. */
+  /** Returns the member with its latest known address. */
   located(member: Member): Member {
     const moved = this.#moved.get(member.id);
     return moved?.from === member.address ? { ...member, address: moved.to } : member;
@@ -129,13 +129,13 @@ export class RpcGroupTransport implements GroupTransport {
   }
 }
 
-/** Adds the calls of other members. @param options.group undefined while this member has no place in a group */
+/** Adds the handlers for calls from other members. @param options.group returns undefined until this member is in a Raft group */
 export function addGroupTraffic(
   builder: ServiceBuilder,
   options: {
     readonly identity: () => GroupIdentity;
     readonly group: () => PdGroup | undefined;
-    /** Another member has said who and where it is. */
+    /** Called when another member has sent its identity and address. */
     readonly onIntroduced: (from: Member) => void;
   },
 ): void {

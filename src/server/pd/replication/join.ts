@@ -1,7 +1,7 @@
 /**
- * How a member with an empty directory finds its place: it founds a cluster, or is admitted to one. Of several members
- * that start together with the same list the first one founds; it does so only when a majority of the list says that it
- * belongs to no cluster, so that a founder that lost its data cannot found a second one beside the members it left.
+ * Decides whether a member with an empty directory founds a cluster or joins one. If several members start together with the same
+ * list, the first one founds the cluster. It does so only if a majority of the list reports belonging to no cluster, so that a
+ * founder that lost its data cannot found a second cluster next to the remaining members.
  */
 import { AppError } from '../../../base/app-error.ts';
 import { PdClient } from '../../../client/core/pd-client.ts';
@@ -25,23 +25,23 @@ export interface JoinEnv {
   readonly log: Logger;
 }
 
-/** The member was not admitted, or nobody could be asked. */
+/** The member was not admitted, or no other member could be reached. */
 export class JoinError extends AppError {
   constructor(code: string, message: string, hint: string, cause?: unknown) {
     super(code, message, { hint, cause });
   }
 }
 
-/** Deadline of one question to another member, and the pause before everybody is asked again. */
+/** The timeout of one probe of another member, and the pause before all members are probed again. */
 const PROBE_TIMEOUT_MS = 1_000;
 const PROBE_PAUSE_MS = 250;
-/** The refusal that passes by itself: members join one at a time. */
+/** The only temporary refusal: members join one at a time. */
 const MEMBERSHIP_CHANGING: RefusalCode = 'MembershipChanging';
 
 export type Placing = { readonly type: 'found' } | { readonly type: 'join'; readonly endpoints: readonly string[] };
 
 /**
- * What the first of a list of initial members does with its empty directory.
+ * Decides whether the first of the initial members, whose directory is empty, founds a cluster or joins one.
  * @throws JoinError when too few of the others answer in time
  */
 export async function chooseFounding(
@@ -74,7 +74,7 @@ export async function chooseFounding(
   }
 }
 
-/** 0 for a member without a cluster, undefined if nobody answers. */
+/** Returns the cluster id of the member at `address`: 0 if it has no cluster, undefined if it is unreachable. */
 async function clusterOf(env: JoinEnv, address: string): Promise<bigint | undefined> {
   const channel = env.net.dial(address);
   try {
@@ -92,7 +92,7 @@ async function clusterOf(env: JoinEnv, address: string): Promise<bigint | undefi
   }
 }
 
-/** Asks the leader behind `endpoints` for a place. @throws JoinError */
+/** Asks the leader, found through `endpoints`, to admit this member. @throws JoinError */
 export async function askToJoin(
   env: JoinEnv,
   options: { readonly endpoints: readonly string[]; readonly self: NamedAddress; readonly timeoutMs: number },

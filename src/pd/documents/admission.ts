@@ -35,7 +35,7 @@ export interface AdmissionFacts {
   readonly pods: readonly string[];
   readonly sizeOf: (range: KeyRange) => number;
   /** Keys strictly inside a range at which placement rules change. */
-  readonly ruleBordersIn: (range: KeyRange) => readonly Uint8Array[];
+  readonly ruleBoundariesIn: (range: KeyRange) => readonly Uint8Array[];
   readonly newUid: () => string;
 }
 
@@ -145,7 +145,7 @@ function planPartition(
   const refusal =
     checkPods(spec, before, facts) ??
     (before === undefined
-      ? (checkOverlap(view, document.name, spec.range) ?? checkRuleBorders('spec.range', spec.range, facts))
+      ? (checkOverlap(view, document.name, spec.range) ?? checkRuleBoundaries('spec.range', spec.range, facts))
       : checkChange(view, before, spec));
   if (refusal !== undefined) {
     return refusal;
@@ -240,13 +240,13 @@ function mergedRangeOf(view: ResourceView, { spec, status }: Assignment): KeyRan
 }
 
 /** Refuses a range with a placement rule boundary inside: a Partition is one region, and a region has one list of rules. */
-function checkRuleBorders(path: string, range: KeyRange, facts: AdmissionFacts): Refusal | undefined {
-  const [border] = facts.ruleBordersIn(range);
-  return border === undefined
+function checkRuleBoundaries(path: string, range: KeyRange, facts: AdmissionFacts): Refusal | undefined {
+  const [boundary] = facts.ruleBoundariesIn(range);
+  return boundary === undefined
     ? undefined
     : refuse(
         'RuleBorder',
-        `${path}: placement rules change at ${escapeKey(border)}, inside ${formatRange(range)}`,
+        `${path}: placement rules change at ${escapeKey(boundary)}, inside ${formatRange(range)}`,
         'choose a range on one side of it, or change the rules: braid ctl rule list',
         { path },
       );
@@ -439,7 +439,7 @@ function checkMerge(view: ResourceView, name: string, spec: MergeSpec, facts: Ad
   }
   return (
     checkGaps(view, spec, parts) ??
-    checkRuleBorders(path, { start: first.spec.range.start, end: last.spec.range.end }, facts) ??
+    checkRuleBoundaries(path, { start: first.spec.range.start, end: last.spec.range.end }, facts) ??
     checkSize(spec, { start: first.spec.range.start, end: last.spec.range.end }, facts)
   );
 }

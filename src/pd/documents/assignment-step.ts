@@ -1,7 +1,7 @@
 /** Code shared by the phases of all Assignments: the description of a step, conditions, and the remaining proxy time. */
 import type { StoreId } from '../../base/ids.ts';
 import type { Facts } from './facts.ts';
-import { type Wish, condition } from './partition-phase.ts';
+import { type OperatorRequest, condition } from './partition-phase.ts';
 import {
   type Assignment,
   type AssignmentStatus,
@@ -33,11 +33,11 @@ export interface StepContext {
   readonly blocked: Condition | undefined;
 }
 
-/** One step of an Assignment. Puts and deletes are written atomically; `wish` is executed only if there is nothing to write. */
+/** One step of an Assignment. Puts and deletes are written atomically; `operatorRequest` is used only if there is nothing to write. */
 export interface AssignmentStep {
   readonly puts: readonly Resource[];
   readonly deletes: readonly { readonly kind: ResourceKind; readonly name: string }[];
-  readonly wish?: Wish | undefined;
+  readonly operatorRequest?: OperatorRequest | undefined;
 }
 
 export const NOTHING: AssignmentStep = { puts: [], deletes: [] };
@@ -101,16 +101,16 @@ export function stay(
   assignment: Assignment,
   { facts, blocked }: StepContext,
   conditions: readonly Condition[],
-  wish?: Wish,
+  operatorRequest?: OperatorRequest,
 ): AssignmentStep {
-  const rest = wish === undefined ? undefined : (restOf(assignment.status, facts) ?? blocked);
+  const rest = operatorRequest === undefined ? undefined : (restOf(assignment.status, facts) ?? blocked);
   const isResting = rest !== undefined && rest !== blocked;
   const all = [...lasting(assignment), ...conditions, ...(rest === undefined ? [] : [rest])];
   if (!conditionsEqual(all, assignment.status.conditions)) {
     const written = change(assignment, { conditions: all });
     return written;
   }
-  return isResting ? NOTHING : { ...NOTHING, wish };
+  return isResting ? NOTHING : { ...NOTHING, operatorRequest };
 }
 
 /** Returns how much longer old routes are served: the stored remaining time minus the time since it was written. */

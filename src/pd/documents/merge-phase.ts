@@ -23,7 +23,7 @@ import {
   stay,
 } from './assignment-step.ts';
 import type { Facts } from './facts.ts';
-import { type Wish, condition } from './partition-phase.ts';
+import { type OperatorRequest, condition } from './partition-phase.ts';
 import {
   type Assignment,
   type Condition,
@@ -191,31 +191,33 @@ const isSent = (info: RegionInfo, facts: Facts): boolean => {
 interface Alignment {
   readonly aligned: boolean;
   readonly conditions: readonly Condition[];
-  readonly wish: Wish | undefined;
+  readonly operatorRequest: OperatorRequest | undefined;
 }
 
 function align(plan: MergePlan, seen: Seen, facts: Facts): Alignment {
   const wait = (type: 'WaitingForRegions' | 'NotCaughtUp' | 'Unhealthy', message: string): Alignment => ({
     aligned: false,
     conditions: [condition(type, message)],
-    wish: undefined,
+    operatorRequest: undefined,
   });
   const podStore = facts.storeOfPod(plan.pod);
   const target = alignOne(seen.target, undefined, podStore, facts);
   if (target !== undefined) {
-    return 'wish' in target ? { aligned: false, conditions: [], wish: target.wish } : wait(target.type, target.message);
+    return 'operatorRequest' in target
+      ? { aligned: false, conditions: [], operatorRequest: target.operatorRequest }
+      : wait(target.type, target.message);
   }
   let waiting: Problem | undefined;
   for (const source of seen.others) {
     const problem = alignOne(source, seen.target, podStore, facts);
-    if (problem !== undefined && 'wish' in problem) {
+    if (problem !== undefined && 'operatorRequest' in problem) {
       // The other regions are aligned concurrently: each tick starts one more operator.
-      return { aligned: false, conditions: [], wish: problem.wish };
+      return { aligned: false, conditions: [], operatorRequest: problem.operatorRequest };
     }
     waiting ??= problem;
   }
   return waiting === undefined
-    ? { aligned: true, conditions: [], wish: undefined }
+    ? { aligned: true, conditions: [], operatorRequest: undefined }
     : wait(waiting.type, waiting.message);
 }
 
@@ -230,7 +232,7 @@ function alignOne(
   target: RegionInfo | undefined,
   podStore: StoreId | undefined,
   facts: Facts,
-): Problem | { readonly wish: Wish } | undefined {
+): Problem | { readonly operatorRequest: OperatorRequest } | undefined {
   const { id } = info.region;
   if (info.leader === undefined || info.reportedAtMs === undefined) {
     return { type: 'WaitingForRegions', message: `region ${id} has no known leader` };
@@ -258,7 +260,7 @@ function alignOne(
       target.region.peers.map((peer) => [peer.storeId, peer.role === 'learner' ? 'learner' : 'voter']),
     );
     return {
-      wish: {
+      operatorRequest: {
         type: 'reshape',
         region: info,
         wanted,
@@ -267,7 +269,7 @@ function alignOne(
     };
   }
   if (podStore !== undefined && info.leader.storeId !== podStore && peerOn(info, podStore)?.role === 'voter') {
-    return { wish: { type: 'transfer', region: info, to: podStore } };
+    return { operatorRequest: { type: 'transfer', region: info, to: podStore } };
   }
   return undefined;
 }
@@ -286,7 +288,7 @@ function load(assignment: Assignment, plan: MergePlan, seen: Seen, context: Step
       conditions: absorbed(plan),
     });
   }
-  return stay(assignment, context, [...absorbed(plan), ...alignment.conditions], alignment.wish);
+  return stay(assignment, context, [...absorbed(plan), ...alignment.conditions], alignment.operatorRequest);
 }
 
 // ---------------------------------------------------------------------------------------------------------- following
@@ -362,7 +364,7 @@ function follow(
     });
   }
   if (!alignment.aligned) {
-    return stay(assignment, context, [...absorbed(plan), ...alignment.conditions], alignment.wish);
+    return stay(assignment, context, [...absorbed(plan), ...alignment.conditions], alignment.operatorRequest);
   }
   return next === undefined
     ? stay(assignment, context, absorbed(plan))

@@ -17,7 +17,7 @@ import {
   stay,
 } from './assignment-step.ts';
 import { makerOf } from './merge-phase.ts';
-import { type Wish, condition, isSameRange, shapeOf } from './partition-phase.ts';
+import { type OperatorRequest, condition, isSameRange, shapeOf } from './partition-phase.ts';
 import {
   type Assignment,
   type MoveSpec,
@@ -233,11 +233,11 @@ export function stepSplit(assignment: Assignment, spec: SplitSpec, context: Step
 }
 
 /** Requests an operator that removes an unwanted boundary, which a split started before the Partition existed may have left. */
-function forged(ranges: readonly KeyRange[], { facts }: StepContext): Wish | undefined {
+function forged(ranges: readonly KeyRange[], { facts }: StepContext): OperatorRequest | undefined {
   for (const range of ranges) {
     const shape = shapeOf(range, facts);
-    if (shape.type === 'wish') {
-      return shape.wish;
+    if (shape.type === 'operator-request') {
+      return shape.operatorRequest;
     }
   }
   return undefined;

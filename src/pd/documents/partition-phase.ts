@@ -23,7 +23,7 @@ import {
 } from './resource.ts';
 
 /** An operator that a document asks for. */
-export type Wish =
+export type OperatorRequest =
   | { readonly type: 'split'; readonly region: RegionInfo; readonly keys: readonly Uint8Array[] }
   | { readonly type: 'merge'; readonly source: RegionInfo; readonly target: RegionInfo }
   | { readonly type: 'transfer'; readonly region: RegionInfo; readonly to: StoreId }
@@ -47,7 +47,7 @@ export type Wish =
 export interface PartitionStep {
   readonly status: PartitionStatus;
   /** The requested operator. It is executed only if the status is unchanged. */
-  readonly wish: Wish | undefined;
+  readonly operatorRequest: OperatorRequest | undefined;
 }
 
 export const condition = (type: ConditionType, message: string): Condition => ({ type, message });
@@ -57,7 +57,7 @@ export const condition = (type: ConditionType, message: string): Condition => ({
 export type Shape =
   | { readonly type: 'one'; readonly region: RegionInfo }
   | { readonly type: 'wait'; readonly condition: Condition }
-  | { readonly type: 'wish'; readonly wish: Wish };
+  | { readonly type: 'operator-request'; readonly operatorRequest: OperatorRequest };
 
 /** Splits at the boundaries of a range, then merges the regions inside it, until one region has exactly this range. */
 export function shapeOf(range: KeyRange, facts: Facts): Shape {
@@ -86,22 +86,22 @@ export function shapeOf(range: KeyRange, facts: Facts): Shape {
   const busy = regions.find((info) => facts.runningOn(info) !== undefined || info.merging);
   return busy === undefined
     ? whenFree(source, facts, range, { type: 'merge', source, target })
-    : { type: 'wait', condition: bordersMissing(range) };
+    : { type: 'wait', condition: boundariesMissing(range) };
 }
 
 const waiting = (message: string): Shape => ({ type: 'wait', condition: condition('WaitingForRegions', message) });
 
-function whenFree(info: RegionInfo, facts: Facts, range: KeyRange, wish: Wish): Shape {
+function whenFree(info: RegionInfo, facts: Facts, range: KeyRange, operatorRequest: OperatorRequest): Shape {
   if (info.leader === undefined) {
     return waiting(`region ${info.region.id} has no known leader`);
   }
   if (info.merging || facts.runningOn(info) !== undefined) {
-    return { type: 'wait', condition: bordersMissing(range) };
+    return { type: 'wait', condition: boundariesMissing(range) };
   }
-  return { type: 'wish', wish };
+  return { type: 'operator-request', operatorRequest };
 }
 
-const bordersMissing = (range: KeyRange): Condition =>
+const boundariesMissing = (range: KeyRange): Condition =>
   condition('WaitingForRegions', `no region has exactly the range ${formatRange(range)} yet`);
 
 // ---------------------------------------------------------------------------------------------------------- next step
@@ -111,14 +111,17 @@ export function stepPartition(partition: Partition, facts: Facts): PartitionStep
   const { spec, status } = partition;
   const shape = shapeOf(spec.range, facts);
   if (shape.type !== 'one') {
-    const conditions = [shape.type === 'wait' ? shape.condition : bordersMissing(spec.range)];
+    const conditions = [shape.type === 'wait' ? shape.condition : boundariesMissing(spec.range)];
     // The status says where the range is served, so it is kept while a region is briefly unknown.
-    return { status: { ...status, conditions }, wish: shape.type === 'wish' ? shape.wish : undefined };
+    return {
+      status: { ...status, conditions },
+      operatorRequest: shape.type === 'operator-request' ? shape.operatorRequest : undefined,
+    };
   }
   const { region } = shape;
   if (region.leader === undefined) {
     const conditions = [condition('WaitingForRegions', `region ${region.region.id} has no known leader`)];
-    return { status: { ...status, conditions }, wish: undefined };
+    return { status: { ...status, conditions }, operatorRequest: undefined };
   }
   const step = isMoving(partition) ? stepPods(partition, region, facts) : stepWords(partition, region, facts);
   const { maintenance } = spec;
@@ -130,7 +133,7 @@ export function stepPartition(partition: Partition, facts: Facts): PartitionStep
   const missing = condition('WaitingForRegions', `region ${region.region.id} is ${mode}, not ${maintenance} yet`);
   return {
     status: { ...step.status, ready: false, conditions: [...step.status.conditions, missing] },
-    wish: { type: 'maintain', region, to: maintenance, author: partition.meta.author },
+    operatorRequest: { type: 'maintain', region, to: maintenance, author: partition.meta.author },
   };
 }
 
@@ -169,13 +172,13 @@ function stepWords(partition: Partition, region: RegionInfo, facts: Facts): Part
   const store = pod === undefined ? undefined : facts.storeOfPod(pod);
   const isThere = pod === undefined || isLeaderOn(region, store);
   const conditions = pod === undefined ? [] : unhealthy([pod], facts);
-  let wish: Wish | undefined;
+  let operatorRequest: OperatorRequest | undefined;
   if (store !== undefined && !isThere && conditions.length === 0) {
     const lead = bringPrimary(region, store, undefined, facts);
     if (lead.condition !== undefined) {
       conditions.push(lead.condition);
     }
-    wish = lead.wish;
+    operatorRequest = lead.operatorRequest;
   }
   // A pod that no longer exists serves nothing, regardless of its previous status.
   const pods: PartitionStatus['pods'] =
@@ -185,7 +188,7 @@ function stepWords(partition: Partition, region: RegionInfo, facts: Facts): Part
         ? [[pod, 'primary']]
         : status.pods.filter(([name]) => name === pod);
   const ready = isThere || (status.ready && pods.length > 0);
-  return { status: statusOf(status, ready, pods, conditions), wish };
+  return { status: statusOf(status, ready, pods, conditions), operatorRequest };
 }
 
 /** Returns conditions for unhealthy pods, even while an operator runs, because it may wait a long time for one of them. */
@@ -205,11 +208,14 @@ function unhealthy(pods: readonly string[], facts: Facts): Condition[] {
 }
 
 interface Lead {
-  readonly wish: Wish | undefined;
+  readonly operatorRequest: OperatorRequest | undefined;
   readonly condition: Condition | undefined;
 }
 
-const notCaughtUp = (message: string): Lead => ({ wish: undefined, condition: condition('NotCaughtUp', message) });
+const notCaughtUp = (message: string): Lead => ({
+  operatorRequest: undefined,
+  condition: condition('NotCaughtUp', message),
+});
 
 /**
  * Makes the replica on `store` the leader. `demoted` is the store whose replica becomes a learner when the new primary takes over
@@ -218,17 +224,17 @@ const notCaughtUp = (message: string): Lead => ({ wish: undefined, condition: co
 function bringPrimary(region: RegionInfo, store: StoreId, demoted: StoreId | undefined, facts: Facts): Lead {
   const id = region.region.id;
   if (!facts.isUsable(store)) {
-    return { wish: undefined, condition: condition('Unhealthy', `store ${store} is unreachable`) };
+    return { operatorRequest: undefined, condition: condition('Unhealthy', `store ${store} is unreachable`) };
   }
   if (isInJointState(region.region) || facts.runningOn(region) !== undefined || region.merging) {
-    return { wish: undefined, condition: undefined };
+    return { operatorRequest: undefined, condition: undefined };
   }
   const peer = peerOn(region, store);
   if (peer !== undefined && isPending(region, peer)) {
     return notCaughtUp(`the replica of region ${id} on store ${store} is still catching up`);
   }
   if (peer?.role === 'voter') {
-    return { wish: { type: 'transfer', region, to: store }, condition: undefined };
+    return { operatorRequest: { type: 'transfer', region, to: store }, condition: undefined };
   }
   const wanted = rolesOf(region);
   wanted.set(store, 'voter');
@@ -239,7 +245,7 @@ function bringPrimary(region: RegionInfo, store: StoreId, demoted: StoreId | und
     wanted.delete(leaving);
   }
   return {
-    wish: { type: 'reshape', region, wanted, brief: `transfer leader of region ${id} to store ${store}` },
+    operatorRequest: { type: 'reshape', region, wanted, brief: `transfer leader of region ${id} to store ${store}` },
     condition: undefined,
   };
 }
@@ -268,7 +274,7 @@ function stepPods(partition: Partition, region: RegionInfo, facts: Facts): Parti
     plan.kept === undefined ? pods : pods.filter(([name]) => name !== plan.kept),
     plan.conditions,
   );
-  return { status: next, wish: plan.wish };
+  return { status: next, operatorRequest: plan.operatorRequest };
 }
 
 /** Returns the current status of each pod in the spec and of each pod that is leaving. */
@@ -333,7 +339,7 @@ function podStatus(
 }
 
 interface PodPlan {
-  readonly wish: Wish | undefined;
+  readonly operatorRequest: OperatorRequest | undefined;
   readonly conditions: readonly Condition[];
   /** A leaving pod that keeps its replica but is no longer listed in the status. */
   readonly kept: string | undefined;
@@ -350,12 +356,12 @@ function planPods(
     spec.pods.map(({ name }) => name),
     facts,
   );
-  const wish = (made: Wish | undefined, ...conditions: readonly Condition[]): PodPlan => ({
-    wish: made,
+  const operatorRequest = (made: OperatorRequest | undefined, ...conditions: readonly Condition[]): PodPlan => ({
+    operatorRequest: made,
     conditions: [...sick, ...conditions],
     kept: undefined,
   });
-  const nothing = wish(undefined);
+  const nothing = operatorRequest(undefined);
   const primary = primaryOf(spec) as string;
   const store = facts.storeOfPod(primary);
   if (store === undefined) {
@@ -375,7 +381,7 @@ function planPods(
   if (missing !== undefined) {
     const to = facts.storeOfPod(missing.name) as StoreId;
     const wanted = rolesOf(region).set(to, 'learner');
-    return wish({
+    return operatorRequest({
       type: 'reshape',
       region,
       wanted,
@@ -388,7 +394,7 @@ function planPods(
     return peer !== undefined && isPending(region, peer);
   });
   if (slow !== undefined) {
-    return wish(undefined, condition('NotCaughtUp', `pod ${slow.name} is still catching up`));
+    return operatorRequest(undefined, condition('NotCaughtUp', `pod ${slow.name} is still catching up`));
   }
   const plan = planLeaving(partition, region, before, facts);
   return { ...plan, conditions: [...sick, ...plan.conditions] };
@@ -411,7 +417,7 @@ function planPrimary(
   const isHandover = old !== undefined && old !== primary;
   if (isHandover && before.get(primary) !== 'follower') {
     const text = `pod ${primary} can become primary once it is a follower; it is ${before.get(primary) ?? 'not assigned'}`;
-    return { wish: undefined, conditions: [condition('NotCaughtUp', text)], kept: undefined };
+    return { operatorRequest: undefined, conditions: [condition('NotCaughtUp', text)], kept: undefined };
   }
   const oldStore = old === undefined ? undefined : facts.storeOfPod(old);
   const staysAs = spec.pods.find(({ name }) => name === old)?.type;
@@ -420,7 +426,11 @@ function planPrimary(
       ? oldStore
       : undefined;
   const lead = bringPrimary(region, store, demoted, facts);
-  return { wish: lead.wish, conditions: lead.condition === undefined ? [] : [lead.condition], kept: undefined };
+  return {
+    operatorRequest: lead.operatorRequest,
+    conditions: lead.condition === undefined ? [] : [lead.condition],
+    kept: undefined,
+  };
 }
 
 /** Removes the replica of a pod that was shown as `unassigning`. A voter that is still needed is replaced first. */
@@ -445,7 +455,7 @@ function planLeaving(
       const wanted = rolesOf(region);
       wanted.delete(store);
       const brief = `remove region ${region.region.id} from store ${store}`;
-      return { wish: { type: 'reshape', region, wanted, brief }, conditions: [], kept: undefined };
+      return { operatorRequest: { type: 'reshape', region, wanted, brief }, conditions: [], kept: undefined };
     }
     // A learner left by an administrator or an earlier step is promoted before this voter is removed.
     const learner = region.region.peers.find(
@@ -455,15 +465,15 @@ function planLeaving(
       const wanted = rolesOf(region).set(learner.storeId, 'voter');
       wanted.delete(store);
       const brief = `replace store ${store} of region ${region.region.id} with store ${learner.storeId}`;
-      return { wish: { type: 'reshape', region, wanted, brief }, conditions: [], kept: undefined };
+      return { operatorRequest: { type: 'reshape', region, wanted, brief }, conditions: [], kept: undefined };
     }
     if (facts.hasSpareStore(region, store)) {
-      return { wish: { type: 'replace', region, store }, conditions: [], kept: undefined };
+      return { operatorRequest: { type: 'replace', region, store }, conditions: [], kept: undefined };
     }
     const text = `pod ${pod} keeps an ordinary replica of region ${region.region.id}: no other store could take it`;
-    return { wish: undefined, conditions: [condition('ReplicaKept', text)], kept: pod };
+    return { operatorRequest: undefined, conditions: [condition('ReplicaKept', text)], kept: pod };
   }
-  return { wish: undefined, conditions: [], kept: undefined };
+  return { operatorRequest: undefined, conditions: [], kept: undefined };
 }
 
 export const isSameRange = (info: RegionInfo | undefined, range: KeyRange): boolean =>

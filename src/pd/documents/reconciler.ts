@@ -19,7 +19,7 @@ import {
 import type { ClusterFacts } from './facts.ts';
 import { makerOf, stepMerge } from './merge-phase.ts';
 import { stepMove, stepNew, stepSplit } from './move-phase.ts';
-import { type Wish, condition, stepPartition } from './partition-phase.ts';
+import { type OperatorRequest, condition, stepPartition } from './partition-phase.ts';
 import { type Assignment, type Condition, type Partition, type Resource } from './resource.ts';
 import { type ResourceChange, ResourceDraft } from './resource-store.ts';
 import type { Resources } from './resources.ts';
@@ -103,8 +103,8 @@ export class Reconciler {
           step.deletes.forEach(({ kind, name }) => draft.delete(kind, name));
           names.forEach((name) => touched.add(name));
         }
-      } else if (step.wish !== undefined) {
-        this.#carryOut(resource, step.wish, facts);
+      } else if (step.operatorRequest !== undefined) {
+        this.#startOperator(resource, step.operatorRequest, facts);
       }
     }
     return draft.change();
@@ -149,11 +149,11 @@ export class Reconciler {
 
   #step(resource: Resource, facts: ClusterFacts): AssignmentStep {
     if (resource.kind === 'Partition') {
-      const { status, wish } = stepPartition(resource, facts);
-      const blocked = wish === undefined ? undefined : this.#blockedCondition(resource);
+      const { status, operatorRequest } = stepPartition(resource, facts);
+      const blocked = operatorRequest === undefined ? undefined : this.#blockedCondition(resource);
       const next = blocked === undefined ? status : { ...status, conditions: [...status.conditions, blocked] };
       const changed = JSON.stringify(next) !== JSON.stringify(resource.status);
-      return changed ? { puts: [{ ...resource, status: next }], deletes: [] } : { ...NOTHING, wish };
+      return changed ? { puts: [{ ...resource, status: next }], deletes: [] } : { ...NOTHING, operatorRequest };
     }
     const counted = this.#countEnded(resource, facts);
     if (counted !== undefined) {
@@ -218,8 +218,8 @@ export class Reconciler {
 
   // ----------------------------------------------------------------------------------------------- operator requests
 
-  #carryOut(resource: Resource, wish: Wish, facts: ClusterFacts): void {
-    const refusal = this.#submit(wish, { name: makerOf(resource), kind: 'admin', priority: 'high' }, facts);
+  #startOperator(resource: Resource, operatorRequest: OperatorRequest, facts: ClusterFacts): void {
+    const refusal = this.#submit(operatorRequest, { name: makerOf(resource), kind: 'admin', priority: 'high' }, facts);
     const { uid } = resource.meta;
     if (refusal === undefined) {
       this.#blocked.delete(uid);
@@ -228,35 +228,37 @@ export class Reconciler {
     }
   }
 
-  #submit(wish: Wish, maker: Maker, facts: ClusterFacts): Refusal | undefined {
-    const made = this.#make(wish, maker, facts);
+  #submit(operatorRequest: OperatorRequest, maker: Maker, facts: ClusterFacts): Refusal | undefined {
+    const made = this.#make(operatorRequest, maker, facts);
     if (made.type === 'refused') {
       return made.refusal;
     }
     return made.value === undefined ? undefined : this.#controller.submit(made.value);
   }
 
-  #make(wish: Wish, maker: Maker, facts: ClusterFacts): Result<OperatorGroup | undefined> {
-    switch (wish.type) {
+  #make(operatorRequest: OperatorRequest, maker: Maker, facts: ClusterFacts): Result<OperatorGroup | undefined> {
+    switch (operatorRequest.type) {
       case 'split':
-        return this.#factory.split(wish.region, wish.keys, maker);
+        return this.#factory.split(operatorRequest.region, operatorRequest.keys, maker);
       case 'merge':
-        return this.#factory.merge(wish.source, wish.target, maker);
+        return this.#factory.merge(operatorRequest.source, operatorRequest.target, maker);
       case 'transfer':
-        return this.#factory.transferLeader(wish.region, wish.to, maker);
+        return this.#factory.transferLeader(operatorRequest.region, operatorRequest.to, maker);
       case 'reshape':
-        return this.#factory.reshape(wish.region, wish.wanted, wish.brief, maker);
+        return this.#factory.reshape(operatorRequest.region, operatorRequest.wanted, operatorRequest.brief, maker);
       case 'replace': {
-        const target = facts.spareStore(wish.region, wish.store);
-        return target.type === 'refused' ? target : this.#factory.move(wish.region, wish.store, target.value, maker);
+        const target = facts.spareStore(operatorRequest.region, operatorRequest.store);
+        return target.type === 'refused'
+          ? target
+          : this.#factory.move(operatorRequest.region, operatorRequest.store, target.value, maker);
       }
       case 'maintain': {
-        const { region, to, author } = wish;
+        const { region, to, author } = operatorRequest;
         const { actor: by, reason } = author ?? { actor: maker.name, reason: '' };
         return this.#factory.maintain(region, { to, reason, by, expectVersion: undefined, resumeAtMs: 0 }, maker);
       }
       case 'cancel': {
-        const running = this.#controller.runningOn(wish.region.region.id);
+        const running = this.#controller.runningOn(operatorRequest.region.region.id);
         if (running !== undefined) {
           this.#controller.cancel(running, { code: 'AdminStop', text: `${maker.name} was deleted`, hint: '' });
         }

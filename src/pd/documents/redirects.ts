@@ -13,7 +13,7 @@ const WISH_MS_MAX = 60_000;
 /** The maximum number of regions whose redirects are timed; the oldest are evicted first. */
 const TIMED_MAX = 20_000;
 
-interface Wish {
+interface RedirectRequest {
   readonly firstMs: number;
   lastMs: number;
 }
@@ -28,12 +28,12 @@ export interface RedirectsOptions {
   readonly proxiedOn: (store: StoreId) => readonly RegionId[];
 }
 
-const wishKey = (region: number, on?: StoreId): string => (on === undefined ? `${region}` : `${region}@${on}`);
+const requestKey = (region: number, on?: StoreId): string => (on === undefined ? `${region}` : `${region}@${on}`);
 
 export class ClusterRedirects implements Redirects {
   readonly #options: RedirectsOptions;
   /** The times at which the retirement of a region's redirects was requested, on all stores or on one. */
-  readonly #wishes = new Map<string, Wish>();
+  readonly #requests = new Map<string, RedirectRequest>();
   /** The time at which a store first reported a region's redirects. */
   readonly #toldMs = new Map<RegionId, number>();
 
@@ -43,17 +43,17 @@ export class ClusterRedirects implements Redirects {
 
   retire(regions: readonly number[], on?: StoreId): void {
     const nowMs = this.#options.nowMs();
-    for (const [region, { lastMs }] of this.#wishes) {
+    for (const [region, { lastMs }] of this.#requests) {
       if (nowMs - lastMs > WISH_MS_MAX) {
-        this.#wishes.delete(region);
+        this.#requests.delete(region);
       }
     }
     for (const region of regions) {
-      const wish = this.#wishes.get(wishKey(region, on));
-      if (wish === undefined) {
-        this.#wishes.set(wishKey(region, on), { firstMs: nowMs, lastMs: nowMs });
+      const requested = this.#requests.get(requestKey(region, on));
+      if (requested === undefined) {
+        this.#requests.set(requestKey(region, on), { firstMs: nowMs, lastMs: nowMs });
       } else {
-        wish.lastMs = nowMs;
+        requested.lastMs = nowMs;
       }
     }
   }
@@ -69,7 +69,7 @@ export class ClusterRedirects implements Redirects {
         ({ stats, seenAtMs }) =>
           stats !== undefined &&
           regions.every((region) => {
-            const asked = this.#wishes.get(wishKey(region));
+            const asked = this.#requests.get(requestKey(region));
             const isTold = stats.redirectedRegions === undefined || asked === undefined || seenAtMs >= asked.firstMs;
             return isTold && stats.redirectedRegions?.includes(region as RegionId) !== true;
           }),
@@ -117,8 +117,8 @@ export class ClusterRedirects implements Redirects {
 
   #isUnwanted(region: RegionId, store: StoreId): boolean {
     const sinceMs = this.#options.nowMs() - WISH_MS_MAX;
-    return [wishKey(region), wishKey(region, store)].some(
-      (key) => (this.#wishes.get(key)?.lastMs ?? Number.NEGATIVE_INFINITY) >= sinceMs,
+    return [requestKey(region), requestKey(region, store)].some(
+      (key) => (this.#requests.get(key)?.lastMs ?? Number.NEGATIVE_INFINITY) >= sinceMs,
     );
   }
 

@@ -107,7 +107,7 @@ export class Resources implements RegionClaims {
       wallMs: facts.wallMs,
       pods: facts.pods,
       sizeOf: (range: Parameters<ClusterFacts['sizeOf']>[0]) => facts.sizeOf(range),
-      ruleBordersIn: (range: Parameters<ClusterFacts['sizeOf']>[0]) => rules.bordersIn(range),
+      ruleBoundariesIn: (range: Parameters<ClusterFacts['sizeOf']>[0]) => rules.bordersIn(range),
       newUid: () => this.newUid(),
     };
     const results = documents.map((document): DocumentResult => {

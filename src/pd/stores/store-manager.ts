@@ -9,7 +9,7 @@ import type { StoreRecord } from '../cluster/store-info.ts';
 import type { StoreSettingsChange } from '../cluster/store-settings.ts';
 import type { Placement } from '../placement.ts';
 import type { Refusal, Result } from '../schedule/verdict.ts';
-import { type StorePauseWish, pausesOver, planStorePause, planStoreResume } from './store-pause.ts';
+import { type StorePauseOrder, pausesOver, planStorePause, planStoreResume } from './store-pause.ts';
 import type { StoreTarget } from './store-planner.ts';
 
 /** The author of a store change, and the version of the store's settings on which it is based. */
@@ -118,18 +118,18 @@ export class StoreManager {
     return result.type === 'refused' ? result.refusal : undefined;
   }
 
-  /** Pauses a store at an administrator's request, or resumes it if `wish` is undefined. */
+  /** Pauses a store at an administrator's request, or resumes it if `order` is undefined. */
   async setPause(
     id: StoreId,
-    wish: StorePauseWish | undefined,
+    order: StorePauseOrder | undefined,
     { actor, reason = '', expectVersion, dryRun }: StoreChangeOptions & { readonly dryRun: boolean },
   ): Promise<Refusal | undefined> {
     const result = await this.#plan(id, () => {
       const { cluster } = this.#placement;
       const planned: Result<StoreRecord | undefined> =
-        wish === undefined
+        order === undefined
           ? planStoreResume(cluster, id, expectVersion)
-          : planStorePause({ cluster, clock: this.#clock }, id, wish, expectVersion);
+          : planStorePause({ cluster, clock: this.#clock }, id, order, expectVersion);
       if (planned.type === 'refused' || planned.value === undefined || dryRun) {
         return planned.type === 'refused' ? planned : { type: 'ok', value: undefined };
       }

@@ -18,7 +18,7 @@ const PAUSE_DEFAULT_MS: number = 30 * 60_000;
 /** The maximum number of regions named in one refusal. */
 const NAMED_MAX = 8;
 
-export interface StorePauseWish {
+export interface StorePauseOrder {
   /** The duration of the pause. 0 means half an hour, so that a store that does not come back is eventually replaced. */
   readonly forMs: number;
   readonly actor: string;
@@ -37,7 +37,7 @@ export interface StorePauseView {
 export function planStorePause(
   { cluster, clock }: StorePauseView,
   id: StoreId,
-  { forMs, actor, reason, force, isUnavailable = false }: StorePauseWish,
+  { forMs, actor, reason, force, isUnavailable = false }: StorePauseOrder,
   expectVersion?: number,
 ): Result<StoreRecord> {
   const record = changeable(cluster, id, expectVersion);

@@ -9,7 +9,7 @@ import type { LeaderContext } from '../leader-context.ts';
 import type { ProcessManager } from '../time/process-manager.ts';
 import { type Refusal, refuse } from '../schedule/verdict.ts';
 import { type StoreChangeOptions, StoreManager, type StoreStateOptions } from './store-manager.ts';
-import type { StorePauseWish } from './store-pause.ts';
+import type { StorePauseOrder } from './store-pause.ts';
 import type { StoreTarget } from './store-planner.ts';
 
 const notBootstrapped = (): Refusal =>
@@ -114,7 +114,7 @@ export class StoreRequests {
   /** An administrator lets a store rest; undefined = has it take part again. */
   async setStorePause(
     id: StoreId,
-    wish: StorePauseWish | undefined,
+    wish: StorePauseOrder | undefined,
     options: StoreChangeOptions & { readonly dryRun: boolean },
   ): Promise<Refusal | undefined> {
     if (wish?.isUnavailable === true && this.#processes.featureLevel < MAINTENANCE_LEVEL) {

@@ -257,12 +257,12 @@ export class ApplyFsm {
    * Stops the FSM when the store shuts down. Every waiting proposer is told that its outcome is unknown, and nothing more is
    * executed.
    */
-  abandon(mail: readonly ApplyTask[]): void {
+  abandon(mailbox: readonly ApplyTask[]): void {
     const written = this.#state.type === 'writing' ? this.#state.flight.pending.outcomes : [];
     this.#state = { type: 'stopped' };
     this.#hash.stop();
     const waiting = [...written, ...this.#batches.pending.outcomes].map(({ proposal }) => proposal);
-    const tasks = [...this.#tasks.drain(), ...mail];
+    const tasks = [...this.#tasks.drain(), ...mailbox];
     const queued = tasks.flatMap((task) => (task.type === 'apply' ? task.proposals : []));
     for (const proposal of [...waiting, ...this.#takeProposals(), ...queued]) {
       proposal.complete({ type: 'lead-lost' });

@@ -5,7 +5,7 @@ import { sleep } from '../../../src/env/clock.ts';
 import type { StoreInfo } from '../../../src/pd/cluster/store-info.ts';
 import { decodeStore, encodeStore } from '../../../src/pd/state/record.ts';
 import {
-  type StorePauseWish,
+  type StorePauseOrder,
   leadersLeft,
   pausesOver,
   planStorePause,
@@ -15,11 +15,11 @@ import { DocumentWorld } from './document-world.ts';
 import { Machine, store } from './machine.ts';
 import { R, S, World } from './world.ts';
 
-const WISH: StorePauseWish = { forMs: 0, actor: 'ada', reason: 'upgrade', force: false };
+const WISH: StorePauseOrder = { forMs: 0, actor: 'ada', reason: 'upgrade', force: false };
 const viewOf = (world: World) => ({ cluster: world.placement.cluster, clock: world.time });
 
 /** As the placement service does after the record was written. */
-function pause(world: World, id: number, wish: Partial<StorePauseWish> = {}): void {
+function pause(world: World, id: number, wish: Partial<StorePauseOrder> = {}): void {
   const planned = planStorePause(viewOf(world), S(id), { ...WISH, ...wish });
   if (planned.type === 'refused') {
     throw new Error(planned.refusal.message);
@@ -166,7 +166,7 @@ test('a pod that is paused serves its Partition again afterwards, and nobody els
 });
 
 describe('a pause is refused', () => {
-  const refusalOf = (world: World, id: number, wish: Partial<StorePauseWish> = {}) =>
+  const refusalOf = (world: World, id: number, wish: Partial<StorePauseOrder> = {}) =>
     planStorePause(viewOf(world), S(id), { ...WISH, ...wish });
   const lost = (regions: string, passing?: string) => ({
     refusal: { code: 'WouldLoseQuorum', details: { regions, ...(passing === undefined ? {} : { passing }) } },

@@ -7,17 +7,12 @@ import { describeMember } from '../../../pd/replication/errors.ts';
 import type { GroupTransport, PdGroup } from '../../../pd/replication/group-loop.ts';
 import { type Member, type Membership, wasRemoved } from '../../../pd/replication/membership.ts';
 import type { Message } from '../../../raft/types.ts';
-import { unaryCall } from '../../../rpc/call.ts';
 import { type ServiceBuilder, toRpcError } from '../../../rpc/service-builder.ts';
 import { groupMethods } from '../../../rpc/services/group.ts';
 import { ACK_EVERY_FRAMES } from '../../transport/ack-watch.ts';
 import { checkMember, type GroupIdentity, groupMetadata, refuseRemoved } from './group-identity.ts';
 import { GroupLink } from './group-link.ts';
-
-/** The connection fails within seconds if the member stops answering. This deadline only ends a call that never completes. */
-const SNAPSHOT_TIMEOUT_MS = 60_000;
-/** The slowest supported link. A snapshot is sent in one call without visible progress, so its timeout grows with its size. */
-const SNAPSHOT_BYTES_PER_MS_MIN = 32;
+import { sendSnapshotFrame, SnapshotAssembler } from './snapshot-pieces.ts';
 
 export interface GroupTransportOptions {
   readonly env: { readonly net: Net; readonly clock: Clock; readonly rng: Rng; readonly log: Logger };
@@ -102,10 +97,7 @@ export class RpcGroupTransport implements GroupTransport {
     const to = { ...located, address: this.#links.get(located.id)?.address ?? located.address };
     const channel = env.net.dial(to.address);
     const frame = { messages: [message], sender: undefined };
-    unaryCall(channel, groupMethods.installSnapshot, frame, {
-      timeoutMs: SNAPSHOT_TIMEOUT_MS + Math.ceil((message.snapshot?.data.length ?? 0) / SNAPSHOT_BYTES_PER_MS_MIN),
-      metadata: groupMetadata(identity(), to),
-    }).then(
+    sendSnapshotFrame(channel, frame, groupMetadata(identity(), to)).then(
       () => {
         channel.close();
         done(true);
@@ -181,6 +173,13 @@ export function addGroupTraffic(
         });
     });
     stream.onHalfClose = () => stream.end();
+  });
+  const assembler = new SnapshotAssembler();
+  builder.unary(groupMethods.installSnapshotPiece, (piece, call) => {
+    group();
+    const from = checkMember(call, identity());
+    take(from, assembler.add(from.id, piece)?.messages ?? []);
+    return {};
   });
   builder.unary(groupMethods.installSnapshot, ({ messages }, call) => {
     group();

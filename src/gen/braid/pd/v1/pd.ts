@@ -38,6 +38,13 @@ export interface SnapshotRequest {
   message?: RaftMessage | undefined;
 }
 
+export interface SnapshotPiece {
+  /** Pieces are sent in order. An offset of 0 starts a new transfer. */
+  offset: number;
+  totalBytes: number;
+  data: Uint8Array;
+}
+
 export interface SnapshotReply {
 }
 
@@ -249,6 +256,85 @@ export const SnapshotRequest: MessageFns<SnapshotRequest> = {
     message.message = (object.message !== undefined && object.message !== null)
       ? RaftMessage.fromPartial(object.message)
       : undefined;
+    return message;
+  },
+};
+
+function createBaseSnapshotPiece(): SnapshotPiece {
+  return { offset: 0, totalBytes: 0, data: new Uint8Array(0) };
+}
+
+export const SnapshotPiece: MessageFns<SnapshotPiece> = {
+  encode(message: SnapshotPiece, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.offset !== 0) {
+      writer.uint32(8).uint64(message.offset);
+    }
+    if (message.totalBytes !== 0) {
+      writer.uint32(16).uint64(message.totalBytes);
+    }
+    if (message.data.length !== 0) {
+      writer.uint32(26).bytes(message.data);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): SnapshotPiece {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseSnapshotPiece();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 8) {
+              break;
+            }
+
+            message.offset = longToNumber(reader.uint64());
+            continue;
+          }
+          case 2: {
+            if (tag !== 16) {
+              break;
+            }
+
+            message.totalBytes = longToNumber(reader.uint64());
+            continue;
+          }
+          case 3: {
+            if (tag !== 26) {
+              break;
+            }
+
+            message.data = reader.bytes();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<SnapshotPiece>): SnapshotPiece {
+    return SnapshotPiece.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<SnapshotPiece>): SnapshotPiece {
+    const message = createBaseSnapshotPiece();
+    message.offset = object.offset ?? 0;
+    message.totalBytes = object.totalBytes ?? 0;
+    message.data = object.data ?? new Uint8Array(0);
     return message;
   },
 };
@@ -687,6 +773,15 @@ export const GroupDefinition = {
     installSnapshot: {
       name: "InstallSnapshot",
       requestType: SnapshotRequest as typeof SnapshotRequest,
+      requestStream: false,
+      responseType: SnapshotReply as typeof SnapshotReply,
+      responseStream: false,
+      options: {},
+    },
+    /** A piece of an encoded SnapshotRequest that is too large for one deadline. Callers identify themselves as for InstallSnapshot. */
+    installSnapshotPiece: {
+      name: "InstallSnapshotPiece",
+      requestType: SnapshotPiece as typeof SnapshotPiece,
       requestStream: false,
       responseType: SnapshotReply as typeof SnapshotReply,
       responseStream: false,

@@ -1,13 +1,13 @@
 /** Streams of a cluster for consumers that read them partition by partition. */
-import { EMPTY_BYTES, keyAfter } from '../../base/bytes.ts';
+import { keyAfter } from '../../base/bytes.ts';
 import { intersectRanges, isEmptyRange, type KeyRange } from '../../base/key-range.ts';
-import type { ChangeSource, RawChange, RowPage, StreamInfo } from '../../changestream/index.ts';
+import type { ChangeSource, RowPage, StreamInfo } from '../../changestream/index.ts';
 import { partitionReader } from '../../changestream/partitions.ts';
 import type { Streams } from '../admin/streams.ts';
-import type { StoredEntry } from '../kv/records.ts';
 import type { ClientCore } from '../core/client-core.ts';
 import { RegionData } from '../kv/region-data.ts';
 import { historyAccess } from './access.ts';
+import { entryAsPut } from './initial-scan.ts';
 
 export function changeSource(core: ClientCore, streams: Streams): ChangeSource {
   const { timeoutMs } = core.options;
@@ -28,21 +28,12 @@ async function firstRows(data: RegionData, stream: StreamInfo, asked: KeyRange):
       const last = entries.at(-1);
       if (last !== undefined) {
         const next = keyAfter(last.key);
-        return { rows: entries.map(rowOf), next: isEmptyRange({ start: next, end: asked.end }) ? undefined : next };
+        return {
+          rows: entries.map(entryAsPut),
+          next: isEmptyRange({ start: next, end: asked.end }) ? undefined : next,
+        };
       }
     }
   }
   return { rows: [], next: undefined };
 }
-
-const rowOf = ({ key, value, expireAtMs, revision = 0n }: StoredEntry): RawChange => ({
-  type: 'put',
-  key,
-  value,
-  end: EMPTY_BYTES,
-  expireAtMs,
-  previous: undefined,
-  isExpiry: false,
-  ts: revision,
-  number: 0,
-});

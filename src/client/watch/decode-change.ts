@@ -18,7 +18,7 @@ interface ChangeBase<K> {
 }
 
 export type Change<K, V> = ChangeContent<K, V> & {
-  /** Pass it back as `from` to go on behind this change. Made when it is read; undefined before the first scan is complete. */
+  /** Pass it as `from` to resume after this change. It is undefined for the entries of an initial scan. */
   readonly position: string | undefined;
 };
 
@@ -66,7 +66,7 @@ function decodeChange<K, V>(
   raw: RawChange & { readonly isInitial?: boolean },
   partition: string,
 ): ChangeContent<K, V> {
-  // Readers share pages, and whoever keeps one value must not keep a whole page.
+  // Readers share pages, so the bytes are copied. Otherwise one retained value would keep a whole page in memory.
   const key = copyBytes(raw.key);
   const { ts: revision, number: sequence } = raw;
   const previous = raw.previous === undefined ? undefined : decodeValue(view.value, key, copyBytes(raw.previous));

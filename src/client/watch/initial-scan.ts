@@ -1,6 +1,7 @@
 /** The entries that a watch begins with. */
-import { copyBytes, keyAfter } from '../../base/bytes.ts';
+import { copyBytes, EMPTY_BYTES, keyAfter } from '../../base/bytes.ts';
 import { isEmptyRange, type KeyRange } from '../../base/key-range.ts';
+import type { RawChange } from '../../changestream/change.ts';
 import type { HistoryAccess } from '../../changestream/history.ts';
 import type { Scanned } from '../../changestream/scanned.ts';
 import type { RawWatch } from '../../changestream/watch.ts';
@@ -56,3 +57,16 @@ export async function* initialPages(
   connection.onSuccess(read);
   watch.passOver(scanned);
 }
+
+/** Returns the change that stands for an entry of an initial scan. */
+export const entryAsPut = ({ key, value, expireAtMs, revision = 0n }: StoredEntry): RawChange => ({
+  type: 'put',
+  key,
+  value,
+  end: EMPTY_BYTES,
+  expireAtMs,
+  previous: undefined,
+  isExpiry: false,
+  ts: revision,
+  number: 0,
+});

@@ -1,6 +1,5 @@
 /** A watch as programs use it: the initial scan, decoded changes, progress and the connection state. */
 import { onAbort } from '../../base/abort.ts';
-import { EMPTY_BYTES } from '../../base/bytes.ts';
 import type { RawChange } from '../../changestream/change.ts';
 import type { WatchState } from '../../changestream/connection.ts';
 import type { Moment } from '../../changestream/progress-log.ts';
@@ -10,9 +9,8 @@ import { AbortError, DeadlineExceededError, InvalidArgumentError } from '../core
 import type { CallOptions } from '../core/options.ts';
 import type { EntryCodecs } from '../kv/entry-codec.ts';
 import type { BadEntry, Input } from '../kv/kv-types.ts';
-import type { StoredEntry } from '../kv/records.ts';
 import { type Change, type ChangeContent, decodeOrReport } from './decode-change.ts';
-import { initialPages, type ReadInitial } from './initial-scan.ts';
+import { entryAsPut, initialPages, type ReadInitial } from './initial-scan.ts';
 
 export interface WatchOptions extends CallOptions {
   /**
@@ -20,7 +18,7 @@ export interface WatchOptions extends CallOptions {
    * history is kept. If a change since then may be lost, the watch fails with a `GapError`.
    */
   readonly from?: 'now' | 'earliest' | Date | string | bigint;
-  /** Begin with everything that is there, as puts with `isInitial`, then go on with what changes. */
+  /** Delivers the existing entries first, as puts with `isInitial`, and then the changes. */
   readonly initial?: boolean;
   /** Changes tell the value that was replaced or deleted, from now on. */
   readonly previous?: boolean;
@@ -52,26 +50,13 @@ export interface ReachedOptions<K> extends CallOptions {
 
 export interface TypedWatchOptions<K, V> extends RawWatchOptions {
   readonly view: EntryCodecs<K, V>;
-  /** Reads the range as it is; undefined if nobody wants that. */
+  /** Reads the range as it is; it is undefined if the watch has no initial scan. */
   readonly initial: ReadInitial | undefined;
   readonly onBadEntry: WatchOptions['onBadEntry'];
   readonly rawKey: (key: Input<K>) => Uint8Array;
   /** Checks the options of {@link Watch.reached}. */
   readonly limits: (options: CallOptions | undefined) => CallLimits;
 }
-
-const initialChange = ({ key, value, revision = 0n, expireAtMs }: StoredEntry): RawChange & { isInitial: true } => ({
-  type: 'put',
-  key,
-  value,
-  end: EMPTY_BYTES,
-  expireAtMs,
-  previous: undefined,
-  isExpiry: false,
-  isInitial: true,
-  ts: revision,
-  number: 0,
-});
 
 /** A constructor that returns its argument lets a subclass add private fields to an existing object. */
 const Existing = function (object: object): object {
@@ -244,7 +229,7 @@ export class Watch<K, V> implements AsyncIterable<Change<K, V>>, AsyncDisposable
     for await (const entries of initial === undefined ? [] : initialPages(this.#raw, access, range, initial)) {
       for (const entry of entries) {
         this.#raw.ended.throwIfAborted();
-        const content = this.#decode(initialChange(entry), '');
+        const content = this.#decode({ ...entryAsPut(entry), isInitial: true }, '');
         if (content !== undefined) {
           yield Object.assign(content, { position: undefined });
         }
@@ -256,7 +241,7 @@ export class Watch<K, V> implements AsyncIterable<Change<K, V>>, AsyncDisposable
     return Positioned.at(this.#raw.moment, { type, revision: this.revision });
   }
 
-  #decode(change: RawChange, token: string): ChangeContent<K, V> | undefined {
+  #decode(change: RawChange & { readonly isInitial?: boolean }, token: string): ChangeContent<K, V> | undefined {
     return decodeOrReport(this.#options.view, change, token, this.#options.onBadEntry);
   }
 }

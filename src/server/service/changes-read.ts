@@ -38,7 +38,7 @@ export interface ChangesBackend {
   readonly summaries: Pick<Summaries, 'unchangedThrough'>;
   /** See {@link HistoryTail}; undefined while the region has no applier here, or is fenced. */
   historyTail(region: RegionId): HistoryTail | undefined;
-  /** No commit of the region up to this timestamp will follow; 0 if nobody can say so. */
+  /** Returns a timestamp up to which no commit of the region will follow, or 0 if this store cannot tell. */
   quietThroughTs(region: RegionId): bigint;
   /** Calls `wake` once, when the range has changes or the region itself has changed. */
   awaitChange(region: RegionId, wake: Wake, interest: Interest): EndWait;

@@ -8,10 +8,11 @@
  * | 2 | entries carry cluster time; values have revisions and expire to the millisecond |
  * | 3 | regions can be drained, paused, taken away and reloaded |
  * | 4 | stores keep Raft's log and large values beside their database |
+ * | 5 | see the constants below |
  */
 export const FIRST_FEATURE_LEVEL = 1;
 /** What this program understands. */
-export const FEATURE_LEVEL = 4;
+export const FEATURE_LEVEL = 5;
 
 /** Log entries carry a timestamp, and one write may have many conditions. An older process stops at such an entry. */
 export const STAMPED_LEVEL = 2;
@@ -26,7 +27,7 @@ export const SHORT_HIBERNATION_LEVEL = 4;
 export const JOURNAL_LEVEL = 4;
 
 /** The first version of the program with each level, beginning with level 1. */
-const SINCE: readonly string[] = ['0.1.0', '0.2.0', '0.3.0', '0.4.0'];
+const SINCE: readonly string[] = ['0.1.0', '0.2.0', '0.3.0', '0.4.0', '0.7.0'];
 
 /** The oldest program that has a level, for people who are to install one. */
 export const versionOfLevel = (level: number): string => SINCE[level - 1] ?? `with feature level ${level}`;

@@ -138,8 +138,8 @@ describe('feature level', () => {
     const refused = await machine.settle(next.stores.putStore(store(2), 3));
     expect(refused).toMatchObject({
       code: 'ProgramTooOld',
-      message: expect.stringMatching(/store 2 runs braid 0\.1\.0 \(feature level 1\).* level 4/),
-      hint: expect.stringContaining('install braidkv 0.4.0 or newer'),
+      message: expect.stringMatching(/store 2 runs braid 0\.1\.0 \(feature level 1\).* level 5/),
+      hint: expect.stringContaining('install braidkv 0.7.0 or newer'),
     });
   });
 

@@ -68,8 +68,8 @@ const LIST = [
   {
     name: 'requests-share-a-number',
     file: RECORDER,
-    find: 'changeRest(this.#commitTs, this.#number++)',
-    replace: 'changeRest(this.#commitTs, 0 * this.#number++)',
+    find: 'number: this.#number++',
+    replace: 'number: 0 * this.#number++',
   },
   {
     name: 'old-format-recorded-at-no-time',
@@ -165,8 +165,8 @@ const LIST = [
   {
     name: 'size-of-a-part-forgotten-at-a-restart',
     file: RECORDER,
-    find: 'this.bytes = recordedBytes(',
-    replace: 'this.bytes = 0 * recordedBytes(',
+    find: 'const bytes = recordedBytes(',
+    replace: 'const bytes = 0 * recordedBytes(',
   },
   {
     name: 'deleted-range-wakes-no-reader',

@@ -5,9 +5,11 @@
  * 0 (8 bytes)                       opening: the range, its region, the parts before it
  * 1                                 the newest commit that was forgotten
  * 2                                 bytes of all changes ever recorded in the part
- * commit timestamp (8) number (4)   one change, and the bytes of those before it; the number counts within the commit
+ * commit timestamp (8) number (4)   a block of changes that ends with this one, and the bytes of the blocks before it
  * 0xffffffffffffffff                closing: when and why the part ended, the parts behind it
  * ```
+ *
+ * The number counts within the commit. A block holds changes of one log entry. Below feature level 5 it holds only one change.
  */
 import { RecordError, decodeRecord, encodeRecord, fieldArray, fieldBytes, fieldInt, fieldTs } from './record.ts';
 import type { HistoryPart } from '../meta/capture.ts';
@@ -40,6 +42,25 @@ export type Change =
   /** All keys of the range, without their values. */
   | { readonly type: 'delete-range'; readonly start: Uint8Array; readonly end: Uint8Array };
 
+/** The place of a change in its part: its commit, and its number within that commit. */
+export interface ChangePosition {
+  readonly ts: bigint;
+  readonly number: number;
+}
+
+export interface FoundChange extends ChangePosition {
+  readonly change: Change;
+}
+
+/** A change takes about this much in a block or on the wire, apart from its keys and values. */
+const CHANGE_BYTES = 32;
+
+export const changeBytes = (change: Change): number =>
+  CHANGE_BYTES +
+  (change.type === 'delete-range'
+    ? change.start.length + change.end.length
+    : change.key.length + (change.previous?.length ?? 0) + (change.type === 'put' ? change.value.length : 0));
+
 export interface Opening {
   readonly end: Uint8Array;
   readonly regionId: number;
@@ -67,7 +88,7 @@ export function changeRest(commitTs: bigint, number: number): Uint8Array {
 
 export const tsRest = (ts: bigint): Uint8Array => changeRest(ts, 0).subarray(0, TS_BYTES);
 
-export function readRest(rest: Uint8Array): { readonly ts: bigint; readonly number: number } {
+export function readRest(rest: Uint8Array): ChangePosition {
   const view = new DataView(rest.buffer, rest.byteOffset, rest.byteLength);
   return { ts: view.getBigUint64(0), number: rest.length > TS_BYTES ? view.getUint32(TS_BYTES) : 0 };
 }
@@ -114,40 +135,61 @@ export function decodeClosing(bytes: Uint8Array): Closing {
 const PUT = 0;
 const DELETE = 1;
 const DELETE_RANGE = 2;
+/** Several changes. Each is a list of its distance from the last commit of the block, its number, and its fields. */
+const BLOCK = 3;
 
-/** @param offset bytes of the changes before it in its part: two reads tell what any stretch of history takes */
-export function encodeChange(change: Change, offset: number): Uint8Array {
+function packChange(change: Change): unknown[] {
   switch (change.type) {
     case 'put':
-      return encodeRecord(VERSION, [
-        PUT,
-        change.key,
-        change.value,
-        change.expireAtMs,
-        change.previous ?? null,
-        change.existed,
-        offset,
-      ]);
+      return [PUT, change.key, change.value, change.expireAtMs, change.previous ?? null, change.existed];
     case 'delete':
-      return encodeRecord(VERSION, [DELETE, change.key, change.previous ?? null, change.cause === 'ttl', offset]);
+      return [DELETE, change.key, change.previous ?? null, change.cause === 'ttl'];
     case 'delete-range':
-      return encodeRecord(VERSION, [DELETE_RANGE, change.start, change.end, offset]);
+      return [DELETE_RANGE, change.start, change.end];
   }
 }
 
-/** Where the offset stands, by kind of change. */
-const OFFSET_AT: readonly number[] = [6, 4, 3];
+/**
+ * A block of one change has the form that every version reads.
+ * @param offset the bytes of the blocks before it in its part, so that two reads give the size of any span of the history
+ */
+export function encodeBlock(changes: readonly FoundChange[], offset: number): Uint8Array {
+  const last = changes.at(-1) as FoundChange;
+  if (changes.length === 1) {
+    return encodeRecord(VERSION, [...packChange(last.change), offset]);
+  }
+  const packed = changes.map(({ ts, number, change }) => [Number(last.ts - ts), number, packChange(change)]);
+  return encodeRecord(VERSION, [BLOCK, packed, offset]);
+}
 
-export function offsetOfChange(bytes: Uint8Array): number {
-  const { fields: f } = decodeRecord(bytes, 'change', VERSION, 3);
+/** The index of the offset among the fields, for each kind of block. */
+const OFFSET_AT: readonly number[] = [6, 4, 3, 2];
+
+export function offsetOfBlock(bytes: Uint8Array): number {
+  const { fields: f } = decodeRecord(bytes, 'change', VERSION, 3, true);
   return fieldInt(f[OFFSET_AT[fieldInt(f[0], 'kind of change')] ?? f.length] ?? 0, 'offset');
+}
+
+/** The keys and values of the result are views of `bytes`. @param last the position that the key of the block names */
+export function decodeBlock(bytes: Uint8Array, last: ChangePosition): FoundChange[] {
+  const { fields: f } = decodeRecord(bytes, 'change', VERSION, 3, true);
+  if (f[0] !== BLOCK) {
+    return [{ ts: last.ts, number: last.number, change: unpackChange(f) }];
+  }
+  return fieldArray(f[1], 'changes').map((packed) => {
+    const [distance, number, fields] = fieldArray(packed, 'change');
+    return {
+      ts: last.ts - BigInt(fieldInt(distance, 'distance')),
+      number: fieldInt(number, 'number'),
+      change: unpackChange(fieldArray(fields, 'change')),
+    };
+  });
 }
 
 const optional = (value: unknown): Uint8Array | undefined =>
   value === null || value === undefined ? undefined : fieldBytes(value, 'previous value');
 
-export function decodeChange(bytes: Uint8Array): Change {
-  const { fields: f } = decodeRecord(bytes, 'change', VERSION, 3);
+function unpackChange(f: readonly unknown[]): Change {
   switch (f[0]) {
     case PUT:
       return {

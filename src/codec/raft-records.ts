@@ -115,23 +115,23 @@ const hasFields = (value: unknown, count: number): boolean => Array.isArray(valu
 const MAINTENANCE_FIELDS = 10;
 const CAPTURE_FIELDS = 4;
 
-const packCapture = ({ openTs, keepsPrevious, retentionMs, untilMs }: Capture): unknown[] => [
-  openTs,
-  keepsPrevious,
-  retentionMs,
-  untilMs,
-];
-
-function unpackCapture(value: unknown): Capture {
-  const f = fieldArray(value, 'capture');
-  return { openTs: fieldTs(f[0], 'opening'), ...unpackWish(f[1], f[2], f[3]) };
+function packWish({ keepsPrevious, retentionMs, untilMs, usesBlocks }: CaptureWish): unknown[] {
+  return usesBlocks ? [keepsPrevious, retentionMs, untilMs, true] : [keepsPrevious, retentionMs, untilMs];
 }
 
-const unpackWish = (keepsPrevious: unknown, retentionMs: unknown, untilMs: unknown): CaptureWish => ({
+const unpackWish = ([keepsPrevious, retentionMs, untilMs, usesBlocks]: readonly unknown[]): CaptureWish => ({
   keepsPrevious: keepsPrevious === true,
   retentionMs: fieldInt(retentionMs, 'retention'),
   untilMs: fieldInt(untilMs, 'time'),
+  ...(usesBlocks === true && { usesBlocks }),
 });
+
+const packCapture = (capture: Capture): unknown[] => [capture.openTs, ...packWish(capture)];
+
+function unpackCapture(value: unknown): Capture {
+  const f = fieldArray(value, 'capture');
+  return { openTs: fieldTs(f[0], 'opening'), ...unpackWish(f.slice(1)) };
+}
 
 /** What most regions do not have. */
 function packStates({ maintenance, capture }: Region): unknown[] {
@@ -492,10 +492,8 @@ function packAdmin(command: AdminCommand): unknown[] {
       return [ADMIN_CHANGE_PEER, command.changes.map(packChange)];
     case 'set-maintenance':
       return [ADMIN_SET_MAINTENANCE, packMaintenance(command.maintenance)];
-    case 'set-capture': {
-      const { keepsPrevious, retentionMs, untilMs } = command.wish;
-      return [ADMIN_SET_CAPTURE, keepsPrevious, retentionMs, untilMs];
-    }
+    case 'set-capture':
+      return [ADMIN_SET_CAPTURE, ...packWish(command.wish)];
     case 'drop-history':
       return [
         ADMIN_DROP_HISTORY,
@@ -539,7 +537,7 @@ function unpackAdmin(value: unknown): AdminCommand {
     case ADMIN_SET_MAINTENANCE:
       return { type: 'set-maintenance', maintenance: unpackMaintenance(f[1]) };
     case ADMIN_SET_CAPTURE:
-      return { type: 'set-capture', wish: unpackWish(f[1], f[2], f[3]) };
+      return { type: 'set-capture', wish: unpackWish(f.slice(1)) };
     case ADMIN_DROP_HISTORY:
       return {
         type: 'drop-history',

@@ -10,6 +10,8 @@ export interface Capture {
   readonly retentionMs: number;
   /** Cluster time at which the recording ends unless somebody renews it; 0 for never. */
   readonly untilMs: number;
+  /** One record may hold several changes. The leader decides this, so that all replicas write the same records. */
+  readonly usesBlocks?: true;
 }
 
 /** What somebody wants of a region's capture. */
@@ -43,6 +45,7 @@ export const unionOf = (a: CaptureWish, b: CaptureWish): CaptureWish => ({
   keepsPrevious: a.keepsPrevious || b.keepsPrevious,
   retentionMs: Math.max(a.retentionMs, b.retentionMs),
   untilMs: a.untilMs === 0 || b.untilMs === 0 ? 0 : Math.max(a.untilMs, b.untilMs),
+  ...((a.usesBlocks ?? b.usesBlocks) && { usesBlocks: true }),
 });
 
 /** What a stream asks of the regions in its range. */

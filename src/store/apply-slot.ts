@@ -48,8 +48,8 @@ export class ApplySlot {
   /** Takes over from the fast path. The apply state on the disk is `durable`. */
   resume(durable: ApplyState, applyState: ApplyState, unwritten: readonly WriteBuffer[]): void {
     assert(this.#fsm === undefined && this.#rest !== undefined, 'an applier runs while the fast path is active');
-    const { peerId, region, isMerging, hash } = this.#rest;
-    const rest = { peerId, region, applyState: durable, isMerging };
+    const { peerId, region, isMerging, hash, recording } = this.#rest;
+    const rest = { peerId, region, applyState: durable, isMerging, recording };
     this.#rest = hash === undefined ? rest : { ...rest, hash };
     if (applyState.appliedIndex > durable.appliedIndex) {
       this.fsm.takeOver(unwritten, applyState);

@@ -118,10 +118,12 @@ export class Mailboxes implements Router {
 
   /** For whoever only looks at the logs and counters of replicas. */
   informAll(): void {
-    for (const { fastPath } of this.#replicas.values()) {
-      if (fastPath !== undefined) {
-        syncReplica(fastPath);
-      }
+    this.#replicas.forEach((slot) => this.inform(slot));
+  }
+
+  inform(slot: ReplicaSlot | undefined): void {
+    if (slot?.fastPath !== undefined) {
+      syncReplica(slot.fastPath);
     }
   }
 
@@ -219,8 +221,7 @@ export class Mailboxes implements Router {
   }
 
   historyTail(region: RegionId): HistoryTail | undefined {
-    this.recall(this.#replicas.get(region));
-    return this.#appliers.get(region)?.fsm.historyTail();
+    return (this.#replicas.get(region)?.fastPath ?? this.#appliers.get(region)?.fsm)?.historyTail();
   }
 
   registerApply(registration: ApplyRegistration): void {

@@ -342,7 +342,7 @@ export class RaftStore {
 
   /** See {@link quietThroughTs}. */
   quietThroughTs(region: RegionId): bigint {
-    this.mailboxes.recall(this.mailboxes.replicas.get(region));
+    this.mailboxes.inform(this.mailboxes.replicas.get(region));
     const replica = this.mailboxes.replicaOf(region);
     return replica === undefined ? 0n : quietThroughTs(replica);
   }

@@ -9,10 +9,9 @@ import { encodeApplyState } from '../../codec/raft-records.ts';
 import type { ApplyState } from '../../codec/store-record.ts';
 import { applyStateKey } from '../../engine/keyspace.ts';
 import type { WriteBatch } from '../../env/engine.ts';
-import type { StoredChange } from '../changes/recorder.ts';
 import type { StoreContext } from '../context.ts';
 import type { EntryOutcome, ExecResult, PendingProposal } from '../messages.ts';
-import { WriteBuffer } from '../write/buffer.ts';
+import { type StoredChange, WriteBuffer } from '../write/buffer.ts';
 
 /** The maximum number of batches of plain writes in flight. */
 const FLIGHTS_MAX = 8;
@@ -26,8 +25,6 @@ export interface Pending {
   readonly outcomes: { readonly proposal: PendingProposal; readonly outcome: EntryOutcome }[];
   readonly results: ExecResult[];
   readonly cleanTasks: number[];
-  /** The records for the change history, in the order of their keys. */
-  readonly changes: StoredChange[];
   entries: number;
   /** The size of the region records in `batch`, in bytes. */
   adminBytes: number;
@@ -45,13 +42,6 @@ export interface Flight {
 
 interface PlainFlight extends Flight {
   applyState: ApplyState;
-}
-
-function drain({ writes, changes }: Pending, batch: WriteBatch): void {
-  writes.drainTo(batch);
-  for (const [key, value] of changes) {
-    batch.put(key, value);
-  }
 }
 
 export class ApplyBatches {
@@ -80,7 +70,6 @@ export class ApplyBatches {
       outcomes: [],
       results: [],
       cleanTasks: [],
-      changes: [],
       entries: 0,
       adminBytes: 0,
       keysDeleted: 0,
@@ -136,7 +125,6 @@ export class ApplyBatches {
     this.#pending = undefined;
     if (open !== undefined && open.pending.writes.bytes < JOINED_BYTES_MAX) {
       open.pending.writes.takeOver(pending.writes);
-      pending.changes.forEach((change) => open.pending.changes.push(change));
       open.pending.entries += pending.entries;
       open.applyState = applyState;
       if (open.pending.entries > this.#ctx.config.mergeMaxLogGap) {
@@ -162,7 +150,7 @@ export class ApplyBatches {
     if (this.#open === flight) {
       this.#open = undefined;
     }
-    drain(pending, batch);
+    pending.writes.drainTo(batch);
     batch.put(applyStateKey(this.#regionId), encodeApplyState(applyState));
   }
 
@@ -182,7 +170,7 @@ export class ApplyBatches {
 
   /** Returns the history records of executed entries that may not be in the engine yet. */
   changesOnTheWay(): readonly StoredChange[] {
-    return this.#flights.flatMap((flight) => flight.pending.changes);
+    return this.#flights.flatMap((flight) => flight.pending.writes.history);
   }
 
   /** The newest commit timestamp whose entry is executed and answered, or undefined if that entry is already on disk. */
@@ -198,9 +186,9 @@ export class ApplyBatches {
     const { pending } = this;
     if (applyState === undefined) {
       // The buffered effects of the entry itself wait for the last page.
-      this.#pending = { ...this.#newPending(), writes: pending.writes, changes: pending.changes };
+      this.#pending = { ...this.#newPending(), writes: pending.writes };
     } else {
-      drain(pending, pending.batch);
+      pending.writes.drainTo(pending.batch);
       pending.batch.put(applyStateKey(this.#regionId), encodeApplyState(applyState));
       this.#pending = undefined;
     }

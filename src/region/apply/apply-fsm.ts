@@ -22,7 +22,7 @@ import { BoundedQueue } from '../../base/bounded-queue.ts';
 import type { PeerId, RegionId } from '../../base/ids.ts';
 import { NO_ITEMS } from '../../base/short-list.ts';
 import { MIB } from '../../base/units.ts';
-import type { AdminCommand, RaftCommand } from '../../codec/command.ts';
+import type { AdminCommand, RaftCommand, WriteCommand } from '../../codec/command.ts';
 import type { ApplyState } from '../../codec/store-record.ts';
 import type { FailpointName } from '../../env/failpoint-names.ts';
 import { STAMPED_LEVEL } from '../../meta/feature-level.ts';
@@ -39,14 +39,14 @@ import { freezeRegion } from '../snapshot/generate.ts';
 import { ApplyBatches, type Flight, type Pending } from './apply-batches.ts';
 import { decodePayload, type Payload, takeProposal } from './apply-entry.ts';
 import type { HistoryTail } from '../changes/read.ts';
-import { Recording } from '../changes/recorder.ts';
+import { executeObserved, Recording } from '../changes/recorder.ts';
 import { OwnHash } from '../consistency/own-hash.ts';
 import { advance, withCommit } from '../log/apply-state.ts';
 import type { AdminExecution, AdminInput } from './admin-execution.ts';
 import { checkEpochAtApply, execAdmin, execConfChange, failpointOf } from './admin-commands.ts';
-import type { WriteBuffer, WriteTarget } from '../write/buffer.ts';
+import type { WriteBuffer } from '../write/buffer.ts';
 import { RangeDeletion } from '../write/delete-range.ts';
-import { executeWrite, type WriteResult } from '../write/execute.ts';
+import type { WriteResult } from '../write/execute.ts';
 import { checkOpsInRegion, deletedRanges } from '../write/operations.ts';
 
 /** A batch this large is written although more entries are waiting. */
@@ -81,6 +81,8 @@ const RUNNING: RunState = Object.freeze({ type: 'running' });
 export interface ApplyRest extends ApplyRegistration {
   /** The replica's own hash, if a VerifyHash may still need it. */
   readonly hash?: OwnHash;
+  /** It is kept while the region is recorded. */
+  readonly recording?: Recording | undefined;
 }
 
 /** The state of an applier that only waits for the disk. The fast path can continue from it. */
@@ -119,7 +121,7 @@ export class ApplyFsm {
   readonly #hash: OwnHash;
 
   constructor(ctx: StoreContext, registration: ApplyRest) {
-    const { region, peerId, applyState, isMerging, hash } = registration;
+    const { region, peerId, applyState, isMerging, hash, recording } = registration;
     assert(findPeer(region, peerId) !== undefined, 'apply FSM for a peer that is not a member', {
       region: region.id,
       peerId,
@@ -138,7 +140,7 @@ export class ApplyFsm {
     this.#isMerging = isMerging;
     this.#hash = hash ?? new OwnHash(ctx, region.id);
     this.#batches = new ApplyBatches(ctx, region.id);
-    this.#recording = new Recording(ctx.engine, ctx.meta.expiries);
+    this.#recording = recording ?? new Recording(ctx);
     this.#recording.noteDurable(region);
     if (applyState.maxTs !== 0n) {
       this.#noteStamp(tsMs(applyState.maxTs));
@@ -174,7 +176,9 @@ export class ApplyFsm {
   }
 
   get #registration(): ApplyRest {
-    const rest = { peerId: this.#peerId, region: this.#region, applyState: this.#durable, isMerging: this.#isMerging };
+    const region = this.#region;
+    const recording = region.capture === undefined ? undefined : this.#recording;
+    const rest = { peerId: this.#peerId, region, applyState: this.#durable, isMerging: this.#isMerging, recording };
     return this.#hash.isInUse ? { ...rest, hash: this.#hash } : rest;
   }
 
@@ -185,8 +189,7 @@ export class ApplyFsm {
       this.#tasks.length === 0 &&
       this.#proposals.length === 0 &&
       this.#batches.isFlushed;
-    const knowsMore =
-      this.#isRemoved || this.#releasedBy !== 0 || this.#hash.isBusy || this.#region.capture !== undefined;
+    const knowsMore = this.#isRemoved || this.#releasedBy !== 0 || this.#hash.isBusy;
     return isIdle && !knowsMore;
   }
 
@@ -296,9 +299,9 @@ export class ApplyFsm {
       return;
     }
     const sinceTs = this.#batches.newestTs ?? this.#durable.maxTs;
-    const { changes: records } = this.#batches.pending;
+    const changes = this.#recording.takeUnpublished();
     this.#batches.sendPlain(this.#applyState);
-    this.#ctx.meta.feeds.publish(this.regionId, { sinceTs, throughTs: this.#applyState.maxTs, records });
+    this.#ctx.meta.feeds.publish(this.regionId, { sinceTs, throughTs: this.#applyState.maxTs, changes });
     if (this.#batches.isFull) {
       this.#drain();
     } else if (this.#applyState.appliedTerm > this.#durable.appliedTerm) {
@@ -350,6 +353,7 @@ export class ApplyFsm {
     const sinceTs = this.#durable.maxTs;
     this.#durable = applyState;
     this.#recording.noteDurable(this.#region);
+    const changes = this.#recording.takeUnpublished();
     for (const { proposal, outcome } of pending.outcomes) {
       proposal.complete(outcome);
     }
@@ -357,7 +361,7 @@ export class ApplyFsm {
     if (pending.results.some(concernsReaders)) {
       this.#ctx.meta.feeds.wake(this.regionId);
     } else {
-      this.#ctx.meta.feeds.publish(this.regionId, { sinceTs, throughTs: applyState.maxTs, records: pending.changes });
+      this.#ctx.meta.feeds.publish(this.regionId, { sinceTs, throughTs: applyState.maxTs, changes });
     }
     for (const task of pending.cleanTasks) {
       this.#ctx.workers.startCleaning(task);
@@ -627,7 +631,7 @@ export class ApplyFsm {
     }
     const ranges = deletedRanges(command.ops);
     if (ranges.length === 0) {
-      this.#finishWrite(entry, executeWrite(command, this.#target(), this.#applyState.maxTs));
+      this.#finishWrite(entry, this.#executeOps(command));
       return true;
     }
     // The keys of the ranges are deleted in separate batches, before the batch that advances the applied index. No other effect of
@@ -635,16 +639,14 @@ export class ApplyFsm {
     if (!this.#flushed()) {
       return false;
     }
-    const written = executeWrite(command, this.#target(), this.#applyState.maxTs);
+    const written = this.#executeOps(command);
     this.#askForPage(new RangeDeletion(ranges, written));
     return false;
   }
 
-  /** Returns the target that an entry writes to. If the region's changes are recorded, the target also records them. */
-  #target(): WriteTarget {
-    const { writes, changes } = this.#batches.pending;
-    const target = this.#ctx.meta.summaries.observe(this.#region, this.#applyState.maxTs, writes);
-    return this.#recording.target(target, changes, this.#region);
+  #executeOps(command: WriteCommand): WriteResult {
+    const executor = { ctx: this.#ctx, region: this.#region, recording: this.#recording };
+    return executeObserved(executor, command, this.#batches.pending.writes, this.#applyState.maxTs);
   }
 
   #finishWrite(entry: Entry, { results, firstTs, maxTs }: WriteResult): void {

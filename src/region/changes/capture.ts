@@ -7,7 +7,7 @@
  * whoever watches ─► 'admin' capture ─► leader ─► SetCapture entry ─► log, committed
  * placement       streams, with each answer to a store's report ─► leader ─► SetCapture entry
  * every replica   'apply' SetCapture ─► a part of the history opens (execute.ts)
- *                 'apply' writes     ─► recorder.ts: one record for each change, beside the data
+ *                 'apply' writes     ─► recorder.ts: a block of the entry's changes, beside the data
  *                                       ├─► feeds.ts wakes the readers of those keys (read.ts serves the others)
  *                                       └─► summaries.ts: which keys changed when, beyond the end of the recording
  *                 'apply' a split or a merge ─► boundary.ts: parts end and others begin, naming each other
@@ -16,8 +16,9 @@
  * every store     room.ts: history takes too much of the disk ─► placement ─► the leaders of its regions
  * ```
  */
+import type { AdminCommand } from '../../codec/command.ts';
 import { type CaptureWish, unionOf } from '../../meta/capture.ts';
-import { MAINTENANCE_LEVEL } from '../../meta/feature-level.ts';
+import { HISTORY_BLOCK_LEVEL, MAINTENANCE_LEVEL } from '../../meta/feature-level.ts';
 import { tsMs } from '../../meta/timestamp.ts';
 import type { Region } from '../../meta/region.ts';
 import { answerAdmin, checkAdmin, proposeAdmin } from '../admin-proposal.ts';
@@ -35,6 +36,11 @@ import { proposeUpkeep } from './propose.ts';
  * time that every later leader knows as well.
  */
 const WORTH_RENEWING = 0.25;
+
+const setCapture = ({ ctx }: Replica, wish: CaptureWish): AdminCommand => ({
+  type: 'set-capture',
+  wish: ctx.cluster.featureLevel >= HISTORY_BLOCK_LEVEL ? { ...wish, usesBlocks: true } : wish,
+});
 
 /** Sees to it that the region is recorded at least as wished. */
 export function ensureCapture(replica: Replica, request: AdminRequest, wish: CaptureWish): void {
@@ -58,7 +64,7 @@ export function ensureCapture(replica: Replica, request: AdminRequest, wish: Cap
     request.respond({ type: 'ok', regions: [region] });
     return;
   }
-  const proposal = proposeAdmin(replica, { type: 'set-capture', wish: wanted }, (outcome) =>
+  const proposal = proposeAdmin(replica, setCapture(replica, wanted), (outcome) =>
     answerAdmin(request, outcome, 'the recording'),
   );
   if (proposal.type === 'refused') {
@@ -69,7 +75,7 @@ export function ensureCapture(replica: Replica, request: AdminRequest, wish: Cap
 export function captureForStreams(replica: Replica, orders: ToldOrders): void {
   const wish = wishOfStreams(replica.region, orders);
   if (wish !== undefined) {
-    proposeUpkeep(replica, { type: 'set-capture', wish });
+    proposeUpkeep(replica, setCapture(replica, wish));
   }
 }
 

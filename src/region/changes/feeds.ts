@@ -4,10 +4,9 @@
  */
 import type { RegionId } from '../../base/ids.ts';
 import { FULL_RANGE, type KeyRange, rangesOverlap } from '../../base/key-range.ts';
+import type { FoundChange } from '../../codec/change-record.ts';
 import type { ExecResult } from '../messages.ts';
 import { RangeIndex } from './range-index.ts';
-import { changesIn, type FoundChange } from './read.ts';
-import type { StoredChange } from './recorder.ts';
 
 /** What a reader waits for. */
 export interface Interest {
@@ -34,7 +33,7 @@ export type EndWait = () => bigint;
 export interface Commits {
   readonly sinceTs: bigint;
   readonly throughTs: bigint;
-  readonly records: readonly StoredChange[];
+  readonly changes: readonly FoundChange[];
 }
 
 interface Waiter {
@@ -73,13 +72,13 @@ export class Feeds {
     return this.#feeds.has(region);
   }
 
-  publish(region: RegionId, { sinceTs, throughTs, records }: Commits): void {
+  publish(region: RegionId, { sinceTs, throughTs, changes: written }: Commits): void {
     const feed = sinceTs === throughTs ? undefined : this.#feedAt(region, sinceTs);
     if (feed === undefined) {
       return;
     }
     const concerned = new Map<Waiter, FoundChange[]>();
-    for (const found of changesIn(records)) {
+    for (const found of written) {
       const { change } = found;
       const waiters =
         change.type === 'delete-range'

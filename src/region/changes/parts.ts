@@ -5,7 +5,7 @@ import {
   decodeOpening,
   FIRST_TS,
   LAST_TS,
-  offsetOfChange,
+  offsetOfBlock,
   type Opening,
   readRest,
   SIZE_TS,
@@ -56,7 +56,7 @@ const keptRange = ({ start, openTs, forgottenTs = 0n }: KeptPart, fromTs: bigint
 /** Bytes of the changes that are kept from a timestamp on. */
 export async function keptBytes(engine: Engine, part: KeptPart, fromTs: bigint = 0n): Promise<number> {
   const [first] = (await engine.scan({ range: keptRange(part, fromTs, LAST_TS), limit: 1 })).entries;
-  return first === undefined ? 0 : Math.max(0, recordedBytes(engine, part) - offsetOfChange(first[1]));
+  return first === undefined ? 0 : Math.max(0, recordedBytes(engine, part) - offsetOfBlock(first[1]));
 }
 
 /** The newest commit before a timestamp that is not forgotten yet. */

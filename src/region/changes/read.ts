@@ -6,9 +6,12 @@ import { keyAfter } from '../../base/bytes.ts';
 import { FULL_RANGE, type KeyRange, rangeContains, rangesOverlap } from '../../base/key-range.ts';
 import {
   type Change,
+  changeBytes,
+  type ChangePosition,
   type Closing,
-  decodeChange,
+  decodeBlock,
   decodeClosing,
+  type FoundChange,
   LAST_TS,
   readRest,
   SIZE_TS,
@@ -19,7 +22,7 @@ import type { PartName } from '../../codec/command.ts';
 import { historyKey, partsOfHistoryKey } from '../../engine/keyspace.ts';
 import type { Engine } from '../../env/engine.ts';
 import { forgottenUpTo, readOpening } from './parts.ts';
-import type { StoredChange } from './recorder.ts';
+import type { StoredChange } from '../write/buffer.ts';
 import { laterTs } from '../../meta/timestamp.ts';
 
 const PAGE_CHANGES = 2048;
@@ -32,16 +35,6 @@ export interface HistoryTail {
   readonly newestTs: bigint;
   /** Later changes are in `changes`, all of them; undefined if nobody knows. */
   readonly durableTs?: bigint;
-}
-
-/** Behind a change: its commit, and its number within that. */
-export interface ChangePosition {
-  readonly ts: bigint;
-  readonly number: number;
-}
-
-export interface FoundChange extends ChangePosition {
-  readonly change: Change;
 }
 
 /** Stands behind all changes of a commit. */
@@ -85,26 +78,21 @@ export const wholeTs = ({ ts, number }: ChangePosition): bigint => (number === N
 export const passedTo = (after: ChangePosition, ts: bigint): ChangePosition =>
   ts >= after.ts ? { ts, number: NUMBER_MAX } : after;
 
-/** Decodes the changes among records of the history. */
-export function* changesIn(records: readonly StoredChange[]): Generator<FoundChange, void, undefined> {
+const follows = (after: ChangePosition, { ts, number }: ChangePosition): boolean =>
+  ts > after.ts || (ts === after.ts && number > after.number);
+
+/** Decodes the changes after a position. The first block may begin before it. */
+function* changesIn(records: readonly StoredChange[], after: ChangePosition): Generator<FoundChange, void, undefined> {
   for (const [key, value] of records) {
-    const { ts, number } = readRest(partsOfHistoryKey(key).rest);
-    if (ts > SIZE_TS && ts < LAST_TS) {
-      yield { ts, number, change: decodeChange(value) };
+    const last = readRest(partsOfHistoryKey(key).rest);
+    if (last.ts > SIZE_TS && last.ts < LAST_TS) {
+      yield* decodeBlock(value, last).filter((found) => follows(after, found));
     }
   }
 }
 
 const touches = (range: KeyRange, change: Change): boolean =>
   change.type === 'delete-range' ? rangesOverlap(range, change) : rangeContains(range, change.key);
-
-/** A change costs about this much on the wire, apart from its keys and values. */
-const CHANGE_BYTES = 32;
-
-const bytesOf = (change: Change): number =>
-  change.type === 'delete-range'
-    ? change.start.length + change.end.length
-    : change.key.length + (change.previous?.length ?? 0) + (change.type === 'put' ? change.value.length : 0);
 
 function filledPage(found: Iterable<FoundChange>, throughTs: bigint | undefined, range: KeyRange): ChangesPage {
   const changes: FoundChange[] = [];
@@ -114,7 +102,7 @@ function filledPage(found: Iterable<FoundChange>, throughTs: bigint | undefined,
     if (bytesRead > PAGE_BYTES) {
       return { type: 'page', changes, closing: undefined, throughTs: undefined, next: last, bytesRead };
     }
-    bytesRead += CHANGE_BYTES + bytesOf(one.change);
+    bytesRead += changeBytes(one.change);
     last = one;
     if (touches(range, one.change)) {
       changes.push(one);
@@ -127,13 +115,18 @@ function filledPage(found: Iterable<FoundChange>, throughTs: bigint | undefined,
 /** Makes a page of the changes that a waiting reader was given. */
 export const pageAfter = (after: ChangePosition, changes: readonly FoundChange[], throughTs: bigint): ChangesPage =>
   filledPage(
-    changes.filter(({ ts, number }) => ts > after.ts || (ts === after.ts && number > after.number)),
+    changes.filter((found) => follows(after, found)),
     throughTs,
     FULL_RANGE,
   );
 
-function pageOf(entries: readonly StoredChange[], throughTs: bigint | undefined, range: KeyRange): ChangesPage {
-  const page = filledPage(changesIn(entries), throughTs, range);
+function pageOf(
+  entries: readonly StoredChange[],
+  after: ChangePosition,
+  throughTs: bigint | undefined,
+  range: KeyRange,
+): ChangesPage {
+  const page = filledPage(changesIn(entries, after), throughTs, range);
   const [key, value] = entries.at(-1) ?? [];
   const isClosed = key !== undefined && readRest(partsOfHistoryKey(key).rest).ts === LAST_TS;
   return isClosed && page.next === undefined ? { ...page, closing: decodeClosing(value as Uint8Array) } : page;
@@ -149,7 +142,9 @@ export function readRecent(
 ): HistoryPage | undefined {
   if (readOpening(engine, part) === undefined) {
     // The reader may know of the part from a replica that has applied its split or merge before this one.
-    return part.openTs > tail.newestTs ? pageOf([], tail.newestTs, range) : { type: 'forgotten', upToTs: undefined };
+    return part.openTs > tail.newestTs
+      ? pageOf([], after, tail.newestTs, range)
+      : { type: 'forgotten', upToTs: undefined };
   }
   const floor = forgottenUpTo(engine, part);
   if (floor !== undefined && after.ts < floor) {
@@ -159,7 +154,7 @@ export function readRecent(
   // A watch may begin behind the end of a part that ended in this very moment: it still has to hear what follows.
   const isOpen = engine.getSync(historyKey(start, openTs, tsRest(LAST_TS))) === undefined;
   const keepsUp = tail.durableTs !== undefined && (after.ts > tail.durableTs || isBehind(after, tail.durableTs));
-  return isOpen && keepsUp ? pageOf(freshIn(tail, keysAfter(part, after)), tail.newestTs, range) : undefined;
+  return isOpen && keepsUp ? pageOf(freshIn(tail, keysAfter(part, after)), after, tail.newestTs, range) : undefined;
 }
 
 /** The caller has made sure, in this very turn, that this store holds the region of the part's start key. */
@@ -182,8 +177,8 @@ export async function readHistory(
     const last = entries.at(-1)?.[0];
     const rest = last === undefined ? keys : { start: keyAfter(last), end: keys.end };
     return more
-      ? pageOf(entries, undefined, range)
-      : pageOf([...entries, ...freshIn(tail, rest)], tail.newestTs, range);
+      ? pageOf(entries, after, undefined, range)
+      : pageOf([...entries, ...freshIn(tail, rest)], after, tail.newestTs, range);
   } finally {
     snapshot.close();
   }

@@ -1,72 +1,131 @@
 /** Notes what an entry changes while it is executed. Every replica comes to the same records. */
 import type { KeyRange } from '../../base/key-range.ts';
-import { changeRest, encodeChange, type Change, SIZE_TS, tsRest } from '../../codec/change-record.ts';
+import { NO_ITEMS } from '../../base/short-list.ts';
+import { KIB } from '../../base/units.ts';
+import {
+  type Change,
+  changeBytes,
+  changeRest,
+  encodeBlock,
+  type FoundChange,
+  SIZE_TS,
+  tsRest,
+} from '../../codec/change-record.ts';
+import type { WriteCommand } from '../../codec/command.ts';
 import { decodeDataValue, isExpired } from '../../codec/data-value.ts';
-import type { Engine } from '../../env/engine.ts';
-import { tsMs } from '../../meta/timestamp.ts';
-import type { ExpiryQueue } from './expiry-queue.ts';
-import { recordedBytes } from './parts.ts';
 import { historyKey } from '../../engine/keyspace.ts';
 import type { Capture } from '../../meta/capture.ts';
 import type { Region } from '../../meta/region.ts';
-import type { WriteTarget } from '../write/buffer.ts';
+import { tsMs } from '../../meta/timestamp.ts';
+import type { StoreContext } from '../context.ts';
+import type { WriteBuffer, WriteTarget } from '../write/buffer.ts';
+import { executeWrite, type WriteResult } from '../write/execute.ts';
+import type { ExpiryQueue } from './expiry-queue.ts';
+import { recordedBytes } from './parts.ts';
 
-/** Stored key and value. */
-export type StoredChange = readonly [Uint8Array, Uint8Array];
+/** A block ends with the change that reaches this size, because a reader decodes a whole block for any change in it. */
+const BLOCK_BYTES: number = 64 * KIB;
+
+/** The apply FSM or the fast path. */
+export interface Executor {
+  readonly ctx: StoreContext;
+  readonly region: Region;
+  /** It must be set if the region is recorded. */
+  readonly recording: Recording | undefined;
+}
+
+/**
+ * Executes an entry, and notes its changes in the history and in the summary of the region, if the region has those.
+ * @param maxTs the newest commit before the entry
+ */
+export function executeObserved(
+  { ctx, region, recording }: Executor,
+  command: WriteCommand,
+  writes: WriteBuffer,
+  maxTs: bigint,
+): WriteResult {
+  const target = ctx.meta.summaries.observe(region, maxTs, writes);
+  const { capture } = region;
+  if (capture === undefined) {
+    return executeWrite(command, target, maxTs);
+  }
+  const recorder = new Recorder(target, capture, ctx.meta.expiries);
+  const result = executeWrite(command, recorder, maxTs);
+  (recording as Recording).add(region.range.start, capture, recorder.changes, writes);
+  return result;
+}
 
 /** What an applier carries from one recorded entry to the next. */
 export class Recording {
-  readonly #engine: Engine;
-  #openTs: bigint | undefined;
-  /** Of all changes ever recorded in the open part. */
-  bytes = 0;
+  readonly #ctx: StoreContext;
+  /** The open part, the key of its size, and the bytes of all changes ever recorded in it. */
+  #part: { readonly openTs: bigint; readonly sizeKey: Uint8Array; bytes: number } | undefined;
   /** The part of the history for which the expiry queue was told to scan the region. */
   #scannedOpenTs: bigint | undefined;
-  readonly expiries: ExpiryQueue;
+  #unpublished: FoundChange[] | undefined;
 
-  constructor(engine: Engine, expiries: ExpiryQueue) {
-    this.#engine = engine;
-    this.expiries = expiries;
+  constructor(ctx: StoreContext) {
+    this.#ctx = ctx;
   }
 
   /** Call when the disk holds this descriptor. A new part of the history may cover values that no recorder has seen. */
   noteDurable(region: Region): void {
     if (region.capture !== undefined && region.capture.openTs !== this.#scannedOpenTs) {
       this.#scannedOpenTs = region.capture.openTs;
-      this.expiries.scan(region);
+      this.#ctx.meta.expiries.scan(region);
     }
   }
 
-  /** Where the next entry writes to. @param changes takes the records, if the region is recorded */
-  target(buffer: WriteTarget, changes: StoredChange[], { range, capture }: Region): WriteTarget {
-    if (capture === undefined) {
-      return buffer;
+  /** Adds the changes of one entry to the open part of the history. */
+  add(start: Uint8Array, { openTs, usesBlocks }: Capture, changes: readonly FoundChange[], writes: WriteBuffer): void {
+    if (changes.length === 0) {
+      return;
     }
-    if (capture.openTs !== this.#openTs) {
-      this.#openTs = capture.openTs;
-      this.bytes = recordedBytes(this.#engine, { start: range.start, openTs: capture.openTs });
+    if (this.#part?.openTs !== openTs) {
+      const bytes = recordedBytes(this.#ctx.engine, { start, openTs });
+      this.#part = { openTs, sizeKey: historyKey(start, openTs, tsRest(SIZE_TS)), bytes };
     }
-    return new Recorder(this, buffer, changes, range.start, capture);
+    const part = this.#part;
+    const blockBytes = usesBlocks ? BLOCK_BYTES : 0;
+    const unpublished = (this.#unpublished ??= []);
+    let first = 0;
+    let bytes = 0;
+    for (const [i, found] of changes.entries()) {
+      unpublished.push(found);
+      bytes += changeBytes(found.change);
+      if (bytes >= blockBytes || i === changes.length - 1) {
+        const key = historyKey(start, openTs, changeRest(found.ts, found.number));
+        const block = encodeBlock(changes.slice(first, i + 1), part.bytes);
+        writes.addHistory([key, block]);
+        part.bytes += key.length + block.length;
+        first = i + 1;
+        bytes = 0;
+      }
+    }
+    writes.addHistory([part.sizeKey, tsRest(BigInt(part.bytes))]);
+  }
+
+  /** Returns the changes that were added since the last call, for the readers that wait. */
+  takeUnpublished(): readonly FoundChange[] {
+    const changes = this.#unpublished ?? NO_ITEMS;
+    this.#unpublished = undefined;
+    return changes;
   }
 }
 
+/** Collects the changes of one entry. */
 class Recorder implements WriteTarget {
-  readonly #recording: Recording;
+  readonly changes: FoundChange[] = [];
   readonly #buffer: WriteTarget;
-  readonly #changes: StoredChange[];
-  readonly #start: Uint8Array;
   readonly #capture: Capture;
+  readonly #expiries: ExpiryQueue;
   #commitTs = 0n;
   #number = 0;
-  /** The value of the entry's one record of the part's size; it grows until the batch is handed over. */
-  #size: DataView | undefined;
 
-  constructor(recording: Recording, buffer: WriteTarget, changes: StoredChange[], start: Uint8Array, capture: Capture) {
-    this.#recording = recording;
+  constructor(buffer: WriteTarget, capture: Capture, expiries: ExpiryQueue) {
     this.#buffer = buffer;
-    this.#changes = changes;
-    this.#start = start;
     this.#capture = capture;
+    this.#expiries = expiries;
   }
 
   /** What follows belongs to this commit. */
@@ -90,7 +149,7 @@ class Recorder implements WriteTarget {
     this.#note({ type: 'put', key, value, expireAtMs, previous, existed });
     this.#forgetExpiry(key, found);
     if (expireAtMs !== 0) {
-      this.#recording.expiries.add({ key, expireAtMs });
+      this.#expiries.add({ key, expireAtMs });
     }
   }
 
@@ -112,22 +171,12 @@ class Recorder implements WriteTarget {
   #forgetExpiry(key: Uint8Array, stored: Uint8Array | undefined): void {
     const expireAtMs = stored === undefined ? 0 : valueOf(stored).expireAtMs;
     if (expireAtMs !== 0) {
-      this.#recording.expiries.remove({ key, expireAtMs });
+      this.#expiries.remove({ key, expireAtMs });
     }
   }
 
   #note(change: Change): void {
-    const rest = changeRest(this.#commitTs, this.#number++);
-    const { openTs } = this.#capture;
-    if (this.#size === undefined) {
-      this.#size = new DataView(new ArrayBuffer(BigUint64Array.BYTES_PER_ELEMENT));
-      this.#changes.push([historyKey(this.#start, openTs, tsRest(SIZE_TS)), new Uint8Array(this.#size.buffer)]);
-    }
-    const key = historyKey(this.#start, openTs, rest);
-    const record = encodeChange(change, this.#recording.bytes);
-    this.#changes.push([key, record]);
-    this.#recording.bytes += key.length + record.length;
-    this.#size.setBigUint64(0, BigInt(this.#recording.bytes));
+    this.changes.push({ ts: this.#commitTs, number: this.#number++, change });
   }
 }
 

@@ -8,14 +8,13 @@ import type { WriteBatch } from '../../env/engine.ts';
 import type { Region } from '../../meta/region.ts';
 import { type Entry, EntryType } from '../../raft/types.ts';
 import { checkEpochAtApply } from '../apply/admin-commands.ts';
+import { executeObserved } from '../changes/recorder.ts';
 import { advance, withCommit } from '../log/apply-state.ts';
-import { WriteBuffer } from '../write/buffer.ts';
-import { executeWrite } from '../write/execute.ts';
 import { checkOpsInRegion } from '../write/operations.ts';
 import type { FastPath, PendingEntry } from './fast-path.ts';
 import { serveReads } from './reads.ts';
 
-/** A blind write reads nothing, so it does not have to see the effects that are still being written. */
+/** The result of a blind write does not depend on the stored data. */
 export const isBlind = (op: WriteOp): boolean => op.type === 'put' || op.type === 'delete';
 
 /** Decodes an entry that consists of blind writes. Returns undefined for an entry that needs the apply FSM. */
@@ -59,9 +58,9 @@ function execute(path: FastPath, { entry, proposal }: PendingEntry, command: Wri
   const { ctx, applyState: before, waiting } = path;
   const { index, term } = entry;
   ctx.cluster.notePassed(command.stamp?.nowMs ?? 0);
-  const writes = waiting?.writes ?? new WriteBuffer(ctx.engine);
-  const target = ctx.meta.summaries.observe(path.region, before.maxTs, writes);
-  const { results, firstTs, maxTs } = executeWrite(command, target, before.maxTs);
+  const writes = waiting?.writes ?? path.newBuffer();
+  const { results, firstTs, maxTs } = executeObserved(path, command, writes, before.maxTs);
+  const changes = path.recording?.takeUnpublished();
   const applyState = advance(withCommit(before, index, term), index, term, maxTs);
   if (waiting === undefined) {
     path.waiting = { writes, applyState };
@@ -75,6 +74,9 @@ function execute(path: FastPath, { entry, proposal }: PendingEntry, command: Wri
   }
   ctx.failpoints.hit('deputy::after-execute', path.regionId);
   proposal?.complete({ type: 'write-applied', results, firstTs });
+  if (changes !== undefined) {
+    ctx.meta.feeds.publish(path.regionId, { sinceTs: before.maxTs, throughTs: maxTs, changes });
+  }
 }
 
 /** Only one batch is written at a time. The next one is requested when the previous one is durable. */

@@ -14,7 +14,8 @@
  * ```
  *
  * The fast path has no rules of its own. Admission is in `../write/admit.ts` and `../read/admit.ts`, replication in
- * `raft/steady.ts`, and execution in `../write/execute.ts`. It never refuses a request; it hands the request over instead.
+ * `raft/steady.ts`, and execution in `../write/execute.ts` and `../changes/recorder.ts`.
+ * It never refuses a request; it hands the request over instead.
  * While it is active, the replica receives no messages, and its log positions and counters are stale until `syncReplica` runs.
  */
 import type { RegionId } from '../../base/ids.ts';
@@ -26,6 +27,9 @@ import type { Peer, Region } from '../../meta/region.ts';
 import type { Lease } from '../../raft/lease.ts';
 import type { SteadyState } from '../../raft/steady.ts';
 import type { Entry, Message } from '../../raft/types.ts';
+import type { ApplierState } from '../apply/apply-fsm.ts';
+import type { HistoryTail } from '../changes/read.ts';
+import type { Recording } from '../changes/recorder.ts';
 import type { StoreContext } from '../context.ts';
 import { roomToGrow } from '../hibernation/sleep.ts';
 import type { HibernationView } from '../hibernation/state.ts';
@@ -35,7 +39,7 @@ import type { QueuedProposal } from '../proposal-queue.ts';
 import type { Replica } from '../replica.ts';
 import { reportOverdueAtMs } from '../report/heartbeat.ts';
 import type { LoadWatch } from '../split/load-watch.ts';
-import type { WriteBuffer } from '../write/buffer.ts';
+import { WriteBuffer } from '../write/buffer.ts';
 
 /** An entry that has not been executed yet. */
 export interface PendingEntry {
@@ -72,6 +76,7 @@ export class FastPath {
   /** The effects that are being written, and those that wait for the next batch. */
   writing: Unwritten | undefined;
   waiting: Unwritten | undefined;
+  readonly recording: Recording | undefined;
 
   // --- Only a leader uses these.
   readonly followers: readonly Peer[];
@@ -104,7 +109,7 @@ export class FastPath {
   readyNumber: number | undefined;
 
   /** The constructor does not change the replica. */
-  constructor(replica: Replica, leader: Peer, pending: readonly PendingEntry[], waiting: Unwritten | undefined) {
+  constructor(replica: Replica, leader: Peer, pending: readonly PendingEntry[], applier: ApplierState) {
     const { node, region, peer, isLeader } = replica;
     const budget = roomToGrow(replica);
     this.ctx = replica.ctx;
@@ -116,7 +121,8 @@ export class FastPath {
     this.hibernation = replica.hibernation;
     this.raft = node.steadyState();
     this.pending = pending;
-    this.waiting = waiting;
+    this.waiting = this.#unwrittenOf(applier);
+    this.recording = applier.rest.recording;
     this.durable = replica.storage.applyState;
     this.followers = isLeader
       ? this.raft.followers.flatMap(({ id }) => region.peers.filter((member) => member.id === id))
@@ -126,6 +132,26 @@ export class FastPath {
     this.reportDueMs = isLeader ? Math.floor(reportOverdueAtMs(replica)) : 0;
     this.entriesLeft = budget.entries;
     this.bytesLeft = budget.bytes;
+  }
+
+  #unwrittenOf({ rest, applyState, unwritten }: ApplierState): Unwritten | undefined {
+    if (applyState.appliedIndex === rest.applyState.appliedIndex) {
+      return undefined;
+    }
+    const writes = this.newBuffer();
+    unwritten.forEach((each) => writes.takeOver(each));
+    return { writes, applyState };
+  }
+
+  /** Returns a buffer for the next batch. It reads through the batch that is being written, as the recorder requires. */
+  newBuffer(): WriteBuffer {
+    return new WriteBuffer(this.ctx.engine, () => (this.writing === undefined ? NO_ITEMS : [this.writing.writes]));
+  }
+
+  /** Returns the part of the change history that readers may see but that is not on disk yet. */
+  historyTail(): HistoryTail {
+    const changes = [this.writing, this.waiting].flatMap((each) => each?.writes.history ?? NO_ITEMS);
+    return { changes, newestTs: this.applyState.maxTs, durableTs: this.durable.maxTs };
   }
 
   /** The newest apply state, whether it is durable or not. */

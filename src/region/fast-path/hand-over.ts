@@ -6,8 +6,7 @@ import { isOwnMaster } from '../maintenance/gate.ts';
 import { serveOnceApplied } from '../read/read.ts';
 import type { Replica } from '../replica.ts';
 import { countBytesRead, countKeysRead, countWritten } from '../report/heartbeat.ts';
-import { WriteBuffer } from '../write/buffer.ts';
-import { FastPath, type PendingEntry, receivedEntry, type Unwritten } from './fast-path.ts';
+import { FastPath, type PendingEntry, receivedEntry } from './fast-path.ts';
 import { blindWriteOf, writeSoon } from './execute.ts';
 import { BYTES_MAX, ENTRIES_MAX } from './limits.ts';
 
@@ -24,7 +23,6 @@ function isFit(replica: Replica, { rest, applyState }: ApplierState): boolean {
     replica.held.count === 0 &&
     replica.reads.pending.length === 0 &&
     replica.ctx.cluster.featureLevel >= STAMPED_LEVEL &&
-    region.capture === undefined &&
     isOwnMaster(region) &&
     rest.applyState.appliedIndex === appliedIndex &&
     applyState.appliedIndex === replica.progress.handedTo &&
@@ -55,20 +53,11 @@ function pendingEntriesOf(replica: Replica): readonly PendingEntry[] | undefined
   return pending;
 }
 
-function unwrittenOf({ ctx }: Replica, { rest, applyState, unwritten }: ApplierState): Unwritten | undefined {
-  if (applyState.appliedIndex === rest.applyState.appliedIndex) {
-    return undefined;
-  }
-  const writes = new WriteBuffer(ctx.engine);
-  unwritten.forEach((each) => writes.takeOver(each));
-  return { writes, applyState };
-}
-
 /** Returns a fast path for the replica if its state allows one. Nothing changes until {@link install} is called. */
 export function candidateFor(replica: Replica, applierState: ApplierState): FastPath | undefined {
   const leader = isFit(replica, applierState) ? replica.leaderPeer() : undefined;
   const pending = leader && pendingEntriesOf(replica);
-  return leader && pending && new FastPath(replica, leader, pending, unwrittenOf(replica, applierState));
+  return leader && pending && new FastPath(replica, leader, pending, applierState);
 }
 
 /**

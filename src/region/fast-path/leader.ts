@@ -28,7 +28,7 @@ const acceptsWrite = ({ replica }: FastPath, { header, ops }: WriteRequest, now:
   (headerObstacle(replica, header, true, now.monoMs) ?? writeObstacle(replica, ops)) === undefined;
 
 const acceptsRead = (path: FastPath, request: ReadRequest, now: RoundTime): boolean =>
-  canServeRead(path, request, now.leaseMs) &&
+  canServeRead(path, now.leaseMs) &&
   (headerObstacle(path.replica, request.header, true, now.monoMs) ?? readObstacle(path.replica, request)) === undefined;
 
 function accepts(path: FastPath, msg: ReplicaMsg, now: RoundTime): boolean {

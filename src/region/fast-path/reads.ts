@@ -8,11 +8,9 @@ const WAITING_READS_MAX = 1024;
 /** A read of more keys waits without comparing them with those of the entries. */
 const KEYS_COMPARED_MAX = 16;
 
-/** Returns whether this file can serve a read of this kind now. Whether the read is allowed is decided in `../read/admit.ts`. */
-export function canServeRead(path: FastPath, { isHistory, isPatient }: ReadRequest, leaseNowMs: number): boolean {
-  return (
-    path.lease.isValid(leaseNowMs) && path.reads.length < WAITING_READS_MAX && isHistory !== true && isPatient !== true
-  );
+/** Returns whether this file can serve a read now. Whether the read is allowed is decided in `../read/admit.ts`. */
+export function canServeRead(path: FastPath, leaseNowMs: number): boolean {
+  return path.lease.isValid(leaseNowMs) && path.reads.length < WAITING_READS_MAX;
 }
 
 const isInTheWay = (unwritten: Unwritten | undefined, { isPointRead, keys }: ReadRequest): unwritten is Unwritten =>
@@ -41,6 +39,11 @@ function lastUnexecuted({ pending, raft }: FastPath, { isPointRead, keys }: Read
 export function addRead(path: FastPath, request: ReadRequest): void {
   const { ctx, waiting, writing } = path;
   ctx.failpoints.hit('lease::before-serve', path.regionId);
+  if (request.isHistory === true) {
+    // A reader of the history is also given what is not on the disk yet, and does not count as load.
+    request.respond({ type: 'ok', region: path.region });
+    return;
+  }
   const unwritten = isInTheWay(waiting, request) ? waiting : isInTheWay(writing, request) ? writing : undefined;
   const index = Math.max(lastUnexecuted(path, request), unwritten?.applyState.appliedIndex ?? 0);
   if (index === 0) {

@@ -2,14 +2,17 @@
  * Writes are buffered on top of the engine until the apply batch is handed over, so that later operations of the same batch
  * read them, and those of later batches while it is on its way to the disk.
  */
-import { equalBytes } from '../../base/bytes.ts';
+import { equalBytes, toLatin1 } from '../../base/bytes.ts';
 import { type KeyRange, rangeContains } from '../../base/key-range.ts';
-import { KeyMap } from '../../base/key-map.ts';
+import { NO_ITEMS } from '../../base/short-list.ts';
 import { dataKey } from '../../engine/keyspace.ts';
 import type { Engine, WriteBatch } from '../../env/engine.ts';
 
-/** Up to here looking at all keys takes less than to sort them. */
+/** Up to this number of comparisons, a search of all keys is faster than building the index. */
 const COMPARISONS_MAX = 16;
+
+/** The stored key and value of a record of the change history. */
+export type StoredChange = readonly [Uint8Array, Uint8Array];
 
 /** What operations are executed on. */
 export interface WriteTarget {
@@ -32,7 +35,7 @@ export class WriteBuffer implements WriteTarget {
   /** Stored forms; undefined deletes. */
   readonly #values: (Uint8Array | undefined)[] = [];
   /** Position of the newest write per key; built when the first operation needs to read. */
-  #newest: KeyMap<number> | undefined;
+  #newest: Map<string, number> | undefined;
   #indexed = 0;
   /** Ranges whose keys in the engine count as deleted already. */
   readonly #deletedRanges: KeyRange[] = [];
@@ -40,6 +43,7 @@ export class WriteBuffer implements WriteTarget {
   #deletes = 0;
   /** So many, from the first on, are in a batch already. */
   #drained = 0;
+  #history: StoredChange[] | undefined;
 
   constructor(engine: Engine, below: () => readonly WriteBuffer[] = () => []) {
     this.#engine = engine;
@@ -58,6 +62,15 @@ export class WriteBuffer implements WriteTarget {
   /** Deletions among the operations buffered. */
   get deletes(): number {
     return this.#deletes;
+  }
+
+  /** The records of the change history that belong to these writes, in the order in which they were added. */
+  get history(): readonly StoredChange[] {
+    return this.#history ?? NO_ITEMS;
+  }
+
+  addHistory(record: StoredChange): void {
+    (this.#history ??= []).push(record);
   }
 
   put(key: Uint8Array, stored: Uint8Array): void {
@@ -86,7 +99,8 @@ export class WriteBuffer implements WriteTarget {
 
   /** The stored form of a key as the next operation must see it. */
   read(key: Uint8Array): Uint8Array | undefined {
-    const at = this.#index().get(key);
+    const text = toLatin1(key);
+    const at = this.#index().get(text);
     if (at !== undefined) {
       return this.#values[at];
     }
@@ -95,7 +109,7 @@ export class WriteBuffer implements WriteTarget {
     }
     const below = this.#below();
     for (let i = below.length - 1; i >= 0; i--) {
-      const older = (below[i] as WriteBuffer).#newestOf(key);
+      const older = (below[i] as WriteBuffer).#newestOf(text);
       if (older !== undefined) {
         return older.value;
       }
@@ -109,18 +123,18 @@ export class WriteBuffer implements WriteTarget {
       return keys.some((key) => this.#keys.some((written) => equalBytes(key, written)));
     }
     const index = this.#index();
-    return keys.some((key) => index.has(key));
+    return keys.some((key) => index.has(toLatin1(key)));
   }
 
-  #newestOf(key: Uint8Array): { readonly value: Uint8Array | undefined } | undefined {
-    const at = this.#index().get(key);
+  #newestOf(text: string): { readonly value: Uint8Array | undefined } | undefined {
+    const at = this.#index().get(text);
     return at === undefined ? undefined : { value: this.#values[at] };
   }
 
-  #index(): KeyMap<number> {
-    this.#newest ??= new KeyMap();
+  #index(): Map<string, number> {
+    this.#newest ??= new Map();
     for (; this.#indexed < this.#keys.length; this.#indexed++) {
-      this.#newest.set(this.#keys[this.#indexed] as Uint8Array, this.#indexed);
+      this.#newest.set(toLatin1(this.#keys[this.#indexed] as Uint8Array), this.#indexed);
     }
     return this.#newest;
   }
@@ -132,6 +146,7 @@ export class WriteBuffer implements WriteTarget {
       this.#keys.push(later.#keys[i] as Uint8Array);
       this.#values.push(later.#values[i]);
     }
+    later.#history?.forEach((record) => this.addHistory(record));
     this.#bytes += later.#bytes;
     this.#deletes += later.#deletes;
   }
@@ -149,5 +164,7 @@ export class WriteBuffer implements WriteTarget {
         batch.put(key, value);
       }
     }
+    // After a hand-over this repeats records of an earlier batch, which is harmless.
+    this.#history?.forEach(([key, value]) => batch.put(key, value));
   }
 }

@@ -2,6 +2,7 @@
 import { EMPTY_BYTES } from '../../base/bytes.ts';
 import type { RegionId } from '../../base/ids.ts';
 import { intersectRanges, type KeyRange } from '../../base/key-range.ts';
+import type { ChangePosition } from '../../codec/change-record.ts';
 import type { PartName } from '../../codec/command.ts';
 import { sleep } from '../../env/clock.ts';
 import type { ReadReply, ReadRequest } from '../../gen/braid/changes/v1/changes.ts';
@@ -12,7 +13,6 @@ import { openPart } from '../../region/changes/boundary.ts';
 import type { EndWait, Interest, Wake, Wakeup } from '../../region/changes/feeds.ts';
 import { isSamePart } from '../../region/changes/parts.ts';
 import {
-  type ChangePosition,
   type HistoryPage,
   type HistoryTail,
   pageAfter,

@@ -1,6 +1,6 @@
 /** Pages of the history as they travel. */
 import { EMPTY_BYTES } from '../../base/bytes.ts';
-import type { Change } from '../../codec/change-record.ts';
+import type { Change, FoundChange } from '../../codec/change-record.ts';
 import { toWireRegionError } from '../../codec/error-wire.ts';
 import {
   Change_Type,
@@ -10,7 +10,7 @@ import {
 } from '../../gen/braid/changes/v1/changes.ts';
 import type { HistoryPart } from '../../meta/capture.ts';
 import { laterTs } from '../../meta/timestamp.ts';
-import type { FoundChange, HistoryPage } from '../../region/changes/read.ts';
+import type { HistoryPage } from '../../region/changes/read.ts';
 
 export const NO_PAGE: ReadReply = { error: '', changes: [], throughTs: '0', watermarkTs: '0', isForgotten: false };
 

@@ -1,7 +1,7 @@
 /** H2: at rest all replicas of a region hold the same history. I9: and none lies outside the regions of its store. */
 import { compareBytes, fromUtf8 } from '../../../src/base/bytes.ts';
 import type { KeyRange } from '../../../src/base/key-range.ts';
-import { changeRest, readRest } from '../../../src/codec/change-record.ts';
+import { changeRest, decodeBlock, readRest } from '../../../src/codec/change-record.ts';
 import { historyKey, historyRange, partsOfHistoryKey } from '../../../src/engine/keyspace.ts';
 import type { DiskView } from './durable.ts';
 import { type ObservedMachine, type Tally, textOf, violated } from './observed.ts';
@@ -9,6 +9,16 @@ import { type ObservedMachine, type Tally, textOf, violated } from './observed.t
 const OPENING = 0n;
 const MARK = 1n;
 const SIZE = 2n;
+
+/** The first change of a commit is in the first block that does not end before it. */
+function holdsFirstChange(view: DiskView, position: Uint8Array, commitTs: bigint): boolean {
+  const [[key, block] = []] = view.entriesFrom(position);
+  return (
+    key !== undefined &&
+    block !== undefined &&
+    decodeBlock(block, readRest(partsOfHistoryKey(key).rest)).some(({ ts, number }) => ts === commitTs && number === 0)
+  );
+}
 
 /** What can be read of the history of a range: no part without its opening, and no change that is marked as forgotten. */
 function historyOn(view: DiskView, range: KeyRange): readonly string[] {
@@ -28,7 +38,7 @@ function historyOn(view: DiskView, range: KeyRange): readonly string[] {
     } else if (part === name && ts === MARK) {
       forgottenTs = readRest(value).ts;
       // A position within this commit is not told of a gap.
-      if (view.get(historyKey(from, openTs, changeRest(forgottenTs, 0))) === undefined) {
+      if (!holdsFirstChange(view, historyKey(from, openTs, changeRest(forgottenTs, 0)), forgottenTs)) {
         violated('H3', `${name} has lost the commit ${forgottenTs}, in the middle of which a reader may stand`);
       }
     }

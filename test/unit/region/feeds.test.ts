@@ -4,8 +4,7 @@ import { expect, test } from 'vitest';
 import { EMPTY_BYTES, keyAfter, prefixEnd, utf8 } from '../../../src/base/bytes.ts';
 import { regionId } from '../../../src/base/ids.ts';
 import { type KeyRange, rangeContains } from '../../../src/base/key-range.ts';
-import { type Change, changeRest, encodeChange } from '../../../src/codec/change-record.ts';
-import { historyKey } from '../../../src/engine/keyspace.ts';
+import type { Change } from '../../../src/codec/change-record.ts';
 import { Feeds, type Wakeup } from '../../../src/region/changes/feeds.ts';
 import { RangeIndex } from '../../../src/region/changes/range-index.ts';
 
@@ -20,8 +19,7 @@ function waiting(...prefixes: readonly string[]) {
     feeds.wait(REGION, (wakeup) => woken.set(text, wakeup), { range: prefix(text), sinceTs: 10n }),
   );
   const commit = (sinceTs: bigint, throughTs: bigint, change: Change): void => {
-    const record = [historyKey(EMPTY_BYTES, 5n, changeRest(throughTs, 0)), encodeChange(change, 0)] as const;
-    feeds.publish(REGION, { sinceTs, throughTs, records: [record] });
+    feeds.publish(REGION, { sinceTs, throughTs, changes: [{ ts: throughTs, number: 0, change }] });
   };
   return { feeds, woken, ends, commit };
 }

@@ -90,6 +90,9 @@ export interface PlacementConfig {
   /** Larger regions are never a source of an automatic merge. */
   readonly mergeSourceSizeMaxBytes: number;
   readonly mergeSourceKeysMax: number;
+  /** Regions that together serve more keys or bytes per second are not merged automatically: the load would split them again. */
+  readonly mergeQpsMax: number;
+  readonly mergeFlowMaxBytes: number;
   /** Two regions are never merged, by nobody, if together they are larger than this. */
   readonly mergedSizeMaxBytes: number;
   /** Size and keys at which stores split a region; an automatic merge never comes near. */
@@ -151,6 +154,8 @@ export const DEFAULT_PLACEMENT_CONFIG: PlacementConfig = Object.freeze({
   splitMergeIntervalMs: 300_000,
   mergeSourceSizeMaxBytes: 4 * MIB,
   mergeSourceKeysMax: 40_000,
+  mergeQpsMax: 5_000,
+  mergeFlowMaxBytes: 15 * MIB,
   mergedSizeMaxBytes: 512 * MIB,
   regionMaxSizeBytes: 96 * MIB,
   regionMaxKeys: 960_000,

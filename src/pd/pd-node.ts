@@ -25,7 +25,6 @@ import { OperatorWaits } from './schedule/operator-waits.ts';
 import { SplitRequests } from './schedule/split-requests.ts';
 import { SchedulerManager } from './schedule/scheduler-manager.ts';
 import { Placement } from './placement.ts';
-import { isSwitchName } from './schedule/switches.ts';
 import type { PdState } from './state/pd-state.ts';
 import type { RegionLog } from './state/state-log.ts';
 import { StoreRequests } from './stores/store-requests.ts';
@@ -167,11 +166,7 @@ export class PdNode implements LeaderContext {
     placement.cluster.setMaxReplicas(state.meta.maxReplicas);
     placement.cluster.setRules([...state.rules.values()]);
     this.#useSettings();
-    for (const [name, setting] of state.switches) {
-      if (isSwitchName(name)) {
-        placement.switches.set(name, setting.enabled, setting.untilWallMs);
-      }
-    }
+    placement.switches.load(state.switches);
     this.schedulers.load();
     placement.load([...state.stores.values()], regions, state.meta.bootstrapped);
     placement.resources.store.load(state.resources.values(), state.resourceVersion);

@@ -109,6 +109,8 @@ const LIMITS: Readonly<Record<SettableKey, readonly [kind: SettingKind, min: num
   splitMergeIntervalMs: ['duration', 0, 7 * DAY],
   mergeSourceSizeMaxBytes: ['size', 0, TIB],
   mergeSourceKeysMax: ['integer', 0, 1_000_000_000],
+  mergeQpsMax: ['integer', 1, 1_000_000_000],
+  mergeFlowMaxBytes: ['size', 1, TIB],
   mergedSizeMaxBytes: ['size', 1, TIB],
 };
 

@@ -52,6 +52,8 @@ export interface RaftstoreConfig {
   /** … into parts of about this size. */
   readonly regionSplitSizeBytes: number;
   readonly regionSplitKeys: number;
+  /** Split the first regions of a store at this size already; see `split/limits.ts`. 0 = never. */
+  readonly regionInitialSizeBytes: number;
   /** Split a region whose leader reads and writes more keys, or bytes, per second than this … 0 = no limit. */
   readonly loadSplitQps: number;
   readonly loadSplitFlowBytes: number;
@@ -113,6 +115,7 @@ export const DEFAULT_RAFTSTORE_CONFIG: RaftstoreConfig = Object.freeze({
   regionMaxKeys: 960_000,
   regionSplitSizeBytes: 64 * MIB,
   regionSplitKeys: 640_000,
+  regionInitialSizeBytes: 0,
   loadSplitQps: 10_000,
   loadSplitFlowBytes: 30 * MIB,
   loadSplitDetectMs: 10_000,

@@ -223,6 +223,7 @@ const ZERO_ALLOWED: ReadonlySet<string> = new Set([
   'hibernateFromRegions',
   'deputyFromRegions',
   'sparseReportsFromRegions',
+  'regionInitialSizeBytes',
   'loadSplitQps',
   'loadSplitFlowBytes',
   'proxyThresholdMs',
@@ -376,6 +377,8 @@ const RAFTSTORE: readonly Setting[] = sectionOf('raftstore', DEFAULT_RAFTSTORE_C
   regionMaxKeys: 'Split a region that has more keys than this.',
   regionSplitSizeBytes: 'Target size of the regions that a split creates.',
   regionSplitKeys: 'Target number of keys in the regions that a split creates.',
+  regionInitialSizeBytes:
+    'Split regions at this size until the store has 8 regions, and at 8 times this size until it has 16. 0 disables these early splits.',
   loadSplitQps: 'Split a region whose reads and writes exceed this many keys per second. 0 disables this trigger.',
   loadSplitFlowBytes:
     'Split a region whose reads and writes exceed this many bytes per second. 0 disables this trigger.',
@@ -465,6 +468,10 @@ const PLACEMENT: readonly Setting[] = sectionOf('placement', DEFAULT_PLACEMENT_C
   splitMergeIntervalMs: 'A region is not merged automatically for this long after a split or after PD starts.',
   mergeSourceSizeMaxBytes: 'Only regions up to this size are merged automatically.',
   mergeSourceKeysMax: 'Only regions with up to this many keys are merged automatically.',
+  mergeQpsMax:
+    'Two regions are not merged automatically while they serve more keys per second together. Keep it well below raftstore.load-split-qps.',
+  mergeFlowMaxBytes:
+    'Two regions are not merged automatically while they serve more bytes per second together. Keep it well below raftstore.load-split-flow.',
   mergedSizeMaxBytes: 'Two regions are never merged if their combined size exceeds this.',
   regionMaxSizeBytes: 'Size at which stores split a region. Keep it equal to raftstore.region-max-size.',
   regionMaxKeys: 'Number of keys at which stores split a region. Keep it equal to raftstore.region-max-keys.',

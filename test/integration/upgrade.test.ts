@@ -163,6 +163,8 @@ describe('a rolling upgrade', () => {
     await waitFor('the new feature level', async () => (await levelOf(upgraded)) === FEATURE_LEVEL, STEP_LIMIT_MS);
     await load.progress();
     expect((await admin.status()).problems).toEqual([]);
+    // Only new clusters merge automatically by default.
+    expect((await admin.switches()).find(({ name }) => name === 'merge-checker')?.enabled).toBe(false);
 
     const needed = versionOfLevel(FEATURE_LEVEL).replaceAll('.', '\\.');
     const refusal = new RegExp(

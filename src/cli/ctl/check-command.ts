@@ -20,7 +20,14 @@ import {
   certificateProblems,
   expiryOfFile,
 } from './certificate-problems.ts';
-import { type ConfigFinding, type RegionFinding, type Told, configFindings, regionFindings } from './check-findings.ts';
+import {
+  type ConfigFinding,
+  type RegionFinding,
+  type Told,
+  configFindings,
+  mergeSuggestion,
+  regionFindings,
+} from './check-findings.ts';
 import { consistencyShape, differenceText, PROBLEM_SHAPE, rangeObject, rangeText, timeText } from './shapes.ts';
 
 const WORDS = ['health', 'regions', 'consistency', 'config', 'clocks'] as const;
@@ -103,11 +110,28 @@ async function checkHealth(session: Session, admin: AdminClient, noticeMs: numbe
   const { bootstrapped, problems: reported } = await admin.status(session.limits());
   const problems = [...reported, ...certificateProblems(await certificateOwners(session, admin), Date.now(), noticeMs)];
   const isHealthy = bootstrapped && problems.length === 0;
-  await session.printer.list(PROBLEM_SHAPE, problems, { healthy: isHealthy, bootstrapped });
+  const suggestion = bootstrapped ? await suggestMerging(session, admin) : undefined;
+  await session.printer.list(PROBLEM_SHAPE, problems, {
+    healthy: isHealthy,
+    bootstrapped,
+    ...(suggestion === undefined ? {} : { suggestions: [suggestion] }),
+  });
+  if (suggestion !== undefined) {
+    await session.printer.note(`suggestion: ${suggestion}`);
+  }
   if (!bootstrapped) {
     await session.printer.note('the cluster is not bootstrapped: no store has joined yet');
   }
   return isHealthy ? EXIT_DONE : EXIT_NO;
+}
+
+/** The regions are listed only if automatic merging is off and does not resume automatically. */
+async function suggestMerging(session: Session, admin: AdminClient): Promise<string | undefined> {
+  const checker = (await admin.schedulers.list(session.limits())).find(({ name }) => name === 'merge-checker');
+  const maxBytes = checker?.parameters.find(({ name }) => name === 'max-merge-region-size')?.value;
+  return checker?.state !== 'off' || checker.offUntilUnixMs !== undefined || maxBytes === undefined
+    ? undefined
+    : mergeSuggestion((await admin.regions(session.limits())).regions, maxBytes);
 }
 
 /** Stores and members that are down are reported as such, and waiting for them would only delay the check. */

@@ -129,6 +129,20 @@ function findingsOf(region: RegionDetails, facts: RegionFacts): readonly RegionF
   return found;
 }
 
+/** Fewer small regions cost nothing that is worth a suggestion. */
+const SMALL_REGIONS_MIN = 20;
+
+/** Suggests automatic merging for a cluster that has it off, if many of the regions that it may merge are small. */
+export function mergeSuggestion(regions: readonly RegionDetails[], sourceMaxBytes: number): string | undefined {
+  const { length } = regions.filter(
+    ({ sizeBytes, pinned, partition }) =>
+      sizeBytes > 0 && sizeBytes <= sourceMaxBytes && !pinned && partition === undefined,
+  );
+  return length < SMALL_REGIONS_MIN
+    ? undefined
+    : `${length} of ${regions.length} regions hold at most ${formatBytes(sourceMaxBytes)}, and automatic merging is off; turn it on with "braid ctl switch on merge-checker"`;
+}
+
 // ---------------------------------------------------------------------------------------------------- configuration
 
 export interface ConfigFinding {
@@ -175,7 +189,7 @@ const EQUAL_ON_STORES: readonly RegExp[] = [
   /^storage\.enable-ttl$/,
   /^raftstore\.(tick|heartbeat-ticks|election-ticks|leader-lease)$/,
   /^raftstore\.(entry-size-max|key-size-max|merge-max-log-gap|max-peer-down)$/,
-  /^raftstore\.(region-max-size|region-max-keys|region-split-size|region-split-keys)$/,
+  /^raftstore\.(region-max-size|region-max-keys|region-split-size|region-split-keys|region-initial-size)$/,
   /^raftstore\.(load-split-qps|load-split-flow|load-split-detect)$/,
   /^raftstore\.(proxy-threshold|leader-transfer-max-log-lag)$/,
 ];
@@ -198,6 +212,7 @@ export function configFindings(facts: ConfigFacts): readonly ConfigFinding[] {
     ...places(facts, members[0]),
     ...counts(facts),
     ...sizes(stores, members[0]),
+    ...mergeLimits(stores[0], members[0]),
   ];
 }
 
@@ -391,4 +406,24 @@ function sizes(stores: readonly Told[], member: Told | undefined): readonly Conf
     }
   }
   return found;
+}
+
+/** A limit of automatic merges, the setting of the stores that would undo such a merge, and the ratio that keeps them apart. */
+const MERGE_LIMITS: readonly (readonly [merge: string, split: string, ratio: number])[] = [
+  ['placement.merge-source-size-max', 'raftstore.region-initial-size', 4],
+  ['placement.merge-qps-max', 'raftstore.load-split-qps', 2],
+  ['placement.merge-flow-max', 'raftstore.load-split-flow', 2],
+];
+
+function mergeLimits(store: Told | undefined, member: Told | undefined): readonly ConfigFinding[] {
+  return MERGE_LIMITS.filter(([merge, split, ratio]) => {
+    const splitAt = numberOf(store, split) ?? 0;
+    return splitAt > 0 && (numberOf(member, merge) ?? 0) * ratio > splitAt;
+  }).map(([merge, split, ratio]) => ({
+    code: 'MergeSizeTooLarge',
+    subject: 'cluster',
+    setting: merge,
+    message: `merged regions can be split again (${split})`,
+    hint: `set ${merge} to at most 1/${ratio} of ${split}`,
+  }));
 }

@@ -5,8 +5,8 @@ import { AppError } from '../../base/app-error.ts';
 import { formatBytes, KIB, MIB } from '../../base/units.ts';
 import { configFile } from '../../server/config-sample.ts';
 
-/** Small, so that a few megabytes already show how regions split, move and merge. */
-export const REGION_SIZE_DEFAULT_BYTES: number = 1 * MIB;
+/** The first regions split at this size, so that a few megabytes already show how regions split, move and merge. */
+export const REGION_INITIAL_BYTES: number = 1 * MIB;
 export const SMALL_REGION_BYTES: number = 512 * KIB;
 /** Below this a region is merged with its neighbour: an eighth of the size at which it is split. */
 const MERGE_SIZE_PART = 8;
@@ -77,7 +77,7 @@ export function setAside(dataDir: string, n: number): string | undefined {
   }
 }
 
-/** Settings are written once; a region size given later replaces them. */
+/** Settings are written once; a region size given later replaces them. Without one, the split size grows in phases. */
 export function writeSettings(dataDir: string, regionSize: number | undefined, stores: number): void {
   const given = regionSize;
   const storeFile = join(dataDir, 'store.toml');
@@ -85,7 +85,7 @@ export function writeSettings(dataDir: string, regionSize: number | undefined, s
   if (given === undefined && existsSync(storeFile) && existsSync(pdFile)) {
     return;
   }
-  const size = given ?? REGION_SIZE_DEFAULT_BYTES;
+  const size = given ?? REGION_INITIAL_BYTES;
   if (size < 64 * KIB) {
     throw new DevError(`regions of ${formatBytes(size)} are too small`, 'give --region-size at least 64KiB');
   }
@@ -98,8 +98,9 @@ export function writeSettings(dataDir: string, regionSize: number | undefined, s
         'raftstore.pd-heartbeat': 2_000,
         'raftstore.store-heartbeat': 2_000,
         'raftstore.split-check': 1_000,
-        'raftstore.region-max-size': size,
-        'raftstore.region-split-size': Math.floor(size / 2),
+        ...(given === undefined
+          ? { 'raftstore.region-initial-size': size }
+          : { 'raftstore.region-max-size': size, 'raftstore.region-split-size': Math.floor(size / 2) }),
       }),
   );
   writeFileSync(
@@ -108,7 +109,7 @@ export function writeSettings(dataDir: string, regionSize: number | undefined, s
       configFile('pd', {
         'placement.max-replicas': Math.min(MAX_REPLICAS, stores),
         'placement.merge-source-size-max': Math.floor(size / MERGE_SIZE_PART),
-        'placement.region-max-size': size,
+        ...(given === undefined ? {} : { 'placement.region-max-size': size }),
       }),
   );
 }

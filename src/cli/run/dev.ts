@@ -4,7 +4,7 @@
  *
  * ```text
  * <data-dir>/dev.json               ports of the cluster
- * <data-dir>/pd.toml, store.toml    settings, small regions among them; may be edited
+ * <data-dir>/pd.toml, store.toml    settings, early splits among them; may be edited
  * <data-dir>/pd/, store-1/, ...     data; further placement members in pd-2/, pd-3/
  * <data-dir>/certs/                 with --tls
  * <data-dir>/dashboard-token        allows changes from the dashboard
@@ -30,7 +30,7 @@ import {
   type DevRecord,
   readRecord,
   recordPath,
-  REGION_SIZE_DEFAULT_BYTES,
+  REGION_INITIAL_BYTES,
   setAside,
   SMALL_REGION_BYTES,
   storesIn,
@@ -87,7 +87,7 @@ export function registerDev(program: Command, app: App): void {
     .summary('Run a local cluster for development')
     .description(
       'Run PD (the placement driver) and several stores as processes on this machine. Data is kept between ' +
-        `starts. Regions split at ${formatBytes(REGION_SIZE_DEFAULT_BYTES)} instead of ${formatBytes(DEFAULT_STORE_CONFIG.raftstore.regionMaxSizeBytes)}, so a small data set is enough to create many regions.`,
+        `starts. The first regions split at ${formatBytes(REGION_INITIAL_BYTES)}, so a small data set is enough to show splits. The split size grows to the usual ${formatBytes(DEFAULT_STORE_CONFIG.raftstore.regionMaxSizeBytes)} with the number of regions.`,
     )
     .addOption(flag('--data-dir <directory>', 'directory for data, settings and logs').default('./braid-data'))
     .addOption(
@@ -106,9 +106,7 @@ export function registerDev(program: Command, app: App): void {
         .argParser(count(1024, 65_000)),
     )
     .addOption(
-      flag('--region-size <size>', 'size at which regions split')
-        .default(undefined, formatBytes(REGION_SIZE_DEFAULT_BYTES))
-        .argParser(sizeBytes),
+      flag('--region-size <size>', 'fixed size at which regions split, instead of one that grows').argParser(sizeBytes),
     )
     .addOption(
       new Option('--tls', 'use TLS, with certificates for every role in <data-dir>/certs; later starts keep using it'),

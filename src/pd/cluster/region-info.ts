@@ -36,6 +36,8 @@ export interface RegionInfo {
   readonly parts: readonly ListedPart[] | undefined;
   readonly bytesWrittenPerSecond: number;
   readonly bytesReadPerSecond: number;
+  /** Keys read and written. */
+  readonly keysPerSecond: number;
   /** Monotonic time of the leader's last accepted report in this process; undefined before the first. */
   readonly reportedAtMs: number | undefined;
 }
@@ -75,6 +77,7 @@ export function regionInfoFromHeartbeat(
     parts: heartbeat.parts?.length === 0 ? previous?.parts : heartbeat.parts,
     bytesWrittenPerSecond: perSecond(heartbeat.bytesWritten, seconds),
     bytesReadPerSecond: perSecond(heartbeat.bytesRead, seconds),
+    keysPerSecond: perSecond(heartbeat.keysRead + heartbeat.keysWritten, seconds),
     reportedAtMs: nowMs,
   };
 }
@@ -96,6 +99,7 @@ export function unreportedRegion(region: Region): RegionInfo {
     parts: undefined,
     bytesWrittenPerSecond: 0,
     bytesReadPerSecond: 0,
+    keysPerSecond: 0,
     reportedAtMs: undefined,
   };
 }

@@ -24,7 +24,7 @@ import {
 import { RuleSet } from '../schedule/placement/rule-set.ts';
 import { notAdded, planSchedulerChange } from '../schedule/scheduler-plan.ts';
 import type { SchedulerRecord } from '../schedule/scheduler-settings.ts';
-import { SWITCHES, type SwitchName, type SwitchSetting, isSwitchName } from '../schedule/switches.ts';
+import { SWITCHES, type SwitchName, type SwitchSetting, isOnByDefault, isSwitchName } from '../schedule/switches.ts';
 import { type Refusal, refuse } from '../schedule/verdict.ts';
 import type { DocumentChanges } from '../state/pd-state.ts';
 import { CONFIG_NAME, type ParsedConfig, isUnset, parseConfigDocument, settingsEqual } from './config-document.ts';
@@ -304,12 +304,14 @@ interface SchedulersPlan {
 
 function schedulerDocument(view: DocumentsView, name: SwitchName): SchedulerDocument {
   const record = view.cluster.schedulers.record(name);
+  const enabledByDefault = isOnByDefault(name, view.switches);
   return {
     kind: 'Scheduler',
     name,
     version: record.version + (view.switchVersions.get(name) ?? 0),
     record,
-    enabled: isLastingOn(name, view.switches.get(name)),
+    enabled: isLastingOn(view.switches.get(name) ?? { enabled: enabledByDefault }),
+    enabledByDefault,
   };
 }
 
@@ -321,9 +323,10 @@ function planSchedulers(view: DocumentsView, documents: readonly unknown[]): Sch
     if (parsed.type === 'refused') {
       return unreadable(document, parsed.refusal);
     }
-    const { name, enabled, warnings } = parsed.value;
+    const { name, warnings } = parsed.value;
     const before = schedulerDocument(view, name);
-    const planned = planScheduler(view, before, parsed.value);
+    const enabled = parsed.value.enabled ?? before.enabledByDefault;
+    const planned = planScheduler(view, before, { ...parsed.value, enabled });
     if ('code' in planned) {
       return unreadable(document, planned);
     }

@@ -4,7 +4,7 @@
  */
 import { parseDurationMs, parseSizeBytes } from '../../base/units.ts';
 import { type ParameterSpec, type ParameterUnit, isWholeUnit, parametersOf } from '../schedule/parameters.ts';
-import { type SwitchName, type SwitchSetting, isSwitchName, switchInfo } from '../schedule/switches.ts';
+import { type SwitchName, type SwitchSetting, isSwitchName } from '../schedule/switches.ts';
 import type { SchedulerRecord } from '../schedule/scheduler-settings.ts';
 import { type Result, refuse } from '../schedule/verdict.ts';
 import { formatValue } from '../settings.ts';
@@ -25,7 +25,8 @@ export interface ParsedScheduler {
   readonly name: SwitchName;
   /** If set, the document is refused unless the stored one still has this version. */
   readonly resourceVersion: number | undefined;
-  readonly enabled: boolean;
+  /** Undefined if the document leaves it at the default of the cluster. */
+  readonly enabled: boolean | undefined;
   readonly parameters: readonly { readonly name: string; readonly value: number }[];
   readonly warnings: readonly string[];
 }
@@ -53,7 +54,7 @@ function parse(document: unknown): ParsedScheduler {
   return {
     name,
     resourceVersion: head.resourceVersion,
-    enabled: isAbsent(enabled) ? switchInfo(name).enabledByDefault : enabled,
+    enabled: isAbsent(enabled) ? undefined : enabled,
     parameters: parametersIn(name, parameters),
     warnings,
   };
@@ -126,15 +127,15 @@ export interface SchedulerDocument {
   readonly version: number;
   /** Whether it is enabled, ignoring a pause that expires automatically. */
   readonly enabled: boolean;
+  readonly enabledByDefault: boolean;
 }
 
 /** Whether a checker or scheduler is enabled, or only disabled temporarily. */
-export const isLastingOn = (name: SwitchName, setting: SwitchSetting | undefined): boolean =>
-  setting === undefined ? switchInfo(name).enabledByDefault : setting.enabled || setting.untilWallMs !== undefined;
+export const isLastingOn = (setting: SwitchSetting): boolean => setting.enabled || setting.untilWallMs !== undefined;
 
 /** Whether the document has only default values. */
-export const isUnchanged = ({ name, record, enabled }: SchedulerDocument): boolean =>
-  record.parameters.length === 0 && enabled === switchInfo(name).enabledByDefault;
+export const isUnchanged = ({ record, enabled, enabledByDefault }: SchedulerDocument): boolean =>
+  record.parameters.length === 0 && enabled === enabledByDefault;
 
 export function schedulerSpecShown({ name, record, enabled }: SchedulerDocument): Readonly<Record<string, unknown>> {
   const values = new Map(record.parameters);

@@ -1,12 +1,13 @@
 /** The id of a cluster. */
 import { assert } from '../../base/assert.ts';
 import type { Env } from '../../env/env.ts';
+import { SWITCHES, defaultNameOf } from '../schedule/switches.ts';
 import type { RegionLog } from '../state/state-log.ts';
 
 /** Cluster ids stay below 2^53 so that clients may keep them in doubles. */
 const CLUSTER_ID_HIGH = 2 ** 20;
 
-/** Finds the cluster id, or makes it: the first thing the log of a new cluster decides. */
+/** Finds the cluster id, or creates the cluster with its id and its defaults. */
 export async function identify(
   env: Env,
   log: RegionLog,
@@ -16,6 +17,10 @@ export async function identify(
   const known = log.state.meta?.clusterId;
   if (known !== undefined) {
     return known;
+  }
+  // The defaults come first, so that a crash cannot leave a new cluster that looks like an old one.
+  for (const { name } of SWITCHES.filter(({ isOnInNewClusters }) => isOnInNewClusters)) {
+    await log.propose({ type: 'set-switch', name: defaultNameOf(name), enabled: true });
   }
   const rng = env.rng.fork('pd-cluster-id');
   const clusterId = wanted ?? BigInt(1 + rng.below(CLUSTER_ID_HIGH)) * 2n ** 32n + BigInt(rng.u32());

@@ -242,6 +242,10 @@ export class Coordinator {
   }
 
   #remember(region: RegionId, blocked: Blocked): void {
+    // Nearly every region has a reason not to merge. These reasons must not displace those of blocked repairs.
+    if (blocked.checker === 'merge-checker' && this.#blocked.size >= BLOCKED_MAX / 2) {
+      return;
+    }
     this.#blocked.set(region, blocked);
     for (const id of this.#blocked.keys()) {
       if (this.#blocked.size <= BLOCKED_MAX) {

@@ -26,6 +26,8 @@ export interface SwitchInfo {
   readonly name: SwitchName;
   readonly kind: SwitchKind;
   readonly enabledByDefault: boolean;
+  /** It is on by default in clusters that this version creates. Older clusters keep `enabledByDefault`. */
+  readonly isOnInNewClusters?: true;
   /** Takes part only after it was added; all other schedulers do until they are removed. */
   readonly isOptional?: true;
   readonly description: string;
@@ -67,6 +69,7 @@ export const SWITCHES: readonly SwitchInfo[] = [
     name: 'merge-checker',
     kind: 'checker',
     enabledByDefault: false,
+    isOnInNewClusters: true,
     description: 'Merges small regions into a neighbor.',
   },
   {
@@ -144,6 +147,13 @@ export interface SwitchSetting {
   readonly untilWallMs?: number;
 }
 
+/** The name under which a cluster stores its own default of a switch. Older versions ignore names that they do not know. */
+export const defaultNameOf = (name: SwitchName): string => `default/${name}`;
+
+/** Whether a switch that was never set is on, in the cluster that has stored these settings. */
+export const isOnByDefault = (name: SwitchName, stored: ReadonlyMap<string, SwitchSetting>): boolean =>
+  stored.get(defaultNameOf(name))?.enabled ?? switchInfo(name).enabledByDefault;
+
 /** Longest time for which a switch goes off and on again by itself. */
 export const SWITCH_OFF_MAX_MS: number = 366 * 24 * 60 * 60 * 1_000;
 
@@ -155,6 +165,13 @@ export class Switches {
 
   constructor(clock: Pick<Clock, 'wallMs'>) {
     this.#clock = clock;
+  }
+
+  /** Takes over the settings that the cluster has stored. */
+  load(stored: ReadonlyMap<string, SwitchSetting>): void {
+    for (const { name } of SWITCHES) {
+      this.#settings.set(name, stored.get(name) ?? { enabled: isOnByDefault(name, stored) });
+    }
   }
 
   isOn(name: SwitchName): boolean {

@@ -10,6 +10,7 @@ import type { MeasuredPart } from './size.ts';
 import type { JobQueue } from '../jobs/job-queue.ts';
 import type { StoreContext } from '../context.ts';
 import { isTakenAway } from '../maintenance/gate.ts';
+import { type EarlyPhase, splitLimits } from './limits.ts';
 import { SizeScan } from './size-scan.ts';
 
 /** Most keys one look finds; a larger region is looked at again afterwards. */
@@ -27,18 +28,24 @@ export interface RegionMeasure {
   readonly parts: readonly MeasuredPart[];
 }
 
+interface Sample {
+  readonly key: Uint8Array;
+  /** The bytes and the keys of the region in front of `key`. */
+  readonly before: number;
+  readonly keysBefore: number;
+}
+
 /** Keeps evenly spread keys of a scan, so that the middle can be named afterwards without a second scan. */
 class MiddleFinder {
-  #samples: { readonly key: Uint8Array; readonly before: number }[] = [];
+  #samples: Sample[] = [];
   #step = 1;
   #nextAt = 0;
 
-  /** `before`: bytes of the region in front of `key`. */
-  add(key: Uint8Array, before: number): void {
+  add(key: Uint8Array, before: number, keysBefore: number): void {
     if (before < this.#nextAt) {
       return;
     }
-    this.#samples.push({ key, before });
+    this.#samples.push({ key, before, keysBefore });
     if (this.#samples.length >= SAMPLES_MAX) {
       this.#samples = this.#samples.filter((_, i) => i % 2 === 0);
       this.#step *= 2;
@@ -47,16 +54,15 @@ class MiddleFinder {
     this.#nextAt = (last?.before ?? 0) + this.#step;
   }
 
-  /** The sample closest to the middle that leaves something on its left. */
-  middle(totalBytes: number): Uint8Array | undefined {
-    let best: { readonly key: Uint8Array; readonly distance: number } | undefined;
-    for (const { key, before } of this.#samples) {
-      const distance = Math.abs(before - totalBytes / 2);
-      if (before > 0 && (best === undefined || distance < best.distance)) {
-        best = { key, distance };
+  /** The sample closest to an offset in bytes that leaves something on its left. */
+  closestTo(offset: number): Sample | undefined {
+    let best: Sample | undefined;
+    for (const sample of this.#samples) {
+      if (sample.before > 0 && Math.abs(sample.before - offset) < Math.abs((best?.before ?? Infinity) - offset)) {
+        best = sample;
       }
     }
-    return best?.key;
+    return best;
   }
 }
 
@@ -112,6 +118,28 @@ class PartFinder {
   }
 }
 
+/** Cuts a region into at most `count` parts of about equal size, and leaves out cuts that would create a tiny part. */
+function equalParts(
+  samples: MiddleFinder,
+  whole: MeasuredPart,
+  count: number,
+  { partMinBytes }: EarlyPhase,
+): Pick<RegionMeasure, 'splitKeys' | 'parts'> {
+  const splitKeys: Uint8Array[] = [];
+  const parts: MeasuredPart[] = [];
+  let last = { before: 0, keysBefore: 0 };
+  for (let i = 1; i < count; i++) {
+    const cut = samples.closestTo((whole.sizeBytes * i) / count);
+    if (cut !== undefined && Math.min(cut.before - last.before, whole.sizeBytes - cut.before) >= partMinBytes) {
+      splitKeys.push(cut.key);
+      parts.push({ sizeBytes: cut.before - last.before, keys: cut.keysBefore - last.keysBefore });
+      last = cut;
+    }
+  }
+  parts.push({ sizeBytes: whole.sizeBytes - last.before, keys: whole.keys - last.keysBefore });
+  return { splitKeys, parts };
+}
+
 /**
  * Scans the region. With `forced` it names the middle even of a small region.
  * @returns undefined if people took it away meanwhile
@@ -133,7 +161,7 @@ export async function measureRegion(
       return undefined;
     }
     for (const { userKey, bytes } of await scan.next()) {
-      middle.add(userKey, sizeBytes);
+      middle.add(userKey, sizeBytes, keys);
       parts.add(userKey, bytes);
       sizeBytes += bytes;
       keys++;
@@ -143,7 +171,12 @@ export async function measureRegion(
   if (isTooLarge && !forced) {
     return { sizeBytes, keys, ...parts.result() };
   }
-  const half = forced ? middle.middle(sizeBytes) : undefined;
+  const { maxBytes, partBytes, early } = splitLimits({ config, meta });
+  if (early !== undefined && sizeBytes > maxBytes && !forced) {
+    const count = Math.min(Math.floor(sizeBytes / partBytes), early.partsMax);
+    return { sizeBytes, keys, ...equalParts(middle, { sizeBytes, keys }, count, early) };
+  }
+  const half = forced ? middle.closestTo(sizeBytes / 2)?.key : undefined;
   const splitKeys = half === undefined || equalBytes(half, region.range.start) ? [] : [half];
   return { sizeBytes, keys, splitKeys, parts: [] };
 }

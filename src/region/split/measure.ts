@@ -10,6 +10,7 @@ import { mustCount, noteCounted } from '../maintenance/duties.ts';
 import { isOwnMaster, isTakenAway } from '../maintenance/gate.ts';
 import { askForReport } from '../report/heartbeat.ts';
 import type { Replica } from '../replica.ts';
+import { splitLimits } from './limits.ts';
 import { continuePlan, startSplit } from './propose.ts';
 import { shareIfBlank, splitsOf, takeHalfSplits } from './state.ts';
 
@@ -49,9 +50,10 @@ export function lookAtSize(replica: Replica): void {
 }
 
 /** Measuring reads all of a region, so a large one is looked at seldom, unless it may have outgrown a limit. */
-function bytesBetweenLooks({ size: { bytes, keys }, ctx: { config } }: Replica): number {
-  const roomForKeys = ((config.regionMaxKeys - keys) * bytes) / Math.max(1, keys);
-  return Math.max(config.regionSplitSizeBytes / 8, Math.min(bytes / 2, config.regionMaxSizeBytes - bytes, roomForKeys));
+function bytesBetweenLooks({ size: { bytes, keys }, ctx }: Replica): number {
+  const { maxBytes, partBytes } = splitLimits(ctx);
+  const roomForKeys = ((ctx.config.regionMaxKeys - keys) * bytes) / Math.max(1, keys);
+  return Math.max(partBytes / 8, Math.min(bytes / 2, maxBytes - bytes, roomForKeys));
 }
 
 function lookAsFollower(replica: Replica): void {
@@ -104,7 +106,7 @@ function takeMeasure(replica: Replica, msg: Measured): void {
     splits.isMeasuring = false;
   }
   if (isCurrent) {
-    const changed = size.bytes === 0 || Math.abs(size.bytes - msg.sizeBytes) > config.regionSplitSizeBytes / 10;
+    const changed = size.bytes === 0 || Math.abs(size.bytes - msg.sizeBytes) > splitLimits(replica.ctx).partBytes / 10;
     // PD takes zero for "unknown"; an empty region is reported as one byte.
     size.set(Math.max(1, msg.sizeBytes), msg.keys);
     noteCounted(replica, msg.epoch.version, msg.keys);
@@ -127,7 +129,7 @@ function takeMeasure(replica: Replica, msg: Measured): void {
       startSplit(replica, msg.splitKeys, requests, 'admin');
       return;
     }
-    const cause = msg.sizeBytes > config.regionMaxSizeBytes ? 'size' : 'keys';
+    const cause = msg.keys > config.regionMaxKeys && msg.sizeBytes <= config.regionMaxSizeBytes ? 'keys' : 'size';
     splits.plan = { version: msg.epoch.version, keys: msg.splitKeys, parts: msg.parts, cause };
     continuePlan(replica);
     return;

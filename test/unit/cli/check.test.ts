@@ -17,6 +17,17 @@ const found = async (admin: FakeAdmin, ...args: readonly string[]): Promise<{ co
 const PEER = (id: number, storeId: number) => ({ id, storeId, role: 0 as const });
 
 describe('ctl check', () => {
+  test('suggests automatic merging for many small regions, and still exits with 0', async () => {
+    const admin = new FakeAdmin();
+    expect((await admin.run(['ctl', 'check'])).stderr).not.toContain('suggestion');
+    admin.regions = Array.from({ length: 20 }, (_, i) => ({ ...region(i + 1, `k${i}`, `k${i}~`), sizeBytes: 1 }));
+    const { code, stderr } = await admin.run(['ctl', 'check']);
+    expect([code, stderr]).toEqual([0, expect.stringMatching(/20 of 20 regions .* switch on merge-checker/)]);
+    expect((await found(admin)).found).toMatchObject({ healthy: true, suggestions: [expect.any(String)] });
+    admin.regions = admin.regions.map((one) => ({ ...one, pinned: true }));
+    expect((await admin.run(['ctl', 'check'])).stderr).not.toContain('suggestion');
+  });
+
   test.each(['health', 'regions', 'consistency', 'config', 'clocks'])(
     '%s ends with 0 in every mode when all is well',
     async (what) => {

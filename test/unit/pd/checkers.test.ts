@@ -2,7 +2,8 @@ import { describe, expect, test } from 'vitest';
 import { utf8 } from '../../../src/base/bytes.ts';
 import { MIB } from '../../../src/base/units.ts';
 import { findProblems } from '../../../src/pd/cluster/statistics.ts';
-import type { PlacementConfig } from '../../../src/pd/defaults.ts';
+import { DEFAULT_PLACEMENT_CONFIG, type PlacementConfig } from '../../../src/pd/defaults.ts';
+import { DEFAULT_RAFTSTORE_CONFIG } from '../../../src/region/config.ts';
 import type { Operator } from '../../../src/pd/schedule/operator/operator.ts';
 import { refuse } from '../../../src/pd/schedule/verdict.ts';
 import { R, S, World, accepted, stepsOf } from './world.ts';
@@ -371,6 +372,48 @@ describe('merge checker', () => {
     const world = small({ splitMergeIntervalMs: 2_000 });
     world.placement.tickPatrol();
     expect(world.placement.coordinator.blockedReason(R(2))?.code).toBe('RecentlyStarted');
+  });
+
+  test.each([
+    ['keys', { keysRead: 3_000 }],
+    ['bytes', { bytesWritten: 8 * MIB }],
+  ])('leaves regions apart while they serve many %s, and merges them afterwards', (_, load) => {
+    const world = small();
+    for (const id of [1, 2, 3]) {
+      world.placement.onRegionHeartbeat({ ...world.heartbeatOf(id), ...load });
+    }
+    world.placement.tickPatrol();
+    expect(world.placement.controller.running()).toEqual([]);
+    expect(world.placement.coordinator.blockedReason(R(2))?.code).toBe('WouldSplitAgain');
+    for (const id of [1, 2, 3]) {
+      world.report(id);
+    }
+    world.placement.tickPatrol();
+    expect(world.placement.controller.running()).toHaveLength(2);
+  });
+
+  test('with default settings, merges emptied regions when the interval after their split has passed', () => {
+    const { splitMergeIntervalMs } = DEFAULT_PLACEMENT_CONFIG;
+    const world = small({ splitMergeIntervalMs });
+    world.advance(splitMergeIntervalMs);
+    world.placement.coordinator.noteSplit([R(1), R(2), R(3)], 'size');
+    const runningAfter = (ms: number): number => {
+      world.advance(ms);
+      world.beatAll();
+      world.placement.tickPatrol();
+      return world.placement.controller.running().length;
+    };
+    expect([runningAfter(4 * 60_000), runningAfter(60_000)]).toEqual([0, 2]);
+  });
+
+  test('the default limits of merges stay clear of those of splits', () => {
+    const [pd, store] = [DEFAULT_PLACEMENT_CONFIG, DEFAULT_RAFTSTORE_CONFIG];
+    expect([pd.regionMaxSizeBytes, pd.regionMaxKeys]).toEqual([store.regionMaxSizeBytes, store.regionMaxKeys]);
+    // The smallest part of a split is half of the split size.
+    expect(pd.mergeSourceSizeMaxBytes).toBeLessThan(store.regionSplitSizeBytes / 2);
+    expect(pd.mergeSourceKeysMax).toBeLessThan(store.regionSplitKeys / 2);
+    expect(pd.mergeQpsMax).toBeLessThanOrEqual(store.loadSplitQps / 2);
+    expect(pd.mergeFlowMaxBytes).toBeLessThanOrEqual(store.loadSplitFlowBytes / 2);
   });
 
   test('refuses what would be split again', () => {

@@ -406,12 +406,12 @@ describe('a Scheduler document', () => {
   test('sets the switch and the parameters at once, for good; what it does not name has its default', async () => {
     const world = await World.start();
     const set = {
-      enabled: true,
+      enabled: false,
       parameters: { 'max-merge-region-size': '1MiB', 'split-merge-interval': '1h', limit: 2 },
     };
     expect(outcomes(await world.apply([scheduler('merge-checker', set)]))).toEqual(['created']);
     const { switches } = world.node.placement;
-    expect(switches.isOn('merge-checker')).toBe(true);
+    expect(switches.isOn('merge-checker')).toBe(false);
     const wanted = { mergeSourceSizeMaxBytes: 2 ** 20, splitMergeIntervalMs: 3_600_000, mergeScheduleLimit: 2 };
     expect(world.config).toMatchObject(wanted);
     expect(outcomes(await world.apply([scheduler('merge-checker', set, { resourceVersion: 2 })]))).toEqual([
@@ -419,15 +419,15 @@ describe('a Scheduler document', () => {
     ]);
     await world.restart();
     expect(world.config).toMatchObject(wanted);
-    expect(world.node.placement.switches.isOn('merge-checker')).toBe(true);
+    expect(world.node.placement.switches.isOn('merge-checker')).toBe(false);
     expect(world.list('').map((one) => one.kind === 'Scheduler' && schedulerSpecShown(one))).toEqual([
-      { enabled: true, parameters: { ...set.parameters } },
+      { enabled: false, parameters: { ...set.parameters } },
     ]);
     expect(outcomes(await world.apply([scheduler('merge-checker', { parameters: { limit: 2 } })]))).toEqual([
       'changed',
     ]);
     expect(world.config).toMatchObject({ mergeSourceSizeMaxBytes: 4 * 2 ** 20, mergeScheduleLimit: 2 });
-    expect(world.node.placement.switches.isOn('merge-checker')).toBe(false);
+    expect(world.node.placement.switches.isOn('merge-checker')).toBe(true);
     expect(outcomes(await world.delete('Scheduler', 'merge-checker'))).toEqual(['deleted']);
     expect(world.config).toEqual(DEFAULT_PLACEMENT_CONFIG);
     expect(refusal(await world.delete('Scheduler', 'merge-checker'))[0]).toBe('ResourceNotFound');

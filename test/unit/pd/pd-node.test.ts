@@ -369,6 +369,20 @@ describe('operators', () => {
     expect(machine.clock.monoMs() - start).toBeLessThan(2_000);
   });
 
+  test('a new cluster merges automatically, until that is switched off', async () => {
+    const machine = new Machine();
+    await machine.bootstrapped();
+    machine.crash();
+    const node = await machine.start();
+    expect([node.placement.switches.isOn('merge-checker'), node.controls.switchVersion('merge-checker')]).toEqual([
+      true,
+      0,
+    ]);
+    await machine.settle(node.controls.setSwitch('merge-checker', false, 'test'));
+    machine.crash();
+    expect((await machine.start()).placement.switches.isOn('merge-checker')).toBe(false);
+  });
+
   test('switches and settings survive a crash', async () => {
     const machine = new Machine();
     const node = await machine.bootstrapped();

@@ -15,7 +15,7 @@ import type { OperatorGroup } from '../operator/waiting-queue.ts';
 import { leftAsItIs } from '../maintenance-rules.ts';
 import type { SwitchName } from '../switches.ts';
 import type { Refusal, Result } from '../verdict.ts';
-import { type MergeCheckContext, firstRefusal, mergeChecks } from './merge-checks.ts';
+import { type MergeCheckContext, firstRefusal, mergeChecks, sourceRefusal } from './merge-checks.ts';
 import { chooseSurplus, chooseTarget, findBetterPlace } from './placement-choice.ts';
 import { checkRules } from './rule-checker.ts';
 import { standIn } from './stand-in.ts';
@@ -219,6 +219,13 @@ const mergeChecker: Checker = {
   kind: 'merge',
   check: (info, { cluster, factory, merge }) => {
     const { previous, next } = cluster.tree.neighbours(info);
+    if (previous === undefined && next === undefined) {
+      return NOTHING;
+    }
+    const unfit = sourceRefusal(merge, info);
+    if (unfit !== undefined) {
+      return { type: 'blocked', refusal: unfit };
+    }
     const refusals: Refusal[] = [];
     const allowed: RegionInfo[] = [];
     for (const target of [next, previous]) {

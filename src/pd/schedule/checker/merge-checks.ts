@@ -12,6 +12,7 @@ import { checkUsable } from '../filter/store-filter.ts';
 import type { OperatorController } from '../operator/controller.ts';
 import { isAligned } from '../operator/merge-pair.ts';
 import { ruleName } from '../placement/rule.ts';
+import { trafficOf } from '../scheduler/hot-region.ts';
 import { leftAsItIs, refusedMerge } from '../maintenance-rules.ts';
 import { type Refusal, refuse, regionNotFound } from '../verdict.ts';
 
@@ -82,7 +83,6 @@ export const firstRefusal = (checks: readonly Check[]): Refusal | undefined =>
 
 /** Checks that protect against merging what was just split, or what would be split again. */
 function automaticChecks(context: MergeCheckContext, source: RegionInfo, target: RegionInfo): Check[] {
-  const { config } = context.cluster;
   return [
     { name: 'source-not-pinned', refusal: context.cluster.claims.pinnedReason(source) },
     { name: 'target-not-pinned', refusal: context.cluster.claims.pinnedReason(target) },
@@ -92,25 +92,20 @@ function automaticChecks(context: MergeCheckContext, source: RegionInfo, target:
     { name: 'started-long-ago', refusal: checkStarted(context) },
     { name: 'source-not-recently-split', refusal: checkRecentlySplit(context, source) },
     { name: 'target-not-recently-split', refusal: checkRecentlySplit(context, target) },
-    {
-      name: 'source-small',
-      refusal:
-        source.sizeBytes > 0 &&
-        source.sizeBytes <= config.mergeSourceSizeMaxBytes &&
-        source.keys <= config.mergeSourceKeysMax
-          ? undefined
-          : refuse(
-              'TooLarge',
-              `region ${source.region.id} has ${source.sizeBytes === 0 ? 'an unknown size' : formatBytes(source.sizeBytes)}`,
-              `only regions up to ${formatBytes(config.mergeSourceSizeMaxBytes)} are merged automatically`,
-              { region_id: source.region.id },
-            ),
-    },
+    { name: 'source-small', refusal: checkSmall(context, source) },
     { name: 'source-fully-replicated', refusal: checkReplicated(context, source) },
     { name: 'target-fully-replicated', refusal: checkReplicated(context, target) },
     { name: 'not-split-again', refusal: checkSplitAgain(context, source, target) },
+    { name: 'not-busy', refusal: checkLoad(context, source, target) },
   ];
 }
+
+/** The checks that most regions fail as a source. The patrol runs them first, because it visits thousands of regions a second. */
+export const sourceRefusal = (context: MergeCheckContext, source: RegionInfo): Refusal | undefined =>
+  context.cluster.claims.pinnedReason(source) ??
+  checkSmall(context, source) ??
+  checkStarted(context) ??
+  checkRecentlySplit(context, source);
 
 const about = (info: RegionInfo): Record<string, number> => ({ region_id: info.region.id });
 
@@ -291,6 +286,18 @@ function checkRecentlySplit(context: MergeCheckContext, info: RegionInfo): Refus
       );
 }
 
+function checkSmall({ cluster: { config } }: MergeCheckContext, info: RegionInfo): Refusal | undefined {
+  const { sizeBytes, keys } = info;
+  return sizeBytes > 0 && sizeBytes <= config.mergeSourceSizeMaxBytes && keys <= config.mergeSourceKeysMax
+    ? undefined
+    : refuse(
+        'TooLarge',
+        `region ${info.region.id} has ${sizeBytes === 0 ? 'an unknown size' : formatBytes(sizeBytes)}`,
+        `only regions up to ${formatBytes(config.mergeSourceSizeMaxBytes)} are merged automatically`,
+        about(info),
+      );
+}
+
 function checkReplicated(context: MergeCheckContext, info: RegionInfo): Refusal | undefined {
   const segment = context.cluster.rulesOf(info);
   return context.cluster.isFullyReplicated(info)
@@ -315,6 +322,20 @@ function checkSplitAgain(context: MergeCheckContext, source: RegionInfo, target:
         'WouldSplitAgain',
         `regions ${source.region.id} and ${target.region.id} together would be split again`,
         'nothing to do: they are large enough',
+        { source_id: source.region.id, target_id: target.region.id },
+      );
+}
+
+/** The parts of a split by load are often small. They stay apart for as long as the load lasts. */
+function checkLoad({ cluster }: MergeCheckContext, source: RegionInfo, target: RegionInfo): Refusal | undefined {
+  const keys = source.keysPerSecond + target.keysPerSecond;
+  const bytes = trafficOf(source) + trafficOf(target);
+  return keys <= cluster.config.mergeQpsMax && bytes <= cluster.config.mergeFlowMaxBytes
+    ? undefined
+    : refuse(
+        'WouldSplitAgain',
+        `regions ${source.region.id} and ${target.region.id} together serve ${keys} keys and ${formatBytes(bytes)} per second`,
+        'nothing to do: they are merged when the load falls below merge-qps-max and merge-flow-max',
         { source_id: source.region.id, target_id: target.region.id },
       );
 }

@@ -1,0 +1,44 @@
+/**
+ * The sizes at which a store splits its regions. They are fixed, unless `region-initial-size` is set. Then they grow in
+ * phases with the number of regions on the store, so that a little data shows splits and much data makes few regions.
+ */
+import type { StoreContext } from '../context.ts';
+
+/** A phase lasts until the store has `regions` regions. It splits at `factor` times the initial size. */
+const EARLY_PHASES: readonly { readonly regions: number; readonly factor: number }[] = [
+  { regions: 8, factor: 1 },
+  { regions: 16, factor: 8 },
+];
+
+/** An early split creates no part below this share of the initial size, because PD would merge it again. */
+const PART_MIN_SHARE = 1 / 4;
+
+export interface SplitLimits {
+  /** A larger region is split. */
+  readonly maxBytes: number;
+  /** The size that its parts should have. */
+  readonly partBytes: number;
+  /** Undefined after the early phases. */
+  readonly early: EarlyPhase | undefined;
+}
+
+export interface EarlyPhase {
+  /** The number of parts that would end the phase. A split creates no more, however large the region is. */
+  readonly partsMax: number;
+  readonly partMinBytes: number;
+}
+
+export function splitLimits({ config, meta }: Pick<StoreContext, 'config' | 'meta'>): SplitLimits {
+  const { regionInitialSizeBytes: initial, regionMaxSizeBytes, regionSplitSizeBytes } = config;
+  const count = meta.regions.size;
+  const phase = initial === 0 ? undefined : EARLY_PHASES.find(({ regions }) => count < regions);
+  if (phase === undefined || initial * phase.factor >= regionMaxSizeBytes) {
+    return { maxBytes: regionMaxSizeBytes, partBytes: regionSplitSizeBytes, early: undefined };
+  }
+  const maxBytes = initial * phase.factor;
+  return {
+    maxBytes,
+    partBytes: maxBytes / 2,
+    early: { partsMax: phase.regions - count + 1, partMinBytes: initial * PART_MIN_SHARE },
+  };
+}

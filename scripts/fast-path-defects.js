@@ -40,7 +40,7 @@ const LIST = [
     name: 'deputy-reads-without-lease',
     test: SCRIPTS,
     file: READS,
-    find: 'path.lease.isValid(leaseNowMs) &&',
+    find: '(path.lease.isValid(leaseNowMs) || hasStoreLease(path.replica, leaseNowMs)) &&',
     replace: '',
   },
   {

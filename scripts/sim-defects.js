@@ -105,8 +105,8 @@ const LIST = [
     room: 'reads',
     profile: 'idle',
     test: 'test/scenario/hibernation.test.ts',
-    file: 'src/region/hibernation/doze.ts',
-    find: '  state.sleptTicks = 0;\n',
+    file: 'src/region/hibernation/hibernation.ts',
+    find: '  state.since = liveness.now;\n',
     replace: '',
   },
   {
@@ -535,8 +535,8 @@ const LIST = [
     room: 'reads',
     profile: 'clock',
     file: 'src/region/read/read.ts',
-    find: 'replica.isLeader && replica.node.appliedInTerm() && replica.lease.isValid(leaseNowMs);',
-    replace: 'replica.isLeader && replica.lease.isValid(leaseNowMs);',
+    find: '  replica.node.appliedInTerm() &&\n',
+    replace: '',
   },
   // ------------------------------------------------------------------------------------------------ client
   {

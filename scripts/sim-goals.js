@@ -21,6 +21,10 @@ export const VACUITY = [
   { profiles: ['merge-storm'], checks: ['merges committed', 'merges rolled back', 'splits'] },
   { profiles: ['move-storm', 'membership'], checks: ['membership changes'] },
   { profiles: ['disk', 'lossy'], checks: ['promises'] },
+  {
+    profiles: ['leases'],
+    checks: ['reads under store leases', 'promises of followers', 'elections', 'merges committed'],
+  },
   { profiles: ['clock', 'lite'], checks: ['leases', 'elections'] },
   {
     profiles: ['full-maintenance'],

@@ -78,6 +78,7 @@ const PROFILES = [
   'maintenance',
   'history',
   'idle',
+  'leases',
   'deputies',
   'storage',
   'sweep',

@@ -3,7 +3,10 @@
 const LEAD = 'src/region/fast-path/leader.ts';
 const STEADY = 'src/raft/steady.ts';
 const QUORUM = 'quorumValue(this.#voters, matchOf)';
-const SLEEP = 'src/region/hibernation/sleep.ts';
+const SLEEP = 'src/region/hibernation/hibernation.ts';
+const STORE_LEASE = 'src/region/hibernation/lease.ts';
+const LIVENESS = 'src/region/hibernation/liveness.ts';
+const PROMISES = 'src/region/hibernation/promises.ts';
 const LEASE = 'src/taskgroup/run/lease.ts';
 
 const foundBy = (test, room, defects) =>
@@ -59,26 +62,45 @@ const FAST_PATH = foundBy('test/scenario/timing.test.ts', 'deputies', [
 ]);
 
 const HIBERNATION = foundBy('test/scenario/timing.test.ts', 'hibernation', [
-  [
-    'deputized-sleepers-forget-their-promise',
-    'src/region/hibernation/fast-path.ts',
-    'sleepAnew(state, path.ctx, leaderStore);',
-    '',
-  ],
+  ['deputized-sleepers-forget-their-promise', 'src/region/fast-path/timers.ts', 'extendHibernation(path);', ''],
   [
     'woken-followers-campaign-at-once',
     SLEEP,
-    'Math.min(state.sleptTicks, config.electionTicks)',
+    'Math.min(liveness.now - since, silentTicks, config.electionTicks)',
     'config.electionTicks',
   ],
-  [
-    'sleep-counts-as-silence',
-    SLEEP,
-    'if (pulses.lifeOf(leader.storeId) === 0) {\n',
-    'state.sleptTicks += config.electionTicks;\n if (true) {\n',
-  ],
+  ['sleep-counts-as-silence', SLEEP, 'liveness.now - since, silentTicks, config', 'liveness.now - since, config'],
   ['followers-sleep-on-old-orders', SLEEP, ' && node.lastIndex === body.index', ''],
-  ['followers-sleep-for-a-dead-process', SLEEP, ' && ctx.pulses.lifeOf(from.storeId) === body.life', ''],
+  ['followers-sleep-for-a-dead-process', SLEEP, ' && liveness.incarnationOf(from.storeId) === body.life', ''],
+]);
+
+const STORE_LEASES = foundBy('test/scenario/store-lease.test.ts', 'hibernation', [
+  ['store-lease-never-expires', 'src/raft/lease.ts', ' && nowMs < sentAtMs + this.#lengthMs', ''],
+  ['store-lease-survives-a-transfer', 'src/raft/lease.ts', 'return this.#counts(sentAtMs, term) && ', 'return '],
+  ['store-lease-at-a-tie', STORE_LEASE, 'surplus > 0', 'surplus >= 0'],
+  ['store-lease-counts-learners', STORE_LEASE, "role === 'voter'", 'true'],
+  ['store-lease-while-awake', STORE_LEASE, '!hibernation.isHibernating', 'false'],
+  ['promise-not-withdrawn', SLEEP, 'liveness.givenTo(leaderStore).set(replica.regionId, 0);', ''],
+  ['withdrawn-promise-ends-immediately', SLEEP, 'node.restartElectionTimer();', ''],
+  ['leaders-hibernate-in-a-split', SLEEP, '!replica.isSplitting &&', ''],
+  ['leaders-hibernate-in-a-membership-change', SLEEP, 'node.pendingConfIndex <= replica.appliedIndex &&', ''],
+  ['restart-forgets-store-promises', 'src/store/restore.ts', 'restarted: true', 'restarted: false'],
+]);
+
+const STORE_HEARTBEATS = foundBy('test/unit/region/store-liveness.test.ts', 'hibernation', [
+  [
+    'store-lease-from-the-answer',
+    LIVENESS,
+    'received.apply(support)',
+    'received.apply({ ...support, heardSentAtMs: this.#options.leaseClock.nowMs() })',
+  ],
+  ['promises-for-an-earlier-incarnation', LIVENESS, ' && support.heardLife === this.incarnation', ''],
+  ['promises-outlive-their-store', LIVENESS, 'other.received = new ReceivedPromises();', ''],
+  ['restart-counts-as-long-silence', LIVENESS, 'other.formerHeardAt = other.heardAt;', ''],
+  ['promises-of-any-term', PROMISES, 'this.#terms.get(regionId) === term', 'this.#terms.has(regionId)'],
+  ['late-heartbeats-restore-promises', PROMISES, 'toVersion < this.#version', 'false'],
+  ['missed-withdrawals-are-ignored', PROMISES, 'this.#terms.clear();', ''],
+  ['withdrawals-are-not-repeated', PROMISES, 'change.version <= version', 'true'],
 ]);
 
 const TASK_LEASES = foundBy('test/scenario/task-lease.test.ts', 'taskgroup', [
@@ -113,4 +135,12 @@ const EXPIRY = foundBy('test/unit/server/data-service.test.ts', 'reads', [
   ['scan-hides-expired-values', 'src/kv/region-access.ts', 'await this.#commitExpiry(headerOf(), expired);', ''],
 ]);
 
-export const TIMING_DEFECTS = [...FAST_PATH, ...HIBERNATION, ...TASK_LEASES, ...STALLS, ...EXPIRY];
+export const TIMING_DEFECTS = [
+  ...FAST_PATH,
+  ...HIBERNATION,
+  ...STORE_LEASES,
+  ...STORE_HEARTBEATS,
+  ...TASK_LEASES,
+  ...STALLS,
+  ...EXPIRY,
+];

@@ -17,10 +17,35 @@ export type PeerMessageBody =
   | { readonly type: 'hash-report'; readonly index: number; readonly hash: Uint8Array; readonly read?: HashedData }
   /** From the leader: no heartbeats come while its log ends at `index` and its store sends pulses of this life. */
   | { readonly type: 'sleep'; readonly term: number; readonly index: number; readonly life: number }
-  /** From store to store, of no region: "this process runs". `asks`: "tell me the same." */
-  | { readonly type: 'pulse'; readonly life: number; readonly asks: boolean; readonly dozes: boolean }
+  | StoreLivenessBody
   /** Start ticking and campaign if there is no leader. */
   | { readonly type: 'wake-up' };
+
+/** A store-to-store heartbeat, which belongs to no region. `Pulse` in `peer.proto` describes the fields. */
+export interface StoreLivenessBody {
+  readonly type: 'pulse';
+  readonly life: number;
+  readonly asks: boolean;
+  readonly dozes: boolean;
+  readonly sentAtMs: number;
+  readonly support?: Support | undefined;
+}
+
+/** The answer to the last heartbeat of the receiver, with the promises that the sender's followers give to its leaders. */
+export interface Support {
+  readonly heardLife: number;
+  readonly heardSentAtMs: number;
+  readonly fromVersion: number;
+  readonly toVersion: number;
+  readonly changes: PromiseChange[];
+  readonly knownVersion: number;
+}
+
+export interface PromiseChange {
+  readonly regionId: number;
+  /** 0 withdraws the promise. */
+  readonly term: number;
+}
 
 /** How much data a hash covers. */
 export interface HashedData {

@@ -8,7 +8,7 @@
  * | 2 | entries carry cluster time; values have revisions and expire to the millisecond |
  * | 3 | regions can be drained, paused, taken away and reloaded |
  * | 4 | stores keep Raft's log and large values beside their database |
- * | 5 | see the constants below |
+ * | 5 | hibernating leaders hold a lease |
  */
 export const FIRST_FEATURE_LEVEL = 1;
 /** What this program understands. */
@@ -20,10 +20,10 @@ export const STAMPED_LEVEL = 2;
 export const PD_STATE_LEVEL = 2;
 export const MAINTENANCE_LEVEL = 3;
 export const TASK_GROUP_LEVEL = 3;
-/** Regions hibernate, and stores send heartbeats to each other. */
-export const HIBERNATION_LEVEL = 3;
-/** A follower may hibernate before it has applied all entries. */
-export const SHORT_HIBERNATION_LEVEL = 4;
+/** Regions hibernate, also before their followers have applied all entries, and stores send heartbeats to each other. */
+export const HIBERNATION_LEVEL = 4;
+/** Those heartbeats carry the promises of hibernating followers, which give their leaders a lease. */
+export const STORE_LEASE_LEVEL = 5;
 export const JOURNAL_LEVEL = 4;
 /** One record of the change history may hold several changes. */
 export const HISTORY_BLOCK_LEVEL = 5;

@@ -22,10 +22,18 @@ export class Lease {
 
   /** A quorum acknowledged something sent at `sentAtMs` in `term`. */
   renew(sentAtMs: number, term: number): void {
-    if (term === this.#forbiddenTerm || sentAtMs < this.#suspectedAtMs) {
-      return;
+    if (this.#counts(sentAtMs, term)) {
+      this.#boundMs = Math.max(this.#boundMs, sentAtMs + this.#lengthMs);
     }
-    this.#boundMs = Math.max(this.#boundMs, sentAtMs + this.#lengthMs);
+  }
+
+  /** Returns whether such a renewal alone would make the lease valid at `nowMs`. */
+  wouldCover(sentAtMs: number, term: number, nowMs: number): boolean {
+    return this.#counts(sentAtMs, term) && nowMs < sentAtMs + this.#lengthMs;
+  }
+
+  #counts(sentAtMs: number, term: number): boolean {
+    return term !== this.#forbiddenTerm && sentAtMs >= this.#suspectedAtMs;
   }
 
   isValid(nowMs: number): boolean {

@@ -261,6 +261,11 @@ export class RawNode {
     }
   }
 
+  /** A follower that knows from elsewhere that its leader is running protects it for another election timeout. */
+  restartElectionTimer(): void {
+    this.#raft.electionElapsed = 0;
+  }
+
   /** A follower that knows from elsewhere that its leader is gone stops protecting it. */
   forgetLeader(): void {
     forgetLeader(this.#enter());

@@ -7,6 +7,7 @@ import type { AdminCommand } from '../codec/command.ts';
 import { encodeRaftCommand } from '../codec/raft-records.ts';
 import { epochChecks } from './apply/admin-commands.ts';
 import { EpochChecker } from './epoch.ts';
+import { disturb } from './hibernation/hibernation.ts';
 import { adminProblem } from './log/gate.ts';
 import { refusedCommand } from './maintenance/gate.ts';
 import type { AdminRequest, EntryOutcome } from './messages.ts';
@@ -120,6 +121,8 @@ export function proposeAdmin(
   if (problem !== undefined) {
     return adminRefused('Refused', `${command.type} of region ${replica.regionId} is refused: ${problem}`);
   }
+  // Periodic work proposes commands too, and the region must be awake for each.
+  disturb(replica);
   const result = propose(replica, data, complete);
   if (result.type !== 'proposed') {
     return adminRefused(

@@ -24,7 +24,7 @@ import type { RedirectOrders } from './redirect/records.ts';
 import type { StoreMeta } from './region-map.ts';
 import type { Claims } from './split/claims.ts';
 import type { RaftSettings } from '../raft/config.ts';
-import type { Pulses } from './hibernation/pulses.ts';
+import type { StoreLiveness } from './hibernation/liveness.ts';
 import type { EndingView } from './ending/state.ts';
 import type { ReplicaStorage } from './log/storage.ts';
 
@@ -154,7 +154,7 @@ export interface StoreContext {
   readonly engine: Engine;
   readonly meta: StoreMeta;
   readonly claims: Claims;
-  readonly pulses: Pulses;
+  readonly liveness: StoreLiveness;
   readonly raft: RaftSettings;
   /** Chance for samples of keys, apart from that of the protocol. */
   readonly sampling: Rng;

@@ -6,7 +6,7 @@ import { onHashReport } from './consistency/compare.ts';
 import { onWantRollbackMerge } from './merge/rollback.ts';
 import { startDestroy } from './ending/life-cycle.ts';
 import { onCheckStalePeer, onCheckStalePeerResponse, onGc, onGcWithTarget } from './ending/still-wanted.ts';
-import { onSleep } from './hibernation/sleep.ts';
+import { onSleep } from './hibernation/hibernation.ts';
 import type { Replica } from './replica.ts';
 import { attendReload } from './maintenance/duties.ts';
 

@@ -20,7 +20,7 @@ import { onPeerMessage } from './handle-message.ts';
 import { collectReady, mustWait, onPersisted } from './handle-ready.ts';
 import { continueDestroy, onApplyDestroyed, onDestroyedOnDisk, startDestroy } from './ending/life-cycle.ts';
 import { checkStale, onPdRegion } from './ending/still-wanted.ts';
-import { reviewSleep, sleepsThrough, stir } from './hibernation/sleep.ts';
+import { afterMessages, beforeMessage, onTicks } from './hibernation/hibernation.ts';
 import { attendMaintenance } from './maintenance/duties.ts';
 import { maybeCompactLog } from './log/compaction.ts';
 import { answerForgotten } from './proposals.ts';
@@ -45,7 +45,7 @@ export class PeerFsm {
 
   handle(msg: ReplicaMsg): void {
     const { replica: peer } = this;
-    stir(peer, msg);
+    beforeMessage(peer, msg);
     switch (msg.type) {
       case 'peer-message':
         onPeerMessage(peer, msg.message);
@@ -63,7 +63,7 @@ export class PeerFsm {
         proposeCommitMerge(peer, msg.expectedEpoch, msg.targetPeerId, msg.command);
         return;
       case 'raft-tick':
-        if (peer.isActive && !sleepsThrough(peer, msg.ticks)) {
+        if (peer.isActive && !onTicks(peer, msg.ticks)) {
           peer.node.advanceTicks(msg.ticks);
           answerForgotten(peer);
           retryHeld(peer);
@@ -185,7 +185,7 @@ export class PeerFsm {
     const { replica: peer } = this;
     proposeBatch(peer);
     sendReadIndex(peer);
-    reviewSleep(peer);
+    afterMessages(peer);
     const written = collectReady(peer, batch);
     serveReads(peer);
     reportIfDue(peer);

@@ -95,7 +95,7 @@ export class Replica {
   transfers: LeadTransfers | undefined;
   readonly contacts: Contacts = new Contacts();
   report: ReportView = NO_REPORT;
-  readonly hibernation: HibernationView = new Hibernation();
+  readonly hibernation: HibernationView;
 
   // --- history
   history: HistoryView = NO_HISTORY;
@@ -114,6 +114,7 @@ export class Replica {
     this.peer = peer;
     this.log = new ReplicaLog(ctx.log, region.id, peer.id);
     this.merge = mergeState === undefined ? NO_MERGE : new Merge(mergeState);
+    this.hibernation = new Hibernation(ctx.liveness.now);
     this.lease = new Lease(config.leaderLeaseMs);
     this.progress = new LogProgress(applyState);
     this.storage = new ReplicaStorage({

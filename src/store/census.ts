@@ -21,7 +21,7 @@ export function censusOf(mailboxes: Mailboxes): Census {
       queues.reads += replica.reads.pending.length;
       queues.held += replica.held.count;
       queues.apply += Math.max(0, replica.node.committed - replica.appliedIndex);
-      census.asleep += Number(replica.hibernation.isAsleep);
+      census.asleep += Number(replica.hibernation.isHibernating);
       census.leaderless += Number(replica.lead === 0);
       if (replica.merge.pending !== undefined) {
         census.merges.push(`${replica.regionId}/${replica.merge.pending.commit}`);

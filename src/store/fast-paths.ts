@@ -141,9 +141,8 @@ export class FastPaths {
     }
     if (path.raft.last > before) {
       appended.push({ slot, path, index: path.raft.last });
-      const ticks = this.#ticks.takeOwed(slot);
-      if (!restartTimers(path, ticks, now.monoMs)) {
-        slot.owedTicks = ticks;
+      if (restartTimers(path, now.monoMs)) {
+        this.#ticks.takeOwed(slot);
       }
     }
     this.#settle(slot, path);
@@ -154,10 +153,14 @@ export class FastPaths {
     if (path.isOver || slot.isCalled) {
       return;
     }
-    if (path.hibernation.isAsleep) {
+    if (path.hibernation.isHibernating) {
       noteAnswers(path);
-      slot.needsNoLook &&= path.entriesLeft > 0 && path.bytesLeft > 0 && path.keysDeleted === 0;
-      this.#ticks.settleSleeper(slot, path.hibernation);
+      slot.skipsPeriodicWork &&=
+        path.entriesLeft > 0 &&
+        path.bytesLeft > 0 &&
+        path.keysDeleted === 0 &&
+        path.load?.mayBeHot(path.ctx.config.splitCheckMs) !== true;
+      this.#ticks.settleHibernating(slot, path.hibernation);
     } else {
       this.#ticks.settleAwake(slot, ticksAwake(path));
     }

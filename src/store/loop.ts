@@ -17,7 +17,7 @@ import { isBiased } from '../region/bias.ts';
 import type { ClusterView } from '../region/cluster-view.ts';
 import type { RaftstoreConfig } from '../region/config.ts';
 import type { PeerTransport, StoreContext } from '../region/context.ts';
-import type { Pulses } from '../region/hibernation/pulses.ts';
+import type { StoreLiveness } from '../region/hibernation/liveness.ts';
 import type { StoreMsg } from '../region/messages.ts';
 import type { Stages } from '../region/counters.ts';
 import { APPLY_POINTS, PEER_POINTS, STORE_POINTS } from './crash-points.ts';
@@ -40,7 +40,7 @@ export interface StoreLoopOptions {
   readonly transport: PeerTransport;
   readonly mailboxes: Mailboxes;
   readonly writer: StoreWriter;
-  readonly pulses: Pulses;
+  readonly liveness: StoreLiveness;
   readonly cluster: ClusterView;
   readonly onStoreMsg: (msg: StoreMsg) => void;
   readonly onTick: (nowMs: number) => void;
@@ -285,13 +285,13 @@ export class StoreLoop {
 
   /** One tick, however late: a stall must not look like silence of the leader. */
   #onTick(): void {
-    const { env, cluster, pulses, onTick, onMaintenance, onConsistencyCheck } = this.#options;
+    const { env, cluster, liveness, onTick, onMaintenance, onConsistencyCheck } = this.#options;
     env.failpoints.hit('round::before-tick');
     const nowMs = env.clock.monoMs();
     const maintain = this.#periodic.take('maintenance', nowMs);
     const report = this.#periodic.take('heartbeat', nowMs);
     const splitCheck = this.#periodic.take('split-check', nowMs);
-    if (pulses.tick()) {
+    if (liveness.tick()) {
       this.schedule();
     }
     // History that takes too much room does not wait for the next reports.

@@ -39,10 +39,10 @@ export interface ReplicaSlot extends Booked {
   countedTo: number | undefined;
   /** Ticks until the group needs one by itself. */
   dueIn: number;
-  /** Of a sleeper: the changes of other stores' pulses that it knows of. Here, so that a tick need not touch the replica. */
+  /** Of a sleeper: the changes of other stores that it knows of. Here, so that a tick need not touch the replica. */
   seenChanges: number | undefined;
   /** Periodic work leaves it out. */
-  needsNoLook: boolean;
+  skipsPeriodicWork: boolean;
   /** Whether it takes turns with the others, or waits for one (`ticks.ts`). */
   turn: 'none' | 'takes' | 'waits';
 }
@@ -247,7 +247,7 @@ export class Mailboxes implements Router {
       bookedFor: 0,
       dueIn: 1,
       seenChanges: undefined,
-      needsNoLook: false,
+      skipsPeriodicWork: false,
       turn: 'none',
     };
     this.#replicas.set(replica.regionId, slot);

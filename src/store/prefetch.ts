@@ -20,7 +20,7 @@ export function prefetchFastPaths(slots: readonly ReplicaSlot[], replicasOnStore
   for (const { fastPath } of slots) {
     if (fastPath !== undefined) {
       const { hibernation, peer, leader, region, followers, pending } = fastPath;
-      bits ^= hibernation.ackTicks ^ peer.id ^ leader.id ^ region.epoch.version ^ followers.length ^ pending.length;
+      bits ^= hibernation.wakeAt ^ peer.id ^ leader.id ^ region.epoch.version ^ followers.length ^ pending.length;
       bits ^= region.range.start.length ^ region.range.end.length;
     }
   }

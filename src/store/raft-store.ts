@@ -32,7 +32,7 @@ import type {
 import { abandonLead, evacuate } from '../region/membership/transfer-leader.ts';
 import { nextToCheck } from '../region/consistency/compare.ts';
 import { raftSettingsOf } from '../region/log/settings.ts';
-import { Pulses } from '../region/hibernation/pulses.ts';
+import { StoreLiveness } from '../region/hibernation/liveness.ts';
 import { failEverything } from '../region/ending/fail-everything.ts';
 import type { Replica } from '../region/replica.ts';
 import { refusalOf, regionNotFound, storageError } from '../region/refusal.ts';
@@ -132,10 +132,13 @@ export class RaftStore {
     });
     const biased = biasedTransport(transport, env.failpoints);
     const rng = env.rng.fork(`store-${storeId}`);
-    const pulses = new Pulses({
+    const leaseClock = new LeaseClock(env.clock);
+    const liveness = new StoreLiveness({
       storeId,
+      // A store that reopens within its process draws the same random numbers again, so the time is added.
+      incarnation: 1 + rng.fork('incarnation').below(2 ** 30) + Math.floor(env.clock.monoMs()),
       config,
-      rng,
+      leaseClock,
       regions: () => meta.regions.size,
       send: (message) => biased.send(message),
     });
@@ -148,7 +151,7 @@ export class RaftStore {
       transport: biased,
       mailboxes: this.mailboxes,
       writer: this.#writer,
-      pulses,
+      liveness,
       cluster: this.cluster,
       onStoreMsg: (msg) => this.#onStoreMsg(msg),
       onTick: (nowMs) => this.#watchDisk(nowMs),
@@ -176,7 +179,7 @@ export class RaftStore {
       storeId,
       config,
       clock: env.clock,
-      leaseClock: new LeaseClock(env.clock),
+      leaseClock,
       cluster: this.cluster,
       rng,
       log,
@@ -186,7 +189,7 @@ export class RaftStore {
       claims: new Claims(),
       raft: raftSettingsOf(config, rng),
       sampling: rng.fork('sampling'),
-      pulses,
+      liveness,
       router: this.mailboxes,
       transport: biased,
       pd,
@@ -375,7 +378,7 @@ export class RaftStore {
       return;
     }
     if (message.body.type === 'pulse') {
-      this.#ctx.pulses.hear(message.from.storeId, message.body);
+      this.#ctx.liveness.hear(message.from.storeId, message.body);
       return;
     }
     const slot = this.mailboxes.replicas.get(message.regionId);
@@ -435,7 +438,7 @@ export class RaftStore {
       const { replica } = slot.fsm;
       if (
         replica.isLeader &&
-        !replica.hibernation.isAsleep &&
+        !replica.hibernation.isHibernating &&
         replica.region.peers.some((p) => p.storeId === storeId)
       ) {
         this.mailboxes.toReplica(region, { type: 'unreachable', storeId });
@@ -530,10 +533,10 @@ export class RaftStore {
   /** Asks every leader here to hand over; call repeatedly until {@link movableLeaderCount} is zero. */
   transferAllLeaders(): void {
     const slots = [...this.mailboxes.replicas.values()];
-    let awake = slots.filter(({ fsm: { replica } }) => replica.isLeader && !replica.hibernation.isAsleep).length;
+    let awake = slots.filter(({ fsm: { replica } }) => replica.isLeader && !replica.hibernation.isHibernating).length;
     for (const slot of slots) {
       const { replica } = slot.fsm;
-      if (replica.isLeader && (!replica.hibernation.isAsleep || awake++ < HANDOVERS_MAX)) {
+      if (replica.isLeader && (!replica.hibernation.isHibernating || awake++ < HANDOVERS_MAX)) {
         this.mailboxes.recall(slot);
         evacuate(replica);
         this.mailboxes.schedule(slot);

@@ -38,7 +38,7 @@ export function regionStatus(replica: Replica): RegionStatus {
     firstIndex: node.firstIndex,
     lastIndex: node.lastIndex,
     state: stateOf(replica),
-    isAsleep: replica.hibernation.isAsleep,
+    isAsleep: replica.hibernation.isHibernating,
     approximateSizeBytes: replica.size.bytes,
     approximateKeys: replica.size.keys,
     fence: replica.fence,

@@ -3,15 +3,15 @@
  * for periodic work, and while stores come and go.
  *
  * Sleepers and replicas without a leader take turns. Thousands of them have the same reason to stir when a store starts, falls
- * silent or comes back; all at once they would delay each other's heartbeats and the pulses of the store, and never come to
+ * silent or comes back; all at once they would delay each other's heartbeats and the store's own, and never come to
  * rest. A region that a client asks for does not wait for its turn.
  */
 import type { RaftstoreConfig } from '../region/config.ts';
-import { hasErrandFor } from '../region/fast-path/timers.ts';
-import type { Pulses } from '../region/hibernation/pulses.ts';
-import { hasErrand, needsNoLook } from '../region/hibernation/sleep.ts';
+import { needsPeerFsm } from '../region/fast-path/timers.ts';
+import type { StoreLiveness } from '../region/hibernation/liveness.ts';
+import { hasPendingWork, skipsPeriodicWork } from '../region/hibernation/periodic-work.ts';
 import type { HibernationView } from '../region/hibernation/state.ts';
-import { mustReportAsleep } from '../region/report/heartbeat.ts';
+import { mustReportHibernating } from '../region/report/heartbeat.ts';
 import type { Mailboxes, ReplicaSlot } from './mailboxes.ts';
 import { TickWheel } from './tick-wheel.ts';
 
@@ -33,12 +33,12 @@ export interface Chores {
 /** Of one that was left out of the regular ones. */
 const missedChores = (slot: ReplicaSlot): Chores => ({
   maintain: true,
-  report: !slot.needsNoLook || slot.fastPath !== undefined || mustReportAsleep(slot.fsm.replica),
+  report: !slot.skipsPeriodicWork || slot.fastPath !== undefined || mustReportHibernating(slot.fsm.replica),
   splitCheck: true,
 });
 
 const isWanted = ({ fastPath, fsm }: ReplicaSlot): boolean =>
-  fastPath === undefined ? hasErrand(fsm.replica) : hasErrandFor(fastPath);
+  fastPath === undefined ? hasPendingWork(fsm.replica) : needsPeerFsm(fastPath);
 
 /** As they come when all are looked at. */
 const inOrder = (slots: readonly ReplicaSlot[]): ReplicaSlot[] =>
@@ -47,7 +47,7 @@ const inOrder = (slots: readonly ReplicaSlot[]): ReplicaSlot[] =>
 export interface TicksOptions {
   readonly config: RaftstoreConfig;
   readonly mailboxes: Mailboxes;
-  readonly pulses: Pulses;
+  readonly liveness: StoreLiveness;
 }
 
 export class Ticks {
@@ -55,7 +55,7 @@ export class Ticks {
   /** In the order of their turns. Who had mail meanwhile and has to wait again keeps the place. */
   readonly #waiting: Set<ReplicaSlot> = new Set();
   readonly #wheel = new TickWheel<ReplicaSlot>();
-  /** Of the pulses, at the last tick. */
+  /** Of other stores, at the last tick. */
   #changes = 0;
   #awake = 0;
   #turns: number = TURNS_MIN;
@@ -77,20 +77,20 @@ export class Ticks {
     const { replica } = slot.fsm;
     const isAwaited =
       replica.held.count > 0 || replica.reads.pending.length > 0 || (replica.proposals.count > 0 && !replica.isLeader);
-    const { isAsleep, ticksLeft, ackTicks } = replica.hibernation;
-    const ticks = isAsleep ? ackTicks || this.#toPulse(ticksLeft) : replica.node.ticksToNextEvent();
+    const { hibernation } = replica;
+    const ticks = hibernation.isHibernating ? this.#ticksToWake(hibernation) : replica.node.ticksToNextEvent();
     slot.dueIn = isAwaited ? 1 : Math.max(1, ticks);
-    slot.seenChanges = isAsleep ? (slot.seenChanges ?? this.#options.pulses.changes) : undefined;
-    slot.needsNoLook = needsNoLook(replica);
-    slot.turn = (isAsleep && ackTicks === 0) || (replica.lead === 0 && !isAwaited) ? 'takes' : 'none';
+    slot.seenChanges = hibernation.isHibernating ? (slot.seenChanges ?? this.#options.liveness.changes) : undefined;
+    slot.skipsPeriodicWork = skipsPeriodicWork(replica);
+    slot.turn = hibernation.phase === 'hibernating' || (replica.lead === 0 && !isAwaited) ? 'takes' : 'none';
     this.#wheel.book(slot, slot.dueIn);
   }
 
   /** Does the same after the fast path, which may leave ticks owed. */
-  settleSleeper(slot: ReplicaSlot, { ticksLeft, ackTicks }: HibernationView): void {
+  settleHibernating(slot: ReplicaSlot, hibernation: HibernationView): void {
     const owed = this.takeOwed(slot);
-    slot.turn = ackTicks === 0 ? 'takes' : 'none';
-    this.#book(slot, owed, ackTicks || owed + this.#toPulse(ticksLeft - owed));
+    slot.turn = hibernation.phase === 'hibernating' ? 'takes' : 'none';
+    this.#book(slot, owed, owed + this.#ticksToWake(hibernation));
   }
 
   settleAwake(slot: ReplicaSlot, dueIn: number): void {
@@ -116,8 +116,8 @@ export class Ticks {
 
   /** @param isUrgent sleepers are asked for their errands now, not only when it is time for reports */
   tick(nowMs: number, chores: Chores, isUrgent: boolean): void {
-    const { mailboxes, pulses } = this.#options;
-    const { changes } = pulses;
+    const { mailboxes, liveness } = this.#options;
+    const { changes } = liveness;
     const hasChores = chores.maintain || chores.report || chores.splitCheck;
     const asksSleepers = chores.report || isUrgent;
     const concernsAll = hasChores || changes !== this.#changes || this.#waiting.size > 0;
@@ -126,31 +126,31 @@ export class Ticks {
     let awake = 0;
     for (const slot of concernsAll ? mailboxes.replicas.values() : inOrder(booked)) {
       const ticks = this.#uncounted(slot, 1);
-      const isAsleep = slot.seenChanges !== undefined;
+      const isHibernating = slot.seenChanges !== undefined;
       if (slot.turn === 'waits') {
         // For one without a leader time stands still: the request for a vote must not make it a rival.
-        slot.owedTicks += isAsleep ? ticks : 0;
+        slot.owedTicks += isHibernating ? ticks : 0;
         continue;
       }
       slot.owedTicks += ticks;
-      const isDue = slot.owedTicks >= slot.dueIn || (isAsleep && slot.seenChanges !== changes);
+      const isDue = slot.owedTicks >= slot.dueIn || (isHibernating && slot.seenChanges !== changes);
       if (!isDue) {
         this.#wheel.book(slot, slot.dueIn - slot.owedTicks);
       }
       if (slot.turn === 'none') {
         awake++;
-        if (isDue || (slot.fastPath !== undefined && slot.needsNoLook ? chores.report : hasChores)) {
+        if (isDue || (slot.fastPath !== undefined && slot.skipsPeriodicWork ? chores.report : hasChores)) {
           this.#post(slot, chores);
         }
-      } else if (isDue || (asksSleepers && slot.needsNoLook && isWanted(slot))) {
+      } else if (isDue || (asksSleepers && slot.skipsPeriodicWork && isWanted(slot))) {
         if (turns-- > 0) {
-          this.#giveTurn(slot, slot.needsNoLook ? missedChores(slot) : chores);
+          this.#giveTurn(slot, slot.skipsPeriodicWork ? missedChores(slot) : chores);
         } else {
           slot.owedTicks--;
           slot.turn = 'waits';
           this.#waiting.add(slot);
         }
-      } else if (hasChores && !slot.needsNoLook) {
+      } else if (hasChores && !slot.skipsPeriodicWork) {
         this.#post(slot, chores);
       }
     }
@@ -213,8 +213,9 @@ export class Ticks {
     this.#options.mailboxes.schedule(slot);
   }
 
-  /** Sleeps end together, with a tick that sends pulses anyway: a frame costs more than the messages in it. */
-  #toPulse(ticks: number): number {
+  /** Sleeps end together, with a tick that sends the store's heartbeats anyway: a frame costs more than the messages in it. */
+  #ticksToWake({ wakeAt }: HibernationView): number {
+    const ticks = wakeAt - this.#options.liveness.now;
     const { heartbeatTicks, electionTicks } = this.#options.config;
     const step = electionTicks - (electionTicks % heartbeatTicks);
     const grid = ticks > 10 * step ? step : 1;

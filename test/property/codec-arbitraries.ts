@@ -134,7 +134,24 @@ const body: fc.Arbitrary<PeerMessageBody> = fc.oneof(
   fc.record({ type: fc.constant('want-rollback-merge' as const), commit: safeInt }),
   fc.record({ type: fc.constant('wake-up' as const) }),
   fc.record({ type: fc.constant('sleep' as const), term: safeInt, index: safeInt, life: safeInt }),
-  fc.record({ type: fc.constant('pulse' as const), life: safeInt, asks: fc.boolean(), dozes: fc.boolean() }),
+  fc.record({
+    type: fc.constant('pulse' as const),
+    life: safeInt,
+    asks: fc.boolean(),
+    dozes: fc.boolean(),
+    sentAtMs: safeInt,
+    support: fc.option(
+      fc.record({
+        heardLife: fc.integer({ min: 1 }),
+        heardSentAtMs: safeInt,
+        fromVersion: safeInt,
+        toVersion: safeInt,
+        changes: fc.array(fc.record({ regionId: safeInt, term: safeInt }), { maxLength: 3 }),
+        knownVersion: safeInt,
+      }),
+      { nil: undefined },
+    ),
+  }),
   fc.record(
     {
       type: fc.constant('hash-report' as const),

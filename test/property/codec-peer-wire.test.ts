@@ -69,7 +69,10 @@ function wireBody({ body }: PeerMessage): NonNullable<RaftEnvelope['body']> {
     case 'sleep':
       return { $case: 'sleep', value: { term: body.term, index: body.index, life: body.life } };
     case 'pulse':
-      return { $case: 'pulse', value: { life: body.life, asks: body.asks, dozes: body.dozes } };
+      return {
+        $case: 'pulse',
+        value: { life: body.life, asks: body.asks, dozes: body.dozes, sentAtMs: body.sentAtMs, support: body.support },
+      };
     case 'hash-report':
       return { $case: 'hashReport', value: { index: body.index, hash: body.hash, ...body.read } };
   }

@@ -223,19 +223,26 @@ describe('regions that nap behind a write', () => {
     },
   );
 
-  scenario('wake for every write beside a store of an earlier release', { ...SLEEPY, isExact: true }, async (s) => {
-    const store = s.cluster.store(1);
-    const receive = store.receive.bind(store);
-    store.receive = (message) => {
-      const { from, body } = message;
-      receive(from.storeId === 3 && body.type === 'pulse' ? { ...message, body: { ...body, dozes: false } } : message);
-    };
-    await napping(s);
-    const sent = s.capture(({ to, body }) => to.storeId === 3 && body.type === 'sleep');
-    await s.put('c', '1');
-    await asleep(s);
-    expect(sent).toHaveLength(1);
-  });
+  scenario(
+    'stay awake beside a store whose followers wake for every write',
+    { ...SLEEPY, isExact: true },
+    async (s) => {
+      const store = s.cluster.store(1);
+      const receive = store.receive.bind(store);
+      store.receive = (message) => {
+        const { from, body } = message;
+        receive(
+          from.storeId === 3 && body.type === 'pulse' ? { ...message, body: { ...body, dozes: false } } : message,
+        );
+      };
+      const sent = s.capture(({ body }) => body.type === 'sleep');
+      await s.cluster.advance(3_000);
+      await s.put('c', '1');
+      await s.cluster.advance(3_000);
+      expect(sent).toEqual([]);
+      expect(await s.cluster.valueOn(3, 'c')).toBe('1');
+    },
+  );
 
   scenario(
     'keep the promise that a write gives, although the pulses ended before it',
@@ -247,6 +254,8 @@ describe('regions that nap behind a write', () => {
       s.cluster.drop(({ from, body }) => from.storeId === 1 && body.type === 'pulse');
       await s.cluster.advance((electionTicks - 4) * tickMs);
       await s.put('c', '1');
+      // A quorum has the entry by now, and in a moment the other follower has it, too.
+      await s.cluster.advance(5);
       s.cluster.isolate(1);
       await s.cluster.advance(leaderLeaseMs - tickMs);
       expect([2, 3].map((store) => s.status(store, 1))).toMatchObject([

@@ -220,6 +220,8 @@ describe.each([false, true])('hibernating followers, with the fast path: %s', (h
           await s.cluster.advance(electionTicks * tickMs);
           s.cluster.drop(({ from, body }) => from.storeId === 1 && body.type === 'pulse');
           await s.cluster.advance(silentTicks * tickMs);
+          // Only a read that asks a quorum renews the lease.
+          s.cluster.bias = { fires: (name) => name === 'bias::skip-lease' };
           const untilMs = s.cluster.scheduler.nowMs + leaderLeaseMs;
           await (renewal === 'write' ? s.put('c', String(silentTicks)) : s.cluster.mustGet('a'));
           // A quorum has the message by now, and in a moment the other follower has it, too.

@@ -28,6 +28,7 @@ export const PROFILES = [
   'maintenance',
   'history',
   'idle',
+  'leases',
   'deputies',
   'storage',
   'sweep',
@@ -542,6 +543,32 @@ const SPECS: Readonly<Record<Exclude<ProfileName, 'sweep'>, ProfileSpec>> = {
     stores: [3, 3, 4, 5],
     always: ['split', 'merge', 'crash', 'isolate'],
   },
+  // Mostly reads of hibernating regions, so that faults hit leases that rest on the heartbeats of stores.
+  leases: {
+    weights: {
+      transfer: 5,
+      split: 3,
+      merge: 4,
+      move: 2,
+      stall: 5,
+      suspend: 3,
+      'clock-rate': 5,
+      'wall-jump': 1,
+      isolate: 4,
+      'one-way': 5,
+      crash: 3,
+      'restart-voter': 2,
+      clog: 2,
+      'drop-class': 2,
+      'old-mail': 2,
+      'hold-apply': 1,
+      depose: 2,
+    },
+    meanActionMs: [400, 1_200],
+    durationMs: 14_000,
+    stores: [3, 3, 4, 5],
+    always: ['one-way', 'stall', 'clock-rate', 'transfer', 'merge'],
+  },
   // Mostly plain puts, for sleepers and for regions that are awake: faults meet deputies with entries under way.
   deputies: {
     weights: { ...REGION_WORK, ...MACHINE_FAULTS, ...NETWORK_FAULTS, ...SCHEDULING, depose: 3, lag: 1, 'disk-slow': 2 },
@@ -650,6 +677,10 @@ export function drawCase(profile: Exclude<ProfileName, 'sweep'>, seed: number): 
       return withUpkeep(simCase, rng.fork('upkeep'));
     case 'idle':
       return { ...simCase, config: withSleep(config, rng.fork('sleep')) };
+    case 'leases': {
+      const reading = { ...simCase, config: withStoreLeases(config, rng.fork('leases')) };
+      return seed % 5 === 0 ? withUpkeep(reading, rng.fork('upkeep')) : reading;
+    }
     case 'deputies':
       return { ...simCase, config: withDeputies(config, rng.fork('deputies')) };
     case 'storage':
@@ -804,6 +835,20 @@ function withSleep(config: SimConfig, rng: Rng): SimConfig {
     consistencyCheckMs: rng.pick([0, 3_000]),
     regionsMax: 8,
     splitAtStart: 4,
+  };
+}
+
+function withStoreLeases(config: SimConfig, rng: Rng): SimConfig {
+  return {
+    ...withSleep(config, rng),
+    thinkMs: rng.pick([40, 100]),
+    reads: rng.pick([0.9, 0.99]),
+    leaderReadShare: rng.pick([0.97, 1]),
+    plainShare: rng.pick([0, 0.9]),
+    leaderLeaseMs: 800,
+    logGcThreshold: 20,
+    logGcCountLimit: 500,
+    lossChance: rng.pick([0, 0, 0.02, 0.1]),
   };
 }
 

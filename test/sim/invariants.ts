@@ -11,7 +11,7 @@
  *   R4   only what a quorum has is committed         N1   nobody hears a store that is cut off
  *   R5   positions only go forward                   T1   revisions of a key only grow
  *   R6   first ≤ applied ≤ committed ≤ last          C1   clients keep the newest view of a region
- *   R7   replicas hold what their log makes of them
+ *   R7   replicas hold what their log makes of them  L3   a store extends only promises that followers keep
  *
  *   G1   a descriptor is one that the log made       G6   ids are used once
  *   G2   regions are born only of others             G7   a merge ends as it was prepared, once

@@ -30,6 +30,7 @@ const RUNS: readonly (readonly [profile: string, seeds: number])[] = [
   ['maintenance', 20],
   ['history', 20],
   ['idle', 15],
+  ['leases', 12],
   ['deputies', 20],
   ['storage', 30],
   ['full', 4],
@@ -65,6 +66,7 @@ describe('random histories', () => {
       for (const name of [
         ...(profile === 'lossy' || profile === 'disaster' ? ['refused-damaged', 'refused-rolled-back'] : ['split']),
         ...(profile === 'idle' ? ['sleep', 'wake-up'] : []),
+        ...(profile === 'leases' ? ['reads under store leases'] : []),
         ...(profile === 'deputies' ? ['sleep', 'bias::relieve-deputy'] : []),
         'status',
         'replicas',

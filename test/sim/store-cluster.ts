@@ -174,7 +174,7 @@ export class StoreCluster {
   /** How often the run passed each failpoint. */
   readonly hits: Map<string, { times: number }> = new Map();
   /** Which sites of `region/bias.ts` bend choices, and how often; undefined: none. */
-  bias: Bias | undefined;
+  bias: Pick<Bias, 'fires'> | undefined;
   /** Processes that died at a failpoint. */
   pointCrashes = 0;
   /** The latest report of each region that the placement service knows. */

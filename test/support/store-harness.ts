@@ -3,7 +3,7 @@
  * message to the outside recorded. Tests decide when rounds happen and at which write the machine dies.
  */
 import { raftSettingsOf } from '../../src/region/log/settings.ts';
-import { Pulses } from '../../src/region/hibernation/pulses.ts';
+import { StoreLiveness } from '../../src/region/hibernation/liveness.ts';
 import { Claims } from '../../src/region/split/claims.ts';
 import { LeaseClock } from '../../src/raft/lease.ts';
 import { utf8 } from '../../src/base/bytes.ts';
@@ -226,7 +226,14 @@ export class StoreHarness implements Router {
       claims: new Claims(),
       raft: raftSettingsOf(env.config, createRng(3)),
       sampling: createRng(4),
-      pulses: new Pulses({ storeId: STORE, config: env.config, rng: createRng(2), regions: () => 1, send: () => {} }),
+      liveness: new StoreLiveness({
+        storeId: STORE,
+        incarnation: 1,
+        config: env.config,
+        leaseClock: { nowMs: () => 0 },
+        regions: () => 1,
+        send: () => {},
+      }),
       transport: { send: () => {}, sendSnapshot: () => {}, flush: () => {} },
       pd: {
         regionHeartbeat: () => {},

@@ -31,7 +31,7 @@ import type { ApplierState } from '../apply/apply-fsm.ts';
 import type { HistoryTail } from '../changes/read.ts';
 import type { Recording } from '../changes/recorder.ts';
 import type { StoreContext } from '../context.ts';
-import { roomToGrow } from '../hibernation/sleep.ts';
+import { growthBudget } from '../hibernation/periodic-work.ts';
 import type { HibernationView } from '../hibernation/state.ts';
 import { putEntry, putRaftState } from '../log/storage.ts';
 import type { ReadRequest, ReplicaMsg } from '../messages.ts';
@@ -111,7 +111,7 @@ export class FastPath {
   /** The constructor does not change the replica. */
   constructor(replica: Replica, leader: Peer, pending: readonly PendingEntry[], applier: ApplierState) {
     const { node, region, peer, isLeader } = replica;
-    const budget = roomToGrow(replica);
+    const budget = growthBudget(replica);
     this.ctx = replica.ctx;
     this.replica = replica;
     this.regionId = replica.regionId;

@@ -1,6 +1,6 @@
 /** The fast path on a follower: it stores entries that continue the log, and acknowledges them when they are durable. */
 import type { WriteBatch } from '../../env/engine.ts';
-import { followerDozes } from '../hibernation/doze.ts';
+import { acceptsAppends } from '../hibernation/hibernation.ts';
 import type { ReplicaMsg } from '../messages.ts';
 import { type FastPath, receivedEntry } from './fast-path.ts';
 import { bytesAvailable } from './limits.ts';
@@ -18,10 +18,7 @@ export function followerAccepts(path: FastPath, messages: readonly ReplicaMsg[])
     }
     last += message.entries.length;
   }
-  const { hibernation, ctx, regionId, leader } = path;
-  return (
-    bytesAvailable(path) >= 0 && (!hibernation.isAsleep || followerDozes(hibernation, ctx, regionId, leader.storeId))
-  );
+  return bytesAvailable(path) >= 0 && (!path.hibernation.isHibernating || acceptsAppends(path));
 }
 
 /** Handles accepted messages. */

@@ -4,7 +4,6 @@ import type { Stamp } from '../../codec/command.ts';
 import { encodeRaftCommand } from '../../codec/raft-records.ts';
 import type { WriteBatch } from '../../env/engine.ts';
 import { headerObstacle } from '../admission.ts';
-import { leadersDoze } from '../hibernation/doze.ts';
 import type { EntryOutcome, ReadRequest, ReplicaMsg, WriteRequest } from '../messages.ts';
 import { readObstacle } from '../read/admit.ts';
 import { writeObstacle } from '../write/admit.ts';
@@ -59,12 +58,9 @@ export function leaderAccepts(path: FastPath, messages: readonly ReplicaMsg[], n
       bytes += opsBytes(msg.request.ops);
     }
   }
-  const { ctx } = path;
   return (
-    operations === 0 ||
-    (operations <= ctx.config.proposalBatchOpsMax &&
-      bytes <= bytesAvailable(path) &&
-      (!path.hibernation.isAsleep || (leadersDoze(ctx) && now.monoMs < path.reportDueMs)))
+    (operations === 0 || (operations <= path.ctx.config.proposalBatchOpsMax && bytes <= bytesAvailable(path))) &&
+    (!path.hibernation.isHibernating || now.monoMs < path.reportDueMs)
   );
 }
 

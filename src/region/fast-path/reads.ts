@@ -1,6 +1,7 @@
 /** Lease reads on the fast path. A read is answered immediately, or when the committed writes that it must see are on the disk. */
 import { equalBytes } from '../../base/bytes.ts';
 import { withItem, withoutFirst } from '../../base/short-list.ts';
+import { hasStoreLease } from '../hibernation/lease.ts';
 import type { ReadRequest } from '../messages.ts';
 import type { FastPath, PendingEntry, Unwritten } from './fast-path.ts';
 
@@ -10,7 +11,9 @@ const KEYS_COMPARED_MAX = 16;
 
 /** Returns whether this file can serve a read now. Whether the read is allowed is decided in `../read/admit.ts`. */
 export function canServeRead(path: FastPath, leaseNowMs: number): boolean {
-  return path.lease.isValid(leaseNowMs) && path.reads.length < WAITING_READS_MAX;
+  return (
+    (path.lease.isValid(leaseNowMs) || hasStoreLease(path.replica, leaseNowMs)) && path.reads.length < WAITING_READS_MAX
+  );
 }
 
 const isInTheWay = (unwritten: Unwritten | undefined, { isPointRead, keys }: ReadRequest): unwritten is Unwritten =>

@@ -3,51 +3,46 @@
  * causes a hand-over, and the peer FSM then receives the ticks since the last write.
  *
  * While the region is awake, an entry replaces a heartbeat if all followers have acknowledged the entry that replaced the previous
- * one. While it hibernates, an entry restarts the hibernation, as in `../hibernation/doze.ts`.
+ * one. While it hibernates, an entry causes the same transitions as in the peer FSM (`../hibernation/hibernation.ts`).
  */
-import { noteAllAnswered, noteFollowerAppend, noteLeaderAppend } from '../hibernation/fast-path.ts';
-import { hasErrand } from '../hibernation/sleep.ts';
+import { extendHibernation, finishReplicating, noteLogWritten, startReplicating } from '../hibernation/hibernation.ts';
+import { hasPendingWork } from '../hibernation/periodic-work.ts';
 import { areReportsSparse, isNotable } from '../report/heartbeat.ts';
 import type { FastPath } from './fast-path.ts';
 
 /**
  * Call this after an append.
- * @param ticks the ticks that the replica has not received yet
- * @returns whether the timers were restarted, so that the replica never needs those ticks
+ * @returns whether the timers were restarted, so that the replica never needs the ticks that it has not received yet
  */
-export function restartTimers(path: FastPath, ticks: number, nowMs: number): boolean {
-  const { ctx, hibernation, raft } = path;
+export function restartTimers(path: FastPath, nowMs: number): boolean {
+  const { hibernation, raft } = path;
   const isAnswered = !raft.isLeader || raft.matchedByAll >= path.awaited;
-  if (!hibernation.isAsleep && !isAnswered) {
-    return false;
-  }
-  if (!raft.isLeader) {
-    noteFollowerAppend(path, ticks, path.leader.storeId);
-    return true;
-  }
-  if (isAnswered) {
+  noteLogWritten(path);
+  if (raft.isLeader && isAnswered) {
     path.awaited = raft.last;
     path.awaitedFromMs = Math.floor(nowMs);
   }
-  if (hibernation.isAsleep) {
-    for (const { storeId } of path.followers) {
-      ctx.pulses.need(storeId);
-    }
+  if (!hibernation.isHibernating) {
+    return isAnswered;
   }
-  noteLeaderAppend(path, ticks, raft.last, isAnswered);
+  if (!raft.isLeader) {
+    extendHibernation(path);
+  } else if (isAnswered || hibernation.phase === 'hibernating') {
+    startReplicating(path);
+  }
   return true;
 }
 
-/** Call this after a local sync or an AppResp. It cancels the wake-up timer once every replica has the last entry. */
+/** Call this after a local sync or an AppResp. */
 export function noteAnswers(path: FastPath): void {
-  if (path.hibernation.ackTicks > 0 && path.raft.matchedByAll === path.raft.last) {
-    noteAllAnswered(path);
+  if (path.hibernation.phase === 'replicating' && path.raft.matchedByAll === path.raft.last) {
+    finishReplicating(path);
   }
 }
 
 /** Returns whether a hibernating region needs its peer FSM when reports are due. */
-export const hasErrandFor = (path: FastPath): boolean =>
-  path.raft.isLeader && (!areReportsSparse(path.ctx) || isNotable(path.ctx, path) || hasErrand(path.replica));
+export const needsPeerFsm = (path: FastPath): boolean =>
+  path.raft.isLeader && (!areReportsSparse(path.ctx) || isNotable(path.ctx, path) || hasPendingWork(path.replica));
 
 /** Returns after how many ticks the timers of a region that is awake expire. */
 export const ticksAwake = ({ raft, ctx: { config } }: FastPath): number =>

@@ -1,37 +1,45 @@
-/** Whether a replica sleeps, and on what its sleep rests. */
+/** The phase of a replica in the state machine of `hibernation.ts`. All times are ticks of the store (`StoreLiveness.now`). */
+
+/** Only a leader can be `replicating`: it hibernates, and waits until all replicas have stored a write. */
+export type Phase = 'awake' | 'hibernating' | 'replicating';
 
 /** What other subjects may see. */
 export interface HibernationView {
-  readonly isAsleep: boolean;
-  /** Of a sleeper: ticks until it wakes by itself. */
-  readonly ticksLeft: number;
-  /** Of a sleeping leader: ticks that its last write has left to reach all replicas; 0 when it has. */
-  readonly ackTicks: number;
-  /** Of the process that led a follower when it fell asleep. */
-  readonly leaderLife: number;
+  readonly phase: Phase;
+  /** True in both phases in which the Raft core gets no ticks. */
+  readonly isHibernating: boolean;
+  /** When the replica wakes automatically, unless it is awake. */
+  readonly wakeAt: number;
+  /** When its log was last written. */
+  readonly writtenAt: number;
+  /** When it last had work other than reads, writes and periodic work. */
+  readonly disturbedAt: number;
+  /** On a hibernating follower: the store of the leader, and the incarnation of that store. */
+  readonly leaderStore: number;
+  readonly leaderIncarnation: number;
 }
 
 export class Hibernation implements HibernationView {
-  isAsleep = false;
-  ticksLeft = 0;
-  ackTicks = 0;
-  /** It has had mail of a write in this round, and slept on. */
-  isDozing = false;
-  /** Ticks since anything but heartbeats and periodic work happened. */
-  idleTicks = 0;
-  /** Ticks since anything but plain writes happened that may have left something to do for periodic work. */
-  unchangedTicks = 0;
-  /** Ticks that the Raft core was not told of. */
-  sleptTicks = 0;
-  /** `Pulses.changes` when it fell asleep. */
+  phase: Phase = 'awake';
+  /** When the replica last woke or began to hibernate. A hibernating follower restarts it with every append of its leader. */
+  since: number;
+  wakeAt = 0;
+  writtenAt: number;
+  disturbedAt: number;
+  leaderStore = 0;
+  leaderIncarnation = 0;
+  /** On a hibernating leader: `StoreLiveness.changes` when it began to hibernate. */
   changes = 0;
-  leaderLife = 0;
-  /** Ticks since there was mail about anything but requests of clients and periodic work. */
-  everydayTicks = 0;
-  /** End of the log when it fell asleep last, as leader. */
-  sleptAtIndex = 0;
-  /** Ticks behind a nap that the Raft core need not hear of. */
-  graceTicks = 0;
+
+  constructor(now: number) {
+    this.since = now;
+    this.writtenAt = now;
+    this.disturbedAt = now;
+  }
+
+  get isHibernating(): boolean {
+    return this.phase !== 'awake';
+  }
 }
 
 /** The state to write to; for this folder alone. */

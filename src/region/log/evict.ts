@@ -12,5 +12,5 @@ export function evictCache(replica: Replica): void {
   const isFull = storage.cache.bytes * ctx.meta.regions.size > ctx.config.entryCacheMaxBytes;
   const needless = Math.min(replica.appliedIndex, node.stableIndex, isFull ? Infinity : node.matchedByAll);
   // A busy core still asks for the term of that one.
-  storage.cache.evictTo(replica.hibernation.isAsleep ? needless : needless - 1);
+  storage.cache.evictTo(replica.hibernation.isHibernating ? needless : needless - 1);
 }

@@ -4,7 +4,7 @@ import type { Peer } from '../../meta/region.ts';
 import { newMessage } from '../../raft/message.ts';
 import { MsgType } from '../../raft/types.ts';
 import type { AdminRefusal, AdminRequest } from '../messages.ts';
-import { wake } from '../hibernation/sleep.ts';
+import { disturb } from '../hibernation/hibernation.ts';
 import { refusedTransfer } from '../maintenance/gate.ts';
 import type { Replica } from '../replica.ts';
 import { adminRefused, notLeader } from '../refusal.ts';
@@ -133,7 +133,7 @@ export function evacuate(replica: Replica, except: ReadonlySet<number> = replica
   if (!replica.isLeader || !replica.isActive || replica.node.leadTransferee !== 0) {
     return;
   }
-  wake(replica);
+  disturb(replica);
   const { node, ctx } = replica;
   const failed = replica.transfers?.lastFailed(node.term) ?? 0;
   const successor = successorOf(replica, new Set([...except, failed])) ?? successorOf(replica, except);
@@ -152,7 +152,7 @@ export function abandonLead(replica: Replica): void {
   if (!replica.mayPropose || !replica.isActive) {
     return;
   }
-  wake(replica);
+  disturb(replica);
   replica.lease.forbid(replica.node.term);
   const successor = successorOf(replica, replica.consistency.divergent);
   const peer = successor === undefined ? undefined : replica.findPeer(successor);

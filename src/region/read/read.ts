@@ -18,6 +18,7 @@ import { isBiased } from '../bias.ts';
 import type { ReadRequest } from '../messages.ts';
 import { epochNotMatchOf, notLeader, readIndexNotReady, staleCommand } from '../refusal.ts';
 import { fencedError } from '../consistency/fence.ts';
+import { hasStoreLease } from '../hibernation/lease.ts';
 import { countKeysRead } from '../report/heartbeat.ts';
 import type { Replica } from '../replica.ts';
 import { headerObstacle } from '../admission.ts';
@@ -35,7 +36,9 @@ const READ_INDEX_REPEAT_HEARTBEATS = 2;
  * leaders before it answered.
  */
 export const mayUseLease = (replica: Replica, leaseNowMs: number): boolean =>
-  replica.isLeader && replica.node.appliedInTerm() && replica.lease.isValid(leaseNowMs);
+  replica.isLeader &&
+  replica.node.appliedInTerm() &&
+  (replica.lease.isValid(leaseNowMs) || hasStoreLease(replica, leaseNowMs));
 
 /** Serves a read now if the lease allows it, and otherwise queues it for the read index of this round. */
 export function addRead(replica: Replica, request: ReadRequest, wasHeld: boolean): void {
@@ -47,7 +50,7 @@ export function addRead(replica: Replica, request: ReadRequest, wasHeld: boolean
     waitOrRefuse(replica, { type: 'read', request }, obstacle, wasHeld);
     return;
   }
-  if (request.isPatient === true && replica.hibernation.isAsleep) {
+  if (request.isPatient === true && replica.hibernation.isHibernating) {
     request.respond({ type: 'ok', region: replica.region });
     return;
   }
@@ -62,7 +65,9 @@ export function addRead(replica: Replica, request: ReadRequest, wasHeld: boolean
     }
     noteRead(replica, request);
     request.respond({ type: 'ok', region: replica.region });
-    maybeRenew(replica, leaseNowMs);
+    if (!replica.hibernation.isHibernating) {
+      maybeRenew(replica, leaseNowMs);
+    }
     return;
   }
   const reads = readsOf(replica);

@@ -157,14 +157,14 @@ export function reportOverdueAtMs(replica: Replica): number {
   return report.lastMs + dueMs + pdHeartbeatMs;
 }
 
-/** A napper that is written while it waits for its turn to report loses that turn. */
+/** A hibernating leader that gets a request while it waits for its turn to report loses that turn. */
 export function makeUpForReport(replica: Replica): void {
   if (replica.ctx.clock.monoMs() >= reportOverdueAtMs(replica)) {
     askForReport(replica);
   }
 }
 
-export function mustReportAsleep(replica: Replica): boolean {
+export function mustReportHibernating(replica: Replica): boolean {
   if (!replica.isLeader) {
     return false;
   }

@@ -68,6 +68,17 @@ export class LoadWatch {
     this.#bytes += bytes;
   }
 
+  /** Returns whether the region is hot, or has had half of the traffic that would make it hot in one interval. */
+  mayBeHot(intervalMs: number): boolean {
+    const { loadSplitQps, loadSplitFlowBytes } = this.#limits;
+    const seconds = intervalMs / 2000;
+    return (
+      this.#hotSinceMs !== undefined ||
+      (loadSplitQps > 0 && this.#keys > loadSplitQps * seconds) ||
+      (loadSplitFlowBytes > 0 && this.#bytes > loadSplitFlowBytes * seconds)
+    );
+  }
+
   #sample(key: Uint8Array, end: Uint8Array | undefined): void {
     const { loadSplitQps, loadSplitDetectMs } = this.#limits;
     const expected = (Math.max(loadSplitQps, SAMPLES_MAX) * loadSplitDetectMs) / 1000;

@@ -225,7 +225,8 @@ export class ClientOracle {
     const state = regionStateOn(view, region.id)?.state;
     // Apply writes the tombstone of a member that a change removed before the replica hears of it. Its data is there
     // until the replica's own end is written, and so it may be in the event in which it hears of it.
-    const life = machine.store.inspect().replicas.get(region.id)?.fsm.replica.ending.life.type;
+    const replica = machine.store.inspect().replicas.get(region.id)?.fsm.replica;
+    const life = replica?.ending.life.type;
     const isLeaving = state === 'tombstone' && life !== undefined && life !== 'destroying' && life !== 'dead';
     if (!isLeaving && (state === 'applying' || state === 'tombstone' || state === undefined)) {
       violated('I21', `a read is served from ${where}, which is ${state ?? 'unknown'} on disk`);
@@ -242,6 +243,13 @@ export class ClientOracle {
       this.#shown.set(region.id, Math.max(applied, this.#shown.get(region.id) ?? 0));
     }
     this.#tally.add('served reads');
+    if (
+      replica?.isLeader &&
+      replica.hibernation.isHibernating &&
+      !replica.lease.isValid(replica.ctx.leaseClock.nowMs())
+    ) {
+      this.#tally.add('reads under store leases');
+    }
   }
 
   endGet(ticket: ReadTicket, key: string, value: string | undefined): void {

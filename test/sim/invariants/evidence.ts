@@ -11,6 +11,7 @@ import { type ConfState, type Message, MsgType } from '../../../src/raft/types.t
 import type { Replica } from '../../../src/region/replica.ts';
 import { DurableState, raftStateOn } from './durable.ts';
 import { hasQuorum, type ObservedMachine, type Tally, textOf, violated } from './observed.ts';
+import { type ExtendedPromise, StorePromises } from './store-promises.ts';
 
 /** Slowest clock that leases must bear, as a share of true time. */
 const RATE_MIN = 0.95;
@@ -51,6 +52,8 @@ interface RegionEvidence {
   readonly handedOver: Set<number>;
   /** `term/leader/voter` → when. */
   readonly answers: Map<string, Answer>;
+  /** The same for promises in the heartbeats of stores. They give a lease, but confirm no read index. */
+  readonly promises: Map<string, Answer>;
   readonly heard: Map<number, Support>;
   readonly supports: Map<number, Support>;
   readonly questions: Map<string, Question>;
@@ -83,6 +86,7 @@ export class Evidence {
   readonly #machines: () => readonly ObservedMachine[];
   readonly #acknowledged: (region: number) => number;
   readonly #tally: Tally;
+  readonly #storePromises: StorePromises;
   /** False if clocks are worse than leases bear. */
   checksTimes = true;
 
@@ -97,6 +101,7 @@ export class Evidence {
     this.#machines = machines;
     this.#acknowledged = acknowledged;
     this.#tally = tally;
+    this.#storePromises = new StorePromises(machine, tally);
   }
 
   #of(region: number): RegionEvidence {
@@ -107,6 +112,7 @@ export class Evidence {
         transfers: new Set(),
         handedOver: new Set(),
         answers: new Map(),
+        promises: new Map(),
         heard: new Map(),
         supports: new Map(),
         questions: new Map(),
@@ -121,6 +127,9 @@ export class Evidence {
   // ------------------------------------------------------------------------------------------ messages
 
   onReceive({ regionId, from, to, body }: PeerMessage, store: number): void {
+    if (body.type === 'pulse') {
+      this.#storePromises.onReceive(from.storeId, store, body);
+    }
     if (body.type !== 'raft') {
       return;
     }
@@ -152,6 +161,11 @@ export class Evidence {
   }
 
   onSend(message: PeerMessage, store: number): void {
+    if (message.body.type === 'pulse') {
+      for (const promise of this.#storePromises.onSend(store, message.to.storeId, message.body)) {
+        this.#onPromise(promise, store);
+      }
+    }
     if (message.body.type !== 'raft') {
       return;
     }
@@ -290,6 +304,17 @@ export class Evidence {
     }
   }
 
+  #onPromise({ region, term, leader, follower, askedAt, heardMs }: ExtendedPromise, store: number): void {
+    const { promises, supports } = this.#of(region);
+    const key = `${term}/${leader}/${follower}`;
+    if (askedAt.nowMs > (promises.get(key)?.nowMs ?? Number.NEGATIVE_INFINITY)) {
+      promises.set(key, askedAt);
+    }
+    if (heardMs > (supports.get(follower)?.heardMs ?? Number.NEGATIVE_INFINITY)) {
+      supports.set(follower, { leader, term, heardMs, incarnation: this.#machine(store)?.incarnation ?? 0 });
+    }
+  }
+
   /**
    * L2: who would answer from its lease has answers of a quorum that are not older than a lease, and has not asked
    * anybody to take over.
@@ -306,9 +331,11 @@ export class Evidence {
       violated('L2', `${where} would answer a read and has asked another one to take over`);
     }
     const longestMs = ctx.config.leaderLeaseMs / RATE_MIN + ROUNDING_MS;
+    const isRecent = (answer: Answer | undefined): boolean =>
+      answer !== undefined && now.awakeMs - answer.awakeMs <= longestMs;
     const answered = (id: number): boolean => {
-      const answer = evidence.answers.get(`${node.term}/${replica.peer.id}/${id}`);
-      return id === replica.peer.id || (answer !== undefined && now.awakeMs - answer.awakeMs <= longestMs);
+      const key = `${node.term}/${replica.peer.id}/${id}`;
+      return id === replica.peer.id || isRecent(evidence.answers.get(key)) || isRecent(evidence.promises.get(key));
     };
     if (!confs.some((conf) => hasQuorum(conf.voters, conf.votersOutgoing, answered))) {
       violated(

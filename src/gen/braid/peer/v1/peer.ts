@@ -111,6 +111,30 @@ export interface Pulse {
   asks: boolean;
   /** Its followers sleep on when entries come, or say that they have woken. */
   dozes: boolean;
+  /** The time on the sender's lease clock. Only the sender interprets it, when it comes back in Support. */
+  sentAtMs: number;
+  support?: Support | undefined;
+}
+
+/**
+ * Each follower on the sender that has given a promise neither votes nor campaigns for an election timeout after the
+ * sender received the pulse that is named here.
+ */
+export interface Support {
+  heardLife: number;
+  heardSentAtMs: number;
+  /** The sender numbers the changes of its promises. These are the changes after from_version, up to to_version. */
+  fromVersion: number;
+  toVersion: number;
+  changes: PromiseChange[];
+  /** The version of the receiver's promises that the sender knows. */
+  knownVersion: number;
+}
+
+export interface PromiseChange {
+  regionId: number;
+  /** The term of the leader that gets the promise. 0 withdraws the promise. */
+  term: number;
 }
 
 export interface Entry {
@@ -1062,7 +1086,7 @@ export const Sleep: MessageFns<Sleep> = {
 };
 
 function createBasePulse(): Pulse {
-  return { life: 0, asks: false, dozes: false };
+  return { life: 0, asks: false, dozes: false, sentAtMs: 0, support: undefined };
 }
 
 export const Pulse: MessageFns<Pulse> = {
@@ -1075,6 +1099,12 @@ export const Pulse: MessageFns<Pulse> = {
     }
     if (message.dozes !== false) {
       writer.uint32(24).bool(message.dozes);
+    }
+    if (message.sentAtMs !== 0) {
+      writer.uint32(32).uint64(message.sentAtMs);
+    }
+    if (message.support !== undefined) {
+      Support.encode(message.support, writer.uint32(42).fork()).join();
     }
     return writer;
   },
@@ -1116,6 +1146,22 @@ export const Pulse: MessageFns<Pulse> = {
             message.dozes = reader.bool();
             continue;
           }
+          case 4: {
+            if (tag !== 32) {
+              break;
+            }
+
+            message.sentAtMs = longToNumber(reader.uint64());
+            continue;
+          }
+          case 5: {
+            if (tag !== 42) {
+              break;
+            }
+
+            message.support = Support.decode(reader, reader.uint32());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -1136,6 +1182,192 @@ export const Pulse: MessageFns<Pulse> = {
     message.life = object.life ?? 0;
     message.asks = object.asks ?? false;
     message.dozes = object.dozes ?? false;
+    message.sentAtMs = object.sentAtMs ?? 0;
+    message.support = (object.support !== undefined && object.support !== null)
+      ? Support.fromPartial(object.support)
+      : undefined;
+    return message;
+  },
+};
+
+function createBaseSupport(): Support {
+  return { heardLife: 0, heardSentAtMs: 0, fromVersion: 0, toVersion: 0, changes: [], knownVersion: 0 };
+}
+
+export const Support: MessageFns<Support> = {
+  encode(message: Support, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.heardLife !== 0) {
+      writer.uint32(8).uint64(message.heardLife);
+    }
+    if (message.heardSentAtMs !== 0) {
+      writer.uint32(16).uint64(message.heardSentAtMs);
+    }
+    if (message.fromVersion !== 0) {
+      writer.uint32(24).uint64(message.fromVersion);
+    }
+    if (message.toVersion !== 0) {
+      writer.uint32(32).uint64(message.toVersion);
+    }
+    for (const v of message.changes) {
+      PromiseChange.encode(v!, writer.uint32(42).fork()).join();
+    }
+    if (message.knownVersion !== 0) {
+      writer.uint32(48).uint64(message.knownVersion);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): Support {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseSupport();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 8) {
+              break;
+            }
+
+            message.heardLife = longToNumber(reader.uint64());
+            continue;
+          }
+          case 2: {
+            if (tag !== 16) {
+              break;
+            }
+
+            message.heardSentAtMs = longToNumber(reader.uint64());
+            continue;
+          }
+          case 3: {
+            if (tag !== 24) {
+              break;
+            }
+
+            message.fromVersion = longToNumber(reader.uint64());
+            continue;
+          }
+          case 4: {
+            if (tag !== 32) {
+              break;
+            }
+
+            message.toVersion = longToNumber(reader.uint64());
+            continue;
+          }
+          case 5: {
+            if (tag !== 42) {
+              break;
+            }
+
+            message.changes.push(PromiseChange.decode(reader, reader.uint32()));
+            continue;
+          }
+          case 6: {
+            if (tag !== 48) {
+              break;
+            }
+
+            message.knownVersion = longToNumber(reader.uint64());
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<Support>): Support {
+    return Support.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<Support>): Support {
+    const message = createBaseSupport();
+    message.heardLife = object.heardLife ?? 0;
+    message.heardSentAtMs = object.heardSentAtMs ?? 0;
+    message.fromVersion = object.fromVersion ?? 0;
+    message.toVersion = object.toVersion ?? 0;
+    message.changes = object.changes?.map((e) => PromiseChange.fromPartial(e)) || [];
+    message.knownVersion = object.knownVersion ?? 0;
+    return message;
+  },
+};
+
+function createBasePromiseChange(): PromiseChange {
+  return { regionId: 0, term: 0 };
+}
+
+export const PromiseChange: MessageFns<PromiseChange> = {
+  encode(message: PromiseChange, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.regionId !== 0) {
+      writer.uint32(8).uint64(message.regionId);
+    }
+    if (message.term !== 0) {
+      writer.uint32(16).uint64(message.term);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): PromiseChange {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBasePromiseChange();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 8) {
+              break;
+            }
+
+            message.regionId = longToNumber(reader.uint64());
+            continue;
+          }
+          case 2: {
+            if (tag !== 16) {
+              break;
+            }
+
+            message.term = longToNumber(reader.uint64());
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<PromiseChange>): PromiseChange {
+    return PromiseChange.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<PromiseChange>): PromiseChange {
+    const message = createBasePromiseChange();
+    message.regionId = object.regionId ?? 0;
+    message.term = object.term ?? 0;
     return message;
   },
 };

@@ -1,0 +1,180 @@
+/**
+ * Store-to-store heartbeats: one message replaces the Raft heartbeats of all hibernating regions that two stores share. It tells
+ * that the sender is running, and extends the promises of its followers (`promises.ts`). Silence is counted in ticks, as Raft
+ * counts it, so a store that was paused does not conclude that the others are down.
+ */
+import { peerId, regionId, storeId } from '../../base/ids.ts';
+import type { PeerMessage, StoreLivenessBody, Support } from '../../codec/peer-message.ts';
+import type { Peer } from '../../meta/region.ts';
+import type { LeaseClock } from '../../raft/lease.ts';
+import type { RaftstoreConfig } from '../config.ts';
+import { GivenPromises, ReceivedPromises } from './promises.ts';
+
+class OtherStore {
+  /** The incarnation and the send time in the heartbeat that arrived last. */
+  incarnation = 0;
+  sentAtMs = 0;
+  isLive = false;
+  /** {@link StoreLiveness.changes} when this incarnation was first heard, or was heard again after a silence. */
+  liveSince = 0;
+  heardAt = 0;
+  /** When any other incarnation was last heard. */
+  formerHeardAt = 0;
+  /** Followers of some earlier releases wake for a write without telling their leader. */
+  hibernatesThroughWrites = false;
+  /** Until when replicas here depend on its heartbeats, and replicas there on ours. */
+  neededUntil = 0;
+  askedUntil = 0;
+  readonly given: GivenPromises = new GivenPromises();
+  received: ReceivedPromises = new ReceivedPromises();
+}
+
+export interface StoreLivenessOptions {
+  readonly storeId: number;
+  /** Distinguishes this start of the store from every other. It is not 0. */
+  readonly incarnation: number;
+  readonly config: RaftstoreConfig;
+  readonly leaseClock: Pick<LeaseClock, 'nowMs'>;
+  /** The number of regions on this store. */
+  readonly regions: () => number;
+  readonly send: (message: PeerMessage) => void;
+}
+
+/** Above this number of regions, hibernation gets longer in proportion, so that no more regions wake in each second. */
+const REGIONS_OF_SHORTEST_HIBERNATION = 2000;
+const GROWTH_MAX = 10;
+
+const wholeStore = (id: number): Peer => ({ id: peerId(0), storeId: storeId(id), role: 'voter' });
+
+export class StoreLiveness {
+  readonly incarnation: number;
+  readonly #options: StoreLivenessOptions;
+  readonly #others: Map<number, OtherStore> = new Map();
+  #now = 0;
+  #changes = 0;
+
+  constructor(options: StoreLivenessOptions) {
+    this.#options = options;
+    this.incarnation = options.incarnation;
+  }
+
+  /** The ticks of this store so far. */
+  get now(): number {
+    return this.#now;
+  }
+
+  /** Increases whenever a store falls silent, is heard again or has restarted. */
+  get changes(): number {
+    return this.#changes;
+  }
+
+  /** No replica hibernates longer, because one that was removed without being told must eventually ask whether it is a member. */
+  get hibernationTicksMax(): number {
+    const { config, regions } = this.#options;
+    const growth = Math.min(GROWTH_MAX, Math.max(1, regions() / REGIONS_OF_SHORTEST_HIBERNATION));
+    return Math.ceil((growth * config.abnormalLeaderMissingMs) / config.tickMs);
+  }
+
+  /** Returns 0 for a silent store. */
+  incarnationOf(store: number): number {
+    const other = this.#others.get(store);
+    return other?.isLive === true ? other.incarnation : 0;
+  }
+
+  /** Returns whether the followers of a store can hibernate, and it has been heard without a break since {@link changes} had this value. */
+  isSteady(store: number, changes: number): boolean {
+    const other = this.#others.get(store);
+    return other !== undefined && other.isLive && other.liveSince <= changes && other.hibernatesThroughWrites;
+  }
+
+  /** Returns for at least how many ticks this incarnation of a store has not been heard. */
+  silentTicks(store: number, incarnation: number): number {
+    const other = this.#other(store);
+    return this.#now - (other.incarnation === incarnation ? other.heardAt : other.formerHeardAt);
+  }
+
+  /** Asks for the heartbeats of a store for as long as a replica may hibernate. */
+  need(store: number): void {
+    const other = this.#other(store);
+    other.neededUntil = Math.max(other.neededUntil, this.#now + this.hibernationTicksMax);
+  }
+
+  givenTo(store: number): GivenPromises {
+    return this.#other(store).given;
+  }
+
+  receivedFrom(store: number): ReceivedPromises | undefined {
+    return this.#others.get(store)?.received;
+  }
+
+  hear(store: number, { life: incarnation, asks, dozes, sentAtMs, support }: StoreLivenessBody): void {
+    const other = this.#other(store);
+    if (other.incarnation !== incarnation || !other.isLive) {
+      other.liveSince = ++this.#changes;
+    }
+    if (other.incarnation !== incarnation) {
+      other.incarnation = incarnation;
+      other.formerHeardAt = other.heardAt;
+      other.received = new ReceivedPromises();
+    }
+    other.isLive = true;
+    other.heardAt = this.#now;
+    other.sentAtMs = sentAtMs;
+    other.hibernatesThroughWrites = dozes;
+    if (asks) {
+      other.askedUntil = this.#now + this.#options.config.electionTicks;
+    }
+    // An answer to an earlier incarnation of this store refers to another clock and other versions.
+    if (support !== undefined && support.heardLife === this.incarnation) {
+      other.given.acknowledge(support.knownVersion);
+      other.received.apply(support);
+    }
+  }
+
+  /** @returns whether a heartbeat was sent */
+  tick(): boolean {
+    const { electionTicks, heartbeatTicks } = this.#options.config;
+    const now = ++this.#now;
+    let hasSent = false;
+    for (const [store, other] of this.#others) {
+      if (other.isLive && now - other.heardAt >= electionTicks) {
+        other.isLive = false;
+        this.#changes++;
+      }
+      const asks = now <= other.neededUntil;
+      if (now % heartbeatTicks === 0 && (asks || now <= other.askedUntil)) {
+        this.#send(store, asks, supportFor(other));
+        hasSent = true;
+      }
+    }
+    return hasSent;
+  }
+
+  #send(store: number, asks: boolean, support: Support | undefined): void {
+    const sentAtMs = Math.floor(this.#options.leaseClock.nowMs());
+    this.#options.send({
+      regionId: regionId(0),
+      from: wholeStore(this.#options.storeId),
+      to: wholeStore(store),
+      epoch: { confVer: 0, version: 0 },
+      range: undefined,
+      body: { type: 'pulse', life: this.incarnation, asks, dozes: true, sentAtMs, support },
+    });
+  }
+
+  #other(store: number): OtherStore {
+    let other = this.#others.get(store);
+    if (other === undefined) {
+      other = new OtherStore();
+      this.#others.set(store, other);
+    }
+    return other;
+  }
+}
+
+/** A silent store gets none, because it would be sent the same changes again and again. */
+function supportFor({ isLive, incarnation, sentAtMs, given, received }: OtherStore): Support | undefined {
+  return isLive
+    ? { heardLife: incarnation, heardSentAtMs: sentAtMs, knownVersion: received.version, ...given.unacknowledged() }
+    : undefined;
+}

@@ -87,6 +87,12 @@ const LIST = [
     replace: '',
   },
   {
+    name: 'emptied-range-hides-a-later-put',
+    file: `${LEVEL}/level-writer.ts`,
+    find: 'this.#cached.empty.notePut(key);',
+    replace: '',
+  },
+  {
     name: 'row-cache-shows-snapshots-the-future',
     file: `${LEVEL}/row-cache.ts`,
     find: 'run === undefined || run.mark > mark',

@@ -1,5 +1,7 @@
 /** The write batch of every engine: operations in order, collected as plain references until the queue takes them. */
 import { assert } from '../base/assert.ts';
+import type { KeyRange } from '../base/key-range.ts';
+import { NO_ITEMS, withItem } from '../base/short-list.ts';
 import type { WriteBatch } from '../env/engine.ts';
 import { ENGINE_PREFIX, isRaftKey } from './keyspace.ts';
 
@@ -8,6 +10,7 @@ export class EngineWriteBatch implements WriteBatch {
   readonly keys: Uint8Array[] = [];
   /** Values by position; undefined deletes the key. */
   readonly values: (Uint8Array | undefined)[] = [];
+  #emptied: readonly KeyRange[] = NO_ITEMS;
   #bytes = 0;
   #raftKeys = 0;
   #deletes = false;
@@ -20,6 +23,14 @@ export class EngineWriteBatch implements WriteBatch {
   del(key: Uint8Array): void {
     this.#add(key, undefined);
     this.#deletes = true;
+  }
+
+  noteEmptied(range: KeyRange): void {
+    this.#emptied = withItem(this.#emptied, range);
+  }
+
+  get emptied(): readonly KeyRange[] {
+    return this.#emptied;
   }
 
   get count(): number {

@@ -14,6 +14,12 @@ export interface WriteBatch {
   /** The bytes are taken over, not copied: do not change them before the write resolved. */
   put(key: Uint8Array, value: Uint8Array): void;
   del(key: Uint8Array): void;
+  /**
+   * Promises that a range of user data holds no key after this batch, except for those that the batch puts. The engine may then
+   * skip the range in scans, instead of stepping over every deleted key.
+   */
+  noteEmptied(range: KeyRange): void;
+  readonly emptied: readonly KeyRange[];
   /** Operations so far. */
   readonly count: number;
   /** Sum of key and value lengths so far. */
@@ -68,6 +74,8 @@ export interface ScanPage {
   readonly entries: readonly (readonly [Uint8Array, Uint8Array])[];
   /** Whether the page ended at `limit` or `maxBytes` with keys possibly left in the range. */
   readonly more: boolean;
+  /** With `lengthsOnly`: how many bytes of the values are stored outside the database, if any are. */
+  readonly bytesBeside?: number;
 }
 
 export type EngineHealth = { readonly type: 'ok' } | { readonly type: 'poisoned'; readonly reason: string };
@@ -95,8 +103,9 @@ export interface Engine {
   /**
    * Frees the disk of what was deleted or replaced in a key range. Writes are slower meanwhile: call it for small ranges.
    * False, with nothing done, while a snapshot is open that may still need it.
+   * @param deletedBy a {@link lastWrite} by which the data was deleted, so that later snapshots do not count
    */
-  compact(range: KeyRange): Promise<boolean>;
+  compact(range: KeyRange, deletedBy?: number): Promise<boolean>;
   /** Space of deleted and replaced data is used again by itself: there is no need to measure it or to call `compact`. */
   readonly reusesSpace: boolean;
   /** Undefined without a real disk. */

@@ -8,6 +8,8 @@ export interface ReadableFile {
   read(offset: number, length: number): Promise<Uint8Array>;
   /** The same, but it blocks. */
   readSync(offset: number, length: number): Uint8Array;
+  /** Fills a small buffer immediately if the bytes are likely to be in memory. If it returns false, use `read`. */
+  tryRead?(into: Uint8Array, offset: number): boolean;
   /** No read may be in flight. */
   close(): void;
 }

@@ -121,6 +121,8 @@ export interface Workers {
   measureLog(region: RegionId, peerId: number, first: number, last: number): void;
   /** Log entries from `first` to `last` were deleted, which took so many bytes: their space comes back later. */
   logCut(region: RegionId, first: number, last: number, bytes: number): void;
+  /** A range deletion has removed so many keys, which were all that a range of stored keys held. */
+  rangeEmptied(range: KeyRange, keys: number): void;
   /** Adds the durable note that `staged` is being installed for `region` to the batch that makes the region `applying`. */
   recordInstall(batch: WriteBatch, region: Region, staged: StagedSnapshot): void;
   /** Installs a staged snapshot (region state is `applying` on disk); answers with `snapshot-installed`. */

@@ -73,7 +73,7 @@ describe('a page', () => {
     await bench.write(rowsOf(1001, 97));
     const callsOf = async (options: Partial<ScanOptions>): Promise<string[]> => {
       bench.takeCalls();
-      await bench.engine.scan({ range: ALL_DATA, limit: 500, maxBytes: 10_050, ...options });
+      await bench.engine.scan({ range: ALL_DATA, limit: 500, maxBytes: 20_050, ...options });
       return bench.takeCalls(/^scan|^read/);
     };
     expect(await callsOf({})).toEqual(['scan', 'scan', 'read 000001.values']);

@@ -36,7 +36,7 @@ async function withFiles(count: number, limits: Partial<Limits> = {}): Promise<E
 async function contentOf({ engine }: EngineBench, snapshot?: EngineSnapshot): Promise<(number | undefined)[]> {
   const { entries } = await engine.scan({
     range: dataRange(FULL_RANGE),
-    limit: 1000,
+    limit: 2000,
     maxBytes: 9 * MIB,
     ...(snapshot && { snapshot }),
   });
@@ -58,8 +58,8 @@ async function stepsOf(steps: AsyncIterable<number> | undefined): Promise<number
 
 describe('writing', () => {
   test.each([
-    ['user data of 3,999 bytes', keyOf(1), 3999, 2, 0],
-    ['user data of 4,000 bytes', keyOf(1), 4000, 2, 4004],
+    ['user data of 511 bytes', keyOf(1), 511, 2, 0],
+    ['user data of 512 bytes', keyOf(1), 512, 2, 516],
     ['other records', utf8('state'), 9000, 2, 0],
     ['the first format', keyOf(1), 9000, 1, 0],
   ])('puts only large user data into files: %s', async (_, key, bytes, format, beside) => {
@@ -155,6 +155,20 @@ describe('the garbage collection', () => {
     await bench.write(deletes(span(0, 64 - live)));
     await bench.collect();
     expect([bench.numbers('.values'), await contentOf(bench)]).toEqual([files, span(64 - live, 64)]);
+  });
+
+  test.each([
+    [2, [1]],
+    [3, [2]],
+  ])('samples a file that has more lists than samples: one value in %i is live', async (every, files) => {
+    const bench = await withFiles(0, { valueFileBytes: 1500 * 100 });
+    for (const list of span(0, 100)) {
+      await bench.write(puts(span(15 * list, 15 * list + 15)));
+    }
+    await bench.write(deletes(span(0, 1500).filter((i) => i % every > 0)));
+    await bench.collect();
+    const live = span(0, 1500).filter((i) => i % every === 0);
+    expect([bench.numbers('.values'), await contentOf(bench)]).toEqual([files, live.map((i) => i % 256)]);
   });
 
   test('weighs values by their bytes, and is not misled by a regular pattern', async () => {
@@ -395,18 +409,18 @@ describe('a reader', () => {
     expect(await contentOf(bench)).toEqual([0, ...span(9, 16)]);
   });
 
-  test('keeps 256 files open, and closes one only after its reads', async () => {
-    const bench = await withFiles(0, { valueFileBytes: 1 });
-    for (const i of span(0, 258)) {
+  test('keeps only so many files open, and closes one only after its reads', async () => {
+    const bench = await withFiles(0, { valueFileBytes: 1, openValueFilesMax: 16 });
+    for (const i of span(0, 18)) {
       await bench.write(puts([i]));
     }
     const pause = bench.pause(/^read/);
     const first = bench.engine.get(keyOf(0));
     await pause.reached;
-    expect(await contentOf(bench)).toEqual(span(0, 258).map((i) => i % 256));
-    expect(bench.handles.size).toBe(257);
+    expect(await contentOf(bench)).toEqual(span(0, 18));
+    expect(bench.handles.size).toBe(17);
     pause.resume();
-    expect([await first, bench.handles.size]).toEqual([valueOf(0), 256]);
+    expect([await first, bench.handles.size]).toEqual([valueOf(0), 16]);
   });
 });
 

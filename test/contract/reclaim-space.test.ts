@@ -87,6 +87,23 @@ describe('space of deleted records', () => {
     expect((await engine.scan({ range: REGION, limit: 1000, maxBytes: 8 * MIB })).entries).toHaveLength(256);
   });
 
+  test('of emptied ranges comes back once they add up, also while readers keep opening new views', async () => {
+    await each(userKey, RECORDS, value);
+    await each(userKey, RECORDS, undefined);
+    const middle = userKey(RECORDS / 2);
+    space.emptied({ start: REGION.start, end: middle }, 9_999);
+    await space.idle();
+    expect(await bytesOnDisk()).toBeGreaterThan(20 * MIB);
+    const compact = engine.compact.bind(engine);
+    engine.compact = (range, deletedBy) => {
+      const view = engine.snapshot();
+      return compact(range, deletedBy).finally(() => view.close());
+    };
+    space.emptied({ start: middle, end: REGION.end }, 1);
+    await space.idle();
+    expect(await bytesOnDisk()).toBeLessThan(4 * MIB);
+  });
+
   test('of logs comes back when enough was cut', async () => {
     await each(logKey, RECORDS, value);
     await each(logKey, RECORDS, undefined);

@@ -67,6 +67,26 @@ describe('a cluster of three stores', () => {
     expect(await view.scan(all()).toArray()).toHaveLength(200);
   });
 
+  test('a large range is deleted in steps that report their progress', async () => {
+    const view = db.sub('steps/');
+    const keyOf = (i: number): string => String(i).padStart(5, '0');
+    await view.writeMany(Array.from({ length: 20_000 }, (_, i) => ({ type: 'put', key: keyOf(i), value: '' })));
+    const steps: unknown[] = [];
+    const result = await view.deleteRange(range(keyOf(1), keyOf(19_999)), {
+      onProgress: ({ regionsDone, doneBelow, keysDeleted }) => steps.push([regionsDone, text(doneBelow), keysDeleted]),
+    });
+    expect(result).toEqual({ regionsDone: 1 });
+    expect(steps).toEqual([
+      [0, 'steps/08193', 8192],
+      [0, 'steps/16385', 16_384],
+      [1, undefined, 19_998],
+    ]);
+    await view.put(keyOf(9000), '');
+    const left = await view.scan(all()).toArray();
+    expect(left.map(({ key }) => text(key))).toEqual(['00000', '09000', '19999']);
+    await view.deleteRange(all());
+  });
+
   test('with details, every write returns the revision that a watch reports for it', async () => {
     const view = db.sub('revisions/');
     const watch = view.watch(prefix(''));

@@ -4,13 +4,15 @@ import { utf8 } from '../../base/bytes.ts';
 import type { Braid } from '../../client/kv/kv.ts';
 import type { CompareAndSwapResult } from '../../client/kv/kv-types.ts';
 import { type App, addCommand } from '../command.ts';
-import { flag, revision, span } from '../common-options.ts';
+import { flag, span } from '../common-options.ts';
 import { EXIT_DONE, EXIT_NO } from '../exit-code.ts';
 import { UsageError } from '../failure.ts';
 import { COMMON_MODES, DATA_MODES, isMachineMode } from '../output/mode.ts';
 import type { Session } from '../session.ts';
 import { formatAge, formatKey, showValue } from '../text-form.ts';
 import { EMPTY_KEY_RANGE, keyArgument, storedKeyArgument, valueArgument } from './arguments.ts';
+import { emptyKeyFlag, mutation, revisionFlag, typed } from './key-command.ts';
+import { delCommand } from './del-command.ts';
 import { type EntryDetails, detailsFlag, detailsOf } from './details.ts';
 import { scanCommand } from './scan-command.ts';
 import { watchCommand } from './watch-command.ts';
@@ -20,21 +22,12 @@ const HELP_GROUP = 'Data:';
 const ttlFlag = (): ReturnType<typeof flag> =>
   flag('--ttl <duration>', 'time to live, for example 90s, 12h, 30d or 2y').argParser(span);
 
-const revisionFlag = (): ReturnType<typeof flag> =>
-  flag('--if-revision <number>', 'only if the value has this revision; exit code 5 otherwise').argParser(revision);
-
-const emptyKeyFlag = (): ReturnType<typeof flag> =>
-  flag('--empty-key', 'allow the empty key, under which an older version may have stored an entry');
-
 export function registerKvCommands(program: Command, app: App): void {
   const groups = [getCommand, putCommand, delCommand, casCommand, scanCommand, watchCommand, ttlCommand];
   for (const register of groups) {
     register(program, app).helpGroup(HELP_GROUP);
   }
 }
-
-/** A key as typed, visible also when it is empty. */
-const typed = (key: string | undefined): string => (key === undefined || key === '' ? '""' : key);
 
 /** A value on stdout as it is; on a terminal the prompt must not follow it in the same line. */
 function rawValue(session: Session, value: Uint8Array): Uint8Array {
@@ -131,36 +124,6 @@ function putCommand(program: Command, app: App): Command {
         written ? `stored ${keyText}` : `not stored: ${keyText} already has a value`,
       ]);
       return written ? EXIT_DONE : EXIT_NO;
-    },
-  });
-}
-
-function delCommand(program: Command, app: App): Command {
-  return addCommand<{ ifRevision?: bigint; emptyKey?: true }>(program, app, {
-    usage: 'del <key>',
-    summary: 'Delete a key',
-    details: 'Deleting a key that has no value succeeds.',
-    arguments: { key: 'the key' },
-    examples: ['braid del user:1', 'braid del 757365723a31 --key-format hex'],
-    modes: COMMON_MODES,
-    mode: 'table',
-    options: [revisionFlag(), emptyKeyFlag()],
-    task: ([key]) => `delete ${typed(key)}`,
-    run: async (session, [text], { ifRevision, emptyKey }) => {
-      const key = storedKeyArgument(session, text as string, emptyKey ?? false);
-      const db = await session.db();
-      const keyText = formatKey(key, session.options.keyFormat);
-      if (ifRevision !== undefined) {
-        const { deleted, revision: current } = await db.delete(key, { ifRevision });
-        const found = current === undefined ? {} : { revision: String(current) };
-        await mutation(session, { kind: 'DeleteResult', key: keyText, deleted, ...found }, [
-          deleted ? `deleted ${keyText}` : `not deleted: ${keyText} has no value with revision ${ifRevision}`,
-        ]);
-        return deleted ? EXIT_DONE : EXIT_NO;
-      }
-      await (key.length === 0 ? db.deleteRange(EMPTY_KEY_RANGE) : db.delete(key));
-      await mutation(session, { kind: 'DeleteResult', key: keyText }, [`deleted ${keyText}`]);
-      return EXIT_DONE;
     },
   });
 }
@@ -280,19 +243,4 @@ async function absent(session: Session, kind: string, keyText: string): Promise<
   if (isMachineMode(session.printer.mode)) {
     await session.printer.single({ document: { kind, key: keyText, found: false }, fields: [] });
   }
-}
-
-/** The result of a change: a document for machines; people get a sentence, on stderr because it is no data. */
-async function mutation(
-  session: Session,
-  document: { readonly kind: string; readonly [field: string]: unknown },
-  sentences: readonly string[],
-): Promise<void> {
-  if (!isMachineMode(session.printer.mode)) {
-    for (const sentence of sentences) {
-      await session.printer.note(sentence);
-    }
-    return;
-  }
-  await session.printer.single({ document, fields: [] });
 }

@@ -63,16 +63,31 @@ export const DATA_WRITE: CallKind<readonly DataWrite[], Written> = {
   }),
 };
 
-/** Deletes one region's part of the range. The answer is the revision of the deletion. */
-export const DATA_DELETE_RANGE: CallKind<Range, bigint | undefined> = {
+export interface DeletionStep {
+  readonly revision: bigint | undefined;
+  /** Where the region's part of the range continues, or undefined if all of that part was deleted. */
+  readonly resumeKey: Uint8Array | undefined;
+  /** Undefined if the store does not count them. */
+  readonly keys: number | undefined;
+}
+
+/** A step takes a region some tens of milliseconds. */
+const DELETION_STEP_KEYS = 8192;
+
+/** Deletes the first keys of one region's part of the range. */
+export const DATA_DELETE_RANGE: CallKind<Range, DeletionStep> = {
   ...byRange('deleteRange'),
   method: dataMethods.deleteRange.path,
   isWrite: true,
   transport: ownRpc(async ({ range }, { channel, context, regionRange, timeoutMs }) => {
     const { start, end } = partInRegion(range, regionRange);
-    const request = { context, startKey: start, endKey: end };
+    const request = { context, startKey: start, endKey: end, keysMax: DELETION_STEP_KEYS };
     const reply = await unaryCall(channel, dataMethods.deleteRange, request, { timeoutMs });
-    return refusal(reply.regionError, reply.error) ?? answered(revisionOf(reply));
+    const { resumeKey = EMPTY_BYTES, keys } = reply.deleted ?? {};
+    return (
+      refusal(reply.regionError, reply.error) ??
+      answered({ revision: revisionOf(reply), resumeKey: resumeKey.length === 0 ? undefined : copy(resumeKey), keys })
+    );
   }),
 };
 

@@ -119,6 +119,8 @@ export interface DeleteRangeProgress {
   readonly regionsDone: number;
   /** All keys of the range below this raw key have been deleted. It is undefined once the whole range has been deleted. */
   readonly doneBelow: Uint8Array | undefined;
+  /** About how many keys have been deleted. It is undefined if a store is older than 0.7.0. */
+  readonly keysDeleted?: number | undefined;
 }
 
 export interface DeleteRangeResult {
@@ -126,7 +128,7 @@ export interface DeleteRangeResult {
 }
 
 export interface DeleteRangeOptions extends CallOptions {
-  /** Called after each region. */
+  /** Called after each step, and so at least once for each region. */
   readonly onProgress?: (progress: DeleteRangeProgress) => void;
 }
 

@@ -5,13 +5,13 @@
 import { concatBytes, copyBytes, EMPTY_BYTES, equalBytes, keyAfter, prefixEnd } from '../../base/bytes.ts';
 import type { KeyRange } from '../../base/key-range.ts';
 import type { Peer, Region } from '../../meta/region.ts';
-import { laterTs, tsAt } from '../../meta/timestamp.ts';
+import { tsAt } from '../../meta/timestamp.ts';
 import { AdminClient } from '../admin/admin.ts';
 import { type BatchWrite, type WriteResult, getMany, writeMany } from './batch.ts';
 import { type CallLimits, type ReadMode, keyText } from '../core/call.ts';
 import { type Codec, type KeyCodec, bytesCodec, encodeKey } from './codecs.ts';
-import { DATA_DELETE_RANGE } from './data-calls.ts';
-import { DELETE, DELETE_RANGE, GET, PUT, SCAN } from './raw-calls.ts';
+import { deleteRange } from './delete-range.ts';
+import { DELETE, GET, PUT, SCAN } from './raw-calls.ts';
 import type { StoredEntry } from './records.ts';
 import { readOne, reportedRevision, swapByValue, updateEntry, writeIf } from './compare.ts';
 import type { ClientCore } from '../core/client-core.ts';
@@ -374,7 +374,7 @@ export class Braid<K = Uint8Array, V = Uint8Array> implements AsyncDisposable {
   }
 
   /**
-   * Deletes every key in a range, one region at a time. The timeout applies to each region separately. The deletion is not atomic, so
+   * Deletes every key in a range, in steps of some thousand keys. The timeout applies to each step. The deletion is not atomic, so
    * readers may see a partly deleted range. After a failure, call it again.
    * @example
    * await db.put('cache/1', 'x');
@@ -387,28 +387,15 @@ export class Braid<K = Uint8Array, V = Uint8Array> implements AsyncDisposable {
     return this.#attempt('deleteRange', async () => {
       requireNonEmptyRange(range, 'deleteRange');
       requireKnownOptions('deleteRange', options, DELETE_RANGE_OPTIONS);
-      let rest: KeyRange | undefined = this.#range(range);
-      const hasDetails = wantsDetails(options);
-      let regionsDone = 0;
-      let newest = 0n;
-      while (rest !== undefined) {
-        const limits = this.#limits(options, 'deleteRange', DELETE_RANGE_OPTIONS);
-        this.#core.requireOpen('deleteRange', limits.signal);
-        const { start, end }: KeyRange = rest;
-        const reached: Uint8Array = await this.#core.run(
-          hasDetails ? DATA_DELETE_RANGE : DELETE_RANGE,
-          { range: { start, end } },
-          limits,
-          (revision, { region }) => {
-            newest = laterTs(newest, revision ?? 0n);
-            return region.range.end;
-          },
-        );
-        regionsDone++;
-        rest = nextPart(reached, end);
-        options?.onProgress?.({ regionsDone, doneBelow: rest?.start });
-      }
-      return hasDetails ? { regionsDone, revision: newest === 0n ? undefined : newest } : { regionsDone };
+      const needsRevision = wantsDetails(options);
+      const result = await deleteRange({
+        core: this.#core,
+        range: this.#range(range),
+        needsRevision,
+        limits: () => this.#limits(options, 'deleteRange', DELETE_RANGE_OPTIONS),
+        onProgress: options?.onProgress,
+      });
+      return needsRevision ? result : { regionsDone: result.regionsDone };
     });
   }
 

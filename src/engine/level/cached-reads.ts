@@ -2,6 +2,7 @@
 import type { KeyRange } from '../../base/key-range.ts';
 import type { ScanPage } from '../../env/engine.ts';
 import { familyOf } from '../families.ts';
+import { EmptyRanges } from './empty-ranges.ts';
 import type { PageShape } from './page.ts';
 import { PointCache, UNKNOWN } from './point-cache.ts';
 import { ReadAhead } from './read-ahead.ts';
@@ -26,6 +27,7 @@ export interface View {
 }
 
 export class CachedReads {
+  readonly empty: EmptyRanges = new EmptyRanges();
   readonly #source: Source;
   readonly #rows: RowCache;
   readonly #points: PointCache;
@@ -52,6 +54,7 @@ export class CachedReads {
   /** The database shows all that was noted. */
   settle(): void {
     this.#rows.settle();
+    this.empty.settle(this.mark);
   }
 
   /** As of the moment of the call. What memory has was not written since, so it fits whatever the database shows now. */

@@ -39,7 +39,7 @@ import { openChecked } from './open.ts';
 import { journalPage, mergePages, type PageShape, readPage } from './page.ts';
 import type { OpenedDatabase } from './recovery.ts';
 import { LevelSnapshot, readOptions } from './snapshot.ts';
-import { decodePointer, pointedBytes } from './values/pointer.ts';
+import { decodePointer, pointedBytes, type Pointer } from './values/pointer.ts';
 import type { ValueReaders } from './values/readers.ts';
 import { verifyValues } from './values/verify.ts';
 import { BLOCK_CACHE_BYTES_DEFAULT, BLOCK_CACHE_BYTES_MAX } from '../settings.ts';
@@ -139,17 +139,19 @@ export class LevelEngine implements Engine {
     const { journal } = this.#writer;
     const newer = keys.map((key) => journal?.read(key));
     const sealed = await this.#database.getMany(keys, options);
-    const large: Promise<unknown>[] = [];
+    const places: number[] = [];
+    const pointers: Pointer[] = [];
     keys.forEach((key, i) => {
       const stored = newer[i] ?? sealed[i];
       const pointer = stored && decodePointer(key, stored);
       sealed[i] = stored;
       if (pointer !== undefined) {
-        large.push(this.#readers.read(pointer).then((bytes) => (sealed[i] = bytes)));
+        places.push(i);
+        pointers.push(pointer);
       }
     });
-    if (large.length > 0) {
-      await Promise.all(large);
+    if (pointers.length > 0) {
+      (await this.#readers.readMany(pointers)).forEach((bytes, i) => (sealed[places[i] as number] = bytes));
     }
     return sealed.map((value, i) => value && unseal(keys[i] as Uint8Array, value));
   }
@@ -158,21 +160,22 @@ export class LevelEngine implements Engine {
     return this.#read(async () => {
       const { limit, maxBytes = SCAN_BYTES_DEFAULT, keysOnly = false, lengthsOnly = false, reverse = false } = options;
       assert(limit >= 1, 'a scan page needs room for one entry', { limit });
-      const range = userScanRange(options.range);
-      if (isEmptyRange(range)) {
+      const { snapshot } = options;
+      const { mark } = snapshot instanceof LevelSnapshot ? snapshot : this.#cached;
+      const range = this.#cached.empty.trim(userScanRange(options.range), mark);
+      if (range === undefined || isEmptyRange(range)) {
         return { entries: [], more: false };
       }
       const shape = { limit, maxBytes, keysOnly, lengthsOnly, reverse };
-      const view = readOptions(options.snapshot);
+      const view = readOptions(snapshot);
       if (options.isCacheable !== true || keysOnly || lengthsOnly || !rangeCovers(DATA_ROOM, range)) {
         return this.#page(range, shape, view);
       }
-      const { snapshot } = options;
       if (!(snapshot instanceof LevelSnapshot)) {
         return this.#cached.page(range, shape, undefined);
       }
       const page = (): Promise<ScanPage> => this.#page(range, shape, view);
-      return snapshot.hold(() => this.#cached.page(range, shape, { mark: snapshot.mark, page }));
+      return snapshot.hold(() => this.#cached.page(range, shape, { mark, page }));
     }, options.snapshot);
   }
 
@@ -204,6 +207,7 @@ export class LevelEngine implements Engine {
       this.#database.snapshot(),
       this.#readers.enter(),
       this.#cached.mark,
+      this.lastWrite,
       (closed) => {
         this.#snapshots.delete(closed);
         this.#readers.leave(closed.generation);
@@ -251,10 +255,10 @@ export class LevelEngine implements Engine {
     }
   }
 
-  compact(range: KeyRange): Promise<boolean> {
+  compact(range: KeyRange, deletedBy: number = Infinity): Promise<boolean> {
     return this.#read(async () => {
       const { start, end } = userScanRange(range);
-      if (this.#snapshots.size > 0) {
+      if ([...this.#snapshots].some(({ lastWrite }) => lastWrite < deletedBy)) {
         // LevelDB would copy what the snapshot sees to the lowest level, where no later compaction finds it.
         return false;
       }

@@ -45,7 +45,7 @@ export class LevelWriter {
   ) {
     const nowMs = (): number => platform.clock.monoMs();
     const syncs = new LatencyHistogram();
-    this.values = new ValueFiles(directory, valueFiles, limits.valueFileBytes);
+    this.values = new ValueFiles(directory, valueFiles, limits);
     this.#platform = platform;
     this.#directory = directory;
     this.#limits = limits;
@@ -158,6 +158,9 @@ export class LevelWriter {
     const journal = this.#journal;
     const largeBytes = journal === undefined ? Infinity : this.#limits.largeValueBytes;
     let hasData = false;
+    for (const { emptied } of batches) {
+      emptied.forEach((range) => this.#cached.empty.add(range));
+    }
     for (const { keys, values } of batches) {
       for (let i = 0; i < keys.length; i++) {
         const key = keys[i] as Uint8Array;
@@ -166,6 +169,9 @@ export class LevelWriter {
         if (family?.isCached === true) {
           hasData = true;
           this.#cached.noteWrite(key);
+          if (value !== undefined) {
+            this.#cached.empty.notePut(key);
+          }
         }
         if (value !== undefined && value.length >= largeBytes && family?.usesValueFiles === true) {
           this.values.add(this.#batch, key, value);

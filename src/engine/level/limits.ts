@@ -26,6 +26,8 @@ export interface Limits {
   /** Smaller values gain more from being stored in order, and compressed, than they cost in compactions. */
   readonly largeValueBytes: number;
   readonly valueFileBytes: number;
+  /** So many value files are kept open for reading. */
+  readonly openValueFilesMax: number;
   /** The pause between two rounds of garbage collection. With `Infinity`, no value is ever moved. */
   readonly patrolRestMs: number;
   /** One batch rewrites about so many bytes of large values. */
@@ -44,8 +46,9 @@ export const DEFAULT_LIMITS: Limits = {
   quietPlacesMax: 2048,
   retireStepKeys: 2048,
   leadBytesMax: 8 * MIB,
-  largeValueBytes: 4000,
+  largeValueBytes: 512,
   valueFileBytes: 32 * MIB,
+  openValueFilesMax: 1024,
   patrolRestMs: 2_000,
   rewriteStepBytes: 4 * MIB,
 };

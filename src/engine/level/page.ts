@@ -4,13 +4,13 @@ import type { ScanPage } from '../../env/engine.ts';
 import { SEAL_BYTES, unseal } from '../checksum.ts';
 import type { Journal } from './journal/journal.ts';
 import type { NativeIterator } from './native.ts';
-import { decodePointer, type Pointer } from './values/pointer.ts';
+import { decodePointer, type Pointer, POINTER_BYTES } from './values/pointer.ts';
 import type { ValueFiles } from './values/value-files.ts';
 
 /** Entries that one native call may return; keeps a call in the thread pool short. */
 const PAGE_ENTRIES_MAX = 1024;
 /** The database cannot tell how much its pointers stand for: so many show how many will fill the page. */
-const TRIAL_ENTRIES = 16;
+const TRIAL_ENTRIES = 128;
 
 type Entry = [key: Uint8Array, value: Uint8Array];
 
@@ -50,10 +50,12 @@ export async function readPage(iterator: NativeIterator, shape: PageShape, files
       more = entries.length >= limit || bytes >= maxBytes;
     }
   }
-  if (large.length > 0) {
-    await fillIn(large, shape, files);
+  if (large.length === 0) {
+    return { entries, more };
   }
-  return { entries, more };
+  await fillIn(large, shape, files);
+  const bytesBeside = shape.lengthsOnly ? large.reduce((sum, [, { length }]) => sum + length - POINTER_BYTES, 0) : 0;
+  return bytesBeside > 0 ? { entries, more, bytesBeside } : { entries, more };
 }
 
 async function fillIn(

@@ -8,6 +8,8 @@ export class LevelSnapshot implements EngineSnapshot {
   readonly generation: Generation;
   /** See `row-cache.ts`. */
   readonly mark: number;
+  /** The newest write that it shows for certain. */
+  readonly lastWrite: number;
   readonly #onClose: (snapshot: LevelSnapshot) => void;
   #native: NativeSnapshot | undefined;
   /** Reads that may still turn to the database. */
@@ -17,11 +19,13 @@ export class LevelSnapshot implements EngineSnapshot {
     native: NativeSnapshot,
     generation: Generation,
     mark: number,
+    lastWrite: number,
     onClose: (snapshot: LevelSnapshot) => void,
   ) {
     this.#native = native;
     this.generation = generation;
     this.mark = mark;
+    this.lastWrite = lastWrite;
     this.#onClose = onClose;
   }
 

@@ -2,10 +2,13 @@
 import { closeSync, constants, openSync, read, readSync } from 'node:fs';
 import { type FileHandle, open, readdir, readFile, rename, rm } from 'node:fs/promises';
 import type { FileSystem, ReadableFile, WritableFile } from '../files.ts';
+import { BlockingReads } from './blocking-reads.ts';
 import { syncDirectory } from './directories.ts';
 
 /** Saves a second trip to the thread pool. Elsewhere the flag is missing, or leaves the bytes in the cache of the drive. */
 const SYNCS_BY_FLAG: boolean = process.platform === 'linux';
+
+const blocking: BlockingReads = new BlockingReads();
 
 function readPart(descriptor: number, offset: number, length: number): Uint8Array {
   const bytes = Buffer.allocUnsafe(length);
@@ -29,6 +32,16 @@ class RealReadableFile implements ReadableFile {
 
   readSync(offset: number, length: number): Uint8Array {
     return readPart(this.#descriptor, offset, length);
+  }
+
+  tryRead(into: Uint8Array, offset: number): boolean {
+    if (!blocking.mayBlock()) {
+      return false;
+    }
+    const startMs = performance.now();
+    const count = readSync(this.#descriptor, into, 0, into.length, offset);
+    blocking.noteBlocked(performance.now() - startMs);
+    return count === into.length;
   }
 
   close(): void {

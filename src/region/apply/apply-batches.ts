@@ -94,7 +94,7 @@ export class ApplyBatches {
   /** Whether the pending batch holds only plain writes, so that the applier does not have to wait for it. */
   get isPlain(): boolean {
     const { results, cleanTasks, batch } = this.pending;
-    return results.length === 0 && cleanTasks.length === 0 && batch.count === 0;
+    return results.length === 0 && cleanTasks.length === 0 && batch.count === 0 && batch.emptied.length === 0;
   }
 
   /** Whether any batch of plain writes is in flight. */

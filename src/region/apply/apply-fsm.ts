@@ -661,7 +661,7 @@ export class ApplyFsm {
   #onRangePage(task: Task<'range-page'>): void {
     assert(this.#state.type === 'wait-range-page', 'unexpected page of keys', { region: this.regionId });
     const { deletion } = this.#state;
-    if (deletion.takePage(task, this.#batches.pending.batch)) {
+    if (deletion.takePage(this.#ctx, task, this.#batches.pending.batch)) {
       this.#submit(deletion);
       return;
     }

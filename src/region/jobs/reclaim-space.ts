@@ -4,6 +4,7 @@
  * more is compacted: one at a time, in small steps with rests between them, and not while the store has much to write.
  * Nothing of it is replicated or noted on disk; after a restart regions are measured again.
  */
+import { equalBytes } from '../../base/bytes.ts';
 import { logIndex, type RegionId } from '../../base/ids.ts';
 import type { KeyRange } from '../../base/key-range.ts';
 import { MIB } from '../../base/units.ts';
@@ -31,6 +32,10 @@ const LOOKS_MAX = 300;
 /** Ranges waiting; one that is dropped comes again when it is measured next. */
 const WAITING_MAX = 4_096;
 
+/** Deleted keys that are worth a prompt compaction: a scan takes some milliseconds to step over them. */
+const EMPTIED_KEYS_MIN = 10_000;
+const EMPTIED_RUNS_MAX = 64;
+
 /** Cuts of one region's log are remembered together up to this size. */
 const CUT_BYTES: number = 8 * MIB;
 /** Less than a table of LevelDB, so that none lies between two marks. */
@@ -45,19 +50,28 @@ interface Cut {
   bytes: number;
 }
 
+interface Emptied {
+  range: KeyRange;
+  keys: number;
+}
+
 export class SpaceReclaimer {
   readonly #ctx: SpaceContext;
   readonly #queue: JobQueue;
+  readonly #urgent: JobQueue;
   readonly #stopping: AbortController = new AbortController();
   #logGarbageBytes = 0;
   #cuts: Map<RegionId, Cut[]> = new Map();
   /** Garbage in the logs at which they are looked at next. */
   #logDueBytes = LOG_GARBAGE_BYTES;
   #isLogWaiting = false;
+  /** What range deletions have emptied since their last compaction. Adjacent ranges are joined. */
+  #emptied: Emptied[] = [];
 
   constructor(ctx: SpaceContext) {
     this.#ctx = ctx;
     this.#queue = new JobQueue(ctx, 'reclaiming space');
+    this.#urgent = new JobQueue(ctx, 'compacting deleted ranges');
   }
 
   /** Looks at what an earlier process left in the logs. */
@@ -83,6 +97,31 @@ export class SpaceReclaimer {
         await this.#compact(range);
       }
     });
+  }
+
+  /**
+   * A range deletion has emptied a range of stored keys. Scans that reach its edge step over all deleted keys, so it is
+   * compacted even while the store is busy.
+   */
+  emptied(range: KeyRange, keys: number): void {
+    if (this.#ctx.engine.reusesSpace) {
+      return;
+    }
+    const run = this.#emptied.find((other) => equalBytes(other.range.end, range.start)) ?? { range, keys: 0 };
+    if (!this.#emptied.includes(run) && this.#emptied.push(run) > EMPTIED_RUNS_MAX) {
+      this.#emptied.shift();
+    }
+    const wasDue = run.keys >= EMPTIED_KEYS_MIN;
+    run.range = { start: run.range.start, end: range.end };
+    run.keys += keys;
+    if (!wasDue && run.keys >= EMPTIED_KEYS_MIN) {
+      this.#urgent.push(async () => {
+        await this.#pause();
+        this.#emptied = this.#emptied.filter((other) => other !== run);
+        await writeBatch(this.#ctx, this.#ctx.engine.createBatch());
+        await this.#compact(run.range, 'urgent');
+      });
+    }
   }
 
   /** Entries of some region's log were deleted. */
@@ -147,18 +186,19 @@ export class SpaceReclaimer {
   }
 
   /** Resolves when nothing is waiting or running. */
-  idle(): Promise<void> {
-    return this.#queue.idle();
+  async idle(): Promise<void> {
+    await Promise.all([this.#queue.idle(), this.#urgent.idle()]);
   }
 
   /** Ends behind the running step and waits for that. */
   async stop(): Promise<void> {
     this.#stopping.abort();
-    await this.#queue.stop();
+    await Promise.all([this.#queue.stop(), this.#urgent.stop()]);
   }
 
-  async #compact(range: KeyRange): Promise<void> {
+  async #compact(range: KeyRange, priority: 'urgent' | 'when-quiet' = 'when-quiet'): Promise<void> {
     const { engine, log } = this.#ctx;
+    const deletedBy = engine.lastWrite;
     const before = await engine.approximateSize(range);
     const rest = [range];
     for (let part = rest.pop(); part !== undefined; part = rest.pop()) {
@@ -168,16 +208,16 @@ export class SpaceReclaimer {
         rest.push({ start: middle, end: part.end }, { start: part.start, end: middle });
       } else if (size > 0 || part === range) {
         // The estimate knows nothing of what LevelDB still holds in memory; a compaction takes that along.
-        await this.#step(part);
+        await (priority === 'urgent' ? this.#urgent.checkpoint() : this.#waitForQuiet());
+        await this.#step(part, deletedBy);
       }
     }
     const freedBytes = before - (await engine.approximateSize(range));
     log.debug({ freedBytes }, 'reclaimed the space of deleted data');
   }
 
-  async #step(range: KeyRange): Promise<void> {
-    await this.#waitForQuiet();
-    for (let look = 1; !(await this.#ctx.engine.compact(range)) && look < LOOKS_MAX; look++) {
+  async #step(range: KeyRange, deletedBy: number | undefined): Promise<void> {
+    for (let look = 1; !(await this.#ctx.engine.compact(range, deletedBy)) && look < LOOKS_MAX; look++) {
       await this.#pause();
     }
   }

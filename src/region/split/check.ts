@@ -149,7 +149,7 @@ export async function measureRegion(
   region: Region,
   forced: boolean,
   queue: JobQueue,
-): Promise<RegionMeasure | undefined> {
+): Promise<(RegionMeasure & { readonly bytesBeside: number }) | undefined> {
   const scan = new SizeScan(engine, region.range);
   const parts = new PartFinder(config, region.range.start);
   const middle = new MiddleFinder();
@@ -167,16 +167,17 @@ export async function measureRegion(
       keys++;
     }
   }
+  const { bytesBeside } = scan;
   const isTooLarge = sizeBytes > config.regionMaxSizeBytes || keys > config.regionMaxKeys;
   if (isTooLarge && !forced) {
-    return { sizeBytes, keys, ...parts.result() };
+    return { sizeBytes, keys, bytesBeside, ...parts.result() };
   }
   const { maxBytes, partBytes, early } = splitLimits({ config, meta });
   if (early !== undefined && sizeBytes > maxBytes && !forced) {
     const count = Math.min(Math.floor(sizeBytes / partBytes), early.partsMax);
-    return { sizeBytes, keys, ...equalParts(middle, { sizeBytes, keys }, count, early) };
+    return { sizeBytes, keys, bytesBeside, ...equalParts(middle, { sizeBytes, keys }, count, early) };
   }
   const half = forced ? middle.closestTo(sizeBytes / 2)?.key : undefined;
   const splitKeys = half === undefined || equalBytes(half, region.range.start) ? [] : [half];
-  return { sizeBytes, keys, splitKeys, parts: [] };
+  return { sizeBytes, keys, bytesBeside, splitKeys, parts: [] };
 }

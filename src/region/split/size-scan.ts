@@ -23,6 +23,8 @@ interface Cursor {
 }
 
 export class SizeScan {
+  /** How many of the bytes read so far are stored outside the database. */
+  bytesBeside = 0;
   readonly #engine: Engine;
   readonly #cursors: readonly Cursor[];
 
@@ -46,12 +48,17 @@ export class SizeScan {
     for (const cursor of this.#cursors) {
       if (cursor.buffer.length === 0 && cursor.rest !== undefined) {
         const { rest: range, family } = cursor;
-        const { entries, more } = await this.#engine.scan({
+        const {
+          entries,
+          more,
+          bytesBeside = 0,
+        } = await this.#engine.scan({
           range,
           limit: PAGE_KEYS,
           maxBytes: PAGE_BYTES,
           lengthsOnly: true,
         });
+        this.bytesBeside += bytesBeside;
         const last = entries.at(-1);
         cursor.buffer = entries.map(([key, value]) => ({
           userKey: family.userKeyOf(key),

@@ -58,15 +58,23 @@ export class RangeDeletion {
   }
 
   /** Deletes the keys of a page; true if another one is to be asked for once that is durable. */
-  takePage({ entries, more }: Extract<ApplyTask, { type: 'range-page' }>, batch: WriteBatch): boolean {
+  takePage(
+    ctx: StoreContext,
+    { entries, more }: Extract<ApplyTask, { type: 'range-page' }>,
+    batch: WriteBatch,
+  ): boolean {
     for (const [key] of entries) {
       batch.del(key);
     }
     this.#keysDeleted += entries.length;
+    const last = entries.at(-1);
+    assert(!more || last !== undefined, 'an empty page claims to have a successor');
+    const end = more && last !== undefined ? keyAfter(userKeyOf(last[0])) : (this.#ranges[this.#at] as KeyRange).end;
+    const emptied = dataRange({ start: this.#from, end });
+    batch.noteEmptied(emptied);
+    ctx.workers.rangeEmptied(emptied, entries.length);
     if (more) {
-      const last = entries[entries.length - 1];
-      assert(last !== undefined, 'an empty page claims to have a successor');
-      this.#from = keyAfter(userKeyOf(last[0]));
+      this.#from = end;
       return true;
     }
     this.#at++;

@@ -8,6 +8,7 @@ import type { Expectation, WriteOp } from '../../codec/command.ts';
 import { type DataValue, EXPIRY_MS_MAX } from '../../codec/data-value.ts';
 import type {
   Condition,
+  DeletedPart,
   DeleteRangeRequest,
   Entry,
   GetReply,
@@ -17,6 +18,7 @@ import type {
   WriteReply,
   WriteRequest,
 } from '../../gen/braid/data/v1/data.ts';
+import { firstPart } from '../../kv/first-part.ts';
 import { STAMPED_LEVEL } from '../../meta/feature-level.ts';
 import { dataMethods } from '../../rpc/services/data.ts';
 import { keysOf, type Plan, type Redirector, uncut } from './redirector.ts';
@@ -139,15 +141,27 @@ export class DataKv {
   }
 
   #deleteRangeHere(request: DeleteRangeRequest, call: CallInfo, respond: Respond<WriteReply>): void {
-    const { context, startKey, endKey } = request;
+    const { context, startKey, endKey, keysMax } = request;
     const fail: Fail = (regionError, error) => respond(this.#write.failed(regionError, error, context));
-    if (!this.#access.refuse(context, '', fail)) {
-      this.#access.deleteRange(context, call, { start: startKey, end: endKey }, (regionError, error, done) =>
+    const remove = (end: Uint8Array, deleted: DeletedPart | undefined): void =>
+      this.#access.deleteRange(context, call, { start: startKey, end }, (regionError, error, done) =>
         done === undefined
           ? fail(regionError, error)
-          : respond({ error: '', written: true, revision: String(done.commitTs), previous: [] }),
+          : respond({ error: '', written: true, revision: String(done.commitTs), previous: [], deleted }),
       );
+    if (this.#access.refuse(context, '', fail)) {
+      return;
     }
+    if (keysMax === 0) {
+      remove(endKey, undefined);
+      return;
+    }
+    this.#access.read(context, call, { keys: [] }, fail, () => {
+      firstPart(this.#options.engine, { start: startKey, end: endKey }, keysMax).then(
+        ({ resumeKey, keys }) => remove(resumeKey ?? endKey, { resumeKey: resumeKey ?? EMPTY_BYTES, keys }),
+        (failure: unknown) => fail(this.#access.readFailure(failure), ''),
+      );
+    });
   }
 
   #problem(ops: readonly WireOp[]): string | undefined {

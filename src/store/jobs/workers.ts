@@ -128,10 +128,10 @@ export class StoreWorkers implements Workers {
     this.#splitChecks.push(async () => {
       const measure = await measureRegion(this.#ctx, region, forced, this.#splitChecks);
       // What is taken away has another epoch, so the replica takes no figure from this answer.
-      const found = measure ?? { sizeBytes: 0, keys: 0, splitKeys: [], parts: [] };
+      const { bytesBeside, ...found } = measure ?? { sizeBytes: 0, keys: 0, bytesBeside: 0, splitKeys: [], parts: [] };
       router.toReplica(region.id, { type: 'split-checked', epoch: region.epoch, forced, ...found });
       if (measure !== undefined) {
-        this.#space.measured(dataRange(region.range), measure.sizeBytes);
+        this.#space.measured(dataRange(region.range), measure.sizeBytes - bytesBeside);
       }
     });
   }
@@ -146,6 +146,10 @@ export class StoreWorkers implements Workers {
 
   logCut(region: RegionId, first: number, last: number, bytes: number): void {
     this.#space.logCut(region, first, last, bytes);
+  }
+
+  rangeEmptied(range: KeyRange, keys: number): void {
+    this.#space.emptied(range, keys);
   }
 
   recordInstall(batch: WriteBatch, region: Region, staged: StagedSnapshot): void {

@@ -31,6 +31,39 @@ describe('put, get, del', () => {
     });
   });
 
+  test('a range is counted by a dry run, and deleted only after confirmation', async () => {
+    const cluster = new FakeCluster();
+    for (const key of ['a', 'log/1', 'log/2', 'm', 'z']) {
+      await runOn(cluster, ['put', key, 'v']);
+    }
+    const left = async (): Promise<string> => (await runOn(cluster, ['scan', '-o', 'name'])).stdout;
+    expect(await runOn(cluster, ['del', '--prefix', 'log/', '--dry-run'])).toMatchObject({
+      code: 0,
+      stderr: 'would delete 2 keys in [log/, log0)\n',
+    });
+    expect(lines(await runOn(cluster, ['del', '--prefix', 'log/'])).next).toContain('--yes');
+    const asked = (answer: string) =>
+      runOn(cluster, ['del', '--prefix', 'log/'], { stdin: answer, isStdinTerminal: true });
+    expect((await asked('no\n')).code).toBe(3);
+    expect(await left()).toBe('a\nlog/1\nlog/2\nm\nz\n');
+    expect((await asked('delete\n')).code).toBe(0);
+    expect((await runOn(cluster, ['del', '--start', 'b', '--end', 'z', '--yes'])).code).toBe(0);
+    expect(await left()).toBe('a\nz\n');
+  });
+
+  test.each([
+    [[], 'the key is missing'],
+    [['--prefix', ''], 'a bound of the range is empty'],
+    [['--start', 'a', '--end', ''], 'a bound of the range is empty'],
+    [['--start', 'b', '--end', 'a'], 'is reversed'],
+    [['--prefix', 'a', '--end', 'b'], 'cannot be used together'],
+    [['k', '--prefix', 'a'], 'apply to a range'],
+    [['--prefix', 'a', '--if-revision', '1'], 'apply to a key'],
+  ])('del %j is refused', async (args, reason) => {
+    const outcome = await runOn(new FakeCluster(), ['del', ...args, '--yes']);
+    expect([outcome.code, outcome.stderr]).toEqual([1, expect.stringContaining(reason)]);
+  });
+
   test('a terminal gets a line feed after the value', async () => {
     const cluster = new FakeCluster();
     await runOn(cluster, ['put', 'k', 'v']);

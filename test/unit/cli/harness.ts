@@ -58,6 +58,7 @@ export class FailingSink extends MemorySink {
 
 export interface RunOptions {
   readonly stdin?: string | Uint8Array;
+  readonly isStdinTerminal?: boolean;
   readonly env?: Readonly<Record<string, string>>;
   readonly isTerminal?: boolean;
   readonly signal?: AbortSignal;
@@ -93,7 +94,7 @@ export async function runWith(
     stdin: (async function* () {
       yield Buffer.from((options.stdin ?? '') as Uint8Array);
     })(),
-    isStdinTerminal: false,
+    isStdinTerminal: options.isStdinTerminal ?? false,
     ...(options.argumentBytes === undefined ? {} : { argumentBytes: options.argumentBytes }),
     signal: options.signal ?? new AbortController().signal,
   };

@@ -2,8 +2,9 @@
 import { corruption, unseal } from '../../checksum.ts';
 import type { NativeDatabase } from '../native.ts';
 import type { Exclusively } from '../numbered-writes.ts';
-import { numberAt, numberInKey, ownKey, readOwnRecords, unpackList } from '../own-records.ts';
-import { decodePointer, type Pointer } from './pointer.ts';
+import { ownKey, type OwnRecord } from '../own-records.ts';
+import { allValues, inSteps, type Listed, readLists, startOf, valuesOf } from './lists.ts';
+import { decodePointer } from './pointer.ts';
 import type { ValueFiles } from './value-files.ts';
 
 const SAMPLES = 64;
@@ -18,45 +19,6 @@ export interface ValueContext {
   readonly stepBytes: number;
 }
 
-interface Listed extends Pointer {
-  readonly key: Uint8Array;
-}
-
-export interface Contents {
-  readonly lists: readonly Uint8Array[];
-  readonly values: readonly Listed[];
-  readonly bytes: number;
-}
-
-export async function contentsOf({ database }: Pick<ValueContext, 'database'>, file: number): Promise<Contents> {
-  const records = await readOwnRecords(database, ownKey('value-list', file));
-  const values: Listed[] = [];
-  let bytes = 0;
-  for (const record of records) {
-    const items = unpackList(record.value);
-    for (let i = 0, offset = numberInKey(record.key, 1); i < items.length; i += 2) {
-      const length = numberAt(items[i + 1] as Uint8Array, 0);
-      values.push({ key: items[i] as Uint8Array, file, offset, length });
-      offset += length;
-      bytes += length;
-    }
-  }
-  return { lists: records.map(({ key }) => key), values, bytes };
-}
-
-export function* inSteps(values: readonly Listed[], stepBytes: number): Generator<Listed[]> {
-  let from = 0;
-  let bytes = 0;
-  for (const [i, { length }] of values.entries()) {
-    bytes += length;
-    if (bytes >= stepBytes || i === values.length - 1) {
-      yield values.slice(from, i + 1);
-      from = i + 1;
-      bytes = 0;
-    }
-  }
-}
-
 async function living<T extends Listed>({ database }: ValueContext, values: readonly T[]): Promise<T[]> {
   const found = await database.getMany(values.map(({ key }) => key));
   return values.filter(({ key, file, offset }, i) => {
@@ -66,13 +28,30 @@ async function living<T extends Listed>({ database }: ValueContext, values: read
   });
 }
 
-/** Of the bytes, estimated. */
-export async function liveShare(ctx: ValueContext, { values, bytes }: Contents): Promise<number> {
+/** Estimates from a sample which share of the bytes of a file is live. */
+export async function liveShare(ctx: ValueContext, lists: readonly OwnRecord[]): Promise<number> {
+  const newest = lists.at(-1);
+  const last = newest && valuesOf(newest).at(-1);
+  if (last === undefined) {
+    return 1;
+  }
+  const bytes = last.offset + last.length;
   const samples: Listed[] = [];
-  const nextOffset = (): number => ((samples.length + ((samples.length * GOLDEN_RATIO) % 1)) * bytes) / SAMPLES;
-  for (const value of values) {
-    while (samples.length < SAMPLES && nextOffset() < value.offset + value.length) {
-      samples.push(value);
+  let taken = 0;
+  const offsetOf = (sample: number): number => ((sample + ((sample * GOLDEN_RATIO) % 1)) * bytes) / SAMPLES;
+  for (const [i, list] of lists.entries()) {
+    const next = lists[i + 1];
+    if (next === undefined || offsetOf(taken) < startOf(next)) {
+      /** How many samples fall into each of the selected values. */
+      const hits: number[] = [];
+      const selected = valuesOf(list, (end) => {
+        const before = taken;
+        while (taken < SAMPLES && offsetOf(taken) < end) {
+          taken++;
+        }
+        return taken > before && hits.push(taken - before) > 0;
+      });
+      selected.forEach((value, at) => samples.push(...Array.from({ length: hits[at] as number }, () => value)));
     }
   }
   return (await living(ctx, samples)).length / SAMPLES;
@@ -94,14 +73,26 @@ async function move(ctx: ValueContext, values: readonly Listed[]): Promise<void>
 
 export async function evacuate(ctx: ValueContext, file: number): Promise<void> {
   const { files, exclusively } = ctx;
-  // Behind this the database has all lists of the file.
+  // After this, the database has all lists of the file.
   await exclusively(() => files.finish(file));
-  const { lists, values, bytes } = await contentsOf(ctx, file);
+  const lists = await readLists(ctx.database, file);
+  let bytes = 0;
+  const live: Listed[] = [];
+  for (const step of inSteps(allValues(lists), Infinity)) {
+    bytes += step.reduce((sum, { length }) => sum + length, 0);
+    live.push(...(await living(ctx, step)));
+  }
   if (bytes !== files.lengths.get(file)) {
     throw corruption(ownKey('value-list', file), 'a list of large values is missing');
   }
-  for (const step of inSteps(await living(ctx, values), ctx.stepBytes)) {
+  for (const step of inSteps(live, ctx.stepBytes)) {
     await move(ctx, step);
   }
-  await exclusively((batch) => files.drop(batch, file, lists));
+  await exclusively((batch) =>
+    files.drop(
+      batch,
+      file,
+      lists.map(({ key }) => key),
+    ),
+  );
 }

@@ -3,16 +3,18 @@
  * where that is: the patrol goes from file to file, and stays at home behind a round during which nothing was written.
  */
 import type { Clock } from '../../../env/clock.ts';
-import { contentsOf, evacuate, liveShare, type ValueContext } from './evacuate.ts';
+import { evacuate, liveShare, type ValueContext } from './evacuate.ts';
+import { readLists } from './lists.ts';
 
 /** So a value is copied less than once for each that dies. */
 const LIVE_SHARE_MIN = 0.45;
 /** Space is worth more copying once free space is below twice the reserve, and almost any once it is below the reserve. */
 const LIVE_SHARE_MIN_NEAR_RESERVE = 0.7;
 const LIVE_SHARE_MIN_WHEN_FULL = 0.97;
-/** The rest behind a file, as a part of that between rounds; many short lists take longer to read. */
+/** The pause after a file, as a part of the pause between rounds. It grows with the time that the lists take to read. */
 const REST_PER_FILE = 1 / 20;
 const REST_PER_LIST = 1 / 8000;
+const REST_PER_LIST_BYTE = 1 / 8_000_000;
 /** Looks without a rest that each new file earns: however fast they come, a round ends before they have grown by a quarter. */
 const LOOKS_PER_NEW_FILE = 4;
 
@@ -84,15 +86,15 @@ export class Patrol {
 
   /** @returns the rest behind it */
   async #look(file: number): Promise<number> {
-    const contents = await contentsOf(this.#ctx, file);
-    const share = contents.bytes === 0 ? 1 : await liveShare(this.#ctx, contents);
+    const lists = await readLists(this.#ctx.database, file);
+    const share = await liveShare(this.#ctx, lists);
     const isWorthIt = share < this.#liveShareMin;
-    if (isWorthIt && this.#mayCopy(share * contents.bytes)) {
+    if (isWorthIt && this.#mayCopy(share * (this.#ctx.files.lengths.get(file) ?? 0))) {
       await evacuate(this.#ctx, file);
       return 0;
     }
     this.#hasNews ||= isWorthIt;
-    return REST_PER_FILE + contents.lists.length * REST_PER_LIST;
+    return lists.reduce((rest, { value }) => rest + REST_PER_LIST + value.length * REST_PER_LIST_BYTE, REST_PER_FILE);
   }
 
   /** A copy takes space before it frees any, and frees none while a reader pins the old file. It must not fill the disk. */

@@ -2,9 +2,8 @@
 import type { KeyRange } from '../../../base/key-range.ts';
 import { checksumOf, SEAL_BYTES } from '../../checksum.ts';
 import { type NativeDatabase, walk } from '../native.ts';
-import { bufferOf } from '../own-records.ts';
 
-const POINTER_BYTES = 16;
+export const POINTER_BYTES = 16;
 
 /** Where a sealed value lies. */
 export interface Pointer {
@@ -27,11 +26,18 @@ export function decodePointer(key: Uint8Array, stored: Uint8Array): Pointer | un
   if (stored.length !== POINTER_BYTES) {
     return undefined;
   }
-  const bytes = bufferOf(stored);
-  return bytes.readInt32LE(0) === ~checksumOf(key, stored.subarray(SEAL_BYTES))
-    ? { file: bytes.readUInt32LE(4), offset: bytes.readUInt32LE(8), length: bytes.readUInt32LE(12) }
+  return wordAt(stored, 0) ===
+    ~checksumOf(key, new Uint8Array(stored.buffer, stored.byteOffset + SEAL_BYTES, POINTER_BYTES - SEAL_BYTES))
+    ? { file: wordAt(stored, 4) >>> 0, offset: wordAt(stored, 8) >>> 0, length: wordAt(stored, 12) >>> 0 }
     : undefined;
 }
+
+/** Reads a signed little-endian number of 32 bits, without the cost of a `Buffer` for each pointer. */
+const wordAt = (bytes: Uint8Array, at: number): number =>
+  (bytes[at] as number) |
+  ((bytes[at + 1] as number) << 8) |
+  ((bytes[at + 2] as number) << 16) |
+  ((bytes[at + 3] as number) << 24);
 
 /** What the pointers of a range stand for. */
 export async function pointedBytes(database: NativeDatabase, range: KeyRange): Promise<number> {

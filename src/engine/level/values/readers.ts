@@ -4,9 +4,10 @@ import type { Directory } from '../directory.ts';
 import type { Pointer } from './pointer.ts';
 
 export const VALUE_FILE_NAME: RegExp = /^\d+\.values$/;
-const OPEN_FILES_MAX = 256;
 /** Reading so much in vain is cheaper than another trip to the thread pool. */
 const GAP_BYTES_MAX = 20_000;
+/** A larger read always runs in the thread pool. */
+const SMALL_READ_BYTES_MAX = 65_536;
 
 export const valueFileName = (file: number): string => `${String(file).padStart(6, '0')}.values`;
 
@@ -21,8 +22,18 @@ interface OpenFile {
   reads: number;
 }
 
+/** One read of a file, which covers the pointers from position `first` to before `end`. */
+interface Run {
+  readonly file: number;
+  readonly offset: number;
+  length: number;
+  readonly first: number;
+  end: number;
+}
+
 export class ValueReaders {
   readonly #directory: Directory;
+  readonly #openFilesMax: number;
   readonly #open = new Map<number, OpenFile>();
   /** Files that the database has dropped, each with the generations that may still read it. */
   readonly #ended = new Map<number, readonly Generation[]>();
@@ -31,8 +42,9 @@ export class ValueReaders {
   #generation: Generation;
   #removal: Promise<void> = Promise.resolve();
 
-  constructor(directory: Directory, newestFile: number) {
+  constructor(directory: Directory, newestFile: number, openFilesMax: number) {
     this.#directory = directory;
+    this.#openFilesMax = openFilesMax;
     this.#generation = { newestFile, users: 0 };
   }
 
@@ -72,7 +84,7 @@ export class ValueReaders {
     return this.#opened(file).handle.readSync(offset, length);
   }
 
-  async read({ file, offset, length }: Pointer): Promise<Uint8Array> {
+  async #read({ file, offset, length }: Pointer): Promise<Uint8Array> {
     const opened = this.#opened(file);
     opened.reads++;
     try {
@@ -85,26 +97,36 @@ export class ValueReaders {
     }
   }
 
-  /** Neighbours in a file share one read. */
+  /** Returns the sealed values in the order of the pointers. Neighbours in a file share one read. */
   async readMany(pointers: readonly Pointer[]): Promise<Uint8Array[]> {
-    const runs: { file: number; offset: number; length: number; readonly parts: Pointer[] }[] = [];
-    for (const pointer of pointers) {
-      const { file, offset, length } = pointer;
-      const run = runs.at(-1);
-      const gap = run?.file === file ? offset - run.offset - run.length : -1;
-      if (run !== undefined && gap >= 0 && gap <= GAP_BYTES_MAX) {
-        run.length += gap + length;
-        run.parts.push(pointer);
-      } else {
-        runs.push({ file, offset, length, parts: [pointer] });
-      }
-    }
-    const found = await Promise.all(runs.map((run) => this.read(run)));
-    return runs.flatMap((run, i) =>
-      run.parts.map(({ offset, length }) =>
-        (found[i] as Uint8Array).subarray(offset - run.offset, offset - run.offset + length),
-      ),
+    const runs = runsOf(pointers);
+    const { buffer, byteOffset } = Buffer.allocUnsafe(
+      runs.reduce((sum, run) => sum + (isSmall(run) ? run.length : 0), 0),
     );
+    const values: Uint8Array[] = [];
+    const waiting: Promise<void>[] = [];
+    const cut = (run: Run, bytes: Uint8Array): void => {
+      for (let i = run.first; i < run.end; i++) {
+        const { offset, length } = pointers[i] as Pointer;
+        values[i] = length === run.length ? bytes : bytes.subarray(offset - run.offset, offset - run.offset + length);
+      }
+    };
+    let at = byteOffset;
+    try {
+      for (const run of runs) {
+        const into = isSmall(run) ? new Uint8Array(buffer, at, run.length) : undefined;
+        at += into?.length ?? 0;
+        if (into !== undefined && this.#opened(run.file).handle.tryRead?.(into, run.offset) === true) {
+          cut(run, into);
+        } else {
+          waiting.push(this.#read(run).then((bytes) => cut(run, bytes)));
+        }
+      }
+    } finally {
+      // After a failure too, because a read that fails later must not go unhandled.
+      await Promise.all(waiting);
+    }
+    return values;
   }
 
   close(): Promise<void> {
@@ -117,7 +139,7 @@ export class ValueReaders {
   #opened(file: number): OpenFile {
     let opened = this.#open.get(file);
     if (opened === undefined) {
-      if (this.#open.size >= OPEN_FILES_MAX) {
+      if (this.#open.size >= this.#openFilesMax) {
         this.#forget(this.#open.keys().next().value as number);
       }
       opened = { handle: this.#directory.openForReading(valueFileName(file)), reads: 0 };
@@ -151,6 +173,25 @@ export class ValueReaders {
       }
     }
   }
+}
+
+const isSmall = ({ length }: Run): boolean => length <= SMALL_READ_BYTES_MAX;
+
+function runsOf(pointers: readonly Pointer[]): Run[] {
+  const runs: Run[] = [];
+  let run: Run | undefined;
+  for (let i = 0; i < pointers.length; i++) {
+    const { file, offset, length } = pointers[i] as Pointer;
+    const gap = run?.file === file ? offset - run.offset - run.length : -1;
+    if (run !== undefined && gap >= 0 && gap <= GAP_BYTES_MAX) {
+      run.length += gap + length;
+      run.end++;
+    } else {
+      run = { file, offset, length, first: i, end: i + 1 };
+      runs.push(run);
+    }
+  }
+  return runs;
 }
 
 function closeIfUnread(opened: OpenFile | undefined): void {

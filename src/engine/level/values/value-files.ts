@@ -11,10 +11,12 @@
 import type { WritableFile } from '../../../env/files.ts';
 import { addSealed, type CopyingBatch, SEAL_BYTES, sealInto } from '../../checksum.ts';
 import type { Directory } from '../directory.ts';
+import type { Limits } from '../limits.ts';
 import type { NativeDatabase } from '../native.ts';
-import { numberAt, numberInKey, ownKey, packList, packNumbers, readOwnRecords } from '../own-records.ts';
+import { numberAt, numberInKey, ownKey, packNumbers, readOwnRecords } from '../own-records.ts';
 import type { DatabaseBatch } from '../numbered-writes.ts';
 import { WriteMemory } from '../write-memory.ts';
+import { packValueList } from './lists.ts';
 import { encodePointer } from './pointer.ts';
 import { VALUE_FILE_NAME, valueFileName, ValueReaders } from './readers.ts';
 
@@ -43,12 +45,12 @@ export class ValueFiles {
   /** Of the newest file, with what was added. */
   #end = 0;
 
-  constructor(directory: Directory, lengths: Map<number, number>, fileBytes: number) {
+  constructor(directory: Directory, lengths: Map<number, number>, limits: Limits) {
     this.#directory = directory;
     this.#lengths = lengths;
-    this.#fileBytes = fileBytes;
+    this.#fileBytes = limits.valueFileBytes;
     this.#newest = ([...lengths.keys()].at(-1) ?? 0) + 1;
-    this.readers = new ValueReaders(directory, this.#newest - 1);
+    this.readers = new ValueReaders(directory, this.#newest - 1, limits.openValueFilesMax);
   }
 
   /** By the numbers of the files, ascending. */
@@ -91,8 +93,7 @@ export class ValueFiles {
       this.readers.begin(this.#newest);
     }
     await this.#file.write(out, start);
-    const list = added.flatMap(({ key, value }) => [key, packNumbers(SEAL_BYTES + value.length)]);
-    addSealed(batch, ownKey('value-list', this.#newest, start), packList(list));
+    addSealed(batch, ownKey('value-list', this.#newest, start), packValueList(added));
     addSealed(batch, ownKey('value-file', this.#newest), packNumbers(this.#end));
     this.#lengths.set(this.#newest, this.#end);
     if (this.#end >= this.#fileBytes) {

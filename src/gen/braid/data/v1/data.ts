@@ -79,6 +79,8 @@ export interface DeleteRangeRequest {
   /** [start, end); an empty end has no bound. */
   startKey: Uint8Array;
   endKey: Uint8Array;
+  /** If not 0, the store may delete only the first part of the range, which has about this many keys. Stores before 0.7.0 ignore it. */
+  keysMax: number;
 }
 
 export interface Condition {
@@ -104,6 +106,15 @@ export interface WriteReply {
   revision: string;
   /** The values before, for the operations with a condition, in their order. */
   previous: Previous[];
+  /** Only for a DeleteRange with keys_max. */
+  deleted?: DeletedPart | undefined;
+}
+
+export interface DeletedPart {
+  /** Where the rest of the range begins. Empty if all of it was deleted. */
+  resumeKey: Uint8Array;
+  /** How many keys the part held shortly before it was deleted, including expired ones. */
+  keys: number;
 }
 
 export interface Previous {
@@ -745,7 +756,7 @@ export const WriteOp: MessageFns<WriteOp> = {
 };
 
 function createBaseDeleteRangeRequest(): DeleteRangeRequest {
-  return { context: undefined, startKey: new Uint8Array(0), endKey: new Uint8Array(0) };
+  return { context: undefined, startKey: new Uint8Array(0), endKey: new Uint8Array(0), keysMax: 0 };
 }
 
 export const DeleteRangeRequest: MessageFns<DeleteRangeRequest> = {
@@ -758,6 +769,9 @@ export const DeleteRangeRequest: MessageFns<DeleteRangeRequest> = {
     }
     if (message.endKey.length !== 0) {
       writer.uint32(26).bytes(message.endKey);
+    }
+    if (message.keysMax !== 0) {
+      writer.uint32(32).uint32(message.keysMax);
     }
     return writer;
   },
@@ -799,6 +813,14 @@ export const DeleteRangeRequest: MessageFns<DeleteRangeRequest> = {
             message.endKey = reader.bytes();
             continue;
           }
+          case 4: {
+            if (tag !== 32) {
+              break;
+            }
+
+            message.keysMax = reader.uint32();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -821,6 +843,7 @@ export const DeleteRangeRequest: MessageFns<DeleteRangeRequest> = {
       : undefined;
     message.startKey = object.startKey ?? new Uint8Array(0);
     message.endKey = object.endKey ?? new Uint8Array(0);
+    message.keysMax = object.keysMax ?? 0;
     return message;
   },
 };
@@ -924,7 +947,7 @@ export const Condition: MessageFns<Condition> = {
 };
 
 function createBaseWriteReply(): WriteReply {
-  return { regionError: undefined, error: "", written: false, revision: "0", previous: [] };
+  return { regionError: undefined, error: "", written: false, revision: "0", previous: [], deleted: undefined };
 }
 
 export const WriteReply: MessageFns<WriteReply> = {
@@ -943,6 +966,9 @@ export const WriteReply: MessageFns<WriteReply> = {
     }
     for (const v of message.previous) {
       Previous.encode(v!, writer.uint32(42).fork()).join();
+    }
+    if (message.deleted !== undefined) {
+      DeletedPart.encode(message.deleted, writer.uint32(50).fork()).join();
     }
     return writer;
   },
@@ -1000,6 +1026,14 @@ export const WriteReply: MessageFns<WriteReply> = {
             message.previous.push(Previous.decode(reader, reader.uint32()));
             continue;
           }
+          case 6: {
+            if (tag !== 50) {
+              break;
+            }
+
+            message.deleted = DeletedPart.decode(reader, reader.uint32());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -1024,6 +1058,76 @@ export const WriteReply: MessageFns<WriteReply> = {
     message.written = object.written ?? false;
     message.revision = object.revision ?? "0";
     message.previous = object.previous?.map((e) => Previous.fromPartial(e)) || [];
+    message.deleted = (object.deleted !== undefined && object.deleted !== null)
+      ? DeletedPart.fromPartial(object.deleted)
+      : undefined;
+    return message;
+  },
+};
+
+function createBaseDeletedPart(): DeletedPart {
+  return { resumeKey: new Uint8Array(0), keys: 0 };
+}
+
+export const DeletedPart: MessageFns<DeletedPart> = {
+  encode(message: DeletedPart, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.resumeKey.length !== 0) {
+      writer.uint32(10).bytes(message.resumeKey);
+    }
+    if (message.keys !== 0) {
+      writer.uint32(16).uint32(message.keys);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): DeletedPart {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseDeletedPart();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.resumeKey = reader.bytes();
+            continue;
+          }
+          case 2: {
+            if (tag !== 16) {
+              break;
+            }
+
+            message.keys = reader.uint32();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<DeletedPart>): DeletedPart {
+    return DeletedPart.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<DeletedPart>): DeletedPart {
+    const message = createBaseDeletedPart();
+    message.resumeKey = object.resumeKey ?? new Uint8Array(0);
+    message.keys = object.keys ?? 0;
     return message;
   },
 };

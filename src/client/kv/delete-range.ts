@@ -1,0 +1,62 @@
+/** Deletes a range in key order, in short steps. Each step has its own deadline, so only a lack of progress times out. */
+import { compareEnds, type KeyRange } from '../../base/key-range.ts';
+import { laterTs } from '../../meta/timestamp.ts';
+import type { CallLimits } from '../core/call.ts';
+import type { ClientCore } from '../core/client-core.ts';
+import { UnsupportedError } from '../core/errors.ts';
+import { DATA_DELETE_RANGE, type DeletionStep } from './data-calls.ts';
+import type { DeleteRangeProgress } from './kv-types.ts';
+import { DELETE_RANGE } from './raw-calls.ts';
+
+export interface DeletionPlan {
+  readonly core: ClientCore;
+  /** The range in raw keys. */
+  readonly range: KeyRange;
+  readonly needsRevision: boolean;
+  /** Returns the limits for one step. */
+  readonly limits: () => CallLimits;
+  readonly onProgress: ((progress: DeleteRangeProgress) => void) | undefined;
+}
+
+interface Step extends DeletionStep {
+  readonly regionEnd: Uint8Array;
+}
+
+async function step({ core, needsRevision, limits }: DeletionPlan, range: KeyRange): Promise<Step> {
+  const own = limits();
+  core.requireOpen('deleteRange', own.signal);
+  try {
+    return await core.run(DATA_DELETE_RANGE, { range }, own, (done, { region }) => ({
+      ...done,
+      regionEnd: region.range.end,
+    }));
+  } catch (error) {
+    if (needsRevision || !(error instanceof UnsupportedError)) {
+      throw error;
+    }
+    // An older store deletes its region's part in one step.
+    return core.run(DELETE_RANGE, { range }, own, (_, { region }) => ({
+      revision: undefined,
+      resumeKey: undefined,
+      keys: undefined,
+      regionEnd: region.range.end,
+    }));
+  }
+}
+
+export async function deleteRange(plan: DeletionPlan): Promise<{ regionsDone: number; revision: bigint | undefined }> {
+  const { end } = plan.range;
+  let start: Uint8Array | undefined = plan.range.start;
+  let regionsDone = 0;
+  let keysDeleted: number | undefined = 0;
+  let newest = 0n;
+  while (start !== undefined) {
+    const { revision, resumeKey, keys, regionEnd }: Step = await step(plan, { start, end });
+    newest = laterTs(newest, revision ?? 0n);
+    regionsDone += resumeKey === undefined ? 1 : 0;
+    keysDeleted = keysDeleted === undefined || keys === undefined ? undefined : keysDeleted + keys;
+    start = resumeKey ?? (compareEnds(regionEnd, end) >= 0 ? undefined : regionEnd);
+    plan.onProgress?.({ regionsDone, doneBelow: start, keysDeleted });
+  }
+  return { regionsDone, revision: newest === 0n ? undefined : newest };
+}

@@ -8,7 +8,7 @@ import { BenchChild, stopAll, waitFor } from './child-process.ts';
 const STORES_DEFAULT = 3;
 const REPLICAS_DEFAULT = 3;
 const READY_LIMIT_MS = 60_000;
-const PROGRAM: string = fileURLToPath(new URL('../dist/cli/main.js', import.meta.url));
+export const PROGRAM: string = fileURLToPath(new URL('../dist/cli/main.js', import.meta.url));
 
 export interface BraidCluster extends AsyncDisposable {
   /** `host:port` of the placement service. */
@@ -17,6 +17,8 @@ export interface BraidCluster extends AsyncDisposable {
   readonly children: readonly BenchChild[];
   /** Kills a store; resolves when its successor, the last of the children, is ready. */
   restart(store: BenchChild): Promise<void>;
+  /** Starts another store with an empty directory. */
+  addStore(): Promise<void>;
   stop(): Promise<void>;
 }
 
@@ -99,6 +101,11 @@ export async function startBraid(options: BraidClusterOptions): Promise<BraidClu
       children.splice(children.indexOf(store), 1);
       await startStore(store.name, addresses[names.indexOf(store.name)] as string);
     };
+    const addStore = async (): Promise<void> => {
+      const name = `store-${names.length + 1}`;
+      names.push(name);
+      addresses.push(await startStore(name, '127.0.0.1:0'));
+    };
     await using db = await connect({ pd, timeoutMs: READY_LIMIT_MS, connectTimeoutMs: READY_LIMIT_MS });
     await db.get('ready?');
     await using admin = await connectAdmin({ pd, timeoutMs: READY_LIMIT_MS });
@@ -112,7 +119,7 @@ export async function startBraid(options: BraidClusterOptions): Promise<BraidClu
       );
       return isFull && regions.length > 0 ? true : undefined;
     });
-    return { pd, children, restart, stop, [Symbol.asyncDispose]: stop };
+    return { pd, children, restart, addStore, stop, [Symbol.asyncDispose]: stop };
   } catch (error) {
     await stop();
     throw error;

@@ -1,4 +1,4 @@
-/** The systems that are measured beside each other. Each starts anew on empty directories and ends with its target. */
+/** The systems that are measured beside each other. Each starts on the directory that it is given and ends with its target. */
 import { InvalidArgumentError, Option } from 'commander';
 import { BraidTarget } from '../src/cli/bench/braid-target.ts';
 import type { TargetInfo } from '../src/cli/bench/report.ts';
@@ -10,8 +10,10 @@ import { startBare } from './bare/pipeline.ts';
 import { startBraid } from './braid-cluster.ts';
 import { findEtcd, startEtcd } from './etcd/etcd-cluster.ts';
 import { EtcdTarget } from './etcd/etcd-target.ts';
+import { openLevel } from './level.ts';
 import { findNats, startNats } from './nats/nats-cluster.ts';
 import { cutIntoRegions } from './regions.ts';
+import type { Target } from './target.ts';
 
 /** Connections to etcd's leader; its clients share them. */
 const ETCD_CONNECTIONS = 4;
@@ -30,11 +32,11 @@ export interface Setup {
 export interface Contender {
   readonly info: TargetInfo;
   readonly workloads: readonly WorkloadName[];
-  open(directory: string, setup: Setup): Promise<BenchTarget>;
+  open(directory: string, setup: Setup): Promise<Target>;
 }
 
-const ending = (target: BenchTarget, cluster: { stop(): Promise<void> }): BenchTarget => ({
-  name: target.name,
+const ending = (target: Target, cluster: { stop(): Promise<void> }): Target => ({
+  ...target,
   put: (key, value) => target.put(key, value),
   get: (key) => target.get(key),
   scan: (start, end, limit) => target.scan(start, end, limit),
@@ -97,6 +99,12 @@ const PEERS: Readonly<Record<string, Peer>> = {
     workloads: ['put', 'get', 'mixed'],
     open: (directory, { replicas }) => startNats(directory, replicas),
   },
+  level: {
+    setup: 'three bare LevelDB instances in the client process, synced writes to all of them',
+    findVersion: packageVersion,
+    workloads: WORKLOAD_NAMES,
+    open: (directory, { replicas }) => openLevel(directory, replicas),
+  },
   bare: {
     setup: 'log on a majority, then data, with the libraries of braid and without Raft',
     findVersion: packageVersion,
@@ -105,10 +113,10 @@ const PEERS: Readonly<Record<string, Peer>> = {
   },
 };
 
-export function peersFlag(): Option {
+export function peersFlag(defaults: readonly string[] = ['etcd', 'nats', 'bare']): Option {
   const known = Object.keys(PEERS);
   return new Option('--peers <names>', 'what is measured beside braid')
-    .default(known, known.join(','))
+    .default(defaults, defaults.join(','))
     .argParser((text) => {
       if (!words(text).every((name) => known.includes(name))) {
         throw new InvalidArgumentError(`Choose among ${known.join(', ')}.`);

@@ -20,7 +20,7 @@ const CALM_SHARE = 0.35;
 const busyMs = (): number => cpus().reduce((sum, { times }) => sum + times.user + times.nice + times.sys, 0);
 
 /** What one system has left to do in the background is not to slow the next one down. */
-async function untilCalm(): Promise<void> {
+export async function untilCalm(): Promise<void> {
   for (let look = 0; look < LOOKS_MAX; look++) {
     const before = busyMs();
     await sleep(LOOK_MS);

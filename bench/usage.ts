@@ -1,5 +1,5 @@
 /** CPU time and memory of every process of a cluster. Linux only: the figures come from /proc. */
-import { readdirSync, readFileSync } from 'node:fs';
+import { existsSync, readdirSync, readFileSync } from 'node:fs';
 import { formatTable } from '../src/cli/output/table.ts';
 import type { BraidCluster } from './braid-cluster.ts';
 import { residentMib } from './child-process.ts';
@@ -10,6 +10,21 @@ interface Usage {
   /** Thread pool, compaction, compiler and garbage collector. */
   readonly othersUs: number;
   readonly residentMib: number;
+}
+
+function numberIn(path: string, pattern: RegExp): number | undefined {
+  const digits = existsSync(path) ? pattern.exec(readFileSync(path, 'latin1'))?.[1] : undefined;
+  return digits === undefined ? undefined : Number(digits);
+}
+
+/** The bytes that a process has written to disks since it started. It is undefined on other systems. */
+export const writtenBytes = (pid: number | undefined): number | undefined =>
+  numberIn(`/proc/${pid}/io`, /^write_bytes: (\d+)/m);
+
+/** The resident memory of a process without mapped files. It is undefined on other systems. */
+export function anonymousBytes(pid: number | undefined): number | undefined {
+  const kib = numberIn(`/proc/${pid}/status`, /^RssAnon:\s*(\d+)/m);
+  return kib === undefined ? undefined : 1024 * kib;
 }
 
 export function usageOf(name: string, pid: number | undefined): Usage {

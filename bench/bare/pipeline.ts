@@ -5,14 +5,14 @@ import type { BenchTarget } from '../../src/cli/bench/workload.ts';
 import { createGrpcNet } from '../../src/rpc/grpc/grpc-net.ts';
 import { BenchChild, bundled, stopAll } from '../child-process.ts';
 import { encodePuts, type Put } from './frames.ts';
-import { type Append, linkTo } from './link.ts';
+import { linkTo } from './link.ts';
 
 /** Several frames are under way then, so that the processes work at the same time. */
 const FRAME_PUTS_MAX = 128;
 const FRAME_BYTES_MAX: number = MIB;
 
-/** The puts of one turn of the event loop share frames. */
-function batching(append: Append): BenchTarget['put'] {
+/** The puts of one turn of the event loop share a write. */
+export function batching(write: (puts: readonly Put[]) => Promise<void>): BenchTarget['put'] {
   let open: { readonly puts: Put[]; readonly answered: Promise<void> } | undefined;
   return (key, value) => {
     if (open === undefined || open.puts.length >= Math.min(FRAME_PUTS_MAX, FRAME_BYTES_MAX / value.length)) {
@@ -20,7 +20,7 @@ function batching(append: Append): BenchTarget['put'] {
       const answered = new Promise<void>((resolve) => {
         setImmediate(() => {
           open = undefined;
-          resolve(append(encodePuts(puts)));
+          resolve(write(puts));
         });
       });
       open = { puts, answered };
@@ -47,7 +47,8 @@ export async function startBare(directory: string, members: number): Promise<Ben
   const refuse = (): Promise<never> => Promise.reject(new Error('the bare pipeline only writes'));
   try {
     const leader = await start(await Promise.all(Array.from({ length: members - 1 }, () => start([]))));
-    return { name: 'bare', put: batching(linkTo(net, leader)), get: refuse, scan: refuse, close };
+    const append = linkTo(net, leader);
+    return { name: 'bare', put: batching((puts) => append(encodePuts(puts))), get: refuse, scan: refuse, close };
   } catch (error) {
     await close();
     throw error;

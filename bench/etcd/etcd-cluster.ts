@@ -1,9 +1,11 @@
 /** Members of etcd on loopback with their own data directories, started and stopped by the benchmark. */
+import { existsSync, mkdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { BenchChild, freePorts, stopAll, versionOf, waitFor } from '../child-process.ts';
 import { etcdStatus } from './etcd-target.ts';
 
-const READY_LIMIT_MS = 30_000;
+/** A member reads all of its keys before it serves. */
+const READY_LIMIT_MS = 300_000;
 /** Enough for every run; etcd refuses writes beyond its quota of 2 GiB otherwise. */
 const QUOTA_BYTES: number = 8 * 1024 ** 3;
 
@@ -16,8 +18,18 @@ export interface EtcdCluster {
 /** The version of the etcd on the PATH; undefined when there is none. */
 export const findEtcd = (): string | undefined => versionOf('etcd', /etcd Version: (\S+)/);
 
+/** etcd stores the addresses of its members, so a directory that is used again needs the same ports. */
+async function portsOf(directory: string, count: number): Promise<number[]> {
+  const file = join(directory, 'ports.json');
+  if (!existsSync(file)) {
+    mkdirSync(directory, { recursive: true });
+    writeFileSync(file, JSON.stringify(await freePorts(count)));
+  }
+  return JSON.parse(readFileSync(file, 'utf8')) as number[];
+}
+
 export async function startEtcd(directory: string, count: number = 3): Promise<EtcdCluster> {
-  const ports = await freePorts(count * 2);
+  const ports = await portsOf(directory, count * 2);
   const members = Array.from({ length: count }, (_, i) => ({
     name: `etcd${i + 1}`,
     client: `127.0.0.1:${ports[i * 2]}`,

@@ -1,9 +1,18 @@
 /** A running etcd cluster as a benchmark target. Calls go to the leader, which is the fastest way for puts and reads. */
-import type { BenchTarget } from '../../src/cli/bench/workload.ts';
+import type { Put } from '../bare/frames.ts';
+import type { Target } from '../target.ts';
 import { GrpcSession } from './grpc-session.ts';
-import { type StatusReply, putRequest, rangeRequest, readRangeReply, readStatusReply } from './messages.ts';
+import {
+  type StatusReply,
+  putManyRequest,
+  putRequest,
+  rangeRequest,
+  readRangeReply,
+  readStatusReply,
+} from './messages.ts';
 
 const PUT = '/etcdserverpb.KV/Put';
+const TXN = '/etcdserverpb.KV/Txn';
 const RANGE = '/etcdserverpb.KV/Range';
 const STATUS = '/etcdserverpb.Maintenance/Status';
 
@@ -17,17 +26,23 @@ export async function etcdStatus(endpoint: string): Promise<StatusReply> {
   }
 }
 
-export class EtcdTarget implements BenchTarget {
+export class EtcdTarget implements Target {
   readonly name = 'etcd';
+  readonly address: string;
   readonly #session: GrpcSession;
 
   constructor(leaderEndpoint: string, connections: number) {
+    this.address = leaderEndpoint;
     this.#session = new GrpcSession(leaderEndpoint, connections);
   }
 
   async put(key: Uint8Array, value: Uint8Array): Promise<void> {
     await this.#session.call(PUT, putRequest(key, value));
   }
+
+  readonly putMany = async (puts: readonly Put[]): Promise<void> => {
+    await this.#session.call(TXN, putManyRequest(puts));
+  };
 
   async get(key: Uint8Array): Promise<Uint8Array | undefined> {
     return readRangeReply(await this.#session.call(RANGE, rangeRequest(key, undefined, 0))).value;

@@ -11,6 +11,15 @@ export function putRequest(key: Uint8Array, value: Uint8Array): Uint8Array {
   return new BinaryWriter().uint32(lengthDelimited(1)).bytes(key).uint32(lengthDelimited(2)).bytes(value).finish();
 }
 
+/** A transaction without conditions. Each put is a RequestOp in the list `success`. */
+export function putManyRequest(puts: readonly (readonly [key: Uint8Array, value: Uint8Array])[]): Uint8Array {
+  const writer = new BinaryWriter();
+  for (const [key, value] of puts) {
+    writer.uint32(lengthDelimited(2)).fork().uint32(lengthDelimited(2)).bytes(putRequest(key, value)).join();
+  }
+  return writer.finish();
+}
+
 /**
  * Linearizable, since `serializable` is left out. An empty `rangeEnd` would mean everything from the key on, so it is
  * left out for a single key.

@@ -6,7 +6,7 @@ import { connect, type NatsConnection } from '@nats-io/transport-node';
 import type { BenchTarget } from '../../src/cli/bench/workload.ts';
 import { BenchChild, freePorts, stopAll, versionOf, waitFor } from '../child-process.ts';
 
-const READY_LIMIT_MS = 60_000;
+const READY_LIMIT_MS = 300_000;
 const BUCKET = 'bench';
 
 export const findNats = (): string | undefined => versionOf('nats-server', /v(\d\S+)/);

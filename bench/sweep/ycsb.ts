@@ -13,7 +13,7 @@ const SKEW = 0.99;
 const GOLDEN: number = (Math.sqrt(5) - 1) / 2;
 
 /** A place in the key space, from 0 to 1: Zipf's law by the inverse of its integral. */
-function popularPlace(chance: number, keys: number): number {
+export function popularPlace(chance: number, keys: number): number {
   const rank = Math.floor((1 + chance * ((keys + 1) ** (1 - SKEW) - 1)) ** (1 / (1 - SKEW)));
   return (rank * GOLDEN) % 1;
 }

@@ -1,0 +1,115 @@
+/** The braid clusters of the table: on the stored main data set, on a disposable copy of it, or empty. */
+import { cpSync } from 'node:fs';
+import { setTimeout as sleep } from 'node:timers/promises';
+import { MIB } from '../../src/base/units.ts';
+import { BraidTarget } from '../../src/cli/bench/braid-target.ts';
+import type { AdminClient } from '../../src/client/admin/admin.ts';
+import type { Braid } from '../../src/client/kv/kv.ts';
+import { connect } from '../../src/client/real.ts';
+import { type BraidCluster, startBraid } from '../braid-cluster.ts';
+import type { BenchChild } from '../child-process.ts';
+import { scratchDirectory } from '../scratch.ts';
+import type { Target } from '../target.ts';
+import { writtenBytes } from '../usage.ts';
+import { type Context, note } from './context.ts';
+import { type StoredSet, directoryOf, prepare } from './stored.ts';
+
+/** The timeout of batches that load data. Measured operations have the default timeout of the SDK. */
+const LOAD_TIMEOUT_MS = 120_000;
+const QUIET_MS = 2_000;
+const QUIET_BYTES: number = 2 * MIB;
+
+export interface Connected extends Target, AsyncDisposable {
+  readonly address: string;
+  readonly db: Braid;
+  readonly admin: AdminClient;
+}
+
+export interface Cluster extends Connected {
+  readonly cluster: BraidCluster;
+  readonly directory: string;
+}
+
+/** Connects to a cluster that `stop` ends. */
+export async function connectTo(address: string, stop: () => Promise<void>): Promise<Connected> {
+  const db = await connect({ pd: address, name: 'braid-bench' }).catch(async (error: unknown) => {
+    await stop();
+    throw error;
+  });
+  const target = new BraidTarget(db);
+  const close = async (): Promise<void> => {
+    try {
+      await target.close();
+    } finally {
+      await stop();
+    }
+  };
+  return {
+    name: target.name,
+    address,
+    db,
+    admin: db.admin(),
+    put: (key, value) => target.put(key, value),
+    get: (key) => target.get(key),
+    scan: (start, end, limit) => target.scan(start, end, limit),
+    putMany: async (puts) => {
+      const ops = puts.map(([key, value]) => ({ type: 'put' as const, key, value }));
+      for (const result of await db.writeMany(ops, { timeoutMs: LOAD_TIMEOUT_MS })) {
+        if (result.type === 'failed') {
+          throw result.error;
+        }
+      }
+    },
+    close,
+    [Symbol.asyncDispose]: close,
+  };
+}
+
+export async function openBraid({ set }: Context, directory: string, onStop?: () => void): Promise<Cluster> {
+  const isOfPd = (setting: string): boolean => setting.startsWith('placement.');
+  const cluster = await startBraid({
+    directory,
+    pdSettings: set.filter(isOfPd),
+    storeSettings: set.filter((setting) => !isOfPd(setting)),
+  });
+  return { ...(await connectTo(cluster.pd, () => cluster.stop().finally(onStop))), cluster, directory };
+}
+
+export const mainSet = (context: Context): StoredSet<Cluster> => ({
+  name: 'braid',
+  data: context.data,
+  isSingly: true,
+  open: (directory) => openBraid(context, directory),
+});
+
+/** Starts a cluster whose directory is removed when it stops. It is empty, or a copy of the main data set. */
+export async function openScratch(context: Context, content: 'empty' | 'copy'): Promise<Cluster> {
+  const scratch = scratchDirectory(context.dir);
+  try {
+    if (content === 'copy') {
+      await prepare(context, mainSet(context));
+      cpSync(directoryOf(context, mainSet(context)), scratch.path, { recursive: true });
+    }
+    return await openBraid(context, scratch.path, () => scratch[Symbol.dispose]());
+  } catch (error) {
+    scratch[Symbol.dispose]();
+    throw error;
+  }
+}
+
+export const storesOf = ({ cluster }: Cluster): readonly BenchChild[] => cluster.children.slice(1);
+
+export const regionCount = async ({ admin }: Connected): Promise<number> => (await admin.regions()).regions.length;
+
+/** Waits until the stores have finished their compactions, but no longer than `--wait`. */
+export async function untilQuiet({ wait, signal }: Context, braid: Cluster): Promise<void> {
+  const total = (): number => storesOf(braid).reduce((sum, { process }) => sum + (writtenBytes(process.pid) ?? 0), 0);
+  for (let waitedMs = 0; waitedMs < wait; waitedMs += QUIET_MS) {
+    const before = total();
+    await sleep(QUIET_MS, undefined, { signal });
+    if (total() - before < QUIET_BYTES) {
+      return;
+    }
+  }
+  note('the stores are still writing');
+}

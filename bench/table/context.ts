@@ -1,0 +1,43 @@
+/** What every part of the table is given. */
+import { KIB } from '../../src/base/units.ts';
+import { DataSet } from '../../src/cli/bench/workload.ts';
+import type { Row } from './rows.ts';
+
+export interface TableFlags {
+  readonly dir: string;
+  readonly keys: number;
+  readonly largeKeys?: number;
+  readonly regions: number;
+  readonly peers: readonly string[];
+  readonly rounds: number;
+  readonly repeats?: number;
+  readonly warmup: number;
+  readonly duration: number;
+  readonly settle: number;
+  readonly wait: number;
+  readonly rate: number;
+  readonly set: readonly string[];
+}
+
+export interface Context extends TableFlags {
+  readonly signal: AbortSignal;
+  /** The main data set. */
+  readonly data: DataSet;
+}
+
+/** A part yields each row as soon as it is measured. */
+export type Part = (context: Context) => AsyncIterable<Row>;
+
+/** The keys are those that go-ycsb generates with the properties in `ycsb.ts`, if the prefix is its own. */
+export const dataSet = (keys: number, valueBytes: number = KIB, keyPrefix: string = 'key/'): DataSet =>
+  new DataSet({ keys, valueBytes, scanLimit: 100, keyPrefix, seed: 1 });
+
+export function note(text: string): void {
+  process.stderr.write(`${new Date().toTimeString().substring(0, 8)} ${text}\n`);
+}
+
+export async function secondsOf(work: () => Promise<unknown>): Promise<number> {
+  const startMs = performance.now();
+  await work();
+  return (performance.now() - startMs) / 1000;
+}

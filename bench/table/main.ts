@@ -1,0 +1,141 @@
+/**
+ * Measures braid with real amounts of data, and prints each goal as a ratio with its spread:
+ *
+ *   npm run bench:table                            all parts
+ *   npm run bench:table -- peers ycsb --keys 100000
+ *   npm run bench:table -- prepare etcd nats       only loads these data sets
+ *
+ * Every row is printed and saved as soon as it is measured. A part that fails does not stop the others.
+ */
+import { mkdirSync, writeFileSync } from 'node:fs';
+import { join, resolve } from 'node:path';
+import { Argument, Command, Option } from 'commander';
+import { commitOf, machineInfo } from '../../src/cli/bench/suite.ts';
+import { count, span } from '../../src/cli/common-options.ts';
+import { findPeers, peersFlag } from '../contenders.ts';
+import { interruption } from '../scratch.ts';
+import { watchSteal } from '../steal.ts';
+import type { Target } from '../target.ts';
+import { mainSet } from './braid.ts';
+import { bulkPart } from './bulk.ts';
+import { changesPart } from './changes.ts';
+import { type Context, type Part, type TableFlags, dataSet, note } from './context.ts';
+import { deletePart } from './delete.ts';
+import { devPart, devSet } from './dev.ts';
+import { largePart, largeSet } from './large.ts';
+import { loadPart } from './load.ts';
+import { cachePart, peersPart } from './peers.ts';
+import { regionsPart } from './regions.ts';
+import { type Row, formatRow, isMet, withRow } from './rows.ts';
+import { type StoredSet, peerSet, prepare } from './stored.ts';
+import { ycsbPart, ycsbSets } from './ycsb.ts';
+
+const PARTS: Readonly<Record<string, Part>> = {
+  load: loadPart,
+  regions: regionsPart,
+  peers: peersPart,
+  cache: cachePart,
+  ycsb: ycsbPart,
+  dev: devPart,
+  changes: changesPart,
+  bulk: bulkPart,
+  large: largePart,
+  delete: deletePart,
+};
+
+/** These parts measure an event that happens once, so their spread comes from running them again. */
+const REPEATED: ReadonlySet<string> = new Set(['load', 'changes', 'bulk', 'delete']);
+const PEERS: readonly string[] = ['etcd', 'nats', 'level'];
+const SETS: readonly string[] = ['braid', 'dev', 'large', 'ycsb-braid', 'ycsb-etcd', ...PEERS];
+
+const contextOf = (flags: TableFlags): Context => ({
+  ...flags,
+  dir: resolve(flags.dir),
+  data: dataSet(flags.keys),
+  signal: interruption(),
+});
+
+async function runPart(context: Context, name: string, flags: TableFlags): Promise<readonly Row[]> {
+  const results = join(context.dir, 'results');
+  mkdirSync(results, { recursive: true });
+  const about = { startedAt: new Date().toISOString(), commit: commitOf('.'), machine: machineInfo(), flags };
+  const file = join(results, `${name}-${about.startedAt.replaceAll(/\D/g, '')}.json`);
+  const stolen = watchSteal();
+  let rows: readonly Row[] = [];
+  note(`part ${name}`);
+  try {
+    for (let left = REPEATED.has(name) ? (context.repeats ?? context.rounds) : 1; left > 0; left--) {
+      for await (const row of (PARTS[name] as Part)(context)) {
+        process.stdout.write(formatRow(row));
+        rows = withRow(rows, row);
+        writeFileSync(file, `${JSON.stringify({ ...about, rows }, undefined, 2)}\n`);
+      }
+    }
+    note(`part ${name} is done${stolen()}`);
+  } catch (error) {
+    console.error(`part ${name} failed:`, error);
+    process.exitCode = 2;
+  }
+  return rows;
+}
+
+const program = new Command('bench:table').description('Measures braid with real amounts of data.');
+for (const option of [
+  new Option('--dir <directory>', 'where data sets and results are kept; must be on a disk').default('.tmp/table'),
+  new Option('--keys <count>', 'entries of 1 KiB in the main data set').default(1_000_000).argParser(count(1_000, 1e9)),
+  new Option('--large-keys <count>', 'entries in the large data set; by default ten times --keys').argParser(
+    count(1_000, 1e9),
+  ),
+  new Option('--regions <count>', 'regions in the part "regions"').default(1_400).argParser(count(2, 1e6)),
+  peersFlag(PEERS),
+  new Option('--rounds <count>', 'rounds of each workload').default(3).argParser(count(1, 100)),
+  new Option('--repeats <count>', `runs of ${[...REPEATED].join(', ')}; by default --rounds`).argParser(count(1, 100)),
+  new Option('--warmup <duration>', 'before the first round').default(2_000, '2s').argParser(span),
+  new Option('--duration <duration>', 'of one round on one system').default(4_000, '4s').argParser(span),
+  new Option('--settle <duration>', 'reads after the load until it counts as settled')
+    .default(60_000, '1m')
+    .argParser(span),
+  new Option('--wait <duration>', 'longest wait for compactions, moves and merges')
+    .default(600_000, '10m')
+    .argParser(span),
+  new Option('--rate <count>', 'requests per second in the part "changes"').default(1_000).argParser(count(1, 1e6)),
+  new Option('--set <section.key=value>', 'a setting of stores or PD, except in "braid dev"; may be repeated')
+    .default([], 'none')
+    .argParser((setting: string, earlier: readonly string[]) => [...earlier, setting]),
+  new Option('--check', 'exit with 5 if a goal is missed'),
+]) {
+  program.addOption(option);
+}
+program
+  .command('run', { isDefault: true })
+  .description('measure')
+  .addArgument(new Argument('[parts...]', 'by default all').choices(Object.keys(PARTS)))
+  .action(async (names: readonly string[]) => {
+    const flags = program.opts<TableFlags & { check?: true }>();
+    const context = contextOf(flags);
+    const rows: Row[] = [];
+    for (const name of names.length > 0 ? names : Object.keys(PARTS)) {
+      if (!context.signal.aborted) {
+        rows.push(...(await runPart(context, name, flags)));
+      }
+    }
+    process.stdout.write(`\nAll rows, with ${flags.keys} keys:\n\n${rows.map(formatRow).join('')}`);
+    if (rows.some(({ errors = 0 }) => errors > 0)) {
+      process.exitCode = 2;
+    } else if (flags.check === true && !rows.every(isMet)) {
+      process.exitCode ??= 5;
+    }
+  });
+program
+  .command('prepare')
+  .description('load data sets for later runs')
+  .addArgument(new Argument('<sets...>').choices(SETS))
+  .action(async (names: readonly string[]) => {
+    const context = contextOf(program.opts<TableFlags>());
+    const peers = findPeers(PEERS).map((peer) => peerSet(peer, context.data));
+    const sets: StoredSet<Target>[] = [mainSet(context), devSet(context), largeSet(context), ...ycsbSets(context)];
+    for (const set of [...sets, ...peers].filter(({ name }) => names.includes(name))) {
+      await prepare(context, set);
+    }
+  });
+await program.parseAsync();

@@ -85,7 +85,13 @@ export function callsOf(output: string, seconds: number, countedErrors?: string)
 async function run(context: Context, driver: 'tikv' | 'etcd', properties: Properties): Promise<Calls> {
   const warmupSeconds = Math.ceil(context.warmup / 1000);
   // The Zipfian range of go-ycsb ends one key after `insertcount`.
-  const all = { ...COMMON, recordcount: context.keys, insertcount: context.keys - 1, warmuptime: warmupSeconds, ...properties };
+  const all = {
+    ...COMMON,
+    recordcount: context.keys,
+    insertcount: context.keys - 1,
+    warmuptime: warmupSeconds,
+    ...properties,
+  };
   const args = ['run', driver, ...Object.entries(all).flatMap(([name, value]) => ['-p', `${name}=${value}`])];
   await untilCalm();
   const output = await new Promise<string>((resolve) => {

@@ -62,6 +62,8 @@ export interface RaftstoreConfig {
   readonly snapshotChunkBytes: number;
   readonly snapshotSendsMax: number;
   readonly snapshotReceivesMax: number;
+  /** Bytes per second that all incoming snapshots share; 0 = no limit. */
+  readonly snapshotRateBytes: number;
   /** Keys deleted per batch when cleaning ranges. */
   readonly cleanBatchKeys: number;
   /** Without a leader for this long a peer asks its fellow peers … */
@@ -122,6 +124,7 @@ export const DEFAULT_RAFTSTORE_CONFIG: RaftstoreConfig = Object.freeze({
   snapshotChunkBytes: 256 * KIB,
   snapshotSendsMax: 8,
   snapshotReceivesMax: 8,
+  snapshotRateBytes: 100 * MIB,
   cleanBatchKeys: 4096,
   abnormalLeaderMissingMs: 60_000,
   maxLeaderMissingMs: 180_000,
@@ -150,6 +153,10 @@ export function checkRaftstoreConfig(config: RaftstoreConfig): string | undefine
   }
   if (config.regionSplitSizeBytes > config.regionMaxSizeBytes) {
     return 'regionSplitSizeBytes must not exceed regionMaxSizeBytes';
+  }
+  // A slower transfer would look stalled to its sender.
+  if (config.snapshotRateBytes > 0 && config.snapshotRateBytes < MIB) {
+    return 'snapshotRateBytes must be 0 or at least 1 MiB';
   }
   if (config.abnormalLeaderMissingMs > config.maxLeaderMissingMs) {
     return 'abnormalLeaderMissingMs must not exceed maxLeaderMissingMs';

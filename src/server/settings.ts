@@ -224,6 +224,7 @@ const ZERO_ALLOWED: ReadonlySet<string> = new Set([
   'deputyFromRegions',
   'sparseReportsFromRegions',
   'regionInitialSizeBytes',
+  'snapshotRateBytes',
   'loadSplitQps',
   'loadSplitFlowBytes',
   'proxyThresholdMs',
@@ -385,6 +386,8 @@ const RAFTSTORE: readonly Setting[] = sectionOf('raftstore', DEFAULT_RAFTSTORE_C
   loadSplitDetectMs:
     'How long the load must stay above a limit before the region is split. The split key halves the load.',
   snapshotChunkBytes: 'Size of the chunks in which a snapshot is sent to another store.',
+  snapshotRateBytes:
+    'Bytes per second at which a store receives snapshots, all together. This limits how fast a new store is filled. 0 disables the limit.',
   snapshotSendsMax: 'Maximum number of snapshots that a store sends simultaneously.',
   snapshotReceivesMax: 'Maximum number of snapshots that a store receives simultaneously.',
   cleanBatchKeys: 'Number of keys deleted per batch when the data of a removed replica is cleaned up.',

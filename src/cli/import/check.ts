@@ -10,6 +10,7 @@ import { delimiterText } from './delimiter.ts';
 import type { DumpedRowMapper } from './dumped-row.ts';
 import { DuplicateKeys, type Duplicates } from './duplicate-keys.ts';
 import { UTF8, toUtf8 } from './encoding.ts';
+import { KeySample } from './key-sample.ts';
 import { otherEncoding } from './legacy-encoding.ts';
 import { readLines } from './line-reader.ts';
 import { type Findings, type Reading, type ReadingOptions, readerOf, recognise } from './recognise.ts';
@@ -26,6 +27,7 @@ export interface CheckedFile {
   /** Every row in the order of the file: from memory if it is short, else read again. */
   readonly mappedRows: () => AsyncIterable<readonly MappedRow[]>;
   readonly duplicates: Duplicates;
+  readonly sample: KeySample;
   /** Rows that can be stored, those with a key that comes again among them. */
   readonly rows: number;
   readonly rejected: number;
@@ -96,6 +98,7 @@ async function readOnce(source: ImportSource, reading: Reading, options: CheckOp
   let kept: (readonly MappedRow[])[] | undefined = [];
   let keptBytes = 0;
   const keys = new DuplicateKeys();
+  const sample = new KeySample();
   let rows = 0;
   let rejected = 0;
   let spacedKeys = 0;
@@ -115,6 +118,7 @@ async function readOnce(source: ImportSource, reading: Reading, options: CheckOp
             await keys.makeRoom();
           }
           keys.add(key, line);
+          sample.add(key, key.length + value.length);
           continue;
         }
         rejected++;
@@ -142,6 +146,7 @@ async function readOnce(source: ImportSource, reading: Reading, options: CheckOp
       mapper,
       mappedRows,
       duplicates,
+      sample,
       rows,
       rejected,
       spacedKeys,

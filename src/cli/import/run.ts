@@ -1,12 +1,15 @@
 /** One import from the flags to the exit code: read the file and check it, store its rows, tell what became of them. */
-import { KIB } from '../../base/units.ts';
+import { EMPTY_BYTES } from '../../base/bytes.ts';
+import { KIB, MIB } from '../../base/units.ts';
 import { ENTRY_BYTES_MAX, KEY_BYTES_MAX } from '../../client/core/defaults.ts';
+import { BraidError } from '../../client/core/errors.ts';
 import type { Braid } from '../../client/kv/kv.ts';
 import { WaitEndedError } from '../ending.ts';
 import { EXIT_DONE, EXIT_INTERRUPTED, EXIT_PARTLY, type ExitCode, exitCodeOf } from '../exit-code.ts';
 import { InputFileError, UsageError } from '../failure.ts';
 import { ProgressLine } from '../output/progress.ts';
 import type { Session } from '../session.ts';
+import { regionLimitsOf, splitRegions } from '../split-ahead.ts';
 import { formatCount, formatNumberOf } from '../text-form.ts';
 import { type CheckedFile, type Mapper, checkFile } from './check.ts';
 import { DumpedRowMapper } from './dumped-row.ts';
@@ -37,6 +40,8 @@ export interface ImportJob {
 }
 
 const BATCH_BYTES_MAX: number = 512 * KIB;
+/** A smaller import is over before splits would pay off. */
+const SPLIT_AHEAD_FROM_BYTES: number = 8 * MIB;
 
 export async function runImport(session: Session, job: ImportJob): Promise<ExitCode> {
   let db: Braid | undefined;
@@ -54,6 +59,9 @@ export async function runImport(session: Session, job: ImportJob): Promise<ExitC
     rejectFile = job.rejects === undefined ? undefined : await RejectFile.open(job.rejects);
     const mapperOf = mappersOf(session, job, time.now());
     const checked = await beforeStoring(session, check(session, source, job, mapperOf));
+    if (!job.isDryRun && checked.sample.totalBytes >= SPLIT_AHEAD_FROM_BYTES) {
+      await beforeStoring(session, splitAhead(session, checked));
+    }
     return await load(session, { job, checked, rejectFile, db, time });
   } finally {
     await source.close();
@@ -134,6 +142,23 @@ async function check(
     );
   }
   return checked;
+}
+
+/** The rows are stored even if this fails, for example because the client's role may not split regions. */
+async function splitAhead(session: Session, { sample }: CheckedFile): Promise<void> {
+  try {
+    const admin = await session.admin();
+    const limits = await regionLimitsOf(admin, session.limits());
+    await splitRegions(
+      admin,
+      { start: EMPTY_BYTES, bordersFor: (range) => sample.bordersFor(range, limits), reason: 'import of a large file' },
+      session.limits(),
+    );
+  } catch (error) {
+    if (!(error instanceof BraidError) || session.signal.aborted) {
+      throw error;
+    }
+  }
 }
 
 interface LoadParts {

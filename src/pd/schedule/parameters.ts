@@ -155,7 +155,7 @@ const SPECS: Specs = {
       'regionToleranceRatio',
       [0, REGION_TOLERANCE_MAX],
     ),
-    batch(1),
+    batch(4),
     limit(
       'Maximum number of running operators that move regions, across all schedulers. 0 disables them.',
       'regionScheduleLimit',

@@ -6,6 +6,7 @@
 import { assert } from '../../base/assert.ts';
 import { compareBytes, equalBytes } from '../../base/bytes.ts';
 import { isBeforeEnd, type KeyRange } from '../../base/key-range.ts';
+import { RateLimiter } from '../../base/rate-limiter.ts';
 import { KIB } from '../../base/units.ts';
 import type { PeerMessage } from '../../codec/peer-message.ts';
 import { RecordError } from '../../codec/record.ts';
@@ -20,6 +21,7 @@ import {
 } from '../../codec/snapshot-record.ts';
 import { familyOf, storedRanges } from '../../engine/families.ts';
 import { stagedChunkKey, stagingRecordKey } from '../../engine/keyspace.ts';
+import { sleep } from '../../env/clock.ts';
 import type { WriteBatch } from '../../env/engine.ts';
 import type { Region } from '../../meta/region.ts';
 import { isBiased } from '../bias.ts';
@@ -28,6 +30,8 @@ import type { StagedSnapshot } from '../messages.ts';
 
 /** Encoding overhead a chunk may have over its pairs. */
 const CHUNK_OVERHEAD_BYTES: number = 64 * KIB;
+/** Transfers may make up for this much idle time, so that a small snapshot is never delayed. */
+const BURST_MS = 100;
 
 export type ChunkVerdict =
   /** Staged; send the next one. */
@@ -41,11 +45,12 @@ export type BeginVerdict =
   | { readonly type: 'accepted'; readonly receiver: SnapshotReceiver }
   | { readonly type: 'refused'; readonly reason: string };
 
-type InboxContext = Pick<StoreContext, 'config' | 'engine' | 'write' | 'failpoints'>;
+type InboxContext = Pick<StoreContext, 'config' | 'engine' | 'write' | 'failpoints' | 'clock'>;
 
 /** What a receiver needs from the inbox it belongs to. */
 interface ReceiverOwner {
   readonly ctx: InboxContext;
+  readonly limiter: RateLimiter;
   released(receiver: SnapshotReceiver, discard: boolean): void;
 }
 
@@ -95,6 +100,10 @@ export class SnapshotReceiver {
     ctx.failpoints.hit('snapshot::before-stage', region.id);
     await this.#write(batch);
     ctx.failpoints.hit('snapshot::after-stage', region.id);
+    const delayMs = chunk.type === 'data' ? this.#owner.limiter.delayMs(chunk.payload.length, ctx.clock.monoMs()) : 0;
+    if (delayMs > 0) {
+      await sleep(ctx.clock, delayMs, 'snapshot-rate');
+    }
     if (this.#isClosed()) {
       // Given up while the chunk was being written: the removal that is under way may have missed it.
       this.#owner.released(this, true);
@@ -183,6 +192,7 @@ export class SnapshotReceiver {
 /** All transfers of this store. */
 export class SnapshotInbox implements ReceiverOwner {
   readonly ctx: InboxContext;
+  readonly limiter: RateLimiter;
   readonly #discard: (stagingId: number) => void;
   readonly #receivers = new Set<SnapshotReceiver>();
   #nextStagingId: number | undefined;
@@ -190,6 +200,7 @@ export class SnapshotInbox implements ReceiverOwner {
   /** `discard` removes a staging area in the background. */
   constructor(ctx: InboxContext, discard: (stagingId: number) => void) {
     this.ctx = ctx;
+    this.limiter = new RateLimiter(ctx.config.snapshotRateBytes || Infinity, BURST_MS);
     this.#discard = discard;
   }
 

@@ -187,6 +187,11 @@ describe('splitting ahead of a restore', () => {
     expect(calls).toEqual(splits.flatMap((keys) => [`split 1 ${keys}`, 'waited 9 true']));
   });
 
+  test.each([{ pinned: true }, { partition: 'orders' }])('leaves a region whole that has %o', async (claim) => {
+    const { split } = adminOf({ regions: async () => ({ regions: [{ id: 1, range: rangeOf('', ''), ...claim }] }) });
+    expect(await split(filesOf(5, 10))).toBe(0);
+  });
+
   test('skips boundaries that exist', async () => {
     const regions = [rangeOf('', 'k102'), rangeOf('k102', 'k103'), rangeOf('k103', '')].map((range, id) => ({
       id,

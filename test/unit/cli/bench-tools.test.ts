@@ -60,7 +60,8 @@ describe('the table of goals', () => {
   });
 
   test("counts the calls in go-ycsb's last summary once, and errors beyond the canceled calls", () => {
-    const line = (name: string, count: number): string => `${name.padEnd(6)} - Takes(s): 2.0, Count: ${count}, OPS: 1\n`;
+    const line = (name: string, count: number): string =>
+      `${name.padEnd(6)} - Takes(s): 2.0, Count: ${count}, OPS: 1\n`;
     const lines = Object.entries({ READ: 100, UPDATE: 50, READ_MODIFY_WRITE: 50, TOTAL: 150, SCAN_ERROR: 70 });
     const output = `${line('READ', 9)}Run finished, takes 3s\n${lines.map(([name, count]) => line(name, count)).join('')}`;
     expect(callsOf(output, 2)).toEqual({ perSecond: 75, errors: 6 });

@@ -247,6 +247,14 @@ describe('balance-region', () => {
     expect(world.sent.length).toBe(sent);
   });
 
+  test('fills a new store that needs hundreds of regions', () => {
+    const world = new World({ warmupMaxMs: 0 }, [1, 2, 3]);
+    fill(world, 240, ['1', '2', '3'], MIB);
+    world.addStore(4);
+    run(world, 100);
+    expect(Math.max(...peers(world)) - Math.min(...peers(world))).toBeLessThanOrEqual(3);
+  });
+
   test('spreads empty regions as well', () => {
     const world = new World({ warmupMaxMs: 0 }, [1, 2, 3]);
     fill(world, 40, ['1', '2', '3'], 1);

@@ -248,6 +248,21 @@ describe('sending', () => {
 });
 
 describe('receiving', () => {
+  it('keeps to the snapshot rate', async () => {
+    const from = await StoreHarness.open();
+    await fill(from, Object.fromEntries(['c', 'd', 'e', 'f'].map((key) => [key, 'x'.repeat(2 ** 19)])));
+    const chunks = await chunksOf(from, sourceOf(from));
+    const receivingMs = async (snapshotRateBytes: number): Promise<number> => {
+      const to = await StoreHarness.open({ snapshotRateBytes });
+      await startWorkers(to);
+      const startMs = to.clock.monoMs();
+      expect(await receive(to, to.workers.receiveSnapshot(envelope(region)), chunks)).toMatchObject({ keys: 4 });
+      return to.clock.monoMs() - startMs;
+    };
+    expect(await receivingMs(0)).toBeLessThan(100);
+    expect(Math.round((await receivingMs(2 ** 20)) / 1000)).toBe(2);
+  });
+
   it('stages every chunk durably away from live data', async () => {
     const { chunks, to } = await transfer();
     const receiver = to.workers.receiveSnapshot(envelope(region));

@@ -67,6 +67,7 @@ class Receiver implements PeerTarget {
       {
         config: DEFAULT_RAFTSTORE_CONFIG,
         engine,
+        clock,
         failpoints: NO_FAILPOINTS,
         write: (batch, done) => void engine.write(batch).then(done),
       },

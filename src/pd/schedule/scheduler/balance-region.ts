@@ -55,14 +55,18 @@ function isOpen(context: SchedulerContext, store: StoreId): boolean {
 }
 
 function moveOneReplica(context: SchedulerContext, source: StoreLoad, target: StoreLoad): OperatorGroup | undefined {
-  const { cluster, factory } = context;
+  const { cluster, controller, factory } = context;
   let seen = 0;
   for (const id of cluster.tree.ofStore(source.storeId).peers) {
+    const info = cluster.tree.get(id);
+    // Regions that have gone to the target, or are on their way, stay at the front of the list and must not use up the budget.
+    if (info === undefined || peerOn(info, target.storeId) !== undefined || controller.runningOn(id) !== undefined) {
+      continue;
+    }
     if (++seen > CANDIDATES_MAX) {
       return undefined;
     }
-    const info = cluster.tree.get(id);
-    if (info === undefined || !fits(context, info, source, target)) {
+    if (!fits(context, info, source, target)) {
       continue;
     }
     const made = factory.move(info, source.storeId, target.storeId, {
@@ -79,7 +83,7 @@ function moveOneReplica(context: SchedulerContext, source: StoreLoad, target: St
 
 /** Only quiet, complete regions, only if the difference stays positive, only to a place that is at least as good. */
 function fits(context: SchedulerContext, info: RegionInfo, source: StoreLoad, target: StoreLoad): boolean {
-  const { cluster, controller } = context;
+  const { cluster } = context;
   const leaving = peerOn(info, source.storeId);
   const store = cluster.store(target.storeId)?.record.store;
   if (
@@ -87,11 +91,9 @@ function fits(context: SchedulerContext, info: RegionInfo, source: StoreLoad, ta
     store === undefined ||
     !isHealthy(info) ||
     info.merging ||
-    controller.runningOn(info.region.id) !== undefined ||
     cluster.claims.protects(info, source.storeId) ||
     cluster.claims.pausedReason(info) !== undefined ||
     context.moves.hasLeft('replica', info.region.id, target.storeId, context.nowMs) ||
-    peerOn(info, target.storeId) !== undefined ||
     !cluster.isFullyReplicated(info) ||
     !cluster.rulesLetMove(info, source.storeId, target.storeId)
   ) {

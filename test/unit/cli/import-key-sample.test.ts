@@ -1,0 +1,44 @@
+import { describe, expect, test } from 'vitest';
+import { fromUtf8, utf8 } from '../../../src/base/bytes.ts';
+import { FULL_RANGE } from '../../../src/base/key-range.ts';
+import { KeySample } from '../../../src/cli/import/key-sample.ts';
+
+const ROWS = 40_000;
+const keyOf = (number: number): Uint8Array => utf8(String(number).padStart(5, '0'));
+/** The rows fill ten regions to two thirds. */
+const LIMITS = { bytes: 600_000, keys: 1_000_000 };
+
+function sampleOf(order: (line: number) => number): KeySample {
+  const sample = new KeySample();
+  for (let line = 0; line < ROWS; line++) {
+    sample.add(keyOf(order(line)), 100);
+  }
+  return sample;
+}
+
+describe('the boundaries that an import creates ahead', () => {
+  test.each([
+    ['sorted', (line: number) => line],
+    ['unsorted', (line: number) => (line * 7_919) % ROWS],
+    ['alternating', (line: number) => (line % 2) * (ROWS / 2) + Math.floor(line / 2)],
+  ])('cut %s rows into regions that are neither split nor merged again', (_, order) => {
+    const borders = sampleOf(order).bordersFor(FULL_RANGE, LIMITS);
+    const edges = [0, ...borders.map((key) => Number(fromUtf8(key))), ROWS];
+    const sizes = edges.slice(1).map((edge, i) => 100 * (edge - (edges[i] as number)));
+    expect(sizes).toHaveLength(10);
+    expect(Math.min(...sizes)).toBeGreaterThan(LIMITS.bytes / 3);
+    expect(Math.max(...sizes)).toBeLessThan(LIMITS.bytes);
+  });
+
+  test('follow the limit on keys if rows are small', () => {
+    expect(sampleOf((line) => line).bordersFor(FULL_RANGE, { bytes: 1e9, keys: 15_000 })).toHaveLength(3);
+  });
+
+  test('leave a region whole if its rows fit, as when a file is imported again', () => {
+    expect(sampleOf((line) => line).bordersFor({ start: keyOf(4_000), end: keyOf(8_000) }, LIMITS)).toEqual([]);
+  });
+
+  test('name a key that is repeated only once', () => {
+    expect(sampleOf(() => 7).bordersFor(FULL_RANGE, LIMITS)).toEqual([keyOf(7)]);
+  });
+});

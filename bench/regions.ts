@@ -1,5 +1,7 @@
 /** Cuts the keys of a benchmark into regions of equal size. */
 import { Option } from 'commander';
+import { equalBytes } from '../src/base/bytes.ts';
+import { rangeContains } from '../src/base/key-range.ts';
 import type { DataSet } from '../src/cli/bench/workload.ts';
 import { count } from '../src/cli/common-options.ts';
 import { connectAdmin } from '../src/client/real.ts';
@@ -19,17 +21,24 @@ export async function cutIntoRegions(pd: string, data: DataSet, regions: number)
   }
   await using admin = await connectAdmin({ pd, timeoutMs: LIMIT_MS });
   const borders = Array.from({ length: regions - 1 }, (_, i) => data.key(Math.floor(((i + 1) * keys) / regions)));
-  for (let at = 0; at < borders.length; at += KEYS_PER_SPLIT) {
-    const part = borders.slice(at, at + KEYS_PER_SPLIT);
-    const last = part.at(-1) as Uint8Array;
+  for (let at = 0; at < borders.length; ) {
+    const first = borders[at] as Uint8Array;
+    const next = borders.slice(at, at + KEYS_PER_SPLIT);
     // A region that the balancer has in hand refuses for a moment.
-    await waitFor(`region ${at + part.length + 1}`, LIMIT_MS, async () => {
-      const { region } = await admin.region({ key: last });
-      if (Buffer.compare(region.range.start, last) === 0) {
-        return true;
+    at += await waitFor(`the split after region ${at + 1}`, LIMIT_MS, async () => {
+      const { id, range } = (await admin.region({ key: first })).region;
+      if (equalBytes(range.start, first)) {
+        return 1;
       }
-      await admin.splitRegion(region.id, part);
-      return undefined;
+      const cuts = next.filter((key) => rangeContains(range, key));
+      const submission = await admin.splitRegion(id, cuts);
+      if (submission.type === 'started') {
+        await admin.waitOperator(submission.operator.id);
+      }
+      return cuts.length;
     });
   }
+  await waitFor('the reports of all regions', LIMIT_MS, async () =>
+    (await admin.regions()).holes.length === 0 ? true : undefined,
+  );
 }

@@ -120,7 +120,7 @@ const config: ViteUserConfig = defineConfig({
       project('property', 600 * SECOND_MS, { isolate: false, setupFiles: properties }),
       project('conformance', 60 * SECOND_MS),
       project('scenario', 600 * SECOND_MS, { isolate: false }),
-      project('sim', 900 * SECOND_MS, { isolate: false, hookTimeout: 300 * SECOND_MS }),
+      project('sim', 900 * SECOND_MS, { isolate: false, hookTimeout: 300 * SECOND_MS, maxConcurrency: 2 }),
       project('integration-paired', 180 * SECOND_MS, {
         hookTimeout: 120 * SECOND_MS,
         include: integrationFiles.filter((path) => PAIRED.has(path)),

@@ -51,9 +51,10 @@ describe('random histories', () => {
   /** Points that no profile so far has passed. */
   let missed: ReadonlySet<string> | undefined;
 
+  // Two profiles run at a time with one worker each, because every worker first spends seconds on compiling the simulator.
   for (const [profile, seeds] of RUNS) {
-    longTest(`${profile}: ${seeds} seeds keep every promise`, async () => {
-      const { code, output } = await runFrontEnd(['--profile', profile, '--seeds', String(seeds), '--jobs', '2']);
+    longTest(`${profile}: ${seeds} seeds keep every promise`, { concurrent: true }, async () => {
+      const { code, output } = await runFrontEnd(['--profile', profile, '--seeds', String(seeds), '--jobs', '1']);
       expect(code, output).toBe(0);
       expect(output).toContain(`${profile}: ${seeds} histories, 0 failed`);
       const line = /^points never passed: (.*)$/m.exec(output)?.[1];

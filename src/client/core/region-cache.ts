@@ -25,6 +25,8 @@ export class CachedRegion {
   rotation = 0;
   /** Set by every use, cleared by eviction rounds. */
   used = true;
+  /** How many entries the region had when a scan last read all of it. */
+  scannedEntries: number | undefined = undefined;
 
   constructor(region: Region, leader: Peer | undefined) {
     this.region = region;

@@ -5,7 +5,7 @@
  * the scan is returned exactly once and in order, regardless of concurrent splits and merges.
  */
 import { compareBytes, copyBytes, keyAfter } from '../../base/bytes.ts';
-import { type KeyRange, compareEnds, isEmptyRange } from '../../base/key-range.ts';
+import { type KeyRange, compareEnds, isEmptyRange, rangeCovers, rangesEqual } from '../../base/key-range.ts';
 import type { CallLimits } from '../core/call.ts';
 import type { CachedRegion } from '../core/region-cache.ts';
 import { DATA_SCAN } from './data-calls.ts';
@@ -52,6 +52,15 @@ const ABOVE_ALL_KEYS: Uint8Array = new Uint8Array(KEY_BYTES_MAX + 1).fill(0xff);
 /** The factor by which the requested number of entries shrinks after a response was too large. */
 const SMALLER_PAGE_FACTOR = 16;
 
+/** The maximum number of regions that a scan requests before it has reached them. */
+const REGIONS_AHEAD_MAX = 16;
+
+/** A request for the first page of a range. */
+interface PageRequest {
+  readonly range: KeyRange;
+  readonly page: Promise<RawPage>;
+}
+
 interface RawPage {
   readonly entries: readonly ScannedEntry[];
   /** The remaining range, or undefined at the end. */
@@ -67,7 +76,7 @@ interface Cursor {
   readonly isPaused: boolean;
 }
 
-/** Iterates over entries in order, and reads ahead by one request. The iteration never ends early without throwing an error. */
+/** Iterates over entries in order, and reads ahead by the entries of one request. The iteration never ends early without throwing an error. */
 export class Scan<T extends { readonly key: K }, K> implements AsyncIterable<T> {
   readonly #plan: ScanPlan<T>;
 
@@ -91,15 +100,15 @@ export class Scan<T extends { readonly key: K }, K> implements AsyncIterable<T> 
     if (left <= 0 || isEmptyRange(first)) {
       return;
     }
-    let next: Promise<RawPage> | undefined = this.#page(first, Math.min(ask, left));
-    while (next !== undefined) {
-      const page: RawPage = await next;
+    let requests = this.#request(first, Math.min(ask, left), undefined, []);
+    while (requests[0] !== undefined) {
+      const page = truncated(await requests[0].page, requests[0].range, left, reverse);
       left -= page.entries.length;
       ask = adaptPage(ask, page.entries, this.#plan.askMax);
-      next = page.rest === undefined || left <= 0 ? undefined : this.#page(page.rest, Math.min(ask, left), page.cursor);
-      // A prefetched page that is never consumed must not cause an unhandled rejection.
-      next?.catch(() => {});
-      if (next !== undefined) {
+      const ahead = requests.slice(1);
+      requests =
+        page.rest === undefined || left <= 0 ? [] : this.#request(page.rest, Math.min(ask, left), page.cursor, ahead);
+      if (requests.length > 0 && requests[0] !== ahead[0]) {
         // The next request is sent at the end of this turn. Waiting for that lets the store work while the caller reads this page.
         await new Promise<void>((resolve) => core.env.clock.defer(resolve, 'client-scan'));
       }
@@ -147,18 +156,53 @@ export class Scan<T extends { readonly key: K }, K> implements AsyncIterable<T> 
     });
   }
 
-  #page(range: KeyRange, limit: number, cursor?: Cursor): Promise<RawPage> {
-    return this.#plan.core.request('scan', () => this.#fetch(range, limit, cursor));
+  /**
+   * Returns the requests for the next `wanted` entries, and sends those that are not among `sent`. The following region is requested too if an
+   * earlier scan has found too few entries in those before it. A request is used only for exactly its range, so a wrong guess skips no key.
+   */
+  #request(first: KeyRange, wanted: number, cursor: Cursor | undefined, sent: readonly PageRequest[]): PageRequest[] {
+    const { core, reverse } = this.#plan;
+    const { cache } = core.router;
+    const requests: PageRequest[] = [];
+    let range: KeyRange | undefined = first;
+    for (let missing = wanted; range !== undefined && missing > 0 && requests.length <= REGIONS_AHEAD_MAX; ) {
+      const earlier = sent[requests.length];
+      const isSent = earlier !== undefined && rangesEqual(earlier.range, range);
+      requests.push(isSent ? earlier : this.#send(range, wanted, requests.length === 0 ? cursor : undefined));
+      const entry: CachedRegion | undefined = reverse ? cache.locateBefore(range.end) : cache.locate(range.start);
+      if (entry?.scannedEntries === undefined) {
+        break;
+      }
+      missing -= entry.scannedEntries;
+      range = restOf(range, entry.region.range, [], wanted, reverse);
+    }
+    return requests;
+  }
+
+  #send(range: KeyRange, limit: number, cursor: Cursor | undefined): PageRequest {
+    const page = this.#plan.core.request('scan', () => this.#fetch(range, limit, cursor));
+    // A prefetched page that is never consumed must not cause an unhandled rejection.
+    page.catch(() => {});
+    return { range, page };
   }
 
   async #fetch(range: KeyRange, limit: number, cursor?: Cursor): Promise<RawPage> {
     const { core, reverse, keysOnly, hasDetails, limits } = this.#plan;
     const args = { range, limit, keysOnly, reverse, openedAt: cursor?.openedAt };
-    const pageOf = (entries: readonly ScannedEntry[], { region }: CachedRegion): RawPage => ({
-      entries,
-      cursor: entries.length < limit ? undefined : (cursor ?? { openedAt: region.epoch.version, isPaused: false }),
-      rest: reverse ? restBelow(range, region.range, entries, limit) : restAbove(range, region.range, entries, limit),
-    });
+    const pageOf = (entries: readonly ScannedEntry[], cached: CachedRegion): RawPage => {
+      const { region } = cached;
+      const isFull = entries.length >= limit;
+      if (isFull && entries.length > (cached.scannedEntries ?? 0)) {
+        cached.scannedEntries = undefined;
+      } else if (!isFull && rangeCovers(range, region.range)) {
+        cached.scannedEntries = entries.length;
+      }
+      return {
+        entries,
+        cursor: isFull ? (cursor ?? { openedAt: region.epoch.version, isPaused: false }) : undefined,
+        rest: restOf(range, region.range, entries, limit, reverse),
+      };
+    };
     const scanned = (entry: StoredEntry): ScannedEntry =>
       hasDetails ? [entry.key, entry.value, entry] : [entry.key, entry.value];
     try {
@@ -181,6 +225,23 @@ export class Scan<T extends { readonly key: K }, K> implements AsyncIterable<T> 
 /** Copies the bytes of an entry. Entries with details have already been copied. */
 const copied = (entry: ScannedEntry): ScannedEntry =>
   entry[2] === undefined ? [copyBytes(entry[0]), copyBytes(entry[1])] : entry;
+
+/** Cuts a page that was requested ahead down to the entries that the scan's limit still allows. */
+function truncated(page: RawPage, range: KeyRange, limit: number, reverse: boolean): RawPage {
+  if (page.entries.length < limit) {
+    return page;
+  }
+  const entries = page.entries.slice(0, limit);
+  return { entries, cursor: undefined, rest: restOf(range, range, entries, limit, reverse) };
+}
+
+const restOf = (
+  range: KeyRange,
+  region: KeyRange,
+  entries: readonly ScannedEntry[],
+  limit: number,
+  reverse: boolean,
+): KeyRange | undefined => (reverse ? restBelow : restAbove)(range, region, entries, limit);
 
 function restAbove(
   range: KeyRange,

@@ -249,6 +249,45 @@ describe('reverse scans', () => {
   });
 });
 
+describe.each([false, true])('scans of regions that are known to be small, reverse: %s', (reverse) => {
+  const ordered = (keys: string[]): string[] => (reverse ? keys.toReversed() : keys);
+
+  async function scanned(): Promise<{ cluster: FakeCluster; db: Braid }> {
+    const cluster = filled(100, { splits: names(100).filter((_, i) => i > 0 && i % 10 === 0) });
+    const db = await open(cluster);
+    await cluster.clock.drive(db.scan(all(), { reverse }).toArray());
+    return { cluster, db };
+  }
+
+  test('the regions that the limit needs are requested before the first page is returned', async () => {
+    const { cluster, db } = await scanned();
+    const before = cluster.receivedKinds('RawScan').length;
+    const pages = db.scan(range(name(10), name(90)), { reverse, limit: 35 }).pages();
+    await cluster.clock.drive(pages.next());
+    expect(cluster.receivedKinds('RawScan')).toHaveLength(before + 4);
+    const last = await cluster.clock.drive(
+      pages
+        .next()
+        .then(() => pages.next())
+        .then(() => pages.next()),
+    );
+    const keys = ordered(names(90).slice(10)).slice(30, 35);
+    expect(last.value?.entries.map(({ key }) => text(key))).toEqual(keys);
+    expect(text(last.value?.resume as Uint8Array)).toBe(keys.at(-1));
+    expect(await cluster.clock.drive(pages.next())).toMatchObject({ done: true });
+    expect(cluster.receivedKinds('RawScan')).toHaveLength(before + 4);
+  });
+
+  test.each([undefined, 77])('a region that has grown since loses no key, with the limit %s', async (limit) => {
+    const { cluster, db } = await scanned();
+    const added = names(60).map((suffix) => `${name(55)}/${suffix}`);
+    added.forEach((key) => cluster.put(key, 'v'));
+    const scan = db.scan(all(), { reverse, pageSize: 40, ...(limit === undefined ? {} : { limit }) });
+    const entries = await cluster.clock.drive(scan.toArray());
+    expect(entries.map(({ key }) => text(key))).toEqual(ordered([...names(100), ...added].sort()).slice(0, limit));
+  });
+});
+
 describe('scans while regions move', () => {
   const changes: readonly [string, (cluster: FakeCluster, n: number) => void][] = [
     ['splits', (cluster, n) => cluster.split(name((n * 37) % 400))],

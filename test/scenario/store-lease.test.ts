@@ -4,6 +4,7 @@ import { regionId } from '../../src/base/ids.ts';
 import type { PeerMessage, PeerMessageBody } from '../../src/codec/peer-message.ts';
 import { newMessage } from '../../src/raft/message.ts';
 import { MsgType } from '../../src/raft/types.ts';
+import { wouldAnswer } from '../sim/invariants/leases.ts';
 import { type Scenario, type ScenarioOptions, scenario } from './support/scenario.ts';
 
 const CONFIG = {
@@ -175,10 +176,12 @@ describe('the lease of a hibernating leader', () => {
       );
       await s.cluster.advance(CONFIG.leaderLeaseMs + 100);
       expect(s.status(1, 1)).toMatchObject({ lastIndex: lastIndex + 1, appliedIndex: lastIndex });
-      expect(await servesImmediately(s)).toBe(false);
+      expect(isHibernating(s, 2)).toBe(true);
+      expect(wouldAnswer(s.cluster.store(1).inspect().replicas.get(region.id)!.fsm.replica)).toBe(false);
       s.cluster.healNetwork();
       const orders = s.capture(({ body }) => body.type === 'sleep');
       await s.cluster.advance(3_000);
+      expect(s.status(1, 1)).toMatchObject({ role: 'leader', appliedIndex: lastIndex });
       expect(orders).toEqual([]);
       resumes.forEach((resume) => resume());
     });

@@ -36,7 +36,8 @@ export function withRow(rows: readonly Row[], row: Row): Row[] {
 
 export function formatRow(row: Row): string {
   const { text, values, unit, goal, detail, errors = 0 } = row;
-  const figure = (value: number): string => (Number.isFinite(value) ? value.toFixed(value < 100 ? 2 : 0) : 'never');
+  const missing = unit === 's' ? 'never' : 'n/a';
+  const figure = (value: number): string => (Number.isFinite(value) ? value.toFixed(value < 100 ? 2 : 0) : missing);
   const spread = values.length > 1 ? ` (${figure(Math.min(...values))} to ${figure(Math.max(...values))})` : '';
   const wanted = goal && ('atLeast' in goal ? `at least ${goal.atLeast}` : `at most ${goal.atMost}`);
   const verdict = wanted === undefined ? '' : `, goal ${wanted}: ${isMet(row) ? 'met' : 'MISSED'}`;

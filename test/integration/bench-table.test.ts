@@ -8,19 +8,31 @@ import { scratchDirectory } from '../../bench/scratch.ts';
 import type { Row } from '../../bench/table/rows.ts';
 import { ensureBuilt } from './cluster.ts';
 
-test('the table loads its data once, and prints and saves every row of its parts', async () => {
+test('the table loads its data once, and prints and saves every row of its parts', async ({ signal }) => {
   ensureBuilt();
   using directory = scratchDirectory();
   const flags = '--keys 1000 --peers level --rounds 1 --warmup 10ms --duration 200ms --settle 10ms'.split(' ');
-  const args = ['--import', 'tsx', 'bench/table/main.ts', 'load', 'peers', ...flags, '--dir', directory.path];
-  const { stdout, stderr } = await promisify(execFile)(process.execPath, args);
-  expect(stderr.match(/loading .*braid-1000x1024/g)).toHaveLength(1);
+  const table = (...args: string[]): Promise<{ stdout: string; stderr: string }> =>
+    promisify(execFile)(
+      process.execPath,
+      ['--import', 'tsx', 'bench/table/main.ts', ...args, ...flags, '--dir', directory.path],
+      {
+        signal,
+        killSignal: 'SIGINT',
+      },
+    );
+  const { stdout, stderr } = await table('load', 'cache');
+  expect(stderr).toMatch(/loading .*braid-1000x1024/);
+  expect((await table('prepare', 'braid')).stderr).not.toContain('loading');
   const results = join(directory.path, 'results');
   const rows = readdirSync(results).flatMap(
     (name) => (JSON.parse(readFileSync(join(results, name), 'utf8')) as { rows: Row[] }).rows,
   );
   expect(rows.map(({ text }) => text)).toEqual(
-    expect.arrayContaining(['gets just after the load against settled', 'scans, 64 clients, against bare LevelDB']),
+    expect.arrayContaining([
+      'gets just after the load against settled',
+      'in cache: scans, 64 clients, against bare LevelDB',
+    ]),
   );
   expect(rows.filter(({ text, errors = 0 }) => errors > 0 || !stdout.includes(text))).toEqual([]);
-}, 120_000);
+}, 240_000);

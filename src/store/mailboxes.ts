@@ -39,7 +39,7 @@ export interface ReplicaSlot extends Booked {
   countedTo: number | undefined;
   /** Ticks until the group needs one by itself. */
   dueIn: number;
-  /** Of a sleeper: the changes of other stores that it knows of. Here, so that a tick need not touch the replica. */
+  /** Of a hibernating replica: the changes of other stores that it knows of. Here, so that a tick need not touch the replica. */
   seenChanges: number | undefined;
   /** Periodic work leaves it out. */
   skipsPeriodicWork: boolean;

@@ -2,9 +2,9 @@
  * Which replicas hear of a tick. Most wait in a timer wheel, and learn of the time with their next mail. All are looked at only
  * for periodic work, and while stores come and go.
  *
- * Sleepers and replicas without a leader take turns. Thousands of them have the same reason to stir when a store starts, falls
- * silent or comes back; all at once they would delay each other's heartbeats and the store's own, and never come to
- * rest. A region that a client asks for does not wait for its turn.
+ * Hibernating replicas and replicas without a leader take turns. Thousands of them have the same reason to wake when a store starts,
+ * falls silent or comes back. If all woke simultaneously, they would delay each other's heartbeats and those of the store, and would
+ * never settle. A region that a client asks for does not wait for its turn.
  */
 import type { RaftstoreConfig } from '../region/config.ts';
 import { needsPeerFsm } from '../region/fast-path/timers.ts';
@@ -114,12 +114,12 @@ export class Ticks {
     return this.#wheel.now;
   }
 
-  /** @param isUrgent sleepers are asked for their errands now, not only when it is time for reports */
+  /** @param isUrgent hibernating replicas are asked for pending work now, not only when it is time for reports */
   tick(nowMs: number, chores: Chores, isUrgent: boolean): void {
     const { mailboxes, liveness } = this.#options;
     const { changes } = liveness;
     const hasChores = chores.maintain || chores.report || chores.splitCheck;
-    const asksSleepers = chores.report || isUrgent;
+    const asksHibernating = chores.report || isUrgent;
     const concernsAll = hasChores || changes !== this.#changes || this.#waiting.size > 0;
     let turns = this.#serveWaiting(this.#allowance(nowMs));
     const booked = this.#wheel.advance();
@@ -142,7 +142,7 @@ export class Ticks {
         if (isDue || (slot.fastPath !== undefined && slot.skipsPeriodicWork ? chores.report : hasChores)) {
           this.#post(slot, chores);
         }
-      } else if (isDue || (asksSleepers && slot.skipsPeriodicWork && isWanted(slot))) {
+      } else if (isDue || (asksHibernating && slot.skipsPeriodicWork && isWanted(slot))) {
         if (turns-- > 0) {
           this.#giveTurn(slot, slot.skipsPeriodicWork ? missedChores(slot) : chores);
         } else {
@@ -213,7 +213,7 @@ export class Ticks {
     this.#options.mailboxes.schedule(slot);
   }
 
-  /** Sleeps end together, with a tick that sends the store's heartbeats anyway: a frame costs more than the messages in it. */
+  /** Long hibernations end together, with a tick that sends the store's heartbeats anyway: a frame costs more than the messages in it. */
   #ticksToWake({ wakeAt }: HibernationView): number {
     const ticks = wakeAt - this.#options.liveness.now;
     const { heartbeatTicks, electionTicks } = this.#options.config;

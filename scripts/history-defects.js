@@ -194,6 +194,13 @@ const LIST = [
     replace: '[own]',
   },
   {
+    name: 'restored-summary-omits-the-log',
+    test: 'test/scenario/watch-gaps.test.ts',
+    file: 'src/region/changes/summary-replay.ts',
+    find: 'command.ops.map(asWrite)',
+    replace: "command.ops.map(() => asWrite({ type: 'delete', key: region.range.start }))",
+  },
+  {
     name: 'watch-continues-without-proof',
     file: 'src/changestream/recovery.ts',
     find: 'isUnchanged &&= answer.isUnchanged;',

@@ -1,10 +1,13 @@
 /** The partitions of a stream one by one, for consumers that share them among themselves. */
 import { EMPTY_BYTES } from '../base/bytes.ts';
+import { intersectRanges, isCovered } from '../base/key-range.ts';
 import { STREAM_GRACE_MS } from '../meta/capture.ts';
 import { laterTs } from '../meta/timestamp.ts';
 import { behind, type ChangePosition, clip, type RawChange } from './change.ts';
 import { type HistoryAccess, type HistoryPart, tokenOf } from './history.ts';
 import { type Child, childrenIn, findBeginning, type LayoutContext } from './layout.ts';
+import { throughTs as wholeTsOf } from './position.ts';
+import { areUnchanged, outside } from './recovery.ts';
 import type { ChangeSource, Partition, PartitionStart, StreamInfo } from './source.ts';
 
 const partitionOf = (part: HistoryPart): Partition => ({
@@ -44,7 +47,9 @@ function asShown(recorded: readonly RawChange[], { range, values }: StreamInfo):
       }));
 }
 
-export const partitionReader = (access: HistoryAccess): Pick<ChangeSource, 'roots' | 'read'> => ({
+export const partitionReader = (
+  access: HistoryAccess,
+): Required<Pick<ChangeSource, 'roots' | 'read' | 'skipsNothing'>> => ({
   async roots(stream, from) {
     const found = await findBeginning(layoutOf(access, stream), from);
     return found === 'gap'
@@ -53,6 +58,19 @@ export const partitionReader = (access: HistoryAccess): Pick<ChangeSource, 'root
           ...found.reached.map((part) => ({ partition: partitionOf(part), after: part.after, parents: [] })),
           ...found.waiting.map(startOf),
         ];
+  },
+
+  async skipsNothing(stream, partition, after, roots) {
+    const range = intersectRanges(partition, stream.range) ?? partition;
+    const kept = roots.map((root) => root.partition);
+    const skipped = roots.flatMap((root) => {
+      // The changes of a key are retained from the oldest partition that has it.
+      const older = kept.filter(({ openTs }) => openTs < root.partition.openTs);
+      return outside(root.partition, older)
+        .flatMap((keys) => intersectRanges(keys, range) ?? [])
+        .map((keys) => ({ ...keys, ts: wholeTsOf({ after }), untilTs: root.after.ts }));
+    });
+    return isCovered(range, kept) && (await areUnchanged(layoutOf(access, stream), skipped));
   },
 
   async read(stream, partition, after, { waitMs, signal }) {

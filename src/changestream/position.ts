@@ -77,7 +77,8 @@ export function encodePosition(progress: Progress): string {
 }
 
 /** The newest commit that was read to its end for certain. */
-export const throughTs = ({ after }: Reached): bigint => (after.number === LAST_NUMBER ? after.ts : after.ts - 1n);
+export const throughTs = ({ after }: Pick<Reached, 'after'>): bigint =>
+  after.number === LAST_NUMBER ? after.ts : after.ts - 1n;
 
 /** Readings that changes may still come from before. */
 export function stillAhead(scanned: readonly Scanned[], reached: readonly Reached[]): readonly Scanned[] {

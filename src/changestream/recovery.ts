@@ -23,7 +23,7 @@ interface Unreadable extends Delivered {
 
 export type Standing = Pick<Progress, 'reached' | 'expected' | 'othersAfterTs'>;
 
-const outside = (range: KeyRange, taken: readonly KeyRange[]): readonly KeyRange[] =>
+export const outside = (range: KeyRange, taken: readonly KeyRange[]): readonly KeyRange[] =>
   taken.reduce<readonly KeyRange[]>((rest, one) => rest.flatMap((left) => subtractRange(left, one)), [range]);
 
 /** The results cover the range. Where they overlap, the earliest one counts. */
@@ -93,7 +93,7 @@ export async function findContinuation(context: LayoutContext, standing: Standin
   return (await areUnchanged(context, unreadable)) ? { reached, waiting, recordedTs } : 'gap';
 }
 
-async function areUnchanged({ access, signal }: LayoutContext, all: readonly Unreadable[]): Promise<boolean> {
+export async function areUnchanged({ access, signal }: LayoutContext, all: readonly Unreadable[]): Promise<boolean> {
   let isUnchanged = true;
   const check = ({ start, end, ts, untilTs }: Unreadable): Promise<void> =>
     visitAll({ access, range: { start, end }, signal }, async (key) => {

@@ -70,6 +70,16 @@ export interface ChangeSource {
    */
   roots(stream: StreamInfo, from: StartPoint): Promise<readonly PartitionStart[] | 'gap'>;
   read(stream: StreamInfo, partition: Partition, after: ChangePosition, options: ReadOptions): Promise<PartitionPage>;
+  /**
+   * Whether a reader of the partition loses no change of the stream if it moves from `after` to `roots`, the oldest retained
+   * partitions of its keys. A source that cannot tell omits this method.
+   */
+  skipsNothing?(
+    stream: StreamInfo,
+    partition: Partition,
+    after: ChangePosition,
+    roots: readonly PartitionStart[],
+  ): Promise<boolean>;
   /** Backfill: take the roots of `now`, then the rows of each, then its changes. Rows may be newer than the first changes. */
   rows(stream: StreamInfo, range: KeyRange): Promise<RowPage>;
   /** Keeps changes behind `ts` beyond the retention, within the stream's limits. Ends a day after it was last set. */

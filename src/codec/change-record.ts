@@ -9,7 +9,7 @@
  * 0xffffffffffffffff                closing: when and why the part ended, the parts behind it
  * ```
  *
- * The number counts within the commit. A block holds changes of one log entry. Below feature level 5 it holds only one change.
+ * The number counts within the commit. Below feature level 5, each change has a record of its own instead of a block.
  */
 import { RecordError, decodeRecord, encodeRecord, fieldArray, fieldBytes, fieldInt, fieldTs } from './record.ts';
 import type { HistoryPart } from '../meta/capture.ts';
@@ -135,61 +135,40 @@ export function decodeClosing(bytes: Uint8Array): Closing {
 const PUT = 0;
 const DELETE = 1;
 const DELETE_RANGE = 2;
-/** Several changes. Each is a list of its distance from the last commit of the block, its number, and its fields. */
-const BLOCK = 3;
 
-function packChange(change: Change): unknown[] {
+/** The form of one change that every version reads. See `change-block.ts` for `offset`. */
+export function encodeChange(change: Change, offset: number): Uint8Array {
   switch (change.type) {
     case 'put':
-      return [PUT, change.key, change.value, change.expireAtMs, change.previous ?? null, change.existed];
+      return encodeRecord(VERSION, [
+        PUT,
+        change.key,
+        change.value,
+        change.expireAtMs,
+        change.previous ?? null,
+        change.existed,
+        offset,
+      ]);
     case 'delete':
-      return [DELETE, change.key, change.previous ?? null, change.cause === 'ttl'];
+      return encodeRecord(VERSION, [DELETE, change.key, change.previous ?? null, change.cause === 'ttl', offset]);
     case 'delete-range':
-      return [DELETE_RANGE, change.start, change.end];
+      return encodeRecord(VERSION, [DELETE_RANGE, change.start, change.end, offset]);
   }
 }
 
-/**
- * A block of one change has the form that every version reads.
- * @param offset the bytes of the blocks before it in its part, so that two reads give the size of any span of the history
- */
-export function encodeBlock(changes: readonly FoundChange[], offset: number): Uint8Array {
-  const last = changes.at(-1) as FoundChange;
-  if (changes.length === 1) {
-    return encodeRecord(VERSION, [...packChange(last.change), offset]);
-  }
-  const packed = changes.map(({ ts, number, change }) => [Number(last.ts - ts), number, packChange(change)]);
-  return encodeRecord(VERSION, [BLOCK, packed, offset]);
-}
+/** Where the offset stands, by kind of change. */
+const OFFSET_AT: readonly number[] = [6, 4, 3];
 
-/** The index of the offset among the fields, for each kind of block. */
-const OFFSET_AT: readonly number[] = [6, 4, 3, 2];
-
-export function offsetOfBlock(bytes: Uint8Array): number {
-  const { fields: f } = decodeRecord(bytes, 'change', VERSION, 3, true);
+export function offsetOfChange(bytes: Uint8Array): number {
+  const { fields: f } = decodeRecord(bytes, 'change', VERSION, 3);
   return fieldInt(f[OFFSET_AT[fieldInt(f[0], 'kind of change')] ?? f.length] ?? 0, 'offset');
-}
-
-/** The keys and values of the result are views of `bytes`. @param last the position that the key of the block names */
-export function decodeBlock(bytes: Uint8Array, last: ChangePosition): FoundChange[] {
-  const { fields: f } = decodeRecord(bytes, 'change', VERSION, 3, true);
-  if (f[0] !== BLOCK) {
-    return [{ ts: last.ts, number: last.number, change: unpackChange(f) }];
-  }
-  return fieldArray(f[1], 'changes').map((packed) => {
-    const [distance, number, fields] = fieldArray(packed, 'change');
-    return {
-      ts: last.ts - BigInt(fieldInt(distance, 'distance')),
-      number: fieldInt(number, 'number'),
-      change: unpackChange(fieldArray(fields, 'change')),
-    };
-  });
 }
 
 const optional = (value: unknown): Uint8Array | undefined =>
   value === null || value === undefined ? undefined : fieldBytes(value, 'previous value');
 
-function unpackChange(f: readonly unknown[]): Change {
+export function decodeChange(bytes: Uint8Array): Change {
+  const { fields: f } = decodeRecord(bytes, 'change', VERSION, 3);
   switch (f[0]) {
     case PUT:
       return {

@@ -4,7 +4,7 @@
  */
 import { FULL_RANGE, type KeyRange } from '../base/key-range.ts';
 import { decodeDataValue } from '../codec/data-value.ts';
-import { dataRange, historyRange, partsOfHistoryKey, userKeyOf } from './keyspace.ts';
+import { dataRange, historyRange, partsOfHistoryKey, startOfSummaryKey, summaryRange, userKeyOf } from './keyspace.ts';
 
 export interface Family {
   /** Returns the stored keys of a range of user keys. All stored keys of a family begin with the same byte. */
@@ -34,6 +34,17 @@ const HISTORY: Family = {
   needsCapture: true,
 };
 
+const SUMMARY: Family = {
+  storedRange: summaryRange,
+  userKeyOf: startOfSummaryKey,
+  isValidValue: () => true,
+  isHashed: false,
+  isCounted: false,
+  isCached: false,
+  usesValueFiles: false,
+  needsCapture: false,
+};
+
 const DATA: Family = {
   storedRange: dataRange,
   userKeyOf,
@@ -46,7 +57,7 @@ const DATA: Family = {
 };
 
 /** The families are listed in the order of their stored keys, which is also their order in a snapshot and in a hash. */
-export const FAMILIES: readonly Family[] = [HISTORY, DATA];
+export const FAMILIES: readonly Family[] = [HISTORY, SUMMARY, DATA];
 
 const BY_FIRST_BYTE: readonly (Family | undefined)[] = Array.from({ length: 256 }, (_, byte) =>
   FAMILIES.find((family) => family.storedRange(FULL_RANGE).start[0] === byte),

@@ -17,6 +17,7 @@
  * 's' region                     region state (descriptor, tombstone, merge state)
  * 't' staging 0x01               what a staged snapshot is
  * 't' staging 0x02 sequence      one chunk of a staged snapshot
+ * 'u' start key                  the change summary of the region that begins there
  * 'z' user key                   user data
  * ```
  *
@@ -37,6 +38,7 @@ const PENDING_CLEAN_PREFIX = 0x70;
 const REGION_LOCAL_PREFIX = 0x72;
 const REGION_STATE_PREFIX = 0x73;
 const STAGING_PREFIX = 0x74;
+const SUMMARY_PREFIX = 0x75;
 const DATA_PREFIX = 0x7a;
 
 const RAFT_LOG_KIND = 0x01;
@@ -311,6 +313,16 @@ export function partsOfHistoryKey(key: Uint8Array): {
 export const historyRange = (range: KeyRange): KeyRange => ({
   start: historyKey(range.start, 0n).subarray(0, -ID_BYTES),
   end: range.end.length === 0 ? Uint8Array.of(HISTORY_PREFIX + 1) : historyKey(range.end, 0n).subarray(0, -ID_BYTES),
+});
+
+export const summaryKey = (start: Uint8Array): Uint8Array => Uint8Array.of(SUMMARY_PREFIX, ...start);
+
+export const startOfSummaryKey = (key: Uint8Array): Uint8Array => key.subarray(1);
+
+/** The summaries of the regions that begin in a range of user keys. */
+export const summaryRange = ({ start, end }: KeyRange): KeyRange => ({
+  start: summaryKey(start),
+  end: end.length === 0 ? Uint8Array.of(SUMMARY_PREFIX + 1) : summaryKey(end),
 });
 
 /** Where the value of a user key is stored. */

@@ -27,6 +27,8 @@ export const STORE_LEASE_LEVEL = 5;
 export const JOURNAL_LEVEL = 4;
 /** One record of the change history may hold several changes. */
 export const HISTORY_BLOCK_LEVEL = 5;
+/** Change summaries are stored, and are part of snapshots. */
+export const STORED_SUMMARY_LEVEL = 5;
 
 /** The first version of the program with each level, beginning with level 1. */
 const SINCE: readonly string[] = ['0.1.0', '0.2.0', '0.3.0', '0.4.0', '0.7.0'];

@@ -225,7 +225,9 @@ export class Mailboxes implements Router {
   }
 
   registerApply(registration: ApplyRegistration): void {
-    this.#appliers.set(registration.region.id, new ApplySlot(this.#options.ctx(), registration));
+    const ctx = this.#options.ctx();
+    ctx.meta.summaries.restore(ctx.engine, registration);
+    this.#appliers.set(registration.region.id, new ApplySlot(ctx, registration));
   }
 
   /** Its log and its counters may be out of date. */

@@ -374,6 +374,19 @@ describe('failures', () => {
     },
   );
 
+  test('dropped partitions without unread changes do not degrade the group', async () => {
+    const story = new Story(2);
+    await story.outcome((await story.join()).task.stop());
+    story.stream.merge(0);
+    story.stream.split(0);
+    story.stream.forgottenTs = story.stream.ts;
+    story.write(2);
+    story.start();
+    await story.run(3_000);
+    expect([(await story.view()).state, story.delivered]).toEqual(['stable', '2']);
+    expect(story.output.filter(({ type }) => type === 'reset')).toEqual([]);
+  });
+
   test.each([
     [false, '3 4 5'],
     [true, '3* 4* 5*'],

@@ -97,6 +97,61 @@ scenario('a quiet prefix resumes after splits, a merge and the end of the record
   expect(await firstAfter(s, accessOf(s, 0), position)).toBe('c/new');
 });
 
+const restartAll = (s: Scenario): void => {
+  s.stores().forEach((store) => s.cluster.crash(store, 'power-loss'));
+  s.stores().forEach((store) => s.cluster.reboot(store));
+};
+
+for (const [written, expected] of [
+  ['b/late', 'c/new'],
+  ['c/late', 'Gap'],
+] as const) {
+  scenario(
+    `after a crash of all stores, an unrecorded write of ${written} leads to ${expected}`,
+    OPTIONS,
+    async (s) => {
+      const position = await positionAfterOneChange(s, accessOf(s, 1_000));
+      await s.cluster.until('the recording ends', () => !isRecorded(s));
+      await s.put(written, 'unrecorded');
+      await keepBusy(s);
+      restartAll(s);
+      await keepBusy(s);
+      expect(await firstAfter(s, accessOf(s, 0), position)).toBe(expected);
+    },
+  );
+}
+
+scenario(
+  'a quiet prefix resumes under a leader that got the region in a snapshot',
+  { ...OPTIONS, stores: 4 },
+  async (s) => {
+    const { left } = await s.twoRegions();
+    const position = await positionAfterOneChange(s, accessOf(s, 1_000));
+    await s.cluster.until('the recording ends', () => !isRecorded(s));
+    await keepBusy(s);
+    await s.addVoter(left, 4);
+    await s.lead(left, 4);
+    expect(await firstAfter(s, accessOf(s, 0), position)).toBe('c/new');
+  },
+);
+
+for (const [written, skipsNothing] of [
+  ['b/1', true],
+  ['c/1', false],
+] as const) {
+  scenario(`a group may pass a dropped partition with a write of ${written}: ${skipsNothing}`, OPTIONS, async (s) => {
+    const reader = partitionReader(accessOf(s, 0));
+    const stream = { name: 'quiet', range: WATCHED, values: 'new', retentionMs: RETENTION_MS } as const;
+    const [{ partition, after }] = (await s.cluster.run(reader.roots(stream, { type: 'now' }))) as [PartitionStart];
+    await s.put(written, 'dropped');
+    await s.cluster.mustSplit('c/5');
+    await keepBusy(s);
+    expect(await s.cluster.run(reader.read(stream, partition, after, { waitMs: 0 }))).toEqual({ type: 'gap' });
+    const roots = (await s.cluster.run(reader.roots(stream, { type: 'earliest' }))) as PartitionStart[];
+    expect(await s.cluster.run(reader.skipsNothing(stream, partition, after, roots))).toBe(skipsNothing);
+  });
+}
+
 scenario('a key that came and went while nothing was recorded is a gap', OPTIONS, async (s) => {
   const position = await positionAfterOneChange(s, accessOf(s, 1_000));
   await s.cluster.until('the recording ends', () => !isRecorded(s));

@@ -436,6 +436,7 @@ export class ApplyFsm {
       case 'apply':
         return this.#runEntries(task);
       case 'gen-snapshot':
+        this.#storeSummary();
         return this.#flushed() && this.#generateSnapshot(task);
       case 'destroy':
         return this.#flushed() && this.#destroy(task);
@@ -479,6 +480,13 @@ export class ApplyFsm {
 
   #answerSnapshot(requestId: number, snapshot: Snapshot | undefined): void {
     this.#ctx.router.toReplica(this.regionId, { type: 'snapshot-generated', requestId, snapshot });
+  }
+
+  /** The receiver of a snapshot has no log from which it could complete the change summary. */
+  #storeSummary(): void {
+    const ctx = this.#ctx;
+    const state = { region: this.#region, applyState: this.#applyState };
+    ctx.meta.summaries.storeIfChanged({ ctx, batch: this.#batches.pending.batch }, state);
   }
 
   /** Freezes everything applied so far for sending. Only a normal region may serve as a source. */

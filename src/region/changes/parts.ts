@@ -1,11 +1,11 @@
 /** What history a region has: all parts that begin in its range. */
 import { equalBytes, keyAfter } from '../../base/bytes.ts';
+import { offsetOfBlock } from '../../codec/change-block.ts';
 import {
   decodeClosing,
   decodeOpening,
   FIRST_TS,
   LAST_TS,
-  offsetOfBlock,
   type Opening,
   readRest,
   SIZE_TS,

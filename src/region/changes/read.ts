@@ -4,12 +4,12 @@
  */
 import { keyAfter } from '../../base/bytes.ts';
 import { FULL_RANGE, type KeyRange, rangeContains, rangesOverlap } from '../../base/key-range.ts';
+import { decodeBlock } from '../../codec/change-block.ts';
 import {
   type Change,
   changeBytes,
   type ChangePosition,
   type Closing,
-  decodeBlock,
   decodeClosing,
   type FoundChange,
   LAST_TS,

@@ -2,11 +2,12 @@
 import type { KeyRange } from '../../base/key-range.ts';
 import { NO_ITEMS } from '../../base/short-list.ts';
 import { KIB } from '../../base/units.ts';
+import { encodeBlock } from '../../codec/change-block.ts';
 import {
   type Change,
   changeBytes,
   changeRest,
-  encodeBlock,
+  encodeChange,
   type FoundChange,
   SIZE_TS,
   tsRest,
@@ -86,16 +87,17 @@ export class Recording {
       this.#part = { openTs, sizeKey: historyKey(start, openTs, tsRest(SIZE_TS)), bytes };
     }
     const part = this.#part;
-    const blockBytes = usesBlocks ? BLOCK_BYTES : 0;
     const unpublished = (this.#unpublished ??= []);
     let first = 0;
     let bytes = 0;
     for (const [i, found] of changes.entries()) {
       unpublished.push(found);
       bytes += changeBytes(found.change);
-      if (bytes >= blockBytes || i === changes.length - 1) {
+      if (!usesBlocks || bytes >= BLOCK_BYTES || i === changes.length - 1) {
         const key = historyKey(start, openTs, changeRest(found.ts, found.number));
-        const block = encodeBlock(changes.slice(first, i + 1), part.bytes);
+        const block = usesBlocks
+          ? encodeBlock(changes.slice(first, i + 1), part.bytes)
+          : encodeChange(found.change, part.bytes);
         writes.addHistory([key, block]);
         part.bytes += key.length + block.length;
         first = i + 1;

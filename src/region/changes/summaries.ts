@@ -1,17 +1,25 @@
 /**
- * The change summaries of a store. A replica keeps one in memory from the moment that its region is recorded, and continues it
+ * The change summaries of a store. A replica keeps one from the moment that its region is recorded, and continues it
  * after the recording has ended. Regions that were never recorded have none, and pay nothing.
  *
- * A summary is valid only while it has seen every commit. After a restart or a snapshot it starts again with an unknown past.
+ * A summary is valid only while it has seen every commit.
+ * It is stored with every admin command, including log compaction, and before a snapshot is taken. After a restart, the Raft
+ * log therefore still holds the writes that the stored summary lacks (`summary-replay.ts`).
  */
 import type { RegionId } from '../../base/ids.ts';
 import { type KeyRange, rangeCovers } from '../../base/key-range.ts';
 import type { AdminCommand } from '../../codec/command.ts';
-import type { ApplyState } from '../../codec/store-record.ts';
+import { type ApplyState, INIT_LOG_INDEX } from '../../codec/store-record.ts';
+import { decodeSummary, encodeSummary } from '../../codec/summary-record.ts';
+import { summaryKey } from '../../engine/keyspace.ts';
+import type { Engine, WriteBatch } from '../../env/engine.ts';
+import { STORED_SUMMARY_LEVEL } from '../../meta/feature-level.ts';
 import type { Region } from '../../meta/region.ts';
 import { laterTs, tsAt } from '../../meta/timestamp.ts';
+import type { StoreContext } from '../context.ts';
 import type { ExecResult } from '../messages.ts';
 import type { WriteTarget } from '../write/buffer.ts';
+import { replayLog } from './summary-replay.ts';
 import { ChangeSummary } from './summary.ts';
 
 /** The keys and runs of keys in all summaries of a store, and the bounds for each summary. */
@@ -25,6 +33,15 @@ interface RegionState {
   readonly region: Region;
   readonly applyState: ApplyState;
 }
+
+/** Where a summary is stored. */
+interface Destination {
+  readonly ctx: Pick<StoreContext, 'cluster'>;
+  readonly batch: WriteBatch;
+}
+
+/** Replayed writes have reached the engine already. */
+const NOWHERE: WriteTarget = { read: () => undefined, put: () => {}, delete: () => {}, deleteRange: () => {} };
 
 /** Notes the writes that pass through it. */
 class SummarizingTarget implements WriteTarget {
@@ -73,41 +90,76 @@ function unknownPast({ range, maintenance }: Region, maxTs: bigint, nextTs: bigi
 
 export class Summaries {
   readonly #summaries: Map<RegionId, ChangeSummary> = new Map();
+  /** The commit up to which each summary was last stored. */
+  readonly #storedTs: WeakMap<ChangeSummary, bigint> = new WeakMap();
+  /** A stored summary proves that the cluster has the feature level, even to a store that has not heard from PD yet. */
+  #hasRestored = false;
+
+  /** Loads the stored summary of a replica that starts, if there is one. */
+  restore(engine: Engine, { region, applyState }: RegionState): void {
+    const bytes = engine.getSync(summaryKey(region.range.start));
+    if (bytes === undefined) {
+      return;
+    }
+    this.#hasRestored = true;
+    const record = decodeSummary(bytes);
+    const { maxTs, appliedIndex } = applyState;
+    const summary = ChangeSummary.restored(region.range, record);
+    const isOwn = record.regionId === region.id && record.version === region.epoch.version;
+    if (isOwn && record.throughTs !== maxTs && record.index >= applyState.truncatedIndex) {
+      const target = new SummarizingTarget(NOWHERE, summary, this.#keysMax);
+      replayLog(engine, region, { ...record, lastIndex: appliedIndex }, target);
+    }
+    this.#summaries.set(region.id, isOwn && summary.throughTs === maxTs ? summary : unknownPast(region, maxTs));
+  }
+
+  /** Adds the summary to the batch if it has changed since it was stored. Call this before a snapshot is taken. */
+  storeIfChanged(destination: Destination, { region, applyState }: RegionState): void {
+    const summary = this.#summaries.get(region.id);
+    if (summary?.throughTs === applyState.maxTs && this.#storedTs.get(summary) !== summary.throughTs) {
+      this.#store(destination, region, applyState.appliedIndex, summary);
+    }
+  }
 
   /** Returns where an entry must write to. @param maxTs the newest commit before the entry */
   observe(region: Region, maxTs: bigint, target: WriteTarget): WriteTarget {
-    if (!this.#isWanted(region)) {
-      return target;
-    }
-    const share = Math.floor(STORE_KEYS / (this.#summaries.size + 1));
-    const keysMax = Math.max(REGION_KEYS_MIN, Math.min(REGION_KEYS_MAX, share));
-    return new SummarizingTarget(target, this.#summaryAt(region, maxTs), keysMax);
+    return this.#isWanted(region)
+      ? new SummarizingTarget(target, this.#summaryAt(region, maxTs), this.#keysMax)
+      : target;
   }
 
-  /** Carries the summary through an admin command, which changes no key but may change the region. */
+  /** Carries the summary through an admin command, which changes no key but may change the region, and stores it. */
   noteAdmin(
-    { region: before, applyState }: RegionState,
+    input: RegionState & Destination & { readonly entry: { readonly index: number } },
     command: AdminCommand,
     { region, result, applyState: { maxTs } }: RegionState & { readonly result: ExecResult | undefined },
   ): void {
+    const { region: before, applyState, batch, entry } = input;
     const source = result?.type === 'commit-merge' ? result.source : undefined;
     if (!this.#isWanted(region) && (source === undefined || !this.#isWanted(source))) {
       return;
     }
+    const keep = (owner: Region, summary: ChangeSummary): void => {
+      this.#summaries.set(owner.id, summary);
+      // A region that is split off begins with a log of its own.
+      this.#store(input, owner, owner.id === region.id ? entry.index : INIT_LOG_INDEX, summary);
+    };
     if (result?.type === 'set-maintenance' && region.maintenance?.lock?.kind === 'reload') {
-      this.#summaries.set(region.id, unknownPast(region, maxTs));
+      keep(region, unknownPast(region, maxTs));
       return;
     }
     const own = this.#summaryAt(before, applyState.maxTs, maxTs);
     if (result?.type === 'split') {
-      for (const { id, range } of result.regions.filter((child) => !result.skipped.has(child.id))) {
-        this.#summaries.set(id, ChangeSummary.inherited(range, maxTs, [own]));
+      for (const child of result.regions.filter(({ id }) => !result.skipped.has(id))) {
+        keep(child, ChangeSummary.inherited(child.range, maxTs, [own]));
       }
     } else if (source !== undefined && command.type === 'commit-merge') {
       const other = this.#summaryAt(source, command.sourceMaxTs, maxTs);
-      this.#summaries.set(region.id, ChangeSummary.inherited(region.range, maxTs, [own, other]));
+      [before, source].forEach(({ range }) => batch.del(summaryKey(range.start)));
+      keep(region, ChangeSummary.inherited(region.range, maxTs, [own, other]));
     } else {
       own.throughTs = maxTs;
+      keep(region, own);
     }
   }
 
@@ -124,6 +176,21 @@ export class Summaries {
 
   forget(region: RegionId): void {
     this.#summaries.delete(region);
+  }
+
+  get #keysMax(): number {
+    const share = Math.floor(STORE_KEYS / (this.#summaries.size + 1));
+    return Math.max(REGION_KEYS_MIN, Math.min(REGION_KEYS_MAX, share));
+  }
+
+  #store({ ctx, batch }: Destination, { id, range, epoch }: Region, index: number, summary: ChangeSummary): void {
+    if (this.#hasRestored || ctx.cluster.featureLevel >= STORED_SUMMARY_LEVEL) {
+      batch.put(
+        summaryKey(range.start),
+        encodeSummary({ ...summary.content, regionId: id, version: epoch.version, index }),
+      );
+      this.#storedTs.set(summary, summary.throughTs);
+    }
   }
 
   #isWanted({ id, capture }: Region): boolean {

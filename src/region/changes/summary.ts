@@ -12,6 +12,7 @@ import {
   rangesEqual,
   rangesOverlap,
 } from '../../base/key-range.ts';
+import type { Activity, Period, SummaryContent } from '../../codec/summary-record.ts';
 import { earlierTs, laterTs, tsAt } from '../../meta/timestamp.ts';
 
 /** A longer key stands for all keys that begin with the same bytes. */
@@ -24,17 +25,6 @@ const PERIODS_MAX = 4;
 const PAUSE_MIN: bigint = tsAt(5_000);
 /** It sorts after the text of every key. */
 const NO_END = '\u0100';
-
-/** Both bounds are inclusive. */
-interface Period {
-  readonly fromTs: bigint;
-  toTs: bigint;
-}
-
-/** Keys of the range may have changed during these periods, which are in order. */
-interface Activity extends KeyRange {
-  periods: Period[];
-}
 
 /** The longest pauses remain, because only a pause longer than the retention needs a proof. */
 function mergedPeriods(all: readonly Period[]): Period[] {
@@ -157,6 +147,19 @@ export class ChangeSummary {
     }
     summary.#bounds = summary.#keys.flatMap(boundsOf);
     return summary;
+  }
+
+  static restored(range: KeyRange, { throughTs, keys, ranges }: SummaryContent): ChangeSummary {
+    const summary = new ChangeSummary(range, throughTs);
+    summary.#keys = [...keys];
+    summary.#bounds = keys.flatMap(boundsOf);
+    summary.#ranges = [...ranges];
+    return summary;
+  }
+
+  /** It is valid until the next write is noted. */
+  get content(): SummaryContent {
+    return { throughTs: this.throughTs, keys: this.#keys, ranges: this.#ranges };
   }
 
   /** Notes a write of the commit `throughTs`. @param keysMax the number of keys and runs that the summary may hold */

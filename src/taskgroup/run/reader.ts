@@ -228,15 +228,14 @@ export class PartitionReader {
     return next;
   }
 
-  /** A page that leads to the oldest history that is kept of these keys, if the settings allow to go on there. */
+  /** A page that leads to the oldest history that is kept of these keys, if that skips no change or the settings allow it. */
   async #bridge(partition: Partition): Promise<PartitionPage> {
     const { env, source, stream, settings } = this.#context;
     const { token, openTs } = partition;
     if ((await this.#ask(() => source.stream(stream.name))) === undefined) {
       throw noSuchStream(stream.name);
     }
-    const roots =
-      settings.onExpired === 'fail' ? 'gap' : await this.#ask(() => source.roots(stream, { type: 'earliest' }));
+    const roots = await this.#ask(() => source.roots(stream, { type: 'earliest' }));
     const kept =
       roots === 'gap'
         ? []
@@ -247,10 +246,15 @@ export class PartitionReader {
     if (!isAhead) {
       return { type: 'gap' };
     }
-    env.log.warn({ token, onExpired: settings.onExpired }, 'changes of a partition have expired; skipping them');
-    await this.#tellReset(partition, settings.onExpired);
-    for (let key = settings.onExpired === 'backfill' ? partition.start : undefined; key !== undefined; ) {
-      key = await this.#scanPage(partition, key);
+    if ((await this.#ask(async () => source.skipsNothing?.(stream, partition, after, kept))) !== true) {
+      if (settings.onExpired === 'fail') {
+        return { type: 'gap' };
+      }
+      env.log.warn({ token, onExpired: settings.onExpired }, 'changes of a partition have expired; skipping them');
+      await this.#tellReset(partition, settings.onExpired);
+      for (let key = settings.onExpired === 'backfill' ? partition.start : undefined; key !== undefined; ) {
+        key = await this.#scanPage(partition, key);
+      }
     }
     const children =
       rest === undefined ? kept.map((root) => ({ ...root, parents: [...root.parents, token] })) : undefined;

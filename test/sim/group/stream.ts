@@ -100,6 +100,13 @@ export class ModelStream {
         const hasNews = read.children !== undefined || (read.changes.at(-1)?.ts ?? 0n) > after.ts;
         return wire.poll('stream', hasNews ? undefined : read.waiting, signal, () => this.#page(read, after));
       },
+      skipsNothing: (_stream, partition, after, roots) =>
+        wire.call('stream', () =>
+          [...this.writes.values()]
+            .flat()
+            .filter(({ key, ts }) => ts > after.ts && rangeContains(partition, key))
+            .every(({ ts }) => roots.every((root) => ts > root.after.ts)),
+        ),
       rows: (_stream, range) =>
         wire.call('stream', () => {
           const all = [...this.writes]

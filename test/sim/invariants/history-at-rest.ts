@@ -1,7 +1,8 @@
 /** H2: at rest all replicas of a region hold the same history. I9: and none lies outside the regions of its store. */
 import { compareBytes, fromUtf8 } from '../../../src/base/bytes.ts';
 import type { KeyRange } from '../../../src/base/key-range.ts';
-import { changeRest, decodeBlock, readRest } from '../../../src/codec/change-record.ts';
+import { decodeBlock } from '../../../src/codec/change-block.ts';
+import { changeRest, readRest } from '../../../src/codec/change-record.ts';
 import { historyKey, historyRange, partsOfHistoryKey } from '../../../src/engine/keyspace.ts';
 import type { DiskView } from './durable.ts';
 import { type ObservedMachine, type Tally, textOf, violated } from './observed.ts';

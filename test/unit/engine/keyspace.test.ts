@@ -68,6 +68,7 @@ describe('keyspace', () => {
     const rooms = [
       keyspace.roomRange(keyspace.ENGINE_PREFIX),
       keyspace.historyRange({ start: new Uint8Array(0), end: new Uint8Array(0) }),
+      keyspace.summaryRange(FULL_RANGE),
       keyspace.pendingCleanRange(),
       keyspace.regionStateRange(),
       keyspace.regionLocalRange(REGION),

@@ -1,0 +1,44 @@
+/** Brings a stored change summary up to date from the entries of the Raft log that were applied after it was stored. */
+import { logIndex } from '../../base/ids.ts';
+import type { WriteOp } from '../../codec/command.ts';
+import { decodeEntry } from '../../codec/raft-records.ts';
+import { raftLogKey } from '../../engine/keyspace.ts';
+import type { Engine } from '../../env/engine.ts';
+import type { Region } from '../../meta/region.ts';
+import { checkEpochAtApply } from '../apply/admin-commands.ts';
+import { decodePayload } from '../apply/apply-entry.ts';
+import type { WriteTarget } from '../write/buffer.ts';
+import { executeWrite } from '../write/execute.ts';
+import { checkOpsInRegion } from '../write/operations.ts';
+
+interface Span {
+  /** The last entry and the newest commit that the summary covers. */
+  readonly index: number;
+  readonly throughTs: bigint;
+  readonly lastIndex: number;
+}
+
+/** The log does not say whether a condition held, so every key that an operation names counts as written. */
+const asWrite = (op: WriteOp): WriteOp => (op.type === 'delete-range' ? op : { type: 'delete', key: op.key });
+
+/**
+ * Passes the keys of the writes to `target`, with their commit timestamps. Admin commands in this span were refused or changed
+ * only the members, because any other would have stored the summary.
+ */
+export function replayLog(engine: Engine, region: Region, span: Span, target: WriteTarget): void {
+  let maxTs = span.throughTs;
+  for (let index = span.index + 1; index <= span.lastIndex; index++) {
+    const bytes = engine.getSync(raftLogKey(region.id, logIndex(index)));
+    if (bytes === undefined) {
+      return;
+    }
+    const payload = decodePayload(decodeEntry(bytes));
+    const command = payload.type === 'command' ? payload.command : undefined;
+    if (
+      command?.type === 'write' &&
+      (checkEpochAtApply(command, region) ?? checkOpsInRegion(command.ops, region)) === undefined
+    ) {
+      ({ maxTs } = executeWrite({ ...command, ops: command.ops.map(asWrite) }, target, maxTs));
+    }
+  }
+}

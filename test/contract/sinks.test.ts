@@ -331,6 +331,25 @@ describe('a webhook', () => {
     expect(performance.now() - sinceMs).toBeGreaterThanOrEqual(1000);
   });
 
+  test('that answers after nine minutes is waited for with timeout=10m', async () => {
+    const clock = new ManualClock();
+    const held: ServerResponse[] = [];
+    const { host } = await receiver((response) => held.push(response));
+    const sink = await testSink(`http://${host}#timeout=10m`, { clock });
+    const pass = (minutes: number): Promise<void> => clock.settle(sleep(clock, minutes * 60_000, 'test'));
+
+    const answered = sink.write(changes('a'), WANTED);
+    await vi.waitFor(() => expect(held).toHaveLength(1));
+    await pass(9);
+    held[0]?.end();
+    await answered;
+
+    const unanswered = expect(sink.write(changes('b'), WANTED)).rejects.toThrow('no response within 10m');
+    await vi.waitFor(() => expect(held).toHaveLength(2));
+    await pass(11);
+    await unanswered;
+  });
+
   test('that never answers is given up at the time-out, or when the sink closes', async () => {
     const { host } = await receiver(() => {});
     await expect((await testSink(`http://${host}#timeout=50ms`)).write(changes('a'), WANTED)).rejects.toThrow(

@@ -21,9 +21,8 @@ export function openKeyIndex(db: Braid, prefix: string, group: string, stream: S
   }
   const index = db.sub(start);
   const fail = (cause: unknown): never => {
-    const isFinal = isRefusal(cause) || (cause instanceof AppError && cause.code === 'InvalidArgument');
     throw new AppError('Sink', `the key index ${name} cannot be used: ${(cause as Error).message}`, {
-      retry: isFinal ? 'never' : 'backoff',
+      retry: isRefusal(cause) ? 'never' : 'backoff',
       hint: 'the task must be allowed to read and write these keys, and each key must fit after this prefix',
       cause,
     });

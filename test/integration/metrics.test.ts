@@ -4,11 +4,12 @@
  */
 import { spawn, spawnSync } from 'node:child_process';
 import { once } from 'node:events';
-import { writeFileSync } from 'node:fs';
+import { mkdirSync, writeFileSync } from 'node:fs';
 import { afterAll, beforeAll, describe, expect, test } from 'vitest';
 import { utf8 } from '../../src/base/bytes.ts';
 import { all, type Braid, type Submission } from '../../src/index.ts';
 import { ALERTS, metricsIn, observabilityPath, observabilityText, PANEL_QUERIES } from '../support/observability.ts';
+import { readText } from '../tidy/source-tree.ts';
 import { freePort, TestCluster, waitFor } from './cluster.ts';
 
 const LIMIT_MS = 120_000;
@@ -122,17 +123,19 @@ describe.runIf(missing.length === 0)('Prometheus', () => {
 
   beforeAll(async () => {
     const { directory } = cluster;
+    mkdirSync(directory.join('observability'));
     const rules = observabilityText('alerts.yml');
     writeFileSync(
-      directory.join('alerts.yml'),
+      directory.join('observability/alerts.yml'),
       process.env['TEST_ALERTS_WAIT'] === '1' ? rules : rules.replaceAll(/^ +for: .*\n/gm, ''),
     );
     const config = observabilityText('prometheus.yml')
       .replaceAll('15s', '1s')
       .replace(/targets: .*/, `targets: ${JSON.stringify(targets)}`);
-    writeFileSync(directory.join('prometheus.yml'), config);
+    writeFileSync(directory.join('observability/prometheus.yml'), config);
     address = `127.0.0.1:${await freePort()}`;
-    const flags = ['--config.file=prometheus.yml', '--storage.tsdb.path=tsdb', `--web.listen-address=${address}`];
+    const shown = /^prometheus (.+)$/m.exec(readText('docs/operating/metrics.md'))?.[1]?.split(' ') ?? [];
+    const flags = [...shown, '--storage.tsdb.path=tsdb', `--web.listen-address=${address}`];
     const child = spawn('prometheus', flags, { cwd: directory.path, stdio: 'ignore' });
     const ended = once(child, 'exit');
     process.once('exit', () => child.kill('SIGKILL'));

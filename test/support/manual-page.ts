@@ -86,6 +86,12 @@ export function stepsOf(page: string, isLong: boolean): PageStep[] {
   return steps;
 }
 
+/** Returns the commands of the blocks that the test of the page leaves out. */
+export const skippedLines = (page: string): string[] =>
+  [...page.matchAll(BLOCK_OR_COMMENT)].flatMap(([, info, code = '']) =>
+    info === 'sh skip' ? commandsOf(code).map(({ line }) => line) : [],
+  );
+
 /** The examples after the marker `<!-- tested with Kafka -->` need a broker, and run in a cluster of their own. */
 export function splitAtKafka(page: string): { readonly before: string; readonly after: string } {
   const [before = '', after = ''] = page.split(/^<!-- tested with Kafka -->$/m);

@@ -4,6 +4,7 @@ import { mkdirSync, readdirSync, writeFileSync } from 'node:fs';
 import { validate } from 'dockerfile-utils';
 import { expect, onTestFinished, test } from 'vitest';
 import { freePorts } from '../../support/free-ports.ts';
+import { skippedLines } from '../../support/manual-page.ts';
 import { listFiles, ROOT, readText } from '../../tidy/source-tree.ts';
 import { braid, Program, TemporaryDirectory, waitFor } from '../cluster.ts';
 import { byCompose, byKubernetes, bySystemd, type Described, manifestsOf, ROLES } from './described.ts';
@@ -65,6 +66,11 @@ async function loopbackFor(all: readonly Described[]): Promise<(own: Described, 
     });
 }
 
+/** The `braid` commands that the manual runs inside containers. */
+const SHOWN_COMMANDS = skippedLines(readText('docs/operating/deploy.md')).flatMap(
+  (line) => /(?:run --rm cli|-- braid) (.+)/.exec(line)?.[1] ?? [],
+);
+
 test.each([
   ['compose', byCompose],
   ['Kubernetes', byKubernetes],
@@ -97,9 +103,11 @@ test.each([
   for (const probe of started.flatMap(({ probes }) => probes)) {
     await waitFor(probe, async () => (await fetch(probe)).ok);
   }
-  expect(await braid(['put', 'hello', 'world', '--pd', String(lines[0]?.[1]), '--timeout', '30s'])).toMatchObject({
-    code: 0,
-  });
+  expect(SHOWN_COMMANDS).toHaveLength(2);
+  for (const command of SHOWN_COMMANDS) {
+    const args = [...command.split(' '), '--pd', String(lines[0]?.[1]), '--timeout', '30s'];
+    expect(await braid(args)).toMatchObject({ code: 0 });
+  }
   for (const { program, cwd } of started.filter((_one, i) => i === 0 || i === all.length - 1).toReversed()) {
     expect(await program.kill('SIGTERM')).toMatchObject({ code: 0 });
     expect(readdirSync(cwd)).toEqual(['volume']);

@@ -4,7 +4,8 @@ import { existsSync, mkdirSync, readdirSync, readFileSync, writeFileSync } from 
 import { dirname, join } from 'node:path';
 import { afterAll, beforeAll, expect, onTestFinished, test, vi } from 'vitest';
 import * as sdk from '../../../src/index.ts';
-import { ROOT } from '../../tidy/source-tree.ts';
+import { skippedLines } from '../../support/manual-page.ts';
+import { ROOT, readText } from '../../tidy/source-tree.ts';
 import { ensureBuilt, freePortBase, Program, TemporaryDirectory } from '../cluster.ts';
 import { copySources, outputOf, userEnvironment } from './installation.ts';
 
@@ -101,6 +102,15 @@ afterAll(() => directory[Symbol.dispose]());
 test('from a tarball', async () => {
   expect(lostSources(join(fromTarball, 'node_modules/braidkv'))).toEqual([]);
   await firstSteps(fromTarball, localCommand(fromTarball));
+});
+
+test('the command of the manual installs a Kafka client that the package accepts', () => {
+  const cwd = project('kafka', `npm install ${TARBALL}`);
+  run(skippedLines(readText('docs/developing/sinks.md')).join(' && '), cwd);
+  // It fails for a version outside the range of the peer dependency.
+  run('npm ls @platformatic/kafka', cwd);
+  const load = `node -e "import('@platformatic/kafka').then(({ Producer }) => console.log(typeof Producer))"`;
+  expect(run(load, join(cwd, 'node_modules/braidkv'))).toBe('function\n');
 });
 
 test('from a git URL', async () => {

@@ -32,10 +32,14 @@ export class StoreMeta {
   readonly heardMerges: HeardMerges = new HeardMerges();
   readonly counters: StoreCounters = new StoreCounters();
   readonly redirects: Redirects = new Redirects();
-  readonly expiries: ExpiryQueue = new ExpiryQueue((key) => this.regionOfKey(key));
+  readonly expiries: ExpiryQueue;
   readonly feeds: Feeds = new Feeds();
   readonly summaries: Summaries = new Summaries();
   readonly #pendingMsgs: PeerMessage[] = [];
+
+  constructor(expiryQueueBytes?: number) {
+    this.expiries = new ExpiryQueue((key) => this.regionOfKey(key), expiryQueueBytes);
+  }
 
   /** Puts an initialized region into the range index. */
   insertRange(region: Region): void {

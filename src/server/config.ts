@@ -6,10 +6,12 @@ import { readFileSync } from 'node:fs';
 import { parse as parseToml, TomlError } from 'smol-toml';
 import { withoutCredentials } from '../base/credentials.ts';
 import { decodeTextFile, TextEncodingError } from '../base/text-file.ts';
+import { MIB } from '../base/units.ts';
 import { closestName } from '../client/core/options.ts';
 import { checkPlacementConfig } from '../pd/defaults.ts';
 import { checkGroupConfig } from '../pd/replication/config.ts';
 import { checkRaftstoreConfig } from '../region/config.ts';
+import { MEMORY_BUDGET_BYTES_MIN } from './memory-budget.ts';
 import {
   ConfigError,
   isAddress,
@@ -75,6 +77,12 @@ function checkStoreConfig(config: StoreProcessConfig): void {
   const { server, raftstore } = config;
   refuseProblem(checkRaftstoreConfig(raftstore));
   refuseWildcard('server', server.addr, server.advertiseAddr);
+  if (server.memoryBudgetBytes !== 0 && server.memoryBudgetBytes < MEMORY_BUDGET_BYTES_MIN) {
+    throw new ConfigError(
+      'server.memory-budget is too small for a store',
+      `set it to at least ${MEMORY_BUDGET_BYTES_MIN / MIB}MiB, or to 0 to derive it from the memory of the system`,
+    );
+  }
   if (server.pd.length === 0) {
     throw new ConfigError(
       'server.pd lists no PD endpoint',

@@ -45,6 +45,8 @@ export interface ServerSettings {
   readonly labels: readonly string[];
   readonly startTimeoutMs: number;
   readonly gracefulStopMs: number;
+  /** 0 chooses it from the memory of the system; see `memory-budget.ts`. */
+  readonly memoryBudgetBytes: number;
 }
 
 /** Section `[storage]` of a store. */
@@ -134,6 +136,7 @@ export const DEFAULT_STORE_CONFIG: StoreProcessConfig = Object.freeze({
     labels: Object.freeze([]),
     startTimeoutMs: 30_000,
     gracefulStopMs: 10_000,
+    memoryBudgetBytes: 0,
   }),
   storage: Object.freeze({
     enableTtl: true,
@@ -214,6 +217,7 @@ const MAXIMA: Readonly<Record<string, SettingMax>> = Object.freeze({
 
 /** Settings for which 0 has a meaning of its own. */
 const ZERO_ALLOWED: ReadonlySet<string> = new Set([
+  'memoryBudgetBytes',
   'capacityBytes',
   'reserveBytes',
   'verifyAtStartBytes',
@@ -323,6 +327,8 @@ const SERVER: readonly Setting[] = sectionOf('server', DEFAULT_STORE_CONFIG.serv
   labels: 'Labels that give the location of the store, such as "zone=a". Replicas are spread across locations.',
   startTimeoutMs: 'How long a starting store tries to reach PD before it exits.',
   gracefulStopMs: 'How long a stopping store waits for its leaders to move to other stores. 0 means no wait.',
+  memoryBudgetBytes:
+    'Memory for the whole store, at least 256MiB. It sets block-cache, entry-cache-max, max-uncommitted and max-inflight unless you set them. 0 means the memory limit of the container, or else half of the machine but at most 512MiB.',
 });
 
 const STORAGE: readonly Setting[] = sectionOf(

@@ -17,6 +17,7 @@ import { CatchUp } from './catch-up.ts';
 import { joinCluster } from './data-dir.ts';
 import type { KnownStores } from './known-stores.ts';
 import type { StorePd } from './pd-client.ts';
+import { memoryShares } from './memory-budget.ts';
 import { ChangesService } from './service/changes-service.ts';
 import { DataService } from './service/data-service.ts';
 import type { RawCalls } from './service/raw/raw-call.ts';
@@ -90,18 +91,21 @@ export class StorePart implements LivingStore {
     };
     this.kv = new RedirectingKv(new RawKv(options), this.#redirector);
     this.data = new DataService({ ...options, redirector: this.#redirector, metrics });
-    this.#changes = new ChangesService({ ...options, metrics, history: store });
+    const { unreadChangesBytes } = memoryShares(config.server.memoryBudgetBytes);
+    this.#changes = new ChangesService({ ...options, metrics, history: store, unreadBytesMax: unreadChangesBytes });
   }
 
   /** Loads every region; nothing moves before the store is started. Closes the engine if it fails. */
   static async open(options: StorePartOptions): Promise<StorePart> {
     const { env, config, engine, identity, self, pd, stores, announcer, cluster } = options;
     const disk = new Disk(options);
+    const shares = memoryShares(config.server.memoryBudgetBytes);
     const transport = new StoreTransport({
       env,
       self: identity,
       engine,
       resolve: (id) => stores.addressOf(id),
+      queueBytesMax: shares.replicationBytes,
       snapshotSendsMax: config.raftstore.snapshotSendsMax,
       snapshotChunkBytes: config.raftstore.snapshotChunkBytes,
       featureLevel: () => cluster.featureLevel,
@@ -112,6 +116,7 @@ export class StorePart implements LivingStore {
         await joinCluster({ engine, pd, store: self, log: env.log });
       }
       const store = await RaftStore.open({
+        expiryQueueBytes: shares.expiryQueueBytes,
         env: { ...env, abort: (kind, reason, cause) => disk.abort(kind, reason, cause) },
         config: config.raftstore,
         storeId: identity.storeId,

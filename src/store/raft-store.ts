@@ -69,6 +69,8 @@ export type { RegionStatus } from './region-status.ts';
 const HANDOVERS_MAX = 128;
 
 export interface RaftStoreOptions {
+  /** The memory for the expiry times of recorded regions. */
+  readonly expiryQueueBytes?: number;
   readonly env: Env;
   readonly config: RaftstoreConfig;
   readonly storeId: number;
@@ -121,7 +123,7 @@ export class RaftStore {
       limit: config.mailboxLimit,
       onMail: () => this.#loop.schedule(),
     });
-    const meta = new StoreMeta();
+    const meta = new StoreMeta(options.expiryQueueBytes);
     this.#writer = new StoreWriter({
       engine,
       clock: env.clock,

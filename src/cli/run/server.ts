@@ -1,6 +1,8 @@
 /** `braid server`: one store process. */
+import { totalmem } from 'node:os';
 import type { Command } from 'commander';
 import { loadStoreConfig } from '../../server/config.ts';
+import { memoryShares, withMemoryBudget } from '../../server/memory-budget.ts';
 import type { StoreProcess } from '../../server/store-process.ts';
 import type { AppError } from '../../base/app-error.ts';
 import type { App } from '../command.ts';
@@ -59,7 +61,7 @@ export function registerServer(program: Command, app: App): void {
 }
 
 async function runServer(app: App, flags: ServerFlags): Promise<ExitCode> {
-  const { config, origins } = loadStoreConfig({
+  const loaded = loadStoreConfig({
     file: flags.config,
     env: app.io.env,
     flags: {
@@ -74,6 +76,8 @@ async function runServer(app: App, flags: ServerFlags): Promise<ExitCode> {
       ...assignments(flags.set),
     },
   });
+  const { origins } = loaded;
+  const config = withMemoryBudget(loaded, { totalBytes: totalmem(), limitBytes: process.constrainedMemory() });
   const { createRealProcess, credentialsOf } = await import('./real-process.ts');
   credentialsOf(config.tls);
   // Only now: a mistake in the configuration is reported by the process the user started.
@@ -97,7 +101,7 @@ async function runServer(app: App, flags: ServerFlags): Promise<ExitCode> {
   const { keepHeapHeadroom } = await import('../../env/real/heap-headroom.ts');
   const { tuneYoungCollections } = await import('../../env/real/young-collections.ts');
   tuneYoungCollections();
-  const endHeadroom = keepHeapHeadroom();
+  const endHeadroom = keepHeapHeadroom(memoryShares(config.server.memoryBudgetBytes).heapHeadroomBytes);
   const stops = new StopRequests(app.io.signal, () => real.log.reopen());
   let fatal: AppError | undefined;
   let onFatal: () => void = () => undefined;

@@ -41,6 +41,8 @@ function admitCapture({ role = 'admin' }: ServerCall, { forMs, retentionMs }: Ca
 export interface ChangesServiceOptions extends KvOptions {
   readonly metrics: RequestMetrics;
   readonly history: ChangesBackend;
+  /** The bytes of the pages that one client may leave unread. */
+  readonly unreadBytesMax?: number;
 }
 
 export class ChangesService {
@@ -59,7 +61,7 @@ export class ChangesService {
         options.metrics.done('changes_read', options.clock.monoMs() - nowMs, reply.regionError !== undefined);
         respond(reply);
       });
-    });
+    }, options.unreadBytesMax);
   }
 
   /** The store serves no more. */

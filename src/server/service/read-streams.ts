@@ -15,11 +15,13 @@ export type ReadPage = (request: ReadRequest, timeoutMs: number | undefined, res
 
 export class ReadStreams {
   readonly #read: ReadPage;
+  readonly #unreadBytesMax: number;
   /** For each open stream, what ends it if it is done. */
   readonly #open: Set<() => void> = new Set();
   #isEnding = false;
 
-  constructor(read: ReadPage) {
+  constructor(read: ReadPage, unreadBytesMax: number = UNREAD_BYTES_MAX) {
+    this.#unreadBytesMax = unreadBytesMax;
     this.#read = read;
   }
 
@@ -40,7 +42,7 @@ export class ReadStreams {
       } else {
         this.#read(read, timeoutMs === 0 ? undefined : timeoutMs, (page) => {
           waiting--;
-          const isClogged = stream.bufferedBytes > UNREAD_BYTES_MAX;
+          const isClogged = stream.bufferedBytes > this.#unreadBytesMax;
           if (
             !stream.send({ id, page: isClogged ? busyReply('the client has not read the earlier pages yet') : page })
           ) {

@@ -19,7 +19,7 @@ import { callMetadata, type Introduction, introductionMetadata } from './identit
 
 /** Messages and bytes waiting for one store. */
 export const QUEUE_MESSAGES_MAX = 8192;
-export const QUEUE_BYTES_MAX: number = 64 * MIB;
+const QUEUE_BYTES_MAX: number = 64 * MIB;
 /** Frames are cut at about this size, so that one does not keep the receiver busy for long. */
 const FRAME_BYTES_MAX: number = 1 * MIB;
 const MESSAGE_OVERHEAD_BYTES = 128;
@@ -48,6 +48,7 @@ export interface LinkOptions {
   readonly env: LinkEnv;
   readonly self: StoreIdentity;
   readonly toStore: number;
+  readonly queueBytesMax?: number | undefined;
   /** In use in the cluster. */
   readonly featureLevel: () => number;
   readonly introduce?: (() => Introduction) | undefined;
@@ -123,7 +124,7 @@ export class Link {
       type === 'pausing' ||
       type === 'closed' ||
       this.#queue.length >= QUEUE_MESSAGES_MAX ||
-      this.#queueBytes >= QUEUE_BYTES_MAX
+      this.#queueBytes >= (this.#options.queueBytesMax ?? QUEUE_BYTES_MAX)
     ) {
       this.stats.droppedMessages++;
       return;

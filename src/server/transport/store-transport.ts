@@ -22,6 +22,8 @@ export interface TransportOptions {
   readonly introduce?: () => Introduction;
   /** Returns the last known `host:port` of a store. */
   readonly resolve: (storeId: number) => Promise<string>;
+  /** The bytes of the messages that may wait for one other store. */
+  readonly queueBytesMax?: number;
   readonly snapshotSendsMax: number;
   readonly snapshotChunkBytes: number;
   /** In use in the cluster: what is sent may need it. Default: the first one. */
@@ -110,6 +112,7 @@ export class StoreTransport implements PeerTransport {
         env: this.#options.env,
         self: this.#options.self,
         toStore,
+        queueBytesMax: this.#options.queueBytesMax,
         introduce: this.#options.introduce,
         featureLevel: this.#featureLevel,
         resolve: this.#options.resolve,

@@ -22,7 +22,6 @@ const CLIENTS = 256;
 const BATCH_ROWS = 16;
 const SAMPLE_MS = 50;
 const LIMIT_MS = 300_000;
-const LARGE_VALUES = 256;
 const WATCHERS = 3;
 /** A prime that shares no factor with the number of rows, so that its multiples visit them all out of order. */
 const STRIDE = 15_485_863;
@@ -30,9 +29,11 @@ const STRIDE = 15_485_863;
 const flags = new Command()
   .option('--rows <count>', 'rows of 1 KiB', '1000000')
   .option('--budget <size>', 'the setting server.memory-budget', '0')
+  .option('--large <count>', 'values of 1 MiB in each of the last two phases', '256')
   .parse()
-  .opts<{ rows: string; budget: string }>();
+  .opts<{ rows: string; large: string; budget: string }>();
 const rows = Number(flags.rows);
+const largeValues = Number(flags.large);
 const noise = randomBytes(2 * MIB);
 const valueOf = (i: number, bytes: number): Uint8Array => noise.subarray((i * 997) % MIB).subarray(0, bytes);
 const keyOf = (i: number): string => `row/${String((i * STRIDE) % rows).padStart(9, '0')}`;
@@ -69,7 +70,7 @@ async function measure(directory: string): Promise<void> {
     process.stdout.write(`${name.padEnd(40)} ${peaks.map(Math.round).join(', ')} MiB in ${seconds} s\n`);
   };
   const putLarge = (name: string): Promise<void> =>
-    inParallel(LARGE_VALUES, 16, (i) => db.put(`${name}/${i}`, valueOf(i, MIB)));
+    inParallel(largeValues, 16, (i) => db.put(`${name}/${i}`, valueOf(i, MIB)));
 
   await phase('load', () =>
     inParallel(rows / BATCH_ROWS, CLIENTS / 4, (batch) =>
@@ -96,7 +97,7 @@ async function measure(directory: string): Promise<void> {
       const read = async (): Promise<void> => {
         let seen = 0;
         for await (const _ of changes) {
-          if (++seen === LARGE_VALUES) {
+          if (++seen === largeValues) {
             break;
           }
         }

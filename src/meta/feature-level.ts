@@ -8,7 +8,7 @@
  * | 2 | entries carry cluster time; values have revisions and expire to the millisecond |
  * | 3 | regions can be drained, paused, taken away and reloaded |
  * | 4 | stores keep Raft's log and large values beside their database |
- * | 5 | hibernating leaders hold a lease |
+ * | 5 | hibernating leaders hold a lease; the change history is written in blocks, and its summaries are stored |
  */
 export const FIRST_FEATURE_LEVEL = 1;
 /** What this program understands. */

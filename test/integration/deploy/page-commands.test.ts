@@ -88,10 +88,10 @@ const CHECKS: readonly Check[] = [
   },
   {
     pattern: /^kubectl -n (\S+) exec (\S+) -- braid /,
-    check: (_, namespace, pod) =>
-      expect(byKubernetes().map(({ host }) => host)).toContainEqual(
-        expect.stringMatching(`^${pod}\\..+\\.${namespace}\\.`),
-      ),
+    check: (_, namespace, pod) => {
+      expect(namespace).toBe(parse(manifest('kustomization')).namespace);
+      expect(byKubernetes().map(({ host }) => host.split('.')[0])).toContain(pod);
+    },
   },
   {
     pattern: /^kubectl label namespace \S+ (\S+)=(\S+)$/,

@@ -90,22 +90,19 @@ async function measure(directory: string): Promise<void> {
     ),
   );
   await phase(`values of 1 MiB and ${WATCHERS} watchers`, async () => {
-    const watch = async (): Promise<{ readonly done: Promise<void> }> => {
-      const client = await connect(options);
-      const changes = client.watch(prefix('watched/'));
-      await changes.ready;
-      const read = async (): Promise<void> => {
-        let seen = 0;
-        for await (const _ of changes) {
-          if (++seen === largeValues) {
-            break;
-          }
+    const clients = await Promise.all(Array.from({ length: WATCHERS }, () => connect(options)));
+    const watches = clients.map((client) => client.watch(prefix('watched/')));
+    await Promise.all(watches.map(({ ready }) => ready));
+    const read = async (watch: AsyncIterable<unknown>): Promise<void> => {
+      let seen = 0;
+      for await (const _ of watch) {
+        if (++seen === largeValues) {
+          break;
         }
-      };
-      return { done: read().finally(() => client.close()) };
+      }
     };
-    const watchers = await Promise.all(Array.from({ length: WATCHERS }, watch));
-    await Promise.all([putLarge('watched'), ...watchers.map(({ done }) => done)]);
+    await Promise.all([putLarge('watched'), ...watches.map(read)]);
+    await Promise.all(clients.map((client) => client.close()));
   });
   await phase('a store hangs and catches up', async () => {
     const hung = (stores.at(-1) as BenchChild).process;

@@ -103,7 +103,7 @@ const CHECKS: readonly Check[] = [
     check: async (line) => {
       const { metadata, data } = parse(await run(`${line} --dry-run=client --validate=false --output yaml`));
       ROLES.forEach((role) => expect(manifest(role)).toContain(`secretName: ${metadata.name},`));
-      Object.keys(data).forEach((file) => expect(manifest('kustomization')).toContain(`/${file}`));
+      Object.keys(data as object).forEach((file) => expect(manifest('kustomization')).toContain(`/${file}`));
     },
   },
   {

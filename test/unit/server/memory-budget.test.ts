@@ -33,7 +33,10 @@ test.each([256 * MIB, 512 * MIB, 64 * GIB])(
   'the shares of %d bytes leave room for the engine and Node.js',
   (budget) => {
     const shares = memoryShares(budget);
-    const total = Object.values(shares).reduce((sum, bytes) => sum + bytes, (3 / 8) * shares.blockCacheBytes);
+    const total = Object.values<number>({ ...shares }).reduce(
+      (sum, bytes) => sum + bytes,
+      (3 / 8) * shares.blockCacheBytes,
+    );
     expect(total).toBeLessThan(0.55 * budget);
   },
 );

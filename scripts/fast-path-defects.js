@@ -45,7 +45,7 @@ const LIST = [
   },
   {
     name: 'deputy-takes-no-unwritten-data',
-    file: HANDOVER,
+    file: 'src/region/fast-path/fast-path.ts',
     find: 'unwritten.forEach((each) => writes.takeOver(each));',
     replace: '',
   },

@@ -28,7 +28,7 @@ export const COMMAND_GROUPS: readonly CommandGroup[] = [
     commands: [
       { usage: 'get [options] <key>', summary: 'Print the value of a key' },
       { usage: 'put [options] <key> <value>', summary: 'Store a value under a key' },
-      { usage: 'del [options] <key>', summary: 'Delete a key' },
+      { usage: 'del [options] [key]', summary: 'Delete a key or a range of keys' },
       {
         usage: 'cas [options] <key> <new>',
         summary: 'Replace a value if it matches the expected one (compare-and-swap)',

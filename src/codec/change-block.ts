@@ -55,14 +55,13 @@ function sizeOf(change: Change): number {
   return CHANGE_HEAD_BYTES + 2 * LENGTH_BYTES + keyOf(change).length + valueOf(change).length + optional;
 }
 
-function writeBytes(out: Buffer, bytes: Uint8Array, at: number): number {
-  out.set(bytes, out.writeUInt32BE(bytes.length, at));
-  return at + LENGTH_BYTES + bytes.length;
-}
-
 export function encodeBlock(changes: readonly FoundChange[], offset: number): Uint8Array {
   const lastTs = (changes.at(-1) as FoundChange).ts;
   const out = Buffer.allocUnsafe(changes.reduce((sum, { change }) => sum + sizeOf(change), HEAD_BYTES));
+  const writeBytes = (bytes: Uint8Array, start: number): number => {
+    out.set(bytes, out.writeUInt32BE(bytes.length, start));
+    return start + LENGTH_BYTES + bytes.length;
+  };
   out[0] = BLOCK;
   let at = out.writeUIntBE(offset, 1, OFFSET_BYTES);
   for (const { ts, number, change } of changes) {
@@ -71,23 +70,23 @@ export function encodeBlock(changes: readonly FoundChange[], offset: number): Ui
     out[at++] = flagsOf(change);
     at = out.writeUInt32BE(number, out.writeUInt32BE(Number(lastTs - ts), at));
     at = expireAtMs === 0 ? at : out.writeDoubleBE(expireAtMs, at);
-    at = writeBytes(out, valueOf(change), writeBytes(out, keyOf(change), at));
-    at = previous === undefined ? at : writeBytes(out, previous, at);
+    at = writeBytes(valueOf(change), writeBytes(keyOf(change), at));
+    at = previous === undefined ? at : writeBytes(previous, at);
   }
   return out;
 }
 
-const bufferOf = (bytes: Uint8Array): Buffer => Buffer.from(bytes.buffer, bytes.byteOffset, bytes.length);
-
 export const offsetOfBlock = (bytes: Uint8Array): number =>
-  bytes[0] === BLOCK ? bufferOf(bytes).readUIntBE(1, OFFSET_BYTES) : offsetOfChange(bytes);
+  bytes[0] === BLOCK
+    ? Buffer.from(bytes.buffer, bytes.byteOffset, bytes.length).readUIntBE(1, OFFSET_BYTES)
+    : offsetOfChange(bytes);
 
 /** The keys and values of the result may be views of `bytes`. @param last the position that the key of the record names */
 export function decodeBlock(bytes: Uint8Array, last: ChangePosition): FoundChange[] {
   if (bytes[0] !== BLOCK) {
     return [{ ts: last.ts, number: last.number, change: decodeChange(bytes) }];
   }
-  const block = bufferOf(bytes);
+  const block = Buffer.from(bytes.buffer, bytes.byteOffset, bytes.length);
   const changes: FoundChange[] = [];
   let at = HEAD_BYTES;
   const readBytes = (): Uint8Array => {

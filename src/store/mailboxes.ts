@@ -11,6 +11,7 @@ import { BoundedQueue } from '../base/bounded-queue.ts';
 import type { RegionId } from '../base/ids.ts';
 import type { RegionError } from '../codec/region-error.ts';
 import type { ApplyRegistration, Router, StoreContext } from '../region/context.ts';
+import { replayLog } from '../region/changes/summary-replay.ts';
 import type { FastPath } from '../region/fast-path/fast-path.ts';
 import { dismiss, syncReplica } from '../region/fast-path/hand-over.ts';
 import type { ApplyTask, ReplicaMsg, StoreMsg } from '../region/messages.ts';
@@ -226,7 +227,7 @@ export class Mailboxes implements Router {
 
   registerApply(registration: ApplyRegistration): void {
     const ctx = this.#options.ctx();
-    ctx.meta.summaries.restore(ctx.engine, registration);
+    ctx.meta.summaries.restore(ctx.engine, registration, replayLog);
     this.#appliers.set(registration.region.id, new ApplySlot(ctx, registration));
   }
 

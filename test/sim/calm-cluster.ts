@@ -38,6 +38,7 @@ export class CalmCluster {
     const play = async (): Promise<void> => {
       const calm = new CalmCluster(world.cluster, (await world.cluster.connect('client-1')).braid);
       await calm.until(async () => (await calm.region('')).peers.filter(({ role }) => role === 'voter').length === 3);
+      await calm.admin.setSwitch('merge-checker', config.automaticMerge ?? false);
       await calm.sleep(2_000);
       await calm.carryOut(
         calm.admin.splitRegion(

@@ -16,10 +16,9 @@ import type { Engine, WriteBatch } from '../../env/engine.ts';
 import { STORED_SUMMARY_LEVEL } from '../../meta/feature-level.ts';
 import type { Region } from '../../meta/region.ts';
 import { laterTs, tsAt } from '../../meta/timestamp.ts';
-import type { StoreContext } from '../context.ts';
+import type { ClusterView } from '../cluster-view.ts';
 import type { ExecResult } from '../messages.ts';
 import type { WriteTarget } from '../write/buffer.ts';
-import { replayLog } from './summary-replay.ts';
 import { ChangeSummary } from './summary.ts';
 
 /** The keys and runs of keys in all summaries of a store, and the bounds for each summary. */
@@ -36,9 +35,19 @@ interface RegionState {
 
 /** Where a summary is stored. */
 interface Destination {
-  readonly ctx: Pick<StoreContext, 'cluster'>;
+  readonly ctx: { readonly cluster: Pick<ClusterView, 'featureLevel'> };
   readonly batch: WriteBatch;
 }
+
+/** The entries of the Raft log that a stored summary lacks. */
+export interface LogSpan {
+  /** The last entry and the newest commit that the summary covers. */
+  readonly index: number;
+  readonly throughTs: bigint;
+  readonly lastIndex: number;
+}
+
+type ReplayLog = (engine: Engine, region: Region, span: LogSpan, target: WriteTarget) => void;
 
 /** Replayed writes have reached the engine already. */
 const NOWHERE: WriteTarget = { read: () => undefined, put: () => {}, delete: () => {}, deleteRange: () => {} };
@@ -96,7 +105,7 @@ export class Summaries {
   #hasRestored = false;
 
   /** Loads the stored summary of a replica that starts, if there is one. */
-  restore(engine: Engine, { region, applyState }: RegionState): void {
+  restore(engine: Engine, { region, applyState }: RegionState, replayLog: ReplayLog): void {
     const bytes = engine.getSync(summaryKey(region.range.start));
     if (bytes === undefined) {
       return;

@@ -10,13 +10,7 @@ import { decodePayload } from '../apply/apply-entry.ts';
 import type { WriteTarget } from '../write/buffer.ts';
 import { executeWrite } from '../write/execute.ts';
 import { checkOpsInRegion } from '../write/operations.ts';
-
-interface Span {
-  /** The last entry and the newest commit that the summary covers. */
-  readonly index: number;
-  readonly throughTs: bigint;
-  readonly lastIndex: number;
-}
+import type { LogSpan } from './summaries.ts';
 
 /** The log does not say whether a condition held, so every key that an operation names counts as written. */
 const asWrite = (op: WriteOp): WriteOp => (op.type === 'delete-range' ? op : { type: 'delete', key: op.key });
@@ -25,7 +19,7 @@ const asWrite = (op: WriteOp): WriteOp => (op.type === 'delete-range' ? op : { t
  * Passes the keys of the writes to `target`, with their commit timestamps. Admin commands in this span were refused or changed
  * only the members, because any other would have stored the summary.
  */
-export function replayLog(engine: Engine, region: Region, span: Span, target: WriteTarget): void {
+export function replayLog(engine: Engine, region: Region, span: LogSpan, target: WriteTarget): void {
   let maxTs = span.throughTs;
   for (let index = span.index + 1; index <= span.lastIndex; index++) {
     const bytes = engine.getSync(raftLogKey(region.id, logIndex(index)));

@@ -3,6 +3,7 @@ import { existsSync, mkdirSync } from 'node:fs';
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { connect, connectAdmin } from '../src/client/real.ts';
+import { THREAD_POOL_SIZE_RECOMMENDED } from '../src/engine/settings.ts';
 import { BenchChild, stopAll, waitFor } from './child-process.ts';
 
 const STORES_DEFAULT = 3;
@@ -68,7 +69,10 @@ export async function startBraid(options: BraidClusterOptions): Promise<BraidClu
       ],
       {
         ipc: true,
-        env: { ...process.env, UV_THREADPOOL_SIZE: process.env['UV_THREADPOOL_SIZE'] ?? '8' },
+        env: {
+          ...process.env,
+          UV_THREADPOOL_SIZE: process.env['UV_THREADPOOL_SIZE'] ?? String(THREAD_POOL_SIZE_RECOMMENDED),
+        },
       },
     );
     children.push(child);

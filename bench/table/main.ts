@@ -90,7 +90,7 @@ for (const option of [
   peersFlag(PEERS),
   new Option('--rounds <count>', 'rounds of each workload').default(3).argParser(count(1, 100)),
   new Option('--repeats <count>', `runs of ${[...REPEATED].join(', ')}; by default --rounds`).argParser(count(1, 100)),
-  new Option('--warmup <duration>', 'before the first round').default(2_000, '2s').argParser(span),
+  new Option('--warmup <duration>', 'before the first round').default(5_000, '5s').argParser(span),
   new Option('--duration <duration>', 'of one round on one system').default(4_000, '4s').argParser(span),
   new Option('--settle <duration>', 'reads after the load until it counts as settled')
     .default(60_000, '1m')

@@ -6,6 +6,7 @@ import type { Contender } from '../contenders.ts';
 import type { Target } from '../target.ts';
 import { type Context, note, secondsOf } from './context.ts';
 import { type FillOptions, fill } from './fill.ts';
+import { readIntoPageCache } from './page-cache.ts';
 
 const PROGRESS_FILE = 'loaded.json';
 
@@ -45,6 +46,7 @@ export async function openStored<T extends Target>(context: Context, set: Stored
     rmSync(directory, { recursive: true, force: true });
     mkdirSync(directory, { recursive: true });
   }
+  await readIntoPageCache(directory);
   const target = await set.open(directory);
   try {
     if (keys < data.settings.keys) {

@@ -281,10 +281,10 @@ async function preparedRegion(engine: Engine, storeId: StoreId): Promise<Region 
 
 // ------------------------------------------------------------------------------------------------- space
 
-/** Size and free space of the file system below a directory. */
+/** The size and the free space of the file system of a directory. Blocks that are reserved for others count as neither. */
 export async function fileSystemSpace(
   path: string,
 ): Promise<{ readonly capacityBytes: number; readonly availableBytes: number }> {
-  const { bsize, blocks, bavail } = await statfs(path);
-  return { capacityBytes: bsize * blocks, availableBytes: bsize * bavail };
+  const { bsize, blocks, bfree, bavail } = await statfs(path);
+  return { capacityBytes: bsize * (blocks - bfree + bavail), availableBytes: bsize * bavail };
 }

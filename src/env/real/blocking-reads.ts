@@ -1,19 +1,20 @@
 /**
  * Decides whether a small file read runs on the event loop or in the thread pool. A read that the page cache serves takes a
- * fraction of the time of a trip to the pool, but a read from the disk must not block. Node cannot ask which kind a read will
- * be, so the recent reads decide.
+ * fraction of the time of a trip to the pool, but many reads from the disk must not block. Node cannot ask which kind a read will
+ * be, so reads block as long as that has recently been cheaper on average.
  */
 
-/** A read from the page cache is faster than this, and a read from a disk is slower. */
-const SLOW_MS = 0.075;
-/** So many fast reads make up for a slow one. A single slow read usually means that the process was descheduled. */
-const SLOW_WEIGHT = 24;
-const DEBT_MAX: number = 8 * SLOW_WEIGHT;
+/** About the CPU time of a trip to the pool. */
+const POOL_TRIP_MS = 0.05;
+/** A longer read counts as this long, because the process may only have been descheduled. */
+const COUNTED_MS_MAX = 1;
+const EXCESS_MS_MAX: number = 8 * COUNTED_MS_MAX;
 /** After this many reads in the pool, a few reads block again to test whether the data is cached now. */
 const POOLED_READS = 1024;
 
 export class BlockingReads {
-  #debt = 0;
+  /** How much longer the recent reads have blocked than their trips to the pool would have taken. */
+  #excessMs = 0;
   #pooledLeft = 0;
 
   mayBlock(): boolean {
@@ -25,9 +26,9 @@ export class BlockingReads {
   }
 
   noteBlocked(ms: number): void {
-    this.#debt = Math.max(0, this.#debt + (ms > SLOW_MS ? SLOW_WEIGHT : -1));
-    if (this.#debt > DEBT_MAX) {
-      this.#debt = DEBT_MAX / 2;
+    this.#excessMs = Math.max(0, this.#excessMs + Math.min(ms, COUNTED_MS_MAX) - POOL_TRIP_MS);
+    if (this.#excessMs > EXCESS_MS_MAX) {
+      this.#excessMs = EXCESS_MS_MAX - COUNTED_MS_MAX;
       this.#pooledLeft = POOLED_READS;
     }
   }

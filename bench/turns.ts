@@ -20,11 +20,11 @@ const CALM_SHARE = 0.35;
 const busyMs = (): number => cpus().reduce((sum, { times }) => sum + times.user + times.nice + times.sys, 0);
 
 /** What one system has left to do in the background is not to slow the next one down. */
-export async function untilCalm(): Promise<void> {
-  for (let look = 0; look < LOOKS_MAX; look++) {
+export async function untilCalm(lookMs: number = LOOK_MS, looksMax: number = LOOKS_MAX): Promise<void> {
+  for (let look = 0; look < looksMax; look++) {
     const before = busyMs();
-    await sleep(LOOK_MS);
-    if (busyMs() - before <= CALM_SHARE * LOOK_MS) {
+    await sleep(lookMs);
+    if (busyMs() - before <= CALM_SHARE * lookMs) {
       return;
     }
   }

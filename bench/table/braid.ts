@@ -1,7 +1,5 @@
 /** The braid clusters of the table: on the stored main data set, on a disposable copy of it, or empty. */
 import { cpSync } from 'node:fs';
-import { setTimeout as sleep } from 'node:timers/promises';
-import { MIB } from '../../src/base/units.ts';
 import { BraidTarget } from '../../src/cli/bench/braid-target.ts';
 import type { AdminClient } from '../../src/client/admin/admin.ts';
 import type { Braid } from '../../src/client/kv/kv.ts';
@@ -10,14 +8,11 @@ import { type BraidCluster, startBraid } from '../braid-cluster.ts';
 import type { BenchChild } from '../child-process.ts';
 import { scratchDirectory } from '../scratch.ts';
 import type { Target } from '../target.ts';
-import { writtenBytes } from '../usage.ts';
-import { type Context, note } from './context.ts';
+import type { Context } from './context.ts';
 import { type StoredSet, directoryOf, prepare } from './stored.ts';
 
 /** The timeout of batches that load data. Measured operations have the default timeout of the SDK. */
 const LOAD_TIMEOUT_MS = 120_000;
-const QUIET_MS = 2_000;
-const QUIET_BYTES: number = 2 * MIB;
 
 export interface Connected extends Target, AsyncDisposable {
   readonly address: string;
@@ -100,16 +95,3 @@ export async function openScratch(context: Context, content: 'empty' | 'copy'): 
 export const storesOf = ({ cluster }: Cluster): readonly BenchChild[] => cluster.children.slice(1);
 
 export const regionCount = async ({ admin }: Connected): Promise<number> => (await admin.regions()).regions.length;
-
-/** Waits until the stores have finished their compactions, but no longer than `--wait`. */
-export async function untilQuiet({ wait, signal }: Context, braid: Cluster): Promise<void> {
-  const total = (): number => storesOf(braid).reduce((sum, { process }) => sum + (writtenBytes(process.pid) ?? 0), 0);
-  for (let waitedMs = 0; waitedMs < wait; waitedMs += QUIET_MS) {
-    const before = total();
-    await sleep(QUIET_MS, undefined, { signal });
-    if (total() - before < QUIET_BYTES) {
-      return;
-    }
-  }
-  note('the stores are still writing');
-}

@@ -6,8 +6,8 @@ import { formatUs } from '../../src/cli/bench/shapes.ts';
 import type { AdminClient, Submission } from '../../src/client/admin/admin.ts';
 import type { RegionDetails } from '../../src/client/admin/admin-wire.ts';
 import { waitFor } from '../child-process.ts';
-import { type Cluster, openScratch, untilQuiet } from './braid.ts';
-import type { Context } from './context.ts';
+import { type Cluster, openScratch } from './braid.ts';
+import { type Context, untilQuiet } from './context.ts';
 import type { Row } from './rows.ts';
 import { SteadyLoad, type Window } from './steady-load.ts';
 
@@ -64,7 +64,7 @@ async function fillStore(context: Context, braid: Cluster, load: SteadyLoad, qui
 export async function* changesPart(context: Context): AsyncIterable<Row> {
   await using braid = await openScratch(context, 'copy');
   const { admin } = braid;
-  await untilQuiet(context, braid);
+  await untilQuiet(context);
   await using load = new SteadyLoad({ target: braid, data: context.data }, context.rate);
   await sleep(2 * context.warmup);
   const quiet: Window[] = [];

@@ -1,6 +1,7 @@
 /** What every part of the table is given. */
 import { KIB } from '../../src/base/units.ts';
 import { DataSet } from '../../src/cli/bench/workload.ts';
+import { untilCalm } from '../turns.ts';
 import type { Row } from './rows.ts';
 
 export interface TableFlags {
@@ -35,6 +36,11 @@ export const dataSet = (keys: number, valueBytes: number = KIB, keyPrefix: strin
 export function note(text: string): void {
   process.stderr.write(`${new Date().toTimeString().substring(0, 8)} ${text}\n`);
 }
+
+const QUIET_MS = 3_000;
+
+/** Waits for the end of compactions and of the work after a start, but no longer than `--settle`. */
+export const untilQuiet = ({ settle }: Context): Promise<void> => untilCalm(QUIET_MS, Math.floor(settle / QUIET_MS));
 
 export async function secondsOf(work: () => Promise<unknown>): Promise<number> {
   const startMs = performance.now();

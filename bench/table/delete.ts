@@ -4,8 +4,8 @@ import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { formatBytes } from '../../src/base/units.ts';
 import { range } from '../../src/client/kv/ranges.ts';
-import { type Cluster, openScratch, regionCount, storesOf, untilQuiet } from './braid.ts';
-import { type Context, secondsOf } from './context.ts';
+import { type Cluster, openScratch, regionCount, storesOf } from './braid.ts';
+import { type Context, secondsOf, untilQuiet } from './context.ts';
 import type { Row } from './rows.ts';
 
 const GOAL = { atMost: 600 };
@@ -22,7 +22,7 @@ function diskBytes(braid: Cluster): number {
 export async function* deletePart(context: Context): AsyncIterable<Row> {
   const { data, wait, signal } = context;
   await using braid = await openScratch(context, 'copy');
-  await untilQuiet(context, braid);
+  await untilQuiet(context);
   const [start, end] = [data.key(0), data.key(Math.floor(0.9 * context.keys))];
   const [bytesBefore, regionsBefore] = [diskBytes(braid), await regionCount(braid)];
   const deleting = await secondsOf(() => braid.db.deleteRange(range(start, end), { timeoutMs: wait }));

@@ -3,7 +3,7 @@ import { PROGRAM } from '../braid-cluster.ts';
 import { BenchChild, waitFor } from '../child-process.ts';
 import { type Connected, connectTo, mainSet, regionCount } from './braid.ts';
 import { type Workload, measure, ratioRow, textOf } from './compare.ts';
-import type { Context } from './context.ts';
+import { type Context, untilQuiet } from './context.ts';
 import type { Row } from './rows.ts';
 import { type StoredSet, openStored } from './stored.ts';
 
@@ -50,6 +50,7 @@ export async function* devPart(context: Context): AsyncIterable<Row> {
     detail: `${dev.loadPerSecond.toFixed(0)}/s into ${await regionCount(dev.target)} regions, ${server.loadPerSecond.toFixed(0)}/s into ${await regionCount(server.target)}; not measured in turns`,
   };
   for (const load of WORKLOADS) {
+    await untilQuiet(context);
     const series = await measure(context, load, [dev, server]);
     yield ratioRow(`${textOf(load)}, npm start against server defaults`, series, GOAL);
   }

@@ -1,9 +1,9 @@
 /** Ten times the data against the main data set: throughput, memory and the time of a restart. */
 import { formatBytes } from '../../src/base/units.ts';
 import { anonymousBytes } from '../usage.ts';
-import { type Cluster, mainSet, regionCount, storesOf, untilQuiet } from './braid.ts';
+import { type Cluster, mainSet, regionCount, storesOf } from './braid.ts';
 import { measure, ratioRow, textOf } from './compare.ts';
-import { type Context, dataSet, note, secondsOf } from './context.ts';
+import { type Context, dataSet, note, secondsOf, untilQuiet } from './context.ts';
 import type { Row } from './rows.ts';
 import { type StoredSet, openStored, prepare } from './stored.ts';
 
@@ -22,7 +22,7 @@ export async function* largePart(context: Context): AsyncIterable<Row> {
   await prepare(context, largeSet(context));
   await using small = await openStored(context, mainSet(context));
   await using large = await openStored(context, largeSet(context));
-  await Promise.all([untilQuiet(context, large.target), untilQuiet(context, small.target)]);
+  await untilQuiet(context);
   for (const workload of ['get', 'put'] as const) {
     const load = { workload, clients: 256 };
     const series = await measure(context, load, [large, small]);

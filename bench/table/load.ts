@@ -2,9 +2,9 @@
 import { rmSync } from 'node:fs';
 import { formatBytes } from '../../src/base/units.ts';
 import { writtenBytes } from '../usage.ts';
-import { mainSet, regionCount, storesOf, untilQuiet } from './braid.ts';
+import { mainSet, regionCount, storesOf } from './braid.ts';
 import { type Workload, measure, ratioRow } from './compare.ts';
-import { type Context, note } from './context.ts';
+import { type Context, note, untilQuiet } from './context.ts';
 import type { Row } from './rows.ts';
 import { directoryOf, openStored } from './stored.ts';
 
@@ -23,7 +23,7 @@ export async function* loadPart(context: Context): AsyncIterable<Row> {
   };
   // Reads trigger compactions too, so the store settles under reads.
   await measure({ ...context, rounds: 1, warmup: 0, duration: context.settle }, GETS, [braid]);
-  await untilQuiet(context, target);
+  await untilQuiet(context);
   const settled = await measure(context, GETS, [{ ...braid, label: 'settled' }]);
   yield ratioRow('gets just after the load against settled', [...fresh, ...settled], { atLeast: 0.7 });
 

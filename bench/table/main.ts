@@ -92,10 +92,13 @@ for (const option of [
   new Option('--repeats <count>', `runs of ${[...REPEATED].join(', ')}; by default --rounds`).argParser(count(1, 100)),
   new Option('--warmup <duration>', 'before the first round').default(5_000, '5s').argParser(span),
   new Option('--duration <duration>', 'of one round on one system').default(4_000, '4s').argParser(span),
-  new Option('--settle <duration>', 'reads after the load until it counts as settled')
+  new Option(
+    '--settle <duration>',
+    'reads after the load until it counts as settled, and longest wait for a quiet machine',
+  )
     .default(60_000, '1m')
     .argParser(span),
-  new Option('--wait <duration>', 'longest wait for compactions, moves and merges')
+  new Option('--wait <duration>', 'longest wait for moves, merges and freed space')
     .default(600_000, '10m')
     .argParser(span),
   new Option('--rate <count>', 'requests per second in the part "changes"').default(1_000).argParser(count(1, 1e6)),

@@ -3,7 +3,7 @@ import { findPeers } from '../contenders.ts';
 import type { Target } from '../target.ts';
 import { mainSet } from './braid.ts';
 import { type Series, type Workload, measure, ratioRow, textOf } from './compare.ts';
-import { type Context, dataSet } from './context.ts';
+import { type Context, dataSet, untilQuiet } from './context.ts';
 import type { Row } from './rows.ts';
 import { type Opened, type StoredSet, openStored, peerSet } from './stored.ts';
 
@@ -43,6 +43,7 @@ async function* against(context: Context, cases: readonly Case[], prefix: string
       opened.push(await openStored(context, set));
     }
     for (const one of cases) {
+      await untilQuiet(context);
       const able = opened.filter((_, i) => peers[i - 1]?.workloads.includes(one.workload) ?? true);
       yield* rowsOf(prefix + textOf(one), one, await measure(context, one, able));
     }

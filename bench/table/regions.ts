@@ -1,8 +1,8 @@
 /** Reads of the same data in many small regions, against the regions that default settings create. */
 import { cutIntoRegions } from '../regions.ts';
-import { mainSet, openScratch, regionCount, untilQuiet } from './braid.ts';
+import { mainSet, openScratch, regionCount } from './braid.ts';
 import { measure, ratioRow, textOf } from './compare.ts';
-import type { Context } from './context.ts';
+import { type Context, untilQuiet } from './context.ts';
 import type { Row } from './rows.ts';
 import { openStored } from './stored.ts';
 
@@ -12,7 +12,7 @@ export async function* regionsPart(context: Context): AsyncIterable<Row> {
   await many.admin.setSwitch('merge-checker', false);
   await cutIntoRegions(many.address, data, context.regions);
   await using few = await openStored(context, mainSet(context));
-  await Promise.all([untilQuiet(context, many), untilQuiet(context, few.target)]);
+  await untilQuiet(context);
   const sides = [
     { label: `${await regionCount(many)} regions`, target: many, data },
     { label: `${await regionCount(few.target)} regions`, target: few.target, data },

@@ -6,7 +6,7 @@ import { findPeers } from '../contenders.ts';
 import type { Target } from '../target.ts';
 import { untilCalm } from '../turns.ts';
 import { mainSet } from './braid.ts';
-import { type Context, dataSet, note } from './context.ts';
+import { type Context, dataSet, note, untilQuiet } from './context.ts';
 import type { Row } from './rows.ts';
 import { type StoredSet, openStored, peerSet } from './stored.ts';
 
@@ -125,6 +125,7 @@ export async function* ycsbPart(context: Context): AsyncIterable<Row> {
   // Both drivers use one connection to each server.
   const tikv = { 'tikv.pd': braid.target.address ?? '', 'tikv.type': 'raw', 'tikv.conncount': 1 };
   for (const [name, workload] of Object.entries(WORKLOADS)) {
+    await untilQuiet(context);
     const [ours, theirs]: [Calls[], Calls[]] = [[], []];
     for (let round = 0; round < context.rounds; round++) {
       ours.push(await run(context, 'tikv', { ...workload, ...tikv }));

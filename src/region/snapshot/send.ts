@@ -52,7 +52,8 @@ export class SnapshotSender implements AsyncIterable<SnapshotChunk> {
     assert(!this.#isReading, 'two chunks of a snapshot are read simultaneously');
     this.#isReading = true;
     try {
-      while (this.#waiting.length === 0 && !this.#isExhausted) {
+      // A page ends after the pair that overfills a chunk. That pair must not become a chunk of its own, because each costs two syncs.
+      while (this.#waitingBytes < this.#options.chunkBytes && !this.#isExhausted && !this.#isDone) {
         await this.#readPage();
       }
     } finally {
@@ -70,6 +71,10 @@ export class SnapshotSender implements AsyncIterable<SnapshotChunk> {
     const chunk = dataChunk(sequence, pairs);
     this.#hash.add(chunk.payload);
     return chunk;
+  }
+
+  get #waitingBytes(): number {
+    return this.#waiting.reduce((sum, pair) => sum + pairBytes(pair), 0);
   }
 
   async *[Symbol.asyncIterator](): AsyncIterator<SnapshotChunk> {
@@ -99,7 +104,7 @@ export class SnapshotSender implements AsyncIterable<SnapshotChunk> {
       .scan({
         range,
         limit: PAGE_KEYS,
-        maxBytes: chunkBytes,
+        maxBytes: chunkBytes - this.#waitingBytes,
         snapshot: source.snapshot,
       })
       .catch((error: unknown) => {

@@ -180,6 +180,10 @@ describe('sending', () => {
     for (const part of pairs) {
       expect(part.reduce((sum, [k, v]) => sum + k.length + v.length, 0)).toBeLessThanOrEqual(CHUNK_BYTES);
     }
+    for (const [i, part] of pairs.slice(0, -1).entries()) {
+      const withNext = [...part, ...pairs[i + 1].slice(0, 1)];
+      expect(withNext.reduce((sum, [k, v]) => sum + k.length + v.length, 0)).toBeGreaterThan(CHUNK_BYTES);
+    }
     expect(pairs.flat().map(([key]) => fromUtf8(key.subarray(1)))).toEqual(Object.keys(KEYS));
     const sizeBytes = pairs.flat().reduce((sum, [k, v]) => sum + k.length + v.length, 0);
     expect(end).toMatchObject({ type: 'end', keys: 20, sizeBytes });

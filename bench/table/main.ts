@@ -101,7 +101,7 @@ for (const option of [
   new Option('--wait <duration>', 'longest wait for moves, merges and freed space')
     .default(600_000, '10m')
     .argParser(span),
-  new Option('--rate <count>', 'requests per second in the part "changes"').default(1_000).argParser(count(1, 1e6)),
+  new Option('--rate <count>', 'requests per second in the part "changes"').default(300).argParser(count(1, 1e6)),
   new Option('--set <section.key=value>', 'a setting of stores or PD, except in "braid dev"; may be repeated')
     .default([], 'none')
     .argParser((setting: string, earlier: readonly string[]) => [...earlier, setting]),

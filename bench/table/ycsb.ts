@@ -124,6 +124,8 @@ export async function* ycsbPart(context: Context): AsyncIterable<Row> {
   await using etcd = await openStored(context, etcdSet);
   // Both drivers use one connection to each server.
   const tikv = { 'tikv.pd': braid.target.address ?? '', 'tikv.type': 'raw', 'tikv.conncount': 1 };
+  // A new Node.js process needs several seconds of load before its code is optimized.
+  await run({ ...context, duration: 3 * context.warmup }, 'tikv', { ...WORKLOADS['A'], ...tikv });
   for (const [name, workload] of Object.entries(WORKLOADS)) {
     await untilQuiet(context);
     const [ours, theirs]: [Calls[], Calls[]] = [[], []];

@@ -4,12 +4,12 @@
  * Not for hostile input and not a substitute for the engine's per-record checksums.
  */
 
-const LANE_A1 = 0xcc9e2d51 | 0;
-const LANE_A2 = 0x1b873593;
-const LANE_B1 = 0x239b961b;
-const LANE_B2 = 0xab0e9789 | 0;
-
 export const HASH64_BYTES = 8;
+
+const BLOCK_BYTES = 16_384;
+/** Input is copied here, because a view reads words much faster than single bytes, and a view of each short input would cost more than the copy. */
+const block: Uint8Array = new Uint8Array(BLOCK_BYTES + 4);
+const blockView: DataView = new DataView(block.buffer);
 
 function finish(h: number): number {
   h ^= h >>> 16;
@@ -24,42 +24,38 @@ export class Hash64 {
   #b = 0x2f0b4c47;
   #bytes = 0;
 
-  #word(k: number): void {
-    let a = Math.imul(k, LANE_A1);
-    a = (a << 15) | (a >>> 17);
-    a = this.#a ^ Math.imul(a, LANE_A2);
-    a = (a << 13) | (a >>> 19);
-    this.#a = (Math.imul(a, 5) + 0xe6546b64) | 0;
-    let b = Math.imul(k, LANE_B1);
-    b = (b << 16) | (b >>> 16);
-    b = this.#b ^ Math.imul(b, LANE_B2);
-    b = (b << 17) | (b >>> 15);
-    this.#b = (Math.imul(b, 5) + 0x561ccd1b) | 0;
-  }
-
   /** Adds one byte string; its length is part of the hash, so that neighbouring strings cannot trade bytes. */
   update(bytes: Uint8Array): this {
     const { length } = bytes;
-    this.#word(length);
-    const whole = length - (length % 4);
-    let i = 0;
-    for (; i < whole; i += 4) {
-      this.#word(
-        (bytes[i] as number) |
-          ((bytes[i + 1] as number) << 8) |
-          ((bytes[i + 2] as number) << 16) |
-          ((bytes[i + 3] as number) << 24),
-      );
-    }
-    if (i < length) {
-      let k = 0;
-      for (let shift = 0; i < length; i++, shift += 8) {
-        k |= (bytes[i] as number) << shift;
-      }
-      this.#word(k);
+    blockView.setInt32(0, length, true);
+    this.#mixBlock(4);
+    for (let at = 0; at < length; at += BLOCK_BYTES) {
+      const part = length <= BLOCK_BYTES ? bytes : bytes.subarray(at, at + BLOCK_BYTES);
+      block.set(part);
+      // The last word is padded with zeros.
+      blockView.setInt32(part.length, 0);
+      this.#mixBlock(part.length);
     }
     this.#bytes += length;
     return this;
+  }
+
+  /** Every byte of a snapshot passes through this loop. Fields, helpers or named constants would halve its speed. */
+  #mixBlock(length: number): void {
+    const view = blockView;
+    let a = this.#a;
+    let b = this.#b;
+    for (let i = 0; i < length; i += 4) {
+      const word = view.getInt32(i, true);
+      const forA = Math.imul(word, 0xcc9e2d51);
+      a ^= Math.imul((forA << 15) | (forA >>> 17), 0x1b873593);
+      a = (Math.imul((a << 13) | (a >>> 19), 5) + 0xe6546b64) | 0;
+      const forB = Math.imul(word, 0x239b961b);
+      b ^= Math.imul((forB << 16) | (forB >>> 16), 0xab0e9789);
+      b = (Math.imul((b << 17) | (b >>> 15), 5) + 0x561ccd1b) | 0;
+    }
+    this.#a = a;
+    this.#b = b;
   }
 
   /** The hash of everything added so far, big-endian; the object may be updated further. */

@@ -10,6 +10,7 @@ describe('Hash64', () => {
     expect(toHex(new Hash64().update(utf8('region')).update(utf8('merge')).digest())).toMatchInlineSnapshot(
       `"258e0679543afe3a"`,
     );
+    expect(toHex(hash64(Uint8Array.from({ length: 40_001 }, (_, i) => i * 7)))).toBe('88b5c8e5704c8578');
   });
 
   it('tells where one string ends and the next begins', () => {

@@ -1,7 +1,9 @@
 /** When a disk counts as full, and how soon the store and PD learn of it. */
+import { execFileSync } from 'node:child_process';
 import { expect, test } from 'vitest';
 import { type StoreId, storeId } from '../../../src/base/ids.ts';
 import { GIB, MIB } from '../../../src/base/units.ts';
+import { fileSystemSpace } from '../../../src/server/data-dir.ts';
 import { type FreeSpaceOptions, FreeSpaceWatch } from '../../../src/server/free-space.ts';
 import { drainMicrotasks, ManualClock } from '../../support/manual-clock.ts';
 
@@ -124,4 +126,13 @@ test.each([
   watch.noteFullStores(told.map(storeId));
   watch.noteFullStores(undefined);
   expect(cluster.fullStores).toEqual(full);
+});
+
+test('the capacity of a file system leaves out reserved blocks, as df does', async ({ skip }) => {
+  skip(process.platform !== 'linux');
+  const [, row] = execFileSync('df', ['-Pk', '.'], { encoding: 'utf8' }).split('\n');
+  const [, , usedKib, availableKib] = row.split(/\s+/).map(Number);
+  const { capacityBytes } = await fileSystemSpace('.');
+  // Other processes write meanwhile, which moves blocks from one term of the sum to the other.
+  expect(capacityBytes / (1024 * (usedKib + availableKib))).toBeCloseTo(1, 2);
 });

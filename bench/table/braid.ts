@@ -13,6 +13,7 @@ import { type StoredSet, directoryOf, prepare } from './stored.ts';
 
 /** The timeout of batches that load data. Measured operations have the default timeout of the SDK. */
 const LOAD_TIMEOUT_MS = 120_000;
+const LOAD_TRIES = 3;
 
 export interface Connected extends Target, AsyncDisposable {
   readonly address: string;
@@ -48,11 +49,15 @@ export async function connectTo(address: string, stop: () => Promise<void>): Pro
     get: (key) => target.get(key),
     scan: (start, end, limit) => target.scan(start, end, limit),
     putMany: async (puts) => {
-      const ops = puts.map(([key, value]) => ({ type: 'put' as const, key, value }));
-      for (const result of await db.writeMany(ops, { timeoutMs: LOAD_TIMEOUT_MS })) {
-        if (result.type === 'failed') {
-          throw result.error;
+      let ops = puts.map(([key, value]) => ({ type: 'put' as const, key, value }));
+      // An election leaves the outcome of some puts unknown. Repeating them is harmless, and saves a long load.
+      for (let tries = 1; ops.length > 0; tries++) {
+        const results = await db.writeMany(ops, { timeoutMs: LOAD_TIMEOUT_MS });
+        const failure = results.find((result) => result.type === 'failed');
+        if (failure !== undefined && tries === LOAD_TRIES) {
+          throw failure.error;
         }
+        ops = ops.filter((_, i) => results[i]?.type === 'failed');
       }
     },
     close,

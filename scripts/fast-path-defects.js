@@ -1,6 +1,5 @@
 /** Planted defects of the fast path, its replication and its hand-overs; see `sim-defects.js`. */
 
-const HANDOVER = 'src/region/fast-path/hand-over.ts';
 const READS = 'src/region/fast-path/reads.ts';
 const STEADY = 'src/raft/steady.ts';
 

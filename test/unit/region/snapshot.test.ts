@@ -181,7 +181,7 @@ describe('sending', () => {
       expect(part.reduce((sum, [k, v]) => sum + k.length + v.length, 0)).toBeLessThanOrEqual(CHUNK_BYTES);
     }
     for (const [i, part] of pairs.slice(0, -1).entries()) {
-      const withNext = [...part, ...pairs[i + 1].slice(0, 1)];
+      const withNext = [...part, ...(pairs[i + 1] ?? []).slice(0, 1)];
       expect(withNext.reduce((sum, [k, v]) => sum + k.length + v.length, 0)).toBeGreaterThan(CHUNK_BYTES);
     }
     expect(pairs.flat().map(([key]) => fromUtf8(key.subarray(1)))).toEqual(Object.keys(KEYS));

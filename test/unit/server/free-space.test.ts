@@ -130,8 +130,8 @@ test.each([
 
 test('the capacity of a file system leaves out reserved blocks, as df does', async ({ skip }) => {
   skip(process.platform !== 'linux');
-  const [, row] = execFileSync('df', ['-Pk', '.'], { encoding: 'utf8' }).split('\n');
-  const [, , usedKib, availableKib] = row.split(/\s+/).map(Number);
+  const [, row = ''] = execFileSync('df', ['-Pk', '.'], { encoding: 'utf8' }).split('\n');
+  const [, , usedKib = 0, availableKib = 0] = row.split(/\s+/).map(Number);
   const { capacityBytes } = await fileSystemSpace('.');
   // Other processes write meanwhile, which moves blocks from one term of the sum to the other.
   expect(capacityBytes / (1024 * (usedKib + availableKib))).toBeCloseTo(1, 2);

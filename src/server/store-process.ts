@@ -52,6 +52,7 @@ import { StoreHeartbeats } from './store-heartbeats.ts';
 import { startStatusServer, type StatusRoutes } from './status-server.ts';
 import { StorePart } from './store-part.ts';
 import { routesOf, statusRoutes } from './store-status.ts';
+import { Introductions } from './transport/introduce.ts';
 import { addPeerService } from './transport/store-transport.ts';
 
 /** Version told to clients; they only compare it with old releases of TiKV. */
@@ -237,12 +238,17 @@ async function open(options: StoreOptions, { closers, pd, guard, startSeconds }:
     startTimestamp: startSeconds,
   };
   const cluster = new ClusterView(clock, saved?.featureLevel);
+  const introductions = new Introductions(env, identity);
+  closers.add(() => introductions.close());
   const announcer: Announcer = new Announcer({
     env: storeEnv,
     pd,
     store: self,
     hasJoined: saved !== undefined,
-    onAnnounced: () => stores.refresh(),
+    onAnnounced: async () => {
+      await stores.refresh();
+      introductions.send(stores.all, announcer.introduction, cluster.featureLevel);
+    },
     onRefused: (error) => void guard.fence(error).then(() => endWith(error, options)),
   });
   const stores = new KnownStores({

@@ -1,5 +1,5 @@
 /** A cluster whose only PD member is down, has lost its directory, or was replaced together with its stores. */
-import { cpSync, renameSync, rmSync } from 'node:fs';
+import { cpSync, readFileSync, renameSync, rmSync } from 'node:fs';
 import { get } from 'node:http';
 import { afterAll, beforeAll, expect, test } from 'vitest';
 import { all, type Braid, connectAdmin } from '../../src/index.ts';
@@ -123,8 +123,12 @@ test('without PD the other stores refuse a store whose disk is an older copy', a
   const [old, second, third] = cluster.stores as [TestStore, TestStore, TestStore];
   await old.kill();
   cpSync(old.dataDir, `${old.dataDir}.copy`, { recursive: true });
+  const knownStarts = ({ dataDir }: TestStore): number =>
+    JSON.parse(readFileSync(`${dataDir}/STORES`, 'utf8')).starts[old.id] ?? 0;
+  const before = Math.max(knownStarts(second), knownStarts(third));
   await old.start();
   await whenReady(old);
+  await waitFor('both stores to learn of the start', () => Math.min(knownStarts(second), knownStarts(third)) > before);
   await cluster.pd.kill();
   await old.kill();
   rmSync(old.dataDir, { recursive: true });

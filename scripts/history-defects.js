@@ -11,6 +11,7 @@ const WATCH = 'src/changestream/watch.ts';
 
 /** Sets up races of a few milliseconds, and times beyond a short history, which seeds seldom reach. */
 const APPLY_TEST = 'test/unit/region/apply-history.test.ts';
+const RANGES_TEST = 'test/scenario/recorded-ranges.test.ts';
 
 const LIST = [
   {
@@ -199,6 +200,19 @@ const LIST = [
     file: 'src/region/changes/summary-replay.ts',
     find: 'command.ops.map(asWrite)',
     replace: "command.ops.map(() => asWrite({ type: 'delete', key: region.range.start }))",
+  },
+  {
+    name: 'merge-forgets-the-ranges-of-the-source',
+    test: RANGES_TEST,
+    file: BOUNDARY,
+    find: 'inheritRanges(change, region, [target, source]);',
+    replace: 'inheritRanges(change, region, [target]);',
+  },
+  {
+    name: 'added-range-counts-from-the-opening',
+    file: EXECUTE,
+    find: 'capture === undefined ? 0n : commitTs',
+    replace: '0n',
   },
   {
     name: 'watch-continues-without-proof',

@@ -74,7 +74,7 @@ export class Catalogue {
   }
 
   async #list(key: Uint8Array): Promise<ReplyOfType<'parts'>> {
-    const reply = await this.#access.parts(key, this.#signal);
+    const reply = await this.#access.parts(key, this.#range, this.#signal);
     const isInRange = (part: KeyRange): boolean => rangesOverlap(part, this.#range);
     for (const part of reply.parts.filter(isInRange)) {
       this.#listed.set(nameOf(part), { ...part, parents: part.parents.filter(isInRange) });

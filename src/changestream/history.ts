@@ -7,6 +7,8 @@ import type { ChangePosition, RawChange } from './change.ts';
 export { type HistoryPart, tokenOf };
 
 export interface CaptureTerms {
+  /** Only these keys need to be recorded. The default is all keys. */
+  readonly range?: KeyRange;
   readonly keepsPrevious: boolean;
   readonly retentionMs: number;
   /** The recording ends after so long unless it is asked for again; 0 for never. */
@@ -81,7 +83,7 @@ export interface HistoryAccess {
   /** Where the region of a key ends, as far as that is known without asking its store. */
   regionEnd(key: Uint8Array, signal?: AbortSignal): Promise<Uint8Array>;
   capture(key: Uint8Array, terms: CaptureTerms, signal?: AbortSignal): Promise<ReplyOfType<'captured'>>;
-  /** As {@link capture}, but a recent call for the same region may serve instead. */
+  /** Extends a recording. A recent call for the same region may serve instead, even if it was for another range. */
   renew(key: Uint8Array, terms: CaptureTerms, signal?: AbortSignal): Promise<HistoryPart>;
   /** Whether the keys of the range in its first region certainly had no change after `afterTs` and up to `throughTs`. */
   checkUnchanged(
@@ -90,7 +92,8 @@ export interface HistoryAccess {
     throughTs: bigint,
     signal?: AbortSignal,
   ): Promise<ReplyOfType<'checked'>>;
-  parts(key: Uint8Array, signal?: AbortSignal): Promise<ReplyOfType<'parts'>>;
+  /** Lists the parts of the region of a key, as a reader of the range can use them. */
+  parts(key: Uint8Array, range: KeyRange, signal?: AbortSignal): Promise<ReplyOfType<'parts'>>;
   page(
     part: PartName,
     after: ChangePosition,

@@ -32,6 +32,10 @@ export interface LayoutContext extends Walk {
 
 /** Sees to it that every region of the range records its changes. */
 export const recordAll = ({ terms, ...walk }: LayoutContext): Promise<void> =>
+  visitAll(walk, async (key) => (await walk.access.capture(key, terms, walk.signal)).part.end);
+
+/** Keeps the regions of the range recording. */
+export const renewAll = ({ terms, ...walk }: LayoutContext): Promise<void> =>
   visitAll(walk, async (key) => (await walk.access.renew(key, terms, walk.signal)).end);
 
 /** As {@link recordAll}; answers where the history of the regions stands now. */

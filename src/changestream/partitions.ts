@@ -31,7 +31,7 @@ export const layoutOf = (
 ): LayoutContext => ({
   access,
   range,
-  terms: { keepsPrevious: values === 'old+new', retentionMs: STREAM_GRACE_MS, forMs: STREAM_GRACE_MS },
+  terms: { range, keepsPrevious: values === 'old+new', retentionMs: STREAM_GRACE_MS, forMs: STREAM_GRACE_MS },
   signal,
 });
 

@@ -19,7 +19,7 @@ import {
   continues,
   findBeginning,
   type LayoutContext,
-  recordAll,
+  renewAll,
 } from './layout.ts';
 import { type Pace, paceOf, WIDE_FROM_PARTS, waitMsOf } from './pace.ts';
 import {
@@ -235,7 +235,10 @@ export class RawWatch {
 
   get #layout(): LayoutContext {
     const { retentionMs, forMs } = this.#pace;
-    return { ...this.#walk, terms: { keepsPrevious: this.#keepsPrevious, retentionMs, forMs } };
+    return {
+      ...this.#walk,
+      terms: { range: this.#walk.range, keepsPrevious: this.#keepsPrevious, retentionMs, forMs },
+    };
   }
 
   async #begin(start: WatchStart): Promise<void> {
@@ -304,7 +307,7 @@ export class RawWatch {
 
   #renew(failures: number = 0): void {
     this.#pace = paceOf(this.#parts.size);
-    recordAll(this.#layout).then(
+    renewAll(this.#layout).then(
       () => this.#later(this.#pace.renewMs, () => this.#renew()),
       (cause: unknown) => this.#retry(cause, failures, () => this.#renew(failures + 1)),
     );

@@ -4,6 +4,7 @@
  * ```text
  * 0 (8 bytes)                       opening: the range, its region, the parts before it
  * 1                                 the newest commit that was forgotten
+ * 1, number (4)                     ranges that are recorded from some commit on; without any, all keys are recorded
  * 2                                 bytes of all changes ever recorded in the part
  * commit timestamp (8) number (4)   a block of changes that ends with this one, and the bytes of the blocks before it
  * 0xffffffffffffffff                closing: when and why the part ended, the parts behind it
@@ -11,6 +12,7 @@
  *
  * The number counts within the commit. Below feature level 5, each change has a record of its own instead of a block.
  */
+import type { KeyRange } from '../base/key-range.ts';
 import { RecordError, decodeRecord, encodeRecord, fieldArray, fieldBytes, fieldInt, fieldTs } from './record.ts';
 import type { HistoryPart } from '../meta/capture.ts';
 
@@ -77,6 +79,12 @@ export interface Closing {
   readonly parents: readonly HistoryPart[];
 }
 
+export interface AddedRanges {
+  /** Changes of these ranges after this timestamp are recorded. It is 0 if they are recorded from the opening of the part. */
+  readonly sinceTs: bigint;
+  readonly ranges: readonly KeyRange[];
+}
+
 /** The rest of the key of a change. */
 export function changeRest(commitTs: bigint, number: number): Uint8Array {
   const out = new Uint8Array(TS_BYTES + 4);
@@ -87,6 +95,9 @@ export function changeRest(commitTs: bigint, number: number): Uint8Array {
 }
 
 export const tsRest = (ts: bigint): Uint8Array => changeRest(ts, 0).subarray(0, TS_BYTES);
+
+/** The rest of the key of the {@link AddedRanges} with this number. */
+export const rangesRest = (number: number): Uint8Array => changeRest(1n, number);
 
 export function readRest(rest: Uint8Array): ChangePosition {
   const view = new DataView(rest.buffer, rest.byteOffset, rest.byteLength);
@@ -115,6 +126,21 @@ export function decodeOpening(bytes: Uint8Array): Opening {
     regionId: fieldInt(f[1], 'region id'),
     parents: fieldArray(f[2], 'parents').map(unpackPart),
   };
+}
+
+export const packRange = ({ start, end }: KeyRange): unknown[] => [start, end];
+
+export function unpackRange(value: unknown): KeyRange {
+  const f = fieldArray(value, 'range');
+  return { start: fieldBytes(f[0], 'start key'), end: fieldBytes(f[1], 'end key') };
+}
+
+export const encodeAddedRanges = ({ sinceTs, ranges }: AddedRanges): Uint8Array =>
+  encodeRecord(VERSION, [sinceTs, ranges.map(packRange)]);
+
+export function decodeAddedRanges(bytes: Uint8Array): AddedRanges {
+  const { fields: f } = decodeRecord(bytes, 'recorded ranges', VERSION, 2);
+  return { sinceTs: fieldTs(f[0], 'beginning'), ranges: fieldArray(f[1], 'ranges').map(unpackRange) };
 }
 
 const REASONS: readonly Closing['reason'][] = ['split', 'merge'];

@@ -80,7 +80,8 @@ export type AdminCommand =
   /** The leader has worked out what the change makes of the region; the epoch proves that it is still so. */
   | { readonly type: 'set-maintenance'; readonly maintenance: Maintenance }
   /** The changes of the region are recorded from here on. */
-  | { readonly type: 'set-capture'; readonly wish: CaptureWish }
+  /** `range` is added to the recorded keys. A recording that begins without one records all keys. */
+  | { readonly type: 'set-capture'; readonly wish: CaptureWish; readonly range?: KeyRange }
   | {
       readonly type: 'drop-history';
       /** The region is not recorded any more. */

@@ -6,6 +6,7 @@ import type { Capture, CaptureWish, HistoryPart } from '../meta/capture.ts';
 import { afterDrainOf, type Maintenance, type MaintenanceLock, type MaintenanceMode } from '../meta/maintenance.ts';
 import type { Peer, PeerRole, Region, RegionEpoch } from '../meta/region.ts';
 import type { Entry, EntryType } from '../raft/types.ts';
+import { packRange, unpackRange } from './change-record.ts';
 import type { AdminCommand, Expectation, RaftCommand, SplitChild, WriteOp, WriteStamp } from './command.ts';
 import { toExpirySeconds } from './data-value.ts';
 import { decodePlainPuts, encodePlainPuts, KIND_WRITE, OP_PUT, VERSION, VERSION_TS } from './put-records.ts';
@@ -115,8 +116,13 @@ const hasFields = (value: unknown, count: number): boolean => Array.isArray(valu
 const MAINTENANCE_FIELDS = 10;
 const CAPTURE_FIELDS = 4;
 
-function packWish({ keepsPrevious, retentionMs, untilMs, usesBlocks }: CaptureWish): unknown[] {
-  return usesBlocks ? [keepsPrevious, retentionMs, untilMs, true] : [keepsPrevious, retentionMs, untilMs];
+/** @param next a further field, which came with the same feature level as `usesBlocks` */
+function packWish({ keepsPrevious, retentionMs, untilMs, usesBlocks }: CaptureWish, next: unknown): unknown[] {
+  const fields = [keepsPrevious, retentionMs, untilMs];
+  if (next !== undefined) {
+    return [...fields, usesBlocks === true, next];
+  }
+  return usesBlocks ? [...fields, true] : fields;
 }
 
 const unpackWish = ([keepsPrevious, retentionMs, untilMs, usesBlocks]: readonly unknown[]): CaptureWish => ({
@@ -126,11 +132,15 @@ const unpackWish = ([keepsPrevious, retentionMs, untilMs, usesBlocks]: readonly 
   ...(usesBlocks === true && { usesBlocks }),
 });
 
-const packCapture = (capture: Capture): unknown[] => [capture.openTs, ...packWish(capture)];
+const packCapture = (capture: Capture): unknown[] => [capture.openTs, ...packWish(capture, capture.rangeRecords)];
 
 function unpackCapture(value: unknown): Capture {
   const f = fieldArray(value, 'capture');
-  return { openTs: fieldTs(f[0], 'opening'), ...unpackWish(f.slice(1)) };
+  return {
+    openTs: fieldTs(f[0], 'opening'),
+    ...unpackWish(f.slice(1)),
+    ...(f[5] !== undefined && { rangeRecords: fieldInt(f[5], 'range records') }),
+  };
 }
 
 /** What most regions do not have. */
@@ -493,7 +503,7 @@ function packAdmin(command: AdminCommand): unknown[] {
     case 'set-maintenance':
       return [ADMIN_SET_MAINTENANCE, packMaintenance(command.maintenance)];
     case 'set-capture':
-      return [ADMIN_SET_CAPTURE, ...packWish(command.wish)];
+      return [ADMIN_SET_CAPTURE, ...packWish(command.wish, command.range && packRange(command.range))];
     case 'drop-history':
       return [
         ADMIN_DROP_HISTORY,
@@ -537,7 +547,11 @@ function unpackAdmin(value: unknown): AdminCommand {
     case ADMIN_SET_MAINTENANCE:
       return { type: 'set-maintenance', maintenance: unpackMaintenance(f[1]) };
     case ADMIN_SET_CAPTURE:
-      return { type: 'set-capture', wish: unpackWish(f.slice(1)) };
+      return {
+        type: 'set-capture',
+        wish: unpackWish(f.slice(1)),
+        ...(f[5] !== undefined && { range: unpackRange(f[5]) }),
+      };
     case ADMIN_DROP_HISTORY:
       return {
         type: 'drop-history',

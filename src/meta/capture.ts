@@ -12,10 +12,15 @@ export interface Capture {
   readonly untilMs: number;
   /** One record may hold several changes. The leader decides this, so that all replicas write the same records. */
   readonly usesBlocks?: true;
+  /** The number of records that list the recorded ranges of the open part. Without it, all keys are recorded. */
+  readonly rangeRecords?: number;
 }
 
+/** Whether only some ranges of the region are recorded. */
+export const isPartial = (capture: Omit<Capture, 'openTs'> | undefined): boolean => capture?.rangeRecords !== undefined;
+
 /** What somebody wants of a region's capture. */
-export type CaptureWish = Omit<Capture, 'openTs'>;
+export type CaptureWish = Omit<Capture, 'openTs' | 'rangeRecords'>;
 
 /**
  * A part of the history: the changes of a range between two changes of the layout. Named by where it begins, in keys and in

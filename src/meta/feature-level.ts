@@ -8,7 +8,7 @@
  * | 2 | entries carry cluster time; values have revisions and expire to the millisecond |
  * | 3 | regions can be drained, paused, taken away and reloaded |
  * | 4 | stores keep Raft's log and large values beside their database |
- * | 5 | hibernating leaders hold a lease; the change history is written in blocks, and its summaries are stored |
+ * | 5 | hibernating leaders hold a lease; the change history is written in blocks and only for watched ranges, and its summaries are stored |
  */
 export const FIRST_FEATURE_LEVEL = 1;
 /** What this program understands. */
@@ -27,6 +27,8 @@ export const STORE_LEASE_LEVEL = 5;
 export const JOURNAL_LEVEL = 4;
 /** One record of the change history may hold several changes. */
 export const HISTORY_BLOCK_LEVEL = 5;
+/** A region records only the ranges that readers have asked for. */
+export const RECORDED_RANGES_LEVEL = 5;
 /** Change summaries are stored, and are part of snapshots. */
 export const STORED_SUMMARY_LEVEL = 5;
 

@@ -66,7 +66,7 @@ export function onAdmin(replica: Replica, request: AdminRequest): void {
       proposeMaintenance(replica, request, body.change);
       return;
     case 'capture':
-      ensureCapture(replica, request, body.wish);
+      ensureCapture(replica, request, body.wish, body.range);
       return;
     default:
       unreachable(body);

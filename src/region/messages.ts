@@ -93,7 +93,7 @@ export type AdminRequestBody =
   | { readonly type: 'compute-hash' }
   | { readonly type: 'set-maintenance'; readonly change: MaintenanceChange }
   /** Record the changes of the region, at least so. */
-  | { readonly type: 'capture'; readonly wish: CaptureWish };
+  | { readonly type: 'capture'; readonly wish: CaptureWish; readonly range?: KeyRange };
 
 /** A named reason why an admin request was not carried out; nothing was changed. */
 export interface AdminRefusal {

@@ -10,6 +10,7 @@ import { KeyMap } from '../base/key-map.ts';
 import { compareBytes, equalBytes } from '../base/bytes.ts';
 import type { PeerMessage } from '../codec/peer-message.ts';
 import type { Region } from '../meta/region.ts';
+import { Coverages } from './changes/coverage.ts';
 import { ExpiryQueue } from './changes/expiry-queue.ts';
 import { Feeds } from './changes/feeds.ts';
 import { Summaries } from './changes/summaries.ts';
@@ -35,6 +36,7 @@ export class StoreMeta {
   readonly expiries: ExpiryQueue;
   readonly feeds: Feeds = new Feeds();
   readonly summaries: Summaries = new Summaries();
+  readonly coverages: Coverages = new Coverages();
   readonly #pendingMsgs: PeerMessage[] = [];
 
   constructor(expiryQueueBytes?: number) {

@@ -2,6 +2,7 @@
  * A store: all replicas of one process, as the servers and tools around it use them. What arrives becomes mail of a
  * replica (`mailboxes.ts`), which the rounds of the loop handle (`loop.ts`).
  */
+import type { Coverages } from '../region/changes/coverage.ts';
 import type { EndWait, Interest, Wake } from '../region/changes/feeds.ts';
 import type { Summaries } from '../region/changes/summaries.ts';
 import { countBytesRead } from '../region/report/heartbeat.ts';
@@ -360,6 +361,10 @@ export class RaftStore {
       expiries.noteWatched(known, interest.range);
     }
     return feeds.wait(region, wake, interest);
+  }
+
+  get coverages(): Coverages {
+    return this.#ctx.meta.coverages;
   }
 
   get summaries(): Summaries {

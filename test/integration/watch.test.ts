@@ -247,6 +247,6 @@ describe('watches', () => {
   test('says so when history is gone', async () => {
     const before = new Date(Date.now() - 3_600_000);
     await expect(take(db.watch(prefix('plain/'), { from: before }), 1)).rejects.toBeInstanceOf(GapError);
-    expect((await take(db.watch(prefix('plain/'), { from: 'earliest' }), 1)).map(brief)).toEqual(['plain/a1=x']);
+    expect((await take(db.watch(prefix('plain/a'), { from: 'earliest' }), 1)).map(brief)).toEqual(['plain/a1=x']);
   });
 });

@@ -1,42 +1,16 @@
 /** A watch that was stopped for longer than the retention has a gap only if one of its own keys has changed. */
 import { expect } from 'vitest';
 import { fromUtf8, prefixEnd, utf8 } from '../../src/base/bytes.ts';
-import { rangeContains } from '../../src/base/key-range.ts';
 import type { HistoryAccess } from '../../src/changestream/history.ts';
 import { partitionReader } from '../../src/changestream/partitions.ts';
 import type { PartitionStart } from '../../src/changestream/source.ts';
 import { RawWatch, type WatchStart } from '../../src/changestream/watch.ts';
-import { historyAccess } from '../../src/client/watch/access.ts';
-import { findPeerOnStore } from '../../src/meta/region.ts';
-import { storeId } from '../../src/base/ids.ts';
-import { WatchCore, type WatchHost } from '../sim/watch-core.ts';
 import { nextOf } from '../support/raw-watch.ts';
 import { scenario, type Scenario } from './support/scenario.ts';
+import { accessOf, RETENTION_MS } from './support/watching.ts';
 
 const OPTIONS = { config: { maintenanceTickMs: 100 } };
-const RETENTION_MS = 400;
 const WATCHED = { start: utf8('c/'), end: prefixEnd(utf8('c/')) };
-
-/** @param forMs how long a recording lasts; 0 for ever */
-function accessOf({ cluster }: Scenario, forMs: number): HistoryAccess {
-  const host: WatchHost = {
-    cluster,
-    terms: { retentionMs: RETENTION_MS, forMs },
-    isReachable: () => true,
-    isMute: () => false,
-    target: (key) => {
-      for (const { id, store } of cluster.machines.values()) {
-        const status = store?.status().find((one) => one.role === 'leader' && rangeContains(one.region.range, key));
-        const peer = status && findPeerOnStore(status.region, storeId(id));
-        if (status !== undefined && peer !== undefined) {
-          return { store: id, region: status.region, peer };
-        }
-      }
-      return undefined;
-    },
-  };
-  return historyAccess(new WatchCore(host, cluster.rng.fork('watch')).asClient, 20_000);
-}
 
 const watchOf = (access: HistoryAccess, start: WatchStart): RawWatch =>
   new RawWatch({ access, range: WATCHED, start, keepsPrevious: false, signal: undefined });

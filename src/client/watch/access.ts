@@ -42,7 +42,7 @@ export function historyAccess(core: ClientCore, timeoutMs: number, read: ReadMod
     regionEnd,
     capture,
     renew: async (key, terms, signal) => {
-      const name = JSON.stringify([toLatin1(await regionEnd(key, signal)), terms]);
+      const name = JSON.stringify([toLatin1(await regionEnd(key, signal)), { ...terms, range: undefined }]);
       return core.renewals.join(clock, name, key, async () => (await capture(key, terms, signal)).part);
     },
     checkUnchanged: ({ start: key, end }, afterTs, throughTs, signal) =>
@@ -53,7 +53,7 @@ export function historyAccess(core: ClientCore, timeoutMs: number, read: ReadMod
         }
         throw cause;
       }),
-    parts: (key, signal) => run(LIST_PARTS, { key }, timeoutMs, signal),
+    parts: (key, range, signal) => run(LIST_PARTS, { key, range }, timeoutMs, signal),
     page: (part, after, askedMs, options) => {
       const { range, mayWaitLonger = false, needsLeader = false } = options;
       const from = needsLeader ? 'leader' : read;

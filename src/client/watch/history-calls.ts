@@ -41,6 +41,11 @@ const fromChange = (wire: WireChange): RawChange => ({
   number: wire.number,
 });
 
+const toWireRange = ({ start, end }: KeyRange): { startKey: Uint8Array; endKey: Uint8Array } => ({
+  startKey: start,
+  endKey: end,
+});
+
 const known = (ts: string): bigint | undefined => (ts === '0' ? undefined : BigInt(ts));
 
 /** Makes the region of the key record its changes. */
@@ -48,8 +53,8 @@ export const CAPTURE: CallKind<OneKey & CaptureTerms, ReplyOfType<'captured'>> =
   ...byKey('data-capture'),
   method: changesMethods.capture.path,
   isWrite: false,
-  transport: ownRpc(async ({ keepsPrevious, retentionMs, forMs }, { channel, context, timeoutMs }) => {
-    const request = { context, keepPrevious: keepsPrevious, retentionMs, forMs };
+  transport: ownRpc(async ({ range, keepsPrevious, retentionMs, forMs }, { channel, context, timeoutMs }) => {
+    const request = { context, keepPrevious: keepsPrevious, retentionMs, forMs, range: range && toWireRange(range) };
     const reply = await unaryCall(channel, changesMethods.capture, request, { timeoutMs });
     const { part = { startKey: EMPTY_BYTES, endKey: EMPTY_BYTES, openTs: '0', regionId: 0 } } = reply;
     return (
@@ -86,7 +91,7 @@ export const READ_CHANGES: CallKind<ChangesArgs, ReplyOfType<'changes' | 'forgot
       openTs: String(openTs),
       afterTs: String(after.ts),
       afterNumber: after.number,
-      range: { startKey: range.start, endKey: range.end },
+      range: toWireRange(range),
       waitMs,
     };
     const reply = await target.shared(readsOnStream)(request, target.timeoutMs);
@@ -113,12 +118,17 @@ function changesOf(reply: ReplyOf<typeof changesMethods.read>): ReplyOfType<'cha
 }
 
 /** Lists the parts of the history that begin in the region of the key. */
-export const LIST_PARTS: CallKind<OneKey, ReplyOfType<'parts'>> = {
+export const LIST_PARTS: CallKind<OneKey & { readonly range: KeyRange }, ReplyOfType<'parts'>> = {
   ...byKey('data-parts'),
   method: changesMethods.listParts.path,
   isWrite: false,
-  transport: ownRpc(async (_, { channel, context, timeoutMs }) => {
-    const reply = await unaryCall(channel, changesMethods.listParts, { context }, { timeoutMs });
+  transport: ownRpc(async ({ range }, { channel, context, timeoutMs }) => {
+    const reply = await unaryCall(
+      channel,
+      changesMethods.listParts,
+      { context, range: toWireRange(range) },
+      { timeoutMs },
+    );
     const parts = reply.parts.flatMap(({ part, parents, endTs, forgottenTs, bytes }) =>
       part === undefined
         ? []

@@ -25,6 +25,7 @@ import { MIB } from '../../base/units.ts';
 import type { AdminCommand, RaftCommand, WriteCommand } from '../../codec/command.ts';
 import type { ApplyState } from '../../codec/store-record.ts';
 import type { FailpointName } from '../../env/failpoint-names.ts';
+import { isPartial } from '../../meta/capture.ts';
 import { STAMPED_LEVEL } from '../../meta/feature-level.ts';
 import { tsMs } from '../../meta/timestamp.ts';
 import { findPeer, type Region } from '../../meta/region.ts';
@@ -635,6 +636,10 @@ export class ApplyFsm {
       return true;
     }
     if (this.#isHeld('apply::before-write')) {
+      return false;
+    }
+    // The recorder reads the recorded ranges from the engine, and an admin command of this batch may have added some.
+    if (isPartial(this.#region.capture) && this.#batches.pending.results.length > 0 && !this.#flushed()) {
       return false;
     }
     const ranges = deletedRanges(command.ops);

@@ -6,7 +6,7 @@
  * ```text
  * whoever watches ─► 'admin' capture ─► leader ─► SetCapture entry ─► log, committed
  * placement       streams, with each answer to a store's report ─► leader ─► SetCapture entry
- * every replica   'apply' SetCapture ─► a part of the history opens (execute.ts)
+ * every replica   'apply' SetCapture ─► a part of the history opens, or records another range (execute.ts, coverage.ts)
  *                 'apply' writes     ─► recorder.ts: a block of the entry's changes, beside the data
  *                                       ├─► feeds.ts wakes the readers of those keys (read.ts serves the others)
  *                                       └─► summaries.ts: which keys changed when, beyond the end of the recording
@@ -16,15 +16,18 @@
  * every store     room.ts: history takes too much of the disk ─► placement ─► the leaders of its regions
  * ```
  */
+import { FULL_RANGE, type KeyRange } from '../../base/key-range.ts';
 import type { AdminCommand } from '../../codec/command.ts';
-import { type CaptureWish, unionOf } from '../../meta/capture.ts';
-import { HISTORY_BLOCK_LEVEL, MAINTENANCE_LEVEL } from '../../meta/feature-level.ts';
+import { type CaptureWish, isPartial, unionOf } from '../../meta/capture.ts';
+import { HISTORY_BLOCK_LEVEL, MAINTENANCE_LEVEL, RECORDED_RANGES_LEVEL } from '../../meta/feature-level.ts';
 import { tsMs } from '../../meta/timestamp.ts';
 import type { Region } from '../../meta/region.ts';
 import { answerAdmin, checkAdmin, proposeAdmin } from '../admin-proposal.ts';
 import type { AdminRequest } from '../messages.ts';
 import { adminRefused } from '../refusal.ts';
 import type { Replica } from '../replica.ts';
+import { coverageOf, records } from './boundary.ts';
+import { withShortBounds } from './coverage.ts';
 import { wishOfStreams } from './due.ts';
 import { carryListing } from './listing.ts';
 import type { ToldOrders } from './outdated.ts';
@@ -37,13 +40,27 @@ import { proposeUpkeep } from './propose.ts';
  */
 const WORTH_RENEWING = 0.25;
 
-const setCapture = ({ ctx }: Replica, wish: CaptureWish): AdminCommand => ({
-  type: 'set-capture',
-  wish: ctx.cluster.featureLevel >= HISTORY_BLOCK_LEVEL ? { ...wish, usesBlocks: true } : wish,
-});
+/** A region that has this many ranges records all of its keys instead of adding another. */
+const RANGES_MAX = 16_384;
 
-/** Sees to it that the region is recorded at least as wished. */
-export function ensureCapture(replica: Replica, request: AdminRequest, wish: CaptureWish): void {
+function setCapture({ ctx, region }: Replica, wish: CaptureWish, range: KeyRange): AdminCommand {
+  const { featureLevel } = ctx.cluster;
+  const hasRanges = featureLevel >= RECORDED_RANGES_LEVEL || isPartial(region.capture);
+  const added = (coverageOf(ctx, region)?.ranges ?? 0) < RANGES_MAX ? withShortBounds(range) : FULL_RANGE;
+  return {
+    type: 'set-capture',
+    wish: featureLevel >= HISTORY_BLOCK_LEVEL ? { ...wish, usesBlocks: true } : wish,
+    ...(hasRanges && !records(ctx, region, range) && { range: added }),
+  };
+}
+
+/** Makes sure that the region records the range at least as wished. */
+export function ensureCapture(
+  replica: Replica,
+  request: AdminRequest,
+  wish: CaptureWish,
+  range: KeyRange = FULL_RANGE,
+): void {
   const { ctx, region, regionId } = replica;
   const refusal =
     ctx.cluster.featureLevel < MAINTENANCE_LEVEL
@@ -60,11 +77,12 @@ export function ensureCapture(replica: Replica, request: AdminRequest, wish: Cap
   const wanted = capture === undefined ? wish : unionOf(capture, wish);
   const nowMs = ctx.cluster.nowMs() ?? 0;
   const quietMs = nowMs - tsMs(replica.storage.applyState.maxTs);
-  if (capture !== undefined && quietMs < WORTH_RENEWING * capture.retentionMs && serves(capture, wanted, nowMs)) {
+  const isRecent = capture !== undefined && quietMs < WORTH_RENEWING * capture.retentionMs;
+  if (isRecent && serves(capture, wanted, nowMs) && records(ctx, region, range)) {
     request.respond({ type: 'ok', regions: [region] });
     return;
   }
-  const proposal = proposeAdmin(replica, setCapture(replica, wanted), (outcome) =>
+  const proposal = proposeAdmin(replica, setCapture(replica, wanted, range), (outcome) =>
     answerAdmin(request, outcome, 'the recording'),
   );
   if (proposal.type === 'refused') {
@@ -73,9 +91,9 @@ export function ensureCapture(replica: Replica, request: AdminRequest, wish: Cap
 }
 
 export function captureForStreams(replica: Replica, orders: ToldOrders): void {
-  const wish = wishOfStreams(replica.region, orders);
-  if (wish !== undefined) {
-    proposeUpkeep(replica, setCapture(replica, wish));
+  const lacking = wishOfStreams(replica, orders);
+  if (lacking !== undefined) {
+    proposeUpkeep(replica, setCapture(replica, lacking.wish, lacking.range));
   }
 }
 

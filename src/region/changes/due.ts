@@ -1,7 +1,8 @@
 /** When a leader has something to do about the history of its region. */
+import type { KeyRange } from '../../base/key-range.ts';
 import { type Capture, type CaptureWish, STREAM_GRACE_MS } from '../../meta/capture.ts';
-import type { Region } from '../../meta/region.ts';
 import type { Replica } from '../replica.ts';
+import { records } from './boundary.ts';
 import { isListed } from './listing.ts';
 import { crowdedCutMs, isUnwanted, keepsMsOf, streamsOver, type ToldOrders } from './outdated.ts';
 import { historyOf } from './state.ts';
@@ -11,14 +12,19 @@ const LOOK_MS = 30_000;
 const LOOKS_PER_RETENTION_MIN = 4;
 const LOOKS_PER_RETENTION_MAX = 100;
 
-/** What the streams over the region need and do not get yet. */
-export function wishOfStreams({ range, capture }: Region, orders: ToldOrders): CaptureWish | undefined {
-  const streams = streamsOver(orders, range);
+/** Returns what one of the streams over the region needs and does not get yet. */
+export function wishOfStreams(
+  { ctx, region }: Replica,
+  orders: ToldOrders,
+): { readonly wish: CaptureWish; readonly range: KeyRange } | undefined {
+  const streams = streamsOver(orders, region.range);
+  const lacking = streams.find(
+    ({ range, keepsPrevious }) =>
+      (keepsPrevious && region.capture?.keepsPrevious !== true) || !records(ctx, region, range),
+  );
   const keepsPrevious = streams.some((stream) => stream.keepsPrevious);
-  const isLacking = streams.length > 0 && (capture === undefined || (keepsPrevious && !capture.keepsPrevious));
-  return isLacking
-    ? { keepsPrevious, retentionMs: STREAM_GRACE_MS, untilMs: orders.atMs + STREAM_GRACE_MS }
-    : undefined;
+  const wish = { keepsPrevious, retentionMs: STREAM_GRACE_MS, untilMs: orders.atMs + STREAM_GRACE_MS };
+  return lacking && { wish, range: lacking.range };
 }
 
 export function isLookDue(replica: Replica, orders: ToldOrders, capture: Capture): boolean {
@@ -40,5 +46,5 @@ export function hasHistoryWork(replica: Replica): boolean {
     return false;
   }
   const isDue = region.capture !== undefined && (!isListed(replica) || isLookDue(replica, orders, region.capture));
-  return isDue || wishOfStreams(region, orders) !== undefined;
+  return isDue || wishOfStreams(replica, orders) !== undefined;
 }

@@ -1,30 +1,41 @@
 /** Executes SetCapture and DropHistory. */
+import { FULL_RANGE, rangesEqual } from '../../base/key-range.ts';
 import type { AdminCommand, PartName } from '../../codec/command.ts';
 import { tsRest } from '../../codec/change-record.ts';
 import { historyKey } from '../../engine/keyspace.ts';
 import { nextCommitTs } from '../../meta/timestamp.ts';
-import { unionOf } from '../../meta/capture.ts';
+import { isPartial, unionOf } from '../../meta/capture.ts';
 import type { Region } from '../../meta/region.ts';
 import { type AdminExecution, type AdminInput, applied, committed, putNormal } from '../apply/admin-execution.ts';
-import { openPart, putOpening } from './boundary.ts';
+import { openPart, putOpening, putRanges } from './boundary.ts';
 import { forgottenUpTo, isSamePart, readOpening } from './parts.ts';
 
 /** Begins to record, or records in another way. */
 export function execSetCapture(
   input: AdminInput,
-  { wish }: Extract<AdminCommand, { type: 'set-capture' }>,
+  { wish, range }: Extract<AdminCommand, { type: 'set-capture' }>,
 ): AdminExecution {
   const { region: before, batch, applyState, stamp } = input;
   const commitTs = nextCommitTs(applyState.maxTs, stamp?.nowMs);
   const { capture } = before;
+  const addsRange =
+    range !== undefined && (capture === undefined ? !rangesEqual(range, FULL_RANGE) : isPartial(capture));
+  const rangeRecords = addsRange ? (capture?.rangeRecords ?? 0) + 1 : capture?.rangeRecords;
   // Two who ask at once know nothing of each other: both get what they want.
   const region: Region = {
     ...before,
-    capture: { ...(capture === undefined ? wish : unionOf(capture, wish)), openTs: capture?.openTs ?? commitTs },
+    capture: {
+      ...(capture === undefined ? wish : unionOf(capture, wish)),
+      openTs: capture?.openTs ?? commitTs,
+      ...(rangeRecords !== undefined && { rangeRecords }),
+    },
   };
   putNormal(batch, region);
   if (capture === undefined) {
     putOpening(batch, region, []);
+  }
+  if (addsRange) {
+    putRanges(batch, region, { sinceTs: capture === undefined ? 0n : commitTs, ranges: [range] });
   }
   return applied(input, { ...committed(input, commitTs), region, result: { type: 'set-capture', region } });
 }

@@ -15,8 +15,9 @@ import type { PartName } from '../../codec/command.ts';
 import { historyKey, historyRange, partsOfHistoryKey } from '../../engine/keyspace.ts';
 import type { Engine, EngineSnapshot } from '../../env/engine.ts';
 import type { HistoryPart } from '../../meta/capture.ts';
-import type { KeyRange } from '../../base/key-range.ts';
+import { intersectRanges, type KeyRange } from '../../base/key-range.ts';
 import { laterTs } from '../../meta/timestamp.ts';
+import type { Coverages } from './coverage.ts';
 
 export interface KeptPart extends HistoryPart {
   readonly parents: readonly HistoryPart[];
@@ -39,6 +40,23 @@ export function readOpening(engine: Engine, { start, openTs }: PartName): Openin
 export function forgottenUpTo(engine: Engine, { start, openTs }: PartName): bigint | undefined {
   const bytes = engine.getSync(historyKey(start, openTs, tsRest(1n)));
   return bytes === undefined ? undefined : readRest(bytes).ts;
+}
+
+/**
+ * Returns the timestamp after which the part has recorded all changes of a range, or 0 if it did so from its opening. For
+ * keys that it never recorded, this is its end. It is undefined if the part is still open and does not record them.
+ */
+export function recordedSince(
+  engine: Engine,
+  coverages: Coverages,
+  part: PartName & KeyRange,
+  range: KeyRange,
+): bigint | undefined {
+  const keys = intersectRanges(part, range);
+  const sinceTs = keys === undefined ? 0n : coverages.of(engine, part).sinceTs(keys);
+  const closing =
+    sinceTs === undefined ? engine.getSync(historyKey(part.start, part.openTs, tsRest(LAST_TS))) : undefined;
+  return closing === undefined ? sinceTs : decodeClosing(closing).endTs;
 }
 
 /** Bytes of all changes ever recorded in the part. */

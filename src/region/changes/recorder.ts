@@ -1,4 +1,5 @@
 /** Notes what an entry changes while it is executed. Every replica comes to the same records. */
+import { assert } from '../../base/assert.ts';
 import type { KeyRange } from '../../base/key-range.ts';
 import { NO_ITEMS } from '../../base/short-list.ts';
 import { KIB } from '../../base/units.ts';
@@ -21,6 +22,8 @@ import { tsMs } from '../../meta/timestamp.ts';
 import type { StoreContext } from '../context.ts';
 import type { WriteBuffer, WriteTarget } from '../write/buffer.ts';
 import { executeWrite, type WriteResult } from '../write/execute.ts';
+import { coverageOf } from './boundary.ts';
+import type { Coverage } from './coverage.ts';
 import type { ExpiryQueue } from './expiry-queue.ts';
 import { recordedBytes } from './parts.ts';
 
@@ -50,7 +53,7 @@ export function executeObserved(
   if (capture === undefined) {
     return executeWrite(command, target, maxTs);
   }
-  const recorder = new Recorder(target, capture, ctx.meta.expiries);
+  const recorder = new Recorder(target, capture, (recording as Recording).coverageOf(region), ctx.meta.expiries);
   const result = executeWrite(command, recorder, maxTs);
   (recording as Recording).add(region.range.start, capture, recorder.changes, writes);
   return result;
@@ -64,6 +67,7 @@ export class Recording {
   /** The part of the history for which the expiry queue was told to scan the region. */
   #scannedOpenTs: bigint | undefined;
   #unpublished: FoundChange[] | undefined;
+  #covered: { readonly region: Region; readonly coverage: Coverage } | undefined;
 
   constructor(ctx: StoreContext) {
     this.#ctx = ctx;
@@ -75,6 +79,18 @@ export class Recording {
       this.#scannedOpenTs = region.capture.openTs;
       this.#ctx.meta.expiries.scan(region);
     }
+  }
+
+  /** Every command that adds a range also replaces the descriptor, which must be that of a recorded region. */
+  coverageOf(region: Region): Coverage {
+    if (this.#covered?.region !== region) {
+      const coverage = coverageOf(this.#ctx, region);
+      assert(coverage?.records === (region.capture?.rangeRecords ?? 0), 'recorded ranges are missing', {
+        region: region.id,
+      });
+      this.#covered = { region, coverage };
+    }
+    return this.#covered.coverage;
   }
 
   /** Adds the changes of one entry to the open part of the history. */
@@ -115,18 +131,20 @@ export class Recording {
   }
 }
 
-/** Collects the changes of one entry. */
+/** Collects the changes of one entry to the recorded keys. */
 class Recorder implements WriteTarget {
   readonly changes: FoundChange[] = [];
   readonly #buffer: WriteTarget;
   readonly #capture: Capture;
+  readonly #coverage: Coverage;
   readonly #expiries: ExpiryQueue;
   #commitTs = 0n;
   #number = 0;
 
-  constructor(buffer: WriteTarget, capture: Capture, expiries: ExpiryQueue) {
+  constructor(buffer: WriteTarget, capture: Capture, coverage: Coverage, expiries: ExpiryQueue) {
     this.#buffer = buffer;
     this.#capture = capture;
+    this.#coverage = coverage;
     this.#expiries = expiries;
   }
 
@@ -143,12 +161,20 @@ class Recorder implements WriteTarget {
 
   put(key: Uint8Array, stored: Uint8Array): void {
     const { value, expireAtMs } = valueOf(stored);
+    const isRecorded = this.#coverage.includes(key);
+    // The expiry queue takes every value with a TTL, because its key may be watched by the time it expires.
+    if (!isRecorded && expireAtMs === 0) {
+      this.#buffer.put(key, stored);
+      return;
+    }
     const found = this.#buffer.read(key);
     const before = found === undefined ? undefined : valueOf(found);
     const existed = before !== undefined && !isExpired(before.expireAtMs, tsMs(this.#commitTs));
     const previous = existed && this.#capture.keepsPrevious ? before.value : undefined;
     this.#buffer.put(key, stored);
-    this.#note({ type: 'put', key, value, expireAtMs, previous, existed });
+    if (isRecorded) {
+      this.#note({ type: 'put', key, value, expireAtMs, previous, existed });
+    }
     this.#forgetExpiry(key, found);
     if (expireAtMs !== 0) {
       this.#expiries.add({ key, expireAtMs });
@@ -156,7 +182,7 @@ class Recorder implements WriteTarget {
   }
 
   delete(key: Uint8Array, hasExpired: boolean = false): void {
-    const before = this.#buffer.read(key);
+    const before = this.#coverage.includes(key) ? this.#buffer.read(key) : undefined;
     const previous = before !== undefined && this.#capture.keepsPrevious ? valueOf(before).value : undefined;
     this.#buffer.delete(key);
     this.#forgetExpiry(key, before);

@@ -99,7 +99,7 @@ export function execCommitMerge(
   // was before: whoever asks later what became of the source compares epochs with that.
   const commitTs = nextCommitTs(laterTs(input.applyState.maxTs, sourceMaxTs), input.stamp?.nowMs);
   handFenceOn(input, source, target);
-  const region = mergeHistory(batch, target, source, extended.region, commitTs);
+  const region = mergeHistory(input, target, source, extended.region, commitTs);
   putNormal(batch, region);
   for (const before of [target, source, beforePrepare(source)]) {
     putRedirect(batch, before, target.id);

@@ -8,6 +8,7 @@ import type { AdminCommand } from '../../codec/command.ts';
 import { decodeRaftLocalState, encodeApplyState } from '../../codec/raft-records.ts';
 import type { RaftLocalState } from '../../codec/store-record.ts';
 import { applyStateKey, raftStateKey } from '../../engine/keyspace.ts';
+import { isPartial } from '../../meta/capture.ts';
 import { nextCommitTs } from '../../meta/timestamp.ts';
 import type { Region } from '../../meta/region.ts';
 import {
@@ -93,10 +94,14 @@ export function execSplit(input: AdminInput, command: Extract<AdminCommand, { ty
   if (split.type === 'refused') {
     return refusedBy(split.refusal);
   }
+  // The children inherit the recorded ranges, which are read from the engine.
+  if (isPartial(input.region.capture) && !input.isFlushed) {
+    return { type: 'flush-first' };
+  }
   const sketched = split.regions.filter((region) => region.id !== input.region.id);
   const skipped = claimChildren(ctx, input.region, input.peerId, sketched);
   const commitTs = nextCommitTs(input.applyState.maxTs, input.stamp?.nowMs);
-  const regions = splitHistory(batch, input.region, split.regions, commitTs, ({ id }) => !skipped.has(id));
+  const regions = splitHistory(input, input.region, split.regions, commitTs, ({ id }) => !skipped.has(id));
   const derived = regions.at(-1) as Region;
   const children = regions.slice(0, -1);
   // One batch: a crash before it repeats the whole command, one after it finds all parts.

@@ -1,5 +1,4 @@
 /** One long poll for the changes of a part: it answers with the next page, and waits while the range has none. */
-import { EMPTY_BYTES } from '../../base/bytes.ts';
 import type { RegionId } from '../../base/ids.ts';
 import { intersectRanges, type KeyRange } from '../../base/key-range.ts';
 import type { ChangePosition } from '../../codec/change-record.ts';
@@ -10,8 +9,9 @@ import { NotNowError } from '../../kv/stored-value.ts';
 import type { Region } from '../../meta/region.ts';
 import { earlierTs } from '../../meta/timestamp.ts';
 import { openPart } from '../../region/changes/boundary.ts';
+import type { Coverages } from '../../region/changes/coverage.ts';
 import type { EndWait, Interest, Wake, Wakeup } from '../../region/changes/feeds.ts';
-import { isSamePart } from '../../region/changes/parts.ts';
+import { isSamePart, readOpening, recordedSince } from '../../region/changes/parts.ts';
 import {
   type HistoryPage,
   type HistoryTail,
@@ -23,7 +23,7 @@ import {
 } from '../../region/changes/read.ts';
 import type { Summaries } from '../../region/changes/summaries.ts';
 import { newBulkLimiter } from './bulk-reads.ts';
-import { busyReply, NO_PAGE, replyOf } from './changes-wire.ts';
+import { busyReply, NO_PAGE, rangeOf, replyOf } from './changes-wire.ts';
 import type { CallInfo, Fail, KvOptions, Respond, WireAccess } from './wire-access.ts';
 
 /** The longest time that an answer waits for a change. */
@@ -35,6 +35,7 @@ const CATCHING_UP_MAX = 64;
 const BEFORE_WRITER_MAX = 4;
 
 export interface ChangesBackend {
+  readonly coverages: Coverages;
   readonly summaries: Pick<Summaries, 'unchangedThrough'>;
   /** See {@link HistoryTail}; undefined while the region has no applier here, or is fenced. */
   historyTail(region: RegionId): HistoryTail | undefined;
@@ -63,7 +64,7 @@ export class ChangeReads {
     const { clock, history } = this.#options;
     const { context, startKey: start } = request;
     const part = { start, openTs: BigInt(request.openTs) };
-    const range = { start: request.range?.startKey ?? EMPTY_BYTES, end: request.range?.endKey ?? EMPTY_BYTES };
+    const range = rangeOf(request.range);
     const waitMs = Math.min(request.waitMs, WAIT_MS_MAX);
     let after: ChangePosition = { ts: BigInt(request.afterTs), number: request.afterNumber };
     let isDue = waitMs === 0;
@@ -155,8 +156,19 @@ export class ChangeReads {
     return earlierTs(throughTs ?? 0n, tail.newestTs);
   }
 
+  /** Whether the part has recorded the range since the position. A part that is not here is left to the read itself. */
+  #isRecorded(part: PartName, after: ChangePosition, range: KeyRange): boolean {
+    const { engine, history } = this.#options;
+    const end = readOpening(engine, part)?.end;
+    const sinceTs = end === undefined ? 0n : recordedSince(engine, history.coverages, { ...part, end }, range);
+    return sinceTs !== undefined && after.ts >= sinceTs;
+  }
+
   async #page(tail: HistoryTail, part: PartName, after: ChangePosition, range: KeyRange): Promise<HistoryPage> {
     const { clock, engine } = this.#options;
+    if (!this.#isRecorded(part, after, range)) {
+      return { type: 'forgotten', upToTs: undefined };
+    }
     const recent = readRecent(engine, tail, part, after, range);
     if (recent !== undefined) {
       return recent;

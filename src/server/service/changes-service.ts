@@ -1,6 +1,6 @@
 /** braid.changes.v1.Changes of a store: whoever watches a range asks for its history part by part. */
-import { EMPTY_BYTES } from '../../base/bytes.ts';
-import { intersectRanges } from '../../base/key-range.ts';
+import { copyBytes, EMPTY_BYTES } from '../../base/bytes.ts';
+import { intersectRanges, type KeyRange } from '../../base/key-range.ts';
 import { toWireRegionError } from '../../codec/error-wire.ts';
 import type {
   CaptureReply,
@@ -12,15 +12,15 @@ import type {
 } from '../../gen/braid/changes/v1/changes.ts';
 import { laterTs, tsMs } from '../../meta/timestamp.ts';
 import type { Region } from '../../meta/region.ts';
-import { keptBytes, listParts } from '../../region/changes/parts.ts';
-import { openPart } from '../../region/changes/boundary.ts';
+import { keptBytes, listParts, recordedSince } from '../../region/changes/parts.ts';
+import { openPart, records } from '../../region/changes/boundary.ts';
 import type { AdminOutcome } from '../../region/messages.ts';
 import { RpcError, RpcStatus, type ServerCall } from '../../env/net.ts';
 import { denialOf } from '../../rpc/roles.ts';
 import type { ServiceBuilder } from '../../rpc/service-builder.ts';
 import { changesMethods } from '../../rpc/services/changes.ts';
 import { ChangeReads, type ChangesBackend } from './changes-read.ts';
-import { partToWire } from './changes-wire.ts';
+import { partToWire, rangeOf } from './changes-wire.ts';
 import { addMeasuredCall } from './measured-call.ts';
 import { ReadStreams } from './read-streams.ts';
 import { type CallInfo, type Fail, type KvOptions, WireAccess, type Respond } from './wire-access.ts';
@@ -92,7 +92,7 @@ export class ChangesService {
 
   #capture(request: CaptureRequest, call: CallInfo, respond: Respond<CaptureReply>): void {
     const { context, keepPrevious, retentionMs, forMs } = request;
-    const { cluster, backend, history } = this.#options;
+    const { cluster, backend, engine, history } = this.#options;
     const fail: Fail = (regionError, error) => respond({ regionError, error, ts: '0' });
     if (this.#access.refuse(context, '', fail)) {
       return;
@@ -105,10 +105,12 @@ export class ChangesService {
     }
     const header = headerOf(context ?? NO_CONTEXT, call.nowMs, call.timeoutMs);
     const untilMs = forMs === 0 ? 0 : Math.floor(nowMs as number) + forMs;
+    const { start, end } = rangeOf(request.range);
+    const range = { start: copyBytes(start), end: copyBytes(end) };
     backend.admin({
       regionId: header.regionId,
       epoch: header.epoch,
-      body: { type: 'capture', wish: { keepsPrevious: keepPrevious, retentionMs, untilMs } },
+      body: { type: 'capture', wish: { keepsPrevious: keepPrevious, retentionMs, untilMs }, range },
       respond: (outcome) => {
         if (outcome.type !== 'ok') {
           refuseAdmin(outcome, fail);
@@ -118,7 +120,7 @@ export class ChangesService {
         this.#access.read(context, call, { keys: [], isHistory: true }, fail, (region) => {
           const part = openPart(region);
           const tail = history.historyTail(region.id);
-          if (part === undefined || tail === undefined) {
+          if (part === undefined || tail === undefined || !records({ engine, meta: history }, region, range)) {
             this.#access.refuseForNow(`region ${region.id} is not recording its changes yet`, fail);
             return;
           }
@@ -129,7 +131,8 @@ export class ChangesService {
   }
 
   #checkUnchanged(request: CheckUnchangedRequest, call: CallInfo, respond: Respond<CheckUnchangedReply>): void {
-    const { context, range: { startKey: start = EMPTY_BYTES, endKey: end = EMPTY_BYTES } = {} } = request;
+    const { context } = request;
+    const { start, end } = rangeOf(request.range);
     const { history } = this.#options;
     const fail: Fail = (regionError, error) => respond({ regionError, error, isUnchanged: false, endKey: EMPTY_BYTES });
     if (this.#access.refuse(context, '', fail)) {
@@ -148,28 +151,34 @@ export class ChangesService {
     });
   }
 
-  #listParts({ context }: ListPartsRequest, call: CallInfo, respond: Respond<ListPartsReply>): void {
+  #listParts({ context, range }: ListPartsRequest, call: CallInfo, respond: Respond<ListPartsReply>): void {
     const fail: Fail = (regionError, error) =>
       respond({ regionError, error, parts: [], endKey: EMPTY_BYTES, lagMs: 0 });
     if (this.#access.refuse(context, '', fail)) {
       return;
     }
     this.#access.read(context, call, { keys: [], isHistory: true }, fail, (region: Region) => {
-      this.#partsOf(region).then(respond, (failure: unknown) => fail(this.#access.readFailure(failure), ''));
+      this.#partsOf(region, rangeOf(range)).then(respond, (failure: unknown) =>
+        fail(this.#access.readFailure(failure), ''),
+      );
     });
   }
 
-  async #partsOf({ id, range }: Region): Promise<ListPartsReply> {
+  async #partsOf({ id, range }: Region, wanted: KeyRange): Promise<ListPartsReply> {
     const { engine, history, cluster } = this.#options;
     const watermarkTs = laterTs(history.historyTail(id)?.newestTs ?? 0n, history.quietThroughTs(id));
     const lagMs = Math.max(0, (cluster.nowMs() ?? 0) - tsMs(watermarkTs));
     const parts: ListPartsReply['parts'][number][] = [];
     for (const part of await listParts(engine, range)) {
+      const sinceTs = recordedSince(engine, history.coverages, part, wanted);
+      if (sinceTs === undefined) {
+        continue;
+      }
       parts.push({
         part: partToWire(part),
         parents: part.parents.map(partToWire),
         endTs: String(part.endTs ?? 0n),
-        forgottenTs: String(part.forgottenTs ?? 0n),
+        forgottenTs: String(laterTs(part.forgottenTs ?? 0n, sinceTs)),
         bytes: await keptBytes(engine, part),
       });
     }

@@ -1,11 +1,13 @@
 /** Pages of the history as they travel. */
 import { EMPTY_BYTES } from '../../base/bytes.ts';
+import { FULL_RANGE, type KeyRange } from '../../base/key-range.ts';
 import type { Change, FoundChange } from '../../codec/change-record.ts';
 import { toWireRegionError } from '../../codec/error-wire.ts';
 import {
   Change_Type,
   type Change as WireChange,
   type Part as WirePart,
+  type Range as WireRange,
   type ReadReply,
 } from '../../gen/braid/changes/v1/changes.ts';
 import type { HistoryPart } from '../../meta/capture.ts';
@@ -18,6 +20,9 @@ export const busyReply = (reason: string): ReadReply => ({
   ...NO_PAGE,
   regionError: toWireRegionError({ type: 'server-is-busy', reason, backoffMs: 0 }),
 });
+
+export const rangeOf = (range: WireRange | undefined): KeyRange =>
+  range === undefined ? FULL_RANGE : { start: range.startKey, end: range.endKey };
 
 export const partToWire = ({ start, end, openTs, regionId }: HistoryPart): WirePart => ({
   regionId,

@@ -1,8 +1,8 @@
 /** H2: at rest all replicas of a region hold the same history. I9: and none lies outside the regions of its store. */
-import { compareBytes, fromUtf8 } from '../../../src/base/bytes.ts';
+import { compareBytes, equalBytes, fromUtf8 } from '../../../src/base/bytes.ts';
 import type { KeyRange } from '../../../src/base/key-range.ts';
 import { decodeBlock } from '../../../src/codec/change-block.ts';
-import { changeRest, readRest } from '../../../src/codec/change-record.ts';
+import { changeRest, readRest, tsRest } from '../../../src/codec/change-record.ts';
 import { historyKey, historyRange, partsOfHistoryKey } from '../../../src/engine/keyspace.ts';
 import type { DiskView } from './durable.ts';
 import { type ObservedMachine, type Tally, textOf, violated } from './observed.ts';
@@ -36,7 +36,7 @@ function historyOn(view: DiskView, range: KeyRange): readonly string[] {
     const name = `${textOf(from)}/${openTs}`;
     if (ts === OPENING) {
       [part, forgottenTs] = [name, 0n];
-    } else if (part === name && ts === MARK) {
+    } else if (part === name && equalBytes(rest, tsRest(MARK))) {
       forgottenTs = readRest(value).ts;
       // A position within this commit is not told of a gap.
       if (!holdsFirstChange(view, historyKey(from, openTs, changeRest(forgottenTs, 0)), forgottenTs)) {

@@ -1,6 +1,7 @@
 /** Somebody wants the changes of a region recorded, whether or not anybody watches it. */
+import { utf8 } from '../../../src/base/bytes.ts';
 import { WALL_START_MS } from '../sim-clock.ts';
-import type { NemesisAction } from '../case.ts';
+import { keyName, type NemesisAction } from '../case.ts';
 import { pick, type NemesisHost } from './host.ts';
 
 /** False if the action is of another kind. */
@@ -10,7 +11,11 @@ export function actCapture(host: NemesisHost, { kind, a, b }: NemesisAction): bo
   if (kind === 'capture' && region !== undefined && history !== undefined) {
     const { retentionMs, forMs } = history;
     const untilMs = forMs === 0 ? 0 : Math.floor(WALL_START_MS + host.cluster.scheduler.nowMs) + forMs;
-    host.fire(region.id, { type: 'capture', wish: { keepsPrevious: b % 4 === 0, retentionMs, untilMs } }, 'capture');
+    const wish = { keepsPrevious: b % 4 === 0, retentionMs, untilMs };
+    // Most requests are for a few keys, because a region that records all of them never returns to ranges.
+    const first = b % host.config.keys;
+    const range = { start: utf8(keyName(first)), end: utf8(keyName(first + 1 + (a % 3))) };
+    host.fire(region.id, { type: 'capture', wish, ...(b % 5 !== 0 && { range }) }, 'capture');
   }
   return kind === 'capture';
 }

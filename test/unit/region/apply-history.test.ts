@@ -249,3 +249,39 @@ describe('of 10 kB written at each of 100, 200 … 1000 ms', () => {
     expect([calm.cutMs, rushed.cutMs]).toEqual([0, 701]);
   });
 });
+
+test('a range is recorded from the entry that adds it, also within one batch, and other keys are not', async () => {
+  const s = await store();
+  const add = (index: number, nowMs: number, start: string, end: string) =>
+    adminEntry(
+      index,
+      EPOCH,
+      { type: 'set-capture', wish: CAPTURE, range: { start: utf8(start), end: utf8(end) } },
+      6,
+      nowMs,
+    );
+  const write = (index: number, nowMs: number) =>
+    stampedEntry(
+      index,
+      EPOCH,
+      nowMs,
+      ['c', 'e', 'g'].map((key) => put(key, String(nowMs))),
+    );
+  s.apply(1, [
+    add(6, 50, 'c', 'd'),
+    write(7, 60),
+    add(8, 70, 'g', 'h'),
+    write(9, 80),
+    stampedEntry(10, EPOCH, 90, [del('e'), del('g')]),
+  ]);
+  await s.run();
+  expect(await changesBehind(s, tsAt(50))).toMatchObject([
+    { key: utf8('c'), value: utf8('60') },
+    { key: utf8('c'), value: utf8('80') },
+    { key: utf8('g'), value: utf8('80'), previous: utf8('60') },
+    { key: utf8('g'), type: 'delete' },
+  ]);
+  const coverage = s.meta.coverages.of(s.engine, partAt(50));
+  const since = (start: string, end: string) => coverage.sinceTs({ start: utf8(start), end: utf8(end) });
+  expect([since('c', 'd'), since('g', 'gg'), since('c', 'h')]).toEqual([0n, tsAt(70), undefined]);
+});

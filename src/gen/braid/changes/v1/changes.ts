@@ -30,6 +30,8 @@ export interface CaptureRequest {
   retentionMs: number;
   /** The recording ends after so long unless it is asked for again; 0 for never. */
   forMs: number;
+  /** Only these keys need to be recorded. The default is all keys. Stores before 0.7.0 ignore it. */
+  range?: Range | undefined;
 }
 
 export interface CaptureReply {
@@ -153,7 +155,14 @@ export interface Closing {
 }
 
 export interface ListPartsRequest {
-  context?: Context | undefined;
+  context?:
+    | Context
+    | undefined;
+  /**
+   * The keys that the caller wants to read. The default is all keys. Changes from before they were recorded count as
+   * forgotten, and an open part that does not record them is left out.
+   */
+  range?: Range | undefined;
 }
 
 export interface ListPartsReply {
@@ -200,7 +209,7 @@ export interface CheckUnchangedReply {
 }
 
 function createBaseCaptureRequest(): CaptureRequest {
-  return { context: undefined, keepPrevious: false, retentionMs: 0, forMs: 0 };
+  return { context: undefined, keepPrevious: false, retentionMs: 0, forMs: 0, range: undefined };
 }
 
 export const CaptureRequest: MessageFns<CaptureRequest> = {
@@ -216,6 +225,9 @@ export const CaptureRequest: MessageFns<CaptureRequest> = {
     }
     if (message.forMs !== 0) {
       writer.uint32(32).uint64(message.forMs);
+    }
+    if (message.range !== undefined) {
+      Range.encode(message.range, writer.uint32(42).fork()).join();
     }
     return writer;
   },
@@ -265,6 +277,14 @@ export const CaptureRequest: MessageFns<CaptureRequest> = {
             message.forMs = longToNumber(reader.uint64());
             continue;
           }
+          case 5: {
+            if (tag !== 42) {
+              break;
+            }
+
+            message.range = Range.decode(reader, reader.uint32());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -288,6 +308,7 @@ export const CaptureRequest: MessageFns<CaptureRequest> = {
     message.keepPrevious = object.keepPrevious ?? false;
     message.retentionMs = object.retentionMs ?? 0;
     message.forMs = object.forMs ?? 0;
+    message.range = (object.range !== undefined && object.range !== null) ? Range.fromPartial(object.range) : undefined;
     return message;
   },
 };
@@ -1301,13 +1322,16 @@ export const Closing: MessageFns<Closing> = {
 };
 
 function createBaseListPartsRequest(): ListPartsRequest {
-  return { context: undefined };
+  return { context: undefined, range: undefined };
 }
 
 export const ListPartsRequest: MessageFns<ListPartsRequest> = {
   encode(message: ListPartsRequest, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
     if (message.context !== undefined) {
       Context.encode(message.context, writer.uint32(10).fork()).join();
+    }
+    if (message.range !== undefined) {
+      Range.encode(message.range, writer.uint32(18).fork()).join();
     }
     return writer;
   },
@@ -1333,6 +1357,14 @@ export const ListPartsRequest: MessageFns<ListPartsRequest> = {
             message.context = Context.decode(reader, reader.uint32());
             continue;
           }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.range = Range.decode(reader, reader.uint32());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -1353,6 +1385,7 @@ export const ListPartsRequest: MessageFns<ListPartsRequest> = {
     message.context = (object.context !== undefined && object.context !== null)
       ? Context.fromPartial(object.context)
       : undefined;
+    message.range = (object.range !== undefined && object.range !== null) ? Range.fromPartial(object.range) : undefined;
     return message;
   },
 };

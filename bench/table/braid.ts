@@ -1,5 +1,6 @@
 /** The braid clusters of the table: on the stored main data set, on a disposable copy of it, or empty. */
 import { cpSync } from 'node:fs';
+import { basename, resolve } from 'node:path';
 import { BraidTarget } from '../../src/cli/bench/braid-target.ts';
 import type { AdminClient } from '../../src/client/admin/admin.ts';
 import type { Braid } from '../../src/client/kv/kv.ts';
@@ -65,10 +66,11 @@ export async function connectTo(address: string, stop: () => Promise<void>): Pro
   };
 }
 
-export async function openBraid({ set }: Context, directory: string, onStop?: () => void): Promise<Cluster> {
+export async function openBraid({ set, profiles }: Context, directory: string, onStop?: () => void): Promise<Cluster> {
   const isOfPd = (setting: string): boolean => setting.startsWith('placement.');
   const cluster = await startBraid({
     directory,
+    profiles: profiles && resolve(profiles, basename(directory)),
     pdSettings: set.filter(isOfPd),
     storeSettings: set.filter((setting) => !isOfPd(setting)),
   });

@@ -18,6 +18,7 @@ export interface TableFlags {
   readonly wait: number;
   readonly rate: number;
   readonly set: readonly string[];
+  readonly profiles?: string;
 }
 
 export interface Context extends TableFlags {

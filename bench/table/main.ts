@@ -105,6 +105,7 @@ for (const option of [
   new Option('--set <section.key=value>', 'a setting of stores or PD, except in "braid dev"; may be repeated')
     .default([], 'none')
     .argParser((setting: string, earlier: readonly string[]) => [...earlier, setting]),
+  new Option('--profiles <directory>', 'save a CPU profile of each braid process, which slows it down a little'),
   new Option('--check', 'exit with 5 if a goal is missed'),
 ]) {
   program.addOption(option);

@@ -1,8 +1,10 @@
 /**
  * What idle watchers cost the writers of their region. Three clusters run side by side: without a watcher, with one, and with
  * many watchers of disjoint prefixes. They take the same puts in short alternating rounds, because the speed of a machine drifts.
+ * Two equal clusters differ by several per cent, so the whole run is repeated with new ones.
  */
 import { join } from 'node:path';
+import { median } from '../src/cli/bench/report.ts';
 import type { Braid } from '../src/client/kv/kv.ts';
 import { prefix } from '../src/client/kv/ranges.ts';
 import { connect } from '../src/client/real.ts';
@@ -18,12 +20,9 @@ export interface WatchCost {
   readonly clients: number;
   readonly watchers: number;
   readonly putsPerSecond: number;
-  /** The median over the rounds of the rate divided by the rate without a watcher, and by the rate with one. */
-  readonly toNone: number;
-  readonly toOne: number;
+  /** For each run: the median over its rounds of the rate divided by the rate without a watcher. */
+  readonly ratios: readonly number[];
 }
-
-const median = (values: readonly number[]): number => values.toSorted((a, b) => a - b)[values.length >> 1] as number;
 
 async function startWatchers(db: Braid, count: number): Promise<void> {
   for (let first = 0; first < count; first += STARTED_TOGETHER) {
@@ -47,11 +46,11 @@ async function putsPerSecond(db: Braid, clients: number): Promise<number> {
   return (1_000 * puts) / (performance.now() - startMs);
 }
 
-export async function measureWatchCost(directory: string, many: number, rounds: number): Promise<WatchCost[]> {
+async function runOnce(directory: string, counts: readonly number[], rounds: number): Promise<WatchCost[]> {
   const stops: (() => Promise<void>)[] = [];
   try {
     const setups: { watchers: number; writer: Braid }[] = [];
-    for (const watchers of [0, 1, many]) {
+    for (const watchers of counts) {
       const cluster = await startBraid({ directory: join(directory, String(setups.length)) });
       stops.push(() => cluster.stop());
       const open = async (): Promise<Braid> => {
@@ -75,9 +74,9 @@ export async function measureWatchCost(directory: string, many: number, rounds: 
       }
       const measured = rates.slice(WARM_UP_ROUNDS);
       for (const [at, { watchers }] of setups.entries()) {
-        const ratioTo = (base: number): number => median(measured.map((row) => Number(row[at]) / Number(row[base])));
+        const ratio = median(measured.map((row) => Number(row[at]) / Number(row[counts.indexOf(0)])));
         const rate = median(measured.map((row) => Number(row[at])));
-        costs.push({ clients, watchers, putsPerSecond: rate, toNone: ratioTo(0), toOne: ratioTo(1) });
+        costs.push({ clients, watchers, putsPerSecond: rate, ratios: [ratio] });
       }
     }
     return costs;
@@ -86,4 +85,19 @@ export async function measureWatchCost(directory: string, many: number, rounds: 
       await stop();
     }
   }
+}
+
+export async function measureWatchCost(directory: string, many: number, rounds: number, repeats: number): Promise<WatchCost[]> {
+  const counts = [0, 1, many];
+  const runs: WatchCost[][] = [];
+  for (let run = 0; run < repeats; run++) {
+    // The clusters start in another order each time.
+    const order = counts.map((_, i) => counts[(i + run) % counts.length] as number);
+    runs.push(await runOnce(join(directory, String(run)), order, rounds));
+  }
+  return (runs[0] ?? []).map(({ clients, watchers }) => {
+    const same = runs.flat().filter((cost) => cost.clients === clients && cost.watchers === watchers);
+    const putsPerSecond = median(same.map((cost) => cost.putsPerSecond));
+    return { clients, watchers, putsPerSecond, ratios: same.flatMap(({ ratios }) => ratios) };
+  });
 }

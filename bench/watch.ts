@@ -12,6 +12,7 @@ import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { Command } from 'commander';
+import { median } from '../src/cli/bench/report.ts';
 import { prefix } from '../src/client/kv/ranges.ts';
 import { connect } from '../src/client/real.ts';
 import { Histogram } from '../src/cli/bench/histogram.ts';
@@ -36,6 +37,7 @@ interface Flags {
   readonly puts: string;
   readonly idleWatchers: string;
   readonly rounds: string;
+  readonly repeats: string;
 }
 
 interface Peer {
@@ -148,7 +150,8 @@ const flags = new Command()
     'watchers of disjoint prefixes whose cost to puts is measured; 0 skips this',
     '10000',
   )
-  .option('--rounds <count>', 'rounds of puts beside the idle watchers', '20')
+  .option('--rounds <count>', 'rounds of puts beside the idle watchers', '30')
+  .option('--repeats <count>', 'runs of those rounds, each with new clusters', '3')
   .parse()
   .opts<Flags>();
 
@@ -208,15 +211,15 @@ process.stdout.write(
 
 if (Number(flags.idleWatchers) > 0) {
   const costs = await inDirectory((directory) =>
-    measureWatchCost(directory, Number(flags.idleWatchers), Number(flags.rounds)),
+    measureWatchCost(directory, Number(flags.idleWatchers), Number(flags.rounds), Number(flags.repeats)),
   );
   const table = formatTable<WatchCost>(
     [
       { head: 'writing clients', cell: ({ clients }) => clients, align: 'right' },
       { head: 'idle watchers', cell: ({ watchers }) => watchers, align: 'right' },
       { head: 'puts/s', cell: ({ putsPerSecond }) => Math.round(putsPerSecond), align: 'right' },
-      { head: 'to no watcher', cell: ({ toNone }) => toNone.toFixed(2), align: 'right' },
-      { head: 'to one watcher', cell: ({ toOne }) => toOne.toFixed(2), align: 'right' },
+      { head: 'to no watcher', cell: ({ ratios }) => median(ratios).toFixed(2), align: 'right' },
+      { head: 'runs', cell: ({ ratios }) => ratios.map((ratio) => ratio.toFixed(2)).join(' ') },
     ],
     costs,
     true,

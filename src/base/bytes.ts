@@ -32,7 +32,6 @@ export function equalBytes(a: Uint8Array, b: Uint8Array): boolean {
   return a.length === b.length && compareBytes(a, b) === 0;
 }
 
-/** A copy that owns its memory. Use it for every byte string kept longer than the call that delivered it. */
 /** Returns one character for each byte. Such strings sort like their bytes. */
 export const toLatin1 = (bytes: Uint8Array): string =>
   Buffer.from(bytes.buffer, bytes.byteOffset, bytes.length).toString('latin1');
@@ -45,6 +44,7 @@ export function commonPrefixLength(a: Uint8Array, b: Uint8Array): number {
   return length;
 }
 
+/** A copy that owns its memory. Use it for every byte string kept longer than the call that delivered it. */
 export function copyBytes(bytes: Uint8Array): Uint8Array {
   return new Uint8Array(bytes);
 }

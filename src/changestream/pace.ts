@@ -37,7 +37,7 @@ export function waitMsOf({ waitMsMax }: Pace, parts: number, regionId: number): 
 }
 
 const WAIT_MS_PER_READ = 20;
-const SHARED_WAIT_MS_MAX = MINUTE_MS;
+const SHARED_WAIT_MS_MAX = 4 * MINUTE_MS;
 
 /** Thousands of idle watches in one client would keep it busy with empty pages, so each waits longer when there are many. */
 export const extendedWaitMs = (waitMs: number, waitingReads: number, random: number): number =>

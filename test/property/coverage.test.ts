@@ -1,8 +1,10 @@
 /** The recorded ranges of a part agree with a plain list of everything that was added. */
 import fc from 'fast-check';
 import { expect, test } from 'vitest';
+import { compareBytes } from '../../src/base/bytes.ts';
 import { isEmptyRange, rangeContains, rangeCovers } from '../../src/base/key-range.ts';
 import { decodeAddedRanges, encodeAddedRanges } from '../../src/codec/change-record.ts';
+import { Bounds } from '../../src/region/changes/bounds.ts';
 import { Coverage, withShortBounds } from '../../src/region/changes/coverage.ts';
 
 const LETTERS = [0, 1, 255];
@@ -41,6 +43,20 @@ test('short bounds contain the range', () => {
       const short = withShortBounds(one);
       expect(Math.max(short.start.length, short.end.length)).toBeLessThanOrEqual(128);
       expect(rangeCovers(short, one)).toBe(true);
+    }),
+  );
+});
+
+test('bounds count like a sorted array, also after replacements', () => {
+  const bytes = fc.array(fc.constantFrom(...LETTERS), { maxLength: 6 }).map((one) => Uint8Array.from(one));
+  fc.assert(
+    fc.property(fc.array(bytes, { maxLength: 60 }), fc.array(bytes), (added, keys) => {
+      const sorted = added.toSorted(compareBytes);
+      const bounds = new Bounds([...sorted.map(() => Uint8Array.of(7, 7, 7)), undefined]);
+      sorted.forEach((one, at) => bounds.replace(at, one));
+      for (const one of [...keys, ...added]) {
+        expect(bounds.countUpTo(one)).toBe(sorted.filter((bound) => compareBytes(bound, one) <= 0).length);
+      }
     }),
   );
 });

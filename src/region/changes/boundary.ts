@@ -17,7 +17,7 @@ import {
 } from '../../codec/change-record.ts';
 import { type Capture, type HistoryPart, isPartial, unionOf } from '../../meta/capture.ts';
 import type { Region } from '../../meta/region.ts';
-import { Coverage, type Coverages } from './coverage.ts';
+import type { Coverage, Coverages } from './coverage.ts';
 
 interface CoverageSource {
   readonly engine: Engine;
@@ -58,7 +58,7 @@ export function putRanges(batch: WriteBatch, { range, capture }: Region, added: 
 /** Returns undefined if the region is not recorded. The batches of its admin commands must be in the engine. */
 export const coverageOf = ({ engine, meta }: CoverageSource, region: Region): Coverage | undefined => {
   const part = openPart(region);
-  return part && (isPartial(region.capture) ? meta.coverages.of(engine, part) : new Coverage());
+  return part && meta.coverages.of(engine, part, region.capture?.rangeRecords ?? 0);
 };
 
 /** Whether the region records all of its keys that lie in a range. */

@@ -2,24 +2,20 @@
  * Which keys a part of the history records, and since when. Only the ranges that somebody has asked for are recorded, so
  * writes to other keys of the region cost almost nothing. Ranges are added but never removed, until the recording ends.
  */
-import { EMPTY_BYTES, prefixEnd, toLatin1 } from '../../base/bytes.ts';
-import { type KeyRange, rangesOverlap } from '../../base/key-range.ts';
+import { EMPTY_BYTES, equalBytes, prefixEnd, toLatin1 } from '../../base/bytes.ts';
+import { isBeforeEnd, type KeyRange, rangesOverlap } from '../../base/key-range.ts';
 import { type AddedRanges, decodeAddedRanges, rangesRest } from '../../codec/change-record.ts';
 import type { PartName } from '../../codec/command.ts';
 import { historyKey } from '../../engine/keyspace.ts';
 import type { Engine } from '../../env/engine.ts';
 import { laterTs } from '../../meta/timestamp.ts';
+import { Bounds } from './bounds.ts';
 
 /** A longer bound stands for all keys that begin with the same bytes. This limits the memory of a range. */
 const BOUND_BYTES_MAX = 128;
-/** It sorts after the text of every key. */
-const NO_END = '\u0100';
 /** A coverage with fewer records and ranges is read from the engine each time. */
 const CACHED_SIZE_MIN = 6;
 const CACHED_MAX = 256;
-
-const endText = (end: Uint8Array): string => (end.length === 0 ? NO_END : toLatin1(end));
-const bytesOf = (text: string): Uint8Array => (text === NO_END ? EMPTY_BYTES : Buffer.from(text, 'latin1'));
 
 /** Returns a range with short bounds that contains the given one. */
 export const withShortBounds = ({ start, end }: KeyRange): KeyRange => ({
@@ -30,8 +26,8 @@ export const withShortBounds = ({ start, end }: KeyRange): KeyRange => ({
 export class Coverage {
   /** The number of stored records that were added. A part without any records all of its keys. */
   records = 0;
-  /** The bounds divide the key space into spans. They are kept as text, which compares much faster than bytes. */
-  readonly #bounds: string[] = ['', NO_END];
+  /** The bounds divide the key space into spans. */
+  readonly #bounds: Bounds = new Bounds([EMPTY_BYTES, undefined]);
   /** For the span that begins at each bound: changes after this timestamp are recorded. */
   readonly #sinceTs: (bigint | undefined)[] = [undefined, undefined];
 
@@ -43,8 +39,8 @@ export class Coverage {
   add({ sinceTs, ranges }: AddedRanges): void {
     this.records++;
     for (const { start, end } of ranges) {
-      const first = this.#divideAt(toLatin1(start));
-      const last = this.#divideAt(endText(end));
+      const first = this.#divideAt(start);
+      const last = end.length === 0 ? this.#bounds.length - 1 : this.#divideAt(end);
       for (let at = first; at < last; at++) {
         this.#sinceTs[at] ??= sinceTs;
       }
@@ -52,7 +48,7 @@ export class Coverage {
   }
 
   includes(key: Uint8Array): boolean {
-    return this.records === 0 || this.#sinceTs[this.#spanOf(toLatin1(key))] !== undefined;
+    return this.records === 0 || this.#sinceTs[this.#spanOf(key)] !== undefined;
   }
 
   /** Returns the timestamp after which all changes of the range are recorded. It is undefined if some keys are not recorded. */
@@ -60,9 +56,8 @@ export class Coverage {
     if (this.records === 0) {
       return 0n;
     }
-    const last = endText(end);
     let latest = 0n;
-    for (let at = this.#spanOf(toLatin1(start)); (this.#bounds[at] as string) < last; at++) {
+    for (let at = this.#spanOf(start); this.#beginsBefore(at, end); at++) {
       const sinceTs = this.#sinceTs[at];
       if (sinceTs === undefined) {
         return undefined;
@@ -76,37 +71,33 @@ export class Coverage {
   overlapping(range: KeyRange): KeyRange[] {
     const found: KeyRange[] = [];
     let start: Uint8Array | undefined;
-    for (const [at, bound] of this.#bounds.entries()) {
-      if (this.#sinceTs[at] !== undefined) {
-        start ??= bytesOf(bound);
+    for (const [at, sinceTs] of this.#sinceTs.entries()) {
+      if (sinceTs !== undefined) {
+        start ??= this.#bounds.at(at);
       } else if (start !== undefined) {
-        found.push({ start, end: bytesOf(bound) });
+        found.push({ start, end: this.#bounds.at(at) ?? EMPTY_BYTES });
         start = undefined;
       }
     }
     return found.filter((one) => rangesOverlap(one, range));
   }
 
-  #spanOf(text: string): number {
-    let low = 0;
-    for (let high = this.#bounds.length - 1; low < high; ) {
-      const middle = (low + high + 1) >>> 1;
-      if (text < (this.#bounds[middle] as string)) {
-        high = middle - 1;
-      } else {
-        low = middle;
-      }
-    }
-    return low;
+  #spanOf(key: Uint8Array): number {
+    return this.#bounds.countUpTo(key) - 1;
   }
 
-  /** Returns the span that begins at a bound. */
-  #divideAt(bound: string): number {
-    const at = this.#spanOf(bound);
-    if (this.#bounds[at] === bound) {
+  #beginsBefore(span: number, end: Uint8Array): boolean {
+    const start = this.#bounds.at(span);
+    return start !== undefined && isBeforeEnd(start, end);
+  }
+
+  /** Returns the span that begins at a key. */
+  #divideAt(key: Uint8Array): number {
+    const at = this.#spanOf(key);
+    if (equalBytes(this.#bounds.at(at) as Uint8Array, key)) {
       return at;
     }
-    this.#bounds.splice(at + 1, 0, bound);
+    this.#bounds.insert(at + 1, key);
     this.#sinceTs.splice(at + 1, 0, this.#sinceTs[at]);
     return at + 1;
   }
@@ -117,10 +108,12 @@ export class Coverages {
   /** The most recently used one comes last. */
   readonly #cached: Map<string, Coverage> = new Map();
 
-  of(engine: Engine, { start, openTs }: PartName): Coverage {
+  /** @param records how many the part has, if the caller knows it, which saves a read */
+  of(engine: Engine, { start, openTs }: PartName, records: number = Infinity): Coverage {
     const name = `${openTs} ${toLatin1(start)}`;
     const coverage = this.#cached.get(name) ?? new Coverage();
-    const next = (): Uint8Array | undefined => engine.getSync(historyKey(start, openTs, rangesRest(coverage.records)));
+    const next = (): Uint8Array | undefined =>
+      coverage.records < records ? engine.getSync(historyKey(start, openTs, rangesRest(coverage.records))) : undefined;
     for (let bytes = next(); bytes !== undefined; bytes = next()) {
       coverage.add(decodeAddedRanges(bytes));
     }

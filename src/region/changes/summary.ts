@@ -3,7 +3,7 @@
  * whose history was deleted or never recorded. To stay small it merges neighboring keys and close times, so it may report a
  * change that did not happen. It never omits one.
  */
-import { commonPrefixLength, compareBytes, copyBytes, keyAfter, prefixEnd, toLatin1 } from '../../base/bytes.ts';
+import { commonPrefixLength, compareBytes, copyBytes, keyAfter, prefixEnd } from '../../base/bytes.ts';
 import {
   compareEnds,
   isBeforeEnd,
@@ -14,6 +14,7 @@ import {
 } from '../../base/key-range.ts';
 import type { Activity, Period, SummaryContent } from '../../codec/summary-record.ts';
 import { earlierTs, laterTs, tsAt } from '../../meta/timestamp.ts';
+import { Bounds, endBound } from './bounds.ts';
 
 /** A longer key stands for all keys that begin with the same bytes. */
 const KEY_BYTES_MAX = 128;
@@ -23,8 +24,6 @@ const RANGES_MAX = 32;
 const PERIODS_MAX = 4;
 /** A write that follows the previous one more closely than this extends its period. It is far less than any retention. */
 const PAUSE_MIN: bigint = tsAt(5_000);
-/** It sorts after the text of every key. */
-const NO_END = '\u0100';
 
 /** The longest pauses remain, because only a pause longer than the retention needs a proof. */
 function mergedPeriods(all: readonly Period[]): Period[] {
@@ -103,8 +102,8 @@ function continuesRun({ start, end }: KeyRange, key: Uint8Array): boolean {
   return depth < start.length && commonPrefixLength(start, key) >= Math.max(depth - 1, RUN_PREFIX_MIN);
 }
 
-const endText = (end: Uint8Array): string => (end.length === 0 ? NO_END : toLatin1(end));
-const boundsOf = ({ start, end }: KeyRange): string[] => [toLatin1(start), endText(end)];
+const boundsOf = (ranges: readonly KeyRange[]): Bounds =>
+  new Bounds(ranges.flatMap(({ start, end }) => [start, endBound(end)]));
 
 const byStart = (a: KeyRange, b: KeyRange): number => compareBytes(a.start, b.start);
 
@@ -120,8 +119,8 @@ export class ChangeSummary {
   throughTs: bigint;
   /** Single keys and runs of keys. They are sorted and do not overlap. */
   #keys: Activity[] = [];
-  /** The start and the end of each of them as text, which every write searches. That is much faster than comparing bytes. */
-  #bounds: string[] = [];
+  /** The start and the end of each of them. An odd number of these is not after a key that lies in a run. */
+  #bounds: Bounds = new Bounds();
   /** Deleted ranges, and ranges whose past is unknown. They may overlap, so they are kept apart from the keys. */
   #ranges: Activity[] = [];
 
@@ -145,14 +144,14 @@ export class ChangeSummary {
       summary.#keys.push(...clipped(parent.#keys, shared));
       clipped(parent.#ranges, shared).forEach((activity) => summary.#addRange(activity));
     }
-    summary.#bounds = summary.#keys.flatMap(boundsOf);
+    summary.#bounds = boundsOf(summary.#keys);
     return summary;
   }
 
   static restored(range: KeyRange, { throughTs, keys, ranges }: SummaryContent): ChangeSummary {
     const summary = new ChangeSummary(range, throughTs);
     summary.#keys = [...keys];
-    summary.#bounds = keys.flatMap(boundsOf);
+    summary.#bounds = boundsOf(keys);
     summary.#ranges = [...ranges];
     return summary;
   }
@@ -164,7 +163,7 @@ export class ChangeSummary {
 
   /** Notes a write of the commit `throughTs`. @param keysMax the number of keys and runs that the summary may hold */
   noteKey(key: Uint8Array, keysMax: number): void {
-    const bound = this.#boundsUpTo(key);
+    const bound = this.#bounds.countUpTo(key);
     const at = bound >> 1;
     const next = this.#keys[at];
     const ts = this.throughTs;
@@ -180,14 +179,15 @@ export class ChangeSummary {
     if (previous !== undefined && continuesRun(previous, key)) {
       addWrite(previous.periods, ts);
       this.#keys[at - 1] = { start: previous.start, end: run.end, periods: previous.periods };
-      this.#bounds[bound - 1] = endText(run.end);
+      this.#bounds.replace(bound - 1, endBound(run.end));
       return;
     }
     this.#keys.splice(at, 0, { start: run.start, end: run.end, periods: [{ fromTs: ts, toTs: ts }] });
-    this.#bounds.splice(bound, 0, toLatin1(run.start), endText(run.end));
+    this.#bounds.insert(bound, run.start);
+    this.#bounds.insert(bound + 1, endBound(run.end));
     if (this.#keys.length > keysMax) {
       this.#keys = [...reduced(this.#keys, keysMax >> 1)];
-      this.#bounds = this.#keys.flatMap(boundsOf);
+      this.#bounds = boundsOf(this.#keys);
     }
   }
 
@@ -205,7 +205,7 @@ export class ChangeSummary {
       throughTs = first === undefined ? throughTs : earlierTs(throughTs, first.fromTs - 1n);
     };
     this.#ranges.filter((activity) => rangesOverlap(activity, range)).forEach(limitBy);
-    for (let at = this.#boundsUpTo(range.start) >> 1; at < this.#keys.length && throughTs > afterTs; at++) {
+    for (let at = this.#bounds.countUpTo(range.start) >> 1; at < this.#keys.length && throughTs > afterTs; at++) {
       const activity = this.#keys[at] as Activity;
       if (!isBeforeEnd(activity.start, range.end)) {
         break;
@@ -227,20 +227,5 @@ export class ChangeSummary {
       const at = depths.indexOf(Math.max(...depths));
       ranges.splice(at, 2, pairs[at] as Activity);
     }
-  }
-
-  /** Counts the bounds that are not after the key. The count is odd if the key lies in a run. */
-  #boundsUpTo(key: Uint8Array): number {
-    const text = toLatin1(key);
-    let low = 0;
-    for (let high = this.#bounds.length; low < high; ) {
-      const middle = (low + high) >>> 1;
-      if (text < (this.#bounds[middle] as string)) {
-        high = middle;
-      } else {
-        low = middle + 1;
-      }
-    }
-    return low;
   }
 }

@@ -8,7 +8,7 @@ import type { ReadReply, ReadRequest } from '../../gen/braid/changes/v1/changes.
 import { NotNowError } from '../../kv/stored-value.ts';
 import type { Region } from '../../meta/region.ts';
 import { earlierTs } from '../../meta/timestamp.ts';
-import { openPart } from '../../region/changes/boundary.ts';
+import { coverageOf, openPart } from '../../region/changes/boundary.ts';
 import type { Coverages } from '../../region/changes/coverage.ts';
 import type { EndWait, Interest, Wake, Wakeup } from '../../region/changes/feeds.ts';
 import { isSamePart, readOpening, recordedSince } from '../../region/changes/parts.ts';
@@ -47,6 +47,12 @@ export interface ChangesBackend {
 
 const isCaughtUp = (page: HistoryPage): boolean =>
   page.type === 'page' && page.changes.length === 0 && page.closing === undefined && page.throughTs !== undefined;
+
+/** Returns the keys of the range in the part, if that is the part which the region is writing. */
+function openKeys(region: Region, part: PartName, range: KeyRange): KeyRange | undefined {
+  const open = openPart(region);
+  return open !== undefined && isSamePart(open, part) ? intersectRanges(open, range) : undefined;
+}
 
 export class ChangeReads {
   readonly #options: KvOptions & { readonly history: ChangesBackend };
@@ -102,7 +108,7 @@ export class ChangeReads {
       };
       const endWait = history.awaitChange(id, (wakeup) => onWakeup(wakeup), { range, sinceTs: tail.newestTs });
       stopWaiting = () => onWakeup({ quietTs: endWait(), changes: [], throughTs: 0n });
-      this.#page(tail, part, after, range)
+      this.#page(region, tail, part, after, range)
         .then((page) => {
           if (!isCaughtUp(page) || isDue) {
             answer(replyOf(page, quietTs));
@@ -148,26 +154,35 @@ export class ChangeReads {
 
   /** A reader of a quiet range skips the changes of other keys without reading them, even if they were deleted since. */
   #unchangedThrough(region: Region, tail: HistoryTail, part: PartName, range: KeyRange, after: ChangePosition): bigint {
-    const open = openPart(region);
-    const keys = open !== undefined && isSamePart(open, part) ? intersectRanges(open, range) : undefined;
+    const keys = openKeys(region, part, range);
     const { summaries } = this.#options.history;
     const readTs = wholeTs(after);
     const throughTs = keys && summaries.unchangedThrough(region.id, tail.newestTs, keys, readTs);
     return earlierTs(throughTs ?? 0n, tail.newestTs);
   }
 
-  /** Whether the part has recorded the range since the position. A part that is not here is left to the read itself. */
-  #isRecorded(part: PartName, after: ChangePosition, range: KeyRange): boolean {
+  /** Returns the timestamp after which the part has recorded the range. A part that is not here is left to the read itself. */
+  #recordedSince(region: Region, part: PartName, range: KeyRange): bigint | undefined {
     const { engine, history } = this.#options;
+    const keys = openKeys(region, part, range);
+    if (keys !== undefined) {
+      return coverageOf({ engine, meta: history }, region)?.sinceTs(keys);
+    }
     const end = readOpening(engine, part)?.end;
-    const sinceTs = end === undefined ? 0n : recordedSince(engine, history.coverages, { ...part, end }, range);
-    return sinceTs !== undefined && after.ts >= sinceTs;
+    return end === undefined ? 0n : recordedSince(engine, history.coverages, { ...part, end }, range);
   }
 
-  async #page(tail: HistoryTail, part: PartName, after: ChangePosition, range: KeyRange): Promise<HistoryPage> {
+  async #page(
+    region: Region,
+    tail: HistoryTail,
+    part: PartName,
+    after: ChangePosition,
+    range: KeyRange,
+  ): Promise<HistoryPage> {
     const { clock, engine } = this.#options;
-    if (!this.#isRecorded(part, after, range)) {
-      return { type: 'forgotten', upToTs: undefined };
+    const sinceTs = this.#recordedSince(region, part, range);
+    if (sinceTs === undefined || after.ts < sinceTs) {
+      return { type: 'forgotten', upToTs: sinceTs };
     }
     const recent = readRecent(engine, tail, part, after, range);
     if (recent !== undefined) {

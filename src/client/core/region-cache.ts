@@ -25,7 +25,7 @@ export class CachedRegion {
   rotation = 0;
   /** Set by every use, cleared by eviction rounds. */
   used = true;
-  /** How many entries the region had when a scan last read all of it. */
+  /** How many entries the region had when a scan last read all of it, or 0 after this client has deleted all of it. */
   scannedEntries: number | undefined = undefined;
 
   constructor(region: Region, leader: Peer | undefined) {

@@ -1,5 +1,5 @@
 /** Deletes a range in key order, in short steps. Each step has its own deadline, so only a lack of progress times out. */
-import { compareEnds, type KeyRange } from '../../base/key-range.ts';
+import { compareEnds, type KeyRange, rangeCovers } from '../../base/key-range.ts';
 import { laterTs } from '../../meta/timestamp.ts';
 import type { CallLimits } from '../core/call.ts';
 import type { ClientCore } from '../core/client-core.ts';
@@ -44,6 +44,14 @@ async function step({ core, needsRevision, limits }: DeletionPlan, range: KeyRan
   }
 }
 
+/** The next scan of this client then requests the emptied regions simultaneously. */
+function noteEmptied({ core, range }: DeletionPlan, key: Uint8Array): void {
+  const cached = core.router.cache.locate(key);
+  if (cached !== undefined && rangeCovers(range, cached.region.range)) {
+    cached.scannedEntries = 0;
+  }
+}
+
 export async function deleteRange(plan: DeletionPlan): Promise<{ regionsDone: number; revision: bigint | undefined }> {
   const { end } = plan.range;
   let start: Uint8Array | undefined = plan.range.start;
@@ -52,6 +60,9 @@ export async function deleteRange(plan: DeletionPlan): Promise<{ regionsDone: nu
   let newest = 0n;
   while (start !== undefined) {
     const { revision, resumeKey, keys, regionEnd }: Step = await step(plan, { start, end });
+    if (resumeKey === undefined) {
+      noteEmptied(plan, start);
+    }
     newest = laterTs(newest, revision ?? 0n);
     regionsDone += resumeKey === undefined ? 1 : 0;
     keysDeleted = keysDeleted === undefined || keys === undefined ? undefined : keysDeleted + keys;

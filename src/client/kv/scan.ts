@@ -100,14 +100,18 @@ export class Scan<T extends { readonly key: K }, K> implements AsyncIterable<T> 
     if (left <= 0 || isEmptyRange(first)) {
       return;
     }
-    let requests = this.#request(first, Math.min(ask, left), undefined, []);
+    let requests = this.#request(first, Math.min(ask, left), undefined, [], 0);
+    let emptyRegions = 0;
     while (requests[0] !== undefined) {
       const page = truncated(await requests[0].page, requests[0].range, left, reverse);
       left -= page.entries.length;
       ask = adaptPage(ask, page.entries, this.#plan.askMax);
+      emptyRegions = page.entries.length === 0 ? emptyRegions + 1 : 0;
       const ahead = requests.slice(1);
       requests =
-        page.rest === undefined || left <= 0 ? [] : this.#request(page.rest, Math.min(ask, left), page.cursor, ahead);
+        page.rest === undefined || left <= 0
+          ? []
+          : this.#request(page.rest, Math.min(ask, left), page.cursor, ahead, emptyRegions - 1);
       if (requests.length > 0 && requests[0] !== ahead[0]) {
         // The next request is sent at the end of this turn. Waiting for that lets the store work while the caller reads this page.
         await new Promise<void>((resolve) => core.env.clock.defer(resolve, 'client-scan'));
@@ -159,8 +163,15 @@ export class Scan<T extends { readonly key: K }, K> implements AsyncIterable<T> 
   /**
    * Returns the requests for the next `wanted` entries, and sends those that are not among `sent`. The following region is requested too if an
    * earlier scan has found too few entries in those before it. A request is used only for exactly its range, so a wrong guess skips no key.
+   * @param guesses the number of unknown regions to treat as empty, because a deleted range leaves many empty regions in a row
    */
-  #request(first: KeyRange, wanted: number, cursor: Cursor | undefined, sent: readonly PageRequest[]): PageRequest[] {
+  #request(
+    first: KeyRange,
+    wanted: number,
+    cursor: Cursor | undefined,
+    sent: readonly PageRequest[],
+    guesses: number,
+  ): PageRequest[] {
     const { core, reverse } = this.#plan;
     const { cache } = core.router;
     const requests: PageRequest[] = [];
@@ -170,10 +181,10 @@ export class Scan<T extends { readonly key: K }, K> implements AsyncIterable<T> 
       const isSent = earlier !== undefined && rangesEqual(earlier.range, range);
       requests.push(isSent ? earlier : this.#send(range, wanted, requests.length === 0 ? cursor : undefined));
       const entry: CachedRegion | undefined = reverse ? cache.locateBefore(range.end) : cache.locate(range.start);
-      if (entry?.scannedEntries === undefined) {
+      if (entry === undefined || (entry.scannedEntries === undefined && requests.length > guesses)) {
         break;
       }
-      missing -= entry.scannedEntries;
+      missing -= entry.scannedEntries ?? 0;
       range = restOf(range, entry.region.range, [], wanted, reverse);
     }
     return requests;

@@ -288,6 +288,28 @@ describe.each([false, true])('scans of regions that are known to be small, rever
   });
 });
 
+describe('scans over many empty regions', () => {
+  async function roundTripsOfFirstRow(prepare: (db: Braid) => Promise<unknown>): Promise<number> {
+    const cluster = new FakeCluster({ stores: 1, splits: names(17).slice(1) });
+    cluster.put(name(16), 'v');
+    const db = await open(cluster);
+    await cluster.clock.drive(prepare(db));
+    const before = cluster.batchSizes.length;
+    const entries = await cluster.clock.drive(db.scan(all(), { limit: 1 }).toArray());
+    expect(entries.map(({ key }) => text(key))).toEqual([name(16)]);
+    return cluster.batchSizes.length - before;
+  }
+
+  test('request them in growing groups', async () => {
+    expect(await roundTripsOfFirstRow((db) => db.getMany(names(17)))).toBeLessThanOrEqual(7);
+  });
+
+  test('request them together if the same client has emptied them', async () => {
+    const deleteBelow = (db: Braid) => db.get(name(16)).then(() => db.deleteRange(range('', name(16))));
+    expect(await roundTripsOfFirstRow(deleteBelow)).toBe(1);
+  });
+});
+
 describe('scans while regions move', () => {
   const changes: readonly [string, (cluster: FakeCluster, n: number) => void][] = [
     ['splits', (cluster, n) => cluster.split(name((n * 37) % 400))],

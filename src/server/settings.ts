@@ -405,7 +405,7 @@ const RAFTSTORE: readonly Setting[] = sectionOf('raftstore', DEFAULT_RAFTSTORE_C
     'Requests with an outdated route are served for up to ten times this duration, unless PD ends the redirect earlier. 0 disables redirects.',
   proxyHoldMs: 'How long a redirected request waits while its region is being merged or has no leader.',
   consistencyCheckMs:
-    'Interval between the consistency checks that a store starts, one region at a time. 0 disables them.',
+    'Interval between the consistency checks that a store starts, one region at a time. A large region adds one interval for every 8MiB. 0 disables them.',
   sparseReportsFromRegions:
     'On a store with at least this many regions, regions with little traffic report to PD as rarely as idle ones. 0 disables this.',
   deputyFromRegions:

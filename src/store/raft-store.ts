@@ -31,7 +31,7 @@ import type {
   WriteRequest,
 } from '../region/messages.ts';
 import { abandonLead, evacuate } from '../region/membership/transfer-leader.ts';
-import { nextToCheck } from '../region/consistency/compare.ts';
+import { intervalsToSkip, nextToCheck } from '../region/consistency/compare.ts';
 import { raftSettingsOf } from '../region/log/settings.ts';
 import { StoreLiveness } from '../region/hibernation/liveness.ts';
 import { failEverything } from '../region/ending/fail-everything.ts';
@@ -107,6 +107,7 @@ export class RaftStore {
   #failure: string | undefined;
   /** The region checked last. */
   #checkedRegion = 0;
+  #checksToSkip = 0;
   /** Public for tests that hold mail back. */
   readonly mailboxes: Mailboxes;
   readonly storeId: number;
@@ -629,12 +630,17 @@ export class RaftStore {
 
   /** Compares the replicas of one region led here, each in turn. A check under way is not joined by another. */
   #checkNextRegion(): void {
+    if (this.#checksToSkip > 0) {
+      this.#checksToSkip--;
+      return;
+    }
     const chosen = nextToCheck(
       Array.from(this.mailboxes.replicas.values(), ({ fsm }) => fsm.replica),
       this.#checkedRegion,
     );
     if (chosen !== undefined) {
       this.#checkedRegion = chosen;
+      this.#checksToSkip = intervalsToSkip(this.mailboxes.replicas.get(chosen)?.fsm.replica.size.bytes ?? 0);
       this.mailboxes.toReplica(chosen, {
         type: 'admin',
         request: { regionId: chosen, epoch: undefined, body: { type: 'compute-hash' }, respond: () => {} },

@@ -72,6 +72,19 @@ describe('the consistency check', () => {
     expect([1, 2, 3].map((store) => fenceOf(cluster, store))).toEqual([undefined, undefined, undefined]);
   });
 
+  test('waits longer after a large region', async () => {
+    const cluster = await start();
+    const leader = cluster.store(cluster.leaderStore(REGION) as number);
+    const checksIn = async (sizeBytes: number): Promise<number> => {
+      leader.inspect().replicas.get(REGION)?.fsm.replica.size.set(sizeBytes, 1);
+      const before = leader.counters.checks.consistent;
+      await cluster.advance(20 * 300);
+      return leader.counters.checks.consistent - before;
+    };
+    expect(await checksIn(1)).toBeGreaterThan(15);
+    expect(await checksIn(80 * 2 ** 20)).toBeLessThanOrEqual(3);
+  });
+
   test('goes round the regions of a store', async () => {
     const cluster = await start();
     await cluster.mustSplit('g');

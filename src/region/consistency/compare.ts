@@ -17,6 +17,7 @@
  */
 import { EMPTY_BYTES, toHex } from '../../base/bytes.ts';
 import type { RegionId } from '../../base/ids.ts';
+import { MIB } from '../../base/units.ts';
 import type { HashedData } from '../../codec/peer-message.ts';
 import type { DataSummary } from '../../meta/data-summary.ts';
 import { MAINTENANCE_LEVEL } from '../../meta/feature-level.ts';
@@ -276,3 +277,9 @@ export function checkOnRequest(replica: Replica, request: AdminRequest): void {
           adminRefused('Refused', `region ${replica.regionId} cannot be checked now`)),
   );
 }
+
+/** The data that a store compares in one interval, on average. More would take a noticeable share of every replica's CPU time. */
+const BYTES_PER_INTERVAL: number = 8 * MIB;
+
+/** Returns how many checks a store leaves out after it has started one of a region with this size. */
+export const intervalsToSkip = (sizeBytes: number): number => Math.floor(sizeBytes / BYTES_PER_INTERVAL);

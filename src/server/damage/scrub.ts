@@ -6,6 +6,8 @@ import { type Table, tablesOf } from '../../engine/level/tables/manifest.ts';
 import { damageOf, STEP_BYTES } from '../../engine/level/tables/verify.ts';
 
 const SCRUB_BYTES_PER_SECOND = 8 * MIB;
+/** Values are verified one by one, so a byte of them costs about as much as this many bytes of a table. */
+const VALUE_COST = 4;
 
 /**
  * Afterwards would be too late: the open may begin a compaction, which gives damaged records fresh checksums.
@@ -59,7 +61,7 @@ export async function scrub(options: ScrubOptions): Promise<CorruptionError> {
     }
     try {
       for await (const bytes of engine.verifyBeside?.() ?? []) {
-        await pause(bytes);
+        await pause(VALUE_COST * bytes);
       }
     } catch (error) {
       signal.throwIfAborted();

@@ -9,6 +9,9 @@ const GAP_BYTES_MAX = 20_000;
 /** A larger read always runs in the thread pool. */
 const SMALL_READ_BYTES_MAX = 65_536;
 
+/** One call has at most this many reads in the thread pool. The writes of the Raft log wait in the same queue. */
+const POOLED_READS_MAX = 8;
+
 export const valueFileName = (file: number): string => `${String(file).padStart(6, '0')}.values`;
 
 /** The reads and snapshots that began while the same files existed. They cannot hold a pointer into any other file. */
@@ -104,7 +107,7 @@ export class ValueReaders {
       runs.reduce((sum, run) => sum + (isSmall(run) ? run.length : 0), 0),
     );
     const values: Uint8Array[] = [];
-    const waiting: Promise<void>[] = [];
+    const pooled: Run[] = [];
     const cut = (run: Run, bytes: Uint8Array): void => {
       for (let i = run.first; i < run.end; i++) {
         const { offset, length } = pointers[i] as Pointer;
@@ -112,19 +115,24 @@ export class ValueReaders {
       }
     };
     let at = byteOffset;
-    try {
-      for (const run of runs) {
-        const into = isSmall(run) ? new Uint8Array(buffer, at, run.length) : undefined;
-        at += into?.length ?? 0;
-        if (into !== undefined && this.#opened(run.file).handle.tryRead?.(into, run.offset) === true) {
-          cut(run, into);
-        } else {
-          waiting.push(this.#read(run).then((bytes) => cut(run, bytes)));
-        }
+    for (const run of runs) {
+      const into = isSmall(run) ? new Uint8Array(buffer, at, run.length) : undefined;
+      at += into?.length ?? 0;
+      if (into !== undefined && this.#opened(run.file).handle.tryRead?.(into, run.offset) === true) {
+        cut(run, into);
+      } else {
+        pooled.push(run);
       }
-    } finally {
-      // After a failure too, because a read that fails later must not go unhandled.
-      await Promise.all(waiting);
+    }
+    const readPooled = async (): Promise<void> => {
+      for (let run = pooled.pop(); run !== undefined; run = pooled.pop()) {
+        cut(run, await this.#read(run));
+      }
+    };
+    if (pooled.length > 0) {
+      await Promise.all(Array.from({ length: Math.min(pooled.length, POOLED_READS_MAX) }, readPooled)).finally(() =>
+        pooled.splice(0),
+      );
     }
     return values;
   }

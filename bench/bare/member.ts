@@ -11,6 +11,7 @@ import { createLevelEngineFactory, dataKey, raftLogKey } from '../../src/engine/
 import type { StreamHandler } from '../../src/env/net.ts';
 import { keepHeapHeadroom } from '../../src/env/real/heap-headroom.ts';
 import { createGrpcNet } from '../../src/rpc/grpc/grpc-net.ts';
+import { memoryShares } from '../../src/server/memory-budget.ts';
 import { APPEND, forEachPut } from './frames.ts';
 import { linkTo } from './link.ts';
 
@@ -44,7 +45,7 @@ const append: StreamHandler = (stream) => {
   };
 };
 
-keepHeapHeadroom();
+keepHeapHeadroom(memoryShares(0).heapHeadroomBytes);
 process.once('disconnect', () => process.exit());
 const { address } = await net.listen('127.0.0.1:0', { unary: new Map(), stream: new Map([[APPEND, append]]) });
 announceReady({ type: 'ready', address, statusAddress: undefined, storeId: 0 });

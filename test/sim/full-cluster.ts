@@ -562,7 +562,7 @@ export class FullCluster {
     const services = new ServiceBuilder();
     tikv.addTo(services);
     new DataService({ ...kvOptions, redirector, metrics }).addTo(services);
-    new ChangesService({ ...kvOptions, metrics, history: store }).addTo(services);
+    new ChangesService({ ...kvOptions, metrics, history: store, unreadBytesMax: 16 * 2 ** 20 }).addTo(services);
     const health = new HealthService();
     health.addTo(services);
     addPeerService(services, {

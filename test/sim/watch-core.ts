@@ -168,6 +168,7 @@ export class WatchCore {
     }
     const builder = new ServiceBuilder();
     new ChangesService({
+      unreadBytesMax: 16 * 2 ** 20,
       identity: { clusterId: CLUSTER_ID, storeId: storeId(id) },
       clock,
       engine,

@@ -42,7 +42,7 @@ export interface ChangesServiceOptions extends KvOptions {
   readonly metrics: RequestMetrics;
   readonly history: ChangesBackend;
   /** The bytes of the pages that one client may leave unread. */
-  readonly unreadBytesMax?: number;
+  readonly unreadBytesMax: number;
 }
 
 export class ChangesService {

@@ -1,5 +1,4 @@
 /** Changes/ReadMany: all reads of one client on one stream, each the credit for one page, answered in any order. */
-import { MIB } from '../../base/units.ts';
 import type { ReadManyReply, ReadManyRequest, ReadReply, ReadRequest } from '../../gen/braid/changes/v1/changes.ts';
 import { RpcStatus } from '../../env/net.ts';
 import type { TypedStream } from '../../rpc/call.ts';
@@ -8,8 +7,6 @@ import type { Respond } from './wire-access.ts';
 
 /** Reads of one stream that wait. More break it: its client keeps to no limit. */
 const WAITING_MAX = 131_072;
-/** A client that has not taken so much gets no further pages, but is told to ask again. */
-const UNREAD_BYTES_MAX: number = 16 * MIB;
 
 export type ReadPage = (request: ReadRequest, timeoutMs: number | undefined, respond: Respond<ReadReply>) => void;
 
@@ -20,7 +17,8 @@ export class ReadStreams {
   readonly #open: Set<() => void> = new Set();
   #isEnding = false;
 
-  constructor(read: ReadPage, unreadBytesMax: number = UNREAD_BYTES_MAX) {
+  /** @param unreadBytesMax a client that has not taken so much gets no further pages, but is told to ask again */
+  constructor(read: ReadPage, unreadBytesMax: number) {
     this.#unreadBytesMax = unreadBytesMax;
     this.#read = read;
   }

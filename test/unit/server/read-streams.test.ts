@@ -14,7 +14,10 @@ const READ = { startKey: EMPTY_BYTES, openTs: '1', afterTs: '1', afterNumber: 0,
 
 function asked(...ids: number[]) {
   const answers: (() => void)[] = [];
-  const streams = new ReadStreams((_, __, respond) => answers.push(() => respond({ ...NO_PAGE, throughTs: '7' })));
+  const streams = new ReadStreams(
+    (_, __, respond) => answers.push(() => respond({ ...NO_PAGE, throughTs: '7' })),
+    16 * 2 ** 20,
+  );
   const stream = new FakeStream((bytes) => reply.decode(bytes));
   streams.serve(new TypedStream(stream, { in: request, out: reply, path }));
   for (const id of ids) {

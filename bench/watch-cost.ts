@@ -87,7 +87,12 @@ async function runOnce(directory: string, counts: readonly number[], rounds: num
   }
 }
 
-export async function measureWatchCost(directory: string, many: number, rounds: number, repeats: number): Promise<WatchCost[]> {
+export async function measureWatchCost(
+  directory: string,
+  many: number,
+  rounds: number,
+  repeats: number,
+): Promise<WatchCost[]> {
   const counts = [0, 1, many];
   const runs: WatchCost[][] = [];
   for (let run = 0; run < repeats; run++) {

@@ -10,6 +10,7 @@ import type { BenchChild } from '../child-process.ts';
 import { scratchDirectory } from '../scratch.ts';
 import type { Target } from '../target.ts';
 import type { Context } from './context.ts';
+import { readIntoPageCache } from './page-cache.ts';
 import { type StoredSet, directoryOf, prepare } from './stored.ts';
 
 /** The timeout of batches that load data. Measured operations have the default timeout of the SDK. */
@@ -91,6 +92,7 @@ export async function openScratch(context: Context, content: 'empty' | 'copy'): 
     if (content === 'copy') {
       await prepare(context, mainSet(context));
       cpSync(directoryOf(context, mainSet(context)), scratch.path, { recursive: true });
+      await readIntoPageCache(scratch.path);
     }
     return await openBraid(context, scratch.path, () => scratch[Symbol.dispose]());
   } catch (error) {

@@ -25,20 +25,24 @@ export async function* deletePart(context: Context): AsyncIterable<Row> {
   await untilQuiet(context);
   const [start, end] = [data.key(0), data.key(Math.floor(0.9 * context.keys))];
   const [bytesBefore, regionsBefore] = [diskBytes(braid), await regionCount(braid)];
+  const firstRowMs = async (): Promise<number> =>
+    1000 * (await secondsOf(() => braid.db.scan(range(start, data.end()), { limit: 1, timeoutMs: wait }).toArray()));
+  // The very first scan of a process also loads and compiles code.
+  await firstRowMs();
+  const beforeMs = await firstRowMs();
   const deleting = await secondsOf(() => braid.db.deleteRange(range(start, end), { timeoutMs: wait }));
   const deletedMs = performance.now();
 
   const scans: number[] = [];
   for (let round = 0; round < context.rounds; round++) {
-    const scan = braid.db.scan(range(start, data.end()), { limit: 1, timeoutMs: wait });
-    scans.push(1000 * (await secondsOf(() => scan.toArray())));
+    scans.push(await firstRowMs());
   }
   yield {
     text: 'first row of a scan just after deleting 90 %',
     values: scans,
     unit: 'ms',
     goal: { atMost: 50 },
-    detail: `the deletion took ${deleting.toFixed(1)} s, and the first scan ${scans[0]?.toFixed(1)} ms`,
+    detail: `the deletion took ${deleting.toFixed(1)} s, and the first scan ${scans[0]?.toFixed(1)} ms; a scan before took ${beforeMs.toFixed(1)} ms`,
   };
 
   const secondsUntil = async (isDone: () => Promise<boolean> | boolean): Promise<number> => {

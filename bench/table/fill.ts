@@ -16,6 +16,8 @@ export interface FillOptions {
   readonly isSorted?: boolean;
   /** The number of keys that an interrupted call has written. */
   readonly from?: number;
+  /** Stop when about this many keys are written. */
+  readonly upTo?: number;
   readonly encode?: (value: Uint8Array) => Uint8Array;
 }
 
@@ -32,7 +34,7 @@ export function keyOrder(keys: number, isSorted: boolean): Uint32Array {
 
 /**
  * Rejects at the first failure, because a benchmark on partial data would be wrong.
- * @returns how many keys are written now, which are all of them unless the signal was aborted
+ * @returns how many keys are written now, which are all that were asked for unless the signal was aborted
  */
 export async function fill(target: Target, data: DataSet, signal: AbortSignal, options: FillOptions): Promise<number> {
   const { isSingly = false, isSorted = false, encode = (value) => value } = options;
@@ -44,7 +46,7 @@ export async function fill(target: Target, data: DataSet, signal: AbortSignal, o
   let next = options.from ?? 0;
   let noted = next;
   const client = async (): Promise<void> => {
-    while (next < order.length && !signal.aborted) {
+    while (next < Math.min(order.length, options.upTo ?? Infinity) && !signal.aborted) {
       if (next - noted >= Math.max(100_000, order.length / NOTES)) {
         noted = next;
         note(`${target.name}: ${next} of ${order.length} keys`);

@@ -4,19 +4,19 @@ import { totalmem } from 'node:os';
 import { join } from 'node:path';
 import { MIB } from '../../src/base/units.ts';
 
-/** A data set that is larger than half of the memory is left on the disk. */
+/** A data set that is larger than half of the memory is left on the disk. Its system may be running, and deleting files. */
 export async function readIntoPageCache(directory: string): Promise<void> {
   const entries = await readdir(directory, { recursive: true, withFileTypes: true });
   const paths = entries.filter((entry) => entry.isFile()).map(({ parentPath, name }) => join(parentPath, name));
-  const sizes = await Promise.all(paths.map(async (path) => (await stat(path)).size));
+  const sizes = await Promise.all(paths.map(async (path) => (await stat(path).catch(() => undefined))?.size ?? 0));
   if (sizes.reduce((sum, size) => sum + size, 0) > totalmem() / 2) {
     return;
   }
   const buffer = new Uint8Array(4 * MIB);
   for (const [i, path] of paths.entries()) {
-    await using file = await open(path);
+    await using file = await open(path).catch(() => undefined);
     for (let position = 0; position < (sizes[i] as number); position += buffer.length) {
-      await file.read({ buffer, position });
+      await file?.read({ buffer, position });
     }
   }
 }

@@ -3,6 +3,7 @@ import { cutIntoRegions } from '../regions.ts';
 import { mainSet, openScratch, regionCount } from './braid.ts';
 import { measure, ratioRow, textOf } from './compare.ts';
 import { type Context, untilQuiet } from './context.ts';
+import { readIntoPageCache } from './page-cache.ts';
 import type { Row } from './rows.ts';
 import { openStored } from './stored.ts';
 
@@ -11,7 +12,10 @@ export async function* regionsPart(context: Context): AsyncIterable<Row> {
   await using many = await openScratch(context, 'copy');
   await many.admin.setSwitch('merge-checker', false);
   await cutIntoRegions(many.address, data, context.regions);
+  // Every replica measures the new regions.
+  await untilQuiet({ ...context, settle: context.wait });
   await using few = await openStored(context, mainSet(context));
+  await readIntoPageCache(many.directory);
   await untilQuiet(context);
   const sides = [
     { label: `${await regionCount(many)} regions`, target: many, data },

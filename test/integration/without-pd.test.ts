@@ -124,7 +124,7 @@ test('without PD the other stores refuse a store whose disk is an older copy', a
   await old.kill();
   cpSync(old.dataDir, `${old.dataDir}.copy`, { recursive: true });
   const knownStarts = ({ dataDir }: TestStore): number =>
-    JSON.parse(readFileSync(`${dataDir}/STORES`, 'utf8')).starts[old.id] ?? 0;
+    Number(JSON.parse(readFileSync(`${dataDir}/STORES`, 'utf8')).starts[old.id] ?? 0);
   const before = Math.max(knownStarts(second), knownStarts(third));
   await old.start();
   await whenReady(old);

@@ -29,8 +29,8 @@ const LIST = [
   {
     name: 'children-open-with-the-parent',
     file: BOUNDARY,
-    find: 'regions.map((region) => recorded(region, capture, commitTs))',
-    replace: 'regions.map((region) => recorded(region, capture, capture.openTs))',
+    find: 'recorded(region, capture, commitTs,',
+    replace: 'recorded(region, capture, capture.openTs,',
   },
   {
     name: 'snapshot-without-history',
@@ -205,8 +205,8 @@ const LIST = [
     name: 'merge-forgets-the-ranges-of-the-source',
     test: RANGES_TEST,
     file: BOUNDARY,
-    find: 'inheritRanges(change, region, [target, source]);',
-    replace: 'inheritRanges(change, region, [target]);',
+    find: 'merged.range, [target, source]',
+    replace: 'merged.range, [target]',
   },
   {
     name: 'added-range-counts-from-the-opening',

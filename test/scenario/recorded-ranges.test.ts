@@ -74,3 +74,13 @@ scenario('a client that names no range gets all keys from then on, and none of t
   expect(await read(before.ts)).toEqual({ type: 'forgotten' });
   expect(await read(ts)).toMatchObject({ changes: [{ key: utf8('z/1') }] });
 });
+
+scenario('hundreds of ranges are all inherited by the parts of a split', { seedsMax: 1 }, async (s) => {
+  const { access } = watchers(s);
+  const ranges = Array.from({ length: 300 }, (_, i) => prefix(`t/${i}/`));
+  await s.cluster.run(Promise.all(ranges.map((range) => access.capture(range.start, { ...TERMS, range }))));
+  await s.cluster.mustSplit('t/1');
+  const listed = await s.cluster.run(Promise.all(ranges.map((range) => access.parts(range.start, range))));
+  const open = listed.map(({ parts }) => parts.find(({ endTs }) => endTs === undefined));
+  expect(open.filter((part) => part !== undefined && part.forgottenTs === undefined)).toHaveLength(ranges.length);
+});

@@ -26,12 +26,12 @@ import { answerAdmin, checkAdmin, proposeAdmin } from '../admin-proposal.ts';
 import type { AdminRequest } from '../messages.ts';
 import { adminRefused } from '../refusal.ts';
 import type { Replica } from '../replica.ts';
-import { coverageOf, records } from './boundary.ts';
 import { withShortBounds } from './coverage.ts';
 import { wishOfStreams } from './due.ts';
 import { carryListing } from './listing.ts';
 import type { ToldOrders } from './outdated.ts';
 import { proposeUpkeep } from './propose.ts';
+import { coverageOf, records } from './recorded-ranges.ts';
 
 /**
  * An end that is renewed by less than this share of what is left is not worth an entry, unless the newest one of a quiet

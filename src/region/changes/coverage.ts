@@ -3,7 +3,7 @@
  * writes to other keys of the region cost almost nothing. Ranges are added but never removed, until the recording ends.
  */
 import { EMPTY_BYTES, equalBytes, prefixEnd, toLatin1 } from '../../base/bytes.ts';
-import { isBeforeEnd, type KeyRange, rangesOverlap } from '../../base/key-range.ts';
+import { isBeforeEnd, type KeyRange } from '../../base/key-range.ts';
 import { type AddedRanges, decodeAddedRanges, rangesRest } from '../../codec/change-record.ts';
 import type { PartName } from '../../codec/command.ts';
 import { historyKey } from '../../engine/keyspace.ts';
@@ -70,16 +70,21 @@ export class Coverage {
   /** Returns the recorded ranges that overlap a range. Neighbors are joined, and none is cut at the ends of that range. */
   overlapping(range: KeyRange): KeyRange[] {
     const found: KeyRange[] = [];
-    let start: Uint8Array | undefined;
-    for (const [at, sinceTs] of this.#sinceTs.entries()) {
-      if (sinceTs !== undefined) {
-        start ??= this.#bounds.at(at);
-      } else if (start !== undefined) {
+    let at = this.#spanOf(range.start);
+    while (this.#sinceTs[at] !== undefined && this.#sinceTs[at - 1] !== undefined) {
+      at--;
+    }
+    for (; this.#beginsBefore(at, range.end); at++) {
+      const start = this.#bounds.at(at) as Uint8Array;
+      const first = at;
+      while (this.#sinceTs[at] !== undefined) {
+        at++;
+      }
+      if (at > first) {
         found.push({ start, end: this.#bounds.at(at) ?? EMPTY_BYTES });
-        start = undefined;
       }
     }
-    return found.filter((one) => rangesOverlap(one, range));
+    return found;
   }
 
   #spanOf(key: Uint8Array): number {
@@ -87,7 +92,7 @@ export class Coverage {
   }
 
   #beginsBefore(span: number, end: Uint8Array): boolean {
-    const start = this.#bounds.at(span);
+    const start = span < this.#bounds.length ? this.#bounds.at(span) : undefined;
     return start !== undefined && isBeforeEnd(start, end);
   }
 

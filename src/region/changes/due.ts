@@ -2,9 +2,9 @@
 import type { KeyRange } from '../../base/key-range.ts';
 import { type Capture, type CaptureWish, STREAM_GRACE_MS } from '../../meta/capture.ts';
 import type { Replica } from '../replica.ts';
-import { records } from './boundary.ts';
 import { isListed } from './listing.ts';
 import { crowdedCutMs, isUnwanted, keepsMsOf, streamsOver, type ToldOrders } from './outdated.ts';
+import { records } from './recorded-ranges.ts';
 import { historyOf } from './state.ts';
 
 /** Pause between two looks at the history of a region; shorter if little is kept, longer if very much. */

@@ -7,8 +7,9 @@ import { nextCommitTs } from '../../meta/timestamp.ts';
 import { isPartial, unionOf } from '../../meta/capture.ts';
 import type { Region } from '../../meta/region.ts';
 import { type AdminExecution, type AdminInput, applied, committed, putNormal } from '../apply/admin-execution.ts';
-import { openPart, putOpening, putRanges } from './boundary.ts';
+import { openPart, putOpening } from './boundary.ts';
 import { forgottenUpTo, isSamePart, readOpening } from './parts.ts';
+import { putRanges } from './recorded-ranges.ts';
 
 /** Begins to record, or records in another way. */
 export function execSetCapture(
@@ -35,7 +36,7 @@ export function execSetCapture(
     putOpening(batch, region, []);
   }
   if (addsRange) {
-    putRanges(batch, region, { sinceTs: capture === undefined ? 0n : commitTs, ranges: [range] });
+    putRanges(batch, region, [{ sinceTs: capture === undefined ? 0n : commitTs, ranges: [range] }]);
   }
   return applied(input, { ...committed(input, commitTs), region, result: { type: 'set-capture', region } });
 }

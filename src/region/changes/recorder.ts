@@ -22,10 +22,10 @@ import { tsMs } from '../../meta/timestamp.ts';
 import type { StoreContext } from '../context.ts';
 import type { WriteBuffer, WriteTarget } from '../write/buffer.ts';
 import { executeWrite, type WriteResult } from '../write/execute.ts';
-import { coverageOf } from './boundary.ts';
 import type { Coverage } from './coverage.ts';
 import type { ExpiryQueue } from './expiry-queue.ts';
 import { recordedBytes } from './parts.ts';
+import { coverageOf } from './recorded-ranges.ts';
 
 /** A block ends with the change that reaches this size, because a reader decodes a whole block for any change in it. */
 const BLOCK_BYTES: number = 64 * KIB;

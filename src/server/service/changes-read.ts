@@ -8,7 +8,7 @@ import type { ReadReply, ReadRequest } from '../../gen/braid/changes/v1/changes.
 import { NotNowError } from '../../kv/stored-value.ts';
 import type { Region } from '../../meta/region.ts';
 import { earlierTs } from '../../meta/timestamp.ts';
-import { coverageOf, openPart } from '../../region/changes/boundary.ts';
+import { openPart } from '../../region/changes/boundary.ts';
 import type { Coverages } from '../../region/changes/coverage.ts';
 import type { EndWait, Interest, Wake, Wakeup } from '../../region/changes/feeds.ts';
 import { isSamePart, readOpening, recordedSince } from '../../region/changes/parts.ts';
@@ -21,6 +21,7 @@ import {
   readRecent,
   wholeTs,
 } from '../../region/changes/read.ts';
+import { coverageOf } from '../../region/changes/recorded-ranges.ts';
 import type { Summaries } from '../../region/changes/summaries.ts';
 import { newBulkLimiter } from './bulk-reads.ts';
 import { busyReply, NO_PAGE, rangeOf, replyOf } from './changes-wire.ts';

@@ -13,7 +13,8 @@ import type {
 import { laterTs, tsMs } from '../../meta/timestamp.ts';
 import type { Region } from '../../meta/region.ts';
 import { keptBytes, listParts, recordedSince } from '../../region/changes/parts.ts';
-import { openPart, records } from '../../region/changes/boundary.ts';
+import { openPart } from '../../region/changes/boundary.ts';
+import { records } from '../../region/changes/recorded-ranges.ts';
 import type { AdminOutcome } from '../../region/messages.ts';
 import { RpcError, RpcStatus, type ServerCall } from '../../env/net.ts';
 import { denialOf } from '../../rpc/roles.ts';

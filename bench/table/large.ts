@@ -1,11 +1,12 @@
 /** Ten times the data against the main data set: throughput, memory and the time of a restart. */
 import { formatBytes } from '../../src/base/units.ts';
+import { findPeers } from '../contenders.ts';
 import { anonymousBytes } from '../usage.ts';
 import { type Cluster, mainSet, regionCount, storesOf } from './braid.ts';
 import { measure, ratioRow, textOf } from './compare.ts';
 import { type Context, dataSet, note, secondsOf, untilQuiet } from './context.ts';
 import type { Row } from './rows.ts';
-import { type StoredSet, openStored, prepare } from './stored.ts';
+import { openStored, peerSet, prepare, type StoredSet } from './stored.ts';
 
 /** Memory within this ratio counts as the same. */
 const SAME_MEMORY = 1.2;
@@ -41,6 +42,22 @@ export async function* largePart(context: Context): AsyncIterable<Row> {
     goal: { atMost: 10 },
     detail: `from SIGKILL until ready, ${large.data.settings.keys} keys in ${await regionCount(large.target)} regions`,
   };
+}
+
+/** The large data set is loaded in key order, because bare LevelDB would need hours for a random one. */
+export async function* largeLevelPart(context: Context): AsyncIterable<Row> {
+  for (const level of findPeers(['level'])) {
+    const largeLevel = { ...peerSet(level, largeSet(context).data), isSorted: true };
+    await prepare(context, largeLevel);
+    await using small = await openStored(context, peerSet(level, context.data));
+    await using large = await openStored(context, largeLevel);
+    await untilQuiet(context);
+    for (const workload of ['get', 'put'] as const) {
+      const load = { workload, clients: 256 };
+      const series = await measure(context, load, [large, small]);
+      yield ratioRow(`bare LevelDB: ${textOf(load)}, large data set against the main one`, series, undefined);
+    }
+  }
 }
 
 function* memoryRows(large: Cluster, small: Cluster): Iterable<Row> {

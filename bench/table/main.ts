@@ -22,7 +22,7 @@ import { changesPart } from './changes.ts';
 import { type Context, type Part, type TableFlags, dataSet, note } from './context.ts';
 import { deletePart } from './delete.ts';
 import { devPart, devSet } from './dev.ts';
-import { largePart, largeSet } from './large.ts';
+import { largeLevelPart, largePart, largeSet } from './large.ts';
 import { loadPart } from './load.ts';
 import { cachePart, peersPart } from './peers.ts';
 import { regionsPart } from './regions.ts';
@@ -40,6 +40,7 @@ const PARTS: Readonly<Record<string, Part>> = {
   changes: changesPart,
   bulk: bulkPart,
   large: largePart,
+  'large-level': largeLevelPart,
   delete: deletePart,
 };
 

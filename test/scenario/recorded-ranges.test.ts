@@ -84,3 +84,18 @@ scenario('hundreds of ranges are all inherited by the parts of a split', { seeds
   const open = listed.map(({ parts }) => parts.find(({ endTs }) => endTs === undefined));
   expect(open.filter((part) => part !== undefined && part.forgottenTs === undefined)).toHaveLength(ranges.length);
 });
+
+scenario('the summary is still exact after ranges were added and all stores crashed', {}, async (s) => {
+  const { access, watch, nextKey } = watchers(s);
+  const { ts } = await standing(s, access, 'b/');
+  await standing(s, access, 'e/');
+  await s.put('c/1', 'not recorded');
+  await standing(s, access, 'f/');
+  s.stores().forEach((store) => s.cluster.crash(store, 'power-loss'));
+  s.stores().forEach((store) => s.cluster.reboot(store));
+  await expect(watch('c/', { type: 'time', ts })).rejects.toMatchObject({ code: 'Gap' });
+  const quiet = await watch('d/', { type: 'time', ts });
+  await s.put('d/1', 'recorded');
+  expect(await nextKey(quiet)).toBe('d/1');
+  quiet.close();
+});

@@ -24,7 +24,7 @@ export const withShortBounds = ({ start, end }: KeyRange): KeyRange => ({
 });
 
 export class Coverage {
-  /** The number of stored records that were added. A part without any records all of its keys. */
+  /** The number of stored records that were added. If there are none, the part records all of its keys. */
   records = 0;
   /** The bounds divide the key space into spans. */
   readonly #bounds: Bounds = new Bounds([EMPTY_BYTES, undefined]);

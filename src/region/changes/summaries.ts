@@ -3,7 +3,7 @@
  * after the recording has ended. Regions that were never recorded have none, and pay nothing.
  *
  * A summary is valid only while it has seen every commit.
- * It is stored with every admin command, including log compaction, and before a snapshot is taken. After a restart, the Raft
+ * It is stored with admin commands, including log compaction, and before a snapshot is taken. After a restart, the Raft
  * log therefore still holds the writes that the stored summary lacks (`summary-replay.ts`).
  */
 import type { RegionId } from '../../base/ids.ts';
@@ -168,7 +168,10 @@ export class Summaries {
       keep(region, ChangeSummary.inherited(region.range, maxTs, [own, other]));
     } else {
       own.throughTs = maxTs;
-      keep(region, own);
+      // Each newly watched range is such a command, and storing the summary would be most of its cost.
+      if (command.type !== 'set-capture' || !this.#storedTs.has(own)) {
+        keep(region, own);
+      }
     }
   }
 

@@ -5,6 +5,7 @@ import { decodeEntry } from '../../codec/raft-records.ts';
 import { raftLogKey } from '../../engine/keyspace.ts';
 import type { Engine } from '../../env/engine.ts';
 import type { Region } from '../../meta/region.ts';
+import { nextCommitTs } from '../../meta/timestamp.ts';
 import { checkEpochAtApply } from '../apply/admin-commands.ts';
 import { decodePayload } from '../apply/apply-entry.ts';
 import type { WriteTarget } from '../write/buffer.ts';
@@ -16,8 +17,8 @@ import type { LogSpan } from './summaries.ts';
 const asWrite = (op: WriteOp): WriteOp => (op.type === 'delete-range' ? op : { type: 'delete', key: op.key });
 
 /**
- * Passes the keys of the writes to `target`, with their commit timestamps. Admin commands in this span were refused or changed
- * only the members, because any other would have stored the summary.
+ * Passes the keys of the writes to `target`, with their commit timestamps. Admin commands in this span were refused, changed
+ * only the members or were SetCapture, because any other would have stored the summary.
  */
 export function replayLog(engine: Engine, region: Region, span: LogSpan, target: WriteTarget): void {
   let maxTs = span.throughTs;
@@ -28,11 +29,14 @@ export function replayLog(engine: Engine, region: Region, span: LogSpan, target:
     }
     const payload = decodePayload(decodeEntry(bytes));
     const command = payload.type === 'command' ? payload.command : undefined;
-    if (
-      command?.type === 'write' &&
-      (checkEpochAtApply(command, region) ?? checkOpsInRegion(command.ops, region)) === undefined
-    ) {
+    if (command === undefined || checkEpochAtApply(command, region) !== undefined) {
+      continue;
+    }
+    if (command.type === 'write' && checkOpsInRegion(command.ops, region) === undefined) {
       ({ maxTs } = executeWrite({ ...command, ops: command.ops.map(asWrite) }, target, maxTs));
+    } else if (command.type === 'admin' && command.command.type === 'set-capture') {
+      maxTs = nextCommitTs(maxTs, command.stamp?.nowMs);
+      target.beginCommit?.(maxTs);
     }
   }
 }

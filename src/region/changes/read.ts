@@ -108,8 +108,18 @@ function filledPage(found: Iterable<FoundChange>, throughTs: bigint | undefined,
       changes.push(one);
     }
   }
-  const next = throughTs === undefined ? last : undefined;
-  return { type: 'page', changes, closing: undefined, throughTs, next, bytesRead };
+  if (throughTs === undefined) {
+    return { type: 'page', changes, closing: undefined, throughTs, next: last, bytesRead };
+  }
+  // The engine may show a batch before the applier has learned that it is durable. A batch holds whole commits.
+  return {
+    type: 'page',
+    changes,
+    closing: undefined,
+    throughTs: laterTs(throughTs, last?.ts ?? 0n),
+    next: undefined,
+    bytesRead,
+  };
 }
 
 /** Makes a page of the changes that a waiting reader was given. */

@@ -285,3 +285,10 @@ test('a range is recorded from the entry that adds it, also within one batch, an
   const since = (start: string, end: string) => coverage.sinceTs({ start: utf8(start), end: utf8(end) });
   expect([since('c', 'd'), since('g', 'gg'), since('c', 'h')]).toEqual([0n, tsAt(70), undefined]);
 });
+
+test('a page is complete up to its last change, even if the applier does not know yet that the disk has it', async () => {
+  const s = await recorded(stampedEntry(7, EPOCH, 60, [put('c', '1')]), stampedEntry(8, EPOCH, 70, [put('c', '2')]));
+  const tail = { changes: [], newestTs: tsAt(60) };
+  const page = await s.wait(readHistory(s.engine, tail, partAt(50), { ts: tsAt(50), number: 0 }));
+  expect(page).toMatchObject({ changes: [{ ts: tsAt(60) }, { ts: tsAt(70) }], throughTs: tsAt(70) });
+});

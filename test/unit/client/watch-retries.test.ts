@@ -88,6 +88,19 @@ test.each([new PermissionDeniedError('no role'), new InvalidArgumentError('wrong
   },
 );
 
+test('the position follows the last change of a page that claims to end before it', async () => {
+  const { clock, reads, run, watch } = client();
+  const started = await watch();
+  const change = { type: 'put', key: Uint8Array.of(1), value: EMPTY_BYTES, ts: 9n, number: 0 };
+  reads[0]?.resolve({ ...HEARTBEAT, changes: [change] });
+  await settled();
+  expect(started.poll(false)).toMatchObject({ change: { ts: 9n } });
+  for (let steps = 0; steps < 5 && reads.length < 2; steps++) {
+    await clock.step();
+  }
+  expect([reads.length, run.mock.lastCall?.[1]]).toMatchObject([2, { after: { ts: 9n, number: 0 } }]);
+});
+
 test('an old store proves nothing, which is no error', async () => {
   expect(await client().access.checkUnchanged(FULL_RANGE, 1n, 2n)).toMatchObject({ isUnchanged: false });
 });

@@ -14,6 +14,8 @@ const VALUE = Buffer.alloc(256, 'v');
 const KEYS = 10_000;
 const ROUND_MS = 250;
 const WARM_UP_ROUNDS = 6;
+/** One client mostly waits for the disk, whose speed changes within a round. So its rounds consist of many short turns. */
+const SINGLE_CLIENT_TURNS = 5;
 const STARTED_TOGETHER = 200;
 
 export interface WatchCost {
@@ -34,11 +36,11 @@ async function startWatchers(db: Braid, count: number): Promise<void> {
 }
 
 /** The keys lie between the watched prefixes. */
-async function putsPerSecond(db: Braid, clients: number): Promise<number> {
+async function putsPerSecond(db: Braid, clients: number, forMs: number): Promise<number> {
   const startMs = performance.now();
   let puts = 0;
   const write = async (): Promise<void> => {
-    for (; performance.now() - startMs < ROUND_MS; puts++) {
+    for (; performance.now() - startMs < forMs; puts++) {
       await db.put(`tenant/${Math.floor(Math.random() * KEYS)}/data`, VALUE);
     }
   };
@@ -65,10 +67,12 @@ async function runOnce(directory: string, counts: readonly number[], rounds: num
     for (const clients of [64, 1]) {
       const rates: number[][] = [];
       for (let round = -WARM_UP_ROUNDS; round < rounds; round++) {
-        const row: number[] = [];
-        for (const turn of setups.keys()) {
+        const row = setups.map(() => 0);
+        const turns = clients === 1 ? SINGLE_CLIENT_TURNS : 1;
+        for (let turn = 0; turn < turns * setups.length; turn++) {
           const at = (turn + round + WARM_UP_ROUNDS) % setups.length;
-          row[at] = await putsPerSecond(setups[at]?.writer as Braid, clients);
+          const rate = await putsPerSecond(setups[at]?.writer as Braid, clients, ROUND_MS / turns);
+          row[at] = Number(row[at]) + rate / turns;
         }
         rates.push(row);
       }

@@ -41,8 +41,8 @@ const LIST = [
   {
     name: 'deletes-not-recorded',
     file: RECORDER,
-    find: '    if (before !== undefined) {\n',
-    replace: '    if (before !== undefined && hasExpired) {\n',
+    find: '    if (before !== undefined && this.#coverage',
+    replace: '    if (before !== undefined && hasExpired && this.#coverage',
   },
   {
     name: 'deleted-ranges-not-recorded',

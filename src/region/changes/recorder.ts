@@ -182,11 +182,12 @@ class Recorder implements WriteTarget {
   }
 
   delete(key: Uint8Array, hasExpired: boolean = false): void {
-    const before = this.#coverage.includes(key) ? this.#buffer.read(key) : undefined;
+    // The expiry queue needs the old value of any key. An entry that stayed would make followers scan the region again.
+    const before = this.#buffer.read(key);
     const previous = before !== undefined && this.#capture.keepsPrevious ? valueOf(before).value : undefined;
     this.#buffer.delete(key);
     this.#forgetExpiry(key, before);
-    if (before !== undefined) {
+    if (before !== undefined && this.#coverage.includes(key)) {
       this.#note({ type: 'delete', key, previous, cause: hasExpired ? 'ttl' : 'client' });
     }
   }

@@ -292,3 +292,17 @@ test('a page is complete up to its last change, even if the applier does not kno
   const page = await s.wait(readHistory(s.engine, tail, partAt(50), { ts: tsAt(50), number: 0 }));
   expect(page).toMatchObject({ changes: [{ ts: tsAt(60) }, { ts: tsAt(70) }], throughTs: tsAt(70) });
 });
+
+test('a deleted value leaves the expiry queue, although its key is not recorded', async () => {
+  const s = await store();
+  const range = { start: utf8('c'), end: utf8('d') };
+  s.apply(1, [
+    adminEntry(6, EPOCH, { type: 'set-capture', wish: CAPTURE, range }, 6, 50),
+    stampedEntry(7, EPOCH, 60, [put('e', 'v', 9e12)]),
+  ]);
+  await s.run();
+  expect(s.meta.expiries.size).toBe(1);
+  s.apply(1, [stampedEntry(8, EPOCH, 70, [del('e')])]);
+  await s.run();
+  expect([s.meta.expiries.size, await changesBehind(s, tsAt(50))]).toEqual([0, []]);
+});

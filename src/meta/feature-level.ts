@@ -9,10 +9,11 @@
  * | 3 | regions can be drained, paused, taken away and reloaded |
  * | 4 | stores keep Raft's log and large values beside their database |
  * | 5 | hibernating leaders hold a lease; the change history is written in blocks and only for watched ranges, and its summaries are stored |
+ * | 6 | transactions |
  */
 export const FIRST_FEATURE_LEVEL = 1;
 /** What this program understands. */
-export const FEATURE_LEVEL = 5;
+export const FEATURE_LEVEL = 6;
 
 /** Log entries carry a timestamp, and one write may have many conditions. An older process stops at such an entry. */
 export const STAMPED_LEVEL = 2;
@@ -31,9 +32,11 @@ export const HISTORY_BLOCK_LEVEL = 5;
 export const RECORDED_RANGES_LEVEL = 5;
 /** Change summaries are stored, and are part of snapshots. */
 export const STORED_SUMMARY_LEVEL = 5;
+/** Regions can be versioned, and their logs and snapshots hold the commands and records of transactions. */
+export const TRANSACTION_LEVEL = 6;
 
 /** The first version of the program with each level, beginning with level 1. */
-const SINCE: readonly string[] = ['0.1.0', '0.2.0', '0.3.0', '0.4.0', '0.7.0'];
+const SINCE: readonly string[] = ['0.1.0', '0.2.0', '0.3.0', '0.4.0', '0.7.0', '0.8.0'];
 
 /** The oldest program that has a level, for people who are to install one. */
 export const versionOfLevel = (level: number): string => SINCE[level - 1] ?? `with feature level ${level}`;

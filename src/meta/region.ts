@@ -4,6 +4,7 @@ import { isLeftNeighbour, type KeyRange } from '../base/key-range.ts';
 import type { PeerId, RegionId, StoreId } from '../base/ids.ts';
 import type { Capture } from './capture.ts';
 import type { Maintenance } from './maintenance.ts';
+import type { Versioning } from './versioning.ts';
 
 /** Membership counter and range counter of a region. A fresh region has `{confVer: 1, version: 1}`. */
 export interface RegionEpoch {
@@ -31,6 +32,8 @@ export interface Region {
   readonly maintenance?: Maintenance;
   /** While the changes of the region are recorded. */
   readonly capture?: Capture;
+  /** While transactions use the region. Starting and ending it moves the epoch's version. */
+  readonly versioning?: Versioning;
 }
 
 /** Keys that one split takes. */

@@ -1,0 +1,174 @@
+/**
+ * The transactional commands, which go through the Raft log, and their results. A command is executed entirely or not at
+ * all, and it may be repeated at any later time without harm. All keys of a command lie in one region.
+ */
+import type { Assertion, KeyError, LockInfo } from '../meta/txn.ts';
+
+/** `insert` is a put that requires absence. `check-not-exists` requires absence, and neither locks nor writes. */
+export type MutationOp = 'put' | 'delete' | 'lock' | 'insert' | 'check-not-exists';
+
+export interface Mutation {
+  readonly op: MutationOp;
+  readonly key: Uint8Array;
+  /** Empty unless the operation is `put` or `insert`. */
+  readonly value: Uint8Array;
+  /** The time to live of the value, counted from the commit. If it is 0, the value never expires. */
+  readonly ttlMs: number;
+  readonly assertion: Assertion;
+}
+
+export interface Prewrite {
+  readonly type: 'prewrite';
+  readonly startTs: bigint;
+  readonly primary: Uint8Array;
+  /** No key may occur twice. */
+  readonly mutations: readonly Mutation[];
+  readonly lockTtlMs: number;
+  readonly txnSize: number;
+  readonly minCommitTs: bigint;
+  /** Commit immediately, without locks. */
+  readonly isOnePhase: boolean;
+  readonly isAsync: boolean;
+  readonly secondaries: readonly Uint8Array[];
+  /** If it is not 0 and the commit timestamp would be larger, a one-phase or async commit takes ordinary locks instead. */
+  readonly maxCommitTs: bigint;
+  /** Keys that were read and not written. A one-phase commit fails if one has changed or is locked for a change. */
+  readonly reads: readonly Uint8Array[];
+}
+
+export interface Commit {
+  readonly type: 'commit';
+  readonly startTs: bigint;
+  readonly commitTs: bigint;
+  readonly keys: readonly Uint8Array[];
+}
+
+export interface Rollback {
+  readonly type: 'rollback';
+  readonly startTs: bigint;
+  readonly keys: readonly Uint8Array[];
+}
+
+/** Commits the transaction's locks on these keys, or rolls them back if `commitTs` is 0. Other keys are left alone. */
+export interface Resolve {
+  readonly type: 'resolve';
+  readonly startTs: bigint;
+  readonly commitTs: bigint;
+  readonly keys: readonly Uint8Array[];
+}
+
+export interface CheckStatus {
+  readonly type: 'check-status';
+  readonly startTs: bigint;
+  readonly primary: Uint8Array;
+  /** The timestamp of a reader that wants to pass the lock, or 0. */
+  readonly callerStartTs: bigint;
+  /** Decides whether the lock has expired. `LATEST_TS` makes every lock count as expired. */
+  readonly currentTs: bigint;
+  readonly rollsBackIfAbsent: boolean;
+  /** Treat the lock of an async commit like an ordinary one. */
+  readonly forcesSyncCommit: boolean;
+  readonly verifiesPrimary: boolean;
+}
+
+export interface CheckSecondaries {
+  readonly type: 'check-secondaries';
+  readonly startTs: bigint;
+  readonly keys: readonly Uint8Array[];
+}
+
+export interface Heartbeat {
+  readonly type: 'heartbeat';
+  readonly startTs: bigint;
+  readonly primary: Uint8Array;
+  readonly ttlMs: number;
+}
+
+/** What older TiKV clients send instead of `check-status`. */
+export interface Cleanup {
+  readonly type: 'cleanup';
+  readonly startTs: bigint;
+  readonly primary: Uint8Array;
+  readonly currentTs: bigint;
+}
+
+/** Removes the key states that have no lock and are not newer than the safe point. Only stores send it. */
+export interface ForgetKeys {
+  readonly type: 'forget-keys';
+  readonly keys: readonly Uint8Array[];
+}
+
+export type TxnCommand =
+  | Prewrite
+  | Commit
+  | Rollback
+  | Resolve
+  | CheckStatus
+  | CheckSecondaries
+  | Heartbeat
+  | Cleanup
+  | ForgetKeys;
+
+/** The request had no effect. There is at least one error, and only `locked` errors come in numbers. */
+export interface TxnFailure {
+  readonly type: 'failed';
+  readonly errors: readonly KeyError[];
+}
+
+export interface Done {
+  readonly type: 'done';
+}
+
+/** Both timestamps are 0 for ordinary locks. */
+export interface Prewritten {
+  readonly type: 'prewritten';
+  readonly minCommitTs: bigint;
+  readonly onePhaseCommitTs: bigint;
+}
+
+export type StatusAction = 'none' | 'expired-rollback' | 'absent-rollback' | 'pushed';
+
+/** With a lock, the transaction is undecided. Without one, it committed at `commitTs`, or was rolled back if that is 0. */
+export interface TxnStatus {
+  readonly type: 'status';
+  readonly commitTs: bigint;
+  readonly lock: LockInfo | undefined;
+  readonly action: StatusAction;
+}
+
+/** Either every key is locked, or there are no locks and `commitTs` is the outcome, which is 0 for a rollback. */
+export interface SecondariesStatus {
+  readonly type: 'secondaries';
+  readonly locks: readonly LockInfo[];
+  readonly commitTs: bigint;
+}
+
+/** The result of each command that does not fail. */
+export interface CommandResults {
+  readonly prewrite: Prewritten;
+  readonly commit: Done;
+  readonly rollback: Done;
+  readonly resolve: Done;
+  readonly 'check-status': TxnStatus;
+  readonly 'check-secondaries': SecondariesStatus;
+  /** The lock has its new time to live. */
+  readonly heartbeat: TxnStatus;
+  readonly cleanup: TxnStatus;
+  readonly 'forget-keys': Done;
+}
+
+export type TxnResult = CommandResults[TxnCommand['type']] | TxnFailure;
+
+/** Returns every key that a command reads or writes. */
+export function keysOfCommand(command: TxnCommand): readonly Uint8Array[] {
+  switch (command.type) {
+    case 'prewrite':
+      return [...command.mutations.map(({ key }) => key), ...command.reads];
+    case 'check-status':
+    case 'heartbeat':
+    case 'cleanup':
+      return [command.primary];
+    default:
+      return command.keys;
+  }
+}

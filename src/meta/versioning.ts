@@ -1,0 +1,78 @@
+/**
+ * The part of a region's descriptor that exists while the region is used by transactions. Such a region is *versioned*: every
+ * write gets a timestamp from PD, respects locks, and keeps the value that it replaces.
+ */
+import { compareBytes } from '../base/bytes.ts';
+import { type KeyRange, rangesOverlap } from '../base/key-range.ts';
+import { laterTs } from './timestamp.ts';
+
+/** The keys from `start` up to the start of the next segment, or to the end of the region. */
+export interface VersionedSegment {
+  readonly start: Uint8Array;
+  /**
+   * Reads at this timestamp or later see exactly the writes with a lower one. It is 0 for keys that a merge has brought from a
+   * region that was not versioned, until the leader has fetched a timestamp for them.
+   */
+  readonly sinceTs: bigint;
+}
+
+export interface Versioning {
+  /** There is one segment unless regions were merged. A merge must not invalidate the snapshots that read one of its sides. */
+  readonly segments: readonly VersionedSegment[];
+  /** No read and no new lock may have a lower timestamp. */
+  readonly safePoint: bigint;
+  /** No lock with a lower start timestamp exists or can come, in any region. */
+  readonly outcomeSafePoint: bigint;
+}
+
+export interface VersionedRange {
+  readonly range: KeyRange;
+  readonly versioning?: Versioning | undefined;
+}
+
+/** Whether every key of the region can be read at a timestamp. */
+export const isFullyVersioned = (versioning: Versioning | undefined): versioning is Versioning =>
+  versioning !== undefined && versioning.segments.every(({ sinceTs }) => sinceTs !== 0n);
+
+function segmentsIn({ segments }: Versioning, range: KeyRange): readonly VersionedSegment[] {
+  const end = new Uint8Array(0);
+  return segments.filter(({ start }, i) => rangesOverlap({ start, end: segments[i + 1]?.start ?? end }, range));
+}
+
+/** Returns the earliest timestamp at which all keys of the range can be read. */
+export const sinceTsOf = (versioning: Versioning, range: KeyRange): bigint =>
+  segmentsIn(versioning, range).reduce((latest, { sinceTs }) => laterTs(latest, sinceTs), 0n);
+
+/** Returns the state of one part of a region that splits. */
+export const versioningOfPart = (versioning: Versioning, part: KeyRange): Versioning => ({
+  ...versioning,
+  segments: segmentsIn(versioning, part).map((segment, i) => (i === 0 ? { ...segment, start: part.start } : segment)),
+});
+
+/** Joins neighboring segments that no permitted read can tell apart. */
+export function withFewestSegments(versioning: Versioning): Versioning {
+  const matters = (ts: bigint): bigint => (ts === 0n ? 0n : laterTs(ts, versioning.safePoint));
+  const segments: VersionedSegment[] = [];
+  for (const segment of versioning.segments) {
+    const last = segments.at(-1);
+    if (last === undefined || matters(last.sinceTs) !== matters(segment.sinceTs)) {
+      segments.push(segment);
+    } else {
+      segments[segments.length - 1] = { start: last.start, sinceTs: laterTs(last.sinceTs, segment.sinceTs) };
+    }
+  }
+  return { ...versioning, segments };
+}
+
+/** Returns the state of the region that two neighbors merge into. It is versioned if either of them was. */
+export function mergedVersioning(a: VersionedRange, b: VersionedRange): Versioning | undefined {
+  if (a.versioning === undefined && b.versioning === undefined) {
+    return undefined;
+  }
+  const sides = compareBytes(a.range.start, b.range.start) < 0 ? [a, b] : [b, a];
+  return withFewestSegments({
+    segments: sides.flatMap(({ range, versioning }) => versioning?.segments ?? [{ start: range.start, sinceTs: 0n }]),
+    safePoint: laterTs(a.versioning?.safePoint ?? 0n, b.versioning?.safePoint ?? 0n),
+    outcomeSafePoint: laterTs(a.versioning?.outcomeSafePoint ?? 0n, b.versioning?.outcomeSafePoint ?? 0n),
+  });
+}

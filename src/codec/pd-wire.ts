@@ -99,6 +99,7 @@ export const toWireReport = (header: RequestHeader, heartbeat: RegionHeartbeat):
   consistency: heartbeat.consistency === undefined ? undefined : toWireConsistency(heartbeat.consistency),
   maintenance: heartbeat.region.maintenance === undefined ? undefined : toWireMaintenance(heartbeat.region.maintenance),
   isDrained: heartbeat.isDrained ?? false,
+  ...(heartbeat.region.versioning === undefined ? {} : { isVersioned: true }),
   history: heartbeat.parts === undefined ? undefined : { parts: heartbeat.parts.map(toWirePart) },
 });
 
@@ -164,6 +165,7 @@ export function fromWireReport(report: RegionReport): RegionHeartbeat {
     keysRead: safeNumber(wire.keysRead, 'keys_read'),
     merging: report.merging,
     ...(report.isDrained ? { isDrained: true } : {}),
+    ...(report.isVersioned === true ? { isVersioned: true } : {}),
     ...(report.history === undefined ? {} : { parts: report.history.parts.map(fromWirePart) }),
     ...(refusal === undefined ? {} : { refusal }),
     ...(report.consistency === undefined ? {} : { consistency: fromWireConsistency(report.consistency) }),

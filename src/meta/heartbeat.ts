@@ -26,6 +26,8 @@ export interface RegionHeartbeat {
   readonly refusal?: StepRefusal;
   /** The region drains, and no key is left: that stays so. */
   readonly isDrained?: boolean;
+  /** Set on PD's side of the wire, which does not carry `region.versioning`. */
+  readonly isVersioned?: boolean;
   /** The history that a recorded region holds; empty until this leader has read it. */
   readonly parts?: readonly ListedPart[];
   /** Undefined until this leader has finished a check. */
@@ -111,6 +113,12 @@ export interface ClusterReport {
   readonly featureLevel: number;
   /** Absent if there are none. */
   readonly history?: HistoryOrders;
+}
+
+/** Tells a store to take these safe points to every region. */
+export interface CollectionOrder {
+  readonly safePoint: bigint;
+  readonly outcomeSafePoint: bigint;
 }
 
 export interface PeerChange {

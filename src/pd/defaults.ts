@@ -112,6 +112,13 @@ export interface AllocationConfig {
   readonly tsoWaitRoundsMax: number;
 }
 
+export interface TransactionsConfig {
+  /** How long old values stay readable. It is also the longest time that a transaction can take. */
+  readonly historyMs: number;
+}
+
+export const DEFAULT_TRANSACTIONS_CONFIG: TransactionsConfig = Object.freeze({ historyMs: 600_000 });
+
 export const DEFAULT_PLACEMENT_CONFIG: PlacementConfig = Object.freeze({
   maxReplicas: 3,
   locationLabels: Object.freeze(['zone', 'rack', 'host']),

@@ -11,9 +11,16 @@ import type { RegionHeartbeat, RegionHeartbeatReply } from '../meta/heartbeat.ts
 import type { Region } from '../meta/region.ts';
 import type { ReportVerdict } from './cluster/cluster.ts';
 import { Auditor } from './auditor.ts';
-import { type AllocationConfig, type PlacementConfig, checkPlacementConfig } from './defaults.ts';
+import {
+  type AllocationConfig,
+  DEFAULT_TRANSACTIONS_CONFIG,
+  type PlacementConfig,
+  type TransactionsConfig,
+  checkPlacementConfig,
+} from './defaults.ts';
 import { DocumentManager } from './documents/document-manager.ts';
 import { SafePoints } from './gc/safe-points.ts';
+import { Walks } from './gc/walks.ts';
 import { identify } from './ids/cluster-id.ts';
 import { IdService } from './ids/id-service.ts';
 import type { LeaderContext } from './leader-context.ts';
@@ -37,6 +44,7 @@ import { TimestampService } from './tso/timestamp-service.ts';
 export interface PdNodeConfig {
   readonly placement: PlacementConfig;
   readonly allocation: AllocationConfig;
+  readonly transactions?: TransactionsConfig;
   /** Cluster id of a new cluster; undefined draws one. */
   readonly clusterId?: bigint;
 }
@@ -88,7 +96,8 @@ export class PdNode implements LeaderContext {
   readonly reloads: ReloadKeeper;
   readonly schedulers: SchedulerManager;
   readonly documents: DocumentManager;
-  readonly safePoints: SafePoints = new SafePoints(this);
+  readonly safePoints: SafePoints;
+  readonly walks: Walks;
   readonly controls: ScheduleControls = new ScheduleControls(this);
   readonly operatorWaits: OperatorWaits = new OperatorWaits(this);
   readonly #periodic: PeriodicTasks = new PeriodicTasks(this);
@@ -126,6 +135,8 @@ export class PdNode implements LeaderContext {
     });
     this.processes = new ProcessManager({ clock, log, logger: env.log, placement, members });
     this.timestamps = new TimestampService(this, config.allocation, this.processes);
+    this.safePoints = new SafePoints(this, this.timestamps);
+    this.walks = new Walks(this, config.transactions ?? DEFAULT_TRANSACTIONS_CONFIG, this.safePoints, this.timestamps);
     this.stores = new StoreRequests(this, this.processes);
     this.splits = new SplitRequests(this, this.ids);
     this.pauses = new PauseManager({ clock, log, auditor, act });

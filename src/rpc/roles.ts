@@ -13,9 +13,11 @@ const OPEN_METHODS: Readonly<Record<string, { readonly read: string; readonly wr
     read: 'BatchCommands RawGet RawBatchGet RawScan RawBatchScan RawGetKeyTTL RawChecksum GetHealthFeedback',
     write: 'RawPut RawBatchPut RawDelete RawBatchDelete RawDeleteRange RawCompareAndSwap',
   },
+  // A snapshot only reads, but it holds the safe point back while it is open.
   'pdpb.PD': {
     read: `GetClusterInfo GetMembers Tso GetMinTS IsBootstrapped GetStore GetAllStores GetRegion GetPrevRegion
-      GetRegionByID QueryRegion ScanRegions BatchScanRegions GetClusterConfig GetOperator GetGCSafePoint`,
+      GetRegionByID QueryRegion ScanRegions BatchScanRegions GetClusterConfig GetOperator GetGCSafePoint
+      UpdateServiceGCSafePoint`,
   },
   'meta_storagepb.MetaStorage': { read: 'Get Watch' },
   'braid.data.v1.Data': { read: 'Get Scan Versions', write: 'Write DeleteRange' },

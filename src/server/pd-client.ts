@@ -34,7 +34,13 @@ import type { Rng } from '../env/rng.ts';
 import type { RegionOrder, RegionReport, StoreReport } from '../gen/braid/placement/v1/placement.ts';
 import { ErrorType, type RequestHeader, SplitReason } from '../gen/pdpb.ts';
 import { FEATURE_LEVEL } from '../meta/feature-level.ts';
-import type { ClusterReport, RegionHeartbeat, RegionHeartbeatReply, StoreHeartbeat } from '../meta/heartbeat.ts';
+import type {
+  ClusterReport,
+  CollectionOrder,
+  RegionHeartbeat,
+  RegionHeartbeatReply,
+  StoreHeartbeat,
+} from '../meta/heartbeat.ts';
 import type { Region, Store } from '../meta/region.ts';
 import type { PdClient } from '../region/context.ts';
 import type { SplitIdsResult } from '../region/messages.ts';
@@ -134,6 +140,8 @@ export class StorePd implements PdClient {
   onStep: (reply: RegionHeartbeatReply) => void = () => undefined;
   /** Cluster time and feature level. Set before the first report. */
   onCluster: (answer: ClusterAnswer) => void = () => undefined;
+  /** PD wants this store to walk the key space. */
+  onCollection: (order: CollectionOrder) => void = () => undefined;
   /** Reports go to another leader from now on, which knows nothing of this store yet. Set before {@link start}. */
   onConnected: () => void = () => undefined;
   /** This store is not a member any more. Set before {@link start}. */
@@ -332,6 +340,10 @@ export class StorePd implements PdClient {
           : { report: fromWireCluster(reply.cluster), tookMs: clock.monoMs() - sentMs },
       );
       this.#followLeader();
+      if (reply.collection !== undefined) {
+        const { safePoint, outcomeSafePoint } = reply.collection;
+        this.onCollection({ safePoint: BigInt(safePoint), outcomeSafePoint: BigInt(outcomeSafePoint) });
+      }
       return {
         closeStorage: reply.closeStorage ?? false,
         fullStores: reply.fullStores.map(toStoreId),
@@ -344,6 +356,17 @@ export class StorePd implements PdClient {
       }
       throw cause;
     }
+  }
+
+  /** No walk that has started so far has larger safe points. */
+  async safePoints(): Promise<CollectionOrder> {
+    const reply = await this.#ask(placementMethods.getSafePoints, { header: this.#header() });
+    return { safePoint: BigInt(reply.safePoint), outcomeSafePoint: BigInt(reply.outcomeSafePoint) };
+  }
+
+  /** Reports that a walk has resolved every lock below its safe point. */
+  async finishCollection(safePoint: bigint): Promise<void> {
+    await this.#ask(placementMethods.finishCollection, { header: this.#header(), safePoint: String(safePoint) });
   }
 
   regionHeartbeat(heartbeat: RegionHeartbeat): void {

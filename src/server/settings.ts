@@ -13,7 +13,9 @@ import {
   type AllocationConfig,
   DEFAULT_ALLOCATION_CONFIG,
   DEFAULT_PLACEMENT_CONFIG,
+  DEFAULT_TRANSACTIONS_CONFIG,
   type PlacementConfig,
+  type TransactionsConfig,
 } from '../pd/defaults.ts';
 import { DEFAULT_GROUP_CONFIG, type GroupConfig } from '../pd/replication/config.ts';
 import { DEFAULT_RAFTSTORE_CONFIG, type RaftstoreConfig } from '../region/config.ts';
@@ -117,6 +119,7 @@ export interface PdProcessConfig {
   readonly pd: PdSettings;
   readonly placement: PlacementConfig;
   readonly allocation: AllocationConfig;
+  readonly transactions: TransactionsConfig;
   readonly group: GroupConfig;
   readonly dashboard: DashboardSettings;
   readonly tls: TlsSettings;
@@ -168,6 +171,7 @@ export const DEFAULT_PD_PROCESS_CONFIG: PdProcessConfig = Object.freeze({
   }),
   placement: DEFAULT_PLACEMENT_CONFIG,
   allocation: DEFAULT_ALLOCATION_CONFIG,
+  transactions: DEFAULT_TRANSACTIONS_CONFIG,
   group: DEFAULT_GROUP_CONFIG,
   dashboard: Object.freeze({ addr: '', tokenFile: '' }),
   tls: NO_TLS,
@@ -493,6 +497,11 @@ const ALLOCATION: readonly Setting[] = sectionOf('allocation', DEFAULT_ALLOCATIO
   tsoWaitRoundsMax: 'Maximum number of rounds that a call waits for a timestamp before it fails.',
 });
 
+const TRANSACTIONS: readonly Setting[] = sectionOf('transactions', DEFAULT_TRANSACTIONS_CONFIG, {
+  historyMs:
+    'How long old values stay readable in regions that transactions use. A transaction that takes longer fails. Keep it equal on all members.',
+});
+
 const GROUP: readonly Setting[] = sectionOf('group', DEFAULT_GROUP_CONFIG, {
   tickMs: 'Length of one Raft tick of the members. Keep this section equal on all members.',
   heartbeatTicks: "Ticks between the leader's heartbeats.",
@@ -521,7 +530,7 @@ const log = (): readonly Setting[] =>
 /** Every key of a role, section by section. */
 export const SETTINGS: Readonly<Record<Role, readonly Setting[]>> = Object.freeze({
   store: Object.freeze([...SERVER, ...STORAGE, ...RAFTSTORE, ...TLS, ...log()]),
-  pd: Object.freeze([...PD, ...PLACEMENT, ...ALLOCATION, ...GROUP, ...DASHBOARD, ...TLS, ...log()]),
+  pd: Object.freeze([...PD, ...PLACEMENT, ...ALLOCATION, ...TRANSACTIONS, ...GROUP, ...DASHBOARD, ...TLS, ...log()]),
 });
 
 /** `section.key` */

@@ -194,7 +194,7 @@ const EQUAL_ON_STORES: readonly RegExp[] = [
   /^raftstore\.(proxy-threshold|leader-transfer-max-log-lag)$/,
 ];
 /** Any member may lead, so all that the leader decides by must be the same. */
-const EQUAL_ON_MEMBERS: readonly RegExp[] = [/^(placement|allocation|group)\./];
+const EQUAL_ON_MEMBERS: readonly RegExp[] = [/^(placement|allocation|transactions|group)\./];
 
 /** A merge of two regions of this size makes one that is split at once. */
 const MERGED_PARTS = 2;

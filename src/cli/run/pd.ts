@@ -88,7 +88,7 @@ async function runPd(app: App, flags: PdFlags): Promise<ExitCode> {
   if (code !== undefined) {
     return code as ExitCode;
   }
-  const { pd, placement, allocation, group } = config;
+  const { pd, placement, allocation, transactions, group } = config;
   const { createRealProcess } = await import('./real-process.ts');
   const { processFacts } = await import('../../server/process-service.ts');
   const { MemberRemovedError, startPd } = await import('../../server/pd/pd-process.ts');
@@ -110,6 +110,7 @@ async function runPd(app: App, flags: PdFlags): Promise<ExitCode> {
         allowedHosts: pd.allowedHosts,
         cluster: placement,
         allocation,
+        transactions,
         group,
         join: pd.join,
         initialCluster: pd.initialCluster,

@@ -32,6 +32,8 @@ export interface RegionInfo {
   readonly consistency: ConsistencyReport | undefined;
   /** It drains, and no key is left. */
   readonly isDrained: boolean;
+  /** Its leader has reported that transactions use it. */
+  readonly isVersioned: boolean;
   /** The history that it holds, as a leader last listed it. */
   readonly parts: readonly ListedPart[] | undefined;
   readonly bytesWrittenPerSecond: number;
@@ -74,6 +76,7 @@ export function regionInfoFromHeartbeat(
     merging: heartbeat.merging,
     consistency: heartbeat.consistency ?? previous?.consistency,
     isDrained: heartbeat.isDrained ?? false,
+    isVersioned: heartbeat.isVersioned ?? heartbeat.region.versioning !== undefined,
     parts: heartbeat.parts?.length === 0 ? previous?.parts : heartbeat.parts,
     bytesWrittenPerSecond: perSecond(heartbeat.bytesWritten, seconds),
     bytesReadPerSecond: perSecond(heartbeat.bytesRead, seconds),
@@ -96,6 +99,7 @@ export function unreportedRegion(region: Region): RegionInfo {
     merging: false,
     consistency: undefined,
     isDrained: false,
+    isVersioned: false,
     parts: undefined,
     bytesWrittenPerSecond: 0,
     bytesReadPerSecond: 0,

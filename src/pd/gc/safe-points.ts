@@ -1,54 +1,109 @@
-/** The garbage collection safe point, and the safe points that services register to hold it back. */
+/**
+ * The safe points of garbage collection.
+ *
+ * | mark | meaning | moved by |
+ * |---|---|---|
+ * | safe point | no read and no new lock may have a lower timestamp | the start of a walk, and TiKV's clients |
+ * | service safe point | holds the safe point back until it expires | snapshots, backups and other services |
+ * | outcome safe point | no lock with a lower start timestamp exists or can come | the end of a complete walk |
+ *
+ * A safe point is durable before anyone is told of it, so a region that becomes versioned later starts at or above it.
+ */
+import { TRANSACTION_LEVEL } from '../../meta/feature-level.ts';
+import { earlierTs, tsMs } from '../../meta/timestamp.ts';
 import type { LeaderContext } from '../leader-context.ts';
-import type { PdState, ServiceSafePoint } from '../state/pd-state.ts';
+import type { ServiceSafePoint } from '../state/pd-state.ts';
+import type { TimestampService } from '../tso/timestamp-service.ts';
 
 export class SafePoints {
   readonly #ctx: LeaderContext;
+  readonly #timestamps: TimestampService;
+  /** Changes run one at a time, so that the safe point cannot pass a service safe point that is being written. */
+  #lastChange: Promise<unknown> = Promise.resolve();
 
-  constructor(ctx: LeaderContext) {
+  constructor(ctx: LeaderContext, timestamps: TimestampService) {
     this.#ctx = ctx;
+    this.#timestamps = timestamps;
   }
 
   get gcSafePoint(): bigint {
     return this.#ctx.log.state.gcSafePoint;
   }
 
-  /** Moves the safe point forward; answers the effective one, which is the old one if that is larger. */
-  async advanceGcSafePoint(safePoint: bigint): Promise<bigint> {
-    await this.#ctx.log.propose({ type: 'advance-gc-safe-point', safePoint });
-    return this.#ctx.log.state.gcSafePoint;
+  get outcomeSafePoint(): bigint {
+    return this.#ctx.log.state.outcomeSafePoint;
   }
 
-  /** Registers, moves or (ttl <= 0) drops the safe point of a service; answers the lowest live one. */
-  async updateServiceSafePoint(
+  /** Service safe points expire by the time of timestamps, which never goes back, unlike the clock of a member. */
+  get nowSeconds(): number {
+    return Math.floor(tsMs(this.#timestamps.latest) / 1000);
+  }
+
+  /** Raises the safe point, but not beyond the present or a service safe point. Returns the safe point that is then in effect. */
+  advanceGcSafePoint(wanted: bigint): Promise<bigint> {
+    return this.#inTurn(async () => {
+      await this.#dropExpired();
+      const limit = earlierTs(this.#timestamps.latest, this.#lowestService()?.safePoint ?? wanted);
+      const safePoint = earlierTs(wanted, limit);
+      if (safePoint > this.gcSafePoint) {
+        await this.#ctx.log.propose({ type: 'advance-gc-safe-point', safePoint });
+      }
+      return this.gcSafePoint;
+    });
+  }
+
+  /** Records that a walk has resolved every lock below `safePoint`. */
+  async advanceOutcomeSafePoint(safePoint: bigint): Promise<void> {
+    const { log } = this.#ctx;
+    // A larger value was not given out by this cluster's PD, for example because PD was rebuilt during the walk.
+    const isKnown = safePoint <= this.gcSafePoint;
+    if (isKnown && safePoint > this.outcomeSafePoint && log.state.featureLevel >= TRANSACTION_LEVEL) {
+      await log.propose({ type: 'advance-outcome-safe-point', safePoint });
+    }
+  }
+
+  /**
+   * Registers or moves the safe point of a service, or drops it if `ttlSeconds` is not positive. A value below the safe point is
+   * ignored. Returns the lowest service safe point that has not expired.
+   */
+  updateServiceSafePoint(
     serviceId: string,
     ttlSeconds: number,
     safePoint: bigint,
   ): Promise<ServiceSafePoint | undefined> {
-    const nowSeconds = Math.max(0, Math.floor(this.#ctx.env.clock.wallMs() / 1000));
-    const lowest = lowestSafePoint(this.#ctx.log.state, nowSeconds);
-    if (ttlSeconds <= 0) {
-      await this.#ctx.log.propose({ type: 'drop-service-safe-point', serviceId });
-    } else if (
-      safePoint >= this.#ctx.log.state.gcSafePoint &&
-      (lowest === undefined || safePoint >= lowest.safePoint)
-    ) {
-      const expiresAtSeconds = Math.min(Number.MAX_SAFE_INTEGER, nowSeconds + ttlSeconds);
-      await this.#ctx.log.propose({
-        type: 'put-service-safe-point',
-        point: { serviceId, safePoint, expiresAtSeconds },
-      });
-    }
-    return lowestSafePoint(this.#ctx.log.state, nowSeconds);
+    return this.#inTurn(async () => {
+      const { log } = this.#ctx;
+      await this.#dropExpired();
+      if (ttlSeconds > 0 && safePoint >= this.gcSafePoint) {
+        const expiresAtSeconds = Math.min(Number.MAX_SAFE_INTEGER, this.nowSeconds + 1 + ttlSeconds);
+        await log.propose({ type: 'put-service-safe-point', point: { serviceId, safePoint, expiresAtSeconds } });
+      } else if (ttlSeconds <= 0 && log.state.serviceSafePoints.has(serviceId)) {
+        await log.propose({ type: 'drop-service-safe-point', serviceId });
+      }
+      return this.#lowestService();
+    });
   }
-}
 
-function lowestSafePoint(state: PdState, nowSeconds: number): ServiceSafePoint | undefined {
-  let lowest: ServiceSafePoint | undefined;
-  for (const point of state.serviceSafePoints.values()) {
-    if (point.expiresAtSeconds > nowSeconds && (lowest === undefined || point.safePoint < lowest.safePoint)) {
-      lowest = point;
-    }
+  #inTurn<T>(change: () => Promise<T>): Promise<T> {
+    const result = this.#lastChange.then(change);
+    this.#lastChange = result.catch(() => undefined);
+    return result;
   }
-  return lowest;
+
+  /** Clients that die never drop their service safe points. */
+  async #dropExpired(): Promise<void> {
+    const { log } = this.#ctx;
+    const expired = [...log.state.serviceSafePoints.values()].filter((one) => one.expiresAtSeconds <= this.nowSeconds);
+    await Promise.all(expired.map(({ serviceId }) => log.propose({ type: 'drop-service-safe-point', serviceId })));
+  }
+
+  #lowestService(): ServiceSafePoint | undefined {
+    let lowest: ServiceSafePoint | undefined;
+    for (const point of this.#ctx.log.state.serviceSafePoints.values()) {
+      if (lowest === undefined || point.safePoint < lowest.safePoint) {
+        lowest = point;
+      }
+    }
+    return lowest;
+  }
 }

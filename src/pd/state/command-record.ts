@@ -44,6 +44,7 @@ const KIND = {
   'task-group': 24,
   'put-reload': 28,
   audited: 32,
+  'advance-outcome-safe-point': 36,
 } as const satisfies Record<PdCommand['type'], number>;
 
 function fieldsOf(command: PdCommand): unknown[] {
@@ -72,6 +73,7 @@ function fieldsOf(command: PdCommand): unknown[] {
         ...(command.expectVersion === undefined ? [] : [command.expectVersion]),
       ];
     case 'advance-gc-safe-point':
+    case 'advance-outcome-safe-point':
       return [command.safePoint];
     case 'put-service-safe-point':
       return [command.point.serviceId, command.point.safePoint, command.point.expiresAtSeconds];
@@ -243,6 +245,8 @@ function decodePlain(f: readonly unknown[]): PlainCommand {
       };
     case KIND['advance-gc-safe-point']:
       return { type: 'advance-gc-safe-point', safePoint: big(f[1]) };
+    case KIND['advance-outcome-safe-point']:
+      return { type: 'advance-outcome-safe-point', safePoint: big(f[1]) };
     case KIND['put-service-safe-point']:
       return {
         type: 'put-service-safe-point',

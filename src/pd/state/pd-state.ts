@@ -64,6 +64,8 @@ export type PlainCommand =
   | ({ readonly type: 'set-switch'; readonly name: string; readonly expectVersion?: number } & SwitchSetting)
   /** Answers the effective value: safe points only grow. */
   | { readonly type: 'advance-gc-safe-point'; readonly safePoint: bigint }
+  /** Written only from the feature level of transactions on. */
+  | { readonly type: 'advance-outcome-safe-point'; readonly safePoint: bigint }
   | { readonly type: 'put-service-safe-point'; readonly point: ServiceSafePoint }
   | { readonly type: 'drop-service-safe-point'; readonly serviceId: string }
   /** Partition and Assignment documents. Refused unless nothing changed since it was planned. */
@@ -156,6 +158,7 @@ export class PdState {
   readonly #switches = new Map<string, SwitchSetting>();
   readonly #switchVersions = new Map<string, number>();
   #gcSafePoint = 0n;
+  #outcomeSafePoint = 0n;
   readonly #serviceSafePoints = new Map<string, ServiceSafePoint>();
   readonly #resources = new Map<string, Resource>();
   #resourceVersion = 0;
@@ -198,6 +201,10 @@ export class PdState {
 
   get gcSafePoint(): bigint {
     return this.#gcSafePoint;
+  }
+
+  get outcomeSafePoint(): bigint {
+    return this.#outcomeSafePoint;
   }
 
   get serviceSafePoints(): ReadonlyMap<string, ServiceSafePoint> {
@@ -329,6 +336,12 @@ export class PdState {
       case 'advance-gc-safe-point':
         if (command.safePoint > this.#gcSafePoint) {
           this.#gcSafePoint = command.safePoint;
+          touched.push({ type: 'gc' });
+        }
+        return DONE;
+      case 'advance-outcome-safe-point':
+        if (command.safePoint > this.#outcomeSafePoint) {
+          this.#outcomeSafePoint = command.safePoint;
           touched.push({ type: 'gc' });
         }
         return DONE;
@@ -538,6 +551,7 @@ export class PdState {
       this.#switchVersions.set(name, version);
     }
     this.#gcSafePoint = saved.gcSafePoint;
+    this.#outcomeSafePoint = saved.outcomeSafePoint ?? 0n;
     for (const point of saved.serviceSafePoints) {
       this.#serviceSafePoints.set(point.serviceId, point);
     }
@@ -573,6 +587,8 @@ export interface SavedState {
   readonly switches: readonly (readonly [string, SwitchSetting])[];
   readonly switchVersions: readonly (readonly [string, number])[];
   readonly gcSafePoint: bigint;
+  /** Absent until the first walk has finished. */
+  readonly outcomeSafePoint?: bigint | undefined;
   readonly serviceSafePoints: readonly ServiceSafePoint[];
   readonly resources: readonly Resource[];
   readonly resourceVersion: number;

@@ -245,18 +245,28 @@ export function decodeSwitches(bytes: Uint8Array): SavedSwitches {
   return { switches, versions };
 }
 
-export const encodeGc = (safePoint: bigint, services: ReadonlyMap<string, ServiceSafePoint>): Uint8Array =>
+export const encodeGc = (
+  safePoint: bigint,
+  services: ReadonlyMap<string, ServiceSafePoint>,
+  outcomeSafePoint: bigint = 0n,
+): Uint8Array =>
   encodeRecord(VERSION, [
     safePoint,
     [...services.values()]
       .sort((a, b) => (a.serviceId < b.serviceId ? -1 : 1))
       .map((point) => [point.serviceId, point.safePoint, point.expiresAtSeconds]),
+    ...(outcomeSafePoint === 0n ? [] : [outcomeSafePoint]),
   ]);
 
-export function decodeGc(bytes: Uint8Array): { safePoint: bigint; services: ServiceSafePoint[] } {
+export function decodeGc(bytes: Uint8Array): {
+  safePoint: bigint;
+  services: ServiceSafePoint[];
+  outcomeSafePoint: bigint;
+} {
   const { fields } = decodeRecord(bytes, 'safe points', VERSION, 2);
   return {
     safePoint: fieldBig(fields[0], 'safe point'),
+    outcomeSafePoint: fieldBig(fields[2] ?? 0n, 'outcome safe point'),
     services: fieldArray(fields[1], 'service safe points').map((item) => {
       const f = fieldArray(item, 'service safe point');
       return {

@@ -106,7 +106,7 @@ export function writeRecord(state: PdState, key: PdRecordKey, batch: WriteBatch)
       batch.put(SWITCHES_KEY, encodeSwitches(state.switches, state.switchVersions));
       return;
     case 'gc':
-      batch.put(GC_KEY, encodeGc(state.gcSafePoint, state.serviceSafePoints));
+      batch.put(GC_KEY, encodeGc(state.gcSafePoint, state.serviceSafePoints, state.outcomeSafePoint));
       return;
     case 'resource': {
       const resource = state.resources.get(resourceKey(key.kind, key.name));
@@ -203,7 +203,7 @@ export async function loadState(engine: Engine): Promise<LoadedState> {
       LEVEL_KEY,
     ]);
   const savedSwitches = switches === undefined ? { switches: [], versions: [] } : decodeSwitches(switches);
-  const gcSaved = gc === undefined ? { safePoint: 0n, services: [] } : decodeGc(gc);
+  const gcSaved = gc === undefined ? { safePoint: 0n, services: [], outcomeSafePoint: 0n } : decodeGc(gc);
   const state = new PdState();
   state.restore({
     meta: meta === undefined ? undefined : decodeMeta(meta),
@@ -213,6 +213,7 @@ export async function loadState(engine: Engine): Promise<LoadedState> {
     switches: savedSwitches.switches,
     switchVersions: savedSwitches.versions,
     gcSafePoint: gcSaved.safePoint,
+    outcomeSafePoint: gcSaved.outcomeSafePoint,
     serviceSafePoints: gcSaved.services,
     resources: (await readAll(engine, RESOURCE_KEYS)).map(decodeResource),
     resourceVersion: documents === undefined ? 0 : decodeLimit(documents, 'document version'),

@@ -52,6 +52,11 @@ export class TimestampOracle {
     return this.#physical;
   }
 
+  /** No timestamp that was given out is larger, and every later one is. */
+  get latest(): Timestamp {
+    return { physical: this.#physical, logical: this.#logical };
+  }
+
   /**
    * First physical time to serve after a start, and the reservation that must be durable before `start` is called with
    * it. Always above everything an earlier process can have given out, even when the clock went back.

@@ -5,7 +5,7 @@ import { sleep } from '../../env/clock.ts';
 import type { AllocationConfig } from '../defaults.ts';
 import type { LeaderContext } from '../leader-context.ts';
 import type { ProcessManager } from '../time/process-manager.ts';
-import { LOGICAL_MAX, type Timestamp, TimestampOracle } from './timestamp-oracle.ts';
+import { LOGICAL_MAX, type Timestamp, TimestampOracle, composeTimestamp } from './timestamp-oracle.ts';
 
 /** The service cannot give timestamps at the moment. */
 export class TimestampUnavailableError extends AppError {
@@ -36,6 +36,11 @@ export class TimestampService {
     this.#tsoBaseMs = planned.physical - this.#ctx.env.clock.monoMs();
     await this.#ctx.log.propose({ type: 'extend-tso', savedMs: planned.save });
     this.#oracle.start(planned);
+  }
+
+  /** The present as a timestamp: every timestamp that is given out later is larger. */
+  get latest(): bigint {
+    return composeTimestamp(this.#oracle.latest);
   }
 
   /** The last of `count` timestamps. @throws TimestampUnavailableError, NotLeaderError */

@@ -4,7 +4,9 @@ import {
   type AllocationConfig,
   DEFAULT_ALLOCATION_CONFIG,
   DEFAULT_PLACEMENT_CONFIG,
+  DEFAULT_TRANSACTIONS_CONFIG,
   type PlacementConfig,
+  type TransactionsConfig,
   checkPlacementConfig,
 } from '../../pd/defaults.ts';
 import { DEFAULT_GROUP_CONFIG, type GroupConfig, checkGroupConfig } from '../../pd/replication/config.ts';
@@ -46,6 +48,7 @@ export interface PdConfig {
   readonly startTimeoutMs: number;
   readonly cluster: PlacementConfig;
   readonly allocation: AllocationConfig;
+  readonly transactions: TransactionsConfig;
   readonly group: GroupConfig;
   /** Running calls may go on for this long when the process stops. */
   readonly closeGraceMs: number;
@@ -91,6 +94,7 @@ export function pdConfig(input: PdConfigInput): PdConfig {
     startTimeoutMs: input.startTimeoutMs ?? 60_000,
     cluster: { ...DEFAULT_PLACEMENT_CONFIG, ...input.cluster },
     allocation: { ...DEFAULT_ALLOCATION_CONFIG, ...input.allocation },
+    transactions: input.transactions ?? DEFAULT_TRANSACTIONS_CONFIG,
     group: { ...DEFAULT_GROUP_CONFIG, ...input.group },
     closeGraceMs: input.closeGraceMs ?? 1_000,
     scheme: input.scheme ?? 'http',

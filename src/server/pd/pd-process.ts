@@ -38,6 +38,7 @@ import { addMembershipCalls } from './membership-calls.ts';
 import { addMetaStorageService } from './meta-storage-service.ts';
 import { Pages } from './pages/pages.ts';
 import { addPdService } from './pd-service.ts';
+import { addSafePointCalls } from './safe-point-calls.ts';
 import { addTaskGroupService } from './task-group-service.ts';
 import { addTimestampCalls } from './tso-stream.ts';
 
@@ -254,6 +255,7 @@ class StartingPd {
       config: {
         placement: config.cluster,
         allocation: config.allocation,
+        transactions: config.transactions,
         group: config.group,
         ...(config.clusterId === undefined ? {} : { clusterId: config.clusterId }),
       },
@@ -388,6 +390,7 @@ class StartingPd {
     });
     addPdService(builder, context);
     addTimestampCalls(builder, context);
+    addSafePointCalls(builder, context);
     addTaskGroupService(builder, context);
     addHeartbeatStreams(builder, context);
     addAdminService(builder, context);

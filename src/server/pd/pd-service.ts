@@ -1,5 +1,5 @@
-/** pdpb.PD: cluster identity, stores, routing, splits, operators, safe points. Streams of time are in tso-stream.ts. */
-import { fromUtf8, utf8 } from '../../base/bytes.ts';
+/** pdpb.PD: cluster identity, stores, routing, splits, operators. Timestamps and safe points have files of their own. */
+import { utf8 } from '../../base/bytes.ts';
 import { toRegionId, toStoreId } from '../../codec/meta-wire.ts';
 import { toWireCluster, toWireSplitIds, toWireStats } from '../../codec/pd-wire.ts';
 import type { ServerCall } from '../../env/net.ts';
@@ -41,7 +41,6 @@ export function addPdService(builder: ServiceBuilder, context: ServiceContext): 
   addRoutingCalls(builder, context);
   addSplitCalls(builder, context);
   addOperatorCalls(builder, context);
-  addSafePointCalls(builder, context);
 }
 
 function addClusterCalls(builder: ServiceBuilder, context: ServiceContext): void {
@@ -119,9 +118,11 @@ function addStoreCalls(builder: ServiceBuilder, context: ServiceContext): void {
       const stats = storeReportOf(report);
       const heartbeat = onStoreHeartbeat(context, stats);
       const cluster = await node.processes.report();
+      const walk = heartbeat.header?.error === undefined ? await node.walks.orderFor(stats) : undefined;
       node.requireLead();
       return {
         heartbeat,
+        collection: walk && { safePoint: String(walk.safePoint), outcomeSafePoint: String(walk.outcomeSafePoint) },
         retireRedirects: [...node.placement.redirects.toRetireOn(stats.storeId)],
         keepRedirects: { regionIds: [...node.placement.redirects.toKeepOn(stats.storeId)] },
         cluster: toWireCluster({ ...cluster, history: node.streams.ordersFor(stats) }),
@@ -253,34 +254,4 @@ function statusToWire(operator: Operator): OperatorStatus {
     case 'canceled':
       return OperatorStatus.CANCEL;
   }
-}
-
-function addSafePointCalls(builder: ServiceBuilder, context: ServiceContext): void {
-  const { node } = context;
-  builder
-    .unary(pdMethods.getGCSafePoint, (request, call) => {
-      context.check(request.header, call);
-      return { header: context.header(), safePoint: String(node.safePoints.gcSafePoint) };
-    })
-    .unary(pdMethods.updateGCSafePoint, async (request, call) => {
-      context.check(request.header, call);
-      const effective = await node.safePoints.advanceGcSafePoint(BigInt(request.safePoint));
-      return { header: context.header(), newSafePoint: String(effective) };
-    })
-    .unary(pdMethods.updateServiceGCSafePoint, async (request, call) => {
-      context.check(request.header, call);
-      const ttlSeconds = BigInt(request.TTL);
-      const nowSeconds = Math.floor(context.clock.wallMs() / 1000);
-      const lowest = await node.safePoints.updateServiceSafePoint(
-        fromUtf8(request.serviceId),
-        Number(ttlSeconds > BigInt(Number.MAX_SAFE_INTEGER) ? BigInt(Number.MAX_SAFE_INTEGER) : ttlSeconds),
-        BigInt(request.safePoint),
-      );
-      return {
-        header: context.header(),
-        serviceId: utf8(lowest?.serviceId ?? ''),
-        TTL: String(lowest === undefined ? 0 : Math.max(0, lowest.expiresAtSeconds - nowSeconds)),
-        minSafePoint: String(lowest?.safePoint ?? node.safePoints.gcSafePoint),
-      };
-    });
 }

@@ -446,7 +446,7 @@ describe('persistence', () => {
       'safe points',
       encodeGc(2n ** 60n, new Map([['cdc', service]])),
       decodeGc,
-      { safePoint: 2n ** 60n, services: [service] },
+      { safePoint: 2n ** 60n, outcomeSafePoint: 0n, services: [service] },
       '9301d310000000000000009193a3636463d32000000000000000cb433fffffffffffff',
     ],
   ] as [string, Uint8Array, (bytes: Uint8Array) => unknown, unknown, string][])(

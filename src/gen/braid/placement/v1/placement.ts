@@ -8,6 +8,7 @@ import {
   ChangePeerV2,
   Merge,
   RegionHeartbeatRequest,
+  RequestHeader,
   ResponseHeader,
   SplitRegion,
   StoreHeartbeatRequest,
@@ -42,7 +43,11 @@ export interface RegionReport {
   /** The region drains, and no key is left. */
   isDrained: boolean;
   /** Absent while its changes are not recorded. */
-  history?: HeldParts | undefined;
+  history?:
+    | HeldParts
+    | undefined;
+  /** Transactions use the region. */
+  isVersioned?: boolean | undefined;
 }
 
 /** The parts of the history that a region holds; none until its leader has read them. */
@@ -205,6 +210,38 @@ export interface StoreReportReply {
     | undefined;
   /** Stores that report `is_full`. */
   fullStores: number[];
+  /** The store is to walk the key space and collect the old records of transactions. Absent while no region is versioned. */
+  collection?: CollectionOrder | undefined;
+}
+
+export interface CollectionOrder {
+  /** No read and no new lock may have a lower timestamp. */
+  safePoint: string;
+  /** No lock with a lower start timestamp exists or can come. */
+  outcomeSafePoint: string;
+}
+
+export interface GetSafePointsRequest {
+  header?: RequestHeader | undefined;
+}
+
+/** See CollectionOrder. */
+export interface GetSafePointsReply {
+  header?: ResponseHeader | undefined;
+  safePoint: string;
+  outcomeSafePoint: string;
+}
+
+export interface FinishCollectionRequest {
+  header?:
+    | RequestHeader
+    | undefined;
+  /** That of the order. */
+  safePoint: string;
+}
+
+export interface FinishCollectionReply {
+  header?: ResponseHeader | undefined;
 }
 
 export interface ClusterReport {
@@ -283,6 +320,7 @@ function createBaseRegionReport(): RegionReport {
     maintenance: undefined,
     isDrained: false,
     history: undefined,
+    isVersioned: undefined,
   };
 }
 
@@ -308,6 +346,9 @@ export const RegionReport: MessageFns<RegionReport> = {
     }
     if (message.history !== undefined) {
       HeldParts.encode(message.history, writer.uint32(98).fork()).join();
+    }
+    if (message.isVersioned !== undefined) {
+      writer.uint32(104).bool(message.isVersioned);
     }
     return writer;
   },
@@ -381,6 +422,14 @@ export const RegionReport: MessageFns<RegionReport> = {
             message.history = HeldParts.decode(reader, reader.uint32());
             continue;
           }
+          case 13: {
+            if (tag !== 104) {
+              break;
+            }
+
+            message.isVersioned = reader.bool();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -415,6 +464,7 @@ export const RegionReport: MessageFns<RegionReport> = {
     message.history = (object.history !== undefined && object.history !== null)
       ? HeldParts.fromPartial(object.history)
       : undefined;
+    message.isVersioned = object.isVersioned ?? undefined;
     return message;
   },
 };
@@ -1569,6 +1619,7 @@ function createBaseStoreReportReply(): StoreReportReply {
     keepRedirects: undefined,
     closeStorage: undefined,
     fullStores: [],
+    collection: undefined,
   };
 }
 
@@ -1599,6 +1650,9 @@ export const StoreReportReply: MessageFns<StoreReportReply> = {
         writer.uint64(v);
       }
       writer.join();
+    }
+    if (message.collection !== undefined) {
+      CollectionOrder.encode(message.collection, writer.uint32(130).fork()).join();
     }
     return writer;
   },
@@ -1684,6 +1738,14 @@ export const StoreReportReply: MessageFns<StoreReportReply> = {
 
             break;
           }
+          case 16: {
+            if (tag !== 130) {
+              break;
+            }
+
+            message.collection = CollectionOrder.decode(reader, reader.uint32());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -1713,6 +1775,340 @@ export const StoreReportReply: MessageFns<StoreReportReply> = {
       : undefined;
     message.closeStorage = object.closeStorage ?? undefined;
     message.fullStores = object.fullStores?.map((e) => e) || [];
+    message.collection = (object.collection !== undefined && object.collection !== null)
+      ? CollectionOrder.fromPartial(object.collection)
+      : undefined;
+    return message;
+  },
+};
+
+function createBaseCollectionOrder(): CollectionOrder {
+  return { safePoint: "0", outcomeSafePoint: "0" };
+}
+
+export const CollectionOrder: MessageFns<CollectionOrder> = {
+  encode(message: CollectionOrder, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.safePoint !== "0") {
+      writer.uint32(8).uint64(message.safePoint);
+    }
+    if (message.outcomeSafePoint !== "0") {
+      writer.uint32(16).uint64(message.outcomeSafePoint);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): CollectionOrder {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseCollectionOrder();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 8) {
+              break;
+            }
+
+            message.safePoint = reader.uint64().toString();
+            continue;
+          }
+          case 2: {
+            if (tag !== 16) {
+              break;
+            }
+
+            message.outcomeSafePoint = reader.uint64().toString();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<CollectionOrder>): CollectionOrder {
+    return CollectionOrder.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<CollectionOrder>): CollectionOrder {
+    const message = createBaseCollectionOrder();
+    message.safePoint = object.safePoint ?? "0";
+    message.outcomeSafePoint = object.outcomeSafePoint ?? "0";
+    return message;
+  },
+};
+
+function createBaseGetSafePointsRequest(): GetSafePointsRequest {
+  return { header: undefined };
+}
+
+export const GetSafePointsRequest: MessageFns<GetSafePointsRequest> = {
+  encode(message: GetSafePointsRequest, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.header !== undefined) {
+      RequestHeader.encode(message.header, writer.uint32(10).fork()).join();
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): GetSafePointsRequest {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseGetSafePointsRequest();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.header = RequestHeader.decode(reader, reader.uint32());
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<GetSafePointsRequest>): GetSafePointsRequest {
+    return GetSafePointsRequest.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<GetSafePointsRequest>): GetSafePointsRequest {
+    const message = createBaseGetSafePointsRequest();
+    message.header = (object.header !== undefined && object.header !== null)
+      ? RequestHeader.fromPartial(object.header)
+      : undefined;
+    return message;
+  },
+};
+
+function createBaseGetSafePointsReply(): GetSafePointsReply {
+  return { header: undefined, safePoint: "0", outcomeSafePoint: "0" };
+}
+
+export const GetSafePointsReply: MessageFns<GetSafePointsReply> = {
+  encode(message: GetSafePointsReply, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.header !== undefined) {
+      ResponseHeader.encode(message.header, writer.uint32(10).fork()).join();
+    }
+    if (message.safePoint !== "0") {
+      writer.uint32(16).uint64(message.safePoint);
+    }
+    if (message.outcomeSafePoint !== "0") {
+      writer.uint32(24).uint64(message.outcomeSafePoint);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): GetSafePointsReply {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseGetSafePointsReply();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.header = ResponseHeader.decode(reader, reader.uint32());
+            continue;
+          }
+          case 2: {
+            if (tag !== 16) {
+              break;
+            }
+
+            message.safePoint = reader.uint64().toString();
+            continue;
+          }
+          case 3: {
+            if (tag !== 24) {
+              break;
+            }
+
+            message.outcomeSafePoint = reader.uint64().toString();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<GetSafePointsReply>): GetSafePointsReply {
+    return GetSafePointsReply.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<GetSafePointsReply>): GetSafePointsReply {
+    const message = createBaseGetSafePointsReply();
+    message.header = (object.header !== undefined && object.header !== null)
+      ? ResponseHeader.fromPartial(object.header)
+      : undefined;
+    message.safePoint = object.safePoint ?? "0";
+    message.outcomeSafePoint = object.outcomeSafePoint ?? "0";
+    return message;
+  },
+};
+
+function createBaseFinishCollectionRequest(): FinishCollectionRequest {
+  return { header: undefined, safePoint: "0" };
+}
+
+export const FinishCollectionRequest: MessageFns<FinishCollectionRequest> = {
+  encode(message: FinishCollectionRequest, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.header !== undefined) {
+      RequestHeader.encode(message.header, writer.uint32(10).fork()).join();
+    }
+    if (message.safePoint !== "0") {
+      writer.uint32(16).uint64(message.safePoint);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): FinishCollectionRequest {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseFinishCollectionRequest();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.header = RequestHeader.decode(reader, reader.uint32());
+            continue;
+          }
+          case 2: {
+            if (tag !== 16) {
+              break;
+            }
+
+            message.safePoint = reader.uint64().toString();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<FinishCollectionRequest>): FinishCollectionRequest {
+    return FinishCollectionRequest.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<FinishCollectionRequest>): FinishCollectionRequest {
+    const message = createBaseFinishCollectionRequest();
+    message.header = (object.header !== undefined && object.header !== null)
+      ? RequestHeader.fromPartial(object.header)
+      : undefined;
+    message.safePoint = object.safePoint ?? "0";
+    return message;
+  },
+};
+
+function createBaseFinishCollectionReply(): FinishCollectionReply {
+  return { header: undefined };
+}
+
+export const FinishCollectionReply: MessageFns<FinishCollectionReply> = {
+  encode(message: FinishCollectionReply, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.header !== undefined) {
+      ResponseHeader.encode(message.header, writer.uint32(10).fork()).join();
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): FinishCollectionReply {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseFinishCollectionReply();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.header = ResponseHeader.decode(reader, reader.uint32());
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<FinishCollectionReply>): FinishCollectionReply {
+    return FinishCollectionReply.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<FinishCollectionReply>): FinishCollectionReply {
+    const message = createBaseFinishCollectionReply();
+    message.header = (object.header !== undefined && object.header !== null)
+      ? ResponseHeader.fromPartial(object.header)
+      : undefined;
     return message;
   },
 };
@@ -2353,6 +2749,24 @@ export const PlacementDefinition = {
       requestType: StoreReport as typeof StoreReport,
       requestStream: false,
       responseType: StoreReportReply as typeof StoreReportReply,
+      responseStream: false,
+      options: {},
+    },
+    /** The marks with which a region becomes versioned. */
+    getSafePoints: {
+      name: "GetSafePoints",
+      requestType: GetSafePointsRequest as typeof GetSafePointsRequest,
+      requestStream: false,
+      responseType: GetSafePointsReply as typeof GetSafePointsReply,
+      responseStream: false,
+      options: {},
+    },
+    /** A walk has resolved every lock below its safe point. Called only after a CollectionOrder. */
+    finishCollection: {
+      name: "FinishCollection",
+      requestType: FinishCollectionRequest as typeof FinishCollectionRequest,
+      requestStream: false,
+      responseType: FinishCollectionReply as typeof FinishCollectionReply,
       responseStream: false,
       options: {},
     },

@@ -1,0 +1,63 @@
+/**
+ * Decides when a store walks the key space to collect the old records of transactions. The order travels in the reply to a store
+ * heartbeat. While no region is versioned, nothing is ordered and nothing is written.
+ */
+import { EMPTY_BYTES } from '../../base/bytes.ts';
+import type { CollectionOrder, StoreHeartbeat } from '../../meta/heartbeat.ts';
+import { tsAt, tsMs } from '../../meta/timestamp.ts';
+import type { TransactionsConfig } from '../defaults.ts';
+import type { LeaderContext } from '../leader-context.ts';
+import type { TimestampService } from '../tso/timestamp-service.ts';
+import type { SafePoints } from './safe-points.ts';
+
+const WALKS_PER_HISTORY = 4;
+/** With a long history, the walks still run this often, so that each one has little to do. */
+const INTERVAL_MAX_MS: number = 10 * 60_000;
+
+export class Walks {
+  readonly #ctx: LeaderContext;
+  readonly #safePoints: SafePoints;
+  readonly #timestamps: TimestampService;
+  readonly #historyMs: number;
+  readonly #intervalMs: number;
+  /** The monotonic time at which the next walk is due. */
+  #dueMs: number;
+
+  constructor(ctx: LeaderContext, config: TransactionsConfig, safePoints: SafePoints, timestamps: TimestampService) {
+    this.#ctx = ctx;
+    this.#safePoints = safePoints;
+    this.#timestamps = timestamps;
+    this.#historyMs = config.historyMs;
+    this.#intervalMs = Math.min(INTERVAL_MAX_MS, config.historyMs / WALKS_PER_HISTORY);
+    this.#dueMs = ctx.env.clock.monoMs();
+  }
+
+  /** Returns the order for the store that sent this heartbeat, if it is to start a walk now. */
+  async orderFor(store: StoreHeartbeat): Promise<CollectionOrder | undefined> {
+    const nowMs = this.#ctx.env.clock.monoMs();
+    if (nowMs < this.#dueMs || !this.#mayWalk(store, nowMs) || !this.#isAnyRegionVersioned()) {
+      return undefined;
+    }
+    this.#dueMs = nowMs + this.#intervalMs;
+    const safePoint = await this.#safePoints.advanceGcSafePoint(tsAt(tsMs(this.#timestamps.latest) - this.#historyMs));
+    return { safePoint, outcomeSafePoint: this.#safePoints.outcomeSafePoint };
+  }
+
+  /** The leader of the first region walks. If it misses its turn, any store does, so that one region cannot stop the collection. */
+  #mayWalk(store: StoreHeartbeat, nowMs: number): boolean {
+    if (store.isStopping || store.isClosed === true || store.storageError !== undefined) {
+      return false;
+    }
+    const first = this.#ctx.placement.cluster.tree.find(EMPTY_BYTES);
+    return first?.leader?.storeId === store.storeId || nowMs >= this.#dueMs + this.#intervalMs;
+  }
+
+  #isAnyRegionVersioned(): boolean {
+    for (const info of this.#ctx.placement.cluster.tree.values()) {
+      if (info.isVersioned) {
+        return true;
+      }
+    }
+    return false;
+  }
+}

@@ -1,0 +1,46 @@
+/** The calls that read and move the safe points of garbage collection. */
+import { fromUtf8, utf8 } from '../../base/bytes.ts';
+import { laterTs } from '../../meta/timestamp.ts';
+import type { ServiceBuilder } from '../../rpc/service-builder.ts';
+import { pdMethods } from '../../rpc/services/pd.ts';
+import { placementMethods } from '../../rpc/services/placement.ts';
+import type { ServiceContext } from './context.ts';
+
+export function addSafePointCalls(builder: ServiceBuilder, context: ServiceContext): void {
+  const { safePoints } = context.node;
+  builder
+    .unary(pdMethods.getGCSafePoint, (request, call) => {
+      context.check(request.header, call);
+      return { header: context.header(), safePoint: String(safePoints.gcSafePoint) };
+    })
+    .unary(pdMethods.updateGCSafePoint, async (request, call) => {
+      context.check(request.header, call);
+      const effective = await safePoints.advanceGcSafePoint(BigInt(request.safePoint));
+      return { header: context.header(), newSafePoint: String(effective) };
+    })
+    .unary(pdMethods.updateServiceGCSafePoint, async (request, call) => {
+      context.check(request.header, call);
+      const lowest = await safePoints.updateServiceSafePoint(
+        fromUtf8(request.serviceId),
+        Number(request.TTL),
+        BigInt(request.safePoint),
+      );
+      // A caller learns that it came too late from a minimum that is above its own value.
+      return {
+        header: context.header(),
+        serviceId: utf8(lowest?.serviceId ?? ''),
+        TTL: String(lowest === undefined ? 0 : Math.max(0, lowest.expiresAtSeconds - safePoints.nowSeconds)),
+        minSafePoint: String(laterTs(lowest?.safePoint ?? 0n, safePoints.gcSafePoint)),
+      };
+    })
+    .unary(placementMethods.getSafePoints, (request, call) => {
+      context.check(request.header, call);
+      const { gcSafePoint, outcomeSafePoint } = safePoints;
+      return { header: context.header(), safePoint: String(gcSafePoint), outcomeSafePoint: String(outcomeSafePoint) };
+    })
+    .unary(placementMethods.finishCollection, async (request, call) => {
+      context.check(request.header, call);
+      await safePoints.advanceOutcomeSafePoint(BigInt(request.safePoint));
+      return { header: context.header() };
+    });
+}

@@ -1,0 +1,85 @@
+/**
+ * Walks the key space when PD orders it, and takes the safe points to every region. If no key was left out, no lock below the
+ * safe point remains, and PD makes it the outcome safe point. A region that does not answer holds back only that report.
+ */
+import { compareBytes, EMPTY_BYTES, escapeKey } from '../../base/bytes.ts';
+import type { Collect, TxnResponse } from '../../codec/txn-request.ts';
+import type { Logger } from '../../env/log.ts';
+import type { CollectionOrder } from '../../meta/heartbeat.ts';
+
+/** Both calls have deadlines, and reject if they get no answer. */
+export interface WalkedRegions {
+  /** Sends the request to the leader of the region that has the key. */
+  collect(key: Uint8Array, request: Collect): Promise<TxnResponse<Collect>>;
+  /** Returns the end of the region that is believed to have the key. */
+  endOf(key: Uint8Array): Promise<Uint8Array>;
+}
+
+export interface CollectorOptions {
+  readonly log: Logger;
+  readonly regions: WalkedRegions;
+  readonly pd: { finishCollection(safePoint: bigint): Promise<void> };
+}
+
+export class Collector {
+  readonly #options: CollectorOptions;
+  #walking: Promise<void> | undefined;
+  #isStopped = false;
+
+  constructor(options: CollectorOptions) {
+    this.#options = options;
+  }
+
+  /** Starts a walk, unless one is running. The promise resolves when the walk has ended, and never rejects. */
+  walk(order: CollectionOrder): Promise<void> {
+    this.#walking ??= this.#walk(order)
+      .catch((cause: unknown) => this.#options.log.debug({ cause }, 'a walk of the garbage collection was abandoned'))
+      .finally(() => {
+        this.#walking = undefined;
+      });
+    return this.#walking;
+  }
+
+  stop(): void {
+    this.#isStopped = true;
+  }
+
+  async #walk(order: CollectionOrder): Promise<void> {
+    const { regions, pd, log } = this.#options;
+    const request: Collect = { type: 'collect', ...order };
+    let firstMissed: { readonly key: string; readonly reason: string } | undefined;
+    let key = EMPTY_BYTES;
+    do {
+      if (this.#isStopped) {
+        return;
+      }
+      const step = await this.#collect(key, request);
+      if (typeof step === 'string') {
+        firstMissed ??= { key: escapeKey(key), reason: step };
+      }
+      key = typeof step === 'string' ? await regions.endOf(key) : step;
+    } while (key.length > 0);
+    if (firstMissed === undefined) {
+      await pd.finishCollection(order.safePoint);
+    } else if (!this.#isStopped) {
+      log.warn(firstMissed, 'the garbage collection skipped a region, so the outcomes of transactions are kept longer');
+    }
+  }
+
+  /** Returns the key at which the walk continues, or the reason why the region was not collected. */
+  async #collect(key: Uint8Array, request: Collect): Promise<Uint8Array | string> {
+    try {
+      const answer = await this.#options.regions.collect(key, request);
+      if (answer.type === 'failed') {
+        const [error] = answer.errors;
+        return error?.type === 'abort' ? error.message : 'an old lock could not be resolved';
+      }
+      // Only the answer says which keys were covered, because the region may have split or merged since it was looked up.
+      const { start, end } = answer.range;
+      const isCovered = compareBytes(start, key) <= 0 && (end.length === 0 || compareBytes(key, end) < 0);
+      return isCovered ? end : 'the region changed during the request';
+    } catch (cause) {
+      return cause instanceof Error ? cause.message : String(cause);
+    }
+  }
+}

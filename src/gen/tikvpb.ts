@@ -2,6 +2,7 @@
 // source: tikvpb.proto
 
 import { BinaryReader, BinaryWriter } from "@bufbuild/protobuf/wire";
+import { Call, Reply } from "./braid/txn/v1/txn.ts";
 import {
   BatchGetResponse,
   CoprocessorResponse,
@@ -82,6 +83,9 @@ export interface BatchCommandsRequest_Request {
     | { $case: "GetHealthFeedback"; value: GetHealthFeedbackRequest }
     | { $case: "Empty"; value: BatchCommandsEmptyRequest }
     | //
+    /** braid's own command, far from the numbers that TiKV uses. */
+    { $case: "BraidTxn"; value: Call }
+    | //
     /** Transactional commands, all refused. */
     { $case: "Get"; value: TransactionalRequest }
     | { $case: "Scan"; value: TransactionalRequest }
@@ -130,6 +134,7 @@ export interface BatchCommandsResponse_Response {
     | { $case: "RawCoprocessor"; value: RawCoprocessorResponse }
     | { $case: "GetHealthFeedback"; value: GetHealthFeedbackResponse }
     | { $case: "Empty"; value: BatchCommandsEmptyResponse }
+    | { $case: "BraidTxn"; value: Reply }
     | { $case: "Get"; value: KeyErrorResponse }
     | { $case: "Scan"; value: ScanResponse }
     | { $case: "Prewrite"; value: KeyErrorResponse }
@@ -402,6 +407,9 @@ export const BatchCommandsRequest_Request: MessageFns<BatchCommandsRequest_Reque
       case "Empty":
         BatchCommandsEmptyRequest.encode(message.cmd.value, writer.uint32(2042).fork()).join();
         break;
+      case "BraidTxn":
+        Call.encode(message.cmd.value, writer.uint32(2002).fork()).join();
+        break;
       case "Get":
         TransactionalRequest.encode(message.cmd.value, writer.uint32(10).fork()).join();
         break;
@@ -585,6 +593,14 @@ export const BatchCommandsRequest_Request: MessageFns<BatchCommandsRequest_Reque
             }
 
             message.cmd = { $case: "Empty", value: BatchCommandsEmptyRequest.decode(reader, reader.uint32()) };
+            continue;
+          }
+          case 250: {
+            if (tag !== 2002) {
+              break;
+            }
+
+            message.cmd = { $case: "BraidTxn", value: Call.decode(reader, reader.uint32()) };
             continue;
           }
           case 1: {
@@ -861,6 +877,12 @@ export const BatchCommandsRequest_Request: MessageFns<BatchCommandsRequest_Reque
       case "Empty": {
         if (object.cmd?.value !== undefined && object.cmd?.value !== null) {
           message.cmd = { $case: "Empty", value: BatchCommandsEmptyRequest.fromPartial(object.cmd.value) };
+        }
+        break;
+      }
+      case "BraidTxn": {
+        if (object.cmd?.value !== undefined && object.cmd?.value !== null) {
+          message.cmd = { $case: "BraidTxn", value: Call.fromPartial(object.cmd.value) };
         }
         break;
       }
@@ -1160,6 +1182,9 @@ export const BatchCommandsResponse_Response: MessageFns<BatchCommandsResponse_Re
       case "Empty":
         BatchCommandsEmptyResponse.encode(message.cmd.value, writer.uint32(2042).fork()).join();
         break;
+      case "BraidTxn":
+        Reply.encode(message.cmd.value, writer.uint32(2002).fork()).join();
+        break;
       case "Get":
         KeyErrorResponse.encode(message.cmd.value, writer.uint32(10).fork()).join();
         break;
@@ -1343,6 +1368,14 @@ export const BatchCommandsResponse_Response: MessageFns<BatchCommandsResponse_Re
             }
 
             message.cmd = { $case: "Empty", value: BatchCommandsEmptyResponse.decode(reader, reader.uint32()) };
+            continue;
+          }
+          case 250: {
+            if (tag !== 2002) {
+              break;
+            }
+
+            message.cmd = { $case: "BraidTxn", value: Reply.decode(reader, reader.uint32()) };
             continue;
           }
           case 1: {
@@ -1619,6 +1652,12 @@ export const BatchCommandsResponse_Response: MessageFns<BatchCommandsResponse_Re
       case "Empty": {
         if (object.cmd?.value !== undefined && object.cmd?.value !== null) {
           message.cmd = { $case: "Empty", value: BatchCommandsEmptyResponse.fromPartial(object.cmd.value) };
+        }
+        break;
+      }
+      case "BraidTxn": {
+        if (object.cmd?.value !== undefined && object.cmd?.value !== null) {
+          message.cmd = { $case: "BraidTxn", value: Reply.fromPartial(object.cmd.value) };
         }
         break;
       }

@@ -25,6 +25,7 @@ import {
   UnavailableError,
 } from '../client/core/errors.ts';
 import { PdClient as RoutingClient } from '../client/core/pd-client.ts';
+import { Timestamps } from '../client/core/timestamps.ts';
 import { StoreRolledBackError } from '../store/bootstrap.ts';
 import { STORE_LEVEL, STORE_STARTS } from './transport/identity.ts';
 import type { Clock, TimerId } from '../env/clock.ts';
@@ -126,6 +127,7 @@ interface Report {
 export class StorePd implements PdClient {
   readonly #options: StorePdOptions;
   readonly #client: RoutingClient;
+  readonly #timestamps: Timestamps;
   #storeId = 0;
   #stream: StreamState = { type: 'closed' };
   #isStarted = false;
@@ -150,6 +152,7 @@ export class StorePd implements PdClient {
   constructor(options: StorePdOptions) {
     this.#options = options;
     this.#client = new RoutingClient({ env: options.env, endpoints: options.endpoints, name: 'braid-store' });
+    this.#timestamps = new Timestamps(options.env, this.#client);
   }
 
   /** 0 before {@link connect}. */
@@ -219,6 +222,7 @@ export class StorePd implements PdClient {
     } else if (stream.type === 'pausing') {
       this.#options.env.clock.clearTimer(stream.timer);
     }
+    this.#timestamps.close();
     this.#client.close();
   }
 
@@ -295,6 +299,14 @@ export class StorePd implements PdClient {
       needBuckets: false,
     });
     return fromWireRoute(reply)?.region;
+  }
+
+  /** Returns the first of `count` consecutive timestamps, which PD assigns after this call. `count` is at most `TIMESTAMPS_MAX`. */
+  timestamps(count: number): Promise<bigint> {
+    return this.#timestamps.take(
+      { dueMs: this.#options.env.clock.monoMs() + CALL_TIMEOUT_MS, signal: undefined },
+      count,
+    );
   }
 
   async scanRegions(range: KeyRange, limit: number): Promise<readonly Region[]> {

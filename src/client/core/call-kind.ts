@@ -51,7 +51,7 @@ export type Transport<Args, Answer> =
 export interface CallKind<Args = unknown, Answer = unknown> {
   /** The gRPC path of the call, for traces. A call in the batch stream has the path of its unary form. */
   readonly method: string;
-  /** A write goes to the leader, and is never sent again while its outcome is unknown. Any other call may be repeated. */
+  /** A write goes to the leader, and is not sent again while its outcome is unknown, unless it has `onLost`. Any other call may be repeated. */
   readonly isWrite: boolean;
   /** The store holds the answer back until something changes, so the call does not count as load. */
   readonly isLongPoll?: boolean;
@@ -66,6 +66,10 @@ export interface CallKind<Args = unknown, Answer = unknown> {
   endsAtPause?(args: Args): boolean;
   /** Called when an attempt has failed and the next one has to wait. */
   onRetry?(args: Args, cause: unknown): void;
+  /** Marks a write that may be repeated without harm. It is called when an attempt may have been executed without an answer. */
+  onLost?(args: Args): void;
+  /** What to do if a store does not know the call. */
+  readonly unsupportedHint?: string;
   /** The bytes of the keys and values, for the size limits of messages. */
   payloadBytes(args: Args): number;
   /** Describes the call for error messages. */

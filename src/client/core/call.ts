@@ -27,12 +27,17 @@ export interface CallLimits {
   readonly signal: AbortSignal | undefined;
   readonly read: ReadMode;
   readonly policy?: MaintenancePolicy;
+  /** The call is a step of an operation that `close` waits for, so it is accepted while the client drains. */
+  readonly isStep?: boolean;
 }
 
 export class Call implements WheelItem {
   readonly kind: CallKind;
   readonly args: unknown;
   readonly isWrite: boolean;
+  /** Whether the call may be sent again after an attempt that got no answer. */
+  readonly isRepeatable: boolean;
+  readonly isStep: boolean;
   /** The timeout that the caller asked for. The deadline is `dueMs`. */
   readonly timeoutMs: number;
   readonly signal: AbortSignal | undefined;
@@ -81,6 +86,8 @@ export class Call implements WheelItem {
     this.kind = kind;
     this.args = args;
     this.isWrite = kind.isWrite;
+    this.isRepeatable = !kind.isWrite || kind.onLost !== undefined;
+    this.isStep = limits.isStep === true;
     this.dueMs = limits.dueMs;
     this.policy = limits.policy;
     this.timeoutMs = limits.timeoutMs;

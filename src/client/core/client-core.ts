@@ -8,6 +8,7 @@ import { PdClient } from './pd-client.ts';
 import type { CachedRegion } from './region-cache.ts';
 import { RequestRouter } from './request-router.ts';
 import type { ClientEnv } from './store-conn.ts';
+import { Timestamps } from './timestamps.ts';
 import { Tracer } from './trace.ts';
 import { SharedPages } from '../watch/shared-pages.ts';
 import { SharedRenewals } from '../watch/shared-renewals.ts';
@@ -26,6 +27,7 @@ export class ClientCore {
   readonly options: ResolvedOptions;
   readonly pd: PdClient;
   readonly router: RequestRouter;
+  readonly timestamps: Timestamps;
   /** Updates of the same key wait for each other here. */
   readonly updates: KeyTurns;
   readonly pages: SharedPages;
@@ -34,7 +36,11 @@ export class ClientCore {
   readonly tracer: Tracer | undefined;
   /** The running tasks of task groups, which need the connection to store their positions and leave. Each removes itself from the set. */
   readonly consumers: Set<{ close(): Promise<void> }> = new Set();
+  readonly #destroyed = new AbortController();
   #ended: Promise<void> | undefined;
+  /** The number of running operations that consist of several calls. */
+  #operations = 0;
+  #onOperationsDone: (() => void) | undefined;
 
   constructor(env: ClientEnv, options: ResolvedOptions) {
     this.env = options.log === undefined ? env : { ...env, log: options.log };
@@ -42,6 +48,7 @@ export class ClientCore {
     const tracer = (options.onTrace ?? env.telemetry) === undefined ? undefined : new Tracer(this.env, options.onTrace);
     this.tracer = tracer;
     this.pd = new PdClient({ env: this.env, endpoints: options.pd, name: options.name, tracer });
+    this.timestamps = new Timestamps(this.env, this.pd);
     this.pages = new SharedPages(this.env.clock);
     this.updates = new KeyTurns(this.env.clock);
     this.router = new RequestRouter({
@@ -73,6 +80,22 @@ export class ClientCore {
     });
   }
 
+  /** Aborts when the connection has ended and all calls are canceled. */
+  get destroyed(): AbortSignal {
+    return this.#destroyed.signal;
+  }
+
+  /** Makes `close` wait until {@link endOperation} is called. Meanwhile, calls whose limits have `isStep` are still accepted. */
+  beginOperation(): void {
+    this.#operations++;
+  }
+
+  endOperation(): void {
+    if (--this.#operations === 0) {
+      this.#onOperationsDone?.();
+    }
+  }
+
   /** Returns the region of a key, from the cache if possible. */
   locate(key: Uint8Array, limits: CallLimits): Promise<CachedRegion> {
     return this.run(LOCATE, key, limits, (_, entry) => entry);
@@ -99,22 +122,36 @@ export class ClientCore {
 
   destroy(): void {
     this.#ended ??= Promise.resolve();
+    this.#cancelAll();
+  }
+
+  #cancelAll(): void {
     this.router.destroy();
+    this.timestamps.close();
     this.pd.close();
+    this.#destroyed.abort();
+  }
+
+  async #idle(): Promise<void> {
+    if (this.#operations > 0) {
+      await new Promise<void>((resolve) => {
+        this.#onOperationsDone = resolve;
+      });
+    }
+    await this.router.idle();
   }
 
   async #close(drainMs: number): Promise<void> {
     this.router.stopAccepting();
-    if (this.router.active > 0 && drainMs > 0) {
+    if (this.router.active + this.#operations > 0 && drainMs > 0) {
       await new Promise<void>((resolve) => {
         const timer = this.env.clock.setTimer(drainMs, resolve, 'client-drain');
-        void this.router.idle().then(() => {
+        void this.#idle().then(() => {
           this.env.clock.clearTimer(timer);
           resolve();
         });
       });
     }
-    this.router.destroy();
-    this.pd.close();
+    this.#cancelAll();
   }
 }

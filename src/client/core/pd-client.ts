@@ -17,6 +17,7 @@ import { PD_TRY_TIMEOUT_MS, STORE_BACKOFF_CAP_MS } from './defaults.ts';
 import {
   AbortError,
   type BraidError,
+  ClientClosedError,
   ClusterMismatchError,
   DeadlineExceededError,
   REBUILD_PD_HINT,
@@ -154,7 +155,7 @@ export class PdClient {
   async getRegion(key: Uint8Array, timeoutMs: number): Promise<RegionRoute | undefined> {
     const reply = await this.#ask(
       pdMethods.getRegion,
-      { header: this.#header(), regionKey: key, needBuckets: false },
+      { header: this.header(), regionKey: key, needBuckets: false },
       timeoutMs,
     );
     return fromWireRoute(reply);
@@ -164,7 +165,7 @@ export class PdClient {
   async getPreviousRegion(key: Uint8Array, timeoutMs: number): Promise<RegionRoute | undefined> {
     const reply = await this.#ask(
       pdMethods.getPrevRegion,
-      { header: this.#header(), regionKey: key, needBuckets: false },
+      { header: this.header(), regionKey: key, needBuckets: false },
       timeoutMs,
     );
     return fromWireRoute(reply);
@@ -173,7 +174,7 @@ export class PdClient {
   async getRegionById(id: RegionId, timeoutMs: number): Promise<RegionRoute | undefined> {
     const reply = await this.#ask(
       pdMethods.getRegionByID,
-      { header: this.#header(), regionId: id, needBuckets: false },
+      { header: this.header(), regionId: id, needBuckets: false },
       timeoutMs,
     );
     return fromWireRoute(reply);
@@ -186,14 +187,14 @@ export class PdClient {
     limit: number,
     timeoutMs: number,
   ): Promise<readonly RegionRoute[]> {
-    const request = { header: this.#header(), startKey: start, endKey: end, limit };
+    const request = { header: this.header(), startKey: start, endKey: end, limit };
     const { regions } = await this.#ask(pdMethods.scanRegions, request, timeoutMs);
     return regions.map(fromWireRoute).filter((route) => route !== undefined);
   }
 
   /** Rejects if PD never allocated the id. */
   async getStore(id: StoreId, timeoutMs: number): Promise<Store> {
-    const { store } = await this.#ask(pdMethods.getStore, { header: this.#header(), storeId: id }, timeoutMs);
+    const { store } = await this.#ask(pdMethods.getStore, { header: this.header(), storeId: id }, timeoutMs);
     if (store === undefined) {
       throw new ServerRefusedError(`PD has no record of store ${id}`);
     }
@@ -201,7 +202,7 @@ export class PdClient {
   }
 
   async getAllStores(timeoutMs: number): Promise<readonly Store[]> {
-    const request = { header: this.#header(), excludeTombstoneStores: false };
+    const request = { header: this.header(), excludeTombstoneStores: false };
     return (await this.#ask(pdMethods.getAllStores, request, timeoutMs)).stores.map(fromWireStore);
   }
 
@@ -260,6 +261,36 @@ export class PdClient {
     });
   }
 
+  /** Like `call`, for an exchange on a stream. `attempt` gets the leader's channel, has its own deadline and rejects with RpcError. */
+  onLeader<R>(method: string, timeoutMs: number, attempt: (channel: Channel) => Promise<R>): Promise<R> {
+    return this.#retrying(method, this.#env.clock.monoMs() + timeoutMs, undefined, async () => {
+      this.#requireOpen(method);
+      const endpoint = this.#leader ?? (await this.#findLeader());
+      this.#requireOpen(method);
+      try {
+        const exchange = (): Promise<R> => attempt(this.#channel(endpoint));
+        const result = await (this.#tracer === undefined
+          ? exchange()
+          : this.#tracer.call({ method, endpoint }, exchange));
+        this.#noteSuccess(endpoint);
+        return result;
+      } catch (cause) {
+        if (isRoutingFailure(cause)) {
+          this.#noteFailure(endpoint, cause);
+          throw cause;
+        }
+        throw cause instanceof RpcError ? refusalOf(method, cause) : cause;
+      }
+    });
+  }
+
+  /** A channel that is opened after `close` would never be closed. */
+  #requireOpen(what: string): void {
+    if (this.#isClosed) {
+      throw new ClientClosedError(`${what}: the client is closed`);
+    }
+  }
+
   /** Calls a method of pdpb.PD like `call` does, and throws if the response header contains an error. */
   async #ask<Request, Reply extends { readonly header?: { readonly error?: PdError | undefined } | undefined }>(
     method: UnaryMethod<Request, Reply>,
@@ -287,13 +318,13 @@ export class PdClient {
     this.#channels.clear();
   }
 
-  #header(): PdHeader {
+  header(): PdHeader {
     return { clusterId: String(this.#clusterId), senderId: 0, callerId: this.#name, callerComponent: 'braidkv' };
   }
 
   /** Asks one endpoint for the list of members. */
   async #members(endpoint: string, timeoutMs: number): Promise<Members> {
-    const reply = await this.#unary(endpoint, pdMethods.getMembers, { header: this.#header() }, { timeoutMs });
+    const reply = await this.#unary(endpoint, pdMethods.getMembers, { header: this.header() }, { timeoutMs });
     const clusterId = BigInt(reply.header?.clusterId ?? 0);
     if (clusterId === 0n) {
       throw new RpcError(RpcStatus.UNAVAILABLE, 'the endpoint did not report a cluster id');

@@ -1,7 +1,8 @@
 /**
  * Routes each call to its region and retries it until a store answers or the deadline passes. The router is responsible for
  * routing, for handling every region error (by the wire-protocol rules of errorpb.Error) and for the lifecycle of calls. It keeps
- * two main rules: a call ends exactly once, no later than its deadline, and a write whose outcome is unknown is never sent again.
+ * two main rules: a call ends exactly once, no later than its deadline, and a write whose outcome is unknown is never sent again
+ * unless its kind says that this is harmless.
  *
  *   start ─► routing ─► connecting/queued ─► in-flight ─► answered
  *              ▲                 │ unsent        │ refused, or lost and not a write
@@ -81,6 +82,7 @@ export class RequestRouter implements StoreConnOwner {
   readonly #deadlines: TimerWheel<Call>;
   #active = 0;
   #closed: ClientClosedError | undefined;
+  #isDestroyed = false;
   #onIdle: (() => void)[] = [];
 
   /** The stores whose address last answered as a member of another cluster. */
@@ -116,7 +118,7 @@ export class RequestRouter implements StoreConnOwner {
   }
 
   start(call: Call): void {
-    if (this.#closed !== undefined) {
+    if (this.#closed !== undefined && (this.#isDestroyed || !call.isStep)) {
       call.phase = 'done';
       call.onError(this.#closed);
       return;
@@ -157,6 +159,7 @@ export class RequestRouter implements StoreConnOwner {
   /** Cancels all calls immediately. */
   destroy(): void {
     this.stopAccepting();
+    this.#isDestroyed = true;
     this.locator.stop();
     this.#pool.close(this.#closed);
     // The calls that the connections did not hand back are waiting for a route, for a backoff delay or only for their deadline.
@@ -283,7 +286,10 @@ export class RequestRouter implements StoreConnOwner {
       case 'unsupported':
         this.#fail(
           call,
-          new UnsupportedError(`${call.describe()}: ${call.where()} runs a version that does not support this call`),
+          new UnsupportedError(
+            `${call.describe()}: ${call.where()} runs a version that does not support this call`,
+            call.kind.unsupportedHint === undefined ? {} : { hint: call.kind.unsupportedHint },
+          ),
         );
         return;
       default: {
@@ -327,9 +333,10 @@ export class RequestRouter implements StoreConnOwner {
 
   onLost(call: Call, cause: unknown): void {
     this.#traceRpc(call, outcomeOf(cause), briefOf(cause));
+    call.kind.onLost?.(call.args);
     if (this.#closed !== undefined && cause === this.#closed) {
       this.#fail(call, this.#closedError(call, true));
-    } else if (call.isWrite) {
+    } else if (!call.isRepeatable) {
       this.#fail(
         call,
         new UndeterminedResultError(
@@ -418,9 +425,12 @@ export class RequestRouter implements StoreConnOwner {
       );
       return;
     }
-    if (error.type === 'undetermined-result' && call.isWrite) {
-      this.#fail(call, new UndeterminedResultError(`${call.describe()}: ${cause.message}`, { cause }));
-      return;
+    if (error.type === 'undetermined-result') {
+      if (!call.isRepeatable) {
+        this.#fail(call, new UndeterminedResultError(`${call.describe()}: ${cause.message}`, { cause }));
+        return;
+      }
+      call.kind.onLost?.(call.args);
     }
     if (error.type === 'maintenance' && isFinalFor(call, error.code)) {
       this.#fail(call, new MaintenanceError(error.code, `${call.describe()}: ${cause.message}`, { cause }));

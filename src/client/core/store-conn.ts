@@ -279,11 +279,11 @@ export class StoreConn {
       'store is not responding',
     );
     this.#state = { type: 'stalled', channel, cause };
-    const reads = [...this.#inFlight.values()].filter((call) => !call.isWrite);
-    for (const call of reads) {
+    const repeatable = [...this.#inFlight.values()].filter((call) => call.isRepeatable);
+    for (const call of repeatable) {
       this.#inFlight.delete(call.requestId);
     }
-    this.#returnCalls(reads, cause);
+    this.#returnCalls(repeatable, cause);
     this.#leaveIfUseless();
     if (this.#state.type === 'stalled') {
       this.#armStallTimer(STALL_MS);

@@ -88,7 +88,7 @@ export function decodeReplies(
   }
 }
 
-const NOT_SUPPORTED: Failure = { type: 'failed', message: 'the store does not support this command' };
+const NOT_SUPPORTED: Failure = { type: 'unsupported' };
 
 /** An older store does not have braid's own services. */
 function unsupportedIfMissing(error: unknown): Failure {

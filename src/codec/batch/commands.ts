@@ -12,6 +12,7 @@ import {
   BatchCommandsEmptyRequest,
   BatchCommandsEmptyResponse,
 } from '../../gen/tikvpb.ts';
+import { braidTxnCall, braidTxnReply } from './braid-txn.ts';
 import { type CommandRow, generated } from './part-codec.ts';
 import { kvsReply, pairsReply, rawGetReply, writeReply } from './replies.ts';
 import {
@@ -50,6 +51,7 @@ export const COMMANDS: Commands = {
     request: generated(GetHealthFeedbackRequest),
     reply: generated(GetHealthFeedbackResponse),
   },
+  BraidTxn: { field: 250, request: braidTxnCall, reply: braidTxnReply },
   Empty: {
     field: 255,
     request: generated(BatchCommandsEmptyRequest),

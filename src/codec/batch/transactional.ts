@@ -18,7 +18,7 @@ import { S1 } from './parts.ts';
 type Command = NonNullable<BatchCommandsRequest_Request['cmd']>;
 type Reply = NonNullable<BatchCommandsResponse_Response['cmd']>;
 
-export type TransactionalCase = Exclude<Command['$case'], `Raw${string}` | 'GetHealthFeedback' | 'Empty'>;
+export type TransactionalCase = Exclude<Command['$case'], `Raw${string}` | 'GetHealthFeedback' | 'Empty' | 'BraidTxn'>;
 export type TransactionalReply = Extract<Reply, { $case: TransactionalCase }>;
 
 const unread: PartCodec<TransactionalRequest> = {

@@ -17,6 +17,7 @@ import { RAW_CALLS } from './raw/raw-calls.ts';
 import type { CallInfo } from './wire-access.ts';
 import type { RequestMetrics, RequestType } from './request-metrics.ts';
 import { refuseTransactional } from './transactional-calls.ts';
+import type { ServeSdkTxn } from './txn/sdk-calls.ts';
 
 /** Commands per reply message, as TiKV does. */
 export const REPLIES_PER_MESSAGE_MAX = 128;
@@ -46,6 +47,8 @@ function sizeOf(reply: Reply | undefined): number {
   switch (reply?.$case) {
     case 'RawGet':
       return SMALL_BYTES + reply.value.value.length;
+    case 'BraidTxn':
+      return SMALL_BYTES + reply.value.response.length;
     case 'RawBatchGet':
       return reply.value.pairs.reduce((sum, { key, value }) => sum + SMALL_BYTES + key.length + value.length, 0);
     case 'RawScan':
@@ -58,6 +61,8 @@ function sizeOf(reply: Reply | undefined): number {
 
 export interface BatchStreamOptions {
   readonly kv: RawCalls;
+  /** Without it, the SDK's transactional calls are answered like unknown commands. */
+  readonly sdkTxn?: ServeSdkTxn | undefined;
   readonly clock: Clock;
   readonly metrics: RequestMetrics;
 }
@@ -137,6 +142,8 @@ export class BatchCommandsStream {
     if (isRaw(command)) {
       this.#inheritCluster(command.value.context);
       this.#run(id, command, call);
+    } else if (command.$case === 'BraidTxn') {
+      this.#runSdkTxn(id, command.value, call);
     } else if (command.$case === 'Empty') {
       const { testId, delayTime } = command.value;
       const answer = (): void => this.#done(id, 'other', { $case: 'Empty', value: { testId } }, call, false);
@@ -164,6 +171,18 @@ export class BatchCommandsStream {
       const isFailed = reply.regionError !== undefined;
       this.#done(id, RAW_CALLS[$case].metric, { $case, value: reply } as Reply, call, isFailed);
     });
+  }
+
+  #runSdkTxn(id: number, message: Parameters<ServeSdkTxn>[0], call: CallInfo): void {
+    const { sdkTxn } = this.#options;
+    if (sdkTxn === undefined) {
+      this.#reply(id, undefined);
+      return;
+    }
+    this.#inheritCluster(message.context);
+    sdkTxn(message, call, (value, type) =>
+      this.#done(id, type, { $case: 'BraidTxn', value }, call, value.regionError !== undefined),
+    );
   }
 
   #done(id: number, type: RequestType, reply: Reply, call: CallInfo, isFailed: boolean): void {

@@ -23,6 +23,14 @@ const REQUEST_TYPES = [
   'changes_check',
   'data_write',
   'data_scan',
+  'txn_get',
+  'txn_scan',
+  'txn_validate',
+  'txn_prewrite',
+  'txn_commit',
+  'txn_rollback',
+  'txn_resolve',
+  'txn_other',
   'other',
 ] as const;
 

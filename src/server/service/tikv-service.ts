@@ -10,12 +10,14 @@ import { RAW_CALL_NAMES, RAW_CALLS } from './raw/raw-calls.ts';
 import type { RequestMetrics } from './request-metrics.ts';
 import { addTransactionalCalls } from './transactional-calls.ts';
 import { denialOfMethod } from '../../rpc/roles.ts';
+import { type SdkTxnOptions, sdkTxnCalls } from './txn/sdk-calls.ts';
 
 /** Metadata of a client that wants this store to pass its calls on to another one. */
 const FORWARDED_HOST = 'tikv-forwarded-host';
 
 export interface TikvServiceOptions {
   readonly kv: RawCalls;
+  readonly sdkTxn?: SdkTxnOptions | undefined;
   /** Every `host:port` under which clients know this store. */
   readonly ownAddresses: readonly string[];
   readonly clock: Clock;
@@ -57,7 +59,8 @@ export class TikvService {
     builder.rawStream(tikvMethods.batchCommands.path, (stream, call) => {
       this.#refuseForwarding(call);
       const served = { clock, metrics, kv: limitedTo(call.role ?? 'admin', kv) };
-      this.#streams.add(new BatchCommandsStream(stream, served, (ended) => this.#streams.delete(ended)));
+      const sdkTxn = this.#options.sdkTxn && sdkTxnCalls(this.#options.sdkTxn, call.role ?? 'admin');
+      this.#streams.add(new BatchCommandsStream(stream, { ...served, sdkTxn }, (ended) => this.#streams.delete(ended)));
     });
     const options = { builder, clock, metrics, admit: (call: ServerCall) => this.#refuseForwarding(call) };
     const add = <Name extends RawCallName>(name: Name): void =>

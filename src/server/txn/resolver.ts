@@ -1,0 +1,134 @@
+/**
+ * Resolves locks whose owner may be gone, as TiKV's clients do. The primary key decides: if it has an outcome, the locks get the
+ * same one, and if its lock has expired, the transaction is rolled back there first. An async commit has no deciding key. It is
+ * committed if all of its keys are locked.
+ */
+import { compareBytes } from '../../base/bytes.ts';
+import type { CallLimits } from '../../client/core/call.ts';
+import { ClientCore } from '../../client/core/client-core.ts';
+import { briefOf } from '../../client/core/errors.ts';
+import { resolveOptions } from '../../client/core/options.ts';
+import type { ClientEnv } from '../../client/core/store-conn.ts';
+import { TxnCalls } from '../../client/txn/calls.ts';
+import type { CheckStatus, SecondariesStatus } from '../../codec/txn-command.ts';
+import type { LockResolver } from '../../kv/txn/txn-backend.ts';
+import { laterTs } from '../../meta/timestamp.ts';
+import { isLockExpired, LATEST_TS, type LockInfo } from '../../meta/txn.ts';
+
+/** The deadline of one attempt, with all of its calls. */
+const ATTEMPT_TIMEOUT_MS = 5000;
+
+const ROLLED_BACK = 0n;
+
+/** `commitTs` is 0 for a rollback. `keys` are further keys of the transaction that should get this outcome. */
+interface Decision {
+  readonly commitTs: bigint;
+  readonly keys: readonly Uint8Array[];
+}
+
+/** Returns a connection with which a store calls other stores. It contacts nobody before its first call. End it with `destroy`. */
+export function storeClient(env: ClientEnv, pdEndpoints: readonly string[], clusterId: bigint): ClientCore {
+  const core = new ClientCore(env, resolveOptions({ pd: pdEndpoints, name: 'braid-store', onPaused: 'fail' }));
+  core.pd.assumeCluster(clusterId);
+  return core;
+}
+
+export class Resolver implements LockResolver {
+  readonly #core: ClientCore;
+  readonly #calls: TxnCalls;
+
+  constructor(core: ClientCore) {
+    this.#core = core;
+    this.#calls = new TxnCalls(core);
+  }
+
+  async resolve(locks: readonly LockInfo[], isForced: boolean): Promise<boolean> {
+    const [lock] = locks;
+    if (lock === undefined) {
+      return true;
+    }
+    const { env, options } = this.#core;
+    const { startTs } = lock;
+    const limits: CallLimits = {
+      dueMs: env.clock.monoMs() + ATTEMPT_TIMEOUT_MS,
+      timeoutMs: ATTEMPT_TIMEOUT_MS,
+      signal: undefined,
+      read: 'leader',
+      policy: options.policy,
+    };
+    try {
+      const decision = await this.#decide(
+        lock,
+        isForced ? LATEST_TS : await this.#core.timestamps.take(limits),
+        limits,
+      );
+      if (decision === undefined) {
+        return false;
+      }
+      const { commitTs } = decision;
+      const all = sortedOnce([...locks.map(({ key }) => key), ...decision.keys]);
+      const responses = await this.#calls.sendForKeys(
+        all,
+        (keys) => ({ type: 'resolve', startTs, commitTs, keys }),
+        limits,
+      );
+      return responses.every(({ type }) => type === 'done');
+    } catch (cause) {
+      env.log.debug({ startTs: String(startTs), cause: briefOf(cause) }, 'a lock could not be resolved');
+      return false;
+    }
+  }
+
+  /** Returns undefined while the transaction may still be running. */
+  async #decide(lock: LockInfo, currentTs: bigint, limits: CallLimits): Promise<Decision | undefined> {
+    const hasExpired = (one: LockInfo): boolean => currentTs === LATEST_TS || isLockExpired(one, currentTs);
+    const check: CheckStatus = {
+      type: 'check-status',
+      startTs: lock.startTs,
+      primary: lock.primary,
+      callerStartTs: 0n,
+      currentTs,
+      // The prewrite of the primary may still be on its way.
+      rollsBackIfAbsent: hasExpired(lock),
+      forcesSyncCommit: false,
+      verifiesPrimary: true,
+    };
+    let status = await this.#calls.send(check, limits);
+    if (status.type === 'status' && status.lock?.isAsync === true && hasExpired(status.lock)) {
+      const decision = await this.#decideAsync(status.lock, limits);
+      if (decision !== 'fell-back') {
+        return decision;
+      }
+      status = await this.#calls.send({ ...check, forcesSyncCommit: true }, limits);
+    }
+    return status.type === 'status' && status.lock === undefined ? { commitTs: status.commitTs, keys: [] } : undefined;
+  }
+
+  /** A secondary that is not locked is rolled back by the check, so that its prewrite cannot complete the transaction later. */
+  async #decideAsync(primary: LockInfo, limits: CallLimits): Promise<Decision | 'fell-back' | undefined> {
+    const { startTs } = primary;
+    const secondaries = sortedOnce(primary.secondaries);
+    const responses = await this.#calls.sendForKeys(
+      secondaries,
+      (keys) => ({ type: 'check-secondaries', startTs, keys }),
+      limits,
+    );
+    const statuses = responses.filter((response): response is SecondariesStatus => response.type === 'secondaries');
+    if (statuses.length < responses.length) {
+      return undefined;
+    }
+    const keys = [primary.key, ...secondaries];
+    const decided = statuses.filter(({ locks }) => locks.length === 0);
+    if (decided.length > 0) {
+      return { commitTs: decided.map(({ commitTs }) => commitTs).reduce(laterTs, ROLLED_BACK), keys };
+    }
+    const locks = statuses.flatMap((status) => status.locks);
+    if (locks.some(({ isAsync }) => !isAsync)) {
+      return 'fell-back';
+    }
+    return { commitTs: locks.map(({ minCommitTs }) => minCommitTs).reduce(laterTs, primary.minCommitTs), keys };
+  }
+}
+
+const sortedOnce = (keys: readonly Uint8Array[]): Uint8Array[] =>
+  keys.toSorted(compareBytes).filter((key, i, all) => i === 0 || compareBytes(all[i - 1] as Uint8Array, key) !== 0);

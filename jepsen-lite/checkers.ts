@@ -1,7 +1,7 @@
 /**
  * Judges a history against what braid promises: point operations linearizable per key, atomic batches inside a region,
- * scans that return every key exactly once and in order, expiry within bounds, counters that count exactly once.
- * Everything here sees only requests and answers, so it judges simulated and real clusters alike.
+ * scans that return every key exactly once and in order, expiry within bounds, counters that count exactly once, serializable
+ * transactions. Everything here sees only requests and answers, so it judges simulated and real clusters alike.
  */
 import { checkTags } from './checker/atomic-batch.ts';
 import { checkCounters } from './checker/counter.ts';
@@ -9,6 +9,9 @@ import { checkLists } from './checker/list.ts';
 import { inRange, type Problem, showNs, showValue } from './checker/problem.ts';
 import { checkScan, partsOf } from './checker/scan.ts';
 import { checkSets, type SetCounts } from './checker/set.ts';
+import { checkBank } from './checker/transactions/bank.ts';
+import { checkCycles } from './checker/transactions/cycles.ts';
+import { checkPhantoms } from './checker/transactions/phantom.ts';
 import { checkTtl } from './checker/ttl.ts';
 import { operationsOf, type HistoryEvent, type Operation, type Value } from './history.ts';
 import { checkRegister, type RegisterOp } from './linearizability.ts';
@@ -58,14 +61,8 @@ function universe(operations: readonly Operation[]): Set<string> {
           outcome.response.rows.forEach(([key]) => keys.add(key));
         }
         break;
-      // Sets, lists and counters have names of their own and checkers of their own.
-      case 'add':
-      case 'read-set':
-      case 'append':
-      case 'read-list':
-      case 'increment':
-      case 'read-counter':
-        break;
+      // Collections and transactions have keys and checkers of their own.
+      default:
     }
   }
   return keys;
@@ -136,13 +133,7 @@ function decompose(
         }
       }
       return;
-    case 'add':
-    case 'read-set':
-    case 'append':
-    case 'read-list':
-    case 'increment':
-    case 'read-counter':
-      return;
+    default:
   }
 }
 
@@ -198,6 +189,9 @@ export function checkOperations(operations: readonly Operation[], options: Check
   checkSets(operations, problems, sets);
   checkLists(operations, problems);
   checkCounters(operations, problems);
+  checkCycles(operations, problems);
+  checkBank(operations, problems);
+  checkPhantoms(operations, problems);
   return { problems, keys: byKey.size, operations: operations.length, undecided, sets };
 }
 

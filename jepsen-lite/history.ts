@@ -43,7 +43,37 @@ export type CollectionRequest =
   | { readonly f: 'increment'; readonly key: string; readonly by: number }
   | { readonly f: 'read-counter'; readonly key: string };
 
-export type AnyRequest = Request | CollectionRequest;
+/** Reads a list, or appends an element that is unique in the history. */
+export interface ListStep {
+  readonly key: string;
+  readonly append?: string;
+}
+
+/** A plain call to a leader counts as a serializable transaction. With `per-key`, each read is only current for its own key. */
+export interface ListTransaction {
+  readonly f: 'lists';
+  readonly steps: readonly ListStep[];
+  readonly isolation: 'serializable' | 'snapshot' | 'per-key';
+}
+
+export type BankTransaction =
+  /** Moves the amount from the first account to the second, unless that would overdraw the first. */
+  | { readonly f: 'transfer'; readonly keys: readonly [string, string]; readonly amount: number }
+  /** `audit` reads all accounts of a bank at one moment. `balance` reads some, and `rewrite` stores a balance unchanged. */
+  | { readonly f: 'audit' | 'balance' | 'rewrite'; readonly keys: readonly string[] };
+
+/**
+ * `claim` writes its element if the range is empty, and `release` deletes what it finds. Like `inspect`, they are answered with
+ * the elements that they found. `clear` deletes without reading.
+ */
+export type RangeTransaction = { readonly start: string; readonly end: string } & (
+  | { readonly f: 'claim'; readonly key: string; readonly element: string }
+  | { readonly f: 'release' | 'inspect' | 'clear' }
+);
+
+export type TransactionRequest = ListTransaction | BankTransaction | RangeTransaction;
+
+export type AnyRequest = Request | CollectionRequest | TransactionRequest;
 
 /** One page of a scan: it speaks for the keys from `start` up to `end`, exclusive, at one moment of its own interval. */
 export interface ScanPart {
@@ -72,7 +102,11 @@ export type Response =
     }
   /** Elements of a set in any order, of a list from first to last. */
   | { readonly f: 'elements'; readonly elements: readonly string[] }
-  | { readonly f: 'count'; readonly count: number };
+  | { readonly f: 'count'; readonly count: number }
+  /** One list for each step that reads. */
+  | { readonly f: 'lists'; readonly lists: readonly (readonly string[])[] }
+  | { readonly f: 'transfer'; readonly isDone: boolean }
+  | { readonly f: 'balances'; readonly balances: readonly number[] };
 
 export type HistoryEvent =
   | {
@@ -221,6 +255,15 @@ const ANSWERS: Readonly<Record<AnyRequest['f'], Response['f']>> = {
   'read-list': 'elements',
   increment: 'done',
   'read-counter': 'count',
+  lists: 'lists',
+  transfer: 'transfer',
+  audit: 'balances',
+  balance: 'balances',
+  rewrite: 'balances',
+  claim: 'elements',
+  release: 'elements',
+  inspect: 'elements',
+  clear: 'done',
 };
 
 /** Pairs calls with completions. @throws HistoryFormatError */

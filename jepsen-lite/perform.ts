@@ -84,16 +84,28 @@ export async function perform(client: Braid, request: Request, options: PerformO
   }
 }
 
-const READS: readonly AnyRequest['f'][] = ['get', 'scan', 'batch-get', 'read-set', 'read-list', 'read-counter'];
+const READS: readonly AnyRequest['f'][] = [
+  'get',
+  'scan',
+  'batch-get',
+  'read-set',
+  'read-list',
+  'read-counter',
+  'audit',
+  'balance',
+  'inspect',
+];
 
-export const isRead = (request: AnyRequest): boolean => READS.includes(request.f);
+export const isRead = (request: AnyRequest): boolean =>
+  request.f === 'lists' ? request.steps.every(({ append }) => append === undefined) : READS.includes(request.f);
 
 /** `fail` = certainly without effect, `info` = nobody knows. A range that is deleted region by region may be half done. */
 export function outcomeOf(request: AnyRequest, error: unknown): 'fail' | 'info' {
   if (isRead(request)) {
     return 'fail';
   }
-  const isKnown = error instanceof AppError && error.outcome === 'not-applied' && request.f !== 'delete-range';
+  const mayBePartial = request.f === 'delete-range' || request.f === 'clear';
+  const isKnown = error instanceof AppError && error.outcome === 'not-applied' && !mayBePartial;
   return isKnown ? 'fail' : 'info';
 }
 

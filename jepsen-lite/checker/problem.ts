@@ -10,6 +10,9 @@ export type PromiseName =
   | 'list'
   | 'counter'
   | 'changes'
+  | 'serializable'
+  | 'bank'
+  | 'phantom'
   | 'history-format';
 
 export interface Problem {

@@ -1,5 +1,6 @@
 /** The operations on a key around the one that was answered wrongly. */
 import { type Problem, showValue } from '../checker/problem.ts';
+import { showList } from '../checker/transactions/versions.ts';
 import type { Operation } from '../history.ts';
 import { isRead } from '../perform.ts';
 import type { NemesisEvent } from '../run/record.ts';
@@ -15,6 +16,10 @@ const WRITES_BEFORE = 4;
 function asked({ request }: Operation, key: string): string {
   if (request.f === 'cas') {
     return `cas ${showValue(request.expected)} to ${showValue(request.value)}`;
+  }
+  if (request.f === 'lists') {
+    const steps = request.steps.filter((step) => step.key === key);
+    return steps.map(({ append }) => (append === undefined ? 'read' : `append ${append}`)).join(', ') || 'other keys';
   }
   if (request.f === 'batch') {
     return `batch ${showValue(new Map(request.pairs).get(key) ?? null)}`;
@@ -42,6 +47,12 @@ function answered({ request, outcome }: Operation, key: string): string {
       return `${response.elements.length} elements`;
     case 'count':
       return String(response.count);
+    case 'lists':
+      return response.lists.map(showList).join(' ') || 'done';
+    case 'transfer':
+      return response.isDone ? 'done' : 'declined';
+    case 'balances':
+      return String(response.balances[keysOf(request).indexOf(key)]);
   }
 }
 

@@ -17,6 +17,9 @@ export function keysOf(request: AnyRequest): readonly string[] {
   if ('pairs' in request) {
     return request.pairs.map(([key]) => key);
   }
+  if ('steps' in request) {
+    return request.steps.map(({ key }) => key);
+  }
   return 'keys' in request ? request.keys : ['key' in request ? request.key : request.start];
 }
 

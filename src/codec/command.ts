@@ -8,6 +8,8 @@ import type { CaptureWish, HistoryPart } from '../meta/capture.ts';
 import type { Maintenance } from '../meta/maintenance.ts';
 import type { Region, RegionEpoch } from '../meta/region.ts';
 import type { Entry } from '../raft/types.ts';
+import type { SafePoints } from '../meta/versioning.ts';
+import type { TxnCommand } from './txn-command.ts';
 
 /** Unix milliseconds of cluster time; 0 means the value never ends. Entries of format 1 hold whole seconds. */
 export type ExpireAtMs = number;
@@ -46,7 +48,14 @@ export type WriteOp =
       readonly expects: Expectation;
       /** As for compare-and-swap. */
       readonly nowMs: number;
-    };
+    }
+  /** Only in a versioned region, and as the only operation of its request. */
+  | { readonly type: 'txn'; readonly command: TxnCommand };
+
+/** `region/txn/switching.ts` has the states that these changes lead through. */
+export type VersioningChange =
+  | { readonly type: 'start'; readonly sinceTs: bigint; readonly safePoints: SafePoints }
+  | { readonly type: 'wind-down' | 'stop' };
 
 export interface SplitChild {
   readonly splitKey: Uint8Array;
@@ -79,6 +88,9 @@ export type AdminCommand =
   | { readonly type: 'change-peer'; readonly changes: readonly PeerChange[] }
   /** The leader has worked out what the change makes of the region; the epoch proves that it is still so. */
   | { readonly type: 'set-maintenance'; readonly maintenance: Maintenance }
+  | { readonly type: 'set-versioning'; readonly change: VersioningChange }
+  /** Raises the safe points of a versioned region. */
+  | { readonly type: 'set-safe-points'; readonly safePoints: SafePoints }
   /** The changes of the region are recorded from here on. */
   /** `range` is added to the recorded keys. A recording that begins without one records all keys. */
   | { readonly type: 'set-capture'; readonly wish: CaptureWish; readonly range?: KeyRange }
@@ -121,4 +133,6 @@ export interface Stamp {
 export interface WriteStamp extends Stamp {
   /** Operations of each request in the entry, in order: every request is a commit of its own. */
   readonly requests: readonly number[];
+  /** Only in a versioned region, in format 3: PD's timestamp for each request, or 0 if it needs none. */
+  readonly timestamps?: readonly bigint[];
 }

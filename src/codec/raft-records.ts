@@ -31,23 +31,26 @@ import type {
   RegionLocalState,
   StoreIdent,
 } from './store-record.ts';
+import {
+  fieldOneOf as oneOf,
+  packTxnCommand,
+  packVersioning,
+  unpackTxnCommand,
+  unpackVersioning,
+} from './txn-command-record.ts';
+import type { SafePoints } from '../meta/versioning.ts';
 
 export { encodeApplyState, encodeEntry, encodeRaftLocalState } from './put-records.ts';
 
 /** Of descriptors of regions that are recorded, or that somebody has rested, drained, reloaded or taken away. */
 const VERSION_STATES = 3;
+/** The format of the descriptors of versioned regions, and that of their writes. */
+const VERSION_VERSIONED_REGION = 4;
+const VERSION_VERSIONED_WRITE = 3;
 
 const ROLES: readonly PeerRole[] = ['voter', 'learner', 'incoming-voter', 'demoting-voter'];
 const PEER_STATES: readonly PeerState[] = ['normal', 'applying', 'merging', 'tombstone'];
 const CHANGE_TYPES: readonly PeerChange['type'][] = ['add-voter', 'remove', 'add-learner'];
-
-function oneOf<T>(list: readonly T[], value: unknown, what: string): T {
-  const found = list[fieldInt(value, what)];
-  if (found === undefined) {
-    throw new RecordError(`${what} has the unknown value ${String(value)}`);
-  }
-  return found;
-}
 
 // ------------------------------------------------------------------------------------------------ region parts
 
@@ -115,6 +118,7 @@ function unpackMaintenance(value: unknown): Maintenance {
 const hasFields = (value: unknown, count: number): boolean => Array.isArray(value) && value.length >= count;
 const MAINTENANCE_FIELDS = 10;
 const CAPTURE_FIELDS = 4;
+const VERSIONING_FIELDS = 3;
 
 /** @param next a further field, which came with the same feature level as `usesBlocks` */
 function packWish({ keepsPrevious, retentionMs, untilMs, usesBlocks }: CaptureWish, next: unknown): unknown[] {
@@ -144,7 +148,14 @@ function unpackCapture(value: unknown): Capture {
 }
 
 /** What most regions do not have. */
-function packStates({ maintenance, capture }: Region): unknown[] {
+function packStates({ maintenance, capture, versioning }: Region): unknown[] {
+  if (versioning !== undefined) {
+    return [
+      maintenance === undefined ? null : packMaintenance(maintenance),
+      capture === undefined ? null : packCapture(capture),
+      packVersioning(versioning),
+    ];
+  }
   if (capture === undefined) {
     return maintenance === undefined ? [] : [packMaintenance(maintenance)];
   }
@@ -174,19 +185,24 @@ function unpackRegion(value: unknown): Region {
     peers: fieldArray(f[5], 'peers').map(unpackPeer),
     ...(hasFields(f[6], MAINTENANCE_FIELDS) ? { maintenance: unpackMaintenance(f[6]) } : {}),
     ...(hasFields(f[7], CAPTURE_FIELDS) ? { capture: unpackCapture(f[7]) } : {}),
+    ...(hasFields(f[8], VERSIONING_FIELDS) ? { versioning: unpackVersioning(f[8]) } : {}),
   };
 }
 
-/** A program that knows neither must not serve such a region as if it had none. */
-const versionOf = ({ maintenance, capture }: Region, otherwise: number): number =>
-  maintenance === undefined && capture === undefined ? otherwise : VERSION_STATES;
+/** A program that does not know one of these states must not serve the region as if it had none. */
+function versionOf({ maintenance, capture, versioning }: Region, otherwise: number): number {
+  if (versioning !== undefined) {
+    return VERSION_VERSIONED_REGION;
+  }
+  return maintenance === undefined && capture === undefined ? otherwise : VERSION_STATES;
+}
 
 /** Deterministic: equal regions give equal bytes. */
 export const encodeRegion = (region: Region): Uint8Array =>
   encodeRecord(versionOf(region, VERSION), packRegion(region));
 
 export function decodeRegion(bytes: Uint8Array): Region {
-  return unpackRegion(decodeRecord(bytes, 'region', VERSION_STATES, 6).fields);
+  return unpackRegion(decodeRecord(bytes, 'region', VERSION_VERSIONED_REGION, 6).fields);
 }
 
 // ------------------------------------------------------------------------------------------------ local records
@@ -218,7 +234,7 @@ export function encodeRegionLocalState(state: RegionLocalState): Uint8Array {
 }
 
 export function decodeRegionLocalState(bytes: Uint8Array): RegionLocalState {
-  const { fields } = decodeRecord(bytes, 'region state', VERSION_STATES, 3);
+  const { fields } = decodeRecord(bytes, 'region state', VERSION_VERSIONED_REGION, 3);
   return {
     state: oneOf(PEER_STATES, fields[0], 'peer state'),
     region: unpackRegion(fields[1]),
@@ -354,6 +370,7 @@ const OP_DELETE_RANGE = 2;
 const OP_CAS = 3;
 const OP_EXPIRE = 4;
 const OP_CHECK = 5;
+const OP_TXN = 6;
 
 /** Times are whole seconds in format 1, rounded so that nothing ends early, and milliseconds in format 2. */
 interface TimeUnit {
@@ -384,6 +401,8 @@ function packOp(op: WriteOp, unit: TimeUnit): unknown[] {
     case 'check':
       assert(unit === MILLISECONDS, 'an entry of format 1 has no checks');
       return [OP_CHECK, op.key, ...packExpectation(op.expects), op.nowMs];
+    case 'txn':
+      return [OP_TXN, packTxnCommand(op.command)];
   }
 }
 
@@ -417,6 +436,9 @@ function unpackExpectation(type: unknown, value: unknown): Expectation {
 
 function unpackOp(value: unknown, unit: TimeUnit): WriteOp {
   const f = fieldArray(value, 'operation');
+  if (f[0] === OP_TXN) {
+    return { type: 'txn', command: unpackTxnCommand(f[1]) };
+  }
   const key = fieldBytes(f[1], 'key');
   switch (f[0]) {
     case OP_PUT:
@@ -478,6 +500,17 @@ const ADMIN_CHANGE_PEER = 8;
 const ADMIN_SET_MAINTENANCE = 9;
 const ADMIN_SET_CAPTURE = 10;
 const ADMIN_DROP_HISTORY = 11;
+const ADMIN_SET_VERSIONING = 12;
+const ADMIN_SET_SAFE_POINTS = 13;
+
+const VERSIONING_CHANGES = ['start', 'wind-down', 'stop'] as const;
+
+const packSafePoints = ({ safePoint, outcomeSafePoint }: SafePoints): unknown[] => [safePoint, outcomeSafePoint];
+
+const unpackSafePoints = (first: unknown, second: unknown): SafePoints => ({
+  safePoint: fieldTs(first, 'safe point'),
+  outcomeSafePoint: fieldTs(second, 'outcome safe point'),
+});
 
 function packAdmin(command: AdminCommand): unknown[] {
   switch (command.type) {
@@ -502,6 +535,13 @@ function packAdmin(command: AdminCommand): unknown[] {
       return [ADMIN_CHANGE_PEER, command.changes.map(packChange)];
     case 'set-maintenance':
       return [ADMIN_SET_MAINTENANCE, packMaintenance(command.maintenance)];
+    case 'set-versioning': {
+      const { change } = command;
+      const fields = change.type === 'start' ? [change.sinceTs, ...packSafePoints(change.safePoints)] : [];
+      return [ADMIN_SET_VERSIONING, VERSIONING_CHANGES.indexOf(change.type), ...fields];
+    }
+    case 'set-safe-points':
+      return [ADMIN_SET_SAFE_POINTS, ...packSafePoints(command.safePoints)];
     case 'set-capture':
       return [ADMIN_SET_CAPTURE, ...packWish(command.wish, command.range && packRange(command.range))];
     case 'drop-history':
@@ -546,6 +586,18 @@ function unpackAdmin(value: unknown): AdminCommand {
       return { type: 'change-peer', changes: fieldArray(f[1], 'changes').map(unpackChange) };
     case ADMIN_SET_MAINTENANCE:
       return { type: 'set-maintenance', maintenance: unpackMaintenance(f[1]) };
+    case ADMIN_SET_VERSIONING: {
+      const type = oneOf(VERSIONING_CHANGES, f[1], 'change of versioning');
+      return {
+        type: 'set-versioning',
+        change:
+          type === 'start'
+            ? { type, sinceTs: fieldTs(f[2], 'timestamp'), safePoints: unpackSafePoints(f[3], f[4]) }
+            : { type },
+      };
+    }
+    case ADMIN_SET_SAFE_POINTS:
+      return { type: 'set-safe-points', safePoints: unpackSafePoints(f[1], f[2]) };
     case ADMIN_SET_CAPTURE:
       return {
         type: 'set-capture',
@@ -585,6 +637,10 @@ export function encodeRaftCommand(command: RaftCommand): Uint8Array {
   }
   const unit = stamp === undefined ? SECONDS : MILLISECONDS;
   const fields = [KIND_WRITE, epoch.confVer, epoch.version, command.ops.map((op) => packOp(op, unit))];
+  if (command.stamp?.timestamps !== undefined) {
+    const { nowMs, timestamps } = command.stamp;
+    return encodeRecord(VERSION_VERSIONED_WRITE, [...fields, nowMs, packRequests(command.stamp), timestamps]);
+  }
   return encodeRecord(
     version,
     command.stamp === undefined ? fields : [...fields, command.stamp.nowMs, packRequests(command.stamp)],
@@ -608,6 +664,18 @@ function unpackRequests(value: unknown, ops: number): readonly number[] {
   return requests;
 }
 
+function unpackStamp(version: number, f: readonly unknown[], ops: number): WriteStamp {
+  const stamp = { nowMs: fieldInt(f[4], 'time'), requests: unpackRequests(f[5], ops) };
+  if (version < VERSION_VERSIONED_WRITE) {
+    return stamp;
+  }
+  const timestamps = fieldArray(f[6], 'timestamps').map((ts) => fieldTs(ts, 'timestamp'));
+  if (timestamps.length !== stamp.requests.length) {
+    throw new RecordError(`a command has ${stamp.requests.length} requests and ${timestamps.length} timestamps`);
+  }
+  return { ...stamp, timestamps };
+}
+
 /**
  * @param writesAsViews keys and values of a write share the memory of `bytes`: for whoever copies them into a batch at once
  * @throws RecordError for bytes that are not a command this program knows.
@@ -618,20 +686,18 @@ export function decodeRaftCommand(bytes: Uint8Array, writesAsViews: boolean = fa
   if (plain !== undefined) {
     return plain;
   }
-  const { version, fields: f } = decodeRecord(bytes, 'command', VERSION_TS, 4, asViews);
+  const { version, fields: f } = decodeRecord(bytes, 'command', VERSION_VERSIONED_WRITE, 4, asViews);
   const epoch = unpackEpoch(f[1], f[2]);
   const isStamped = version >= VERSION_TS;
   switch (f[0]) {
     case KIND_WRITE: {
       const unit = isStamped ? MILLISECONDS : SECONDS;
       const ops = fieldArray(f[3], 'operations').map((op) => unpackOp(op, unit));
+      if (version < VERSION_VERSIONED_WRITE && ops.some(({ type }) => type === 'txn')) {
+        throw new RecordError(`a command of format ${version} cannot belong to a transaction`);
+      }
       return isStamped
-        ? {
-            type: 'write',
-            epoch,
-            ops,
-            stamp: { nowMs: fieldInt(f[4], 'time'), requests: unpackRequests(f[5], ops.length) },
-          }
+        ? { type: 'write', epoch, ops, stamp: unpackStamp(version, f, ops.length) }
         : { type: 'write', epoch, ops };
     }
     case KIND_ADMIN: {

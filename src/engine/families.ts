@@ -4,7 +4,28 @@
  */
 import { FULL_RANGE, type KeyRange } from '../base/key-range.ts';
 import { decodeDataValue } from '../codec/data-value.ts';
-import { dataRange, historyRange, partsOfHistoryKey, startOfSummaryKey, summaryRange, userKeyOf } from './keyspace.ts';
+import {
+  decodeKeyState,
+  decodeOldValue,
+  decodeOutcome,
+  isDecodableBy,
+  UNLOCKED_STATE_BYTES,
+} from '../codec/txn-records.ts';
+import { isBeyondReach, isOutcomeCollected, type Versioning } from '../meta/versioning.ts';
+import {
+  dataRange,
+  historyRange,
+  keyOfKeyState,
+  keyOfTimedKey,
+  keyStateRange,
+  oldValueRange,
+  outcomeRange,
+  partsOfHistoryKey,
+  startOfSummaryKey,
+  summaryRange,
+  tsOfTimedKey,
+  userKeyOf,
+} from './keyspace.ts';
 
 export interface Family {
   /** Returns the stored keys of a range of user keys. All stored keys of a family begin with the same byte. */
@@ -21,6 +42,12 @@ export interface Family {
   readonly usesValueFiles: boolean;
   /** The records are only valid while the region records its changes. Snapshots of other regions omit them. */
   readonly needsCapture: boolean;
+  /** The records are only valid while the region is versioned. */
+  readonly needsVersioning?: boolean;
+  /** Returns whether a record with a value of this length counts as a key of its region. By default, none does. */
+  readonly isKey?: (valueBytes: number) => boolean;
+  /** Returns whether a record counts as absent. Each replica deletes such records at its own pace, so hashes omit them. */
+  readonly isGarbage?: (stored: Uint8Array, versioning: Versioning | undefined) => boolean;
 }
 
 const HISTORY: Family = {
@@ -54,10 +81,51 @@ const DATA: Family = {
   isCached: true,
   usesValueFiles: true,
   needsCapture: false,
+  isKey: () => true,
+};
+
+const OF_TRANSACTIONS = { isHashed: true, isCounted: true, needsCapture: false, needsVersioning: true };
+
+const KEY_STATES: Family = {
+  ...OF_TRANSACTIONS,
+  storedRange: keyStateRange,
+  userKeyOf: keyOfKeyState,
+  isValidValue: isDecodableBy(decodeKeyState),
+  isCached: true,
+  usesValueFiles: true,
+  // A lock may still become a value, so a region that has one is not empty.
+  isKey: (valueBytes) => valueBytes > UNLOCKED_STATE_BYTES,
+};
+
+const OUTCOMES: Family = {
+  ...OF_TRANSACTIONS,
+  storedRange: outcomeRange,
+  userKeyOf: keyOfTimedKey,
+  isValidValue: isDecodableBy(decodeOutcome),
+  isCached: false,
+  usesValueFiles: false,
+  isGarbage: (stored, versioning) => isOutcomeCollected(versioning, keyOfTimedKey(stored), tsOfTimedKey(stored)),
+};
+
+const OLD_VALUES: Family = {
+  ...OF_TRANSACTIONS,
+  storedRange: oldValueRange,
+  userKeyOf: keyOfTimedKey,
+  isValidValue: isDecodableBy(decodeOldValue),
+  isCached: false,
+  usesValueFiles: true,
+  isGarbage: (stored, versioning) => isBeyondReach(versioning, keyOfTimedKey(stored), tsOfTimedKey(stored)),
 };
 
 /** The families are listed in the order of their stored keys, which is also their order in a snapshot and in a hash. */
-export const FAMILIES: readonly Family[] = [HISTORY, SUMMARY, DATA];
+export const FAMILIES: readonly Family[] = [HISTORY, KEY_STATES, OUTCOMES, SUMMARY, OLD_VALUES, DATA];
+
+/** Returns the families in which a region can have valid records. */
+export const familiesOf = (region: { readonly capture?: unknown; readonly versioning?: unknown }): readonly Family[] =>
+  FAMILIES.filter(
+    ({ needsCapture, needsVersioning }) =>
+      (!needsCapture || region.capture !== undefined) && (needsVersioning !== true || region.versioning !== undefined),
+  );
 
 const BY_FIRST_BYTE: readonly (Family | undefined)[] = Array.from({ length: 256 }, (_, byte) =>
   FAMILIES.find((family) => family.storedRange(FULL_RANGE).start[0] === byte),

@@ -7,6 +7,8 @@
  * 'c' start key, opening time     one part of the history of a range (`region/changes/records.ts` says what follows)
  * 'd' region version             where the keys of a region of this version went; version 0: it was removed
  * 'i'                            store identity
+ * 'k' user key                   key state: the timestamps of its newest change, and its lock
+ * 'o' user key, start timestamp  the outcome of a transaction on this key
  * 'p' n                          range cleaning still to be done
  * 'r' region 0x01 index          raft log entry
  * 'r' region 0x02                raft state (hard state, last index)
@@ -18,6 +20,7 @@
  * 't' staging 0x01               what a staged snapshot is
  * 't' staging 0x02 sequence      one chunk of a staged snapshot
  * 'u' start key                  the change summary of the region that begins there
+ * 'v' user key, commit timestamp the value that this commit replaced
  * 'z' user key                   user data
  * ```
  *
@@ -34,11 +37,14 @@ const HISTORY_PREFIX = 0x63;
 
 const REDIRECT_PREFIX = 0x64;
 const IDENT_PREFIX = 0x69;
+const KEY_STATE_PREFIX = 0x6b;
+const OUTCOME_PREFIX = 0x6f;
 const PENDING_CLEAN_PREFIX = 0x70;
 const REGION_LOCAL_PREFIX = 0x72;
 const REGION_STATE_PREFIX = 0x73;
 const STAGING_PREFIX = 0x74;
 const SUMMARY_PREFIX = 0x75;
+const OLD_VALUE_PREFIX = 0x76;
 const DATA_PREFIX = 0x7a;
 
 const RAFT_LOG_KIND = 0x01;
@@ -256,11 +262,15 @@ export function stagingIdOfKey(key: Uint8Array): number {
  * A key in a form whose end can be told from what follows it, in the order of the keys: a zero byte becomes two, and two
  * smaller ones come last.
  */
-function endedKey(key: Uint8Array): Uint8Array {
-  const zeros = key.reduce((count, byte) => (byte === 0 ? count + 1 : count), 0);
-  const out = new Uint8Array(key.length + zeros + 2);
-  let at = 0;
-  for (const byte of key) {
+function endedKey(key: Uint8Array, bytesBefore: number = 0, bytesAfter: number = 0): Uint8Array {
+  let zeros = 0;
+  for (let i = 0; i < key.length; i++) {
+    zeros += Number(key[i] === 0);
+  }
+  const out = new Uint8Array(bytesBefore + key.length + zeros + 2 + bytesAfter);
+  let at = bytesBefore;
+  for (let i = 0; i < key.length; i++) {
+    const byte = key[i] as number;
     out[at++] = byte;
     if (byte === 0) {
       out[at++] = 0xff;
@@ -283,7 +293,7 @@ function readEndedKey(bytes: Uint8Array, from: number): { readonly key: Uint8Arr
     }
     out.push(byte);
   }
-  throw new Error('a key of the history has no end');
+  throw new Error('a stored key has no end');
 }
 
 /** Where the records of one part of the history begin. It belongs to the region that holds `start`, whatever becomes of that. */
@@ -344,3 +354,57 @@ export const dataRange = (range: KeyRange): KeyRange => ({
   start: dataKey(range.start),
   end: range.end.length === 0 ? Uint8Array.of(DATA_PREFIX + 1) : dataKey(range.end),
 });
+
+export function keyStateKey(userKey: Uint8Array): Uint8Array {
+  const out = dataKey(userKey);
+  out[0] = KEY_STATE_PREFIX;
+  return out;
+}
+
+/** Returns the user key inside a {@link keyStateKey}, as a view of the same memory. */
+export const keyOfKeyState = (stored: Uint8Array): Uint8Array => stored.subarray(1);
+
+export const keyStateRange = ({ start, end }: KeyRange): KeyRange => ({
+  start: keyStateKey(start),
+  end: end.length === 0 ? Uint8Array.of(KEY_STATE_PREFIX + 1) : keyStateKey(end),
+});
+
+const timestampView = new DataView(new ArrayBuffer(ID_BYTES));
+
+function timedKey(prefix: number, userKey: Uint8Array, ts: bigint): Uint8Array {
+  const out = endedKey(userKey, 1, ID_BYTES);
+  out[0] = prefix;
+  timestampView.setBigUint64(0, ts);
+  for (let i = 0; i < ID_BYTES; i++) {
+    out[out.length - ID_BYTES + i] = timestampView.getUint8(i);
+  }
+  return out;
+}
+
+const timedRange = (prefix: number, { start, end }: KeyRange): KeyRange => ({
+  start: timedKey(prefix, start, 0n),
+  end: end.length === 0 ? Uint8Array.of(prefix + 1) : timedKey(prefix, end, 0n),
+});
+
+export const outcomeKey = (userKey: Uint8Array, startTs: bigint): Uint8Array =>
+  timedKey(OUTCOME_PREFIX, userKey, startTs);
+
+export const outcomeRange = (range: KeyRange): KeyRange => timedRange(OUTCOME_PREFIX, range);
+
+export const oldValueKey = (userKey: Uint8Array, commitTs: bigint): Uint8Array =>
+  timedKey(OLD_VALUE_PREFIX, userKey, commitTs);
+
+export const oldValueRange = (range: KeyRange): KeyRange => timedRange(OLD_VALUE_PREFIX, range);
+
+/** Returns the user key of an {@link outcomeKey} or an {@link oldValueKey}. It may be a view of the same memory. */
+export function keyOfTimedKey(stored: Uint8Array): Uint8Array {
+  const end = stored.length - ID_BYTES - 2;
+  return stored.indexOf(0) === end ? stored.subarray(1, end) : readEndedKey(stored, 1).key;
+}
+
+export function tsOfTimedKey(stored: Uint8Array): bigint {
+  for (let i = 0; i < ID_BYTES; i++) {
+    timestampView.setUint8(i, stored[stored.length - ID_BYTES + i] as number);
+  }
+  return timestampView.getBigUint64(0);
+}

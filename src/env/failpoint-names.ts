@@ -16,6 +16,8 @@ export const FAILPOINT_NAMES = [
   'apply::before-verify-hash',
   'apply::before-change-peer',
   'apply::before-set-maintenance',
+  'apply::before-set-versioning',
+  'apply::before-set-safe-points',
   'apply::before-set-capture',
   'apply::before-drop-history',
   /** Before a source peer offers CommitMerge to its target; any action holds it back until the next look. */

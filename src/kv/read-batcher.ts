@@ -26,6 +26,32 @@ export class ReadBatcher {
   add(key: Uint8Array, done: ReadDone): void {
     this.#keys.push(key);
     this.#done.push(done);
+    this.#flushSoon();
+  }
+
+  /** Reads several stored keys in the same engine call, and therefore as of one moment. */
+  addAll(keys: readonly Uint8Array[]): Promise<readonly (Uint8Array | undefined)[]> {
+    return new Promise((resolve, reject) => {
+      const values: (Uint8Array | undefined)[] = [];
+      const done: ReadDone = (stored, failure) => {
+        if (failure !== undefined) {
+          reject(failure);
+        } else if (values.push(stored) === keys.length) {
+          resolve(values);
+        }
+      };
+      for (const key of keys) {
+        this.#keys.push(key);
+        this.#done.push(done);
+      }
+      if (keys.length === 0) {
+        resolve(values);
+      }
+      this.#flushSoon();
+    });
+  }
+
+  #flushSoon(): void {
     if (this.#keys.length >= READ_BATCH_KEYS_MAX) {
       this.#flush();
     } else if (!this.#scheduled) {

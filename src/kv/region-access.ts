@@ -6,27 +6,26 @@
  * get       ─► the region allows the read ─► engine ─► stored-value.ts ─► commit the removal of expired values ─► values
  * readPage  ─► an engine snapshot that the region has allowed ─► the same steps for each page
  * ```
+ *
+ * In a versioned region, both also look for locks (`txn/plain-reads.ts`).
  */
-import { keyAfter } from '../base/bytes.ts';
-import type { RegionId } from '../base/ids.ts';
-import { isEmptyRange, type KeyRange } from '../base/key-range.ts';
+import type { KeyRange } from '../base/key-range.ts';
 import type { WriteOp } from '../codec/command.ts';
 import type { DataValue } from '../codec/data-value.ts';
 import type { RegionError } from '../codec/region-error.ts';
 import { dataKey, dataRange, userKeyOf } from '../engine/keyspace.ts';
 import { CorruptionError, type Engine, type EngineSnapshot } from '../env/engine.ts';
 import type { Region } from '../meta/region.ts';
-import type { AdminRequest, ReadRequest, RequestHeader, WriteRequest } from '../region/messages.ts';
+import type { RequestHeader } from '../region/messages.ts';
 import { ReadBatcher } from './read-batcher.ts';
 import { type ExpiredValue, liveValue, NotNowError, type ReadTime } from './stored-value.ts';
+import type { Clock } from '../env/clock.ts';
+import { hasLock, PlainReads } from './txn/plain-reads.ts';
+import { rangeAfter, rangeThrough } from './txn/rows.ts';
+import type { TxnStore } from './txn/txn-backend.ts';
 
 /** The part of the store that reads and writes need. */
-export interface KvBackend {
-  write(request: WriteRequest): void;
-  read(request: ReadRequest): void;
-  admin(request: AdminRequest): void;
-  /** Adds the result of a read to the statistics of its region. */
-  noteBytesRead?(region: RegionId, bytes: number): void;
+export interface KvBackend extends TxnStore {
   /** Returns the regions of this store that overlap the range. */
   regionsIn?(range: KeyRange): Iterable<Region>;
 }
@@ -34,15 +33,25 @@ export interface KvBackend {
 export interface RegionAccessOptions {
   readonly identity: { readonly storeId: number };
   readonly engine: Engine;
+  readonly clock: Clock;
   readonly backend: KvBackend;
   readonly cluster: ReadTime;
   /** Called when the disk has returned corrupt data. The store must stop serving it. */
   readonly onDamage: (error: CorruptionError) => void;
 }
 
+/** The rest of a scan of a versioned region also says how the scan continues: without locks in its snapshot, or at a timestamp. */
+export interface ScanRange extends KeyRange {
+  readonly readsAt?: 'snapshot' | bigint;
+}
+
 export interface PageRequest {
-  /** A range of user keys that is not empty. */
-  readonly range: KeyRange;
+  /** A range of user keys that is not empty, or the `rest` of the previous page. */
+  readonly range: ScanRange;
+  /** Whether the region was versioned when it allowed the read. */
+  readonly isVersioned: boolean;
+  /** How many entries the scan still wants, on this page and later ones. */
+  readonly wanted: number;
   readonly reverse: boolean;
   readonly limit: number;
   readonly maxBytes: number;
@@ -57,7 +66,7 @@ export interface Page<Entry> {
   /** The bytes of the keys and stored values that were read, including expired ones. */
   readonly bytes: number;
   /** The part of the range that has not been read yet. */
-  readonly rest: KeyRange | undefined;
+  readonly rest: ScanRange | undefined;
 }
 
 type Stored = readonly (Uint8Array | undefined)[];
@@ -66,10 +75,12 @@ export type Values = readonly (DataValue | undefined)[];
 export class RegionAccess {
   readonly #options: RegionAccessOptions;
   readonly #batcher: ReadBatcher;
+  readonly #versioned: PlainReads;
 
   constructor(options: RegionAccessOptions) {
     this.#options = options;
     this.#batcher = new ReadBatcher(options.engine);
+    this.#versioned = new PlainReads(options, this.#batcher);
   }
 
   /** Reads keys of one region. `found` gets one item for each key, which is undefined if the key is absent or has expired. */
@@ -91,6 +102,8 @@ export class RegionAccess {
       respond: (outcome) => {
         if (outcome.type !== 'ok') {
           refused(outcome.error);
+        } else if (outcome.region.versioning !== undefined) {
+          this.#versioned.get(header, keys).then(onStored, failed);
         } else if (keys.length === 1) {
           this.#batcher.add(dataKey(keys[0] as Uint8Array), (stored, failure) =>
             failure === undefined ? onStored([stored]) : failed(failure),
@@ -138,39 +151,48 @@ export class RegionAccess {
    * @throws a failure that {@link errorOf} converts
    */
   async readPage<Entry>(
-    { range, reverse, limit, maxBytes, isCacheable, snapshot, time = this.#options.cluster }: PageRequest,
+    request: PageRequest,
     headerOf: () => RequestHeader,
     entryOf: (key: Uint8Array, value: DataValue) => Entry,
   ): Promise<Page<Entry>> {
-    const page = await this.#options.engine.scan({
-      range: dataRange(range),
-      reverse,
-      limit,
-      maxBytes,
-      isCacheable,
-      snapshot,
-    });
+    const { engine, cluster } = this.#options;
+    const { range, reverse, limit, maxBytes, isCacheable, snapshot, time = cluster } = request;
+    const atTs =
+      typeof range.readsAt === 'bigint'
+        ? await this.#versioned.page(headerOf(), range, request, range.readsAt)
+        : undefined;
+    const page =
+      atTs ?? (await engine.scan({ range: dataRange(range), reverse, limit, maxBytes, isCacheable, snapshot }));
     const entries: Entry[] = [];
     const expired: ExpiredValue[] = [];
     let bytes = 0;
     let last: Uint8Array | undefined;
     for (const [storedKey, stored] of page.entries) {
-      last = userKeyOf(storedKey);
+      last = atTs === undefined ? userKeyOf(storedKey) : storedKey;
       bytes += last.length + stored.length;
       const value = liveValue(last, stored, time, expired);
       if (value !== undefined) {
         entries.push(entryOf(last, value));
       }
     }
+    last = 'last' in page ? page.last : page.more ? last : undefined;
+    if (request.isVersioned && range.readsAt === undefined) {
+      // The first page checks everything that the scan will read, so that all of its pages show one moment.
+      const read = last !== undefined && entries.length >= request.wanted ? rangeThrough(range, last, reverse) : range;
+      if (await hasLock({ engine, snapshot }, read)) {
+        const readsAt = await this.#versioned.timestamp();
+        return this.readPage({ ...request, range: { ...range, readsAt } }, headerOf, entryOf);
+      }
+    }
     if (expired.length > 0) {
       await this.#commitExpiry(headerOf(), expired);
     }
-    if (!page.more || last === undefined) {
-      return { entries, bytes, rest: undefined };
-    }
-    const rest = reverse ? { start: range.start, end: last } : { start: keyAfter(last), end: range.end };
-    // A reverse scan that has reached the empty key is complete, and an empty end would mean that there is no bound.
-    return { entries, bytes, rest: isEmptyRange(rest) || (reverse && last.length === 0) ? undefined : rest };
+    const rest = last && rangeAfter(range, last, reverse);
+    return {
+      entries,
+      bytes,
+      rest: rest && request.isVersioned ? { ...rest, readsAt: range.readsAt ?? 'snapshot' } : rest,
+    };
   }
 
   /**
@@ -197,15 +219,22 @@ export class RegionAccess {
     });
   }
 
-  /** Converts the failure of a read. Corruption stops the process. Any other engine error means that it is already stopping. */
   errorOf(failure: unknown): RegionError {
-    if (failure instanceof NotNowError) {
-      return failure.regionError;
-    }
-    if (failure instanceof CorruptionError) {
-      this.#options.onDamage(failure);
-    }
-    const text = failure instanceof Error ? failure.message : String(failure);
-    return { type: 'message', message: `store ${this.#options.identity.storeId} cannot read: ${text}` };
+    return readErrorOf(this.#options, failure);
   }
+}
+
+/** Converts the failure of a read. Corruption stops the process. Any other engine error means that it is already stopping. */
+export function readErrorOf(
+  { identity, onDamage }: Pick<RegionAccessOptions, 'identity' | 'onDamage'>,
+  failure: unknown,
+): RegionError {
+  if (failure instanceof NotNowError) {
+    return failure.regionError;
+  }
+  if (failure instanceof CorruptionError) {
+    onDamage(failure);
+  }
+  const text = failure instanceof Error ? failure.message : String(failure);
+  return { type: 'message', message: `store ${identity.storeId} cannot read: ${text}` };
 }

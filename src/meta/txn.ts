@@ -32,7 +32,7 @@ export interface LockInfo extends Lock {
 }
 
 export const isLockExpired = (lock: Lock, currentTs: bigint): boolean =>
-  tsMs(lock.startTs) + lock.ttlMs < tsMs(currentTs);
+  currentTs === LATEST_TS || tsMs(lock.startTs) + lock.ttlMs < tsMs(currentTs);
 
 export type Assertion = 'none' | 'exists' | 'not-exists';
 

@@ -11,18 +11,21 @@ export interface VersionedSegment {
   readonly start: Uint8Array;
   /**
    * Reads at this timestamp or later see exactly the writes with a lower one. It is 0 for keys that a merge has brought from a
-   * region that was not versioned, until the leader has fetched a timestamp for them.
+   * region that was not versioned, until the leader has fetched a timestamp for them, and in a region that winds down.
    */
   readonly sinceTs: bigint;
 }
 
-export interface Versioning {
-  /** There is one segment unless regions were merged. A merge must not invalidate the snapshots that read one of its sides. */
-  readonly segments: readonly VersionedSegment[];
+export interface SafePoints {
   /** No read and no new lock may have a lower timestamp. */
   readonly safePoint: bigint;
   /** No lock with a lower start timestamp exists or can come, in any region. */
   readonly outcomeSafePoint: bigint;
+}
+
+export interface Versioning extends SafePoints {
+  /** There is one segment unless regions were merged. A merge must not invalidate the snapshots that read one of its sides. */
+  readonly segments: readonly VersionedSegment[];
 }
 
 export interface VersionedRange {
@@ -33,6 +36,34 @@ export interface VersionedRange {
 /** Whether every key of the region can be read at a timestamp. */
 export const isFullyVersioned = (versioning: Versioning | undefined): versioning is Versioning =>
   versioning !== undefined && versioning.segments.every(({ sinceTs }) => sinceTs !== 0n);
+
+/** Whether the region has stopped keeping old values. It stays versioned until its key states are removed. */
+export const isWoundDown = ({ segments }: Versioning): boolean => segments.every(({ sinceTs }) => sinceTs === 0n);
+
+export function sinceTsAt({ segments }: Versioning, key: Uint8Array): bigint {
+  let at = segments.length - 1;
+  while (at > 0 && compareBytes((segments[at] as VersionedSegment).start, key) > 0) {
+    at--;
+  }
+  return segments[at]?.sinceTs ?? 0n;
+}
+
+/** Whether no permitted read can tell that something happened to the key at this timestamp. */
+export function isBeyondReach(versioning: Versioning | undefined, key: Uint8Array, ts: bigint): boolean {
+  const sinceTs = versioning === undefined ? 0n : sinceTsAt(versioning, key);
+  return versioning === undefined || sinceTs === 0n || ts <= laterTs(sinceTs, versioning.safePoint);
+}
+
+/** Whether a key state may be removed. */
+export const isForgettable = (
+  versioning: Versioning,
+  key: Uint8Array,
+  state: { readonly touchedTs: bigint; readonly lock: unknown },
+): boolean => state.lock === undefined && isBeyondReach(versioning, key, state.touchedTs);
+
+/** Whether the outcome of a transaction with this start timestamp counts as absent. */
+export const isOutcomeCollected = (versioning: Versioning | undefined, key: Uint8Array, startTs: bigint): boolean =>
+  versioning === undefined || sinceTsAt(versioning, key) === 0n || startTs < versioning.outcomeSafePoint;
 
 function segmentsIn({ segments }: Versioning, range: KeyRange): readonly VersionedSegment[] {
   const end = new Uint8Array(0);

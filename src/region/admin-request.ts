@@ -14,6 +14,7 @@ import { epochNotMatch, epochNotMatchOf, regionNotFound, serverIsBusy } from './
 import type { Replica } from './replica.ts';
 import { startHalfSplit } from './split/measure.ts';
 import { startSplit } from './split/propose.ts';
+import { changeVersioning } from './txn/switching.ts';
 
 /** Carries a request out, or says why not. */
 export function onAdmin(replica: Replica, request: AdminRequest): void {
@@ -64,6 +65,9 @@ export function onAdmin(replica: Replica, request: AdminRequest): void {
       return;
     case 'set-maintenance':
       proposeMaintenance(replica, request, body.change);
+      return;
+    case 'versioning':
+      changeVersioning(replica, request, body.step);
       return;
     case 'capture':
       ensureCapture(replica, request, body.wish, body.range);

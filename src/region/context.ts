@@ -27,6 +27,8 @@ import type { RaftSettings } from '../raft/config.ts';
 import type { StoreLiveness } from './hibernation/liveness.ts';
 import type { EndingView } from './ending/state.ts';
 import type { ReplicaStorage } from './log/storage.ts';
+import type { LockWaits } from './txn/lock-waits.ts';
+import type { TxnServices } from './txn/services.ts';
 
 /** A replica, as far as whoever takes its place has to know it. */
 export interface LocalReplica {
@@ -131,6 +133,8 @@ export interface Workers {
   isInstalling(region: RegionId): boolean;
   /** Drops a staged snapshot that nobody will install. */
   discardStaged(stagingId: number): void;
+  /** Deletes the old values and outcomes in a range of user keys that have become garbage. */
+  collectVersions(range: KeyRange): void;
   /** Deletes stored keys that nothing refers to any more. A crash leaves what was not deleted yet. */
   deleteStored(range: KeyRange): void;
   /**
@@ -163,6 +167,8 @@ export interface StoreContext {
   readonly router: Router;
   readonly transport: PeerTransport;
   readonly pd: PdClient;
+  readonly txn: TxnServices;
+  readonly locks: LockWaits;
   readonly workers: Workers;
   readonly snapshots: SnapshotRegistry;
   /** Writes a batch in order with all other writes of the store; `done` runs when it is durable. A failed write stops the process. */

@@ -18,6 +18,7 @@ import { retryHeld } from './retry-held.ts';
 import { countWritten } from './report/heartbeat.ts';
 import type { Replica } from './replica.ts';
 import { attendReload, noteReread } from './maintenance/duties.ts';
+import { onVersioningApplied } from './txn/switching.ts';
 
 export function onApplied(replica: Replica, result: ApplyResult): void {
   const { life } = replica.ending;
@@ -86,6 +87,9 @@ function onExecResult(replica: Replica, exec: ExecResult, firstIndex: number): v
       return;
     case 'set-maintenance':
       onMaintenanceApplied(replica, exec.region);
+      return;
+    case 'set-versioning':
+      onVersioningApplied(replica, exec.region);
       return;
     case 'set-capture':
       onCaptureApplied(replica, exec.region);

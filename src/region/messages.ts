@@ -18,6 +18,10 @@ import type { ConfChangeV2, Entry, Snapshot } from '../raft/types.ts';
 import type { Outdated } from './changes/outdated.ts';
 import type { MergeExecuted, MergeMsg, MergeTask } from './merge/messages.ts';
 import type { MeasuredPart } from './split/size.ts';
+import type { TxnResult } from '../codec/txn-command.ts';
+import type { LockInfo } from '../meta/txn.ts';
+import type { SafePoints } from '../meta/versioning.ts';
+import type { Fetch } from './txn/state.ts';
 
 // ---------------------------------------------------------------------------------------------------- requests
 
@@ -37,7 +41,10 @@ export interface RequestHeader {
 export type OpResult =
   | { readonly type: 'done' }
   | { readonly type: 'compared'; readonly swapped: boolean; readonly previous: DataValue | undefined }
-  | { readonly type: 'checked'; readonly holds: boolean; readonly previous: DataValue | undefined };
+  | { readonly type: 'checked'; readonly holds: boolean; readonly previous: DataValue | undefined }
+  /** The plain request did nothing. The leader repeats it, so its client never gets this result. */
+  | { readonly type: 'locked'; readonly lock: LockInfo }
+  | { readonly type: 'txn'; readonly result: TxnResult };
 
 export type WriteOutcome =
   | {
@@ -51,6 +58,9 @@ export type WriteOutcome =
 export interface WriteRequest {
   readonly header: RequestHeader;
   readonly ops: readonly WriteOp[];
+  /** The leader of a versioned region sets these: PD's timestamp, and the monotonic time when the request first met a lock. */
+  readonly ts?: bigint | undefined;
+  readonly blockedSinceMs?: number;
   /** Called exactly once. */
   readonly respond: (outcome: WriteOutcome) => void;
 }
@@ -75,9 +85,19 @@ export interface ReadRequest {
   readonly isPatient?: boolean;
   /** Of a scan that goes on: the version of the epoch in which the region gave it its first page. */
   readonly openedAt?: number;
+  /** The read belongs to a transaction, so the region must stay versioned. */
+  readonly isTransactional?: boolean;
+  /** The leader sets this when the writes that were queued before the read are settled. */
+  readonly hasWaited?: boolean;
   /** Called exactly once. */
   readonly respond: (outcome: ReadOutcome) => void;
 }
+
+export type VersioningStep =
+  | { readonly type: 'start' | 'stop' }
+  | { readonly type: 'advance'; readonly safePoints: SafePoints }
+  /** It is refused if a transaction may have used the region since this monotonic time. */
+  | { readonly type: 'wind-down'; readonly unusedSinceMs: number };
 
 export type AdminRequestBody =
   /** Split at these keys (strictly increasing, inside the region). */
@@ -92,6 +112,7 @@ export type AdminRequestBody =
   | { readonly type: 'compact-log'; readonly index: number }
   | { readonly type: 'compute-hash' }
   | { readonly type: 'set-maintenance'; readonly change: MaintenanceChange }
+  | { readonly type: 'versioning'; readonly step: VersioningStep }
   /** Record the changes of the region, at least so. */
   | { readonly type: 'capture'; readonly wish: CaptureWish; readonly range?: KeyRange };
 
@@ -166,6 +187,7 @@ export type ExecResult =
   | MergeExecuted
   | { readonly type: 'compact-log'; readonly truncatedIndex: number; readonly truncatedTerm: number }
   | { readonly type: 'set-maintenance'; readonly region: Region }
+  | { readonly type: 'set-versioning'; readonly region: Region }
   | { readonly type: 'set-capture'; readonly region: Region }
   | {
       readonly type: 'drop-history';
@@ -230,6 +252,13 @@ export type ReplicaMsg =
   | { readonly type: 'read'; readonly request: ReadRequest }
   | { readonly type: 'admin'; readonly request: AdminRequest }
   | MergeMsg
+  | {
+      readonly type: 'timestamps';
+      readonly fetch: Fetch;
+      readonly firstTs: bigint;
+      readonly safePoints: SafePoints | undefined;
+    }
+  | { readonly type: 'timestamps-failed'; readonly fetch: Fetch; readonly failure: string }
   | { readonly type: 'raft-tick'; readonly ticks: number }
   | { readonly type: 'maintenance-tick' }
   /** The hash job of a consistency check has read more pages. */

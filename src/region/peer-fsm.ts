@@ -31,6 +31,7 @@ import { addRead, repeatReadIndex, sendReadIndex, serveReads } from './read/read
 import { noteRefusal, onReportTick, reportIfDue } from './report/heartbeat.ts';
 import { onSnapshotGenerated } from './snapshot/offer.ts';
 import { acceptSnapshot, onSnapshotInstalled, onSnapshotPersisted } from './snapshot/accept.ts';
+import { advanceQueue, expireFetch, onFetchFailed, onTimestamps } from './txn/release.ts';
 
 export class PeerFsm {
   readonly replica: Replica;
@@ -59,6 +60,12 @@ export class PeerFsm {
       case 'admin':
         onAdmin(peer, msg.request);
         return;
+      case 'timestamps':
+        onTimestamps(peer, msg);
+        return;
+      case 'timestamps-failed':
+        onFetchFailed(peer, msg.fetch, msg.failure);
+        return;
       case 'propose-commit-merge':
         proposeCommitMerge(peer, msg.expectedEpoch, msg.targetPeerId, msg.command);
         return;
@@ -66,6 +73,7 @@ export class PeerFsm {
         if (peer.isActive && !onTicks(peer, msg.ticks)) {
           peer.node.advanceTicks(msg.ticks);
           answerForgotten(peer);
+          expireFetch(peer);
           retryHeld(peer);
           repeatReadIndex(peer);
           serveReads(peer);
@@ -183,6 +191,7 @@ export class PeerFsm {
   /** Ends the replica's part of a round. @returns the number of the `persisted` message to post when `batch` is durable */
   endRound(batch: WriteBatch): number | undefined {
     const { replica: peer } = this;
+    advanceQueue(peer);
     proposeBatch(peer);
     sendReadIndex(peer);
     afterMessages(peer);

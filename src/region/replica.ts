@@ -38,6 +38,7 @@ import { NO_READS, type ReadsView } from './read/state.ts';
 import { ReplicaLog } from './replica-log.ts';
 import { NO_REPORT, type ReportView } from './report/state.ts';
 import { NO_WRITES, type WritesView } from './write/state.ts';
+import type { TxnState } from './txn/state.ts';
 
 export interface ReplicaOptions {
   readonly ctx: StoreContext;
@@ -74,6 +75,10 @@ export class Replica {
   /** From the first admin command on that this replica proposes. */
   epochChecker: EpochChecker | undefined;
   readonly held: HeldRequests = new HeldRequests();
+
+  // --- transactions
+  /** It exists once this replica has led a region with transactions. */
+  txn: TxnState | undefined;
 
   // --- reads
   readonly lease: Lease;

@@ -5,6 +5,7 @@ import { LoadWatch } from './split/load-watch.ts';
 import { dropGenerated } from './snapshot/notices.ts';
 import { askForReport } from './report/heartbeat.ts';
 import type { Replica } from './replica.ts';
+import { noteUse } from './txn/state.ts';
 
 export function onBecomeLeader(replica: Replica): void {
   replica.log.info({ term: replica.node.term, region: replica.regionId }, 'became leader');
@@ -13,6 +14,9 @@ export function onBecomeLeader(replica: Replica): void {
   onLeadChanged(replica);
   replica.load = new LoadWatch(replica.ctx.config, replica.ctx.sampling);
   replica.contacts.restart(replica.region.peers, replica.ctx.clock.monoMs());
+  if (replica.region.versioning !== undefined) {
+    noteUse(replica);
+  }
   askForReport(replica);
   retryHeld(replica);
 }

@@ -30,6 +30,8 @@ import type { RequestMetrics } from './service/request-metrics.ts';
 import type { StoreProcessConfig } from './settings.ts';
 import type { Announcer } from './store-announce.ts';
 import { StoreTransport } from './transport/store-transport.ts';
+import { TxnAccess } from '../kv/txn/txn-access.ts';
+import type { TxnServices } from '../region/txn/services.ts';
 
 export interface StorePartOptions {
   readonly env: Env;
@@ -38,6 +40,7 @@ export interface StorePartOptions {
   readonly identity: StoreIdentity;
   readonly self: Store;
   readonly pd: StorePd;
+  readonly txn: TxnServices;
   readonly stores: KnownStores;
   readonly announcer: Announcer;
   readonly cluster: ClusterView;
@@ -55,6 +58,7 @@ export class StorePart implements LivingStore {
   readonly transport: StoreTransport;
   readonly store: RaftStore;
   readonly kv: RawCalls;
+  readonly txn: TxnAccess;
   readonly data: DataService;
   readonly catchUp: CatchUp;
   readonly #changes: ChangesService;
@@ -90,6 +94,7 @@ export class StorePart implements LivingStore {
       onDamage: (error) => disk.failed(error.message, error),
     };
     this.kv = new RedirectingKv(new RawKv(options), this.#redirector);
+    this.txn = new TxnAccess(options);
     this.data = new DataService({ ...options, redirector: this.#redirector, metrics });
     const { unreadChangesBytes } = memoryShares(config.server.memoryBudgetBytes);
     this.#changes = new ChangesService({ ...options, metrics, history: store, unreadBytesMax: unreadChangesBytes });
@@ -123,6 +128,7 @@ export class StorePart implements LivingStore {
         engine,
         transport,
         pd,
+        txn: options.txn,
         cluster,
       });
       transport.onUnreachable = (id) => store.storeUnreachable(id);

@@ -54,6 +54,7 @@ import { StorePart } from './store-part.ts';
 import { routesOf, statusRoutes } from './store-status.ts';
 import { Introductions } from './transport/introduce.ts';
 import { addPeerService } from './transport/store-transport.ts';
+import { connectTransactions } from './txn/connect.ts';
 
 /** Version told to clients; they only compare it with old releases of TiKV. */
 const PROTOCOL_VERSION = '8.5.0';
@@ -264,6 +265,8 @@ async function open(options: StoreOptions, { closers, pd, guard, startSeconds }:
   closers.add(() => announcer.stop());
   const metrics = options.metrics ?? new Metrics();
   const requestMetrics = new RequestMetrics(metrics);
+  const txn = connectTransactions(env, pd, config.server.pd.map(stripScheme), ident.clusterId);
+  closers.add(() => txn.close());
   const openPart = (database: Engine): Promise<StorePart> =>
     StorePart.open({
       env: storeEnv,
@@ -272,6 +275,7 @@ async function open(options: StoreOptions, { closers, pd, guard, startSeconds }:
       identity,
       self,
       pd,
+      txn,
       stores,
       announcer,
       cluster,
@@ -294,6 +298,11 @@ async function open(options: StoreOptions, { closers, pd, guard, startSeconds }:
     clock,
     metrics: requestMetrics,
     ownAddresses: [address, listener.address],
+    sdkTxn: {
+      backend: { run: (header, request, more) => part().txn.run(header, request, more) },
+      identity,
+      enableTtl: config.storage.enableTtl,
+    },
   });
   const health = new HealthService();
   health.announce(table);

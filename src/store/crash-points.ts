@@ -12,6 +12,9 @@ interface Around {
 export const PEER_POINTS: Readonly<Record<ReplicaMsg['type'], Around>> = {
   'peer-message': { before: 'peer::before-peer-message', after: 'peer::after-peer-message' },
   write: { before: 'peer::before-write', after: 'peer::after-write' },
+  // These release the writes that have waited for a timestamp.
+  timestamps: { before: 'peer::before-write', after: 'peer::after-write' },
+  'timestamps-failed': { before: 'peer::before-write', after: 'peer::after-write' },
   read: { before: 'peer::before-read', after: 'peer::after-read' },
   admin: { before: 'peer::before-admin', after: 'peer::after-admin' },
   'propose-commit-merge': { before: 'peer::before-propose-commit-merge', after: 'peer::after-propose-commit-merge' },

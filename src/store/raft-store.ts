@@ -63,6 +63,9 @@ import { JOURNAL_LEVEL } from '../meta/feature-level.ts';
 import { StoreWriter } from './writer.ts';
 import { StoreMeta } from '../region/region-map.ts';
 import { Claims } from '../region/split/claims.ts';
+import { LockWaits } from '../region/txn/lock-waits.ts';
+import { NO_TXN_SERVICES, type TxnServices } from '../region/txn/services.ts';
+import { isUnusedSince } from '../region/txn/state.ts';
 
 export type { RegionStatus } from './region-status.ts';
 
@@ -78,6 +81,8 @@ export interface RaftStoreOptions {
   readonly engine: Engine;
   readonly transport: PeerTransport;
   readonly pd: PdClient;
+  /** A store without these cannot serve transactions. */
+  readonly txn?: TxnServices;
   /** Shared with whoever hears from the placement service; the store makes its own if it is left out. */
   readonly cluster?: ClusterView;
 }
@@ -112,6 +117,8 @@ export class RaftStore {
   readonly mailboxes: Mailboxes;
   readonly storeId: number;
   readonly cluster: ClusterView;
+  readonly txn: TxnServices;
+  readonly locks: LockWaits;
 
   private constructor(options: RaftStoreOptions) {
     const { env, config, storeId, engine, transport, pd } = options;
@@ -120,6 +127,8 @@ export class RaftStore {
     this.#config = config;
     this.#engine = engine;
     this.storeId = storeId;
+    this.txn = options.txn ?? NO_TXN_SERVICES;
+    this.locks = new LockWaits(env.clock, this.txn.resolver);
     this.mailboxes = new Mailboxes({
       ctx: () => this.#ctx,
       limit: config.mailboxLimit,
@@ -161,6 +170,7 @@ export class RaftStore {
       onTick: (nowMs) => this.#watchDisk(nowMs),
       onMaintenance: (nowMs) => {
         this.#maintainRedirects(nowMs);
+        this.locks.resolveAbandoned();
         if (this.#ctx.cluster.featureLevel >= JOURNAL_LEVEL) {
           this.#writer.raiseFormat();
         }
@@ -197,6 +207,8 @@ export class RaftStore {
       router: this.mailboxes,
       transport: biased,
       pd,
+      txn: this.txn,
+      locks: this.locks,
       workers: this.#workers,
       snapshots: this.#workers.snapshots,
       write: (batch, done) => this.#writer.write(batch, done),
@@ -292,6 +304,7 @@ export class RaftStore {
   }
 
   #answerAll(errorOf: (region: RegionId) => RegionError): void {
+    this.locks.stop();
     for (const slot of this.mailboxes.appliers.values()) {
       slot.fsm.abandon(slot.takeTasks());
     }
@@ -336,6 +349,15 @@ export class RaftStore {
       countBytesRead(slot.fsm.replica, bytes);
       slot.fsm.replica.load?.noteBytes(bytes);
     }
+  }
+
+  regionById(region: RegionId): Region | undefined {
+    return this.#ctx.meta.regions.get(region);
+  }
+
+  isUnusedSince(region: RegionId, monoMs: number): boolean {
+    const replica = this.mailboxes.replicaOf(region);
+    return replica !== undefined && isUnusedSince(replica, monoMs);
   }
 
   regionsIn(range: KeyRange): Iterable<Region> {

@@ -32,6 +32,9 @@ function applyOp(model: Model, op: WriteOp): string {
     }
     return 'done';
   }
+  if (op.type === 'txn') {
+    throw new Error('entries of format 1 have no transactional commands');
+  }
   const key = fromUtf8(op.key);
   const held = model.get(key);
   switch (op.type) {
@@ -68,7 +71,7 @@ function applyToModel(model: Model, command: Command): string {
   const isOwned = command.ops.every((op) =>
     op.type === 'delete-range'
       ? isInside(fromUtf8(op.range.start)) && fromUtf8(op.range.end) <= 'y'
-      : isInside(fromUtf8(op.key)),
+      : op.type !== 'txn' && isInside(fromUtf8(op.key)),
   );
   return isOwned ? command.ops.map((op) => applyOp(model, op)).join(', ') : 'refused key-not-in-region';
 }

@@ -44,6 +44,8 @@ import type {
 import { StoreMeta } from '../../src/region/region-map.ts';
 import { createWorkers, type StoreWorkers } from '../../src/store/jobs/workers.ts';
 import { drainMicrotasks, ManualClock } from './manual-clock.ts';
+import { LockWaits } from '../../src/region/txn/lock-waits.ts';
+import { NO_TXN_SERVICES } from '../../src/region/txn/services.ts';
 
 export const STORE = 1;
 const PATH = 'store';
@@ -243,6 +245,8 @@ export class StoreHarness implements Router {
         getRegionById: () => Promise.resolve(undefined),
         scanRegions: () => Promise.resolve([]),
       },
+      txn: NO_TXN_SERVICES,
+      locks: new LockWaits(clock, NO_TXN_SERVICES.resolver),
       workers: this.workers,
       snapshots: this.workers.snapshots,
       write: (batch, done) => {

@@ -13,6 +13,7 @@ import {
   type WriteOp,
 } from '../../offline/formats.ts';
 import { formatCount, formatEnd, formatKey, formatStart, type KeyFormat } from '../text-form.ts';
+import { keysOfCommand } from '../../codec/txn-command.ts';
 
 /** Operations of one entry that a table shows; documents have all of them. */
 const OPS_SHOWN_MAX = 4;
@@ -51,6 +52,11 @@ function opText(op: WriteOp, format: KeyFormat): string {
       return `expire ${formatKey(op.key, format)}`;
     case 'check':
       return `if ${formatKey(op.key, format)} ${EXPECTS[op.expects.type]}`;
+    case 'txn': {
+      const { command } = op;
+      const keys = keysOfCommand(command).map((key) => formatKey(key, format));
+      return `${command.type} ${keys.join(' ')}${'startTs' in command ? ` for transaction ${command.startTs}` : ''}`;
+    }
   }
 }
 
@@ -79,6 +85,12 @@ function opObject(op: WriteOp, format: KeyFormat): object {
       };
     case 'check':
       return { type: op.type, key: formatKey(op.key, format), expects: op.expects.type };
+    case 'txn':
+      return {
+        type: op.command.type,
+        keys: keysOfCommand(op.command).map((key) => formatKey(key, format)),
+        ...('startTs' in op.command && { startTs: String(op.command.startTs) }),
+      };
     case 'delete':
     case 'expire':
       return { type: op.type, key: formatKey(op.key, format) };
@@ -107,6 +119,10 @@ function adminText(command: AdminCommand, format: KeyFormat): string {
         .join(', ');
     case 'set-maintenance':
       return `make the region ${command.maintenance.mode}`;
+    case 'set-versioning':
+      return `${command.change.type.replace('-', ' ')} versioning`;
+    case 'set-safe-points':
+      return `raise the safe point to ${command.safePoints.safePoint}`;
     case 'set-capture':
       return `record changes for ${command.wish.retentionMs} ms`;
     case 'drop-history':
@@ -157,6 +173,12 @@ function adminObject(command: AdminCommand, format: KeyFormat): Readonly<Record<
     case 'set-maintenance': {
       const { mode, version, by, reason } = command.maintenance;
       return { mode, version, by, reason };
+    }
+    case 'set-versioning':
+      return { change: command.change.type };
+    case 'set-safe-points': {
+      const { safePoint, outcomeSafePoint } = command.safePoints;
+      return { safePoint: String(safePoint), outcomeSafePoint: String(outcomeSafePoint) };
     }
     case 'set-capture':
       return { ...command.wish };

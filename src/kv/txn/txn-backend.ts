@@ -1,8 +1,16 @@
-/** The two interfaces between the transactional core of a store and the network. */
+/** What the services see of a store's transactions, and what those need from the store. */
 import type { RegionError } from '../../codec/region-error.ts';
 import type { TxnCallOptions, TxnRequest, TxnResponse } from '../../codec/txn-request.ts';
-import type { LockInfo } from '../../meta/txn.ts';
-import type { RequestHeader } from '../../region/messages.ts';
+import type { RegionId } from '../../base/ids.ts';
+import type { Clock } from '../../env/clock.ts';
+import type { CorruptionError, Engine } from '../../env/engine.ts';
+import type { Region } from '../../meta/region.ts';
+import type { ClusterView } from '../../region/cluster-view.ts';
+import type { AdminRequest, ReadRequest, RequestHeader, WriteRequest } from '../../region/messages.ts';
+import type { LockWaits } from '../../region/txn/lock-waits.ts';
+import type { TxnServices } from '../../region/txn/services.ts';
+
+export type { LockResolver } from '../../region/txn/services.ts';
 
 /** After `undetermined-result` a command may or may not have been applied. It is always safe to repeat it. */
 export interface RegionRefusal {
@@ -20,12 +28,27 @@ export interface TxnBackend {
   ): Promise<TxnResponse<Request> | RegionRefusal>;
 }
 
-export interface LockResolver {
-  /**
-   * Asks the primary about the transaction of these locks, which all have the same start timestamp, and commits or rolls them back
-   * if the transaction is decided or has expired. It makes one attempt, and never rejects.
-   * @param isForced treats the transaction as expired, whatever its time to live
-   * @returns whether the locks are gone
-   */
-  resolve(locks: readonly LockInfo[], isForced: boolean): Promise<boolean>;
+export interface TxnStore {
+  write(request: WriteRequest): void;
+  read(request: ReadRequest): void;
+  admin(request: AdminRequest): void;
+  regionById(region: RegionId): Region | undefined;
+  /** Returns whether no transaction has used the region since this monotonic time. */
+  isUnusedSince(region: RegionId, monoMs: number): boolean;
+  /** Adds the result of a read to the statistics of its region. */
+  noteBytesRead?(region: RegionId, bytes: number): void;
+  readonly txn: TxnServices;
+  readonly locks: LockWaits;
+}
+
+export interface TxnAccessOptions {
+  readonly identity: { readonly storeId: number };
+  readonly engine: Engine;
+  readonly clock: Clock;
+  readonly backend: TxnStore;
+  readonly cluster: Pick<ClusterView, 'nowMs' | 'passedMs' | 'awaitsTime' | 'featureLevel'>;
+  readonly enableTtl: boolean;
+  readonly keySizeMaxBytes: number;
+  /** Called when the disk has returned corrupt data. The store must stop serving it. */
+  readonly onDamage: (error: CorruptionError) => void;
 }

@@ -15,6 +15,7 @@ import { execCommitMerge, execPrepareMerge, execRollbackMerge } from '../merge/e
 import { epochNotMatch } from '../refusal.ts';
 import { execSplit } from '../split/execute.ts';
 import type { AdminExecution, AdminInput } from './admin-execution.ts';
+import { execSetSafePoints, execSetVersioning } from '../txn/versioning.ts';
 
 type CommandOf<Type extends AdminType> = Extract<AdminCommand, { type: Type }>;
 
@@ -44,6 +45,16 @@ const ADMIN_COMMANDS: { readonly [Type in AdminType]: Row<Type> } = {
     epoch: epochRule('vc', 'v'),
     failpoint: 'apply::before-set-maintenance',
     execute: execSetMaintenance,
+  },
+  'set-versioning': {
+    epoch: epochRule('vc', 'v'),
+    failpoint: 'apply::before-set-versioning',
+    execute: execSetVersioning,
+  },
+  'set-safe-points': {
+    epoch: epochRule('v', ''),
+    failpoint: 'apply::before-set-safe-points',
+    execute: execSetSafePoints,
   },
   'set-capture': { epoch: epochRule('v', ''), failpoint: 'apply::before-set-capture', execute: execSetCapture },
   'drop-history': { epoch: epochRule('v', ''), failpoint: 'apply::before-drop-history', execute: execDropHistory },

@@ -26,7 +26,7 @@ import type { AdminCommand, RaftCommand, WriteCommand } from '../../codec/comman
 import type { ApplyState } from '../../codec/store-record.ts';
 import type { FailpointName } from '../../env/failpoint-names.ts';
 import { isPartial } from '../../meta/capture.ts';
-import { STAMPED_LEVEL } from '../../meta/feature-level.ts';
+import { STAMPED_LEVEL, TRANSACTION_LEVEL } from '../../meta/feature-level.ts';
 import { tsMs } from '../../meta/timestamp.ts';
 import { findPeer, type Region } from '../../meta/region.ts';
 import type { ConfChangeV2, Entry, Snapshot } from '../../raft/types.ts';
@@ -49,6 +49,9 @@ import type { WriteBuffer } from '../write/buffer.ts';
 import { RangeDeletion } from '../write/delete-range.ts';
 import type { WriteResult } from '../write/execute.ts';
 import { checkOpsInRegion, deletedRanges } from '../write/operations.ts';
+import { keepDeletedAt, LockSearch } from '../txn/delete-range.ts';
+import type { KeyRange } from '../../base/key-range.ts';
+import type { Versioning } from '../../meta/versioning.ts';
 
 /** A batch this large is written although more entries are waiting. */
 const BATCH_BYTES_MAX: number = 4 * MIB;
@@ -73,6 +76,7 @@ type RunState =
   /** VerifyHash after a reload waits until this replica has hashed its own data. */
   | { readonly type: 'wait-for-hash' }
   | { readonly type: 'wait-range-page'; readonly deletion: RangeDeletion }
+  | { readonly type: 'wait-lock-page'; readonly search: LockSearch }
   | { readonly type: 'stopped' };
 
 const NOTHING_WRITTEN: EntryOutcome = Object.freeze({ type: 'write-applied', results: [], firstTs: 0n });
@@ -120,6 +124,8 @@ export class ApplyFsm {
   /** The source of the CommitMerge that is about to run its second pass, or 0 if there is none. */
   #releasedBy = 0;
   readonly #hash: OwnHash;
+  /** The finished search for locks of the range deletion that is about to run its second pass. */
+  #lockSearch: LockSearch | undefined;
 
   constructor(ctx: StoreContext, registration: ApplyRest) {
     const { region, peerId, applyState, isMerging, hash, recording } = registration;
@@ -143,6 +149,10 @@ export class ApplyFsm {
     this.#batches = new ApplyBatches(ctx, region.id);
     this.#recording = recording ?? new Recording(ctx);
     this.#recording.noteDurable(region);
+    if (region.versioning !== undefined) {
+      // A versioned region proves the feature level, even to a store that has not heard from PD yet.
+      ctx.cluster.observe({ timeMs: undefined, featureLevel: TRANSACTION_LEVEL });
+    }
     if (applyState.maxTs !== 0n) {
       this.#noteStamp(tsMs(applyState.maxTs));
     }
@@ -652,8 +662,34 @@ export class ApplyFsm {
     if (!this.#flushed()) {
       return false;
     }
+    const { versioning } = this.#region;
+    if (versioning !== undefined) {
+      return this.#deleteVersioned(entry, command, ranges, versioning);
+    }
     const written = this.#executeOps(command);
     this.#askForPage(new RangeDeletion(ranges, written));
+    return false;
+  }
+
+  /** In a versioned region, a range deletion is the only operation of its entry. */
+  #deleteVersioned(entry: Entry, command: WriteCommand, ranges: readonly KeyRange[], versioning: Versioning): boolean {
+    const search = this.#lockSearch;
+    this.#lockSearch = undefined;
+    if (search === undefined) {
+      this.#state = { type: 'wait-lock-page', search: new LockSearch(ranges[0] as KeyRange) };
+      this.#state.search.askForPage(this.#ctx, this.regionId);
+      return false;
+    }
+    if (search.found !== undefined) {
+      this.#finishEntry(entry, {
+        type: 'write-applied',
+        results: [{ type: 'locked', lock: search.found }],
+        firstTs: 0n,
+      });
+      return true;
+    }
+    const keep = keepDeletedAt(this.#ctx.engine, versioning, command.stamp?.timestamps?.[0] as bigint);
+    this.#askForPage(new RangeDeletion(ranges, this.#executeOps(command), keep));
     return false;
   }
 
@@ -672,6 +708,16 @@ export class ApplyFsm {
   }
 
   #onRangePage(task: Task<'range-page'>): void {
+    if (this.#state.type === 'wait-lock-page') {
+      const { search } = this.#state;
+      if (search.takePage(task)) {
+        search.askForPage(this.#ctx, this.regionId);
+      } else {
+        this.#lockSearch = search;
+        this.#state = RUNNING;
+      }
+      return;
+    }
     assert(this.#state.type === 'wait-range-page', 'unexpected page of keys', { region: this.regionId });
     const { deletion } = this.#state;
     if (deletion.takePage(this.#ctx, task, this.#batches.pending.batch)) {

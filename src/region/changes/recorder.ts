@@ -26,6 +26,8 @@ import type { Coverage } from './coverage.ts';
 import type { ExpiryQueue } from './expiry-queue.ts';
 import { recordedBytes } from './parts.ts';
 import { coverageOf } from './recorded-ranges.ts';
+import { executeVersioned } from '../txn/execute.ts';
+import { TxnRecords } from '../txn/records.ts';
 
 /** A block ends with the change that reaches this size, because a reader decodes a whole block for any change in it. */
 const BLOCK_BYTES: number = 64 * KIB;
@@ -51,12 +53,28 @@ export function executeObserved(
   const target = ctx.meta.summaries.observe(region, maxTs, writes);
   const { capture } = region;
   if (capture === undefined) {
-    return executeWrite(command, target, maxTs);
+    return executeIn(region, command, target, writes, maxTs);
   }
   const recorder = new Recorder(target, capture, (recording as Recording).coverageOf(region), ctx.meta.expiries);
-  const result = executeWrite(command, recorder, maxTs);
+  const result = executeIn(region, command, recorder, writes, maxTs);
   (recording as Recording).add(region.range.start, capture, recorder.changes, writes);
   return result;
+}
+
+function executeIn(
+  { id, versioning }: Region,
+  command: WriteCommand,
+  target: WriteTarget,
+  writes: WriteBuffer,
+  maxTs: bigint,
+): WriteResult {
+  if (versioning === undefined) {
+    return executeWrite(command, target, maxTs);
+  }
+  assert(command.stamp?.timestamps !== undefined, 'a write without timestamps is in a versioned region', {
+    region: id,
+  });
+  return executeVersioned(command, new TxnRecords(versioning, target, writes), maxTs);
 }
 
 /** What an applier carries from one recorded entry to the next. */

@@ -1,6 +1,6 @@
 /** Brings a stored change summary up to date from the entries of the Raft log that were applied after it was stored. */
 import { logIndex } from '../../base/ids.ts';
-import type { WriteOp } from '../../codec/command.ts';
+import type { WriteCommand, WriteOp } from '../../codec/command.ts';
 import { decodeEntry } from '../../codec/raft-records.ts';
 import { raftLogKey } from '../../engine/keyspace.ts';
 import type { Engine } from '../../env/engine.ts';
@@ -10,11 +10,25 @@ import { checkEpochAtApply } from '../apply/admin-commands.ts';
 import { decodePayload } from '../apply/apply-entry.ts';
 import type { WriteTarget } from '../write/buffer.ts';
 import { executeWrite } from '../write/execute.ts';
-import { checkOpsInRegion } from '../write/operations.ts';
+import { checkOpsInRegion, keysOfOp } from '../write/operations.ts';
 import type { LogSpan } from './summaries.ts';
 
 /** The log does not say whether a condition held, so every key that an operation names counts as written. */
-const asWrite = (op: WriteOp): WriteOp => (op.type === 'delete-range' ? op : { type: 'delete', key: op.key });
+function asWrites(op: WriteOp): readonly WriteOp[] {
+  if (op.type === 'delete-range') {
+    return [op];
+  }
+  const mayChange = op.type !== 'txn' || ['prewrite', 'commit', 'resolve'].includes(op.command.type);
+  return mayChange ? keysOfOp(op).map((key) => ({ type: 'delete', key })) : [];
+}
+
+function withPlainWrites(command: WriteCommand): WriteCommand {
+  const { stamp } = command;
+  const writes = command.ops.map(asWrites);
+  let at = 0;
+  const requests = stamp?.requests.map((count) => writes.slice(at, (at += count)).flat().length) ?? [];
+  return { ...command, ops: writes.flat(), ...(stamp && { stamp: { nowMs: stamp.nowMs, requests } }) };
+}
 
 /**
  * Passes the keys of the writes to `target`, with their commit timestamps. Admin commands in this span were refused, changed
@@ -33,7 +47,7 @@ export function replayLog(engine: Engine, region: Region, span: LogSpan, target:
       continue;
     }
     if (command.type === 'write' && checkOpsInRegion(command.ops, region) === undefined) {
-      ({ maxTs } = executeWrite({ ...command, ops: command.ops.map(asWrite) }, target, maxTs));
+      ({ maxTs } = executeWrite(withPlainWrites(command), target, maxTs));
     } else if (command.type === 'admin' && command.command.type === 'set-capture') {
       maxTs = nextCommitTs(maxTs, command.stamp?.nowMs);
       target.beginCommit?.(maxTs);

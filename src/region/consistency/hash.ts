@@ -6,12 +6,13 @@ import { equalBytes, keyAfter } from '../../base/bytes.ts';
 import { Hash64 } from '../../base/hash.ts';
 import type { KeyRange } from '../../base/key-range.ts';
 import { KIB } from '../../base/units.ts';
-import { storedRanges } from '../../engine/families.ts';
+import { familiesOf, familyOf } from '../../engine/families.ts';
 import type { EngineSnapshot } from '../../env/engine.ts';
 import type { StoreContext } from '../context.ts';
 import { sleep } from '../../env/clock.ts';
 import { stopOnReadFailure } from '../jobs/engine-failure.ts';
 import type { MeasuredPart } from '../split/size.ts';
+import type { Versioning } from '../../meta/versioning.ts';
 
 /** One page is hashed in one turn of the event loop: about a millisecond. */
 const PAGE_KEYS = 512;
@@ -27,6 +28,7 @@ export interface HashJobOptions {
   /** Log index of the command; everything before it is durable and visible in the engine. */
   readonly index: number;
   readonly range: KeyRange;
+  readonly versioning?: Versioning | undefined;
   /** Encoded region record at that index. */
   readonly regionState: Uint8Array;
   /** Clients wait for the result, so the job does not rest between pages. */
@@ -80,12 +82,12 @@ export class HashJob {
   }
 
   async #run(): Promise<void> {
-    const { ctx, range, regionState, done, index, isUrgent, onProgress } = this.#options;
+    const { ctx, range, versioning, regionState, done, index, isUrgent, onProgress } = this.#options;
     const hash = new Hash64();
     const read = { sizeBytes: 0, keys: 0 };
     let toldMs = ctx.clock.monoMs();
     try {
-      let ranges = storedRanges(range, ({ isHashed }) => isHashed);
+      let ranges = familiesOf({ versioning }).flatMap((family) => (family.isHashed ? [family.storedRange(range)] : []));
       for (let current = ranges[0]; current !== undefined && !this.#isCancelled; current = ranges[0]) {
         let { start } = current;
         const startedMs = ctx.clock.monoMs();
@@ -95,10 +97,13 @@ export class HashJob {
           maxBytes: PAGE_BYTES,
           snapshot: this.#snapshot,
         });
+        const family = familyOf(current.start);
         for (const [key, value] of page.entries) {
-          hash.update(key).update(value);
-          read.sizeBytes += key.length + value.length;
-          read.keys++;
+          if (family?.isGarbage?.(key, versioning) !== true) {
+            hash.update(key).update(value);
+            read.sizeBytes += key.length + value.length;
+            read.keys += Number(family?.isKey?.(value.length) === true);
+          }
           start = keyAfter(key);
         }
         ranges = page.more ? ranges.with(0, { start, end: current.end }) : ranges.slice(1);

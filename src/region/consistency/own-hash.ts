@@ -46,6 +46,7 @@ export class OwnHash {
       ctx: this.#ctx,
       index,
       range: region.range,
+      versioning: region.versioning,
       // A reload is about the data alone: they stand still, so the same hash can be had at a later index.
       regionState: isReloaded(region) ? EMPTY_BYTES : encodeRegionLocalState(decodeRegionLocalState(bytes)),
       isUrgent: isReloaded(region),

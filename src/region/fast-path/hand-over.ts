@@ -9,6 +9,7 @@ import { countBytesRead, countKeysRead, countWritten } from '../report/heartbeat
 import { FastPath, type PendingEntry, receivedEntry } from './fast-path.ts';
 import { blindWriteOf, writeSoon } from './execute.ts';
 import { BYTES_MAX, ENTRIES_MAX } from './limits.ts';
+import { usesQueue } from '../txn/queue.ts';
 
 /** Returns whether the replica has no work other than writes that only have to be stored. Requests are admitted one by one later. */
 function isFit(replica: Replica, { rest, applyState }: ApplierState): boolean {
@@ -24,6 +25,7 @@ function isFit(replica: Replica, { rest, applyState }: ApplierState): boolean {
     replica.reads.pending.length === 0 &&
     replica.ctx.cluster.featureLevel >= STAMPED_LEVEL &&
     isOwnMaster(region) &&
+    !usesQueue(replica) &&
     rest.applyState.appliedIndex === appliedIndex &&
     applyState.appliedIndex === replica.progress.handedTo &&
     node.lastIndex - appliedIndex < ENTRIES_MAX &&

@@ -20,7 +20,9 @@ const isInTheWay = (unwritten: Unwritten | undefined, { isPointRead, keys }: Rea
   unwritten !== undefined && (isPointRead !== true || unwritten.writes.touches(keys));
 
 const writesAnyOf = ({ command }: PendingEntry, keys: readonly Uint8Array[]): boolean =>
-  command?.ops.some((op) => op.type === 'delete-range' || keys.some((key) => equalBytes(key, op.key))) ?? true;
+  command?.ops.some(
+    (op) => op.type === 'delete-range' || op.type === 'txn' || keys.some((key) => equalBytes(key, op.key)),
+  ) ?? true;
 
 /**
  * The last entry that the read must see and that is committed but not executed, because this leader's log is late; 0 if there is

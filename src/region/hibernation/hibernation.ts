@@ -31,6 +31,7 @@ import type { Replica } from '../replica.ts';
 import { makeUpForReport } from '../report/heartbeat.ts';
 import { type HibernationView, hibernationOf } from './state.ts';
 import { announceTimeout, idleTimeout, replicateTimeout } from './timeouts.ts';
+import { hasOpenItems } from '../txn/state.ts';
 
 /** After other work, the first heartbeat tells what is committed, and the answers to the second tell what is applied. */
 const SETTLING_HEARTBEATS = 2;
@@ -123,7 +124,7 @@ export function afterMessages(replica: Replica): void {
     return;
   }
   // Requests that wait need ticks for their retries and deadlines.
-  if (held.count > 0 || reads.pending.length > 0 || node.lead !== replica.lead) {
+  if (held.count > 0 || reads.pending.length > 0 || hasOpenItems(replica) || node.lead !== replica.lead) {
     wake(replica);
   } else if (hibernation.phase === 'replicating' && node.matchedByAll === node.lastIndex) {
     finishReplicating(replica);
@@ -307,6 +308,7 @@ function isAtRest(replica: Replica): boolean {
     replica.held.count === 0 &&
     replica.reads.pending.length === 0 &&
     replica.proposals.count === 0 &&
+    !hasOpenItems(replica) &&
     replica.driver.isIdle &&
     node.leadTransferee === 0 &&
     !node.isJoint &&

@@ -11,6 +11,7 @@ import { regionStateKey } from '../../engine/keyspace.ts';
 import { POSITION_MAX } from '../../raft/message.ts';
 import type { RaftstoreConfig } from '../config.ts';
 import type { StoreContext } from '../context.ts';
+import { commandProblem } from '../txn/gate.ts';
 
 type KeyLimit = Pick<RaftstoreConfig, 'keySizeMaxBytes'>;
 
@@ -44,6 +45,8 @@ export function opProblem(op: WriteOp, config: KeyLimit, isStamped: boolean): st
       return isMoment(op.nowMs) && (op.expects.type !== 'revision' || isTs(op.expects.revision))
         ? undefined
         : 'a condition has an invalid time';
+    case 'txn':
+      return commandProblem(op.command, config.keySizeMaxBytes);
     case 'delete':
     case 'delete-range':
       return undefined;

@@ -7,6 +7,7 @@ import type { MaintenanceCode, RegionError } from '../../codec/region-error.ts';
 import { maintenanceOf } from '../../meta/maintenance.ts';
 import type { Region } from '../../meta/region.ts';
 import type { AdminRefusal } from '../messages.ts';
+import type { TxnCommand } from '../../codec/txn-command.ts';
 
 function resting(region: Region, access: 'read' | 'write'): RegionError | undefined {
   const { mode } = maintenanceOf(region);
@@ -41,8 +42,14 @@ export function hasGrace(region: Region, openedAt: number | undefined, nowMs: nu
   return mode === 'paused' && isOlder && nowMs !== undefined && nowMs < sinceMs + SCAN_GRACE_MS;
 }
 
+/** A commit must always pass, because its transaction may already be committed elsewhere. */
+const locksForPut = (command: TxnCommand): boolean =>
+  command.type === 'prewrite' && command.mutations.some(({ op }) => op === 'put' || op === 'insert');
+
 export const storesValue = (op: WriteOp): boolean =>
-  op.type === 'put' || (op.type === 'compare-and-swap' && !op.deletes);
+  op.type === 'put' ||
+  (op.type === 'compare-and-swap' && !op.deletes) ||
+  (op.type === 'txn' && locksForPut(op.command));
 
 /** Why these operations may not be carried out now, all of them or none. */
 export function refusedWrite(region: Region, ops: readonly WriteOp[]): RegionError | undefined {

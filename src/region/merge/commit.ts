@@ -17,6 +17,7 @@ import { checkJoinable } from './joinable.ts';
 import type { MergeResultKind } from './messages.ts';
 import { mergeOf } from './state.ts';
 import { restoreFence } from '../consistency/fence.ts';
+import { noteUse } from '../txn/state.ts';
 
 /**
  * A source peer on this store offers its merge. What stands in the way is told the placement service only: the source
@@ -73,6 +74,10 @@ export function onCommitMergeApplied(replica: Replica, region: Region, source: R
   meta.insertRange(region);
   meta.mergedAway.set(source.id, replica.regionId);
   replica.size.forget();
+  if (region.versioning !== undefined) {
+    noteUse(replica);
+    ctx.workers.collectVersions(region.range);
+  }
   restoreFence(replica);
   askForReport(replica);
   replica.log.info({ source: source.id, version: region.epoch.version }, 'merged the source');

@@ -5,6 +5,7 @@
 import { isLeftNeighbour } from '../../base/key-range.ts';
 import type { Region } from '../../meta/region.ts';
 import { type Refused, refused } from '../refusal.ts';
+import { mergedVersioning } from '../../meta/versioning.ts';
 
 export type RegionResult = { readonly type: 'ok'; readonly region: Region } | Refused;
 
@@ -35,11 +36,13 @@ export function extendByMerge(target: Region, source: Region): RegionResult {
     confVer: target.epoch.confVer,
     version: Math.max(target.epoch.version, source.epoch.version) + 1,
   };
+  const versioning = mergedVersioning(target, source);
+  const merged = { ...target, ...(versioning && { versioning }) };
   if (isLeftNeighbour(target.range, source.range)) {
-    return { type: 'ok', region: { ...target, range: { start: target.range.start, end: source.range.end }, epoch } };
+    return { type: 'ok', region: { ...merged, range: { start: target.range.start, end: source.range.end }, epoch } };
   }
   if (isLeftNeighbour(source.range, target.range)) {
-    return { type: 'ok', region: { ...target, range: { start: source.range.start, end: target.range.end }, epoch } };
+    return { type: 'ok', region: { ...merged, range: { start: source.range.start, end: target.range.end }, epoch } };
   }
   return refused('NotSiblings', `regions ${source.id} and ${target.id} are not adjacent`);
 }

@@ -25,6 +25,8 @@ import { headerObstacle } from '../admission.ts';
 import { injectedObstacle, waitOrRefuse } from '../obstacles.ts';
 import { maintenanceError, readObstacle } from './admit.ts';
 import { type PendingRead, readsOf } from './state.ts';
+import { waitsForQueue } from '../txn/queue.ts';
+import { noteUse } from '../txn/state.ts';
 
 /** Reads of one region waiting for a read index. */
 const PENDING_READS_MAX = 20_000;
@@ -48,6 +50,12 @@ export function addRead(replica: Replica, request: ReadRequest, wasHeld: boolean
     readObstacle(replica, request);
   if (obstacle !== undefined) {
     waitOrRefuse(replica, { type: 'read', request }, obstacle, wasHeld);
+    return;
+  }
+  if (request.isTransactional === true) {
+    noteUse(replica);
+  }
+  if (waitsForQueue(replica, request)) {
     return;
   }
   if (request.isPatient === true && replica.hibernation.isHibernating) {

@@ -6,7 +6,7 @@ import { assert } from '../../base/assert.ts';
 import { keyAfter } from '../../base/bytes.ts';
 import type { KeyRange } from '../../base/key-range.ts';
 import { dataChunk, TransferHash, type SnapshotChunk, type StoredPair } from '../../codec/snapshot-record.ts';
-import { storedRanges } from '../../engine/families.ts';
+import { familiesOf } from '../../engine/families.ts';
 import { CorruptionError, type Engine } from '../../env/engine.ts';
 import type { SnapshotSource } from '../context.ts';
 
@@ -37,8 +37,8 @@ export class SnapshotSender implements AsyncIterable<SnapshotChunk> {
   constructor(options: SnapshotSenderOptions) {
     assert(options.chunkBytes > 0, 'snapshot chunks need a size');
     this.#options = options;
-    const { range, capture } = options.source.region;
-    this.#ranges = storedRanges(range, ({ needsCapture }) => capture !== undefined || !needsCapture);
+    const { region } = options.source;
+    this.#ranges = familiesOf(region).map((family) => family.storedRange(region.range));
   }
 
   /**

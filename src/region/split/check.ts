@@ -11,7 +11,7 @@ import type { JobQueue } from '../jobs/job-queue.ts';
 import type { StoreContext } from '../context.ts';
 import { isTakenAway } from '../maintenance/gate.ts';
 import { type EarlyPhase, splitLimits } from './limits.ts';
-import { SizeScan } from './size-scan.ts';
+import { type RecordSize, SizeScan } from './size-scan.ts';
 
 /** Most keys one look finds; a larger region is looked at again afterwards. */
 export const FOUND_KEYS_MAX = 4096;
@@ -81,10 +81,11 @@ class PartFinder {
     this.#border = start;
   }
 
-  add(key: Uint8Array, bytes: number): void {
+  /** @param isNewKey false for a further record of the previous key, before which the region cannot be split */
+  add({ userKey: key, bytes, keys }: RecordSize, isNewKey: boolean): void {
     const { regionSplitSizeBytes, regionSplitKeys, keySizeMaxBytes } = this.#config;
     const isFull = this.#partBytes + bytes > regionSplitSizeBytes || this.#partKeys >= regionSplitKeys;
-    if (this.#partKeys > 0 && isFull && this.#keys.length < FOUND_KEYS_MAX) {
+    if (isNewKey && this.#partBytes > 0 && isFull && this.#keys.length < FOUND_KEYS_MAX) {
       // Keys may be longer than borders may be, from a time with another limit; the beginning of one does as well.
       const border = key.subarray(0, keySizeMaxBytes);
       if (compareBytes(border, this.#border) > 0) {
@@ -94,7 +95,7 @@ class PartFinder {
       }
     }
     this.#partBytes += bytes;
-    this.#partKeys++;
+    this.#partKeys += keys;
   }
 
   #endPart(): void {
@@ -150,21 +151,27 @@ export async function measureRegion(
   forced: boolean,
   queue: JobQueue,
 ): Promise<(RegionMeasure & { readonly bytesBeside: number }) | undefined> {
-  const scan = new SizeScan(engine, region.range);
+  const scan = new SizeScan(engine, region);
   const parts = new PartFinder(config, region.range.start);
   const middle = new MiddleFinder();
   let sizeBytes = 0;
   let keys = 0;
+  let previous: Uint8Array | undefined;
   while (!scan.isDone) {
     queue.checkpoint();
     if ([...meta.overlapping(region.range)].some(isTakenAway)) {
       return undefined;
     }
-    for (const { userKey, bytes } of await scan.next()) {
-      middle.add(userKey, sizeBytes, keys);
-      parts.add(userKey, bytes);
-      sizeBytes += bytes;
-      keys++;
+    for (const record of await scan.next()) {
+      const isNewKey =
+        region.versioning === undefined || previous === undefined || !equalBytes(previous, record.userKey);
+      previous = record.userKey;
+      if (isNewKey) {
+        middle.add(record.userKey, sizeBytes, keys);
+      }
+      parts.add(record, isNewKey);
+      sizeBytes += record.bytes;
+      keys += record.keys;
     }
   }
   const { bytesBeside } = scan;

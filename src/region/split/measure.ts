@@ -52,6 +52,10 @@ export function lookAtSize(replica: Replica): void {
 /** Measuring reads all of a region, so a large one is looked at seldom, unless it may have outgrown a limit. */
 function bytesBetweenLooks({ size: { bytes, keys }, ctx }: Replica): number {
   const { maxBytes, partBytes } = splitLimits(ctx);
+  if (bytes > maxBytes && keys <= 1) {
+    // The old values of one key cannot be split, so the region is measured again only when it has grown by half.
+    return bytes / 2;
+  }
   const roomForKeys = ((ctx.config.regionMaxKeys - keys) * bytes) / Math.max(1, keys);
   return Math.max(partBytes / 8, Math.min(bytes / 2, maxBytes - bytes, roomForKeys));
 }

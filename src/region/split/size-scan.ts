@@ -2,8 +2,9 @@
 import { compareBytes, keyAfter } from '../../base/bytes.ts';
 import type { KeyRange } from '../../base/key-range.ts';
 import { KIB } from '../../base/units.ts';
-import { FAMILIES, type Family } from '../../engine/families.ts';
+import { familiesOf, type Family } from '../../engine/families.ts';
 import type { Engine } from '../../env/engine.ts';
+import type { Region } from '../../meta/region.ts';
 
 const PAGE_KEYS = 2048;
 const PAGE_BYTES: number = 512 * KIB;
@@ -12,6 +13,8 @@ export interface RecordSize {
   readonly userKey: Uint8Array;
   /** The bytes of the stored key and the stored value. */
   readonly bytes: number;
+  /** It is 1 if the record counts as a key of the region, and otherwise 0. */
+  readonly keys: number;
 }
 
 interface Cursor {
@@ -28,13 +31,15 @@ export class SizeScan {
   readonly #engine: Engine;
   readonly #cursors: readonly Cursor[];
 
-  constructor(engine: Engine, range: KeyRange) {
+  constructor(engine: Engine, region: Pick<Region, 'range' | 'versioning'>) {
     this.#engine = engine;
-    this.#cursors = FAMILIES.filter(({ isCounted }) => isCounted).map((family) => ({
-      family,
-      rest: family.storedRange(range),
-      buffer: [],
-    }));
+    this.#cursors = familiesOf(region)
+      .filter(({ isCounted }) => isCounted)
+      .map((family) => ({
+        family,
+        rest: family.storedRange(region.range),
+        buffer: [],
+      }));
   }
 
   get isDone(): boolean {
@@ -63,6 +68,7 @@ export class SizeScan {
         cursor.buffer = entries.map(([key, value]) => ({
           userKey: family.userKeyOf(key),
           bytes: key.length + value.length,
+          keys: Number(family.isKey?.(value.length) === true),
         }));
         cursor.rest = more && last !== undefined ? { start: keyAfter(last[0]), end: range.end } : undefined;
       }

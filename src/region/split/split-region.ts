@@ -8,6 +8,7 @@ import { isBeforeEnd } from '../../base/key-range.ts';
 import type { SplitChild } from '../../codec/command.ts';
 import type { Region } from '../../meta/region.ts';
 import { type Refused, refused } from '../refusal.ts';
+import { versioningOfPart } from '../../meta/versioning.ts';
 
 export type SplitResult =
   | {
@@ -66,7 +67,11 @@ export function splitRegion(region: Region, children: readonly SplitChild[]): Sp
     start = child.splitKey;
     return part;
   });
-  const derived: Region = { ...region, ...shared, range: { start, end: region.range.end }, epoch };
-  regions.push(derived);
-  return { type: 'ok', derived, regions };
+  regions.push({ ...region, ...shared, range: { start, end: region.range.end }, epoch });
+  const { versioning } = region;
+  const parts =
+    versioning === undefined
+      ? regions
+      : regions.map((part) => ({ ...part, versioning: versioningOfPart(versioning, part.range) }));
+  return { type: 'ok', derived: parts.at(-1) as Region, regions: parts };
 }

@@ -12,6 +12,7 @@ import { refusedForRoom } from '../maintenance/room.ts';
 import { entryTooLarge, mergingMode, messageOnly, serverIsBusy, staleCommand } from '../refusal.ts';
 import type { Replica } from '../replica.ts';
 import { checkOpsInRegion, opsBytes, singleValueBytes } from './operations.ts';
+import { isFullyVersioned } from '../../meta/versioning.ts';
 
 /** Call this after `headerObstacle` has found nothing. */
 export const writeObstacle = (replica: Replica, ops: readonly WriteOp[]): Obstacle | undefined =>
@@ -29,6 +30,23 @@ function contentObstacle({ ctx, region }: Replica, ops: readonly WriteOp[]): Obs
     if (problem !== undefined) {
       return { error: messageOnly(problem) };
     }
+  }
+  const [first] = ops;
+  if (
+    ops.length > 1 &&
+    ops.some(({ type }) => type === 'txn' || (type === 'delete-range' && region.versioning !== undefined))
+  ) {
+    return {
+      error: messageOnly(
+        'a transactional command, or a range deletion among transactions, must be a request of its own',
+      ),
+    };
+  }
+  if (
+    first?.type === 'txn' &&
+    !(first.command.type === 'forget-keys' ? region.versioning : isFullyVersioned(region.versioning))
+  ) {
+    return { error: staleCommand() };
   }
   const bytes = opsBytes(ops);
   return bytes > config.entrySizeMaxBytes && (singleValueBytes(ops) ?? bytes) > config.entrySizeMaxBytes

@@ -5,7 +5,7 @@
 import { equalBytes, toLatin1 } from '../../base/bytes.ts';
 import { type KeyRange, rangeContains } from '../../base/key-range.ts';
 import { NO_ITEMS } from '../../base/short-list.ts';
-import { dataKey } from '../../engine/keyspace.ts';
+import { dataKey, keyStateKey } from '../../engine/keyspace.ts';
 import type { Engine, WriteBatch } from '../../env/engine.ts';
 
 /** Up to this number of comparisons, a search of all keys is faster than building the index. */
@@ -13,6 +13,8 @@ const COMPARISONS_MAX = 16;
 
 /** The stored key and value of a record of the change history. */
 export type StoredChange = readonly [Uint8Array, Uint8Array];
+
+type StoredRecord = readonly [Uint8Array, Uint8Array | undefined];
 
 /** What operations are executed on. */
 export interface WriteTarget {
@@ -44,6 +46,10 @@ export class WriteBuffer implements WriteTarget {
   /** So many, from the first on, are in a batch already. */
   #drained = 0;
   #history: StoredChange[] | undefined;
+  /** The key states and outcomes of transactions, by their stored keys in Latin-1. An undefined value deletes. */
+  #records: Map<string, StoredRecord> | undefined;
+  /** Old values, which apply never reads. */
+  #unreadRecords: StoredRecord[] | undefined;
 
   constructor(engine: Engine, below: () => readonly WriteBuffer[] = () => []) {
     this.#engine = engine;
@@ -71,6 +77,29 @@ export class WriteBuffer implements WriteTarget {
 
   addHistory(record: StoredChange): void {
     (this.#history ??= []).push(record);
+  }
+
+  /** Reads a key state or an outcome as the next operation must see it. */
+  readRecord(storedKey: Uint8Array): Uint8Array | undefined {
+    const text = toLatin1(storedKey);
+    let found = this.#records?.get(text);
+    const below = found === undefined ? this.#below() : NO_ITEMS;
+    for (let i = below.length - 1; i >= 0 && found === undefined; i--) {
+      found = (below[i] as WriteBuffer).#records?.get(text);
+    }
+    return found === undefined ? this.#engine.getSync(storedKey) : found[1];
+  }
+
+  setRecord(storedKey: Uint8Array, value: Uint8Array | undefined): void {
+    (this.#records ??= new Map()).set(toLatin1(storedKey), [storedKey, value]);
+    this.#bytes += storedKey.length + (value?.length ?? 0);
+    this.#deletes += Number(value === undefined);
+  }
+
+  /** Adds a record that `readRecord` need not find. */
+  addRecord(storedKey: Uint8Array, value: Uint8Array): void {
+    (this.#unreadRecords ??= []).push([storedKey, value]);
+    this.#bytes += storedKey.length + value.length;
   }
 
   put(key: Uint8Array, stored: Uint8Array): void {
@@ -117,8 +146,12 @@ export class WriteBuffer implements WriteTarget {
     return this.#engine.getSync(dataKey(key));
   }
 
-  /** Whether the buffer writes one of the keys. */
+  /** Whether the buffer writes one of the keys, or its key state. */
   touches(keys: readonly Uint8Array[]): boolean {
+    const records = this.#records;
+    if (records !== undefined && keys.some((key) => records.has(toLatin1(keyStateKey(key))))) {
+      return true;
+    }
     if (keys.length * this.#keys.length <= COMPARISONS_MAX) {
       return keys.some((key) => this.#keys.some((written) => equalBytes(key, written)));
     }
@@ -147,6 +180,8 @@ export class WriteBuffer implements WriteTarget {
       this.#values.push(later.#values[i]);
     }
     later.#history?.forEach((record) => this.addHistory(record));
+    later.#records?.forEach((record, text) => (this.#records ??= new Map()).set(text, record));
+    later.#unreadRecords?.forEach((record) => (this.#unreadRecords ??= []).push(record));
     this.#bytes += later.#bytes;
     this.#deletes += later.#deletes;
   }
@@ -164,6 +199,10 @@ export class WriteBuffer implements WriteTarget {
         batch.put(key, value);
       }
     }
+    // A versioned region never uses the fast path, so its buffers are drained only once.
+    const write = ([key, value]: StoredRecord): void => (value === undefined ? batch.del(key) : batch.put(key, value));
+    this.#records?.forEach(write);
+    this.#unreadRecords?.forEach(write);
     // After a hand-over this repeats records of an earlier batch, which is harmless.
     this.#history?.forEach(([key, value]) => batch.put(key, value));
   }

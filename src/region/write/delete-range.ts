@@ -14,6 +14,7 @@ import type { StoreContext } from '../context.ts';
 import { stopOnReadFailure } from '../jobs/engine-failure.ts';
 import type { ApplyTask } from '../messages.ts';
 import type { WriteResult } from './execute.ts';
+import type { KeepDeleted } from '../txn/delete-range.ts';
 
 /** Bytes of one page of keys to delete. */
 const PAGE_BYTES: number = 256 * KIB;
@@ -22,18 +23,23 @@ export class RangeDeletion {
   /** What the other operations of the entry came to. */
   readonly written: WriteResult;
   readonly #ranges: readonly KeyRange[];
+  readonly #keep: KeepDeleted | undefined;
   #at = 0;
   /** Next user key to look at. */
   #from: Uint8Array;
   #keysDeleted = 0;
 
-  /** @param ranges at least one */
-  constructor(ranges: readonly KeyRange[], written: WriteResult) {
+  /**
+   * @param ranges at least one
+   * @param keep is given in a versioned region
+   */
+  constructor(ranges: readonly KeyRange[], written: WriteResult, keep?: KeepDeleted) {
     const [first] = ranges;
     assert(first !== undefined, 'no range to delete');
     this.#ranges = ranges;
     this.#from = first.start;
     this.written = written;
+    this.#keep = keep;
   }
 
   get keysDeleted(): number {
@@ -49,7 +55,7 @@ export class RangeDeletion {
         range: dataRange({ start: this.#from, end: range.end }),
         limit: isBiased(failpoints, 'bias::small-range-page', region) ? 1 : config.cleanBatchKeys,
         maxBytes: PAGE_BYTES,
-        keysOnly: true,
+        keysOnly: this.#keep === undefined,
       })
       .then(
         (page) => router.toApply(region, { type: 'range-page', entries: page.entries, more: page.more }),
@@ -63,7 +69,8 @@ export class RangeDeletion {
     { entries, more }: Extract<ApplyTask, { type: 'range-page' }>,
     batch: WriteBatch,
   ): boolean {
-    for (const [key] of entries) {
+    for (const [key, stored] of entries) {
+      this.#keep?.(batch, userKeyOf(key), stored);
       batch.del(key);
     }
     this.#keysDeleted += entries.length;

@@ -100,6 +100,26 @@ function execute(op: WriteOp, buffer: WriteTarget, commitTs: bigint, isStamped: 
       const previous = liveValue(buffer, op.key, op.nowMs, isStamped);
       return { type: 'checked', holds: holds(op.expects, previous), previous };
     }
+    case 'txn':
+      throw new Error('a transactional command is in the log of a region that is not versioned');
+  }
+}
+
+/** Executes one request of a stamped entry, and appends a result for each operation. After a failed check, it changes nothing. */
+export function executeRequest(
+  ops: readonly WriteOp[],
+  buffer: WriteTarget,
+  commitTs: bigint,
+  results: OpResult[],
+  from: number = 0,
+  end: number = ops.length,
+): void {
+  let isAllowed = true;
+  for (let at = from; at < end; at++) {
+    const op = ops[at] as WriteOp;
+    const result: OpResult = isAllowed || op.type === 'check' ? execute(op, buffer, commitTs, true) : DONE;
+    isAllowed &&= result.type !== 'checked' || result.holds;
+    results.push(result);
   }
 }
 
@@ -130,13 +150,8 @@ export function executeWrite({ ops, stamp }: WriteCommand, buffer: WriteTarget, 
   let at = 0;
   for (const count of stamp.requests) {
     buffer.beginCommit?.(commitTs);
-    let isAllowed = true;
-    for (const end = at + count; at < end; at++) {
-      const op = ops[at] as WriteOp;
-      const result: OpResult = isAllowed || op.type === 'check' ? execute(op, buffer, commitTs, true) : DONE;
-      isAllowed &&= result.type !== 'checked' || result.holds;
-      results.push(result);
-    }
+    executeRequest(ops, buffer, commitTs, results, at, at + count);
+    at += count;
     commitTs++;
   }
   return { results, firstTs: first, maxTs: stamp.requests.length === 0 ? maxTs : commitTs - 1n };

@@ -4,6 +4,27 @@ import type { WriteOp } from '../../codec/command.ts';
 import type { RegionError } from '../../codec/region-error.ts';
 import type { Region } from '../../meta/region.ts';
 import { keyNotInRegion } from '../refusal.ts';
+import { keysOfCommand, type TxnCommand } from '../../codec/txn-command.ts';
+import { NO_ITEMS } from '../../base/short-list.ts';
+
+/** Returns the single keys that an operation reads or writes. A range deletion has none. */
+export function keysOfOp(op: WriteOp): readonly Uint8Array[] {
+  if (op.type === 'delete-range') {
+    return NO_ITEMS;
+  }
+  return op.type === 'txn' ? keysOfCommand(op.command) : [op.key];
+}
+
+function commandBytes(command: TxnCommand): number {
+  const keyBytes = (sum: number, key: Uint8Array): number => sum + key.length + 16;
+  const bytes = keysOfCommand(command).reduce(keyBytes, 64);
+  return command.type === 'prewrite'
+    ? command.mutations.reduce(
+        (sum, { value }) => sum + value.length,
+        command.secondaries.reduce(keyBytes, bytes + command.primary.length),
+      )
+    : bytes;
+}
 
 /** About what an operation adds to an entry. */
 export function opBytes(op: WriteOp): number {
@@ -19,6 +40,8 @@ export function opBytes(op: WriteOp): number {
     case 'delete':
     case 'expire':
       return op.key.length + 16;
+    case 'txn':
+      return commandBytes(op.command);
   }
 }
 
@@ -29,6 +52,13 @@ export function opBytes(op: WriteOp): number {
 export function singleValueBytes(ops: readonly WriteOp[]): number | undefined {
   const [first] = ops;
   const last = ops.at(-1);
+  if (first?.type === 'txn' && first.command.type === 'prewrite') {
+    const { mutations, reads, secondaries } = first.command;
+    const [only] = mutations;
+    return only && mutations.length + reads.length + secondaries.length === 1
+      ? only.key.length + only.value.length
+      : undefined;
+  }
   const isGuarded = ops.length === 2 && first?.type === 'check' && first.expects.type !== 'value';
   if (last?.type === 'put' && (ops.length === 1 || isGuarded)) {
     return last.key.length + last.value.length;
@@ -45,6 +75,11 @@ export function checkOpsInRegion(ops: readonly WriteOp[], region: Region): Regio
     if (op.type === 'delete-range') {
       if (!rangeCovers(range, op.range)) {
         return keyNotInRegion(op.range.start, region);
+      }
+    } else if (op.type === 'txn') {
+      const outside = keysOfCommand(op.command).find((key) => !rangeContains(range, key));
+      if (outside !== undefined) {
+        return keyNotInRegion(outside, region);
       }
     } else if (!rangeContains(range, op.key)) {
       return keyNotInRegion(op.key, region);

@@ -8,7 +8,8 @@
  *   │    the writes of the round become ONE entry (raft/steady.ts) ─► the log on this disk, and App to the followers
  *   │    durable here and on a majority ─► execute.ts ─► buffer.ts ─► answerWrites ─► the client
  *   │
- *   └─ otherwise: the peer FSM, for conditional writes, watched regions, splits, merges, elections and every refusal
+ *   └─ otherwise: the peer FSM, for conditional writes, transactions, splits, merges, elections and every refusal
+ *        in a versioned region, the write first gets a timestamp (../txn/queue.ts)
  *        addWrite collects the writes of the round ─► proposeBatch makes ONE entry ─► Raft (../proposals.ts)
  *        collectReady (../handle-ready.ts) ─► the log on this disk, and App to the followers
  *        durable on a majority ─► the apply FSM ─► execute.ts ─► buffer.ts ─► answerWrites ─► the client
@@ -33,8 +34,9 @@ import { droppedError, propose, stampOf } from '../proposals.ts';
 import type { Replica } from '../replica.ts';
 import type { LoadWatch } from '../split/load-watch.ts';
 import { writeObstacle } from './admit.ts';
-import { opsBytes } from './operations.ts';
+import { keysOfOp, opsBytes } from './operations.ts';
 import { takeCollected, writesOf } from './state.ts';
+import { enqueueWrite, usesQueue } from '../txn/queue.ts';
 
 /** Reports admitted operations to the statistics that decide about load-based splits. */
 export function noteLoad(load: LoadWatch | undefined, ops: readonly WriteOp[]): void {
@@ -42,7 +44,9 @@ export function noteLoad(load: LoadWatch | undefined, ops: readonly WriteOp[]): 
     return;
   }
   for (const op of ops) {
-    if (op.type !== 'delete-range') {
+    if (op.type === 'txn') {
+      keysOfOp(op).forEach((key) => load.noteKey(key));
+    } else if (op.type !== 'delete-range') {
       load.noteKey(op.key);
     }
   }
@@ -56,7 +60,7 @@ export function noteLoad(load: LoadWatch | undefined, ops: readonly WriteOp[]): 
  */
 export function addWrite(replica: Replica, request: WriteRequest, wasHeld: boolean): void {
   const { header, ops } = request;
-  const { config, clock } = replica.ctx;
+  const { clock } = replica.ctx;
   const obstacle =
     headerObstacle(replica, header, true, clock.monoMs()) ??
     injectedObstacle(replica, 'bias::refuse-write') ??
@@ -65,6 +69,17 @@ export function addWrite(replica: Replica, request: WriteRequest, wasHeld: boole
     waitOrRefuse(replica, { type: 'write', request }, obstacle, wasHeld);
     return;
   }
+  if (usesQueue(replica)) {
+    enqueueWrite(replica, request);
+  } else {
+    collectWrite(replica, request);
+  }
+}
+
+/** Adds an admitted write to the batch of this round. */
+export function collectWrite(replica: Replica, request: WriteRequest): void {
+  const { ops } = request;
+  const { config } = replica.ctx;
   noteLoad(replica.load, ops);
   const bytes = opsBytes(ops);
   const writes = writesOf(replica);
@@ -156,9 +171,14 @@ export function commandOf(
       ops = withItem(ops, op);
     }
   }
+  const counts = requests.map((r) => r.ops.length);
+  if (requests[0]?.ts !== undefined) {
+    const timestamps = requests.map(({ ts }) => ts as bigint);
+    return { type: 'write', epoch, ops, stamp: { nowMs: stamp?.nowMs ?? 0, requests: counts, timestamps } };
+  }
   return stamp === undefined
     ? { type: 'write', epoch, ops }
-    : { type: 'write', epoch, ops, stamp: { nowMs: stamp.nowMs, requests: requests.map((r) => r.ops.length) } };
+    : { type: 'write', epoch, ops, stamp: { nowMs: stamp.nowMs, requests: counts } };
 }
 
 /** Proposes the writes collected in this round as one entry. */

@@ -128,7 +128,7 @@ export class DataKv {
       let written = true;
       const previous: Previous[] = [];
       for (const [i, result] of done.results.entries()) {
-        if (result.type !== 'done') {
+        if (result.type === 'checked' || result.type === 'compared') {
           written &&= result.type === 'checked' ? result.holds : result.swapped;
           const { key } = commands[i] as Extract<WriteOp, { type: 'check' | 'compare-and-swap' }>;
           previous.push(

@@ -17,13 +17,14 @@ import { sleep, type TimerId } from '../../env/clock.ts';
 import type { EngineSnapshot } from '../../env/engine.ts';
 import { RpcStatus, type RpcStatusCode, type ServerCall } from '../../env/net.ts';
 import type { Entry, ScanPage, ScanRequest } from '../../gen/braid/data/v1/data.ts';
-import type { Page } from '../../kv/region-access.ts';
+import type { Page, PageRequest } from '../../kv/region-access.ts';
 import type { ReadTime } from '../../kv/stored-value.ts';
 import { hasGrace, refusedRead } from '../../region/maintenance/gate.ts';
 import type { TypedStream } from '../../rpc/call.ts';
 import { newBulkLimiter } from './bulk-reads.ts';
 import { entryOf } from './data-kv.ts';
 import { type Fail, type KvOptions, WireAccess } from './wire-access.ts';
+import type { Region } from '../../meta/region.ts';
 
 /** Scans that run at a time; each pins what the engine would otherwise free. */
 export const DATA_SCANS_MAX = 256;
@@ -193,7 +194,7 @@ class DataScan {
       }
       void this.#run(
         { ...request, openedAtVersion: openedAt ?? region.epoch.version },
-        region.id,
+        region,
         range,
         snapshot,
       ).finally(() => snapshot.close());
@@ -201,7 +202,12 @@ class DataScan {
   }
 
   /** Never rejects. */
-  async #run(request: ScanRequest, region: RegionId, range: KeyRange, snapshot: EngineSnapshot): Promise<void> {
+  async #run(
+    request: ScanRequest,
+    { id: region, versioning }: Region,
+    range: KeyRange,
+    snapshot: EngineSnapshot,
+  ): Promise<void> {
     const { kv, access, bulkLimiter, stream } = this.#call;
     const nowMs = kv.cluster.passedMs();
     const isAwaited = kv.cluster.awaitsTime();
@@ -225,7 +231,13 @@ class DataScan {
       }
       let read: Page<Entry>;
       try {
-        read = await this.#read(rest, request, Math.min(PAGE_KEYS, left), time, snapshot);
+        read = await this.#read(request, {
+          range: rest,
+          wanted: left,
+          time,
+          snapshot,
+          isVersioned: versioning !== undefined,
+        });
       } catch (failure) {
         this.#fail(access.readFailure(failure), '');
         return;
@@ -290,14 +302,17 @@ class DataScan {
   }
 
   #read(
-    range: KeyRange,
-    { context, reverse, keysOnly, limit: wanted }: ScanRequest,
-    limit: number,
-    time: ReadTime,
-    snapshot: EngineSnapshot,
+    { context, reverse, keysOnly, limit }: ScanRequest,
+    part: Pick<PageRequest, 'range' | 'wanted' | 'time' | 'snapshot' | 'isVersioned'>,
   ): Promise<Page<Entry>> {
     const { access, call } = this.#call;
-    const request = { range, reverse, limit, maxBytes: PAGE_BYTES, isCacheable: wanted !== 0, snapshot, time };
+    const request = {
+      ...part,
+      reverse,
+      limit: Math.min(PAGE_KEYS, part.wanted),
+      maxBytes: PAGE_BYTES,
+      isCacheable: limit !== 0,
+    };
     return access.readPage(context, call, request, (key, value) =>
       entryOf(key, keysOnly ? { ...value, value: EMPTY_BYTES } : value),
     );

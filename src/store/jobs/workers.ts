@@ -24,6 +24,7 @@ import { deleteStoredRange } from '../../region/jobs/engine-steps.ts';
 import { JobQueue } from '../../region/jobs/job-queue.ts';
 import { SpaceReclaimer } from '../../region/jobs/reclaim-space.ts';
 import { measureRegion } from '../../region/split/check.ts';
+import { VersionCollector } from '../../region/txn/collect.ts';
 
 /** How often generated snapshots nobody took are aged, and the age at which they are closed. */
 const SNAPSHOT_SWEEP_MS = 30_000;
@@ -51,6 +52,7 @@ export class StoreWorkers implements Workers {
   readonly #discards: JobQueue;
   readonly #cleaner: RangeCleaner;
   readonly #space: SpaceReclaimer;
+  readonly #versions: VersionCollector;
   readonly #inbox: SnapshotInbox;
   readonly #installing = new Set<RegionId>();
   /** Where forgotten history may lie that no job knows of. */
@@ -79,6 +81,7 @@ export class StoreWorkers implements Workers {
     this.#discards = new JobQueue(ctx, 'discarding snapshots');
     this.#space = new SpaceReclaimer(ctx);
     this.#cleaner = new RangeCleaner(ctx, this.#space);
+    this.#versions = new VersionCollector(ctx, this.#space);
     this.#inbox = new SnapshotInbox(ctx, (stagingId) => this.discardStaged(stagingId));
     this.snapshots = new PendingSnapshots({
       sourcesMax: SNAPSHOTS_PER_SEND * env.config.snapshotSendsMax,
@@ -101,6 +104,7 @@ export class StoreWorkers implements Workers {
     this.#inbox.open((areas[areas.length - 1] ?? 0) + 1);
     await this.#cleaner.resume();
     this.#space.start();
+    this.#versions.add(FULL_RANGE);
     this.#armSweep();
   }
 
@@ -111,7 +115,15 @@ export class StoreWorkers implements Workers {
       this.#ctx.clock.clearTimer(this.#sweepTimer);
     }
     this.#inbox.close();
-    const queues = [this.#splitChecks, this.#logSizes, this.#installs, this.#discards, this.#cleaner, this.#space];
+    const queues = [
+      this.#splitChecks,
+      this.#logSizes,
+      this.#installs,
+      this.#discards,
+      this.#cleaner,
+      this.#versions,
+      this.#space,
+    ];
     await Promise.all(queues.map((queue) => queue.stop()));
     this.snapshots.close();
   }
@@ -134,6 +146,10 @@ export class StoreWorkers implements Workers {
         this.#space.measured(dataRange(region.range), measure.sizeBytes - bytesBeside);
       }
     });
+  }
+
+  collectVersions(range: KeyRange): void {
+    this.#versions.add(range);
   }
 
   measureLog(region: RegionId, peerId: number, first: number, last: number): void {
@@ -167,6 +183,9 @@ export class StoreWorkers implements Workers {
       if (installed !== undefined) {
         if (region.capture !== undefined) {
           this.#unswept.push(region.range);
+        }
+        if (region.versioning !== undefined) {
+          this.#versions.add(region.range);
         }
         const { sizeBytes, keys } = installed;
         this.#ctx.router.toReplica(region.id, { type: 'snapshot-installed', peerId, sizeBytes, keys });

@@ -147,6 +147,7 @@ export class ClientOracle {
       }
       case 'expire':
       case 'check':
+      case 'txn':
         return true;
     }
   }

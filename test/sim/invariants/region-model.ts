@@ -18,6 +18,7 @@ import { describeRegion, halvesOf, hasQuorum, RowDigest, type Tally, textOf, vio
 import { type Admin, changedPeers, joined, passesEpoch, splitParts } from './region-rules.ts';
 import { UpkeepRules } from './upkeep.ts';
 import { type Edit, Edits } from './edits.ts';
+import { keysOfOp } from '../../../src/region/write/operations.ts';
 
 /** One value of a key: a write took effect. */
 export interface Version {
@@ -260,7 +261,9 @@ export class RegionModel {
   #write(region: ModelRegion, { ops, stamp }: WriteCommand): void {
     const { range } = region.descriptor;
     const isInside = ops.every((op) =>
-      op.type === 'delete-range' ? rangeCovers(range, op.range) : rangeContains(range, op.key),
+      op.type === 'delete-range'
+        ? rangeCovers(range, op.range)
+        : keysOfOp(op).every((key) => rangeContains(range, key)),
     );
     if (!isInside) {
       return;

@@ -18,6 +18,8 @@ describe('the epoch table', () => {
     'verify-hash': { type: 'verify-hash', index: 1, hash: utf8('h') },
     'change-peer': { type: 'change-peer', changes: [] },
     'set-maintenance': { type: 'set-maintenance', maintenance: NO_MAINTENANCE },
+    'set-versioning': { type: 'set-versioning', change: { type: 'stop' } },
+    'set-safe-points': { type: 'set-safe-points', safePoints: { safePoint: 2n, outcomeSafePoint: 1n } },
     'set-capture': { type: 'set-capture', wish: { keepsPrevious: false, retentionMs: 0, untilMs: 0 } },
     'drop-history': { type: 'drop-history', ends: true, dropped: [], shortened: [] },
   };
@@ -32,6 +34,8 @@ describe('the epoch table', () => {
     'verify-hash': ['', ''],
     'change-peer': ['c', 'c'],
     'set-maintenance': ['vc', 'v'],
+    'set-versioning': ['vc', 'v'],
+    'set-safe-points': ['v', ''],
     'set-capture': ['v', ''],
     'drop-history': ['v', ''],
   };

@@ -25,7 +25,7 @@ const LOCKS: Family = {
 };
 // The spy also gives this file a worker of its own, so no other test sees the changed table.
 vi.spyOn(LOCKS, 'userKeyOf');
-(FAMILIES as Family[]).splice(1, 0, LOCKS);
+(FAMILIES as Family[]).splice(2, 0, LOCKS);
 
 const region = sketchRegion({ id: 1, start: 'b', end: 'y' });
 
@@ -44,7 +44,7 @@ test('sizes come in the order of the user keys, across the pages of both familie
     keys.filter((_, i) => i % 3 !== 0),
     ['a', ...keys.filter((_, i) => i % 3 === 0), 'z'],
   );
-  const scan = new SizeScan(s.engine, region.range);
+  const scan = new SizeScan(s.engine, region);
   const found: string[] = [];
   for (let pages = 0; pages < 20 && !scan.isDone; pages++) {
     found.push(...(await s.wait(scan.next())).map(({ userKey }) => fromUtf8(userKey)));

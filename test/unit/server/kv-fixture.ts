@@ -22,6 +22,8 @@ import type { RawCallName, RawReplies, RawRequests } from '../../../src/server/s
 import { RawKv } from '../../../src/server/service/raw/raw-kv.ts';
 import type { KvBackend } from '../../../src/kv/region-access.ts';
 import { ManualClock } from '../../support/manual-clock.ts';
+import { LockWaits } from '../../../src/region/txn/lock-waits.ts';
+import { NO_TXN_SERVICES, type TxnServices } from '../../../src/region/txn/services.ts';
 
 export const CLUSTER = '77';
 export const STORE = 4;
@@ -61,6 +63,8 @@ export class KvFixture implements KvBackend {
   readonly reads: ReadRequest[] = [];
   readonly admins: AdminRequest[] = [];
   readonly damage: CorruptionError[] = [];
+  readonly txn: TxnServices = NO_TXN_SERVICES;
+  readonly locks: LockWaits;
   region: Region = REGION;
   /** Refuses everything with this error. */
   refusal: RegionError | undefined;
@@ -73,6 +77,7 @@ export class KvFixture implements KvBackend {
   private constructor(clock: ManualClock, engine: Engine, enableTtl: boolean, isTold: boolean) {
     this.clock = clock;
     this.engine = engine;
+    this.locks = new LockWaits(clock, this.txn.resolver);
     this.cluster = new ClusterView(clock);
     if (isTold) {
       this.tellTime();
@@ -87,6 +92,14 @@ export class KvFixture implements KvBackend {
       keySizeMaxBytes: 16,
       onDamage: (error) => this.damage.push(error),
     });
+  }
+
+  regionById(): Region {
+    return this.region;
+  }
+
+  isUnusedSince(): boolean {
+    return true;
   }
 
   /** The placement service answers a report. */

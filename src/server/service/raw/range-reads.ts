@@ -37,6 +37,7 @@ export const scan: Handler<'RawScan'> = ({ access, backend, views }, request, ca
     views.use(
       context,
       call,
+      region,
       fail,
       (view) => pairsOf([{ range, reverse, limit, keyOnly }], view),
       (kvs) => {
@@ -71,6 +72,7 @@ export const scanRanges: Handler<'RawBatchScan'> = ({ access, views }, request, 
     views.use(
       context,
       call,
+      region,
       fail,
       (view) => pairsOf(works, view),
       (kvs) => respond({ kvs }),
@@ -94,6 +96,7 @@ export const checksum: Handler<'RawChecksum'> = ({ access, views }, request, cal
     views.use(
       context,
       call,
+      region,
       fail,
       (view) => checksumOf(parts, view),
       (sum) => respond({ error: '', ...sum }),

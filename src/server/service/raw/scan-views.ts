@@ -8,6 +8,7 @@ import type { Engine, EngineSnapshot } from '../../../env/engine.ts';
 import type { Context, KvPair } from '../../../gen/kvrpcpb.ts';
 import type { Page } from '../../../kv/region-access.ts';
 import type { CallInfo, Fail, WireAccess } from '../wire-access.ts';
+import type { Region } from '../../../meta/region.ts';
 
 /** Scans, checksums and batch scans that read at a time; each holds a view of the engine. */
 export const SCANS_RUNNING_MAX = 512;
@@ -47,6 +48,7 @@ export class ScanViews {
   use<T>(
     context: Context | undefined,
     call: CallInfo,
+    region: Region,
     fail: Fail,
     work: (view: ScanView) => Promise<T>,
     done: (result: T) => void,
@@ -69,6 +71,7 @@ export class ScanViews {
       this.#scansRunning--;
       snapshot.close();
     };
+    const isVersioned = region.versioning !== undefined;
     const page: ScanView['page'] = (range, reverse, pairsMax) => {
       const limit = Math.min(SCAN_PAGE_PAIRS, pairsMax);
       // An existence check does not use the cache. Neither does a checksum, which must describe what is on the disk.
@@ -76,7 +79,7 @@ export class ScanViews {
       return access.readPage(
         context,
         call,
-        { range, reverse, limit, maxBytes: SCAN_PAGE_BYTES, isCacheable, snapshot },
+        { range, reverse, limit, maxBytes: SCAN_PAGE_BYTES, isCacheable, snapshot, isVersioned, wanted: pairsMax },
         pairOf,
       );
     };

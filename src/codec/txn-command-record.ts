@@ -1,0 +1,159 @@
+/** The form of transactional commands in the Raft log, and of a region's versioning state in its descriptor. */
+import type { Assertion } from '../meta/txn.ts';
+import type { Versioning } from '../meta/versioning.ts';
+import { fieldArray, fieldBytes, fieldInt, fieldTs, RecordError } from './record.ts';
+import type { Mutation, MutationOp, TxnCommand } from './txn-command.ts';
+
+/** The position in each of these lists is what is stored, so items may only be appended. */
+const TYPES: readonly TxnCommand['type'][] = [
+  'prewrite',
+  'commit',
+  'rollback',
+  'resolve',
+  'check-status',
+  'check-secondaries',
+  'heartbeat',
+  'cleanup',
+  'forget-keys',
+];
+const OPS: readonly MutationOp[] = ['put', 'delete', 'lock', 'insert', 'check-not-exists'];
+const ASSERTIONS: readonly Assertion[] = ['none', 'exists', 'not-exists'];
+
+export function fieldOneOf<T>(list: readonly T[], value: unknown, what: string): T {
+  const found = list[fieldInt(value, what)];
+  if (found === undefined) {
+    throw new RecordError(`${what} has the unknown value ${String(value)}`);
+  }
+  return found;
+}
+
+const fieldKeys = (value: unknown): Uint8Array[] => fieldArray(value, 'keys').map((key) => fieldBytes(key, 'key'));
+
+const packMutation = ({ op, key, value, ttlMs, assertion }: Mutation): unknown[] => [
+  OPS.indexOf(op),
+  key,
+  value,
+  ttlMs,
+  ASSERTIONS.indexOf(assertion),
+];
+
+function unpackMutation(value: unknown): Mutation {
+  const f = fieldArray(value, 'mutation');
+  return {
+    op: fieldOneOf(OPS, f[0], 'mutation'),
+    key: fieldBytes(f[1], 'key'),
+    value: fieldBytes(f[2], 'value'),
+    ttlMs: fieldInt(f[3], 'time to live'),
+    assertion: fieldOneOf(ASSERTIONS, f[4], 'assertion'),
+  };
+}
+
+export function packTxnCommand(c: TxnCommand): unknown[] {
+  const type = TYPES.indexOf(c.type);
+  switch (c.type) {
+    case 'prewrite':
+      return [
+        type,
+        c.startTs,
+        c.primary,
+        c.mutations.map(packMutation),
+        c.lockTtlMs,
+        c.txnSize,
+        c.minCommitTs,
+        c.isOnePhase,
+        c.isAsync,
+        c.secondaries,
+        c.maxCommitTs,
+        c.reads,
+      ];
+    case 'commit':
+    case 'resolve':
+      return [type, c.startTs, c.keys, c.commitTs];
+    case 'rollback':
+    case 'check-secondaries':
+      return [type, c.startTs, c.keys];
+    case 'check-status':
+      return [
+        type,
+        c.startTs,
+        c.primary,
+        c.callerStartTs,
+        c.currentTs,
+        c.rollsBackIfAbsent,
+        c.forcesSyncCommit,
+        c.verifiesPrimary,
+      ];
+    case 'heartbeat':
+      return [type, c.startTs, c.primary, c.ttlMs];
+    case 'cleanup':
+      return [type, c.startTs, c.primary, c.currentTs];
+    case 'forget-keys':
+      return [type, 0n, c.keys];
+  }
+}
+
+/** @throws RecordError */
+export function unpackTxnCommand(value: unknown): TxnCommand {
+  const f = fieldArray(value, 'transactional command');
+  const type = fieldOneOf(TYPES, f[0], 'transactional command');
+  const startTs = fieldTs(f[1], 'start timestamp');
+  switch (type) {
+    case 'prewrite':
+      return {
+        type,
+        startTs,
+        primary: fieldBytes(f[2], 'primary'),
+        mutations: fieldArray(f[3], 'mutations').map(unpackMutation),
+        lockTtlMs: fieldInt(f[4], 'time to live'),
+        txnSize: fieldInt(f[5], 'transaction size'),
+        minCommitTs: fieldTs(f[6], 'least commit timestamp'),
+        isOnePhase: f[7] === true,
+        isAsync: f[8] === true,
+        secondaries: fieldKeys(f[9]),
+        maxCommitTs: fieldTs(f[10], 'largest commit timestamp'),
+        reads: fieldKeys(f[11]),
+      };
+    case 'commit':
+    case 'resolve':
+      return { type, startTs, keys: fieldKeys(f[2]), commitTs: fieldTs(f[3], 'commit timestamp') };
+    case 'rollback':
+    case 'check-secondaries':
+      return { type, startTs, keys: fieldKeys(f[2]) };
+    case 'check-status':
+      return {
+        type,
+        startTs,
+        primary: fieldBytes(f[2], 'primary'),
+        callerStartTs: fieldTs(f[3], 'timestamp of the caller'),
+        currentTs: fieldTs(f[4], 'current timestamp'),
+        rollsBackIfAbsent: f[5] === true,
+        forcesSyncCommit: f[6] === true,
+        verifiesPrimary: f[7] === true,
+      };
+    case 'heartbeat':
+      return { type, startTs, primary: fieldBytes(f[2], 'primary'), ttlMs: fieldInt(f[3], 'time to live') };
+    case 'cleanup':
+      return { type, startTs, primary: fieldBytes(f[2], 'primary'), currentTs: fieldTs(f[3], 'current timestamp') };
+    case 'forget-keys':
+      return { type, keys: fieldKeys(f[2]) };
+  }
+}
+
+export const packVersioning = ({ segments, safePoint, outcomeSafePoint }: Versioning): unknown[] => [
+  segments.map(({ start, sinceTs }) => [start, sinceTs]),
+  safePoint,
+  outcomeSafePoint,
+];
+
+/** @throws RecordError */
+export function unpackVersioning(value: unknown): Versioning {
+  const f = fieldArray(value, 'versioning');
+  return {
+    segments: fieldArray(f[0], 'segments').map((segment) => {
+      const [start, sinceTs] = fieldArray(segment, 'segment');
+      return { start: fieldBytes(start, 'start key'), sinceTs: fieldTs(sinceTs, 'timestamp') };
+    }),
+    safePoint: fieldTs(f[1], 'safe point'),
+    outcomeSafePoint: fieldTs(f[2], 'outcome safe point'),
+  };
+}

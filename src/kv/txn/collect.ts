@@ -1,0 +1,179 @@
+/**
+ * The leader's part in one step of the garbage collection. Success promises that no lock below the safe point exists or can
+ * come in the region's range. Everything else that the step does may be left to the next one.
+ */
+import { keyAfter } from '../../base/bytes.ts';
+import type { TxnFailure } from '../../codec/txn-command.ts';
+import type { Collect, VersioningState } from '../../codec/txn-request.ts';
+import { outcomeRange, tsOfTimedKey } from '../../engine/keyspace.ts';
+import type { Region } from '../../meta/region.ts';
+import { tsMs } from '../../meta/timestamp.ts';
+import type { LockInfo } from '../../meta/txn.ts';
+import { isForgettable, isWoundDown, type Versioning } from '../../meta/versioning.ts';
+import type { RequestHeader } from '../../region/messages.ts';
+import { staleCommand } from '../../region/refusal.ts';
+import { failed } from '../../region/txn/commands/command.ts';
+import { byTransaction } from '../../region/txn/lock-waits.ts';
+import { lockInfoOf } from '../../region/txn/records.ts';
+import { NotNowError } from '../stored-value.ts';
+import { whenPermitted, withSnapshot } from './permit.ts';
+import { runCommand, stepVersioning } from './region-calls.ts';
+import { scanStates, type View } from './rows.ts';
+import type { TxnAccessOptions } from './txn-backend.ts';
+
+/** A large region takes many commands, so each has a deadline of its own. */
+const COMMAND_MS_MAX = 5_000;
+/** Keys can be long, and a command must fit into one log entry. */
+const KEYS_PER_COMMAND = 256;
+const OUTCOMES_PER_PAGE = 2048;
+/** A lock that nobody has met is resolved when it has been expired for this long. */
+const EXPIRED_MS_MIN = 30_000;
+
+/** What a pass over the key states of a region has found. */
+interface Pass {
+  /** A lock below the safe point that could not be resolved. */
+  oldLock: LockInfo | undefined;
+  hasLocks: boolean;
+  hasStates: boolean;
+}
+
+export const stateOf = ({ range, versioning }: Region): VersioningState => ({
+  type: 'versioning-state',
+  range,
+  isVersioned: versioning !== undefined,
+});
+
+/** Returns undefined if the region refuses the work. */
+const unlessRefused = <T>(work: Promise<T>): Promise<T | undefined> =>
+  work.catch((error: unknown) => {
+    if (error instanceof NotNowError) {
+      return undefined;
+    }
+    throw error;
+  });
+
+export class Collection {
+  readonly #options: TxnAccessOptions;
+  readonly #header: RequestHeader;
+
+  constructor(options: TxnAccessOptions, header: RequestHeader) {
+    this.#options = options;
+    this.#header = header;
+  }
+
+  async run({ safePoint, outcomeSafePoint }: Collect): Promise<VersioningState | TxnFailure> {
+    const { backend, clock } = this.#options;
+    const before = await whenPermitted(backend, { header: this.#header, keys: [] }, (region) =>
+      Promise.resolve(region),
+    );
+    if (before.versioning === undefined) {
+      return stateOf(before);
+    }
+    // A safe point that stands still is held by a snapshot, which may still read the region.
+    const isMoving = safePoint > before.versioning.safePoint;
+    if (isMoving || outcomeSafePoint > before.versioning.outcomeSafePoint) {
+      await stepVersioning(backend, before, { type: 'advance', safePoints: { safePoint, outcomeSafePoint } });
+    }
+    const startedMs = clock.monoMs();
+    const { region, pass, unusedSinceMs } = await this.#read(before, async (view, found, versioning) => {
+      if (versioning.safePoint < safePoint) {
+        throw new NotNowError(staleCommand());
+      }
+      const done = await this.#passOverStates(view, found, versioning);
+      const sinceMs = isMoving && !done.hasLocks ? this.#monoMsOf(versioning.outcomeSafePoint) : undefined;
+      const mayEnd =
+        sinceMs !== undefined &&
+        backend.isUnusedSince(found.id, sinceMs) &&
+        !(await hasOutcomes(view, found, versioning));
+      return { region: found, pass: done, unusedSinceMs: mayEnd ? Math.min(sinceMs, startedMs) : undefined };
+    });
+    if (pass.oldLock !== undefined) {
+      return failed({ type: 'locked', lock: pass.oldLock });
+    }
+    const isEnding = unusedSinceMs !== undefined || isWoundDown(region.versioning as Versioning);
+    return stateOf((isEnding ? await unlessRefused(this.#end(region, unusedSinceMs)) : undefined) ?? region);
+  }
+
+  /** Returns the monotonic time at which the cluster time passed a timestamp. */
+  #monoMsOf(ts: bigint): number | undefined {
+    const { cluster, clock } = this.#options;
+    const nowMs = cluster.nowMs();
+    return nowMs === undefined ? undefined : clock.monoMs() - (nowMs - tsMs(ts));
+  }
+
+  #headerOf({ epoch }: Region): RequestHeader {
+    return { ...this.#header, epoch, deadlineMonoMs: this.#options.clock.monoMs() + COMMAND_MS_MAX };
+  }
+
+  /** The epoch makes sure that the region is still versioned. */
+  #read<T>(
+    known: Region,
+    read: (view: Required<View>, region: Region, versioning: Versioning) => Promise<T>,
+  ): Promise<T> {
+    const { backend, engine } = this.#options;
+    return whenPermitted(backend, { header: this.#headerOf(known), keys: [] }, (region) =>
+      withSnapshot(engine, (view) => read(view, region, region.versioning as Versioning)),
+    );
+  }
+
+  async #passOverStates(view: Required<View>, region: Region, versioning: Versioning): Promise<Pass> {
+    const { backend, cluster } = this.#options;
+    const pass: Pass = { oldLock: undefined, hasLocks: false, hasStates: false };
+    const isAbandoned = ({ startTs, ttlMs }: LockInfo): boolean =>
+      tsMs(startTs) + ttlMs + EXPIRED_MS_MIN < (cluster.nowMs() ?? 0);
+    for await (const page of scanStates(view, region.range)) {
+      const locks = page.flatMap(({ key, state }) => (state.lock === undefined ? [] : [lockInfoOf(key, state.lock)]));
+      for (const group of byTransaction(locks)) {
+        const lock = group[0] as LockInfo;
+        const isOld = lock.startTs < versioning.safePoint;
+        const isGone = (isOld || isAbandoned(lock)) && (await backend.locks.resolver.resolve(group, isOld));
+        pass.oldLock ??= isOld && !isGone ? lock : undefined;
+      }
+      const keys = page.filter(({ key, state }) => isForgettable(versioning, key, state)).map(({ key }) => key);
+      pass.hasLocks ||= locks.length > 0;
+      pass.hasStates ||= keys.length < page.length;
+      for (let at = 0; at < keys.length; at += KEYS_PER_COMMAND) {
+        const command = { type: 'forget-keys', keys: keys.slice(at, at + KEYS_PER_COMMAND) } as const;
+        if ((await unlessRefused(runCommand(backend, this.#headerOf(region), command))) === undefined) {
+          pass.hasStates = true;
+          break;
+        }
+      }
+    }
+    return pass;
+  }
+
+  /** A region that has wound down writes no key states, so one pass removes all of them. */
+  async #end(versioned: Region, unusedSinceMs: number | undefined): Promise<Region> {
+    const { backend } = this.#options;
+    const region =
+      unusedSinceMs === undefined || isWoundDown(versioned.versioning as Versioning)
+        ? versioned
+        : await stepVersioning(backend, versioned, { type: 'wind-down', unusedSinceMs });
+    const { hasStates } = await this.#read(region, (...found) => this.#passOverStates(...found));
+    return hasStates ? region : stepVersioning(backend, region, { type: 'stop' });
+  }
+}
+
+/** Returns whether the region has an outcome that a lock elsewhere may still need. */
+async function hasOutcomes(
+  { engine, snapshot }: Required<View>,
+  region: Region,
+  versioning: Versioning,
+): Promise<boolean> {
+  const range = outcomeRange(region.range);
+  for (let start: Uint8Array | undefined = range.start; start !== undefined; ) {
+    const { entries, more } = await engine.scan({
+      range: { ...range, start },
+      limit: OUTCOMES_PER_PAGE,
+      keysOnly: true,
+      snapshot,
+    });
+    if (entries.some(([key]) => tsOfTimedKey(key) >= versioning.outcomeSafePoint)) {
+      return true;
+    }
+    const last: Uint8Array | undefined = more ? entries.at(-1)?.[0] : undefined;
+    start = last && keyAfter(last);
+  }
+  return false;
+}

@@ -1,0 +1,34 @@
+/** Asks a region for permission to read, and runs the read in the turn in which it is given. */
+import type { Engine, EngineSnapshot } from '../../env/engine.ts';
+import type { Region } from '../../meta/region.ts';
+import type { ReadRequest } from '../../region/messages.ts';
+import { NotNowError } from '../stored-value.ts';
+
+interface Reader {
+  read(request: ReadRequest): void;
+}
+
+export type Permit = Omit<ReadRequest, 'respond' | 'replicaRead'>;
+
+/** Only the leader gives the permission. @throws NotNowError with the region's refusal */
+export const whenPermitted = <T>(backend: Reader, permit: Permit, read: (region: Region) => Promise<T>): Promise<T> =>
+  new Promise((resolve, reject) => {
+    backend.read({
+      ...permit,
+      replicaRead: false,
+      respond: (outcome) =>
+        outcome.type === 'ok' ? read(outcome.region).then(resolve, reject) : reject(new NotNowError(outcome.error)),
+    });
+  });
+
+export async function withSnapshot<T>(
+  engine: Engine,
+  read: (view: { readonly engine: Engine; readonly snapshot: EngineSnapshot }) => Promise<T>,
+): Promise<T> {
+  const snapshot = engine.snapshot();
+  try {
+    return await read({ engine, snapshot });
+  } finally {
+    snapshot.close();
+  }
+}

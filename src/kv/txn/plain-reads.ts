@@ -1,0 +1,128 @@
+/**
+ * Plain reads in a versioned region. They never pass a lock for a put or a delete, because its transaction may already have been
+ * acknowledged. A read that meets such a lock takes a timestamp and continues as a read at that timestamp. It then waits only
+ * for older transactions, so a stream of new ones cannot starve it.
+ */
+import type { KeyRange } from '../../base/key-range.ts';
+import type { KeyState } from '../../codec/txn-records.ts';
+import type { Clock } from '../../env/clock.ts';
+import type { Engine } from '../../env/engine.ts';
+import type { Region } from '../../meta/region.ts';
+import { LATEST_TS, type LockInfo } from '../../meta/txn.ts';
+import type { RequestHeader } from '../../region/messages.ts';
+import { serverIsBusy, staleCommand } from '../../region/refusal.ts';
+import { describeLock, holdUntilMs } from '../../region/txn/lock-waits.ts';
+import { lockInfoOf } from '../../region/txn/records.ts';
+import type { ReadBatcher } from '../read-batcher.ts';
+import { NotNowError } from '../stored-value.ts';
+import { type Permit, whenPermitted, withSnapshot } from './permit.ts';
+import { type PageShape, readRows, type Row, scanRows, scanStates, versionAt, type View } from './rows.ts';
+import type { TxnStore } from './txn-backend.ts';
+
+export interface PlainReadOptions {
+  readonly engine: Engine;
+  readonly clock: Clock;
+  readonly backend: TxnStore;
+}
+
+type Stored = Uint8Array | undefined;
+
+/** Returns whether the lock's transaction may commit a change of the key at or before the timestamp. */
+export const mayCommitBy = ({ lock }: KeyState, ts: bigint): boolean =>
+  lock !== undefined && lock.type !== 'lock' && lock.startTs <= ts && lock.minCommitTs <= ts;
+
+export async function hasLock(view: Required<View>, range: KeyRange): Promise<boolean> {
+  for await (const page of scanStates(view, range)) {
+    if (page.some(({ state }) => mayCommitBy(state, LATEST_TS))) {
+      return true;
+    }
+  }
+  return false;
+}
+
+export class PlainReads {
+  readonly #options: PlainReadOptions;
+  readonly #batcher: ReadBatcher;
+
+  constructor(options: PlainReadOptions, batcher: ReadBatcher) {
+    this.#options = options;
+    this.#batcher = batcher;
+  }
+
+  /** Returns the data records of the keys. Call this in the turn in which the region has allowed the read. */
+  async get(header: RequestHeader, keys: readonly Uint8Array[]): Promise<readonly Stored[]> {
+    const rows = await readRows(this.#batcher, keys);
+    if (!rows.some(({ state }) => mayCommitBy(state, LATEST_TS))) {
+      return rows.map(({ stored }) => stored);
+    }
+    const ts = await this.timestamp();
+    return this.#readAt({ header, keys, isPointRead: true }, async (region) =>
+      this.#versionsOf({ engine: this.#options.engine }, region, await readRows(this.#batcher, keys), ts),
+    );
+  }
+
+  /** Returns one page of keys and data records at a timestamp. */
+  page(
+    header: RequestHeader,
+    range: KeyRange,
+    shape: PageShape,
+    ts: bigint,
+  ): Promise<{
+    readonly entries: readonly (readonly [Uint8Array, Uint8Array])[];
+    readonly last: Uint8Array | undefined;
+  }> {
+    return this.#readAt({ header, keys: [] }, (region) =>
+      withSnapshot(this.#options.engine, async (view) => {
+        const page = await scanRows(view, range, shape);
+        const rows = page.rows.slice(0, shape.limit);
+        const versions = await this.#versionsOf(view, region, rows, ts);
+        const isCut = page.rest !== undefined || rows.length < page.rows.length;
+        return 'locks' in versions
+          ? versions
+          : {
+              entries: rows.flatMap(({ key }, i) => (versions[i] === undefined ? [] : [[key, versions[i]] as const])),
+              last: isCut ? rows.at(-1)?.key : undefined,
+            };
+      }),
+    );
+  }
+
+  async timestamp(): Promise<bigint> {
+    try {
+      return await this.#options.backend.txn.timestamps(1);
+    } catch (cause) {
+      const reason = cause instanceof Error ? cause.message : String(cause);
+      throw new NotNowError(serverIsBusy(`the read has met a lock, and needs a timestamp from PD: ${reason}`));
+    }
+  }
+
+  async #versionsOf(view: View, { versioning }: Region, rows: readonly Row[], ts: bigint): Promise<Stored[] | Blocked> {
+    if (versioning !== undefined && ts < versioning.safePoint) {
+      throw new NotNowError(staleCommand());
+    }
+    const locks = rows.flatMap(({ key, state }) =>
+      state.lock !== undefined && mayCommitBy(state, ts) ? [lockInfoOf(key, state.lock)] : [],
+    );
+    return locks.length > 0
+      ? { locks }
+      : Promise.all(rows.map(async (row) => (await versionAt(view, versioning, row, ts)).stored));
+  }
+
+  async #readAt<T extends object>(permit: Permit, read: (region: Region) => Promise<T | Blocked>): Promise<T> {
+    const { backend, clock } = this.#options;
+    const sinceMs = clock.monoMs();
+    for (;;) {
+      const result = await whenPermitted(backend, permit, read);
+      if (!('locks' in result)) {
+        return result;
+      }
+      if (!(await backend.locks.wait(result.locks, sinceMs, holdUntilMs(permit.header, sinceMs)))) {
+        throw new NotNowError(serverIsBusy(describeLock(result.locks[0] as LockInfo)));
+      }
+    }
+  }
+}
+
+interface Blocked {
+  readonly locks: readonly LockInfo[];
+}

@@ -1,0 +1,188 @@
+/** The reads of transactions. Each function is called in the turn in which the leader has allowed the read. */
+import { EMPTY_BYTES, equalBytes } from '../../base/bytes.ts';
+import { intersectRanges, isEmptyRange, type KeyRange, rangeCovers } from '../../base/key-range.ts';
+import { MIB } from '../../base/units.ts';
+import { decodeDataValue, isExpired } from '../../codec/data-value.ts';
+import type { Done, TxnFailure } from '../../codec/txn-command.ts';
+import { decodeKeyState, type OldValue } from '../../codec/txn-records.ts';
+import type { EntriesAt, EntryAt, GetAt, Locks, ScanAt, ScanLocks, Validate } from '../../codec/txn-request.ts';
+import { keyStateKey } from '../../engine/keyspace.ts';
+import { CorruptionError, type Engine } from '../../env/engine.ts';
+import type { Region } from '../../meta/region.ts';
+import { laterTs, tsMs } from '../../meta/timestamp.ts';
+import { type KeyError, LATEST_TS, type LockInfo } from '../../meta/txn.ts';
+import { keyNotInRegion } from '../../region/refusal.ts';
+import { aborted, DONE, failed } from '../../region/txn/commands/command.ts';
+import { errorOfRead } from '../../region/txn/commands/prewrite.ts';
+import { lockInfoOf } from '../../region/txn/records.ts';
+import type { ReadBatcher } from '../read-batcher.ts';
+import { NotNowError, type ReadTime } from '../stored-value.ts';
+import { withSnapshot } from './permit.ts';
+import { mayCommitBy } from './plain-reads.ts';
+import { rangeAfter, readRows, type Row, scanRows, scanStates, versionAt, type View } from './rows.ts';
+
+/** TiKV's protocol cannot say that a scan was cut short, so a larger reply is refused as a whole. */
+const SCAN_REPLY_BYTES_MAX: number = 256 * MIB;
+
+export interface ReadInput {
+  readonly engine: Engine;
+  readonly batcher: ReadBatcher;
+  readonly time: ReadTime;
+  readonly region: Region;
+}
+
+type Read = GetAt | ScanAt;
+type Found = EntryAt | undefined;
+
+/** Returns what the lock or the newer change of a key makes of a read, or `pass` if the value at the timestamp counts. */
+function meet({ key, state }: Row, read: Read): Found | 'pass' {
+  const { lock } = state;
+  const { ts, isolation } = read;
+  const isLocked = mayCommitBy(state, LATEST_TS) && read.resolvedLocks?.includes(lock?.startTs ?? 0n) !== true;
+  if (isolation === 'read-committed-check' && (isLocked || state.changedTs > ts)) {
+    const other = {
+      conflictStartTs: lock?.startTs ?? state.touchedBy,
+      conflictCommitTs: isLocked ? 0n : state.changedTs,
+    };
+    return { key, error: { type: 'conflict', reason: 'read-committed', key, ...other } };
+  }
+  if (lock === undefined || !isLocked || !mayCommitBy(state, ts) || isolation === 'read-committed') {
+    return 'pass';
+  }
+  if (read.committedLocks?.includes(lock.startTs) === true) {
+    const found = { value: lock.value, expireAtMs: 0, revision: 0n, commitTs: 0n };
+    return lock.type === 'put' ? { key, found } : undefined;
+  }
+  // While the primary is locked, a transaction that is not an async commit has not committed.
+  const isUncommitted = read.type === 'get' && ts === LATEST_TS && !lock.isAsync && equalBytes(lock.primary, key);
+  return isUncommitted ? 'pass' : { key, error: { type: 'locked', lock: lockInfoOf(key, lock) } };
+}
+
+function entryOf({ region, time }: ReadInput, key: Uint8Array, { stored, changedTs }: OldValue, read: Read): Found {
+  if (stored === undefined) {
+    return undefined;
+  }
+  const data = decodeDataValue(stored);
+  if (data === undefined) {
+    throw new CorruptionError('a stored value has an unknown format', { bytes: stored.length });
+  }
+  const { expireAtMs, revision } = data;
+  if (isExpired(expireAtMs, read.ts === LATEST_TS ? time.passedMs() : tsMs(read.ts))) {
+    return undefined;
+  }
+  const value = read.type === 'scan' && read.keysOnly ? EMPTY_BYTES : data.value;
+  const commitTs = changedTs === 0n ? laterTs(region.versioning?.safePoint ?? 0n, 1n) : changedTs;
+  return { key, found: { value, expireAtMs, revision, commitTs } };
+}
+
+async function entriesOf(input: ReadInput, view: View, rows: readonly Row[], read: Read): Promise<EntryAt[]> {
+  const entries: Found[] = [];
+  const olderReads: Promise<unknown>[] = [];
+  for (const [i, row] of rows.entries()) {
+    const met = meet(row, read);
+    const version = met === 'pass' ? versionAt(view, input.region.versioning, row, read.ts) : undefined;
+    if (version instanceof Promise) {
+      olderReads.push(version.then((old) => (entries[i] = entryOf(input, row.key, old, read))));
+    } else {
+      entries[i] = met === 'pass' ? version && entryOf(input, row.key, version, read) : met;
+    }
+  }
+  if (olderReads.length > 0) {
+    await Promise.all(olderReads);
+  }
+  return entries.filter((entry) => entry !== undefined);
+}
+
+export async function getAt(input: ReadInput, read: GetAt): Promise<EntriesAt> {
+  const rows = await readRows(input.batcher, read.keys);
+  return { type: 'entries', entries: await entriesOf(input, { engine: input.engine }, rows, read), rest: undefined };
+}
+
+/** Returns the part of a range that lies in the region, or undefined for an empty range. */
+export function partInRegion(range: KeyRange, region: Region): KeyRange | undefined {
+  const part = isEmptyRange(range) ? undefined : intersectRanges(range, region.range);
+  if (part === undefined && !isEmptyRange(range)) {
+    throw new NotNowError(keyNotInRegion(range.start, region));
+  }
+  return part;
+}
+
+export const scanAt = (input: ReadInput, read: ScanAt): Promise<EntriesAt | TxnFailure> =>
+  withSnapshot(input.engine, async (view) => {
+    const { reverse, limit, maxBytes } = read;
+    const entries: EntryAt[] = [];
+    let bytes = 0;
+    let rest = partInRegion(read.range, input.region);
+    while (rest !== undefined && entries.length < limit) {
+      const page = await scanRows(view, rest, { reverse, limit: limit - entries.length, maxBytes });
+      for (const entry of await entriesOf(input, view, page.rows, read)) {
+        entries.push(entry);
+        bytes += entry.key.length + (entry.found?.value.length ?? 0);
+        if (entries.length >= limit || bytes >= maxBytes) {
+          return { type: 'entries', entries, rest: rangeAfter(rest, entry.key, reverse) };
+        }
+      }
+      if (bytes > SCAN_REPLY_BYTES_MAX) {
+        return aborted('invalid', `the scan has more than ${SCAN_REPLY_BYTES_MAX} bytes of pairs; use a smaller limit`);
+      }
+      ({ rest } = page);
+    }
+    return { type: 'entries', entries, rest };
+  });
+
+/** A validation leaves nothing behind, because every later writer gets a timestamp above its commit timestamp. */
+export async function validate({ engine, batcher, region }: ReadInput, request: Validate): Promise<Done | TxnFailure> {
+  const { keys, startTs, commitTs } = request;
+  const ranges = request.ranges.filter((range) => !isEmptyRange(range));
+  const outside = ranges.find((range) => !rangeCovers(region.range, range));
+  if (outside !== undefined) {
+    throw new NotNowError(keyNotInRegion(outside.start, region));
+  }
+  const locked: KeyError[] = [];
+  let conflict: KeyError | undefined;
+  const check = ({ key, state }: Omit<Row, 'stored'>): void => {
+    const error = errorOfRead(key, state, startTs, commitTs);
+    if (error?.type === 'locked') {
+      locked.push(error);
+    } else {
+      conflict ??= error;
+    }
+  };
+  const checkRanges = async (view: Required<View>): Promise<void> => {
+    for (const range of ranges) {
+      for await (const page of scanStates(view, range)) {
+        page.forEach(check);
+        if (conflict !== undefined) {
+          return;
+        }
+      }
+    }
+  };
+  const [states] = await Promise.all([
+    batcher.addAll(keys.map(keyStateKey)),
+    ranges.length === 0 ? undefined : withSnapshot(engine, checkRanges),
+  ]);
+  keys.forEach((key, i) => check({ key, state: decodeKeyState(states[i]) }));
+  if (conflict !== undefined) {
+    return failed(conflict);
+  }
+  return locked.length === 0 ? DONE : { type: 'failed', errors: locked };
+}
+
+export const scanLocks = ({ engine, region }: ReadInput, { range, maxTs, limit }: ScanLocks): Promise<Locks> =>
+  withSnapshot(engine, async (view) => {
+    const locks: LockInfo[] = [];
+    const part = partInRegion(range, region);
+    for await (const page of part === undefined ? [] : scanStates(view, part)) {
+      for (const { key, state } of page) {
+        if (
+          state.lock !== undefined &&
+          state.lock.startTs <= maxTs &&
+          locks.push(lockInfoOf(key, state.lock)) === limit
+        ) {
+          return { type: 'locks', locks };
+        }
+      }
+    }
+    return { type: 'locks', locks };
+  });

@@ -1,0 +1,232 @@
+/**
+ * Serves the transactional requests of one store, independent of any wire format; the file to read first.
+ *
+ * ```text
+ * request ─► start versioning, if the region is plain ─┬─ command ─► the leader's queue and log (src/region/txn)
+ *                                                      └─ read ────► the leader allows it ─► reads.ts
+ *            a lock is in the way, and the caller waits ─► lock-waits.ts ─► again
+ * ```
+ */
+import type { KeyRange } from '../../base/key-range.ts';
+import { keysOfCommand, type TxnCommand, type TxnFailure } from '../../codec/txn-command.ts';
+import type {
+  GetAt,
+  ResolveRegion,
+  ScanAt,
+  TxnCallOptions,
+  TxnRequest,
+  TxnResponse,
+  Validate,
+} from '../../codec/txn-request.ts';
+import { TRANSACTION_LEVEL, versionOfLevel } from '../../meta/feature-level.ts';
+import type { Region } from '../../meta/region.ts';
+import { laterTs } from '../../meta/timestamp.ts';
+import { LATEST_TS, type LockInfo } from '../../meta/txn.ts';
+import { isFullyVersioned, sinceTsAt, sinceTsOf, type Versioning } from '../../meta/versioning.ts';
+import type { RequestHeader } from '../../region/messages.ts';
+import { serverIsBusy, staleCommand } from '../../region/refusal.ts';
+import { aborted, DONE, failed, tooOld } from '../../region/txn/commands/command.ts';
+import { commandProblem } from '../../region/txn/gate.ts';
+import { byTransaction, DEADLINE_MARGIN_MS } from '../../region/txn/lock-waits.ts';
+import { ReadBatcher } from '../read-batcher.ts';
+import { readErrorOf } from '../region-access.ts';
+import { NotNowError, TIME_UNKNOWN } from '../stored-value.ts';
+import { Collection, stateOf } from './collect.ts';
+import { whenPermitted } from './permit.ts';
+import { getAt, type ReadInput, scanAt, scanLocks, validate } from './reads.ts';
+import { runCommand, stepVersioning } from './region-calls.ts';
+import type { RegionRefusal, TxnAccessOptions, TxnBackend } from './txn-backend.ts';
+
+const KEYS_PER_COMMAND = 256;
+
+type Read = GetAt | ScanAt | Validate;
+
+function locksIn(response: TxnResponse): readonly LockInfo[] {
+  if (response.type === 'entries') {
+    return response.entries.flatMap(({ error }) => (error?.type === 'locked' ? [error.lock] : []));
+  }
+  return response.type === 'failed'
+    ? response.errors.flatMap((error) => (error.type === 'locked' ? [error.lock] : []))
+    : [];
+}
+
+function tooEarly(
+  versioning: Versioning,
+  ts: bigint,
+  keys: readonly Uint8Array[],
+  ranges: readonly KeyRange[],
+): TxnFailure | undefined {
+  if (versioning.segments.every(({ sinceTs }) => sinceTs <= ts)) {
+    return undefined;
+  }
+  const sinceTs = [
+    ...keys.map((key) => sinceTsAt(versioning, key)),
+    ...ranges.map((range) => sinceTsOf(versioning, range)),
+  ].reduce(laterTs, 0n);
+  return ts < sinceTs ? failed({ type: 'too-early', sinceTs }) : undefined;
+}
+
+export class TxnAccess implements TxnBackend {
+  readonly #options: TxnAccessOptions;
+  readonly #batcher: ReadBatcher;
+
+  constructor(options: TxnAccessOptions) {
+    this.#options = options;
+    this.#batcher = new ReadBatcher(options.engine);
+  }
+
+  async run<Request extends TxnRequest>(
+    header: RequestHeader,
+    request: Request,
+    options: TxnCallOptions = {},
+  ): Promise<TxnResponse<Request> | RegionRefusal> {
+    try {
+      return (await this.#serve(header, request, options)) as TxnResponse<Request>;
+    } catch (failure) {
+      return { type: 'refused', error: readErrorOf(this.#options, failure) };
+    }
+  }
+
+  async #serve(asked: RequestHeader, request: TxnRequest, options: TxnCallOptions): Promise<TxnResponse> {
+    const { backend, clock } = this.#options;
+    switch (request.type) {
+      case 'collect':
+        return new Collection(this.#options, asked).run(request);
+      case 'scan-locks':
+        return whenPermitted(backend, { header: asked, keys: [] }, (region) => scanLocks(this.#input(region), request));
+      case 'resolve-region':
+        return this.#resolveRegion(asked, request);
+      case 'versioning':
+        if (!request.enables) {
+          return whenPermitted(backend, { header: asked, keys: [] }, (region) => Promise.resolve(stateOf(region)));
+        }
+        break;
+      default:
+    }
+    const refusal = this.#refusalOf(request);
+    if (refusal !== undefined) {
+      return refusal;
+    }
+    const known = backend.regionById(asked.regionId);
+    const isPlain = known?.epoch.version === asked.epoch.version && !isFullyVersioned(known.versioning);
+    const header = isPlain
+      ? { ...asked, epoch: (await stepVersioning(backend, known, { type: 'start' })).epoch }
+      : asked;
+    const sinceMs = clock.monoMs();
+    const untilMs = Math.min(sinceMs + (options.lockWaitMs ?? 0), header.deadlineMonoMs - DEADLINE_MARGIN_MS);
+    for (let hasWaited = false; ; hasWaited = true) {
+      const response = await this.#attempt(header, request, options.isStrict === true, hasWaited);
+      const locks = (options.lockWaitMs ?? 0) === 0 ? [] : locksIn(response);
+      if (locks.length === 0 || !(await backend.locks.wait(locks, sinceMs, untilMs))) {
+        return response;
+      }
+    }
+  }
+
+  /** Refuses a request that must not make a region versioned. */
+  #refusalOf(request: TxnRequest): TxnFailure | undefined {
+    const { cluster, keySizeMaxBytes, enableTtl } = this.#options;
+    if (cluster.featureLevel < TRANSACTION_LEVEL) {
+      if (cluster.awaitsTime()) {
+        throw new NotNowError(serverIsBusy(TIME_UNKNOWN));
+      }
+      const version = versionOfLevel(TRANSACTION_LEVEL);
+      return aborted(
+        'unsupported',
+        `transactions need braid ${version} or newer on every store and PD member; finish the upgrade`,
+      );
+    }
+    if (request.type === 'prewrite' && !enableTtl && request.mutations.some(({ ttlMs }) => ttlMs !== 0)) {
+      return aborted('invalid', 'ttl is not enabled, but a write has a time to live');
+    }
+    const problem = isCommand(request) ? commandProblem(request, keySizeMaxBytes) : undefined;
+    return problem === undefined ? undefined : aborted('invalid', problem);
+  }
+
+  #input(region: Region): ReadInput {
+    return { engine: this.#options.engine, time: this.#options.cluster, batcher: this.#batcher, region };
+  }
+
+  #attempt(header: RequestHeader, request: TxnRequest, isStrict: boolean, hasWaited: boolean): Promise<TxnResponse> {
+    const { backend } = this.#options;
+    if (isCommand(request)) {
+      const versioning =
+        isStrict && request.type === 'prewrite' ? backend.regionById(header.regionId)?.versioning : undefined;
+      const early = versioning && tooEarly(versioning, request.startTs, keysOfCommand(request), []);
+      return early === undefined ? runCommand(backend, header, request) : Promise.resolve(early);
+    }
+    if (request.type === 'get' || request.type === 'scan' || request.type === 'validate') {
+      return this.#read(header, request, isStrict, hasWaited);
+    }
+    return whenPermitted(backend, { header, keys: [], isTransactional: true }, (region) =>
+      Promise.resolve(stateOf(region)),
+    );
+  }
+
+  /** @param hasWaited whatever was queued since the first attempt gets a later timestamp, so the read need not wait for it */
+  #read(header: RequestHeader, request: Read, isStrict: boolean, hasWaited: boolean): Promise<TxnResponse> {
+    const { backend } = this.#options;
+    const keys = request.type === 'scan' ? [] : request.keys;
+    const ranges = request.type === 'get' ? [] : request.type === 'scan' ? [request.range] : request.ranges;
+    const ts = request.type === 'validate' ? request.startTs : request.ts;
+    const permit = { header, keys, isPointRead: ranges.length === 0, isTransactional: true, hasWaited };
+    return whenPermitted<TxnResponse>(backend, permit, async (region) => {
+      const { versioning } = region;
+      if (!isFullyVersioned(versioning)) {
+        throw new NotNowError(staleCommand());
+      }
+      const early = isStrict ? tooEarly(versioning, ts, keys, ranges) : undefined;
+      if (ts < versioning.safePoint || early !== undefined) {
+        return ts < versioning.safePoint ? tooOld(ts, versioning.safePoint) : (early as TxnFailure);
+      }
+      const input = this.#input(region);
+      if (request.type === 'validate') {
+        return validate(input, request);
+      }
+      const response = await (request.type === 'get' ? getAt(input, request) : scanAt(input, request));
+      if (response.type === 'entries') {
+        const bytes = response.entries.reduce(
+          (sum, { key, found }) => sum + key.length + (found?.value.length ?? 0),
+          0,
+        );
+        backend.noteBytesRead?.(region.id, bytes);
+      }
+      return response;
+    });
+  }
+
+  async #resolveRegion(header: RequestHeader, { transactions }: ResolveRegion): Promise<TxnResponse> {
+    const { backend } = this.#options;
+    const outcomes = new Map(transactions.map(({ startTs, commitTs }) => [startTs, commitTs]));
+    const { locks } = await whenPermitted(backend, { header, keys: [] }, (region) =>
+      scanLocks(this.#input(region), { type: 'scan-locks', range: region.range, maxTs: LATEST_TS, limit: 0 }),
+    );
+    for (const group of byTransaction(locks.filter(({ startTs }) => outcomes.has(startTs)))) {
+      const { startTs } = group[0] as LockInfo;
+      for (let at = 0; at < group.length; at += KEYS_PER_COMMAND) {
+        const keys = group.slice(at, at + KEYS_PER_COMMAND).map(({ key }) => key);
+        const result = await this.#serve(
+          header,
+          { type: 'resolve', startTs, commitTs: outcomes.get(startTs) as bigint, keys },
+          {},
+        );
+        if (result.type === 'failed') {
+          return result;
+        }
+      }
+    }
+    return DONE;
+  }
+}
+
+const NOT_COMMANDS: ReadonlySet<TxnRequest['type']> = new Set([
+  'get',
+  'scan',
+  'validate',
+  'scan-locks',
+  'resolve-region',
+  'versioning',
+  'collect',
+]);
+
+const isCommand = (request: TxnRequest): request is Extract<TxnRequest, TxnCommand> => !NOT_COMMANDS.has(request.type);

@@ -1,0 +1,103 @@
+/**
+ * Deletes the old values and outcomes that nobody may read any more. These records never change, and the safe points in the
+ * descriptor already make them count as absent, so each replica deletes them by itself, outside the log.
+ */
+import { keyAfter } from '../../base/bytes.ts';
+import { type KeyRange, rangeContains, rangeCovers } from '../../base/key-range.ts';
+import { FAMILIES, type Family } from '../../engine/families.ts';
+import type { Region } from '../../meta/region.ts';
+import { decodeRegionLocalState } from '../../codec/raft-records.ts';
+import { regionStateKey } from '../../engine/keyspace.ts';
+import { sleep } from '../../env/clock.ts';
+import type { StoreContext } from '../context.ts';
+import { writeBatch } from '../jobs/engine-steps.ts';
+import { JobQueue } from '../jobs/job-queue.ts';
+import type { SpaceReclaimer } from '../jobs/reclaim-space.ts';
+import { isTakenAway } from '../maintenance/gate.ts';
+
+const PAGE_KEYS = 1024;
+
+type Context = Pick<StoreContext, 'engine' | 'meta' | 'clock' | 'abort' | 'write'>;
+
+export class VersionCollector {
+  readonly #ctx: Context;
+  readonly #space: SpaceReclaimer;
+  readonly #queue: JobQueue;
+  readonly #waiting: KeyRange[] = [];
+
+  constructor(ctx: Context, space: SpaceReclaimer) {
+    this.#ctx = ctx;
+    this.#space = space;
+    this.#queue = new JobQueue(ctx, 'collecting old versions');
+  }
+
+  /** Call this when records in the range may have become garbage. */
+  add(range: KeyRange): void {
+    if (!this.#waiting.some((other) => rangeCovers(other, range))) {
+      this.#waiting.push(range);
+      this.#queue.push(async () => {
+        this.#waiting.shift();
+        for (const family of FAMILIES.filter(({ isGarbage }) => isGarbage !== undefined)) {
+          await this.#collect(family, family.storedRange(range));
+        }
+      });
+    }
+  }
+
+  stop(): Promise<void> {
+    return this.#queue.stop();
+  }
+
+  async #collect(family: Family, range: KeyRange): Promise<void> {
+    const { engine, clock } = this.#ctx;
+    let { start } = range;
+    let liveBytes = 0;
+    let hasDeleted = false;
+    for (let more = true; more; ) {
+      this.#queue.checkpoint();
+      const startedMs = clock.monoMs();
+      const page = await engine.scan({ range: { start, end: range.end }, limit: PAGE_KEYS, lengthsOnly: true });
+      const batch = engine.createBatch();
+      let owner: readonly Region[] = [];
+      for (const [stored, value] of page.entries) {
+        const key = family.userKeyOf(stored);
+        const owns = ({ range: owned }: Region): boolean => rangeContains(owned, key);
+        owner = owner.length > 0 && owner.every(owns) ? owner : this.#descriptorsOf(key);
+        if (
+          owner.length > 0 &&
+          owner.every((region) => owns(region) && family.isGarbage?.(stored, region.versioning))
+        ) {
+          batch.del(stored);
+        } else {
+          liveBytes += stored.length + value.length;
+        }
+      }
+      const last = page.entries.at(-1);
+      start = last === undefined ? start : keyAfter(last[0]);
+      ({ more } = page);
+      const workedMs = clock.monoMs() - startedMs;
+      if (batch.count > 0) {
+        hasDeleted = true;
+        await writeBatch(this.#ctx, batch);
+      } else if (more) {
+        await sleep(clock, workedMs, 'collect-versions');
+      }
+    }
+    if (hasDeleted) {
+      this.#space.measured(range, liveBytes);
+    }
+  }
+
+  /**
+   * A record must be garbage by two descriptors. Reads are admitted by the one in memory, which may be older than the record.
+   * The stored one is at least as new as a record that was read before it.
+   */
+  #descriptorsOf(key: Uint8Array): readonly Region[] {
+    const { meta, engine } = this.#ctx;
+    const region = meta.regionOfKey(key);
+    const bytes = region && engine.getSync(regionStateKey(region.id));
+    const stored = bytes && decodeRegionLocalState(bytes);
+    const isServing = stored?.state === 'normal' || stored?.state === 'merging';
+    return region !== undefined && isServing && !isTakenAway(region) ? [region, stored.region] : [];
+  }
+}

@@ -1,0 +1,61 @@
+/** What the commands have in common: their input, and the two ways in which a transaction ends on a key. */
+import { encodeDataValue } from '../../../codec/data-value.ts';
+import type { Done, TxnFailure } from '../../../codec/txn-command.ts';
+import type { StoredLock } from '../../../codec/txn-records.ts';
+import { tsMs } from '../../../meta/timestamp.ts';
+import type { AbortCode, KeyError } from '../../../meta/txn.ts';
+import { ROLLED_BACK, type TxnRecords } from '../records.ts';
+
+export interface CommandInput {
+  readonly records: TxnRecords;
+  /** The timestamp that the leader fetched from PD for this request, or 0 if it needs none. */
+  readonly fetchedTs: bigint;
+  /** The revision of the values that this request writes. */
+  readonly revision: bigint;
+  /** The cluster time in the entry, or 0 if the leader did not know it. */
+  readonly nowMs: number;
+}
+
+export const DONE: Done = Object.freeze({ type: 'done' });
+
+export const failed = (error: KeyError): TxnFailure => ({ type: 'failed', errors: [error] });
+
+export const aborted = (code: AbortCode, message: string): TxnFailure => failed({ type: 'abort', code, message });
+
+export const tooOld = (ts: bigint, safePoint: bigint): TxnFailure =>
+  aborted(
+    'too-old',
+    `timestamp ${ts} is older than the GC safe point ${safePoint}; use shorter transactions, or raise transactions.history`,
+  );
+
+export const alreadyCommitted = (startTs: bigint, commitTs: bigint): TxnFailure =>
+  aborted('already-committed', `transaction ${startTs} was already committed at ${commitTs}`);
+
+type Change = Pick<StoredLock, 'type' | 'startTs' | 'value' | 'valueTtlMs'>;
+
+/** Writes the old value, the data, the key state without a lock, and the outcome. */
+export function commitKey(input: CommandInput, key: Uint8Array, change: Change, commitTs: bigint): void {
+  const { records, revision, nowMs } = input;
+  const { type, startTs, value, valueTtlMs } = change;
+  records.setOutcome(key, startTs, commitTs);
+  if (type === 'lock') {
+    const { changedTs } = records.state(key);
+    records.setState(key, { changedTs, touchedTs: commitTs, touchedBy: startTs, lock: undefined });
+    return;
+  }
+  records.keepOldValue(key, records.data.read(key), commitTs, startTs);
+  if (type === 'delete') {
+    records.data.delete(key);
+  } else {
+    const expireAtMs = valueTtlMs === 0 ? 0 : (nowMs === 0 ? tsMs(commitTs) : nowMs) + valueTtlMs;
+    records.data.put(key, encodeDataValue(value, expireAtMs, revision));
+  }
+}
+
+/** The outcome is written even without a lock, so that a prewrite that arrives later fails. */
+export function rollBackKey(records: TxnRecords, key: Uint8Array, startTs: bigint): void {
+  records.setOutcome(key, startTs, ROLLED_BACK);
+  if (records.ownLock(key, startTs) !== undefined) {
+    records.setLock(key, undefined);
+  }
+}

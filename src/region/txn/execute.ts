@@ -1,0 +1,127 @@
+/**
+ * Executes an entry of a versioned region. A plain request is a small transaction there: it does nothing if one of its keys is
+ * locked, and otherwise keeps the values that it replaces. As everywhere in apply, the result depends only on the entry and
+ * on the region's records.
+ */
+import type { KeyRange } from '../../base/key-range.ts';
+import type { WriteCommand, WriteOp, WriteStamp } from '../../codec/command.ts';
+import type { ForgetKeys, TxnCommand, TxnResult } from '../../codec/txn-command.ts';
+import { NO_STATE } from '../../codec/txn-records.ts';
+import { laterTs, nextCommitTs } from '../../meta/timestamp.ts';
+import { isForgettable } from '../../meta/versioning.ts';
+import type { OpResult } from '../messages.ts';
+import type { WriteTarget } from '../write/buffer.ts';
+import { executeRequest, type WriteResult } from '../write/execute.ts';
+import { type CommandInput, DONE } from './commands/command.ts';
+import { commit, resolve, rollback } from './commands/finish.ts';
+import { prewrite } from './commands/prewrite.ts';
+import { checkSecondaries, checkStatus, cleanup, heartbeat } from './commands/status.ts';
+import { lockInfoOf, type TxnRecords } from './records.ts';
+
+/** Keeps the old value of every key that a plain request changes. */
+class KeepingTarget implements WriteTarget {
+  readonly #records: TxnRecords;
+  readonly #ts: bigint;
+
+  constructor(records: TxnRecords, ts: bigint) {
+    this.#records = records;
+    this.#ts = ts;
+  }
+
+  read(key: Uint8Array): Uint8Array | undefined {
+    return this.#records.data.read(key);
+  }
+
+  put(key: Uint8Array, stored: Uint8Array): void {
+    if (this.#records.isKept(key)) {
+      this.#records.keepOldValue(key, this.read(key), this.#ts, 0n);
+    }
+    this.#records.data.put(key, stored);
+  }
+
+  delete(key: Uint8Array, hasExpired?: boolean): void {
+    const old = this.#records.isKept(key) ? this.read(key) : undefined;
+    if (old !== undefined) {
+      this.#records.keepOldValue(key, old, this.#ts, 0n);
+    }
+    this.#records.data.delete(key, hasExpired);
+  }
+
+  /** The applier has checked the range for locks, and keeps the old values page by page (`delete-range.ts`). */
+  deleteRange(range: KeyRange): void {
+    this.#records.data.deleteRange(range);
+  }
+}
+
+function executePlain(
+  { records, fetchedTs, revision }: CommandInput,
+  ops: readonly WriteOp[],
+  results: OpResult[],
+): void {
+  let ts = fetchedTs;
+  for (const op of ops) {
+    if (op.type !== 'delete-range' && op.type !== 'txn') {
+      const { lock, touchedTs } = records.state(op.key);
+      if (lock !== undefined) {
+        const locked: OpResult = { type: 'locked', lock: lockInfoOf(op.key, lock) };
+        ops.forEach(() => results.push(locked));
+        return;
+      }
+      ts = laterTs(ts, touchedTs + 1n);
+    }
+  }
+  executeRequest(ops, new KeepingTarget(records, ts), revision, results);
+}
+
+function forgetKeys({ records }: CommandInput, { keys }: ForgetKeys): TxnResult {
+  for (const key of keys) {
+    if (isForgettable(records.versioning, key, records.state(key))) {
+      records.setState(key, NO_STATE);
+    }
+  }
+  return DONE;
+}
+
+function executeCommand(input: CommandInput, command: TxnCommand): TxnResult {
+  switch (command.type) {
+    case 'prewrite':
+      return prewrite(input, command);
+    case 'commit':
+      return commit(input, command);
+    case 'rollback':
+      return rollback(input, command);
+    case 'resolve':
+      return resolve(input, command);
+    case 'check-status':
+      return checkStatus(input, command);
+    case 'check-secondaries':
+      return checkSecondaries(input, command);
+    case 'heartbeat':
+      return heartbeat(input, command);
+    case 'cleanup':
+      return cleanup(input, command);
+    case 'forget-keys':
+      return forgetKeys(input, command);
+  }
+}
+
+/** Every request takes the region's next revision, as in a region that is not versioned. */
+export function executeVersioned({ ops, stamp }: WriteCommand, records: TxnRecords, maxTs: bigint): WriteResult {
+  const { nowMs, requests, timestamps } = stamp as Required<WriteStamp>;
+  const firstTs = nextCommitTs(maxTs, nowMs);
+  const results: OpResult[] = [];
+  let revision = firstTs;
+  for (const [i, count] of requests.entries()) {
+    const own = ops.slice(results.length, results.length + count);
+    const [first] = own;
+    const input = { records, fetchedTs: timestamps[i] as bigint, revision, nowMs };
+    records.data.beginCommit?.(revision);
+    if (first?.type === 'txn') {
+      results.push({ type: 'txn', result: executeCommand(input, first.command) });
+    } else {
+      executePlain(input, own, results);
+    }
+    revision++;
+  }
+  return { results, firstTs, maxTs: requests.length === 0 ? maxTs : revision - 1n };
+}

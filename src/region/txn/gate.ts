@@ -1,0 +1,59 @@
+/** Which transactional commands may enter the log. A command that cannot be stored or executed would stop every replica. */
+import { toLatin1 } from '../../base/bytes.ts';
+import { EXPIRY_MS_MAX } from '../../codec/data-value.ts';
+import type { Prewrite, TxnCommand } from '../../codec/txn-command.ts';
+import { LATEST_TS } from '../../meta/txn.ts';
+
+/** Stores add to timestamps, so those that they keep must leave room. */
+const STORED_TS_END: bigint = 1n << 63n;
+/** A time to live is added to the present, and the sum must still be a valid expiry time. */
+const TTL_MS_MAX: number = EXPIRY_MS_MAX / 2;
+
+const isStoredTs = (ts: bigint): boolean => ts >= 0n && ts < STORED_TS_END;
+const isReadTs = (ts: bigint): boolean => ts === LATEST_TS || isStoredTs(ts);
+const isCount = (count: number): boolean => Number.isSafeInteger(count) && count >= 0;
+
+function hasValidNumbers(command: TxnCommand): boolean {
+  switch (command.type) {
+    case 'prewrite':
+      return (
+        isStoredTs(command.minCommitTs) &&
+        command.maxCommitTs >= 0n &&
+        command.maxCommitTs <= LATEST_TS &&
+        isCount(command.lockTtlMs) &&
+        isCount(command.txnSize)
+      );
+    case 'commit':
+    case 'resolve':
+      return isStoredTs(command.commitTs);
+    case 'check-status':
+      return isReadTs(command.callerStartTs) && isReadTs(command.currentTs);
+    case 'cleanup':
+      return isReadTs(command.currentTs);
+    case 'heartbeat':
+      return isCount(command.ttlMs);
+    default:
+      return true;
+  }
+}
+
+function mutationsProblem({ mutations, primary }: Prewrite, keySizeMaxBytes: number): string | undefined {
+  const longest = mutations.reduce((bytes, { key }) => Math.max(bytes, key.length), primary.length);
+  if (longest > keySizeMaxBytes) {
+    return `max key size exceeded, size: ${longest}, limit: ${keySizeMaxBytes}`;
+  }
+  if (mutations.some(({ ttlMs }) => !isCount(ttlMs) || ttlMs > TTL_MS_MAX)) {
+    return 'a time to live is too large or is not a whole number of milliseconds';
+  }
+  return mutations.length > 1 && new Set(mutations.map(({ key }) => toLatin1(key))).size < mutations.length
+    ? 'a prewrite has the same key twice'
+    : undefined;
+}
+
+export function commandProblem(command: TxnCommand, keySizeMaxBytes: number): string | undefined {
+  const hasValidStart = command.type === 'forget-keys' || (command.startTs !== 0n && isStoredTs(command.startTs));
+  if (!hasValidStart || !hasValidNumbers(command)) {
+    return `a ${command.type} has an invalid timestamp or time to live`;
+  }
+  return command.type === 'prewrite' ? mutationsProblem(command, keySizeMaxBytes) : undefined;
+}

@@ -1,0 +1,194 @@
+/**
+ * The requests that wait for a lock on this store, and the locks that its leaders have placed. All of this is only a hint: a
+ * waiter always looks at the key again, and the garbage collection finds the locks that were placed under another leader.
+ */
+import { copyBytes, escapeKey, toLatin1 } from '../../base/bytes.ts';
+import { keysOfCommand, type TxnCommand, type TxnResult } from '../../codec/txn-command.ts';
+import type { Clock } from '../../env/clock.ts';
+import type { LockInfo } from '../../meta/txn.ts';
+import type { RequestHeader } from '../messages.ts';
+import type { LockResolver } from './services.ts';
+
+/** A lock of unknown age is resolved after a request has waited this long for it. */
+const UNKNOWN_LOCK_WAIT_MS = 20;
+/** A younger lock most likely has a live client, and asking its primary would only add to the load that delays it. */
+const LOCK_AGE_MIN_MS = 200;
+const PAUSE_MS_MAX = 200;
+/** A plain call is refused after this time, and its client tries again. */
+const HOLD_MS_MAX = 1_000;
+/** The refusal must reach the client before its deadline, or the client cannot know that nothing was written. */
+export const DEADLINE_MARGIN_MS = 50;
+/** Locks that nobody waits for are resolved between these ages. */
+const ABANDONED_MS_MIN = 3_000;
+const ABANDONED_MS_MAX = 120_000;
+const SWEPT_TRANSACTIONS_MAX = 64;
+const TRACKED_KEYS_MAX = 50_000;
+
+interface Placed {
+  readonly lock: Omit<LockInfo, 'key'>;
+  readonly keys: Set<string>;
+  readonly atMs: number;
+}
+
+/** Returns until when a plain call may wait at the store. */
+export const holdUntilMs = ({ deadlineMonoMs }: RequestHeader, sinceMs: number): number =>
+  Math.min(sinceMs + HOLD_MS_MAX, deadlineMonoMs - DEADLINE_MARGIN_MS);
+
+export const describeLock = ({ key, startTs }: LockInfo): string =>
+  `key ${escapeKey(key)} is locked by transaction ${startTs}`;
+
+export function byTransaction(locks: readonly LockInfo[]): Iterable<readonly LockInfo[]> {
+  const groups = new Map<bigint, LockInfo[]>();
+  for (const lock of locks) {
+    const group = groups.get(lock.startTs) ?? [];
+    group.push(lock);
+    groups.set(lock.startTs, group);
+  }
+  return groups.values();
+}
+
+/** Returns whether the command has left its keys without a lock of its transaction. */
+const endsLocks = (command: TxnCommand, result: TxnResult): boolean =>
+  result.type === 'status' ? result.lock === undefined : result.type === 'done' && command.type !== 'forget-keys';
+
+export class LockWaits {
+  readonly resolver: LockResolver;
+  readonly #clock: Clock;
+  readonly #waiters = new Map<string, Set<() => void>>();
+  /** The transactions with locks here, oldest first. */
+  readonly #placed = new Map<bigint, Placed>();
+  readonly #resolving = new Set<bigint>();
+  #trackedKeys = 0;
+  #isStopped = false;
+
+  constructor(clock: Clock, resolver: LockResolver) {
+    this.#clock = clock;
+    this.resolver = resolver;
+  }
+
+  /** Call this on the leader for every command that was applied. */
+  noteApplied(command: TxnCommand, result: TxnResult): void {
+    if (command.type === 'prewrite') {
+      if (result.type === 'prewritten' && result.onePhaseCommitTs === 0n) {
+        this.#track(command, result.minCommitTs);
+      }
+    } else if (command.type !== 'forget-keys' && endsLocks(command, result)) {
+      this.#release(command.startTs, keysOfCommand(command).map(toLatin1));
+    }
+  }
+
+  #track(command: Extract<TxnCommand, { type: 'prewrite' }>, minCommitTs: bigint): void {
+    const { startTs, mutations, lockTtlMs: ttlMs, txnSize } = command;
+    if (this.#trackedKeys + mutations.length > TRACKED_KEYS_MAX) {
+      return;
+    }
+    const primary = copyBytes(command.primary);
+    const placed = this.#placed.get(startTs) ?? {
+      lock: {
+        type: 'put',
+        startTs,
+        primary,
+        ttlMs,
+        minCommitTs,
+        txnSize,
+        isAsync: minCommitTs !== 0n,
+        secondaries: [],
+      },
+      keys: new Set<string>(),
+      atMs: this.#clock.monoMs(),
+    };
+    this.#placed.set(startTs, placed);
+    this.#trackedKeys -= placed.keys.size;
+    mutations.forEach(({ key }) => placed.keys.add(toLatin1(key)));
+    this.#trackedKeys += placed.keys.size;
+  }
+
+  #release(startTs: bigint, keys: readonly string[]): void {
+    const placed = this.#placed.get(startTs);
+    for (const key of keys) {
+      this.#trackedKeys -= Number(placed?.keys.delete(key) === true);
+      this.#waiters.get(key)?.forEach((wake) => wake());
+    }
+    if (placed?.keys.size === 0) {
+      this.#placed.delete(startTs);
+    }
+  }
+
+  /**
+   * Waits until the first of the locks may be gone, and starts to resolve those that seem abandoned.
+   * @param sinceMs when the request first met a lock
+   * @returns false, immediately, if the time is over
+   */
+  wait(locks: readonly LockInfo[], sinceMs: number, untilMs: number): Promise<boolean> {
+    const clock = this.#clock;
+    const nowMs = clock.monoMs();
+    const [first] = locks;
+    if (first === undefined || this.#isStopped) {
+      return Promise.resolve(false);
+    }
+    const waitedMs = nowMs - sinceMs;
+    for (const group of byTransaction(locks)) {
+      const placed = this.#placed.get((group[0] as LockInfo).startTs);
+      if (placed === undefined ? waitedMs >= UNKNOWN_LOCK_WAIT_MS : nowMs - placed.atMs >= LOCK_AGE_MIN_MS) {
+        this.#resolve(group);
+      }
+    }
+    if (nowMs >= untilMs) {
+      return Promise.resolve(false);
+    }
+    const key = toLatin1(first.key);
+    // A lock that is not tracked may have been removed since it was read, and then nothing will wake this waiter.
+    const isTracked = this.#placed.get(first.startTs)?.keys.has(key) === true;
+    const pauseMs = isTracked ? PAUSE_MS_MAX : Math.min(Math.max(1, waitedMs), PAUSE_MS_MAX);
+    return new Promise((resolve) => {
+      const waiters = this.#waiters.get(key) ?? new Set();
+      const wake = (): void => {
+        clock.clearTimer(timer);
+        waiters.delete(wake);
+        if (waiters.size === 0) {
+          this.#waiters.delete(key);
+        }
+        resolve(!this.#isStopped);
+      };
+      const timer = clock.setTimer(Math.ceil(Math.min(pauseMs, untilMs - nowMs)), wake, 'lock-wait');
+      this.#waiters.set(key, waiters.add(wake));
+    });
+  }
+
+  #resolve(locks: readonly LockInfo[]): void {
+    const { startTs } = locks[0] as LockInfo;
+    if (this.#resolving.has(startTs)) {
+      return;
+    }
+    this.#resolving.add(startTs);
+    void this.resolver.resolve(locks, false).then((areGone) => {
+      this.#resolving.delete(startTs);
+      if (areGone) {
+        this.#release(
+          startTs,
+          locks.map(({ key }) => toLatin1(key)),
+        );
+      }
+    });
+  }
+
+  /** Call this regularly. A watcher sees the secondaries of a dead client's commit only after they are resolved. */
+  resolveAbandoned(): void {
+    const nowMs = this.#clock.monoMs();
+    for (const [startTs, { lock, keys, atMs }] of this.#placed) {
+      if (nowMs - atMs < ABANDONED_MS_MIN || this.#resolving.size >= SWEPT_TRANSACTIONS_MAX) {
+        return;
+      }
+      if (nowMs - atMs > ABANDONED_MS_MAX) {
+        this.#release(startTs, [...keys]);
+      } else {
+        this.#resolve(Array.from(keys, (key) => ({ ...lock, key: Buffer.from(key, 'latin1') })));
+      }
+    }
+  }
+
+  stop(): void {
+    this.#isStopped = true;
+    this.#waiters.forEach((waiters) => waiters.forEach((wake) => wake()));
+  }
+}

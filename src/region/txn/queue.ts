@@ -1,0 +1,147 @@
+/**
+ * Transactions in one region; the file to read first. The leader of a versioned region keeps all writes and transactional
+ * commands in one queue, in the order of their arrival.
+ *
+ * ```text
+ * 'write' ─► admitted ─► queue ── plain writes, one-phase and async prewrites ──► PD: timestamps (release.ts)
+ *                          │ ◄──────────────────────────── 'timestamps' ───────────────────────────┘
+ *                          └─► log, in the order of the queue ─► execute.ts, commands/ ─► settled ─► the client
+ * 'read'  ─► admitted ─► waits until the earlier items for its keys are settled ─► ../read/read.ts ─► src/kv/txn
+ * ```
+ *
+ * A timestamp is fetched after its write was queued. A reader with a larger timestamp therefore arrives later, and waits for
+ * the write. A reader that was served earlier, by any leader, has a smaller timestamp. So the store remembers nothing about reads.
+ */
+import { toLatin1 } from '../../base/bytes.ts';
+import type { WriteOp } from '../../codec/command.ts';
+import type { RegionError } from '../../codec/region-error.ts';
+import type { LockInfo } from '../../meta/txn.ts';
+import type { ReadRequest, WriteOutcome, WriteRequest } from '../messages.ts';
+import { serverIsBusy } from '../refusal.ts';
+import type { Replica } from '../replica.ts';
+import { keysOfOp } from '../write/operations.ts';
+import { describeLock, holdUntilMs } from './lock-waits.ts';
+import { hasOpenItems, noteUse, type Queued, txnOf } from './state.ts';
+
+const OPEN_ITEMS_MAX = 20_000;
+
+/** While a region starts to version, its writes must not overtake that command. */
+export const usesQueue = (replica: Replica): boolean =>
+  replica.region.versioning !== undefined || hasOpenItems(replica);
+
+const needsTimestamp = (op: WriteOp | undefined): boolean =>
+  op?.type !== 'txn' || (op.command.type === 'prewrite' && (op.command.isOnePhase || op.command.isAsync));
+
+export function enqueue(replica: Replica, work: Queued['work'], keys: Queued['keys'], ts: Queued['ts']): void {
+  const txn = txnOf(replica);
+  const { term } = replica.node;
+  const item: Queued = { number: ++txn.count, term, work, keys, ts, isSettled: false, reads: undefined };
+  txn.waiting.push(item);
+  txn.open.push(item);
+  if (keys === undefined) {
+    txn.newestOfAnyKey = item;
+  } else {
+    keys.forEach((key) => txn.newestByKey.set(key, item));
+  }
+}
+
+/** Queues a write that admission has accepted. */
+export function enqueueWrite(replica: Replica, request: WriteRequest): void {
+  const { ops } = request;
+  const [first] = ops;
+  if (txnOf(replica).open.length >= OPEN_ITEMS_MAX) {
+    request.respond({ type: 'refused', error: serverIsBusy(`region ${replica.regionId} has too many writes waiting`) });
+    return;
+  }
+  if (first?.type === 'txn' && first.command.type !== 'forget-keys') {
+    noteUse(replica);
+  }
+  const keys = ops.some((op) => op.type === 'delete-range') ? undefined : ops.flatMap(keysOfOp).map(toLatin1);
+  enqueue(replica, { type: 'write', request }, keys, needsTimestamp(first) ? undefined : 0n);
+}
+
+/** Call this when an item is applied or refused. Reads that have nothing more to wait for are admitted again. */
+export function settle(replica: Replica, item: Queued): void {
+  const txn = txnOf(replica);
+  item.isSettled = true;
+  for (let oldest = txn.open[0]; oldest?.isSettled === true; oldest = txn.open[0]) {
+    txn.open.shift();
+    for (const key of oldest.keys ?? []) {
+      if (txn.newestByKey.get(key) === oldest) {
+        txn.newestByKey.delete(key);
+      }
+    }
+    if (txn.newestOfAnyKey === oldest) {
+      txn.newestOfAnyKey = undefined;
+    }
+    for (const request of oldest.reads ?? []) {
+      replica.ctx.router.toReplica(replica.regionId, { type: 'read', request: { ...request, hasWaited: true } });
+    }
+  }
+}
+
+/** Returns true if the read has to wait for items that were queued before it. It is then admitted again later. */
+export function waitsForQueue(replica: Replica, request: ReadRequest): boolean {
+  const { txn } = replica;
+  if (txn === undefined || request.hasWaited === true || request.isHistory === true) {
+    return false;
+  }
+  let newest = request.isPointRead === true ? txn.newestOfAnyKey : txn.open.at(-1);
+  for (const key of request.isPointRead === true && txn.open.length > 0 ? request.keys : []) {
+    const item = txn.newestByKey.get(toLatin1(key));
+    if (item !== undefined && item.number > (newest?.number ?? 0)) {
+      newest = item;
+    }
+  }
+  if (newest !== undefined) {
+    (newest.reads ??= []).push(request);
+  }
+  return newest !== undefined;
+}
+
+/** Answers a write that was in the log. A plain write that has met a lock waits for it, and is then queued again. */
+export function answerQueued(replica: Replica, item: Queued, request: WriteRequest, outcome: WriteOutcome): void {
+  const [op] = request.ops;
+  const result = outcome.type === 'ok' ? outcome.results[0] : undefined;
+  settle(replica, item);
+  if (result?.type === 'locked') {
+    retryAfterLock(replica, request, result.lock);
+    return;
+  }
+  if (op?.type === 'txn' && result?.type === 'txn') {
+    replica.ctx.locks.noteApplied(op.command, result.result);
+  }
+  request.respond(outcome);
+}
+
+function retryAfterLock({ ctx, regionId }: Replica, request: WriteRequest, lock: LockInfo): void {
+  const sinceMs = request.blockedSinceMs ?? ctx.clock.monoMs();
+  void ctx.locks.wait([lock], sinceMs, holdUntilMs(request.header, sinceMs)).then((mayRetry) => {
+    if (mayRetry) {
+      ctx.router.toReplica(regionId, { type: 'write', request: { ...request, blockedSinceMs: sinceMs } });
+    } else {
+      request.respond({ type: 'refused', error: serverIsBusy(describeLock(lock)) });
+    }
+  });
+}
+
+/** Refuses an item that has not entered the log. */
+export function refuseItem(replica: Replica, item: Queued, error: RegionError): void {
+  const { work } = item;
+  settle(replica, item);
+  for (const request of work.type === 'write' ? [work.request] : work.requests) {
+    request.respond({ type: 'refused', error });
+  }
+}
+
+/** Answers everything that waits, because the replica is destroyed or its store stops. */
+export function refuseQueued(replica: Replica, error: RegionError): void {
+  const { txn } = replica;
+  if (txn !== undefined) {
+    for (const item of txn.open) {
+      item.reads?.splice(0).forEach((request) => request.respond({ type: 'refused', error }));
+    }
+    txn.fetch = undefined;
+    txn.waiting.splice(0).forEach((item) => item.isSettled || refuseItem(replica, item, error));
+  }
+}

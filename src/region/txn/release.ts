@@ -1,0 +1,116 @@
+/** Fetches the timestamps of the queue, and lets its items enter the log in their order. */
+import { headerObstacle } from '../admission.ts';
+import type { ReplicaMsg, WriteRequest } from '../messages.ts';
+import { waitOrRefuse } from '../obstacles.ts';
+import { serverIsBusy, staleCommand } from '../refusal.ts';
+import type { Replica } from '../replica.ts';
+import { writeObstacle } from '../write/admit.ts';
+import { collectWrite } from '../write/propose.ts';
+import { holdUntilMs } from './lock-waits.ts';
+import { answerQueued, refuseItem, settle } from './queue.ts';
+import type { Fetch, Queued, TxnState } from './state.ts';
+import { proposeStart } from './switching.ts';
+
+/** Reads wait for queued writes, so a write must not wait long for a placement service that does not answer. */
+const FETCH_MS_MAX = 1_000;
+
+/** Call this at the end of a round, before the collected writes are proposed. */
+export function advanceQueue(replica: Replica): void {
+  const { txn } = replica;
+  if (txn === undefined || txn.waiting.length === 0) {
+    return;
+  }
+  const blocked = txn.waiting.findIndex((item) => item.ts === undefined && !item.isSettled);
+  for (const item of txn.waiting.splice(0, blocked < 0 ? txn.waiting.length : blocked)) {
+    if (!item.isSettled) {
+      release(replica, item);
+    }
+  }
+  if (txn.fetch === undefined && txn.waiting.length > 0) {
+    startFetch(replica, txn);
+  }
+}
+
+function release(replica: Replica, item: Queued): void {
+  const { work } = item;
+  if (item.term !== replica.node.term) {
+    // Another leader may have served reads above the timestamp. A change of the epoch is caught by admission.
+    refuseItem(replica, item, staleCommand());
+  } else if (work.type === 'start') {
+    proposeStart(replica, item, work.requests);
+  } else {
+    releaseWrite(replica, item, work.request);
+  }
+}
+
+function releaseWrite(replica: Replica, item: Queued, request: WriteRequest): void {
+  const { header, ops } = request;
+  const obstacle = headerObstacle(replica, header, true, replica.ctx.clock.monoMs()) ?? writeObstacle(replica, ops);
+  if (obstacle !== undefined) {
+    settle(replica, item);
+    waitOrRefuse(replica, { type: 'write', request }, obstacle, false);
+    return;
+  }
+  // The region is not versioned if the command that was to start it has failed.
+  const ts = replica.region.versioning === undefined ? undefined : item.ts;
+  collectWrite(replica, { header, ops, ts, respond: (outcome) => answerQueued(replica, item, request, outcome) });
+}
+
+function startFetch({ ctx, regionId }: Replica, txn: TxnState): void {
+  const items = txn.waiting.filter((item) => item.ts === undefined && !item.isSettled);
+  const fetch: Fetch = { items, startedAtMs: ctx.clock.monoMs() };
+  txn.fetch = fetch;
+  const safePoints = items.some(({ work }) => work.type === 'start') ? ctx.txn.safePoints() : undefined;
+  Promise.all([ctx.txn.timestamps(items.length), safePoints]).then(
+    ([firstTs, points]) => ctx.router.toReplica(regionId, { type: 'timestamps', fetch, firstTs, safePoints: points }),
+    (cause: unknown) => {
+      const failure = cause instanceof Error ? cause.message : String(cause);
+      ctx.router.toReplica(regionId, { type: 'timestamps-failed', fetch, failure });
+    },
+  );
+}
+
+export function onTimestamps({ txn }: Replica, msg: Extract<ReplicaMsg, { type: 'timestamps' }>): void {
+  if (txn?.fetch === msg.fetch) {
+    txn.fetch = undefined;
+    let ts = msg.firstTs;
+    for (const item of msg.fetch.items) {
+      item.ts = ts++;
+      if (msg.safePoints !== undefined) {
+        item.safePoints = msg.safePoints;
+      }
+    }
+  }
+}
+
+function refuseWithoutTimestamp(replica: Replica, items: readonly Queued[], reason: string): void {
+  const error = serverIsBusy(
+    `region ${replica.regionId} has transactions, so its writes need a timestamp from PD: ${reason}`,
+  );
+  items.forEach((item) => item.isSettled || refuseItem(replica, item, error));
+}
+
+export function onFetchFailed(replica: Replica, fetch: Fetch, reason: string): void {
+  if (replica.txn?.fetch === fetch) {
+    replica.txn.fetch = undefined;
+    refuseWithoutTimestamp(replica, fetch.items, reason);
+  }
+}
+
+/** Call this on every tick. A write is refused before its deadline, so that its client knows that it was not applied. */
+export function expireFetch(replica: Replica): void {
+  const { txn, ctx } = replica;
+  if (txn?.fetch === undefined) {
+    return;
+  }
+  const nowMs = ctx.clock.monoMs();
+  const { startedAtMs } = txn.fetch;
+  const reason = 'PD has not answered in time';
+  if (nowMs - startedAtMs >= FETCH_MS_MAX) {
+    onFetchFailed(replica, txn.fetch, reason);
+  } else if (nowMs - startedAtMs >= ctx.config.tickMs) {
+    const isDue = ({ work }: Queued): boolean =>
+      work.type === 'write' && holdUntilMs(work.request.header, nowMs) <= nowMs + ctx.config.tickMs;
+    refuseWithoutTimestamp(replica, txn.waiting.filter(isDue), reason);
+  }
+}

@@ -1,0 +1,30 @@
+/** What the versioned regions of a store need from the rest of the cluster. */
+import type { LockInfo } from '../../meta/txn.ts';
+import type { SafePoints } from '../../meta/versioning.ts';
+
+export interface LockResolver {
+  /**
+   * Asks the primary about the transaction of these locks, which all have the same start timestamp, and commits or rolls them back
+   * if the transaction is decided or has expired. It makes one attempt, and never rejects.
+   * @param isForced treats the transaction as expired, whatever its time to live
+   * @returns whether the locks are gone
+   */
+  resolve(locks: readonly LockInfo[], isForced: boolean): Promise<boolean>;
+}
+
+export interface TxnServices {
+  /** Returns the first of `count` consecutive timestamps. PD must be asked after the call has begun. */
+  timestamps(count: number): Promise<bigint>;
+  /** Returns PD's present safe points. */
+  safePoints(): Promise<SafePoints>;
+  readonly resolver: LockResolver;
+}
+
+const unavailable = (): Promise<never> => Promise.reject(new Error('this store has no source of timestamps'));
+
+/** A store with these services cannot start to version a region. */
+export const NO_TXN_SERVICES: TxnServices = Object.freeze({
+  timestamps: unavailable,
+  safePoints: unavailable,
+  resolver: { resolve: () => Promise.resolve(false) },
+});

@@ -1,0 +1,99 @@
+/**
+ * The leader's side of starting and ending versioning, and of moving the safe points. `versioning.ts` executes the commands.
+ *
+ * ```text
+ * plain ── start ──► versioned ── wind down ──► no segment has a timestamp ── key states removed, stop ──► plain
+ *                        ▲──────────── start ───────────────┘
+ * ```
+ */
+import type { AdminCommand } from '../../codec/command.ts';
+import { TRANSACTION_LEVEL } from '../../meta/feature-level.ts';
+import type { Region } from '../../meta/region.ts';
+import { isFullyVersioned, isWoundDown, type SafePoints } from '../../meta/versioning.ts';
+import { answerAdmin, checkAdmin, proposeAdmin } from '../admin-proposal.ts';
+import { refusedRead } from '../maintenance/gate.ts';
+import type { AdminOutcome, AdminRequest, VersioningStep } from '../messages.ts';
+import { adminRefused, epochNotMatchOf, notLeader, serverIsBusy } from '../refusal.ts';
+import type { Replica } from '../replica.ts';
+import { askForReport } from '../report/heartbeat.ts';
+import { retryHeld } from '../retry-held.ts';
+import { enqueue, settle } from './queue.ts';
+import { isUnusedSince, noteUse, type Queued, txnOf } from './state.ts';
+
+type Command = Extract<AdminCommand, { type: 'set-versioning' | 'set-safe-points' }>;
+
+function propose(replica: Replica, request: AdminRequest, command: Command): void {
+  const proposal =
+    checkAdmin(replica, command.type) ??
+    proposeAdmin(replica, command, (outcome) => answerAdmin(request, outcome, 'the change of versioning'));
+  if (proposal.type === 'refused') {
+    request.respond(proposal);
+  }
+}
+
+export function changeVersioning(replica: Replica, request: AdminRequest, step: VersioningStep): void {
+  const { region } = replica;
+  const error = replica.mayPropose ? refusedRead(region) : notLeader(region.id, replica.leaderPeer());
+  if (error !== undefined) {
+    request.respond({ type: 'refused', error });
+  } else if (step.type === 'start') {
+    requestStart(replica, request);
+  } else if (region.versioning === undefined) {
+    request.respond({ type: 'ok', regions: [region] });
+  } else if (step.type === 'advance') {
+    propose(replica, request, { type: 'set-safe-points', safePoints: step.safePoints });
+  } else if (step.type === 'wind-down' ? isUnusedSince(replica, step.unusedSinceMs) : isWoundDown(region.versioning)) {
+    propose(replica, request, { type: 'set-versioning', change: { type: step.type } });
+  } else {
+    request.respond(adminRefused('Refused', `region ${region.id} is still used by transactions`));
+  }
+}
+
+/** The command goes through the queue, so every write without a timestamp was accepted before its timestamp was fetched. */
+function requestStart(replica: Replica, request: AdminRequest): void {
+  const { region, ctx } = replica;
+  noteUse(replica);
+  const started = txnOf(replica).open.find(({ work, isSettled }) => work.type === 'start' && !isSettled)?.work;
+  if (isFullyVersioned(region.versioning)) {
+    request.respond({ type: 'ok', regions: [region] });
+  } else if (ctx.cluster.featureLevel < TRANSACTION_LEVEL) {
+    request.respond({ type: 'refused', error: serverIsBusy('the cluster does not support transactions yet') });
+  } else if (started?.type === 'start') {
+    started.requests.push(request);
+  } else {
+    enqueue(replica, { type: 'start', requests: [{ ...request, epoch: region.epoch }] }, undefined, undefined);
+  }
+}
+
+/** The item is first in the queue, and has its timestamp. */
+export function proposeStart(replica: Replica, item: Queued, requests: readonly AdminRequest[]): void {
+  const first = requests[0] as AdminRequest;
+  const respond = (outcome: AdminOutcome): void => {
+    settle(replica, item);
+    requests.forEach((request) => request.respond(outcome));
+  };
+  if (first.epoch?.version !== replica.region.epoch.version) {
+    // A merge may have brought keys whose writes are newer than the timestamp.
+    respond({ type: 'refused', error: epochNotMatchOf(replica) });
+    return;
+  }
+  const change = { type: 'start', sinceTs: item.ts as bigint, safePoints: item.safePoints as SafePoints } as const;
+  propose(replica, { ...first, respond }, { type: 'set-versioning', change });
+}
+
+/** SetVersioning or SetSafePoints is applied and durable here. */
+export function onVersioningApplied(replica: Replica, region: Region): void {
+  const { ctx } = replica;
+  const isSwitched = region.epoch.version !== replica.region.epoch.version;
+  if (isSwitched) {
+    ctx.meta.redirects.changed(replica.region, replica.regionId, ctx.clock.monoMs());
+  }
+  replica.region = region;
+  ctx.meta.regions.set(replica.regionId, region);
+  ctx.workers.collectVersions(region.range);
+  if (isSwitched) {
+    askForReport(replica);
+    retryHeld(replica);
+    replica.log.info({ isVersioned: isFullyVersioned(region.versioning) }, 'versioning changed');
+  }
+}

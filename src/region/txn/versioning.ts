@@ -1,0 +1,59 @@
+/** Executes SetVersioning and SetSafePoints, which change only the region's descriptor. */
+import type { AdminCommand, VersioningChange } from '../../codec/command.ts';
+import type { Region } from '../../meta/region.ts';
+import { laterTs } from '../../meta/timestamp.ts';
+import { type SafePoints, type Versioning, withFewestSegments } from '../../meta/versioning.ts';
+import { type AdminExecution, type AdminInput, applied, putNormal } from '../apply/admin-execution.ts';
+import { putRedirect } from '../redirect/records.ts';
+
+const advanced = (versioning: Versioning, { safePoint, outcomeSafePoint }: SafePoints): Versioning =>
+  withFewestSegments({
+    segments: versioning.segments,
+    safePoint: laterTs(versioning.safePoint, safePoint),
+    outcomeSafePoint: laterTs(versioning.outcomeSafePoint, outcomeSafePoint),
+  });
+
+function changed({ range, versioning }: Region, change: VersioningChange): Versioning | undefined {
+  const unkept = [{ start: range.start, sinceTs: 0n }];
+  const before = versioning ?? { segments: unkept, safePoint: 0n, outcomeSafePoint: 0n };
+  switch (change.type) {
+    case 'start': {
+      const segments = before.segments.map((each) =>
+        each.sinceTs === 0n ? { ...each, sinceTs: change.sinceTs } : each,
+      );
+      return advanced({ ...before, segments }, change.safePoints);
+    }
+    case 'wind-down':
+      return { ...before, segments: unkept };
+    case 'stop':
+      return undefined;
+  }
+}
+
+/** The version moves, so a write that was admitted under the old rules and comes later in the log has no effect. */
+export function execSetVersioning(
+  input: AdminInput,
+  { change }: Extract<AdminCommand, { type: 'set-versioning' }>,
+): AdminExecution {
+  const { region: before, batch } = input;
+  const { versioning: _, ...rest } = before;
+  const versioning = changed(before, change);
+  const epoch = { confVer: before.epoch.confVer, version: before.epoch.version + 1 };
+  const region: Region = { ...rest, epoch, ...(versioning && { versioning }) };
+  putNormal(batch, region);
+  putRedirect(batch, before, before.id);
+  return applied(input, { region, result: { type: 'set-versioning', region } });
+}
+
+export function execSetSafePoints(
+  input: AdminInput,
+  { safePoints }: Extract<AdminCommand, { type: 'set-safe-points' }>,
+): AdminExecution {
+  const { versioning } = input.region;
+  if (versioning === undefined) {
+    return applied(input, {});
+  }
+  const region = { ...input.region, versioning: advanced(versioning, safePoints) };
+  putNormal(input.batch, region);
+  return applied(input, { region, result: { type: 'set-versioning', region } });
+}

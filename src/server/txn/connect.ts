@@ -1,0 +1,51 @@
+/** Connects the transactions of a store to the rest of the cluster: timestamps, the resolver, and the garbage collection's walk. */
+import type { CallLimits } from '../../client/core/call.ts';
+import type { ClientEnv } from '../../client/core/store-conn.ts';
+import { TxnCalls } from '../../client/txn/calls.ts';
+import type { TxnServices } from '../../region/txn/services.ts';
+import type { StorePd } from '../pd-client.ts';
+import { Collector } from './collector.ts';
+import { Resolver, storeClient } from './resolver.ts';
+
+/** A region reads all of its key states in one step, and may have to resolve locks. */
+const COLLECT_TIMEOUT_MS = 60_000;
+
+export interface TxnConnection extends TxnServices {
+  close(): void;
+}
+
+/** Nobody is contacted until a region is versioned. */
+export function connectTransactions(
+  env: ClientEnv,
+  pd: StorePd,
+  pdEndpoints: readonly string[],
+  clusterId: bigint,
+): TxnConnection {
+  const core = storeClient(env, pdEndpoints, clusterId);
+  const calls = new TxnCalls(core);
+  const limits = (): CallLimits => ({
+    dueMs: env.clock.monoMs() + COLLECT_TIMEOUT_MS,
+    timeoutMs: COLLECT_TIMEOUT_MS,
+    signal: undefined,
+    read: 'leader',
+    policy: core.options.policy,
+  });
+  const collector = new Collector({
+    log: env.log,
+    pd,
+    regions: {
+      collect: (at, request) => calls.send(request, limits(), { at }),
+      endOf: async (key) => (await core.locate(key, limits())).region.range.end,
+    },
+  });
+  pd.onCollection = (order) => void collector.walk(order);
+  return {
+    timestamps: (count) => pd.timestamps(count),
+    safePoints: () => pd.safePoints(),
+    resolver: new Resolver(core),
+    close: () => {
+      collector.stop();
+      core.destroy();
+    },
+  };
+}

@@ -35,8 +35,8 @@ const LIST = [
   {
     name: 'snapshot-without-history',
     file: 'src/region/snapshot/send.ts',
-    find: 'capture !== undefined || !needsCapture',
-    replace: '!needsCapture',
+    find: 'familiesOf(region)',
+    replace: 'familiesOf({ versioning: region.versioning })',
   },
   {
     name: 'deletes-not-recorded',
@@ -198,8 +198,8 @@ const LIST = [
     name: 'restored-summary-omits-the-log',
     test: 'test/scenario/watch-gaps.test.ts',
     file: 'src/region/changes/summary-replay.ts',
-    find: 'command.ops.map(asWrite)',
-    replace: "command.ops.map(() => asWrite({ type: 'delete', key: region.range.start }))",
+    find: 'command.ops.map(asWrites)',
+    replace: "command.ops.map(() => asWrites({ type: 'delete', key: region.range.start }))",
   },
   {
     name: 'merge-forgets-the-ranges-of-the-source',

@@ -25,8 +25,8 @@ const LIST = [
   {
     name: 'gate-forgets-compare-and-swap',
     file: GATE,
-    find: "op.type === 'put' || (op.type === 'compare-and-swap' && !op.deletes)",
-    replace: "op.type === 'put'",
+    find: "(op.type === 'compare-and-swap' && !op.deletes) ||",
+    replace: '',
   },
   {
     name: 'gate-forgets-batches',

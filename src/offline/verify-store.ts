@@ -26,6 +26,7 @@ import { loadRegions } from '../store/load.ts';
 import { commandOf } from './entry-command.ts';
 import { walkRecords } from './record-walk.ts';
 import { INDEX_MAX, isLive, readEntries, type RegionFacts, type StoreFacts } from './store-content.ts';
+import type { VersionedRange } from '../meta/versioning.ts';
 
 export type FindingCode =
   /** The write-ahead log lost acknowledged batches, or the database cannot be opened. */
@@ -221,7 +222,7 @@ interface RowSums {
 /** Reads every record of a range that is part of the consistency hash, in the order of the hash. */
 async function sumRows(
   engine: Engine,
-  range: KeyRange,
+  { range, versioning }: VersionedRange,
   onRow: (key: Uint8Array, value: Uint8Array, stored: Uint8Array) => void,
   onBad: (key: Uint8Array, reason: string) => void,
   onPage: () => Promise<void>,
@@ -235,17 +236,20 @@ async function sumRows(
           continue;
         }
         const key = family.userKeyOf(record.key);
-        sums.keys++;
-        sums.sizeBytes += key.length;
+        const isGarbage = family.isGarbage?.(record.key, versioning) === true;
+        sums.keys += Number(family.needsVersioning !== true);
+        sums.sizeBytes += isGarbage ? 0 : key.length;
         if (record.type === 'damaged') {
           onBad(key, record.reason);
           continue;
         }
-        sums.sizeBytes += record.value.length;
         if (!family.isValidValue(record.value)) {
           onBad(key, 'the bytes are not a valid stored value');
         }
-        onRow(key, record.value, record.key);
+        if (!isGarbage) {
+          sums.sizeBytes += record.value.length;
+          onRow(key, record.value, record.key);
+        }
       }
       await onPage();
     }
@@ -290,7 +294,7 @@ export async function verifyStore({ engine, facts, storeId, formatKey, onRows }:
     let seen = 0;
     const sum = await sumRows(
       engine,
-      region.range,
+      region,
       (_key, value, stored) => {
         hash.update(stored).update(value);
         seen++;
@@ -340,7 +344,7 @@ async function checkOrphans(
   for (const unowned of unownedRanges(facts.regions)) {
     const dirty = facts.cleaning.map((task) => intersectRanges(unowned, task)).filter((range) => range !== undefined);
     for (const range of dirty) {
-      cleaningRows += (await sumRows(engine, range, () => {}, onBad, onPage)).keys;
+      cleaningRows += (await sumRows(engine, { range }, () => {}, onBad, onPage)).keys;
     }
     let rest: readonly KeyRange[] = [unowned];
     for (const task of facts.cleaning) {
@@ -351,7 +355,7 @@ async function checkOrphans(
       let last: Uint8Array = EMPTY_BYTES;
       const sum = await sumRows(
         engine,
-        range,
+        { range },
         (key) => {
           first = first.length === 0 ? key : first;
           last = key;

@@ -21,7 +21,6 @@ import type { MeasuredPart } from './split/size.ts';
 import type { TxnResult } from '../codec/txn-command.ts';
 import type { LockInfo } from '../meta/txn.ts';
 import type { SafePoints } from '../meta/versioning.ts';
-import type { Fetch } from './txn/state.ts';
 
 // ---------------------------------------------------------------------------------------------------- requests
 
@@ -252,13 +251,14 @@ export type ReplicaMsg =
   | { readonly type: 'read'; readonly request: ReadRequest }
   | { readonly type: 'admin'; readonly request: AdminRequest }
   | MergeMsg
+  /** `fetch` identifies the call to PD. */
   | {
       readonly type: 'timestamps';
-      readonly fetch: Fetch;
+      readonly fetch: object;
       readonly firstTs: bigint;
       readonly safePoints: SafePoints | undefined;
     }
-  | { readonly type: 'timestamps-failed'; readonly fetch: Fetch; readonly failure: string }
+  | { readonly type: 'timestamps-failed'; readonly fetch: object; readonly failure: string }
   | { readonly type: 'raft-tick'; readonly ticks: number }
   | { readonly type: 'maintenance-tick' }
   /** The hash job of a consistency check has read more pages. */

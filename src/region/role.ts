@@ -5,7 +5,7 @@ import { LoadWatch } from './split/load-watch.ts';
 import { dropGenerated } from './snapshot/notices.ts';
 import { askForReport } from './report/heartbeat.ts';
 import type { Replica } from './replica.ts';
-import { noteUse } from './txn/state.ts';
+import { noteUse } from './txn/use.ts';
 
 export function onBecomeLeader(replica: Replica): void {
   replica.log.info({ term: replica.node.term, region: replica.regionId }, 'became leader');

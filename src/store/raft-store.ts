@@ -65,7 +65,7 @@ import { StoreMeta } from '../region/region-map.ts';
 import { Claims } from '../region/split/claims.ts';
 import { LockWaits } from '../region/txn/lock-waits.ts';
 import { NO_TXN_SERVICES, type TxnServices } from '../region/txn/services.ts';
-import { isUnusedSince } from '../region/txn/state.ts';
+import { isUnusedSince } from '../region/txn/use.ts';
 
 export type { RegionStatus } from './region-status.ts';
 

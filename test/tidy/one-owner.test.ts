@@ -22,7 +22,11 @@ test('only write/admit.ts decides whether a write may enter the log', () => {
 });
 
 test('the peer FSM and the fast path are the callers of admission', () => {
-  expect(filesWith(/\bwriteObstacle\(/)).toEqual(['src/region/fast-path/leader.ts', 'src/region/write/propose.ts']);
+  expect(filesWith(/\bwriteObstacle\(/)).toEqual([
+    'src/region/fast-path/leader.ts',
+    'src/region/txn/release.ts',
+    'src/region/write/propose.ts',
+  ]);
   expect(filesWith(/\breadObstacle\(/, 'src/region/read/admit.ts')).toEqual([
     'src/region/fast-path/leader.ts',
     'src/region/read/read.ts',

@@ -16,6 +16,7 @@ import { openStoreDirectory } from '../../offline/data-directory.ts';
 import { walkRecords } from '../../offline/record-walk.ts';
 import { commitOf, lastPosition, readStore, type RegionFacts } from '../../offline/store-content.ts';
 import { liveInOrder } from '../../offline/verify-store.ts';
+import { countLocks } from '../../offline/locks.ts';
 
 interface DumpFlags {
   readonly region?: number;
@@ -97,6 +98,12 @@ async function dump(session: Session, dir: string, flags: DumpFlags): Promise<Ex
   );
   if (counts.expired > 0) {
     await session.printer.note(`${formatNumberOf(counts.expired, 'expired row')} skipped`);
+  }
+  const locks = await countLocks(engine, readable);
+  if (locks > 0) {
+    await session.printer.note(
+      `${formatNumberOf(locks, 'lock')} of unfinished transactions left out: the dump may contain only a part of a committed transaction`,
+    );
   }
   for (const remark of remarks) {
     await session.printer.note(remark);

@@ -8,12 +8,12 @@ import {
   EntryType,
   type Expectation,
   EXPIRY_MS_MAX,
+  keysOfCommand,
   type RaftCommand,
   RecordError,
   type WriteOp,
 } from '../../offline/formats.ts';
 import { formatCount, formatEnd, formatKey, formatStart, type KeyFormat } from '../text-form.ts';
-import { keysOfCommand } from '../../codec/txn-command.ts';
 
 /** Operations of one entry that a table shows; documents have all of them. */
 const OPS_SHOWN_MAX = 4;

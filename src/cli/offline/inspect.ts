@@ -33,6 +33,7 @@ import {
   type StagedFacts,
   type StoreFacts,
 } from '../../offline/store-content.ts';
+import { countLocks } from '../../offline/locks.ts';
 
 interface IndexRange {
   readonly from: number;
@@ -122,10 +123,11 @@ async function inspectRegion(session: Session, engine: Engine, id: number): Prom
   if (facts === undefined) {
     return absent(session, id);
   }
-  let rows: { keys: number; bytes: number } | undefined;
+  let rows: { keys: number; bytes: number; locks?: number } | undefined;
   if (isLive(facts)) {
-    rows = { keys: 0, bytes: 0 };
-    for await (const page of walkRecords(engine, dataRange(facts.local.region.range))) {
+    const { range, versioning } = facts.local.region;
+    rows = { keys: 0, bytes: 0, ...(versioning && { locks: await countLocks(engine, [range]) }) };
+    for await (const page of walkRecords(engine, dataRange(range))) {
       session.signal.throwIfAborted();
       for (const record of page) {
         rows.keys++;

@@ -43,6 +43,7 @@ export function loadCommand(offline: Command, app: App): void {
     summary: 'Write rows, a dump or a backup into the files of a stopped or unavailable store',
     details: [
       'First make the regions unavailable with "braid ctl maintenance set unavailable", and stop the store or make it unavailable too.',
+      'Loaded rows bypass transactions: open snapshots see them, and a transaction that still has a lock on a row may overwrite it.',
       'Afterwards start or resume the store and run "braid ctl maintenance reload --store ID --authoritative", which copies the rows to the other replicas.',
       'The whole source is checked before anything is written. Other rows of the store stay, unless --replace is given.',
       'Exit code 2 if the store has no replica for some of the selected rows. Run an interrupted load again.',

@@ -86,11 +86,12 @@ export const regionColumns = (format: KeyFormat): readonly Column<RegionFacts>[]
 /** One region with everything its records say. `rows` were counted in its range. */
 export function regionSingle(
   facts: RegionFacts,
-  rows: { readonly keys: number; readonly bytes: number } | undefined,
+  rows: { readonly keys: number; readonly bytes: number; readonly locks?: number } | undefined,
   format: KeyFormat,
 ): Single {
   const { local, raft, apply, log, fence } = facts;
   const merge = local?.mergeState;
+  const versioning = local?.region.versioning;
   const last = lastPosition(facts);
   const fields: Field[] = [
     { name: 'region', value: facts.id },
@@ -150,6 +151,14 @@ export function regionSingle(
           {
             name: 'fenced',
             value: `${fence.reason} at entry ${fence.index} since ${new Date(fence.wallMs).toISOString()}`,
+          },
+        ]),
+    ...(versioning === undefined
+      ? []
+      : [
+          {
+            name: 'transactions',
+            value: `${formatNumberOf(rows?.locks ?? 0, 'lock')}, safe point ${versioning.safePoint}, outcome safe point ${versioning.outcomeSafePoint}`,
           },
         ]),
     { name: 'redirects', value: facts.redirects },

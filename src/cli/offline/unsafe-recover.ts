@@ -272,7 +272,7 @@ const columns = (format: KeyFormat): readonly Column<RegionPlan>[] => [
 ];
 
 const lossText = ({ lostStores }: RecoverFlags): string =>
-  `Stores ${[...lostStores].join(', ')} can never rejoin. Data that only they had is lost, so acknowledged writes may disappear.`;
+  `Stores ${[...lostStores].join(', ')} can never rejoin. Data that only they had is lost, so acknowledged writes may disappear, and transactions may remain partly applied.`;
 
 const regionsText = (n: number): string => formatNumberOf(n, 'region');
 

@@ -31,7 +31,7 @@ import type { Replica } from '../replica.ts';
 import { makeUpForReport } from '../report/heartbeat.ts';
 import { type HibernationView, hibernationOf } from './state.ts';
 import { announceTimeout, idleTimeout, replicateTimeout } from './timeouts.ts';
-import { hasOpenItems } from '../txn/state.ts';
+import { hasOpenItems } from '../txn/use.ts';
 
 /** After other work, the first heartbeat tells what is committed, and the answers to the second tell what is applied. */
 const SETTLING_HEARTBEATS = 2;

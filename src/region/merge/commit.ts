@@ -17,7 +17,7 @@ import { checkJoinable } from './joinable.ts';
 import type { MergeResultKind } from './messages.ts';
 import { mergeOf } from './state.ts';
 import { restoreFence } from '../consistency/fence.ts';
-import { noteUse } from '../txn/state.ts';
+import { noteUse } from '../txn/use.ts';
 
 /**
  * A source peer on this store offers its merge. What stands in the way is told the placement service only: the source

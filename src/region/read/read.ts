@@ -26,7 +26,7 @@ import { injectedObstacle, waitOrRefuse } from '../obstacles.ts';
 import { maintenanceError, readObstacle } from './admit.ts';
 import { type PendingRead, readsOf } from './state.ts';
 import { waitsForQueue } from '../txn/queue.ts';
-import { noteUse } from '../txn/state.ts';
+import { noteUse } from '../txn/use.ts';
 
 /** Reads of one region waiting for a read index. */
 const PENDING_READS_MAX = 20_000;

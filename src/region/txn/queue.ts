@@ -21,7 +21,8 @@ import { serverIsBusy } from '../refusal.ts';
 import type { Replica } from '../replica.ts';
 import { keysOfOp } from '../write/operations.ts';
 import { describeLock, holdUntilMs } from './lock-waits.ts';
-import { hasOpenItems, noteUse, type Queued, txnOf } from './state.ts';
+import { type Queued, txnOf } from './state.ts';
+import { hasOpenItems, noteUse } from './use.ts';
 
 const OPEN_ITEMS_MAX = 20_000;
 

@@ -71,10 +71,11 @@ function startFetch({ ctx, regionId }: Replica, txn: TxnState): void {
 }
 
 export function onTimestamps({ txn }: Replica, msg: Extract<ReplicaMsg, { type: 'timestamps' }>): void {
-  if (txn?.fetch === msg.fetch) {
+  if (txn?.fetch !== undefined && txn.fetch === msg.fetch) {
+    const { items } = txn.fetch;
     txn.fetch = undefined;
     let ts = msg.firstTs;
-    for (const item of msg.fetch.items) {
+    for (const item of items) {
       item.ts = ts++;
       if (msg.safePoints !== undefined) {
         item.safePoints = msg.safePoints;
@@ -90,10 +91,12 @@ function refuseWithoutTimestamp(replica: Replica, items: readonly Queued[], reas
   items.forEach((item) => item.isSettled || refuseItem(replica, item, error));
 }
 
-export function onFetchFailed(replica: Replica, fetch: Fetch, reason: string): void {
-  if (replica.txn?.fetch === fetch) {
-    replica.txn.fetch = undefined;
-    refuseWithoutTimestamp(replica, fetch.items, reason);
+export function onFetchFailed(replica: Replica, fetch: object, reason: string): void {
+  const { txn } = replica;
+  if (txn?.fetch !== undefined && txn.fetch === fetch) {
+    const { items } = txn.fetch;
+    txn.fetch = undefined;
+    refuseWithoutTimestamp(replica, items, reason);
   }
 }
 

@@ -44,17 +44,9 @@ export class TxnState {
   }
 }
 
-interface Holder {
+export interface Holder {
   txn: TxnState | undefined;
   readonly ctx: { readonly clock: { monoMs(): number } };
 }
 
 export const txnOf = (replica: Holder): TxnState => (replica.txn ??= new TxnState(replica.ctx.clock.monoMs()));
-
-export const hasOpenItems = ({ txn }: Pick<Holder, 'txn'>): boolean => txn !== undefined && txn.open.length > 0;
-
-export function noteUse(replica: Holder): void {
-  txnOf(replica).usedAtMs = replica.ctx.clock.monoMs();
-}
-
-export const isUnusedSince = (replica: Holder, monoMs: number): boolean => txnOf(replica).usedAtMs < monoMs;

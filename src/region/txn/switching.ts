@@ -18,7 +18,8 @@ import type { Replica } from '../replica.ts';
 import { askForReport } from '../report/heartbeat.ts';
 import { retryHeld } from '../retry-held.ts';
 import { enqueue, settle } from './queue.ts';
-import { isUnusedSince, noteUse, type Queued, txnOf } from './state.ts';
+import { type Queued, txnOf } from './state.ts';
+import { isUnusedSince, noteUse } from './use.ts';
 
 type Command = Extract<AdminCommand, { type: 'set-versioning' | 'set-safe-points' }>;
 

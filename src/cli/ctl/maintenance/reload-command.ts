@@ -95,7 +95,7 @@ async function reload(session: Session, ids: readonly string[], flags: ReloadFla
     return EXIT_DONE;
   }
   if (authoritative) {
-    const plan = `The data of ${formatNumberOf(regions.length, 'region')} on other stores will be lost where it differs from store ${storeId}.`;
+    const plan = `The data of ${formatNumberOf(regions.length, 'region')} on other stores will be lost where it differs from store ${storeId}. Transactions that involve this data may remain partly applied.`;
     await confirmByName(session, plan, String(storeId), flags.yes);
   }
   const on = storeId === undefined ? {} : { storeId };

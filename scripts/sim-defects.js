@@ -544,9 +544,9 @@ const LIST = [
     room: 'client',
     profile: 'full',
     file: 'src/client/core/request-router.ts',
-    find: '    } else if (call.isWrite) {\n      this.#fail(\n        call,\n        new UndeterminedResultError(\n          `${call.describe()} was sent',
+    find: '    } else if (!call.isRepeatable) {\n      this.#fail(\n        call,\n        new UndeterminedResultError(\n          `${call.describe()} was sent',
     replace:
-      '    } else if (call.isWrite && call.dueMs < 0) {\n      this.#fail(\n        call,\n        new UndeterminedResultError(\n          `${call.describe()} was sent',
+      '    } else if (!call.isRepeatable && call.dueMs < 0) {\n      this.#fail(\n        call,\n        new UndeterminedResultError(\n          `${call.describe()} was sent',
   },
   {
     name: 'scan-skips-at-region-borders',

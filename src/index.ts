@@ -36,6 +36,10 @@ export type { SpanTracer } from './client/telemetry/spans.ts';
 export type { EventMessage, RequestMessage } from './client/telemetry/telemetry.ts';
 export type { WriteResult } from './client/kv/batch.ts';
 export type { ReadMode } from './client/core/call.ts';
+export { Reader, ScanAt, type ScanAtOptions } from './client/txn/reader.ts';
+export type { TransactionResult } from './client/txn/run.ts';
+export { Snapshot, type SnapshotOptions } from './client/txn/snapshot.ts';
+export { Transaction, type TransactionOptions } from './client/txn/transaction.ts';
 export { Scan, type ScanPage } from './client/kv/scan.ts';
 export {
   type Codec,
@@ -56,6 +60,7 @@ export {
   ClientClosedError,
   ClusterMismatchError,
   CodecError,
+  ConflictError,
   DeadlineExceededError,
   DiskFullError,
   EntryTooLargeError,
@@ -71,6 +76,8 @@ export {
   RegionRefusalError,
   ServerRefusedError,
   TlsError,
+  TooOldError,
+  TransactionTooLargeError,
   UnavailableError,
   UndeterminedResultError,
   UnsupportedError,

@@ -2,6 +2,7 @@
 import type { CallKind } from './call-kind.ts';
 import { Call, type CallLimits, keyText } from './call.ts';
 import { AbortError, ClientClosedError } from './errors.ts';
+import { KeySetTurns } from './key-set-turns.ts';
 import { KeyTurns } from './key-turns.ts';
 import type { ResolvedOptions } from './options.ts';
 import { PdClient } from './pd-client.ts';
@@ -30,11 +31,13 @@ export class ClientCore {
   readonly timestamps: Timestamps;
   /** Updates of the same key wait for each other here. */
   readonly updates: KeyTurns;
+  /** Transactions that have conflicted wait for each other here. */
+  readonly turns: KeySetTurns;
   readonly pages: SharedPages;
   readonly renewals: SharedRenewals = new SharedRenewals();
   /** Undefined if there is neither an `onTrace` hook nor telemetry. */
   readonly tracer: Tracer | undefined;
-  /** The running tasks of task groups, which need the connection to store their positions and leave. Each removes itself from the set. */
+  /** Tasks of task groups and open snapshots, which need the connection in order to end cleanly. Each removes itself from the set. */
   readonly consumers: Set<{ close(): Promise<void> }> = new Set();
   readonly #destroyed = new AbortController();
   #ended: Promise<void> | undefined;
@@ -50,6 +53,7 @@ export class ClientCore {
     this.pd = new PdClient({ env: this.env, endpoints: options.pd, name: options.name, tracer });
     this.timestamps = new Timestamps(this.env, this.pd);
     this.pages = new SharedPages(this.env.clock);
+    this.turns = new KeySetTurns(this.env.clock);
     this.updates = new KeyTurns(this.env.clock);
     this.router = new RequestRouter({
       env: this.env,

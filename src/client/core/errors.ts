@@ -84,6 +84,36 @@ export class EntryTooLargeError extends BraidError {
   }
 }
 
+/** A transaction had a conflict in each of its `attemptsMax` attempts. Nothing was written. `details.key` names the last contested key. */
+export class ConflictError extends BraidError {
+  declare readonly code: 'Conflict';
+
+  constructor(message: string, options: AppErrorOptions = {}) {
+    super('Conflict', message, { retry: 'backoff', ...options });
+  }
+}
+
+/** A transaction would write more than 64 MiB of keys and values, or more than 250,000 keys. Nothing was sent. */
+export class TransactionTooLargeError extends BraidError {
+  declare readonly code: 'TransactionTooLarge';
+
+  constructor(message: string, options: AppErrorOptions = {}) {
+    super('TransactionTooLarge', message, { hint: 'divide the work into several transactions', ...options });
+  }
+}
+
+/** A transaction or snapshot is older than the history that the cluster keeps. Nothing was written. */
+export class TooOldError extends BraidError {
+  declare readonly code: 'TooOld';
+
+  constructor(message: string, options: AppErrorOptions = {}) {
+    super('TooOld', message, {
+      hint: "keep transactions shorter than PD's setting transactions.history, and use db.snapshot() for long reads",
+      ...options,
+    });
+  }
+}
+
 export class InvalidArgumentError extends BraidError {
   declare readonly code: 'InvalidArgument';
 

@@ -176,7 +176,7 @@ export async function writeMany(
   const deletes = items.filter((item) => item.what.value === undefined);
   if (atomic === 'region' && puts.length > 0 && deletes.length > 0) {
     throw new InvalidArgumentError('an atomic batch must contain only puts or only deletes', {
-      hint: "send puts and deletes in two calls, or use atomic: 'none'",
+      hint: 'use atomic: true, which takes both and is atomic across regions',
     });
   }
   const results = new Array<WriteResult>(writes.length).fill(WRITTEN);

@@ -109,10 +109,11 @@ export type WriteOp<K, V> =
 
 export interface WriteManyOptions extends CallOptions {
   /**
-   * With `region`, the writes in one region succeed or fail together. With `none` (default), each write is independent. Writes are never
-   * atomic across regions.
+   * With `true`, all puts and deletes are one transaction, whichever regions they are in. With `false` or `none` (default), each write
+   * is independent. With `region`, only the writes that are in the same region at that moment succeed or fail together. A region can
+   * split at any time, so use `true` if correctness depends on it.
    */
-  readonly atomic?: 'region' | 'none';
+  readonly atomic?: boolean | 'region' | 'none';
 }
 
 export interface DeleteRangeProgress {

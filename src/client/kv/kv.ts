@@ -2,8 +2,8 @@
  * The data interface of the SDK. A `Braid` is a cheap, immutable view. `sub`, `withCodec` and `with` create further views that share one
  * connection. Bytes passed in are read before the call returns, and returned bytes belong to the caller.
  */
-import { concatBytes, copyBytes, EMPTY_BYTES, equalBytes, keyAfter, prefixEnd } from '../../base/bytes.ts';
-import type { KeyRange } from '../../base/key-range.ts';
+import { concatBytes, copyBytes, EMPTY_BYTES, equalBytes, keyAfter } from '../../base/bytes.ts';
+import { FULL_RANGE, type KeyRange } from '../../base/key-range.ts';
 import type { Peer, Region } from '../../meta/region.ts';
 import { tsAt } from '../../meta/timestamp.ts';
 import { AdminClient } from '../admin/admin.ts';
@@ -15,17 +15,9 @@ import { DELETE, GET, PUT, SCAN } from './raw-calls.ts';
 import type { StoredEntry } from './records.ts';
 import { readOne, reportedRevision, swapByValue, updateEntry, writeIf } from './compare.ts';
 import type { ClientCore } from '../core/client-core.ts';
-import {
-  DRAIN_MS_DEFAULT,
-  ENTRY_BYTES_MAX,
-  KEY_BYTES_MAX,
-  REGIONS_PAGE,
-  SCAN_ASK_MAX,
-  SCAN_PAGE_DEFAULT,
-  SCAN_PAGE_MAX,
-} from '../core/defaults.ts';
+import { DRAIN_MS_DEFAULT, REGIONS_PAGE, SCAN_ASK_MAX, SCAN_PAGE_DEFAULT, SCAN_PAGE_MAX } from '../core/defaults.ts';
 import { type EntryCodecs, badEntryHandler, decodeEntry, decodeKey, decodeValue, detailed } from './entry-codec.ts';
-import { BraidError, CodecError, EntryTooLargeError, InvalidArgumentError, briefOf, emptyKey } from '../core/errors.ts';
+import { BraidError, CodecError, InvalidArgumentError, briefOf } from '../core/errors.ts';
 import { isWholeSeconds, putEntries, remainingTtl, toSeconds, ttlMsOf } from './exact-ttl.ts';
 import { type ChangesOptions, GroupChanges } from '../group/changes.ts';
 import { SoloChanges, type SoloHost, type SoloOptions } from '../group/solo-changes.ts';
@@ -69,6 +61,10 @@ import { Watch, type WatchOptions } from '../watch/typed-watch.ts';
 import type { WatchStart } from '../../changestream/watch.ts';
 import { type MaintenancePolicy, POLICY_OPTIONS, requirePolicy } from '../core/maintenance-policy.ts';
 import { refuseStrayFields, requireFlag, type Shape } from '../core/stray-fields.ts';
+import { type TransactionResult, TransactionRun, writeAtomically } from '../txn/run.ts';
+import { Snapshot, type SnapshotOptions, SnapshotSource } from '../txn/snapshot.ts';
+import { isSerializable, Transaction, type TransactionOptions, type ViewCodecs } from '../txn/transaction.ts';
+import { entryKey, rawKeyOf, rawRange, rawValue } from './view.ts';
 
 export interface ViewSettings<K, V> {
   readonly prefix: Uint8Array;
@@ -90,6 +86,8 @@ const UPDATE_OPTIONS = [...WRITE_OPTIONS, 'ttlMs'] as const;
 const PUT_OPTIONS = [...WRITE_OPTIONS, 'ttlMs', 'ifAbsent'] as const;
 const CAS_OPTIONS = [...WRITE_OPTIONS, 'expected', 'ifRevision', 'value', 'ttlMs'] as const;
 const WRITE_MANY_OPTIONS = [...WRITE_OPTIONS, 'atomic'] as const;
+const TRANSACTION_OPTIONS = [...WRITE_OPTIONS, 'attemptsMax', 'isolation'] as const;
+const SNAPSHOT_OPTIONS = [...CALL_OPTIONS, 'range'] as const;
 const DELETE_RANGE_OPTIONS = [...WRITE_OPTIONS, 'onProgress'] as const;
 const SCAN_OPTIONS = [
   ...READ_OPTIONS,
@@ -137,7 +135,7 @@ export class Braid<K = Uint8Array, V = Uint8Array> implements AsyncDisposable {
   get(key: Input<K>, options?: ReadOptions): Promise<V | undefined>;
   get(key: Input<K>, options?: ReadOptions & Partial<WithDetails>): Promise<DetailedEntry<K, V> | V | undefined> {
     return this.#attempt<DetailedEntry<K, V> | V | undefined>('get', () => {
-      const rawKey = this.#key(key);
+      const rawKey = entryKey(this.#view, key);
       const limits = this.#limits(options, 'get', GET_OPTIONS);
       const { value: codec } = this.#view;
       if (requireFlag(options?.details, 'details')) {
@@ -160,7 +158,7 @@ export class Braid<K = Uint8Array, V = Uint8Array> implements AsyncDisposable {
     return this.#attempt('getMany', async () => {
       const limits = this.#limits(options, 'getMany', READ_OPTIONS);
       this.#core.requireOpen('getMany', limits.signal);
-      const raw = keys.map((key) => this.#key(key));
+      const raw = keys.map((key) => entryKey(this.#view, key));
       const values = await getMany(this.#core, raw, limits);
       return values.map((value, i) =>
         value === undefined ? undefined : decodeValue(this.#view.value, raw[i] as Uint8Array, value),
@@ -171,7 +169,7 @@ export class Braid<K = Uint8Array, V = Uint8Array> implements AsyncDisposable {
   /** Returns whether a key has a value, without transferring the value. */
   has(key: Input<K>, options?: ReadOptions): Promise<boolean> {
     return this.#attempt('has', () => {
-      const start = this.#key(key);
+      const start = entryKey(this.#view, key);
       const range = { start, end: keyAfter(start) };
       return this.#core.run(
         SCAN,
@@ -185,7 +183,7 @@ export class Braid<K = Uint8Array, V = Uint8Array> implements AsyncDisposable {
   /** Returns the remaining time to live in milliseconds, Infinity if the entry never expires, or undefined if the key has no value. */
   ttl(key: Input<K>, options?: ReadOptions): Promise<number | undefined> {
     return this.#attempt('ttl', () =>
-      remainingTtl(this.#core, this.#key(key), this.#limits(options, 'ttl', READ_OPTIONS)),
+      remainingTtl(this.#core, entryKey(this.#view, key), this.#limits(options, 'ttl', READ_OPTIONS)),
     );
   }
 
@@ -198,24 +196,24 @@ export class Braid<K = Uint8Array, V = Uint8Array> implements AsyncDisposable {
   put(key: Input<K>, value: Input<V>, options?: PutOptions): Promise<PutResult>;
   put(key: Input<K>, value: Input<V>, options?: PutOptions): Promise<PutResult> {
     return this.#attempt('put', () => {
-      const rawKey = this.#key(key);
-      const rawValue = this.#value(value, rawKey);
+      const rawKey = entryKey(this.#view, key);
+      const encoded = rawValue(this.#view, value, rawKey);
       const limits = this.#limits(options, 'put', PUT_OPTIONS);
       const ttlMs = ttlMsOf(options?.ttlMs);
       const hasDetails = wantsDetails(options);
       if (requireFlag(options?.ifAbsent, 'ifAbsent')) {
-        const swap = { key: rawKey, expected: undefined, value: rawValue, ttlMs, hasDetails };
+        const swap = { key: rawKey, expected: undefined, value: encoded, ttlMs, hasDetails };
         return swapByValue(this.#core, swap, undefined, limits).then(({ swapped, revision }) =>
           hasDetails ? { written: swapped, revision } : swapped ? WRITTEN : NOT_WRITTEN,
         );
       }
       if (hasDetails) {
-        const write = { key: rawKey, value: rawValue, ttlMs };
+        const write = { key: rawKey, value: encoded, ttlMs };
         return writeIf(this.#core, write, limits).then(({ written, revision }) => ({ written, revision }));
       }
       return isWholeSeconds(ttlMs)
-        ? this.#core.run(PUT, { key: rawKey, value: rawValue, ttlSeconds: toSeconds(ttlMs) }, limits, () => WRITTEN)
-        : putEntries(this.#core, [{ key: rawKey, value: rawValue, ttlMs }], limits).then(() => WRITTEN);
+        ? this.#core.run(PUT, { key: rawKey, value: encoded, ttlSeconds: toSeconds(ttlMs) }, limits, () => WRITTEN)
+        : putEntries(this.#core, [{ key: rawKey, value: encoded, ttlMs }], limits).then(() => WRITTEN);
     });
   }
 
@@ -225,7 +223,7 @@ export class Braid<K = Uint8Array, V = Uint8Array> implements AsyncDisposable {
   delete(key: Input<K>, options?: CallOptions): Promise<void>;
   delete(key: Input<K>, options?: CallOptions): Promise<DeleteByRevisionResult | WriteRevision | void> {
     return this.#attempt<DeleteByRevisionResult | WriteRevision | void>('delete', () => {
-      const write = { key: this.#key(key), value: undefined };
+      const write = { key: entryKey(this.#view, key), value: undefined };
       const limits = this.#limits(options, 'delete', DELETE_OPTIONS);
       const hasDetails = wantsDetails(options);
       const ifRevision = revisionOf('delete', options);
@@ -269,8 +267,8 @@ export class Braid<K = Uint8Array, V = Uint8Array> implements AsyncDisposable {
           hint: 'pass the value to write, or value: undefined to delete the key',
         });
       }
-      const rawKey = this.#key(key);
-      const value = options.value === undefined ? undefined : this.#value(options.value, rawKey);
+      const rawKey = entryKey(this.#view, key);
+      const value = options.value === undefined ? undefined : rawValue(this.#view, options.value, rawKey);
       const ttlMs = ttlMsOf(options.ttlMs);
       const hasDetails = wantsDetails(options);
       const revision = revisionOf('compareAndSwap', options);
@@ -278,7 +276,7 @@ export class Braid<K = Uint8Array, V = Uint8Array> implements AsyncDisposable {
         previous === undefined ? undefined : this.#previous(rawKey, previous, swapped);
       if (revision === undefined) {
         const { expected: wanted } = options as CompareAndSwapOptions<V>;
-        const expected = wanted === undefined ? undefined : this.#value(wanted, rawKey);
+        const expected = wanted === undefined ? undefined : rawValue(this.#view, wanted, rawKey);
         const swap = { key: rawKey, expected, value, ttlMs, hasDetails };
         return swapByValue(this.#core, swap, this.#speller(), limits).then((outcome) => ({
           swapped: outcome.swapped,
@@ -312,7 +310,7 @@ export class Braid<K = Uint8Array, V = Uint8Array> implements AsyncDisposable {
   ): Promise<UpdateResult<V>> {
     return this.#attempt('update', async () => {
       const limits = this.#limits(options, 'update', UPDATE_OPTIONS);
-      const rawKey = this.#key(key);
+      const rawKey = entryKey(this.#view, key);
       const { value: codec } = this.#view;
       const ttlMs = ttlMsOf(options?.ttlMs);
       const hasDetails = wantsDetails(options);
@@ -323,7 +321,7 @@ export class Braid<K = Uint8Array, V = Uint8Array> implements AsyncDisposable {
           // The function may change its argument in place, so it gets a copy of the stored bytes.
           const current = found === undefined ? undefined : decodeValue(codec, rawKey, copyBytes(found.value));
           const next = await change(current);
-          const encoded = next === undefined ? undefined : this.#value(next, rawKey);
+          const encoded = next === undefined ? undefined : rawValue(this.#view, next, rawKey);
           const isUnchanged = next === current && ttlMs === 0 && this.#encodesTo(found?.value, encoded);
           return isUnchanged ? { type: 'keep' } : { type: 'write', value: encoded };
         },
@@ -337,7 +335,8 @@ export class Braid<K = Uint8Array, V = Uint8Array> implements AsyncDisposable {
 
   /**
    * Performs many writes and returns one result for each, in the order of `ops`. If a key occurs more than once, its last write wins and
-   * the others share that result. The promise rejects only for invalid arguments. Failed writes are reported in the results.
+   * the others share that result. The promise rejects only for invalid arguments. Failed writes are reported in the results. With
+   * `atomic: true`, the writes are one transaction and all have the same result.
    * @example
    * const results = await db.writeMany([{ type: 'put', key: 'a', value: '1' }, { type: 'delete', key: 'b' }]);
    * console.log(results.map(({ type }) => type)); // → [ 'written', 'written' ]
@@ -350,17 +349,25 @@ export class Braid<K = Uint8Array, V = Uint8Array> implements AsyncDisposable {
       const limits = this.#limits(options, 'writeMany', WRITE_MANY_OPTIONS);
       this.#core.requireOpen('writeMany', limits.signal);
       const atomic = options?.atomic ?? 'none';
-      if (atomic !== 'region' && atomic !== 'none') {
-        throw new InvalidArgumentError(`atomic must be 'region' or 'none', got ${JSON.stringify(atomic)}`, {
-          hint: 'writes in different regions are never atomic',
+      if (atomic !== 'region' && atomic !== 'none' && typeof atomic !== 'boolean') {
+        throw new InvalidArgumentError(
+          `atomic must be true, false, 'region' or 'none', got ${JSON.stringify(atomic)}`,
+          {
+            hint: 'with atomic: true, all writes succeed or fail together',
+          },
+        );
+      }
+      if (atomic === true && wantsDetails(options)) {
+        throw new InvalidArgumentError('writeMany cannot report revisions with atomic: true', {
+          hint: 'omit details, and read the keys with details if you need their revisions',
         });
       }
       const writes = ops.map((op): BatchWrite => {
         refuseStrayFields('an operation of writeMany', op, WRITE_OP);
-        const key = this.#key(op.key);
+        const key = entryKey(this.#view, op.key);
         switch (op.type) {
           case 'put':
-            return { key, value: this.#value(op.value, key), ttlMs: ttlMsOf(op.ttlMs) };
+            return { key, value: rawValue(this.#view, op.value, key), ttlMs: ttlMsOf(op.ttlMs) };
           case 'delete':
             return { key, value: undefined, ttlMs: 0 };
           default:
@@ -369,7 +376,77 @@ export class Braid<K = Uint8Array, V = Uint8Array> implements AsyncDisposable {
             );
         }
       });
-      return writeMany(this.#core, writes, { atomic, hasDetails: wantsDetails(options) }, limits);
+      return atomic === true
+        ? writeAtomically(this.#core, writes, limits)
+        : writeMany(
+            this.#core,
+            writes,
+            { atomic: atomic === 'region' ? atomic : 'none', hasDetails: wantsDetails(options) },
+            limits,
+          );
+    });
+  }
+
+  /**
+   * Runs `body` as a strictly serializable transaction over any keys, and returns its result. After a conflict `body` runs again, so
+   * it should have no other effects. If it throws, nothing is written and the call rejects with that error.
+   * @example
+   * const accounts = db.sub('accounts/').withCodec({ value: json<number>() });
+   * await accounts.put('ann', 100);
+   * await accounts.transaction(async (tx) => {
+   *   const [ann = 0, bob = 0] = await tx.getMany(['ann', 'bob']);
+   *   tx.put('ann', ann - 10);
+   *   tx.put('bob', bob + 10);
+   * });
+   * console.log(await accounts.getMany(['ann', 'bob'])); // → [ 90, 10 ]
+   */
+  transaction<R>(
+    body: (tx: Transaction<K, V>) => R | Promise<R>,
+    options: TransactionOptions & WithDetails,
+  ): Promise<TransactionResult<R>>;
+  transaction<R>(body: (tx: Transaction<K, V>) => R | Promise<R>, options?: TransactionOptions): Promise<R>;
+  transaction<R>(
+    body: (tx: Transaction<K, V>) => R | Promise<R>,
+    options?: TransactionOptions,
+  ): Promise<TransactionResult<R> | R> {
+    return this.#attempt<TransactionResult<R> | R>('transaction', () => {
+      if (typeof body !== 'function') {
+        throw new InvalidArgumentError('transaction needs a function', {
+          hint: "for example db.transaction(async (tx) => tx.put('a', '1'))",
+        });
+      }
+      const how = {
+        limits: this.#limits(options, 'transaction', TRANSACTION_OPTIONS),
+        attemptsMax: requireCount(options?.attemptsMax, 'attemptsMax') ?? Infinity,
+        isSerializable: isSerializable(options?.isolation),
+      };
+      const hasDetails = wantsDetails(options);
+      const run = new TransactionRun(this.#core, how, (attempt) =>
+        body(new Transaction(attempt, this.#view, this.#codecsOf)),
+      );
+      return hasDetails ? run.run() : run.run().then(({ value }) => value);
+    });
+  }
+
+  /**
+   * Returns the keys of this view, or of a range, as of this moment. Later writes do not change what the snapshot reads.
+   * @example
+   * await db.put('stock', '5');
+   * const snapshot = await db.withCodec({ value: utf8 }).snapshot();
+   * await db.put('stock', '4');
+   * console.log(await snapshot.get('stock')); // → 5
+   * await snapshot.close();
+   */
+  snapshot(options?: SnapshotOptions): Promise<Snapshot<K, V>> {
+    return this.#attempt('snapshot', async () => {
+      const limits = (): CallLimits => ({ ...this.#limits(options, 'snapshot', SNAPSHOT_OPTIONS), read: 'leader' });
+      const range = options?.range ?? FULL_RANGE;
+      requireNonEmptyRange(range, 'snapshot');
+      return new Snapshot(
+        await SnapshotSource.open(this.#core, rawRange(this.#view, range), limits),
+        this.#view,
+        this.#codecsOf,
+      );
     });
   }
 
@@ -390,7 +467,7 @@ export class Braid<K = Uint8Array, V = Uint8Array> implements AsyncDisposable {
       const needsRevision = wantsDetails(options);
       const result = await deleteRange({
         core: this.#core,
-        range: this.#range(range),
+        range: rawRange(this.#view, range),
         needsRevision,
         limits: () => this.#limits(options, 'deleteRange', DELETE_RANGE_OPTIONS),
         onProgress: options?.onProgress,
@@ -418,12 +495,12 @@ export class Braid<K = Uint8Array, V = Uint8Array> implements AsyncDisposable {
     requireNonEmptyRange(range, 'scan');
     requireKnownOptions('scan', options, SCAN_OPTIONS);
     const reverse = options.reverse ?? false;
-    const whole = this.#range(range);
+    const whole = rawRange(this.#view, range);
     const keysOnly = options.keysOnly ?? false;
     const view = this.#view;
     return new Scan({
       core: this.#core,
-      range: options.resume === undefined ? whole : rangeAfter(whole, this.#rawKey(options.resume), reverse),
+      range: options.resume === undefined ? whole : rangeAfter(whole, rawKeyOf(this.#view, options.resume), reverse),
       reverse,
       keysOnly,
       hasDetails: requireFlag(options.details, 'details'),
@@ -443,12 +520,12 @@ export class Braid<K = Uint8Array, V = Uint8Array> implements AsyncDisposable {
    */
   watch(range: KeyRange, options: WatchOptions = {}): Watch<K, V> {
     requireNonEmptyRange(range, 'watch');
-    return this.#watch(this.#range(range), this.#view, options);
+    return this.#watch(rawRange(this.#view, range), this.#view, options);
   }
 
   /** Watches a single key, as {@link watch} does a range. */
   watchKey(key: Input<K>, options: WatchOptions = {}): Watch<K, V> {
-    const start = this.#key(key);
+    const start = entryKey(this.#view, key);
     return this.#watch({ start, end: keyAfter(start) }, this.#view, options);
   }
 
@@ -465,7 +542,7 @@ export class Braid<K = Uint8Array, V = Uint8Array> implements AsyncDisposable {
       view,
       onBadEntry: requireCallback(options.onBadEntry, 'onBadEntry'),
       onState: requireCallback(options.onState, 'onState'),
-      rawKey: (key) => this.#rawKey(key),
+      rawKey: (key) => rawKeyOf(this.#view, key),
       limits: (given) => this.#limits({ timeoutMs, ...given }, 'reached', REACHED_OPTIONS),
       initial: requireFlag(options.initial, 'initial')
         ? (rest, ended) => new RegionData(core, { timeoutMs, signal: ended }).parts(rest)
@@ -492,7 +569,7 @@ export class Braid<K = Uint8Array, V = Uint8Array> implements AsyncDisposable {
     const host: SoloHost<K, V> = {
       view: this.#view,
       streams,
-      rawRange: (range) => this.#range(range),
+      rawRange: (range) => rawRange(this.#view, range),
       watch: (raw, view, how) => this.#watch(raw, view, how),
     };
     return new SoloChanges(host, options);
@@ -522,7 +599,7 @@ export class Braid<K = Uint8Array, V = Uint8Array> implements AsyncDisposable {
   locate(key: Input<K>, options?: CallOptions): Promise<RegionInfo> {
     return this.#attempt('locate', () =>
       this.#core
-        .locate(this.#rawKey(key), this.#limits(options, 'locate', CALL_OPTIONS))
+        .locate(rawKeyOf(this.#view, key), this.#limits(options, 'locate', CALL_OPTIONS))
         .then((entry) => regionInfo(entry.region, entry.leader)),
     );
   }
@@ -532,7 +609,7 @@ export class Braid<K = Uint8Array, V = Uint8Array> implements AsyncDisposable {
     return this.#attempt('regions', async () => {
       requireNonEmptyRange(range, 'regions');
       const found: RegionInfo[] = [];
-      let rest: KeyRange | undefined = this.#range(range);
+      let rest: KeyRange | undefined = rawRange(this.#view, range);
       while (rest !== undefined) {
         const limits = this.#limits(options, 'regions', CALL_OPTIONS);
         this.#core.requireOpen('regions', limits.signal);
@@ -662,51 +739,17 @@ export class Braid<K = Uint8Array, V = Uint8Array> implements AsyncDisposable {
     return equalBytes(stored, encoded) || equalBytes(this.#speller()?.(stored) ?? stored, encoded);
   }
 
-  /** Encodes the key of an entry, which must not be empty. */
-  #key(key: Input<K>): Uint8Array {
-    const raw = this.#rawKey(key);
-    if (raw.length === 0) {
-      throw emptyKey();
-    }
-    return raw;
+  get #codecsOf(): ViewCodecs {
+    return (view) => this.#viewOf(view);
   }
 
-  #rawKey(key: Input<K>): Uint8Array {
-    const { prefix } = this.#view;
-    const encoded = encodeKey(this.#view.key, key as K);
-    const raw = prefix.length > 0 ? concatBytes(prefix, encoded) : encoded === key ? copyBytes(encoded) : encoded;
-    if (raw.length > KEY_BYTES_MAX) {
-      throw new InvalidArgumentError(`the key has ${raw.length} bytes, but the limit is ${KEY_BYTES_MAX}`, {
-        hint:
-          prefix.length > 0 ? 'the length includes the prefix of the view' : 'use a hash of the long name as the key',
-        details: { sizeBytes: raw.length, limitBytes: KEY_BYTES_MAX },
+  #viewOf<K2, V2>(view: Braid<K2, V2>): EntryCodecs<K2, V2> {
+    if (!(view instanceof Braid) || view.#core !== this.#core) {
+      throw new InvalidArgumentError('use needs a view of the same connection', {
+        hint: 'create the view with sub or withCodec from the object that connect returned',
       });
     }
-    return raw;
-  }
-
-  #value(value: Input<V>, key: Uint8Array): Uint8Array {
-    const encoded = this.#view.value.encode(value as V);
-    const sizeBytes = key.length + encoded.length;
-    if (sizeBytes > ENTRY_BYTES_MAX) {
-      throw new EntryTooLargeError(
-        `the key and value of ${keyText(key)} total ${sizeBytes} bytes, but the limit is ${ENTRY_BYTES_MAX}`,
-        { details: { sizeBytes, limitBytes: ENTRY_BYTES_MAX } },
-      );
-    }
-    return encoded === value ? copyBytes(encoded) : encoded;
-  }
-
-  /** Converts a range of this view to a range of raw keys. */
-  #range(range: KeyRange): KeyRange {
-    const { prefix } = this.#view;
-    if (prefix.length === 0) {
-      return { start: copyBytes(range.start), end: copyBytes(range.end) };
-    }
-    return {
-      start: concatBytes(prefix, range.start),
-      end: range.end.length === 0 ? prefixEnd(prefix) : concatBytes(prefix, range.end),
-    };
+    return view.#view;
   }
 
   #limits(options: ReadOptions | undefined, call: string, known: readonly string[]): CallLimits {

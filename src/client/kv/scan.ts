@@ -47,7 +47,7 @@ export interface ScanPage<T, K> {
 }
 
 /** A key above every legal key. A descending scan without an upper bound starts here, because the protocol requires a bound. */
-const ABOVE_ALL_KEYS: Uint8Array = new Uint8Array(KEY_BYTES_MAX + 1).fill(0xff);
+export const ABOVE_ALL_KEYS: Uint8Array = new Uint8Array(KEY_BYTES_MAX + 1).fill(0xff);
 
 /** The factor by which the requested number of entries shrinks after a response was too large. */
 const SMALLER_PAGE_FACTOR = 16;
@@ -133,9 +133,7 @@ export class Scan<T extends { readonly key: K }, K> implements AsyncIterable<T> 
     const all: T[] = [];
     for await (const page of this.pages()) {
       if (all.length + page.entries.length > max) {
-        throw new InvalidArgumentError(`the range holds more than ${max} entries`, {
-          hint: 'raise max, or give the scan a limit to read only the first ones',
-        });
+        throw tooManyEntries(max);
       }
       all.push(...page.entries);
     }
@@ -232,6 +230,11 @@ export class Scan<T extends { readonly key: K }, K> implements AsyncIterable<T> 
     }
   }
 }
+
+export const tooManyEntries = (max: number): InvalidArgumentError =>
+  new InvalidArgumentError(`the range holds more than ${max} entries`, {
+    hint: 'raise max, or give the scan a limit to read only the first ones',
+  });
 
 /** Copies the bytes of an entry. Entries with details have already been copied. */
 const copied = (entry: ScannedEntry): ScannedEntry =>

@@ -14,6 +14,9 @@ import type { ClientCore } from '../core/client-core.ts';
 import { BATCH_GROUPS_MAX, BATCH_KEYS_MAX, BATCH_WRITE_BYTES_TARGET } from '../core/defaults.ts';
 import { RegroupSignal } from '../core/request-router.ts';
 import { refusal } from '../core/wire.ts';
+import { TRANSACTION_LEVEL, versionOfLevel } from '../../meta/feature-level.ts';
+
+export const UPGRADE_HINT: string = `transactions need braid ${versionOfLevel(TRANSACTION_LEVEL)} or later: upgrade all stores and PD`;
 
 /** Set `wasLost` to false and pass the object with a request. It becomes true if a copy may have arrived without being answered. */
 export interface Delivery {
@@ -108,7 +111,7 @@ function kindOf(type: TxnRequest['type'], isWrite: boolean): CallKind<Routed, Tx
   return {
     method: `/braid.txn.v1/${type}`,
     isWrite,
-    unsupportedHint: 'transactions need braid 0.8.0 or later: upgrade all stores and PD',
+    unsupportedHint: UPGRADE_HINT,
     transport: {
       type: 'batch',
       encode: ({ request, options, bytes }, context, region) => ({

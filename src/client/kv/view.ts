@@ -1,0 +1,55 @@
+/** Encodes keys, values and ranges with the prefix and codecs of a view. The results never share memory with the arguments. */
+import { concatBytes, copyBytes, prefixEnd } from '../../base/bytes.ts';
+import type { KeyRange } from '../../base/key-range.ts';
+import { keyText } from '../core/call.ts';
+import { ENTRY_BYTES_MAX, KEY_BYTES_MAX } from '../core/defaults.ts';
+import { EntryTooLargeError, emptyKey, InvalidArgumentError } from '../core/errors.ts';
+import { encodeKey } from './codecs.ts';
+import type { EntryCodecs } from './entry-codec.ts';
+import type { Input } from './kv-types.ts';
+
+/** Encodes the key of an entry, which must not be empty. */
+export function entryKey<K>(view: EntryCodecs<K, unknown>, key: Input<K>): Uint8Array {
+  const raw = rawKeyOf(view, key);
+  if (raw.length === 0) {
+    throw emptyKey();
+  }
+  return raw;
+}
+
+export function rawKeyOf<K>(view: EntryCodecs<K, unknown>, key: Input<K>): Uint8Array {
+  const { prefix } = view;
+  const encoded = encodeKey(view.key, key as K);
+  const raw = prefix.length > 0 ? concatBytes(prefix, encoded) : encoded === key ? copyBytes(encoded) : encoded;
+  if (raw.length > KEY_BYTES_MAX) {
+    throw new InvalidArgumentError(`the key has ${raw.length} bytes, but the limit is ${KEY_BYTES_MAX}`, {
+      hint: prefix.length > 0 ? 'the length includes the prefix of the view' : 'use a hash of the long name as the key',
+      details: { sizeBytes: raw.length, limitBytes: KEY_BYTES_MAX },
+    });
+  }
+  return raw;
+}
+
+export function rawValue<V>(view: EntryCodecs<unknown, V>, value: Input<V>, key: Uint8Array): Uint8Array {
+  const encoded = view.value.encode(value as V);
+  const sizeBytes = key.length + encoded.length;
+  if (sizeBytes > ENTRY_BYTES_MAX) {
+    throw new EntryTooLargeError(
+      `the key and value of ${keyText(key)} total ${sizeBytes} bytes, but the limit is ${ENTRY_BYTES_MAX}`,
+      { details: { sizeBytes, limitBytes: ENTRY_BYTES_MAX } },
+    );
+  }
+  return encoded === value ? copyBytes(encoded) : encoded;
+}
+
+/** Converts a range of a view to a range of raw keys. */
+export function rawRange(view: { readonly prefix: Uint8Array }, range: KeyRange): KeyRange {
+  const { prefix } = view;
+  if (prefix.length === 0) {
+    return { start: copyBytes(range.start), end: copyBytes(range.end) };
+  }
+  return {
+    start: concatBytes(prefix, range.start),
+    end: range.end.length === 0 ? prefixEnd(prefix) : concatBytes(prefix, range.end),
+  };
+}

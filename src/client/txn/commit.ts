@@ -1,0 +1,410 @@
+/**
+ * The commit protocol. S is the start timestamp and C the commit timestamp. The first key that is written is the primary.
+ *
+ *   one region, no scan:   prewrite that checks the reads and commits ─► answer
+ *   otherwise:             lock all keys ─► take C ─► validate the reads ─► commit the primary ─► answer ─► commit the rest
+ *
+ * Only the one-phase prewrite and the commit of the primary can commit the transaction. Any failure before them is certain. If
+ * one of them may have arrived unanswered, a failure counts only after the primary has been rolled back.
+ */
+import { compareBytes, copyBytes } from '../../base/bytes.ts';
+import type { KeyRange } from '../../base/key-range.ts';
+import type { Mutation, Prewrite, TxnFailure } from '../../codec/txn-command.ts';
+import type { Validate } from '../../codec/txn-request.ts';
+import type { TimerId } from '../../env/clock.ts';
+import { tsAt, tsMs } from '../../meta/timestamp.ts';
+import { type KeyError, LATEST_TS, type LockInfo } from '../../meta/txn.ts';
+import type { CallLimits } from '../core/call.ts';
+import type { ClientCore } from '../core/client-core.ts';
+import { BATCH_GROUPS_MAX, BATCH_KEYS_MAX } from '../core/defaults.ts';
+import { briefOf, DeadlineExceededError } from '../core/errors.ts';
+import { RegroupSignal } from '../core/request-router.ts';
+import { type Delivery, type SendOptions, TxnCalls } from './calls.ts';
+import { errorOf, isUnknown, withOutcome } from './failures.ts';
+import {
+  CLEANUP_TIMEOUT_MS,
+  COMMIT_LOCK_WAIT_MS,
+  HEARTBEAT_MS,
+  IN_ORDER_KEYS_MAX,
+  LOCK_TTL_MS,
+  ONE_PHASE_BYTES_MAX,
+  ONE_PHASE_KEYS_MAX,
+} from './limits.ts';
+
+export interface CommitPlan {
+  readonly startTs: bigint;
+  /** The monotonic time at which `startTs` was requested. */
+  readonly startedMs: number;
+  /** In key order, and at least one. */
+  readonly mutations: readonly Mutation[];
+  readonly writtenBytes: number;
+  /** What must be unchanged at C. The keys are in order, and none of them is written. */
+  readonly readKeys: readonly Uint8Array[];
+  readonly readRanges: readonly KeyRange[];
+  /** When the first of the values that were read expires, or Infinity. */
+  readonly firstExpiryMs: number;
+  /** An earlier attempt had a conflict. */
+  readonly isContended: boolean;
+}
+
+export interface Conflict {
+  readonly type: 'conflict';
+  readonly reason: 'changed' | 'locked' | 'expired' | 'rolled-back';
+  /** Undefined if the reason concerns no particular key. */
+  readonly key: Uint8Array | undefined;
+}
+
+/** Unless the transaction is committed, it never will be, and it may be run again with a new start timestamp. */
+export type CommitOutcome =
+  | { readonly type: 'committed'; readonly commitTs: bigint }
+  | Conflict
+  | { readonly type: 'too-early' };
+
+const EXPIRED: Conflict = { type: 'conflict', reason: 'expired', key: undefined };
+const ROLLED_BACK: Conflict = { type: 'conflict', reason: 'rolled-back', key: undefined };
+const NO_KEYS: readonly Uint8Array[] = [];
+
+const keyOf = ({ key }: Mutation): Uint8Array => key;
+const valueBytesOf = ({ value }: Mutation): number => value.length;
+
+export class Commit {
+  readonly #core: ClientCore;
+  readonly #calls: TxnCalls;
+  readonly #plan: CommitPlan;
+  readonly #limits: CallLimits;
+  readonly #primary: Uint8Array;
+  /** The latest C at which every value that was read still exists, or 0 if none of them expires. */
+  readonly #maxCommitTs: bigint;
+  /** The keys that may hold a lock of this transaction, in key order. */
+  #locked: readonly Uint8Array[] = NO_KEYS;
+  #heartbeat: TimerId | undefined;
+
+  constructor(core: ClientCore, plan: CommitPlan, limits: CallLimits) {
+    this.#core = core;
+    this.#calls = new TxnCalls(core);
+    this.#plan = plan;
+    this.#limits = limits;
+    this.#primary = (plan.mutations[0] as Mutation).key;
+    this.#maxCommitTs = plan.firstExpiryMs < tsMs(LATEST_TS) ? tsAt(plan.firstExpiryMs) - 1n : 0n;
+  }
+
+  /** An error states the outcome of the whole transaction. Remaining locks are committed or removed in the background. */
+  async run(): Promise<CommitOutcome> {
+    try {
+      const outcome = (this.#fitsOnePhase() ? await this.#inOnePhase() : undefined) ?? (await this.#inTwoPhases());
+      this.#finish(outcome.type === 'committed' ? outcome.commitTs : 0n);
+      return outcome;
+    } catch (error) {
+      this.#finish(isUnknown(error) ? undefined : 0n);
+      throw error;
+    }
+  }
+
+  #fitsOnePhase(): boolean {
+    const { mutations, readKeys, readRanges, writtenBytes } = this.#plan;
+    if (readRanges.length > 0 || mutations.length + readKeys.length > ONE_PHASE_KEYS_MAX) {
+      return false;
+    }
+    if (readKeys.reduce((sum, key) => sum + key.length, writtenBytes) > ONE_PHASE_BYTES_MAX) {
+      return false;
+    }
+    // If the region is not cached, the router finds out whether it has all keys.
+    const region = this.#core.router.cache.locate(this.#primary);
+    return (
+      region === undefined ||
+      (region.contains((mutations.at(-1) as Mutation).key) && readKeys.every((key) => region.contains(key)))
+    );
+  }
+
+  /** Returns undefined if the keys turn out to be in several regions. */
+  async #inOnePhase(): Promise<CommitOutcome | undefined> {
+    const { mutations, readKeys } = this.#plan;
+    const request = this.#prewrite(mutations, true, readKeys);
+    return this.#decisive(async (delivery): Promise<CommitOutcome | undefined> => {
+      try {
+        const response = await this.#calls.send(request, this.#limits, {
+          isStrict: true,
+          lockWaitMs: COMMIT_LOCK_WAIT_MS,
+          delivery,
+        });
+        if (response.type === 'failed') {
+          return outcomeOf(response);
+        }
+        if (response.onePhaseCommitTs !== 0n) {
+          return { type: 'committed', commitTs: response.onePhaseCommitTs };
+        }
+        // The store took locks instead, because C would have been above `maxCommitTs`.
+        this.#locked = mutations.map(keyOf);
+        return EXPIRED;
+      } catch (error) {
+        if (error instanceof RegroupSignal) {
+          return delivery.wasLost ? ROLLED_BACK : undefined;
+        }
+        throw error;
+      }
+    });
+  }
+
+  async #inTwoPhases(): Promise<CommitOutcome> {
+    this.#scheduleHeartbeat();
+    let prepared: bigint | CommitOutcome;
+    try {
+      prepared = await this.#prepare();
+    } catch (error) {
+      throw withOutcome(error, 'not-applied');
+    }
+    const commitTs = prepared;
+    return typeof commitTs === 'bigint'
+      ? this.#decisive((delivery) => this.#commitPrimary(commitTs, delivery))
+      : commitTs;
+  }
+
+  /** Returns C if the transaction may commit. Whoever writes a validated key later gets a timestamp above C. */
+  async #prepare(): Promise<bigint | CommitOutcome> {
+    const refusal = await this.#lockAll();
+    if (refusal !== undefined) {
+      return refusal;
+    }
+    const commitTs = await this.#core.timestamps.take(this.#limits);
+    if (this.#maxCommitTs !== 0n && commitTs > this.#maxCommitTs) {
+      return EXPIRED;
+    }
+    return (await this.#validate(commitTs)) ?? commitTs;
+  }
+
+  /**
+   * Two transactions that each hold a lock that the other wants would both wait in vain. A small transaction therefore does not
+   * wait at first. After a conflict it locks its regions in key order, in which waiting cannot form a cycle.
+   */
+  async #lockAll(): Promise<CommitOutcome | undefined> {
+    const { mutations, isContended } = this.#plan;
+    const delivery: Delivery = { wasLost: false };
+    const options: SendOptions = { isStrict: true, lockWaitMs: this.#lockWaitMs(), delivery };
+    const isInOrder = isContended && mutations.length <= IN_ORDER_KEYS_MAX;
+    const accepted: (readonly Mutation[])[] = [];
+    let failure: TxnFailure | undefined;
+    const send = async (group: readonly Mutation[]): Promise<void> => {
+      // After `too-early` the other regions are still asked, so that they are all switched on before the next attempt.
+      if (failure === undefined || failure.errors[0]?.type === 'too-early') {
+        const response = await this.#calls.send(this.#prewrite(group, false, NO_KEYS), this.#limits, options);
+        if (response.type === 'failed') {
+          failure ??= response;
+        } else {
+          accepted.push(group);
+        }
+      }
+    };
+    this.#locked = mutations.map(keyOf);
+    await this.#calls.inGroups(mutations, { keyOf, bytesOf: valueBytesOf, send, isInOrder }, this.#limits);
+    if (failure !== undefined && !delivery.wasLost) {
+      this.#locked = accepted.flat().map(keyOf).sort(compareBytes);
+    }
+    return failure === undefined ? undefined : outcomeOf(failure);
+  }
+
+  #lockWaitMs(): number {
+    const { isContended, mutations } = this.#plan;
+    return isContended || mutations.length > IN_ORDER_KEYS_MAX ? COMMIT_LOCK_WAIT_MS : 0;
+  }
+
+  /** Checks that nothing that was read has changed after S, or is locked by a transaction that may commit before C. */
+  async #validate(commitTs: bigint): Promise<CommitOutcome | undefined> {
+    const { startTs, readKeys, readRanges } = this.#plan;
+    if (readKeys.length === 0 && readRanges.length === 0) {
+      return undefined;
+    }
+    const limits = this.#limits;
+    const options: SendOptions = { isStrict: true, lockWaitMs: this.#lockWaitMs() };
+    const request = (keys: readonly Uint8Array[], ranges: readonly KeyRange[]): Validate => ({
+      type: 'validate',
+      startTs,
+      commitTs,
+      keys,
+      ranges,
+    });
+    let failure: TxnFailure | undefined;
+    const checkKeys = async (): Promise<void> => {
+      const responses = await this.#calls.sendForKeys(readKeys, (keys) => request(keys, []), limits, options);
+      failure ??= responses.find((response) => response.type === 'failed');
+    };
+    const checkPart = async (part: KeyRange): Promise<KeyRange> => {
+      const { response, region } = await this.#calls.sendToRegion(request(NO_KEYS, [part]), limits, options);
+      failure ??= response.type === 'failed' ? response : undefined;
+      return region;
+    };
+    const checks = [
+      checkKeys,
+      ...readRanges.map((range) => () => this.#calls.overRange(range, checkPart, () => limits)),
+    ];
+    for (let from = 0; from < checks.length; from += BATCH_GROUPS_MAX) {
+      await Promise.all(checks.slice(from, from + BATCH_GROUPS_MAX).map((check) => check()));
+    }
+    return failure === undefined ? undefined : outcomeOf(failure);
+  }
+
+  /** The keys that share the primary's region are committed with it, in one command. */
+  async #commitPrimary(commitTs: bigint, delivery: Delivery): Promise<CommitOutcome> {
+    const { startTs, mutations, writtenBytes } = this.#plan;
+    const region = this.#core.router.cache.locate(this.#primary);
+    const isSmall = mutations.length <= BATCH_KEYS_MAX && writtenBytes <= ONE_PHASE_BYTES_MAX;
+    let keys = isSmall && region !== undefined ? this.#locked.filter((key) => region.contains(key)) : [this.#primary];
+    const send = () => this.#calls.send({ type: 'commit', startTs, commitTs, keys }, this.#limits, { delivery });
+    const response = await send().catch((error: unknown) => {
+      if (!(error instanceof RegroupSignal)) {
+        throw error;
+      }
+      keys = [this.#primary];
+      return send();
+    });
+    if (response.type === 'failed') {
+      return outcomeOf(response);
+    }
+    this.#locked = this.#locked.slice(keys.length);
+    return { type: 'committed', commitTs };
+  }
+
+  /** Runs the step that can commit the transaction, and makes sure that a failure is final. */
+  async #decisive<Outcome extends CommitOutcome | undefined>(
+    step: (delivery: Delivery) => Promise<Outcome>,
+  ): Promise<Outcome | CommitOutcome> {
+    const delivery: Delivery = { wasLost: false };
+    let outcome: Outcome | undefined;
+    let failure: { readonly error: unknown } | undefined;
+    try {
+      outcome = await step(delivery);
+    } catch (error) {
+      failure = { error };
+    }
+    const mayStillCommit = outcome?.type !== 'committed' && (delivery.wasLost || isUnknown(failure?.error));
+    if (mayStillCommit) {
+      const commitTs = await this.#rollBackUnlessCommitted(this.#limits).catch((error: unknown) => {
+        throw withOutcome(failure?.error ?? error, 'unknown');
+      });
+      if (commitTs !== 0n) {
+        return { type: 'committed', commitTs };
+      }
+    }
+    if (failure !== undefined) {
+      throw withOutcome(failure.error, 'not-applied');
+    }
+    return outcome as Outcome;
+  }
+
+  /** Returns C, or 0 once the primary is rolled back. A copy of the commit that arrives after that fails. */
+  async #rollBackUnlessCommitted(limits: CallLimits): Promise<bigint> {
+    if (this.#core.env.clock.monoMs() >= limits.dueMs) {
+      throw new DeadlineExceededError(`the transaction took longer than ${Math.round(limits.timeoutMs)} ms`);
+    }
+    const status = await this.#calls.send(
+      {
+        type: 'check-status',
+        startTs: this.#plan.startTs,
+        primary: this.#primary,
+        callerStartTs: 0n,
+        currentTs: LATEST_TS,
+        rollsBackIfAbsent: true,
+        forcesSyncCommit: true,
+        verifiesPrimary: false,
+      },
+      limits,
+    );
+    if (status.type === 'failed' || status.lock !== undefined) {
+      throw errorOf(
+        status.type === 'failed' ? (status.errors[0] as KeyError) : { type: 'locked', lock: status.lock as LockInfo },
+      );
+    }
+    return status.commitTs;
+  }
+
+  /** `minCommitTs` is 0, so that no reader can push the commit above the C at which the reads are validated. */
+  #prewrite(mutations: readonly Mutation[], isOnePhase: boolean, reads: readonly Uint8Array[]): Prewrite {
+    return {
+      type: 'prewrite',
+      startTs: this.#plan.startTs,
+      primary: this.#primary,
+      mutations,
+      lockTtlMs: this.#lockTtlMs(),
+      txnSize: this.#plan.mutations.length,
+      minCommitTs: 0n,
+      isOnePhase,
+      isAsync: false,
+      secondaries: NO_KEYS,
+      maxCommitTs: isOnePhase ? this.#maxCommitTs : 0n,
+      reads,
+    };
+  }
+
+  #lockTtlMs(): number {
+    return Math.ceil(this.#core.env.clock.monoMs() - this.#plan.startedMs) + LOCK_TTL_MS;
+  }
+
+  #scheduleHeartbeat(): void {
+    const beat = (): void => {
+      this.#scheduleHeartbeat();
+      const { startTs } = this.#plan;
+      // If heartbeats fail for long enough, the transaction is rolled back, and its commit reports that.
+      this.#calls
+        .send(
+          { type: 'heartbeat', startTs, primary: this.#primary, ttlMs: this.#lockTtlMs() },
+          this.#ownLimits(LOCK_TTL_MS),
+        )
+        .catch(() => {});
+    };
+    this.#heartbeat = this.#core.env.clock.setTimer(HEARTBEAT_MS, beat, 'client-txn-heartbeat');
+  }
+
+  /** @param commitTs C, 0 if the transaction has failed, or undefined if its outcome is unknown */
+  #finish(commitTs: bigint | undefined): void {
+    const core = this.#core;
+    if (this.#heartbeat !== undefined) {
+      core.env.clock.clearTimer(this.#heartbeat);
+    }
+    if (this.#locked.length > 0) {
+      core.beginOperation();
+      void this.#releaseLocks(commitTs)
+        .catch((cause: unknown) =>
+          core.env.log.debug({ cause: briefOf(cause) }, 'the stores will resolve the remaining locks of a transaction'),
+        )
+        .finally(() => core.endOperation());
+    }
+  }
+
+  async #releaseLocks(known: bigint | undefined): Promise<void> {
+    const { startTs } = this.#plan;
+    const limits = this.#ownLimits(Math.max(CLEANUP_TIMEOUT_MS, this.#limits.timeoutMs));
+    const commitTs = known ?? (await this.#rollBackUnlessCommitted(limits));
+    await this.#calls.sendForKeys(
+      this.#locked,
+      (keys) =>
+        commitTs === 0n
+          ? { type: 'rollback' as const, startTs, keys }
+          : { type: 'commit' as const, startTs, commitTs, keys },
+      limits,
+    );
+  }
+
+  /** Returns limits for work that neither the caller's deadline nor its signal ends. */
+  #ownLimits(timeoutMs: number): CallLimits {
+    return { ...this.#limits, dueMs: this.#core.env.clock.monoMs() + timeoutMs, timeoutMs, signal: undefined };
+  }
+}
+
+/** Throws unless running the transaction again can help. */
+function outcomeOf({ errors }: TxnFailure): CommitOutcome {
+  const error = errors[0] as KeyError;
+  switch (error.type) {
+    case 'locked':
+      return { type: 'conflict', reason: 'locked', key: copyBytes(error.lock.key) };
+    case 'conflict':
+      return error.reason === 'self-rolled-back'
+        ? ROLLED_BACK
+        : { type: 'conflict', reason: 'changed', key: copyBytes(error.key) };
+    case 'lock-not-found':
+    case 'commit-ts-expired':
+      return ROLLED_BACK;
+    case 'too-early':
+      return { type: 'too-early' };
+    default:
+      throw errorOf(error);
+  }
+}

@@ -1,0 +1,24 @@
+/** The limits and time constants of the SDK's transactions. The limit of bytes is in `meta/txn.ts`. */
+import { MIB } from '../../base/units.ts';
+
+/** The most keys that one transaction may write. */
+export const TRANSACTION_KEYS_MAX = 250_000;
+
+/** A one-phase commit is one Raft entry, so a larger transaction takes two phases even in one region. */
+export const ONE_PHASE_KEYS_MAX = 2048;
+export const ONE_PHASE_BYTES_MAX: number = 2 * MIB;
+
+/** Locks outlive their last sign of life by this long. After that, any store may roll the transaction back. */
+export const LOCK_TTL_MS = 3000;
+export const HEARTBEAT_MS = 1000;
+
+/** The longest that a prewrite or a validation waits for a lock. It holds locks itself, so a longer wait could deadlock. */
+export const COMMIT_LOCK_WAIT_MS = 50;
+/** How long one request of a read waits at the store for a lock. The read repeats it until its deadline. */
+export const READ_LOCK_WAIT_MS = 1000;
+
+/** After a conflict, a transaction with at most this many keys locks its regions one after another. */
+export const IN_ORDER_KEYS_MAX = 16;
+
+/** The least time that is allowed for committing or removing the remaining locks after the caller has its answer. */
+export const CLEANUP_TIMEOUT_MS = 5000;

@@ -1,0 +1,176 @@
+/** The reads that transactions and snapshots have in common. They apply a view's prefix and codecs to a {@link Source}. */
+import { copyBytes, keyAfter } from '../../base/bytes.ts';
+import type { KeyRange } from '../../base/key-range.ts';
+import { SCAN_ASK_MAX, SCAN_PAGE_DEFAULT } from '../core/defaults.ts';
+import { CodecError } from '../core/errors.ts';
+import { requireCount, requireKnownOptions } from '../core/options.ts';
+import { requireFlag } from '../core/stray-fields.ts';
+import { badEntryHandler, decodeEntry, decodeKey, decodeValue, detailed, type EntryCodecs } from '../kv/entry-codec.ts';
+import type { BadEntry, DetailedEntry, Input, KeyValue, WithDetails } from '../kv/kv-types.ts';
+import { requireNonEmptyRange } from '../kv/ranges.ts';
+import type { StoredEntry } from '../kv/records.ts';
+import { type ScannedEntry, tooManyEntries } from '../kv/scan.ts';
+import { entryKey, rawRange } from '../kv/view.ts';
+import type { Page, PageRequest } from './reads.ts';
+
+export interface ScanAtOptions {
+  /** Returns the entries in descending key order. */
+  readonly reverse?: boolean;
+  /** Values are not read; `value` is undefined in every entry. */
+  readonly keysOnly?: boolean;
+  /** The maximum total number of entries. */
+  readonly limit?: number;
+  /** Called for each entry that the codecs cannot decode, which the scan then skips instead of failing with a CodecError. */
+  readonly onBadEntry?: (entry: BadEntry) => void;
+}
+
+/** One pass over a range. */
+export interface Cursor {
+  page(request: PageRequest): Promise<Page>;
+  /** The caller has been given this entry, and so knows that the range has no others before it. */
+  handOut(entry: StoredEntry): void;
+  /** The caller knows that the range has no more entries. */
+  finish(): void;
+}
+
+/** Raw reads as of one timestamp. */
+export interface Source {
+  get(keys: readonly Uint8Array[]): Promise<readonly (StoredEntry | undefined)[]>;
+  /** `range` holds one key. */
+  has(range: KeyRange): Promise<boolean>;
+  open(scan: PageRequest): Cursor;
+}
+
+const GET_OPTIONS = ['details'] as const;
+const SCAN_OPTIONS = ['reverse', 'keysOnly', 'limit', 'details', 'onBadEntry'] as const;
+
+/** The entries of a range as of one moment. They are fetched page by page during iteration. */
+export class ScanAt<T> implements AsyncIterable<T> {
+  readonly #source: Source;
+  readonly #scan: PageRequest;
+  /** Returns no element for an entry that is skipped. */
+  readonly #decode: (entry: StoredEntry) => readonly T[];
+
+  /** Applications get one from `scan`. */
+  constructor(source: Source, scan: PageRequest, decode: (entry: StoredEntry) => readonly T[]) {
+    this.#source = source;
+    this.#scan = scan;
+    this.#decode = decode;
+  }
+
+  async *[Symbol.asyncIterator](): AsyncGenerator<T, void, undefined> {
+    const cursor = this.#source.open(this.#scan);
+    for await (const entries of this.#pages(cursor)) {
+      for (const entry of entries) {
+        cursor.handOut(entry);
+        yield* this.#decode(entry);
+      }
+    }
+  }
+
+  /** Returns all entries as an array. Throws if there are more than `max`, because a truncated result would look complete. */
+  async toArray(options: { readonly max?: number } = {}): Promise<T[]> {
+    const max = options.max ?? Infinity;
+    const cursor = this.#source.open(this.#scan);
+    const all: T[] = [];
+    for await (const entries of this.#pages(cursor)) {
+      for (const entry of entries) {
+        cursor.handOut(entry);
+        if (all.length >= max) {
+          throw tooManyEntries(max);
+        }
+        all.push(...this.#decode(entry));
+      }
+    }
+    return all;
+  }
+
+  async *#pages(cursor: Cursor): AsyncGenerator<readonly StoredEntry[], void, undefined> {
+    let range: KeyRange | undefined = this.#scan.range;
+    let left = this.#scan.limit;
+    for (let ask = SCAN_PAGE_DEFAULT; range !== undefined && left > 0; ask = Math.min(SCAN_ASK_MAX, 2 * ask)) {
+      const { entries, rest }: Page = await cursor.page({ ...this.#scan, range, limit: Math.min(ask, left) });
+      yield entries.length > left ? entries.slice(0, left) : entries;
+      left -= entries.length;
+      range = rest;
+    }
+    if (left > 0) {
+      cursor.finish();
+    }
+  }
+}
+
+/** The reads of a transaction or a snapshot. They all see the data as of one moment. */
+export class Reader<K, V> {
+  readonly #source: Source;
+  readonly #view: EntryCodecs<K, V>;
+
+  /** Applications get a reader from `db.transaction` or `db.snapshot`. */
+  constructor(source: Source, view: EntryCodecs<K, V>) {
+    this.#source = source;
+    this.#view = view;
+  }
+
+  /** Returns the value of a key, or undefined if the key has none. With `details`, returns the whole entry. */
+  get(key: Input<K>, options: WithDetails): Promise<DetailedEntry<K, V> | undefined>;
+  get(key: Input<K>): Promise<V | undefined>;
+  async get(key: Input<K>, options?: WithDetails): Promise<DetailedEntry<K, V> | V | undefined> {
+    requireKnownOptions('get', options, GET_OPTIONS);
+    const hasDetails = requireFlag(options?.details, 'details');
+    const view = this.#view;
+    const [found] = await this.#source.get([entryKey(view, key)]);
+    if (found === undefined) {
+      return undefined;
+    }
+    const value = decodeValue(view.value, found.key, found.value);
+    return hasDetails ? detailed(decodeKey(view, copyBytes(found.key)), value, found) : value;
+  }
+
+  /** Returns the values in the order of `keys`, with undefined for a key that has none. */
+  async getMany(keys: readonly Input<K>[]): Promise<(V | undefined)[]> {
+    const view = this.#view;
+    const entries = await this.#source.get(keys.map((key) => entryKey(view, key)));
+    return entries.map((found) => (found === undefined ? undefined : decodeValue(view.value, found.key, found.value)));
+  }
+
+  /** Returns whether a key has a value, without transferring the value. */
+  async has(key: Input<K>): Promise<boolean> {
+    const start = entryKey(this.#view, key);
+    return this.#source.has({ start, end: keyAfter(start) });
+  }
+
+  /** Returns the entries of a range in key order. With `details`, each entry includes its revision and expiry. */
+  scan(
+    range: KeyRange,
+    options: ScanAtOptions & WithDetails & { readonly keysOnly: true },
+  ): ScanAt<DetailedEntry<K, undefined>>;
+  scan(range: KeyRange, options: ScanAtOptions & WithDetails): ScanAt<DetailedEntry<K, V>>;
+  scan(range: KeyRange, options: ScanAtOptions & { readonly keysOnly: true }): ScanAt<KeyValue<K, undefined>>;
+  scan(range: KeyRange, options?: ScanAtOptions): ScanAt<KeyValue<K, V>>;
+  scan(range: KeyRange, options: ScanAtOptions & Partial<WithDetails> = {}): ScanAt<KeyValue<K, V | undefined>> {
+    requireNonEmptyRange(range, 'scan');
+    requireKnownOptions('scan', options, SCAN_OPTIONS);
+    const view = this.#view;
+    const keysOnly = requireFlag(options.keysOnly, 'keysOnly');
+    const hasDetails = requireFlag(options.details, 'details');
+    const scan: PageRequest = {
+      range: rawRange(view, range),
+      limit: options.limit === 0 ? 0 : (requireCount(options.limit, 'limit') ?? Infinity),
+      reverse: requireFlag(options.reverse, 'reverse'),
+      keysOnly,
+    };
+    const { onBadEntry } = options;
+    return new ScanAt(this.#source, scan, (entry) => {
+      const scanned: ScannedEntry = hasDetails ? [entry.key, entry.value, entry] : [entry.key, entry.value];
+      try {
+        return [decodeEntry(view, scanned, keysOnly)];
+      } catch (error) {
+        if (onBadEntry === undefined || !(error instanceof CodecError)) {
+          throw error;
+        }
+        badEntryHandler(view.prefix, onBadEntry)(scanned, error);
+        return [];
+      }
+    });
+  }
+}

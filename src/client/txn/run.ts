@@ -1,0 +1,251 @@
+/** Runs a transaction's function and its commit until they succeed, and decides when to try again after a conflict. */
+import { exponentialMs } from '../../base/backoff.ts';
+import { escapeKey, toLatin1 } from '../../base/bytes.ts';
+import type { Mutation } from '../../codec/txn-command.ts';
+import { sleep } from '../../env/clock.ts';
+import { type CallLimits, keyText } from '../core/call.ts';
+import type { ClientCore } from '../core/client-core.ts';
+import { AbortError, BraidError, ClientClosedError, ConflictError, DeadlineExceededError } from '../core/errors.ts';
+import type { Turn } from '../core/key-set-turns.ts';
+import type { BatchWrite, WriteResult } from '../kv/batch.ts';
+import { Attempt } from './attempt.ts';
+import { Commit, type CommitOutcome, type Conflict } from './commit.ts';
+
+export interface RunOptions {
+  readonly limits: CallLimits;
+  readonly attemptsMax: number;
+  readonly isSerializable: boolean;
+}
+
+/** What `db.transaction` returns with `details: true`. */
+export interface TransactionResult<R> {
+  /** What the function returned in its last run. */
+  readonly value: R;
+  /** 1 plus the number of conflicts. */
+  readonly attempts: number;
+  /** The timestamp as of which the transaction read. It is undefined if the transaction neither read nor wrote. */
+  readonly startTs: bigint | undefined;
+  /** The timestamp of its writes, or undefined if it wrote nothing. Timestamps must not be compared with revisions. */
+  readonly commitTs: bigint | undefined;
+}
+
+/** A transaction that writes more keys takes its turn only on the key of its conflict. */
+const TURN_KEYS_MAX = 64;
+
+const PAUSE_BASE_MS = 8;
+const PAUSE_MS_MAX = 500;
+/** The share of its pause that a transaction keeps when half of its time is used up. */
+const LATE_PAUSE_SHARE = 0.05;
+
+const REASONS: Readonly<Record<Conflict['reason'], string>> = {
+  changed: 'was changed by another writer',
+  locked: 'is being written by another transaction',
+  expired: 'a value that it had read expired before the commit',
+  'rolled-back': 'its commit was interrupted and rolled back',
+};
+
+const HOT_KEY_HINT =
+  'keep transactions on hot keys short, spread the writes over more keys, or allow more time or attempts';
+
+export class TransactionRun<R> {
+  readonly #core: ClientCore;
+  readonly #options: RunOptions;
+  readonly #limits: CallLimits;
+  readonly #body: (attempt: Attempt) => R | Promise<R>;
+  #attempts = 1;
+  #pauses = 0;
+  #hasRestarted = false;
+  #lastConflict: Conflict | undefined;
+  #turn: Turn | undefined;
+
+  constructor(core: ClientCore, options: RunOptions, body: (attempt: Attempt) => R | Promise<R>) {
+    this.#core = core;
+    this.#options = options;
+    const { dueMs, timeoutMs, signal, policy = {} } = options.limits;
+    this.#limits = { dueMs, timeoutMs, signal, policy, read: 'leader', isStep: true };
+    this.#body = body;
+  }
+
+  async run(): Promise<TransactionResult<R>> {
+    const core = this.#core;
+    core.requireOpen('transaction', this.#limits.signal);
+    core.beginOperation();
+    try {
+      for (;;) {
+        const result = await this.#try(new Attempt(core, this.#limits, this.#hasRestarted));
+        if (result !== undefined) {
+          return result;
+        }
+        this.#requireTime();
+      }
+    } finally {
+      this.#turn?.leave();
+      core.endOperation();
+    }
+  }
+
+  /** Returns undefined when the transaction should be run again. */
+  async #try(attempt: Attempt): Promise<TransactionResult<R> | undefined> {
+    let value: R | undefined;
+    try {
+      value = await this.#body(attempt);
+    } catch (error) {
+      if (!attempt.mustRestart) {
+        throw error;
+      }
+    } finally {
+      attempt.end();
+    }
+    if (attempt.mustRestart) {
+      this.#hasRestarted = true;
+      return undefined;
+    }
+    const mutations = attempt.mutations();
+    if (mutations.length === 0) {
+      const startTs = attempt.hasBegun ? (await attempt.begin()).ts : undefined;
+      return { value: value as R, attempts: this.#attempts, startTs, commitTs: undefined };
+    }
+    this.#requireTime();
+    const wanted = this.#keyThatOthersAwait(mutations);
+    if (wanted !== undefined) {
+      this.#noteConflict({ type: 'conflict', reason: 'locked', key: wanted });
+      await this.#takeTurn(mutations, wanted);
+      return undefined;
+    }
+    const { ts: startTs } = await attempt.begin();
+    const outcome = await this.#commit(attempt, startTs, mutations);
+    if (outcome.type === 'committed') {
+      return { value: value as R, attempts: this.#attempts, startTs, commitTs: outcome.commitTs };
+    }
+    if (outcome.type === 'too-early') {
+      this.#hasRestarted = true;
+    } else {
+      this.#noteConflict(outcome);
+      await this.#pause();
+      await this.#takeTurn(mutations, outcome.key);
+    }
+    return undefined;
+  }
+
+  #commit(attempt: Attempt, startTs: bigint, mutations: readonly Mutation[]): Promise<CommitOutcome> {
+    const { isSerializable } = this.#options;
+    const plan = {
+      startTs,
+      startedMs: attempt.startedMs,
+      mutations,
+      writtenBytes: attempt.writtenBytes,
+      readKeys: isSerializable ? attempt.keysOnlyRead() : [],
+      readRanges: isSerializable ? attempt.rangesRead() : [],
+      firstExpiryMs: attempt.firstExpiryMs,
+      isContended: this.#lastConflict !== undefined || this.#options.attemptsMax === 1,
+    };
+    return new Commit(this.#core, plan, this.#limits).run();
+  }
+
+  /** A newcomer must not overtake the transactions that wait for their turn, or they could starve. It joins them instead. */
+  #keyThatOthersAwait(mutations: readonly Mutation[]): Uint8Array | undefined {
+    const { turns } = this.#core;
+    const mayYield = this.#turn === undefined && this.#attempts < this.#options.attemptsMax;
+    return mayYield && !turns.isEmpty && mutations.length <= TURN_KEYS_MAX
+      ? mutations.find(({ key }) => turns.isWanted(toLatin1(key)))?.key
+      : undefined;
+  }
+
+  /** Keeps the current turn if it covers the keys, so that a conflict with another client does not cost the place in the line. */
+  async #takeTurn(mutations: readonly Mutation[], contested: Uint8Array | undefined): Promise<void> {
+    const keys = new Set(mutations.length <= TURN_KEYS_MAX ? mutations.map(({ key }) => toLatin1(key)) : []);
+    if (contested !== undefined) {
+      keys.add(toLatin1(contested));
+    }
+    const held = this.#turn?.keys ?? [];
+    if (![...keys].every((key) => held.includes(key))) {
+      this.#turn?.leave();
+      this.#turn = await this.#core.turns.take([...keys], this.#leftMs(), this.#limits.signal);
+    }
+  }
+
+  /**
+   * The pause grows with each conflict, which thins out the rivals. It shrinks again as the deadline approaches, so the transactions
+   * that have waited longest get the most attempts.
+   */
+  async #pause(): Promise<void> {
+    const { clock, rng } = this.#core.env;
+    const { timeoutMs, signal } = this.#limits;
+    const leftMs = this.#leftMs();
+    const share = Math.max(LATE_PAUSE_SHARE, (2 * leftMs) / timeoutMs - 1);
+    const ceilingMs = exponentialMs(PAUSE_BASE_MS, this.#pauses++, Math.min(PAUSE_MS_MAX, timeoutMs / 10)) * share;
+    // An abort is reported by the check that follows.
+    await sleep(clock, Math.max(0, Math.min(leftMs, rng.float() * ceilingMs)), 'client-txn-pause', signal).catch(
+      () => {},
+    );
+  }
+
+  #noteConflict(conflict: Conflict): void {
+    this.#lastConflict = conflict;
+    const attempts = this.#attempts;
+    if (attempts >= this.#options.attemptsMax) {
+      const tries = attempts === 1 ? 'its only attempt' : `all of its ${attempts} attempts`;
+      throw new ConflictError(`the transaction had a conflict in ${tries}: ${describe(conflict)}`, {
+        hint: HOT_KEY_HINT,
+        details: this.#details(),
+      });
+    }
+    const { tracer } = this.#core;
+    if (tracer?.isHeard === true) {
+      tracer.emit({ type: 'retry', what: 'transaction', attempts, delayMs: 0, reason: describe(conflict) });
+    }
+    this.#attempts++;
+  }
+
+  #leftMs(): number {
+    return this.#limits.dueMs - this.#core.env.clock.monoMs();
+  }
+
+  #requireTime(): void {
+    const { signal, timeoutMs } = this.#limits;
+    if (signal?.aborted === true) {
+      throw new AbortError('the transaction was aborted', { cause: signal.reason });
+    }
+    if (this.#core.destroyed.aborted) {
+      throw new ClientClosedError('the transaction was canceled because the client was closed');
+    }
+    if (this.#leftMs() <= 0) {
+      const conflict = this.#lastConflict;
+      const text = `the transaction took longer than ${Math.round(timeoutMs)} ms`;
+      throw new DeadlineExceededError(conflict === undefined ? text : `${text}; last conflict: ${describe(conflict)}`, {
+        hint:
+          conflict === undefined
+            ? 'nothing was written; raise timeoutMs, which covers all attempts together'
+            : HOT_KEY_HINT,
+        details: { ...this.#details(), timeoutMs },
+      });
+    }
+  }
+
+  #details(): Readonly<Record<string, unknown>> {
+    const key = this.#lastConflict?.key;
+    return { attempts: this.#attempts, ...(key === undefined ? {} : { key: escapeKey(key) }) };
+  }
+}
+
+const describe = ({ key, reason }: Conflict): string =>
+  key === undefined ? REASONS[reason] : `${keyText(key)} ${REASONS[reason]}`;
+
+/** Applies all writes in one transaction, so they all have the same result. */
+export async function writeAtomically(
+  core: ClientCore,
+  writes: readonly BatchWrite[],
+  limits: CallLimits,
+): Promise<readonly WriteResult[]> {
+  let result: WriteResult = { type: 'written' };
+  try {
+    const body = (attempt: Attempt): void =>
+      writes.forEach(({ key, value, ttlMs }) => attempt.write(key, value, ttlMs));
+    await new TransactionRun(core, { limits, attemptsMax: Infinity, isSerializable: true }, body).run();
+  } catch (cause) {
+    const error =
+      cause instanceof BraidError ? cause : new BraidError('Internal', String(cause), { cause, outcome: 'unknown' });
+    result = { type: 'failed', error };
+  }
+  return new Array<WriteResult>(writes.length).fill(Object.freeze(result));
+}

@@ -1,0 +1,66 @@
+/** What the function of `db.transaction` works with, and the options of that call. */
+import { InvalidArgumentError } from '../core/errors.ts';
+import { type CallOptions, requireKnownOptions } from '../core/options.ts';
+import type { EntryCodecs } from '../kv/entry-codec.ts';
+import { ttlMsOf } from '../kv/exact-ttl.ts';
+import type { Input } from '../kv/kv-types.ts';
+import type { Braid } from '../kv/kv.ts';
+import { entryKey, rawValue } from '../kv/view.ts';
+import type { Attempt } from './attempt.ts';
+import { Reader } from './reader.ts';
+
+export interface TransactionOptions extends CallOptions {
+  /** The timeout of all attempts together, in ms. Default: that of the view. */
+  readonly timeoutMs?: number;
+  /** After this many conflicts the transaction fails with a `ConflictError`. By default it is retried until the timeout. */
+  readonly attemptsMax?: number;
+  /**
+   * With `serializable` (default), the transaction commits only if everything that it has read is unchanged. With `snapshot`, only
+   * the keys that it writes are checked, which allows write skew and phantoms.
+   */
+  readonly isolation?: 'serializable' | 'snapshot';
+}
+
+/** Returns the prefix and codecs of a view. It throws if the view belongs to another connection. */
+export type ViewCodecs = <K, V>(view: Braid<K, V>) => EntryCodecs<K, V>;
+
+const PUT_OPTIONS = ['ttlMs'] as const;
+
+/** One run of a transaction. Its reads see one consistent state and its own writes. It is valid only until its function ends. */
+export class Transaction<K = Uint8Array, V = Uint8Array> extends Reader<K, V> {
+  readonly #attempt: Attempt;
+  readonly #view: EntryCodecs<K, V>;
+  readonly #codecsOf: ViewCodecs;
+
+  /** Applications get one from `db.transaction`. */
+  constructor(attempt: Attempt, view: EntryCodecs<K, V>, codecsOf: ViewCodecs) {
+    super(attempt, view);
+    this.#attempt = attempt;
+    this.#view = view;
+    this.#codecsOf = codecsOf;
+  }
+
+  /** Buffers a write until the commit. The time to live counts from the commit. */
+  put(key: Input<K>, value: Input<V>, options?: { readonly ttlMs?: number }): void {
+    requireKnownOptions('put in a transaction', options, PUT_OPTIONS);
+    const raw = entryKey(this.#view, key);
+    this.#attempt.write(raw, rawValue(this.#view, value, raw), ttlMsOf(options?.ttlMs));
+  }
+
+  /** Buffers a delete until the commit. Deleting a key that has no value succeeds. */
+  delete(key: Input<K>): void {
+    this.#attempt.write(entryKey(this.#view, key), undefined, 0);
+  }
+
+  /** Returns the same transaction with the prefix and codecs of another view of this connection. */
+  use<K2, V2>(view: Braid<K2, V2>): Transaction<K2, V2> {
+    return new Transaction(this.#attempt, this.#codecsOf(view), this.#codecsOf);
+  }
+}
+
+export function isSerializable(isolation: TransactionOptions['isolation']): boolean {
+  if (isolation !== undefined && isolation !== 'serializable' && isolation !== 'snapshot') {
+    throw new InvalidArgumentError(`isolation must be 'serializable' or 'snapshot', got ${JSON.stringify(isolation)}`);
+  }
+  return isolation !== 'snapshot';
+}

@@ -59,10 +59,16 @@ export class WireReader {
     if (this.#pos === end) {
       return false;
     }
-    if (++this.#fields > this.#fieldsMax) {
+    this.countFields(1);
+    return true;
+  }
+
+  /** Counts fields against the limit, also those that generated code has read from a part of the message. */
+  countFields(count: number): void {
+    this.#fields += count;
+    if (this.#fields > this.#fieldsMax) {
       throw tooMany('fields', this.#fieldsMax);
     }
-    return true;
   }
 
   /** Field number and wire type as one number. */

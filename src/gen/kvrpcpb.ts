@@ -10,7 +10,7 @@ export const protobufPackage = "kvrpcpb";
 export const protobufFileName = "kvrpcpb.proto";
 
 /**
- * Requests and replies of the raw key-value API.
+ * Requests and replies of the raw and the transactional key-value API.
  *
  * Every reply carries at most one of `region_error` (routing or Raft refused; refresh and retry) and `error` (the store
  * refused the request itself).
@@ -48,6 +48,59 @@ export namespace ChecksumAlgorithm {
   export type Crc64_Xor = typeof ChecksumAlgorithm.Crc64_Xor;
 }
 
+export const IsolationLevel = { SI: 0, RC: 1, RCCheckTS: 2 } as const;
+
+export type IsolationLevel = typeof IsolationLevel[keyof typeof IsolationLevel];
+
+export namespace IsolationLevel {
+  export type SI = typeof IsolationLevel.SI;
+  export type RC = typeof IsolationLevel.RC;
+  export type RCCheckTS = typeof IsolationLevel.RCCheckTS;
+}
+
+export const Op = { Put: 0, Del: 1, Lock: 2, Insert: 4, CheckNotExists: 6 } as const;
+
+export type Op = typeof Op[keyof typeof Op];
+
+export namespace Op {
+  export type Put = typeof Op.Put;
+  export type Del = typeof Op.Del;
+  export type Lock = typeof Op.Lock;
+  export type Insert = typeof Op.Insert;
+  export type CheckNotExists = typeof Op.CheckNotExists;
+}
+
+export const Assertion = { None: 0, Exist: 1, NotExist: 2 } as const;
+
+export type Assertion = typeof Assertion[keyof typeof Assertion];
+
+export namespace Assertion {
+  export type None = typeof Assertion.None;
+  export type Exist = typeof Assertion.Exist;
+  export type NotExist = typeof Assertion.NotExist;
+}
+
+export const AssertionLevel = { Off: 0, Fast: 1, Strict: 2 } as const;
+
+export type AssertionLevel = typeof AssertionLevel[keyof typeof AssertionLevel];
+
+export namespace AssertionLevel {
+  export type Off = typeof AssertionLevel.Off;
+  export type Fast = typeof AssertionLevel.Fast;
+  export type Strict = typeof AssertionLevel.Strict;
+}
+
+export const Action = { NoAction: 0, TTLExpireRollback: 1, LockNotExistRollback: 2, MinCommitTSPushed: 3 } as const;
+
+export type Action = typeof Action[keyof typeof Action];
+
+export namespace Action {
+  export type NoAction = typeof Action.NoAction;
+  export type TTLExpireRollback = typeof Action.TTLExpireRollback;
+  export type LockNotExistRollback = typeof Action.LockNotExistRollback;
+  export type MinCommitTSPushed = typeof Action.MinCommitTSPushed;
+}
+
 /** Routing part of a request. Everything clients send beside these fields is skipped. */
 export interface Context {
   regionId: number;
@@ -76,8 +129,16 @@ export interface Context {
 
 /** Error of one key. Only texts are used by the raw API. */
 export interface KeyError {
+  locked?: LockInfo | undefined;
   retryable: string;
   abort: string;
+  conflict?: WriteConflict | undefined;
+  alreadyExist?: AlreadyExist | undefined;
+  commitTsExpired?: CommitTsExpired | undefined;
+  txnNotFound?: TxnNotFound | undefined;
+  assertionFailed?: AssertionFailed | undefined;
+  primaryMismatch?: PrimaryMismatch | undefined;
+  txnLockNotFound?: TxnLockNotFound | undefined;
 }
 
 export interface KvPair {
@@ -290,7 +351,7 @@ export interface SplitRegionRequest {
   /** @deprecated */
   splitKey: Uint8Array;
   splitKeys: Uint8Array[];
-  /** The keys are used as they are. */
+  /** The keys are plain either way. Without this, the boundaries in the reply are encoded. */
   isRawKv: boolean;
 }
 
@@ -338,29 +399,305 @@ export interface GetHealthFeedbackResponse {
   healthFeedback?: HealthFeedback | undefined;
 }
 
-export interface TransactionalRequest {
+/**
+ * Context with the fields that only transactional reads use: 7, 13 and 22. TiKV has one message for both, but its lists would
+ * cost every raw request two allocations.
+ */
+export interface ReadContext {
+  regionId: number;
+  regionEpoch?: RegionEpoch | undefined;
+  peer?: Peer | undefined;
+  term: number;
+  priority: CommandPri;
+  isolationLevel: IsolationLevel;
+  replicaRead: boolean;
+  resolvedLocks: string[];
+  maxExecutionDurationMs: number;
+  staleRead: boolean;
+  isRetryRequest: boolean;
+  apiVersion: APIVersion;
+  committedLocks: string[];
+  requestSource: string;
+  busyThresholdMs: number;
+  keyspaceId: number;
+  clusterId: string;
+}
+
+export interface LockInfo {
+  primaryLock: Uint8Array;
+  lockVersion: string;
+  key: Uint8Array;
+  lockTtl: string;
+  txnSize: string;
+  lockType: Op;
+  useAsyncCommit: boolean;
+  minCommitTs: string;
+  secondaries: Uint8Array[];
+}
+
+export interface WriteConflict {
+  startTs: string;
+  conflictTs: string;
+  key: Uint8Array;
+  primary: Uint8Array;
+  conflictCommitTs: string;
+  reason: WriteConflict_Reason;
+}
+
+export const WriteConflict_Reason = { Unknown: 0, Optimistic: 1, SelfRolledBack: 3, RcCheckTs: 4 } as const;
+
+export type WriteConflict_Reason = typeof WriteConflict_Reason[keyof typeof WriteConflict_Reason];
+
+export namespace WriteConflict_Reason {
+  export type Unknown = typeof WriteConflict_Reason.Unknown;
+  export type Optimistic = typeof WriteConflict_Reason.Optimistic;
+  export type SelfRolledBack = typeof WriteConflict_Reason.SelfRolledBack;
+  export type RcCheckTs = typeof WriteConflict_Reason.RcCheckTs;
+}
+
+export interface AlreadyExist {
+  key: Uint8Array;
+}
+
+export interface CommitTsExpired {
+  startTs: string;
+  attemptedCommitTs: string;
+  key: Uint8Array;
+  minCommitTs: string;
+}
+
+export interface TxnNotFound {
+  startTs: string;
+  primaryKey: Uint8Array;
+}
+
+export interface AssertionFailed {
+  startTs: string;
+  key: Uint8Array;
+  assertion: Assertion;
+  existingStartTs: string;
+  existingCommitTs: string;
+}
+
+export interface PrimaryMismatch {
+  lockInfo?: LockInfo | undefined;
+}
+
+export interface TxnLockNotFound {
+  key: Uint8Array;
+}
+
+/** KvPair with the commit timestamp, which is set only if the request asked for it. */
+export interface VersionedPair {
+  error?: KeyError | undefined;
+  key: Uint8Array;
+  value: Uint8Array;
+  commitTs: string;
+}
+
+export interface GetRequest {
+  context?: ReadContext | undefined;
+  key: Uint8Array;
+  version: string;
+  needCommitTs: boolean;
+}
+
+export interface GetResponse {
+  regionError?: Error | undefined;
+  error?: KeyError | undefined;
+  value: Uint8Array;
+  notFound: boolean;
+  commitTs: string;
+}
+
+export interface BatchGetRequest {
+  context?: ReadContext | undefined;
+  keys: Uint8Array[];
+  version: string;
+  needCommitTs: boolean;
+}
+
+/** Absent keys are left out. */
+export interface BatchGetResponse {
+  regionError?: Error | undefined;
+  pairs: VersionedPair[];
+  error?: KeyError | undefined;
+}
+
+/** The bounds are those of RawScanRequest. */
+export interface ScanRequest {
+  context?: ReadContext | undefined;
+  startKey: Uint8Array;
+  limit: number;
+  version: string;
+  keyOnly: boolean;
+  reverse: boolean;
+  endKey: Uint8Array;
+  sampleStep: number;
+}
+
+/** Fewer pairs than the limit mean that the region has no more. */
+export interface ScanResponse {
+  regionError?: Error | undefined;
+  pairs: VersionedPair[];
+  error?: KeyError | undefined;
+}
+
+export interface ScanLockRequest {
+  context?: Context | undefined;
+  maxVersion: string;
+  startKey: Uint8Array;
+  limit: number;
+  endKey: Uint8Array;
+}
+
+export interface ScanLockResponse {
+  regionError?: Error | undefined;
+  error?: KeyError | undefined;
+  locks: LockInfo[];
+}
+
+export interface Mutation {
+  op: Op;
+  key: Uint8Array;
+  value: Uint8Array;
+  assertion: Assertion;
+}
+
+/** A `for_update_ts` marks a pessimistic transaction, which is refused. */
+export interface PrewriteRequest {
+  context?: Context | undefined;
+  mutations: Mutation[];
+  primaryLock: Uint8Array;
+  startVersion: string;
+  lockTtl: string;
+  txnSize: string;
+  forUpdateTs: string;
+  minCommitTs: string;
+  useAsyncCommit: boolean;
+  secondaries: Uint8Array[];
+  tryOnePc: boolean;
+  maxCommitTs: string;
+  assertionLevel: AssertionLevel;
+}
+
+export interface PrewriteResponse {
+  regionError?: Error | undefined;
+  errors: KeyError[];
+  minCommitTs: string;
+  onePcCommitTs: string;
+}
+
+export interface CommitRequest {
+  context?: Context | undefined;
+  startVersion: string;
+  keys: Uint8Array[];
+  commitVersion: string;
+}
+
+export interface CommitResponse {
+  regionError?: Error | undefined;
+  error?: KeyError | undefined;
+  commitVersion: string;
+}
+
+export interface CleanupRequest {
+  context?: Context | undefined;
+  key: Uint8Array;
+  startVersion: string;
+  currentTs: string;
+}
+
+export interface BatchRollbackRequest {
+  context?: Context | undefined;
+  startVersion: string;
+  keys: Uint8Array[];
+}
+
+/** A start timestamp with its commit timestamp, which is 0 for a rollback. */
+export interface TxnInfo {
+  txn: string;
+  status: string;
+}
+
+export interface ResolveLockRequest {
+  context?: Context | undefined;
+  startVersion: string;
+  commitVersion: string;
+  txnInfos: TxnInfo[];
+  keys: Uint8Array[];
+}
+
+export interface CheckTxnStatusRequest {
+  context?: Context | undefined;
+  primaryKey: Uint8Array;
+  lockTs: string;
+  callerStartTs: string;
+  currentTs: string;
+  rollbackIfNotExist: boolean;
+  forceSyncCommit: boolean;
+  verifyIsPrimary: boolean;
+}
+
+export interface CheckTxnStatusResponse {
+  regionError?: Error | undefined;
+  error?: KeyError | undefined;
+  lockTtl: string;
+  commitVersion: string;
+  action: Action;
+  lockInfo?: LockInfo | undefined;
+}
+
+export interface TxnHeartBeatRequest {
+  context?: Context | undefined;
+  primaryLock: Uint8Array;
+  startVersion: string;
+  adviseLockTtl: string;
+}
+
+export interface TxnHeartBeatResponse {
+  regionError?: Error | undefined;
+  error?: KeyError | undefined;
+  lockTtl: string;
+}
+
+export interface CheckSecondaryLocksRequest {
+  context?: Context | undefined;
+  keys: Uint8Array[];
+  startVersion: string;
+}
+
+export interface CheckSecondaryLocksResponse {
+  regionError?: Error | undefined;
+  error?: KeyError | undefined;
+  locks: LockInfo[];
+  commitTs: string;
+}
+
+export interface DeleteRangeRequest {
+  context?: Context | undefined;
+  startKey: Uint8Array;
+  endKey: Uint8Array;
+  notifyOnly: boolean;
+}
+
+/** Of calls whose answer does not depend on the request. */
+export interface UnreadRequest {
 }
 
 /** Also of calls whose replies have a list of errors: one element looks the same. */
 export interface KeyErrorResponse {
-  error?: KeyError | undefined;
-}
-
-export interface ScanResponse {
-  pairs: KvPair[];
-  error?: KeyError | undefined;
-}
-
-export interface BatchGetResponse {
-  pairs: KvPair[];
+  regionError?: Error | undefined;
   error?: KeyError | undefined;
 }
 
 export interface TextErrorResponse {
+  regionError?: Error | undefined;
   error: string;
 }
 
 export interface CoprocessorResponse {
+  regionError?: Error | undefined;
   otherError: string;
 }
 
@@ -597,16 +934,51 @@ export const Context: MessageFns<Context> = {
 };
 
 function createBaseKeyError(): KeyError {
-  return { retryable: "", abort: "" };
+  return {
+    locked: undefined,
+    retryable: "",
+    abort: "",
+    conflict: undefined,
+    alreadyExist: undefined,
+    commitTsExpired: undefined,
+    txnNotFound: undefined,
+    assertionFailed: undefined,
+    primaryMismatch: undefined,
+    txnLockNotFound: undefined,
+  };
 }
 
 export const KeyError: MessageFns<KeyError> = {
   encode(message: KeyError, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.locked !== undefined) {
+      LockInfo.encode(message.locked, writer.uint32(10).fork()).join();
+    }
     if (message.retryable !== "") {
       writer.uint32(18).string(message.retryable);
     }
     if (message.abort !== "") {
       writer.uint32(26).string(message.abort);
+    }
+    if (message.conflict !== undefined) {
+      WriteConflict.encode(message.conflict, writer.uint32(34).fork()).join();
+    }
+    if (message.alreadyExist !== undefined) {
+      AlreadyExist.encode(message.alreadyExist, writer.uint32(42).fork()).join();
+    }
+    if (message.commitTsExpired !== undefined) {
+      CommitTsExpired.encode(message.commitTsExpired, writer.uint32(58).fork()).join();
+    }
+    if (message.txnNotFound !== undefined) {
+      TxnNotFound.encode(message.txnNotFound, writer.uint32(66).fork()).join();
+    }
+    if (message.assertionFailed !== undefined) {
+      AssertionFailed.encode(message.assertionFailed, writer.uint32(82).fork()).join();
+    }
+    if (message.primaryMismatch !== undefined) {
+      PrimaryMismatch.encode(message.primaryMismatch, writer.uint32(90).fork()).join();
+    }
+    if (message.txnLockNotFound !== undefined) {
+      TxnLockNotFound.encode(message.txnLockNotFound, writer.uint32(98).fork()).join();
     }
     return writer;
   },
@@ -624,6 +996,14 @@ export const KeyError: MessageFns<KeyError> = {
       while (reader.pos < end) {
         const tag = reader.uint32();
         switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.locked = LockInfo.decode(reader, reader.uint32());
+            continue;
+          }
           case 2: {
             if (tag !== 18) {
               break;
@@ -638,6 +1018,62 @@ export const KeyError: MessageFns<KeyError> = {
             }
 
             message.abort = reader.string();
+            continue;
+          }
+          case 4: {
+            if (tag !== 34) {
+              break;
+            }
+
+            message.conflict = WriteConflict.decode(reader, reader.uint32());
+            continue;
+          }
+          case 5: {
+            if (tag !== 42) {
+              break;
+            }
+
+            message.alreadyExist = AlreadyExist.decode(reader, reader.uint32());
+            continue;
+          }
+          case 7: {
+            if (tag !== 58) {
+              break;
+            }
+
+            message.commitTsExpired = CommitTsExpired.decode(reader, reader.uint32());
+            continue;
+          }
+          case 8: {
+            if (tag !== 66) {
+              break;
+            }
+
+            message.txnNotFound = TxnNotFound.decode(reader, reader.uint32());
+            continue;
+          }
+          case 10: {
+            if (tag !== 82) {
+              break;
+            }
+
+            message.assertionFailed = AssertionFailed.decode(reader, reader.uint32());
+            continue;
+          }
+          case 11: {
+            if (tag !== 90) {
+              break;
+            }
+
+            message.primaryMismatch = PrimaryMismatch.decode(reader, reader.uint32());
+            continue;
+          }
+          case 12: {
+            if (tag !== 98) {
+              break;
+            }
+
+            message.txnLockNotFound = TxnLockNotFound.decode(reader, reader.uint32());
             continue;
           }
         }
@@ -657,8 +1093,32 @@ export const KeyError: MessageFns<KeyError> = {
   },
   fromPartial(object: DeepPartial<KeyError>): KeyError {
     const message = createBaseKeyError();
+    message.locked = (object.locked !== undefined && object.locked !== null)
+      ? LockInfo.fromPartial(object.locked)
+      : undefined;
     message.retryable = object.retryable ?? "";
     message.abort = object.abort ?? "";
+    message.conflict = (object.conflict !== undefined && object.conflict !== null)
+      ? WriteConflict.fromPartial(object.conflict)
+      : undefined;
+    message.alreadyExist = (object.alreadyExist !== undefined && object.alreadyExist !== null)
+      ? AlreadyExist.fromPartial(object.alreadyExist)
+      : undefined;
+    message.commitTsExpired = (object.commitTsExpired !== undefined && object.commitTsExpired !== null)
+      ? CommitTsExpired.fromPartial(object.commitTsExpired)
+      : undefined;
+    message.txnNotFound = (object.txnNotFound !== undefined && object.txnNotFound !== null)
+      ? TxnNotFound.fromPartial(object.txnNotFound)
+      : undefined;
+    message.assertionFailed = (object.assertionFailed !== undefined && object.assertionFailed !== null)
+      ? AssertionFailed.fromPartial(object.assertionFailed)
+      : undefined;
+    message.primaryMismatch = (object.primaryMismatch !== undefined && object.primaryMismatch !== null)
+      ? PrimaryMismatch.fromPartial(object.primaryMismatch)
+      : undefined;
+    message.txnLockNotFound = (object.txnLockNotFound !== undefined && object.txnLockNotFound !== null)
+      ? TxnLockNotFound.fromPartial(object.txnLockNotFound)
+      : undefined;
     return message;
   },
 };
@@ -3763,16 +4223,85 @@ export const GetHealthFeedbackResponse: MessageFns<GetHealthFeedbackResponse> = 
   },
 };
 
-function createBaseTransactionalRequest(): TransactionalRequest {
-  return {};
+function createBaseReadContext(): ReadContext {
+  return {
+    regionId: 0,
+    regionEpoch: undefined,
+    peer: undefined,
+    term: 0,
+    priority: 0,
+    isolationLevel: 0,
+    replicaRead: false,
+    resolvedLocks: [],
+    maxExecutionDurationMs: 0,
+    staleRead: false,
+    isRetryRequest: false,
+    apiVersion: 0,
+    committedLocks: [],
+    requestSource: "",
+    busyThresholdMs: 0,
+    keyspaceId: 0,
+    clusterId: "0",
+  };
 }
 
-export const TransactionalRequest: MessageFns<TransactionalRequest> = {
-  encode(_: TransactionalRequest, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+export const ReadContext: MessageFns<ReadContext> = {
+  encode(message: ReadContext, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.regionId !== 0) {
+      writer.uint32(8).uint64(message.regionId);
+    }
+    if (message.regionEpoch !== undefined) {
+      RegionEpoch.encode(message.regionEpoch, writer.uint32(18).fork()).join();
+    }
+    if (message.peer !== undefined) {
+      Peer.encode(message.peer, writer.uint32(26).fork()).join();
+    }
+    if (message.term !== 0) {
+      writer.uint32(40).uint64(message.term);
+    }
+    if (message.priority !== 0) {
+      writer.uint32(48).int32(message.priority);
+    }
+    if (message.isolationLevel !== 0) {
+      writer.uint32(56).int32(message.isolationLevel);
+    }
+    if (message.replicaRead !== false) {
+      writer.uint32(96).bool(message.replicaRead);
+    }
+    for (const v of message.resolvedLocks) {
+      writer.uint32(104).uint64(v!);
+    }
+    if (message.maxExecutionDurationMs !== 0) {
+      writer.uint32(112).uint64(message.maxExecutionDurationMs);
+    }
+    if (message.staleRead !== false) {
+      writer.uint32(136).bool(message.staleRead);
+    }
+    if (message.isRetryRequest !== false) {
+      writer.uint32(160).bool(message.isRetryRequest);
+    }
+    if (message.apiVersion !== 0) {
+      writer.uint32(168).int32(message.apiVersion);
+    }
+    for (const v of message.committedLocks) {
+      writer.uint32(176).uint64(v!);
+    }
+    if (message.requestSource !== "") {
+      writer.uint32(194).string(message.requestSource);
+    }
+    if (message.busyThresholdMs !== 0) {
+      writer.uint32(216).uint32(message.busyThresholdMs);
+    }
+    if (message.keyspaceId !== 0) {
+      writer.uint32(256).uint32(message.keyspaceId);
+    }
+    if (message.clusterId !== "0") {
+      writer.uint32(280).uint64(message.clusterId);
+    }
     return writer;
   },
 
-  decode(input: BinaryReader | Uint8Array, length?: number): TransactionalRequest {
+  decode(input: BinaryReader | Uint8Array, length?: number): ReadContext {
     const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
     const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
     if (previousRecursionDepth >= 100) {
@@ -3781,122 +4310,24 @@ export const TransactionalRequest: MessageFns<TransactionalRequest> = {
     (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
     try {
       const end = length === undefined ? reader.len : reader.pos + length;
-      const message = createBaseTransactionalRequest();
+      const message = createBaseReadContext();
       while (reader.pos < end) {
         const tag = reader.uint32();
         switch (tag >>> 3) {
-        }
-        if ((tag & 7) === 4 || tag === 0) {
-          break;
-        }
-        reader.skip(tag & 7);
-      }
-      return message;
-    } finally {
-      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
-    }
-  },
-
-  create(base?: DeepPartial<TransactionalRequest>): TransactionalRequest {
-    return TransactionalRequest.fromPartial(base ?? {});
-  },
-  fromPartial(_: DeepPartial<TransactionalRequest>): TransactionalRequest {
-    const message = createBaseTransactionalRequest();
-    return message;
-  },
-};
-
-function createBaseKeyErrorResponse(): KeyErrorResponse {
-  return { error: undefined };
-}
-
-export const KeyErrorResponse: MessageFns<KeyErrorResponse> = {
-  encode(message: KeyErrorResponse, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
-    if (message.error !== undefined) {
-      KeyError.encode(message.error, writer.uint32(18).fork()).join();
-    }
-    return writer;
-  },
-
-  decode(input: BinaryReader | Uint8Array, length?: number): KeyErrorResponse {
-    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
-    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
-    if (previousRecursionDepth >= 100) {
-      throw new globalThis.Error("protobuf decode recursion limit exceeded");
-    }
-    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
-    try {
-      const end = length === undefined ? reader.len : reader.pos + length;
-      const message = createBaseKeyErrorResponse();
-      while (reader.pos < end) {
-        const tag = reader.uint32();
-        switch (tag >>> 3) {
-          case 2: {
-            if (tag !== 18) {
+          case 1: {
+            if (tag !== 8) {
               break;
             }
 
-            message.error = KeyError.decode(reader, reader.uint32());
+            message.regionId = longToNumber(reader.uint64());
             continue;
           }
-        }
-        if ((tag & 7) === 4 || tag === 0) {
-          break;
-        }
-        reader.skip(tag & 7);
-      }
-      return message;
-    } finally {
-      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
-    }
-  },
-
-  create(base?: DeepPartial<KeyErrorResponse>): KeyErrorResponse {
-    return KeyErrorResponse.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<KeyErrorResponse>): KeyErrorResponse {
-    const message = createBaseKeyErrorResponse();
-    message.error = (object.error !== undefined && object.error !== null)
-      ? KeyError.fromPartial(object.error)
-      : undefined;
-    return message;
-  },
-};
-
-function createBaseScanResponse(): ScanResponse {
-  return { pairs: [], error: undefined };
-}
-
-export const ScanResponse: MessageFns<ScanResponse> = {
-  encode(message: ScanResponse, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
-    for (const v of message.pairs) {
-      KvPair.encode(v!, writer.uint32(18).fork()).join();
-    }
-    if (message.error !== undefined) {
-      KeyError.encode(message.error, writer.uint32(26).fork()).join();
-    }
-    return writer;
-  },
-
-  decode(input: BinaryReader | Uint8Array, length?: number): ScanResponse {
-    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
-    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
-    if (previousRecursionDepth >= 100) {
-      throw new globalThis.Error("protobuf decode recursion limit exceeded");
-    }
-    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
-    try {
-      const end = length === undefined ? reader.len : reader.pos + length;
-      const message = createBaseScanResponse();
-      while (reader.pos < end) {
-        const tag = reader.uint32();
-        switch (tag >>> 3) {
           case 2: {
             if (tag !== 18) {
               break;
             }
 
-            message.pairs.push(KvPair.decode(reader, reader.uint32()));
+            message.regionEpoch = RegionEpoch.decode(reader, reader.uint32());
             continue;
           }
           case 3: {
@@ -3904,7 +4335,139 @@ export const ScanResponse: MessageFns<ScanResponse> = {
               break;
             }
 
-            message.error = KeyError.decode(reader, reader.uint32());
+            message.peer = Peer.decode(reader, reader.uint32());
+            continue;
+          }
+          case 5: {
+            if (tag !== 40) {
+              break;
+            }
+
+            message.term = longToNumber(reader.uint64());
+            continue;
+          }
+          case 6: {
+            if (tag !== 48) {
+              break;
+            }
+
+            message.priority = reader.int32() as any;
+            continue;
+          }
+          case 7: {
+            if (tag !== 56) {
+              break;
+            }
+
+            message.isolationLevel = reader.int32() as any;
+            continue;
+          }
+          case 12: {
+            if (tag !== 96) {
+              break;
+            }
+
+            message.replicaRead = reader.bool();
+            continue;
+          }
+          case 13: {
+            if (tag === 104) {
+              message.resolvedLocks.push(reader.uint64().toString());
+
+              continue;
+            }
+
+            if (tag === 106) {
+              const end2 = reader.uint32() + reader.pos;
+              while (reader.pos < end2) {
+                message.resolvedLocks.push(reader.uint64().toString());
+              }
+
+              continue;
+            }
+
+            break;
+          }
+          case 14: {
+            if (tag !== 112) {
+              break;
+            }
+
+            message.maxExecutionDurationMs = longToNumber(reader.uint64());
+            continue;
+          }
+          case 17: {
+            if (tag !== 136) {
+              break;
+            }
+
+            message.staleRead = reader.bool();
+            continue;
+          }
+          case 20: {
+            if (tag !== 160) {
+              break;
+            }
+
+            message.isRetryRequest = reader.bool();
+            continue;
+          }
+          case 21: {
+            if (tag !== 168) {
+              break;
+            }
+
+            message.apiVersion = reader.int32() as any;
+            continue;
+          }
+          case 22: {
+            if (tag === 176) {
+              message.committedLocks.push(reader.uint64().toString());
+
+              continue;
+            }
+
+            if (tag === 178) {
+              const end2 = reader.uint32() + reader.pos;
+              while (reader.pos < end2) {
+                message.committedLocks.push(reader.uint64().toString());
+              }
+
+              continue;
+            }
+
+            break;
+          }
+          case 24: {
+            if (tag !== 194) {
+              break;
+            }
+
+            message.requestSource = reader.string();
+            continue;
+          }
+          case 27: {
+            if (tag !== 216) {
+              break;
+            }
+
+            message.busyThresholdMs = reader.uint32();
+            continue;
+          }
+          case 32: {
+            if (tag !== 256) {
+              break;
+            }
+
+            message.keyspaceId = reader.uint32();
+            continue;
+          }
+          case 35: {
+            if (tag !== 280) {
+              break;
+            }
+
+            message.clusterId = reader.uint64().toString();
             continue;
           }
         }
@@ -3919,27 +4482,1142 @@ export const ScanResponse: MessageFns<ScanResponse> = {
     }
   },
 
-  create(base?: DeepPartial<ScanResponse>): ScanResponse {
-    return ScanResponse.fromPartial(base ?? {});
+  create(base?: DeepPartial<ReadContext>): ReadContext {
+    return ReadContext.fromPartial(base ?? {});
   },
-  fromPartial(object: DeepPartial<ScanResponse>): ScanResponse {
-    const message = createBaseScanResponse();
-    message.pairs = object.pairs?.map((e) => KvPair.fromPartial(e)) || [];
-    message.error = (object.error !== undefined && object.error !== null)
-      ? KeyError.fromPartial(object.error)
+  fromPartial(object: DeepPartial<ReadContext>): ReadContext {
+    const message = createBaseReadContext();
+    message.regionId = object.regionId ?? 0;
+    message.regionEpoch = (object.regionEpoch !== undefined && object.regionEpoch !== null)
+      ? RegionEpoch.fromPartial(object.regionEpoch)
+      : undefined;
+    message.peer = (object.peer !== undefined && object.peer !== null) ? Peer.fromPartial(object.peer) : undefined;
+    message.term = object.term ?? 0;
+    message.priority = object.priority ?? 0;
+    message.isolationLevel = object.isolationLevel ?? 0;
+    message.replicaRead = object.replicaRead ?? false;
+    message.resolvedLocks = object.resolvedLocks?.map((e) => e) || [];
+    message.maxExecutionDurationMs = object.maxExecutionDurationMs ?? 0;
+    message.staleRead = object.staleRead ?? false;
+    message.isRetryRequest = object.isRetryRequest ?? false;
+    message.apiVersion = object.apiVersion ?? 0;
+    message.committedLocks = object.committedLocks?.map((e) => e) || [];
+    message.requestSource = object.requestSource ?? "";
+    message.busyThresholdMs = object.busyThresholdMs ?? 0;
+    message.keyspaceId = object.keyspaceId ?? 0;
+    message.clusterId = object.clusterId ?? "0";
+    return message;
+  },
+};
+
+function createBaseLockInfo(): LockInfo {
+  return {
+    primaryLock: new Uint8Array(0),
+    lockVersion: "0",
+    key: new Uint8Array(0),
+    lockTtl: "0",
+    txnSize: "0",
+    lockType: 0,
+    useAsyncCommit: false,
+    minCommitTs: "0",
+    secondaries: [],
+  };
+}
+
+export const LockInfo: MessageFns<LockInfo> = {
+  encode(message: LockInfo, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.primaryLock.length !== 0) {
+      writer.uint32(10).bytes(message.primaryLock);
+    }
+    if (message.lockVersion !== "0") {
+      writer.uint32(16).uint64(message.lockVersion);
+    }
+    if (message.key.length !== 0) {
+      writer.uint32(26).bytes(message.key);
+    }
+    if (message.lockTtl !== "0") {
+      writer.uint32(32).uint64(message.lockTtl);
+    }
+    if (message.txnSize !== "0") {
+      writer.uint32(40).uint64(message.txnSize);
+    }
+    if (message.lockType !== 0) {
+      writer.uint32(48).int32(message.lockType);
+    }
+    if (message.useAsyncCommit !== false) {
+      writer.uint32(64).bool(message.useAsyncCommit);
+    }
+    if (message.minCommitTs !== "0") {
+      writer.uint32(72).uint64(message.minCommitTs);
+    }
+    for (const v of message.secondaries) {
+      writer.uint32(82).bytes(v!);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): LockInfo {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseLockInfo();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.primaryLock = reader.bytes();
+            continue;
+          }
+          case 2: {
+            if (tag !== 16) {
+              break;
+            }
+
+            message.lockVersion = reader.uint64().toString();
+            continue;
+          }
+          case 3: {
+            if (tag !== 26) {
+              break;
+            }
+
+            message.key = reader.bytes();
+            continue;
+          }
+          case 4: {
+            if (tag !== 32) {
+              break;
+            }
+
+            message.lockTtl = reader.uint64().toString();
+            continue;
+          }
+          case 5: {
+            if (tag !== 40) {
+              break;
+            }
+
+            message.txnSize = reader.uint64().toString();
+            continue;
+          }
+          case 6: {
+            if (tag !== 48) {
+              break;
+            }
+
+            message.lockType = reader.int32() as any;
+            continue;
+          }
+          case 8: {
+            if (tag !== 64) {
+              break;
+            }
+
+            message.useAsyncCommit = reader.bool();
+            continue;
+          }
+          case 9: {
+            if (tag !== 72) {
+              break;
+            }
+
+            message.minCommitTs = reader.uint64().toString();
+            continue;
+          }
+          case 10: {
+            if (tag !== 82) {
+              break;
+            }
+
+            message.secondaries.push(reader.bytes());
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<LockInfo>): LockInfo {
+    return LockInfo.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<LockInfo>): LockInfo {
+    const message = createBaseLockInfo();
+    message.primaryLock = object.primaryLock ?? new Uint8Array(0);
+    message.lockVersion = object.lockVersion ?? "0";
+    message.key = object.key ?? new Uint8Array(0);
+    message.lockTtl = object.lockTtl ?? "0";
+    message.txnSize = object.txnSize ?? "0";
+    message.lockType = object.lockType ?? 0;
+    message.useAsyncCommit = object.useAsyncCommit ?? false;
+    message.minCommitTs = object.minCommitTs ?? "0";
+    message.secondaries = object.secondaries?.map((e) => e) || [];
+    return message;
+  },
+};
+
+function createBaseWriteConflict(): WriteConflict {
+  return {
+    startTs: "0",
+    conflictTs: "0",
+    key: new Uint8Array(0),
+    primary: new Uint8Array(0),
+    conflictCommitTs: "0",
+    reason: 0,
+  };
+}
+
+export const WriteConflict: MessageFns<WriteConflict> = {
+  encode(message: WriteConflict, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.startTs !== "0") {
+      writer.uint32(8).uint64(message.startTs);
+    }
+    if (message.conflictTs !== "0") {
+      writer.uint32(16).uint64(message.conflictTs);
+    }
+    if (message.key.length !== 0) {
+      writer.uint32(26).bytes(message.key);
+    }
+    if (message.primary.length !== 0) {
+      writer.uint32(34).bytes(message.primary);
+    }
+    if (message.conflictCommitTs !== "0") {
+      writer.uint32(40).uint64(message.conflictCommitTs);
+    }
+    if (message.reason !== 0) {
+      writer.uint32(48).int32(message.reason);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): WriteConflict {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseWriteConflict();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 8) {
+              break;
+            }
+
+            message.startTs = reader.uint64().toString();
+            continue;
+          }
+          case 2: {
+            if (tag !== 16) {
+              break;
+            }
+
+            message.conflictTs = reader.uint64().toString();
+            continue;
+          }
+          case 3: {
+            if (tag !== 26) {
+              break;
+            }
+
+            message.key = reader.bytes();
+            continue;
+          }
+          case 4: {
+            if (tag !== 34) {
+              break;
+            }
+
+            message.primary = reader.bytes();
+            continue;
+          }
+          case 5: {
+            if (tag !== 40) {
+              break;
+            }
+
+            message.conflictCommitTs = reader.uint64().toString();
+            continue;
+          }
+          case 6: {
+            if (tag !== 48) {
+              break;
+            }
+
+            message.reason = reader.int32() as any;
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<WriteConflict>): WriteConflict {
+    return WriteConflict.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<WriteConflict>): WriteConflict {
+    const message = createBaseWriteConflict();
+    message.startTs = object.startTs ?? "0";
+    message.conflictTs = object.conflictTs ?? "0";
+    message.key = object.key ?? new Uint8Array(0);
+    message.primary = object.primary ?? new Uint8Array(0);
+    message.conflictCommitTs = object.conflictCommitTs ?? "0";
+    message.reason = object.reason ?? 0;
+    return message;
+  },
+};
+
+function createBaseAlreadyExist(): AlreadyExist {
+  return { key: new Uint8Array(0) };
+}
+
+export const AlreadyExist: MessageFns<AlreadyExist> = {
+  encode(message: AlreadyExist, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.key.length !== 0) {
+      writer.uint32(10).bytes(message.key);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): AlreadyExist {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseAlreadyExist();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.key = reader.bytes();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<AlreadyExist>): AlreadyExist {
+    return AlreadyExist.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<AlreadyExist>): AlreadyExist {
+    const message = createBaseAlreadyExist();
+    message.key = object.key ?? new Uint8Array(0);
+    return message;
+  },
+};
+
+function createBaseCommitTsExpired(): CommitTsExpired {
+  return { startTs: "0", attemptedCommitTs: "0", key: new Uint8Array(0), minCommitTs: "0" };
+}
+
+export const CommitTsExpired: MessageFns<CommitTsExpired> = {
+  encode(message: CommitTsExpired, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.startTs !== "0") {
+      writer.uint32(8).uint64(message.startTs);
+    }
+    if (message.attemptedCommitTs !== "0") {
+      writer.uint32(16).uint64(message.attemptedCommitTs);
+    }
+    if (message.key.length !== 0) {
+      writer.uint32(26).bytes(message.key);
+    }
+    if (message.minCommitTs !== "0") {
+      writer.uint32(32).uint64(message.minCommitTs);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): CommitTsExpired {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseCommitTsExpired();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 8) {
+              break;
+            }
+
+            message.startTs = reader.uint64().toString();
+            continue;
+          }
+          case 2: {
+            if (tag !== 16) {
+              break;
+            }
+
+            message.attemptedCommitTs = reader.uint64().toString();
+            continue;
+          }
+          case 3: {
+            if (tag !== 26) {
+              break;
+            }
+
+            message.key = reader.bytes();
+            continue;
+          }
+          case 4: {
+            if (tag !== 32) {
+              break;
+            }
+
+            message.minCommitTs = reader.uint64().toString();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<CommitTsExpired>): CommitTsExpired {
+    return CommitTsExpired.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<CommitTsExpired>): CommitTsExpired {
+    const message = createBaseCommitTsExpired();
+    message.startTs = object.startTs ?? "0";
+    message.attemptedCommitTs = object.attemptedCommitTs ?? "0";
+    message.key = object.key ?? new Uint8Array(0);
+    message.minCommitTs = object.minCommitTs ?? "0";
+    return message;
+  },
+};
+
+function createBaseTxnNotFound(): TxnNotFound {
+  return { startTs: "0", primaryKey: new Uint8Array(0) };
+}
+
+export const TxnNotFound: MessageFns<TxnNotFound> = {
+  encode(message: TxnNotFound, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.startTs !== "0") {
+      writer.uint32(8).uint64(message.startTs);
+    }
+    if (message.primaryKey.length !== 0) {
+      writer.uint32(18).bytes(message.primaryKey);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): TxnNotFound {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseTxnNotFound();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 8) {
+              break;
+            }
+
+            message.startTs = reader.uint64().toString();
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.primaryKey = reader.bytes();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<TxnNotFound>): TxnNotFound {
+    return TxnNotFound.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<TxnNotFound>): TxnNotFound {
+    const message = createBaseTxnNotFound();
+    message.startTs = object.startTs ?? "0";
+    message.primaryKey = object.primaryKey ?? new Uint8Array(0);
+    return message;
+  },
+};
+
+function createBaseAssertionFailed(): AssertionFailed {
+  return { startTs: "0", key: new Uint8Array(0), assertion: 0, existingStartTs: "0", existingCommitTs: "0" };
+}
+
+export const AssertionFailed: MessageFns<AssertionFailed> = {
+  encode(message: AssertionFailed, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.startTs !== "0") {
+      writer.uint32(8).uint64(message.startTs);
+    }
+    if (message.key.length !== 0) {
+      writer.uint32(18).bytes(message.key);
+    }
+    if (message.assertion !== 0) {
+      writer.uint32(24).int32(message.assertion);
+    }
+    if (message.existingStartTs !== "0") {
+      writer.uint32(32).uint64(message.existingStartTs);
+    }
+    if (message.existingCommitTs !== "0") {
+      writer.uint32(40).uint64(message.existingCommitTs);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): AssertionFailed {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseAssertionFailed();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 8) {
+              break;
+            }
+
+            message.startTs = reader.uint64().toString();
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.key = reader.bytes();
+            continue;
+          }
+          case 3: {
+            if (tag !== 24) {
+              break;
+            }
+
+            message.assertion = reader.int32() as any;
+            continue;
+          }
+          case 4: {
+            if (tag !== 32) {
+              break;
+            }
+
+            message.existingStartTs = reader.uint64().toString();
+            continue;
+          }
+          case 5: {
+            if (tag !== 40) {
+              break;
+            }
+
+            message.existingCommitTs = reader.uint64().toString();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<AssertionFailed>): AssertionFailed {
+    return AssertionFailed.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<AssertionFailed>): AssertionFailed {
+    const message = createBaseAssertionFailed();
+    message.startTs = object.startTs ?? "0";
+    message.key = object.key ?? new Uint8Array(0);
+    message.assertion = object.assertion ?? 0;
+    message.existingStartTs = object.existingStartTs ?? "0";
+    message.existingCommitTs = object.existingCommitTs ?? "0";
+    return message;
+  },
+};
+
+function createBasePrimaryMismatch(): PrimaryMismatch {
+  return { lockInfo: undefined };
+}
+
+export const PrimaryMismatch: MessageFns<PrimaryMismatch> = {
+  encode(message: PrimaryMismatch, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.lockInfo !== undefined) {
+      LockInfo.encode(message.lockInfo, writer.uint32(10).fork()).join();
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): PrimaryMismatch {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBasePrimaryMismatch();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.lockInfo = LockInfo.decode(reader, reader.uint32());
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<PrimaryMismatch>): PrimaryMismatch {
+    return PrimaryMismatch.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<PrimaryMismatch>): PrimaryMismatch {
+    const message = createBasePrimaryMismatch();
+    message.lockInfo = (object.lockInfo !== undefined && object.lockInfo !== null)
+      ? LockInfo.fromPartial(object.lockInfo)
       : undefined;
     return message;
   },
 };
 
+function createBaseTxnLockNotFound(): TxnLockNotFound {
+  return { key: new Uint8Array(0) };
+}
+
+export const TxnLockNotFound: MessageFns<TxnLockNotFound> = {
+  encode(message: TxnLockNotFound, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.key.length !== 0) {
+      writer.uint32(10).bytes(message.key);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): TxnLockNotFound {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseTxnLockNotFound();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.key = reader.bytes();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<TxnLockNotFound>): TxnLockNotFound {
+    return TxnLockNotFound.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<TxnLockNotFound>): TxnLockNotFound {
+    const message = createBaseTxnLockNotFound();
+    message.key = object.key ?? new Uint8Array(0);
+    return message;
+  },
+};
+
+function createBaseVersionedPair(): VersionedPair {
+  return { error: undefined, key: new Uint8Array(0), value: new Uint8Array(0), commitTs: "0" };
+}
+
+export const VersionedPair: MessageFns<VersionedPair> = {
+  encode(message: VersionedPair, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.error !== undefined) {
+      KeyError.encode(message.error, writer.uint32(10).fork()).join();
+    }
+    if (message.key.length !== 0) {
+      writer.uint32(18).bytes(message.key);
+    }
+    if (message.value.length !== 0) {
+      writer.uint32(26).bytes(message.value);
+    }
+    if (message.commitTs !== "0") {
+      writer.uint32(32).uint64(message.commitTs);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): VersionedPair {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseVersionedPair();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.error = KeyError.decode(reader, reader.uint32());
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.key = reader.bytes();
+            continue;
+          }
+          case 3: {
+            if (tag !== 26) {
+              break;
+            }
+
+            message.value = reader.bytes();
+            continue;
+          }
+          case 4: {
+            if (tag !== 32) {
+              break;
+            }
+
+            message.commitTs = reader.uint64().toString();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<VersionedPair>): VersionedPair {
+    return VersionedPair.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<VersionedPair>): VersionedPair {
+    const message = createBaseVersionedPair();
+    message.error = (object.error !== undefined && object.error !== null)
+      ? KeyError.fromPartial(object.error)
+      : undefined;
+    message.key = object.key ?? new Uint8Array(0);
+    message.value = object.value ?? new Uint8Array(0);
+    message.commitTs = object.commitTs ?? "0";
+    return message;
+  },
+};
+
+function createBaseGetRequest(): GetRequest {
+  return { context: undefined, key: new Uint8Array(0), version: "0", needCommitTs: false };
+}
+
+export const GetRequest: MessageFns<GetRequest> = {
+  encode(message: GetRequest, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.context !== undefined) {
+      ReadContext.encode(message.context, writer.uint32(10).fork()).join();
+    }
+    if (message.key.length !== 0) {
+      writer.uint32(18).bytes(message.key);
+    }
+    if (message.version !== "0") {
+      writer.uint32(24).uint64(message.version);
+    }
+    if (message.needCommitTs !== false) {
+      writer.uint32(32).bool(message.needCommitTs);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): GetRequest {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseGetRequest();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.context = ReadContext.decode(reader, reader.uint32());
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.key = reader.bytes();
+            continue;
+          }
+          case 3: {
+            if (tag !== 24) {
+              break;
+            }
+
+            message.version = reader.uint64().toString();
+            continue;
+          }
+          case 4: {
+            if (tag !== 32) {
+              break;
+            }
+
+            message.needCommitTs = reader.bool();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<GetRequest>): GetRequest {
+    return GetRequest.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<GetRequest>): GetRequest {
+    const message = createBaseGetRequest();
+    message.context = (object.context !== undefined && object.context !== null)
+      ? ReadContext.fromPartial(object.context)
+      : undefined;
+    message.key = object.key ?? new Uint8Array(0);
+    message.version = object.version ?? "0";
+    message.needCommitTs = object.needCommitTs ?? false;
+    return message;
+  },
+};
+
+function createBaseGetResponse(): GetResponse {
+  return { regionError: undefined, error: undefined, value: new Uint8Array(0), notFound: false, commitTs: "0" };
+}
+
+export const GetResponse: MessageFns<GetResponse> = {
+  encode(message: GetResponse, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.regionError !== undefined) {
+      Error.encode(message.regionError, writer.uint32(10).fork()).join();
+    }
+    if (message.error !== undefined) {
+      KeyError.encode(message.error, writer.uint32(18).fork()).join();
+    }
+    if (message.value.length !== 0) {
+      writer.uint32(26).bytes(message.value);
+    }
+    if (message.notFound !== false) {
+      writer.uint32(32).bool(message.notFound);
+    }
+    if (message.commitTs !== "0") {
+      writer.uint32(56).uint64(message.commitTs);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): GetResponse {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseGetResponse();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.regionError = Error.decode(reader, reader.uint32());
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.error = KeyError.decode(reader, reader.uint32());
+            continue;
+          }
+          case 3: {
+            if (tag !== 26) {
+              break;
+            }
+
+            message.value = reader.bytes();
+            continue;
+          }
+          case 4: {
+            if (tag !== 32) {
+              break;
+            }
+
+            message.notFound = reader.bool();
+            continue;
+          }
+          case 7: {
+            if (tag !== 56) {
+              break;
+            }
+
+            message.commitTs = reader.uint64().toString();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<GetResponse>): GetResponse {
+    return GetResponse.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<GetResponse>): GetResponse {
+    const message = createBaseGetResponse();
+    message.regionError = (object.regionError !== undefined && object.regionError !== null)
+      ? Error.fromPartial(object.regionError)
+      : undefined;
+    message.error = (object.error !== undefined && object.error !== null)
+      ? KeyError.fromPartial(object.error)
+      : undefined;
+    message.value = object.value ?? new Uint8Array(0);
+    message.notFound = object.notFound ?? false;
+    message.commitTs = object.commitTs ?? "0";
+    return message;
+  },
+};
+
+function createBaseBatchGetRequest(): BatchGetRequest {
+  return { context: undefined, keys: [], version: "0", needCommitTs: false };
+}
+
+export const BatchGetRequest: MessageFns<BatchGetRequest> = {
+  encode(message: BatchGetRequest, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.context !== undefined) {
+      ReadContext.encode(message.context, writer.uint32(10).fork()).join();
+    }
+    for (const v of message.keys) {
+      writer.uint32(18).bytes(v!);
+    }
+    if (message.version !== "0") {
+      writer.uint32(24).uint64(message.version);
+    }
+    if (message.needCommitTs !== false) {
+      writer.uint32(32).bool(message.needCommitTs);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): BatchGetRequest {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseBatchGetRequest();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.context = ReadContext.decode(reader, reader.uint32());
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.keys.push(reader.bytes());
+            continue;
+          }
+          case 3: {
+            if (tag !== 24) {
+              break;
+            }
+
+            message.version = reader.uint64().toString();
+            continue;
+          }
+          case 4: {
+            if (tag !== 32) {
+              break;
+            }
+
+            message.needCommitTs = reader.bool();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<BatchGetRequest>): BatchGetRequest {
+    return BatchGetRequest.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<BatchGetRequest>): BatchGetRequest {
+    const message = createBaseBatchGetRequest();
+    message.context = (object.context !== undefined && object.context !== null)
+      ? ReadContext.fromPartial(object.context)
+      : undefined;
+    message.keys = object.keys?.map((e) => e) || [];
+    message.version = object.version ?? "0";
+    message.needCommitTs = object.needCommitTs ?? false;
+    return message;
+  },
+};
+
 function createBaseBatchGetResponse(): BatchGetResponse {
-  return { pairs: [], error: undefined };
+  return { regionError: undefined, pairs: [], error: undefined };
 }
 
 export const BatchGetResponse: MessageFns<BatchGetResponse> = {
   encode(message: BatchGetResponse, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.regionError !== undefined) {
+      Error.encode(message.regionError, writer.uint32(10).fork()).join();
+    }
     for (const v of message.pairs) {
-      KvPair.encode(v!, writer.uint32(18).fork()).join();
+      VersionedPair.encode(v!, writer.uint32(18).fork()).join();
     }
     if (message.error !== undefined) {
       KeyError.encode(message.error, writer.uint32(42).fork()).join();
@@ -3960,12 +5638,20 @@ export const BatchGetResponse: MessageFns<BatchGetResponse> = {
       while (reader.pos < end) {
         const tag = reader.uint32();
         switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.regionError = Error.decode(reader, reader.uint32());
+            continue;
+          }
           case 2: {
             if (tag !== 18) {
               break;
             }
 
-            message.pairs.push(KvPair.decode(reader, reader.uint32()));
+            message.pairs.push(VersionedPair.decode(reader, reader.uint32()));
             continue;
           }
           case 5: {
@@ -3993,7 +5679,2182 @@ export const BatchGetResponse: MessageFns<BatchGetResponse> = {
   },
   fromPartial(object: DeepPartial<BatchGetResponse>): BatchGetResponse {
     const message = createBaseBatchGetResponse();
-    message.pairs = object.pairs?.map((e) => KvPair.fromPartial(e)) || [];
+    message.regionError = (object.regionError !== undefined && object.regionError !== null)
+      ? Error.fromPartial(object.regionError)
+      : undefined;
+    message.pairs = object.pairs?.map((e) => VersionedPair.fromPartial(e)) || [];
+    message.error = (object.error !== undefined && object.error !== null)
+      ? KeyError.fromPartial(object.error)
+      : undefined;
+    return message;
+  },
+};
+
+function createBaseScanRequest(): ScanRequest {
+  return {
+    context: undefined,
+    startKey: new Uint8Array(0),
+    limit: 0,
+    version: "0",
+    keyOnly: false,
+    reverse: false,
+    endKey: new Uint8Array(0),
+    sampleStep: 0,
+  };
+}
+
+export const ScanRequest: MessageFns<ScanRequest> = {
+  encode(message: ScanRequest, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.context !== undefined) {
+      ReadContext.encode(message.context, writer.uint32(10).fork()).join();
+    }
+    if (message.startKey.length !== 0) {
+      writer.uint32(18).bytes(message.startKey);
+    }
+    if (message.limit !== 0) {
+      writer.uint32(24).uint32(message.limit);
+    }
+    if (message.version !== "0") {
+      writer.uint32(32).uint64(message.version);
+    }
+    if (message.keyOnly !== false) {
+      writer.uint32(40).bool(message.keyOnly);
+    }
+    if (message.reverse !== false) {
+      writer.uint32(48).bool(message.reverse);
+    }
+    if (message.endKey.length !== 0) {
+      writer.uint32(58).bytes(message.endKey);
+    }
+    if (message.sampleStep !== 0) {
+      writer.uint32(64).uint32(message.sampleStep);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): ScanRequest {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseScanRequest();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.context = ReadContext.decode(reader, reader.uint32());
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.startKey = reader.bytes();
+            continue;
+          }
+          case 3: {
+            if (tag !== 24) {
+              break;
+            }
+
+            message.limit = reader.uint32();
+            continue;
+          }
+          case 4: {
+            if (tag !== 32) {
+              break;
+            }
+
+            message.version = reader.uint64().toString();
+            continue;
+          }
+          case 5: {
+            if (tag !== 40) {
+              break;
+            }
+
+            message.keyOnly = reader.bool();
+            continue;
+          }
+          case 6: {
+            if (tag !== 48) {
+              break;
+            }
+
+            message.reverse = reader.bool();
+            continue;
+          }
+          case 7: {
+            if (tag !== 58) {
+              break;
+            }
+
+            message.endKey = reader.bytes();
+            continue;
+          }
+          case 8: {
+            if (tag !== 64) {
+              break;
+            }
+
+            message.sampleStep = reader.uint32();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<ScanRequest>): ScanRequest {
+    return ScanRequest.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<ScanRequest>): ScanRequest {
+    const message = createBaseScanRequest();
+    message.context = (object.context !== undefined && object.context !== null)
+      ? ReadContext.fromPartial(object.context)
+      : undefined;
+    message.startKey = object.startKey ?? new Uint8Array(0);
+    message.limit = object.limit ?? 0;
+    message.version = object.version ?? "0";
+    message.keyOnly = object.keyOnly ?? false;
+    message.reverse = object.reverse ?? false;
+    message.endKey = object.endKey ?? new Uint8Array(0);
+    message.sampleStep = object.sampleStep ?? 0;
+    return message;
+  },
+};
+
+function createBaseScanResponse(): ScanResponse {
+  return { regionError: undefined, pairs: [], error: undefined };
+}
+
+export const ScanResponse: MessageFns<ScanResponse> = {
+  encode(message: ScanResponse, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.regionError !== undefined) {
+      Error.encode(message.regionError, writer.uint32(10).fork()).join();
+    }
+    for (const v of message.pairs) {
+      VersionedPair.encode(v!, writer.uint32(18).fork()).join();
+    }
+    if (message.error !== undefined) {
+      KeyError.encode(message.error, writer.uint32(26).fork()).join();
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): ScanResponse {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseScanResponse();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.regionError = Error.decode(reader, reader.uint32());
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.pairs.push(VersionedPair.decode(reader, reader.uint32()));
+            continue;
+          }
+          case 3: {
+            if (tag !== 26) {
+              break;
+            }
+
+            message.error = KeyError.decode(reader, reader.uint32());
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<ScanResponse>): ScanResponse {
+    return ScanResponse.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<ScanResponse>): ScanResponse {
+    const message = createBaseScanResponse();
+    message.regionError = (object.regionError !== undefined && object.regionError !== null)
+      ? Error.fromPartial(object.regionError)
+      : undefined;
+    message.pairs = object.pairs?.map((e) => VersionedPair.fromPartial(e)) || [];
+    message.error = (object.error !== undefined && object.error !== null)
+      ? KeyError.fromPartial(object.error)
+      : undefined;
+    return message;
+  },
+};
+
+function createBaseScanLockRequest(): ScanLockRequest {
+  return { context: undefined, maxVersion: "0", startKey: new Uint8Array(0), limit: 0, endKey: new Uint8Array(0) };
+}
+
+export const ScanLockRequest: MessageFns<ScanLockRequest> = {
+  encode(message: ScanLockRequest, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.context !== undefined) {
+      Context.encode(message.context, writer.uint32(10).fork()).join();
+    }
+    if (message.maxVersion !== "0") {
+      writer.uint32(16).uint64(message.maxVersion);
+    }
+    if (message.startKey.length !== 0) {
+      writer.uint32(26).bytes(message.startKey);
+    }
+    if (message.limit !== 0) {
+      writer.uint32(32).uint32(message.limit);
+    }
+    if (message.endKey.length !== 0) {
+      writer.uint32(42).bytes(message.endKey);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): ScanLockRequest {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseScanLockRequest();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.context = Context.decode(reader, reader.uint32());
+            continue;
+          }
+          case 2: {
+            if (tag !== 16) {
+              break;
+            }
+
+            message.maxVersion = reader.uint64().toString();
+            continue;
+          }
+          case 3: {
+            if (tag !== 26) {
+              break;
+            }
+
+            message.startKey = reader.bytes();
+            continue;
+          }
+          case 4: {
+            if (tag !== 32) {
+              break;
+            }
+
+            message.limit = reader.uint32();
+            continue;
+          }
+          case 5: {
+            if (tag !== 42) {
+              break;
+            }
+
+            message.endKey = reader.bytes();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<ScanLockRequest>): ScanLockRequest {
+    return ScanLockRequest.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<ScanLockRequest>): ScanLockRequest {
+    const message = createBaseScanLockRequest();
+    message.context = (object.context !== undefined && object.context !== null)
+      ? Context.fromPartial(object.context)
+      : undefined;
+    message.maxVersion = object.maxVersion ?? "0";
+    message.startKey = object.startKey ?? new Uint8Array(0);
+    message.limit = object.limit ?? 0;
+    message.endKey = object.endKey ?? new Uint8Array(0);
+    return message;
+  },
+};
+
+function createBaseScanLockResponse(): ScanLockResponse {
+  return { regionError: undefined, error: undefined, locks: [] };
+}
+
+export const ScanLockResponse: MessageFns<ScanLockResponse> = {
+  encode(message: ScanLockResponse, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.regionError !== undefined) {
+      Error.encode(message.regionError, writer.uint32(10).fork()).join();
+    }
+    if (message.error !== undefined) {
+      KeyError.encode(message.error, writer.uint32(18).fork()).join();
+    }
+    for (const v of message.locks) {
+      LockInfo.encode(v!, writer.uint32(26).fork()).join();
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): ScanLockResponse {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseScanLockResponse();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.regionError = Error.decode(reader, reader.uint32());
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.error = KeyError.decode(reader, reader.uint32());
+            continue;
+          }
+          case 3: {
+            if (tag !== 26) {
+              break;
+            }
+
+            message.locks.push(LockInfo.decode(reader, reader.uint32()));
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<ScanLockResponse>): ScanLockResponse {
+    return ScanLockResponse.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<ScanLockResponse>): ScanLockResponse {
+    const message = createBaseScanLockResponse();
+    message.regionError = (object.regionError !== undefined && object.regionError !== null)
+      ? Error.fromPartial(object.regionError)
+      : undefined;
+    message.error = (object.error !== undefined && object.error !== null)
+      ? KeyError.fromPartial(object.error)
+      : undefined;
+    message.locks = object.locks?.map((e) => LockInfo.fromPartial(e)) || [];
+    return message;
+  },
+};
+
+function createBaseMutation(): Mutation {
+  return { op: 0, key: new Uint8Array(0), value: new Uint8Array(0), assertion: 0 };
+}
+
+export const Mutation: MessageFns<Mutation> = {
+  encode(message: Mutation, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.op !== 0) {
+      writer.uint32(8).int32(message.op);
+    }
+    if (message.key.length !== 0) {
+      writer.uint32(18).bytes(message.key);
+    }
+    if (message.value.length !== 0) {
+      writer.uint32(26).bytes(message.value);
+    }
+    if (message.assertion !== 0) {
+      writer.uint32(32).int32(message.assertion);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): Mutation {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseMutation();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 8) {
+              break;
+            }
+
+            message.op = reader.int32() as any;
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.key = reader.bytes();
+            continue;
+          }
+          case 3: {
+            if (tag !== 26) {
+              break;
+            }
+
+            message.value = reader.bytes();
+            continue;
+          }
+          case 4: {
+            if (tag !== 32) {
+              break;
+            }
+
+            message.assertion = reader.int32() as any;
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<Mutation>): Mutation {
+    return Mutation.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<Mutation>): Mutation {
+    const message = createBaseMutation();
+    message.op = object.op ?? 0;
+    message.key = object.key ?? new Uint8Array(0);
+    message.value = object.value ?? new Uint8Array(0);
+    message.assertion = object.assertion ?? 0;
+    return message;
+  },
+};
+
+function createBasePrewriteRequest(): PrewriteRequest {
+  return {
+    context: undefined,
+    mutations: [],
+    primaryLock: new Uint8Array(0),
+    startVersion: "0",
+    lockTtl: "0",
+    txnSize: "0",
+    forUpdateTs: "0",
+    minCommitTs: "0",
+    useAsyncCommit: false,
+    secondaries: [],
+    tryOnePc: false,
+    maxCommitTs: "0",
+    assertionLevel: 0,
+  };
+}
+
+export const PrewriteRequest: MessageFns<PrewriteRequest> = {
+  encode(message: PrewriteRequest, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.context !== undefined) {
+      Context.encode(message.context, writer.uint32(10).fork()).join();
+    }
+    for (const v of message.mutations) {
+      Mutation.encode(v!, writer.uint32(18).fork()).join();
+    }
+    if (message.primaryLock.length !== 0) {
+      writer.uint32(26).bytes(message.primaryLock);
+    }
+    if (message.startVersion !== "0") {
+      writer.uint32(32).uint64(message.startVersion);
+    }
+    if (message.lockTtl !== "0") {
+      writer.uint32(40).uint64(message.lockTtl);
+    }
+    if (message.txnSize !== "0") {
+      writer.uint32(64).uint64(message.txnSize);
+    }
+    if (message.forUpdateTs !== "0") {
+      writer.uint32(72).uint64(message.forUpdateTs);
+    }
+    if (message.minCommitTs !== "0") {
+      writer.uint32(80).uint64(message.minCommitTs);
+    }
+    if (message.useAsyncCommit !== false) {
+      writer.uint32(88).bool(message.useAsyncCommit);
+    }
+    for (const v of message.secondaries) {
+      writer.uint32(98).bytes(v!);
+    }
+    if (message.tryOnePc !== false) {
+      writer.uint32(104).bool(message.tryOnePc);
+    }
+    if (message.maxCommitTs !== "0") {
+      writer.uint32(112).uint64(message.maxCommitTs);
+    }
+    if (message.assertionLevel !== 0) {
+      writer.uint32(120).int32(message.assertionLevel);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): PrewriteRequest {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBasePrewriteRequest();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.context = Context.decode(reader, reader.uint32());
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.mutations.push(Mutation.decode(reader, reader.uint32()));
+            continue;
+          }
+          case 3: {
+            if (tag !== 26) {
+              break;
+            }
+
+            message.primaryLock = reader.bytes();
+            continue;
+          }
+          case 4: {
+            if (tag !== 32) {
+              break;
+            }
+
+            message.startVersion = reader.uint64().toString();
+            continue;
+          }
+          case 5: {
+            if (tag !== 40) {
+              break;
+            }
+
+            message.lockTtl = reader.uint64().toString();
+            continue;
+          }
+          case 8: {
+            if (tag !== 64) {
+              break;
+            }
+
+            message.txnSize = reader.uint64().toString();
+            continue;
+          }
+          case 9: {
+            if (tag !== 72) {
+              break;
+            }
+
+            message.forUpdateTs = reader.uint64().toString();
+            continue;
+          }
+          case 10: {
+            if (tag !== 80) {
+              break;
+            }
+
+            message.minCommitTs = reader.uint64().toString();
+            continue;
+          }
+          case 11: {
+            if (tag !== 88) {
+              break;
+            }
+
+            message.useAsyncCommit = reader.bool();
+            continue;
+          }
+          case 12: {
+            if (tag !== 98) {
+              break;
+            }
+
+            message.secondaries.push(reader.bytes());
+            continue;
+          }
+          case 13: {
+            if (tag !== 104) {
+              break;
+            }
+
+            message.tryOnePc = reader.bool();
+            continue;
+          }
+          case 14: {
+            if (tag !== 112) {
+              break;
+            }
+
+            message.maxCommitTs = reader.uint64().toString();
+            continue;
+          }
+          case 15: {
+            if (tag !== 120) {
+              break;
+            }
+
+            message.assertionLevel = reader.int32() as any;
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<PrewriteRequest>): PrewriteRequest {
+    return PrewriteRequest.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<PrewriteRequest>): PrewriteRequest {
+    const message = createBasePrewriteRequest();
+    message.context = (object.context !== undefined && object.context !== null)
+      ? Context.fromPartial(object.context)
+      : undefined;
+    message.mutations = object.mutations?.map((e) => Mutation.fromPartial(e)) || [];
+    message.primaryLock = object.primaryLock ?? new Uint8Array(0);
+    message.startVersion = object.startVersion ?? "0";
+    message.lockTtl = object.lockTtl ?? "0";
+    message.txnSize = object.txnSize ?? "0";
+    message.forUpdateTs = object.forUpdateTs ?? "0";
+    message.minCommitTs = object.minCommitTs ?? "0";
+    message.useAsyncCommit = object.useAsyncCommit ?? false;
+    message.secondaries = object.secondaries?.map((e) => e) || [];
+    message.tryOnePc = object.tryOnePc ?? false;
+    message.maxCommitTs = object.maxCommitTs ?? "0";
+    message.assertionLevel = object.assertionLevel ?? 0;
+    return message;
+  },
+};
+
+function createBasePrewriteResponse(): PrewriteResponse {
+  return { regionError: undefined, errors: [], minCommitTs: "0", onePcCommitTs: "0" };
+}
+
+export const PrewriteResponse: MessageFns<PrewriteResponse> = {
+  encode(message: PrewriteResponse, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.regionError !== undefined) {
+      Error.encode(message.regionError, writer.uint32(10).fork()).join();
+    }
+    for (const v of message.errors) {
+      KeyError.encode(v!, writer.uint32(18).fork()).join();
+    }
+    if (message.minCommitTs !== "0") {
+      writer.uint32(24).uint64(message.minCommitTs);
+    }
+    if (message.onePcCommitTs !== "0") {
+      writer.uint32(32).uint64(message.onePcCommitTs);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): PrewriteResponse {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBasePrewriteResponse();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.regionError = Error.decode(reader, reader.uint32());
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.errors.push(KeyError.decode(reader, reader.uint32()));
+            continue;
+          }
+          case 3: {
+            if (tag !== 24) {
+              break;
+            }
+
+            message.minCommitTs = reader.uint64().toString();
+            continue;
+          }
+          case 4: {
+            if (tag !== 32) {
+              break;
+            }
+
+            message.onePcCommitTs = reader.uint64().toString();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<PrewriteResponse>): PrewriteResponse {
+    return PrewriteResponse.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<PrewriteResponse>): PrewriteResponse {
+    const message = createBasePrewriteResponse();
+    message.regionError = (object.regionError !== undefined && object.regionError !== null)
+      ? Error.fromPartial(object.regionError)
+      : undefined;
+    message.errors = object.errors?.map((e) => KeyError.fromPartial(e)) || [];
+    message.minCommitTs = object.minCommitTs ?? "0";
+    message.onePcCommitTs = object.onePcCommitTs ?? "0";
+    return message;
+  },
+};
+
+function createBaseCommitRequest(): CommitRequest {
+  return { context: undefined, startVersion: "0", keys: [], commitVersion: "0" };
+}
+
+export const CommitRequest: MessageFns<CommitRequest> = {
+  encode(message: CommitRequest, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.context !== undefined) {
+      Context.encode(message.context, writer.uint32(10).fork()).join();
+    }
+    if (message.startVersion !== "0") {
+      writer.uint32(16).uint64(message.startVersion);
+    }
+    for (const v of message.keys) {
+      writer.uint32(26).bytes(v!);
+    }
+    if (message.commitVersion !== "0") {
+      writer.uint32(32).uint64(message.commitVersion);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): CommitRequest {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseCommitRequest();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.context = Context.decode(reader, reader.uint32());
+            continue;
+          }
+          case 2: {
+            if (tag !== 16) {
+              break;
+            }
+
+            message.startVersion = reader.uint64().toString();
+            continue;
+          }
+          case 3: {
+            if (tag !== 26) {
+              break;
+            }
+
+            message.keys.push(reader.bytes());
+            continue;
+          }
+          case 4: {
+            if (tag !== 32) {
+              break;
+            }
+
+            message.commitVersion = reader.uint64().toString();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<CommitRequest>): CommitRequest {
+    return CommitRequest.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<CommitRequest>): CommitRequest {
+    const message = createBaseCommitRequest();
+    message.context = (object.context !== undefined && object.context !== null)
+      ? Context.fromPartial(object.context)
+      : undefined;
+    message.startVersion = object.startVersion ?? "0";
+    message.keys = object.keys?.map((e) => e) || [];
+    message.commitVersion = object.commitVersion ?? "0";
+    return message;
+  },
+};
+
+function createBaseCommitResponse(): CommitResponse {
+  return { regionError: undefined, error: undefined, commitVersion: "0" };
+}
+
+export const CommitResponse: MessageFns<CommitResponse> = {
+  encode(message: CommitResponse, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.regionError !== undefined) {
+      Error.encode(message.regionError, writer.uint32(10).fork()).join();
+    }
+    if (message.error !== undefined) {
+      KeyError.encode(message.error, writer.uint32(18).fork()).join();
+    }
+    if (message.commitVersion !== "0") {
+      writer.uint32(24).uint64(message.commitVersion);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): CommitResponse {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseCommitResponse();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.regionError = Error.decode(reader, reader.uint32());
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.error = KeyError.decode(reader, reader.uint32());
+            continue;
+          }
+          case 3: {
+            if (tag !== 24) {
+              break;
+            }
+
+            message.commitVersion = reader.uint64().toString();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<CommitResponse>): CommitResponse {
+    return CommitResponse.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<CommitResponse>): CommitResponse {
+    const message = createBaseCommitResponse();
+    message.regionError = (object.regionError !== undefined && object.regionError !== null)
+      ? Error.fromPartial(object.regionError)
+      : undefined;
+    message.error = (object.error !== undefined && object.error !== null)
+      ? KeyError.fromPartial(object.error)
+      : undefined;
+    message.commitVersion = object.commitVersion ?? "0";
+    return message;
+  },
+};
+
+function createBaseCleanupRequest(): CleanupRequest {
+  return { context: undefined, key: new Uint8Array(0), startVersion: "0", currentTs: "0" };
+}
+
+export const CleanupRequest: MessageFns<CleanupRequest> = {
+  encode(message: CleanupRequest, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.context !== undefined) {
+      Context.encode(message.context, writer.uint32(10).fork()).join();
+    }
+    if (message.key.length !== 0) {
+      writer.uint32(18).bytes(message.key);
+    }
+    if (message.startVersion !== "0") {
+      writer.uint32(24).uint64(message.startVersion);
+    }
+    if (message.currentTs !== "0") {
+      writer.uint32(32).uint64(message.currentTs);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): CleanupRequest {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseCleanupRequest();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.context = Context.decode(reader, reader.uint32());
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.key = reader.bytes();
+            continue;
+          }
+          case 3: {
+            if (tag !== 24) {
+              break;
+            }
+
+            message.startVersion = reader.uint64().toString();
+            continue;
+          }
+          case 4: {
+            if (tag !== 32) {
+              break;
+            }
+
+            message.currentTs = reader.uint64().toString();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<CleanupRequest>): CleanupRequest {
+    return CleanupRequest.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<CleanupRequest>): CleanupRequest {
+    const message = createBaseCleanupRequest();
+    message.context = (object.context !== undefined && object.context !== null)
+      ? Context.fromPartial(object.context)
+      : undefined;
+    message.key = object.key ?? new Uint8Array(0);
+    message.startVersion = object.startVersion ?? "0";
+    message.currentTs = object.currentTs ?? "0";
+    return message;
+  },
+};
+
+function createBaseBatchRollbackRequest(): BatchRollbackRequest {
+  return { context: undefined, startVersion: "0", keys: [] };
+}
+
+export const BatchRollbackRequest: MessageFns<BatchRollbackRequest> = {
+  encode(message: BatchRollbackRequest, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.context !== undefined) {
+      Context.encode(message.context, writer.uint32(10).fork()).join();
+    }
+    if (message.startVersion !== "0") {
+      writer.uint32(16).uint64(message.startVersion);
+    }
+    for (const v of message.keys) {
+      writer.uint32(26).bytes(v!);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): BatchRollbackRequest {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseBatchRollbackRequest();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.context = Context.decode(reader, reader.uint32());
+            continue;
+          }
+          case 2: {
+            if (tag !== 16) {
+              break;
+            }
+
+            message.startVersion = reader.uint64().toString();
+            continue;
+          }
+          case 3: {
+            if (tag !== 26) {
+              break;
+            }
+
+            message.keys.push(reader.bytes());
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<BatchRollbackRequest>): BatchRollbackRequest {
+    return BatchRollbackRequest.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<BatchRollbackRequest>): BatchRollbackRequest {
+    const message = createBaseBatchRollbackRequest();
+    message.context = (object.context !== undefined && object.context !== null)
+      ? Context.fromPartial(object.context)
+      : undefined;
+    message.startVersion = object.startVersion ?? "0";
+    message.keys = object.keys?.map((e) => e) || [];
+    return message;
+  },
+};
+
+function createBaseTxnInfo(): TxnInfo {
+  return { txn: "0", status: "0" };
+}
+
+export const TxnInfo: MessageFns<TxnInfo> = {
+  encode(message: TxnInfo, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.txn !== "0") {
+      writer.uint32(8).uint64(message.txn);
+    }
+    if (message.status !== "0") {
+      writer.uint32(16).uint64(message.status);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): TxnInfo {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseTxnInfo();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 8) {
+              break;
+            }
+
+            message.txn = reader.uint64().toString();
+            continue;
+          }
+          case 2: {
+            if (tag !== 16) {
+              break;
+            }
+
+            message.status = reader.uint64().toString();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<TxnInfo>): TxnInfo {
+    return TxnInfo.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<TxnInfo>): TxnInfo {
+    const message = createBaseTxnInfo();
+    message.txn = object.txn ?? "0";
+    message.status = object.status ?? "0";
+    return message;
+  },
+};
+
+function createBaseResolveLockRequest(): ResolveLockRequest {
+  return { context: undefined, startVersion: "0", commitVersion: "0", txnInfos: [], keys: [] };
+}
+
+export const ResolveLockRequest: MessageFns<ResolveLockRequest> = {
+  encode(message: ResolveLockRequest, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.context !== undefined) {
+      Context.encode(message.context, writer.uint32(10).fork()).join();
+    }
+    if (message.startVersion !== "0") {
+      writer.uint32(16).uint64(message.startVersion);
+    }
+    if (message.commitVersion !== "0") {
+      writer.uint32(24).uint64(message.commitVersion);
+    }
+    for (const v of message.txnInfos) {
+      TxnInfo.encode(v!, writer.uint32(34).fork()).join();
+    }
+    for (const v of message.keys) {
+      writer.uint32(42).bytes(v!);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): ResolveLockRequest {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseResolveLockRequest();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.context = Context.decode(reader, reader.uint32());
+            continue;
+          }
+          case 2: {
+            if (tag !== 16) {
+              break;
+            }
+
+            message.startVersion = reader.uint64().toString();
+            continue;
+          }
+          case 3: {
+            if (tag !== 24) {
+              break;
+            }
+
+            message.commitVersion = reader.uint64().toString();
+            continue;
+          }
+          case 4: {
+            if (tag !== 34) {
+              break;
+            }
+
+            message.txnInfos.push(TxnInfo.decode(reader, reader.uint32()));
+            continue;
+          }
+          case 5: {
+            if (tag !== 42) {
+              break;
+            }
+
+            message.keys.push(reader.bytes());
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<ResolveLockRequest>): ResolveLockRequest {
+    return ResolveLockRequest.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<ResolveLockRequest>): ResolveLockRequest {
+    const message = createBaseResolveLockRequest();
+    message.context = (object.context !== undefined && object.context !== null)
+      ? Context.fromPartial(object.context)
+      : undefined;
+    message.startVersion = object.startVersion ?? "0";
+    message.commitVersion = object.commitVersion ?? "0";
+    message.txnInfos = object.txnInfos?.map((e) => TxnInfo.fromPartial(e)) || [];
+    message.keys = object.keys?.map((e) => e) || [];
+    return message;
+  },
+};
+
+function createBaseCheckTxnStatusRequest(): CheckTxnStatusRequest {
+  return {
+    context: undefined,
+    primaryKey: new Uint8Array(0),
+    lockTs: "0",
+    callerStartTs: "0",
+    currentTs: "0",
+    rollbackIfNotExist: false,
+    forceSyncCommit: false,
+    verifyIsPrimary: false,
+  };
+}
+
+export const CheckTxnStatusRequest: MessageFns<CheckTxnStatusRequest> = {
+  encode(message: CheckTxnStatusRequest, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.context !== undefined) {
+      Context.encode(message.context, writer.uint32(10).fork()).join();
+    }
+    if (message.primaryKey.length !== 0) {
+      writer.uint32(18).bytes(message.primaryKey);
+    }
+    if (message.lockTs !== "0") {
+      writer.uint32(24).uint64(message.lockTs);
+    }
+    if (message.callerStartTs !== "0") {
+      writer.uint32(32).uint64(message.callerStartTs);
+    }
+    if (message.currentTs !== "0") {
+      writer.uint32(40).uint64(message.currentTs);
+    }
+    if (message.rollbackIfNotExist !== false) {
+      writer.uint32(48).bool(message.rollbackIfNotExist);
+    }
+    if (message.forceSyncCommit !== false) {
+      writer.uint32(56).bool(message.forceSyncCommit);
+    }
+    if (message.verifyIsPrimary !== false) {
+      writer.uint32(72).bool(message.verifyIsPrimary);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): CheckTxnStatusRequest {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseCheckTxnStatusRequest();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.context = Context.decode(reader, reader.uint32());
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.primaryKey = reader.bytes();
+            continue;
+          }
+          case 3: {
+            if (tag !== 24) {
+              break;
+            }
+
+            message.lockTs = reader.uint64().toString();
+            continue;
+          }
+          case 4: {
+            if (tag !== 32) {
+              break;
+            }
+
+            message.callerStartTs = reader.uint64().toString();
+            continue;
+          }
+          case 5: {
+            if (tag !== 40) {
+              break;
+            }
+
+            message.currentTs = reader.uint64().toString();
+            continue;
+          }
+          case 6: {
+            if (tag !== 48) {
+              break;
+            }
+
+            message.rollbackIfNotExist = reader.bool();
+            continue;
+          }
+          case 7: {
+            if (tag !== 56) {
+              break;
+            }
+
+            message.forceSyncCommit = reader.bool();
+            continue;
+          }
+          case 9: {
+            if (tag !== 72) {
+              break;
+            }
+
+            message.verifyIsPrimary = reader.bool();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<CheckTxnStatusRequest>): CheckTxnStatusRequest {
+    return CheckTxnStatusRequest.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<CheckTxnStatusRequest>): CheckTxnStatusRequest {
+    const message = createBaseCheckTxnStatusRequest();
+    message.context = (object.context !== undefined && object.context !== null)
+      ? Context.fromPartial(object.context)
+      : undefined;
+    message.primaryKey = object.primaryKey ?? new Uint8Array(0);
+    message.lockTs = object.lockTs ?? "0";
+    message.callerStartTs = object.callerStartTs ?? "0";
+    message.currentTs = object.currentTs ?? "0";
+    message.rollbackIfNotExist = object.rollbackIfNotExist ?? false;
+    message.forceSyncCommit = object.forceSyncCommit ?? false;
+    message.verifyIsPrimary = object.verifyIsPrimary ?? false;
+    return message;
+  },
+};
+
+function createBaseCheckTxnStatusResponse(): CheckTxnStatusResponse {
+  return { regionError: undefined, error: undefined, lockTtl: "0", commitVersion: "0", action: 0, lockInfo: undefined };
+}
+
+export const CheckTxnStatusResponse: MessageFns<CheckTxnStatusResponse> = {
+  encode(message: CheckTxnStatusResponse, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.regionError !== undefined) {
+      Error.encode(message.regionError, writer.uint32(10).fork()).join();
+    }
+    if (message.error !== undefined) {
+      KeyError.encode(message.error, writer.uint32(18).fork()).join();
+    }
+    if (message.lockTtl !== "0") {
+      writer.uint32(24).uint64(message.lockTtl);
+    }
+    if (message.commitVersion !== "0") {
+      writer.uint32(32).uint64(message.commitVersion);
+    }
+    if (message.action !== 0) {
+      writer.uint32(40).int32(message.action);
+    }
+    if (message.lockInfo !== undefined) {
+      LockInfo.encode(message.lockInfo, writer.uint32(50).fork()).join();
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): CheckTxnStatusResponse {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseCheckTxnStatusResponse();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.regionError = Error.decode(reader, reader.uint32());
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.error = KeyError.decode(reader, reader.uint32());
+            continue;
+          }
+          case 3: {
+            if (tag !== 24) {
+              break;
+            }
+
+            message.lockTtl = reader.uint64().toString();
+            continue;
+          }
+          case 4: {
+            if (tag !== 32) {
+              break;
+            }
+
+            message.commitVersion = reader.uint64().toString();
+            continue;
+          }
+          case 5: {
+            if (tag !== 40) {
+              break;
+            }
+
+            message.action = reader.int32() as any;
+            continue;
+          }
+          case 6: {
+            if (tag !== 50) {
+              break;
+            }
+
+            message.lockInfo = LockInfo.decode(reader, reader.uint32());
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<CheckTxnStatusResponse>): CheckTxnStatusResponse {
+    return CheckTxnStatusResponse.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<CheckTxnStatusResponse>): CheckTxnStatusResponse {
+    const message = createBaseCheckTxnStatusResponse();
+    message.regionError = (object.regionError !== undefined && object.regionError !== null)
+      ? Error.fromPartial(object.regionError)
+      : undefined;
+    message.error = (object.error !== undefined && object.error !== null)
+      ? KeyError.fromPartial(object.error)
+      : undefined;
+    message.lockTtl = object.lockTtl ?? "0";
+    message.commitVersion = object.commitVersion ?? "0";
+    message.action = object.action ?? 0;
+    message.lockInfo = (object.lockInfo !== undefined && object.lockInfo !== null)
+      ? LockInfo.fromPartial(object.lockInfo)
+      : undefined;
+    return message;
+  },
+};
+
+function createBaseTxnHeartBeatRequest(): TxnHeartBeatRequest {
+  return { context: undefined, primaryLock: new Uint8Array(0), startVersion: "0", adviseLockTtl: "0" };
+}
+
+export const TxnHeartBeatRequest: MessageFns<TxnHeartBeatRequest> = {
+  encode(message: TxnHeartBeatRequest, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.context !== undefined) {
+      Context.encode(message.context, writer.uint32(10).fork()).join();
+    }
+    if (message.primaryLock.length !== 0) {
+      writer.uint32(18).bytes(message.primaryLock);
+    }
+    if (message.startVersion !== "0") {
+      writer.uint32(24).uint64(message.startVersion);
+    }
+    if (message.adviseLockTtl !== "0") {
+      writer.uint32(32).uint64(message.adviseLockTtl);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): TxnHeartBeatRequest {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseTxnHeartBeatRequest();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.context = Context.decode(reader, reader.uint32());
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.primaryLock = reader.bytes();
+            continue;
+          }
+          case 3: {
+            if (tag !== 24) {
+              break;
+            }
+
+            message.startVersion = reader.uint64().toString();
+            continue;
+          }
+          case 4: {
+            if (tag !== 32) {
+              break;
+            }
+
+            message.adviseLockTtl = reader.uint64().toString();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<TxnHeartBeatRequest>): TxnHeartBeatRequest {
+    return TxnHeartBeatRequest.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<TxnHeartBeatRequest>): TxnHeartBeatRequest {
+    const message = createBaseTxnHeartBeatRequest();
+    message.context = (object.context !== undefined && object.context !== null)
+      ? Context.fromPartial(object.context)
+      : undefined;
+    message.primaryLock = object.primaryLock ?? new Uint8Array(0);
+    message.startVersion = object.startVersion ?? "0";
+    message.adviseLockTtl = object.adviseLockTtl ?? "0";
+    return message;
+  },
+};
+
+function createBaseTxnHeartBeatResponse(): TxnHeartBeatResponse {
+  return { regionError: undefined, error: undefined, lockTtl: "0" };
+}
+
+export const TxnHeartBeatResponse: MessageFns<TxnHeartBeatResponse> = {
+  encode(message: TxnHeartBeatResponse, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.regionError !== undefined) {
+      Error.encode(message.regionError, writer.uint32(10).fork()).join();
+    }
+    if (message.error !== undefined) {
+      KeyError.encode(message.error, writer.uint32(18).fork()).join();
+    }
+    if (message.lockTtl !== "0") {
+      writer.uint32(24).uint64(message.lockTtl);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): TxnHeartBeatResponse {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseTxnHeartBeatResponse();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.regionError = Error.decode(reader, reader.uint32());
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.error = KeyError.decode(reader, reader.uint32());
+            continue;
+          }
+          case 3: {
+            if (tag !== 24) {
+              break;
+            }
+
+            message.lockTtl = reader.uint64().toString();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<TxnHeartBeatResponse>): TxnHeartBeatResponse {
+    return TxnHeartBeatResponse.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<TxnHeartBeatResponse>): TxnHeartBeatResponse {
+    const message = createBaseTxnHeartBeatResponse();
+    message.regionError = (object.regionError !== undefined && object.regionError !== null)
+      ? Error.fromPartial(object.regionError)
+      : undefined;
+    message.error = (object.error !== undefined && object.error !== null)
+      ? KeyError.fromPartial(object.error)
+      : undefined;
+    message.lockTtl = object.lockTtl ?? "0";
+    return message;
+  },
+};
+
+function createBaseCheckSecondaryLocksRequest(): CheckSecondaryLocksRequest {
+  return { context: undefined, keys: [], startVersion: "0" };
+}
+
+export const CheckSecondaryLocksRequest: MessageFns<CheckSecondaryLocksRequest> = {
+  encode(message: CheckSecondaryLocksRequest, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.context !== undefined) {
+      Context.encode(message.context, writer.uint32(10).fork()).join();
+    }
+    for (const v of message.keys) {
+      writer.uint32(18).bytes(v!);
+    }
+    if (message.startVersion !== "0") {
+      writer.uint32(24).uint64(message.startVersion);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): CheckSecondaryLocksRequest {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseCheckSecondaryLocksRequest();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.context = Context.decode(reader, reader.uint32());
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.keys.push(reader.bytes());
+            continue;
+          }
+          case 3: {
+            if (tag !== 24) {
+              break;
+            }
+
+            message.startVersion = reader.uint64().toString();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<CheckSecondaryLocksRequest>): CheckSecondaryLocksRequest {
+    return CheckSecondaryLocksRequest.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<CheckSecondaryLocksRequest>): CheckSecondaryLocksRequest {
+    const message = createBaseCheckSecondaryLocksRequest();
+    message.context = (object.context !== undefined && object.context !== null)
+      ? Context.fromPartial(object.context)
+      : undefined;
+    message.keys = object.keys?.map((e) => e) || [];
+    message.startVersion = object.startVersion ?? "0";
+    return message;
+  },
+};
+
+function createBaseCheckSecondaryLocksResponse(): CheckSecondaryLocksResponse {
+  return { regionError: undefined, error: undefined, locks: [], commitTs: "0" };
+}
+
+export const CheckSecondaryLocksResponse: MessageFns<CheckSecondaryLocksResponse> = {
+  encode(message: CheckSecondaryLocksResponse, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.regionError !== undefined) {
+      Error.encode(message.regionError, writer.uint32(10).fork()).join();
+    }
+    if (message.error !== undefined) {
+      KeyError.encode(message.error, writer.uint32(18).fork()).join();
+    }
+    for (const v of message.locks) {
+      LockInfo.encode(v!, writer.uint32(26).fork()).join();
+    }
+    if (message.commitTs !== "0") {
+      writer.uint32(32).uint64(message.commitTs);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): CheckSecondaryLocksResponse {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseCheckSecondaryLocksResponse();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.regionError = Error.decode(reader, reader.uint32());
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.error = KeyError.decode(reader, reader.uint32());
+            continue;
+          }
+          case 3: {
+            if (tag !== 26) {
+              break;
+            }
+
+            message.locks.push(LockInfo.decode(reader, reader.uint32()));
+            continue;
+          }
+          case 4: {
+            if (tag !== 32) {
+              break;
+            }
+
+            message.commitTs = reader.uint64().toString();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<CheckSecondaryLocksResponse>): CheckSecondaryLocksResponse {
+    return CheckSecondaryLocksResponse.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<CheckSecondaryLocksResponse>): CheckSecondaryLocksResponse {
+    const message = createBaseCheckSecondaryLocksResponse();
+    message.regionError = (object.regionError !== undefined && object.regionError !== null)
+      ? Error.fromPartial(object.regionError)
+      : undefined;
+    message.error = (object.error !== undefined && object.error !== null)
+      ? KeyError.fromPartial(object.error)
+      : undefined;
+    message.locks = object.locks?.map((e) => LockInfo.fromPartial(e)) || [];
+    message.commitTs = object.commitTs ?? "0";
+    return message;
+  },
+};
+
+function createBaseDeleteRangeRequest(): DeleteRangeRequest {
+  return { context: undefined, startKey: new Uint8Array(0), endKey: new Uint8Array(0), notifyOnly: false };
+}
+
+export const DeleteRangeRequest: MessageFns<DeleteRangeRequest> = {
+  encode(message: DeleteRangeRequest, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.context !== undefined) {
+      Context.encode(message.context, writer.uint32(10).fork()).join();
+    }
+    if (message.startKey.length !== 0) {
+      writer.uint32(18).bytes(message.startKey);
+    }
+    if (message.endKey.length !== 0) {
+      writer.uint32(26).bytes(message.endKey);
+    }
+    if (message.notifyOnly !== false) {
+      writer.uint32(32).bool(message.notifyOnly);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): DeleteRangeRequest {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseDeleteRangeRequest();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.context = Context.decode(reader, reader.uint32());
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.startKey = reader.bytes();
+            continue;
+          }
+          case 3: {
+            if (tag !== 26) {
+              break;
+            }
+
+            message.endKey = reader.bytes();
+            continue;
+          }
+          case 4: {
+            if (tag !== 32) {
+              break;
+            }
+
+            message.notifyOnly = reader.bool();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<DeleteRangeRequest>): DeleteRangeRequest {
+    return DeleteRangeRequest.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<DeleteRangeRequest>): DeleteRangeRequest {
+    const message = createBaseDeleteRangeRequest();
+    message.context = (object.context !== undefined && object.context !== null)
+      ? Context.fromPartial(object.context)
+      : undefined;
+    message.startKey = object.startKey ?? new Uint8Array(0);
+    message.endKey = object.endKey ?? new Uint8Array(0);
+    message.notifyOnly = object.notifyOnly ?? false;
+    return message;
+  },
+};
+
+function createBaseUnreadRequest(): UnreadRequest {
+  return {};
+}
+
+export const UnreadRequest: MessageFns<UnreadRequest> = {
+  encode(_: UnreadRequest, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): UnreadRequest {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseUnreadRequest();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<UnreadRequest>): UnreadRequest {
+    return UnreadRequest.fromPartial(base ?? {});
+  },
+  fromPartial(_: DeepPartial<UnreadRequest>): UnreadRequest {
+    const message = createBaseUnreadRequest();
+    return message;
+  },
+};
+
+function createBaseKeyErrorResponse(): KeyErrorResponse {
+  return { regionError: undefined, error: undefined };
+}
+
+export const KeyErrorResponse: MessageFns<KeyErrorResponse> = {
+  encode(message: KeyErrorResponse, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.regionError !== undefined) {
+      Error.encode(message.regionError, writer.uint32(10).fork()).join();
+    }
+    if (message.error !== undefined) {
+      KeyError.encode(message.error, writer.uint32(18).fork()).join();
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): KeyErrorResponse {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseKeyErrorResponse();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.regionError = Error.decode(reader, reader.uint32());
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.error = KeyError.decode(reader, reader.uint32());
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<KeyErrorResponse>): KeyErrorResponse {
+    return KeyErrorResponse.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<KeyErrorResponse>): KeyErrorResponse {
+    const message = createBaseKeyErrorResponse();
+    message.regionError = (object.regionError !== undefined && object.regionError !== null)
+      ? Error.fromPartial(object.regionError)
+      : undefined;
     message.error = (object.error !== undefined && object.error !== null)
       ? KeyError.fromPartial(object.error)
       : undefined;
@@ -4002,11 +7863,14 @@ export const BatchGetResponse: MessageFns<BatchGetResponse> = {
 };
 
 function createBaseTextErrorResponse(): TextErrorResponse {
-  return { error: "" };
+  return { regionError: undefined, error: "" };
 }
 
 export const TextErrorResponse: MessageFns<TextErrorResponse> = {
   encode(message: TextErrorResponse, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.regionError !== undefined) {
+      Error.encode(message.regionError, writer.uint32(10).fork()).join();
+    }
     if (message.error !== "") {
       writer.uint32(18).string(message.error);
     }
@@ -4026,6 +7890,14 @@ export const TextErrorResponse: MessageFns<TextErrorResponse> = {
       while (reader.pos < end) {
         const tag = reader.uint32();
         switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.regionError = Error.decode(reader, reader.uint32());
+            continue;
+          }
           case 2: {
             if (tag !== 18) {
               break;
@@ -4051,17 +7923,23 @@ export const TextErrorResponse: MessageFns<TextErrorResponse> = {
   },
   fromPartial(object: DeepPartial<TextErrorResponse>): TextErrorResponse {
     const message = createBaseTextErrorResponse();
+    message.regionError = (object.regionError !== undefined && object.regionError !== null)
+      ? Error.fromPartial(object.regionError)
+      : undefined;
     message.error = object.error ?? "";
     return message;
   },
 };
 
 function createBaseCoprocessorResponse(): CoprocessorResponse {
-  return { otherError: "" };
+  return { regionError: undefined, otherError: "" };
 }
 
 export const CoprocessorResponse: MessageFns<CoprocessorResponse> = {
   encode(message: CoprocessorResponse, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.regionError !== undefined) {
+      Error.encode(message.regionError, writer.uint32(18).fork()).join();
+    }
     if (message.otherError !== "") {
       writer.uint32(34).string(message.otherError);
     }
@@ -4081,6 +7959,14 @@ export const CoprocessorResponse: MessageFns<CoprocessorResponse> = {
       while (reader.pos < end) {
         const tag = reader.uint32();
         switch (tag >>> 3) {
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.regionError = Error.decode(reader, reader.uint32());
+            continue;
+          }
           case 4: {
             if (tag !== 34) {
               break;
@@ -4106,6 +7992,9 @@ export const CoprocessorResponse: MessageFns<CoprocessorResponse> = {
   },
   fromPartial(object: DeepPartial<CoprocessorResponse>): CoprocessorResponse {
     const message = createBaseCoprocessorResponse();
+    message.regionError = (object.regionError !== undefined && object.regionError !== null)
+      ? Error.fromPartial(object.regionError)
+      : undefined;
     message.otherError = object.otherError ?? "";
     return message;
   },

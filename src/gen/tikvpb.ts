@@ -4,12 +4,26 @@
 import { BinaryReader, BinaryWriter } from "@bufbuild/protobuf/wire";
 import { Call, Reply } from "./braid/txn/v1/txn.ts";
 import {
+  BatchGetRequest,
   BatchGetResponse,
+  BatchRollbackRequest,
+  CheckSecondaryLocksRequest,
+  CheckSecondaryLocksResponse,
+  CheckTxnStatusRequest,
+  CheckTxnStatusResponse,
+  CleanupRequest,
+  CommitRequest,
+  CommitResponse,
   CoprocessorResponse,
+  DeleteRangeRequest,
   GetHealthFeedbackRequest,
   GetHealthFeedbackResponse,
+  GetRequest,
+  GetResponse,
   HealthFeedback,
   KeyErrorResponse,
+  PrewriteRequest,
+  PrewriteResponse,
   RawBatchDeleteRequest,
   RawBatchDeleteResponse,
   RawBatchGetRequest,
@@ -36,12 +50,18 @@ import {
   RawPutResponse,
   RawScanRequest,
   RawScanResponse,
+  ResolveLockRequest,
+  ScanLockRequest,
+  ScanLockResponse,
+  ScanRequest,
   ScanResponse,
   SilentResponse,
   SplitRegionRequest,
   SplitRegionResponse,
   TextErrorResponse,
-  TransactionalRequest,
+  TxnHeartBeatRequest,
+  TxnHeartBeatResponse,
+  UnreadRequest,
   UnsafeDestroyRangeRequest,
   UnsafeDestroyRangeResponse,
 } from "./kvrpcpb.ts";
@@ -86,30 +106,30 @@ export interface BatchCommandsRequest_Request {
     /** braid's own command, far from the numbers that TiKV uses. */
     { $case: "BraidTxn"; value: Call }
     | //
-    /** Transactional commands, all refused. */
-    { $case: "Get"; value: TransactionalRequest }
-    | { $case: "Scan"; value: TransactionalRequest }
-    | { $case: "Prewrite"; value: TransactionalRequest }
-    | { $case: "Commit"; value: TransactionalRequest }
-    | { $case: "Import"; value: TransactionalRequest }
-    | { $case: "Cleanup"; value: TransactionalRequest }
-    | { $case: "BatchGet"; value: TransactionalRequest }
-    | { $case: "BatchRollback"; value: TransactionalRequest }
-    | { $case: "ScanLock"; value: TransactionalRequest }
-    | { $case: "ResolveLock"; value: TransactionalRequest }
-    | { $case: "GC"; value: TransactionalRequest }
-    | { $case: "DeleteRange"; value: TransactionalRequest }
-    | { $case: "Coprocessor"; value: TransactionalRequest }
-    | { $case: "PessimisticLock"; value: TransactionalRequest }
-    | { $case: "PessimisticRollback"; value: TransactionalRequest }
-    | { $case: "CheckTxnStatus"; value: TransactionalRequest }
-    | { $case: "TxnHeartBeat"; value: TransactionalRequest }
-    | { $case: "CheckSecondaryLocks"; value: TransactionalRequest }
-    | { $case: "FlashbackToVersion"; value: TransactionalRequest }
-    | { $case: "PrepareFlashbackToVersion"; value: TransactionalRequest }
-    | { $case: "Flush"; value: TransactionalRequest }
-    | { $case: "BufferBatchGet"; value: TransactionalRequest }
-    | { $case: "BroadcastTxnStatus"; value: TransactionalRequest }
+    /** Transactional commands. */
+    { $case: "Get"; value: GetRequest }
+    | { $case: "Scan"; value: ScanRequest }
+    | { $case: "Prewrite"; value: PrewriteRequest }
+    | { $case: "Commit"; value: CommitRequest }
+    | { $case: "Import"; value: UnreadRequest }
+    | { $case: "Cleanup"; value: CleanupRequest }
+    | { $case: "BatchGet"; value: BatchGetRequest }
+    | { $case: "BatchRollback"; value: BatchRollbackRequest }
+    | { $case: "ScanLock"; value: ScanLockRequest }
+    | { $case: "ResolveLock"; value: ResolveLockRequest }
+    | { $case: "GC"; value: UnreadRequest }
+    | { $case: "DeleteRange"; value: DeleteRangeRequest }
+    | { $case: "Coprocessor"; value: UnreadRequest }
+    | { $case: "PessimisticLock"; value: UnreadRequest }
+    | { $case: "PessimisticRollback"; value: UnreadRequest }
+    | { $case: "CheckTxnStatus"; value: CheckTxnStatusRequest }
+    | { $case: "TxnHeartBeat"; value: TxnHeartBeatRequest }
+    | { $case: "CheckSecondaryLocks"; value: CheckSecondaryLocksRequest }
+    | { $case: "FlashbackToVersion"; value: UnreadRequest }
+    | { $case: "PrepareFlashbackToVersion"; value: UnreadRequest }
+    | { $case: "Flush"; value: UnreadRequest }
+    | { $case: "BufferBatchGet"; value: UnreadRequest }
+    | { $case: "BroadcastTxnStatus"; value: UnreadRequest }
     | undefined;
 }
 
@@ -135,24 +155,24 @@ export interface BatchCommandsResponse_Response {
     | { $case: "GetHealthFeedback"; value: GetHealthFeedbackResponse }
     | { $case: "Empty"; value: BatchCommandsEmptyResponse }
     | { $case: "BraidTxn"; value: Reply }
-    | { $case: "Get"; value: KeyErrorResponse }
+    | { $case: "Get"; value: GetResponse }
     | { $case: "Scan"; value: ScanResponse }
-    | { $case: "Prewrite"; value: KeyErrorResponse }
-    | { $case: "Commit"; value: KeyErrorResponse }
+    | { $case: "Prewrite"; value: PrewriteResponse }
+    | { $case: "Commit"; value: CommitResponse }
     | { $case: "Import"; value: TextErrorResponse }
-    | { $case: "Cleanup"; value: KeyErrorResponse }
+    | { $case: "Cleanup"; value: CommitResponse }
     | { $case: "BatchGet"; value: BatchGetResponse }
     | { $case: "BatchRollback"; value: KeyErrorResponse }
-    | { $case: "ScanLock"; value: KeyErrorResponse }
+    | { $case: "ScanLock"; value: ScanLockResponse }
     | { $case: "ResolveLock"; value: KeyErrorResponse }
     | { $case: "GC"; value: KeyErrorResponse }
     | { $case: "DeleteRange"; value: TextErrorResponse }
     | { $case: "Coprocessor"; value: CoprocessorResponse }
     | { $case: "PessimisticLock"; value: KeyErrorResponse }
     | { $case: "PessimisticRollback"; value: KeyErrorResponse }
-    | { $case: "CheckTxnStatus"; value: KeyErrorResponse }
-    | { $case: "TxnHeartBeat"; value: KeyErrorResponse }
-    | { $case: "CheckSecondaryLocks"; value: KeyErrorResponse }
+    | { $case: "CheckTxnStatus"; value: CheckTxnStatusResponse }
+    | { $case: "TxnHeartBeat"; value: TxnHeartBeatResponse }
+    | { $case: "CheckSecondaryLocks"; value: CheckSecondaryLocksResponse }
     | { $case: "FlashbackToVersion"; value: TextErrorResponse }
     | { $case: "PrepareFlashbackToVersion"; value: TextErrorResponse }
     | { $case: "Flush"; value: KeyErrorResponse }
@@ -411,73 +431,73 @@ export const BatchCommandsRequest_Request: MessageFns<BatchCommandsRequest_Reque
         Call.encode(message.cmd.value, writer.uint32(2002).fork()).join();
         break;
       case "Get":
-        TransactionalRequest.encode(message.cmd.value, writer.uint32(10).fork()).join();
+        GetRequest.encode(message.cmd.value, writer.uint32(10).fork()).join();
         break;
       case "Scan":
-        TransactionalRequest.encode(message.cmd.value, writer.uint32(18).fork()).join();
+        ScanRequest.encode(message.cmd.value, writer.uint32(18).fork()).join();
         break;
       case "Prewrite":
-        TransactionalRequest.encode(message.cmd.value, writer.uint32(26).fork()).join();
+        PrewriteRequest.encode(message.cmd.value, writer.uint32(26).fork()).join();
         break;
       case "Commit":
-        TransactionalRequest.encode(message.cmd.value, writer.uint32(34).fork()).join();
+        CommitRequest.encode(message.cmd.value, writer.uint32(34).fork()).join();
         break;
       case "Import":
-        TransactionalRequest.encode(message.cmd.value, writer.uint32(42).fork()).join();
+        UnreadRequest.encode(message.cmd.value, writer.uint32(42).fork()).join();
         break;
       case "Cleanup":
-        TransactionalRequest.encode(message.cmd.value, writer.uint32(50).fork()).join();
+        CleanupRequest.encode(message.cmd.value, writer.uint32(50).fork()).join();
         break;
       case "BatchGet":
-        TransactionalRequest.encode(message.cmd.value, writer.uint32(58).fork()).join();
+        BatchGetRequest.encode(message.cmd.value, writer.uint32(58).fork()).join();
         break;
       case "BatchRollback":
-        TransactionalRequest.encode(message.cmd.value, writer.uint32(66).fork()).join();
+        BatchRollbackRequest.encode(message.cmd.value, writer.uint32(66).fork()).join();
         break;
       case "ScanLock":
-        TransactionalRequest.encode(message.cmd.value, writer.uint32(74).fork()).join();
+        ScanLockRequest.encode(message.cmd.value, writer.uint32(74).fork()).join();
         break;
       case "ResolveLock":
-        TransactionalRequest.encode(message.cmd.value, writer.uint32(82).fork()).join();
+        ResolveLockRequest.encode(message.cmd.value, writer.uint32(82).fork()).join();
         break;
       case "GC":
-        TransactionalRequest.encode(message.cmd.value, writer.uint32(90).fork()).join();
+        UnreadRequest.encode(message.cmd.value, writer.uint32(90).fork()).join();
         break;
       case "DeleteRange":
-        TransactionalRequest.encode(message.cmd.value, writer.uint32(98).fork()).join();
+        DeleteRangeRequest.encode(message.cmd.value, writer.uint32(98).fork()).join();
         break;
       case "Coprocessor":
-        TransactionalRequest.encode(message.cmd.value, writer.uint32(178).fork()).join();
+        UnreadRequest.encode(message.cmd.value, writer.uint32(178).fork()).join();
         break;
       case "PessimisticLock":
-        TransactionalRequest.encode(message.cmd.value, writer.uint32(186).fork()).join();
+        UnreadRequest.encode(message.cmd.value, writer.uint32(186).fork()).join();
         break;
       case "PessimisticRollback":
-        TransactionalRequest.encode(message.cmd.value, writer.uint32(194).fork()).join();
+        UnreadRequest.encode(message.cmd.value, writer.uint32(194).fork()).join();
         break;
       case "CheckTxnStatus":
-        TransactionalRequest.encode(message.cmd.value, writer.uint32(202).fork()).join();
+        CheckTxnStatusRequest.encode(message.cmd.value, writer.uint32(202).fork()).join();
         break;
       case "TxnHeartBeat":
-        TransactionalRequest.encode(message.cmd.value, writer.uint32(210).fork()).join();
+        TxnHeartBeatRequest.encode(message.cmd.value, writer.uint32(210).fork()).join();
         break;
       case "CheckSecondaryLocks":
-        TransactionalRequest.encode(message.cmd.value, writer.uint32(266).fork()).join();
+        CheckSecondaryLocksRequest.encode(message.cmd.value, writer.uint32(266).fork()).join();
         break;
       case "FlashbackToVersion":
-        TransactionalRequest.encode(message.cmd.value, writer.uint32(282).fork()).join();
+        UnreadRequest.encode(message.cmd.value, writer.uint32(282).fork()).join();
         break;
       case "PrepareFlashbackToVersion":
-        TransactionalRequest.encode(message.cmd.value, writer.uint32(290).fork()).join();
+        UnreadRequest.encode(message.cmd.value, writer.uint32(290).fork()).join();
         break;
       case "Flush":
-        TransactionalRequest.encode(message.cmd.value, writer.uint32(298).fork()).join();
+        UnreadRequest.encode(message.cmd.value, writer.uint32(298).fork()).join();
         break;
       case "BufferBatchGet":
-        TransactionalRequest.encode(message.cmd.value, writer.uint32(306).fork()).join();
+        UnreadRequest.encode(message.cmd.value, writer.uint32(306).fork()).join();
         break;
       case "BroadcastTxnStatus":
-        TransactionalRequest.encode(message.cmd.value, writer.uint32(322).fork()).join();
+        UnreadRequest.encode(message.cmd.value, writer.uint32(322).fork()).join();
         break;
     }
     return writer;
@@ -608,7 +628,7 @@ export const BatchCommandsRequest_Request: MessageFns<BatchCommandsRequest_Reque
               break;
             }
 
-            message.cmd = { $case: "Get", value: TransactionalRequest.decode(reader, reader.uint32()) };
+            message.cmd = { $case: "Get", value: GetRequest.decode(reader, reader.uint32()) };
             continue;
           }
           case 2: {
@@ -616,7 +636,7 @@ export const BatchCommandsRequest_Request: MessageFns<BatchCommandsRequest_Reque
               break;
             }
 
-            message.cmd = { $case: "Scan", value: TransactionalRequest.decode(reader, reader.uint32()) };
+            message.cmd = { $case: "Scan", value: ScanRequest.decode(reader, reader.uint32()) };
             continue;
           }
           case 3: {
@@ -624,7 +644,7 @@ export const BatchCommandsRequest_Request: MessageFns<BatchCommandsRequest_Reque
               break;
             }
 
-            message.cmd = { $case: "Prewrite", value: TransactionalRequest.decode(reader, reader.uint32()) };
+            message.cmd = { $case: "Prewrite", value: PrewriteRequest.decode(reader, reader.uint32()) };
             continue;
           }
           case 4: {
@@ -632,7 +652,7 @@ export const BatchCommandsRequest_Request: MessageFns<BatchCommandsRequest_Reque
               break;
             }
 
-            message.cmd = { $case: "Commit", value: TransactionalRequest.decode(reader, reader.uint32()) };
+            message.cmd = { $case: "Commit", value: CommitRequest.decode(reader, reader.uint32()) };
             continue;
           }
           case 5: {
@@ -640,7 +660,7 @@ export const BatchCommandsRequest_Request: MessageFns<BatchCommandsRequest_Reque
               break;
             }
 
-            message.cmd = { $case: "Import", value: TransactionalRequest.decode(reader, reader.uint32()) };
+            message.cmd = { $case: "Import", value: UnreadRequest.decode(reader, reader.uint32()) };
             continue;
           }
           case 6: {
@@ -648,7 +668,7 @@ export const BatchCommandsRequest_Request: MessageFns<BatchCommandsRequest_Reque
               break;
             }
 
-            message.cmd = { $case: "Cleanup", value: TransactionalRequest.decode(reader, reader.uint32()) };
+            message.cmd = { $case: "Cleanup", value: CleanupRequest.decode(reader, reader.uint32()) };
             continue;
           }
           case 7: {
@@ -656,7 +676,7 @@ export const BatchCommandsRequest_Request: MessageFns<BatchCommandsRequest_Reque
               break;
             }
 
-            message.cmd = { $case: "BatchGet", value: TransactionalRequest.decode(reader, reader.uint32()) };
+            message.cmd = { $case: "BatchGet", value: BatchGetRequest.decode(reader, reader.uint32()) };
             continue;
           }
           case 8: {
@@ -664,7 +684,7 @@ export const BatchCommandsRequest_Request: MessageFns<BatchCommandsRequest_Reque
               break;
             }
 
-            message.cmd = { $case: "BatchRollback", value: TransactionalRequest.decode(reader, reader.uint32()) };
+            message.cmd = { $case: "BatchRollback", value: BatchRollbackRequest.decode(reader, reader.uint32()) };
             continue;
           }
           case 9: {
@@ -672,7 +692,7 @@ export const BatchCommandsRequest_Request: MessageFns<BatchCommandsRequest_Reque
               break;
             }
 
-            message.cmd = { $case: "ScanLock", value: TransactionalRequest.decode(reader, reader.uint32()) };
+            message.cmd = { $case: "ScanLock", value: ScanLockRequest.decode(reader, reader.uint32()) };
             continue;
           }
           case 10: {
@@ -680,7 +700,7 @@ export const BatchCommandsRequest_Request: MessageFns<BatchCommandsRequest_Reque
               break;
             }
 
-            message.cmd = { $case: "ResolveLock", value: TransactionalRequest.decode(reader, reader.uint32()) };
+            message.cmd = { $case: "ResolveLock", value: ResolveLockRequest.decode(reader, reader.uint32()) };
             continue;
           }
           case 11: {
@@ -688,7 +708,7 @@ export const BatchCommandsRequest_Request: MessageFns<BatchCommandsRequest_Reque
               break;
             }
 
-            message.cmd = { $case: "GC", value: TransactionalRequest.decode(reader, reader.uint32()) };
+            message.cmd = { $case: "GC", value: UnreadRequest.decode(reader, reader.uint32()) };
             continue;
           }
           case 12: {
@@ -696,7 +716,7 @@ export const BatchCommandsRequest_Request: MessageFns<BatchCommandsRequest_Reque
               break;
             }
 
-            message.cmd = { $case: "DeleteRange", value: TransactionalRequest.decode(reader, reader.uint32()) };
+            message.cmd = { $case: "DeleteRange", value: DeleteRangeRequest.decode(reader, reader.uint32()) };
             continue;
           }
           case 22: {
@@ -704,7 +724,7 @@ export const BatchCommandsRequest_Request: MessageFns<BatchCommandsRequest_Reque
               break;
             }
 
-            message.cmd = { $case: "Coprocessor", value: TransactionalRequest.decode(reader, reader.uint32()) };
+            message.cmd = { $case: "Coprocessor", value: UnreadRequest.decode(reader, reader.uint32()) };
             continue;
           }
           case 23: {
@@ -712,7 +732,7 @@ export const BatchCommandsRequest_Request: MessageFns<BatchCommandsRequest_Reque
               break;
             }
 
-            message.cmd = { $case: "PessimisticLock", value: TransactionalRequest.decode(reader, reader.uint32()) };
+            message.cmd = { $case: "PessimisticLock", value: UnreadRequest.decode(reader, reader.uint32()) };
             continue;
           }
           case 24: {
@@ -720,7 +740,7 @@ export const BatchCommandsRequest_Request: MessageFns<BatchCommandsRequest_Reque
               break;
             }
 
-            message.cmd = { $case: "PessimisticRollback", value: TransactionalRequest.decode(reader, reader.uint32()) };
+            message.cmd = { $case: "PessimisticRollback", value: UnreadRequest.decode(reader, reader.uint32()) };
             continue;
           }
           case 25: {
@@ -728,7 +748,7 @@ export const BatchCommandsRequest_Request: MessageFns<BatchCommandsRequest_Reque
               break;
             }
 
-            message.cmd = { $case: "CheckTxnStatus", value: TransactionalRequest.decode(reader, reader.uint32()) };
+            message.cmd = { $case: "CheckTxnStatus", value: CheckTxnStatusRequest.decode(reader, reader.uint32()) };
             continue;
           }
           case 26: {
@@ -736,7 +756,7 @@ export const BatchCommandsRequest_Request: MessageFns<BatchCommandsRequest_Reque
               break;
             }
 
-            message.cmd = { $case: "TxnHeartBeat", value: TransactionalRequest.decode(reader, reader.uint32()) };
+            message.cmd = { $case: "TxnHeartBeat", value: TxnHeartBeatRequest.decode(reader, reader.uint32()) };
             continue;
           }
           case 33: {
@@ -744,7 +764,10 @@ export const BatchCommandsRequest_Request: MessageFns<BatchCommandsRequest_Reque
               break;
             }
 
-            message.cmd = { $case: "CheckSecondaryLocks", value: TransactionalRequest.decode(reader, reader.uint32()) };
+            message.cmd = {
+              $case: "CheckSecondaryLocks",
+              value: CheckSecondaryLocksRequest.decode(reader, reader.uint32()),
+            };
             continue;
           }
           case 35: {
@@ -752,7 +775,7 @@ export const BatchCommandsRequest_Request: MessageFns<BatchCommandsRequest_Reque
               break;
             }
 
-            message.cmd = { $case: "FlashbackToVersion", value: TransactionalRequest.decode(reader, reader.uint32()) };
+            message.cmd = { $case: "FlashbackToVersion", value: UnreadRequest.decode(reader, reader.uint32()) };
             continue;
           }
           case 36: {
@@ -760,10 +783,7 @@ export const BatchCommandsRequest_Request: MessageFns<BatchCommandsRequest_Reque
               break;
             }
 
-            message.cmd = {
-              $case: "PrepareFlashbackToVersion",
-              value: TransactionalRequest.decode(reader, reader.uint32()),
-            };
+            message.cmd = { $case: "PrepareFlashbackToVersion", value: UnreadRequest.decode(reader, reader.uint32()) };
             continue;
           }
           case 37: {
@@ -771,7 +791,7 @@ export const BatchCommandsRequest_Request: MessageFns<BatchCommandsRequest_Reque
               break;
             }
 
-            message.cmd = { $case: "Flush", value: TransactionalRequest.decode(reader, reader.uint32()) };
+            message.cmd = { $case: "Flush", value: UnreadRequest.decode(reader, reader.uint32()) };
             continue;
           }
           case 38: {
@@ -779,7 +799,7 @@ export const BatchCommandsRequest_Request: MessageFns<BatchCommandsRequest_Reque
               break;
             }
 
-            message.cmd = { $case: "BufferBatchGet", value: TransactionalRequest.decode(reader, reader.uint32()) };
+            message.cmd = { $case: "BufferBatchGet", value: UnreadRequest.decode(reader, reader.uint32()) };
             continue;
           }
           case 40: {
@@ -787,7 +807,7 @@ export const BatchCommandsRequest_Request: MessageFns<BatchCommandsRequest_Reque
               break;
             }
 
-            message.cmd = { $case: "BroadcastTxnStatus", value: TransactionalRequest.decode(reader, reader.uint32()) };
+            message.cmd = { $case: "BroadcastTxnStatus", value: UnreadRequest.decode(reader, reader.uint32()) };
             continue;
           }
         }
@@ -888,142 +908,142 @@ export const BatchCommandsRequest_Request: MessageFns<BatchCommandsRequest_Reque
       }
       case "Get": {
         if (object.cmd?.value !== undefined && object.cmd?.value !== null) {
-          message.cmd = { $case: "Get", value: TransactionalRequest.fromPartial(object.cmd.value) };
+          message.cmd = { $case: "Get", value: GetRequest.fromPartial(object.cmd.value) };
         }
         break;
       }
       case "Scan": {
         if (object.cmd?.value !== undefined && object.cmd?.value !== null) {
-          message.cmd = { $case: "Scan", value: TransactionalRequest.fromPartial(object.cmd.value) };
+          message.cmd = { $case: "Scan", value: ScanRequest.fromPartial(object.cmd.value) };
         }
         break;
       }
       case "Prewrite": {
         if (object.cmd?.value !== undefined && object.cmd?.value !== null) {
-          message.cmd = { $case: "Prewrite", value: TransactionalRequest.fromPartial(object.cmd.value) };
+          message.cmd = { $case: "Prewrite", value: PrewriteRequest.fromPartial(object.cmd.value) };
         }
         break;
       }
       case "Commit": {
         if (object.cmd?.value !== undefined && object.cmd?.value !== null) {
-          message.cmd = { $case: "Commit", value: TransactionalRequest.fromPartial(object.cmd.value) };
+          message.cmd = { $case: "Commit", value: CommitRequest.fromPartial(object.cmd.value) };
         }
         break;
       }
       case "Import": {
         if (object.cmd?.value !== undefined && object.cmd?.value !== null) {
-          message.cmd = { $case: "Import", value: TransactionalRequest.fromPartial(object.cmd.value) };
+          message.cmd = { $case: "Import", value: UnreadRequest.fromPartial(object.cmd.value) };
         }
         break;
       }
       case "Cleanup": {
         if (object.cmd?.value !== undefined && object.cmd?.value !== null) {
-          message.cmd = { $case: "Cleanup", value: TransactionalRequest.fromPartial(object.cmd.value) };
+          message.cmd = { $case: "Cleanup", value: CleanupRequest.fromPartial(object.cmd.value) };
         }
         break;
       }
       case "BatchGet": {
         if (object.cmd?.value !== undefined && object.cmd?.value !== null) {
-          message.cmd = { $case: "BatchGet", value: TransactionalRequest.fromPartial(object.cmd.value) };
+          message.cmd = { $case: "BatchGet", value: BatchGetRequest.fromPartial(object.cmd.value) };
         }
         break;
       }
       case "BatchRollback": {
         if (object.cmd?.value !== undefined && object.cmd?.value !== null) {
-          message.cmd = { $case: "BatchRollback", value: TransactionalRequest.fromPartial(object.cmd.value) };
+          message.cmd = { $case: "BatchRollback", value: BatchRollbackRequest.fromPartial(object.cmd.value) };
         }
         break;
       }
       case "ScanLock": {
         if (object.cmd?.value !== undefined && object.cmd?.value !== null) {
-          message.cmd = { $case: "ScanLock", value: TransactionalRequest.fromPartial(object.cmd.value) };
+          message.cmd = { $case: "ScanLock", value: ScanLockRequest.fromPartial(object.cmd.value) };
         }
         break;
       }
       case "ResolveLock": {
         if (object.cmd?.value !== undefined && object.cmd?.value !== null) {
-          message.cmd = { $case: "ResolveLock", value: TransactionalRequest.fromPartial(object.cmd.value) };
+          message.cmd = { $case: "ResolveLock", value: ResolveLockRequest.fromPartial(object.cmd.value) };
         }
         break;
       }
       case "GC": {
         if (object.cmd?.value !== undefined && object.cmd?.value !== null) {
-          message.cmd = { $case: "GC", value: TransactionalRequest.fromPartial(object.cmd.value) };
+          message.cmd = { $case: "GC", value: UnreadRequest.fromPartial(object.cmd.value) };
         }
         break;
       }
       case "DeleteRange": {
         if (object.cmd?.value !== undefined && object.cmd?.value !== null) {
-          message.cmd = { $case: "DeleteRange", value: TransactionalRequest.fromPartial(object.cmd.value) };
+          message.cmd = { $case: "DeleteRange", value: DeleteRangeRequest.fromPartial(object.cmd.value) };
         }
         break;
       }
       case "Coprocessor": {
         if (object.cmd?.value !== undefined && object.cmd?.value !== null) {
-          message.cmd = { $case: "Coprocessor", value: TransactionalRequest.fromPartial(object.cmd.value) };
+          message.cmd = { $case: "Coprocessor", value: UnreadRequest.fromPartial(object.cmd.value) };
         }
         break;
       }
       case "PessimisticLock": {
         if (object.cmd?.value !== undefined && object.cmd?.value !== null) {
-          message.cmd = { $case: "PessimisticLock", value: TransactionalRequest.fromPartial(object.cmd.value) };
+          message.cmd = { $case: "PessimisticLock", value: UnreadRequest.fromPartial(object.cmd.value) };
         }
         break;
       }
       case "PessimisticRollback": {
         if (object.cmd?.value !== undefined && object.cmd?.value !== null) {
-          message.cmd = { $case: "PessimisticRollback", value: TransactionalRequest.fromPartial(object.cmd.value) };
+          message.cmd = { $case: "PessimisticRollback", value: UnreadRequest.fromPartial(object.cmd.value) };
         }
         break;
       }
       case "CheckTxnStatus": {
         if (object.cmd?.value !== undefined && object.cmd?.value !== null) {
-          message.cmd = { $case: "CheckTxnStatus", value: TransactionalRequest.fromPartial(object.cmd.value) };
+          message.cmd = { $case: "CheckTxnStatus", value: CheckTxnStatusRequest.fromPartial(object.cmd.value) };
         }
         break;
       }
       case "TxnHeartBeat": {
         if (object.cmd?.value !== undefined && object.cmd?.value !== null) {
-          message.cmd = { $case: "TxnHeartBeat", value: TransactionalRequest.fromPartial(object.cmd.value) };
+          message.cmd = { $case: "TxnHeartBeat", value: TxnHeartBeatRequest.fromPartial(object.cmd.value) };
         }
         break;
       }
       case "CheckSecondaryLocks": {
         if (object.cmd?.value !== undefined && object.cmd?.value !== null) {
-          message.cmd = { $case: "CheckSecondaryLocks", value: TransactionalRequest.fromPartial(object.cmd.value) };
+          message.cmd = {
+            $case: "CheckSecondaryLocks",
+            value: CheckSecondaryLocksRequest.fromPartial(object.cmd.value),
+          };
         }
         break;
       }
       case "FlashbackToVersion": {
         if (object.cmd?.value !== undefined && object.cmd?.value !== null) {
-          message.cmd = { $case: "FlashbackToVersion", value: TransactionalRequest.fromPartial(object.cmd.value) };
+          message.cmd = { $case: "FlashbackToVersion", value: UnreadRequest.fromPartial(object.cmd.value) };
         }
         break;
       }
       case "PrepareFlashbackToVersion": {
         if (object.cmd?.value !== undefined && object.cmd?.value !== null) {
-          message.cmd = {
-            $case: "PrepareFlashbackToVersion",
-            value: TransactionalRequest.fromPartial(object.cmd.value),
-          };
+          message.cmd = { $case: "PrepareFlashbackToVersion", value: UnreadRequest.fromPartial(object.cmd.value) };
         }
         break;
       }
       case "Flush": {
         if (object.cmd?.value !== undefined && object.cmd?.value !== null) {
-          message.cmd = { $case: "Flush", value: TransactionalRequest.fromPartial(object.cmd.value) };
+          message.cmd = { $case: "Flush", value: UnreadRequest.fromPartial(object.cmd.value) };
         }
         break;
       }
       case "BufferBatchGet": {
         if (object.cmd?.value !== undefined && object.cmd?.value !== null) {
-          message.cmd = { $case: "BufferBatchGet", value: TransactionalRequest.fromPartial(object.cmd.value) };
+          message.cmd = { $case: "BufferBatchGet", value: UnreadRequest.fromPartial(object.cmd.value) };
         }
         break;
       }
       case "BroadcastTxnStatus": {
         if (object.cmd?.value !== undefined && object.cmd?.value !== null) {
-          message.cmd = { $case: "BroadcastTxnStatus", value: TransactionalRequest.fromPartial(object.cmd.value) };
+          message.cmd = { $case: "BroadcastTxnStatus", value: UnreadRequest.fromPartial(object.cmd.value) };
         }
         break;
       }
@@ -1186,22 +1206,22 @@ export const BatchCommandsResponse_Response: MessageFns<BatchCommandsResponse_Re
         Reply.encode(message.cmd.value, writer.uint32(2002).fork()).join();
         break;
       case "Get":
-        KeyErrorResponse.encode(message.cmd.value, writer.uint32(10).fork()).join();
+        GetResponse.encode(message.cmd.value, writer.uint32(10).fork()).join();
         break;
       case "Scan":
         ScanResponse.encode(message.cmd.value, writer.uint32(18).fork()).join();
         break;
       case "Prewrite":
-        KeyErrorResponse.encode(message.cmd.value, writer.uint32(26).fork()).join();
+        PrewriteResponse.encode(message.cmd.value, writer.uint32(26).fork()).join();
         break;
       case "Commit":
-        KeyErrorResponse.encode(message.cmd.value, writer.uint32(34).fork()).join();
+        CommitResponse.encode(message.cmd.value, writer.uint32(34).fork()).join();
         break;
       case "Import":
         TextErrorResponse.encode(message.cmd.value, writer.uint32(42).fork()).join();
         break;
       case "Cleanup":
-        KeyErrorResponse.encode(message.cmd.value, writer.uint32(50).fork()).join();
+        CommitResponse.encode(message.cmd.value, writer.uint32(50).fork()).join();
         break;
       case "BatchGet":
         BatchGetResponse.encode(message.cmd.value, writer.uint32(58).fork()).join();
@@ -1210,7 +1230,7 @@ export const BatchCommandsResponse_Response: MessageFns<BatchCommandsResponse_Re
         KeyErrorResponse.encode(message.cmd.value, writer.uint32(66).fork()).join();
         break;
       case "ScanLock":
-        KeyErrorResponse.encode(message.cmd.value, writer.uint32(74).fork()).join();
+        ScanLockResponse.encode(message.cmd.value, writer.uint32(74).fork()).join();
         break;
       case "ResolveLock":
         KeyErrorResponse.encode(message.cmd.value, writer.uint32(82).fork()).join();
@@ -1231,13 +1251,13 @@ export const BatchCommandsResponse_Response: MessageFns<BatchCommandsResponse_Re
         KeyErrorResponse.encode(message.cmd.value, writer.uint32(194).fork()).join();
         break;
       case "CheckTxnStatus":
-        KeyErrorResponse.encode(message.cmd.value, writer.uint32(202).fork()).join();
+        CheckTxnStatusResponse.encode(message.cmd.value, writer.uint32(202).fork()).join();
         break;
       case "TxnHeartBeat":
-        KeyErrorResponse.encode(message.cmd.value, writer.uint32(210).fork()).join();
+        TxnHeartBeatResponse.encode(message.cmd.value, writer.uint32(210).fork()).join();
         break;
       case "CheckSecondaryLocks":
-        KeyErrorResponse.encode(message.cmd.value, writer.uint32(266).fork()).join();
+        CheckSecondaryLocksResponse.encode(message.cmd.value, writer.uint32(266).fork()).join();
         break;
       case "FlashbackToVersion":
         TextErrorResponse.encode(message.cmd.value, writer.uint32(282).fork()).join();
@@ -1383,7 +1403,7 @@ export const BatchCommandsResponse_Response: MessageFns<BatchCommandsResponse_Re
               break;
             }
 
-            message.cmd = { $case: "Get", value: KeyErrorResponse.decode(reader, reader.uint32()) };
+            message.cmd = { $case: "Get", value: GetResponse.decode(reader, reader.uint32()) };
             continue;
           }
           case 2: {
@@ -1399,7 +1419,7 @@ export const BatchCommandsResponse_Response: MessageFns<BatchCommandsResponse_Re
               break;
             }
 
-            message.cmd = { $case: "Prewrite", value: KeyErrorResponse.decode(reader, reader.uint32()) };
+            message.cmd = { $case: "Prewrite", value: PrewriteResponse.decode(reader, reader.uint32()) };
             continue;
           }
           case 4: {
@@ -1407,7 +1427,7 @@ export const BatchCommandsResponse_Response: MessageFns<BatchCommandsResponse_Re
               break;
             }
 
-            message.cmd = { $case: "Commit", value: KeyErrorResponse.decode(reader, reader.uint32()) };
+            message.cmd = { $case: "Commit", value: CommitResponse.decode(reader, reader.uint32()) };
             continue;
           }
           case 5: {
@@ -1423,7 +1443,7 @@ export const BatchCommandsResponse_Response: MessageFns<BatchCommandsResponse_Re
               break;
             }
 
-            message.cmd = { $case: "Cleanup", value: KeyErrorResponse.decode(reader, reader.uint32()) };
+            message.cmd = { $case: "Cleanup", value: CommitResponse.decode(reader, reader.uint32()) };
             continue;
           }
           case 7: {
@@ -1447,7 +1467,7 @@ export const BatchCommandsResponse_Response: MessageFns<BatchCommandsResponse_Re
               break;
             }
 
-            message.cmd = { $case: "ScanLock", value: KeyErrorResponse.decode(reader, reader.uint32()) };
+            message.cmd = { $case: "ScanLock", value: ScanLockResponse.decode(reader, reader.uint32()) };
             continue;
           }
           case 10: {
@@ -1503,7 +1523,7 @@ export const BatchCommandsResponse_Response: MessageFns<BatchCommandsResponse_Re
               break;
             }
 
-            message.cmd = { $case: "CheckTxnStatus", value: KeyErrorResponse.decode(reader, reader.uint32()) };
+            message.cmd = { $case: "CheckTxnStatus", value: CheckTxnStatusResponse.decode(reader, reader.uint32()) };
             continue;
           }
           case 26: {
@@ -1511,7 +1531,7 @@ export const BatchCommandsResponse_Response: MessageFns<BatchCommandsResponse_Re
               break;
             }
 
-            message.cmd = { $case: "TxnHeartBeat", value: KeyErrorResponse.decode(reader, reader.uint32()) };
+            message.cmd = { $case: "TxnHeartBeat", value: TxnHeartBeatResponse.decode(reader, reader.uint32()) };
             continue;
           }
           case 33: {
@@ -1519,7 +1539,10 @@ export const BatchCommandsResponse_Response: MessageFns<BatchCommandsResponse_Re
               break;
             }
 
-            message.cmd = { $case: "CheckSecondaryLocks", value: KeyErrorResponse.decode(reader, reader.uint32()) };
+            message.cmd = {
+              $case: "CheckSecondaryLocks",
+              value: CheckSecondaryLocksResponse.decode(reader, reader.uint32()),
+            };
             continue;
           }
           case 35: {
@@ -1663,7 +1686,7 @@ export const BatchCommandsResponse_Response: MessageFns<BatchCommandsResponse_Re
       }
       case "Get": {
         if (object.cmd?.value !== undefined && object.cmd?.value !== null) {
-          message.cmd = { $case: "Get", value: KeyErrorResponse.fromPartial(object.cmd.value) };
+          message.cmd = { $case: "Get", value: GetResponse.fromPartial(object.cmd.value) };
         }
         break;
       }
@@ -1675,13 +1698,13 @@ export const BatchCommandsResponse_Response: MessageFns<BatchCommandsResponse_Re
       }
       case "Prewrite": {
         if (object.cmd?.value !== undefined && object.cmd?.value !== null) {
-          message.cmd = { $case: "Prewrite", value: KeyErrorResponse.fromPartial(object.cmd.value) };
+          message.cmd = { $case: "Prewrite", value: PrewriteResponse.fromPartial(object.cmd.value) };
         }
         break;
       }
       case "Commit": {
         if (object.cmd?.value !== undefined && object.cmd?.value !== null) {
-          message.cmd = { $case: "Commit", value: KeyErrorResponse.fromPartial(object.cmd.value) };
+          message.cmd = { $case: "Commit", value: CommitResponse.fromPartial(object.cmd.value) };
         }
         break;
       }
@@ -1693,7 +1716,7 @@ export const BatchCommandsResponse_Response: MessageFns<BatchCommandsResponse_Re
       }
       case "Cleanup": {
         if (object.cmd?.value !== undefined && object.cmd?.value !== null) {
-          message.cmd = { $case: "Cleanup", value: KeyErrorResponse.fromPartial(object.cmd.value) };
+          message.cmd = { $case: "Cleanup", value: CommitResponse.fromPartial(object.cmd.value) };
         }
         break;
       }
@@ -1711,7 +1734,7 @@ export const BatchCommandsResponse_Response: MessageFns<BatchCommandsResponse_Re
       }
       case "ScanLock": {
         if (object.cmd?.value !== undefined && object.cmd?.value !== null) {
-          message.cmd = { $case: "ScanLock", value: KeyErrorResponse.fromPartial(object.cmd.value) };
+          message.cmd = { $case: "ScanLock", value: ScanLockResponse.fromPartial(object.cmd.value) };
         }
         break;
       }
@@ -1753,19 +1776,22 @@ export const BatchCommandsResponse_Response: MessageFns<BatchCommandsResponse_Re
       }
       case "CheckTxnStatus": {
         if (object.cmd?.value !== undefined && object.cmd?.value !== null) {
-          message.cmd = { $case: "CheckTxnStatus", value: KeyErrorResponse.fromPartial(object.cmd.value) };
+          message.cmd = { $case: "CheckTxnStatus", value: CheckTxnStatusResponse.fromPartial(object.cmd.value) };
         }
         break;
       }
       case "TxnHeartBeat": {
         if (object.cmd?.value !== undefined && object.cmd?.value !== null) {
-          message.cmd = { $case: "TxnHeartBeat", value: KeyErrorResponse.fromPartial(object.cmd.value) };
+          message.cmd = { $case: "TxnHeartBeat", value: TxnHeartBeatResponse.fromPartial(object.cmd.value) };
         }
         break;
       }
       case "CheckSecondaryLocks": {
         if (object.cmd?.value !== undefined && object.cmd?.value !== null) {
-          message.cmd = { $case: "CheckSecondaryLocks", value: KeyErrorResponse.fromPartial(object.cmd.value) };
+          message.cmd = {
+            $case: "CheckSecondaryLocks",
+            value: CheckSecondaryLocksResponse.fromPartial(object.cmd.value),
+          };
         }
         break;
       }
@@ -1937,18 +1963,18 @@ export const TikvDefinition = {
       responseStream: false,
       options: {},
     },
-    /** Transactional calls, all refused. */
+    /** Transactional calls. Most of those with an UnreadRequest are refused. */
     kvGet: {
       name: "KvGet",
-      requestType: TransactionalRequest as typeof TransactionalRequest,
+      requestType: GetRequest as typeof GetRequest,
       requestStream: false,
-      responseType: KeyErrorResponse as typeof KeyErrorResponse,
+      responseType: GetResponse as typeof GetResponse,
       responseStream: false,
       options: {},
     },
     kvScan: {
       name: "KvScan",
-      requestType: TransactionalRequest as typeof TransactionalRequest,
+      requestType: ScanRequest as typeof ScanRequest,
       requestStream: false,
       responseType: ScanResponse as typeof ScanResponse,
       responseStream: false,
@@ -1956,15 +1982,15 @@ export const TikvDefinition = {
     },
     kvPrewrite: {
       name: "KvPrewrite",
-      requestType: TransactionalRequest as typeof TransactionalRequest,
+      requestType: PrewriteRequest as typeof PrewriteRequest,
       requestStream: false,
-      responseType: KeyErrorResponse as typeof KeyErrorResponse,
+      responseType: PrewriteResponse as typeof PrewriteResponse,
       responseStream: false,
       options: {},
     },
     kvPessimisticLock: {
       name: "KvPessimisticLock",
-      requestType: TransactionalRequest as typeof TransactionalRequest,
+      requestType: UnreadRequest as typeof UnreadRequest,
       requestStream: false,
       responseType: KeyErrorResponse as typeof KeyErrorResponse,
       responseStream: false,
@@ -1972,7 +1998,7 @@ export const TikvDefinition = {
     },
     kVPessimisticRollback: {
       name: "KVPessimisticRollback",
-      requestType: TransactionalRequest as typeof TransactionalRequest,
+      requestType: UnreadRequest as typeof UnreadRequest,
       requestStream: false,
       responseType: KeyErrorResponse as typeof KeyErrorResponse,
       responseStream: false,
@@ -1980,39 +2006,39 @@ export const TikvDefinition = {
     },
     kvTxnHeartBeat: {
       name: "KvTxnHeartBeat",
-      requestType: TransactionalRequest as typeof TransactionalRequest,
+      requestType: TxnHeartBeatRequest as typeof TxnHeartBeatRequest,
       requestStream: false,
-      responseType: KeyErrorResponse as typeof KeyErrorResponse,
+      responseType: TxnHeartBeatResponse as typeof TxnHeartBeatResponse,
       responseStream: false,
       options: {},
     },
     kvCheckTxnStatus: {
       name: "KvCheckTxnStatus",
-      requestType: TransactionalRequest as typeof TransactionalRequest,
+      requestType: CheckTxnStatusRequest as typeof CheckTxnStatusRequest,
       requestStream: false,
-      responseType: KeyErrorResponse as typeof KeyErrorResponse,
+      responseType: CheckTxnStatusResponse as typeof CheckTxnStatusResponse,
       responseStream: false,
       options: {},
     },
     kvCheckSecondaryLocks: {
       name: "KvCheckSecondaryLocks",
-      requestType: TransactionalRequest as typeof TransactionalRequest,
+      requestType: CheckSecondaryLocksRequest as typeof CheckSecondaryLocksRequest,
       requestStream: false,
-      responseType: KeyErrorResponse as typeof KeyErrorResponse,
+      responseType: CheckSecondaryLocksResponse as typeof CheckSecondaryLocksResponse,
       responseStream: false,
       options: {},
     },
     kvCommit: {
       name: "KvCommit",
-      requestType: TransactionalRequest as typeof TransactionalRequest,
+      requestType: CommitRequest as typeof CommitRequest,
       requestStream: false,
-      responseType: KeyErrorResponse as typeof KeyErrorResponse,
+      responseType: CommitResponse as typeof CommitResponse,
       responseStream: false,
       options: {},
     },
     kvImport: {
       name: "KvImport",
-      requestType: TransactionalRequest as typeof TransactionalRequest,
+      requestType: UnreadRequest as typeof UnreadRequest,
       requestStream: false,
       responseType: TextErrorResponse as typeof TextErrorResponse,
       responseStream: false,
@@ -2020,15 +2046,15 @@ export const TikvDefinition = {
     },
     kvCleanup: {
       name: "KvCleanup",
-      requestType: TransactionalRequest as typeof TransactionalRequest,
+      requestType: CleanupRequest as typeof CleanupRequest,
       requestStream: false,
-      responseType: KeyErrorResponse as typeof KeyErrorResponse,
+      responseType: CommitResponse as typeof CommitResponse,
       responseStream: false,
       options: {},
     },
     kvBatchGet: {
       name: "KvBatchGet",
-      requestType: TransactionalRequest as typeof TransactionalRequest,
+      requestType: BatchGetRequest as typeof BatchGetRequest,
       requestStream: false,
       responseType: BatchGetResponse as typeof BatchGetResponse,
       responseStream: false,
@@ -2036,7 +2062,7 @@ export const TikvDefinition = {
     },
     kvBatchRollback: {
       name: "KvBatchRollback",
-      requestType: TransactionalRequest as typeof TransactionalRequest,
+      requestType: BatchRollbackRequest as typeof BatchRollbackRequest,
       requestStream: false,
       responseType: KeyErrorResponse as typeof KeyErrorResponse,
       responseStream: false,
@@ -2044,15 +2070,15 @@ export const TikvDefinition = {
     },
     kvScanLock: {
       name: "KvScanLock",
-      requestType: TransactionalRequest as typeof TransactionalRequest,
+      requestType: ScanLockRequest as typeof ScanLockRequest,
       requestStream: false,
-      responseType: KeyErrorResponse as typeof KeyErrorResponse,
+      responseType: ScanLockResponse as typeof ScanLockResponse,
       responseStream: false,
       options: {},
     },
     kvResolveLock: {
       name: "KvResolveLock",
-      requestType: TransactionalRequest as typeof TransactionalRequest,
+      requestType: ResolveLockRequest as typeof ResolveLockRequest,
       requestStream: false,
       responseType: KeyErrorResponse as typeof KeyErrorResponse,
       responseStream: false,
@@ -2060,7 +2086,7 @@ export const TikvDefinition = {
     },
     kvGC: {
       name: "KvGC",
-      requestType: TransactionalRequest as typeof TransactionalRequest,
+      requestType: UnreadRequest as typeof UnreadRequest,
       requestStream: false,
       responseType: KeyErrorResponse as typeof KeyErrorResponse,
       responseStream: false,
@@ -2068,7 +2094,7 @@ export const TikvDefinition = {
     },
     kvDeleteRange: {
       name: "KvDeleteRange",
-      requestType: TransactionalRequest as typeof TransactionalRequest,
+      requestType: DeleteRangeRequest as typeof DeleteRangeRequest,
       requestStream: false,
       responseType: TextErrorResponse as typeof TextErrorResponse,
       responseStream: false,
@@ -2076,7 +2102,7 @@ export const TikvDefinition = {
     },
     kvPrepareFlashbackToVersion: {
       name: "KvPrepareFlashbackToVersion",
-      requestType: TransactionalRequest as typeof TransactionalRequest,
+      requestType: UnreadRequest as typeof UnreadRequest,
       requestStream: false,
       responseType: TextErrorResponse as typeof TextErrorResponse,
       responseStream: false,
@@ -2084,7 +2110,7 @@ export const TikvDefinition = {
     },
     kvFlashbackToVersion: {
       name: "KvFlashbackToVersion",
-      requestType: TransactionalRequest as typeof TransactionalRequest,
+      requestType: UnreadRequest as typeof UnreadRequest,
       requestStream: false,
       responseType: TextErrorResponse as typeof TextErrorResponse,
       responseStream: false,
@@ -2092,7 +2118,7 @@ export const TikvDefinition = {
     },
     kvFlush: {
       name: "KvFlush",
-      requestType: TransactionalRequest as typeof TransactionalRequest,
+      requestType: UnreadRequest as typeof UnreadRequest,
       requestStream: false,
       responseType: KeyErrorResponse as typeof KeyErrorResponse,
       responseStream: false,
@@ -2100,7 +2126,7 @@ export const TikvDefinition = {
     },
     kvBufferBatchGet: {
       name: "KvBufferBatchGet",
-      requestType: TransactionalRequest as typeof TransactionalRequest,
+      requestType: UnreadRequest as typeof UnreadRequest,
       requestStream: false,
       responseType: KeyErrorResponse as typeof KeyErrorResponse,
       responseStream: false,
@@ -2108,7 +2134,7 @@ export const TikvDefinition = {
     },
     coprocessor: {
       name: "Coprocessor",
-      requestType: TransactionalRequest as typeof TransactionalRequest,
+      requestType: UnreadRequest as typeof UnreadRequest,
       requestStream: false,
       responseType: CoprocessorResponse as typeof CoprocessorResponse,
       responseStream: false,
@@ -2116,7 +2142,7 @@ export const TikvDefinition = {
     },
     mvccGetByKey: {
       name: "MvccGetByKey",
-      requestType: TransactionalRequest as typeof TransactionalRequest,
+      requestType: UnreadRequest as typeof UnreadRequest,
       requestStream: false,
       responseType: TextErrorResponse as typeof TextErrorResponse,
       responseStream: false,
@@ -2124,7 +2150,7 @@ export const TikvDefinition = {
     },
     mvccGetByStartTs: {
       name: "MvccGetByStartTs",
-      requestType: TransactionalRequest as typeof TransactionalRequest,
+      requestType: UnreadRequest as typeof UnreadRequest,
       requestStream: false,
       responseType: TextErrorResponse as typeof TextErrorResponse,
       responseStream: false,
@@ -2132,7 +2158,7 @@ export const TikvDefinition = {
     },
     broadcastTxnStatus: {
       name: "BroadcastTxnStatus",
-      requestType: TransactionalRequest as typeof TransactionalRequest,
+      requestType: UnreadRequest as typeof UnreadRequest,
       requestStream: false,
       responseType: SilentResponse as typeof SilentResponse,
       responseStream: false,
@@ -2140,7 +2166,7 @@ export const TikvDefinition = {
     },
     getStoreSafeTS: {
       name: "GetStoreSafeTS",
-      requestType: TransactionalRequest as typeof TransactionalRequest,
+      requestType: UnreadRequest as typeof UnreadRequest,
       requestStream: false,
       responseType: SilentResponse as typeof SilentResponse,
       responseStream: false,

@@ -10,8 +10,11 @@ const OPEN_METHODS: Readonly<Record<string, { readonly read: string; readonly wr
   'grpc.health.v1.Health': { read: 'Check Watch' },
   'tikvpb.Tikv': {
     // Each command in the batch stream needs what the method of its name needs.
-    read: 'BatchCommands RawGet RawBatchGet RawScan RawBatchScan RawGetKeyTTL RawChecksum GetHealthFeedback',
-    write: 'RawPut RawBatchPut RawDelete RawBatchDelete RawDeleteRange RawCompareAndSwap',
+    read: `BatchCommands RawGet RawBatchGet RawScan RawBatchScan RawGetKeyTTL RawChecksum GetHealthFeedback
+      KvGet KvBatchGet KvScan KvScanLock GetStoreSafeTS`,
+    write: `RawPut RawBatchPut RawDelete RawBatchDelete RawDeleteRange RawCompareAndSwap
+      KvPrewrite KvCommit KvBatchRollback KvCleanup KvCheckTxnStatus KvCheckSecondaryLocks KvTxnHeartBeat KvResolveLock
+      KvDeleteRange KvGC KvPessimisticLock KVPessimisticRollback KvFlush KvBufferBatchGet BroadcastTxnStatus`,
   },
   // A snapshot only reads, but it holds the safe point back while it is open.
   'pdpb.PD': {

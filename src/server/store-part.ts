@@ -24,6 +24,7 @@ import type { RawCalls } from './service/raw/raw-call.ts';
 import { RawKv } from './service/raw/raw-kv.ts';
 import { RedirectingKv } from './service/raw/redirecting-kv.ts';
 import { Redirector } from './service/redirector.ts';
+import { TxnKv } from './service/txn/txn-kv.ts';
 import type { KvOptions } from './service/wire-access.ts';
 import type { StoreIdentity } from './service/request-context.ts';
 import type { RequestMetrics } from './service/request-metrics.ts';
@@ -59,6 +60,7 @@ export class StorePart implements LivingStore {
   readonly store: RaftStore;
   readonly kv: RawCalls;
   readonly txn: TxnAccess;
+  readonly txnKv: TxnKv;
   readonly data: DataService;
   readonly catchUp: CatchUp;
   readonly #changes: ChangesService;
@@ -95,6 +97,7 @@ export class StorePart implements LivingStore {
     };
     this.kv = new RedirectingKv(new RawKv(options), this.#redirector);
     this.txn = new TxnAccess(options);
+    this.txnKv = new TxnKv({ ...options, txn: this.txn, redirector: this.#redirector });
     this.data = new DataService({ ...options, redirector: this.#redirector, metrics });
     const { unreadChangesBytes } = memoryShares(config.server.memoryBudgetBytes);
     this.#changes = new ChangesService({ ...options, metrics, history: store, unreadBytesMax: unreadChangesBytes });

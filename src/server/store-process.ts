@@ -298,6 +298,7 @@ async function open(options: StoreOptions, { closers, pd, guard, startSeconds }:
     clock,
     metrics: requestMetrics,
     ownAddresses: [address, listener.address],
+    txn: { run: (name, request, call, respond) => part().txnKv.run(name, request, call, respond) },
     sdkTxn: {
       backend: { run: (header, request, more) => part().txn.run(header, request, more) },
       identity,

@@ -82,15 +82,17 @@ test('what dev says to export lets commands in, and nothing else does', async ()
 });
 
 test('below admin only these methods have a name that does not say that they look', () => {
-  const looks = /\/(Raw)?(Batch)?(Get|List|Scan|Explain|Describe|Watch|Query|Read|Is|Check)(?![a-z])\w*$/;
+  const looks = /\/(Raw|Kv)?(Batch)?(Get|List|Scan|Explain|Describe|Watch|Query|Read|Is|Check)(?![a-z])\w*$/;
   const others = (role: Role): string =>
     METHODS.filter((path) => roleNeededFor(path) === role && !looks.test(path))
       .map((path) => path.replace(/.*\//, ''))
       .toSorted()
       .join(' ');
-  expect(others('read')).toBe('BatchCommands Capture FinishedOperators RawChecksum Tso Versions');
+  expect(others('read')).toBe(
+    'BatchCommands Capture FinishedOperators RawChecksum Tso UpdateServiceGCSafePoint Versions',
+  );
   expect(others('write')).toBe(
-    'Append DeleteRange Heartbeat Join Leave Open PinStream RawBatchDelete RawBatchPut RawCompareAndSwap RawDelete RawDeleteRange RawPut Report Truncate Write WriteCheckpoints',
+    'Append BroadcastTxnStatus DeleteRange Heartbeat Join KVPessimisticRollback KvBatchRollback KvBufferBatchGet KvCleanup KvCommit KvDeleteRange KvFlush KvGC KvPessimisticLock KvPrewrite KvResolveLock KvTxnHeartBeat Leave Open PinStream RawBatchDelete RawBatchPut RawCompareAndSwap RawDelete RawDeleteRange RawPut Report Truncate Write WriteCheckpoints',
   );
   expect(roleNeededFor('/braid.admin.v1.Admin/GetSomethingNew')).toBe('admin');
 });

@@ -9,7 +9,7 @@ import {
   encodeBatchResponse,
 } from '../../src/codec/batch-commands.ts';
 import { toWireRegionError } from '../../src/codec/error-wire.ts';
-import { TRANSACTIONAL_CASES } from '../../src/codec/batch/transactional.ts';
+import { TRANSACTIONAL_CASES, type TransactionalCase } from '../../src/codec/batch/transactional.ts';
 import type { Context, KvPair } from '../../src/gen/kvrpcpb.ts';
 import { Context as WireContext, RawPutRequest } from '../../src/gen/kvrpcpb.ts';
 import {
@@ -18,7 +18,8 @@ import {
   BatchCommandsResponse,
   type BatchCommandsResponse_Response,
 } from '../../src/gen/tikvpb.ts';
-import { refuseTransactional } from '../../src/server/service/transactional-calls.ts';
+import { aborted } from '../../src/server/service/txn/key-errors.ts';
+import { TXN_CALLS } from '../../src/server/service/txn/txn-calls.ts';
 import { runsOf } from '../support/replay.ts';
 import { bytes, longBytes, regionError, safeInt, uint64 } from './codec-arbitraries.ts';
 
@@ -62,6 +63,9 @@ const pairs = fc.array(pair, { maxLength: 4 });
 
 const cmd = <C extends string, V>($case: C, value: fc.Arbitrary<V>): fc.Arbitrary<{ $case: C; value: V }> =>
   value.map((v) => ({ $case, value: v }));
+
+const emptyRequest = ($case: TransactionalCase) => TXN_CALLS[$case].method.request.decode(new Uint8Array(0));
+const refusalOf = ($case: TransactionalCase) => TXN_CALLS[$case].failed(undefined, [aborted('refused')]);
 
 const command: fc.Arbitrary<Command> = fc.oneof(
   cmd('RawGet', fc.record({ context, key: bytes, cf })),
@@ -116,7 +120,7 @@ const command: fc.Arbitrary<Command> = fc.oneof(
   ),
   cmd('GetHealthFeedback', fc.record({ context })),
   cmd('Empty', fc.record({ testId: safeInt, delayTime: safeInt })),
-  ...TRANSACTIONAL_CASES.map(($case) => cmd($case, fc.constant({}))),
+  ...TRANSACTIONAL_CASES.map(($case) => fc.constant({ $case, value: emptyRequest($case) } as Command)),
 );
 
 const wireError = fc.option(regionError.map(toWireRegionError), { nil: undefined });
@@ -139,7 +143,7 @@ const reply: fc.Arbitrary<Reply> = fc.oneof(
     fc.record({ regionError: wireError, healthFeedback: fc.option(healthFeedback, { nil: undefined }) }),
   ),
   cmd('Empty', fc.record({ testId: safeInt })),
-  ...TRANSACTIONAL_CASES.map(($case) => fc.constant(refuseTransactional($case))),
+  ...TRANSACTIONAL_CASES.map(($case) => fc.constant({ $case, value: refusalOf($case) } as Reply)),
 );
 
 const request: fc.Arbitrary<BatchCommandsRequest> = fc.record({
@@ -209,7 +213,7 @@ describe('BatchCommandsRequest', () => {
   test('a transactional command is known by its name, and a command of a later version is a request without one', () => {
     const prewrite = Uint8Array.of(0x0a, 4, 0x1a, 2, 0x0a, 0, 0x10, 1);
     expect(decodeBatchRequest(prewrite)).toEqual({
-      requests: [{ cmd: { $case: 'Prewrite', value: {} } }],
+      requests: [{ cmd: { $case: 'Prewrite', value: expect.objectContaining({ mutations: [] }) } }],
       requestIds: [1],
     });
     const later = Uint8Array.of(0x0a, 5, 0xca, 0x02, 2, 0x0a, 0, 0x10, 1);

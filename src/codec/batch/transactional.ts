@@ -1,67 +1,78 @@
-/**
- * The transactional commands of the batch stream. braid refuses all of them, so requests are not read, and replies go
- * through the generated code.
- */
-import {
-  BatchGetResponse,
-  CoprocessorResponse,
-  KeyErrorResponse,
-  ScanResponse,
-  SilentResponse,
-  TextErrorResponse,
-  type TransactionalRequest,
-} from '../../gen/kvrpcpb.ts';
+/** The transactional commands of the batch stream. They go through the generated code. */
+import * as kv from '../../gen/kvrpcpb.ts';
+import type { Error as WireRegionError } from '../../gen/errorpb.ts';
 import type { BatchCommandsRequest_Request, BatchCommandsResponse_Response } from '../../gen/tikvpb.ts';
-import { type CommandRow, type GeneratedMessage, generated, type PartCodec, unsized } from './part-codec.ts';
-import { S1 } from './parts.ts';
+import { limitedInput } from '../request-limits.ts';
+import { type CommandRow, type GeneratedMessage, generated } from './part-codec.ts';
 
 type Command = NonNullable<BatchCommandsRequest_Request['cmd']>;
 type Reply = NonNullable<BatchCommandsResponse_Response['cmd']>;
 
 export type TransactionalCase = Exclude<Command['$case'], `Raw${string}` | 'GetHealthFeedback' | 'Empty' | 'BraidTxn'>;
-export type TransactionalReply = Extract<Reply, { $case: TransactionalCase }>;
 
-const unread: PartCodec<TransactionalRequest> = {
-  read: (r) => {
-    r.skip(S1);
-    return {};
-  },
-  write: () => {},
-  sizeOf: unsized,
+export type TransactionalRequests = {
+  readonly [Case in TransactionalCase]: Extract<Command, { $case: Case }>['value'] & {
+    readonly context?: kv.Context | undefined;
+  };
 };
 
-const refused = <T>(field: number, reply: GeneratedMessage<T>): CommandRow<TransactionalRequest, T> => ({
+export type TransactionalReplies = {
+  readonly [Case in TransactionalCase]: Extract<Reply, { $case: Case }>['value'] & {
+    readonly regionError?: WireRegionError | undefined;
+  };
+};
+
+interface GeneratedRequest<T> extends GeneratedMessage<T> {
+  decode(input: ReturnType<typeof limitedInput>): T;
+}
+
+/** Returns the number of list elements in a request. */
+const elementsOf = (request: object): number =>
+  Object.values(request).reduce((sum: number, field) => sum + (Array.isArray(field) ? field.length : 0), 0);
+
+const row = <Request extends object, Response>(
+  field: number,
+  request: GeneratedRequest<Request>,
+  reply: GeneratedMessage<Response>,
+): CommandRow<Request, Response> => ({
   field,
-  request: unread,
+  request: {
+    ...generated(request),
+    read: (r) => {
+      const message: Request & { readonly context?: object } = request.decode(limitedInput(r.bytes()));
+      r.countFields(elementsOf(message) + elementsOf(message.context ?? {}));
+      return message;
+    },
+  },
   reply: generated(reply),
 });
 
 export const TRANSACTIONAL_COMMANDS: {
-  readonly [Case in TransactionalCase]: CommandRow<TransactionalRequest, Extract<Reply, { $case: Case }>['value']>;
+  readonly [Case in TransactionalCase]: CommandRow<TransactionalRequests[Case], TransactionalReplies[Case]>;
 } = {
-  Get: refused(1, KeyErrorResponse),
-  Scan: refused(2, ScanResponse),
-  Prewrite: refused(3, KeyErrorResponse),
-  Commit: refused(4, KeyErrorResponse),
-  Import: refused(5, TextErrorResponse),
-  Cleanup: refused(6, KeyErrorResponse),
-  BatchGet: refused(7, BatchGetResponse),
-  BatchRollback: refused(8, KeyErrorResponse),
-  ScanLock: refused(9, KeyErrorResponse),
-  ResolveLock: refused(10, KeyErrorResponse),
-  GC: refused(11, KeyErrorResponse),
-  DeleteRange: refused(12, TextErrorResponse),
-  Coprocessor: refused(22, CoprocessorResponse),
-  PessimisticLock: refused(23, KeyErrorResponse),
-  PessimisticRollback: refused(24, KeyErrorResponse),
-  CheckTxnStatus: refused(25, KeyErrorResponse),
-  TxnHeartBeat: refused(26, KeyErrorResponse),
-  CheckSecondaryLocks: refused(33, KeyErrorResponse),
-  FlashbackToVersion: refused(35, TextErrorResponse),
-  PrepareFlashbackToVersion: refused(36, TextErrorResponse),
-  Flush: refused(37, KeyErrorResponse),
-  BufferBatchGet: refused(38, KeyErrorResponse),
-  BroadcastTxnStatus: refused(40, SilentResponse),
+  Get: row(1, kv.GetRequest, kv.GetResponse),
+  Scan: row(2, kv.ScanRequest, kv.ScanResponse),
+  Prewrite: row(3, kv.PrewriteRequest, kv.PrewriteResponse),
+  Commit: row(4, kv.CommitRequest, kv.CommitResponse),
+  Import: row(5, kv.UnreadRequest, kv.TextErrorResponse),
+  Cleanup: row(6, kv.CleanupRequest, kv.CommitResponse),
+  BatchGet: row(7, kv.BatchGetRequest, kv.BatchGetResponse),
+  BatchRollback: row(8, kv.BatchRollbackRequest, kv.KeyErrorResponse),
+  ScanLock: row(9, kv.ScanLockRequest, kv.ScanLockResponse),
+  ResolveLock: row(10, kv.ResolveLockRequest, kv.KeyErrorResponse),
+  GC: row(11, kv.UnreadRequest, kv.KeyErrorResponse),
+  DeleteRange: row(12, kv.DeleteRangeRequest, kv.TextErrorResponse),
+  Coprocessor: row(22, kv.UnreadRequest, kv.CoprocessorResponse),
+  PessimisticLock: row(23, kv.UnreadRequest, kv.KeyErrorResponse),
+  PessimisticRollback: row(24, kv.UnreadRequest, kv.KeyErrorResponse),
+  CheckTxnStatus: row(25, kv.CheckTxnStatusRequest, kv.CheckTxnStatusResponse),
+  TxnHeartBeat: row(26, kv.TxnHeartBeatRequest, kv.TxnHeartBeatResponse),
+  CheckSecondaryLocks: row(33, kv.CheckSecondaryLocksRequest, kv.CheckSecondaryLocksResponse),
+  FlashbackToVersion: row(35, kv.UnreadRequest, kv.TextErrorResponse),
+  PrepareFlashbackToVersion: row(36, kv.UnreadRequest, kv.TextErrorResponse),
+  Flush: row(37, kv.UnreadRequest, kv.KeyErrorResponse),
+  BufferBatchGet: row(38, kv.UnreadRequest, kv.KeyErrorResponse),
+  BroadcastTxnStatus: row(40, kv.UnreadRequest, kv.SilentResponse),
 };
 
 export const TRANSACTIONAL_CASES: readonly TransactionalCase[] = Object.keys(

@@ -4,9 +4,10 @@
  */
 import { KIB, MIB } from '../../base/units.ts';
 import { decodeBatchRequest, encodeBatchResponse } from '../../codec/batch-commands.ts';
+import type { TransactionalCase, TransactionalRequests } from '../../codec/batch/transactional.ts';
 import type { Clock } from '../../env/clock.ts';
 import { type ByteStream, RpcStatus } from '../../env/net.ts';
-import type { Context } from '../../gen/kvrpcpb.ts';
+import type { Context, HealthFeedback, KvPair } from '../../gen/kvrpcpb.ts';
 import type {
   BatchCommandsRequest,
   BatchCommandsRequest_Request,
@@ -16,8 +17,9 @@ import type { RawCallName, RawCalls, RawRequests } from './raw/raw-call.ts';
 import { RAW_CALLS } from './raw/raw-calls.ts';
 import type { CallInfo } from './wire-access.ts';
 import type { RequestMetrics, RequestType } from './request-metrics.ts';
-import { refuseTransactional } from './transactional-calls.ts';
 import type { ServeSdkTxn } from './txn/sdk-calls.ts';
+import { isUndetermined, type TxnCalls } from './txn/txn-call.ts';
+import { TXN_CALLS } from './txn/txn-calls.ts';
 
 /** Commands per reply message, as TiKV does. */
 export const REPLIES_PER_MESSAGE_MAX = 128;
@@ -39,21 +41,32 @@ type RawCommand<Name extends RawCommandName> = {
   readonly [N in Name]: { readonly $case: N; readonly value: RawRequests[N] };
 }[Name];
 
+type TxnCommand<Name extends TransactionalCase> = {
+  readonly [N in Name]: { readonly $case: N; readonly value: TransactionalRequests[N] };
+}[Name];
+
 const isRaw = (command: Command): command is Extract<Command, { $case: RawCommandName }> => command.$case in RAW_CALLS;
+
+const SMALL_BYTES = 64;
+
+const sizeOfPairs = (pairs: readonly KvPair[]): number =>
+  pairs.reduce((sum, { key, value }) => sum + SMALL_BYTES + key.length + value.length, 0);
 
 /** About the memory that a reply takes. */
 function sizeOf(reply: Reply | undefined): number {
-  const SMALL_BYTES = 64;
   switch (reply?.$case) {
     case 'RawGet':
+    case 'Get':
       return SMALL_BYTES + reply.value.value.length;
     case 'BraidTxn':
       return SMALL_BYTES + reply.value.response.length;
     case 'RawBatchGet':
-      return reply.value.pairs.reduce((sum, { key, value }) => sum + SMALL_BYTES + key.length + value.length, 0);
+    case 'BatchGet':
+    case 'Scan':
+      return sizeOfPairs(reply.value.pairs);
     case 'RawScan':
     case 'RawBatchScan':
-      return reply.value.kvs.reduce((sum, { key, value }) => sum + SMALL_BYTES + key.length + value.length, 0);
+      return sizeOfPairs(reply.value.kvs);
     default:
       return SMALL_BYTES;
   }
@@ -63,6 +76,8 @@ export interface BatchStreamOptions {
   readonly kv: RawCalls;
   /** Without it, the SDK's transactional calls are answered like unknown commands. */
   readonly sdkTxn?: ServeSdkTxn | undefined;
+  /** The same holds for those of TiKV's clients. */
+  readonly txn?: TxnCalls | undefined;
   readonly clock: Clock;
   readonly metrics: RequestMetrics;
 }
@@ -83,6 +98,8 @@ export class BatchCommandsStream {
   #isOver = false;
   /** The cluster that the commands of this stream are for, or `0` while none has named one. */
   #clusterId = '0';
+  /** Goes out with the next message, because clients read it there and not in the reply to their command. */
+  #feedback: HealthFeedback | undefined;
 
   constructor(stream: ByteStream, options: BatchStreamOptions, onEnd: (stream: BatchCommandsStream) => void) {
     this.#stream = stream;
@@ -153,7 +170,7 @@ export class BatchCommandsStream {
         this.#options.clock.setTimer(Math.min(delayTime, EMPTY_DELAY_MS_MAX), answer, 'empty-command');
       }
     } else {
-      this.#done(id, 'other', refuseTransactional(command.$case), call, false);
+      this.#runTransactional(id, command, call);
     }
   }
 
@@ -185,7 +202,24 @@ export class BatchCommandsStream {
     );
   }
 
-  #done(id: number, type: RequestType, reply: Reply, call: CallInfo, isFailed: boolean): void {
+  #runTransactional<Name extends TransactionalCase>(
+    id: number,
+    { $case, value }: TxnCommand<Name>,
+    call: CallInfo,
+  ): void {
+    const { txn } = this.#options;
+    if (txn === undefined) {
+      this.#reply(id, undefined);
+      return;
+    }
+    txn.run($case, value, call, (reply) => {
+      // client-go treats a reply without a command as a failed call, while the rest of the stream continues.
+      const cmd = isUndetermined(reply) ? undefined : ({ $case, value: reply } as Reply);
+      this.#done(id, TXN_CALLS[$case].metric, cmd, call, reply.regionError !== undefined);
+    });
+  }
+
+  #done(id: number, type: RequestType, reply: Reply | undefined, call: CallInfo, isFailed: boolean): void {
     const { clock, metrics } = this.#options;
     metrics.done(type, clock.monoMs() - call.nowMs, isFailed);
     this.#reply(id, reply);
@@ -194,6 +228,9 @@ export class BatchCommandsStream {
   #reply(id: number, cmd: Reply | undefined): void {
     if (this.#isOver) {
       return;
+    }
+    if (cmd?.$case === 'GetHealthFeedback') {
+      this.#feedback = cmd.value.healthFeedback;
     }
     this.#ids.push(id);
     this.#replies.push({ cmd });
@@ -232,7 +269,9 @@ export class BatchCommandsStream {
         responses: isAll ? this.#replies : this.#replies.slice(at, to),
         requestIds: isAll ? this.#ids : this.#ids.slice(at, to),
         transportLayerLoad: 0,
+        healthFeedback: this.#feedback,
       });
+      this.#feedback = undefined;
       this.#isBlocked = !this.#stream.send(message);
       at = to;
     }

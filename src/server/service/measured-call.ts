@@ -1,6 +1,6 @@
 /** Serves unary calls whose handlers answer through a callback, and counts and times them. */
 import type { Clock } from '../../env/clock.ts';
-import type { ServerCall } from '../../env/net.ts';
+import type { RpcError, ServerCall } from '../../env/net.ts';
 import { checkedHandler } from '../../rpc/checksummed.ts';
 import type { UnaryMethod } from '../../rpc/method.ts';
 import { type ServiceBuilder, unaryHandler } from '../../rpc/service-builder.ts';
@@ -20,19 +20,27 @@ export function addMeasuredCall<Request, Reply extends { readonly regionError?: 
   { builder, clock, metrics, admit }: MeasuredCallOptions<Request>,
   method: UnaryMethod<Request, Reply>,
   type: RequestType,
-  handle: (request: Request, call: CallInfo, respond: Respond<Reply>) => void,
+  handle: (request: Request, call: CallInfo, respond: Respond<Reply>, abort: (error: RpcError) => void) => void,
 ): void {
   const handler = unaryHandler(
     method,
     (request: Request, serverCall: ServerCall) =>
-      new Promise<Reply>((resolve) => {
+      new Promise<Reply>((resolve, reject) => {
         admit?.(serverCall, request);
         const nowMs = clock.monoMs();
         const isForwarded = serverCall.metadata[FORWARDED] !== undefined;
-        handle(request, { nowMs, timeoutMs: serverCall.timeoutMs, isForwarded }, (reply) => {
-          metrics.done(type, clock.monoMs() - nowMs, reply.regionError !== undefined);
-          resolve(reply);
-        });
+        handle(
+          request,
+          { nowMs, timeoutMs: serverCall.timeoutMs, isForwarded },
+          (reply) => {
+            metrics.done(type, clock.monoMs() - nowMs, reply.regionError !== undefined);
+            resolve(reply);
+          },
+          (error) => {
+            metrics.done(type, clock.monoMs() - nowMs, true);
+            reject(error);
+          },
+        );
       }),
   );
   builder.rawUnary(method.path, checkedHandler(method.path, FORWARDED, handler));

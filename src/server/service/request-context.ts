@@ -70,6 +70,6 @@ export function refuseMode(context: Context | undefined, cf: string): string | u
   if (context !== undefined && context.apiVersion > API_VERSION_V1TTL) {
     return 'Api version in request does not match with TiKV storage: this store serves API V1 only';
   }
-  // TiKV's other two families hold data of transactions, which this store does not have.
+  // TiKV's other two families hold its own records of transactions, which braid stores differently.
   return cf === '' || cf === 'default' ? undefined : `invalid cf name: ${cf}`;
 }

@@ -1,4 +1,5 @@
 /** tikvpb.Tikv of a store: the batch stream and the unary twins of its commands. */
+import { TRANSACTIONAL_CASES, type TransactionalCase } from '../../codec/batch/transactional.ts';
 import type { Clock } from '../../env/clock.ts';
 import { type CallerRole, RpcError, RpcStatus, type ServerCall } from '../../env/net.ts';
 import type { ServiceBuilder } from '../../rpc/service-builder.ts';
@@ -8,7 +9,9 @@ import { addMeasuredCall } from './measured-call.ts';
 import { methodOf, type RawCallName, type RawCalls } from './raw/raw-call.ts';
 import { RAW_CALL_NAMES, RAW_CALLS } from './raw/raw-calls.ts';
 import type { RequestMetrics } from './request-metrics.ts';
-import { addTransactionalCalls } from './transactional-calls.ts';
+import { aborted } from './txn/key-errors.ts';
+import { isUndetermined, type TxnCalls } from './txn/txn-call.ts';
+import { TXN_CALLS } from './txn/txn-calls.ts';
 import { denialOfMethod } from '../../rpc/roles.ts';
 import { type SdkTxnOptions, sdkTxnCalls } from './txn/sdk-calls.ts';
 
@@ -18,6 +21,8 @@ const FORWARDED_HOST = 'tikv-forwarded-host';
 export interface TikvServiceOptions {
   readonly kv: RawCalls;
   readonly sdkTxn?: SdkTxnOptions | undefined;
+  /** The transactional calls of TiKV's clients. */
+  readonly txn?: TxnCalls | undefined;
   /** Every `host:port` under which clients know this store. */
   readonly ownAddresses: readonly string[];
   readonly clock: Clock;
@@ -42,6 +47,23 @@ function limitedTo(role: CallerRole, kv: RawCalls): RawCalls {
   };
 }
 
+function txnLimitedTo(role: CallerRole, txn: TxnCalls): TxnCalls {
+  if (role === 'admin') {
+    return txn;
+  }
+  const denials = new Map(TRANSACTIONAL_CASES.map((name) => [name, denialOfMethod(role, TXN_CALLS[name].method.path)]));
+  return {
+    run: (name, request, call, respond) => {
+      const denial = denials.get(name);
+      if (denial === undefined) {
+        txn.run(name, request, call, respond);
+      } else {
+        respond(TXN_CALLS[name].failed(undefined, [aborted(denial)]));
+      }
+    },
+  };
+}
+
 export class TikvService {
   readonly #options: TikvServiceOptions;
   readonly #streams = new Set<BatchCommandsStream>();
@@ -55,12 +77,18 @@ export class TikvService {
   }
 
   addTo(builder: ServiceBuilder): void {
-    const { kv, clock, metrics } = this.#options;
+    const { kv, txn, sdkTxn, clock, metrics } = this.#options;
     builder.rawStream(tikvMethods.batchCommands.path, (stream, call) => {
       this.#refuseForwarding(call);
-      const served = { clock, metrics, kv: limitedTo(call.role ?? 'admin', kv) };
-      const sdkTxn = this.#options.sdkTxn && sdkTxnCalls(this.#options.sdkTxn, call.role ?? 'admin');
-      this.#streams.add(new BatchCommandsStream(stream, { ...served, sdkTxn }, (ended) => this.#streams.delete(ended)));
+      const role = call.role ?? 'admin';
+      const served = {
+        clock,
+        metrics,
+        kv: limitedTo(role, kv),
+        txn: txn && txnLimitedTo(role, txn),
+        sdkTxn: sdkTxn && sdkTxnCalls(sdkTxn, role),
+      };
+      this.#streams.add(new BatchCommandsStream(stream, served, (ended) => this.#streams.delete(ended)));
     });
     const options = { builder, clock, metrics, admit: (call: ServerCall) => this.#refuseForwarding(call) };
     const add = <Name extends RawCallName>(name: Name): void =>
@@ -68,7 +96,24 @@ export class TikvService {
         kv.run(name, request, call, respond),
       );
     RAW_CALL_NAMES.forEach(add);
-    addTransactionalCalls(builder, metrics);
+    if (txn === undefined) {
+      return;
+    }
+    const addTransactional = <Name extends TransactionalCase>(name: Name): void =>
+      addMeasuredCall(options, TXN_CALLS[name].method, TXN_CALLS[name].metric, (request, call, respond, abort) =>
+        txn.run(name, request, call, (reply) =>
+          isUndetermined(reply)
+            ? abort(new RpcError(RpcStatus.UNAVAILABLE, `the outcome is unknown: ${reply.regionError?.message}`))
+            : respond(reply),
+        ),
+      );
+    TRANSACTIONAL_CASES.forEach(addTransactional);
+    const noDebugging = { error: "braid does not support TiKV's MVCC debugging calls" };
+    builder
+      .unary(tikvMethods.mvccGetByKey, () => noDebugging)
+      .unary(tikvMethods.mvccGetByStartTs, () => noDebugging)
+      // The empty reply says that followers cannot serve stale reads at any timestamp.
+      .unary(tikvMethods.getStoreSafeTS, () => ({}));
   }
 
   /** Ends every batch stream after its last reply. */

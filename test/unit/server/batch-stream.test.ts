@@ -13,7 +13,6 @@ import { Metrics } from '../../../src/server/metrics.ts';
 import { REPLIES_PER_MESSAGE_MAX } from '../../../src/server/service/batch-stream.ts';
 import { RequestMetrics } from '../../../src/server/service/request-metrics.ts';
 import { TikvService } from '../../../src/server/service/tikv-service.ts';
-import { NO_TRANSACTIONS } from '../../../src/server/service/transactional-calls.ts';
 import { drainMicrotasks } from '../../support/manual-clock.ts';
 import { FakeStream } from './fake-stream.ts';
 import { context, KvFixture } from './kv-fixture.ts';
@@ -30,6 +29,7 @@ beforeEach(async () => {
   metrics = new Metrics();
   service = new TikvService({
     kv: store.kv,
+    txn: { run: () => expect.unreachable('no transactional call is sent') },
     clock: store.clock,
     metrics: new RequestMetrics(metrics),
     ownAddresses: ['me:1'],
@@ -82,14 +82,10 @@ describe('the batch stream', () => {
     expect(stream.sent.flatMap(({ responses }) => responses)).toMatchObject([refused, refused, refused]);
   });
 
-  test('transactional commands are refused at once and hold nobody up', async () => {
-    stream.onMessage(message([{ cmd: { $case: 'Prewrite', value: {} } }, put('k1')]));
+  test('health feedback is also put where client-go reads it', async () => {
+    stream.onMessage(message([{ cmd: { $case: 'GetHealthFeedback', value: {} } }]));
     await drainMicrotasks();
-    expect(stream.sent[0]?.responses[0]?.cmd).toEqual({
-      $case: 'Prewrite',
-      value: { error: { retryable: '', abort: NO_TRANSACTIONS } },
-    });
-    expect(ids()).toEqual([[1]]);
+    expect(stream.sent[0]?.healthFeedback).toMatchObject({ feedbackSeqNo: 1, slowScore: 1 });
   });
 
   test('answers every command under its id with the matching kind', async () => {

@@ -24,6 +24,7 @@ import type { KvBackend } from '../../../src/kv/region-access.ts';
 import { ManualClock } from '../../support/manual-clock.ts';
 import { LockWaits } from '../../../src/region/txn/lock-waits.ts';
 import { NO_TXN_SERVICES, type TxnServices } from '../../../src/region/txn/services.ts';
+import type { KvOptions } from '../../../src/server/service/wire-access.ts';
 
 export const CLUSTER = '77';
 export const STORE = 4;
@@ -58,6 +59,7 @@ export class KvFixture implements KvBackend {
   readonly engine: Engine;
   /** Its time is that of the clock. */
   readonly cluster: ClusterView;
+  readonly options: KvOptions;
   readonly kv: RawKv;
   readonly writes: WriteRequest[] = [];
   readonly reads: ReadRequest[] = [];
@@ -82,7 +84,7 @@ export class KvFixture implements KvBackend {
     if (isTold) {
       this.tellTime();
     }
-    this.kv = new RawKv({
+    this.options = {
       identity: { clusterId: CLUSTER, storeId: STORE },
       clock,
       engine,
@@ -91,7 +93,8 @@ export class KvFixture implements KvBackend {
       enableTtl,
       keySizeMaxBytes: 16,
       onDamage: (error) => this.damage.push(error),
-    });
+    };
+    this.kv = new RawKv(this.options);
   }
 
   regionById(): Region {

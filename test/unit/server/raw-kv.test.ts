@@ -588,8 +588,13 @@ describe('split', () => {
     });
   });
 
-  test('transactional and empty keys, and refusals, are told', async () => {
-    expect((await split(['c'], false)).errors[0]?.abort).toContain('raw keys');
+  test('a transactional client gets encoded boundaries', async () => {
+    const [region] = (await split(['c'], false)).regions;
+    expect(Buffer.from(region?.startKey ?? []).toString('hex')).toBe('6200000000000000f8');
+    expect(store.admins).toMatchObject([{ body: { keys: [utf8('c')] } }]);
+  });
+
+  test('empty keys and refusals are told', async () => {
     expect((await split([''])).errors[0]?.abort).toBe('a split key is empty');
     store.adminOutcome = { type: 'rejected', refusal: { code: 'NothingToSplit', message: 'too small' } };
     expect((await split(['c'])).errors[0]?.abort).toBe('NothingToSplit: too small');

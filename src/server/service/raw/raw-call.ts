@@ -11,12 +11,8 @@ import type { TimesToLive } from './times-to-live.ts';
 
 type Methods = typeof tikvMethods;
 
-/** Requests of transactional calls have no fields, because nobody here reads them. */
-type NameOf<Method extends keyof Methods> = Method extends 'batchCommands'
-  ? never
-  : keyof RequestOf<Methods[Method]> extends never
-    ? never
-    : Capitalize<Method>;
+type RawMethod = `raw${string}` | 'splitRegion' | 'unsafeDestroyRange' | 'getHealthFeedback';
+type NameOf<Method extends keyof Methods> = Method extends RawMethod ? Capitalize<Method> : never;
 
 export type RawRequests = { [Method in keyof Methods as NameOf<Method>]: RequestOf<Methods[Method]> };
 export type RawReplies = { [Method in keyof Methods as NameOf<Method>]: ReplyOf<Methods[Method]> };

@@ -41,7 +41,7 @@ export const RAW_CALLS: RawCallTable = {
   },
   RawScan: {
     metric: 'raw_scan',
-    route: scansRange,
+    route: scansRange(),
     failed: (regionError, error, context) => ({
       regionError: regionError ?? giveUp(error, context),
       kvs: errorPairs(error),
@@ -77,7 +77,7 @@ export const RAW_CALLS: RawCallTable = {
     failed: written,
     run: deleteKeys,
   },
-  RawDeleteRange: { metric: 'raw_delete_range', route: writesRange, failed: written, run: deleteRange },
+  RawDeleteRange: { metric: 'raw_delete_range', route: writesRange(), failed: written, run: deleteRange },
   RawCompareAndSwap: {
     metric: 'raw_compare_and_swap',
     route: writesKeys(({ key }) => [key]),
@@ -109,7 +109,7 @@ export const RAW_CALLS: RawCallTable = {
     metric: 'other',
     failed: written,
     run: (_store, _request, _call, _respond, fail) =>
-      fail(undefined, 'UnsafeDestroyRange is not supported: use RawDeleteRange, which is replicated'),
+      fail(undefined, 'UnsafeDestroyRange is not supported: use RawDeleteRange or KvDeleteRange, which are replicated'),
   },
 };
 

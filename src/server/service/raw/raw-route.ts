@@ -1,5 +1,5 @@
 /**
- * Which keys a raw request means, and how it is cut at the borders of the region that its client had in mind: the region
+ * Which keys a request means, and how it is cut at the borders of the region that its client had in mind: the region
  * that carries it out now may reach further, and a scan would return what the client looks for in the next one as well.
  */
 import { compareBytes } from '../../../base/bytes.ts';
@@ -23,13 +23,13 @@ export const writesKeys = <Request>(keysIn: KeysIn<Request>): Route<Request> => 
 });
 
 /** A range is deleted as a whole or not at all. */
-export const writesRange: Route<RawRequests['RawDeleteRange']> = {
+export const writesRange = <Request extends WireKeyRange>(): Route<Request> => ({
   isWrite: true,
   span: ({ startKey, endKey }) => ({ type: 'ranges', ranges: [{ start: startKey, end: endKey }] }),
   cut: uncut,
-};
+});
 
-export const scansRange: Route<RawRequests['RawScan']> = {
+export const scansRange = <Request extends WireKeyRange & { readonly reverse: boolean }>(): Route<Request> => ({
   isWrite: false,
   span: ({ startKey, endKey, reverse }) => ({
     type: 'scans',
@@ -37,7 +37,7 @@ export const scansRange: Route<RawRequests['RawScan']> = {
     ranges: [scanRange(startKey, endKey, reverse)],
   }),
   cut: (request, within) => ({ ...request, endKey: cutScan(request.endKey, request.reverse, within) }),
-};
+});
 
 export const scansRanges: Route<RawRequests['RawBatchScan']> = {
   isWrite: false,

@@ -1,5 +1,6 @@
-/** Splits a region at keys that a client names. */
+/** Splits a region at keys that a client names. Transactional clients send plain keys too, but expect encoded boundaries. */
 import { compareBytes } from '../../../base/bytes.ts';
+import { encodeErrorBoundaries, withEncodedBoundaries } from '../../../codec/encoded-key.ts';
 import { toWireRegionError } from '../../../codec/error-wire.ts';
 import { toWireRegion } from '../../../codec/meta-wire.ts';
 import { headerOf, NO_CONTEXT } from '../request-context.ts';
@@ -14,13 +15,7 @@ export const splitRegion: Handler<'SplitRegion'> = ({ access, backend }, request
   const keys = [...given]
     .sort(compareBytes)
     .filter((key, i, all) => i === 0 || compareBytes(key, all[i - 1] as Uint8Array) !== 0);
-  let problem: string | undefined;
-  if (!request.isRawKv) {
-    problem = 'only raw keys can be split keys (is_raw_kv): this store has no transactional keys';
-  } else if (keys.some((key) => key.length === 0)) {
-    problem = 'a split key is empty';
-  }
-  if (access.refuseText(problem, fail)) {
+  if (access.refuseText(keys.some((key) => key.length === 0) ? 'a split key is empty' : undefined, fail)) {
     return;
   }
   const { regionId, epoch } = headerOf(context ?? NO_CONTEXT, 0, undefined);
@@ -31,13 +26,16 @@ export const splitRegion: Handler<'SplitRegion'> = ({ access, backend }, request
     respond: (outcome) => {
       switch (outcome.type) {
         case 'ok': {
-          const regions = outcome.regions.map(toWireRegion);
+          const plain = outcome.regions.map(toWireRegion);
+          const regions = request.isRawKv ? plain : plain.map(withEncodedBoundaries);
           respond({ regions, left: regions[0], right: regions[regions.length - 1], errors: [] });
           return;
         }
-        case 'refused':
-          fail(toWireRegionError(outcome.error), '');
+        case 'refused': {
+          const error = toWireRegionError(outcome.error);
+          fail(request.isRawKv ? error : encodeErrorBoundaries(error), '');
           return;
+        }
         case 'rejected':
           fail(undefined, `${outcome.refusal.code}: ${outcome.refusal.message}`);
       }

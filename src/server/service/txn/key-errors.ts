@@ -1,0 +1,108 @@
+/** Locks and key errors as TiKV's clients read them. */
+import { unreachable } from '../../../base/assert.ts';
+import { EMPTY_BYTES, escapeKey } from '../../../base/bytes.ts';
+import type { TxnRequest } from '../../../codec/txn-request.ts';
+import {
+  Assertion as WireAssertion,
+  type KeyError as WireKeyError,
+  type LockInfo as WireLockInfo,
+  Op,
+  WriteConflict_Reason,
+} from '../../../gen/kvrpcpb.ts';
+import type { Assertion, ConflictReason, KeyError, LockInfo, LockType } from '../../../meta/txn.ts';
+
+const LOCK_TYPES: Readonly<Record<LockType, Op>> = { put: Op.Put, delete: Op.Del, lock: Op.Lock };
+
+const ASSERTIONS: Readonly<Record<Assertion, WireAssertion>> = {
+  none: WireAssertion.None,
+  exists: WireAssertion.Exist,
+  'not-exists': WireAssertion.NotExist,
+};
+
+const REASONS: Readonly<Record<ConflictReason, WriteConflict_Reason>> = {
+  optimistic: WriteConflict_Reason.Optimistic,
+  'self-rolled-back': WriteConflict_Reason.SelfRolledBack,
+  'read-changed': WriteConflict_Reason.Optimistic,
+  'read-committed': WriteConflict_Reason.RcCheckTs,
+};
+
+const NO_TEXT = { retryable: '', abort: '' } as const;
+
+export const aborted = (reason: string): WireKeyError => ({ retryable: '', abort: reason });
+
+export const toWireLock = (lock: LockInfo): WireLockInfo => ({
+  primaryLock: lock.primary,
+  lockVersion: String(lock.startTs),
+  key: lock.key,
+  lockTtl: String(lock.ttlMs),
+  txnSize: String(lock.txnSize),
+  lockType: LOCK_TYPES[lock.type],
+  useAsyncCommit: lock.isAsync,
+  minCommitTs: String(lock.minCommitTs),
+  secondaries: [...lock.secondaries],
+});
+
+const startTsOf = (request: TxnRequest): string =>
+  String('startTs' in request ? request.startTs : 'ts' in request ? request.ts : 0n);
+
+/** @param request supplies what TiKV's errors repeat of their request */
+export function toWireKeyError(error: KeyError, request: TxnRequest): WireKeyError {
+  const startTs = startTsOf(request);
+  switch (error.type) {
+    case 'locked':
+      return { ...NO_TEXT, locked: toWireLock(error.lock) };
+    case 'conflict':
+      return {
+        retryable: `write conflict on key ${escapeKey(error.key)}: run the transaction again`,
+        abort: '',
+        conflict: {
+          startTs,
+          conflictTs: String(error.conflictStartTs),
+          key: error.key,
+          primary: 'primary' in request ? request.primary : EMPTY_BYTES,
+          conflictCommitTs: String(error.conflictCommitTs),
+          reason: REASONS[error.reason],
+        },
+      };
+    case 'already-exists':
+      return { ...NO_TEXT, alreadyExist: { key: error.key } };
+    case 'assertion-failed':
+      return {
+        ...NO_TEXT,
+        assertionFailed: {
+          startTs,
+          key: error.key,
+          assertion: ASSERTIONS[error.assertion],
+          existingStartTs: String(error.existingStartTs),
+          existingCommitTs: String(error.existingCommitTs),
+        },
+      };
+    case 'commit-ts-expired':
+      return {
+        ...NO_TEXT,
+        commitTsExpired: {
+          startTs,
+          attemptedCommitTs: String('commitTs' in request ? request.commitTs : 0n),
+          key: error.key,
+          minCommitTs: String(error.minCommitTs),
+        },
+      };
+    case 'lock-not-found':
+      // JuiceFS repeats a transaction only if it finds this word in the text.
+      return {
+        retryable: `TxnLockNotFound: transaction ${startTs} was rolled back at key ${escapeKey(error.key)}; run it again`,
+        abort: '',
+        txnLockNotFound: { key: error.key },
+      };
+    case 'txn-not-found':
+      return { ...NO_TEXT, txnNotFound: { startTs, primaryKey: error.primary } };
+    case 'primary-mismatch':
+      return { ...NO_TEXT, primaryMismatch: { lockInfo: toWireLock(error.lock) } };
+    case 'too-early':
+      return { retryable: `the keys are versioned only since ${error.sinceTs}: run the transaction again`, abort: '' };
+    case 'abort':
+      return aborted(error.message);
+    default:
+      return unreachable(error);
+  }
+}

@@ -51,6 +51,7 @@ const PAIRED = new Set(
     'roles',
     'streams',
     'tls',
+    'txn-port',
   ].map(integration),
 );
 

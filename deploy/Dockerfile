@@ -21,6 +21,6 @@ RUN ln -s /opt/braid/dist/cli/main.js /usr/local/bin/braid \
 ENV NODE_ENV=production UV_THREADPOOL_SIZE=16
 USER 1000:1000
 WORKDIR /var/lib/braid
-EXPOSE 2379 2390 20160 20180
+EXPOSE 2379 2381 2390 20160 20180
 ENTRYPOINT ["braid"]
 CMD ["--help"]

@@ -10,6 +10,8 @@ spec:
   selector: { app: braid-pd }
   ports:
     - { name: grpc, port: 2379 }
+    # For TiKV's transactional clients. A member on port 2379 opens it by default.
+    - { name: txn, port: 2381 }
 ---
 apiVersion: policy/v1
 kind: PodDisruptionBudget
@@ -74,6 +76,7 @@ spec:
             - { name: BRAID_PD, value: "braid-pd-0.$(MEMBER),braid-pd-1.$(MEMBER),braid-pd-2.$(MEMBER)" }
           ports:
             - { name: grpc, containerPort: 2379 }
+            - { name: txn, containerPort: 2381 }
             - { name: status, containerPort: 20180 }
             - { name: dashboard, containerPort: 2390 }
           startupProbe: { httpGet: { path: /livez, port: status }, periodSeconds: 5, failureThreshold: 120 }

@@ -22,6 +22,8 @@ const OPEN_METHODS: Readonly<Record<string, { readonly read: string; readonly wr
       GetRegionByID QueryRegion ScanRegions BatchScanRegions GetClusterConfig GetOperator GetGCSafePoint
       UpdateServiceGCSafePoint`,
   },
+  'etcdserverpb.KV': { read: 'Range' },
+  'etcdserverpb.Cluster': { read: 'MemberList' },
   'meta_storagepb.MetaStorage': { read: 'Get Watch' },
   'braid.data.v1.Data': { read: 'Get Scan Versions', write: 'Write DeleteRange' },
   // Watching is reading, although it has regions record their changes for a while.

@@ -90,6 +90,9 @@ export interface PdSettings {
   readonly name: string;
   readonly addr: string;
   readonly advertiseAddr: string;
+  readonly txnPortEnabled: boolean;
+  readonly txnAddr: string;
+  readonly txnAdvertiseAddr: string;
   readonly statusAddr: string;
   /** Host names under which plain HTTP pages are served, in addition to those that `isTrustedHost` accepts. */
   readonly allowedHosts: readonly string[];
@@ -161,6 +164,9 @@ export const DEFAULT_PD_PROCESS_CONFIG: PdProcessConfig = Object.freeze({
     name: 'pd',
     addr: '127.0.0.1:2379',
     advertiseAddr: '',
+    txnPortEnabled: true,
+    txnAddr: '',
+    txnAdvertiseAddr: '',
     statusAddr: '',
     allowedHosts: Object.freeze([]),
     dataDir: 'braid-pd',
@@ -424,6 +430,10 @@ const PD: readonly Setting[] = sectionOf('pd', DEFAULT_PD_PROCESS_CONFIG.pd, {
   name: 'Unique name of this member.',
   addr: 'Listen address for stores, clients and other members, as host:port. Port 0 picks a free port.',
   advertiseAddr: 'Address that other processes connect to. Empty means addr.',
+  txnPortEnabled: "Whether to open the port for TiKV's transactional clients. braid's SDK does not need it.",
+  txnAddr:
+    "Listen address for TiKV's transactional clients. Empty means port 2381 if addr has port 2379 and nothing else uses 2381, and otherwise no such port.",
+  txnAdvertiseAddr: 'Address that those clients connect to. Empty means the advertised host with the port of txn-addr.',
   statusAddr:
     'Plain HTTP listen address for /metrics, /livez and /readyz. addr serves them too, but requires a client certificate when TLS is on.',
   allowedHosts: ALLOWED_HOSTS,

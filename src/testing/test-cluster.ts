@@ -18,7 +18,12 @@ import type { Env } from '../env/env.ts';
 import type { LogLevel } from '../env/log.ts';
 import { createPinoLogger, realClock, realEnv } from '../env/real/index.ts';
 import { createEngineFactory } from '../engine/index.ts';
-import { DEFAULT_PLACEMENT_CONFIG, type PlacementConfig } from '../pd/defaults.ts';
+import {
+  DEFAULT_PLACEMENT_CONFIG,
+  DEFAULT_TRANSACTIONS_CONFIG,
+  type PlacementConfig,
+  type TransactionsConfig,
+} from '../pd/defaults.ts';
 import { type GrpcNet, createGrpcNet } from '../rpc/grpc/grpc-net.ts';
 import { type PdProcess, startPd } from '../server/pd/pd-process.ts';
 import { DEFAULT_STORE_CONFIG, type StoreProcessConfig } from '../server/settings.ts';
@@ -37,6 +42,8 @@ export interface StartClusterOptions {
   readonly startTimeoutMs?: number;
   /** Changes of the placement service's settings, for tests of what it does. */
   readonly placement?: Partial<PlacementConfig>;
+  /** The setting `transactions.history`: how long old values stay readable. Default 10 minutes. */
+  readonly transactions?: TransactionsConfig;
   /** Changes of the stores' settings. */
   readonly raftstore?: Partial<StoreProcessConfig['raftstore']>;
 }
@@ -83,6 +90,7 @@ interface PdSlot {
   readonly dataDir: string;
   /** Fixed after the first start. */
   address: string;
+  txnAddress: string;
   running: { readonly process: PdProcess; readonly net: GrpcNet } | undefined;
 }
 
@@ -115,6 +123,11 @@ export class TestCluster implements AsyncDisposable {
   get pd(): string[] {
     assert(this.#pds.length > 0, 'the cluster runs');
     return this.#pds.map(({ address }) => address);
+  }
+
+  /** The PD endpoints for TiKV's transactional clients. `connect` does not take them. */
+  get txnPd(): string[] {
+    return this.#pds.map(({ txnAddress }) => txnAddress);
   }
 
   /** Members of the placement service in the order of their start; `pd1` is the first. */
@@ -239,6 +252,7 @@ export class TestCluster implements AsyncDisposable {
         number,
         dataDir: join(this.#root, `pd-${number}`),
         address: '127.0.0.1:0',
+        txnAddress: '127.0.0.1:0',
         running: undefined,
       };
       await this.#startPd(slot);
@@ -262,12 +276,15 @@ export class TestCluster implements AsyncDisposable {
           name: `pd${slot.number}`,
           dataDir: slot.dataDir,
           listenAddress: slot.address,
+          txnPort: { listenAddress: slot.txnAddress, advertiseAddress: '', reserved: [] },
+          transactions: { ...DEFAULT_TRANSACTIONS_CONFIG, ...this.#options.transactions },
           join: this.#pds.filter((other) => other !== slot).map(({ address }) => address),
           cluster: { maxReplicas: this.#replicas, ...this.#options.placement },
         },
       });
       slot.running = { process, net };
       slot.address = process.address;
+      slot.txnAddress = process.txnAddress ?? slot.txnAddress;
     } catch (cause) {
       await net.close(0);
       throw cause;
@@ -385,6 +402,7 @@ const OPTION_NAMES: readonly (keyof StartClusterOptions)[] = [
   'logLevel',
   'startTimeoutMs',
   'placement',
+  'transactions',
   'raftstore',
 ];
 
@@ -403,6 +421,7 @@ export async function startCluster(options: StartClusterOptions = {}): Promise<T
   requireKnownOptions('startCluster', options, OPTION_NAMES);
   requireKnownOptions('startCluster in raftstore', options.raftstore, Object.keys(DEFAULT_STORE_CONFIG.raftstore));
   requireKnownOptions('startCluster in placement', options.placement, Object.keys(DEFAULT_PLACEMENT_CONFIG));
+  requireKnownOptions('startCluster in transactions', options.transactions, Object.keys(DEFAULT_TRANSACTIONS_CONFIG));
   const { stores } = options;
   if (stores !== undefined && !(Number.isSafeInteger(stores) && stores >= 1 && stores <= STORES_MAX)) {
     throw new TestClusterError(`stores must be 1 to ${STORES_MAX}, got ${stores}`);

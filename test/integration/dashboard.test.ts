@@ -38,7 +38,7 @@ describe('braid dev --demo', () => {
   let db: Braid;
 
   beforeAll(async () => {
-    const base = await freePortBase(30);
+    const base = await freePortBase(51);
     // With its usual port taken, the dashboard has to find another.
     await using taken = createServer().listen(base + 20, '127.0.0.1');
     await once(taken, 'listening');

@@ -7,7 +7,7 @@ import { packageVersion } from '../../src/cli/package-version.ts';
 import { braid, freePortBase, Program, TemporaryDirectory, waitFor } from './cluster.ts';
 
 /** The placement service, stores and their status pages. */
-const PORTS = 30;
+const PORTS = 51;
 
 let directory: TemporaryDirectory;
 let programs: Program[] = [];
@@ -158,7 +158,7 @@ describe('braid dev', () => {
 
   test('runs three placement members, which stay three at later starts', async () => {
     directory = new TemporaryDirectory();
-    const base = await freePortBase(50);
+    const base = await freePortBase(PORTS);
     const pds = [base, base + 42, base + 43].map((port) => `127.0.0.1:${port}`).join(',');
     const first = dev('--port-base', String(base), '--pd-members', '3', '--stores', '1');
     await first.line(new RegExp(`^ready: braid put/get with --pd ${pds}$`, 'm'));

@@ -52,7 +52,7 @@ function dial(name: string, address = ''): Channel {
 }
 
 beforeAll(async () => {
-  const base = await freePortBase(30);
+  const base = await freePortBase(51);
   pd = `127.0.0.1:${base}`;
   dev = new Program(['dev', '--tls', '--data-dir', directory.join('data'), '--port-base', String(base)]);
   await dev.line(/^Ctrl-C/m, 100_000);
@@ -89,7 +89,7 @@ test('below admin only these methods have a name that does not say that they loo
       .toSorted()
       .join(' ');
   expect(others('read')).toBe(
-    'BatchCommands Capture FinishedOperators RawChecksum Tso UpdateServiceGCSafePoint Versions',
+    'BatchCommands Capture FinishedOperators MemberList Range RawChecksum Tso UpdateServiceGCSafePoint Versions',
   );
   expect(others('write')).toBe(
     'Append BroadcastTxnStatus DeleteRange Heartbeat Join KVPessimisticRollback KvBatchRollback KvBufferBatchGet KvCleanup KvCommit KvDeleteRange KvFlush KvGC KvPessimisticLock KvPrewrite KvResolveLock KvTxnHeartBeat Leave Open PinStream RawBatchDelete RawBatchPut RawCompareAndSwap RawDelete RawDeleteRange RawPut Report Truncate Write WriteCheckpoints',

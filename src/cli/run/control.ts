@@ -22,6 +22,8 @@ export interface ReadyMessage {
   readonly type: 'ready';
   readonly address: string;
   readonly statusAddress: string | undefined;
+  /** PD's port for TiKV's transactional clients. */
+  readonly txnAddress?: string | undefined;
   readonly dashboardUrl?: string | undefined;
   /** 0 for the placement service. */
   readonly storeId: number;

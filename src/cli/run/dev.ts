@@ -58,6 +58,8 @@ const STORES_MAX: number = STATUS_PORT_DISTANCE - 1;
 /** Placement members but the first are behind the ports of the stores. */
 const PD_PORT_DISTANCE: number = 2 * STATUS_PORT_DISTANCE;
 const PD_MEMBERS_MAX = 5;
+/** The transaction ports of the PD members follow their main ports. */
+const TXN_PORT_DISTANCE: number = PD_PORT_DISTANCE + PD_MEMBERS_MAX;
 const READY_LIMIT_MS = 60_000;
 const STOP_LIMIT_MS = 15_000;
 
@@ -146,7 +148,13 @@ export function registerDev(program: Command, app: App): void {
 // ------------------------------------------------------------------------------------------------- members
 
 /** Member `n` of the placement service. The first one founds the cluster and serves the dashboard, the others join it at their first start. */
-function startPdMember(app: App, dataDir: string, record: DevRecord, n: number, dashboard: string): Member {
+function startPdMember(
+  app: App,
+  dataDir: string,
+  record: DevRecord,
+  n: number,
+  { dashboard, txn }: { readonly dashboard: string; readonly txn: string },
+): Member {
   const addresses = pdAddresses(record);
   const name = n === 1 ? 'pd' : `pd-${n}`;
   const title = record.pdMembers === 1 ? 'PD' : `PD member ${name}`;
@@ -156,6 +164,7 @@ function startPdMember(app: App, dataDir: string, record: DevRecord, n: number, 
       'pd',
       ...['--name', name],
       ...['--addr', addresses[n - 1] as string],
+      ...['--txn-addr', txn],
       ...['--data-dir', join(dataDir, name)],
       ...['--config', join(dataDir, 'pd.toml')],
       ...memberTlsFlags(dataDir, record),
@@ -267,9 +276,8 @@ async function freePortBase(app: App, addresses: (portBase: number) => readonly 
   return PORT_BASE_DEFAULT;
 }
 
-/** Before the status ports of the stores, or any free one: a cluster does not fail for the sake of its page. */
-async function dashboardAddress(portBase: number): Promise<string> {
-  const usual = statusAddress(portBase, 0);
+/** For ports that a cluster can run without. It takes any free one instead of failing. */
+async function usualOrFree(usual: string): Promise<string> {
   return (await probe(usual)) === undefined ? usual : `${HOST}:0`;
 }
 
@@ -345,7 +353,10 @@ async function runCluster(app: App, flags: DevFlags): Promise<ExitCode> {
   }
   writeFileSync(recordPath(dataDir), `${JSON.stringify(now)}\n`);
 
-  const dashboard = await dashboardAddress(portBase);
+  const dashboard = await usualOrFree(statusAddress(portBase, 0));
+  const txnPorts = await Promise.all(
+    Array.from({ length: pdMembers }, (_, i) => usualOrFree(`${HOST}:${portBase + TXN_PORT_DISTANCE + i + 1}`)),
+  );
   let demo: Demo | undefined;
   const pds: Member[] = [];
   const stores: Member[] = [];
@@ -359,7 +370,7 @@ async function runCluster(app: App, flags: DevFlags): Promise<ExitCode> {
   try {
     const started = (async () => {
       for (let n = 1; n <= pdMembers; n++) {
-        pds.push(startPdMember(app, dataDir, now, n, dashboard));
+        pds.push(startPdMember(app, dataDir, now, n, { dashboard, txn: txnPorts[n - 1] as string }));
       }
       await Promise.all(pds.map((pd) => waitReady(pd, dataDir)));
       const startStore = async (n: number): Promise<RunningStore> => {
@@ -404,7 +415,10 @@ async function runCluster(app: App, flags: DevFlags): Promise<ExitCode> {
         await Promise.race([demo.begun, stop]);
       }
       const link = await dashboardLink(dataDir, pds[0] as Member);
-      await announce(app, welcome(flags, now, running, link, advice));
+      const txn = (await Promise.all(pds.map((pd) => pd.ready()))).flatMap((ready) =>
+        'type' in ready ? (ready.txnAddress ?? []) : [],
+      );
+      await announce(app, welcome(flags, now, running, { dashboard: link, txn }, advice));
       // Members that crash are only reported: whoever tries things out wants to see what happens.
       const allGone = Promise.all(members.map((member) => member.exited())).then(() => undefined);
       const why = await Promise.race([stop, allGone]);
@@ -463,7 +477,7 @@ function welcome(
   { dataDir }: DevFlags,
   record: DevRecord,
   stores: readonly RunningStore[],
-  dashboard: string,
+  { dashboard, txn }: { readonly dashboard: string; readonly txn: readonly string[] },
   advice: typeof firstSteps,
 ): string {
   const { portBase, podNames } = record;
@@ -471,6 +485,7 @@ function welcome(
   const option = portBase === PORT_BASE_DEFAULT ? '' : ` --pd ${pd}`;
   const lines = [
     `PD                 ${pd}`,
+    ...(txn.length === 0 ? [] : [`PD for TiKV txnkv  ${txn.join(',')}`]),
     ...stores.map(
       ({ n, id }) =>
         `store ${podName(podNames, n).padEnd(12)} ${storeAddress(portBase, n)}  id ${id}, status http://${statusAddress(portBase, n)}/status`,

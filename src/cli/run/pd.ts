@@ -16,6 +16,8 @@ interface PdFlags {
   readonly name?: string;
   readonly addr?: string;
   readonly advertiseAddr?: string;
+  readonly txnAddr?: string;
+  readonly txnAdvertiseAddr?: string;
   readonly statusAddr?: string;
   readonly dataDir?: string;
   readonly dashboardAddr?: string;
@@ -45,6 +47,15 @@ export function registerPd(program: Command, app: App): void {
     .addOption(flag('--name <name>', 'unique name of this member (pd)'))
     .addOption(flag('--addr <address>', 'listen address for stores, clients and other members (127.0.0.1:2379)'))
     .addOption(flag('--advertise-addr <address>', 'address that others connect to, if it differs from --addr'))
+    .addOption(
+      flag(
+        '--txn-addr <address>',
+        "listen address for TiKV's transactional clients (port 2381 if --addr has port 2379)",
+      ),
+    )
+    .addOption(
+      flag('--txn-advertise-addr <address>', 'address that those clients connect to, if it is not the advertised host'),
+    )
     // BRAID_STATUS_ADDR is that of a store, which may share its environment with this process.
     .addOption(new Option('--status-addr <address>', 'listen address for metrics and probes, always plain HTTP (none)'))
     .addOption(flag('--data-dir <directory>', 'data directory of this member (braid-pd)'))
@@ -74,6 +85,8 @@ async function runPd(app: App, flags: PdFlags): Promise<ExitCode> {
       'pd.name': flags.name,
       'pd.addr': flags.addr,
       'pd.advertise-addr': flags.advertiseAddr,
+      'pd.txn-addr': flags.txnAddr,
+      'pd.txn-advertise-addr': flags.txnAdvertiseAddr,
       'pd.status-addr': flags.statusAddr,
       'pd.data-dir': flags.dataDir,
       'pd.join': flags.join,
@@ -106,6 +119,13 @@ async function runPd(app: App, flags: PdFlags): Promise<ExitCode> {
         name: pd.name,
         dataDir: pd.dataDir,
         listenAddress: pd.addr,
+        txnPort: pd.txnPortEnabled
+          ? {
+              listenAddress: pd.txnAddr,
+              advertiseAddress: pd.txnAdvertiseAddr,
+              reserved: [pd.statusAddr, config.dashboard.addr],
+            }
+          : undefined,
         statusAddress: pd.statusAddr,
         allowedHosts: pd.allowedHosts,
         cluster: placement,
@@ -127,8 +147,12 @@ async function runPd(app: App, flags: PdFlags): Promise<ExitCode> {
     if (dashboard !== undefined) {
       await announce(app, `dashboard: ${dashboard.url}\n`);
     }
+    if (service.txnAddress !== undefined) {
+      await announce(app, `TiKV's transactional clients: ${service.txnAddress}\n`);
+    }
     announceReady({
       type: 'ready',
+      txnAddress: service.txnAddress,
       dashboardUrl: dashboard?.url,
       address: service.address,
       statusAddress: undefined,

@@ -18,6 +18,16 @@ export interface NamedAddress {
   readonly address: string;
 }
 
+/** The port for TiKV's transactional clients. */
+export interface TxnPortConfig {
+  /** `host:port`. Empty means {@link DEFAULT_TXN_PORT} if the member listens on {@link DEFAULT_PD_PORT}, and otherwise no port. */
+  readonly listenAddress: string;
+  /** Empty means the advertised host of the member with the bound port. */
+  readonly advertiseAddress: string;
+  /** Other addresses of this process, which the default must leave free. */
+  readonly reserved: readonly string[];
+}
+
 export interface PdConfig {
   /** Name of the member, for people. */
   readonly name: string;
@@ -31,6 +41,7 @@ export interface PdConfig {
   readonly listenAddress: string;
   /** `host:port` under which clients and stores reach this member; undefined takes the bound address. */
   readonly advertiseAddress: string | undefined;
+  readonly txnPort: TxnPortConfig | undefined;
   /** `host:port` of metrics and probes in plain HTTP; empty for none. */
   readonly statusAddress: string;
   /** Host names under which plain HTTP pages are served, in addition to those that `isTrustedHost` accepts. */
@@ -67,6 +78,7 @@ export type PdConfigInput = Partial<Omit<PdConfig, 'cluster' | 'allocation' | 'g
 };
 
 export const DEFAULT_PD_PORT = 2379;
+export const DEFAULT_TXN_PORT = 2381;
 
 /** A setting that cannot work. */
 export class PdConfigError extends AppError {
@@ -86,6 +98,7 @@ export function pdConfig(input: PdConfigInput): PdConfig {
     createIfMissing: input.createIfMissing ?? true,
     listenAddress: input.listenAddress ?? `127.0.0.1:${DEFAULT_PD_PORT}`,
     advertiseAddress: input.advertiseAddress,
+    txnPort: input.txnPort,
     statusAddress: input.statusAddress ?? '',
     allowedHosts: input.allowedHosts ?? [],
     clusterId: input.clusterId,

@@ -7,6 +7,7 @@ import type { GroupStatus } from '../../pd/replication/group-loop.ts';
 import type { PdMember } from '../../pd/pd-member.ts';
 import type { PdNode } from '../../pd/pd-node.ts';
 import type { Scheme } from './config.ts';
+import { type KeyFormat, PLAIN_KEYS } from './key-format.ts';
 import type { Refusal, RefusalCode } from '../../pd/schedule/verdict.ts';
 
 /** Metadata key with which clients ask for a call to be answered by a certain member. */
@@ -35,6 +36,8 @@ export class ServiceContext {
   readonly log: Logger;
   /** With which members are announced. */
   readonly scheme: Scheme;
+  /** How keys are written on the port that this context serves. */
+  readonly keys: KeyFormat;
   readonly #clusterId: string;
   /** All `host:port` under which this member knows itself. */
   readonly #ownHosts: ReadonlySet<string>;
@@ -47,7 +50,9 @@ export class ServiceContext {
     readonly log: Logger;
     readonly hosts: readonly string[];
     readonly scheme: Scheme;
+    readonly keys?: KeyFormat;
   }) {
+    this.keys = options.keys ?? PLAIN_KEYS;
     this.node = options.node;
     this.member = options.member;
     this.clock = options.clock;

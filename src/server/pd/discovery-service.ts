@@ -1,5 +1,5 @@
 /** What every member of the placement service answers, in any state: who is who. */
-import { type Member as WireMember, ServiceMode } from '../../gen/pdpb.ts';
+import { type Member as WireMember, type RequestHeader, ServiceMode } from '../../gen/pdpb.ts';
 import type { Member } from '../../pd/replication/membership.ts';
 import type { ServiceBuilder } from '../../rpc/service-builder.ts';
 import { pdMethods } from '../../rpc/services/pd.ts';
@@ -29,12 +29,17 @@ const memberToWire = (member: Member, scheme: Scheme): WireMember => ({
 
 export function addDiscovery(
   builder: ServiceBuilder,
-  options: { readonly view: () => MembersView; readonly scheme: Scheme },
+  options: {
+    readonly view: () => MembersView;
+    readonly scheme: Scheme;
+    /** The members as this port lists them, if that differs from `view`. */
+    readonly listed?: (header: RequestHeader | undefined) => Promise<MembersView>;
+  },
 ): void {
-  const { view, scheme } = options;
+  const { view, scheme, listed } = options;
   builder
-    .unary(pdMethods.getMembers, () => {
-      const { clusterId, members, leader } = view();
+    .unary(pdMethods.getMembers, async ({ header }) => {
+      const { clusterId, members, leader } = listed === undefined ? view() : await listed(header);
       const wireLeader = leader === undefined ? undefined : memberToWire(leader, scheme);
       return {
         header: { clusterId: String(clusterId), error: undefined },

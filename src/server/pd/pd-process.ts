@@ -19,7 +19,15 @@ import { startStatusServer, type StatusRoutes, type StatusServer } from '../stat
 import { addProcessService, type ProcessFacts } from '../process-service.ts';
 import { HealthService } from '../service/health-service.ts';
 import { addAdminService } from './admin-service.ts';
-import { type PdConfig, type PdConfigInput, PdConfigError, parseInitialCluster, pdConfig } from './config.ts';
+import {
+  DEFAULT_PD_PORT,
+  DEFAULT_TXN_PORT,
+  type PdConfig,
+  type PdConfigInput,
+  PdConfigError,
+  parseInitialCluster,
+  pdConfig,
+} from './config.ts';
 import { ServiceContext } from './context.ts';
 import { addDocumentCalls } from './document-calls.ts';
 import { addRuleCalls } from './rule-calls.ts';
@@ -41,12 +49,15 @@ import { addPdService } from './pd-service.ts';
 import { addSafePointCalls } from './safe-point-calls.ts';
 import { addTaskGroupService } from './task-group-service.ts';
 import { addTimestampCalls } from './tso-stream.ts';
+import { TxnPort } from './txn-port/txn-port.ts';
 
 export { MemberRemovedError };
 
 export interface PdProcess {
   /** `host:port` clients, stores and other members reach it under. */
   readonly address: string;
+  /** `host:port` for TiKV's transactional clients; undefined if the member has no such port. */
+  readonly txnAddress: string | undefined;
   /** `http://host:port` or `https://host:port`, as members are announced. */
   readonly clientUrl: string;
   readonly clusterId: bigint;
@@ -64,7 +75,9 @@ export interface PdProcess {
 export class PdListenError extends AppError {
   constructor(address: string, cause: unknown) {
     super('Listen', `PD cannot listen on ${address}: ${cause instanceof Error ? cause.message : String(cause)}`, {
-      hint: 'choose another address, or stop the process that uses it',
+      hint: address.endsWith(`:${DEFAULT_TXN_PORT}`)
+        ? `choose another address; if a member on port ${DEFAULT_PD_PORT} has taken this one as its transaction port, give it another --txn-addr`
+        : 'choose another address, or stop the process that uses it',
       cause,
     });
   }
@@ -116,6 +129,7 @@ class StartingPd {
   readonly #facts: ProcessFacts;
   readonly #log: Logger;
   readonly #front: Front;
+  readonly #txnPort: TxnPort;
   readonly #health: HealthService = new HealthService();
   readonly #pages: Pages;
   readonly #metrics: Metrics;
@@ -138,7 +152,8 @@ class StartingPd {
     this.#engine = engine;
     this.#facts = facts;
     this.#log = env.log.child({ component: 'pd', member: config.name });
-    this.#front = new Front(() => this.#member?.notLeader() ?? new NotReadyError());
+    const refusal = (): Error => this.#member?.notLeader() ?? new NotReadyError();
+    this.#front = new Front(refusal);
     this.#metrics = metrics;
     this.#monitoring = monitorMember(metrics, {
       engine,
@@ -154,6 +169,15 @@ class StartingPd {
       self: () => this.#address,
       allowedHosts: config.allowedHosts,
     });
+    this.#txnPort = new TxnPort({
+      env: { net: env.net, clock: env.clock, log: this.#log },
+      config,
+      mainAddress: () => this.#address,
+      member: () => this.#member,
+      view: () => this.#view(),
+      refusal,
+      pages: this.#pages.answer,
+    });
   }
 
   /** @throws PdListenError, PdConfigError */
@@ -168,6 +192,7 @@ class StartingPd {
       onIntroduced: (from) => this.#transport?.introduced(from),
     });
     addMembershipCalls(always, () => this.#member);
+    this.#txnPort.addToMainPort(always);
     addProcessService(always, this.#facts, this.#env.net);
     const table = timedCalls(this.#metrics, this.#env.clock, this.#front.table(always.build()));
     this.#health.announce(table);
@@ -263,12 +288,15 @@ class StartingPd {
         onServing: (node) => this.#serve(node),
         onStopped: () => {
           this.#front.stop();
+          this.#txnPort.stop();
           this.#pages.stop();
         },
         onRemoved: () => this.#onRemoved(),
       },
     });
     this.#member = member;
+    const stores = [...member.group.state.stores.values()].flatMap(({ store }) => [store.address, store.statusAddress]);
+    await this.#txnPort.open([...this.#elsewhere(config.name), ...stores]);
     if (member.isAlone) {
       await member.whenServing();
     }
@@ -280,6 +308,7 @@ class StartingPd {
     );
     return {
       address: this.#address,
+      txnAddress: this.#txnPort.address || undefined,
       clientUrl: `${config.scheme}://${this.#address}`,
       clusterId,
       member,
@@ -370,6 +399,7 @@ class StartingPd {
 
   #onRemoved(): void {
     this.#front.stop();
+    this.#txnPort.stop();
     this.#tellRemoved(new MemberRemovedError(this.#config.name));
   }
 
@@ -403,6 +433,7 @@ class StartingPd {
     addMemberCalls(builder, context);
     addMetaStorageService(builder, context);
     this.#front.serve(builder.build());
+    this.#txnPort.serve(node, member);
     this.#pages.serve(context);
   }
 
@@ -414,7 +445,8 @@ class StartingPd {
       this.#health.isServing = false;
       await this.#member?.handOver(HAND_OVER_LIMIT_MS);
       this.#health.endWatches();
-      await this.#listener?.close(this.#config.closeGraceMs);
+      const { closeGraceMs } = this.#config;
+      await Promise.all([this.#listener?.close(closeGraceMs), this.#txnPort.close(closeGraceMs)]);
       this.#front.stop();
       this.#transport?.close();
       await unlessDiskHangs(this.#env, () => this.#engine, this.#member?.close() ?? this.#engine.close());

@@ -36,32 +36,26 @@ const SPLIT_CAUSES: ReadonlyMap<SplitReason, SplitCause> = new Map([
 const CLUSTER_VERSION = '8.5.0';
 
 export function addPdService(builder: ServiceBuilder, context: ServiceContext): void {
+  addClientCalls(builder, context);
   addClusterCalls(builder, context);
   addStoreCalls(builder, context);
-  addRoutingCalls(builder, context);
   addSplitCalls(builder, context);
+}
+
+/** The calls that both ports serve. Those that only stores make are left out. */
+export function addClientCalls(builder: ServiceBuilder, context: ServiceContext): void {
+  addLookups(builder, context);
+  addRoutingCalls(builder, context);
+  addRequestedSplits(builder, context);
   addOperatorCalls(builder, context);
 }
 
-function addClusterCalls(builder: ServiceBuilder, context: ServiceContext): void {
+function addLookups(builder: ServiceBuilder, context: ServiceContext): void {
   const { node } = context;
   builder
     .unary(pdMethods.isBootstrapped, (request, call) => {
       context.check(request.header, call);
       return { header: context.header(), bootstrapped: node.isBootstrapped };
-    })
-    .unary(pdMethods.bootstrap, async (request, call) => {
-      context.check(request.header, call);
-      const refusal = await node.stores.bootstrap(storeOf(request.store), regionOf(request.region));
-      return { header: refusal === undefined ? context.header() : context.refusal(refusal) };
-    })
-    .unary(pdMethods.allocID, async (request, call) => {
-      context.check(request.header, call);
-      const count = Math.max(1, request.count);
-      const first = await node.ids.allocate(count);
-      return first.type === 'refused'
-        ? { header: context.refusal(first.refusal), id: 0, count: 0 }
-        : { header: context.header(), id: first.value + count - 1, count };
     })
     .unary(pdMethods.getClusterConfig, (request, call) => {
       context.check(request.header, call);
@@ -69,25 +63,6 @@ function addClusterCalls(builder: ServiceBuilder, context: ServiceContext): void
         header: context.notBootstrapped() ?? context.header(),
         cluster: { id: String(node.clusterId), maxPeerCount: node.placement.cluster.config.maxReplicas },
       };
-    })
-    .unary(pdMethods.putClusterConfig, async (request, call) => {
-      context.check(request.header, call);
-      const refusal = await node.controls.setMaxReplicas(request.cluster?.maxPeerCount ?? 0);
-      return { header: refusal === undefined ? context.header() : context.refusal(refusal) };
-    });
-}
-
-function addStoreCalls(builder: ServiceBuilder, context: ServiceContext): void {
-  const { node } = context;
-  builder
-    .unary(pdMethods.putStore, async (request, call) => {
-      context.check(request.header, call);
-      const refusal = await node.stores.putStore(
-        storeOf(request.store),
-        startsOf(call.metadata[STORE_STARTS]),
-        levelOf(call),
-      );
-      return { header: refusal === undefined ? context.header() : context.refusal(refusal) };
     })
     .unary(pdMethods.getStore, (request, call) => {
       context.check(request.header, call);
@@ -108,6 +83,43 @@ function addStoreCalls(builder: ServiceBuilder, context: ServiceContext): void {
         .stores()
         .filter((info) => !request.excludeTombstoneStores || info.record.store.state !== 'tombstone');
       return { header: context.notBootstrapped() ?? context.header(), stores: stores.map(storeToWire) };
+    });
+}
+
+function addClusterCalls(builder: ServiceBuilder, context: ServiceContext): void {
+  const { node } = context;
+  builder
+    .unary(pdMethods.bootstrap, async (request, call) => {
+      context.check(request.header, call);
+      const refusal = await node.stores.bootstrap(storeOf(request.store), regionOf(request.region));
+      return { header: refusal === undefined ? context.header() : context.refusal(refusal) };
+    })
+    .unary(pdMethods.allocID, async (request, call) => {
+      context.check(request.header, call);
+      const count = Math.max(1, request.count);
+      const first = await node.ids.allocate(count);
+      return first.type === 'refused'
+        ? { header: context.refusal(first.refusal), id: 0, count: 0 }
+        : { header: context.header(), id: first.value + count - 1, count };
+    })
+    .unary(pdMethods.putClusterConfig, async (request, call) => {
+      context.check(request.header, call);
+      const refusal = await node.controls.setMaxReplicas(request.cluster?.maxPeerCount ?? 0);
+      return { header: refusal === undefined ? context.header() : context.refusal(refusal) };
+    });
+}
+
+function addStoreCalls(builder: ServiceBuilder, context: ServiceContext): void {
+  const { node } = context;
+  builder
+    .unary(pdMethods.putStore, async (request, call) => {
+      context.check(request.header, call);
+      const refusal = await node.stores.putStore(
+        storeOf(request.store),
+        startsOf(call.metadata[STORE_STARTS]),
+        levelOf(call),
+      );
+      return { header: refusal === undefined ? context.header() : context.refusal(refusal) };
     })
     .unary(pdMethods.storeHeartbeat, (request, call) => {
       context.check(request.header, call);
@@ -178,10 +190,14 @@ function addSplitCalls(builder: ServiceBuilder, context: ServiceContext): void {
       context.check(request.header, call);
       node.onSplitReport([regionOf(request.left), regionOf(request.right)]);
       return { header: context.header() };
-    })
+    });
+}
+
+function addRequestedSplits(builder: ServiceBuilder, context: ServiceContext): void {
+  builder
     .unary(pdMethods.splitRegions, async (request, call) => {
       context.check(request.header, call);
-      const result = await splitRegions(context, request.splitKeys, waitBudgetMs(call));
+      const result = await splitRegions(context, request.splitKeys.map(context.keys.keyOf), waitBudgetMs(call));
       return { header: context.header(), finishedPercentage: result.percentage, regionsId: result.newRegions };
     })
     .unary(pdMethods.scatterRegion, (request, call) => {
@@ -197,7 +213,7 @@ function addSplitCalls(builder: ServiceBuilder, context: ServiceContext): void {
     })
     .unary(pdMethods.splitAndScatterRegions, async (request, call) => {
       context.check(request.header, call);
-      const result = await splitRegions(context, request.splitKeys, waitBudgetMs(call));
+      const result = await splitRegions(context, request.splitKeys.map(context.keys.keyOf), waitBudgetMs(call));
       const failed = scatterRegions(context, result.newRegions, request.group);
       return {
         header: context.header(),

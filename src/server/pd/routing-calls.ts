@@ -1,11 +1,12 @@
 /** Look-ups of regions by key and id, one by one, by range, and in batches on a stream. */
 import { compareBytes, equalBytes } from '../../base/bytes.ts';
 import { type KeyRange, compareEnds, isBeforeEnd } from '../../base/key-range.ts';
-import { toRegionId, toWireRegion } from '../../codec/meta-wire.ts';
+import { toRegionId } from '../../codec/meta-wire.ts';
 import {
   ErrorType,
   type QueryRegionRequest,
   type QueryRegionResponse,
+  type Region as RegionEntry,
   type RegionResponse,
   type ScanRegionsResponse,
 } from '../../gen/pdpb.ts';
@@ -19,33 +20,47 @@ import { leaderOrNone, regionReply, routeToWire } from './wire.ts';
 export function addRoutingCalls(builder: ServiceBuilder, context: ServiceContext): void {
   const { cluster } = context.node.placement;
   const { tree } = cluster;
+  const { keys } = context;
+  const toWire = (info: RegionInfo): RegionEntry => routeToWire(info, keys);
+  const rangeOf = ({ startKey, endKey }: { startKey: Uint8Array; endKey: Uint8Array }): KeyRange => ({
+    start: keys.keyOf(startKey),
+    end: keys.keyOf(endKey),
+  });
   builder
     .unary(pdMethods.getRegion, (request, call) => {
       context.check(request.header, call);
-      return regionReply(context.notBootstrapped() ?? context.header(), cluster.routeTo(request.regionKey));
+      return regionReply(
+        context.notBootstrapped() ?? context.header(),
+        cluster.routeTo(keys.keyOf(request.regionKey)),
+        keys,
+      );
     })
     .unary(pdMethods.getPrevRegion, (request, call) => {
       context.check(request.header, call);
-      return regionReply(context.notBootstrapped() ?? context.header(), tree.findPrevious(request.regionKey));
+      return regionReply(
+        context.notBootstrapped() ?? context.header(),
+        tree.findPrevious(keys.keyOf(request.regionKey)),
+        keys,
+      );
     })
     .unary(pdMethods.getRegionByID, (request, call) => {
       context.check(request.header, call);
-      return regionReply(context.notBootstrapped() ?? context.header(), tree.get(toRegionId(request.regionId)));
+      return regionReply(context.notBootstrapped() ?? context.header(), tree.get(toRegionId(request.regionId)), keys);
     })
     .unary(pdMethods.scanRegions, (request, call): ScanRegionsResponse => {
       context.check(request.header, call);
       const limit = request.limit > 0 ? request.limit : Number.POSITIVE_INFINITY;
-      const found = tree.scan({ start: request.startKey, end: request.endKey }, limit);
+      const found = tree.scan(rangeOf(request), limit);
       return {
         header: context.notBootstrapped() ?? context.header(),
-        regionMetas: found.map((info) => toWireRegion(info.region)),
+        regionMetas: found.map((info) => keys.regionToWire(info.region)),
         leaders: found.map(leaderOrNone),
-        regions: found.map(routeToWire),
+        regions: found.map(toWire),
       };
     })
     .unary(pdMethods.batchScanRegions, (request, call) => {
       context.check(request.header, call);
-      const ranges = request.ranges.map((range): KeyRange => ({ start: range.startKey, end: range.endKey }));
+      const ranges = request.ranges.map(rangeOf);
       const limit = request.limit > 0 ? request.limit : Number.POSITIVE_INFINITY;
       const missing = context.notBootstrapped();
       if (missing !== undefined) {
@@ -67,7 +82,7 @@ export function addRoutingCalls(builder: ServiceBuilder, context: ServiceContext
           regions: [],
         };
       }
-      return { header: context.header(), regions: scanned.regions.map(routeToWire) };
+      return { header: context.header(), regions: scanned.regions.map(toWire) };
     })
     .stream(pdMethods.queryRegion, (stream, call) => {
       stream.onMessage = (request) => {
@@ -143,14 +158,14 @@ function answerQuery(context: ServiceContext, request: QueryRegionRequest): Quer
     }
     // What a region was, where that is the way to a key, covers what it is now.
     if (!regionsById.has(info.region.id) || tree.get(info.region.id) !== info) {
-      regionsById.set(info.region.id, routeToWire(info));
+      regionsById.set(info.region.id, routeToWire(info, context.keys));
     }
     return info.region.id;
   };
   const header = context.notBootstrapped();
   const reply = {
-    keyIdMap: request.keys.map((key) => add(cluster.routeTo(key))),
-    prevKeyIdMap: request.prevKeys.map((key) => add(tree.findPrevious(key))),
+    keyIdMap: request.keys.map((key) => add(cluster.routeTo(context.keys.keyOf(key)))),
+    prevKeyIdMap: request.prevKeys.map((key) => add(tree.findPrevious(context.keys.keyOf(key)))),
     regionsById,
   };
   for (const id of request.ids) {

@@ -1,6 +1,6 @@
 /** What the placement services add to the codec: beliefs about regions and stores as the public protocol shows them. */
 import { BadMessageError } from '../../codec/bad-message-error.ts';
-import { fromWireRegion, fromWireStore, toWirePeer, toWireRegion, toWireStore } from '../../codec/meta-wire.ts';
+import { fromWireRegion, fromWireStore, toWirePeer, toWireStore } from '../../codec/meta-wire.ts';
 import { fromWireStats, fromWireStoreReport } from '../../codec/pd-wire.ts';
 import type { Peer as WirePeer, Region as WireRegion, Store as WireStore } from '../../gen/metapb.ts';
 import { PeerRole as WirePeerRole } from '../../gen/metapb.ts';
@@ -10,6 +10,7 @@ import type { Region, Store } from '../../meta/region.ts';
 import type { StoreReport } from '../../gen/braid/placement/v1/placement.ts';
 import type { RegionInfo } from '../../pd/cluster/region-info.ts';
 import type { StoreInfo } from '../../pd/cluster/store-info.ts';
+import type { KeyFormat } from './key-format.ts';
 
 const NANOSECONDS_PER_MS = 1_000_000n;
 
@@ -59,18 +60,22 @@ const leaderToAsk = (info: RegionInfo): WirePeer | undefined => {
 };
 
 /** A region as routing calls return it. */
-export const routeToWire = (info: RegionInfo): RegionEntry => ({
-  region: toWireRegion(info.region),
+export const routeToWire = (info: RegionInfo, keys: KeyFormat): RegionEntry => ({
+  region: keys.regionToWire(info.region),
   leader: leaderToAsk(info),
   downPeers: info.downPeers.map((down) => ({ peer: toWirePeer(down.peer), downSeconds: down.downSeconds })),
   pendingPeers: info.pendingPeers.map(toWirePeer),
 });
 
 /** A miss is an answer without a region. */
-export const regionReply = (header: ResponseHeader, info: RegionInfo | undefined): GetRegionResponse =>
+export const regionReply = (
+  header: ResponseHeader,
+  info: RegionInfo | undefined,
+  keys: KeyFormat,
+): GetRegionResponse =>
   info === undefined
     ? { header, region: undefined, leader: undefined, downPeers: [], pendingPeers: [] }
-    : { header, ...routeToWire(info) };
+    : { header, ...routeToWire(info, keys) };
 
 const NO_PEER: WirePeer = { id: 0, storeId: 0, role: WirePeerRole.Voter, isWitness: false };
 

@@ -81,6 +81,16 @@ export interface UpdateMemberRequest {
 export interface UpdateMemberReply {
 }
 
+export interface GetTxnPortRequest {
+}
+
+export interface GetTxnPortReply {
+  clusterId: string;
+  memberId: number;
+  /** `host:port`, or empty if the member has no such port. */
+  address: string;
+}
+
 function createBaseGroupFrame(): GroupFrame {
   return { messages: [], unixMs: 0, featureLevel: 0 };
 }
@@ -755,6 +765,128 @@ export const UpdateMemberReply: MessageFns<UpdateMemberReply> = {
   },
 };
 
+function createBaseGetTxnPortRequest(): GetTxnPortRequest {
+  return {};
+}
+
+export const GetTxnPortRequest: MessageFns<GetTxnPortRequest> = {
+  encode(_: GetTxnPortRequest, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): GetTxnPortRequest {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseGetTxnPortRequest();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<GetTxnPortRequest>): GetTxnPortRequest {
+    return GetTxnPortRequest.fromPartial(base ?? {});
+  },
+  fromPartial(_: DeepPartial<GetTxnPortRequest>): GetTxnPortRequest {
+    const message = createBaseGetTxnPortRequest();
+    return message;
+  },
+};
+
+function createBaseGetTxnPortReply(): GetTxnPortReply {
+  return { clusterId: "0", memberId: 0, address: "" };
+}
+
+export const GetTxnPortReply: MessageFns<GetTxnPortReply> = {
+  encode(message: GetTxnPortReply, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.clusterId !== "0") {
+      writer.uint32(8).uint64(message.clusterId);
+    }
+    if (message.memberId !== 0) {
+      writer.uint32(16).uint64(message.memberId);
+    }
+    if (message.address !== "") {
+      writer.uint32(26).string(message.address);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): GetTxnPortReply {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseGetTxnPortReply();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 8) {
+              break;
+            }
+
+            message.clusterId = reader.uint64().toString();
+            continue;
+          }
+          case 2: {
+            if (tag !== 16) {
+              break;
+            }
+
+            message.memberId = longToNumber(reader.uint64());
+            continue;
+          }
+          case 3: {
+            if (tag !== 26) {
+              break;
+            }
+
+            message.address = reader.string();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<GetTxnPortReply>): GetTxnPortReply {
+    return GetTxnPortReply.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<GetTxnPortReply>): GetTxnPortReply {
+    const message = createBaseGetTxnPortReply();
+    message.clusterId = object.clusterId ?? "0";
+    message.memberId = object.memberId ?? 0;
+    message.address = object.address ?? "";
+    return message;
+  },
+};
+
 export type GroupDefinition = typeof GroupDefinition;
 export const GroupDefinition = {
   name: "Group",
@@ -802,6 +934,15 @@ export const GroupDefinition = {
       requestType: UpdateMemberRequest as typeof UpdateMemberRequest,
       requestStream: false,
       responseType: UpdateMemberReply as typeof UpdateMemberReply,
+      responseStream: false,
+      options: {},
+    },
+    /** Where this member serves TiKV's transactional clients. */
+    getTxnPort: {
+      name: "GetTxnPort",
+      requestType: GetTxnPortRequest as typeof GetTxnPortRequest,
+      requestStream: false,
+      responseType: GetTxnPortReply as typeof GetTxnPortReply,
       responseStream: false,
       options: {},
     },

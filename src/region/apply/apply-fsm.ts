@@ -720,7 +720,7 @@ export class ApplyFsm {
     }
     assert(this.#state.type === 'wait-range-page', 'unexpected page of keys', { region: this.regionId });
     const { deletion } = this.#state;
-    if (deletion.takePage(this.#ctx, task, this.#batches.pending.batch)) {
+    if (deletion.takePage(this.#ctx, task, this.#batches.pending)) {
       this.#submit(deletion);
       return;
     }

@@ -15,6 +15,7 @@ import { sinceTsAt, type Versioning } from '../../meta/versioning.ts';
 import type { StoreContext } from '../context.ts';
 import { stopOnReadFailure } from '../jobs/engine-failure.ts';
 import type { ApplyTask } from '../messages.ts';
+import type { WriteBuffer } from '../write/buffer.ts';
 import { lockInfoOf } from './records.ts';
 
 const PAGE_KEYS = 2048;
@@ -52,17 +53,25 @@ export class LockSearch {
   }
 }
 
-/** Adds to a batch what must be written with the deletion of a key. */
-export type KeepDeleted = (batch: WriteBatch, key: Uint8Array, stored: Uint8Array) => void;
+/**
+ * Adds to a batch what must be written with the deletion of a key.
+ * @param shared is given if later entries may join the batch, and must then see the new key state
+ */
+export type KeepDeleted = (batch: WriteBatch, key: Uint8Array, stored: Uint8Array, shared?: WriteBuffer) => void;
 
 /** All earlier entries must be durable, because the key states are read from the engine. */
 export const keepDeletedAt =
   (engine: Engine, versioning: Versioning, fetchedTs: bigint): KeepDeleted =>
-  (batch, key, stored) => {
+  (batch, key, stored, shared) => {
     if (sinceTsAt(versioning, key) !== 0n) {
       const { changedTs, touchedTs } = decodeKeyState(engine.getSync(keyStateKey(key)));
       const ts = laterTs(fetchedTs, touchedTs + 1n);
       batch.put(oldValueKey(key, ts), encodeOldValue({ changedTs, stored }));
-      batch.put(keyStateKey(key), encodeKeyState({ changedTs: ts, touchedTs: ts, touchedBy: 0n, lock: undefined }));
+      const state = encodeKeyState({ changedTs: ts, touchedTs: ts, touchedBy: 0n, lock: undefined });
+      if (shared === undefined) {
+        batch.put(keyStateKey(key), state);
+      } else {
+        shared.setRecord(keyStateKey(key), state);
+      }
     }
   };

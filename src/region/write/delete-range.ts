@@ -15,6 +15,7 @@ import { stopOnReadFailure } from '../jobs/engine-failure.ts';
 import type { ApplyTask } from '../messages.ts';
 import type { WriteResult } from './execute.ts';
 import type { KeepDeleted } from '../txn/delete-range.ts';
+import type { WriteBuffer } from './buffer.ts';
 
 /** Bytes of one page of keys to delete. */
 const PAGE_BYTES: number = 256 * KIB;
@@ -67,10 +68,11 @@ export class RangeDeletion {
   takePage(
     ctx: StoreContext,
     { entries, more }: Extract<ApplyTask, { type: 'range-page' }>,
-    batch: WriteBatch,
+    { batch, writes }: { readonly batch: WriteBatch; readonly writes: WriteBuffer },
   ): boolean {
+    const isLast = !more && this.#at === this.#ranges.length - 1;
     for (const [key, stored] of entries) {
-      this.#keep?.(batch, userKeyOf(key), stored);
+      this.#keep?.(batch, userKeyOf(key), stored, isLast ? writes : undefined);
       batch.del(key);
     }
     this.#keysDeleted += entries.length;

@@ -28,6 +28,8 @@ export interface BraidClusterOptions {
   readonly stores?: number;
   /** Of a region, where there are stores for them. */
   readonly replicas?: number;
+  /** The `main.js` of another build. */
+  readonly program?: string;
   /** Runs in place of `braid server`. */
   readonly storeProgram?: string;
   /** Settings as `section.key=value` for every store. */
@@ -45,7 +47,7 @@ export async function startBraid(options: BraidClusterOptions): Promise<BraidClu
   }
   mkdirSync(options.directory, { recursive: true });
   const children: BenchChild[] = [];
-  const { stores = STORES_DEFAULT, replicas = REPLICAS_DEFAULT, storeProgram = PROGRAM } = options;
+  const { stores = STORES_DEFAULT, replicas = REPLICAS_DEFAULT, program = PROGRAM, storeProgram = program } = options;
   const stop = async (): Promise<void> => {
     const [pd, ...stores] = children;
     await stopAll(stores);
@@ -62,7 +64,7 @@ export async function startBraid(options: BraidClusterOptions): Promise<BraidClu
       [
         ...profiling,
         ...(options.nodeFlags ?? []),
-        name === 'pd' ? PROGRAM : storeProgram,
+        name === 'pd' ? program : storeProgram,
         ...args,
         '--log-file',
         join(options.directory, `${name}.log`),

@@ -5,7 +5,7 @@
 import { BinaryReader, BinaryWriter } from '@bufbuild/protobuf/wire';
 
 /** Tag of a length-delimited field. */
-const lengthDelimited = (field: number): number => (field << 3) | 2;
+export const lengthDelimited = (field: number): number => (field << 3) | 2;
 
 export function putRequest(key: Uint8Array, value: Uint8Array): Uint8Array {
   return new BinaryWriter().uint32(lengthDelimited(1)).bytes(key).uint32(lengthDelimited(2)).bytes(value).finish();

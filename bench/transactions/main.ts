@@ -1,0 +1,41 @@
+/** Measures transactions and what they cost plain calls. Systems that are compared run side by side and take turns. */
+import { Argument, Command } from 'commander';
+import { count, duration } from '../../src/cli/common-options.ts';
+import { endAtUsage, interruption } from '../scratch.ts';
+import { watchSteal } from '../steal.ts';
+import { formatRow, isMet } from '../table/rows.ts';
+import type { Flags, Part } from './context.ts';
+import { hot } from './hot.ts';
+import { plain } from './plain.ts';
+import { transfers } from './transfers.ts';
+
+const PARTS: Readonly<Record<string, Part>> = { plain, transfers, hot };
+
+async function run(names: readonly string[], flags: Flags): Promise<void> {
+  const context = { ...flags, signal: interruption() };
+  const steal = watchSteal();
+  let [rows, met] = [0, 0];
+  for (const name of names.length === 0 ? Object.keys(PARTS) : names) {
+    for await (const row of (PARTS[name] as Part)(context)) {
+      process.stdout.write(formatRow(row));
+      rows++;
+      met += Number(isMet(row));
+    }
+  }
+  process.stdout.write(`${met} of ${rows} rows met their goals${steal()}\n`);
+}
+
+await new Command('bench:transactions')
+  .description('Measures transactions beside etcd, and plain calls with and without them.')
+  .addArgument(new Argument('[parts...]', 'all of them if none is named').choices(Object.keys(PARTS)))
+  .option('--previous <directory>', 'a built checkout of the version to compare plain calls with')
+  .option('--accounts <count>', 'for the part transfers', count(2, 10_000_000), 100_000)
+  .option('--rounds <count>', 'how often each ratio is measured', count(1, 100), 3)
+  .option('--warmup <time>', 'of each system, before the first round', duration, 2_000)
+  .option('--duration <time>', 'of each system in each round', duration, 3_000)
+  .option('--dir <directory>', 'where the data is kept; must be on a disk', '.tmp')
+  .option('--profiles <directory>', 'leave CPU profiles of the servers there')
+  .addHelpText('after', '\nExample:\n  npm run bench:transactions -- transfers hot')
+  .action(run)
+  .parseAsync()
+  .catch(endAtUsage);

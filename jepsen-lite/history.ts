@@ -73,7 +73,8 @@ export type RangeTransaction = { readonly start: string; readonly end: string } 
 
 export type TransactionRequest = ListTransaction | BankTransaction | RangeTransaction;
 
-export type AnyRequest = Request | CollectionRequest | TransactionRequest;
+export type PlainRequest = Request | CollectionRequest;
+export type AnyRequest = PlainRequest | TransactionRequest;
 
 /** One page of a scan: it speaks for the keys from `start` up to `end`, exclusive, at one moment of its own interval. */
 export interface ScanPart {

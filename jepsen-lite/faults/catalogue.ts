@@ -1,5 +1,6 @@
 /** All faults by name. */
 import { named, type Plan } from '../run/plan.ts';
+import { KILL_CLIENT } from './clients.ts';
 import { CLOCK_FAULTS } from './clocks.ts';
 import { CONSUMER_FAULTS } from './consumers.ts';
 import { DAMAGE_FAULTS } from './damage.ts';
@@ -20,6 +21,7 @@ export const FAULTS: readonly Fault[] = [
   ...PLACEMENT_FAULTS,
   ...MAINTENANCE_FAULTS,
   ...CONSUMER_FAULTS,
+  KILL_CLIENT,
   OVERLOAD,
 ];
 

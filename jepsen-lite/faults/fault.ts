@@ -4,7 +4,15 @@ import type { Member } from '../cluster/member.ts';
 import type { Stage } from '../run/stage.ts';
 import { demand } from '../run/waiting.ts';
 
-export type Need = 'ledger' | 'cuts' | 'proxies' | 'three PD members' | 'consumers' | 'tasks' | 'old version';
+export type Need =
+  | 'ledger'
+  | 'cuts'
+  | 'proxies'
+  | 'three PD members'
+  | 'consumers'
+  | 'tasks'
+  | 'transactions'
+  | 'old version';
 
 export interface Strike extends Stage {
   readonly rng: Rng;

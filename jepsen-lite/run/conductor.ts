@@ -11,6 +11,7 @@ import { Layout } from '../cluster/layout.ts';
 import { logFindings } from '../cluster/logs.ts';
 import { sdkOf } from '../cluster/programs.ts';
 import { killServices } from '../cluster/service.ts';
+import { gated } from '../network/gate.ts';
 import { playPhases } from './phases.ts';
 import { dataOf, readPlan, Recorder } from './record.ts';
 import type { Stage } from './stage.ts';
@@ -49,10 +50,13 @@ async function setStage(): Promise<Stage> {
   const pd = cluster.endpoints;
   const admin = await demand('PD', () => connectAdmin({ pd, timeoutMs: ADMIN_TIMEOUT_MS }));
   const { connectWith } = await sdkOf(cluster.program, plan.defect);
-  const connect: Stage['connect'] = (timeoutMs) => {
+  const connect: Stage['connect'] = (timeoutMs, maySend) => {
     const grpc = createGrpcNet();
     const net: Net = {
-      dial: (address) => grpc.dial(cluster.forClients(address)),
+      dial: (address) => {
+        const channel = grpc.dial(cluster.forClients(address));
+        return maySend === undefined ? channel : gated(channel, maySend);
+      },
       listen: (...args) => grpc.listen(...args),
     };
     return connectWith(
@@ -63,7 +67,18 @@ async function setStage(): Promise<Stage> {
   const say = (line: string): void =>
     void process.send?.(`${(record.nowMs() / 1000).toFixed(0).padStart(4)} s  ${line}`, () => undefined);
   const layout = new Layout(admin, await connect(PATIENCE_MS), record);
-  return { plan, record, cluster, layout, admin, consumers: [], connect, fail, say };
+  return {
+    plan,
+    record,
+    cluster,
+    layout,
+    admin,
+    consumers: [],
+    victims: { areWanted: false, killed: 0 },
+    connect,
+    fail,
+    say,
+  };
 }
 
 process.on('uncaughtException', fail).on('disconnect', end);

@@ -17,11 +17,13 @@ const LACKS: Readonly<Record<Need, (plan: Plan) => string | false>> = {
   consumers: ({ workloads }) =>
     workloads.every((name) => workloadNamed(name).readers === undefined) && 'the workload watch or group',
   tasks: ({ workloads }) => !workloads.includes('group') && 'the workload group',
+  transactions: ({ workloads }) =>
+    !workloads.some((name) => workloadNamed(name).hasTransactions) && 'a workload with transactions',
   'old version': ({ old, workloads, faults }) =>
     old === undefined
       ? '--old, the version to begin with'
       : (faults.length > 1 || workloads.some((name) => workloadNamed(name).isRecent)) &&
-        'a run without other faults, and without the workloads revision, watch and group',
+        'a run without other faults, and without the workloads revision, watch, group and txn-*',
 };
 
 /** Why a fault cannot be part of a plan; undefined if it can. */

@@ -16,8 +16,10 @@ export interface Stage {
   readonly admin: AdminClient;
   /** Processes that read changes; their workloads put them here. */
   readonly consumers: Service[];
-  /** A client of its own, on the links of the clients. */
-  readonly connect: (timeoutMs: number) => Promise<Braid>;
+  /** While victims are wanted, workloads with transactions let clients die during commits, and count them. */
+  readonly victims: { areWanted: boolean; killed: number };
+  /** A client of its own, on the links of the clients. It sends a message only if `maySend` allows it. */
+  readonly connect: (timeoutMs: number, maySend?: () => boolean) => Promise<Braid>;
   /** Ends the run at once. */
   readonly fail: (error: unknown) => void;
   readonly say: (line: string) => void;

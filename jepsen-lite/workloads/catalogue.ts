@@ -5,6 +5,7 @@ import { GROUP_WORKLOAD } from './group.ts';
 import { RANGE_WORKLOADS } from './ranges.ts';
 import { RAW_WORKLOADS } from './raw.ts';
 import { REGISTER_WORKLOADS } from './registers.ts';
+import { TRANSACTION_WORKLOADS } from './transactions/on-cluster.ts';
 import { WATCH_WORKLOAD } from './watch.ts';
 import type { Workload } from './workload.ts';
 
@@ -15,6 +16,7 @@ export const WORKLOADS: readonly Workload[] = [
   ...RAW_WORKLOADS,
   WATCH_WORKLOAD,
   GROUP_WORKLOAD,
+  ...TRANSACTION_WORKLOADS,
 ];
 
 /** @throws RunFailure */

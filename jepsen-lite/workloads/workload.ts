@@ -29,6 +29,7 @@ export interface Workload {
   readonly about: string;
   /** It needs more than the first release has. */
   readonly isRecent?: boolean;
+  readonly hasTransactions?: boolean;
   /** Without an answer that came this way, the workload has not done what it is for. */
   readonly mustMeet?: string;
   /** Who reads its changes; `prepare` starts them. */

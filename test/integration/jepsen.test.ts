@@ -73,6 +73,7 @@ test('every workload gets right answers under faults of processes, links, disks,
     'maintenance',
     'restart',
     'kill-consumer',
+    'kill-client',
   ];
   if (hasLedger()) {
     faults.push('power-all', 'sync-fails');

@@ -90,6 +90,7 @@ const PROFILES = [
   'pd-rules',
   'group',
   'group-large',
+  'transactions',
 ];
 
 function number(name) {

@@ -4,6 +4,7 @@
  */
 import { createRng, type Rng } from '../../src/env/rng.ts';
 import { drawMessageLimits, type SimConfig } from './case.ts';
+import type { TxnConfig } from './transactions/case.ts';
 
 export const FULL_PROFILES = ['full', 'pd-chaos', 'full-maintenance', 'full-history'] as const;
 export type FullProfile = (typeof FULL_PROFILES)[number];
@@ -95,11 +96,14 @@ export interface FullConfig extends SimConfig {
   readonly storeDownMs: number;
   /** How often leaders look for values that have expired; default: as the product. */
   readonly expiryCheckMs?: number;
+  /** Where the nemesis splits regions, if the clients are not those of `full-clients.ts`. */
+  readonly splitPoints?: readonly string[];
+  readonly transactions?: TxnConfig;
 }
 
 export interface FullCase {
   readonly seed: number;
-  readonly profile: FullProfile;
+  readonly profile: FullProfile | 'transactions';
   readonly config: FullConfig;
   readonly schedule: readonly FullAction[];
 }
@@ -157,9 +161,11 @@ const NETWORK_FAULTS: Weights = {
 };
 const ORDER: Weights = { 'hold-apply': 1, 'hold-merge': 0.6, 'hold-install': 0.6, 'old-commands': 1 };
 
-interface Spec {
+export interface Spec {
   readonly weights: Weights;
   readonly meanActionMs: readonly [number, number];
+  /** The typical durations of faults. */
+  readonly faultMs?: readonly number[];
   readonly stores: readonly number[];
   /** Kinds that swarm selection never leaves out. */
   readonly always: readonly FullKind[];
@@ -251,7 +257,7 @@ function withPeople(schedule: readonly FullAction[], config: FullConfig, rng: Rn
   return [...schedule, ...people].toSorted((x, y) => x.atMs - y.atMs);
 }
 
-function drawConfig(spec: Spec, rng: Rng): FullConfig {
+export function drawConfig(spec: Spec, rng: Rng): FullConfig {
   const slowNet = rng.chance(0.2);
   const logGcCountLimit = rng.pick([12, 20, 40, 500]);
   const clients = rng.pick(spec.clients);
@@ -299,7 +305,7 @@ function drawConfig(spec: Spec, rng: Rng): FullConfig {
 
 const WALL_JUMPS: readonly FullKind[] = ['wall-jump', 'pd-wall-jump'];
 
-function drawSchedule(spec: Spec, config: FullConfig, rng: Rng): FullAction[] {
+export function drawSchedule(spec: Spec, config: FullConfig, rng: Rng): FullAction[] {
   // Cluster time withstands one wrong clock. More of them could be a majority of the processes that are up.
   const rightClocks = config.roles.includes('ttl') ? rng.fork('wrong clock').pick(WALL_JUMPS) : undefined;
   const kinds: (readonly [FullKind, number])[] = [];
@@ -331,7 +337,7 @@ function drawSchedule(spec: Spec, config: FullConfig, rng: Rng): FullAction[] {
       b: rng.u32(),
       c: rng.u32(),
       // Mostly short; now and then long enough for a log to be cut or a store to count as lost.
-      forMs: Math.round(rng.pick([50, 200, 600, 1_500, 3_000, 8_000]) * (0.5 + rng.float())),
+      forMs: Math.round(rng.pick(spec.faultMs ?? [50, 200, 600, 1_500, 3_000, 8_000]) * (0.5 + rng.float())),
     });
   }
   return out;

@@ -5,7 +5,7 @@
  * keys at the very borders, which are registers, too. In histories one character stands for one byte.
  */
 import type {
-  AnyRequest,
+  PlainRequest,
   CollectionRequest,
   HistoryRecorder,
   Request,
@@ -37,18 +37,19 @@ export const registerKeys = (config: FullConfig): string[] => [
   ...BORDER_KEYS,
 ];
 /** Where regions may be split: at keys, behind them, and inside the set. */
-export const splitPoints = (config: FullConfig): string[] => [
-  ...registerKeys(config),
-  ...Array.from({ length: config.keys }, (_, i) => `${registerKey(i)}\x00`),
-  'e3',
-  'e7',
-  'f',
-  'f1',
-  'g1',
-  'h2',
-  'k',
-  'l',
-];
+export const splitPoints = (config: FullConfig): readonly string[] =>
+  config.splitPoints ?? [
+    ...registerKeys(config),
+    ...Array.from({ length: config.keys }, (_, i) => `${registerKey(i)}\x00`),
+    'e3',
+    'e7',
+    'f',
+    'f1',
+    'g1',
+    'h2',
+    'k',
+    'l',
+  ];
 
 export const toBytes = (text: string): Uint8Array => new Uint8Array(Buffer.from(text, 'latin1'));
 export const toText = (bytes: Uint8Array): string => Buffer.from(bytes).toString('latin1');
@@ -71,7 +72,7 @@ export const errorCode = (error: unknown): string => (error instanceof AppError 
 const isUnknown = (error: unknown): boolean =>
   !(error instanceof AppError) || error instanceof UndeterminedResultError || error.outcome === 'unknown';
 
-const READS: readonly AnyRequest['f'][] = ['get', 'scan', 'batch-get', 'read-set', 'read-list', 'read-counter'];
+const READS: readonly PlainRequest['f'][] = ['get', 'scan', 'batch-get', 'read-set', 'read-list', 'read-counter'];
 
 export interface WorkerOptions {
   readonly n: number;
@@ -98,7 +99,7 @@ export class ClientWork {
 
   // ------------------------------------------------------------------------------------------ drawing
 
-  draw(): AnyRequest {
+  draw(): PlainRequest {
     const { role, rng, config } = this.#options;
     const isRead = rng.chance(config.reads);
     switch (role) {
@@ -184,7 +185,7 @@ export class ClientWork {
   // ------------------------------------------------------------------------------------------ doing
 
   /** Carries an operation out. Never rejects: what went wrong is a {@link Failure}. */
-  async perform(braid: Braid, request: AnyRequest): Promise<Response | Failure> {
+  async perform(braid: Braid, request: PlainRequest): Promise<Response | Failure> {
     try {
       switch (request.f) {
         case 'get':

@@ -41,6 +41,9 @@ import type { KvOptions } from '../../src/server/service/wire-access.ts';
 import { RequestMetrics } from '../../src/server/service/request-metrics.ts';
 import { TikvService } from '../../src/server/service/tikv-service.ts';
 import { addPeerService, StoreTransport } from '../../src/server/transport/store-transport.ts';
+import { connectTransactions } from '../../src/server/txn/connect.ts';
+import { TxnAccess } from '../../src/kv/txn/txn-access.ts';
+import { laterTs, tsAt } from '../../src/meta/timestamp.ts';
 import { levelAtMs } from './case.ts';
 import type { FullConfig } from './full-case.ts';
 import { Invariants, type ObservedMachine } from './invariants.ts';
@@ -50,6 +53,7 @@ import { Scheduler, SimClock } from './scheduler.ts';
 import { SimHost, SimNetwork } from './sim-net.ts';
 import { consoleLogger, FailStop } from './store-cluster.ts';
 import { watchGrants, watchReads } from './watch-reads.ts';
+import { type TxnInterceptor, watchedBackend } from './transactions/front.ts';
 
 export const PD_ADDRESS = 'pd:2379';
 /** Number of the placement service among the machines of the trace. */
@@ -129,6 +133,7 @@ export class FullCluster {
   /** Told of the k-th effect before it takes place; may crash processes. True breaks the connection of a packet. */
   onEffect: ((number: number, host: SimHost) => boolean) | undefined;
   observer: ClusterObserver | undefined;
+  interceptTxn: TxnInterceptor | undefined;
   readonly pdDisk: MemoryDisk;
   pdHost: SimHost | undefined;
   #pd: PdProcess | undefined;
@@ -335,7 +340,8 @@ export class FullCluster {
         dataDir: 'pd',
         createIfMissing: !this.#wasPdUp,
         listenAddress: PD_ADDRESS,
-        allocation: { idWindow: 20, tsoWindowMs: 500 },
+        allocation: { idWindow: 20, tsoWindowMs: config.transactions?.tsoWindowMs ?? 500 },
+        ...(config.transactions && { transactions: { historyMs: config.transactions.historyMs } }),
         cluster: {
           maxReplicas: 3,
           storeDisconnectedMs: 3_000,
@@ -376,7 +382,18 @@ export class FullCluster {
       this.pdChecks.detach();
     } else {
       this.pdChecks.attach(node, () => clock.monoMs());
+      this.#watchTimestamps(node);
     }
+  }
+
+  #watchTimestamps({ timestamps }: PdNode): void {
+    const { ledger } = this.invariants.model.txn;
+    const allocate = timestamps.allocate.bind(timestamps);
+    timestamps.allocate = async (count) => {
+      const last = await allocate(count);
+      ledger.issuedTs = laterTs(ledger.issuedTs, tsAt(last.physical) + BigInt(last.logical));
+      return last;
+    };
   }
 
   crashPd(kind: CrashKind): void {
@@ -503,6 +520,7 @@ export class FullCluster {
       snapshotSendsMax: this.#raftstore.snapshotSendsMax,
       snapshotChunkBytes: this.#raftstore.snapshotChunkBytes,
     });
+    const txn = connectTransactions(env, pd, [PD_ADDRESS], ident.clusterId);
     const store = await RaftStore.open({
       env,
       config: this.#raftstore,
@@ -510,6 +528,13 @@ export class FullCluster {
       engine,
       transport: this.#watched(machine, transport),
       pd,
+      txn: {
+        ...txn,
+        timestamps: (count) => {
+          this.invariants.onTimestampsAsked(machine.storeId);
+          return txn.timestamps(count);
+        },
+      },
     });
     const isGranted = watchGrants(store, () => this.scheduler.steps);
     watchReads(engine, (start, end) => {
@@ -558,7 +583,9 @@ export class FullCluster {
     };
     const kv = new RedirectingKv(new RawKv(kvOptions), redirector);
     const metrics = new RequestMetrics(new Metrics());
-    const tikv = new TikvService({ kv, clock, metrics, ownAddresses: [address] });
+    const backend = watchedBackend(new TxnAccess(kvOptions), this.invariants, () => this.interceptTxn);
+    const sdkTxn = { backend, identity, enableTtl: true };
+    const tikv = new TikvService({ kv, clock, metrics, ownAddresses: [address], sdkTxn });
     const services = new ServiceBuilder();
     tikv.addTo(services);
     new DataService({ ...kvOptions, redirector, metrics }).addTo(services);
@@ -798,7 +825,8 @@ function raftstoreConfig(config: FullConfig): RaftstoreConfig {
   return {
     ...DEFAULT_RAFTSTORE_CONFIG,
     pdHeartbeatMs: 1_000,
-    storeHeartbeatMs: 1_000,
+    // PD orders the garbage collection in its replies.
+    storeHeartbeatMs: config.transactions === undefined ? 1_000 : 250,
     maintenanceTickMs: 300,
     splitCheckMs: 5_000,
     abnormalLeaderMissingMs: 4_000,

@@ -5,7 +5,7 @@
  * stores directly; it covers what lies between.
  */
 import { checkHistory } from '../../jepsen-lite/checkers.ts';
-import { type AnyRequest, HistoryRecorder, type Response } from '../../jepsen-lite/history.ts';
+import { type PlainRequest, HistoryRecorder, type Response } from '../../jepsen-lite/history.ts';
 import { RpcError } from '../../src/env/net.ts';
 import { compareBytes } from '../../src/base/bytes.ts';
 import { historyAccess } from '../../src/client/watch/access.ts';
@@ -71,14 +71,14 @@ export class FullWorld {
   readonly actions: Record<string, number> = {};
   readonly story: Story;
   readonly #checks: Record<string, number> = {};
-  readonly #counts: OperationCounts = { ok: 0, failed: 0, unknown: 0 };
+  readonly counts: OperationCounts = { ok: 0, failed: 0, unknown: 0 };
   #stopping = false;
 
   constructor(simCase: FullCase, options: FullRunOptions) {
     this.simCase = simCase;
     this.cluster = new FullCluster(simCase.seed, simCase.config);
     this.history = new HistoryRecorder(() => this.#nowNs());
-    this.cluster.onOldMail = (change) => this.#countCheck(`old mail ${change}`);
+    this.cluster.onOldMail = (change) => this.countCheck(`old mail ${change}`);
     this.story = new Story(this.cluster, options.trace === true);
   }
 
@@ -88,7 +88,7 @@ export class FullWorld {
 
   // ------------------------------------------------------------------------------------------ machinery
 
-  async #pump<T>(promise: Promise<T>, limitMs: number, what: string): Promise<T> {
+  async pump<T>(promise: Promise<T>, limitMs: number, what: string): Promise<T> {
     const { scheduler } = this.cluster;
     let settled = false;
     const settle = (): void => {
@@ -96,29 +96,29 @@ export class FullWorld {
     };
     promise.then(settle, settle);
     if (!(await scheduler.pump(() => settled, scheduler.nowMs + limitMs))) {
-      this.#assertNoFailStop();
+      this.assertNoFailStop();
       throw new WorldError('liveness', `${what} took longer than ${limitMs} ms\n${this.cluster.describe()}`);
     }
     return promise;
   }
 
-  #sleep(ms: number): Promise<void> {
+  sleep(ms: number): Promise<void> {
     return new Promise((resolve) => {
       this.cluster.scheduler.at(ms, resolve, { node: 0, kind: 'sleep' });
     });
   }
 
-  #assertNoFailStop(): void {
+  assertNoFailStop(): void {
     if (this.cluster.failStops.length > 0) {
       throw new WorldError('fail-stop', this.cluster.failStops.join('; '));
     }
   }
 
-  #countCheck(name: string): void {
+  countCheck(name: string): void {
     this.#checks[name] = (this.#checks[name] ?? 0) + 1;
   }
 
-  #count(action: string): void {
+  count(action: string): void {
     this.actions[action] = (this.actions[action] ?? 0) + 1;
   }
 
@@ -127,16 +127,16 @@ export class FullWorld {
   async run(): Promise<void> {
     const { cluster, simCase } = this;
     const { config, schedule } = simCase;
-    await this.#start();
-    const admin = (await this.#pump(cluster.connect('admin'), 60_000, 'connecting')).braid.admin();
+    await this.start();
+    const admin = (await this.pump(cluster.connect('admin'), 60_000, 'connecting')).braid.admin();
     const nemesis = new FullNemesis(cluster, admin, {
-      count: (action) => this.#count(action),
+      count: (action) => this.count(action),
       fault: (text, lane, forMs) => this.story.fault(text, lane, forMs),
     });
-    await this.#pump(this.#setSwitches(admin, config.automaticMerge), 10_000, 'setting switches');
+    await this.pump(this.#setSwitches(admin, config.automaticMerge), 10_000, 'setting switches');
     const watchers =
       simCase.profile === 'full-history'
-        ? await this.#pump(this.#watchers(), CONVERGE_MS, 'creating a stream')
+        ? await this.pump(this.#watchers(), CONVERGE_MS, 'creating a stream')
         : undefined;
     watchers?.start();
     const clients: Promise<void>[] = [this.#askForIdsAndStamps()];
@@ -146,43 +146,43 @@ export class FullWorld {
     for (const action of schedule) {
       cluster.scheduler.at(action.atMs, () => nemesis.act(action), { node: 0, kind: `nemesis:${action.kind}` });
     }
-    await this.#pump(this.#sleep(config.durationMs), config.durationMs + 1, 'the safety phase');
-    this.#assertNoFailStop();
+    await this.pump(this.sleep(config.durationMs), config.durationMs + 1, 'the safety phase');
+    this.assertNoFailStop();
     this.#stopping = true;
     nemesis.heal();
     this.story.note('all faults healed');
-    await this.#pump(Promise.all(clients), 60_000, 'the last answers of clients');
+    await this.pump(Promise.all(clients), 60_000, 'the last answers of clients');
     await watchers?.stop();
-    await this.#pump(this.#setSwitches(admin, false), 60_000, 'setting switches');
+    await this.pump(this.#setSwitches(admin, false), 60_000, 'setting switches');
     if (simCase.profile === 'full-maintenance') {
-      await this.#pump(nemesis.people.giveBack(), CONVERGE_MS, 'giving all regions back');
+      await this.pump(nemesis.people.giveBack(), CONVERGE_MS, 'giving all regions back');
       this.#checks['closed databases'] = cluster.closedDatabases;
     }
-    await this.#converge();
+    await this.converge();
     // Messages of the whole history arrive once more at a cluster at rest: nothing may come of them.
     cluster.replayMail(OLD_MAIL_AT_REST);
-    await this.#pump(this.#sleep(OLD_MAIL_MS), OLD_MAIL_MS + 1, 'old mail');
-    await this.#converge();
+    await this.pump(this.sleep(OLD_MAIL_MS), OLD_MAIL_MS + 1, 'old mail');
+    await this.converge();
     await this.#finalReads();
     if (watchers !== undefined) {
       await watchers.finish();
-      await this.#pump(this.#awaitCatalogue(admin), CONVERGE_MS, 'a catalogue that says what the regions list');
+      await this.pump(this.#awaitCatalogue(admin), CONVERGE_MS, 'a catalogue that says what the regions list');
     }
-    await this.#checkNothingWaits();
+    await this.checkNothingWaits();
     if (simCase.seed % 3 === 0) {
       await this.#checkLeftovers();
     }
-    this.#assertNoFailStop();
+    this.assertNoFailStop();
     cluster.invariants.checkDisksAtRest();
     this.#judge();
-    if (this.#counts.ok < 50) {
-      throw new WorldError('vacuous', `only ${this.#counts.ok} operations succeeded`);
+    if (this.counts.ok < 50) {
+      throw new WorldError('vacuous', `only ${this.counts.ok} operations succeeded`);
     }
   }
 
-  async #start(): Promise<void> {
+  async start(): Promise<void> {
     const { cluster } = this;
-    await this.#pump(cluster.startPd(), 60_000, 'starting the placement service');
+    await this.pump(cluster.startPd(), 60_000, 'starting the placement service');
     for (const id of cluster.machines.keys()) {
       cluster.bootStore(id);
     }
@@ -207,12 +207,12 @@ export class FullWorld {
     cluster.clients.delete(client);
     const create = (): Promise<unknown> => client.braid.admin().streams.create('all', { retentionMs: 2 ** 40 });
     while ((await create().catch(() => undefined)) === undefined) {
-      await this.#sleep(200);
+      await this.sleep(200);
     }
-    const run = <T>(promise: Promise<T>): Promise<T> => this.#pump(promise, CONVERGE_MS, 'watching');
+    const run = <T>(promise: Promise<T>): Promise<T> => this.pump(promise, CONVERGE_MS, 'watching');
     return new Watchers(
       {
-        cluster: { scheduler, run, sleep: (ms) => this.#sleep(ms), advance: (ms) => run(this.#sleep(ms)) },
+        cluster: { scheduler, run, sleep: (ms) => this.sleep(ms), advance: (ms) => run(this.sleep(ms)) },
         access: (rng) => historyAccess(client.core, READY_MS, rng.chance(0.3) ? 'follower' : 'leader'),
         kept: ['', ''],
         timesAgree: false,
@@ -220,7 +220,7 @@ export class FullWorld {
         watchers: 2,
         oracle: invariants.watches,
         seq: () => invariants.model.seq,
-        count: (what) => this.#count(what),
+        count: (what) => this.count(what),
       },
       cluster.rng.fork('watchers'),
     );
@@ -230,9 +230,9 @@ export class FullWorld {
     const textOf = (all: readonly { readonly token: string; readonly parents: readonly string[] }[]): string =>
       all.map(({ token, parents }) => `${token} of ${parents.join()}`).join();
     while (textOf(await streams.partitions('all')) !== textOf((await streams.show('all')).partitions)) {
-      await this.#sleep(1_000);
+      await this.sleep(1_000);
     }
-    this.#countCheck('catalogues of partitions');
+    this.countCheck('catalogues of partitions');
   }
 
   /** Everything the placement service does by itself is on, except what this seed leaves out. */
@@ -241,13 +241,13 @@ export class FullWorld {
     for (const name of SWITCH_NAMES) {
       const enabled = name === 'merge-checker' ? merges : name.startsWith('balance') ? balance : true;
       while ((await admin.setSwitch(name, enabled).catch(() => undefined)) === undefined) {
-        await this.#sleep(200);
+        await this.sleep(200);
       }
     }
   }
 
   /** Every region elects, leaves transitions behind, has its replicas, and the placement service knows it. */
-  async #converge(): Promise<void> {
+  async converge(): Promise<void> {
     const { cluster } = this;
     let reason = '';
     const isCalm = (): boolean => {
@@ -264,7 +264,7 @@ export class FullWorld {
       return isCalm();
     };
     if (!(await cluster.scheduler.pump(isCalmNow, cluster.scheduler.nowMs + CONVERGE_MS))) {
-      this.#assertNoFailStop();
+      this.assertNoFailStop();
       throw new WorldError('liveness', `no rest within ${CONVERGE_MS} ms: ${reason}\n${cluster.describe()}`);
     }
     this.#checks['converged'] = 1;
@@ -303,7 +303,7 @@ export class FullWorld {
 
   async #finalReads(): Promise<void> {
     const { cluster, simCase } = this;
-    const { braid } = await this.#pump(cluster.connect('reader'), 60_000, 'connecting');
+    const { braid } = await this.pump(cluster.connect('reader'), 60_000, 'connecting');
     const work = new ClientWork({
       n: 99,
       role: 'register',
@@ -312,17 +312,17 @@ export class FullWorld {
       rng: cluster.rng.fork('reader'),
       nowNs: () => this.#nowNs(),
     });
-    const requests: AnyRequest[] = [
-      ...[...registerKeys(simCase.config), ...TAGS, ...TTL_KEYS].map((key): AnyRequest => ({ f: 'get', key })),
+    const requests: PlainRequest[] = [
+      ...[...registerKeys(simCase.config), ...TAGS, ...TTL_KEYS].map((key): PlainRequest => ({ f: 'get', key })),
       { f: 'scan', start: 'k', end: '', limit: 10_000, isAtomic: false },
       { f: 'scan', start: 'k', end: '', limit: 10_000, isAtomic: false, reverse: true },
       { f: 'scan', start: '', end: 'e', limit: 10_000, isAtomic: false },
-      ...SETS.map((key): AnyRequest => ({ f: 'read-set', key })),
-      ...LISTS.map((key): AnyRequest => ({ f: 'read-list', key })),
-      ...COUNTERS.map((key): AnyRequest => ({ f: 'read-counter', key })),
+      ...SETS.map((key): PlainRequest => ({ f: 'read-set', key })),
+      ...LISTS.map((key): PlainRequest => ({ f: 'read-list', key })),
+      ...COUNTERS.map((key): PlainRequest => ({ f: 'read-counter', key })),
       // Writing works in every region: at its first key, which is a register or a border.
       ...ledRegions(cluster).map(
-        (region): AnyRequest => ({
+        (region): PlainRequest => ({
           f: 'put',
           // There is no empty key.
           key: Buffer.from(region.range.start).toString('latin1') || '\0',
@@ -343,7 +343,7 @@ export class FullWorld {
       for (let isDone = false; !isDone; ) {
         const mayFail = cluster.isFaultWaiting;
         this.history.invoke(process, request);
-        const answer: Response | Failure = await this.#pump(
+        const answer: Response | Failure = await this.pump(
           work.perform(braid, request),
           10_000,
           `the last ${request.f}`,
@@ -352,16 +352,16 @@ export class FullWorld {
         if (answer instanceof Failure && !mayFail) {
           throw new WorldError('liveness', `the last ${JSON.stringify(request)} ended with ${answer.error}`);
         }
-        process = recordOutcome(this.history, process, answer, this.#counts);
+        process = recordOutcome(this.history, process, answer, this.counts);
         if (!isDone) {
-          await this.#converge();
+          await this.converge();
         }
       }
       if (request.f === 'put') {
         this.#checks['final-writes'] = (this.#checks['final-writes'] ?? 0) + 1;
       }
     }
-    await this.#pump(this.#sleep(300), 1_000, 'a pause');
+    await this.pump(this.sleep(300), 1_000, 'a pause');
     braid.destroy();
   }
 
@@ -369,7 +369,7 @@ export class FullWorld {
   async #mustDo(act: () => Promise<unknown>, what: string): Promise<void> {
     for (;;) {
       const mayFail = this.cluster.isFaultWaiting;
-      const error = await this.#pump(
+      const error = await this.pump(
         act().then(
           () => undefined,
           (cause: unknown) => errorCode(cause),
@@ -383,17 +383,17 @@ export class FullWorld {
       if (!mayFail) {
         throw new WorldError('liveness', `${what} ended with ${error}`);
       }
-      await this.#converge();
+      await this.converge();
     }
   }
 
   /** M1: queues, transitions and staged snapshots have found their ends. */
-  async #checkNothingWaits(): Promise<void> {
+  async checkNothingWaits(): Promise<void> {
     const { scheduler, invariants } = this.cluster;
     const endMs = scheduler.nowMs + WAITING_MAX_MS;
     let waiting: readonly string[] = [];
     do {
-      await this.#pump(this.#sleep(LOOK_MS * 5), 60_000, 'a pause');
+      await this.pump(this.sleep(LOOK_MS * 5), 60_000, 'a pause');
       waiting = invariants.unrest();
     } while (waiting.length > 0 && scheduler.nowMs < endMs);
     if (waiting.length > 0) {
@@ -405,7 +405,7 @@ export class FullWorld {
   /** I9: once cleaning had its time, no store holds data outside its live regions. */
   async #checkLeftovers(): Promise<void> {
     const { cluster } = this;
-    await this.#pump(this.#sleep(CLEANING_MS), CLEANING_MS + 1, 'cleaning');
+    await this.pump(this.sleep(CLEANING_MS), CLEANING_MS + 1, 'cleaning');
     const { start, end } = dataRange({ start: new Uint8Array(0), end: new Uint8Array(0) });
     for (const { id, store, disk } of cluster.machines.values()) {
       for (const [key] of disk.database('db')?.view.entriesFrom(start) ?? []) {
@@ -455,7 +455,7 @@ export class FullWorld {
     let client = await cluster.connect(`client-${n}-${lives}`);
     let process = this.history.newProcess();
     for (;;) {
-      await this.#sleep(rng.float() * 2 * config.thinkMs + 5);
+      await this.sleep(rng.float() * 2 * config.thinkMs + 5);
       if (this.#stopping) {
         break;
       }
@@ -475,7 +475,7 @@ export class FullWorld {
         return new Failure('info', 'the client died');
       });
       cluster.scheduler.trace.add(outcome instanceof Failure ? outcome.type : 'ok', process);
-      process = recordOutcome(this.history, process, outcome, this.#counts);
+      process = recordOutcome(this.history, process, outcome, this.counts);
     }
     client.braid.destroy();
     cluster.clients.delete(client);
@@ -518,11 +518,21 @@ export class FullWorld {
     for (let n = 0; !this.#stopping; n++) {
       // Now and then several at once.
       await Promise.all(Array.from({ length: rng.chance(0.2) ? 3 : 1 }, (_, i) => ask(n * 3 + i)));
-      await this.#sleep(rng.float() * 2 * CLOCKWORK_MS);
+      await this.sleep(rng.float() * 2 * CLOCKWORK_MS);
     }
   }
 
   // ------------------------------------------------------------------------------------------ result
+
+  async runToResult(): Promise<RunResult> {
+    let failure: RunFailure | undefined;
+    try {
+      await this.run();
+    } catch (error) {
+      failure = this.failureOf(error);
+    }
+    return this.result(failure);
+  }
 
   failureOf(error: unknown): RunFailure {
     const { scheduler, failStops } = this.cluster;
@@ -549,9 +559,9 @@ export class FullWorld {
       stats: {
         events: scheduler.steps,
         virtualMs: scheduler.nowMs,
-        ok: this.#counts.ok,
-        failed: this.#counts.failed,
-        unknown: this.#counts.unknown,
+        ok: this.counts.ok,
+        failed: this.counts.failed,
+        unknown: this.counts.unknown,
         actions: this.actions,
         checks: { ...invariants.counts, ...pd, ...this.#checks },
       },
@@ -570,13 +580,5 @@ export class FullWorld {
 
 const toBehind = (key: string): Uint8Array => new Uint8Array(Buffer.from(`${key}\x00~`, 'latin1'));
 
-export async function runFull(simCase: FullCase, options: FullRunOptions = {}): Promise<RunResult> {
-  const world = new FullWorld(simCase, options);
-  let failure: RunFailure | undefined;
-  try {
-    await world.run();
-  } catch (error) {
-    failure = world.failureOf(error);
-  }
-  return world.result(failure);
-}
+export const runFull = (simCase: FullCase, options: FullRunOptions = {}): Promise<RunResult> =>
+  new FullWorld(simCase, options).runToResult();

@@ -42,9 +42,16 @@
  *   H4   the value before a change is the one that was there
  *   H5   no change follows below a watermark           H6   partitions tile keys and time, and name each other
  *   H7   no change follows below the revision that a watch reports as its progress
+ *
+ *   TX1  a transaction has one outcome on all keys     TX6  no change is above the timestamps that PD gave out
+ *   TX2  the outcome that somebody was told is true    TX7  replicas hold the locks, outcomes and old values of their log
+ *   TX3  a read shows the newest change up to its time TX8  safe points never go back, and never pass a lock
+ *   TX4  nothing changes between a check and a commit  TX10 in the end no lock, record or versioned region is left
+ *   TX5  what clients saw has no dependency cycle      TX11 regions without transactions need no timestamps
  */
 import type { RegionCache } from '../../src/client/core/region-cache.ts';
 import type { PeerMessage } from '../../src/codec/peer-message.ts';
+import type { Replica } from '../../src/region/replica.ts';
 import { watchCache } from './invariants/client-caches.ts';
 import { ClientOracle } from './invariants/client-oracle.ts';
 import { CommittedLog } from './invariants/committed-log.ts';
@@ -53,7 +60,7 @@ import { DurableState } from './invariants/durable.ts';
 import { Evidence } from './invariants/evidence.ts';
 import { checkHistories, checkHistoryOwners } from './invariants/history-at-rest.ts';
 import { LeaseChecks } from './invariants/leases.ts';
-import { InvariantError, type ObservedMachine, Tally } from './invariants/observed.ts';
+import { InvariantError, type ObservedMachine, Tally, violated } from './invariants/observed.ts';
 import { PromiseLedger } from './invariants/promises.ts';
 import { watchRecords } from './invariants/records.ts';
 import { unrest } from './invariants/quiescence.ts';
@@ -61,6 +68,7 @@ import { RegionModel } from './invariants/region-model.ts';
 import { type Grave, ReplicaChecks } from './invariants/replicas.ts';
 import { checkUntouched, readUntouchable } from './invariants/untouched.ts';
 import { WatchOracle } from './invariants/watch-oracle.ts';
+import { TxnAnswers } from './invariants/txn/answers.ts';
 
 export { InvariantError, type ObservedMachine } from './invariants/observed.ts';
 
@@ -88,6 +96,7 @@ export class Invariants {
   readonly #disks: DiskChecks;
   readonly #acknowledged: Map<number, number> = new Map();
   readonly model: RegionModel;
+  readonly txnAnswers: TxnAnswers;
   readonly #oracle: ClientOracle;
   #answersChecked = true;
   readonly #looks: {
@@ -107,6 +116,7 @@ export class Invariants {
     const tally = this.#tally;
     this.model = new RegionModel(tally);
     this.#oracle = new ClientOracle(this.model, tally, (region, index) => this.#acknowledge(region, index));
+    this.txnAnswers = new TxnAnswers(this.model.txn.ledger, tally);
     this.model.watcher = this.#oracle;
     const acknowledged = (region: number) => this.#acknowledged.get(region) ?? 0;
     this.#evidence = new Evidence(machine, machines, acknowledged, tally);
@@ -185,6 +195,18 @@ export class Invariants {
   /** A client is about to live by this cache. */
   watchCache(client: string, cache: RegionCache): void {
     watchCache(client, cache, this.#tally, (check) => this.#inside(check));
+  }
+
+  /** TX11: a store needs timestamps only for regions that are or were versioned, or that a transactional request addressed. */
+  onTimestampsAsked(store: number): void {
+    this.#inside(() => {
+      const replicas = this.#machine(store)?.store?.inspect().replicas.values();
+      const needs = ({ region }: Replica): boolean =>
+        region.versioning !== undefined || this.model.txn.wasAsked(region.range);
+      if (replicas !== undefined && ![...replicas].some(({ fsm }) => needs(fsm.replica))) {
+        violated('TX11', `store ${store} asks for timestamps, although none of its regions has had a transaction`);
+      }
+    });
   }
 
   /** A message reaches its store. */

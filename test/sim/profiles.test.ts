@@ -37,6 +37,7 @@ const RUNS: readonly (readonly [profile: string, seeds: number])[] = [
   ['full-maintenance', 3],
   ['full-history', 2],
   ['pd-chaos', 6],
+  ['transactions', 24],
 ];
 
 /** Points that no history can pass, and why. */
@@ -153,6 +154,7 @@ describe('placement rules', () => {
 describe('determinism', () => {
   longTest.each([
     ['full', 2],
+    ['transactions', 4],
     ['pd', 60],
     ['pd-members', 12],
     ['pd-rules', 20],

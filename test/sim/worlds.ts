@@ -8,11 +8,19 @@ import { runLite } from './lite-world.ts';
 import { drawPdCase, PD_PROFILES, type PdCase, type PdProfile } from './pd-case.ts';
 import { runPd } from './pd-world.ts';
 import type { RunResult } from './run-result.ts';
+import { drawTxnCase } from './transactions/case.ts';
+import { runTransactions } from './transactions/world.ts';
 
-export type AnyProfile = ProfileName | FullProfile | PdProfile | GroupProfile;
+export type AnyProfile = ProfileName | FullProfile | PdProfile | GroupProfile | 'transactions';
 export type WorldCase = SimCase | FullCase | PdCase | GroupCase;
 
-export const ALL_PROFILES: readonly AnyProfile[] = [...PROFILES, ...FULL_PROFILES, ...PD_PROFILES, ...GROUP_PROFILES];
+export const ALL_PROFILES: readonly AnyProfile[] = [
+  ...PROFILES,
+  ...FULL_PROFILES,
+  ...PD_PROFILES,
+  ...GROUP_PROFILES,
+  'transactions',
+];
 
 const isFull = (profile: string): profile is FullProfile => (FULL_PROFILES as readonly string[]).includes(profile);
 const isPd = (profile: string): profile is PdProfile => (PD_PROFILES as readonly string[]).includes(profile);
@@ -22,13 +30,15 @@ export const isFullCase = (simCase: WorldCase): simCase is FullCase => simCase.c
 export const isPdCase = (simCase: WorldCase): simCase is PdCase => simCase.config.world === 'pd';
 
 export const draw = (profile: Exclude<AnyProfile, 'sweep'>, seed: number): WorldCase =>
-  isGroup(profile)
-    ? drawGroupCase(profile, seed)
-    : isPd(profile)
-      ? drawPdCase(seed, profile)
-      : isFull(profile)
-        ? drawFullCase(profile, seed)
-        : drawCase(profile, seed);
+  profile === 'transactions'
+    ? drawTxnCase(seed)
+    : isGroup(profile)
+      ? drawGroupCase(profile, seed)
+      : isPd(profile)
+        ? drawPdCase(seed, profile)
+        : isFull(profile)
+          ? drawFullCase(profile, seed)
+          : drawCase(profile, seed);
 
 export function runCase(simCase: WorldCase, options: { readonly trace?: boolean } = {}): Promise<RunResult> {
   if (isGroupCase(simCase)) {
@@ -37,5 +47,8 @@ export function runCase(simCase: WorldCase, options: { readonly trace?: boolean 
   if (isPdCase(simCase)) {
     return runPd(simCase, options);
   }
-  return isFullCase(simCase) ? runFull(simCase, options) : runLite(simCase, options);
+  if (isFullCase(simCase)) {
+    return (simCase.profile === 'transactions' ? runTransactions : runFull)(simCase, options);
+  }
+  return runLite(simCase, options);
 }

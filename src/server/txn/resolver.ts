@@ -62,8 +62,8 @@ export class Resolver implements LockResolver {
         isForced ? LATEST_TS : await this.#core.timestamps.take(limits),
         limits,
       );
-      if (decision === undefined) {
-        return false;
+      if (decision === undefined || decision === 'collected') {
+        return decision === 'collected';
       }
       const { commitTs } = decision;
       const all = sortedOnce([...locks.map(({ key }) => key), ...decision.keys]);
@@ -80,7 +80,7 @@ export class Resolver implements LockResolver {
   }
 
   /** Returns undefined while the transaction may still be running. */
-  async #decide(lock: LockInfo, currentTs: bigint, limits: CallLimits): Promise<Decision | undefined> {
+  async #decide(lock: LockInfo, currentTs: bigint, limits: CallLimits): Promise<Decision | 'collected' | undefined> {
     const hasExpired = (one: LockInfo): boolean => currentTs === LATEST_TS || isLockExpired(one, currentTs);
     const check: CheckStatus = {
       type: 'check-status',
@@ -100,6 +100,10 @@ export class Resolver implements LockResolver {
         return decision;
       }
       status = await this.#calls.send({ ...check, forcesSyncCommit: true }, limits);
+    }
+    if (status.type === 'failed' && status.errors.some((error) => error.type === 'abort' && error.code === 'too-old')) {
+      // An outcome is collected only after all locks of its transaction are gone, so the caller remembers an old one.
+      return 'collected';
     }
     return status.type === 'status' && status.lock === undefined ? { commitTs: status.commitTs, keys: [] } : undefined;
   }

@@ -28,6 +28,7 @@ import { describeRegion, type ObservedMachine, RowDigest, type Tally, violated }
 import { checkedLiveRegions } from './records.ts';
 import type { RegionModel } from './region-model.ts';
 import type { Grave } from './replicas.ts';
+import { checkRecords } from './txn/disks.ts';
 
 /** Ranges are deleted page by page under an unchanged applied index. */
 function isDeletingRange(entry: Uint8Array | undefined): boolean {
@@ -228,6 +229,8 @@ export class DiskChecks {
           `store ${store} holds ${descriptor} with ${digest.text} at index ${index}; the log makes it ${expected.descriptor} with ${expected.digest}`,
         );
       }
+      const where = `region ${region.id} on store ${store} at index ${index}`;
+      this.#tally.add('records of transactions', checkRecords(this.#model.txn.ledger, view, region, expected, where));
       if (applied?.maxTs !== expected.maxTs) {
         violated(
           'T1',

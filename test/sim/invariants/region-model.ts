@@ -19,6 +19,10 @@ import { type Admin, changedPeers, joined, passesEpoch, splitParts } from './reg
 import { UpkeepRules } from './upkeep.ts';
 import { type Edit, Edits } from './edits.ts';
 import { keysOfOp } from '../../../src/region/write/operations.ts';
+import { type CommandContext, execute } from './txn/commands.ts';
+import type { ExpectedRecords } from './txn/disks.ts';
+import { type ChangeTime, TxnModel } from './txn/model.ts';
+import type { ModelVersioning } from './txn/versioning.ts';
 
 /** One value of a key: a write took effect. */
 export interface Version {
@@ -44,7 +48,7 @@ export interface RangeRemoval {
   readonly end: string;
 }
 
-interface Expected {
+interface Expected extends ExpectedRecords {
   readonly descriptor: string;
   readonly digest: string;
   readonly maxTs: bigint;
@@ -68,6 +72,7 @@ export interface ModelRegion {
   mergedInto: { readonly target: number; readonly commit: number } | undefined;
   /** Its newest commit timestamp; 0 before its first stamped entry. */
   maxTs: bigint;
+  versioning: ModelVersioning | undefined;
   readonly digest: RowDigest;
   readonly expected: Map<number, Expected>;
   readonly attempts: Map<number, 'prepared' | 'committed' | 'rolled-back'>;
@@ -92,6 +97,9 @@ export class RegionModel {
   readonly #tally: Tally;
   readonly upkeep: UpkeepRules;
   readonly edits: Edits = new Edits();
+  readonly txn: TxnModel;
+  /** The time of the request that is being executed, if its region is versioned. */
+  #time: ChangeTime | undefined;
   /** The newest commit that wrote something: it may write a key more than once. */
   #written = '';
   watcher: ModelWatcher | undefined;
@@ -101,6 +109,7 @@ export class RegionModel {
   constructor(tally: Tally) {
     this.#tally = tally;
     this.upkeep = new UpkeepRules(tally);
+    this.txn = new TxnModel(tally);
   }
 
   /** The first region of a cluster, before its first entry. @param index what its log begins behind */
@@ -132,6 +141,7 @@ export class RegionModel {
       halves: [{ from: index, ...halvesOf(descriptor) }],
       mergedInto: undefined,
       maxTs,
+      versioning: undefined,
       digest: new RowDigest(),
       expected: new Map(),
       attempts: new Map(),
@@ -143,7 +153,8 @@ export class RegionModel {
 
   #record(region: ModelRegion): void {
     const descriptor = describeRegion(region.descriptor);
-    region.expected.set(region.index, { descriptor, digest: region.digest.text, maxTs: region.maxTs });
+    const { index, digest, maxTs, versioning } = region;
+    region.expected.set(index, { descriptor, digest: digest.text, maxTs, versioning, step: this.txn.ledger.step });
     const { id, epoch } = region.descriptor;
     const key = `${id}@${epoch.version}:${epoch.confVer}`;
     const known = this.#descriptors.get(key);
@@ -217,7 +228,19 @@ export class RegionModel {
         this.#mustBeFree(region, 'SetCapture');
         region.maxTs = nextTs(region.maxTs, command.stamp);
         return;
+      case 'set-versioning': {
+        this.#mustBeFree(region, 'SetVersioning');
+        this.txn.switchVersioning(region, admin.change);
+        const { epoch } = region.descriptor;
+        region.descriptor = { ...region.descriptor, epoch: { ...epoch, version: epoch.version + 1 } };
+        return;
+      }
+      case 'set-safe-points':
+        this.#mustBeFree(region, 'SetSafePoints');
+        this.txn.advance(region, admin.safePoints);
+        return;
       case 'rollback-merge':
+        this.txn.noteLocks(region, 'rollbacks of merges with locks');
         this.#rollback(region, admin.commit);
         region.maxTs = nextTs(region.maxTs, command.stamp);
         return;
@@ -270,16 +293,49 @@ export class RegionModel {
     }
     this.#mustBeFree(region, 'a write');
     this.upkeep.onWrite(region.descriptor, region.index, ops);
+    this.txn.checkEntry(region, stamp?.timestamps);
+    const [first] = ops;
+    if (region.versioning !== undefined && first?.type === 'delete-range' && this.txn.isBlocked(ops)) {
+      // A range deletion is alone in its entry, and takes no revision if it meets a lock.
+      return;
+    }
     // Where the requests of an entry of format 1 begin it does not say: each operation is a commit.
     let at = 0;
-    for (const count of stamp?.requests ?? ops.map(() => 1)) {
+    for (const [n, count] of (stamp?.requests ?? ops.map(() => 1)).entries()) {
       region.maxTs = at === 0 ? nextTs(region.maxTs, stamp) : nextTs(region.maxTs, undefined);
-      const request = ops.slice(at, at + count);
+      this.#request(region, ops.slice(at, at + count), stamp?.timestamps?.[n] ?? 0n, stamp?.nowMs ?? 0);
+      this.#time = undefined;
       at += count;
-      if (request.every((op) => op.type !== 'check' || this.#holds(op))) {
-        for (const op of request) {
-          this.#writeOne(region, op);
-        }
+    }
+  }
+
+  #request(region: ModelRegion, ops: readonly WriteOp[], fetchedTs: bigint, nowMs: number): void {
+    const { versioning } = region;
+    const [first] = ops;
+    if (first?.type === 'txn') {
+      const write: CommandContext['write'] = (key, value, expireAtMs, ts, by) => {
+        this.#time = { ts, by };
+        this.#set(region, key, value, expireAtMs);
+      };
+      const context = { ledger: this.txn.ledger, tally: this.#tally, fetchedTs, nowMs, write };
+      execute(
+        {
+          ...context,
+          versioning: versioning ?? violated('TX11', `the plain region ${region.id} executes a ${first.command.type}`),
+        },
+        first.command,
+      );
+      return;
+    }
+    if (versioning !== undefined) {
+      if (this.txn.isBlocked(ops)) {
+        return;
+      }
+      this.#time = { ts: this.txn.plainTs(ops, fetchedTs), by: 0n };
+    }
+    if (ops.every((op) => op.type !== 'check' || this.#holds(op))) {
+      for (const op of ops) {
+        this.#writeOne(region, op);
       }
     }
   }
@@ -335,6 +391,7 @@ export class RegionModel {
         return;
       }
       case 'check':
+      case 'txn':
         return;
     }
   }
@@ -371,6 +428,7 @@ export class RegionModel {
     this.versions.set(key, versions);
     const old = versions[versions.length - 1]?.stored;
     const row = dataKey(userKey);
+    this.txn.onChange(region, key, stored, this.#time);
     if (old !== undefined) {
       region.digest.remove(row, old);
     }
@@ -411,6 +469,7 @@ export class RegionModel {
     }
     this.#mustBeFree(region, 'a split');
     this.#tally.add('splits');
+    this.txn.noteLocks(region, 'splits with locks');
     this.#tally.add('children', parts.length - 1);
     region.splitAt = region.index;
     region.maxTs = commitTs;
@@ -423,6 +482,7 @@ export class RegionModel {
         violated('G6', `a split of region ${region.id} uses the id of region ${part.id} again`);
       }
       const child = this.#create(part, INIT_LOG_INDEX, commitTs);
+      child.versioning = region.versioning;
       this.upkeep.onBorn(part);
       for (const [key, versions] of this.versions) {
         const stored = versions[versions.length - 1]?.stored;
@@ -502,6 +562,7 @@ export class RegionModel {
     source.attempts.set(command.commit, 'committed');
     source.merging = undefined;
     source.mergedInto = { target: target.id, commit: command.commit };
+    this.txn.join(target, source);
     target.descriptor = descriptor;
     target.digest.a = (target.digest.a + source.digest.a) | 0;
     target.digest.b = (target.digest.b + source.digest.b) | 0;

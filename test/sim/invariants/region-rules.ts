@@ -18,6 +18,8 @@ const CHECKS_VERSION: ReadonlySet<AdminType | 'write'> = new Set([
   'set-maintenance',
   'set-capture',
   'drop-history',
+  'set-versioning',
+  'set-safe-points',
 ]);
 const CHECKS_CONF_VER: ReadonlySet<AdminType | 'write'> = new Set([
   'batch-split',
@@ -26,6 +28,7 @@ const CHECKS_CONF_VER: ReadonlySet<AdminType | 'write'> = new Set([
   'rollback-merge',
   'change-peer',
   'set-maintenance',
+  'set-versioning',
 ]);
 
 /** Whether a command proposed at `epoch` may run on a region that is at `now`. */

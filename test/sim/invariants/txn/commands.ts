@@ -1,0 +1,233 @@
+/** The effects of the transactional commands, written a second time without the product's functions. */
+import { decodeDataValue } from '../../../../src/codec/data-value.ts';
+import type { CheckStatus, Cleanup, Mutation, Prewrite, TxnCommand } from '../../../../src/codec/txn-command.ts';
+import { NO_STATE, type StoredLock } from '../../../../src/codec/txn-records.ts';
+import { type Tally, textOf } from '../observed.ts';
+import { type KeyHistory, type Ledger, ROLLED_BACK } from './ledger.ts';
+import { horizonOf, later, type ModelVersioning } from './versioning.ts';
+
+const LATEST = 2n ** 64n - 1n;
+const msOf = (ts: bigint): number => Number(ts / 262_144n);
+
+export interface CommandContext {
+  readonly ledger: Ledger;
+  readonly tally: Tally;
+  readonly versioning: ModelVersioning;
+  readonly fetchedTs: bigint;
+  readonly nowMs: number;
+  /** Changes the data. An undefined value deletes the key. */
+  readonly write: (key: Uint8Array, value: Uint8Array | undefined, expireAtMs: number, ts: bigint, by: bigint) => void;
+}
+
+type Intent = Pick<StoredLock, 'type' | 'value' | 'valueTtlMs'>;
+
+/** One command of one transaction. */
+class Execution {
+  readonly #context: CommandContext;
+  readonly #startTs: bigint;
+
+  constructor(context: CommandContext, startTs: bigint) {
+    this.#context = context;
+    this.#startTs = startTs;
+  }
+
+  at(key: Uint8Array): KeyHistory {
+    return this.#context.ledger.of(textOf(key));
+  }
+
+  /** Whether the outcomes of the transaction may have been collected. */
+  get isForgotten(): boolean {
+    return this.#startTs < this.#context.versioning.outcomeSafePoint;
+  }
+
+  outcome(key: Uint8Array): bigint | undefined {
+    return this.isForgotten ? undefined : this.at(key).outcomes.get(this.#startTs)?.commitTs;
+  }
+
+  isCommitted(key: Uint8Array): boolean {
+    return (this.outcome(key) ?? ROLLED_BACK) !== ROLLED_BACK;
+  }
+
+  lock(key: Uint8Array): StoredLock | undefined {
+    const { lock } = this.at(key).state;
+    return lock?.startTs === this.#startTs ? lock : undefined;
+  }
+
+  setLock(key: Uint8Array, lock: StoredLock | undefined): void {
+    this.#context.ledger.setState(this.at(key), { ...this.at(key).state, lock });
+  }
+
+  rollBack(key: Uint8Array): void {
+    this.#context.ledger.setOutcome(this.at(key), this.#startTs, ROLLED_BACK);
+    if (this.lock(key) !== undefined) {
+      this.setLock(key, undefined);
+    }
+  }
+
+  apply(key: Uint8Array, { type, value, valueTtlMs }: Intent, commitTs: bigint): void {
+    const { ledger, write, nowMs } = this.#context;
+    const history = this.at(key);
+    ledger.setOutcome(history, this.#startTs, commitTs);
+    if (type === 'lock') {
+      ledger.setState(history, { ...history.state, touchedTs: commitTs, touchedBy: this.#startTs, lock: undefined });
+    } else {
+      const expireAtMs = valueTtlMs === 0 ? 0 : (nowMs || msOf(commitTs)) + valueTtlMs;
+      write(key, type === 'put' ? value : undefined, expireAtMs, commitTs, this.#startTs);
+    }
+  }
+
+  commitLocks(keys: readonly Uint8Array[], commitTs: bigint): void {
+    if (commitTs <= this.#startTs || keys.some((key) => commitTs < (this.lock(key)?.minCommitTs ?? 0n))) {
+      this.#context.tally.add('commits below the least timestamp');
+      return;
+    }
+    for (const key of keys) {
+      const lock = this.lock(key);
+      if (lock !== undefined) {
+        this.apply(key, lock, commitTs);
+      }
+    }
+  }
+
+  #mayWrite({ op, key, assertion }: Mutation): boolean {
+    const { state, stored } = this.at(key);
+    if (state.lock !== undefined) {
+      return state.lock.startTs === this.#startTs;
+    }
+    const expireAtMs = stored === undefined ? undefined : decodeDataValue(stored)?.expireAtMs;
+    const exists = expireAtMs !== undefined && (expireAtMs === 0 || expireAtMs > msOf(this.#startTs));
+    const needsAbsence = op === 'insert' || op === 'check-not-exists' || assertion === 'not-exists';
+    return state.touchedTs <= this.#startTs && (exists ? !needsAbsence : assertion !== 'exists');
+  }
+
+  #isUnchanged(key: Uint8Array, commitTs: bigint): boolean {
+    const { changedTs, lock } = this.at(key).state;
+    const mayChange = lock !== undefined && lock.type !== 'lock' && lock.startTs < commitTs;
+    return changedTs <= this.#startTs && (!mayChange || lock.startTs === this.#startTs);
+  }
+
+  prewrite(command: Prewrite): void {
+    const { versioning, fetchedTs, tally } = this.#context;
+    const { startTs, mutations, primary, maxCommitTs, txnSize } = command;
+    if (startTs < versioning.safePoint || mutations.some(({ key }) => this.outcome(key) !== undefined)) {
+      tally.add('late prewrites');
+      return;
+    }
+    const commitTs = later(later(fetchedTs, command.minCommitTs), startTs + 1n);
+    const own = mutations.flatMap(({ key }) => this.lock(key) ?? []);
+    const fallsBack = own.some(({ isAsync }) => !isAsync) || (maxCommitTs !== 0n && commitTs > maxCommitTs);
+    const isOnePhase = command.isOnePhase && !fallsBack && own.length === 0;
+    const isAsync = command.isAsync && !fallsBack;
+    const reads = isOnePhase ? command.reads : [];
+    if (!mutations.every((one) => this.#mayWrite(one)) || !reads.every((key) => this.#isUnchanged(key, commitTs))) {
+      tally.add('conflicts');
+      return;
+    }
+    tally.add(isOnePhase ? 'one-phase commits' : isAsync ? 'async prewrites' : 'two-phase prewrites');
+    tally.add('fallbacks', Number(fallsBack && (command.isOnePhase || command.isAsync)));
+    const fresh = mutations.filter(({ op, key }) => op !== 'check-not-exists' && this.lock(key) === undefined);
+    for (const { op, key, value, ttlMs: valueTtlMs } of fresh) {
+      const intent: Intent = { type: op === 'delete' || op === 'lock' ? op : 'put', value, valueTtlMs };
+      if (isOnePhase) {
+        this.apply(key, intent, commitTs);
+      } else {
+        const minCommitTs = isAsync ? commitTs : command.minCommitTs;
+        const secondaries = isAsync && textOf(key) === textOf(primary) ? command.secondaries : [];
+        const ttlMs = command.lockTtlMs;
+        this.setLock(key, { ...intent, startTs, primary, ttlMs, minCommitTs, txnSize, isAsync, secondaries });
+      }
+    }
+  }
+
+  check(command: CheckStatus | Cleanup): void {
+    const { primary, currentTs } = command;
+    if (this.isForgotten || this.outcome(primary) !== undefined) {
+      return;
+    }
+    const lock = this.lock(primary);
+    const isExpired = lock !== undefined && msOf(this.#startTs) + lock.ttlMs < msOf(currentTs);
+    if (command.type === 'cleanup' || lock === undefined) {
+      if (
+        command.type === 'cleanup' ? lock === undefined || isExpired || currentTs === 0n : command.rollsBackIfAbsent
+      ) {
+        this.rollBack(primary);
+      }
+      return;
+    }
+    const { callerStartTs } = command;
+    const isMisdirected = command.verifiesPrimary && textOf(lock.primary) !== textOf(primary);
+    if (isMisdirected || (lock.isAsync && !command.forcesSyncCommit)) {
+      return;
+    }
+    if (isExpired) {
+      this.#context.tally.add('expired locks');
+      this.rollBack(primary);
+    } else if (lock.minCommitTs !== 0n && lock.minCommitTs <= callerStartTs && callerStartTs !== LATEST) {
+      this.#context.tally.add('pushed locks');
+      this.setLock(primary, { ...lock, minCommitTs: later(callerStartTs + 1n, currentTs) });
+    }
+  }
+}
+
+function forget({ ledger, versioning, tally }: CommandContext, key: string): void {
+  const history = ledger.of(key);
+  const { lock, touchedTs } = history.state;
+  if (lock === undefined && touchedTs !== 0n && touchedTs <= (horizonOf(versioning, key) ?? LATEST)) {
+    tally.add('key states collected');
+    ledger.setState(history, NO_STATE);
+  }
+}
+
+export function execute(context: CommandContext, command: TxnCommand): void {
+  if (command.type === 'forget-keys') {
+    command.keys.forEach((key) => forget(context, textOf(key)));
+    return;
+  }
+  const txn = new Execution(context, command.startTs);
+  switch (command.type) {
+    case 'prewrite':
+      txn.prewrite(command);
+      return;
+    case 'commit':
+      if (command.keys.every((key) => txn.lock(key) !== undefined || txn.isCommitted(key))) {
+        txn.commitLocks(command.keys, command.commitTs);
+      }
+      return;
+    case 'rollback':
+      if (!txn.isForgotten && !command.keys.some((key) => txn.isCommitted(key))) {
+        command.keys.forEach((key) => txn.rollBack(key));
+      }
+      return;
+    case 'resolve': {
+      const locked = command.keys.filter((key) => txn.lock(key) !== undefined);
+      context.tally.add(
+        command.commitTs === ROLLED_BACK ? 'locks resolved by rollback' : 'locks resolved by commit',
+        locked.length,
+      );
+      if (command.commitTs === ROLLED_BACK) {
+        locked.forEach((key) => txn.rollBack(key));
+      } else {
+        txn.commitLocks(locked, command.commitTs);
+      }
+      return;
+    }
+    case 'check-status':
+    case 'cleanup':
+      txn.check(command);
+      return;
+    case 'check-secondaries': {
+      context.tally.add('checks of secondaries');
+      const unlocked = command.keys.find((key) => txn.lock(key) === undefined);
+      if (unlocked !== undefined && !txn.isForgotten && txn.outcome(unlocked) === undefined) {
+        txn.rollBack(unlocked);
+      }
+      return;
+    }
+    case 'heartbeat': {
+      const lock = txn.lock(command.primary);
+      if (lock !== undefined) {
+        txn.setLock(command.primary, { ...lock, ttlMs: Math.max(lock.ttlMs, command.ttlMs) });
+      }
+    }
+  }
+}

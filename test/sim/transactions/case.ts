@@ -1,0 +1,119 @@
+/**
+ * Cases of the profile `transactions`. They run in the full world, but last only a few virtual seconds, with few keys and dense
+ * faults, so that thousands of them are affordable.
+ */
+import { createRng, type Rng } from '../../../src/env/rng.ts';
+import { drawConfig, drawSchedule, type FullCase, type FullConfig, type Spec } from '../full-case.ts';
+
+export type WorkloadName = 'append' | 'bank' | 'phantom';
+
+/** The keys `${prefix}0`, `${prefix}1` and so on, and the workload that uses them. */
+export interface KeyGroup {
+  readonly prefix: string;
+  readonly workload: WorkloadName;
+  /** The share of plain calls. If it is 1, no transaction touches these keys. */
+  readonly plainShare: number;
+}
+
+export interface TxnConfig {
+  readonly groups: readonly KeyGroup[];
+  /** For each client, whether it commits through the SDK or as TiKV's clients do. */
+  readonly styles: readonly ('sdk' | 'tikv')[];
+  readonly historyMs: number;
+  /** How far timestamps jump when PD gets a new leader. */
+  readonly tsoWindowMs: number;
+  /** During this time all calls are plain, so that regions stop versioning and later start again. */
+  readonly lullMs: readonly [from: number, to: number];
+  /** The chance, for each message of a client, that the client dies. */
+  readonly deathChance: number;
+  /** The chance that a request arrives again later. A third as many are delayed and reported as lost. */
+  readonly repeatChance: number;
+}
+
+const SPEC: Spec = {
+  weights: {
+    split: 7,
+    merge: 7,
+    // The world turns this into a merge whose target changes, so that the merge is rolled back.
+    retarget: 3,
+    transfer: 5,
+    move: 4,
+    crash: 2,
+    'crash-all': 0.3,
+    'crash-point': 1,
+    stall: 1.5,
+    'disk-slow': 1,
+    'wall-jump': 0.3,
+    'crash-pd': 1.5,
+    'stall-pd': 0.7,
+    'cut-pd': 0.7,
+    'isolate-leader': 1.5,
+    isolate: 0.7,
+    'cut-clients': 0.5,
+    clog: 0.3,
+    reset: 1.5,
+    'lose-replies': 1.5,
+    'old-mail': 0.7,
+    'hold-apply': 1.5,
+    'hold-merge': 0.5,
+    'hold-install': 0.3,
+  },
+  meanActionMs: [120, 260],
+  faultMs: [30, 60, 120, 250, 500, 1_400],
+  stores: [3, 3, 4],
+  always: ['split', 'merge', 'retarget', 'transfer', 'move', 'crash-pd'],
+  clients: [3, 3, 4],
+  thinkMs: [60, 110],
+  regionsMax: [3, 4, 5],
+};
+
+export const keysOf = ({ prefix }: KeyGroup, { keys }: FullConfig): string[] =>
+  Array.from({ length: keys }, (_, n) => `${prefix}${n}`);
+
+function drawTransactions(rng: Rng, clients: number, durationMs: number): TxnConfig {
+  const workloads: WorkloadName[] = rng.pick([
+    ['append'],
+    ['append'],
+    ['bank'],
+    ['phantom'],
+    ['append', 'bank'],
+    ['bank', 'phantom'],
+  ]);
+  const groups = workloads.map((workload, n) => ({ prefix: `m${n}`, workload, plainShare: rng.pick([0.1, 0.3, 0.5]) }));
+  const hasLull = rng.chance(0.25);
+  return {
+    groups: [...groups, { prefix: rng.pick(['a', 'z']), workload: 'append', plainShare: 1 }],
+    styles: Array.from({ length: clients }, (_, n) => (n > 0 && rng.chance(0.45) ? 'tikv' : 'sdk')),
+    historyMs: hasLull ? 300 : rng.pick([400, 700, 700, 1_500]),
+    tsoWindowMs: rng.pick([200, 500, 3_000]),
+    lullMs: hasLull ? [durationMs * 0.25, durationMs * (0.5 + 0.3 * rng.float())] : [0, rng.pick([0, 300])],
+    deathChance: rng.pick([0.003, 0.01, 0.02]),
+    repeatChance: rng.pick([0, 0.03, 0.1]),
+  };
+}
+
+export function drawTxnCase(seed: number): FullCase {
+  const rng = createRng(seed).fork('case-transactions');
+  const drawn = drawConfig(SPEC, rng.fork('config'));
+  const durationMs = 2_400;
+  const transactions = drawTransactions(rng.fork('transactions'), drawn.clients, durationMs);
+  const base: FullConfig = {
+    ...drawn,
+    durationMs,
+    transactions,
+    keys: rng.pick([3, 4, 6]),
+    roles: [],
+    levelAtMs: 0,
+    splitKeys: 0,
+    splitAtStart: rng.pick([1, 2, 2]),
+    automaticMerge: false,
+    balance: false,
+    // A commit takes a dozen messages in a row, so slow links and disks would leave too few transactions in a history.
+    delayMs: [0.1, rng.pick([1, 3, 8])],
+    writeDelayMs: [0.1, rng.pick([1, 1, 8])],
+    maxSizePerMsgBytes: rng.chance(0.2) ? drawn.maxSizePerMsgBytes : 2 ** 20,
+    lossChance: rng.pick([0, 0, 0.003]),
+  };
+  const config = { ...base, splitPoints: transactions.groups.flatMap((group) => keysOf(group, base)) };
+  return { seed, profile: 'transactions', config, schedule: drawSchedule(SPEC, config, rng.fork('nemesis')) };
+}

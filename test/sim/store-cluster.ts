@@ -65,6 +65,7 @@ import { Scheduler } from './scheduler.ts';
 import { SimClock, WALL_START_MS, type WallShape } from './sim-clock.ts';
 import { LevelMachine, type StorageConfig } from './storage/level-machine.ts';
 import { watchReads } from './watch-reads.ts';
+import { NO_TXN_SERVICES, type TxnServices } from '../../src/region/txn/services.ts';
 
 export interface NetworkConfig {
   readonly delayMs: readonly [number, number];
@@ -239,6 +240,8 @@ export class StoreCluster {
   /** Stores that do not reach the placement service, and those its answers do not reach. */
   readonly pdDeaf: Set<number> = new Set();
   readonly pdMute: Set<number> = new Set();
+  /** A script with transactions provides the timestamps, the safe points and the resolver of each store. */
+  txnOf: (store: number) => TxnServices = () => NO_TXN_SERVICES;
 
   readonly #clocksApartMs: number;
   readonly #levelAtMs: number;
@@ -434,6 +437,11 @@ export class StoreCluster {
       engine,
       transport: this.#transportOf(id, incarnation),
       pd: this.#pdOf(id),
+      txn: {
+        timestamps: (count) => this.txnOf(id).timestamps(count),
+        safePoints: () => this.txnOf(id).safePoints(),
+        resolver: { resolve: (locks, isForced) => this.txnOf(id).resolver.resolve(locks, isForced) },
+      },
     });
     this.#reportCluster(machine, store);
     machine.store = store;

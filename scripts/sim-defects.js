@@ -3,7 +3,7 @@
  * runs (`npm run sim -- --defects`, or `--defect NAME` for one). They measure what the simulator can find. See
  * `planting.js`; those of the consensus core stand in `raft-defects.js`, those of maintenance in `maintenance-defects.js`, those of
  * watched changes in `history-defects.js`, those of the fast path in `fast-path-defects.js`, those of the storage layer in
- * `storage-defects.js`, and those that need an exact moment in `timing-defects.js`.
+ * `storage-defects.js`, those of transactions in `transaction-defects.js`, and those that need an exact moment in `timing-defects.js`.
  *
  * A defect that another guard makes harmless proves nothing: it has to remove every line that keeps the same promise.
  * Three minutes of seeds seldom find `merge-behind-a-snapshot`, which a scripted scenario covers, and
@@ -17,6 +17,7 @@ import { MAINTENANCE_DEFECTS } from './maintenance-defects.js';
 import { RAFT_DEFECTS, raftEdits } from './raft-defects.js';
 import { STORAGE_DEFECTS } from './storage-defects.js';
 import { TIMING_DEFECTS } from './timing-defects.js';
+import { TRANSACTION_DEFECTS } from './transaction-defects.js';
 
 const LIST = [
   // ------------------------------------------------------------------------------------------------ raft
@@ -770,6 +771,7 @@ export const DEFECTS = [
   ...GROUP_DEFECTS,
   ...STORAGE_DEFECTS,
   ...TIMING_DEFECTS,
+  ...TRANSACTION_DEFECTS,
 ].map(({ name, room, profile, test, edits, file, find, replace }) => ({
   name,
   room,

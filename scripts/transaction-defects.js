@@ -1,0 +1,217 @@
+/**
+ * Planted defects of transactions; see `sim-defects.js`. A defect with a `test` is found by that scripted test, and the others by
+ * the histories of the profile `transactions`.
+ */
+
+const QUEUE = 'src/region/txn/queue.ts';
+const RELEASE = 'src/region/txn/release.ts';
+const RECORDS = 'src/region/txn/records.ts';
+const EXECUTE = 'src/region/txn/execute.ts';
+const COMMAND = 'src/region/txn/commands/command.ts';
+const PREWRITE = 'src/region/txn/commands/prewrite.ts';
+const STATUS = 'src/region/txn/commands/status.ts';
+const ACCESS = 'src/kv/txn/txn-access.ts';
+const ROWS = 'src/kv/txn/rows.ts';
+const COMMIT = 'src/client/txn/commit.ts';
+
+const QUEUE_TEST = 'test/scenario/txn-queue.test.ts';
+const REGIONS_TEST = 'test/scenario/txn-regions.test.ts';
+const COMMANDS_TEST = 'test/unit/region/txn-commands.test.ts';
+const HISTORIES = undefined;
+
+const TAKE_COMMIT_TS = 'await this.#core.timestamps.take(this.#limits)';
+const LOCK_ALL = 'const refusal = await this.#lockAll();';
+
+/** Each row has the name, the test, and then file, text and replacement for each edit. */
+const ROWS_OF_DEFECTS = [
+  // The queue.
+  [
+    'reads-at-a-timestamp-do-not-wait',
+    QUEUE_TEST,
+    ACCESS,
+    'isTransactional: true, hasWaited }',
+    "isTransactional: true, hasWaited: hasWaited || request.type !== 'validate' }",
+  ],
+  [
+    'validation-does-not-wait',
+    QUEUE_TEST,
+    ACCESS,
+    'isTransactional: true, hasWaited }',
+    "isTransactional: true, hasWaited: hasWaited || request.type === 'validate' }",
+  ],
+  [
+    'plain-gets-do-not-wait',
+    QUEUE_TEST,
+    QUEUE,
+    'request.hasWaited === true ||',
+    'request.hasWaited === true || request.isTransactional !== true ||',
+  ],
+  [
+    'timestamps-from-a-stock',
+    HISTORIES,
+    RELEASE,
+    'ctx.txn.timestamps(items.length)',
+    '(txn.stock = [txn.stock?.[1] ?? ctx.txn.timestamps(64), ctx.txn.timestamps(64)]).map((p) => (p.catch(() => {}), p))[0]',
+  ],
+  ['plain-write-uses-its-revision', QUEUE_TEST, EXECUTE, 'let ts = fetchedTs;', 'let ts = revision;'],
+  [
+    'command-overtakes',
+    QUEUE_TEST,
+    RELEASE,
+    'const blocked = txn',
+    'txn.waiting.sort((a, b) => Number(a.ts !== 0n) - Number(b.ts !== 0n));\n  const blocked = txn',
+  ],
+  ['timestamp-survives-a-new-leader', QUEUE_TEST, RELEASE, 'item.term !== replica.node.term', 'false'],
+  [
+    'timestamp-survives-a-new-epoch',
+    QUEUE_TEST,
+    RELEASE,
+    'const { header, ops } = request;',
+    'const { ops } = request;\n  const header = { ...request.header, epoch: replica.region.epoch };',
+  ],
+
+  // The records.
+  [
+    'no-old-value-for-a-new-key',
+    REGIONS_TEST,
+    RECORDS,
+    'if (changedTs !== commitTs) {',
+    'if (changedTs !== commitTs && stored !== undefined) {',
+  ],
+  [
+    'no-old-value-for-plain-writes',
+    QUEUE_TEST,
+    RECORDS,
+    'if (changedTs !== commitTs) {',
+    'if (changedTs !== commitTs && startTs !== 0n) {',
+  ],
+  ['no-outcome-for-commits', COMMANDS_TEST, COMMAND, 'records.setOutcome(key, startTs, commitTs);', ''],
+  [
+    'no-outcome-for-a-rollback-without-a-lock',
+    COMMANDS_TEST,
+    COMMAND,
+    'records.setOutcome(key, startTs, ROLLED_BACK);',
+    'if (records.ownLock(key, startTs)) records.setOutcome(key, startTs, ROLLED_BACK);',
+  ],
+  [
+    'state-and-data-read-at-different-moments',
+    HISTORIES,
+    ROWS,
+    'stored: found[2 * i + 1] }));',
+    'stored: later[i] }));',
+    ROWS,
+    '  return keys.map((key, i) => ({',
+    '  let later;\n  for (let i = 0; i < 20; i++) later = await batcher.addAll(keys.map(dataKey));\n  return keys.map((key, i) => ({',
+  ],
+  ['scan-ignores-key-states', REGIONS_TEST, ROWS, 'of states.entries) {', 'of []) {'],
+
+  // The commands.
+  ['no-conflict-check', COMMANDS_TEST, PREWRITE, 'state.touchedTs > startTs', 'false'],
+  [
+    'commit-ignores-the-least-timestamp',
+    COMMANDS_TEST,
+    'src/region/txn/commands/finish.ts',
+    'commitTs < minCommitTs',
+    'false',
+  ],
+  ['check-of-secondaries-writes-nothing', COMMANDS_TEST, STATUS, 'rollBackKey(records, key, startTs);', ''],
+  [
+    'status-check-rolls-an-async-commit-back',
+    COMMANDS_TEST,
+    STATUS,
+    'lock.isAsync && !command.forcesSyncCommit',
+    'false',
+  ],
+  ['repeated-async-prewrite-takes-a-new-timestamp', COMMANDS_TEST, PREWRITE, 'if (isRepeated) {', 'if (false) {'],
+  ['plain-write-ignores-a-lock', QUEUE_TEST, EXECUTE, 'if (lock !== undefined) {', 'if (false) {'],
+  [
+    'plain-get-ignores-a-lock',
+    QUEUE_TEST,
+    'src/kv/txn/plain-reads.ts',
+    '!rows.some(({ state }) => mayCommitBy(state, LATEST_TS))',
+    'true',
+  ],
+
+  // The SDK.
+  ['no-validation', HISTORIES, COMMIT, '(await this.#validate(commitTs)) ?? commitTs', 'commitTs'],
+  [
+    'validation-before-the-commit-timestamp',
+    HISTORIES,
+    COMMIT,
+    `const commitTs = ${TAKE_COMMIT_TS};`,
+    `const early = await this.#validate(LATEST_TS >> 2n);\n    const commitTs = ${TAKE_COMMIT_TS};`,
+    COMMIT,
+    '(await this.#validate(commitTs)) ?? commitTs',
+    'early ?? commitTs',
+  ],
+  ['validation-ignores-locks', HISTORIES, 'src/kv/txn/reads.ts', 'locked.push(error);', ''],
+  [
+    'commit-timestamp-before-the-prewrites',
+    HISTORIES,
+    COMMIT,
+    `const commitTs = ${TAKE_COMMIT_TS};`,
+    'const commitTs = early;',
+    COMMIT,
+    LOCK_ALL,
+    `const early = ${TAKE_COMMIT_TS};\n    ${LOCK_ALL}`,
+  ],
+  [
+    'failed-repetition-counts-without-a-rollback',
+    HISTORIES,
+    COMMIT,
+    '(delivery.wasLost || isUnknown(failure?.error))',
+    'isUnknown(failure?.error)',
+  ],
+  [
+    'absent-keys-are-not-noted',
+    HISTORIES,
+    'src/client/txn/attempt.ts',
+    'this.#readKeys.set(key, key);',
+    'if (found !== undefined) this.#readKeys.set(key, key);',
+  ],
+
+  // Regions.
+  [
+    'snapshot-without-outcomes',
+    REGIONS_TEST,
+    'src/region/snapshot/send.ts',
+    'familiesOf(region)',
+    'familiesOf(region).filter((family) => family.usesValueFiles || !family.needsVersioning)',
+  ],
+  [
+    'cleaning-leaves-old-values',
+    REGIONS_TEST,
+    'src/region/ending/clean-range.ts',
+    'for (const family of FAMILIES) {',
+    'for (const family of FAMILIES.toSpliced(-2, 1)) {',
+  ],
+  [
+    'child-of-a-split-is-not-versioned',
+    REGIONS_TEST,
+    'src/region/split/split-region.ts',
+    'versioning: versioningOfPart(versioning, part.range)',
+    'versioning: part.id === region.id ? versioningOfPart(versioning, part.range) : undefined',
+  ],
+  [
+    'merge-keeps-the-lower-safe-point',
+    REGIONS_TEST,
+    'src/meta/versioning.ts',
+    'safePoint: laterTs(a.versioning?.safePoint ?? 0n, b.versioning?.safePoint ?? 0n)',
+    'safePoint: -laterTs(-(a.versioning?.safePoint ?? 0n), -(b.versioning?.safePoint ?? 0n))',
+  ],
+  [
+    'outcomes-collected-at-the-safe-point',
+    REGIONS_TEST,
+    'src/meta/versioning.ts',
+    'startTs < versioning.outcomeSafePoint',
+    'startTs < versioning.safePoint',
+  ],
+];
+
+export const TRANSACTION_DEFECTS = ROWS_OF_DEFECTS.map(([name, test, ...texts]) => ({
+  name,
+  room: 'transactions',
+  profile: 'transactions',
+  test,
+  edits: texts.flatMap((file, i) => (i % 3 === 0 ? [{ file, find: texts[i + 1], replace: texts[i + 2] }] : [])),
+}));

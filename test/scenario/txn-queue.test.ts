@@ -24,6 +24,13 @@ async function heldPut(s: Scenario, t: Transactions) {
   return { held, answer };
 }
 
+/** A write waits only a second for its timestamp. */
+async function transferQuickly(s: Scenario, from: number, to: number): Promise<void> {
+  await s.caughtUp(1, [1, 2, 3]);
+  expect(await s.answer(s.askAdmin(from, s.region(1), { type: 'transfer-leader', peer: s.peerOn(1, to) }))).toBe('ok');
+  await s.cluster.until(`store ${to} leads`, () => s.cluster.leaderStore(1) === to, 200);
+}
+
 describe('a write that has its timestamp and is not applied yet', () => {
   const reads = {
     'a get at a later timestamp': [
@@ -94,10 +101,10 @@ describe('a write that has its timestamp and is not applied yet', () => {
   scenario('T-19 it does not keep the timestamp when the leadership goes away and comes back', EXACT, async (s) => {
     const t = await versioned(s);
     const { held, answer } = await heldPut(s, t);
-    await s.lead(1, 2);
+    await transferQuickly(s, 1, 2);
     const readTs = t.ts();
     expect(await t.get('a', readTs)).toBe('1');
-    await s.lead(1, 1);
+    await transferQuickly(s, 2, 1);
     held.release();
     expect(await s.cluster.run(answer)).toBe('stale-command');
     await s.put('a', 'new');
@@ -122,6 +129,18 @@ describe('a write that has its timestamp and is not applied yet', () => {
       expect(await t.get('a', readTs)).toBe('1');
     },
   );
+
+  scenario('T-19 it does not keep the timestamp when its key is split off and merged back', EXACT, async (s) => {
+    const t = await versioned(s);
+    const { held, answer } = await heldPut(s, t);
+    const [left, right] = await s.cluster.mustSplit('k');
+    const readTs = t.ts();
+    expect(await t.get('a', readTs)).toBe('1');
+    await s.cluster.mustMerge(left.id, right.id);
+    held.release();
+    expect(await s.cluster.run(answer)).toBe('epoch-not-match');
+    expect(await t.get('a', readTs)).toBe('1');
+  });
 
   scenario('it is refused, with the reason, if PD does not answer', EXACT, async (s) => {
     const t = await versioned(s);

@@ -106,7 +106,8 @@ describe('T-20 a replica that has missed a prewrite and its commit', () => {
     const { left, right } = await s.twoRegions();
     const t = new Transactions(s);
     await t.enable('a', 'z');
-    await s.cluster.settle();
+    await s.put('b', 'the start of versioning is known to be committed everywhere');
+    await s.cluster.advance(1_000);
     const heal = s.starve(left, 3, {});
     const { startTs, commitTs } = await halfCommitted(s, t);
     await s.cluster.prepareMerge(left.id, right.id);
@@ -121,8 +122,8 @@ describe('T-20 a replica that has missed a prewrite and its commit', () => {
     const t = new Transactions(s);
     const heal = s.cluster.isolate(3);
     const { startTs, commitTs } = await halfCommitted(s, t);
-    await s.fill('m', 12);
-    await s.cluster.until('the log is truncated', () => s.status(1, 1)!.truncatedIndex > s.status(3, 1)!.lastIndex);
+    await s.fill('m', 40);
+    await s.cluster.until('the log is truncated', () => s.status(1, 1)!.firstIndex > s.status(3, 1)!.lastIndex + 1);
     heal();
     await s.caughtUp(1, [1, 2, 3]);
     await s.lead(1, 3);
@@ -241,10 +242,10 @@ describe('the garbage collection', () => {
         const { startTs } = await halfCommitted(s, t);
         t.safePoints = { safePoint: t.ts(), outcomeSafePoint: 0n };
         const collect = { type: 'collect', ...t.safePoints } as const;
-        expect(await t.must('a', collect)).toMatchObject({ range: { end: utf8('k') } });
+        expect(await t.must('a', collect)).toMatchObject({ range: s.regionAt('a').range });
         await s.mergeAway(s.regionAt(source), s.regionAt(target));
         expect(shown(await t.must('b', prewrite(startTs + 1n, { b: 'below the safe point' })))).toBe('too-old');
-        expect(await t.must('k', collect)).toMatchObject({ range: FULL_RANGE });
+        expect(await t.must('k', collect)).toMatchObject({ range: s.regionAt('a').range });
         expect(await t.must('a', { type: 'scan-locks', range: FULL_RANGE, maxTs: t.ts(), limit: 0 })).toMatchObject({
           locks: [],
         });

@@ -94,6 +94,7 @@ export class Scenario extends Requests {
     await cluster.settle();
     await cluster.checkConsistent();
     this.invariants.checkDisks();
+    this.invariants.txnAnswers.judge();
     this.#expectNoTransition();
     this.checkAnswers();
     for (const store of this.stores()) {

@@ -12,6 +12,7 @@ import type { RequestHeader } from '../../../src/region/messages.ts';
 import { WALL_START_MS } from '../../sim/sim-clock.ts';
 import { checkStatus, prewrite } from '../../support/txn-requests.ts';
 import type { Scenario } from './scenario.ts';
+import { watchedBackend } from '../../sim/transactions/front.ts';
 
 const ATTEMPTS_MAX = 400;
 
@@ -108,7 +109,11 @@ export class Transactions {
     const route = this.#route(key, store);
     return route === undefined
       ? Promise.resolve({ type: 'refused', error: { type: 'stale-command' } })
-      : new TxnAccess(route.options).run(route.header, request, more);
+      : watchedBackend(new TxnAccess(route.options), this.#s.invariants, () => undefined).run(
+          route.header,
+          request,
+          more,
+        );
   }
 
   /** Repeats the request until the region of the key answers it. */

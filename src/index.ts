@@ -170,6 +170,8 @@ export type { StoredEntry } from './client/kv/records.ts';
 export {
   type EntryOutcome,
   type EntryToWrite,
+  type HistoryHold,
+  type RangesSnapshot,
   type ReadRegionOptions,
   RegionData,
   type RegionDataLimits,

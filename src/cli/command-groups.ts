@@ -33,6 +33,7 @@ export const COMMAND_GROUPS: readonly CommandGroup[] = [
         usage: 'cas [options] <key> <new>',
         summary: 'Replace a value if it matches the expected one (compare-and-swap)',
       },
+      { usage: 'txn [options] [file]', summary: 'Check conditions and apply writes to any keys atomically' },
       { usage: 'scan [options] [start] [end]', summary: 'Print the entries of a range in key order' },
       { usage: 'watch [options] [prefix]', summary: 'Print changes as they happen' },
       { usage: 'ttl [options] <key>', summary: 'Print the remaining time to live of a key' },

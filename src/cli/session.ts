@@ -75,6 +75,7 @@ export class Session implements AsyncDisposable {
   readonly #sources: OptionSources;
   readonly #connector: Connector;
   readonly #startMs = performance.now();
+  #timeoutStartMs = this.#startMs;
   #db: Braid | undefined;
   #admin: AdminClient | undefined;
 
@@ -106,7 +107,12 @@ export class Session implements AsyncDisposable {
 
   /** What is left of `--timeout`, at least 1 ms. */
   get leftMs(): number {
-    return Math.max(1, this.options.timeout - (performance.now() - this.#startMs));
+    return Math.max(1, this.options.timeout - (performance.now() - this.#timeoutStartMs));
+  }
+
+  /** Makes `--timeout` count from now. */
+  restartTimeout(): void {
+    this.#timeoutStartMs = performance.now();
   }
 
   /** Time since the command began. */

@@ -6,7 +6,7 @@ import { compareBytes, prefixEnd, startsWith } from '../../base/bytes.ts';
 import { FULL_RANGE, type KeyRange, subtractRange } from '../../base/key-range.ts';
 import { KIB, formatBytes } from '../../base/units.ts';
 import type { AdminClient } from '../../client/admin/admin.ts';
-import { TASK_GROUP_LEVEL } from '../../meta/feature-level.ts';
+import { TASK_GROUP_LEVEL, TRANSACTION_LEVEL } from '../../meta/feature-level.ts';
 import { type App, addCommand } from '../command.ts';
 import { count, flag, sizeBytes } from '../common-options.ts';
 import { exportText, inApplyOrder, isWorthKeeping } from '../ctl/document-export.ts';
@@ -28,6 +28,7 @@ import {
   GROUPS_FILE,
   type GroupsFile,
   type Manifest,
+  type RangeFile,
   inKeyOrder,
   requireTiling,
 } from './format/manifest.ts';
@@ -35,11 +36,15 @@ import type { BackupOutput } from './output.ts';
 import { Throttle } from './throttle.ts';
 import { Patience } from './patience.ts';
 import { StreamOutput } from './stream-output.ts';
-import { Taking } from './take.ts';
+import { Moments } from './moment.ts';
+import { type ClusterReader, Taking } from './take.ts';
+import { UnsupportedError } from '../../client/core/errors.ts';
+import { UPGRADE_HINT } from '../../client/txn/calls.ts';
 
 interface BackupFlags {
   readonly prefix?: readonly string[];
   readonly documents: boolean;
+  readonly consistent?: true;
   readonly concurrency: number;
   readonly rate?: number;
 }
@@ -57,8 +62,9 @@ export function registerBackupCommand(program: Command, app: App): Command {
     summary: 'Back up the entries, documents, settings and task groups of a running cluster',
     details: [
       'DIR is created. With -, the backup is written to stdout as a tar archive.',
-      'Each region is saved as a consistent snapshot, but different regions are saved at different times.',
-      'If the backup is interrupted or fails, run the same command with the same DIR to resume it.',
+      'If transactions use any of its regions, or with --consistent, the whole backup is as of one timestamp.',
+      'Otherwise each region is saved as a consistent snapshot, but different regions are saved at different times.',
+      'If the backup is interrupted or fails, run the same command with the same DIR to resume it; a consistent backup starts again.',
       'Writes, splits, merges and moves can continue during the backup; --rate limits its load on the stores.',
       'With -o wide or -o json, it prints a position from which "braid watch --after" can resume, if a stream retains the changes.',
     ].join(' '),
@@ -79,6 +85,7 @@ export function registerBackupCommand(program: Command, app: App): Command {
         '--no-documents',
         'omit Partitions, Assignments, placement rules, schedulers, streams, task groups and settings',
       ),
+      flag('--consistent', 'save all regions as of one timestamp, even if no transaction uses them'),
       flag('--concurrency <regions>', 'number of regions read concurrently')
         .default(CONCURRENCY_DEFAULT)
         .argParser(count(1, CONCURRENCY_MAX)),
@@ -106,20 +113,31 @@ async function backup(session: Session, dir: string, flags: BackupFlags): Promis
   const ranges = rangesOf((flags.prefix ?? []).map((text) => parseKey(text, session.options.keyFormat)));
   const admin = await session.admin();
   const { clusterId, processes } = await admin.status(session.limits());
+  // The first release reports none.
+  const featureLevel = processes?.featureLevel ?? 1;
+  const hasTransactions = featureLevel >= TRANSACTION_LEVEL;
+  if (flags.consistent === true && !hasTransactions) {
+    throw new UnsupportedError(
+      `--consistent needs feature level ${TRANSACTION_LEVEL}, but the cluster has level ${featureLevel}`,
+      { hint: UPGRADE_HINT },
+    );
+  }
+  // While it is held, a region that a transaction uses stays versioned, so that is noticed at the end.
+  const hold = hasTransactions ? await admin.regionData(session.limits()).holdHistory() : undefined;
   const origin: BackupOrigin = {
     clusterId: String(clusterId),
     braidVersion: packageVersion(),
-    // The first release reports none.
-    featureLevel: processes?.featureLevel ?? 1,
+    featureLevel,
     startedAtMs: Date.now(),
     ranges,
+    startedTs: hold?.ts,
   };
   const output =
     dir === '-'
       ? new StreamOutput(origin, (bytes) => session.io.stdout.write(bytes))
       : await DirectoryOutput.open(dir, origin);
   try {
-    const manifest = await writeBackup(session, admin, output, dir, flags);
+    const manifest = await writeBackup({ session, admin, output, dir, flags, fresh: origin });
     const single = contentSingle(manifest, session.options.keyFormat);
     if (dir === '-') {
       await session.printer.note(
@@ -135,6 +153,7 @@ async function backup(session: Session, dir: string, flags: BackupFlags): Promis
     return EXIT_DONE;
   } finally {
     await output.close();
+    await hold?.close();
   }
 }
 
@@ -148,15 +167,94 @@ function rangesOf(prefixes: readonly Uint8Array[]): readonly KeyRange[] {
   return outermost.map((start) => ({ start, end: prefixEnd(start) }));
 }
 
-async function writeBackup(
-  session: Session,
-  admin: AdminClient,
-  output: BackupOutput,
-  dir: string,
-  flags: BackupFlags,
-): Promise<Manifest> {
+interface BackupRun {
+  readonly session: Session;
+  readonly admin: AdminClient;
+  readonly output: BackupOutput;
+  readonly dir: string;
+  readonly flags: BackupFlags;
+  /** The origin of a backup that begins with this run. The output has that of an earlier run if it resumes one. */
+  readonly fresh: BackupOrigin;
+}
+
+const limitsOf = (session: Session): ReturnType<Session['limits']> => ({
+  timeoutMs: session.options.timeout,
+  signal: session.signal,
+});
+
+async function writeBackup(run: BackupRun): Promise<Manifest> {
+  const { session, admin, output, dir, flags } = run;
+  const limits = limitsOf(session);
+  try {
+    const files = await takeEntries(run);
+    const { origin } = output;
+    const documents = flags.documents ? await writeDocuments(admin, output, limits) : undefined;
+    // The positions are read after the entries, so that a group that keeps up has passed the revisions of the files.
+    const hasGroups = flags.documents && origin.featureLevel >= TASK_GROUP_LEVEL;
+    const groups = hasGroups ? await writeGroups(admin, output, limits) : undefined;
+    const manifest: Manifest = { ...origin, finishedAtMs: Date.now(), files, documents, groups };
+    await output.finish(manifest);
+    return manifest;
+  } catch (error) {
+    if (dir !== '-' && !(error instanceof AppError && error.code === 'Output')) {
+      const next = output.origin.consistentAt === undefined ? 'resume' : 'start it again';
+      await session.printer.note(`${dir} is not finished; run the same command to ${next}`);
+    }
+    throw error;
+  }
+}
+
+/** Reads region by region unless that could show half a transaction. */
+async function takeEntries(run: BackupRun): Promise<readonly RangeFile[]> {
+  const { session, admin, output, flags, fresh } = run;
+  const data = admin.regionData(limitsOf(session));
+  const patience = new Patience(Math.max(PATIENCE_MS, session.options.timeout), session.signal);
+  if (fresh.startedTs === undefined) {
+    return takeFiles(run, data, patience);
+  }
+  const moments = new Moments(data, fresh.ranges, patience);
+  const mayHaveForgotten = (): Promise<boolean> => moments.mayHaveForgotten(output.origin.startedTs ?? 0n);
+  const isWanted = flags.consistent === true || output.origin.consistentAt !== undefined;
+  if (!isWanted && !(await moments.isAnyVersioned())) {
+    if (await mayHaveForgotten()) {
+      await session.printer.note('starting the backup again, because transactions may have run since it began');
+      await output.restart(fresh);
+    }
+    const files = await takeFiles(run, data, patience);
+    if (!(await moments.isAnyVersioned()) && !(await mayHaveForgotten())) {
+      return files;
+    }
+    await startAgain(run, 'a transaction used its keys while they were read');
+  } else if (output.files.length > 0) {
+    await startAgain(run, 'all of its keys must be read as of one timestamp');
+  }
+  const snapshot = await moments.open();
+  try {
+    await output.restart({ ...fresh, consistentAt: snapshot.ts });
+    const files = await takeFiles(run, snapshot, patience);
+    // Only the restore of task groups needs the upper bounds.
+    return flags.documents ? await moments.withRevisionMax(files) : files;
+  } finally {
+    await snapshot.close();
+  }
+}
+
+async function startAgain({ session, output, fresh }: BackupRun, reason: string): Promise<void> {
+  if (!(await output.restart(fresh))) {
+    throw new AppError('Refused', `the archive was not finished, because ${reason}`, {
+      hint: 'run the command again with --consistent',
+    });
+  }
+  await session.printer.note(`starting the backup again, because ${reason}`);
+}
+
+/** Reads what the output does not have yet, and returns all of its files in key order. */
+async function takeFiles(
+  { session, admin, output, dir, flags }: BackupRun,
+  cluster: ClusterReader,
+  patience: Patience,
+): Promise<readonly RangeFile[]> {
   const { origin } = output;
-  const limits = { timeoutMs: session.options.timeout, signal: session.signal };
   const todo = output.files.reduce<readonly KeyRange[]>(
     (left, { range }) => left.flatMap((one) => subtractRange(one, range)),
     origin.ranges,
@@ -167,11 +265,10 @@ async function writeBackup(
       `resuming the backup that started at ${new Date(origin.startedAtMs).toISOString()}: ${formatNumberOf(entries, 'entry', 'entries')} in ${formatNumberOf(output.files.length, 'file')} so far`,
     );
   }
-  const totalBytes = await estimateBytes(admin, todo, limits);
+  const totalBytes = await estimateBytes(admin, todo, limitsOf(session));
   const progress = new ProgressLine(session.io.stderr, session.options.quiet);
-  const patience = new Patience(Math.max(PATIENCE_MS, session.options.timeout), session.signal);
   const taking = new Taking(todo, {
-    cluster: admin.regionData(limits),
+    cluster,
     clusterId: origin.clusterId,
     output,
     concurrency: flags.concurrency,
@@ -190,20 +287,9 @@ async function writeBackup(
   try {
     const files = inKeyOrder([...output.files, ...(await taking.run())]);
     requireTiling(dir, origin.ranges, files);
+    return files;
+  } finally {
     await progress.clear();
-    const documents = flags.documents ? await writeDocuments(admin, output, limits) : undefined;
-    // The positions are read after the entries, so that a group that keeps up has passed the revisions of the files.
-    const hasGroups = flags.documents && origin.featureLevel >= TASK_GROUP_LEVEL;
-    const groups = hasGroups ? await writeGroups(admin, output, limits) : undefined;
-    const manifest: Manifest = { ...origin, finishedAtMs: Date.now(), files, documents, groups };
-    await output.finish(manifest);
-    return manifest;
-  } catch (error) {
-    await progress.clear();
-    if (dir !== '-' && !(error instanceof AppError && error.code === 'Output')) {
-      await session.printer.note(`${dir} is not finished; run the same command to resume`);
-    }
-    throw error;
   }
 }
 

@@ -5,6 +5,7 @@ import { positionBehind } from '../../changestream/position.ts';
 import type { Single } from '../output/printer.ts';
 import { type KeyFormat, formatAge, formatCount, formatEnd, formatNumberOf, formatStart } from '../text-form.ts';
 import type { Manifest } from './format/manifest.ts';
+import { tsMs } from '../../meta/timestamp.ts';
 
 const isoOrNull = (ms: number): string | null => (ms === 0 ? null : new Date(ms).toISOString());
 
@@ -18,7 +19,7 @@ const rangeObject = ({ start, end }: KeyRange, format: KeyFormat): object => ({
 
 /** @param more fields behind those of the manifest */
 export function contentSingle(manifest: Manifest, format: KeyFormat, more: Partial<Single> = {}): Single {
-  const { files, documents, groups } = manifest;
+  const { files, documents, groups, consistentAt } = manifest;
   const entries = files.reduce((sum, file) => sum + file.entries, 0);
   const bytes = files.reduce((sum, file) => sum + file.bytes, 0);
   const fileBytes = files.reduce((sum, file) => sum + file.fileBytes, 0);
@@ -41,6 +42,7 @@ export function contentSingle(manifest: Manifest, format: KeyFormat, more: Parti
       startedAt: isoOrNull(manifest.startedAtMs),
       finishedAt: isoOrNull(manifest.finishedAtMs),
       ranges: manifest.ranges.map((range) => rangeObject(range, format)),
+      consistentAt: consistentAt?.toString() ?? null,
       entries,
       sizeBytes: bytes,
       fileBytes,
@@ -70,9 +72,11 @@ export function contentSingle(manifest: Manifest, format: KeyFormat, more: Parti
       {
         name: 'as of',
         value:
-          first === 0
-            ? 'not known'
-            : `${new Date(first).toISOString()}${last === first ? '' : `, the latest region ${formatAge(last - first)} later`}`,
+          consistentAt !== undefined
+            ? `${new Date(tsMs(consistentAt)).toISOString()}, consistent across all regions`
+            : first === 0
+              ? 'not known'
+              : `${new Date(first).toISOString()}${last === first ? '' : `, the latest region ${formatAge(last - first)} later`}`,
       },
       { name: 'documents', value: documents === undefined ? 'left out' : documents.documents },
       ...(groups === undefined ? [] : [{ name: 'task groups', value: groups.groups }]),

@@ -45,9 +45,9 @@ export const JOURNAL_FILE = 'unfinished.jsonl';
 export class DirectoryOutput implements BackupOutput {
   readonly #path: string;
   readonly #lock: DirectoryLock;
-  readonly #journal: FileHandle;
-  readonly origin: BackupOrigin;
-  readonly files: readonly RangeFile[];
+  #journal: FileHandle;
+  origin: BackupOrigin;
+  files: readonly RangeFile[];
   readonly fileBytesMax: number = Number.POSITIVE_INFINITY;
   #lastNumber: number;
 
@@ -75,22 +75,21 @@ export class DirectoryOutput implements BackupOutput {
     try {
       const content = (await readJournal(path)) ?? { origin, files: [] };
       requireSameOrigin(path, content.origin, origin);
-      // What is not in the journal was cut off, and is read again.
-      const whole = new Set(content.files.map(({ file }) => file));
-      for (const name of await readdir(path)) {
-        if (name.endsWith(PART_ENDING) || (isRangeFileName(name) && !whole.has(name))) {
-          await rm(join(path, name), { force: true });
-        }
-      }
-      // Written anew, because the last line may be cut off.
-      const lines = [originToJson(content.origin), ...content.files.map(fileToJson)];
-      await writeWhole(join(path, JOURNAL_FILE), lines.map((line) => `${JSON.stringify(line)}\n`).join(''));
-      const journal = await open(join(path, JOURNAL_FILE), 'a');
+      const journal = await beginJournal(path, content);
       return new DirectoryOutput(path, lock, journal, content);
     } catch (error) {
       await lock.release();
       throw error;
     }
+  }
+
+  async restart(origin: BackupOrigin): Promise<boolean> {
+    await this.#journal.close();
+    this.#journal = await beginJournal(this.#path, { origin, files: [] });
+    this.origin = origin;
+    this.files = [];
+    this.#lastNumber = 0;
+    return true;
   }
 
   async openRange(): Promise<RangeOutput> {
@@ -133,6 +132,19 @@ export class DirectoryOutput implements BackupOutput {
       throw new FileWriteError(join(this.#path, JOURNAL_FILE), cause);
     }
   }
+}
+
+/** Writes the journal again, because its last line may be cut off, and removes the files that it does not list. */
+async function beginJournal(path: string, { origin, files }: Journal): Promise<FileHandle> {
+  const whole = new Set(files.map(({ file }) => file));
+  for (const name of await readdir(path)) {
+    if (name.endsWith(PART_ENDING) || (isRangeFileName(name) && !whole.has(name))) {
+      await rm(join(path, name), { force: true });
+    }
+  }
+  const lines = [originToJson(origin), ...files.map(fileToJson)];
+  await writeWhole(join(path, JOURNAL_FILE), lines.map((line) => `${JSON.stringify(line)}\n`).join(''));
+  return open(join(path, JOURNAL_FILE), 'a');
 }
 
 async function requireOurs(path: string): Promise<void> {

@@ -17,6 +17,8 @@ export interface BackupOutput {
   readonly files: readonly RangeFile[];
   /** Longest range file; a region that needs more gets several. */
   readonly fileBytesMax: number;
+  /** Discards all range files and begins again. Returns false if they cannot be taken back. */
+  restart(origin: BackupOrigin): Promise<boolean>;
   openRange(): Promise<RangeOutput>;
   writeDocuments(text: string): Promise<void>;
   writeGroups(text: string): Promise<void>;

@@ -64,7 +64,8 @@ function hadDeliveredAll({ partitions, range }: BackedUpGroup, files: readonly R
       return true;
     }
     const watermark = BigInt(progress.watermark);
-    const isAhead = (file: RangeFile): boolean => file.revision > watermark && rangesOverlap(file.range, keys);
+    const isAhead = (file: RangeFile): boolean =>
+      (file.revisionMax ?? file.revision) > watermark && rangesOverlap(file.range, keys);
     return state === 'OPEN' && progress.scanFrom === undefined && !files.some(isAhead);
   });
 }

@@ -21,7 +21,7 @@ import type { BackupOutput, RangeOutput } from './output.ts';
 const FILE_BYTES_MAX: number = 8 * MIB;
 
 export class StreamOutput implements BackupOutput {
-  readonly origin: BackupOrigin;
+  origin: BackupOrigin;
   readonly files: readonly RangeFile[] = [];
   readonly fileBytesMax: number = FILE_BYTES_MAX;
   readonly #pack: Pack = pack();
@@ -33,6 +33,12 @@ export class StreamOutput implements BackupOutput {
   constructor(origin: BackupOrigin, write: WriteBytes) {
     this.origin = origin;
     this.#pumped = this.#pump(write);
+  }
+
+  restart(origin: BackupOrigin): Promise<boolean> {
+    const isEmpty = this.#lastNumber === 0;
+    this.origin = isEmpty ? origin : this.origin;
+    return Promise.resolve(isEmpty);
   }
 
   openRange(): Promise<RangeOutput> {

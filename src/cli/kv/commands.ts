@@ -1,4 +1,4 @@
-/** The data commands: get, put, del, cas, scan, ttl. */
+/** The data commands: get, put, del, cas, txn, scan, ttl. */
 import type { Command } from 'commander';
 import { utf8 } from '../../base/bytes.ts';
 import type { Braid } from '../../client/kv/kv.ts';
@@ -16,6 +16,7 @@ import { delCommand } from './del-command.ts';
 import { type EntryDetails, detailsFlag, detailsOf } from './details.ts';
 import { scanCommand } from './scan-command.ts';
 import { watchCommand } from './watch-command.ts';
+import { txnCommand } from '../txn/command.ts';
 
 const HELP_GROUP = 'Data:';
 
@@ -23,7 +24,7 @@ const ttlFlag = (): ReturnType<typeof flag> =>
   flag('--ttl <duration>', 'time to live, for example 90s, 12h, 30d or 2y').argParser(span);
 
 export function registerKvCommands(program: Command, app: App): void {
-  const groups = [getCommand, putCommand, delCommand, casCommand, scanCommand, watchCommand, ttlCommand];
+  const groups = [getCommand, putCommand, delCommand, casCommand, txnCommand, scanCommand, watchCommand, ttlCommand];
   for (const register of groups) {
     register(program, app).helpGroup(HELP_GROUP);
   }

@@ -10,10 +10,14 @@ import { stillHolds } from './compare.ts';
 import { DATA_GET, DATA_READ, DATA_WRITE } from './data-calls.ts';
 import type { DataWrite, StoredEntry, WriteCondition } from './records.ts';
 import type { ClientCore } from '../core/client-core.ts';
-import { BATCH_KEYS_MAX, BATCH_WRITE_BYTES_TARGET } from '../core/defaults.ts';
+import { BATCH_KEYS_MAX, BATCH_WRITE_BYTES_TARGET, SCAN_PAGE_MAX } from '../core/defaults.ts';
 import { type EntryStream, type ScanPage, storedEntryOf } from './entry-stream.ts';
 import { BraidError, InvalidArgumentError, ServerRefusedError, UnavailableError, briefOf } from '../core/errors.ts';
 import { refuseStrayFields } from '../core/stray-fields.ts';
+import { pdMethods } from '../../rpc/services/pd.ts';
+import { isAnyVersioned, type Page } from '../txn/reads.ts';
+import { SafePointHold } from '../txn/safe-point-hold.ts';
+import { SnapshotSource } from '../txn/snapshot.ts';
 
 export interface RegionDataLimits {
   /** The timeout for each request, and for each wait for a page of a region. */
@@ -46,6 +50,18 @@ export interface RegionPart extends AsyncIterable<readonly StoredEntry[]> {
   readonly revision: bigint | undefined;
   /** Releases the snapshot on the store. Call it for a part that is not read to its end. Leaving the loop has the same effect. */
   close(): void;
+}
+
+/** While it is open, the safe point does not pass `ts`, so a region that is used by a transaction stays versioned. */
+export interface HistoryHold {
+  readonly ts: bigint;
+  close(): Promise<void>;
+}
+
+/** The entries of some ranges as of the timestamp `ts`. */
+export interface RangesSnapshot extends HistoryHold {
+  /** Yields the entries of a part of one of the ranges in key order. It may be called again after a failure. */
+  pages(range: KeyRange): AsyncGenerator<readonly StoredEntry[], void, undefined>;
 }
 
 export interface EntryToWrite {
@@ -136,6 +152,50 @@ export class RegionData {
       const { end } = part.range;
       start = end.length === 0 || compareEnds(end, range.end) >= 0 ? undefined : end;
     }
+  }
+
+  /** Returns whether any region of the range is used by transactions. Regions that are read one by one may then show half of one. */
+  isVersioned(range: KeyRange): Promise<boolean> {
+    return isAnyVersioned(this.#core, range, () => this.#callLimits());
+  }
+
+  /** Returns the timestamp below which the cluster no longer keeps the history of transactions. */
+  async safePoint(): Promise<bigint> {
+    const { pd } = this.#core;
+    const { timeoutMs, signal } = this.#limits;
+    const reply = await pd.call(pdMethods.getGCSafePoint, () => ({ header: pd.header() }), {
+      timeoutMs,
+      ...(signal === undefined ? {} : { signal }),
+    });
+    return BigInt(reply.safePoint);
+  }
+
+  /** Keeps the history of transactions from now on. It switches no region on. */
+  holdHistory(): Promise<HistoryHold> {
+    return SafePointHold.open(this.#core, this.#callLimits());
+  }
+
+  /** Switches on all regions of the ranges, and opens them as of one timestamp. */
+  async snapshot(ranges: readonly KeyRange[]): Promise<RangesSnapshot> {
+    const source = await SnapshotSource.open(this.#core, ranges, () => this.#callLimits());
+    return {
+      ts: source.ts,
+      close: () => source.close(),
+      async *pages(whole) {
+        for (let range: KeyRange | undefined = whole; range !== undefined; ) {
+          const { entries, rest }: Page = await source.page({
+            range,
+            limit: SCAN_PAGE_MAX,
+            reverse: false,
+            keysOnly: false,
+          });
+          if (entries.length > 0) {
+            yield entries;
+          }
+          range = rest;
+        }
+      },
+    };
   }
 
   /**

@@ -159,12 +159,27 @@ export class ReadsAt {
 }
 
 /** Switches on every region of a range, so that it can be read at all later timestamps. */
-export function switchOn(core: ClientCore, range: KeyRange, limits: () => CallLimits): Promise<void> {
-  return new TxnCalls(core).toEachRegion(range, { type: 'versioning', enables: true }, limits, (response) => {
+export async function switchOn(core: ClientCore, range: KeyRange, limits: () => CallLimits): Promise<void> {
+  await askVersioning(core, range, limits, true);
+}
+
+export const isAnyVersioned = (core: ClientCore, range: KeyRange, limits: () => CallLimits): Promise<boolean> =>
+  askVersioning(core, range, limits, false);
+
+async function askVersioning(
+  core: ClientCore,
+  range: KeyRange,
+  limits: () => CallLimits,
+  enables: boolean,
+): Promise<boolean> {
+  let isAny = false;
+  await new TxnCalls(core).toEachRegion(range, { type: 'versioning', enables }, limits, (response) => {
     if (response.type === 'failed') {
       throw errorOf(response.errors[0] as KeyError);
     }
+    isAny ||= response.isVersioned;
   });
+  return isAny;
 }
 
 const obstacleIn = (response: TxnResponse<GetAt | ScanAt>): KeyError | undefined =>

@@ -37,6 +37,8 @@ export interface RangeFile {
   readonly readAtMs: number;
   /** Commit timestamp that the entries are as of: a watch can go on behind it. 0 = not known. */
   readonly revision: bigint;
+  /** A consistent backup may contain changes after `revision`, but none after this. */
+  readonly revisionMax?: bigint | undefined;
   readonly entries: number;
   /** Keys and values, not packed. */
   readonly bytes: number;
@@ -66,6 +68,10 @@ export interface BackupOrigin {
   readonly startedAtMs: number;
   /** Keys that were asked for, in order. */
   readonly ranges: readonly KeyRange[];
+  /** A timestamp from before the first read. Undefined if the cluster or the program had no transactions. */
+  readonly startedTs?: bigint | undefined;
+  /** The timestamp as of which all entries were read. Undefined if each region was read at its own moment. */
+  readonly consistentAt?: bigint | undefined;
 }
 
 export interface Manifest extends BackupOrigin {
@@ -88,6 +94,7 @@ export const fileToJson = (file: RangeFile): Json => ({
   regionId: file.regionId,
   readAtMs: file.readAtMs,
   revision: String(file.revision),
+  revisionMax: file.revisionMax?.toString(),
   entries: file.entries,
   bytes: file.bytes,
   fileBytes: file.fileBytes,
@@ -102,6 +109,8 @@ export const originToJson = (origin: BackupOrigin): Json => ({
   featureLevel: origin.featureLevel,
   startedAt: new Date(origin.startedAtMs).toISOString(),
   ranges: origin.ranges.map(rangeToJson),
+  startedTs: origin.startedTs?.toString(),
+  consistentAt: origin.consistentAt?.toString(),
 });
 
 const checksumOf = (values: Json): string => createHash('sha256').update(JSON.stringify(values)).digest('hex');
@@ -175,7 +184,8 @@ export function originFrom(fields: Readonly<Json> | undefined, name: string): Ba
   ) {
     throw new DamagedBackupError(name, 'a field is missing or invalid');
   }
-  return { clusterId, braidVersion, featureLevel, startedAtMs, ranges: asked };
+  const [startedTs, consistentAt] = [revisionIn(fields, 'startedTs'), revisionIn(fields, 'consistentAt')];
+  return { clusterId, braidVersion, featureLevel, startedAtMs, ranges: asked, startedTs, consistentAt };
 }
 
 export function fileFromJson(value: unknown): RangeFile | undefined {
@@ -199,7 +209,18 @@ export function fileFromJson(value: unknown): RangeFile | undefined {
     bytes === undefined ||
     fileBytes === undefined
     ? undefined
-    : { file, range, regionId, readAtMs, revision, entries, bytes, fileBytes, sha256 };
+    : {
+        file,
+        range,
+        regionId,
+        readAtMs,
+        revision,
+        revisionMax: revisionIn(fields, 'revisionMax'),
+        entries,
+        bytes,
+        fileBytes,
+        sha256,
+      };
 }
 
 const RANGE_FILE = /^range-(\d{6,15})\.braid$/;

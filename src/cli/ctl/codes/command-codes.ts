@@ -37,6 +37,16 @@ export const COMMAND_CODES: readonly CodeEntry[] = entriesOf('command', 'not mad
     'Split large values across several keys.',
   ],
   [
+    'TransactionTooLarge',
+    'A transaction would write more than 64 MiB of keys and values, or more than 250,000 keys.',
+    'Divide the work into several transactions.',
+  ],
+  [
+    'TooOld',
+    'A transaction, snapshot or consistent backup is older than the history that the cluster keeps.',
+    "Run it again. If it needs more time, raise PD's setting transactions.history.",
+  ],
+  [
     'Unavailable',
     'No endpoint responded. The message lists the endpoints that were tried.',
     'Check --pd, and check that the cluster is running: braid ctl status.',

@@ -159,7 +159,7 @@ export class Transactions {
   }
 
   /** Commits in one phase, and returns the commit timestamp. */
-  async write(writes: Record<string, string | undefined>, startTs = this.ts()): Promise<bigint> {
+  async write(writes: Record<string, string | undefined>, startTs: bigint = this.ts()): Promise<bigint> {
     const response = await this.must(Object.keys(writes)[0]!, prewrite(startTs, writes, { isOnePhase: true }));
     if (response.type === 'failed') {
       throw new Error(`the transaction failed: ${response.errors[0]?.type}`);

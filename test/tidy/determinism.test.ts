@@ -47,6 +47,9 @@ const JOBS = [
   'src/region/snapshot/send.ts',
   'src/region/split/check.ts',
   'src/region/split/size-scan.ts',
+  'src/region/txn/collect.ts',
+  'src/region/txn/lock-waits.ts',
+  'src/region/txn/services.ts',
 ] as const;
 
 /** These parts of PD wait for its log, so that the logic beside them can be synchronous. */

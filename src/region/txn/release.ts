@@ -8,6 +8,7 @@ import { writeObstacle } from '../write/admit.ts';
 import { collectWrite } from '../write/propose.ts';
 import { holdUntilMs } from './lock-waits.ts';
 import { answerQueued, refuseItem, settle } from './queue.ts';
+import { askPd } from './services.ts';
 import type { Fetch, Queued, TxnState } from './state.ts';
 import { proposeStart } from './switching.ts';
 
@@ -60,9 +61,9 @@ function startFetch({ ctx, regionId }: Replica, txn: TxnState): void {
   const items = txn.waiting.filter((item) => item.ts === undefined && !item.isSettled);
   const fetch: Fetch = { items, startedAtMs: ctx.clock.monoMs() };
   txn.fetch = fetch;
-  const safePoints = items.some(({ work }) => work.type === 'start') ? ctx.txn.safePoints() : undefined;
-  Promise.all([ctx.txn.timestamps(items.length), safePoints]).then(
-    ([firstTs, points]) => ctx.router.toReplica(regionId, { type: 'timestamps', fetch, firstTs, safePoints: points }),
+  const hasStart = items.some(({ work }) => work.type === 'start');
+  askPd(ctx.txn, items.length, hasStart).then(
+    ([firstTs, safePoints]) => ctx.router.toReplica(regionId, { type: 'timestamps', fetch, firstTs, safePoints }),
     (cause: unknown) => {
       const failure = cause instanceof Error ? cause.message : String(cause);
       ctx.router.toReplica(regionId, { type: 'timestamps-failed', fetch, failure });

@@ -20,6 +20,16 @@ export interface TxnServices {
   readonly resolver: LockResolver;
 }
 
+/** Fetches timestamps, and at the same time the safe points if they are needed. */
+export function askPd(
+  services: TxnServices,
+  count: number,
+  needsSafePoints: boolean,
+): Promise<[bigint, SafePoints | undefined]> {
+  const safePoints = needsSafePoints ? services.safePoints() : undefined;
+  return Promise.all([services.timestamps(count), safePoints]);
+}
+
 const unavailable = (): Promise<never> => Promise.reject(new Error('this store has no source of timestamps'));
 
 /** A store with these services cannot start to version a region. */

@@ -50,8 +50,8 @@ const ROWS_OF_DEFECTS = [
     'timestamps-from-a-stock',
     HISTORIES,
     RELEASE,
-    'ctx.txn.timestamps(items.length)',
-    '(txn.stock = [txn.stock?.[1] ?? ctx.txn.timestamps(64), ctx.txn.timestamps(64)]).map((p) => (p.catch(() => {}), p))[0]',
+    'askPd(ctx.txn, items.length, hasStart)',
+    '(txn.stock = [txn.stock?.[1] ?? askPd(ctx.txn, 64, true), askPd(ctx.txn, 64, true)]).map((p) => (p.catch(() => {}), p))[0]',
   ],
   ['plain-write-uses-its-revision', QUEUE_TEST, EXECUTE, 'let ts = fetchedTs;', 'let ts = revision;'],
   [
@@ -205,6 +205,13 @@ const ROWS_OF_DEFECTS = [
     'src/meta/versioning.ts',
     'startTs < versioning.outcomeSafePoint',
     'startTs < versioning.safePoint',
+  ],
+  [
+    'boundaries-in-region-errors-stay-plain',
+    'test/unit/server/tikv-transactions.test.ts',
+    'src/codec/encoded-key.ts',
+    'epochNotMatch.currentRegions.map(withEncodedBoundaries)',
+    'epochNotMatch.currentRegions',
   ],
 ];
 

@@ -77,10 +77,15 @@ export function addSealed(batch: CopyingBatch, key: Uint8Array, value: Uint8Arra
   batch.put(ownKey, new Uint8Array(scratchMemory, valueAt - SEAL_BYTES, SEAL_BYTES + value.length));
 }
 
-/** Adds a value that has its seal. Native code would have memory outside the heap made for a small key. */
-export function addAsItIs(batch: CopyingBatch, key: Uint8Array, sealed: Uint8Array): void {
+/** Returns a copy that is valid until the next call of this module. Native code would have memory allocated for a small key. */
+export function keyForNativeCall(key: Uint8Array): Uint8Array {
   scratch.set(key);
-  batch.put(new Uint8Array(scratchMemory, 0, key.length), sealed);
+  return new Uint8Array(scratchMemory, 0, key.length);
+}
+
+/** Adds a value that has its seal. */
+export function addAsItIs(batch: CopyingBatch, key: Uint8Array, sealed: Uint8Array): void {
+  batch.put(keyForNativeCall(key), sealed);
 }
 
 /**

@@ -26,7 +26,7 @@ import {
   type WriteFigures,
   type WriteOrder,
 } from '../../env/engine.ts';
-import { corruption, unseal } from '../checksum.ts';
+import { corruption, keyForNativeCall, unseal } from '../checksum.ts';
 import { EngineGate } from '../engine-gate.ts';
 import { SCAN_BYTES_DEFAULT, userScanRange } from '../scan-range.ts';
 import { EngineWriteBatch } from '../write-batch.ts';
@@ -98,7 +98,7 @@ export class LevelEngine implements Engine {
   getSync(key: Uint8Array): Uint8Array | undefined {
     this.#gate.check();
     try {
-      const stored = this.#writer.journal?.read(key) ?? this.#database.getSync(key);
+      const stored = this.#writer.journal?.read(key) ?? this.#database.getSync(keyForNativeCall(key));
       const pointer = stored && decodePointer(key, stored);
       return stored && unseal(key, pointer === undefined ? stored : this.#readers.readSync(pointer));
     } catch (error) {

@@ -62,7 +62,7 @@ export type CommitOutcome =
 
 const EXPIRED: Conflict = { type: 'conflict', reason: 'expired', key: undefined };
 const ROLLED_BACK: Conflict = { type: 'conflict', reason: 'rolled-back', key: undefined };
-const NO_KEYS: readonly Uint8Array[] = [];
+const NO_KEYS: readonly Uint8Array[] = Object.freeze([]);
 
 const keyOf = ({ key }: Mutation): Uint8Array => key;
 const valueBytesOf = ({ value }: Mutation): number => value.length;

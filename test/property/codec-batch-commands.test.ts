@@ -119,6 +119,7 @@ const command: fc.Arbitrary<Command> = fc.oneof(
     }),
   ),
   cmd('GetHealthFeedback', fc.record({ context })),
+  cmd('BraidTxn', fc.record({ context, request: bytes })),
   cmd('Empty', fc.record({ testId: safeInt, delayTime: safeInt })),
   ...TRANSACTIONAL_CASES.map(($case) => fc.constant({ $case, value: emptyRequest($case) } as Command)),
 );
@@ -130,6 +131,7 @@ const healthFeedback = fc.record({ storeId: safeInt, feedbackSeqNo: safeInt, slo
 const reply: fc.Arbitrary<Reply> = fc.oneof(
   cmd('RawGet', fc.record({ regionError: wireError, error: fc.string(), value: longBytes, notFound: fc.boolean() })),
   cmd('RawBatchGet', fc.record({ regionError: wireError, pairs })),
+  cmd('BraidTxn', fc.record({ regionError: wireError, error: fc.string(), response: bytes })),
   cmd('RawPut', writeReply),
   cmd('RawBatchPut', writeReply),
   cmd('RawDelete', writeReply),

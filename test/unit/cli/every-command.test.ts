@@ -120,6 +120,7 @@ const TABLE: Readonly<Record<string, Row>> = {
   put: row('data', ['k', 'v2'], silent),
   del: row('data', ['k'], silent),
   cas: row('data', ['k', '--expect', 'v', 'w'], silent),
+  txn: row('data', [], { stdin: 'value(k) = v\n\nput k w\nget k\n' }),
   scan: row('data'),
   watch: row('data', ['--initial', '--limit', '1']),
   ttl: row('data', ['k']),

@@ -20,6 +20,10 @@ import type { ClientEnv } from '../../../src/client/core/store-conn.ts';
 import { type Stored, fakeDataService } from './fake-data.ts';
 import { FakeNet } from './fake-net.ts';
 import { VirtualClock } from './virtual-clock.ts';
+import { decodeTxnRequest } from '../../../src/codec/txn-wire/request.ts';
+import { encodeTxnResponse } from '../../../src/codec/txn-wire/response.ts';
+import { tsAt, tsMs } from '../../../src/meta/timestamp.ts';
+import { FakeTransactions } from './fake-txn.ts';
 
 type RequestOf<M> = M extends Method<infer R, infer _Reply> ? R : never;
 type ReplyOf<M> = M extends Method<infer _Request, infer R> ? R : never;
@@ -69,6 +73,9 @@ export class FakeCluster {
   readonly clock: VirtualClock = new VirtualClock();
   readonly net: FakeNet = new FakeNet(this.clock);
   readonly data: KeyMap<Stored> = new KeyMap<Stored>();
+  readonly txn: FakeTransactions = new FakeTransactions(this.data, () => Math.floor(this.clock.wallMs()));
+  /** False: the stores answer transactional calls as unknown commands. */
+  hasTransactions = true;
   readonly stores: Map<number, Store> = new Map<number, Store>();
   readonly received: Received[] = [];
   /** How often each value was written, for tests with distinct values. */
@@ -276,6 +283,23 @@ export class FakeCluster {
         members: [member(`http://${address}`)],
         ...(this.pdLeaderUrl === undefined ? {} : { leader: member(this.pdLeaderUrl) }),
       }))
+      .stream(pdMethods.tso, (stream) => {
+        stream.onMessage = ({ count }) => {
+          this.txn.log.push('timestamp');
+          const last = this.txn.timestamp(count);
+          const timestamp = { physical: tsMs(last), logical: Number(last - tsAt(tsMs(last))), suffixBits: 0 };
+          stream.send({ header: header(), count, timestamp });
+        };
+      })
+      .unary(pdMethods.updateServiceGCSafePoint, (request) => {
+        if (request.TTL === '0') {
+          this.txn.holds.delete(text(request.serviceId));
+        } else {
+          this.txn.log.push('hold');
+          this.txn.holds.set(text(request.serviceId), BigInt(request.safePoint));
+        }
+        return { ...request, header: checked(request), minSafePoint: request.safePoint };
+      })
       .unary(pdMethods.getRegion, (request) => {
         const head = checked(request);
         const found = view().find(({ region }) => rangeContains(region.range, request.regionKey));
@@ -408,14 +432,20 @@ export class FakeCluster {
       }
       const { requests, requestIds } = tikvMethods.batchCommands.request.decode(message);
       this.batchSizes.push(requests.length);
-      const responses: { cmd: WireResponse }[] = [];
+      const responses: { cmd: WireResponse | undefined }[] = [];
       const ids: number[] = [];
       let breaks = false;
       requests.forEach(({ cmd }, i) => {
         if (cmd === undefined || breaks) {
           return;
         }
-        const what = this.#judge(store, cmd.$case, contextOf(cmd), keyOf(cmd));
+        if (cmd.$case === 'BraidTxn' && !this.hasTransactions) {
+          responses.push({ cmd: undefined });
+          ids.push(requestIds[i] as number);
+          return;
+        }
+        const kind = cmd.$case === 'BraidTxn' ? `txn-${decodeTxnRequest(cmd.value.request).request.type}` : cmd.$case;
+        const what = this.#judge(store, kind, contextOf(cmd), keyOf(cmd));
         if (what === 'break' || what === 'ignore') {
           breaks = breaks || what === 'break';
           return;
@@ -477,7 +507,7 @@ export class FakeCluster {
       return { regionError: { epochNotMatch: { currentRegions: this.#currentRegions(found) } } };
     }
     const isUpperBound = (kind === 'RawScan' || kind === 'DataScan') && !rangeContains(found.region.range, key);
-    if (!isUpperBound && !rangeContains(found.region.range, key)) {
+    if (!isUpperBound && !kind.startsWith('txn-') && !rangeContains(found.region.range, key)) {
       return {
         regionError: {
           keyNotInRegion: { key, regionId: id, startKey: found.region.range.start, endKey: found.region.range.end },
@@ -498,6 +528,10 @@ export class FakeCluster {
   #execute(cmd: WireCommand, found: FakeRegion | undefined): WireResponse {
     const region = (found as FakeRegion).region;
     switch (cmd.$case) {
+      case 'BraidTxn': {
+        const response = this.txn.execute(decodeTxnRequest(cmd.value.request).request, region.range);
+        return { $case: 'BraidTxn', value: { error: '', response: encodeTxnResponse(response) } };
+      }
       case 'RawGet': {
         const stored = this.data.get(cmd.value.key);
         return {
@@ -626,7 +660,7 @@ function refuse(
           kvs: [],
         }
       : { error: how.error, value: new Uint8Array(0), notFound: false, pairs: [], kvs: [] };
-  return { $case: cmd.$case, value } as unknown as WireResponse;
+  return { $case: cmd.$case, value: { ...value, response: new Uint8Array(0) } } as unknown as WireResponse;
 }
 
 async function unaryRefusal(what: Interference): Promise<{ regionError?: WireError; error?: string }> {

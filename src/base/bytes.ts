@@ -34,16 +34,12 @@ export function equalBytes(a: Uint8Array, b: Uint8Array): boolean {
 
 /** V8 keeps arrays up to this length on its heap. Asking one for its `buffer` moves it outside, which costs more than a copy. */
 const ON_HEAP_BYTES_MAX = 64;
-const shortText = Buffer.alloc(ON_HEAP_BYTES_MAX);
 
 /** Returns one character for each byte. Such strings sort like their bytes. */
-export function toLatin1(bytes: Uint8Array): string {
-  if (bytes.length > ON_HEAP_BYTES_MAX) {
-    return Buffer.from(bytes.buffer, bytes.byteOffset, bytes.length).toString('latin1');
-  }
-  shortText.set(bytes);
-  return shortText.toString('latin1', 0, bytes.length);
-}
+export const toLatin1 = (bytes: Uint8Array): string =>
+  bytes.length <= ON_HEAP_BYTES_MAX
+    ? (Reflect.apply(String.fromCharCode, undefined, bytes) as string)
+    : Buffer.from(bytes.buffer, bytes.byteOffset, bytes.length).toString('latin1');
 
 export function commonPrefixLength(a: Uint8Array, b: Uint8Array): number {
   let length = 0;

@@ -16,8 +16,13 @@ export const whenPermitted = <T>(backend: Reader, permit: Permit, read: (region:
     backend.read({
       ...permit,
       replicaRead: false,
-      respond: (outcome) =>
-        outcome.type === 'ok' ? read(outcome.region).then(resolve, reject) : reject(new NotNowError(outcome.error)),
+      respond: (outcome) => {
+        if (outcome.type === 'ok') {
+          read(outcome.region).then(resolve, reject);
+        } else {
+          reject(new NotNowError(outcome.error));
+        }
+      },
     });
   });
 

@@ -127,7 +127,7 @@ export class Transactions {
     for (let i = 0; i < ATTEMPTS_MAX; i++) {
       const response = await cluster.run(this.ask(key, request, options));
       if (response.type !== 'refused') {
-        return response as TxnResponse<Request>;
+        return response;
       }
       last = response;
       await cluster.advance(50);

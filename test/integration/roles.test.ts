@@ -14,6 +14,7 @@ import { createGrpcNet } from '../../src/rpc/grpc/grpc-net.ts';
 import { loadTls } from '../../src/rpc/grpc/tls-credentials.ts';
 import { type Role, roleNeededFor } from '../../src/rpc/roles.ts';
 import { changesMethods } from '../../src/rpc/services/changes.ts';
+import { pdMethods } from '../../src/rpc/services/pd.ts';
 import { tikvMethods } from '../../src/rpc/services/tikv.ts';
 import { methodOf } from '../../src/server/service/raw/raw-call.ts';
 import { braid, freePortBase, Program, TemporaryDirectory, waitFor } from './cluster.ts';
@@ -37,6 +38,7 @@ const certs = directory.join('data', 'certs');
 const channels: Channel[] = [];
 let dev: Program;
 let pd: string;
+let txnPd: string;
 let root: Braid;
 
 const clientOf = (name: string): Promise<Braid> =>
@@ -56,6 +58,7 @@ beforeAll(async () => {
   pd = `127.0.0.1:${base}`;
   dev = new Program(['dev', '--tls', '--data-dir', directory.join('data'), '--port-base', String(base)]);
   await dev.line(/^Ctrl-C/m, 100_000);
+  txnPd = (await dev.line(/^PD for TiKV txnkv +(\S+)/m))[1] as string;
   createCertificate(
     certs,
     { name: 'misspelt', role: 'raed' as Role, hosts: [] },
@@ -79,6 +82,12 @@ test('what dev says to export lets commands in, and nothing else does', async ()
   const get = ['get', 'kept', '--pd', pd, '--timeout', '50s'];
   expect((await braid(get, { env })).stdout).toContain('as it was');
   expect((await braid(get)).stderr).toContain('server-is-tls');
+});
+
+test("the transaction port has PD's certificate, and announces itself with https", async () => {
+  const request = pdMethods.getMembers.request.decode(NOTHING);
+  const { leader } = await unaryCall(dial('read', txnPd), pdMethods.getMembers, request, { timeoutMs: CALL_MS });
+  expect(leader?.clientUrls).toEqual([`https://${txnPd}`]);
 });
 
 test('below admin only these methods have a name that does not say that they look', () => {
@@ -113,9 +122,9 @@ test.each<[string, readonly Role[]]>([
   ['read', ['read']],
   ['write', ['read', 'write']],
   ['admin', ['read', 'write', 'admin']],
-])('every method on both kinds of ports, as %s', async (name, granted) => {
+])('every method on every kind of port, as %s', async (name, granted) => {
   const [store] = await root.admin().stores();
-  const ports = [dial(name, pd), dial(name, store?.address)];
+  const ports = [dial(name, pd), dial(name, txnPd), dial(name, store?.address)];
   expect(METHODS.length).toBeGreaterThan(130);
   for (const path of METHODS) {
     const statuses = await Promise.all(ports.map((port) => statusOf(port, path)));

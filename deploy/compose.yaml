@@ -2,6 +2,7 @@
 #   docker compose build cli && docker compose up --wait
 #   docker compose run --rm cli put hello world
 # Clients dial stores by their names, so programs have to be in the network "braid".
+# TiKV's transactional clients use port 2381 of pd1, pd2 and pd3. A member on port 2379 opens it by default.
 name: braid
 
 x-container: &container

@@ -49,6 +49,12 @@ export function parseScript(text: string, name: string, keyFormat: KeyFormat): S
   const script = { conditions: [] as Condition[], success: [] as Operation[], failure: [] as Operation[] };
   let part = 0;
   let lastKeyword = -1;
+  // Empty lines before the first condition, for example after a heading comment, separate nothing.
+  const isFirstCondition = (line: string): boolean =>
+    !hasKeywords &&
+    script.conditions.length + script.success.length === 0 &&
+    !isOperation(line) &&
+    /^\w+\s*\(/.test(line);
   const read = (line: string, number: number): void => {
     if (PARTS.includes(line)) {
       part = PARTS.indexOf(line);
@@ -61,7 +67,8 @@ export function parseScript(text: string, name: string, keyFormat: KeyFormat): S
       lastKeyword = part;
     } else if (line === '') {
       part += hasKeywords ? 0 : 1;
-    } else if (part === 0 && !(isOperation(line) && script.conditions.length === 0)) {
+    } else if (isFirstCondition(line) || (part === 0 && !(isOperation(line) && script.conditions.length === 0))) {
+      part = 0;
       script.conditions.push(parseCondition(new Words(line, keyFormat), number));
     } else if (part <= 1) {
       part = 1;

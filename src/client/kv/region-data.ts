@@ -14,9 +14,8 @@ import { BATCH_KEYS_MAX, BATCH_WRITE_BYTES_TARGET, SCAN_PAGE_MAX } from '../core
 import { type EntryStream, type ScanPage, storedEntryOf } from './entry-stream.ts';
 import { BraidError, InvalidArgumentError, ServerRefusedError, UnavailableError, briefOf } from '../core/errors.ts';
 import { refuseStrayFields } from '../core/stray-fields.ts';
-import { pdMethods } from '../../rpc/services/pd.ts';
 import { isAnyVersioned, type Page } from '../txn/reads.ts';
-import { SafePointHold } from '../txn/safe-point-hold.ts';
+import { SafePointHold, safePointOf } from '../txn/safe-point-hold.ts';
 import { SnapshotSource } from '../txn/snapshot.ts';
 
 export interface RegionDataLimits {
@@ -160,14 +159,8 @@ export class RegionData {
   }
 
   /** Returns the timestamp below which the cluster no longer keeps the history of transactions. */
-  async safePoint(): Promise<bigint> {
-    const { pd } = this.#core;
-    const { timeoutMs, signal } = this.#limits;
-    const reply = await pd.call(pdMethods.getGCSafePoint, () => ({ header: pd.header() }), {
-      timeoutMs,
-      ...(signal === undefined ? {} : { signal }),
-    });
-    return BigInt(reply.safePoint);
+  safePoint(): Promise<bigint> {
+    return safePointOf(this.#core, this.#limits.timeoutMs, this.#limits.signal);
   }
 
   /** Keeps the history of transactions from now on. It switches no region on. */

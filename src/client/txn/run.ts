@@ -1,15 +1,25 @@
 /** Runs a transaction's function and its commit until they succeed, and decides when to try again after a conflict. */
+import { onAbort } from '../../base/abort.ts';
 import { exponentialMs } from '../../base/backoff.ts';
 import { escapeKey, toLatin1 } from '../../base/bytes.ts';
 import type { Mutation } from '../../codec/txn-command.ts';
 import { sleep } from '../../env/clock.ts';
 import { type CallLimits, keyText } from '../core/call.ts';
 import type { ClientCore } from '../core/client-core.ts';
-import { AbortError, BraidError, ClientClosedError, ConflictError, DeadlineExceededError } from '../core/errors.ts';
+import { TIMEOUT_MS_MAX } from '../core/defaults.ts';
+import {
+  AbortError,
+  BraidError,
+  ClientClosedError,
+  ConflictError,
+  DeadlineExceededError,
+  TooOldError,
+} from '../core/errors.ts';
 import type { Turn } from '../core/key-set-turns.ts';
 import type { BatchWrite, WriteResult } from '../kv/batch.ts';
 import { Attempt } from './attempt.ts';
 import { Commit, type CommitOutcome, type Conflict } from './commit.ts';
+import { safePointOf } from './safe-point-hold.ts';
 
 export interface RunOptions {
   readonly limits: CallLimits;
@@ -31,6 +41,11 @@ export interface TransactionResult<R> {
 
 /** A transaction that writes more keys takes its turn only on the key of its conflict. */
 const TURN_KEYS_MAX = 64;
+
+/** A read that is in flight at the deadline gets this long to fail first, because its error says what it was waiting for. */
+const FUNCTION_GRACE_MS = 100;
+/** An attempt that took less is not compared with the safe point, which saves a call to PD at the first use of a region. */
+const LONG_ATTEMPT_MS = 5000;
 
 const PAUSE_BASE_MS = 8;
 const PAUSE_MS_MAX = 500;
@@ -88,7 +103,7 @@ export class TransactionRun<R> {
   async #try(attempt: Attempt): Promise<TransactionResult<R> | undefined> {
     let value: R | undefined;
     try {
-      value = await this.#body(attempt);
+      value = await this.#inTime(this.#body(attempt));
     } catch (error) {
       if (!attempt.mustRestart) {
         throw error;
@@ -97,7 +112,7 @@ export class TransactionRun<R> {
       attempt.end();
     }
     if (attempt.mustRestart) {
-      this.#hasRestarted = true;
+      await this.#restartAfter(attempt);
       return undefined;
     }
     const mutations = attempt.mutations();
@@ -118,13 +133,58 @@ export class TransactionRun<R> {
       return { value: value as R, attempts: this.#attempts, startTs, commitTs: outcome.commitTs };
     }
     if (outcome.type === 'too-early') {
-      this.#hasRestarted = true;
+      await this.#restartAfter(attempt);
     } else {
       this.#noteConflict(outcome);
       await this.#pause();
       await this.#takeTurn(mutations, outcome.key);
     }
     return undefined;
+  }
+
+  /** The function may wait for anything, so the deadline, the signal and the end of the client stop the wait for it. */
+  async #inTime(running: R | Promise<R>): Promise<R> {
+    if (!(running instanceof Promise)) {
+      return running;
+    }
+    const { clock } = this.#core.env;
+    const { signal } = this.#limits;
+    let stop = (): void => {};
+    const stopped = new Promise<never>((_, reject) => {
+      stop = () => reject(this.#interruption() ?? this.#timeout());
+    });
+    const delayMs = Math.min(TIMEOUT_MS_MAX, Math.max(0, this.#leftMs()) + FUNCTION_GRACE_MS);
+    const timer = clock.setTimer(delayMs, stop, 'client-txn-function');
+    const forgetCore = onAbort(this.#core.destroyed, stop);
+    const forgetSignal = signal === undefined ? undefined : onAbort(signal, stop);
+    if (this.#interruption() !== undefined) {
+      stop();
+    }
+    try {
+      return await Promise.race([running, stopped]);
+    } finally {
+      clock.clearTimer(timer);
+      forgetCore();
+      forgetSignal?.();
+    }
+  }
+
+  /**
+   * A region also answers "too early" if it was switched off while the attempt outlasted the history. The next attempt would end
+   * the same way, so that is reported instead of repeated.
+   */
+  async #restartAfter(attempt: Attempt): Promise<void> {
+    this.#hasRestarted = true;
+    const tookMs = this.#core.env.clock.monoMs() - attempt.startedMs;
+    if (tookMs >= LONG_ATTEMPT_MS) {
+      this.#requireTime();
+      const safePoint = await safePointOf(this.#core, this.#leftMs(), this.#limits.signal);
+      if ((await attempt.begin()).ts < safePoint) {
+        throw new TooOldError(
+          `the transaction took ${Math.round(tookMs)} ms, which is longer than the history that the cluster keeps`,
+        );
+      }
+    }
   }
 
   #commit(attempt: Attempt, startTs: bigint, mutations: readonly Mutation[]): Promise<CommitOutcome> {
@@ -202,24 +262,33 @@ export class TransactionRun<R> {
   }
 
   #requireTime(): void {
-    const { signal, timeoutMs } = this.#limits;
+    const error = this.#interruption() ?? (this.#leftMs() <= 0 ? this.#timeout() : undefined);
+    if (error !== undefined) {
+      throw error;
+    }
+  }
+
+  #interruption(): BraidError | undefined {
+    const { signal } = this.#limits;
     if (signal?.aborted === true) {
-      throw new AbortError('the transaction was aborted', { cause: signal.reason });
+      return new AbortError('the transaction was aborted', { cause: signal.reason });
     }
-    if (this.#core.destroyed.aborted) {
-      throw new ClientClosedError('the transaction was canceled because the client was closed');
-    }
-    if (this.#leftMs() <= 0) {
-      const conflict = this.#lastConflict;
-      const text = `the transaction took longer than ${Math.round(timeoutMs)} ms`;
-      throw new DeadlineExceededError(conflict === undefined ? text : `${text}; last conflict: ${describe(conflict)}`, {
-        hint:
-          conflict === undefined
-            ? 'nothing was written; raise timeoutMs, which covers all attempts together'
-            : HOT_KEY_HINT,
-        details: { ...this.#details(), timeoutMs },
-      });
-    }
+    return this.#core.destroyed.aborted
+      ? new ClientClosedError('the transaction was canceled because the client was closed')
+      : undefined;
+  }
+
+  #timeout(): BraidError {
+    const { timeoutMs } = this.#limits;
+    const conflict = this.#lastConflict;
+    const text = `the transaction took longer than ${Math.round(timeoutMs)} ms`;
+    return new DeadlineExceededError(conflict === undefined ? text : `${text}; last conflict: ${describe(conflict)}`, {
+      hint:
+        conflict === undefined
+          ? 'nothing was written; raise timeoutMs, which covers all attempts together'
+          : HOT_KEY_HINT,
+      details: { ...this.#details(), timeoutMs },
+    });
   }
 
   #details(): Readonly<Record<string, unknown>> {

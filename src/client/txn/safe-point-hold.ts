@@ -12,6 +12,19 @@ import { briefOf, ServerRefusedError } from '../core/errors.ts';
 const HOLD_SECONDS = 60;
 const RENEWAL_MS = 15_000;
 
+/** Returns the timestamp below which the cluster no longer keeps the history of transactions. */
+export async function safePointOf(
+  { pd }: ClientCore,
+  timeoutMs: number,
+  signal: AbortSignal | undefined,
+): Promise<bigint> {
+  const reply = await pd.call(pdMethods.getGCSafePoint, () => ({ header: pd.header() }), {
+    timeoutMs,
+    ...(signal === undefined ? {} : { signal }),
+  });
+  return BigInt(reply.safePoint);
+}
+
 /** A service safe point that is renewed until it is closed. */
 export class SafePointHold {
   readonly #core: ClientCore;

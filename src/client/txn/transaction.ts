@@ -48,7 +48,15 @@ export class Transaction<K = Uint8Array, V = Uint8Array> extends Reader<K, V> {
   }
 
   /** Buffers a delete until the commit. Deleting a key that has no value succeeds. */
-  delete(key: Input<K>): void {
+  delete(key: Input<K>): void;
+  delete(key: Input<K>, options?: object): void {
+    // JavaScript callers may pass the conditions of `db.delete`, which must not be dropped silently.
+    const [name] = Object.keys(options ?? {});
+    if (name !== undefined) {
+      throw new InvalidArgumentError(`delete in a transaction has no option ${JSON.stringify(name)}`, {
+        hint: 'read the key in the transaction, and delete it only if your condition holds',
+      });
+    }
     this.#attempt.write(entryKey(this.#view, key), undefined, 0);
   }
 

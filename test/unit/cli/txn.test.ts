@@ -54,6 +54,7 @@ describe('the command', () => {
 
   test.each([
     ['exists(a)', 0],
+    ['# heading\n\nabsent(a)\n\nput a 1', 5],
     ['absent(a)', 5],
     ['absent(b)', 0],
     ['value(b) != 1', 5],

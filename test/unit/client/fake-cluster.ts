@@ -291,6 +291,7 @@ export class FakeCluster {
           stream.send({ header: header(), count, timestamp });
         };
       })
+      .unary(pdMethods.getGCSafePoint, () => ({ header: header(), safePoint: String(this.txn.safePoint) }))
       .unary(pdMethods.updateServiceGCSafePoint, (request) => {
         if (request.TTL === '0') {
           this.txn.holds.delete(text(request.serviceId));

@@ -17,6 +17,7 @@ export class FakeTransactions {
   readonly locks: Map<string, LockInfo & { readonly mutation: Mutation }> = new Map();
   /** The service safe points by their names. */
   readonly holds: Map<string, bigint> = new Map();
+  safePoint = 0n;
   /** Called before a request is executed. A response that it returns is given instead. */
   before: (request: TxnRequest) => TxnResponse | void = () => {};
   readonly #data: KeyMap<Stored>;

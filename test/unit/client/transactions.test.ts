@@ -2,6 +2,7 @@
 import { describe, expect, test } from 'vitest';
 import { connectCore, connectWith } from '../../../src/client/connect.ts';
 import { KeySetTurns, type Turn } from '../../../src/client/core/key-set-turns.ts';
+import { sleep } from '../../../src/env/clock.ts';
 import { all, json, type Transaction, utf8 } from '../../../src/index.ts';
 import { FakeCluster, type Interference } from './fake-cluster.ts';
 
@@ -277,6 +278,48 @@ describe('refusals', () => {
     const { db, txn, end } = await open();
     txn.before = () => ({ type: 'failed', errors: [{ type: 'abort', code: 'too-old', message: '' }] });
     expect(await end(db.transaction((tx) => tx.put('a', 1)))).toMatchObject({ code: 'TooOld', outcome: 'not-applied' });
+  });
+
+  test.each([
+    [true, { code: 'TooOld', outcome: 'not-applied' }],
+    [false, { value: 2 }],
+  ])('a long attempt finds its region switched off, and the safe point has passed it: %s', async (isPassed, result) => {
+    const { clock, db, txn, end } = await open();
+    let runs = 0;
+    txn.before = ({ type }) =>
+      type === 'prewrite' && runs === 1 ? { type: 'failed', errors: [{ type: 'too-early', sinceTs: 1n }] } : undefined;
+    const body = async (tx: Tx): Promise<number> => {
+      await increment('a')(tx);
+      await sleep(clock, 6000, 'test');
+      txn.safePoint = isPassed ? txn.timestamp(1) : 0n;
+      return ++runs;
+    };
+    expect(await end(db.transaction(body, { timeoutMs: 60_000, details: true }))).toMatchObject(result);
+  });
+
+  test.each(['DeadlineExceeded', 'Aborted', 'ClientClosed'])('a function that hangs ends with %s', async (code) => {
+    const { cluster, clock, db, end } = await open();
+    const abort = new AbortController();
+    const hang = async (tx: Tx): Promise<void> => {
+      await increment('a')(tx);
+      clock.setTimer(10, () => (code === 'Aborted' ? abort.abort() : code === 'ClientClosed' && db.destroy()), 'test');
+      await new Promise(() => {});
+    };
+    expect(await end(db.transaction(hang, { signal: abort.signal }))).toMatchObject({ code, outcome: 'not-applied' });
+    await clock.drive(db.close());
+    expect([cluster.keys(), clock.pendingTimers]).toEqual([[], 0]);
+  });
+
+  test('a read that reaches the deadline reports what it waited for', async () => {
+    const { db, end, treat } = await open();
+    treat('get', 'ignore');
+    expect(String(await end(db.transaction(increment('a'), { timeoutMs: 500 })))).toContain('transactional get');
+  });
+
+  test('a condition on a delete is refused', async () => {
+    const { db, end } = await open();
+    const body = (tx: Tx) => (tx.delete as (key: string, options: object) => void)('a', { ifRevision: 5n });
+    expect(await end(db.transaction(body))).toMatchObject({ code: 'InvalidArgument' });
   });
 
   test.each([{ isolation: 'none' }, { attemptsMax: 0 }, { retries: 3 }])(

@@ -1,7 +1,7 @@
 /** Transactions, snapshots, `braid txn` and consistent backups on one cluster of real processes. */
 import { afterAll, beforeAll, describe, expect, test, vi } from 'vitest';
 import { all, type Braid, json, range, type Submission, type Transaction, utf8 } from '../../src/index.ts';
-import { TestCluster } from './cluster.ts';
+import { braid, TestCluster } from './cluster.ts';
 import { brief, take } from './watching.ts';
 
 let cluster: TestCluster;
@@ -269,3 +269,43 @@ describe('db.snapshot', () => {
     await expect(snapshot.get('a')).rejects.toThrow('after it was closed');
   }, 60_000);
 });
+
+describe('the command line', () => {
+  const run = (args: readonly string[], input = '') =>
+    braid([...args, '--pd', cluster.pdAddress, '--timeout', '30s'], { input });
+
+  test('braid txn writes to two regions if its condition holds, and otherwise exits with 5', async () => {
+    const input = 'if\nabsent(cli/a)\nthen\nput cli/a 1\nput zone/a 2 --ttl 1h\nelse\ndel cli/a\n';
+    const stored = () => numbers('').getMany(['cli/a', 'zone/a']);
+    await splitAt('zone/');
+    expect([(await run(['txn'], input)).code, await stored()]).toEqual([0, [1, 2]]);
+    expect([(await run(['txn'], input)).code, await stored()]).toEqual([5, [undefined, 2]]);
+  }, 60_000);
+
+  test('a backup during transfers restores the right sum', async () => {
+    await splitAt('saved/a3', 'saved/a7');
+    await openBank('saved/');
+    const dir = cluster.directory.join('backup');
+    await duringTransfers('saved/', 4, async () => {
+      const { stdout } = await run(['backup', dir, '--prefix', 'saved/', '--concurrency', '1']);
+      expect(stdout).toContain('consistent across all regions');
+    });
+    expect(await run(['restore', dir, '--prefix', 'saved/', '--to-prefix', 'copy/'])).toMatchObject({ code: 0 });
+    const entries = await numbers('copy/').scan(all()).toArray();
+    expect([entries.length, sumOf(entries)]).toEqual([NAMES.length, TOTAL]);
+  }, 60_000);
+});
+
+test('a draining region refuses the whole transaction, but not one that only deletes there', async () => {
+  await splitAt('zz/');
+  const view = numbers('');
+  const { maintenance } = db.admin();
+  await view.put('zz/a', 1);
+  await maintenance.set({ regionId: await regionOf('zz/a') }, 'draining');
+  const write = (last: (tx: Transaction<string, number>) => void) =>
+    failureOf(view.transaction((tx) => [tx.put('drain/a', 1), last(tx)]));
+  expect(await write((tx) => tx.put('zz/a', 2))).toMatchObject({ code: 'MaintenanceDraining', outcome: 'not-applied' });
+  expect(await view.getMany(['drain/a', 'zz/a'])).toEqual([undefined, 1]);
+  expect(await write((tx) => tx.delete('zz/a'))).toBeUndefined();
+  expect(await view.getMany(['drain/a', 'zz/a'])).toEqual([1, undefined]);
+}, 60_000);

@@ -236,6 +236,7 @@ test('in the SDK a reader reads and watches, a writer writes, and the rest is re
     () => reader.deleteRange(all()),
     () => reader.compareAndSwap('kept', { expected: 'as it was', value: 'x' }),
     () => reader.update('kept', () => 'x'),
+    () => reader.transaction((tx) => tx.put('kept', 'x')),
     async () => writer.admin().splitRegion((await writer.locate('z')).id, [utf8('z')]),
     () => writer.admin().streams.create('mine'),
     () => clientOf('misspelt'),
@@ -248,6 +249,8 @@ test('in the SDK a reader reads and watches, a writer writes, and the rest is re
     { error: { code: 'PermissionDenied' } },
   ]);
   expect(await reader.get('kept')).toEqual(utf8('as it was'));
+  await writer.transaction((tx) => ['both', 'zone'].forEach((key) => tx.put(key, 'v')));
+  expect(await reader.transaction((tx) => tx.getMany(['both', 'zone']))).toEqual([utf8('v'), utf8('v')]);
   await using watch = reader.watch(prefix('seen/'));
   await watch.ready;
   await writer.put('seen/1', 'v');

@@ -55,6 +55,9 @@ const PAIRED = new Set(
   ].map(integration),
 );
 
+/** This file mostly waits for minutes, so it has a project of its own that runs beside the paired files. */
+const TIKV_CLIENTS = integration('tikv-clients/tikv-clients');
+
 function integration(name: string): string {
   return `test/integration/${name}.test.ts`;
 }
@@ -130,7 +133,11 @@ const config: ViteUserConfig = defineConfig({
       project('integration', 180 * SECOND_MS, {
         hookTimeout: 120 * SECOND_MS,
         fileParallelism: false,
-        include: integrationFiles.filter((path) => !PAIRED.has(path)),
+        include: integrationFiles.filter((path) => !PAIRED.has(path) && path !== TIKV_CLIENTS),
+      }),
+      project('tikv-clients', 180 * SECOND_MS, {
+        hookTimeout: 120 * SECOND_MS,
+        include: integrationFiles.filter((path) => path === TIKV_CLIENTS),
       }),
     ],
   },

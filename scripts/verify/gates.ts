@@ -18,6 +18,8 @@ export interface Gate {
   readonly limitMs: number;
   /** The gate runs at low priority, so that it uses the processor time that the gate beside it leaves. */
   readonly isBackground?: boolean;
+  /** The gate's tests skip themselves if a tool is missing, and that is not a failure. */
+  readonly maySkipAll?: boolean;
 }
 
 /** Returns the path of a package's executable, so that it can run under this Node without a shell. */
@@ -75,6 +77,10 @@ export function stagesOf(depth: Depth): readonly (readonly Gate[])[] {
       { ...vitest('simulation', ['scenario', 'sim', 'property'], 70), isBackground: true },
       releases,
     ],
-    [vitest('integration-paired', ['integration-paired', 'contract', 'unit', 'unit-isolated'], 30)],
+    // Compiling the Go clients would disturb tests that race a clock, and this stage has none.
+    [
+      vitest('integration-paired', ['integration-paired', 'contract', 'unit', 'unit-isolated'], 30),
+      { ...vitest('tikv-clients', ['tikv-clients'], 30), maySkipAll: true },
+    ],
   ];
 }

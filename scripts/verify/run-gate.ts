@@ -109,6 +109,9 @@ async function runVitest(gate: Gate, depth: Depth, scratch: string): Promise<Out
   if (counts.failed > 0) {
     return { ...counts, note: 'failed' };
   }
+  if (gate.maySkipAll === true && code === 0 && counts.passed === 0 && counts.skipped > 0) {
+    return { ...counts, note: 'skipped' };
+  }
   if (counts.passed === 0) {
     // A run without tests proves nothing.
     return { ...counts, ...failure(code, 'ran no tests') };

@@ -309,8 +309,8 @@ describe('records', () => {
 
   test('newer versions, missing fields and other shapes are refused', () => {
     const { fields } = decodeRecord(encodeRegion(target), 'region', 1, 6);
-    expect(() => decodeRegion(encodeRecord(4, fields))).toThrow(
-      /format version 4, but this version of braid reads up to 3/,
+    expect(() => decodeRegion(encodeRecord(5, fields))).toThrow(
+      /format version 5, but this version of braid reads up to 4/,
     );
     expect(() => decodeRegion(encodeRecord(0, fields))).toThrow(RecordError);
     expect(() => decodeRegion(encodeRecord(1, fields.slice(0, 5)))).toThrow(/5 fields, at least 6/);

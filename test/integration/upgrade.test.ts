@@ -57,8 +57,8 @@ class Load {
   readonly wrong: string[] = [];
   reads = 0;
   undetermined = 0;
-  /** Requests without an answer. */
-  failed = 0;
+  /** The time and the error of each request that failed. */
+  readonly failures: string[] = [];
   #isStopping = false;
   readonly #workers: readonly Promise<void>[];
 
@@ -72,10 +72,10 @@ class Load {
       try {
         await client.put(key, `v${n}`);
         possible = [`v${n}`];
-      } catch {
+      } catch (error) {
         possible.push(`v${n}`);
         this.undetermined++;
-        this.failed++;
+        this.failures.push(`${new Date().toISOString()} ${String(error)}`);
         await pause();
       }
       try {
@@ -85,9 +85,9 @@ class Load {
         if (!possible.includes(read)) {
           this.wrong.push(`${key} is ${read}, not ${possible.join(' or ')}`);
         }
-      } catch {
+      } catch (error) {
         // Nobody answered in time, which is no wrong answer.
-        this.failed++;
+        this.failures.push(`${new Date().toISOString()} ${String(error)}`);
         await pause();
       }
     }
@@ -148,7 +148,7 @@ describe('a rolling upgrade', () => {
       },
       STEP_LIMIT_MS,
     );
-    const failedBefore = load.failed;
+    const failedBefore = load.failures.length;
     for (const number of [1, 2, 3]) {
       expect(await levelOf(admin)).toBe(1);
       const store = cluster.store(number);
@@ -159,7 +159,7 @@ describe('a rolling upgrade', () => {
       await ctl(cluster, 'maintenance', 'resume', '--store', String(store.id));
       await load.progress();
     }
-    expect(load.failed).toBe(failedBefore);
+    expect(load.failures.slice(failedBefore)).toEqual([]);
     await waitFor('the new feature level', async () => (await levelOf(upgraded)) === FEATURE_LEVEL, STEP_LIMIT_MS);
     await load.progress();
     expect((await admin.status()).problems).toEqual([]);

@@ -3,6 +3,7 @@ import type { Option } from 'commander';
 import { formatNumberOf } from '../../../base/units.ts';
 import type { AdminClient } from '../../../client/admin/admin.ts';
 import type { StoreInfo } from '../../../client/admin/admin-wire.ts';
+import { REGION_BACKOFF_CAP_MS, STORE_BACKOFF_CAP_MS } from '../../../client/core/defaults.ts';
 import { DeadlineExceededError, RefusedError } from '../../../client/core/errors.ts';
 import { type ExpectVersionFlag, expectedVersion, flag } from '../../common-options.ts';
 import { WaitEndedError } from '../../ending.ts';
@@ -21,6 +22,11 @@ const CATCH_UP_MS = 20_000;
 const SILENT_MS = 30_000;
 /** How long a store may take to come back, unless --timeout says otherwise. */
 const BACK_MS = 10 * 60_000;
+/**
+ * How long clients get to follow the leaders. One that still has to connect to the new leader keeps asking the old one, and a
+ * write that is in flight when that store stops has an unknown outcome.
+ */
+const FOLLOW_MS: number = REGION_BACKOFF_CAP_MS + STORE_BACKOFF_CAP_MS;
 
 export interface StoreFlags extends ExpectVersionFlag {
   readonly store?: string;
@@ -101,6 +107,9 @@ async function pauseStore(
     throw new DeadlineExceededError(`the pause of store ${id} expired before its leaders had moved`, {
       hint: 'pause it again with a longer --for',
     });
+  }
+  if (to === 'paused' && (store.pause?.leadersLeft ?? 0) > 0) {
+    await rest(FOLLOW_MS, session.signal);
   }
   const next =
     to === 'paused'

@@ -125,6 +125,8 @@ export class FullCluster {
   readonly machines: Map<number, Machine> = new Map();
   /** Unwanted ends of processes. */
   readonly failStops: string[] = [];
+  /** How often each failpoint was passed. */
+  readonly hits: Map<string, number> = new Map();
   /** Active points by `machine!name`. */
   readonly failpoints: Map<string, FailpointAction> = new Map();
   readonly clients: Set<ClientProcess> = new Set();
@@ -260,6 +262,7 @@ export class FullCluster {
       engines: this.#countedEngines(createMemoryEngineFactory(disk, host.clock), host),
       failpoints: {
         hit: (name) => {
+          this.hits.set(name, (this.hits.get(name) ?? 0) + 1);
           if (this.failpoints.size === 0) {
             return undefined;
           }

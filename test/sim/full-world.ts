@@ -564,6 +564,7 @@ export class FullWorld {
         unknown: this.counts.unknown,
         actions: this.actions,
         checks: { ...invariants.counts, ...pd, ...this.#checks },
+        points: Object.fromEntries(this.cluster.hits),
       },
       traceHash: scheduler.trace.text,
       checkpoints: scheduler.trace.checkpoints,

@@ -2,8 +2,8 @@
 import { existsSync, mkdirSync } from 'node:fs';
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
+import { storeEnvironment } from '../src/cli/run/thread-pool.ts';
 import { connect, connectAdmin } from '../src/client/real.ts';
-import { THREAD_POOL_SIZE_RECOMMENDED } from '../src/engine/settings.ts';
 import { BenchChild, stopAll, waitFor } from './child-process.ts';
 
 const STORES_DEFAULT = 3;
@@ -69,13 +69,7 @@ export async function startBraid(options: BraidClusterOptions): Promise<BraidClu
         '--log-file',
         join(options.directory, `${name}.log`),
       ],
-      {
-        ipc: true,
-        env: {
-          ...process.env,
-          UV_THREADPOOL_SIZE: process.env['UV_THREADPOOL_SIZE'] ?? String(THREAD_POOL_SIZE_RECOMMENDED),
-        },
-      },
+      { ipc: true, env: storeEnvironment(process.env) },
     );
     children.push(child);
     return (await child.ready()).address;

@@ -8,9 +8,16 @@ const POOL_VARIABLE = 'UV_THREADPOOL_SIZE';
 /** As shells report a process that was killed. */
 const EXIT_CODE_KILLED = 137;
 
+/**
+ * glibc gives each thread an arena of its own, and memory that is free in one arena cannot serve another. With the store's many
+ * threads, that wastes up to a fifth of the default memory budget.
+ */
+const MALLOC_ARENAS = 2;
+
 /** Variables every store process is started with. */
 export const storeEnvironment = (env: Readonly<Record<string, string | undefined>>): NodeJS.ProcessEnv => ({
   ...env,
+  MALLOC_ARENA_MAX: env['MALLOC_ARENA_MAX'] ?? String(MALLOC_ARENAS),
   [POOL_VARIABLE]: env[POOL_VARIABLE] ?? String(THREAD_POOL_SIZE_RECOMMENDED),
 });
 

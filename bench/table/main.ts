@@ -28,11 +28,13 @@ import { cachePart, peersPart } from './peers.ts';
 import { regionsPart } from './regions.ts';
 import { type Row, formatRow, isMet, withRow } from './rows.ts';
 import { type StoredSet, peerSet, prepare } from './stored.ts';
+import { versionedPart } from './versioned.ts';
 import { ycsbPart, ycsbSets } from './ycsb.ts';
 
 const PARTS: Readonly<Record<string, Part>> = {
   load: loadPart,
   regions: regionsPart,
+  versioned: versionedPart,
   peers: peersPart,
   cache: cachePart,
   ycsb: ycsbPart,

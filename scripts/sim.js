@@ -127,18 +127,21 @@ for (const [signal, code] of [
   });
 }
 
+/** With fewer histories, compiling inlined code takes a worker more time than that code saves. */
+const INLINING_FROM_HISTORIES = 200;
+
+/** Errors are part of most histories, and source maps cost seconds, so only the replay of one case gets deep, mapped stacks. */
+const nodeFlags = ({ type, count = 1 }) => [
+  '--max-semi-space-size=64',
+  ...(type === 'case' ? ['--enable-source-maps', '--stack-trace-limit=30'] : []),
+  ...(type !== 'shrink' && count < INLINING_FROM_HISTORIES ? ['--no-turbo-inlining'] : []),
+];
+
 /** Runs one worker; calls `onLine` for each JSON line it prints. */
 function work(program, order, onLine) {
   const child = spawn(
     process.execPath,
-    // Errors are part of most histories: deep stacks are for looking at one.
-    [
-      '--enable-source-maps',
-      `--stack-trace-limit=${order.type === 'seeds' ? 10 : 30}`,
-      '--max-semi-space-size=64',
-      program,
-      JSON.stringify(order),
-    ],
+    [...nodeFlags(order), program, JSON.stringify(order)],
     {
       cwd: root,
       stdio: ['ignore', 'pipe', 'pipe'],

@@ -46,7 +46,8 @@ describe('planted defects', () => {
     ['database-ahead-of-the-log', 'storage', 1, 'D2'],
     ['deleted-entries-return-from-the-log', 'storage', 1, 'D3'],
   ])('%s is found by its own checker', async (name, profile, seed, checker) => {
-    const { code, output } = await runFrontEnd(['--profile', profile, '--seed', String(seed), '--defect', name]);
+    const history = ['--profile', profile, '--first-seed', String(seed), '--seeds', '1'];
+    const { code, output } = await runFrontEnd([...history, '--defect', name]);
     expect(code, output).toBe(1);
     expect(output).toContain(`: ${checker} at `);
   });

@@ -36,6 +36,7 @@ export type { SpanTracer } from './client/telemetry/spans.ts';
 export type { EventMessage, RequestMessage } from './client/telemetry/telemetry.ts';
 export type { WriteResult } from './client/kv/batch.ts';
 export type { ReadMode } from './client/core/call.ts';
+export type { IncrementOptions, IncrementResult, TouchResult } from './client/kv/adjust.ts';
 export { Reader, ScanAt, type ScanAtOptions } from './client/txn/reader.ts';
 export type { TransactionResult } from './client/txn/run.ts';
 export { Snapshot, type SnapshotOptions } from './client/txn/snapshot.ts';

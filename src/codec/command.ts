@@ -20,6 +20,18 @@ export type Expectation =
   | { readonly type: 'value'; readonly value: Uint8Array }
   | { readonly type: 'revision'; readonly revision: bigint };
 
+/** Changes the present value without the client having read it. Values that have expired by `nowMs` count as absent. */
+export type Adjustment = {
+  readonly key: Uint8Array;
+  readonly expireAtMs: ExpireAtMs;
+  readonly nowMs: number;
+} & /** Adds to a decimal integer, or to 0 if the key is absent. A value that already has an expiry time keeps it. */
+(
+  | { readonly type: 'increment'; readonly by: number }
+  /** Replaces the expiry time, if the key has a value. */
+  | { readonly type: 'touch' }
+);
+
 export type WriteOp =
   | { readonly type: 'put'; readonly key: Uint8Array; readonly value: Uint8Array; readonly expireAtMs: ExpireAtMs }
   | { readonly type: 'delete'; readonly key: Uint8Array }
@@ -49,6 +61,7 @@ export type WriteOp =
       /** As for compare-and-swap. */
       readonly nowMs: number;
     }
+  | Adjustment
   /** Only in a versioned region, and as the only operation of its request. */
   | { readonly type: 'txn'; readonly command: TxnCommand };
 

@@ -371,6 +371,8 @@ const OP_CAS = 3;
 const OP_EXPIRE = 4;
 const OP_CHECK = 5;
 const OP_TXN = 6;
+const OP_INCREMENT = 7;
+const OP_TOUCH = 8;
 
 /** Times are whole seconds in format 1, rounded so that nothing ends early, and milliseconds in format 2. */
 interface TimeUnit {
@@ -401,6 +403,10 @@ function packOp(op: WriteOp, unit: TimeUnit): unknown[] {
     case 'check':
       assert(unit === MILLISECONDS, 'an entry of format 1 has no checks');
       return [OP_CHECK, op.key, ...packExpectation(op.expects), op.nowMs];
+    case 'increment':
+      return [OP_INCREMENT, op.key, op.expireAtMs, op.nowMs, Math.abs(op.by), op.by < 0];
+    case 'touch':
+      return [OP_TOUCH, op.key, op.expireAtMs, op.nowMs];
     case 'txn':
       return [OP_TXN, packTxnCommand(op.command)];
   }
@@ -466,6 +472,12 @@ function unpackOp(value: unknown, unit: TimeUnit): WriteOp {
       return { type: 'expire', key, expireAtMs: fieldInt(f[2], 'expiry') * unit.inMs };
     case OP_CHECK:
       return { type: 'check', key, expects: unpackExpectation(f[2], f[3]), nowMs: fieldInt(f[4], 'time') };
+    case OP_INCREMENT: {
+      const by = fieldInt(f[4], 'increment') * (f[5] === true ? -1 : 1);
+      return { type: 'increment', key, expireAtMs: fieldInt(f[2], 'expiry'), nowMs: fieldInt(f[3], 'time'), by };
+    }
+    case OP_TOUCH:
+      return { type: 'touch', key, expireAtMs: fieldInt(f[2], 'expiry'), nowMs: fieldInt(f[3], 'time') };
     default:
       throw new RecordError(`unknown operation ${String(f[0])}`);
   }

@@ -2,6 +2,7 @@
 // source: tikvpb.proto
 
 import { BinaryReader, BinaryWriter } from "@bufbuild/protobuf/wire";
+import { AdjustReply, AdjustRequest, WriteReply, WriteRequest } from "./braid/data/v1/data.ts";
 import { Call, Reply } from "./braid/txn/v1/txn.ts";
 import {
   BatchGetRequest,
@@ -103,8 +104,10 @@ export interface BatchCommandsRequest_Request {
     | { $case: "GetHealthFeedback"; value: GetHealthFeedbackRequest }
     | { $case: "Empty"; value: BatchCommandsEmptyRequest }
     | //
-    /** braid's own command, far from the numbers that TiKV uses. */
+    /** braid's own commands, far from the numbers that TiKV uses. */
     { $case: "BraidTxn"; value: Call }
+    | { $case: "BraidWrite"; value: WriteRequest }
+    | { $case: "BraidAdjust"; value: AdjustRequest }
     | //
     /** Transactional commands. */
     { $case: "Get"; value: GetRequest }
@@ -155,6 +158,8 @@ export interface BatchCommandsResponse_Response {
     | { $case: "GetHealthFeedback"; value: GetHealthFeedbackResponse }
     | { $case: "Empty"; value: BatchCommandsEmptyResponse }
     | { $case: "BraidTxn"; value: Reply }
+    | { $case: "BraidWrite"; value: WriteReply }
+    | { $case: "BraidAdjust"; value: AdjustReply }
     | { $case: "Get"; value: GetResponse }
     | { $case: "Scan"; value: ScanResponse }
     | { $case: "Prewrite"; value: PrewriteResponse }
@@ -430,6 +435,12 @@ export const BatchCommandsRequest_Request: MessageFns<BatchCommandsRequest_Reque
       case "BraidTxn":
         Call.encode(message.cmd.value, writer.uint32(2002).fork()).join();
         break;
+      case "BraidWrite":
+        WriteRequest.encode(message.cmd.value, writer.uint32(2010).fork()).join();
+        break;
+      case "BraidAdjust":
+        AdjustRequest.encode(message.cmd.value, writer.uint32(2018).fork()).join();
+        break;
       case "Get":
         GetRequest.encode(message.cmd.value, writer.uint32(10).fork()).join();
         break;
@@ -621,6 +632,22 @@ export const BatchCommandsRequest_Request: MessageFns<BatchCommandsRequest_Reque
             }
 
             message.cmd = { $case: "BraidTxn", value: Call.decode(reader, reader.uint32()) };
+            continue;
+          }
+          case 251: {
+            if (tag !== 2010) {
+              break;
+            }
+
+            message.cmd = { $case: "BraidWrite", value: WriteRequest.decode(reader, reader.uint32()) };
+            continue;
+          }
+          case 252: {
+            if (tag !== 2018) {
+              break;
+            }
+
+            message.cmd = { $case: "BraidAdjust", value: AdjustRequest.decode(reader, reader.uint32()) };
             continue;
           }
           case 1: {
@@ -903,6 +930,18 @@ export const BatchCommandsRequest_Request: MessageFns<BatchCommandsRequest_Reque
       case "BraidTxn": {
         if (object.cmd?.value !== undefined && object.cmd?.value !== null) {
           message.cmd = { $case: "BraidTxn", value: Call.fromPartial(object.cmd.value) };
+        }
+        break;
+      }
+      case "BraidWrite": {
+        if (object.cmd?.value !== undefined && object.cmd?.value !== null) {
+          message.cmd = { $case: "BraidWrite", value: WriteRequest.fromPartial(object.cmd.value) };
+        }
+        break;
+      }
+      case "BraidAdjust": {
+        if (object.cmd?.value !== undefined && object.cmd?.value !== null) {
+          message.cmd = { $case: "BraidAdjust", value: AdjustRequest.fromPartial(object.cmd.value) };
         }
         break;
       }
@@ -1205,6 +1244,12 @@ export const BatchCommandsResponse_Response: MessageFns<BatchCommandsResponse_Re
       case "BraidTxn":
         Reply.encode(message.cmd.value, writer.uint32(2002).fork()).join();
         break;
+      case "BraidWrite":
+        WriteReply.encode(message.cmd.value, writer.uint32(2010).fork()).join();
+        break;
+      case "BraidAdjust":
+        AdjustReply.encode(message.cmd.value, writer.uint32(2018).fork()).join();
+        break;
       case "Get":
         GetResponse.encode(message.cmd.value, writer.uint32(10).fork()).join();
         break;
@@ -1396,6 +1441,22 @@ export const BatchCommandsResponse_Response: MessageFns<BatchCommandsResponse_Re
             }
 
             message.cmd = { $case: "BraidTxn", value: Reply.decode(reader, reader.uint32()) };
+            continue;
+          }
+          case 251: {
+            if (tag !== 2010) {
+              break;
+            }
+
+            message.cmd = { $case: "BraidWrite", value: WriteReply.decode(reader, reader.uint32()) };
+            continue;
+          }
+          case 252: {
+            if (tag !== 2018) {
+              break;
+            }
+
+            message.cmd = { $case: "BraidAdjust", value: AdjustReply.decode(reader, reader.uint32()) };
             continue;
           }
           case 1: {
@@ -1681,6 +1742,18 @@ export const BatchCommandsResponse_Response: MessageFns<BatchCommandsResponse_Re
       case "BraidTxn": {
         if (object.cmd?.value !== undefined && object.cmd?.value !== null) {
           message.cmd = { $case: "BraidTxn", value: Reply.fromPartial(object.cmd.value) };
+        }
+        break;
+      }
+      case "BraidWrite": {
+        if (object.cmd?.value !== undefined && object.cmd?.value !== null) {
+          message.cmd = { $case: "BraidWrite", value: WriteReply.fromPartial(object.cmd.value) };
+        }
+        break;
+      }
+      case "BraidAdjust": {
+        if (object.cmd?.value !== undefined && object.cmd?.value !== null) {
+          message.cmd = { $case: "BraidAdjust", value: AdjustReply.fromPartial(object.cmd.value) };
         }
         break;
       }

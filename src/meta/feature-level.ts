@@ -9,7 +9,7 @@
  * | 3 | regions can be drained, paused, taken away and reloaded |
  * | 4 | stores keep Raft's log and large values beside their database |
  * | 5 | hibernating leaders hold a lease; the change history is written in blocks and only for watched ranges, and its summaries are stored |
- * | 6 | transactions |
+ * | 6 | transactions; increments and touches |
  */
 export const FIRST_FEATURE_LEVEL = 1;
 /** What this program understands. */
@@ -34,6 +34,8 @@ export const RECORDED_RANGES_LEVEL = 5;
 export const STORED_SUMMARY_LEVEL = 5;
 /** Regions can be versioned, and their logs and snapshots hold the commands and records of transactions. */
 export const TRANSACTION_LEVEL = 6;
+/** Log entries may hold increments and touches. */
+export const ADJUSTMENT_LEVEL = 6;
 
 /** The first version of the program with each level, beginning with level 1. */
 const SINCE: readonly string[] = ['0.1.0', '0.2.0', '0.3.0', '0.4.0', '0.7.0', '0.8.0'];

@@ -41,6 +41,9 @@ export type OpResult =
   | { readonly type: 'done' }
   | { readonly type: 'compared'; readonly swapped: boolean; readonly previous: DataValue | undefined }
   | { readonly type: 'checked'; readonly holds: boolean; readonly previous: DataValue | undefined }
+  /** `count` is the new value after an increment. */
+  | { readonly type: 'adjusted'; readonly count: number }
+  | { readonly type: 'not-adjusted'; readonly reason: 'absent' | 'not-a-counter' | 'overflow' }
   /** The plain request did nothing. The leader repeats it, so its client never gets this result. */
   | { readonly type: 'locked'; readonly lock: LockInfo }
   | { readonly type: 'txn'; readonly result: TxnResult };

@@ -25,7 +25,7 @@ const OPEN_METHODS: Readonly<Record<string, { readonly read: string; readonly wr
   'etcdserverpb.KV': { read: 'Range' },
   'etcdserverpb.Cluster': { read: 'MemberList' },
   'meta_storagepb.MetaStorage': { read: 'Get Watch' },
-  'braid.data.v1.Data': { read: 'Get Scan Versions', write: 'Write DeleteRange' },
+  'braid.data.v1.Data': { read: 'Get Scan Versions', write: 'Write Adjust DeleteRange' },
   // Watching is reading, although it has regions record their changes for a while.
   'braid.changes.v1.Changes': { read: 'Capture Read ReadMany ListParts CheckUnchanged' },
   // A task moves positions that others rely on.

@@ -299,6 +299,10 @@ async function open(options: StoreOptions, { closers, pd, guard, startSeconds }:
     metrics: requestMetrics,
     ownAddresses: [address, listener.address],
     txn: { run: (name, request, call, respond) => part().txnKv.run(name, request, call, respond) },
+    data: {
+      write: (request, call, respond) => part().data.kv.write(request, call, respond),
+      adjust: (request, call, respond) => part().data.kv.adjust(request, call, respond),
+    },
     sdkTxn: {
       backend: { run: (header, request, more) => part().txn.run(header, request, more) },
       identity,

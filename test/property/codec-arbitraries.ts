@@ -294,6 +294,14 @@ const expectation: fc.Arbitrary<Expectation> = fc.oneof(
 const stampedOp: fc.Arbitrary<WriteOp> = fc.oneof(
   ...writeOpsOf(1),
   fc.record({ type: fc.constant('check' as const), key: bytes, expects: expectation, nowMs: fc.nat() }),
+  fc.record({ type: fc.constant('touch' as const), key: bytes, expireAtMs: fc.nat(), nowMs: fc.nat() }),
+  fc.record({
+    type: fc.constant('increment' as const),
+    key: bytes,
+    expireAtMs: fc.nat(),
+    nowMs: fc.nat(),
+    by: fc.maxSafeInteger(),
+  }),
 );
 
 const adminCommandOf = (sourceMaxTs: fc.Arbitrary<bigint>): fc.Arbitrary<AdminCommand> =>

@@ -588,10 +588,11 @@ export class FullCluster {
     const metrics = new RequestMetrics(new Metrics());
     const backend = watchedBackend(new TxnAccess(kvOptions), this.invariants, () => this.interceptTxn);
     const sdkTxn = { backend, identity, enableTtl: true };
-    const tikv = new TikvService({ kv, clock, metrics, ownAddresses: [address], sdkTxn });
+    const data = new DataService({ ...kvOptions, redirector, metrics });
+    const tikv = new TikvService({ kv, data: data.kv, clock, metrics, ownAddresses: [address], sdkTxn });
     const services = new ServiceBuilder();
     tikv.addTo(services);
-    new DataService({ ...kvOptions, redirector, metrics }).addTo(services);
+    data.addTo(services);
     new ChangesService({ ...kvOptions, metrics, history: store, unreadBytesMax: 16 * 2 ** 20 }).addTo(services);
     const health = new HealthService();
     health.addTo(services);

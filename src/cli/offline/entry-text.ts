@@ -48,8 +48,11 @@ function opText(op: WriteOp, format: KeyFormat): string {
       return `delete range ${formatStart(op.range.start, format)} to ${formatEnd(op.range.end, format)}`;
     case 'compare-and-swap':
       return `compare and ${op.deletes ? 'delete' : 'swap'} ${formatKey(op.key, format)}`;
+    case 'increment':
+      return `increment ${formatKey(op.key, format)} by ${op.by}`;
+    case 'touch':
     case 'expire':
-      return `expire ${formatKey(op.key, format)}`;
+      return `${op.type} ${formatKey(op.key, format)}`;
     case 'check':
       return `if ${formatKey(op.key, format)} ${EXPECTS[op.expects.type]}`;
     case 'txn': {
@@ -91,6 +94,9 @@ function opObject(op: WriteOp, format: KeyFormat): object {
         keys: keysOfCommand(op.command).map((key) => formatKey(key, format)),
         ...('startTs' in op.command && { startTs: String(op.command.startTs) }),
       };
+    case 'increment':
+      return { type: op.type, key: formatKey(op.key, format), by: op.by };
+    case 'touch':
     case 'delete':
     case 'expire':
       return { type: op.type, key: formatKey(op.key, format) };

@@ -1,17 +1,20 @@
 /** The calls of braid's own data service, whose entries have revisions and expire to the millisecond. */
 import { EMPTY_BYTES } from '../../base/bytes.ts';
+import { ADJUSTMENT_LEVEL, versionOfLevel } from '../../meta/feature-level.ts';
 import { unaryCall } from '../../rpc/call.ts';
-import type { RequestOf } from '../../rpc/method.ts';
+import type { ReplyOf, RequestOf } from '../../rpc/method.ts';
 import { dataMethods } from '../../rpc/services/data.ts';
 import { keyText } from '../core/call.ts';
-import { answered, type CallKind, type Target } from '../core/call-kind.ts';
+import { answered, type CallKind, type Reply, type Target } from '../core/call-kind.ts';
 import { owned, ownRpc, partInRegion, refusal } from '../core/wire.ts';
-import { BY_SCAN, byKeys, byRange, byWrites, type Keys, type Range, type ScanArgs } from './call-routes.ts';
+import { BY_SCAN, byKey, byKeys, byRange, byWrites, type Keys, type Range, type ScanArgs } from './call-routes.ts';
 import { EntryStream, type ScanPage, storedEntryOf } from './entry-stream.ts';
 import type { DataWrite, StoredEntry, WriteCondition } from './records.ts';
 
 type WriteOp = RequestOf<typeof dataMethods.write>['ops'][number];
 type Condition = NonNullable<WriteOp['condition']>;
+
+const UPGRADE_HINT = `upgrade every store and PD member to braid ${versionOfLevel(ADJUSTMENT_LEVEL)} or newer`;
 
 interface Records {
   readonly entries: readonly StoredEntry[];
@@ -48,20 +51,56 @@ export const DATA_WRITE: CallKind<readonly DataWrite[], Written> = {
   ),
   method: dataMethods.write.path,
   isWrite: true,
-  transport: ownRpc(async (ops, { channel, context, timeoutMs }) => {
-    const reply = await unaryCall(channel, dataMethods.write, { context, ops: ops.map(toWire) }, { timeoutMs });
-    return (
-      refusal(reply.regionError, reply.error) ??
-      answered({
-        written: reply.written,
-        revision: revisionOf(reply),
-        previous: reply.previous.map(({ exists, entry }) =>
-          exists && entry !== undefined ? storedEntryOf(entry, copy) : undefined,
-        ),
-      })
-    );
-  }),
+  transport: ownRpc(async (ops, { channel, context, timeoutMs }) =>
+    writtenOf(await unaryCall(channel, dataMethods.write, { context, ops: ops.map(toWire) }, { timeoutMs })),
+  ),
 };
+
+/** The same call in the batch stream, which is faster, but which older stores do not support. */
+export const BATCHED_WRITE: CallKind<readonly DataWrite[], Written> = {
+  ...DATA_WRITE,
+  unsupportedHint: UPGRADE_HINT,
+  transport: {
+    type: 'batch',
+    encode: (ops, context) => ({ $case: 'BraidWrite', value: { context, ops: ops.map(toWire) } }),
+    decode: (reply) => (reply.$case === 'BraidWrite' ? writtenOf(reply.value) : otherReply(reply)),
+  },
+};
+
+const writtenOf = (reply: ReplyOf<typeof dataMethods.write>): Reply<Written> =>
+  refusal(reply.regionError, reply.error) ??
+  answered({
+    written: reply.written,
+    revision: revisionOf(reply),
+    previous: reply.previous.map(({ exists, entry }) =>
+      exists && entry !== undefined ? storedEntryOf(entry, copy) : undefined,
+    ),
+  });
+
+type AdjustArgs = Omit<RequestOf<typeof dataMethods.adjust>, 'context'>;
+type Adjusted = ReplyOf<typeof dataMethods.adjust>;
+
+/** Like every plain write, it is never sent again after a lost answer. */
+export const ADJUST: CallKind<AdjustArgs, Adjusted> = {
+  ...byKey('adjust'),
+  describe: ({ key, by }) => `${by === undefined ? 'touch' : 'increment'} of ${keyText(key)}`,
+  method: dataMethods.adjust.path,
+  isWrite: true,
+  unsupportedHint: UPGRADE_HINT,
+  transport: {
+    type: 'batch',
+    encode: ({ key, by, ttlMs }, context) => ({ $case: 'BraidAdjust', value: { context, key, by, ttlMs } }),
+    decode: (reply) =>
+      reply.$case === 'BraidAdjust'
+        ? (refusal(reply.value.regionError, reply.value.error) ?? answered(reply.value))
+        : otherReply(reply),
+  },
+};
+
+const otherReply = ({ $case }: { readonly $case: string }): Reply<never> => ({
+  type: 'failed',
+  message: `the store answered with ${$case}`,
+});
 
 export interface DeletionStep {
   readonly revision: bigint | undefined;

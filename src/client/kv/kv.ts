@@ -7,6 +7,7 @@ import { FULL_RANGE, type KeyRange } from '../../base/key-range.ts';
 import type { Peer, Region } from '../../meta/region.ts';
 import { tsAt } from '../../meta/timestamp.ts';
 import { AdminClient } from '../admin/admin.ts';
+import { type IncrementOptions, type IncrementResult, increment, type TouchResult, touch } from './adjust.ts';
 import { type BatchWrite, type WriteResult, getMany, writeMany } from './batch.ts';
 import { type CallLimits, type ReadMode, keyText } from '../core/call.ts';
 import { type Codec, type KeyCodec, bytesCodec, encodeKey } from './codecs.ts';
@@ -330,6 +331,31 @@ export class Braid<K = Uint8Array, V = Uint8Array> implements AsyncDisposable {
       return value === undefined
         ? { value, revision: hasDetails ? revision : undefined }
         : { value: decodeValue(codec, rawKey, value), revision };
+    });
+  }
+
+  /**
+   * Atomically adds to a counter, and returns its new value. A key without a value counts as 0. The counter is stored as decimal text,
+   * whatever the view's codec is. If the error's `outcome` is `unknown`, the amount was added once or not at all.
+   * @example
+   * console.log(await db.increment('hits'), await db.increment('hits', 10)); // → 1 11
+   */
+  increment(key: Input<K>, by: number, options: IncrementOptions & WithDetails): Promise<IncrementResult>;
+  increment(key: Input<K>, by?: number, options?: IncrementOptions): Promise<number>;
+  increment(key: Input<K>, by: number = 1, options?: IncrementOptions): Promise<IncrementResult | number> {
+    return this.#attempt('increment', () => {
+      const args = { key: entryKey(this.#view, key), by, ttlMs: ttlMsOf(options?.ttlMs) };
+      return increment(this.#core, args, this.#limits(options, 'increment', UPDATE_OPTIONS), wantsDetails(options));
+    });
+  }
+
+  /** Sets the time to live of a value, counted from now. `Infinity` removes its expiry. Returns false if the key has no value. */
+  touch(key: Input<K>, ttlMs: number, options: CallOptions & WithDetails): Promise<TouchResult>;
+  touch(key: Input<K>, ttlMs: number, options?: CallOptions): Promise<boolean>;
+  touch(key: Input<K>, ttlMs: number, options?: CallOptions): Promise<TouchResult | boolean> {
+    return this.#attempt('touch', () => {
+      const args = { key: entryKey(this.#view, key), ttlMs };
+      return touch(this.#core, args, this.#limits(options, 'touch', WRITE_OPTIONS), wantsDetails(options));
     });
   }
 

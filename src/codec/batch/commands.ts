@@ -12,6 +12,7 @@ import {
   BatchCommandsEmptyRequest,
   BatchCommandsEmptyResponse,
 } from '../../gen/tikvpb.ts';
+import { AdjustReply, AdjustRequest, WriteReply, WriteRequest } from '../../gen/braid/data/v1/data.ts';
 import { braidTxnCall, braidTxnReply } from './braid-txn.ts';
 import { type CommandRow, generated } from './part-codec.ts';
 import { kvsReply, pairsReply, rawGetReply, writeReply } from './replies.ts';
@@ -25,7 +26,7 @@ import {
   rawPutRequest,
   rawScanRequest,
 } from './requests.ts';
-import { TRANSACTIONAL_COMMANDS } from './transactional.ts';
+import { row, TRANSACTIONAL_COMMANDS } from './transactional.ts';
 
 export type Command = NonNullable<BatchCommandsRequest_Request['cmd']>;
 export type Reply = NonNullable<BatchCommandsResponse_Response['cmd']>;
@@ -52,6 +53,8 @@ export const COMMANDS: Commands = {
     reply: generated(GetHealthFeedbackResponse),
   },
   BraidTxn: { field: 250, request: braidTxnCall, reply: braidTxnReply },
+  BraidWrite: row(251, WriteRequest, WriteReply),
+  BraidAdjust: row(252, AdjustRequest, AdjustReply),
   Empty: {
     field: 255,
     request: generated(BatchCommandsEmptyRequest),

@@ -8,7 +8,10 @@ import { type CommandRow, type GeneratedMessage, generated } from './part-codec.
 type Command = NonNullable<BatchCommandsRequest_Request['cmd']>;
 type Reply = NonNullable<BatchCommandsResponse_Response['cmd']>;
 
-export type TransactionalCase = Exclude<Command['$case'], `Raw${string}` | 'GetHealthFeedback' | 'Empty' | 'BraidTxn'>;
+export type TransactionalCase = Exclude<
+  Command['$case'],
+  `Raw${string}` | 'GetHealthFeedback' | 'Empty' | `Braid${string}`
+>;
 
 export type TransactionalRequests = {
   readonly [Case in TransactionalCase]: Extract<Command, { $case: Case }>['value'] & {
@@ -30,7 +33,8 @@ interface GeneratedRequest<T> extends GeneratedMessage<T> {
 const elementsOf = (request: object): number =>
   Object.values(request).reduce((sum: number, field) => sum + (Array.isArray(field) ? field.length : 0), 0);
 
-const row = <Request extends object, Response>(
+/** Returns the row of a command that goes through the generated code, with the limits of a request. */
+export const row = <Request extends object, Response>(
   field: number,
   request: GeneratedRequest<Request>,
   reply: GeneratedMessage<Response>,

@@ -12,6 +12,8 @@ import { POSITION_MAX } from '../../raft/message.ts';
 import type { RaftstoreConfig } from '../config.ts';
 import type { StoreContext } from '../context.ts';
 import { commandProblem } from '../txn/gate.ts';
+import { ADJUSTMENT_LEVEL, STAMPED_LEVEL } from '../../meta/feature-level.ts';
+import { NO_ADJUSTMENTS } from '../write/adjust.ts';
 
 type KeyLimit = Pick<RaftstoreConfig, 'keySizeMaxBytes'>;
 
@@ -23,11 +25,8 @@ const isId = (id: number): boolean => Number.isSafeInteger(id) && id > 0 && id <
 export const keyProblem = (key: Uint8Array, { keySizeMaxBytes }: KeyLimit): string | undefined =>
   key.length > keySizeMaxBytes ? `a key of ${key.length} bytes; the limit is ${keySizeMaxBytes}` : undefined;
 
-/**
- * Why an operation may not enter the log. Longer keys than may be written now can still be removed.
- * @param isStamped entries of format 2 are written, which alone can say a check
- */
-export function opProblem(op: WriteOp, config: KeyLimit, isStamped: boolean): string | undefined {
+/** Why an operation may not enter the log. Longer keys than may be written now can still be removed. */
+export function opProblem(op: WriteOp, config: KeyLimit, featureLevel: number): string | undefined {
   switch (op.type) {
     case 'put':
       return isMoment(op.expireAtMs) ? keyProblem(op.key, config) : `a value cannot expire at ${op.expireAtMs} ms`;
@@ -39,12 +38,20 @@ export function opProblem(op: WriteOp, config: KeyLimit, isStamped: boolean): st
     case 'expire':
       return isMoment(op.expireAtMs) ? undefined : `no value expires at ${op.expireAtMs} ms`;
     case 'check':
-      if (!isStamped) {
+      if (featureLevel < STAMPED_LEVEL) {
         return 'conditions need every process of the cluster to be upgraded';
       }
       return isMoment(op.nowMs) && (op.expects.type !== 'revision' || isTs(op.expects.revision))
         ? undefined
         : 'a condition has an invalid time';
+    case 'increment':
+    case 'touch':
+      if (featureLevel < ADJUSTMENT_LEVEL) {
+        return NO_ADJUSTMENTS;
+      }
+      return isMoment(op.expireAtMs) && isMoment(op.nowMs) && (op.type === 'touch' || Number.isSafeInteger(op.by))
+        ? keyProblem(op.key, config)
+        : `the amount or the time to live of this ${op.type} is too large`;
     case 'txn':
       return commandProblem(op.command, config.keySizeMaxBytes);
     case 'delete':

@@ -48,6 +48,8 @@ const locksForPut = (command: TxnCommand): boolean =>
 
 export const storesValue = (op: WriteOp): boolean =>
   op.type === 'put' ||
+  op.type === 'increment' ||
+  op.type === 'touch' ||
   (op.type === 'compare-and-swap' && !op.deletes) ||
   (op.type === 'txn' && locksForPut(op.command));
 

@@ -3,7 +3,6 @@
  * condition that is added here holds on both paths.
  */
 import type { WriteOp } from '../../codec/command.ts';
-import { STAMPED_LEVEL } from '../../meta/feature-level.ts';
 import type { Obstacle } from '../admission.ts';
 import { DATA_CHECKS } from '../epoch.ts';
 import { opProblem } from '../log/gate.ts';
@@ -26,7 +25,7 @@ function contentObstacle({ ctx, region }: Replica, ops: readonly WriteOp[]): Obs
   }
   const { config, cluster } = ctx;
   for (const op of ops) {
-    const problem = opProblem(op, config, cluster.featureLevel >= STAMPED_LEVEL);
+    const problem = opProblem(op, config, cluster.featureLevel);
     if (problem !== undefined) {
       return { error: messageOnly(problem) };
     }

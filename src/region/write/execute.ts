@@ -9,6 +9,7 @@ import type { Expectation, WriteCommand, WriteOp } from '../../codec/command.ts'
 import { decodeDataValue, encodeDataValue, isExpired, type DataValue } from '../../codec/data-value.ts';
 import { nextCommitTs } from '../../meta/timestamp.ts';
 import type { OpResult } from '../messages.ts';
+import { adjust } from './adjust.ts';
 import type { WriteTarget } from './buffer.ts';
 
 const DONE: OpResult = Object.freeze({ type: 'done' });
@@ -100,6 +101,9 @@ function execute(op: WriteOp, buffer: WriteTarget, commitTs: bigint, isStamped: 
       const previous = liveValue(buffer, op.key, op.nowMs, isStamped);
       return { type: 'checked', holds: holds(op.expects, previous), previous };
     }
+    case 'increment':
+    case 'touch':
+      return adjust(op, liveValue(buffer, op.key, op.nowMs, isStamped), buffer, commitTs);
     case 'txn':
       throw new Error('a transactional command is in the log of a region that is not versioned');
   }

@@ -37,6 +37,9 @@ export function opBytes(op: WriteOp): number {
       return op.range.start.length + op.range.end.length + 16;
     case 'check':
       return op.key.length + (op.expects.type === 'value' ? op.expects.value.length : 0) + 32;
+    case 'increment':
+    case 'touch':
+      return op.key.length + 32;
     case 'delete':
     case 'expire':
       return op.key.length + 16;

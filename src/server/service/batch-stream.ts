@@ -13,6 +13,7 @@ import type {
   BatchCommandsRequest_Request,
   BatchCommandsResponse_Response,
 } from '../../gen/tikvpb.ts';
+import type { BatchedData } from './data-kv.ts';
 import type { RawCallName, RawCalls, RawRequests } from './raw/raw-call.ts';
 import { RAW_CALLS } from './raw/raw-calls.ts';
 import type { CallInfo } from './wire-access.ts';
@@ -60,6 +61,8 @@ function sizeOf(reply: Reply | undefined): number {
       return SMALL_BYTES + reply.value.value.length;
     case 'BraidTxn':
       return SMALL_BYTES + reply.value.response.length;
+    case 'BraidWrite':
+      return reply.value.previous.reduce((sum, { entry }) => sum + (entry?.value.length ?? 0), SMALL_BYTES);
     case 'RawBatchGet':
     case 'BatchGet':
     case 'Scan':
@@ -78,6 +81,7 @@ export interface BatchStreamOptions {
   readonly sdkTxn?: ServeSdkTxn | undefined;
   /** The same holds for those of TiKV's clients. */
   readonly txn?: TxnCalls | undefined;
+  readonly data?: BatchedData | undefined;
   readonly clock: Clock;
   readonly metrics: RequestMetrics;
 }
@@ -161,6 +165,8 @@ export class BatchCommandsStream {
       this.#run(id, command, call);
     } else if (command.$case === 'BraidTxn') {
       this.#runSdkTxn(id, command.value, call);
+    } else if (command.$case === 'BraidWrite' || command.$case === 'BraidAdjust') {
+      this.#runData(id, command, call);
     } else if (command.$case === 'Empty') {
       const { testId, delayTime } = command.value;
       const answer = (): void => this.#done(id, 'other', { $case: 'Empty', value: { testId } }, call, false);
@@ -188,6 +194,20 @@ export class BatchCommandsStream {
       const isFailed = reply.regionError !== undefined;
       this.#done(id, RAW_CALLS[$case].metric, { $case, value: reply } as Reply, call, isFailed);
     });
+  }
+
+  #runData(id: number, command: Extract<Command, { $case: 'BraidWrite' | 'BraidAdjust' }>, call: CallInfo): void {
+    const { data } = this.#options;
+    const respond = (value: { readonly regionError?: unknown }): void =>
+      this.#done(id, 'data_write', { $case: command.$case, value } as Reply, call, value.regionError !== undefined);
+    this.#inheritCluster(command.value.context);
+    if (data === undefined) {
+      this.#reply(id, undefined);
+    } else if (command.$case === 'BraidWrite') {
+      data.write(command.value, call, respond);
+    } else {
+      data.adjust(command.value, call, respond);
+    }
   }
 
   #runSdkTxn(id: number, message: Parameters<ServeSdkTxn>[0], call: CallInfo): void {

@@ -7,6 +7,8 @@ import { KeyMap } from '../../base/key-map.ts';
 import type { Expectation, WriteOp } from '../../codec/command.ts';
 import { type DataValue, EXPIRY_MS_MAX } from '../../codec/data-value.ts';
 import type {
+  AdjustReply,
+  AdjustRequest,
   Condition,
   DeletedPart,
   DeleteRangeRequest,
@@ -19,7 +21,8 @@ import type {
   WriteRequest,
 } from '../../gen/braid/data/v1/data.ts';
 import { firstPart } from '../../kv/first-part.ts';
-import { STAMPED_LEVEL } from '../../meta/feature-level.ts';
+import { ADJUSTMENT_LEVEL, STAMPED_LEVEL } from '../../meta/feature-level.ts';
+import { NO_ADJUSTMENTS } from '../../region/write/adjust.ts';
 import { dataMethods } from '../../rpc/services/data.ts';
 import { keysOf, type Plan, type Redirector, uncut } from './redirector.ts';
 import { type CallInfo, type Fail, type KvOptions, WireAccess, type Respond } from './wire-access.ts';
@@ -32,6 +35,25 @@ export const entryOf = (key: Uint8Array, { value, expireAtMs, revision }: DataVa
   expireAtMs,
   revision: String(revision),
 });
+
+export const failedWrite: Plan<WriteRequest, WriteReply>['failed'] = (regionError, error) => ({
+  regionError,
+  error,
+  written: false,
+  revision: NO_REVISION,
+  previous: [],
+});
+
+export const failedAdjustment: Plan<AdjustRequest, AdjustReply>['failed'] = (regionError, error) => ({
+  regionError,
+  error,
+  unchanged: '',
+  count: 0,
+  revision: NO_REVISION,
+});
+
+/** The calls that also travel in the batch stream. */
+export type BatchedData = Pick<DataKv, 'write' | 'adjust'>;
 
 export class DataKv {
   readonly #options: KvOptions;
@@ -52,6 +74,10 @@ export class DataKv {
     this.#redirector.run(this.#write, request, call, respond);
   }
 
+  adjust(request: AdjustRequest, call: CallInfo, respond: Respond<AdjustReply>): void {
+    this.#redirector.run(this.#adjust, request, call, respond);
+  }
+
   deleteRange(request: DeleteRangeRequest, call: CallInfo, respond: Respond<WriteReply>): void {
     this.#redirector.run(this.#deleteRange, request, call, respond);
   }
@@ -70,7 +96,15 @@ export class DataKv {
     span: ({ ops }) => keysOf(ops.map(({ key }) => key)),
     cut: uncut,
     run: (request, call, respond) => this.#writeHere(request, call, respond),
-    failed: (regionError, error) => ({ regionError, error, written: false, revision: NO_REVISION, previous: [] }),
+    failed: failedWrite,
+  };
+  readonly #adjust: Plan<AdjustRequest, AdjustReply> = {
+    method: dataMethods.adjust,
+    isWrite: true,
+    span: ({ key }) => keysOf([key]),
+    cut: uncut,
+    run: (request, call, respond) => this.#adjustHere(request, call, respond),
+    failed: failedAdjustment,
   };
   readonly #deleteRange: Plan<DeleteRangeRequest, WriteReply> = {
     method: dataMethods.deleteRange,
@@ -140,6 +174,34 @@ export class DataKv {
     });
   }
 
+  #adjustHere({ context, key, by, ttlMs }: AdjustRequest, call: CallInfo, respond: Respond<AdjustReply>): void {
+    const fail: Fail = (regionError, error) => respond(failedAdjustment(regionError, error, context));
+    const { cluster } = this.#options;
+    const nowMs = cluster.nowMs() ?? 0;
+    const expiry = { delete: false, ttlMs, expireAtMs: 0 };
+    const expireAtMs = endOf(expiry, nowMs);
+    const op: WriteOp =
+      by === undefined ? { type: 'touch', key, expireAtMs, nowMs } : { type: 'increment', key, expireAtMs, nowMs, by };
+    if (
+      this.#access.refuse(context, '', fail) ||
+      this.#access.refuseUntimed({ hasTtl: ttlMs !== 0, hasCondition: true }, fail) ||
+      this.#access.refuseText(cluster.featureLevel < ADJUSTMENT_LEVEL ? NO_ADJUSTMENTS : undefined, fail) ||
+      this.#access.refuseText(this.#access.keyProblem(key) ?? this.#expiryProblem(expiry), fail)
+    ) {
+      return;
+    }
+    this.#access.write(context, call, [op], (regionError, error, done) => {
+      const result = done?.results[0];
+      if (result?.type === 'adjusted') {
+        respond({ error: '', unchanged: '', count: result.count, revision: String(done?.commitTs) });
+      } else if (result?.type === 'not-adjusted') {
+        respond({ error: '', unchanged: result.reason, count: 0, revision: NO_REVISION });
+      } else {
+        fail(regionError, error);
+      }
+    });
+  }
+
   #deleteRangeHere(request: DeleteRangeRequest, call: CallInfo, respond: Respond<WriteReply>): void {
     const { context, startKey, endKey, keysMax } = request;
     const fail: Fail = (regionError, error) => respond(this.#write.failed(regionError, error, context));
@@ -183,7 +245,11 @@ export class DataKv {
     return undefined;
   }
 
-  #expiryProblem({ delete: deletes, ttlMs, expireAtMs }: WireOp): string | undefined {
+  #expiryProblem({
+    delete: deletes,
+    ttlMs,
+    expireAtMs,
+  }: Pick<WireOp, 'delete' | 'ttlMs' | 'expireAtMs'>): string | undefined {
     if (deletes || (ttlMs === 0 && expireAtMs === 0)) {
       return undefined;
     }

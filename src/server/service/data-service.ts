@@ -16,12 +16,12 @@ export interface DataServiceOptions extends KvOptions {
 
 export class DataService {
   readonly #options: DataServiceOptions;
-  readonly #kv: DataKv;
+  readonly kv: DataKv;
   readonly #scans: DataScans;
 
   constructor(options: DataServiceOptions) {
     this.#options = options;
-    this.#kv = new DataKv(options, options.redirector);
+    this.kv = new DataKv(options, options.redirector);
     this.#scans = new DataScans(options);
   }
 
@@ -33,13 +33,16 @@ export class DataService {
     const { clock, metrics } = this.#options;
     const options = { builder, clock, metrics };
     addMeasuredCall(options, dataMethods.get, 'data_get', (request, call, respond) =>
-      this.#kv.get(request, call, respond),
+      this.kv.get(request, call, respond),
     );
     addMeasuredCall(options, dataMethods.write, 'data_write', (request, call, respond) =>
-      this.#kv.write(request, call, respond),
+      this.kv.write(request, call, respond),
+    );
+    addMeasuredCall(options, dataMethods.adjust, 'data_write', (request, call, respond) =>
+      this.kv.adjust(request, call, respond),
     );
     addMeasuredCall(options, dataMethods.deleteRange, 'data_write', (request, call, respond) =>
-      this.#kv.deleteRange(request, call, respond),
+      this.kv.deleteRange(request, call, respond),
     );
     builder.unary(dataMethods.versions, ({ storeId, regionIds }) => {
       const { identity, backend } = this.#options;

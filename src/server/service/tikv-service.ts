@@ -3,8 +3,10 @@ import { TRANSACTIONAL_CASES, type TransactionalCase } from '../../codec/batch/t
 import type { Clock } from '../../env/clock.ts';
 import { type CallerRole, RpcError, RpcStatus, type ServerCall } from '../../env/net.ts';
 import type { ServiceBuilder } from '../../rpc/service-builder.ts';
+import { dataMethods } from '../../rpc/services/data.ts';
 import { tikvMethods } from '../../rpc/services/tikv.ts';
 import { BatchCommandsStream } from './batch-stream.ts';
+import { type BatchedData, failedAdjustment, failedWrite } from './data-kv.ts';
 import { addMeasuredCall } from './measured-call.ts';
 import { methodOf, type RawCallName, type RawCalls } from './raw/raw-call.ts';
 import { RAW_CALL_NAMES, RAW_CALLS } from './raw/raw-calls.ts';
@@ -20,6 +22,7 @@ const FORWARDED_HOST = 'tikv-forwarded-host';
 
 export interface TikvServiceOptions {
   readonly kv: RawCalls;
+  readonly data?: BatchedData | undefined;
   readonly sdkTxn?: SdkTxnOptions | undefined;
   /** The transactional calls of TiKV's clients. */
   readonly txn?: TxnCalls | undefined;
@@ -64,6 +67,16 @@ function txnLimitedTo(role: CallerRole, txn: TxnCalls): TxnCalls {
   };
 }
 
+function dataLimitedTo(role: CallerRole, data: BatchedData): BatchedData {
+  const denial = denialOfMethod(role, dataMethods.write.path) ?? denialOfMethod(role, dataMethods.adjust.path);
+  return denial === undefined
+    ? data
+    : {
+        write: ({ context }, _call, respond) => respond(failedWrite(undefined, denial, context)),
+        adjust: ({ context }, _call, respond) => respond(failedAdjustment(undefined, denial, context)),
+      };
+}
+
 export class TikvService {
   readonly #options: TikvServiceOptions;
   readonly #streams = new Set<BatchCommandsStream>();
@@ -77,7 +90,7 @@ export class TikvService {
   }
 
   addTo(builder: ServiceBuilder): void {
-    const { kv, txn, sdkTxn, clock, metrics } = this.#options;
+    const { kv, data, txn, sdkTxn, clock, metrics } = this.#options;
     builder.rawStream(tikvMethods.batchCommands.path, (stream, call) => {
       this.#refuseForwarding(call);
       const role = call.role ?? 'admin';
@@ -85,6 +98,7 @@ export class TikvService {
         clock,
         metrics,
         kv: limitedTo(role, kv),
+        data: data && dataLimitedTo(role, data),
         txn: txn && txnLimitedTo(role, txn),
         sdkTxn: sdkTxn && sdkTxnCalls(sdkTxn, role),
       };

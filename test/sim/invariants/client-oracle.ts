@@ -145,6 +145,8 @@ export class ClientOracle {
         );
         return true;
       }
+      case 'increment':
+      case 'touch':
       case 'expire':
       case 'check':
       case 'txn':

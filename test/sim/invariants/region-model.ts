@@ -333,11 +333,24 @@ export class RegionModel {
       }
       this.#time = { ts: this.txn.plainTs(ops, fetchedTs), by: 0n };
     }
+    for (const op of ops) {
+      if (op.type === 'check' || op.type === 'increment' || op.type === 'touch') {
+        const expireAtMs = this.#valueOf(op.key)?.expireAtMs ?? 0;
+        if (expireAtMs !== 0 && expireAtMs <= op.nowMs) {
+          this.#writeOne(region, { type: 'expire', key: op.key, expireAtMs });
+        }
+      }
+    }
     if (ops.every((op) => op.type !== 'check' || this.#holds(op))) {
       for (const op of ops) {
         this.#writeOne(region, op);
       }
     }
+  }
+
+  #valueOf(key: Uint8Array): ReturnType<typeof decodeDataValue> {
+    const stored = this.#current(textOf(key))?.stored;
+    return stored && decodeDataValue(stored);
   }
 
   #holds({ key, expects }: Extract<WriteOp, { type: 'check' }>): boolean {
@@ -387,6 +400,20 @@ export class RegionModel {
         const stored = this.#current(textOf(op.key))?.stored;
         if (op.expireAtMs !== 0 && stored !== undefined && decodeDataValue(stored)?.expireAtMs === op.expireAtMs) {
           this.#set(region, op.key, undefined, 0);
+        }
+        return;
+      }
+      case 'increment': {
+        // The workloads increment only valid counters.
+        const { value = Buffer.from('0'), expireAtMs = 0 } = this.#valueOf(op.key) ?? {};
+        const sum = Buffer.from(String(Number(fromUtf8(value)) + op.by));
+        this.#set(region, op.key, sum, expireAtMs === 0 ? op.expireAtMs : expireAtMs);
+        return;
+      }
+      case 'touch': {
+        const found = this.#valueOf(op.key);
+        if (found !== undefined) {
+          this.#set(region, op.key, found.value, op.expireAtMs);
         }
         return;
       }

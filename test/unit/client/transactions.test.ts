@@ -371,3 +371,11 @@ describe('timestamps', () => {
     expect(await cluster.clock.drive(patient)).toBeTypeOf('bigint');
   });
 });
+
+test('an increment whose answer is lost is not sent again', async () => {
+  const { cluster, db, end } = await open();
+  let sent = 0;
+  cluster.interfere = () => (++sent === 1 ? 'break' : 'serve');
+  expect(await end(db.increment('a'))).toMatchObject({ code: 'UndeterminedResult', outcome: 'unknown' });
+  expect(sent).toBe(1);
+});

@@ -110,6 +110,27 @@ export interface WriteReply {
   deleted?: DeletedPart | undefined;
 }
 
+export interface AdjustRequest {
+  context?: Context | undefined;
+  key: Uint8Array;
+  /** Adds this to a decimal integer, or to 0 if the key is absent. Without it, only the time to live changes. */
+  by?:
+    | number
+    | undefined;
+  /** 0 means no expiry. An increment uses it only for a value that has no expiry time yet. */
+  ttlMs: number;
+}
+
+export interface AdjustReply {
+  regionError?: Error | undefined;
+  error: string;
+  /** Empty if the value was changed. Otherwise "absent", "not-a-counter" or "overflow". */
+  unchanged: string;
+  /** The value after an increment. */
+  count: number;
+  revision: string;
+}
+
 export interface DeletedPart {
   /** Where the rest of the range begins. Empty if all of it was deleted. */
   resumeKey: Uint8Array;
@@ -1065,6 +1086,204 @@ export const WriteReply: MessageFns<WriteReply> = {
   },
 };
 
+function createBaseAdjustRequest(): AdjustRequest {
+  return { context: undefined, key: new Uint8Array(0), by: undefined, ttlMs: 0 };
+}
+
+export const AdjustRequest: MessageFns<AdjustRequest> = {
+  encode(message: AdjustRequest, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.context !== undefined) {
+      Context.encode(message.context, writer.uint32(10).fork()).join();
+    }
+    if (message.key.length !== 0) {
+      writer.uint32(18).bytes(message.key);
+    }
+    if (message.by !== undefined) {
+      writer.uint32(24).sint64(message.by);
+    }
+    if (message.ttlMs !== 0) {
+      writer.uint32(32).uint64(message.ttlMs);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): AdjustRequest {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseAdjustRequest();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.context = Context.decode(reader, reader.uint32());
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.key = reader.bytes();
+            continue;
+          }
+          case 3: {
+            if (tag !== 24) {
+              break;
+            }
+
+            message.by = longToNumber(reader.sint64());
+            continue;
+          }
+          case 4: {
+            if (tag !== 32) {
+              break;
+            }
+
+            message.ttlMs = longToNumber(reader.uint64());
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<AdjustRequest>): AdjustRequest {
+    return AdjustRequest.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<AdjustRequest>): AdjustRequest {
+    const message = createBaseAdjustRequest();
+    message.context = (object.context !== undefined && object.context !== null)
+      ? Context.fromPartial(object.context)
+      : undefined;
+    message.key = object.key ?? new Uint8Array(0);
+    message.by = object.by ?? undefined;
+    message.ttlMs = object.ttlMs ?? 0;
+    return message;
+  },
+};
+
+function createBaseAdjustReply(): AdjustReply {
+  return { regionError: undefined, error: "", unchanged: "", count: 0, revision: "0" };
+}
+
+export const AdjustReply: MessageFns<AdjustReply> = {
+  encode(message: AdjustReply, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.regionError !== undefined) {
+      Error.encode(message.regionError, writer.uint32(10).fork()).join();
+    }
+    if (message.error !== "") {
+      writer.uint32(18).string(message.error);
+    }
+    if (message.unchanged !== "") {
+      writer.uint32(26).string(message.unchanged);
+    }
+    if (message.count !== 0) {
+      writer.uint32(32).sint64(message.count);
+    }
+    if (message.revision !== "0") {
+      writer.uint32(40).uint64(message.revision);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): AdjustReply {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseAdjustReply();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.regionError = Error.decode(reader, reader.uint32());
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.error = reader.string();
+            continue;
+          }
+          case 3: {
+            if (tag !== 26) {
+              break;
+            }
+
+            message.unchanged = reader.string();
+            continue;
+          }
+          case 4: {
+            if (tag !== 32) {
+              break;
+            }
+
+            message.count = longToNumber(reader.sint64());
+            continue;
+          }
+          case 5: {
+            if (tag !== 40) {
+              break;
+            }
+
+            message.revision = reader.uint64().toString();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<AdjustReply>): AdjustReply {
+    return AdjustReply.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<AdjustReply>): AdjustReply {
+    const message = createBaseAdjustReply();
+    message.regionError = (object.regionError !== undefined && object.regionError !== null)
+      ? Error.fromPartial(object.regionError)
+      : undefined;
+    message.error = object.error ?? "";
+    message.unchanged = object.unchanged ?? "";
+    message.count = object.count ?? 0;
+    message.revision = object.revision ?? "0";
+    return message;
+  },
+};
+
 function createBaseDeletedPart(): DeletedPart {
   return { resumeKey: new Uint8Array(0), keys: 0 };
 }
@@ -1505,6 +1724,15 @@ export const DataDefinition = {
       requestType: WriteRequest as typeof WriteRequest,
       requestStream: false,
       responseType: WriteReply as typeof WriteReply,
+      responseStream: false,
+      options: {},
+    },
+    /** Changes one value in place: adds to a counter, or replaces a time to live. */
+    adjust: {
+      name: "Adjust",
+      requestType: AdjustRequest as typeof AdjustRequest,
+      requestStream: false,
+      responseType: AdjustReply as typeof AdjustReply,
       responseStream: false,
       options: {},
     },

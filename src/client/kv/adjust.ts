@@ -1,0 +1,65 @@
+/** Increments and touches. The store executes them, so concurrent calls never conflict. */
+import { type CallLimits, keyText } from '../core/call.ts';
+import type { ClientCore } from '../core/client-core.ts';
+import { InvalidArgumentError } from '../core/errors.ts';
+import type { CallOptions } from '../core/options.ts';
+import { ADJUST } from './data-calls.ts';
+import { ttlMsOf } from './exact-ttl.ts';
+
+export interface IncrementOptions extends CallOptions {
+  /** The time to live of a counter that has none yet. Later increments do not extend it. */
+  readonly ttlMs?: number;
+}
+
+export interface IncrementResult {
+  readonly value: number;
+  readonly revision: bigint;
+}
+
+export interface TouchResult {
+  readonly touched: boolean;
+  /** It is undefined if the key has no value. */
+  readonly revision: bigint | undefined;
+}
+
+export function increment(
+  core: ClientCore,
+  args: { readonly key: Uint8Array; readonly by: number; readonly ttlMs: number },
+  limits: CallLimits,
+  hasDetails: boolean,
+): Promise<IncrementResult | number> {
+  const { key, by } = args;
+  if (!Number.isSafeInteger(by)) {
+    const got = typeof by === 'number' ? String(by) : `a value of type ${typeof by}`;
+    throw new InvalidArgumentError(`the amount of an increment must be a safe integer, got ${got}`, {
+      hint: 'for example db.increment(key, 1, { ttlMs: 60_000 })',
+    });
+  }
+  return core.run(ADJUST, args, limits, ({ unchanged, count, revision }) => {
+    if (unchanged === '') {
+      return hasDetails ? { value: count, revision: BigInt(revision) } : count;
+    }
+    const reason = unchanged === 'overflow' ? 'the result would be out of range' : 'its value is not a counter';
+    throw new InvalidArgumentError(`${keyText(key)} cannot be incremented by ${by}: ${reason}`, {
+      hint: `a counter is the decimal text of an integer from ${Number.MIN_SAFE_INTEGER} to ${Number.MAX_SAFE_INTEGER}`,
+    });
+  });
+}
+
+export function touch(
+  core: ClientCore,
+  { key, ttlMs }: { readonly key: Uint8Array; readonly ttlMs: number },
+  limits: CallLimits,
+  hasDetails: boolean,
+): Promise<TouchResult | boolean> {
+  if (!(ttlMs > 0)) {
+    throw new InvalidArgumentError('touch needs a positive number of milliseconds as its second argument', {
+      hint: 'pass Infinity for an entry that never expires',
+    });
+  }
+  const args = { key, ttlMs: ttlMs === Infinity ? 0 : ttlMsOf(ttlMs) };
+  return core.run(ADJUST, args, limits, ({ unchanged, revision }) => {
+    const touched = unchanged === '';
+    return hasDetails ? { touched, revision: touched ? BigInt(revision) : undefined } : touched;
+  });
+}

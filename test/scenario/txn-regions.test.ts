@@ -1,7 +1,7 @@
 /** Locks, old values and safe points through splits, merges, snapshots, crashes and the garbage collection. */
 import { describe, expect } from 'vitest';
 import { compareBytes, utf8 } from '../../src/base/bytes.ts';
-import { FULL_RANGE } from '../../src/base/key-range.ts';
+import { FULL_RANGE, intersectRanges } from '../../src/base/key-range.ts';
 import { storedRanges } from '../../src/engine/families.ts';
 import { NO_MAINTENANCE } from '../../src/meta/maintenance.ts';
 import { delRange, put } from '../support/store-harness.ts';
@@ -83,6 +83,32 @@ describe('T-18 no write without a timestamp follows the start of versioning', ()
       },
     );
   }
+});
+
+scenario('T-22 of two transactions that fill an empty range while it splits, only one commits', {}, async (s) => {
+  const t = new Transactions(s);
+  await t.enable('a');
+  const range = { start: utf8('cc'), end: utf8('xx') };
+  const [first, second] = [t.ts(), t.ts()];
+  expect([await t.scan(first, range), await t.scan(second, range)]).toEqual([[], []]);
+  await t.must('dd', prewrite(first, { dd: 'first' }));
+  await s.twoRegions();
+  const validate = async (startTs: bigint, commitTs: bigint) => {
+    const results = [];
+    for (const key of ['dd', 'ww']) {
+      const ranges = [intersectRanges(range, s.regionAt(key).range)!];
+      results.push(shown(await t.must(key, { type: 'validate', startTs, commitTs, keys: [], ranges })));
+    }
+    return results;
+  };
+  const commitTs = t.ts();
+  expect(await validate(first, commitTs)).toEqual(['done', 'done']);
+  await t.must('ww', prewrite(second, { ww: 'second' }));
+  expect(await validate(second, t.ts())).toEqual(['locked', 'done']);
+  await t.must('dd', commit(first, commitTs, 'dd'));
+  s.expectRow('dd', 'first');
+  expect(await validate(second, t.ts())).toEqual(['conflict', 'done']);
+  await t.must('ww', rollback(second, 'ww'));
 });
 
 scenario('both parts of a split keep their locks and old values', {}, async (s) => {

@@ -37,6 +37,9 @@ export type { EventMessage, RequestMessage } from './client/telemetry/telemetry.
 export type { WriteResult } from './client/kv/batch.ts';
 export type { ReadMode } from './client/core/call.ts';
 export type { IncrementOptions, IncrementResult, TouchResult } from './client/kv/adjust.ts';
+export { Election, type Leader } from './client/coordination/election.ts';
+export { Lease, type LeaseOptions } from './client/coordination/lease.ts';
+export { Lock, type LockOptions } from './client/coordination/lock.ts';
 export { Reader, ScanAt, type ScanAtOptions } from './client/txn/reader.ts';
 export type { TransactionResult } from './client/txn/run.ts';
 export { Snapshot, type SnapshotOptions } from './client/txn/snapshot.ts';
@@ -67,6 +70,7 @@ export {
   EntryTooLargeError,
   GapError,
   InvalidArgumentError,
+  LeaseLostError,
   MaintenanceError,
   type RefusingMode,
   OperatorFailedError,

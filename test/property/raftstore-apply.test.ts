@@ -59,6 +59,8 @@ function applyOp(model: Model, op: WriteOp): string {
       }
       return `${swapped ? 'swapped' : 'kept'} ${current ?? 'nothing'}`;
     }
+    case 'increment':
+    case 'touch':
     case 'check':
       throw new Error('entries of format 1 have no checks');
   }

@@ -37,8 +37,10 @@ export class ClientCore {
   readonly renewals: SharedRenewals = new SharedRenewals();
   /** Undefined if there is neither an `onTrace` hook nor telemetry. */
   readonly tracer: Tracer | undefined;
-  /** Tasks of task groups and open snapshots, which need the connection in order to end cleanly. Each removes itself from the set. */
+  /** Tasks of task groups, snapshots, locks and leases, which need the connection in order to end cleanly. Each removes itself from the set. */
   readonly consumers: Set<{ close(): Promise<void> }> = new Set();
+  /** What acts for this connection's contenders for each lock, by the lock's key in Latin-1. */
+  readonly lockQueues: Map<string, object> = new Map();
   readonly #destroyed = new AbortController();
   #ended: Promise<void> | undefined;
   /** The number of running operations that consist of several calls. */

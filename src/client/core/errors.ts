@@ -93,6 +93,15 @@ export class ConflictError extends BraidError {
   }
 }
 
+/** A lock, a leadership or a lease has ended. It is the reason of its signal, and the error of a write that depended on it. */
+export class LeaseLostError extends BraidError {
+  declare readonly code: 'LeaseLost';
+
+  constructor(message: string, options: AppErrorOptions = {}) {
+    super('LeaseLost', message, { hint: 'stop the work that depends on it, and acquire it again', ...options });
+  }
+}
+
 /** A transaction would write more than 64 MiB of keys and values, or more than 250,000 keys. Nothing was sent. */
 export class TransactionTooLargeError extends BraidError {
   declare readonly code: 'TransactionTooLarge';

@@ -16,7 +16,7 @@ type Condition = NonNullable<WriteOp['condition']>;
 
 const UPGRADE_HINT = `upgrade every store and PD member to braid ${versionOfLevel(ADJUSTMENT_LEVEL)} or newer`;
 
-interface Records {
+export interface Records {
   readonly entries: readonly StoredEntry[];
   /** The cluster time, if the store knows it. */
   readonly nowMs: number | undefined;

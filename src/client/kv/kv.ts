@@ -7,6 +7,10 @@ import { FULL_RANGE, type KeyRange } from '../../base/key-range.ts';
 import type { Peer, Region } from '../../meta/region.ts';
 import { tsAt } from '../../meta/timestamp.ts';
 import { AdminClient } from '../admin/admin.ts';
+import { Election } from '../coordination/election.ts';
+import { Lease, type LeaseOptions } from '../coordination/lease.ts';
+import { acquire, Lock, type LockOptions } from '../coordination/lock.ts';
+import type { LockKey } from '../coordination/lock-feed.ts';
 import { type IncrementOptions, type IncrementResult, increment, type TouchResult, touch } from './adjust.ts';
 import { type BatchWrite, type WriteResult, getMany, writeMany } from './batch.ts';
 import { type CallLimits, type ReadMode, keyText } from '../core/call.ts';
@@ -87,7 +91,8 @@ const UPDATE_OPTIONS = [...WRITE_OPTIONS, 'ttlMs'] as const;
 const PUT_OPTIONS = [...WRITE_OPTIONS, 'ttlMs', 'ifAbsent'] as const;
 const CAS_OPTIONS = [...WRITE_OPTIONS, 'expected', 'ifRevision', 'value', 'ttlMs'] as const;
 const WRITE_MANY_OPTIONS = [...WRITE_OPTIONS, 'atomic'] as const;
-const TRANSACTION_OPTIONS = [...WRITE_OPTIONS, 'attemptsMax', 'isolation'] as const;
+const TRANSACTION_OPTIONS = [...WRITE_OPTIONS, 'attemptsMax', 'isolation', 'ifHolding'] as const;
+const LOCK_OPTIONS = [...CALL_OPTIONS, 'ttlMs'] as const;
 const SNAPSHOT_OPTIONS = [...CALL_OPTIONS, 'range'] as const;
 const DELETE_RANGE_OPTIONS = [...WRITE_OPTIONS, 'onProgress'] as const;
 const SCAN_OPTIONS = [
@@ -445,6 +450,7 @@ export class Braid<K = Uint8Array, V = Uint8Array> implements AsyncDisposable {
         limits: this.#limits(options, 'transaction', TRANSACTION_OPTIONS),
         attemptsMax: requireCount(options?.attemptsMax, 'attemptsMax') ?? Infinity,
         isSerializable: isSerializable(options?.isolation),
+        guard: options !== undefined && 'ifHolding' in options ? Lock.checkOf(options.ifHolding) : undefined,
       };
       const hasDetails = wantsDetails(options);
       const run = new TransactionRun(this.#core, how, (attempt) =>
@@ -474,6 +480,52 @@ export class Braid<K = Uint8Array, V = Uint8Array> implements AsyncDisposable {
         this.#codecsOf,
       );
     });
+  }
+
+  /**
+   * Waits for a lock. Contenders get it in the order of their arrival. The lock is stored under the key `name`, and is not reentrant.
+   * @example
+   * const lock = await db.lock('locks/report');
+   * console.log(await db.tryLock('locks/report')); // → undefined
+   * await db.transaction((tx) => tx.put('report', 'done'), { ifHolding: lock });
+   * await lock.release();
+   */
+  lock(name: Input<K>, options?: LockOptions): Promise<Lock> {
+    return this.#lock('lock', name, options) as Promise<Lock>;
+  }
+
+  /** Takes a lock if it is free, and otherwise returns undefined. */
+  tryLock(name: Input<K>, options?: LockOptions): Promise<Lock | undefined> {
+    return this.#lock('tryLock', name, options);
+  }
+
+  /** Returns the election that is stored under the key `name`. The values of its candidates use the codec of this view. */
+  election(name: Input<K>): Election<V> {
+    return new Election(this.#lockKey(name), this.#view.value, this.#limits.bind(this));
+  }
+
+  /**
+   * Starts a lease. Its keys are renewed while this process lives, and expire together when it does not.
+   * @example
+   * const lease = await db.lease({ ttlMs: 5_000 });
+   * await lease.put('services/web/1', 'host-1:8080');
+   * await lease.revoke();
+   * console.log(await db.has('services/web/1')); // → false
+   */
+  lease(options?: LeaseOptions): Promise<Lease<K, V>> {
+    return this.#attempt('lease', () => Lease.open(this.#core, this.#view, this.#limits.bind(this), options));
+  }
+
+  #lock(call: 'lock' | 'tryLock', name: Input<K>, options: LockOptions | undefined): Promise<Lock | undefined> {
+    return this.#attempt(call, () => {
+      const limits = this.#limits(options, call, LOCK_OPTIONS);
+      return acquire(this.#lockKey(name), { options, limits, waits: call === 'lock' });
+    });
+  }
+
+  #lockKey(name: Input<K>): LockKey {
+    const key = entryKey(this.#view, name);
+    return { core: this.#core, key, watch: () => rootView(this.#core).watchKey(key) };
   }
 
   /**

@@ -45,6 +45,11 @@ export interface CommitPlan {
   readonly firstExpiryMs: number;
   /** An earlier attempt had a conflict. */
   readonly isContended: boolean;
+  /**
+   * Throws if the transaction must not commit. It runs when the keys are locked and C is taken, so whatever happens after a
+   * successful check is ordered after the transaction.
+   */
+  readonly guard?: ((limits: CallLimits) => Promise<void>) | undefined;
 }
 
 export interface Conflict {
@@ -101,8 +106,8 @@ export class Commit {
   }
 
   #fitsOnePhase(): boolean {
-    const { mutations, readKeys, readRanges, writtenBytes } = this.#plan;
-    if (readRanges.length > 0 || mutations.length + readKeys.length > ONE_PHASE_KEYS_MAX) {
+    const { mutations, readKeys, readRanges, writtenBytes, guard } = this.#plan;
+    if (guard !== undefined || readRanges.length > 0 || mutations.length + readKeys.length > ONE_PHASE_KEYS_MAX) {
       return false;
     }
     if (readKeys.reduce((sum, key) => sum + key.length, writtenBytes) > ONE_PHASE_BYTES_MAX) {
@@ -168,6 +173,9 @@ export class Commit {
     const commitTs = await this.#core.timestamps.take(this.#limits);
     if (this.#maxCommitTs !== 0n && commitTs > this.#maxCommitTs) {
       return EXPIRED;
+    }
+    if (this.#plan.guard !== undefined) {
+      await this.#plan.guard(this.#limits);
     }
     return (await this.#validate(commitTs)) ?? commitTs;
   }

@@ -18,13 +18,14 @@ import {
 import type { Turn } from '../core/key-set-turns.ts';
 import type { BatchWrite, WriteResult } from '../kv/batch.ts';
 import { Attempt } from './attempt.ts';
-import { Commit, type CommitOutcome, type Conflict } from './commit.ts';
+import { Commit, type CommitOutcome, type CommitPlan, type Conflict } from './commit.ts';
 import { safePointOf } from './safe-point-hold.ts';
 
 export interface RunOptions {
   readonly limits: CallLimits;
   readonly attemptsMax: number;
   readonly isSerializable: boolean;
+  readonly guard?: CommitPlan['guard'];
 }
 
 /** What `db.transaction` returns with `details: true`. */
@@ -117,6 +118,9 @@ export class TransactionRun<R> {
     }
     const mutations = attempt.mutations();
     if (mutations.length === 0) {
+      if (this.#options.guard !== undefined) {
+        await this.#options.guard(this.#limits);
+      }
       const startTs = attempt.hasBegun ? (await attempt.begin()).ts : undefined;
       return { value: value as R, attempts: this.#attempts, startTs, commitTs: undefined };
     }
@@ -188,11 +192,12 @@ export class TransactionRun<R> {
   }
 
   #commit(attempt: Attempt, startTs: bigint, mutations: readonly Mutation[]): Promise<CommitOutcome> {
-    const { isSerializable } = this.#options;
+    const { isSerializable, guard } = this.#options;
     const plan = {
       startTs,
       startedMs: attempt.startedMs,
       mutations,
+      guard,
       writtenBytes: attempt.writtenBytes,
       readKeys: isSerializable ? attempt.keysOnlyRead() : [],
       readRanges: isSerializable ? attempt.rangesRead() : [],

@@ -1,4 +1,5 @@
 /** What the function of `db.transaction` works with, and the options of that call. */
+import type { Lock } from '../coordination/lock.ts';
 import { InvalidArgumentError } from '../core/errors.ts';
 import { type CallOptions, requireKnownOptions } from '../core/options.ts';
 import type { EntryCodecs } from '../kv/entry-codec.ts';
@@ -19,6 +20,8 @@ export interface TransactionOptions extends CallOptions {
    * the keys that it writes are checked, which allows write skew and phantoms.
    */
   readonly isolation?: 'serializable' | 'snapshot';
+  /** The transaction commits only while this lock is held, whatever the clocks do. Otherwise it fails with a `LeaseLostError`. */
+  readonly ifHolding?: Lock;
 }
 
 /** Returns the prefix and codecs of a view. It throws if the view belongs to another connection. */

@@ -42,6 +42,11 @@ export const COMMAND_CODES: readonly CodeEntry[] = entriesOf('command', 'not mad
     'Divide the work into several transactions.',
   ],
   [
+    'LeaseLost',
+    'A lock, a leadership or a lease has ended: it was released, deleted, or not renewed in time.',
+    'Stop the work that depends on it, and acquire it again. If short outages cause this, use a longer TTL.',
+  ],
+  [
     'TooOld',
     'A transaction, snapshot or consistent backup is older than the history that the cluster keeps.',
     "Run it again. If it needs more time, raise PD's setting transactions.history.",

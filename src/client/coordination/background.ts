@@ -1,0 +1,26 @@
+/** What the loops of locks, elections and leases share: the limits of their calls, and how they retry. */
+import { sleep } from '../../env/clock.ts';
+import { backoffMs } from '../core/backoff.ts';
+import type { CallLimits } from '../core/call.ts';
+import type { ClientCore } from '../core/client-core.ts';
+import { REGION_BACKOFF_CAP_MS } from '../core/defaults.ts';
+import { BraidError } from '../core/errors.ts';
+
+export function backgroundLimits({ env, options }: ClientCore, timeoutMsMax: number): CallLimits {
+  const timeoutMs = Math.min(options.timeoutMs, timeoutMsMax);
+  return {
+    dueMs: env.clock.monoMs() + timeoutMs,
+    timeoutMs,
+    signal: undefined,
+    read: 'leader',
+    policy: options.policy,
+  };
+}
+
+/** The loops read before they write again, so they may also retry after an unknown outcome. */
+export const isTemporary = (error: unknown): boolean =>
+  error instanceof BraidError && (error.retryable || error.outcome === 'unknown');
+
+/** It resolves early if the signal aborts. */
+export const pauseAfterFailure = ({ env }: ClientCore, failures: number, signal: AbortSignal): Promise<void> =>
+  sleep(env.clock, backoffMs(env.rng, failures, REGION_BACKOFF_CAP_MS), 'client-renewal', signal).catch(() => {});

@@ -1,0 +1,70 @@
+/**
+ * The value under the key of a lock: its contenders in the order of their arrival, of which the first holds the lock. It is JSON, so
+ * that `braid get` shows it. All of a lock is in this one key, so no split can divide it.
+ */
+import { fromUtf8, utf8 } from '../../base/bytes.ts';
+import { tsMs } from '../../meta/timestamp.ts';
+import { keyText } from '../core/call.ts';
+import { InvalidArgumentError } from '../core/errors.ts';
+
+export interface Claim {
+  readonly id: string;
+  readonly ttlMs: number;
+  /** In cluster time. A writer does not know the time of its write, so it stores 0, which means `ttlMs` after the revision. */
+  readonly expiresAt: number;
+  /** The value of a candidate in an election, in base64. */
+  readonly value?: string | undefined;
+}
+
+export interface LockRecord {
+  /** If there are none, the key is absent. */
+  readonly claims: readonly Claim[];
+  /** The revision of the value, or of its deletion. It is 0 if that is unknown. */
+  readonly revision: bigint;
+}
+
+export type StoredLock = { readonly value?: Uint8Array | undefined; readonly revision: bigint | undefined };
+
+const FORMAT = 1;
+
+export const encodeClaims = (claims: readonly Claim[]): Uint8Array =>
+  utf8(JSON.stringify({ braidLock: FORMAT, claims }));
+
+export const recordOf = (claims: readonly Claim[], revision: bigint): LockRecord => ({
+  claims: claims.map((claim) =>
+    claim.expiresAt === 0 ? { ...claim, expiresAt: tsMs(revision) + claim.ttlMs } : claim,
+  ),
+  revision,
+});
+
+function isClaim(claim: unknown): claim is Claim {
+  const { id, ttlMs, expiresAt, value = '' } = (claim ?? {}) as Partial<Record<keyof Claim, unknown>>;
+  return (
+    typeof id === 'string' &&
+    typeof value === 'string' &&
+    Number.isSafeInteger(ttlMs) &&
+    Number.isSafeInteger(expiresAt)
+  );
+}
+
+function parseClaims(value: Uint8Array): readonly Claim[] | undefined {
+  try {
+    const { braidLock, claims } = JSON.parse(fromUtf8(value)) as { braidLock?: unknown; claims?: unknown };
+    return braidLock === FORMAT && Array.isArray(claims) && claims.length > 0 && claims.every(isClaim)
+      ? claims
+      : undefined;
+  } catch {
+    return undefined;
+  }
+}
+
+/** @throws InvalidArgumentError if the key holds other data, which a lock must never overwrite */
+export function decodeLock(key: Uint8Array, stored: StoredLock | undefined): LockRecord {
+  const claims = stored?.value === undefined ? [] : parseClaims(stored.value);
+  if (claims === undefined) {
+    throw new InvalidArgumentError(`${keyText(key)} cannot be a lock or an election, because it holds other data`, {
+      hint: 'a lock is stored under its name, so give locks a prefix of their own, such as "locks/"',
+    });
+  }
+  return recordOf(claims, stored?.revision ?? 0n);
+}

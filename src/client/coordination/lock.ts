@@ -1,0 +1,126 @@
+/** A held lock, and the call that waits for it. */
+import { onAbort } from '../../base/abort.ts';
+import { type CallLimits, keyText } from '../core/call.ts';
+import { AbortError, briefOf, DeadlineExceededError, InvalidArgumentError } from '../core/errors.ts';
+import type { CallOptions } from '../core/options.ts';
+import { LockFeed, type LockKey } from './lock-feed.ts';
+import { type Contender, LockQueue } from './lock-queue.ts';
+import { renewedTtlMs, Tenure } from './tenure.ts';
+
+export interface LockOptions extends CallOptions {
+  /** How long the lock outlives a holder that has died or is cut off, from 1,000 ms to a day. Default: 10,000. */
+  readonly ttlMs?: number;
+  /** Limits the whole wait. Without it, the call must join the queue within the view's timeout, and then waits indefinitely. */
+  readonly timeoutMs?: number;
+}
+
+/** A lock that this process holds. It is renewed automatically until it is released or lost. */
+export class Lock implements AsyncDisposable {
+  /** The fencing token. It is larger than that of every earlier holder of this lock. */
+  readonly token: bigint;
+  readonly #key: LockKey;
+  readonly #contender: Contender;
+  #left: Promise<void> | undefined;
+
+  /** Applications get one from `db.lock`, `db.tryLock` or `election.campaign`. */
+  constructor(key: LockKey, queue: LockQueue, contender: Contender, token: bigint) {
+    this.token = token;
+    this.#key = key;
+    this.#contender = contender;
+    onAbort(contender.tenure.signal, () => {
+      this.#left = queue.leave(contender);
+    });
+    contender.tenure.begin();
+  }
+
+  /** Aborts with a `LeaseLostError` when the lock is released, or before it can expire for lack of a renewal. */
+  get signal(): AbortSignal {
+    return this.#contender.tenure.signal;
+  }
+
+  /** Passes the lock on. It never rejects: if the cluster is unreachable, the lock expires instead. */
+  async release(): Promise<void> {
+    this.#contender.tenure.end('was released');
+    await this.#left;
+  }
+
+  [Symbol.asyncDispose](): Promise<void> {
+    return this.release();
+  }
+
+  /** Used by `db.transaction`. Returns a check that asks the cluster, and throws unless the lock has had no other holder since. */
+  static checkOf(lock: unknown): (limits: CallLimits) => Promise<void> {
+    if (!(lock instanceof Lock)) {
+      // An undefined lock must not turn into "no condition".
+      throw new InvalidArgumentError('ifHolding must be a lock from db.lock, db.tryLock or election.campaign', {
+        hint: 'await the lock first, and check that tryLock has not returned undefined',
+      });
+    }
+    lock.signal.throwIfAborted();
+    return async (limits) => {
+      const feed = new LockFeed(lock.#key);
+      await feed.read(limits);
+      if (feed.record.claims[0]?.id !== lock.#contender.id) {
+        lock.#contender.tenure.end('has expired or was deleted');
+      }
+      lock.signal.throwIfAborted();
+    };
+  }
+}
+
+export interface Acquisition {
+  readonly options: LockOptions | undefined;
+  readonly limits: CallLimits;
+  readonly waits: boolean;
+  readonly value?: string;
+}
+
+/** Resolves with undefined only if the caller does not wait and the lock is taken. */
+export function acquire(key: LockKey, { options, limits, waits, value }: Acquisition): Promise<Lock | undefined> {
+  const { clock } = key.core.env;
+  const { signal, timeoutMs } = limits;
+  const what = `the lock ${keyText(key.key)}`;
+  const tenure = new Tenure(clock, renewedTtlMs(options?.ttlMs), what);
+  key.core.requireOpen(`waiting for ${what}`, signal);
+  const queue = LockQueue.of(key);
+  return new Promise((resolve, reject: (error: unknown) => void) => {
+    const stopWaiting = (): void => {
+      clock.clearTimer(timer);
+      forgetSignal?.();
+    };
+    const contender: Contender = {
+      tenure,
+      value,
+      waits,
+      startedMs: clock.monoMs(),
+      id: '',
+      state: 'new',
+      grant: (token) => {
+        stopWaiting();
+        resolve(new Lock(key, queue, contender, token));
+      },
+      refuse: (error) => {
+        stopWaiting();
+        void queue.leave(contender);
+        return error === undefined ? resolve(undefined) : reject(error);
+      },
+    };
+    const expire = (): void => {
+      const isQueued = contender.state === 'queued' && waits;
+      if (!isQueued || options?.timeoutMs !== undefined) {
+        const { failure: cause } = tenure;
+        const reason = briefOf(cause ?? (isQueued ? 'it has another holder' : 'the cluster has not answered'));
+        contender.refuse(
+          new DeadlineExceededError(`${what} was not acquired within ${timeoutMs} ms: ${reason}`, { cause }),
+        );
+      }
+    };
+    const timer = clock.setTimer(timeoutMs, expire, 'client-lock');
+    const forgetSignal =
+      signal &&
+      onAbort(signal, () =>
+        contender.refuse(new AbortError(`waiting for ${what} was aborted`, { cause: signal.reason })),
+      );
+    queue.join(contender);
+  });
+}

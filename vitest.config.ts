@@ -36,6 +36,7 @@ const PAIRED = new Set(
     'bad-input',
     'build',
     'cli',
+    'coordination',
     'dashboard-access',
     'dev',
     'documents',

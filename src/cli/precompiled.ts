@@ -11,7 +11,18 @@ const { Script } = process.getBuiltinModule('node:vm');
 const { crc32 } = process.getBuiltinModule('node:zlib');
 
 /** The script has the code of no others. */
-const COMMANDS: ReadonlySet<string | undefined> = new Set(['get', 'put', 'del', 'cas', 'txn', 'scan', 'ttl', 'ctl']);
+const COMMANDS: ReadonlySet<string | undefined> = new Set([
+  'get',
+  'put',
+  'del',
+  'cas',
+  'txn',
+  'scan',
+  'ttl',
+  'touch',
+  'incr',
+  'ctl',
+]);
 
 type Program = typeof InProcess;
 

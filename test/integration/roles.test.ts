@@ -101,7 +101,7 @@ test('below admin only these methods have a name that does not say that they loo
     'BatchCommands Capture FinishedOperators MemberList Range RawChecksum Tso UpdateServiceGCSafePoint Versions',
   );
   expect(others('write')).toBe(
-    'Append BroadcastTxnStatus DeleteRange Heartbeat Join KVPessimisticRollback KvBatchRollback KvBufferBatchGet KvCleanup KvCommit KvDeleteRange KvFlush KvGC KvPessimisticLock KvPrewrite KvResolveLock KvTxnHeartBeat Leave Open PinStream RawBatchDelete RawBatchPut RawCompareAndSwap RawDelete RawDeleteRange RawPut Report Truncate Write WriteCheckpoints',
+    'Adjust Append BroadcastTxnStatus DeleteRange Heartbeat Join KVPessimisticRollback KvBatchRollback KvBufferBatchGet KvCleanup KvCommit KvDeleteRange KvFlush KvGC KvPessimisticLock KvPrewrite KvResolveLock KvTxnHeartBeat Leave Open PinStream RawBatchDelete RawBatchPut RawCompareAndSwap RawDelete RawDeleteRange RawPut Report Truncate Write WriteCheckpoints',
   );
   expect(roleNeededFor('/braid.admin.v1.Admin/GetSomethingNew')).toBe('admin');
 });
@@ -237,6 +237,9 @@ test('in the SDK a reader reads and watches, a writer writes, and the rest is re
     () => reader.compareAndSwap('kept', { expected: 'as it was', value: 'x' }),
     () => reader.update('kept', () => 'x'),
     () => reader.transaction((tx) => tx.put('kept', 'x')),
+    () => reader.increment('count'),
+    () => reader.touch('kept', 1),
+    () => reader.lock('lock'),
     async () => writer.admin().splitRegion((await writer.locate('z')).id, [utf8('z')]),
     () => writer.admin().streams.create('mine'),
     () => clientOf('misspelt'),

@@ -51,7 +51,7 @@ export function registerImportCommand(program: Command, app: App): void {
       'One column is the key. The value is the whole row as a JSON object, unless --value-columns or --value-as is given.',
       'The encoding, line endings, delimiter, quotes and header are detected and reported on stderr; flags override each of them.',
       'The whole file is checked before anything is stored. An ambiguous file is refused, and the error names the flag that resolves it.',
-      'With --format rows, the command reads the output of "braid offline dump" and "braid scan -o jsonl", and restores keys, values and times to live.',
+      'With --format rows, the command reads the output of "braid offline dump" and "braid scan" with -o jsonl or -o csv, and restores keys, values and times to live.',
       'FILE may be - for stdin and may be compressed with gzip.',
       'A row with the wrong number of columns, an empty key, or an oversized key or value is refused with its line number. The other rows are stored, and the exit code is 2.',
       'If several rows have the same key, the last one wins, unless --on-duplicate is given.',

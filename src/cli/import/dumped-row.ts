@@ -1,10 +1,12 @@
 /**
- * Rows as `braid offline dump` and `braid scan -o jsonl` print them: key and value in their text forms, and when the
+ * Rows as `braid offline dump` and `braid scan -o jsonl` or `-o csv` print them: key and value in their text forms, and when the
  * entry expires. Nothing is lost on the way, whatever bytes they hold.
  */
 import { concatBytes, utf8, hasHalfPair } from '../../base/bytes.ts';
 import { UsageError } from '../failure.ts';
 import { type KeyFormat, parseKey } from '../text-form.ts';
+import { textOfCell } from '../kv/csv-rows.ts';
+import type { Layout } from './layout.ts';
 import type { MappedRow } from './row-mapper.ts';
 import type { RejectCode, SourceRecord } from './source-record.ts';
 
@@ -17,6 +19,8 @@ export interface DumpedRowOptions {
   readonly entryBytesMax: number;
   /** Unix milliseconds; rows that expired before are passed over. */
   readonly nowMs: number;
+  /** The columns, if the file is CSV. */
+  readonly layout?: Layout | undefined;
 }
 
 /** The revision is one of the cluster that the row comes from; here it gets a new one. */
@@ -40,10 +44,24 @@ export class DumpedRowMapper {
       case 'reject':
         return record;
       case 'fields':
-        return rejected(record.line, 'NotARow', 'the line has columns, not a row');
+        return this.#mapCells(record.line, record.fields);
       case 'object':
         return this.#mapObject(record.line, record.object);
     }
+  }
+
+  #mapCells(line: number, cells: readonly string[]): MappedRow | undefined {
+    const { names = [], firstLine = 0 } = this.#options.layout ?? {};
+    if (line < firstLine) {
+      return undefined;
+    }
+    if (cells.length !== names.length) {
+      return rejected(line, 'WrongColumnCount', `${cells.length} columns instead of ${names.length}`);
+    }
+    const { expireAt = '', ...row } = Object.fromEntries(
+      names.map((name, i) => [name, textOfCell(cells[i] as string)]),
+    );
+    return this.#mapObject(line, { encoding: 'text', ...row, ...(expireAt !== '' && { expireAt }) });
   }
 
   #mapObject(line: number, object: Readonly<Record<string, unknown>>): MappedRow | undefined {

@@ -11,6 +11,7 @@ import { type JsonForm, JsonLinesReader, JsonValuesReader } from './json-reader.
 import { firstValueEnd } from './json-text.ts';
 import { asHeadRow, HEADER_ROWS_MAX, type Layout, type LayoutOptions, hasName, resolveLayout } from './layout.ts';
 import { otherEncoding } from './legacy-encoding.ts';
+import { isCsvHeader } from '../kv/csv-rows.ts';
 import { HEAD_CHARS_MAX, HEAD_LINES_MAX } from './limits.ts';
 import { type LineEnd, type SourceLine, readLines } from './line-reader.ts';
 import type { ImportFormat, RecordReader } from './record-reader.ts';
@@ -81,7 +82,7 @@ export async function recognise(source: ImportSource, options: ReadingOptions, f
   const texts = lines.flatMap((line) => (line.type === 'line' && line.text.trim() !== '' ? [line.text] : []));
   const firstText = texts.find((text) => !isFence(text)) ?? '';
   const format = options.format ?? options.formatOfName ?? (/^\s*[[{]/.test(firstText) ? 'json' : 'csv');
-  const isJson = format !== 'csv' && format !== 'tsv';
+  const isJson = format === 'rows' ? !isCsvHeader(firstText) : format !== 'csv' && format !== 'tsv';
   const spelled =
     encoding === UTF8
       ? 'UTF-8'
@@ -101,7 +102,10 @@ export async function recognise(source: ImportSource, options: ReadingOptions, f
       remark,
     };
   }
-  const { dialect, layout, isDelimiterGuessed } = tableOf(lines, firstText, format, lineEnd, options, found);
+  const { dialect, layout, isDelimiterGuessed } =
+    format === 'csv' || format === 'tsv'
+      ? tableOf(lines, firstText, format, lineEnd, options, found)
+      : tableOf(lines, firstText, 'csv', lineEnd, { ...options, ...csvRowsOptions(firstText) }, found);
   const { headerLine, firstLine } = layout;
   const names =
     headerLine > 0
@@ -135,9 +139,18 @@ export async function recognise(source: ImportSource, options: ReadingOptions, f
     layout,
     jsonForm: undefined,
     isDelimiterGuessed,
-    remark: remarkOf(parts, flags),
+    remark: remarkOf(parts, format === 'rows' ? [] : flags),
   };
 }
+
+/** Nothing is guessed about the CSV of `braid scan`. */
+const csvRowsOptions = (header: string): Partial<ReadingOptions> => ({
+  keyColumn: 'key',
+  header: true,
+  delimiter: /[,;\t]/.exec(header)?.[0] ?? ',',
+  quote: QUOTE,
+  trim: false,
+});
 
 const remarkOf = (parts: readonly string[], flags: readonly string[]): string =>
   `recognised: ${parts.join('; ')}${flags.length === 0 ? '' : ` (override with ${flags.join(', ')})`}`;

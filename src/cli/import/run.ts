@@ -85,7 +85,7 @@ function mappersOf(session: Session, job: ImportJob, nowMs: number): (reading: R
   const { keyFormat } = session.options;
   return ({ format, layout }) =>
     format === 'rows'
-      ? new DumpedRowMapper({ ...limits, keyPrefix, keyFormat, nowMs })
+      ? new DumpedRowMapper({ ...limits, keyPrefix, keyFormat: layout ? 'text' : keyFormat, nowMs, layout })
       : new RowMapper({ ...job.mapping, ...limits }, layout);
 }
 

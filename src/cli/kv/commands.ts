@@ -1,30 +1,41 @@
-/** The data commands: get, put, del, cas, txn, scan, ttl. */
+/** Registers the data commands, and defines get, put, cas and ttl. */
 import type { Command } from 'commander';
 import { utf8 } from '../../base/bytes.ts';
 import type { Braid } from '../../client/kv/kv.ts';
 import type { CompareAndSwapResult } from '../../client/kv/kv-types.ts';
 import { type App, addCommand } from '../command.ts';
-import { flag, span } from '../common-options.ts';
+import { flag } from '../common-options.ts';
 import { EXIT_DONE, EXIT_NO } from '../exit-code.ts';
 import { UsageError } from '../failure.ts';
-import { COMMON_MODES, DATA_MODES, isMachineMode } from '../output/mode.ts';
+import { COMMON_MODES, DATA_MODES } from '../output/mode.ts';
 import type { Session } from '../session.ts';
 import { formatAge, formatKey, showValue } from '../text-form.ts';
 import { EMPTY_KEY_RANGE, keyArgument, storedKeyArgument, valueArgument } from './arguments.ts';
-import { emptyKeyFlag, mutation, revisionFlag, typed } from './key-command.ts';
+import { absent, emptyKeyFlag, mutation, revisionFlag, ttlFlag, typed } from './key-command.ts';
 import { delCommand } from './del-command.ts';
 import { type EntryDetails, detailsFlag, detailsOf } from './details.ts';
+import { incrCommand, touchCommand } from './adjust-commands.ts';
+import { lockCommand } from './lock-command.ts';
 import { scanCommand } from './scan-command.ts';
 import { watchCommand } from './watch-command.ts';
 import { txnCommand } from '../txn/command.ts';
 
 const HELP_GROUP = 'Data:';
 
-const ttlFlag = (): ReturnType<typeof flag> =>
-  flag('--ttl <duration>', 'time to live, for example 90s, 12h, 30d or 2y').argParser(span);
-
 export function registerKvCommands(program: Command, app: App): void {
-  const groups = [getCommand, putCommand, delCommand, casCommand, txnCommand, scanCommand, watchCommand, ttlCommand];
+  const groups = [
+    getCommand,
+    putCommand,
+    delCommand,
+    casCommand,
+    txnCommand,
+    scanCommand,
+    watchCommand,
+    ttlCommand,
+    touchCommand,
+    incrCommand,
+    lockCommand,
+  ];
   for (const register of groups) {
     register(program, app).helpGroup(HELP_GROUP);
   }
@@ -236,12 +247,4 @@ function ttlCommand(program: Command, app: App): Command {
       return EXIT_DONE;
     },
   });
-}
-
-/** The key has no value: a remark for people, a document for machines. */
-async function absent(session: Session, kind: string, keyText: string): Promise<void> {
-  await session.printer.note(`absent: ${keyText} has no value`);
-  if (isMachineMode(session.printer.mode)) {
-    await session.printer.single({ document: { kind, key: keyText, found: false }, fields: [] });
-  }
 }

@@ -1,11 +1,14 @@
 /** The flags and the output that the commands for one key share. */
 import type { Option } from 'commander';
-import { flag, revision } from '../common-options.ts';
+import { flag, revision, span } from '../common-options.ts';
 import { isMachineMode } from '../output/mode.ts';
 import type { Session } from '../session.ts';
 
 export const revisionFlag = (): Option =>
   flag('--if-revision <number>', 'only if the value has this revision; exit code 5 otherwise').argParser(revision);
+
+export const ttlFlag = (): Option =>
+  flag('--ttl <duration>', 'time to live, for example 90s, 12h, 30d or 2y').argParser(span);
 
 export const emptyKeyFlag = (): Option =>
   flag('--empty-key', 'allow the empty key, under which an older version may have stored an entry');
@@ -26,4 +29,12 @@ export async function mutation(
     return;
   }
   await session.printer.single({ document, fields: [] });
+}
+
+/** Reports that the key has no value, with a remark on stderr and a document for programs. */
+export async function absent(session: Session, kind: string, keyText: string): Promise<void> {
+  await session.printer.note(`absent: ${keyText} has no value`);
+  if (isMachineMode(session.printer.mode)) {
+    await session.printer.single({ document: { kind, key: keyText, found: false }, fields: [] });
+  }
 }

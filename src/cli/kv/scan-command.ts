@@ -3,7 +3,7 @@
  * without losing it; people ask for it with `--details`.
  */
 import type { Command } from 'commander';
-import { utf8 } from '../../base/bytes.ts';
+import { EMPTY_BYTES, utf8 } from '../../base/bytes.ts';
 import type { KeyRange } from '../../base/key-range.ts';
 import { SCAN_PAGE_MAX } from '../../client/core/defaults.ts';
 import { UnsupportedError } from '../../client/core/errors.ts';
@@ -12,11 +12,13 @@ import type { DetailedEntry, KeyValue, ScanOptions } from '../../client/kv/kv-ty
 import { type App, addCommand } from '../command.ts';
 import { count, flag, positive } from '../common-options.ts';
 import { EXIT_DONE } from '../exit-code.ts';
+import { UsageError } from '../failure.ts';
 import { DATA_MODES, isMachineMode } from '../output/mode.ts';
 import type { ListShape } from '../output/printer.ts';
 import type { Session } from '../session.ts';
 import { formatKey, formatNumberOf, showValue } from '../text-form.ts';
 import { rangeArgument } from './arguments.ts';
+import { CSV_START, csvCell, csvLine } from './csv-rows.ts';
 import { detailsFlag, detailsOf, expireAtOf } from './details.ts';
 
 interface ScanFlags {
@@ -70,6 +72,29 @@ function entryShape(session: Session, keysOnly: boolean, hasDetails: boolean): L
   };
 }
 
+/** Prints the header, and returns the function that formats a row. */
+async function beginCsv(session: Session, keysOnly: boolean, hasDetails: boolean): Promise<(entry: Entry) => string> {
+  const cells: Record<string, (entry: Entry) => string> = {
+    key: ({ key }) => csvCell(key),
+    ...(!keysOnly && { value: ({ value }: Entry) => csvCell(value ?? EMPTY_BYTES) }),
+    ...((!keysOnly || hasDetails) && { expireAt: ({ expireAtMs }: Entry) => expireAtOf(expireAtMs) ?? '' }),
+    ...(hasDetails && { revision: ({ revision }: Entry) => csvCell(utf8(String(revision ?? ''))) }),
+  };
+  if (session.options.headers) {
+    await session.printer.text(CSV_START + csvLine(Object.keys(cells)));
+  }
+  return (entry) => csvLine(Object.values(cells).map((cell) => cell(entry)));
+}
+
+function requireCsvFlags({ options }: Session): void {
+  if (options.keyFormat !== 'text' || options.valueFormat !== 'auto') {
+    throw new UsageError(
+      'CSV output always has keys and values as escaped text',
+      'omit --key-format and --value-format',
+    );
+  }
+}
+
 type Block = readonly Entry[];
 
 /**
@@ -119,7 +144,7 @@ export function scanCommand(program: Command, app: App): Command {
     usage: 'scan [start] [end]',
     summary: 'Print the entries of a range in key order',
     details:
-      'START is inclusive and END is exclusive; omit them for an unbounded range. Every key that exists throughout the scan is printed exactly once. The timeout applies to each page. JSON and YAML output include expiry times, and "braid import - --format rows" reads JSON lines back.',
+      'START is inclusive and END is exclusive; omit them for an unbounded range. Every key that exists throughout the scan is printed exactly once. The timeout applies to each page. JSON, YAML and CSV output include expiry times, and "braid import - --format rows" reads JSON lines and CSV back. CSV is safe to open in a spreadsheet.',
     arguments: { start: 'first key', end: 'end of the range, exclusive' },
     examples: [
       'braid scan --prefix user: --limit 20',
@@ -127,7 +152,7 @@ export function scanCommand(program: Command, app: App): Command {
       'braid scan --reverse --limit 1',
       'braid scan --prefix session: -o jsonl | braid import - --format rows --context other',
     ],
-    modes: [...DATA_MODES, 'name'],
+    modes: [...DATA_MODES, 'name', 'csv'],
     mode: 'table',
     options: [
       flag('--prefix <prefix>', 'scan the keys with this prefix, instead of START and END'),
@@ -143,6 +168,10 @@ export function scanCommand(program: Command, app: App): Command {
       const range = rangeArgument(session, start, end, flags.prefix);
       const keysOnly = flags.keysOnly ?? false;
       const hasDetails = flags.details ?? false;
+      const isCsv = session.printer.mode === 'csv';
+      if (isCsv) {
+        requireCsvFlags(session);
+      }
       const db = await session.db();
       const options: ScanOptions<Uint8Array> = {
         keysOnly,
@@ -152,14 +181,15 @@ export function scanCommand(program: Command, app: App): Command {
         ...(flags.limit === undefined ? {} : { limit: flags.limit }),
         ...(flags.pageSize === undefined ? {} : { pageSize: flags.pageSize }),
       };
-      const isExpirySaid = !keysOnly && isMachineMode(session.printer.mode);
+      const isExpirySaid = !keysOnly && (isCsv || isMachineMode(session.printer.mode));
       const noteMissing = (): Promise<void> =>
         session.printer.note('the stores run an older version, so the output does not include expiry times');
       const blocks =
         hasDetails || isExpirySaid
           ? blocksWithDetails(db, range, options, hasDetails ? undefined : noteMissing)
           : plainBlocks(db, range, options);
-      const found = await session.printer.stream(entryShape(session, keysOnly, hasDetails), blocks);
+      const csv = isCsv && { raw: await beginCsv(session, keysOnly, hasDetails) };
+      const found = await session.printer.stream({ ...entryShape(session, keysOnly, hasDetails), ...csv }, blocks);
       if (found === 0) {
         await session.printer.note('no entries in the range');
       } else if (session.io.stdout.isTerminal) {

@@ -1,6 +1,6 @@
 /** Output modes. Every command has table, wide, json, jsonl and yaml; some have more. */
 
-export const OUTPUT_MODES = ['table', 'wide', 'json', 'jsonl', 'yaml', 'name', 'raw'] as const;
+export const OUTPUT_MODES = ['table', 'wide', 'json', 'jsonl', 'yaml', 'name', 'raw', 'csv'] as const;
 export type OutputMode = (typeof OUTPUT_MODES)[number];
 
 /** Modes of every command. */

@@ -35,7 +35,7 @@ export interface ListShape<R> {
   readonly toObject: (row: R) => object;
   /** For the mode `name`. */
   readonly name?: (row: R) => string;
-  /** For the mode `raw`, line feeds included. */
+  /** For the modes `raw` and `csv`, line feeds included. */
   readonly raw?: (row: R) => string | Uint8Array;
 }
 
@@ -129,6 +129,7 @@ export class Printer {
       case 'name':
         await this.text(sorted.map((row) => `${shape.name?.(row) ?? ''}\n`).join(''));
         break;
+      case 'csv':
       case 'raw':
         for (const row of sorted) {
           await this.text(shape.raw?.(row) ?? '');
@@ -172,6 +173,7 @@ export class Printer {
         case 'name':
           await this.#out(rows.map((row) => `${shape.name?.(row) ?? ''}\n`).join(''));
           break;
+        case 'csv':
         case 'raw':
           for (const row of rows) {
             await this.#out(shape.raw?.(row) ?? '');
@@ -216,6 +218,7 @@ export class Printer {
       case 'name':
         await this.text(`${thing.name ?? ''}\n`);
         break;
+      case 'csv':
       case 'raw':
         await this.text(thing.raw ?? '');
         break;

@@ -214,6 +214,9 @@ const TABLE: Readonly<Record<string, Row>> = {
 /** What only a process of its own can show, and the test that starts it. */
 const ELSEWHERE: Readonly<Record<string, readonly [file: string, proof: RegExp]>> = {
   __complete: ['test/unit/cli/ctl.test.ts', /'__complete'/],
+  incr: ['test/integration/coordination.test.ts', /of DATA_MODES[\s\S]*'incr'/],
+  touch: ['test/integration/coordination.test.ts', /of COMMON_MODES[\s\S]*'touch'/],
+  lock: ['test/integration/coordination.test.ts', /describe\('braid lock'/],
   backup: ['test/unit/cli/backup.test.ts', /'backup', dir\][\s\S]*of COMMON_MODES/],
   'backup verify': ['test/unit/cli/backup.test.ts', /'backup', 'verify', dir\][\s\S]*of COMMON_MODES/],
   restore: ['test/unit/cli/backup.test.ts', /of COMMON_MODES[\s\S]*'restore', dir\]/],
@@ -303,6 +306,9 @@ function expectForm(mode: string, stdout: string, { isSilent }: Row): void {
     case 'name':
       expect(stdout === '' || stdout.endsWith('\n')).toBe(true);
       expect(stdout).not.toMatch(/[{}]/);
+      break;
+    case 'csv':
+      expect(stdout).toMatch(/^\uFEFFkey,.*\r\n(.+\r\n)+$/);
       break;
     case 'raw':
       break;

@@ -5,6 +5,7 @@
  */
 import { checkTags } from './checker/atomic-batch.ts';
 import { checkCounters } from './checker/counter.ts';
+import { checkFencing } from './checker/fencing.ts';
 import { checkLists } from './checker/list.ts';
 import { inRange, type Problem, showNs, showValue } from './checker/problem.ts';
 import { checkScan, partsOf } from './checker/scan.ts';
@@ -188,6 +189,7 @@ export function checkOperations(operations: readonly Operation[], options: Check
   const sets: SetCounts = { acknowledged: 0, recovered: 0, neverRead: 0 };
   checkSets(operations, problems, sets);
   checkLists(operations, problems);
+  checkFencing(operations, problems);
   checkCounters(operations, problems);
   checkCycles(operations, problems);
   checkBank(operations, problems);

@@ -17,7 +17,7 @@ import { MAINTENANCE_DEFECTS } from './maintenance-defects.js';
 import { RAFT_DEFECTS, raftEdits } from './raft-defects.js';
 import { STORAGE_DEFECTS } from './storage-defects.js';
 import { TIMING_DEFECTS } from './timing-defects.js';
-import { TRANSACTION_DEFECTS } from './transaction-defects.js';
+import { LOCK_DEFECTS, TRANSACTION_DEFECTS } from './transaction-defects.js';
 
 const LIST = [
   // ------------------------------------------------------------------------------------------------ raft
@@ -772,6 +772,7 @@ export const DEFECTS = [
   ...STORAGE_DEFECTS,
   ...TIMING_DEFECTS,
   ...TRANSACTION_DEFECTS,
+  ...LOCK_DEFECTS,
 ].map(({ name, room, profile, test, edits, file, find, replace }) => ({
   name,
   room,

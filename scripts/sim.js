@@ -91,6 +91,7 @@ const PROFILES = [
   'group',
   'group-large',
   'transactions',
+  'locks',
 ];
 
 function number(name) {
@@ -139,14 +140,10 @@ const nodeFlags = ({ type, count = 1 }) => [
 
 /** Runs one worker; calls `onLine` for each JSON line it prints. */
 function work(program, order, onLine) {
-  const child = spawn(
-    process.execPath,
-    [...nodeFlags(order), program, JSON.stringify(order)],
-    {
-      cwd: root,
-      stdio: ['ignore', 'pipe', 'pipe'],
-    },
-  );
+  const child = spawn(process.execPath, [...nodeFlags(order), program, JSON.stringify(order)], {
+    cwd: root,
+    stdio: ['ignore', 'pipe', 'pipe'],
+  });
   workers.add(child);
   let rest = '';
   let errors = '';

@@ -222,3 +222,16 @@ export const TRANSACTION_DEFECTS = ROWS_OF_DEFECTS.map(([name, test, ...texts]) 
   test,
   edits: texts.flatMap((file, i) => (i % 3 === 0 ? [{ file, find: texts[i + 1], replace: texts[i + 2] }] : [])),
 }));
+
+/** The histories of the profile `locks` find these. */
+export const LOCK_DEFECTS = [
+  ['guard-trusts-the-clock', 'lock.ts', 'feed.record.claims[0]?.id !== lock.#contender.id', 'false'],
+  ['signal-aborts-after-the-ttl', 'tenure.ts', 'TRUSTED_SHARE = 0.8', 'TRUSTED_SHARE = 2'],
+  ['live-claims-are-dropped', 'lock-queue.ts', '!feed.hasExpired(claim)', 'claim !== feed.record.claims[0]'],
+  ['dead-holder-is-noticed-late', 'lock-feed.ts', 'Math.max(EXPIRY_POLL_MS, leftMs)', 'leftMs + 4_000'],
+].map(([name, file, find, replace]) => ({
+  name,
+  room: 'client',
+  profile: 'locks',
+  edits: [{ file: `src/client/coordination/${file}`, find, replace }],
+}));

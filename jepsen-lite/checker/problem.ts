@@ -13,6 +13,7 @@ export type PromiseName =
   | 'serializable'
   | 'bank'
   | 'phantom'
+  | 'fencing'
   | 'history-format';
 
 export interface Problem {

@@ -50,7 +50,7 @@ async function setStage(): Promise<Stage> {
   const pd = cluster.endpoints;
   const admin = await demand('PD', () => connectAdmin({ pd, timeoutMs: ADMIN_TIMEOUT_MS }));
   const { connectWith } = await sdkOf(cluster.program, plan.defect);
-  const connect: Stage['connect'] = (timeoutMs, maySend) => {
+  const connect: Stage['connect'] = (timeoutMs, maySend, clock = realClock()) => {
     const grpc = createGrpcNet();
     const net: Net = {
       dial: (address) => {
@@ -60,7 +60,7 @@ async function setStage(): Promise<Stage> {
       listen: (...args) => grpc.listen(...args),
     };
     return connectWith(
-      { net, clock: realClock(), rng: realRng(), log: SILENT_LOGGER },
+      { net, clock, rng: realRng(), log: SILENT_LOGGER },
       { pd, timeoutMs, connectTimeoutMs: PATIENCE_MS },
     );
   };

@@ -2,6 +2,7 @@
 import { named } from '../run/plan.ts';
 import { COLLECTION_WORKLOADS } from './collections.ts';
 import { GROUP_WORKLOAD } from './group.ts';
+import { LOCK_WORKLOAD } from './locks/on-cluster.ts';
 import { RANGE_WORKLOADS } from './ranges.ts';
 import { RAW_WORKLOADS } from './raw.ts';
 import { REGISTER_WORKLOADS } from './registers.ts';
@@ -17,6 +18,7 @@ export const WORKLOADS: readonly Workload[] = [
   WATCH_WORKLOAD,
   GROUP_WORKLOAD,
   ...TRANSACTION_WORKLOADS,
+  LOCK_WORKLOAD,
 ];
 
 /** @throws RunFailure */

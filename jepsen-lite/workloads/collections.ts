@@ -48,6 +48,13 @@ const increment: Step = (turn) => {
   );
 };
 
+const incrementAtStore: Step = (turn) => {
+  const key = cellOf(turn);
+  const once = (by: number): ReturnType<Step> =>
+    turn.record({ f: 'increment', key, by }, () => turn.db.increment(key, by).then(done));
+  return Promise.all([once(1), once(2 + turn.rng.below(4))]).then(([first]) => first);
+};
+
 const readCounter: Step = (turn) =>
   turn.record({ f: 'read-counter', key: cellOf(turn) }, async () => ({
     f: 'count',
@@ -65,4 +72,8 @@ export const COLLECTION_WORKLOADS: readonly Workload[] = [
   collection('set', 'no element of a set over several regions is lost or invented', add, readSet),
   collection('append', 'all reads of a list lie on one line of versions', append, readList),
   collection('counter', 'every acknowledged increment counts exactly once', increment, readCounter),
+  {
+    ...collection('increment', 'the same for increments that the store executes', incrementAtStore, readCounter),
+    isRecent: true,
+  },
 ];

@@ -103,7 +103,7 @@ export interface FullConfig extends SimConfig {
 
 export interface FullCase {
   readonly seed: number;
-  readonly profile: FullProfile | 'transactions';
+  readonly profile: FullProfile | 'transactions' | 'locks';
   readonly config: FullConfig;
   readonly schedule: readonly FullAction[];
 }

@@ -38,6 +38,7 @@ const RUNS: readonly (readonly [profile: string, seeds: number])[] = [
   ['full-history', 2],
   ['pd-chaos', 6],
   ['transactions', 24],
+  ['locks', 8],
 ];
 
 /** Points that no history can pass, and why. */

@@ -9,9 +9,10 @@ import { drawPdCase, PD_PROFILES, type PdCase, type PdProfile } from './pd-case.
 import { runPd } from './pd-world.ts';
 import type { RunResult } from './run-result.ts';
 import { drawTxnCase } from './transactions/case.ts';
+import { drawLockCase, runLocks } from './transactions/locks.ts';
 import { runTransactions } from './transactions/world.ts';
 
-export type AnyProfile = ProfileName | FullProfile | PdProfile | GroupProfile | 'transactions';
+export type AnyProfile = ProfileName | FullProfile | PdProfile | GroupProfile | 'transactions' | 'locks';
 export type WorldCase = SimCase | FullCase | PdCase | GroupCase;
 
 export const ALL_PROFILES: readonly AnyProfile[] = [
@@ -20,6 +21,7 @@ export const ALL_PROFILES: readonly AnyProfile[] = [
   ...PD_PROFILES,
   ...GROUP_PROFILES,
   'transactions',
+  'locks',
 ];
 
 const isFull = (profile: string): profile is FullProfile => (FULL_PROFILES as readonly string[]).includes(profile);
@@ -30,8 +32,8 @@ export const isFullCase = (simCase: WorldCase): simCase is FullCase => simCase.c
 export const isPdCase = (simCase: WorldCase): simCase is PdCase => simCase.config.world === 'pd';
 
 export const draw = (profile: Exclude<AnyProfile, 'sweep'>, seed: number): WorldCase =>
-  profile === 'transactions'
-    ? drawTxnCase(seed)
+  profile === 'transactions' || profile === 'locks'
+    ? (profile === 'locks' ? drawLockCase : drawTxnCase)(seed)
     : isGroup(profile)
       ? drawGroupCase(profile, seed)
       : isPd(profile)
@@ -48,7 +50,8 @@ export function runCase(simCase: WorldCase, options: { readonly trace?: boolean 
     return runPd(simCase, options);
   }
   if (isFullCase(simCase)) {
-    return (simCase.profile === 'transactions' ? runTransactions : runFull)(simCase, options);
+    const run = simCase.profile === 'locks' ? runLocks : simCase.profile === 'transactions' ? runTransactions : runFull;
+    return run(simCase, options);
   }
   return runLite(simCase, options);
 }

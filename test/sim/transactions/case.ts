@@ -92,10 +92,9 @@ function drawTransactions(rng: Rng, clients: number, durationMs: number): TxnCon
   };
 }
 
-export function drawTxnCase(seed: number): FullCase {
+export function drawTxnCase(seed: number, durationMs: number = 2_400): FullCase {
   const rng = createRng(seed).fork('case-transactions');
   const drawn = drawConfig(SPEC, rng.fork('config'));
-  const durationMs = 2_400;
   const transactions = drawTransactions(rng.fork('transactions'), drawn.clients, durationMs);
   const base: FullConfig = {
     ...drawn,

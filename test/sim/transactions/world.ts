@@ -34,7 +34,7 @@ export class TxnWorld extends FullWorld {
   readonly #txn: TxnConfig;
   #nextValue = 0;
   #beganMs = 0;
-  #isOver = false;
+  protected isOver = false;
 
   constructor(simCase: FullCase, options: FullRunOptions = {}) {
     super(simCase, options);
@@ -49,11 +49,11 @@ export class TxnWorld extends FullWorld {
       count: (action) => this.count(action),
       fault: (text, lane, forMs) => this.story.fault(text, lane, forMs),
     });
-    const faults = { isOver: () => this.#isOver, count: (action: string) => this.count(action) };
+    const faults = { isOver: () => this.isOver, count: (action: string) => this.count(action) };
     killClients(cluster, { ...faults, rng: cluster.rng.fork('deaths'), chance: this.#txn.deathChance });
     repeatRequests(cluster, own, { ...faults, rng: cluster.rng.fork('repeats'), chance: this.#txn.repeatChance });
     this.#beganMs = cluster.scheduler.nowMs;
-    const clients = Promise.all(Array.from({ length: config.clients }, (_, n) => this.#work(n)));
+    const clients = Promise.all(Array.from({ length: config.clients }, (_, n) => this.work(n)));
     for (const action of schedule) {
       const act = (): void => {
         if (action.kind !== 'retarget') {
@@ -66,11 +66,11 @@ export class TxnWorld extends FullWorld {
     }
     await this.pump(Promise.race([this.sleep(config.durationMs), clients]), config.durationMs + 1, 'the safety phase');
     this.assertNoFailStop();
-    this.#isOver = true;
+    this.isOver = true;
     nemesis.heal();
     this.story.note('all faults healed');
     await this.pump(clients, LIMIT_MS, 'the last answers of clients');
-    await this.pump(this.#readAll(own), LIMIT_MS, 'the last reads');
+    await this.pump(this.readAll(own), LIMIT_MS, 'the last reads');
     await this.finish();
   }
 
@@ -195,12 +195,12 @@ export class TxnWorld extends FullWorld {
     };
   }
 
-  async #work(n: number): Promise<void> {
+  protected async work(n: number): Promise<void> {
     const { cluster } = this;
     const { groups, styles, lullMs } = this.#txn;
     const rng = cluster.rng.fork(`client-${n}`);
     let client: ClientProcess | undefined;
-    for (let lives = 0; !this.#isOver; ) {
+    for (let lives = 0; !this.isOver; ) {
       if (client === undefined || !cluster.clients.has(client)) {
         client = await cluster.connect(`client-${n}-${++lives}`, { timeoutMs: CLIENT_TIMEOUT_MS, lazy: true });
       }
@@ -218,7 +218,7 @@ export class TxnWorld extends FullWorld {
     client?.kill();
   }
 
-  async #readAll(client: ClientProcess): Promise<void> {
+  protected async readAll(client: ClientProcess): Promise<void> {
     const rng = this.cluster.rng.fork('reader');
     const readAll = async (group: KeyGroup): Promise<void> => {
       for (

@@ -194,3 +194,12 @@ describe('phantoms', () => {
     ).toEqual([]);
   });
 });
+
+test.each([
+  [['token:9:a', 'token:10:b'], []],
+  [['token:10:a', 'token:9:b'], ['token:9:b was written after token:10:a']],
+  [['token:9:a', 'token:9:b'], ['token:9:b was written after token:9:a']],
+])('the fencing tokens of %j are judged by their order', (elements, expected) => {
+  const appends = elements.map((element): Step => [0, 1, { f: 'append', key: 'x', element }, { f: 'done' }]);
+  expect(textsOf([...appends, [2, 3, { f: 'read-list', key: 'x' }, { f: 'elements', elements }]])).toEqual(expected);
+});

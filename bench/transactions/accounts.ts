@@ -62,7 +62,7 @@ export const braidBank = (db: Braid): Bank => ({
 });
 
 /** Returns the occurrences of a length-delimited field. */
-function fieldsOf(message: Uint8Array, wanted: number): Uint8Array[] {
+export function fieldsOf(message: Uint8Array, wanted: number): Uint8Array[] {
   const found: Uint8Array[] = [];
   for (const reader = new BinaryReader(message); reader.pos < reader.len; ) {
     const [field, wireType] = reader.tag();
@@ -75,7 +75,7 @@ function fieldsOf(message: Uint8Array, wanted: number): Uint8Array[] {
   return found;
 }
 
-function numberOf(message: Uint8Array, wanted: number): bigint {
+export function numberOf(message: Uint8Array, wanted: number): bigint {
   for (const reader = new BinaryReader(message); reader.pos < reader.len; ) {
     const [field, wireType] = reader.tag();
     if (field === wanted) {

@@ -5,11 +5,12 @@ import { endAtUsage, interruption } from '../scratch.ts';
 import { watchSteal } from '../steal.ts';
 import { formatRow, isMet } from '../table/rows.ts';
 import type { Flags, Part } from './context.ts';
+import { increments, locks } from './coordination.ts';
 import { hot } from './hot.ts';
 import { plain } from './plain.ts';
 import { transfers } from './transfers.ts';
 
-const PARTS: Readonly<Record<string, Part>> = { plain, transfers, hot };
+const PARTS: Readonly<Record<string, Part>> = { plain, transfers, hot, locks, increments };
 
 async function run(names: readonly string[], flags: Flags): Promise<void> {
   const context = { ...flags, signal: interruption() };
@@ -26,7 +27,9 @@ async function run(names: readonly string[], flags: Flags): Promise<void> {
 }
 
 await new Command('bench:transactions')
-  .description('Measures transactions beside etcd, and plain calls with and without them.')
+  .description(
+    'Measures transactions and locks beside etcd, increments, and plain calls with and without transactions.',
+  )
   .addArgument(new Argument('[parts...]', 'all of them if none is named').choices(Object.keys(PARTS)))
   .option('--previous <directory>', 'a built checkout of the version to compare plain calls with')
   .option('--accounts <count>', 'for the part transfers', count(2, 10_000_000), 100_000)

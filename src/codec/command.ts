@@ -25,8 +25,7 @@ export type Adjustment = {
   readonly key: Uint8Array;
   readonly expireAtMs: ExpireAtMs;
   readonly nowMs: number;
-} & /** Adds to a decimal integer, or to 0 if the key is absent. A value that already has an expiry time keeps it. */
-(
+} /** Adds to a decimal integer, or to 0 if the key is absent. A value that already has an expiry time keeps it. */ & (
   | { readonly type: 'increment'; readonly by: number }
   /** Replaces the expiry time, if the key has a value. */
   | { readonly type: 'touch' }

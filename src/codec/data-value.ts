@@ -109,6 +109,9 @@ export function decodeDataValue(stored: Uint8Array): DataValue | undefined {
   return at <= stored.length ? { value: stored.subarray(at), expireAtMs, revision } : undefined;
 }
 
+/** Tells without decoding it whether a stored value has an expiry time. */
+export const hasExpiry = (stored: Uint8Array): boolean => ((stored[0] ?? 0) & EXPIRES) !== 0;
+
 /** Whether a value with this expiry counts as absent at `nowMs` of cluster time; undefined: nobody knows the time yet. */
 export const isExpired = (expireAtMs: number, nowMs: number | undefined): boolean =>
   expireAtMs !== 0 && nowMs !== undefined && expireAtMs <= nowMs;

@@ -14,7 +14,7 @@ import {
   tsRest,
 } from '../../codec/change-record.ts';
 import type { WriteCommand } from '../../codec/command.ts';
-import { decodeDataValue, isExpired } from '../../codec/data-value.ts';
+import { decodeDataValue, hasExpiry, isExpired } from '../../codec/data-value.ts';
 import { historyKey } from '../../engine/keyspace.ts';
 import type { Capture } from '../../meta/capture.ts';
 import type { Region } from '../../meta/region.ts';
@@ -178,13 +178,13 @@ class Recorder implements WriteTarget {
   }
 
   put(key: Uint8Array, stored: Uint8Array): void {
-    const { value, expireAtMs } = valueOf(stored);
     const isRecorded = this.#coverage.includes(key);
     // The expiry queue takes every value with a TTL, because its key may be watched by the time it expires.
-    if (!isRecorded && expireAtMs === 0) {
+    if (!isRecorded && !hasExpiry(stored)) {
       this.#buffer.put(key, stored);
       return;
     }
+    const { value, expireAtMs } = valueOf(stored);
     const found = this.#buffer.read(key);
     const before = found === undefined ? undefined : valueOf(found);
     const existed = before !== undefined && !isExpired(before.expireAtMs, tsMs(this.#commitTs));

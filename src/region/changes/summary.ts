@@ -121,6 +121,11 @@ export class ChangeSummary {
   #keys: Activity[] = [];
   /** The start and the end of each of them. An odd number of these is not after a key that lies in a run. */
   #bounds: Bounds = new Bounds();
+  /**
+   * For each of them, the time up to which its last period must still be extended, if any. Most writes change only this array,
+   * because reaching the period itself costs several cache misses.
+   */
+  #extendedTs: (bigint | undefined)[] = [];
   /** Deleted ranges, and ranges whose past is unknown. They may overlap, so they are kept apart from the keys. */
   #ranges: Activity[] = [];
 
@@ -141,53 +146,52 @@ export class ChangeSummary {
     const summary = new ChangeSummary(range, throughTs);
     for (const parent of parents.toSorted((a, b) => byStart(a.range, b.range))) {
       const shared = intersectRanges(parent.range, range) ?? range;
-      summary.#keys.push(...clipped(parent.#keys, shared));
+      summary.#keys.push(...clipped(parent.content.keys, shared));
       clipped(parent.#ranges, shared).forEach((activity) => summary.#addRange(activity));
     }
-    summary.#bounds = boundsOf(summary.#keys);
+    summary.#setKeys(summary.#keys);
     return summary;
   }
 
   static restored(range: KeyRange, { throughTs, keys, ranges }: SummaryContent): ChangeSummary {
     const summary = new ChangeSummary(range, throughTs);
-    summary.#keys = [...keys];
-    summary.#bounds = boundsOf(keys);
+    summary.#setKeys(keys);
     summary.#ranges = [...ranges];
     return summary;
   }
 
   /** It is valid until the next write is noted. */
   get content(): SummaryContent {
-    return { throughTs: this.throughTs, keys: this.#keys, ranges: this.#ranges };
+    return { throughTs: this.throughTs, keys: this.#keys.map((_, at) => this.#run(at)), ranges: this.#ranges };
   }
 
   /** Notes a write of the commit `throughTs`. @param keysMax the number of keys and runs that the summary may hold */
   noteKey(key: Uint8Array, keysMax: number): void {
     const bound = this.#bounds.countUpTo(key);
     const at = bound >> 1;
-    const next = this.#keys[at];
     const ts = this.throughTs;
-    if (next !== undefined && bound % 2 === 1) {
-      addWrite(next.periods, ts);
+    if (bound % 2 === 1) {
+      this.#noteInRun(at, ts);
       return;
     }
+    const next = this.#keys[at];
     const previous = this.#keys[at - 1];
     const start = copyBytes(key.subarray(0, KEY_BYTES_MAX));
     const end = key.length < KEY_BYTES_MAX ? keyAfter(start) : prefixEnd(start);
     // A region boundary may have cut the run of a long key, so the new run takes only the room between its neighbors.
     const run = intersectRanges({ start, end }, { start: previous?.end ?? start, end: next?.start ?? end }) as KeyRange;
     if (previous !== undefined && continuesRun(previous, key)) {
-      addWrite(previous.periods, ts);
+      this.#noteInRun(at - 1, ts);
       this.#keys[at - 1] = { start: previous.start, end: run.end, periods: previous.periods };
       this.#bounds.replace(bound - 1, endBound(run.end));
       return;
     }
     this.#keys.splice(at, 0, { start: run.start, end: run.end, periods: [{ fromTs: ts, toTs: ts }] });
+    this.#extendedTs.splice(at, 0, ts);
     this.#bounds.insert(bound, run.start);
     this.#bounds.insert(bound + 1, endBound(run.end));
     if (this.#keys.length > keysMax) {
-      this.#keys = [...reduced(this.#keys, keysMax >> 1)];
-      this.#bounds = boundsOf(this.#keys);
+      this.#setKeys(reduced(this.content.keys, keysMax >> 1));
     }
   }
 
@@ -206,13 +210,35 @@ export class ChangeSummary {
     };
     this.#ranges.filter((activity) => rangesOverlap(activity, range)).forEach(limitBy);
     for (let at = this.#bounds.countUpTo(range.start) >> 1; at < this.#keys.length && throughTs > afterTs; at++) {
-      const activity = this.#keys[at] as Activity;
+      const activity = this.#run(at);
       if (!isBeforeEnd(activity.start, range.end)) {
         break;
       }
       limitBy(activity);
     }
     return laterTs(throughTs, afterTs);
+  }
+
+  #setKeys(keys: readonly Activity[]): void {
+    this.#keys = [...keys];
+    this.#bounds = boundsOf(keys);
+    this.#extendedTs = keys.map(() => undefined);
+  }
+
+  /** Returns a key or a run of keys with its periods up to date. */
+  #run(at: number): Activity {
+    const activity = this.#keys[at] as Activity;
+    const last = activity.periods.at(-1) as Period;
+    last.toTs = this.#extendedTs[at] ?? last.toTs;
+    return activity;
+  }
+
+  #noteInRun(at: number, ts: bigint): void {
+    const lastTs = this.#extendedTs[at];
+    if (lastTs === undefined || ts > lastTs + PAUSE_MIN) {
+      addWrite(this.#run(at).periods, ts);
+    }
+    this.#extendedTs[at] = ts;
   }
 
   #addRange(activity: Activity): void {

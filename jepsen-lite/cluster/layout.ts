@@ -66,8 +66,16 @@ export class Layout {
     return this.regions.filter(({ peers }) => peers.some((peer) => peer.storeId === storeId));
   }
 
-  /** Until every region has acknowledged a write that began after this call. */
-  async writable(limitMs: number = PATIENCE_MS): Promise<void> {
+  /**
+   * Until every region has acknowledged a write that began after this call.
+   * @param isPdDown a region with transactions cannot take writes then, so its leader must give that reason instead
+   */
+  async writable(limitMs: number = PATIENCE_MS, isPdDown: boolean = false): Promise<void> {
+    const unlessExpected = (error: unknown): void => {
+      if (!isPdDown || !String(error).includes('has transactions, so its writes need a timestamp from PD')) {
+        throw error;
+      }
+    };
     const startMs = performance.now();
     // Short tries find the moment; longer ones succeed also on a machine that is very slow.
     const timeoutMs = (): number => Math.ceil(Math.max(PROBE_TIMEOUT_MS, (performance.now() - startMs) / 10));
@@ -75,7 +83,11 @@ export class Layout {
       this.spans.map(({ id, start }) =>
         demand(
           `a write to region ${id}`,
-          () => this.#db.delete(start + PROBE, { timeoutMs: timeoutMs() }).then(() => true),
+          () =>
+            this.#db
+              .delete(start + PROBE, { timeoutMs: timeoutMs() })
+              .catch(unlessExpected)
+              .then(() => true),
           limitMs,
         ),
       ),

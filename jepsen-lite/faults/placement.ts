@@ -74,7 +74,7 @@ async function killStoreWithoutPlacement(strike: Strike): Promise<Effect> {
   await strike.hold(0, 2000);
   await victim.kill();
   strike.hit(victim.name);
-  await layout.writable(FAILOVER_LIMIT_MS);
+  await layout.writable(FAILOVER_LIMIT_MS, true);
   await cluster.start();
   return stake && `died with ${stake} while all PD members were down; the others took writes`;
 }

@@ -17,6 +17,7 @@ const COMMIT = 'src/client/txn/commit.ts';
 const QUEUE_TEST = 'test/scenario/txn-queue.test.ts';
 const REGIONS_TEST = 'test/scenario/txn-regions.test.ts';
 const COMMANDS_TEST = 'test/unit/region/txn-commands.test.ts';
+const SDK_TEST = 'test/unit/client/transactions.test.ts';
 const HISTORIES = undefined;
 
 const TAKE_COMMIT_TS = 'await this.#core.timestamps.take(this.#limits)';
@@ -95,7 +96,7 @@ const ROWS_OF_DEFECTS = [
   ],
   [
     'state-and-data-read-at-different-moments',
-    HISTORIES,
+    'test/unit/server/txn-rows.test.ts',
     ROWS,
     'stored: found[2 * i + 1] }));',
     'stored: later[i] }));',
@@ -136,7 +137,7 @@ const ROWS_OF_DEFECTS = [
   ['no-validation', HISTORIES, COMMIT, '(await this.#validate(commitTs)) ?? commitTs', 'commitTs'],
   [
     'validation-before-the-commit-timestamp',
-    HISTORIES,
+    SDK_TEST,
     COMMIT,
     `const commitTs = ${TAKE_COMMIT_TS};`,
     `const early = await this.#validate(LATEST_TS >> 2n);\n    const commitTs = ${TAKE_COMMIT_TS};`,
@@ -144,7 +145,7 @@ const ROWS_OF_DEFECTS = [
     '(await this.#validate(commitTs)) ?? commitTs',
     'early ?? commitTs',
   ],
-  ['validation-ignores-locks', HISTORIES, 'src/kv/txn/reads.ts', 'locked.push(error);', ''],
+  ['validation-ignores-locks', REGIONS_TEST, 'src/kv/txn/reads.ts', 'locked.push(error);', ''],
   [
     'commit-timestamp-before-the-prewrites',
     HISTORIES,
@@ -157,14 +158,14 @@ const ROWS_OF_DEFECTS = [
   ],
   [
     'failed-repetition-counts-without-a-rollback',
-    HISTORIES,
+    SDK_TEST,
     COMMIT,
     '(delivery.wasLost || isUnknown(failure?.error))',
     'isUnknown(failure?.error)',
   ],
   [
     'absent-keys-are-not-noted',
-    HISTORIES,
+    SDK_TEST,
     'src/client/txn/attempt.ts',
     'this.#readKeys.set(key, key);',
     'if (found !== undefined) this.#readKeys.set(key, key);',

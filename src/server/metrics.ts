@@ -15,6 +15,8 @@ const RELEASED_NAMES: Readonly<Record<string, string>> = { braid_raftstore_regio
 interface Family {
   readonly help: string;
   readonly type: 'counter' | 'gauge' | 'histogram';
+  readonly values?: () => Samples;
+  readonly durations?: () => Samples<LatencyHistogram>;
   lines(name: string): readonly string[];
 }
 
@@ -57,7 +59,12 @@ export class Metrics {
   }
 
   #addValues(type: Family['type'], name: string, help: string, read: () => Samples): void {
-    this.#add(name, { help, type, lines: (as) => read().map(([labels, value]) => line(as, labels, value)) });
+    this.#add(name, {
+      help,
+      type,
+      values: read,
+      lines: (as) => read().map(([labels, value]) => line(as, labels, value)),
+    });
   }
 
   /** For what several metrics need and takes long to find: it is read once for each page. */
@@ -88,7 +95,7 @@ export class Metrics {
         line(`${as}_sum`, labels, histogram.sumMs / 1000),
         line(`${as}_count`, labels, histogram.count),
       ]);
-    this.#add(name, { help, type: 'histogram', lines });
+    this.#add(name, { help, type: 'histogram', durations: read, lines });
   }
 
   /** Counters that differ in one label. */
@@ -112,6 +119,23 @@ export class Metrics {
     const histograms = oneEach(values, () => new LatencyHistogram());
     this.durations(name, help, () => used(by(label, histograms)));
     return histograms;
+  }
+
+  /** Reads one counter or gauge. The result is empty if this process does not have the metric. */
+  valuesOf(name: string): Samples {
+    return this.#readAlone(this.#families.get(name)?.values);
+  }
+
+  durationsOf(name: string): Samples<LatencyHistogram> {
+    return this.#readAlone(this.#families.get(name)?.durations);
+  }
+
+  #readAlone<T>(read: (() => Samples<T>) | undefined): Samples<T> {
+    try {
+      return read?.() ?? [];
+    } finally {
+      this.#shared.clear();
+    }
   }
 
   /** @param aliases second names under which metrics appear */

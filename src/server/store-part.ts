@@ -15,6 +15,7 @@ import type { ServiceBuilder } from '../rpc/service-builder.ts';
 import type { DamageGuard } from './damage/damage-guard.ts';
 import { CatchUp } from './catch-up.ts';
 import { joinCluster } from './data-dir.ts';
+import type { TransactionMetrics } from './figures/transaction-metrics.ts';
 import type { KnownStores } from './known-stores.ts';
 import type { StorePd } from './pd-client.ts';
 import { memoryShares } from './memory-budget.ts';
@@ -46,6 +47,7 @@ export interface StorePartOptions {
   readonly announcer: Announcer;
   readonly cluster: ClusterView;
   readonly metrics: RequestMetrics;
+  readonly txnMetrics: TransactionMetrics;
   /** Whether the process goes on without this part after a fault that may pass. Otherwise it ends with it. */
   readonly outlives: () => boolean;
   /** The disk has failed, once, in the turn in which that was found. */
@@ -69,7 +71,10 @@ export class StorePart implements LivingStore {
   /** Aborts when the database is closed. */
   readonly #open = new AbortController();
 
-  private constructor({ env, config, engine, identity, stores, metrics }: StorePartOptions, made: MadeFirst) {
+  private constructor(
+    { env, config, engine, identity, stores, metrics, txnMetrics }: StorePartOptions,
+    made: MadeFirst,
+  ) {
     const { store, transport, disk } = made;
     const { clock, net, log } = env;
     this.engine = engine;
@@ -96,7 +101,7 @@ export class StorePart implements LivingStore {
       onDamage: (error) => disk.failed(error.message, error),
     };
     this.kv = new RedirectingKv(new RawKv(options), this.#redirector);
-    this.txn = new TxnAccess(options);
+    this.txn = new TxnAccess({ ...options, onAnswer: (request, response) => txnMetrics.count(request, response) });
     this.txnKv = new TxnKv({ ...options, txn: this.txn, redirector: this.#redirector });
     this.data = new DataService({ ...options, redirector: this.#redirector, metrics });
     const { unreadChangesBytes } = memoryShares(config.server.memoryBudgetBytes);

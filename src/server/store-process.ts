@@ -35,6 +35,8 @@ import { addProcessService, processFacts } from './process-service.ts';
 import { type LoadedConfig, stripScheme } from './config.ts';
 import { DamageGuard } from './damage/damage-guard.ts';
 import { DataDirError, DirectoryClusterMismatchError, openDataDir, readIdentFile, reopenDataDir } from './data-dir.ts';
+import { storeLoad } from './figures/store-load.ts';
+import { TransactionMetrics } from './figures/transaction-metrics.ts';
 import { addStoreMetrics } from './figures/store-metrics.ts';
 import { addMaintenanceMetrics } from './figures/maintenance-metrics.ts';
 import { Metrics } from './metrics.ts';
@@ -265,6 +267,8 @@ async function open(options: StoreOptions, { closers, pd, guard, startSeconds }:
   closers.add(() => announcer.stop());
   const metrics = options.metrics ?? new Metrics();
   const requestMetrics = new RequestMetrics(metrics);
+  const txnMetrics = new TransactionMetrics(metrics);
+  const startUnixMs = clock.wallMs();
   const txn = connectTransactions(env, pd, config.server.pd.map(stripScheme), ident.clusterId);
   closers.add(() => txn.close());
   const openPart = (database: Engine): Promise<StorePart> =>
@@ -280,6 +284,7 @@ async function open(options: StoreOptions, { closers, pd, guard, startSeconds }:
       announcer,
       cluster,
       metrics: requestMetrics,
+      txnMetrics,
       outlives: () => living.life !== undefined && config.storage.onFailure === 'reopen',
       onFailure: (failed, reason) => living.life?.fail(failed, reason),
       onDamage: (reason, cause) => {
@@ -326,6 +331,9 @@ async function open(options: StoreOptions, { closers, pd, guard, startSeconds }:
       const known = { stores: stores.all, featureLevel: cluster.featureLevel };
       return toWireInventory(await readInventory(part().engine, ident, known, cluster.passedMs()));
     });
+    services.unary(processMethods.getLoad, () =>
+      storeLoad(metrics, { storeId: ident.storeId, startUnixMs, monotonicMs: clock.monoMs() }),
+    );
     addPeerService(services, {
       admit: (id, introduction) => stores.admit(id, introduction),
       env: storeEnv,

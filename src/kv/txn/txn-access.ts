@@ -81,7 +81,9 @@ export class TxnAccess implements TxnBackend {
     options: TxnCallOptions = {},
   ): Promise<TxnResponse<Request> | RegionRefusal> {
     try {
-      return (await this.#serve(header, request, options)) as TxnResponse<Request>;
+      const response = await this.#serve(header, request, options);
+      this.#options.onAnswer?.(request, response);
+      return response as TxnResponse<Request>;
     } catch (failure) {
       return { type: 'refused', error: readErrorOf(this.#options, failure) };
     }

@@ -52,6 +52,44 @@ export interface GetInventoryResponse {
   featureLevel: number;
 }
 
+export interface GetLoadRequest {
+}
+
+/** Counts are totals since the store started. */
+export interface GetLoadResponse {
+  storeId: number;
+  /** Two replies can be compared only if they agree in this field. */
+  startUnixMs: number;
+  /** The time of this reading on the store's monotonic clock. */
+  monotonicMs: number;
+  /** Reads and writes, without watches and housekeeping. */
+  requests?:
+    | Durations
+    | undefined;
+  /** The requests that were answered with a region error. */
+  errors: number;
+  commits: number;
+  conflicts: number;
+  cpuSeconds: number;
+  /** The resident set size. */
+  memoryBytes: number;
+  eventLoopDelays?:
+    | Durations
+    | undefined;
+  /** Used and available space are those of the store's last heartbeat. */
+  diskUsedBytes: number;
+  diskAvailableBytes: number;
+  diskWrittenBytes: number;
+}
+
+/** A cumulative histogram. It may be empty if nothing has been measured. */
+export interface Durations {
+  /** In ascending order. The last bound is infinite. */
+  boundsMs: number[];
+  /** For each bound, the number of durations up to it. */
+  counts: number[];
+}
+
 function createBaseGetSettingsRequest(): GetSettingsRequest {
   return {};
 }
@@ -459,6 +497,361 @@ export const GetInventoryResponse: MessageFns<GetInventoryResponse> = {
   },
 };
 
+function createBaseGetLoadRequest(): GetLoadRequest {
+  return {};
+}
+
+export const GetLoadRequest: MessageFns<GetLoadRequest> = {
+  encode(_: GetLoadRequest, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): GetLoadRequest {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseGetLoadRequest();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<GetLoadRequest>): GetLoadRequest {
+    return GetLoadRequest.fromPartial(base ?? {});
+  },
+  fromPartial(_: DeepPartial<GetLoadRequest>): GetLoadRequest {
+    const message = createBaseGetLoadRequest();
+    return message;
+  },
+};
+
+function createBaseGetLoadResponse(): GetLoadResponse {
+  return {
+    storeId: 0,
+    startUnixMs: 0,
+    monotonicMs: 0,
+    requests: undefined,
+    errors: 0,
+    commits: 0,
+    conflicts: 0,
+    cpuSeconds: 0,
+    memoryBytes: 0,
+    eventLoopDelays: undefined,
+    diskUsedBytes: 0,
+    diskAvailableBytes: 0,
+    diskWrittenBytes: 0,
+  };
+}
+
+export const GetLoadResponse: MessageFns<GetLoadResponse> = {
+  encode(message: GetLoadResponse, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.storeId !== 0) {
+      writer.uint32(8).uint64(message.storeId);
+    }
+    if (message.startUnixMs !== 0) {
+      writer.uint32(17).double(message.startUnixMs);
+    }
+    if (message.monotonicMs !== 0) {
+      writer.uint32(25).double(message.monotonicMs);
+    }
+    if (message.requests !== undefined) {
+      Durations.encode(message.requests, writer.uint32(34).fork()).join();
+    }
+    if (message.errors !== 0) {
+      writer.uint32(41).double(message.errors);
+    }
+    if (message.commits !== 0) {
+      writer.uint32(49).double(message.commits);
+    }
+    if (message.conflicts !== 0) {
+      writer.uint32(57).double(message.conflicts);
+    }
+    if (message.cpuSeconds !== 0) {
+      writer.uint32(65).double(message.cpuSeconds);
+    }
+    if (message.memoryBytes !== 0) {
+      writer.uint32(73).double(message.memoryBytes);
+    }
+    if (message.eventLoopDelays !== undefined) {
+      Durations.encode(message.eventLoopDelays, writer.uint32(82).fork()).join();
+    }
+    if (message.diskUsedBytes !== 0) {
+      writer.uint32(89).double(message.diskUsedBytes);
+    }
+    if (message.diskAvailableBytes !== 0) {
+      writer.uint32(97).double(message.diskAvailableBytes);
+    }
+    if (message.diskWrittenBytes !== 0) {
+      writer.uint32(105).double(message.diskWrittenBytes);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): GetLoadResponse {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseGetLoadResponse();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 8) {
+              break;
+            }
+
+            message.storeId = longToNumber(reader.uint64());
+            continue;
+          }
+          case 2: {
+            if (tag !== 17) {
+              break;
+            }
+
+            message.startUnixMs = reader.double();
+            continue;
+          }
+          case 3: {
+            if (tag !== 25) {
+              break;
+            }
+
+            message.monotonicMs = reader.double();
+            continue;
+          }
+          case 4: {
+            if (tag !== 34) {
+              break;
+            }
+
+            message.requests = Durations.decode(reader, reader.uint32());
+            continue;
+          }
+          case 5: {
+            if (tag !== 41) {
+              break;
+            }
+
+            message.errors = reader.double();
+            continue;
+          }
+          case 6: {
+            if (tag !== 49) {
+              break;
+            }
+
+            message.commits = reader.double();
+            continue;
+          }
+          case 7: {
+            if (tag !== 57) {
+              break;
+            }
+
+            message.conflicts = reader.double();
+            continue;
+          }
+          case 8: {
+            if (tag !== 65) {
+              break;
+            }
+
+            message.cpuSeconds = reader.double();
+            continue;
+          }
+          case 9: {
+            if (tag !== 73) {
+              break;
+            }
+
+            message.memoryBytes = reader.double();
+            continue;
+          }
+          case 10: {
+            if (tag !== 82) {
+              break;
+            }
+
+            message.eventLoopDelays = Durations.decode(reader, reader.uint32());
+            continue;
+          }
+          case 11: {
+            if (tag !== 89) {
+              break;
+            }
+
+            message.diskUsedBytes = reader.double();
+            continue;
+          }
+          case 12: {
+            if (tag !== 97) {
+              break;
+            }
+
+            message.diskAvailableBytes = reader.double();
+            continue;
+          }
+          case 13: {
+            if (tag !== 105) {
+              break;
+            }
+
+            message.diskWrittenBytes = reader.double();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<GetLoadResponse>): GetLoadResponse {
+    return GetLoadResponse.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<GetLoadResponse>): GetLoadResponse {
+    const message = createBaseGetLoadResponse();
+    message.storeId = object.storeId ?? 0;
+    message.startUnixMs = object.startUnixMs ?? 0;
+    message.monotonicMs = object.monotonicMs ?? 0;
+    message.requests = (object.requests !== undefined && object.requests !== null)
+      ? Durations.fromPartial(object.requests)
+      : undefined;
+    message.errors = object.errors ?? 0;
+    message.commits = object.commits ?? 0;
+    message.conflicts = object.conflicts ?? 0;
+    message.cpuSeconds = object.cpuSeconds ?? 0;
+    message.memoryBytes = object.memoryBytes ?? 0;
+    message.eventLoopDelays = (object.eventLoopDelays !== undefined && object.eventLoopDelays !== null)
+      ? Durations.fromPartial(object.eventLoopDelays)
+      : undefined;
+    message.diskUsedBytes = object.diskUsedBytes ?? 0;
+    message.diskAvailableBytes = object.diskAvailableBytes ?? 0;
+    message.diskWrittenBytes = object.diskWrittenBytes ?? 0;
+    return message;
+  },
+};
+
+function createBaseDurations(): Durations {
+  return { boundsMs: [], counts: [] };
+}
+
+export const Durations: MessageFns<Durations> = {
+  encode(message: Durations, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.boundsMs.length !== 0) {
+      writer.uint32(10).fork();
+      for (const v of message.boundsMs) {
+        writer.double(v);
+      }
+      writer.join();
+    }
+    if (message.counts.length !== 0) {
+      writer.uint32(18).fork();
+      for (const v of message.counts) {
+        writer.double(v);
+      }
+      writer.join();
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): Durations {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseDurations();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag === 9) {
+              message.boundsMs.push(reader.double());
+
+              continue;
+            }
+
+            if (tag === 10) {
+              const end2 = reader.uint32() + reader.pos;
+              while (reader.pos < end2) {
+                message.boundsMs.push(reader.double());
+              }
+
+              continue;
+            }
+
+            break;
+          }
+          case 2: {
+            if (tag === 17) {
+              message.counts.push(reader.double());
+
+              continue;
+            }
+
+            if (tag === 18) {
+              const end2 = reader.uint32() + reader.pos;
+              while (reader.pos < end2) {
+                message.counts.push(reader.double());
+              }
+
+              continue;
+            }
+
+            break;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<Durations>): Durations {
+    return Durations.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<Durations>): Durations {
+    const message = createBaseDurations();
+    message.boundsMs = object.boundsMs?.map((e) => e) || [];
+    message.counts = object.counts?.map((e) => e) || [];
+    return message;
+  },
+};
+
 export type ProcessDefinition = typeof ProcessDefinition;
 export const ProcessDefinition = {
   name: "Process",
@@ -479,6 +872,15 @@ export const ProcessDefinition = {
       requestType: GetInventoryRequest as typeof GetInventoryRequest,
       requestStream: false,
       responseType: GetInventoryResponse as typeof GetInventoryResponse,
+      responseStream: false,
+      options: {},
+    },
+    /** Only stores newer than 0.8.0 serve it. The dashboard computes rates from the difference between two replies. */
+    getLoad: {
+      name: "GetLoad",
+      requestType: GetLoadRequest as typeof GetLoadRequest,
+      requestStream: false,
+      responseType: GetLoadResponse as typeof GetLoadResponse,
       responseStream: false,
       options: {},
     },

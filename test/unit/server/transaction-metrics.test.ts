@@ -1,0 +1,42 @@
+/** A transaction is counted once, however many requests it takes. */
+import { expect, test } from 'vitest';
+import { utf8 } from '../../../src/base/bytes.ts';
+import type { TxnRequest, TxnResponse } from '../../../src/codec/txn-request.ts';
+import { DONE, failed } from '../../../src/region/txn/commands/command.ts';
+import { TransactionMetrics } from '../../../src/server/figures/transaction-metrics.ts';
+import { Metrics } from '../../../src/server/metrics.ts';
+import { commit, prewrite, rollback } from '../../support/txn-requests.ts';
+
+type Step = readonly [TxnRequest, TxnResponse];
+
+const LOCKED: TxnResponse = { type: 'prewritten', minCommitTs: 0n, onePhaseCommitTs: 0n };
+const COMMITTED: TxnResponse = { type: 'prewritten', minCommitTs: 0n, onePhaseCommitTs: 6n };
+const CHANGED = failed({
+  type: 'conflict',
+  reason: 'optimistic',
+  key: utf8('a'),
+  conflictStartTs: 0n,
+  conflictCommitTs: 6n,
+});
+
+const lock = (key: string, response: TxnResponse = LOCKED): Step => [
+  prewrite(5n, { [key]: 'v' }, { primary: utf8('a') }),
+  response,
+];
+const finish = (key: string): Step => [commit(5n, 6n, key), DONE];
+const invalid: Step = [{ type: 'validate', startTs: 5n, commitTs: 7n, keys: [], ranges: [] }, CHANGED];
+
+test.each<[string, number, number, Step[]]>([
+  ['one phase', 1, 0, [lock('a', COMMITTED)]],
+  ['two regions and a repeated commit', 1, 0, [lock('a'), lock('b'), finish('a'), finish('a'), finish('b')]],
+  ['a primary on another store', 0, 0, [lock('b'), finish('b')]],
+  ['a changed key', 0, 1, [lock('a', CHANGED)]],
+  ['a changed read', 0, 1, [lock('a'), invalid, [rollback(5n, 'a'), DONE]]],
+  ['a region that was not versioned yet', 0, 0, [lock('a', failed({ type: 'too-early', sinceTs: 6n }))]],
+])('%s: %d commits and %d conflicts', (_, commits, conflicts, steps) => {
+  const metrics = new Metrics();
+  const transactions = new TransactionMetrics(metrics);
+  steps.forEach((step) => transactions.count(...step));
+  expect(metrics.text()).toContain(`\nbraid_txn_commits_total ${commits}\n`);
+  expect(metrics.text()).toContain(`\nbraid_txn_conflicts_total ${conflicts}\n`);
+});

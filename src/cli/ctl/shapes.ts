@@ -273,9 +273,11 @@ export function regionObject(region: RegionDetails, format: KeyFormat): Record<s
 }
 
 /** Who paused a region, until when and why. */
-function pauseText({ pause }: RegionDetails): string {
+function pauseText(region: RegionDetails): string {
+  const { pause } = region;
   if (pause === undefined) {
-    return 'no';
+    // `pause` concerns only scheduling, but "no" would be misleading for a region that refuses all requests.
+    return ['paused', 'unavailable'].includes(modeOf(region)) ? 'yes, for maintenance' : 'no';
   }
   const until = pause.untilUnixMs === undefined ? 'until it is resumed' : `until ${timeText(pause.untilUnixMs) ?? ''}`;
   return `by ${pause.actor} ${until}${pause.reason === '' ? '' : `: ${pause.reason}`}`;

@@ -33,6 +33,7 @@ describe('a change of the state of regions', () => {
     });
     expect(stdout).toMatch(/REGION +RANGE +STATE +VERSION +OUTCOME +DETAIL\n +2 .* available -> paused +1 +changed/);
     expect(stdout).toContain('paused by braid-cli until 2000-01-01T00:15:00.000Z: disk');
+    expect((await admin.run(['ctl', 'region', 'show', '2'])).stdout).toMatch(/paused +yes, for maintenance/);
     const again = await admin.run(words);
     expect([again.code, again.stderr]).toEqual([0, expect.stringContaining('nothing to do')]);
   });

@@ -77,6 +77,19 @@ for (let i = 0; i < MERGES; i++) {
     `from "braid ctl region merge" until the boundary is gone: ${goneMs - startMs} ms (command ${createdUnixMs - startMs}, merge ${finishedUnixMs - createdUnixMs}, page ${goneMs - finishedUnixMs})`,
   );
 }
+await show(page, 'overview');
+for (const [number, signal] of [
+  [1, 'SIGSTOP'],
+  [2, 'SIGKILL'],
+] as const) {
+  await page.locator('.health.good').waitFor({ timeout: LIMIT_MS });
+  const { child } = cluster.store(number).program;
+  child.kill(signal);
+  await timed(`from ${signal} to a store until its regions are shown as under-replicated`, () =>
+    page.locator('.health.bad', { hasText: 'under-replicated' }).waitFor(),
+  );
+  child.kill('SIGCONT');
+}
 cluster.pd.child.kill('SIGSTOP');
 await timed('from freezing the member until the banner', () => page.getByRole('alert').waitFor());
 await cluster.pd.kill();

@@ -6,6 +6,8 @@
  *        ▲                                           │ ▲                            │
  *        └────── the commands of "braid ctl" ◄───────┘ └─ a name of commands.ts ────┘
  * ```
+ *
+ * Only `load/` and the key browser call the stores.
  */
 import type { ClusterEvent, ClusterStatus, OperatorInfo, StoreInfo } from '../client/admin/admin-wire.ts';
 
@@ -74,6 +76,7 @@ export interface Frame {
   readonly seenUnixMs: number;
   /** Why what is shown is not current. */
   readonly trouble?: string | undefined;
+  readonly missingLoad: readonly MissingLoad[];
   readonly summary?: Summary | undefined;
   readonly regions?: Changes<RegionRow>;
   readonly operators?: Changes<OperatorRow>;
@@ -83,9 +86,58 @@ export interface Frame {
 export interface Visitor {
   /** Whether actions are carried out, not only shown. */
   readonly mayAct: boolean;
+  /** Why the visitor may not read keys and values, or undefined if that is allowed. */
+  readonly dataRefusal: string | undefined;
   readonly takesToken: boolean;
   /** For `--pd` of the commands that are shown. */
   readonly pd: string;
+}
+
+export const LOAD_STEP_MS = 5_000;
+export const LOAD_KEPT_MS = 3_600_000;
+
+/** Requests, errors, commits, conflicts and written bytes are per second. A percentile is undefined if nothing was measured. */
+export interface Load {
+  readonly requests: number;
+  readonly errors: number;
+  readonly p50Ms: number | undefined;
+  readonly p99Ms: number | undefined;
+  readonly commits: number;
+  readonly conflicts: number;
+  readonly cpuCores: number;
+  readonly memoryBytes: number;
+  /** The delay of the event loop. */
+  readonly delayP99Ms: number | undefined;
+  readonly usedBytes: number;
+  readonly freeBytes: number;
+  readonly writtenBytes: number;
+}
+
+/** The load since the previous point. A point has only its time if no store reported. */
+export type LoadPoint = Partial<Load> & { readonly unixMs: number };
+
+export interface MissingLoad {
+  readonly storeId: number;
+  /** A `blocked` store does not answer the dashboard but still sends heartbeats. An `unsupported` one runs an older version. */
+  readonly reason: 'unreachable' | 'blocked' | 'unsupported';
+}
+
+export interface KeyPage {
+  /** `id` identifies the key in requests and links. */
+  readonly keys: readonly { readonly id: string; readonly label: string }[];
+  readonly hasMore: boolean;
+}
+
+export interface ShownEntry {
+  readonly label: string;
+  /** The first `shownBytes` of the value. */
+  readonly text: string;
+  /** Whether `text` has the escapes that keys have, because the value is not plain text. */
+  readonly isEscaped: boolean;
+  readonly sizeBytes: number;
+  readonly shownBytes: number;
+  readonly revision: string | undefined;
+  readonly expireAtMs: number | undefined;
 }
 
 export interface HeatMap {

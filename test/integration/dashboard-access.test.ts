@@ -89,6 +89,12 @@ describe('without TLS', () => {
     ['api/look/constructor', {}, 404],
     ['api/look/region?region=--watch', {}, 400],
     ['api/heat?rows=-1&periodMs=x&start=z&end=%ff', {}, 200],
+    ['api/load?store=x&periodMs=-1', {}, 200],
+    ['api/keys', {}, 403],
+    ['api/entry?key=YQ', {}, 403],
+    ['api/entry?key=YQ', { headers: WITH_TOKEN, method: 'POST' }, 404],
+    ['api/entry?key=*', { headers: WITH_TOKEN }, 400],
+    ['api/keys?prefix=%5Cq', { headers: WITH_TOKEN }, 400],
     ['%', {}, 404],
   ])('%s with %j is answered with %d', async (path, options, status) => {
     expect(await statusOf(first.url + path, options)).toBe(status);
@@ -152,5 +158,13 @@ test('with TLS a certificate has the rights of its role, and a stranger has none
   expect(await rights({ ...as('admin'), headers: {} })).toEqual([200, 403]);
   expect(await rights(as('admin'))).toEqual([200, 200]);
   expect(await rights({ ca, headers: WITH_TOKEN })).toEqual([200, 200]);
+  // This cluster has no store, so the request names no key. A visitor who may read data gets as far as status 400.
+  const reading = (options: RequestOptions): Promise<unknown> => statusOf(`${url}api/entry`, options);
+  expect(await reading({ ca })).toBe(401);
+  expect(await reading({ ca, headers: WITH_TOKEN })).toBe(403);
+  expect(await reading({ ca, ...createAuthority('another').issue(), headers: WITH_TOKEN })).toBe(403);
+  expect(await reading({ ...as('read'), headers: {} })).toBe(403);
+  expect(await reading(as('read'))).toBe(400);
+  expect(await reading({ ...as('write'), headers: WITH_TOKEN })).toBe(400);
   expect((await outputOf(`${url}api/look/audit`, as('read'))).tables[0]?.rows.flat()).toContain('dashboard:admin');
 });

@@ -8,6 +8,7 @@ import { fromUtf8, utf8 } from '../../src/base/bytes.ts';
 import { finish } from '../../src/cli/demo/reshape.ts';
 import type { AdminClient } from '../../src/client/admin/admin.ts';
 import type { Finding } from '../../src/client/admin/admin-wire.ts';
+import type { LoadPoint } from '../../src/dashboard/model.ts';
 import { type Braid, connect, prefix } from '../../src/index.ts';
 import { CHROMIUM, inspect, launch, open, show } from './browser.ts';
 import { freePort, freePortBase, Program, TemporaryDirectory, TestCluster, waitFor } from './cluster.ts';
@@ -95,6 +96,18 @@ describe('braid dev --demo', () => {
       await page.locator('main:not(:has(.failure))').waitFor();
       expect(await inspect(page, view.replace(/\?.*/, ''))).toEqual([]);
     });
+
+    test.each([
+      ['overview', ['Requests', 'Errors', 'Latency', 'Transactions']],
+      ['stores?period=1h', ['CPU', 'Memory', 'Event-loop delay', 'Disk usage']],
+    ])('the charts of %s', async (view, names) => {
+      await show(page, view);
+      for (const name of names) {
+        const chart = page.getByRole('figure', { name }).first();
+        await chart.locator('b', { hasText: /^\d/ }).first().waitFor();
+        expect(await chart.locator('path').first().getAttribute('d'), name).toMatch(/^M[\d.,hLM]+$/);
+      }
+    });
   });
 
   test('has two tasks that work off its stream', async () => {
@@ -104,6 +117,33 @@ describe('braid dev --demo', () => {
       async () => (await db.scan(prefix('demo/packed/')).toArray({ max: 2 }))[0],
     );
     expect(Number(fromUtf8(count.value))).toBeGreaterThan(0);
+  });
+
+  test('has a history of requests, transactions and resources', async () => {
+    const url = new URL('api/load', (await dev.line(/^dashboard +(\S+)/m))[1]);
+    const point = await waitFor('a point with commits and conflicts', async () => {
+      let attempts = 0;
+      await db.transaction(async (tx) => {
+        await tx.get('contended');
+        if (attempts++ === 0) {
+          await db.put('contended', 'first');
+        }
+        tx.put('contended', 'second');
+      });
+      const points = (await (await fetch(url)).json()) as LoadPoint[];
+      return points.find(({ commits = 0, conflicts = 0 }) => commits > 0 && conflicts > 0);
+    });
+    for (const measure of [
+      'requests',
+      'p50Ms',
+      'p99Ms',
+      'cpuCores',
+      'memoryBytes',
+      'delayP99Ms',
+      'freeBytes',
+    ] as const) {
+      expect(point[measure], measure).toBeGreaterThan(0);
+    }
   });
 
   test.each(['splits its', 'moves a replica', 'merges two'])('%s now and then', async (words) => {
@@ -118,6 +158,7 @@ describe.skipIf(CHROMIUM === undefined)('the dashboard', () => {
   const TOKEN = 'a-token-for-this-test';
   const MARKUP = "m<img src=x>'ü";
   let cluster: TestCluster;
+  let db: Braid;
   let admin: AdminClient;
   let page: Page;
 
@@ -156,13 +197,16 @@ describe.skipIf(CHROMIUM === undefined)('the dashboard', () => {
       stores: 4,
       storeSettings: ['raftstore.store-heartbeat=1s'],
       pdSettings: [
-        'placement.store-disconnected=10s',
-        'placement.step-store-silent=5m',
+        // PD does not miss a store during these tests, so the dashboard has to notice it.
+        'placement.store-disconnected=20m',
+        'placement.store-down=30m',
+        'placement.step-store-silent=20m',
         `dashboard.addr=${address}`,
         `dashboard.token-file=${directory.join('token')}`,
       ],
     });
-    admin = (await cluster.client({ timeoutMs: 60_000 })).admin();
+    db = await cluster.client({ timeoutMs: 60_000 });
+    admin = db.admin();
     for (const name of ['balance-region', 'balance-leader', 'merge-checker']) {
       await admin.setSwitch(name, false);
     }
@@ -184,11 +228,15 @@ describe.skipIf(CHROMIUM === undefined)('the dashboard', () => {
     }
     const id = await regionAt('c');
     await page.locator('h1:focus', { hasText: `Region ${id}` }).waitFor();
+    const checks = page.locator('.card', { hasText: 'Scheduling checks' });
+    await checks.getByRole('cell', { name: 'SwitchedOff' }).first().waitFor();
+    expect(new Set(await checks.locator('.badge:visible').allInnerTexts())).toEqual(new Set(['refused']));
+    await checks.getByText(/\d+ checks passed/).click();
     // Some reasons name times, which go on.
     const words = (text: string): string => text.replace(/[\d.]+ ?(ms|s|m)?/g, '');
     const reason = ({ refusal, detail }: Finding): string => words(refusal?.message ?? detail);
     await waitFor('the same words', async () => {
-      const shown = words(await page.getByRole('table', { name: 'Scheduling checks' }).innerText());
+      const shown = words(await checks.innerText());
       expect((await admin.explain({ regionId: id })).map(reason).filter((one) => !shown.includes(one))).toEqual([]);
       return true;
     });
@@ -205,6 +253,11 @@ describe.skipIf(CHROMIUM === undefined)('the dashboard', () => {
     expect(await merge.innerText()).toMatch(/prepare.*catch-up.*commit/s);
     await show(page, `region?id=${source}`);
     await page.getByText(`region does not exist: region ${source} was merged into region ${target}`).waitFor();
+  });
+
+  test('shows no keys before the visitor signs in', async () => {
+    await show(page, 'keys');
+    expect(await page.getByRole('main').innerText()).toContain('Sign in with the token to read keys');
   });
 
   test('shows commands to everybody and runs them for the token alone', async () => {
@@ -237,10 +290,29 @@ describe.skipIf(CHROMIUM === undefined)('the dashboard', () => {
     );
   });
 
+  test('pages through keys, and shows keys and values as text', async () => {
+    const value = `<script>alert(1)</script>\n${MARKUP} in region 2`;
+    await Promise.all(Array.from({ length: 25 }, (_, i) => db.put(`k/${100 + i}`, '')));
+    await Promise.all([db.put(`k/${MARKUP}`, value), db.put('l', 'outside the prefix')]);
+    await show(page, 'keys');
+    await page.getByLabel('Key or prefix').fill('k\\x2f');
+    await button('Search').click();
+    await page.locator('a[href*="prefix="]', { hasText: 'Next page' }).click();
+    const keys = page.getByRole('list', { name: 'Keys' }).getByRole('link');
+    await keys.getByText(MARKUP).click();
+    expect(await page.locator('.value').textContent()).toBe(value);
+    expect(await keys.allInnerTexts()).toEqual([`k/${MARKUP}`]);
+    expect(await page.locator('main img, .value *').count()).toBe(0);
+    expect(await inspect(page, 'keys')).toEqual([]);
+  });
+
   test('pauses a region, says so, and resumes it', async () => {
     const id = await regionAt('a');
     await show(page, `region?id=${id}`);
     await act('Pause', { Duration: '15m', Reason: 'resize the disk' });
+    await page.getByText('yes, for maintenance').waitFor();
+    await show(page, 'keys');
+    expect(await page.locator('.failure').innerText()).toContain('paused');
     await show(page, 'overview');
     await page.locator('.kind-state', { hasText: 'resize the disk' }).waitFor();
     await page.locator('.health').getByRole('link', { name: '1 region in maintenance' }).click();
@@ -295,8 +367,8 @@ describe.skipIf(CHROMIUM === undefined)('the dashboard', () => {
     const link = page
       .locator('.health')
       .filter({ hasText: 'Needs attention' })
-      .getByRole('link', { name: /^store/ });
-    await page.locator('.lanes').getByText('disconnected').waitFor();
+      .getByRole('link', { name: `store ${cluster.stores.find(({ isRunning }) => !isRunning)?.id}`, exact: true });
+    await page.locator('.lanes').getByText('disconnected').first().waitFor();
     expect(await inspect(page, 'trouble')).toEqual([]);
     await link.click();
     await page.getByRole('table', { name: 'Scheduling checks' }).waitFor();
@@ -311,6 +383,21 @@ describe.skipIf(CHROMIUM === undefined)('the dashboard', () => {
     await close();
     expect(await act('Drain', { [`Type ${id}`]: id })).toBe(`braid ctl store drain ${id} --yes`);
     expect((await admin.store(Number(id))).state).toMatch(/^remov/);
+  });
+
+  test('lists the under-replicated regions while a store is frozen', async () => {
+    const { id, peers } = (await admin.region({ key: utf8('a') })).region;
+    const store = cluster.stores.find((one) => one.isRunning && peers.some(({ storeId }) => storeId === one.id));
+    await show(page, 'overview');
+    store?.program.child.kill('SIGSTOP');
+    const row = page.getByRole('row', { name: new RegExp(`^${id} .*\\b${store?.id} \\(down\\).*under-replicated`) });
+    try {
+      await page.locator('.health').getByRole('link', { name: 'under-replicated' }).click();
+      await row.waitFor();
+    } finally {
+      store?.program.child.kill('SIGCONT');
+    }
+    await row.waitFor({ state: 'detached' });
   });
 
   test('says when updates stop, and goes on by itself behind a restart', async () => {

@@ -6,8 +6,10 @@ import type { Command } from 'commander';
 import { fromUtf8 } from '../../base/bytes.ts';
 import { decodeTextFile } from '../../base/text-file.ts';
 import { AdminClient } from '../../client/admin/admin.ts';
+import { LoadProbe } from '../../client/admin/load-probe.ts';
 import { connectCore } from '../../client/connect.ts';
 import { briefOf } from '../../client/core/errors.ts';
+import { rootView } from '../../client/kv/kv.ts';
 import type { OutputTable } from '../../dashboard/model.ts';
 import type { RunCommand } from '../../dashboard/serve/command-calls.ts';
 import { startDashboard } from '../../dashboard/serve/server.ts';
@@ -72,7 +74,7 @@ async function withoutBrokers(
 function commandRunner(admin: AdminClient, pd: string): RunCommand {
   const connector: Connector = {
     admin: () => Promise.resolve(admin),
-    data: () => Promise.reject(new Error('the dashboard does not read or write entries')),
+    data: () => Promise.reject(new Error('the commands of the dashboard do not read or write entries')),
   };
   return async (wanted, actor) => {
     const { words, text: remark } = await withoutBrokers(admin, wanted);
@@ -117,7 +119,11 @@ export async function serveDashboard(
 ): Promise<Disposable & { readonly url: string }> {
   const token = tokenFile === '' ? undefined : readToken(tokenFile);
   const credentials = credentialsOf(tls);
-  const core = await connectCore({ ...env, log: SILENT_LOGGER }, { pd: [pd], name: 'dashboard', lazy: true });
+  // A region may be paused for hours, so the key browser reports that instead of waiting.
+  const core = await connectCore(
+    { ...env, log: SILENT_LOGGER },
+    { pd: [pd], name: 'dashboard', lazy: true, onPaused: 'fail' },
+  );
   const admin = new AdminClient(core, { owns: false });
   const dashboard = await startDashboard({
     address: addr,
@@ -125,6 +131,9 @@ export async function serveDashboard(
     tls: credentials && secureOptions(credentials),
     access: { token, allowedHosts: [pd, addr, ...allowedHosts], rightsOf: (socket) => RIGHTS[roleOf(socket)] },
     admin,
+    data: rootView(core),
+    clock: env.clock,
+    newProbe: () => new LoadProbe(env.net),
     pd,
     run: commandRunner(admin, pd),
   });

@@ -3,8 +3,9 @@
  * does not lead shows the same. While nobody watches it looks just often enough for the history.
  */
 import type { AdminClient } from '../../client/admin/admin.ts';
-import type { ClusterEvent } from '../../client/admin/admin-wire.ts';
+import type { ClusterEvent, StoreInfo } from '../../client/admin/admin-wire.ts';
 import { briefOf } from '../../client/core/errors.ts';
+import type { LoadMonitor } from '../load/load-monitor.ts';
 import type { EventRow, Frame, HeatMap, OperatorRow, Span, Summary } from '../model.ts';
 import { HeatHistory, SAMPLE_MS } from './heat-history.ts';
 import { RegionMirror } from './region-mirror.ts';
@@ -23,6 +24,7 @@ const OPERATORS_KEPT = 500;
 
 export class Observer {
   readonly #admin: AdminClient;
+  readonly #load: LoadMonitor;
   readonly #regions: RegionMirror;
   readonly #operators = new Tracked<OperatorRow>();
   readonly #events = new Tracked<EventRow>();
@@ -39,7 +41,8 @@ export class Observer {
   #seenUnixMs = 0;
   #trouble: string | undefined;
 
-  constructor(admin: AdminClient) {
+  constructor(admin: AdminClient, load: LoadMonitor) {
+    this.#load = load;
     this.#admin = admin;
     this.#regions = new RegionMirror(admin);
     this.#timer = setInterval(() => this.#tick(), TICK_MS);
@@ -62,6 +65,7 @@ export class Observer {
   }
 
   #tick(): void {
+    this.#load.isWatched = this.#watchers.size > 0;
     const sinceMs = performance.now() - this.#lookMs;
     if (this.#isLooking) {
       if (sinceMs > PATIENCE_MS) {
@@ -133,11 +137,16 @@ export class Observer {
     if (this.#watchers.size === 0) {
       // The next visitor must not be told the health of long ago.
       this.#summary = undefined;
+      await this.#readStores();
     } else if (this.#summary === undefined || this.#lookMs - this.#summaryMs >= intervalMs) {
-      const [{ members, regions, problems }, stores] = await Promise.all([this.#admin.status(), this.#admin.stores()]);
+      const [{ members, regions, problems }, stores] = await Promise.all([this.#admin.status(), this.#readStores()]);
       this.#summary = { members, regions, problems, stores };
       this.#summaryMs = this.#lookMs;
     }
+  }
+
+  #readStores(): Promise<readonly StoreInfo[]> {
+    return this.#load.follow(() => this.#admin.stores());
   }
 
   #noteHeat(events: readonly ClusterEvent[]): void {
@@ -155,7 +164,13 @@ export class Observer {
   }
 
   #frame(parts: Partial<Frame>): string {
-    const frame: Frame = { unixMs: Date.now(), seenUnixMs: this.#seenUnixMs, trouble: this.#trouble, ...parts };
+    const frame: Frame = {
+      unixMs: Date.now(),
+      seenUnixMs: this.#seenUnixMs,
+      trouble: this.#trouble,
+      missingLoad: this.#load.missing(),
+      ...parts,
+    };
     return JSON.stringify(frame);
   }
 

@@ -1,7 +1,8 @@
 /** The cluster as the server's events tell it, and whether they still come. */
 import { type Context, createContext } from 'preact';
 import { useContext } from 'preact/hooks';
-import type { Changes, EventRow, Frame, OperatorRow, RegionRow, Summary, Visitor } from '../model.ts';
+import type { Changes, EventRow, Frame, MissingLoad, OperatorRow, RegionRow, Summary, Visitor } from '../model.ts';
+import { withOutages } from '../outage.ts';
 import { ask, NotAdmittedError, request } from './requests.ts';
 
 /** The server sends twice a second. */
@@ -19,6 +20,7 @@ export interface Cluster extends Summary {
   /** Latest first, as the events. */
   readonly operators: readonly OperatorRow[];
   readonly events: readonly EventRow[];
+  readonly missingLoad: readonly MissingLoad[];
 }
 
 export interface Live {
@@ -79,8 +81,10 @@ async function followConnection(tell: (news: Live) => void): Promise<void> {
         operators: changed(rows.operators, frame.operators, (a, b) => b.startUnixMs - a.startUnixMs),
         events: changed(rows.events, frame.events, (a, b) => b.id - a.id),
       };
-      const { trouble, seenUnixMs, unixMs: nowMs } = frame;
-      tell({ trouble, ...(summary && { seenUnixMs, cluster: { ...summary, ...rows, nowMs } }) });
+      const { trouble, seenUnixMs, missingLoad, unixMs: nowMs } = frame;
+      const reported = summary && { ...summary, ...rows, missingLoad, nowMs };
+      const cluster = reported && { ...reported, ...withOutages(reported, missingLoad) };
+      tell({ trouble, ...(cluster && { seenUnixMs, cluster }) });
       // A browser has six connections to a server for all of its tabs.
       if (document.hidden) {
         return;

@@ -10,6 +10,7 @@ import { currentView, linkTo, parameter } from './route.ts';
 import { Assignment, Partition, Partitions } from './views/documents.tsx';
 import { Audit, Events } from './views/events.tsx';
 import { Heat } from './views/heat.tsx';
+import { Keys } from './views/keys.tsx';
 import { Maintenance } from './views/maintenance.tsx';
 import { Operator, Operators } from './views/operators.tsx';
 import { Overview } from './views/overview.tsx';
@@ -31,6 +32,7 @@ const VIEWS: readonly View[] = [
   { name: 'overview', title: 'Overview', Content: Overview },
   { name: 'regions', title: 'Regions', Content: Regions },
   { name: 'stores', title: 'Stores', Content: Stores },
+  { name: 'keys', title: 'Keys', Content: Keys },
   { name: 'timeline', title: 'Timeline', Content: Timeline },
   { name: 'operators', title: 'Operators', Content: Operators },
   { name: 'heat', title: 'Heat map', Content: Heat },

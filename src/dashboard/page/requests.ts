@@ -41,15 +41,20 @@ export interface Answer<T> {
   readonly error?: string;
 }
 
-/** Asks again and again while the component is shown. */
-export function useAnswer<T>(path: string, values: Values): Answer<T> {
+export const ONCE: number = Infinity;
+
+/**
+ * Asks again and again while the component is shown.
+ * @param againMs a longer pause between requests than usual, or {@link ONCE}
+ */
+export function useAnswer<T>(path: string, values: Values, againMs: number = AGAIN_MS): Answer<T> {
   const target = path + queryOf(values);
   const [answer, setAnswer] = useState<Answer<T> & { readonly target?: string }>({});
   useEffect(() => {
     let isWanted = true;
     const look = async (): Promise<void> => {
       const startMs = performance.now();
-      if (isWanted && !document.hidden) {
+      if (isWanted && (againMs === ONCE || !document.hidden)) {
         await ask<T>(target).then(
           (value) => isWanted && setAnswer({ target, value }),
           (error) =>
@@ -57,9 +62,9 @@ export function useAnswer<T>(path: string, values: Values): Answer<T> {
             setAnswer((old) => ({ ...(old.target === target ? old : { target }), error: messageOf(error) })),
         );
       }
-      if (isWanted) {
+      if (isWanted && againMs !== ONCE) {
         const restMs = Math.min(REST_FACTOR * (performance.now() - startMs), REST_FACTOR * AGAIN_MS);
-        setTimeout(() => void look(), Math.max(AGAIN_MS, restMs));
+        setTimeout(() => void look(), Math.max(AGAIN_MS, againMs, restMs));
       }
     };
     void look();

@@ -48,3 +48,24 @@ export function admit(request: IncomingMessage, rules: AccessRules): string | un
   }
   return undefined;
 }
+
+/**
+ * Returns why an admitted visitor may not read keys and values, or undefined if that is allowed. With TLS only a certificate grants it,
+ * as it does at the stores. Without TLS it takes the token, because a dashboard is often reachable from more places than the stores are.
+ * @param actor the result of {@link admit}
+ */
+export function dataRefusalOf(
+  { socket }: IncomingMessage,
+  rules: AccessRules,
+  actor: string | undefined,
+): string | undefined {
+  if (socket instanceof TLSSocket) {
+    return socket.authorized && rules.rightsOf(socket) !== 'none'
+      ? undefined
+      : 'Reading keys and values requires a client certificate with the role read, write or admin.';
+  }
+  if (rules.token === undefined) {
+    return 'Reading keys and values requires a token. Set dashboard.token-file on this PD member, and then sign in.';
+  }
+  return actor === undefined ? 'Sign in with the token to read keys and values.' : undefined;
+}

@@ -1,16 +1,20 @@
 /** What the port of the dashboard answers. No request can throw into the process that it shares with placement. */
 import type { IncomingMessage, RequestListener, ServerResponse } from 'node:http';
 import { briefOf } from '../../client/core/errors.ts';
+import type { LoadMonitor } from '../load/load-monitor.ts';
 import { END_OF_KEYS, type Visitor } from '../model.ts';
 import type { Observer } from '../observe/observer.ts';
-import { type AccessRules, admit } from './access.ts';
+import { type AccessRules, admit, dataRefusalOf } from './access.ts';
 import type { Asset } from './assets.ts';
 import type { CommandCalls } from './command-calls.ts';
+import type { KeyBrowser } from './key-browser.ts';
 import { Refusal } from './refusal.ts';
 
 export interface Site {
   readonly assets: ReadonlyMap<string, Asset>;
   readonly observer: Observer;
+  readonly load: LoadMonitor;
+  readonly keys: KeyBrowser;
   readonly commands: CommandCalls;
   readonly access: AccessRules;
   readonly pd: string;
@@ -55,6 +59,13 @@ function sendFrames(response: ServerResponse, observer: Observer): void {
   response.once('close', stop);
 }
 
+/** A browser shows its certificate whichever site asks, but lets no foreign site set a header. */
+function requireOwnPage(request: IncomingMessage, what: string): void {
+  if (request.headers['x-braid-dashboard'] === undefined) {
+    throw new Refusal(403, `${what} need the header X-Braid-Dashboard.`);
+  }
+}
+
 async function answer(site: Site, request: IncomingMessage, response: ServerResponse): Promise<void> {
   const [path = '', query] = (request.url ?? '').split(/\?(.*)/s);
   const asset = site.assets.get(path);
@@ -68,6 +79,7 @@ async function answer(site: Site, request: IncomingMessage, response: ServerResp
     case 'GET visitor': {
       const visitor: Visitor = {
         mayAct: actor !== undefined,
+        dataRefusal: dataRefusalOf(request, site.access, actor),
         takesToken: site.access.token !== undefined,
         pd: site.pd,
       };
@@ -80,6 +92,20 @@ async function answer(site: Site, request: IncomingMessage, response: ServerResp
       const rowsMax = Math.max(1, Math.min(Number(rows) || HEAT_ROWS_MAX, HEAT_ROWS_MAX));
       return sendJson(response, site.observer.heat({ start, end }, Number(periodMs) || Infinity, rowsMax));
     }
+    case 'GET load': {
+      const { periodMs, store } = values;
+      return sendJson(response, site.load.history(Number(periodMs) || Infinity, store ? Number(store) : undefined));
+    }
+    case 'GET keys':
+    case 'GET entry': {
+      const refusal = dataRefusalOf(request, site.access, actor);
+      if (refusal !== undefined) {
+        throw new Refusal(403, refusal);
+      }
+      requireOwnPage(request, 'Reads of keys and values');
+      const { prefix = '', after = '', key = '' } = values;
+      return sendJson(response, await (what === 'keys' ? site.keys.page(prefix, after) : site.keys.entry(key)));
+    }
     case 'GET look':
       return sendJson(response, await site.commands.look(name, values));
     case 'POST plan':
@@ -87,10 +113,7 @@ async function answer(site: Site, request: IncomingMessage, response: ServerResp
       if (actor === undefined) {
         throw new Refusal(403, 'Read-only: actions need the token, or a client certificate with the role admin.');
       }
-      // A browser shows its certificate whichever site asks, but lets no foreign site set a header.
-      if (request.headers['x-braid-dashboard'] === undefined) {
-        throw new Refusal(403, 'Actions need the header X-Braid-Dashboard.');
-      }
+      requireOwnPage(request, 'Actions');
       return sendJson(response, await site.commands.act(name, values, actor, what === 'plan'));
     default:
       throw new Refusal(404, 'There is no such page; the dashboard is at /.');

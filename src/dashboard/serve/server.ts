@@ -8,10 +8,14 @@ import type { SecureContextOptions } from 'node:tls';
 import { AppError } from '../../base/app-error.ts';
 import type { AdminClient } from '../../client/admin/admin.ts';
 import { briefOf } from '../../client/core/errors.ts';
+import type { ClientEnv } from '../../client/core/store-conn.ts';
+import { LoadMonitor } from '../load/load-monitor.ts';
+import type { Probe } from '../load/polled-store.ts';
 import { Observer } from '../observe/observer.ts';
 import type { AccessRules } from './access.ts';
 import { loadAssets } from './assets.ts';
 import { CommandCalls, type RunCommand } from './command-calls.ts';
+import { KeyBrowser, type KeySource } from './key-browser.ts';
 import { routes } from './routes.ts';
 
 export interface DashboardOptions {
@@ -23,6 +27,10 @@ export interface DashboardOptions {
   readonly tls: SecureContextOptions | undefined;
   readonly access: AccessRules;
   readonly admin: AdminClient;
+  readonly data: KeySource;
+  readonly clock: ClientEnv['clock'];
+  /** Called once for each store. */
+  readonly newProbe: () => Probe;
   /** The member that `admin` and `run` begin with. */
   readonly pd: string;
   readonly run: RunCommand;
@@ -71,14 +79,17 @@ export async function startDashboard(options: DashboardOptions): Promise<Dashboa
   }
   // A connection that cannot be accepted is no reason for the member to stop.
   server.on('error', () => undefined);
-  const observer = new Observer(options.admin);
+  const load = new LoadMonitor(options.clock, options.newProbe);
+  const observer = new Observer(options.admin, load);
+  const keys = new KeyBrowser(options.data);
   const commands = new CommandCalls(options.run);
-  server.on('request', routes({ assets, observer, commands, access, pd }));
+  server.on('request', routes({ assets, observer, load, keys, commands, access, pd }));
   return {
     url: `${secure === undefined ? 'http' : 'https'}://${host}:${(server.address() as AddressInfo).port}/`,
     renewTls: (renewed) => secure?.setSecureContext(secured(renewed)),
     close: () => {
       observer.close();
+      load.close();
       server.close();
       for (const socket of sockets) {
         socket.destroy();

@@ -34,8 +34,16 @@ export function Empty({
 }
 
 /** Links that set a parameter of the address; the first word is its default. */
-export function Choice({ name, words }: { readonly name: string; readonly words: readonly string[] }): VNode {
-  const chosen = parameter(name) || words[0];
+export function Choice({
+  name,
+  words,
+  current,
+}: {
+  readonly name: string;
+  readonly words: readonly string[];
+  readonly current?: string | undefined;
+}): VNode {
+  const chosen = current ?? (parameter(name) || words[0]);
   return (
     <span class="choice" role="group" aria-label={name}>
       {words.map((word) => (

@@ -1,5 +1,6 @@
 /** What a command prints, in its own words, laid out for a page. */
 import type { ComponentChildren, VNode } from 'preact';
+import { formatNumberOf } from '../../../base/units.ts';
 import { amountOf } from '../../amounts.ts';
 import { commandLine, LOOKS, type LookName, type Values, wordsOf } from '../../commands.ts';
 import type { Output, OutputTable } from '../../model.ts';
@@ -19,6 +20,8 @@ interface Extras {
   readonly action?: (row: Row) => ComponentChildren;
   readonly empty?: ComponentChildren;
   readonly isLatestFirst?: boolean;
+  /** The rows are checks, of which those that passed are folded. */
+  readonly hasChecks?: boolean;
 }
 
 /** The few seconds that every consumer is behind must not fill the bar. */
@@ -105,6 +108,26 @@ function Printed({
   );
 }
 
+/** PD's check `not-paused` concerns only scheduling, so it also passes for a region that is paused for maintenance. */
+const checkTitle = (name: string): string => (name === 'not-paused' ? 'scheduling-allowed' : name);
+
+function Checks({ table, name }: { readonly table: OutputTable; readonly name: string }): VNode {
+  const rows = table.rows.map(([check = '', ...cells]) => [checkTitle(check), ...cells]);
+  const failed = rows.filter((row) => row[table.heads.indexOf('outcome')] === 'refused');
+  const passed = rows.filter((row) => !failed.includes(row));
+  return (
+    <>
+      {failed.length > 0 && <Printed table={{ ...table, rows: failed }} name={name} />}
+      {passed.length > 0 && (
+        <details class="passed">
+          <summary>{formatNumberOf(passed.length, 'check')} passed</summary>
+          <Printed table={{ ...table, rows: passed }} name={`Passed: ${name}`} />
+        </details>
+      )}
+    </>
+  );
+}
+
 export function Printout({ output, ...rest }: Extras & { readonly output: Output; readonly name: string }): VNode {
   const { tables, text, exitCode } = output;
   const isSaidAlready = rest.empty !== undefined && tables[0]?.rows.length === 0;
@@ -113,7 +136,7 @@ export function Printout({ output, ...rest }: Extras & { readonly output: Output
       {tables.map((table) => (
         <>
           {table.title !== '' && <h3>{table.title}</h3>}
-          <Printed table={table} {...rest} />
+          {rest.hasChecks ? <Checks table={table} name={rest.name} /> : <Printed table={table} {...rest} />}
         </>
       ))}
       {text.trim() !== '' && !isSaidAlready && (

@@ -3,10 +3,12 @@ import type { ComponentChildren, VNode } from 'preact';
 import { useContext } from 'preact/hooks';
 import { formatBytes, formatCount, formatNumberOf } from '../../../base/units.ts';
 import type { HeatMap } from '../../model.ts';
+import { NO_QUORUM, UNDER_REPLICATED } from '../../outage.ts';
 import { sumOf } from '../../spans.ts';
 import { LiveContext, useCluster } from '../live.ts';
 import { ChangeList, changesOf } from '../parts/changes.tsx';
 import { Card } from '../parts/layout.tsx';
+import { LoadCharts, LoadPeriod, TRAFFIC_CHARTS } from '../parts/load.tsx';
 import { causesFirst, Problems } from '../parts/problems.tsx';
 import { RegionMap } from '../parts/region-map.tsx';
 import { Linked, rateText, storeState } from '../parts/words.tsx';
@@ -15,16 +17,17 @@ import { linkTo, periodMs } from '../route.ts';
 
 const CHANGES_SHOWN = 6;
 
-const TROUBLES = [
-  ['withoutLeader', 'without-leader', 'without a leader'],
-  ['withDownPeers', 'down-peer', 'with a replica down'],
-  ['underReplicated', 'under-replicated', 'under-replicated'],
-] as const;
-
 function Health(): VNode {
   const { problems, regions, stores, regionRows } = useCluster();
   const { trouble } = useContext(LiveContext);
   const [worst] = causesFirst(problems);
+  const marked = (mark: string): number => regionRows.filter(({ marks }) => marks.includes(mark)).length;
+  const troubles = [
+    [marked(NO_QUORUM), { mark: NO_QUORUM }, 'without a quorum'],
+    [regions.withoutLeader, { filter: 'without-leader' }, 'without a leader'],
+    [marked(UNDER_REPLICATED), { mark: UNDER_REPLICATED }, 'under-replicated with a replica down'],
+    [regions.underReplicated, { filter: 'under-replicated' }, 'with too few replicas'],
+  ] as const;
   const resting = [
     [
       regionRows.filter(({ marks }) => marks.some((mark) => /^(paused|draining|unavailable)$/.test(mark))).length,
@@ -46,13 +49,13 @@ function Health(): VNode {
           replicas
         </>
       )}
-      {TROUBLES.map(
-        ([field, filter, words]) =>
-          regions[field] > 0 && (
+      {troubles.map(
+        ([count, selection, words]) =>
+          count > 0 && (
             <>
               ;{' '}
-              <a href={linkTo('regions', { filter })}>
-                {formatNumberOf(regions[field], 'region')} {words}
+              <a href={linkTo('regions', selection)}>
+                {formatNumberOf(count, 'region')} {words}
               </a>
             </>
           ),
@@ -140,6 +143,9 @@ export function Overview(): VNode {
           led by {members.find(({ isLeader }) => isLeader)?.name}
         </Figure>
       </div>
+      <Card title="Load" tools={<LoadPeriod />}>
+        <LoadCharts rows={[TRAFFIC_CHARTS]} />
+      </Card>
       <Card title="Key space">
         <RegionMap regions={regionRows} />
       </Card>

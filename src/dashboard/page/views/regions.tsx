@@ -3,6 +3,7 @@ import type { VNode } from 'preact';
 import { useMemo } from 'preact/hooks';
 import { formatBytes, formatCount } from '../../../base/units.ts';
 import type { RegionRow } from '../../model.ts';
+import { NO_QUORUM, UNDER_REPLICATED } from '../../outage.ts';
 import { overlapping } from '../../spans.ts';
 import { useCluster } from '../live.ts';
 import { Action, DURATION } from '../parts/action.tsx';
@@ -51,14 +52,16 @@ export function useChosenRegions(): readonly RegionRow[] {
 export function Regions(): VNode {
   const regions = useChosenRegions();
   const filter = parameter('filter');
+  const mark = parameter('mark');
+  const listed = mark === '' ? regions : regions.filter(({ marks }) => marks.includes(mark));
   return (
     <>
       <Card title="Key space" tools={<KeyChoice />}>
         <RegionMap regions={regions} />
       </Card>
       {filter === '' ? (
-        <Card title="In key order">
-          <Table name="Regions" columns={REGION_COLUMNS} rows={regions} empty="No known region has these keys." />
+        <Card title={mark === '' ? 'In key order' : `Only ${mark}`}>
+          <Table name="Regions" columns={REGION_COLUMNS} rows={listed} empty="No known region matches." />
         </Card>
       ) : (
         <Look title={`Only ${filter}`} look="regionsWith" values={{ filter }} links={{ id: 'region' }} />
@@ -95,7 +98,9 @@ function Actions({
       <Action name="lead" values={values} fields={[{ name: 'to', label: 'To store', choices: followers }]} />
       <Action name="pauseRegion" values={values} fields={[DURATION]} />
       <Action name="drainRegion" values={values} />
-      {region.marks.length > 0 && <Action name="resumeRegion" values={values} />}
+      {region.marks.some((mark) => mark !== UNDER_REPLICATED && mark !== NO_QUORUM) && (
+        <Action name="resumeRegion" values={values} />
+      )}
     </>
   );
 }
@@ -125,24 +130,30 @@ export function Region(): VNode {
   const neighbours = [regionRows[at - 1], regionRows[at + 1]].flatMap((row) => row?.id ?? []);
   return (
     <>
+      {region.marks.length > 0 && (
+        <p class="tools">
+          {region.marks.map((mark) => (
+            <Badge key={mark} word={mark} />
+          ))}
+        </p>
+      )}
       <Card title="Adjacent regions" tools={<Actions region={region} neighbours={neighbours} />}>
         <RegionMap
           regions={regionRows.slice(Math.max(0, at - NEIGHBOURS_SHOWN), at + NEIGHBOURS_SHOWN + 1)}
           current={id}
         />
       </Card>
-      <Look title="Scheduling checks" look="explainRegion" values={{ region: id }} />
+      <Look title="Scheduling checks" look="explainRegion" hasChecks values={{ region: id }} />
       <Look title="Details" look="region" values={{ region: id }} links={{ partition: 'partition' }} />
-      <div class="pair">
-        {neighbours.map((target) => (
-          <Look
-            key={target}
-            title={`Merge into region ${target}?`}
-            look="explainMerge"
-            values={{ region: id, target }}
-          />
-        ))}
-      </div>
+      {neighbours.map((target) => (
+        <Look
+          key={target}
+          title={`Merge into region ${target}?`}
+          look="explainMerge"
+          hasChecks
+          values={{ region: id, target }}
+        />
+      ))}
       <EventsOf what="region" id={id} />
     </>
   );

@@ -1,10 +1,11 @@
 /** The stores side by side, and one of them with what it may be given and what holds up its removal. */
-import type { VNode } from 'preact';
+import type { ComponentChildren, VNode } from 'preact';
 import { formatAge, formatBytes, formatCount } from '../../../base/units.ts';
 import type { StoreInfo } from '../../../client/admin/admin-wire.ts';
 import { useCluster } from '../live.ts';
 import { Action, DURATION } from '../parts/action.tsx';
 import { Bar, Card, Empty } from '../parts/layout.tsx';
+import { DISK_CHARTS, LoadCharts, LoadPeriod, RESOURCE_CHARTS, TRAFFIC_CHARTS } from '../parts/load.tsx';
 import { Look } from '../parts/output.tsx';
 import { Badge, Linked, storeState } from '../parts/words.tsx';
 import { linkTo, parameter } from '../route.ts';
@@ -38,7 +39,13 @@ function Removal({ store: { removal, regionCount, blockers } }: { readonly store
   );
 }
 
-export function StoreCard({ store }: { readonly store: StoreInfo }): VNode {
+export function StoreCard({
+  store,
+  children,
+}: {
+  readonly store: StoreInfo;
+  readonly children?: ComponentChildren;
+}): VNode {
   const { stores } = useCluster();
   const { id, address, labels, version, engine, capacityBytes, availableBytes, lastHeartbeatAgeMs } = store;
   const facts = [address, ...Object.entries(labels).map((label) => label.join('=')), engine, version];
@@ -60,6 +67,7 @@ export function StoreCard({ store }: { readonly store: StoreInfo }): VNode {
       </div>
       {store.storageError && <p class="trouble">{store.storageError.reason}</p>}
       <Removal store={store} />
+      {children}
       <div class="tools">
         {(store.pause ?? store.removal) ? (
           <Action name="resumeStore" values={values} />
@@ -86,11 +94,18 @@ export function Stores(): VNode {
       No store has joined yet. Start one with <code>braid server</code>.
     </Empty>
   ) : (
-    <div class="pair">
-      {stores.map((store) => (
-        <StoreCard key={store.id} store={store} />
-      ))}
-    </div>
+    <>
+      <div class="tools">
+        <LoadPeriod />
+      </div>
+      <div class="pair">
+        {stores.map((store) => (
+          <StoreCard key={store.id} store={store}>
+            <LoadCharts rows={[RESOURCE_CHARTS]} storeId={store.id} />
+          </StoreCard>
+        ))}
+      </div>
+    </>
   );
 }
 
@@ -100,6 +115,11 @@ export function Store(): VNode {
   return (
     <>
       {store && <StoreCard store={store} />}
+      {store && (
+        <Card title="Load" tools={<LoadPeriod />}>
+          <LoadCharts rows={[TRAFFIC_CHARTS, RESOURCE_CHARTS, DISK_CHARTS]} storeId={id} />
+        </Card>
+      )}
       <Look title="Scheduling checks" look="explainStore" values={{ store: id }} />
       <Look title="Details" look="store" values={{ store: id }} />
       <EventsOf what="store" id={id} />

@@ -1,0 +1,111 @@
+/** The read-only key browser. Keys and values are rendered only as text, and are read only on request. */
+import type { VNode } from 'preact';
+import { useContext, useState } from 'preact/hooks';
+import { formatBytes } from '../../../base/units.ts';
+import type { KeyPage, ShownEntry } from '../../model.ts';
+import { LiveContext } from '../live.ts';
+import { Card, Empty } from '../parts/layout.tsx';
+import { momentText } from '../parts/words.tsx';
+import { ONCE, useAnswer } from '../requests.ts';
+import { linkHere, linkTo, parameter } from '../route.ts';
+
+const Pending = ({ error }: { readonly error: string | undefined }): VNode =>
+  error === undefined ? <Empty isBusy>Loading…</Empty> : <pre class="failure">{error}</pre>;
+
+function KeyList(): VNode {
+  const after = parameter('after');
+  const { value: page, error } = useAnswer<KeyPage>('keys', { prefix: parameter('prefix'), after }, ONCE);
+  if (page === undefined) {
+    return <Pending error={error} />;
+  }
+  return (
+    <>
+      {page.keys.length === 0 && <Empty>No keys were found.</Empty>}
+      <ol class="key-list" aria-label="Keys">
+        {page.keys.map(({ id, label }) => (
+          <li key={id}>
+            <a href={linkHere({ key: id })} aria-current={id === parameter('key')}>
+              <code>{label}</code>
+            </a>
+          </li>
+        ))}
+      </ol>
+      <div class="tools">
+        {after !== '' && <a href={linkHere({ after: '' })}>First page</a>}
+        {page.hasMore && <a href={linkHere({ after: page.keys.at(-1)?.id ?? '' })}>Next page</a>}
+      </div>
+    </>
+  );
+}
+
+/** A time to live may end after the last day that a `Date` can hold. */
+const expiryText = (unixMs: number | undefined): string =>
+  unixMs === undefined || Number.isNaN(new Date(unixMs).getTime()) ? 'never' : momentText(unixMs);
+
+function Entry(): VNode {
+  const { value: entry, error } = useAnswer<ShownEntry>('entry', { key: parameter('key') }, ONCE);
+  if (entry === undefined) {
+    return <Pending error={error} />;
+  }
+  const facts = {
+    key: <code>{entry.label}</code>,
+    size: formatBytes(entry.sizeBytes),
+    revision: entry.revision ?? 'none',
+    expires: expiryText(entry.expireAtMs),
+  };
+  return (
+    <>
+      <dl>
+        {Object.entries(facts).map(([name, fact]) => (
+          <div key={name}>
+            <dt>{name}</dt>
+            <dd>{fact}</dd>
+          </div>
+        ))}
+      </dl>
+      <small>
+        {entry.isEscaped && 'The value is not plain text, so some bytes are shown as \\xNN. '}
+        {entry.shownBytes < entry.sizeBytes &&
+          `Only the first ${formatBytes(entry.shownBytes)} are shown. "braid get" prints the whole value.`}
+      </small>
+      {entry.sizeBytes === 0 ? <Empty>The value is empty.</Empty> : <pre class="value">{entry.text}</pre>}
+    </>
+  );
+}
+
+export function Keys(): VNode {
+  const refusal = useContext(LiveContext).visitor?.dataRefusal;
+  // A search for the same prefix does not change the address, but must read again.
+  const [searches, setSearches] = useState(0);
+  if (refusal !== undefined) {
+    return <Empty>{refusal}</Empty>;
+  }
+  const search = (event: Event): void => {
+    event.preventDefault();
+    const prefix = new FormData(event.currentTarget as HTMLFormElement).get('prefix') as string;
+    location.assign(linkTo('keys', { prefix }));
+    setSearches(searches + 1);
+  };
+  const form = (
+    <form class="tools" onSubmit={search}>
+      <input
+        key={parameter('prefix')}
+        type="search"
+        name="prefix"
+        aria-label="Key or prefix"
+        placeholder="Key or prefix"
+        autocomplete="off"
+        defaultValue={parameter('prefix')}
+      />
+      <button type="submit">Search</button>
+    </form>
+  );
+  return (
+    <div class="pair">
+      <Card title="In key order" tools={form}>
+        <KeyList key={searches} />
+      </Card>
+      <Card title="Value">{parameter('key') === '' ? <Empty>Select a key to see its value.</Empty> : <Entry />}</Card>
+    </div>
+  );
+}

@@ -875,7 +875,7 @@ export const ProcessDefinition = {
       responseStream: false,
       options: {},
     },
-    /** Only stores newer than 0.8.0 serve it. The dashboard computes rates from the difference between two replies. */
+    /** Only stores newer than 0.7.0 serve it. The dashboard computes rates from the difference between two replies. */
     getLoad: {
       name: "GetLoad",
       requestType: GetLoadRequest as typeof GetLoadRequest,

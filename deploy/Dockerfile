@@ -9,7 +9,7 @@ RUN npm ci --ignore-scripts --no-audit --no-fund
 COPY . .
 # Nothing can be installed into a running container, so the Kafka library stays.
 RUN npm run build \
- && npm pkg delete devDependencies peerDependenciesMeta scripts \
+ && npm pkg delete devDependencies peerDependenciesMeta.@platformatic/kafka scripts \
  && npm prune --ignore-scripts --no-audit --no-fund
 
 FROM ${NODE_IMAGE}

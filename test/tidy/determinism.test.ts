@@ -17,6 +17,7 @@ const WORLD = [
   'src/cli',
   'src/dashboard',
   'src/testing',
+  'src/adapters',
 ] as const;
 
 /** Code that must be a synchronous function of its input. */

@@ -1,0 +1,48 @@
+/** Keyv's own suite, and what it leaves out: expiry in the cluster, similar namespaces, races and failures. */
+import keyvTestSuite, { keyvIteratorTests } from '@keyv/test-suite';
+import { Keyv } from 'keyv';
+import * as vitest from 'vitest';
+import { KeyvBraid } from '../../../src/adapters/keyv.ts';
+import { failing, HOUR_MS, hoursLeft, type Setting } from './setting.ts';
+
+const { describe, expect, test } = vitest;
+
+export function keyvTests(setting: Setting): void {
+  const store = (): KeyvBraid => new KeyvBraid(setting.db);
+
+  describe('@keyv/test-suite', () => {
+    keyvTestSuite(vitest, Keyv, store);
+    keyvIteratorTests(vitest, Keyv, store);
+  });
+
+  test('the cluster expires entries, and a negative TTL removes the previous value', async () => {
+    const cache = new Keyv(store(), { ttl: HOUR_MS });
+    await cache.set('a', 1);
+    expect(await hoursLeft(setting.db, 'keyv/keyv/keyv:a')).toBe(1);
+    await cache.set('a', 2, 0);
+    expect(await hoursLeft(setting.db, 'keyv/keyv/keyv:a')).toBe(Infinity);
+    await cache.set('a', 3, -1);
+    expect(await cache.has('a')).toBe(false);
+  });
+
+  test.each([true, false])('clear spares similar namespaces (useKeyPrefix: %s)', async (useKeyPrefix) => {
+    const caches = ['a', 'ab', 'a:b', 'a/b'].map((namespace) => new Keyv(store(), { namespace, useKeyPrefix }));
+    await Promise.all(caches.map((cache, i) => cache.set('key', i)));
+    await caches[0]?.clear();
+    expect(await Promise.all(caches.map((cache) => cache.get('key')))).toEqual([undefined, 1, 2, 3]);
+  });
+
+  test('exactly one of two concurrent deletes finds the value', async () => {
+    const caches = [setting.db, setting.other].map((db) => new Keyv(new KeyvBraid(db)));
+    await caches[0]?.set('token', 1);
+    expect((await Promise.all(caches.map((cache) => cache.delete('token')))).filter(Boolean)).toHaveLength(1);
+  });
+
+  test('failed reads and writes are error events', async () => {
+    const cache = new Keyv(new KeyvBraid(failing(setting.db)));
+    const errors: unknown[] = [];
+    cache.on('error', (error) => errors.push(error));
+    expect([await cache.get('a'), await cache.set('a', 1)]).toEqual([undefined, false]);
+    expect(errors).toMatchObject([{ code: 'Aborted' }, { code: 'Aborted' }]);
+  });
+}

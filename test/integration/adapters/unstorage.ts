@@ -1,0 +1,83 @@
+/** The driver within the real unstorage, whose package contains no suite for drivers. */
+import { createStorage, type Storage } from 'unstorage';
+import { expect, onTestFinished, test } from 'vitest';
+import { type BraidDriverOptions, braidDriver } from '../../../src/adapters/unstorage.ts';
+import { CodecError } from '../../../src/index.ts';
+import { waitFor } from '../cluster.ts';
+import { failing, hoursLeft, type Setting } from './setting.ts';
+
+function storageOn(db: Setting['db'], options?: BraidDriverOptions): Storage {
+  const storage = createStorage({ driver: braidDriver(db, options) });
+  onTestFinished(() => storage.dispose());
+  return storage;
+}
+
+export function unstorageTests(setting: Setting): void {
+  test('stores, lists and clears items under a mount point', async () => {
+    const storage = createStorage().mount('app', braidDriver(setting.db));
+    await setting.db.put('outside', 'kept');
+    await storage.setItems(['app/a', 'app/b/c', 'app/bc'].map((key) => ({ key, value: { key } })));
+    expect(await storage.getItems(['app:a', 'app:none'])).toEqual([
+      { key: 'app:a', value: { key: 'app/a' } },
+      { key: 'app:none', value: null },
+    ]);
+    expect(await storage.getKeys('app:b')).toEqual(['app:b:c']);
+    expect(await storage.getKeys('', { maxDepth: 1 })).toEqual(['app:a', 'app:bc']);
+    await storage.removeItem('app:a');
+    expect([await storage.getItem('app:a'), await storage.hasItem('app:bc')]).toEqual([null, true]);
+    await storage.clear();
+    expect([await storage.getKeys(), await setting.db.get('outside')]).toEqual([[], 'kept']);
+  });
+
+  test('stores raw bytes and reports metadata', async () => {
+    const storage = storageOn(setting.db);
+    await storage.setItemRaw('a', Uint8Array.of(0, 255).buffer);
+    await storage.setMeta('a', { owner: 'ann' });
+    expect(await storage.getItemRaw('a')).toEqual(Buffer.of(0, 255));
+    expect(await storage.getMeta('a')).toEqual({ size: 2, mtime: expect.any(Date), owner: 'ann' });
+    expect([await storage.getItemRaw('none'), await storage.getMeta('none')]).toEqual([null, {}]);
+  });
+
+  test('takes a TTL in seconds from the item or from the driver', async () => {
+    const storage = storageOn(setting.db, { prefix: 'p/', ttl: 3600 });
+    await Promise.all([storage.set('a', 1), storage.set('b', 1, { ttl: 7200 }), storage.set('c', 1, { ttl: 0 })]);
+    expect(await Promise.all(['p/a', 'p/b', 'p/c'].map((key) => hoursLeft(setting.db, key)))).toEqual([1, 2, Infinity]);
+    expect((await storage.getMeta('a')).ttl).toBeCloseTo(3600, -3);
+  });
+
+  test('watches the writes of another client, clear and expiry', async () => {
+    const events: string[] = [];
+    await storageOn(setting.db).watch((event, key) => events.push(`${event} ${key}`));
+    const writer = storageOn(setting.other);
+    await writer.setItem('a', 1);
+    await writer.removeItem('a');
+    await writer.setItem('b/c', 1);
+    await writer.clear();
+    await writer.setItem('d', 1, { ttl: 0.05 });
+    await waitFor('six events', () => events.length >= 6);
+    expect(events).toEqual(['update a', 'remove a', 'update b:c', 'remove b:c', 'update d', 'remove d']);
+  });
+
+  test('a watch survives a listener that throws, and ends with dispose', async () => {
+    const errors: unknown[] = [];
+    const storage = storageOn(setting.db, { onError: (error) => errors.push(error) });
+    const disposed = storageOn(setting.db);
+    await disposed.watch((_, key) => errors.push(key));
+    await disposed.dispose();
+    await storage.watch((_, key) => {
+      throw new Error(key);
+    });
+    await storage.setItem('a', 1);
+    await storage.setItem('b', 1);
+    await waitFor('two errors', () => errors.length >= 2);
+    expect(errors).toEqual([new Error('a'), new Error('b')]);
+  });
+
+  test('reports failed calls and a failed watch', async () => {
+    await expect(storageOn(failing(setting.db)).getItem('a')).rejects.toMatchObject({ code: 'Aborted' });
+    const errors: unknown[] = [];
+    await storageOn(setting.db, { onError: (error) => errors.push(error) }).watch(() => {});
+    await setting.db.sub('unstorage/').sub(Uint8Array.of(255)).put('', 'The key is not UTF-8.');
+    expect(await waitFor('the error', () => errors[0])).toBeInstanceOf(CodecError);
+  });
+}

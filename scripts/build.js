@@ -1,7 +1,7 @@
 #!/usr/bin/env node
 /**
- * Compiles `src/` into `dist/`: the library file by file, the command bundled into a few files, so that a call does not
- * spend its time on finding hundreds of them. What a command does not need stays in files that it does not load.
+ * Compiles `src/` into `dist/`: the library as CommonJS with its declarations, and the command as ES modules. Both are bundled, so
+ * that a start does not spend its time on finding hundreds of files. What a command does not need stays in files that it does not load.
  * With `--if-possible`, as npm calls it after an installation, missing compilers are a remark and no failure, except
  * where that would make a package without the program.
  * The build is skipped when `dist/` was made from the same inputs and has not changed since; `--force` builds anyway.
@@ -11,7 +11,6 @@ import { spawnSync } from 'node:child_process';
 import { createHash } from 'node:crypto';
 import {
   chmodSync,
-  cpSync,
   existsSync,
   mkdirSync,
   readdirSync,
@@ -51,14 +50,6 @@ function canBuild() {
   }
 }
 
-/** Pages, styles and other files that the program reads at run time keep their place beside the compiled code. */
-function copyAssets() {
-  cpSync(join(ROOT, 'src'), fresh, {
-    recursive: true,
-    filter: (source) => statSync(source).isDirectory() || !/\.(ts|tsx|md)$/.test(source),
-  });
-}
-
 /** The terms of a package, which its copies must carry: its file, or what stands at the head of its sources. */
 function licenseOf(name, inputs) {
   const folder = join('node_modules', name);
@@ -81,37 +72,34 @@ const EXTERNAL = [
   ...Object.keys({ ...manifest.dependencies, ...manifest.peerDependencies }).filter((name) => !BUNDLED.includes(name)),
 ];
 
-/** The package brings `src/`. Where npm puts other packages is not known, so maps keep the text of those. */
-function withoutOwnSources(text) {
-  const map = JSON.parse(text);
-  const sourcesContent = map.sources.map((source, i) =>
-    source.startsWith('../../src/') ? null : map.sourcesContent[i],
-  );
-  return JSON.stringify({ ...map, sourcesContent });
+const EXPORTS = Object.entries(manifest.exports).filter(([, { types }]) => types !== undefined);
+const withinDist = (path) => path.replace('./dist/', '');
+
+/** The package gets only the declarations that its exports need. The comparison with earlier releases also reads the others. */
+async function ignoreInternalDeclarations() {
+  const { reach } = await import('./reach.js');
+  const { files } = reach(EXPORTS.map(([, { types }]) => join(fresh, withinDist(types))));
+  const kept = [...files].map((file) => `!/${relative(fresh, file).replaceAll('\\', '/')}\n`);
+  writeFileSync(join(fresh, '.npmignore'), `*.d.ts\n${kept.join('')}`);
 }
 
-/** The compiler's maps lead to the sources from where it wrote them, which is one directory deeper than `dist/`. */
-function liftMaps() {
-  for (const path of readdirSync(fresh, { recursive: true }).filter((name) => name.endsWith('.map'))) {
-    const map = JSON.parse(readFileSync(join(fresh, path), 'utf8'));
-    writeFileSync(
-      join(fresh, path),
-      JSON.stringify({ ...map, sources: map.sources.map((source) => source.replace('../', '')) }),
-    );
-  }
+/** Node, Jest and TypeScript take the module format of a file from the nearest package.json. */
+function declareFormats() {
+  writeFileSync(join(fresh, 'package.json'), '{ "type": "commonjs" }\n');
+  writeFileSync(join(fresh, 'cli', 'package.json'), '{ "type": "module" }\n');
 }
 
 async function writeReference() {
   const { apiReference } = await import('./api-reference.js');
-  const entries = Object.entries(manifest.exports)
-    .filter(([, { types }]) => types !== undefined)
-    .map(([name, { types }]) => [manifest.name + name.slice(1), join(fresh, types.replace('./dist/', ''))]);
+  const entries = EXPORTS.map(([name, { types }]) => [manifest.name + name.slice(1), join(fresh, withinDist(types))]);
   writeFileSync(join(fresh, 'api.md'), apiReference(Object.fromEntries(entries)));
 }
 
 /** The other packages stay where npm installs them. Traces name the sources through the maps. */
 async function bundleCommand() {
   const { build: bundle } = await import('esbuild');
+  const { COMPACT } = await import('./bundle-library.js');
+  const { lineMap } = await import('./line-map.js');
   const directory = join(fresh, 'cli');
   rmSync(directory, { recursive: true, force: true });
   mkdirSync(directory);
@@ -134,10 +122,12 @@ async function bundleCommand() {
     target: 'node20',
     chunkNames: '[name]-[hash]',
     sourcemap: 'linked',
+    sourcesContent: false,
+    ...COMPACT,
     logLevel: 'warning',
   });
   for (const { path, text } of outputFiles) {
-    writeFileSync(join(directory, basename(path)), path.endsWith('.map') ? withoutOwnSources(text) : text);
+    writeFileSync(join(directory, basename(path)), path.endsWith('.map') ? lineMap(text) : text);
   }
   const inputs = Object.keys(metafile.inputs);
   const packages = new Set(inputs.flatMap((path) => /^node_modules\/((?:@[^/]+\/)?[^/]+)\//.exec(path)?.[1] ?? []));
@@ -149,7 +139,6 @@ async function bundleCommand() {
 async function bundlePage() {
   const { build: bundle } = await import('esbuild');
   const directory = join(fresh, 'dashboard', 'page');
-  rmSync(directory, { recursive: true, force: true });
   await bundle({
     entryPoints: ['main.tsx', 'style.css', 'index.html', 'icon.svg'],
     absWorkingDir: join(ROOT, 'src/dashboard/page'),
@@ -180,7 +169,9 @@ const INPUTS = [
   'package-lock.json',
   'tsconfig.json',
   'tsconfig.build.json',
-  ...['api-reference', 'build', 'outlines', 'precompile'].map((name) => `scripts/${name}.js`),
+  ...['api-reference', 'build', 'bundle-library', 'line-map', 'outlines', 'precompile', 'reach'].map(
+    (name) => `scripts/${name}.js`,
+  ),
 ];
 const STAMP = '.build-stamp';
 
@@ -234,10 +225,12 @@ async function build() {
   if (compiled.status !== 0) {
     return compiled.status ?? 1;
   }
-  liftMaps();
+  await ignoreInternalDeclarations();
   await writeReference();
-  copyAssets();
+  const entries = EXPORTS.map(([, targets]) => withinDist(targets.default));
+  await (await import('./bundle-library.js')).bundleLibrary(ROOT, fresh, entries);
   await bundleCommand();
+  declareFormats();
   await (await import('./precompile.js')).precompile(ROOT, join(fresh, 'cli'), EXTERNAL);
   await (await import('./outlines.js')).writeOutlines(ROOT, join(fresh, 'cli'));
   await bundlePage();

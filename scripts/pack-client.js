@@ -1,44 +1,31 @@
 #!/usr/bin/env node
 /**
- * Packs `braidkv-client`: the files of the last build that the SDK reaches, with their types and sources, and only the
- * packages that these import. No server, no command, no storage engine.
+ * Packs `braidkv-client`: the files of the last build that the SDK and the adapters reach, with their types and sources,
+ * and only the packages that these import. No server, no command, no storage engine.
  *
  *   node scripts/pack-client.js [DIRECTORY]
  */
 import { execSync } from 'node:child_process';
-import { cpSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import { cpSync, existsSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
-import { dirname, join, resolve } from 'node:path';
+import { dirname, join, relative, resolve } from 'node:path';
 import { fileURLToPath } from 'node:url';
+import { reach } from './reach.js';
 
 const ROOT = dirname(dirname(fileURLToPath(import.meta.url)));
-/** As the compiler writes them: statements at the start of a line, and calls. */
-const IMPORT = /(?:^(?:import|export) (?:[^'";]* from )?|\bimport\()['"]([^'"]+)['"]/gm;
+const readJson = (path) => JSON.parse(readFileSync(path, 'utf8'));
 
-const read = (path) => readFileSync(join(ROOT, path), 'utf8');
-
-/** The files with this ending that the entry leads to, and the packages that they name. */
-function reach(ending) {
-  const files = new Set([join('dist', `index${ending}`)]);
-  const packages = [];
-  for (const file of files) {
-    for (const [, specifier] of read(file).matchAll(IMPORT)) {
-      if (specifier.startsWith('.')) {
-        files.add(join(dirname(file), specifier.replace(/\.[jt]s$/, ending)));
-      } else {
-        packages.push(/^(@[^/]+\/)?[^/]+/.exec(specifier)[0]);
-      }
-    }
-  }
-  return { files: [...files], packages };
-}
-
-const whole = JSON.parse(read('package.json'));
-const code = reach('.js');
-const types = reach('.d.ts');
-const used = (table) =>
-  Object.fromEntries(Object.entries(table).filter(([name]) => [...code.packages, ...types.packages].includes(name)));
-const { version, license, type, engines } = whole;
+const whole = readJson(join(ROOT, 'package.json'));
+const { './testing': _testing, ...exports } = whole.exports;
+const { testing: _testingTypes, ...typePaths } = whole.typesVersions['*'];
+// The servers need abstract-level, but in this package only its adapter does.
+const { 'abstract-level': levelVersion, ...dependencies } = whole.dependencies;
+const { files, packages } = reach(
+  Object.values(exports)
+    .flatMap((targets) => (typeof targets === 'string' ? [] : Object.values(targets)))
+    .map((path) => join(ROOT, path)),
+);
+const { version, license, type, engines, main, types } = whole;
 const manifest = {
   name: `${whole.name}-client`,
   description: `The SDK of ${whole.name} without its servers`,
@@ -46,16 +33,21 @@ const manifest = {
   license,
   type,
   engines,
-  exports: { '.': whole.exports['.'], './package.json': './package.json' },
-  dependencies: used(whole.dependencies),
-  peerDependencies: used(whole.peerDependencies),
-  peerDependenciesMeta: used(whole.peerDependenciesMeta),
+  main,
+  types,
+  exports,
+  typesVersions: { '*': typePaths },
+  dependencies: Object.fromEntries(Object.entries(dependencies).filter(([name]) => packages.has(name))),
+  peerDependencies: { ...whole.peerDependencies, 'abstract-level': `^${levelVersion}` },
+  peerDependenciesMeta: { ...whole.peerDependenciesMeta, 'abstract-level': { optional: true } },
 };
-const withSource = (file) => [file, `${file}.map`, file.replace(/^dist(.*)\.js$/, 'src$1.ts')];
+const maps = [...files].map((file) => `${file}.map`).filter((map) => existsSync(map));
+const sources = maps.flatMap((map) => readJson(map).sources.map((source) => join(dirname(map), source)));
+const reached = [...files, ...maps, ...sources].map((file) => relative(ROOT, file));
 
 const folder = mkdtempSync(join(tmpdir(), 'braid-client-'));
 try {
-  for (const file of [...code.files.flatMap(withSource), ...types.files, 'dist/api.md', 'LICENSE']) {
+  for (const file of [...reached, 'dist/package.json', 'dist/api.md', 'LICENSE']) {
     cpSync(join(ROOT, file), join(folder, file));
   }
   writeFileSync(join(folder, 'package.json'), `${JSON.stringify(manifest, undefined, 2)}\n`);

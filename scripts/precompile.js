@@ -36,7 +36,8 @@ export async function precompile(root, directory, external) {
     define: { 'import.meta.url': 'scriptUrl' },
     banner: { js: "(function (require, scriptUrl) { 'use strict'; const module = {};" },
     footer: { js: 'return module.exports; })' },
-    minifyWhitespace: true,
+    // Names are not needed, because `--debug` does not use this script.
+    minify: true,
     lineLimit: 500,
     logLevel: 'warning',
   });

@@ -48,6 +48,10 @@ describe('sources', () => {
     expect(places(/\bexport default\b|\bas default\b/, ours)).toEqual([]);
   });
 
+  test('export no variable that can be reassigned, because the chunks of the library copy their exports', () => {
+    expect(places(/^export (let|var) /m, sources)).toEqual([]);
+  });
+
   test('never slice bytes, which copies or aliases depending on their class', () => {
     const names =
       '(bytes|Bytes|buffer|Buffer|buf|key|Key|value|Value|payload|Payload|chunk|frame|encoded|packet|digest)';

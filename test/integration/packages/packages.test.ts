@@ -1,10 +1,10 @@
 /** braid installed into empty directories in each way that there is, and used as a newcomer would. Needs what `npm ci` needs. */
 import { spawnSync } from 'node:child_process';
-import { existsSync, mkdirSync, readdirSync, readFileSync, writeFileSync } from 'node:fs';
+import { existsSync, mkdirSync, readdirSync, readFileSync, symlinkSync, writeFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { afterAll, beforeAll, expect, onTestFinished, test, vi } from 'vitest';
 import * as sdk from '../../../src/index.ts';
-import { skippedLines } from '../../support/manual-page.ts';
+import { skippedLines, stepsOf } from '../../support/manual-page.ts';
 import { ROOT, readText } from '../../tidy/source-tree.ts';
 import { ensureBuilt, freePortBase, Program, TemporaryDirectory } from '../cluster.ts';
 import { copySources, outputOf, userEnvironment } from './installation.ts';
@@ -20,7 +20,10 @@ const env = {
 };
 const run = (line: string, cwd: string): string => outputOf(line, cwd, env);
 const TARBALL = '"$PACKED"/braidkv-[0-9]*.tgz';
+/** The compiler of this repository no longer has the module resolution that `module: commonjs` implies in version 5. */
+const TYPESCRIPT_5 = 'typescript@5.9.3';
 let fromTarball: string;
+let unpackedBytes: number;
 
 function project(name: string, install: string): string {
   const path = directory.join(name);
@@ -92,16 +95,83 @@ function lostSources(root: string): readonly string[] {
   });
 }
 
+/** Adds the libraries of the adapters, which npm must not have installed with braid. */
+function linkHosts(cwd: string, ...more: string[]): void {
+  mkdirSync(join(cwd, 'node_modules/@types'), { recursive: true });
+  for (const name of ['keyv', 'unstorage', 'express-session', '@types/express-session', ...more]) {
+    symlinkSync(join(ROOT, 'node_modules', name), join(cwd, 'node_modules', name), 'junction');
+  }
+}
+
+const filesOf = (page: string) => stepsOf(readText(page), true).filter((step) => step.type === 'file');
+
 beforeAll(() => {
   ensureBuilt();
-  run('npm pack --ignore-scripts --loglevel=error --pack-destination "$PACKED"', ROOT);
-  fromTarball = project('tarball', `npm install ${TARBALL}`);
+  const packed = run('npm pack --json --ignore-scripts --loglevel=error --pack-destination "$PACKED"', ROOT);
+  unpackedBytes = Number(/"unpackedSize": (\d+)/.exec(packed)?.[1]);
+  fromTarball = project('tarball', `npm install ${TARBALL} ${TYPESCRIPT_5}`);
+  linkHosts(fromTarball);
 });
 afterAll(() => directory[Symbol.dispose]());
 
 test('from a tarball', async () => {
-  expect(lostSources(join(fromTarball, 'node_modules/braidkv'))).toEqual([]);
   await firstSteps(fromTarball, localCommand(fromTarball));
+});
+
+test('the package unpacks to at most 17 MB', () => {
+  expect(unpackedBytes).toBeLessThanOrEqual(17_000_000);
+});
+
+test('require and import give the same exports, under their own names', () => {
+  const program = `
+    const assert = require('node:assert');
+    for (const path of Object.keys(require('braidkv/package.json').exports).filter((path) => !path.endsWith('.json'))) {
+      const name = 'braidkv' + path.slice(1);
+      import(name).then((imported) => {
+        for (const [key, value] of Object.entries(require(name))) {
+          assert.strictEqual(imported[key], value, key);
+          console.log(typeof value === 'function' ? value.name : key);
+        }
+      });
+    }`;
+  writeFileSync(join(fromTarball, 'both.cjs'), program);
+  const others = ['startCluster', 'TestCluster', 'BraidLevel', 'KeyvBraid', 'braidDriver', 'BraidStore'];
+  expect(run('node both.cjs', fromTarball).trim().split('\n').toSorted()).toEqual(
+    [...Object.keys(sdk), ...others].toSorted(),
+  );
+});
+
+test('Jest without configuration runs the test of the manual, and code that is loaded on demand', () => {
+  const example = filesOf('docs/developing/sdk.md').find(({ name }) => name === 'cluster.test.js');
+  const onDemand = `
+    test('task groups and adapters', async () => {
+      const db = await cluster.connect({ timeoutMs: 60_000 });
+      await expect(db.admin().groups.describe('none')).rejects.toThrow(require('braidkv').RefusedError);
+      const level = new (require('braidkv/level').BraidLevel)(db);
+      await level.put('a', Buffer.from('b'), { valueEncoding: 'buffer' });
+      expect(await level.iterator().all()).toEqual([['a', 'b']]);
+      await level.close();
+    });`;
+  writeFileSync(join(fromTarball, 'cluster.test.js'), `${example?.text}${onDemand}`);
+  const report = run('"$SOURCES/node_modules/.bin/jest" --json --cacheDirectory "$PACKED/jest"', fromTarball);
+  expect(JSON.parse(report)).toMatchObject({ numPassedTests: 2, success: true });
+});
+
+// The declarations are checked too. That excludes unstorage, whose own declarations compile only with skipLibCheck.
+test.each(['commonjs', 'node16'])('TypeScript 5 with module %s compiles a CommonJS program', (module) => {
+  const program = `
+    import { type Braid, connect } from 'braidkv';
+    import { startCluster } from 'braidkv/testing';
+    import { BraidLevel } from 'braidkv/level';
+    import { KeyvBraid } from 'braidkv/keyv';
+    import { BraidStore } from 'braidkv/express-session';
+    // @ts-expect-error: were the types lost, this would pass
+    const wrong = (db: Braid): Promise<number> => new BraidLevel(db).get('a');
+    console.log([connect, startCluster, BraidLevel, KeyvBraid, BraidStore].every(Boolean));`;
+  writeFileSync(join(fromTarball, 'required.ts'), program);
+  const flags = `--strict --skipDefaultLibCheck --module ${module} --target es2022 --lib es2022 --types node --typeRoots "$SOURCES/node_modules/@types"`;
+  const line = `node_modules/.bin/tsc ${flags} required.ts && node --no-experimental-require-module required.js`;
+  expect(run(line, fromTarball)).toBe('true\n');
 });
 
 test('the command of the manual installs a Kafka client that the package accepts', () => {
@@ -130,16 +200,29 @@ test('globally', async () => {
   await firstSteps(cwd, directory.join('global/bin/braid'));
 });
 
-test('the client alone brings neither servers nor storage engines', async () => {
+test('the client alone brings neither servers nor storage engines, and runs the examples of the adapters', async () => {
   const cwd = project('client', 'node "$SOURCES/scripts/pack-client.js" && npm install ./braidkv-client-*.tgz');
   const files = readdirSync(join(cwd, 'node_modules'), { recursive: true, encoding: 'utf8' });
   expect(
     files.filter((path) =>
-      /^(level|lmdb|@platformatic)$|\.node$|^braidkv-client\/dist\/(server|store|engine|pd|cli)$/.test(path),
+      /^(level|lmdb|@platformatic)$|\.node$|^braidkv-client\/(dist|src)\/(server|store|engine|pd|cli)$/.test(path),
     ),
   ).toEqual([]);
   expect(lostSources(join(cwd, 'node_modules/braidkv-client'))).toEqual([]);
-  expect(runTyped(typedRead('braidkv-client', await startDev(cwd, localCommand(fromTarball))), cwd)).toBe('text\n');
+  const pd = await startDev(cwd, localCommand(fromTarball));
+  expect(runTyped(typedRead('braidkv-client', pd), cwd)).toBe('text\n');
+
+  linkHosts(cwd, 'abstract-level');
+  const examples = filesOf('docs/developing/adapters.md');
+  expect(examples).toHaveLength(4);
+  for (const { name, text } of examples) {
+    const options = `'${pd}', timeoutMs: 60_000, connectTimeoutMs: 60_000`;
+    writeFileSync(
+      join(cwd, name),
+      text.replaceAll("'braidkv", "'braidkv-client").replace("['127.0.0.1:2379']", options),
+    );
+    expect(run(`SESSION_SECRET=test node ${name}`, cwd).trim()).toBe(/(?<=\/\/ → ).*/.exec(text)?.[0] ?? '');
+  }
 });
 
 test('the API reference names every export, and its examples compile and print what they say', () => {

@@ -1,0 +1,65 @@
+/**
+ * Bundles the exports of the package as CommonJS. Jest can load only that format by default, and `import` loads the same files, so
+ * a process has one copy of each class and `instanceof` works between the two module systems.
+ * esbuild shares code between entries only for ES modules, so it writes those first and then converts each of them.
+ */
+import { mkdirSync, writeFileSync } from 'node:fs';
+import { basename, dirname, join, relative } from 'node:path';
+import { build, transform } from 'esbuild';
+import { lineMap } from './line-map.js';
+
+/** Names stay, for stack traces and profiles. Lines are short because Node prints the line of an uncaught error. */
+export const COMPACT = { minifyWhitespace: true, minifySyntax: true, lineLimit: 500 };
+
+/** The bundler renames some classes, for example `Braid` to `_Braid`. Its option `keepNames` would slow down every closure. */
+const ENTRY_FOOTER = `for (const [name, value] of Object.entries(module.exports))
+  if (typeof value === 'function') Object.defineProperty(value, 'name', { value: name });`;
+/** The converted exports are getters, which would slow down every call between chunks. No exported variable is ever reassigned. */
+const CHUNK_FOOTER = 'module.exports = { ...module.exports };';
+
+/** Jest refuses `import()` by default. It stays for other packages, which may be ES modules. */
+const requireOwnChunks = (code) =>
+  code.replaceAll(/\bimport\(("\.[^"]+")\)/g, 'Promise.resolve().then(() => require($1))');
+
+/** @param entries the paths of the exports within `dist/`, which mirror those within `src/` */
+export async function bundleLibrary(root, directory, entries) {
+  // Maps lead from where the files will be to the sources.
+  const outdir = join(root, 'dist');
+  const common = { platform: 'node', target: 'node20', sourcesContent: false, logLevel: 'warning' };
+  const { outputFiles } = await build({
+    ...common,
+    entryPoints: entries.map((entry) => join(root, 'src', entry.replace(/\.js$/, '.ts'))),
+    absWorkingDir: root,
+    outbase: 'src',
+    outdir,
+    write: false,
+    bundle: true,
+    splitting: true,
+    packages: 'external',
+    format: 'esm',
+    chunkNames: 'lib/[name]-[hash]',
+    sourcemap: 'inline',
+  });
+  for (const { path, text } of outputFiles) {
+    const isEntry = entries.some((entry) => join(outdir, entry) === path);
+    const { code, map } = await transform(requireOwnChunks(text), {
+      ...common,
+      ...COMPACT,
+      format: 'cjs',
+      // With this extension, a default import has the meaning that it has in Node.
+      sourcefile: 'chunk.mjs',
+      banner: "'use strict';",
+      footer: isEntry ? ENTRY_FOOTER : CHUNK_FOOTER,
+      sourcemap: 'external',
+    });
+    const file = join(directory, relative(outdir, path));
+    mkdirSync(dirname(file), { recursive: true });
+    // A file that only re-exports has no sources of its own.
+    if (JSON.parse(map).sources.includes('chunk.mjs')) {
+      writeFileSync(file, code);
+    } else {
+      writeFileSync(file, `${code}//# sourceMappingURL=${basename(file)}.map\n`);
+      writeFileSync(`${file}.map`, lineMap(map));
+    }
+  }
+}

@@ -5,13 +5,12 @@ import { type Series, ratioRow, textOf } from '../table/compare.ts';
 import { dataSet, note } from '../table/context.ts';
 import { measureSides, type Part, startConnected } from './context.ts';
 
-/** This is the data set that fits into every cache. The part `versioned` of `bench:table` uses the main one. */
+/** The part `versioned` of `bench:table` measures the same with the main data set. */
 const KEYS = 10_000;
-const VALUE_BYTES = 256;
 const CLIENTS = [64, 256];
 
 export const plain: Part = async function* (context) {
-  const data = dataSet(KEYS, VALUE_BYTES);
+  const data = dataSet(KEYS);
   // The versioned region has a cluster of its own, so that its old values are not compacted at the cost of the plain one.
   await using current = await startConnected(context);
   await using versioned = await startConnected(context);

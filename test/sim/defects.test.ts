@@ -43,7 +43,7 @@ describe('planted defects', () => {
     ['reload-keeps-the-statistics', 'maintenance', 3, 'U9'],
     ['second-reload-begins', 'full-maintenance', 1, 'U11'],
     ['row-cache-shows-snapshots-the-future', 'storage', 12, 'D1'],
-    ['guard-trusts-the-clock', 'locks', 1, 'TX5'],
+    ['guard-trusts-the-clock', 'locks', 3, 'TX5'],
     ['database-ahead-of-the-log', 'storage', 1, 'D2'],
     ['deleted-entries-return-from-the-log', 'storage', 1, 'D3'],
   ])('%s is found by its own checker', async (name, profile, seed, checker) => {

@@ -83,7 +83,7 @@ export function acquire(key: LockKey, { options, limits, waits, value }: Acquisi
   const tenure = new Tenure(clock, renewedTtlMs(options?.ttlMs), what);
   key.core.requireOpen(`waiting for ${what}`, signal);
   const queue = LockQueue.of(key);
-  return new Promise((resolve, reject: (error: unknown) => void) => {
+  return new Promise((resolve, reject) => {
     const stopWaiting = (): void => {
       clock.clearTimer(timer);
       forgetSignal?.();
@@ -102,7 +102,7 @@ export function acquire(key: LockKey, { options, limits, waits, value }: Acquisi
       refuse: (error) => {
         stopWaiting();
         void queue.leave(contender);
-        return error === undefined ? resolve(undefined) : reject(error);
+        return error === undefined ? resolve(undefined) : reject(error as Error);
       },
     };
     const expire = (): void => {

@@ -42,6 +42,11 @@ export const COMMAND_CODES: readonly CodeEntry[] = entriesOf('command', 'not mad
     'Divide the work into several transactions.',
   ],
   [
+    'LEVEL_ABORTED',
+    'The signal of an iterator of braidkv/level was aborted. abstract-level prescribes this code.',
+    'Close the iterator.',
+  ],
+  [
     'LeaseLost',
     'A lock, a leadership or a lease has ended: it was released, deleted, or not renewed in time.',
     'Stop the work that depends on it, and acquire it again. If short outages cause this, use a longer TTL.',

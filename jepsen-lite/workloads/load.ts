@@ -46,6 +46,7 @@ export class Load {
   /** Numbers of the history that have no operation under way. */
   readonly #idleProcesses: number[] = [];
   #nextValue = 0;
+  #steps = 0;
   #isStopped = false;
 
   private constructor(stage: Stage, workloads: readonly Workload[], clients: readonly Client[], rng: Rng) {
@@ -121,7 +122,8 @@ export class Load {
     for (let beat = 0; !this.#isStopped; ) {
       beat = Math.max(beat + 1, Math.ceil(performance.now() / beatMs));
       await wait(Math.max(0, beat * beatMs - performance.now()));
-      const lane = this.#lanes[beat % this.#lanes.length] as Lane;
+      // Consecutive steps share a workload, so that they also contend when slow answers have put the clients on different beats.
+      const lane = this.#lanes[Math.floor(this.#steps++ / clients) % this.#lanes.length] as Lane;
       await lane.workload.step(
         this.#turn(client, lane, newestOf(lane), client.rng.chance(READ_FROM_FOLLOWER) ? 'follower' : 'leader'),
       );

@@ -35,7 +35,7 @@ export interface Contender {
   state: 'new' | 'queued' | 'holding';
   grant(token: bigint): void;
   /** Without an error, it means that the lock is taken and the contender does not wait. */
-  refuse(error?: unknown): void;
+  refuse(error?: Error): void;
 }
 
 interface Departure {
@@ -131,7 +131,7 @@ export class LockQueue {
         await this.#step();
         failures = 0;
       } catch (error) {
-        this.#noteFailure(error);
+        this.#noteFailure(error as Error);
         await pauseAfterFailure(core, failures++, core.destroyed);
       }
     }
@@ -263,7 +263,7 @@ export class LockQueue {
     }
   }
 
-  #noteFailure(error: unknown): void {
+  #noteFailure(error: Error): void {
     this.#feed.isStale = true;
     for (const contender of this.#contenders) {
       contender.tenure.failure = error;

@@ -102,7 +102,7 @@ export function acquire(key: LockKey, { options, limits, waits, value }: Acquisi
       refuse: (error) => {
         stopWaiting();
         void queue.leave(contender);
-        return error === undefined ? resolve(undefined) : reject(error as Error);
+        return error === undefined ? resolve(undefined) : reject(error);
       },
     };
     const expire = (): void => {

@@ -34,6 +34,9 @@ const before = (a: Event, b: Event): boolean =>
 /** Events run before the pump lets the process breathe (signals, garbage of its own). */
 const PUMP_EVENTS = 5_000;
 
+/** Every other limit counts virtual time, so it cannot end a loop that takes none. */
+const EVENTS_AT_ONE_TIME_MAX = 500_000;
+
 type TickCallback = () => void;
 
 /** Runs all pending microtasks and next ticks of this thread. Must be called from a macrotask. */
@@ -44,6 +47,7 @@ export class Scheduler {
   readonly #heap: Event[] = [];
   #nowUs = 0;
   #seq = 0;
+  #eventsNow = 0;
   /** Events run so far. */
   steps = 0;
   /** Rolling hash of everything that ran. */
@@ -122,6 +126,10 @@ export class Scheduler {
       }
       if (event.canceled) {
         continue;
+      }
+      this.#eventsNow = event.atUs === this.#nowUs ? this.#eventsNow + 1 : 1;
+      if (this.#eventsNow > EVENTS_AT_ONE_TIME_MAX) {
+        throw new Error(`virtual time stands still at ${this.nowMs} ms, and the last event is ${event.kind}`);
       }
       this.#nowUs = event.atUs;
       this.steps++;

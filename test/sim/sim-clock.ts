@@ -14,6 +14,8 @@ import type { Scheduler } from './scheduler.ts';
 export const WALL_START_MS = 1_700_000_000_000;
 /** Distance of the phases in which a resumed machine works off what is overdue. */
 const PHASE_MS = 0.002;
+/** The resolution of the scheduler. */
+const TICK_MS = 0.001;
 /** A timer may fire this much early by rounding. */
 const EARLY_MS = 0.002;
 
@@ -170,7 +172,8 @@ export class SimClock implements Clock {
       this.#timers.delete(id);
       fn();
     };
-    arm(delayMs / this.#rate);
+    // A delay that is only a rounding error must still let time pass, or a caller that waits for the rest would never get there.
+    arm(delayMs === 0 ? 0 : Math.max(TICK_MS, delayMs / this.#rate));
     return id as TimerId;
   }
 

@@ -226,13 +226,23 @@ export const TRANSACTION_DEFECTS = ROWS_OF_DEFECTS.map(([name, test, ...texts]) 
 
 /** The histories of the profile `locks` find these. */
 export const LOCK_DEFECTS = [
-  ['guard-trusts-the-clock', 'lock.ts', 'feed.record.claims[0]?.id !== lock.#contender.id', 'false'],
-  ['signal-aborts-after-the-ttl', 'tenure.ts', 'TRUSTED_SHARE = 0.8', 'TRUSTED_SHARE = 2'],
-  ['live-claims-are-dropped', 'lock-queue.ts', '!feed.hasExpired(claim)', 'claim !== feed.record.claims[0]'],
-  ['dead-holder-is-noticed-late', 'lock-feed.ts', 'Math.max(EXPIRY_POLL_MS, leftMs)', 'leftMs + 4_000'],
+  [
+    'guard-trusts-the-clock',
+    'client/coordination/lock.ts',
+    'feed.record.claims[0]?.id !== lock.#contender.id',
+    'false',
+  ],
+  ['signal-aborts-after-the-ttl', 'client/coordination/tenure.ts', 'TRUSTED_SHARE = 0.8', 'TRUSTED_SHARE = 2'],
+  [
+    'live-claims-are-dropped',
+    'server/service/lock/claims.ts',
+    'isExpired(expiresAt, nowMs)',
+    'isExpired(expiresAt, nowMs + 900)',
+  ],
+  ['dead-holder-is-noticed-late', 'server/service/lock/served-lock.ts', 'CHECK_MS = 250', 'CHECK_MS = 4_000'],
 ].map(([name, file, find, replace]) => ({
   name,
   room: 'client',
   profile: 'locks',
-  edits: [{ file: `src/client/coordination/${file}`, find, replace }],
+  edits: [{ file: `src/${file}`, find, replace }],
 }));

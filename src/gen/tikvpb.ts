@@ -2,7 +2,7 @@
 // source: tikvpb.proto
 
 import { BinaryReader, BinaryWriter } from "@bufbuild/protobuf/wire";
-import { AdjustReply, AdjustRequest, WriteReply, WriteRequest } from "./braid/data/v1/data.ts";
+import { AdjustReply, AdjustRequest, LockReply, LockRequest, WriteReply, WriteRequest } from "./braid/data/v1/data.ts";
 import { Call, Reply } from "./braid/txn/v1/txn.ts";
 import {
   BatchGetRequest,
@@ -108,6 +108,7 @@ export interface BatchCommandsRequest_Request {
     { $case: "BraidTxn"; value: Call }
     | { $case: "BraidWrite"; value: WriteRequest }
     | { $case: "BraidAdjust"; value: AdjustRequest }
+    | { $case: "BraidLock"; value: LockRequest }
     | //
     /** Transactional commands. */
     { $case: "Get"; value: GetRequest }
@@ -160,6 +161,7 @@ export interface BatchCommandsResponse_Response {
     | { $case: "BraidTxn"; value: Reply }
     | { $case: "BraidWrite"; value: WriteReply }
     | { $case: "BraidAdjust"; value: AdjustReply }
+    | { $case: "BraidLock"; value: LockReply }
     | { $case: "Get"; value: GetResponse }
     | { $case: "Scan"; value: ScanResponse }
     | { $case: "Prewrite"; value: PrewriteResponse }
@@ -441,6 +443,9 @@ export const BatchCommandsRequest_Request: MessageFns<BatchCommandsRequest_Reque
       case "BraidAdjust":
         AdjustRequest.encode(message.cmd.value, writer.uint32(2018).fork()).join();
         break;
+      case "BraidLock":
+        LockRequest.encode(message.cmd.value, writer.uint32(2026).fork()).join();
+        break;
       case "Get":
         GetRequest.encode(message.cmd.value, writer.uint32(10).fork()).join();
         break;
@@ -648,6 +653,14 @@ export const BatchCommandsRequest_Request: MessageFns<BatchCommandsRequest_Reque
             }
 
             message.cmd = { $case: "BraidAdjust", value: AdjustRequest.decode(reader, reader.uint32()) };
+            continue;
+          }
+          case 253: {
+            if (tag !== 2026) {
+              break;
+            }
+
+            message.cmd = { $case: "BraidLock", value: LockRequest.decode(reader, reader.uint32()) };
             continue;
           }
           case 1: {
@@ -942,6 +955,12 @@ export const BatchCommandsRequest_Request: MessageFns<BatchCommandsRequest_Reque
       case "BraidAdjust": {
         if (object.cmd?.value !== undefined && object.cmd?.value !== null) {
           message.cmd = { $case: "BraidAdjust", value: AdjustRequest.fromPartial(object.cmd.value) };
+        }
+        break;
+      }
+      case "BraidLock": {
+        if (object.cmd?.value !== undefined && object.cmd?.value !== null) {
+          message.cmd = { $case: "BraidLock", value: LockRequest.fromPartial(object.cmd.value) };
         }
         break;
       }
@@ -1250,6 +1269,9 @@ export const BatchCommandsResponse_Response: MessageFns<BatchCommandsResponse_Re
       case "BraidAdjust":
         AdjustReply.encode(message.cmd.value, writer.uint32(2018).fork()).join();
         break;
+      case "BraidLock":
+        LockReply.encode(message.cmd.value, writer.uint32(2026).fork()).join();
+        break;
       case "Get":
         GetResponse.encode(message.cmd.value, writer.uint32(10).fork()).join();
         break;
@@ -1457,6 +1479,14 @@ export const BatchCommandsResponse_Response: MessageFns<BatchCommandsResponse_Re
             }
 
             message.cmd = { $case: "BraidAdjust", value: AdjustReply.decode(reader, reader.uint32()) };
+            continue;
+          }
+          case 253: {
+            if (tag !== 2026) {
+              break;
+            }
+
+            message.cmd = { $case: "BraidLock", value: LockReply.decode(reader, reader.uint32()) };
             continue;
           }
           case 1: {
@@ -1754,6 +1784,12 @@ export const BatchCommandsResponse_Response: MessageFns<BatchCommandsResponse_Re
       case "BraidAdjust": {
         if (object.cmd?.value !== undefined && object.cmd?.value !== null) {
           message.cmd = { $case: "BraidAdjust", value: AdjustReply.fromPartial(object.cmd.value) };
+        }
+        break;
+      }
+      case "BraidLock": {
+        if (object.cmd?.value !== undefined && object.cmd?.value !== null) {
+          message.cmd = { $case: "BraidLock", value: LockReply.fromPartial(object.cmd.value) };
         }
         break;
       }

@@ -307,6 +307,7 @@ async function open(options: StoreOptions, { closers, pd, guard, startSeconds }:
     data: {
       write: (request, call, respond) => part().data.kv.write(request, call, respond),
       adjust: (request, call, respond) => part().data.kv.adjust(request, call, respond),
+      lock: (request, call, respond) => part().data.kv.lock(request, call, respond),
     },
     sdkTxn: {
       backend: { run: (header, request, more) => part().txn.run(header, request, more) },

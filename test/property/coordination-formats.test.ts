@@ -5,10 +5,7 @@ import { expect, test } from 'vitest';
 import { utf8 } from '../../src/base/bytes.ts';
 import { csvCell, csvLine, textOfCell } from '../../src/cli/kv/csv-rows.ts';
 import { parseKey } from '../../src/cli/text-form.ts';
-import { decodeLock, encodeClaims } from '../../src/client/coordination/lock-record.ts';
-import { InvalidArgumentError } from '../../src/client/core/errors.ts';
-
-const KEY = utf8('lock');
+import { decodeLock, encodeClaims } from '../../src/codec/lock-record.ts';
 
 test('the claims of a lock are read as they were written', () => {
   const claim = fc.record({
@@ -19,7 +16,7 @@ test('the claims of a lock are read as they were written', () => {
   });
   fc.assert(
     fc.property(fc.array(claim, { minLength: 1 }), (claims) => {
-      expect(decodeLock(KEY, { value: encodeClaims(claims), revision: 7n })).toEqual({ claims, revision: 7n });
+      expect(decodeLock({ value: encodeClaims(claims), revision: 7n })).toEqual({ claims, revision: 7n });
     }),
   );
 });
@@ -28,7 +25,7 @@ test('no other value is taken for a lock', () => {
   const almost = fc.json().map((claims) => utf8(`{"braidLock":1,"claims":${claims}}`));
   fc.assert(
     fc.property(fc.oneof(fc.uint8Array(), fc.json().map(utf8), almost), (value) => {
-      expect(() => decodeLock(KEY, { value, revision: 7n })).toThrow(InvalidArgumentError);
+      expect(decodeLock({ value, revision: 7n })).toBeUndefined();
     }),
   );
 });

@@ -105,7 +105,7 @@ export class Election<V> implements AsyncDisposable {
     try {
       for (let failures = 0; !isOver(); ) {
         try {
-          await (feed.isStale ? feed.read(limits()) : feed.follow(Infinity));
+          await (feed.isStale ? feed.read(limits()) : feed.follow());
           failures = 0;
         } catch (error) {
           if (isOver() || error instanceof ClientClosedError) {

@@ -1,10 +1,12 @@
-/** Keeps one client's copy of a lock's record current, through reads and a watch, and lets one loop wait for it to change. */
+/** Keeps an observer's copy of a lock's record current, through reads and a watch, and lets one loop wait for it to change. */
 import { isExpired } from '../../codec/data-value.ts';
+import { type Claim, decodeLock, FREE_LOCK, type LockRecord, type StoredLock } from '../../codec/lock-record.ts';
 import type { CallLimits } from '../core/call.ts';
 import type { ClientCore } from '../core/client-core.ts';
 import { DATA_GET } from '../kv/data-calls.ts';
 import type { Watch } from '../watch/typed-watch.ts';
-import { type Claim, decodeLock, type LockRecord, type StoredLock } from './lock-record.ts';
+import { Alarm } from './alarm.ts';
+import { notALock } from './lock-calls.ts';
 
 /** The key of a lock or an election, and the means to reach it. */
 export interface LockKey {
@@ -15,46 +17,44 @@ export interface LockKey {
 
 const WATCH_RETRY_MS = 1_000;
 const EXPIRY_POLL_MS = 50;
-const WAIT_MS_MAX = 60_000;
 
 export class LockFeed {
-  /** It starts as the guess that the lock is free, which saves a read if it is right. */
-  record: LockRecord = { claims: [], revision: 0n };
+  record: LockRecord = FREE_LOCK;
   /** The record may have changed without an event. */
   isStale = false;
   /** The monotonic time at which the last read was sent. */
-  readAtMs: number = Number.NEGATIVE_INFINITY;
+  #readAtMs: number = Number.NEGATIVE_INFINITY;
   readonly #lock: LockKey;
   /** The cluster time of the last read. Only this decides what has expired, and never a clock of the client. */
   #clusterMs: number | undefined;
   #pushed: (StoredLock & { readonly revision: bigint }) | undefined;
   #watch: Watch<Uint8Array, Uint8Array> | undefined;
   #watchAfterMs: number = Number.NEGATIVE_INFINITY;
-  #wake: (() => void) | undefined;
+  readonly #alarm: Alarm;
 
   constructor(lock: LockKey) {
     this.#lock = lock;
-  }
-
-  get isWatching(): boolean {
-    return this.#watch !== undefined;
+    this.#alarm = new Alarm(lock.core.env.clock);
   }
 
   hasExpired({ expiresAt }: Claim): boolean {
     return isExpired(expiresAt, this.#clusterMs);
   }
 
-  /** Takes the result of a read or of a failed comparison. */
-  adopt(stored: StoredLock | undefined): void {
-    this.record = decodeLock(this.#lock.key, stored ?? { revision: this.record.revision });
+  #adopt(stored: StoredLock | undefined): void {
+    const record = decodeLock(stored ?? { revision: this.record.revision });
+    if (record === undefined) {
+      throw notALock(this.#lock.key);
+    }
+    this.record = record;
   }
 
-  /** Takes the watch's newest event. It is not applied on arrival, because the loop may be in the middle of a write. */
+  /** Takes the watch's newest event. It is not applied on arrival, because the loop may be in the middle of a read. */
   catchUp(): void {
     const pushed = this.#pushed;
     this.#pushed = undefined;
     if (pushed !== undefined && pushed.revision > this.record.revision) {
-      this.adopt(pushed);
+      this.#adopt(pushed);
     }
   }
 
@@ -63,45 +63,27 @@ export class LockFeed {
     const sentMs = core.env.clock.monoMs();
     this.isStale = false;
     const { entries, nowMs } = await core.run(DATA_GET, { keys: [key] }, { ...limits, read: 'leader' }, (all) => all);
-    this.adopt(entries[0]);
-    this.readAtMs = sentMs;
+    this.#adopt(entries[0]);
+    this.#readAtMs = sentMs;
     this.#clusterMs = nowMs;
   }
 
-  /** Waits until the record may have changed, the holder may have expired, `wake` is called, or the time has come. */
-  async follow(untilMs: number): Promise<void> {
+  /** Waits until the record may have changed, the holder may have expired, or the feed is closed. */
+  async follow(): Promise<void> {
     const { clock } = this.#lock.core.env;
     if (this.#watch === undefined && clock.monoMs() >= this.#watchAfterMs) {
       void this.#runWatch();
     }
-    const readDueMs = Math.min(this.#expiryDueMs(), this.isWatching ? Infinity : this.#watchAfterMs);
-    await this.wait(Math.min(untilMs, readDueMs));
-    this.isStale ||= clock.monoMs() >= readDueMs;
-  }
-
-  wait(untilMs: number): Promise<void> {
-    const { clock } = this.#lock.core.env;
-    if (this.isStale || this.#pushed !== undefined) {
-      return Promise.resolve();
+    const readDueMs = Math.min(this.#expiryDueMs(), this.#watch === undefined ? this.#watchAfterMs : Infinity);
+    if (!this.isStale && this.#pushed === undefined) {
+      await this.#alarm.wait(readDueMs);
     }
-    return new Promise((resolve) => {
-      const delayMs = Math.min(WAIT_MS_MAX, Math.max(0, Math.ceil(untilMs - clock.monoMs())));
-      const timer = clock.setTimer(delayMs, () => this.wake(), 'client-lock');
-      this.#wake = () => {
-        this.#wake = undefined;
-        clock.clearTimer(timer);
-        resolve();
-      };
-    });
-  }
-
-  wake(): void {
-    this.#wake?.();
+    this.isStale ||= clock.monoMs() >= readDueMs;
   }
 
   close(): void {
     this.#watch?.close();
-    this.wake();
+    this.#alarm.wake();
   }
 
   #expiryDueMs(): number {
@@ -110,7 +92,7 @@ export class LockFeed {
       return Infinity;
     }
     const leftMs = this.#clusterMs === undefined ? WATCH_RETRY_MS : holder.expiresAt - this.#clusterMs;
-    return this.readAtMs + Math.max(EXPIRY_POLL_MS, leftMs);
+    return this.#readAtMs + Math.max(EXPIRY_POLL_MS, leftMs);
   }
 
   async #runWatch(): Promise<void> {
@@ -118,16 +100,16 @@ export class LockFeed {
       this.#watch = this.#lock.watch();
       await this.#watch.ready;
       this.isStale = true;
-      this.wake();
+      this.#alarm.wake();
       for await (const change of this.#watch) {
         this.#pushed = { value: change.type === 'put' ? change.value : undefined, revision: change.revision };
-        this.wake();
+        this.#alarm.wake();
       }
     } catch {
       // The loop reads the key until a new watch runs, and so meets any error that lasts.
     }
     this.#watch = undefined;
     this.#watchAfterMs = this.#lock.core.env.clock.monoMs() + WATCH_RETRY_MS;
-    this.wake();
+    this.#alarm.wake();
   }
 }

@@ -1,27 +1,25 @@
 /**
- * Acts for all contenders that one connection has for one lock; the file to read first. A loop compares the record with what the
- * contenders need, and replaces it by compare-and-swap.
+ * Acts for all contenders that one connection has for one lock; the file to read first. A loop compares the connection's claims with
+ * what its contenders need, and asks the store to change them (`server/service/lock`).
  *
  * ```text
- * record (lock-feed.ts) ─► is the first claim ours? ─► grant it, with the record's revision as the fencing token
- *        ▲              └► drop expired claims and those we have left, renew ours, append new ones ─► one write
- *        └──────────────────── the result of the write, a read after a failure, or the watch ◄────────────┘
+ * our claims ─► does the first hold the lock? ─► grant it, with the record's revision as the fencing token
+ *     ▲      └► remove those we have left, renew the others, add new ones ─► one call
+ *     └──────────── its answer, or that of the call that waits for our turn ◄──┘
  * ```
  *
- * An unknown outcome needs no special case, because the next read shows what has happened. Each attempt to append a claim uses a new
- * id, so a write that arrives late cannot bring back a holder that was replaced.
+ * After an unknown outcome, the next answer shows what has happened. Each attempt to add a claim uses a new id.
  */
 import { onAbort } from '../../base/abort.ts';
 import { toLatin1 } from '../../base/bytes.ts';
-import { sleep } from '../../env/clock.ts';
-import { backoffMs } from '../core/backoff.ts';
+import { CLAIMS_MAX } from '../../codec/lock-record.ts';
+import type { LockReply } from '../../rpc/services/data.ts';
 import { type CallLimits, keyText } from '../core/call.ts';
 import { ClientClosedError, QueueFullError } from '../core/errors.ts';
-import { BATCHED_WRITE } from '../kv/data-calls.ts';
-import type { DataWrite } from '../kv/records.ts';
+import { Alarm } from './alarm.ts';
 import { backgroundLimits, isTemporary, pauseAfterFailure } from './background.ts';
-import { LockFeed, type LockKey } from './lock-feed.ts';
-import { type Claim, encodeClaims, recordOf } from './lock-record.ts';
+import { AWAIT_TURN, CHANGE_CLAIMS, type LockArgs, notALock } from './lock-calls.ts';
+import type { LockKey } from './lock-feed.ts';
 import type { Tenure } from './tenure.ts';
 
 export interface Contender {
@@ -29,7 +27,6 @@ export interface Contender {
   readonly value: string | undefined;
   /** If false, the contender takes only a free lock. */
   readonly waits: boolean;
-  readonly startedMs: number;
   /** The id of its newest claim. */
   id: string;
   state: 'new' | 'queued' | 'holding';
@@ -43,23 +40,37 @@ interface Departure {
   readonly done: () => void;
 }
 
-/** Every change rewrites the whole record. */
-export const CLAIMS_MAX = 1_024;
-/** The watch stays open this long for the next contender. */
-const LINGER_MS = 1_000;
-const CONFLICT_PAUSE_MS_MAX = 100;
+/** The connection's claims at one revision of the record. */
+interface Claims {
+  readonly ids: ReadonlySet<string>;
+  readonly holder: string | undefined;
+  readonly revision: bigint;
+}
+
+const claimsOf = ({ ids, holds, revision }: LockReply): Claims => ({
+  ids: new Set(ids),
+  holder: holds ? ids[0] : undefined,
+  revision: BigInt(revision),
+});
+
+const TURN_WAIT_MS = 2_000;
 
 export class LockQueue {
   readonly #lock: LockKey;
-  readonly #feed: LockFeed;
+  readonly #alarm: Alarm;
   /** The ids of this queue's claims begin with it. */
   readonly #idPrefix: string;
   readonly #contenders = new Set<Contender>();
   readonly #departures = new Set<Departure>();
   readonly #ended: Promise<void>;
   #claimCount = 0;
-  #conflicts = 0;
-  #usedMs = 0;
+  #claims: Claims = { ids: new Set(), holder: undefined, revision: 0n };
+  /** The claims may have changed in a way that no answer has shown. */
+  #isStale = false;
+  /** Cancels the wait for our turn, while one is in flight. */
+  #turn: AbortController | undefined;
+  /** The answer to that wait. It is not applied on arrival, because the loop may be in the middle of a change. */
+  #awaited: Claims | undefined;
   #isClosing = false;
 
   static of(lock: LockKey): LockQueue {
@@ -67,24 +78,23 @@ export class LockQueue {
   }
 
   private constructor(lock: LockKey) {
-    const { rng } = lock.core.env;
+    const { rng, clock } = lock.core.env;
     this.#lock = lock;
-    this.#feed = new LockFeed(lock);
+    this.#alarm = new Alarm(clock);
     this.#idPrefix = `${rng.u32().toString(36)}${rng.u32().toString(36)}-`;
     this.#ended = this.#run();
   }
 
   join(contender: Contender): void {
     this.#contenders.add(contender);
-    this.#feed.wake();
+    this.#alarm.wake();
   }
 
   /** Resolves when the claim is gone. If the cluster does not answer in time, it resolves anyway, and the claim expires. */
   leave(contender: Contender): Promise<void> {
     const { env, options } = this.#lock.core;
     this.#contenders.delete(contender);
-    this.#usedMs = env.clock.monoMs();
-    this.#feed.wake();
+    this.#alarm.wake();
     return new Promise((resolve) => {
       const done = (): void => {
         env.clock.clearTimer(timer);
@@ -108,7 +118,7 @@ export class LockQueue {
         );
       }
     }
-    this.#feed.wake();
+    this.#alarm.wake();
     return this.#ended;
   }
 
@@ -124,7 +134,7 @@ export class LockQueue {
       if (this.#isClosing) {
         void this.close();
       }
-      if (core.destroyed.aborted || clock.monoMs() >= this.#endsAtMs()) {
+      if (core.destroyed.aborted || this.#contenders.size + this.#departures.size === 0) {
         break;
       }
       try {
@@ -137,52 +147,44 @@ export class LockQueue {
     }
     forget();
     this.#departures.forEach(({ done }) => done());
-    this.#feed.close();
+    this.#turn?.abort();
     core.lockQueues.delete(toLatin1(key));
     core.consumers.delete(this);
   }
 
-  #endsAtMs(): number {
-    if (this.#contenders.size + this.#departures.size > 0) {
-      return Infinity;
-    }
-    return this.#feed.isWatching && !this.#isClosing ? this.#usedMs + LINGER_MS : Number.NEGATIVE_INFINITY;
-  }
-
   async #step(): Promise<void> {
-    const feed = this.#feed;
-    if (feed.isStale) {
-      return feed.read(this.#limits());
+    if (!this.#isStale) {
+      if (this.#awaited !== undefined && this.#awaited.revision > this.#claims.revision) {
+        this.#claims = this.#awaited;
+      }
+      this.#awaited = undefined;
+      if (this.#answer()) {
+        return;
+      }
     }
-    feed.catchUp();
-    if (this.#answer()) {
-      return;
+    const { ids, holder } = this.#claims;
+    const contenders = [...this.#contenders];
+    const renewAtMs = contenders.reduce((first, { tenure }) => Math.min(first, tenure.renewAtMs), Infinity);
+    const isAsWanted = contenders.length === ids.size && contenders.every(({ id }) => ids.has(id));
+    if (this.#isStale || !isAsWanted || this.#lock.core.env.clock.monoMs() >= renewAtMs) {
+      return this.#change(contenders);
     }
-    const claims = this.#plan();
-    if (claims !== undefined) {
-      return this.#write(claims);
+    if (holder === undefined && this.#turn === undefined) {
+      void this.#awaitTurn();
     }
-    if (this.#departures.size > 0) {
-      // The plan has refused a contender.
-      return;
-    }
-    const [holder] = feed.record.claims;
-    const contenders = [...this.#contenders].filter(({ state }) => state !== 'new');
-    const untilMs = Math.min(this.#endsAtMs(), ...contenders.map(({ tenure }) => tenure.renewAtMs));
-    const isBlocked = contenders.length > 0 && holder?.id.startsWith(this.#idPrefix) !== true;
-    return isBlocked ? feed.follow(untilMs) : feed.wait(untilMs);
+    return this.#alarm.wait(renewAtMs);
   }
 
-  /** Tells the callers what the record means for them. Returns whether one of them has been answered. */
+  /** Tells the callers what the claims mean for them. Returns whether one of them has been answered. */
   #answer(): boolean {
-    const { claims, revision } = this.#feed.record;
-    const ids = new Set(claims.map(({ id }) => id));
+    const { ids, holder, revision } = this.#claims;
     let hasAnswered = false;
     for (const contender of this.#contenders) {
-      const isFirst = contender.id === claims[0]?.id;
+      const isFirst = contender.id === holder;
       if (contender.state === 'holding') {
         if (!isFirst) {
           contender.tenure.end('has expired or was deleted');
+          hasAnswered = true;
         }
       } else if (isFirst && contender.tenure.leftMs > contender.tenure.ttlMs / 2) {
         contender.state = 'holding';
@@ -201,70 +203,61 @@ export class LockQueue {
     return hasAnswered;
   }
 
-  /** Returns the claims that the record should have, or undefined if it needs no write. Every write renews all of our claims. */
-  #plan(): readonly Claim[] | undefined {
-    const feed = this.#feed;
-    const nowMs = this.#lock.core.env.clock.monoMs();
-    const wanted = new Set([...this.#contenders].map(({ id }) => id));
-    const claims = feed.record.claims
-      .filter((claim) => (claim.id.startsWith(this.#idPrefix) ? wanted.has(claim.id) : !feed.hasExpired(claim)))
-      .map((claim) => (wanted.has(claim.id) ? { ...claim, expiresAt: 0 } : claim));
-    const present = new Set(claims.map(({ id }) => id));
-    const kept = claims.length;
-    let isDue = kept < feed.record.claims.length;
-    for (const contender of this.#contenders) {
-      const { tenure, waits, value } = contender;
-      if (present.has(contender.id)) {
-        isDue ||= nowMs >= tenure.renewAtMs;
-      } else if (claims.length < (waits ? CLAIMS_MAX : 1)) {
-        contender.id = `${this.#idPrefix}${++this.#claimCount}`;
-        // If the claim is ever seen in the record, this write has put it there.
-        tenure.noteRenewed(nowMs);
-        claims.push({ id: contender.id, ttlMs: tenure.ttlMs, expiresAt: 0, value });
-        isDue = true;
-      } else if (feed.readAtMs < contender.startedMs) {
-        // The claims that are in the way may be gone or expired.
-        feed.isStale = true;
-      } else if (claims.length === kept) {
-        const full = `the lock ${keyText(this.#lock.key)} already has ${CLAIMS_MAX} contenders, which is the limit`;
+  /** Every call renews all of our claims. */
+  async #change(contenders: readonly Contender[]): Promise<void> {
+    const { core, key } = this.#lock;
+    const { ids } = this.#claims;
+    const sentMs = core.env.clock.monoMs();
+    const renewed = new Set(contenders.map(({ id }) => id).filter((id) => this.#isStale || ids.has(id)));
+    const joining = contenders.filter(({ id }) => !renewed.has(id));
+    const added = joining.map((contender) => {
+      contender.id = `${this.#idPrefix}${++this.#claimCount}`;
+      return { id: contender.id, ttlMs: contender.tenure.ttlMs, waits: contender.waits, value: contender.value };
+    });
+    const args = this.#args({ added, renewed: [...renewed], removed: [...ids].filter((id) => !renewed.has(id)) });
+    this.#isStale = false;
+    const reply = await core.run(CHANGE_CLAIMS, args, this.#limits(), (answer) => answer);
+    if (reply.isOtherData) {
+      throw notALock(key);
+    }
+    this.#claims = claimsOf(reply);
+    for (const contender of contenders.filter((one) => this.#contenders.has(one))) {
+      if (this.#claims.ids.has(contender.id)) {
+        contender.tenure.noteRenewed(sentMs);
+      } else if (!renewed.has(contender.id)) {
+        const full = `the lock ${keyText(key)} already has ${CLAIMS_MAX} contenders, which is the limit`;
         contender.refuse(
-          waits ? new QueueFullError(full, { hint: 'try again later, or use several locks' }) : undefined,
+          contender.waits ? new QueueFullError(full, { hint: 'try again later, or use several locks' }) : undefined,
         );
       }
     }
-    return isDue ? claims : undefined;
   }
 
-  async #write(claims: readonly Claim[]): Promise<void> {
-    const { core, key } = this.#lock;
-    const { clock, rng } = core.env;
-    const feed = this.#feed;
-    const { claims: before, revision } = feed.record;
-    const write: DataWrite = {
-      key,
-      value: claims.length === 0 ? undefined : encodeClaims(claims),
-      // The key disappears if all contenders die.
-      ttlMs: Math.max(0, ...claims.map(({ ttlMs }) => ttlMs)),
-      condition: before.length === 0 ? { type: 'absent' } : { type: 'revision', revision },
-    };
-    const renewed = [...this.#contenders];
-    const sentMs = clock.monoMs();
-    const result = await core.run(BATCHED_WRITE, [write], this.#limits(), (written) => written);
-    if (result.written) {
-      feed.record = recordOf(claims, result.revision ?? 0n);
-      renewed.forEach(({ tenure }) => tenure.noteRenewed(sentMs));
-      this.#conflicts = 0;
-      return;
+  /** It runs beside the loop, which must remain free to renew and to remove claims. */
+  async #awaitTurn(): Promise<void> {
+    const { core } = this.#lock;
+    const { signal } = (this.#turn = new AbortController());
+    const limits = this.#limits();
+    const args = this.#args({ waitMs: TURN_WAIT_MS, revision: String(this.#claims.revision) });
+    try {
+      const longer = { ...limits, dueMs: limits.dueMs + TURN_WAIT_MS, signal };
+      this.#awaited = await core.run(AWAIT_TURN, args, longer, claimsOf);
+      this.#isStale ||= this.#awaited.revision === 0n;
+    } catch {
+      // The loop's own call meets any error that lasts.
+      this.#isStale = true;
     }
-    feed.adopt(result.previous[0]);
-    // All others wait for the holder, so it never pauses. A pause makes the record stale, so every other attempt has none.
-    if (++this.#conflicts % 2 === 0 && feed.record.claims[0]?.id.startsWith(this.#idPrefix) === false) {
-      await sleep(clock, backoffMs(rng, this.#conflicts / 2, CONFLICT_PAUSE_MS_MAX), 'client-lock');
-    }
+    this.#turn = undefined;
+    this.#alarm.wake();
+  }
+
+  #args(given: Partial<LockArgs>): LockArgs {
+    const { key } = this.#lock;
+    return { key, owner: this.#idPrefix, added: [], renewed: [], removed: [], waitMs: 0, revision: '0', ...given };
   }
 
   #noteFailure(error: Error): void {
-    this.#feed.isStale = true;
+    this.#isStale = true;
     for (const contender of this.#contenders) {
       contender.tenure.failure = error;
       if (contender.state !== 'holding' && !isTemporary(error)) {

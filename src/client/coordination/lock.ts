@@ -92,7 +92,6 @@ export function acquire(key: LockKey, { options, limits, waits, value }: Acquisi
       tenure,
       value,
       waits,
-      startedMs: clock.monoMs(),
       id: '',
       state: 'new',
       grant: (token) => {

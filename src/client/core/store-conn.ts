@@ -121,8 +121,8 @@ export class StoreConn {
   #lastHeardMs = 0;
   #stallTimer: TimerId | undefined;
   #stallProbeRuns = false;
-  /** The number of long polls, which the store holds until something changes. They do not count against the send window. */
-  #awaitingChanges = 0;
+  /** The request ids of long polls, which the store holds until something changes. They do not count against the send window. */
+  readonly #longPolls = new Set<number>();
 
   constructor(options: StoreConnOptions) {
     this.storeId = options.storeId;
@@ -179,7 +179,7 @@ export class StoreConn {
   release(call: Call): void {
     if (call.phase === 'in-flight') {
       this.#noteEnded(call, this.#env.clock.monoMs());
-      this.#inFlight.delete(call.requestId);
+      this.#forget(call.requestId);
       this.#leaveIfUseless();
     } else {
       // It stays in the queue until a flush skips it, because its phase is no longer `queued`.
@@ -281,7 +281,7 @@ export class StoreConn {
     this.#state = { type: 'stalled', channel, cause };
     const repeatable = [...this.#inFlight.values()].filter((call) => call.isRepeatable);
     for (const call of repeatable) {
-      this.#inFlight.delete(call.requestId);
+      this.#forget(call.requestId);
     }
     this.#returnCalls(repeatable, cause);
     this.#leaveIfUseless();
@@ -348,6 +348,7 @@ export class StoreConn {
   #returnAll(cause: unknown): void {
     const lost = [...this.#inFlight.values()];
     this.#inFlight.clear();
+    this.#longPolls.clear();
     this.#returnCalls(lost, cause);
   }
 
@@ -391,7 +392,12 @@ export class StoreConn {
   }
 
   get #busy(): number {
-    return this.#inFlight.size - this.#awaitingChanges;
+    return this.#inFlight.size - this.#longPolls.size;
+  }
+
+  #forget(requestId: number): void {
+    this.#inFlight.delete(requestId);
+    this.#longPolls.delete(requestId);
   }
 
   get #hasRoom(): boolean {
@@ -441,6 +447,9 @@ export class StoreConn {
         call.sentMs = nowMs;
         call.requestId = this.#nextRequestId++;
         this.#inFlight.set(call.requestId, call);
+        if (call.kind.isLongPoll === true) {
+          this.#longPolls.add(call.requestId);
+        }
         this.#keepYoung();
         const { transport } = call.kind;
         if (transport.type === 'unary') {
@@ -515,7 +524,7 @@ export class StoreConn {
       this.#window.noteAnsweredInCrowd(call, this.#lastHeardMs);
     }
     this.#isClusterConfirmed ||= reply.type === 'answer';
-    this.#inFlight.delete(call.requestId);
+    this.#forget(call.requestId);
     call.conn = undefined;
     this.#owner.onReply(call, reply);
   };
@@ -540,8 +549,6 @@ export class StoreConn {
     const id = call.requestId;
     // The call's own deadline expires first, so that it determines the error message.
     const timeoutMs = Math.max(0, Math.ceil(call.dueMs - this.#env.clock.monoMs())) + UNARY_MARGIN_MS;
-    const awaiting = Number(call.kind.isLongPoll === true);
-    this.#awaitingChanges += awaiting;
     let reply: Reply | undefined;
     let cause: unknown;
     try {
@@ -549,7 +556,6 @@ export class StoreConn {
     } catch (error) {
       cause = error;
     }
-    this.#awaitingChanges -= awaiting;
     if (this.#inFlight.get(id) !== call) {
       if (reply?.type === 'answer') {
         transport.discard?.(reply.answer);
@@ -557,7 +563,7 @@ export class StoreConn {
       return;
     }
     this.#noteEnded(call, this.#env.clock.monoMs());
-    this.#inFlight.delete(id);
+    this.#forget(id);
     call.conn = undefined;
     if (reply !== undefined || (cause instanceof RpcError && isRefusal(cause))) {
       this.#onHeard();

@@ -56,17 +56,6 @@ export const DATA_WRITE: CallKind<readonly DataWrite[], Written> = {
   ),
 };
 
-/** The same call in the batch stream, which is faster, but which older stores do not support. */
-export const BATCHED_WRITE: CallKind<readonly DataWrite[], Written> = {
-  ...DATA_WRITE,
-  unsupportedHint: UPGRADE_HINT,
-  transport: {
-    type: 'batch',
-    encode: (ops, context) => ({ $case: 'BraidWrite', value: { context, ops: ops.map(toWire) } }),
-    decode: (reply) => (reply.$case === 'BraidWrite' ? writtenOf(reply.value) : otherReply(reply)),
-  },
-};
-
 const writtenOf = (reply: ReplyOf<typeof dataMethods.write>): Reply<Written> =>
   refusal(reply.regionError, reply.error) ??
   answered({
@@ -97,7 +86,7 @@ export const ADJUST: CallKind<AdjustArgs, Adjusted> = {
   },
 };
 
-const otherReply = ({ $case }: { readonly $case: string }): Reply<never> => ({
+export const otherReply = ({ $case }: { readonly $case: string }): Reply<never> => ({
   type: 'failed',
   message: `the store answered with ${$case}`,
 });

@@ -12,7 +12,14 @@ import {
   BatchCommandsEmptyRequest,
   BatchCommandsEmptyResponse,
 } from '../../gen/tikvpb.ts';
-import { AdjustReply, AdjustRequest, WriteReply, WriteRequest } from '../../gen/braid/data/v1/data.ts';
+import {
+  AdjustReply,
+  AdjustRequest,
+  LockReply,
+  LockRequest,
+  WriteReply,
+  WriteRequest,
+} from '../../gen/braid/data/v1/data.ts';
 import { braidTxnCall, braidTxnReply } from './braid-txn.ts';
 import { type CommandRow, generated } from './part-codec.ts';
 import { kvsReply, pairsReply, rawGetReply, writeReply } from './replies.ts';
@@ -55,6 +62,7 @@ export const COMMANDS: Commands = {
   BraidTxn: { field: 250, request: braidTxnCall, reply: braidTxnReply },
   BraidWrite: row(251, WriteRequest, WriteReply),
   BraidAdjust: row(252, AdjustRequest, AdjustReply),
+  BraidLock: row(253, LockRequest, LockReply),
   Empty: {
     field: 255,
     request: generated(BatchCommandsEmptyRequest),

@@ -14,18 +14,18 @@ import { checkOpsInRegion } from '../write/operations.ts';
 import type { FastPath, PendingEntry } from './fast-path.ts';
 import { serveReads } from './reads.ts';
 
-/** The result of a blind write does not depend on the stored data. */
-export const isBlind = (op: WriteOp): boolean => op.type === 'put' || op.type === 'delete';
+/** Puts, deletes and their conditions. The buffer lets a condition see the writes that are not durable yet. */
+export const isSimple = (op: WriteOp): boolean => op.type === 'put' || op.type === 'delete' || op.type === 'check';
 
-/** Decodes an entry that consists of blind writes. Returns undefined for an entry that needs the apply FSM. */
-export function blindWriteOf({ type, data }: Entry, region: Region): WriteCommand | undefined {
+/** Decodes an entry that consists of simple writes. Returns undefined for an entry that needs the apply FSM. */
+export function simpleWriteOf({ type, data }: Entry, region: Region): WriteCommand | undefined {
   if (type !== EntryType.Normal || data.length === 0) {
     return undefined;
   }
   try {
     const command = decodeRaftCommand(data, true);
-    const isBlindWrite = command.type === 'write' && command.ops.every(isBlind);
-    return isBlindWrite && (checkEpochAtApply(command, region) ?? checkOpsInRegion(command.ops, region)) === undefined
+    const isSimpleWrite = command.type === 'write' && command.ops.every(isSimple);
+    return isSimpleWrite && (checkEpochAtApply(command, region) ?? checkOpsInRegion(command.ops, region)) === undefined
       ? command
       : undefined;
   } catch (error) {
@@ -36,14 +36,14 @@ export function blindWriteOf({ type, data }: Entry, region: Region): WriteComman
   }
 }
 
-/** Executes the entries that are committed and durable here. Any entry that is not a blind write causes a hand-over. */
+/** Executes the entries that are committed and durable here. Any entry that is not a simple write causes a hand-over. */
 export function executeCommitted(path: FastPath): void {
   const { ctx, regionId } = path;
   for (let next = path.pending[0]; next !== undefined && !path.isOver; next = path.pending[0]) {
     if (next.entry.index > Math.min(path.raft.committed, path.raft.stored)) {
       return;
     }
-    const command = next.command ?? blindWriteOf(next.entry, path.region);
+    const command = next.command ?? simpleWriteOf(next.entry, path.region);
     if (command === undefined || ctx.failpoints.hit('apply::before-write', regionId)?.type === 'pause') {
       path.isStuck = true;
       ctx.router.wake(regionId);

@@ -7,7 +7,7 @@ import { serveOnceApplied } from '../read/read.ts';
 import type { Replica } from '../replica.ts';
 import { countBytesRead, countKeysRead, countWritten } from '../report/heartbeat.ts';
 import { FastPath, type PendingEntry, receivedEntry } from './fast-path.ts';
-import { blindWriteOf, writeSoon } from './execute.ts';
+import { simpleWriteOf, writeSoon } from './execute.ts';
 import { BYTES_MAX, ENTRIES_MAX } from './limits.ts';
 import { usesQueue } from '../txn/queue.ts';
 
@@ -34,7 +34,7 @@ function isFit(replica: Replica, { rest, applyState }: ApplierState): boolean {
   );
 }
 
-/** Returns the unexecuted entries. On a leader they must all be its own blind writes, because other commands have work to do when they commit. */
+/** Returns the unexecuted entries. On a leader they must all be its own simple writes, because other commands have work to do when they commit. */
 function pendingEntriesOf(replica: Replica): readonly PendingEntry[] | undefined {
   const { node, progress, proposals, region, isLeader } = replica;
   const count = node.lastIndex - progress.handedTo;
@@ -46,7 +46,7 @@ function pendingEntriesOf(replica: Replica): readonly PendingEntry[] | undefined
   for (const entry of entries) {
     const proposal = proposals.all[pending.length];
     const isOwn = proposal?.index === entry.index && proposal.term === entry.term;
-    const command = isOwn ? blindWriteOf(entry, region) : undefined;
+    const command = isOwn ? simpleWriteOf(entry, region) : undefined;
     if (isLeader && command === undefined) {
       return undefined;
     }

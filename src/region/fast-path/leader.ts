@@ -1,4 +1,4 @@
-/** The fast path on a leader: it proposes blind writes, serves lease reads, and handles acknowledgements. */
+/** The fast path on a leader: it proposes simple writes, serves lease reads, and handles acknowledgements. */
 import { NO_ITEMS, withItem } from '../../base/short-list.ts';
 import type { Stamp } from '../../codec/command.ts';
 import { encodeRaftCommand } from '../../codec/raft-records.ts';
@@ -9,7 +9,7 @@ import { readObstacle } from '../read/admit.ts';
 import { writeObstacle } from '../write/admit.ts';
 import { opsBytes } from '../write/operations.ts';
 import { answerWrites, commandOf, noteLoad } from '../write/propose.ts';
-import { executeCommitted, isBlind } from './execute.ts';
+import { executeCommitted, isSimple } from './execute.ts';
 import type { FastPath } from './fast-path.ts';
 import { bytesAvailable } from './limits.ts';
 import { addRead, canServeRead } from './reads.ts';
@@ -23,7 +23,7 @@ export interface RoundTime {
 
 const acceptsWrite = ({ replica }: FastPath, { header, ops }: WriteRequest, now: RoundTime): boolean =>
   ops.length > 0 &&
-  ops.every(isBlind) &&
+  ops.every(isSimple) &&
   (headerObstacle(replica, header, true, now.monoMs) ?? writeObstacle(replica, ops)) === undefined;
 
 const acceptsRead = (path: FastPath, request: ReadRequest, now: RoundTime): boolean =>

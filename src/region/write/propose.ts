@@ -8,7 +8,7 @@
  *   │    the writes of the round become ONE entry (raft/steady.ts) ─► the log on this disk, and App to the followers
  *   │    durable here and on a majority ─► execute.ts ─► buffer.ts ─► answerWrites ─► the client
  *   │
- *   └─ otherwise: the peer FSM, for conditional writes, transactions, splits, merges, elections and every refusal
+ *   └─ otherwise: the peer FSM, for increments, transactions, splits, merges, elections and every refusal
  *        in a versioned region, the write first gets a timestamp (../txn/queue.ts)
  *        addWrite collects the writes of the round ─► proposeBatch makes ONE entry ─► Raft (../proposals.ts)
  *        collectReady (../handle-ready.ts) ─► the log on this disk, and App to the followers

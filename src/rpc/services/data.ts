@@ -3,3 +3,5 @@ import { DataDefinition } from '../../gen/braid/data/v1/data.ts';
 import { type MethodsOf, methodsOf } from '../method.ts';
 
 export const dataMethods: MethodsOf<typeof DataDefinition> = methodsOf(DataDefinition);
+
+export type { LockReply, LockRequest } from '../../gen/braid/data/v1/data.ts';

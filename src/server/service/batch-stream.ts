@@ -165,7 +165,7 @@ export class BatchCommandsStream {
       this.#run(id, command, call);
     } else if (command.$case === 'BraidTxn') {
       this.#runSdkTxn(id, command.value, call);
-    } else if (command.$case === 'BraidWrite' || command.$case === 'BraidAdjust') {
+    } else if (command.$case === 'BraidWrite' || command.$case === 'BraidAdjust' || command.$case === 'BraidLock') {
       this.#runData(id, command, call);
     } else if (command.$case === 'Empty') {
       const { testId, delayTime } = command.value;
@@ -196,15 +196,22 @@ export class BatchCommandsStream {
     });
   }
 
-  #runData(id: number, command: Extract<Command, { $case: 'BraidWrite' | 'BraidAdjust' }>, call: CallInfo): void {
+  #runData(
+    id: number,
+    command: Extract<Command, { $case: 'BraidWrite' | 'BraidAdjust' | 'BraidLock' }>,
+    call: CallInfo,
+  ): void {
     const { data } = this.#options;
+    const type = command.$case === 'BraidLock' && command.value.waitMs > 0 ? 'lock_wait' : 'data_write';
     const respond = (value: { readonly regionError?: unknown }): void =>
-      this.#done(id, 'data_write', { $case: command.$case, value } as Reply, call, value.regionError !== undefined);
+      this.#done(id, type, { $case: command.$case, value } as Reply, call, value.regionError !== undefined);
     this.#inheritCluster(command.value.context);
     if (data === undefined) {
       this.#reply(id, undefined);
     } else if (command.$case === 'BraidWrite') {
       data.write(command.value, call, respond);
+    } else if (command.$case === 'BraidLock') {
+      data.lock(command.value, call, respond);
     } else {
       data.adjust(command.value, call, respond);
     }

@@ -15,6 +15,8 @@ import type {
   Entry,
   GetReply,
   GetRequest,
+  LockReply,
+  LockRequest,
   Previous,
   WriteOp as WireOp,
   WriteReply,
@@ -24,6 +26,7 @@ import { firstPart } from '../../kv/first-part.ts';
 import { ADJUSTMENT_LEVEL, STAMPED_LEVEL } from '../../meta/feature-level.ts';
 import { NO_ADJUSTMENTS } from '../../region/write/adjust.ts';
 import { dataMethods } from '../../rpc/services/data.ts';
+import { LockService } from './lock/lock-service.ts';
 import { keysOf, type Plan, type Redirector, uncut } from './redirector.ts';
 import { type CallInfo, type Fail, type KvOptions, WireAccess, type Respond } from './wire-access.ts';
 
@@ -53,17 +56,19 @@ export const failedAdjustment: Plan<AdjustRequest, AdjustReply>['failed'] = (reg
 });
 
 /** The calls that also travel in the batch stream. */
-export type BatchedData = Pick<DataKv, 'write' | 'adjust'>;
+export type BatchedData = Pick<DataKv, 'write' | 'adjust' | 'lock'>;
 
 export class DataKv {
   readonly #options: KvOptions;
   readonly #redirector: Redirector;
   readonly #access: WireAccess;
+  readonly #locks: LockService;
 
   constructor(options: KvOptions, redirector: Redirector) {
     this.#options = options;
     this.#redirector = redirector;
     this.#access = new WireAccess(options);
+    this.#locks = new LockService(options, this);
   }
 
   get(request: GetRequest, call: CallInfo, respond: Respond<GetReply>): void {
@@ -76,6 +81,10 @@ export class DataKv {
 
   adjust(request: AdjustRequest, call: CallInfo, respond: Respond<AdjustReply>): void {
     this.#redirector.run(this.#adjust, request, call, respond);
+  }
+
+  lock(request: LockRequest, call: CallInfo, respond: Respond<LockReply>): void {
+    this.#locks.serve(request, call, respond);
   }
 
   deleteRange(request: DeleteRangeRequest, call: CallInfo, respond: Respond<WriteReply>): void {

@@ -23,6 +23,7 @@ const REQUEST_TYPES = [
   'changes_check',
   'data_write',
   'data_scan',
+  'lock_wait',
   'txn_get',
   'txn_scan',
   'txn_validate',

@@ -7,6 +7,7 @@ import { dataMethods } from '../../rpc/services/data.ts';
 import { tikvMethods } from '../../rpc/services/tikv.ts';
 import { BatchCommandsStream } from './batch-stream.ts';
 import { type BatchedData, failedAdjustment, failedWrite } from './data-kv.ts';
+import { failedLock } from './lock/served-lock.ts';
 import { addMeasuredCall } from './measured-call.ts';
 import { methodOf, type RawCallName, type RawCalls } from './raw/raw-call.ts';
 import { RAW_CALL_NAMES, RAW_CALLS } from './raw/raw-calls.ts';
@@ -74,6 +75,7 @@ function dataLimitedTo(role: CallerRole, data: BatchedData): BatchedData {
     : {
         write: ({ context }, _call, respond) => respond(failedWrite(undefined, denial, context)),
         adjust: ({ context }, _call, respond) => respond(failedAdjustment(undefined, denial, context)),
+        lock: (_request, _call, respond) => respond(failedLock(undefined, denial)),
       };
 }
 

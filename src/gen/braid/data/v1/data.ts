@@ -131,6 +131,44 @@ export interface AdjustReply {
   revision: string;
 }
 
+/** Changes the claims that one connection has on a lock, or waits for their turn. It travels only in the batch stream, as `BraidLock`. */
+export interface LockRequest {
+  context?: Context | undefined;
+  key: Uint8Array;
+  /** The ids of the caller's claims begin with it. */
+  owner: string;
+  /** An id is added only once, so a request that arrives late cannot bring back a holder that was replaced. */
+  added: NewClaim[];
+  renewed: string[];
+  removed: string[];
+  /** The answer waits this long while the lock has another holder. */
+  waitMs: number;
+  /** With `wait_ms`: the revision of the last answer. The new one may describe any state from that one on. */
+  revision: string;
+}
+
+export interface NewClaim {
+  id: string;
+  ttlMs: number;
+  /** If false, it is added only to a free lock. */
+  waits: boolean;
+  /** The value of a candidate in an election, in base64. */
+  value?: string | undefined;
+}
+
+export interface LockReply {
+  regionError?: Error | undefined;
+  error: string;
+  /** The caller's claims, in the order of the queue. */
+  ids: string[];
+  /** The first of them holds the lock. */
+  holds: boolean;
+  /** Of the lock's record. It is 0 if the key is absent, or if a wait has ended without knowing. */
+  revision: string;
+  /** The key holds something that is not a lock, and was not changed. */
+  isOtherData: boolean;
+}
+
 export interface DeletedPart {
   /** Where the rest of the range begins. Empty if all of it was deleted. */
   resumeKey: Uint8Array;
@@ -1280,6 +1318,364 @@ export const AdjustReply: MessageFns<AdjustReply> = {
     message.unchanged = object.unchanged ?? "";
     message.count = object.count ?? 0;
     message.revision = object.revision ?? "0";
+    return message;
+  },
+};
+
+function createBaseLockRequest(): LockRequest {
+  return {
+    context: undefined,
+    key: new Uint8Array(0),
+    owner: "",
+    added: [],
+    renewed: [],
+    removed: [],
+    waitMs: 0,
+    revision: "0",
+  };
+}
+
+export const LockRequest: MessageFns<LockRequest> = {
+  encode(message: LockRequest, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.context !== undefined) {
+      Context.encode(message.context, writer.uint32(10).fork()).join();
+    }
+    if (message.key.length !== 0) {
+      writer.uint32(18).bytes(message.key);
+    }
+    if (message.owner !== "") {
+      writer.uint32(26).string(message.owner);
+    }
+    for (const v of message.added) {
+      NewClaim.encode(v!, writer.uint32(34).fork()).join();
+    }
+    for (const v of message.renewed) {
+      writer.uint32(42).string(v!);
+    }
+    for (const v of message.removed) {
+      writer.uint32(50).string(v!);
+    }
+    if (message.waitMs !== 0) {
+      writer.uint32(56).uint32(message.waitMs);
+    }
+    if (message.revision !== "0") {
+      writer.uint32(64).uint64(message.revision);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): LockRequest {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseLockRequest();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.context = Context.decode(reader, reader.uint32());
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.key = reader.bytes();
+            continue;
+          }
+          case 3: {
+            if (tag !== 26) {
+              break;
+            }
+
+            message.owner = reader.string();
+            continue;
+          }
+          case 4: {
+            if (tag !== 34) {
+              break;
+            }
+
+            message.added.push(NewClaim.decode(reader, reader.uint32()));
+            continue;
+          }
+          case 5: {
+            if (tag !== 42) {
+              break;
+            }
+
+            message.renewed.push(reader.string());
+            continue;
+          }
+          case 6: {
+            if (tag !== 50) {
+              break;
+            }
+
+            message.removed.push(reader.string());
+            continue;
+          }
+          case 7: {
+            if (tag !== 56) {
+              break;
+            }
+
+            message.waitMs = reader.uint32();
+            continue;
+          }
+          case 8: {
+            if (tag !== 64) {
+              break;
+            }
+
+            message.revision = reader.uint64().toString();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<LockRequest>): LockRequest {
+    return LockRequest.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<LockRequest>): LockRequest {
+    const message = createBaseLockRequest();
+    message.context = (object.context !== undefined && object.context !== null)
+      ? Context.fromPartial(object.context)
+      : undefined;
+    message.key = object.key ?? new Uint8Array(0);
+    message.owner = object.owner ?? "";
+    message.added = object.added?.map((e) => NewClaim.fromPartial(e)) || [];
+    message.renewed = object.renewed?.map((e) => e) || [];
+    message.removed = object.removed?.map((e) => e) || [];
+    message.waitMs = object.waitMs ?? 0;
+    message.revision = object.revision ?? "0";
+    return message;
+  },
+};
+
+function createBaseNewClaim(): NewClaim {
+  return { id: "", ttlMs: 0, waits: false, value: undefined };
+}
+
+export const NewClaim: MessageFns<NewClaim> = {
+  encode(message: NewClaim, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.id !== "") {
+      writer.uint32(10).string(message.id);
+    }
+    if (message.ttlMs !== 0) {
+      writer.uint32(16).uint32(message.ttlMs);
+    }
+    if (message.waits !== false) {
+      writer.uint32(24).bool(message.waits);
+    }
+    if (message.value !== undefined) {
+      writer.uint32(34).string(message.value);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): NewClaim {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseNewClaim();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.id = reader.string();
+            continue;
+          }
+          case 2: {
+            if (tag !== 16) {
+              break;
+            }
+
+            message.ttlMs = reader.uint32();
+            continue;
+          }
+          case 3: {
+            if (tag !== 24) {
+              break;
+            }
+
+            message.waits = reader.bool();
+            continue;
+          }
+          case 4: {
+            if (tag !== 34) {
+              break;
+            }
+
+            message.value = reader.string();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<NewClaim>): NewClaim {
+    return NewClaim.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<NewClaim>): NewClaim {
+    const message = createBaseNewClaim();
+    message.id = object.id ?? "";
+    message.ttlMs = object.ttlMs ?? 0;
+    message.waits = object.waits ?? false;
+    message.value = object.value ?? undefined;
+    return message;
+  },
+};
+
+function createBaseLockReply(): LockReply {
+  return { regionError: undefined, error: "", ids: [], holds: false, revision: "0", isOtherData: false };
+}
+
+export const LockReply: MessageFns<LockReply> = {
+  encode(message: LockReply, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.regionError !== undefined) {
+      Error.encode(message.regionError, writer.uint32(10).fork()).join();
+    }
+    if (message.error !== "") {
+      writer.uint32(18).string(message.error);
+    }
+    for (const v of message.ids) {
+      writer.uint32(26).string(v!);
+    }
+    if (message.holds !== false) {
+      writer.uint32(32).bool(message.holds);
+    }
+    if (message.revision !== "0") {
+      writer.uint32(40).uint64(message.revision);
+    }
+    if (message.isOtherData !== false) {
+      writer.uint32(48).bool(message.isOtherData);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): LockReply {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseLockReply();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.regionError = Error.decode(reader, reader.uint32());
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.error = reader.string();
+            continue;
+          }
+          case 3: {
+            if (tag !== 26) {
+              break;
+            }
+
+            message.ids.push(reader.string());
+            continue;
+          }
+          case 4: {
+            if (tag !== 32) {
+              break;
+            }
+
+            message.holds = reader.bool();
+            continue;
+          }
+          case 5: {
+            if (tag !== 40) {
+              break;
+            }
+
+            message.revision = reader.uint64().toString();
+            continue;
+          }
+          case 6: {
+            if (tag !== 48) {
+              break;
+            }
+
+            message.isOtherData = reader.bool();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<LockReply>): LockReply {
+    return LockReply.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<LockReply>): LockReply {
+    const message = createBaseLockReply();
+    message.regionError = (object.regionError !== undefined && object.regionError !== null)
+      ? Error.fromPartial(object.regionError)
+      : undefined;
+    message.error = object.error ?? "";
+    message.ids = object.ids?.map((e) => e) || [];
+    message.holds = object.holds ?? false;
+    message.revision = object.revision ?? "0";
+    message.isOtherData = object.isOtherData ?? false;
     return message;
   },
 };

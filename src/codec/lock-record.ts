@@ -2,15 +2,16 @@
  * The value under the key of a lock: its contenders in the order of their arrival, of which the first holds the lock. It is JSON, so
  * that `braid get` shows it. All of a lock is in this one key, so no split can divide it.
  */
-import { fromUtf8, utf8 } from '../../base/bytes.ts';
-import { tsMs } from '../../meta/timestamp.ts';
-import { keyText } from '../core/call.ts';
-import { InvalidArgumentError } from '../core/errors.ts';
+import { fromUtf8, utf8 } from '../base/bytes.ts';
+import { tsMs } from '../meta/timestamp.ts';
+
+/** Every change rewrites the whole record. */
+export const CLAIMS_MAX = 1_024;
 
 export interface Claim {
   readonly id: string;
   readonly ttlMs: number;
-  /** In cluster time. A writer does not know the time of its write, so it stores 0, which means `ttlMs` after the revision. */
+  /** In cluster time. A stored 0 means `ttlMs` after the revision. */
   readonly expiresAt: number;
   /** The value of a candidate in an election, in base64. */
   readonly value?: string | undefined;
@@ -25,17 +26,12 @@ export interface LockRecord {
 
 export type StoredLock = { readonly value?: Uint8Array | undefined; readonly revision: bigint | undefined };
 
+export const FREE_LOCK: LockRecord = Object.freeze({ claims: [], revision: 0n });
+
 const FORMAT = 1;
 
 export const encodeClaims = (claims: readonly Claim[]): Uint8Array =>
   utf8(JSON.stringify({ braidLock: FORMAT, claims }));
-
-export const recordOf = (claims: readonly Claim[], revision: bigint): LockRecord => ({
-  claims: claims.map((claim) =>
-    claim.expiresAt === 0 ? { ...claim, expiresAt: tsMs(revision) + claim.ttlMs } : claim,
-  ),
-  revision,
-});
 
 function isClaim(claim: unknown): claim is Claim {
   const { id, ttlMs, expiresAt, value = '' } = (claim ?? {}) as Partial<Record<keyof Claim, unknown>>;
@@ -58,13 +54,11 @@ function parseClaims(value: Uint8Array): readonly Claim[] | undefined {
   }
 }
 
-/** @throws InvalidArgumentError if the key holds other data, which a lock must never overwrite */
-export function decodeLock(key: Uint8Array, stored: StoredLock | undefined): LockRecord {
-  const claims = stored?.value === undefined ? [] : parseClaims(stored.value);
-  if (claims === undefined) {
-    throw new InvalidArgumentError(`${keyText(key)} cannot be a lock or an election, because it holds other data`, {
-      hint: 'a lock is stored under its name, so give locks a prefix of their own, such as "locks/"',
-    });
-  }
-  return recordOf(claims, stored?.revision ?? 0n);
+/** Returns undefined if the key holds other data, which a lock must never overwrite. */
+export function decodeLock(stored: StoredLock | undefined): LockRecord | undefined {
+  const revision = stored?.revision ?? 0n;
+  const claims = (stored?.value === undefined ? [] : parseClaims(stored.value))?.map((claim) =>
+    claim.expiresAt === 0 ? { ...claim, expiresAt: tsMs(revision) + claim.ttlMs } : claim,
+  );
+  return claims && { claims, revision };
 }

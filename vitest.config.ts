@@ -46,6 +46,7 @@ const PAIRED = new Set(
     'guides',
     'migration',
     'packages/packages',
+    'pessimistic',
     'readme',
     'real-data',
     'reload',

@@ -159,6 +159,22 @@ groups:
         annotations:
           summary: "draining regions still hold {{ $value }} keys"
           runbook: observability/runbook.md#braiddrainwithoutprogress
+  - name: braid-transactions
+    rules:
+      - alert: BraidOldLock
+        expr: max by (cluster) (braid_txn_oldest_lock_seconds) > 60
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "a transaction that began {{ $value }} seconds ago holds a lock"
+          runbook: observability/runbook.md#braidoldlock
+      - alert: BraidSafePointStuck
+        expr: max by (cluster, cause) (braid_txn_safe_point_stuck) == 1
+        for: 10m
+        labels: { severity: warning }
+        annotations:
+          summary: "the old records of transactions are not being collected (cause: {{ $labels.cause }})"
+          runbook: observability/runbook.md#braidsafepointstuck
   - name: braid-changes
     rules:
       # PD judges task groups. The window of a minute keeps an alert pending while a task restarts again and again.

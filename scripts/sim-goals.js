@@ -63,6 +63,8 @@ export const VACUITY = [
       'one-phase commits',
       'two-phase prewrites',
       'async prewrites',
+      'pessimistic prewrites',
+      'resolved timestamps',
       'transactions rolled back',
       'plain writes that met a lock',
       'reads of old values',
@@ -133,6 +135,9 @@ export const GOALS = [
     'locks resolved by commit',
     'locks resolved by rollback',
     'histories with versioning stopped under load',
+    'deadlocks',
+    'forced pessimistic locks',
+    'expired pessimistic locks',
   ].map((name) => ({ name, profiles: ['transactions'], checks: name })),
   ...['client dies', 'request arrives again', 'request arrives late', 'crash-pd', 'move'].map((name) => ({
     name,

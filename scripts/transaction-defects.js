@@ -10,12 +10,15 @@ const EXECUTE = 'src/region/txn/execute.ts';
 const COMMAND = 'src/region/txn/commands/command.ts';
 const PREWRITE = 'src/region/txn/commands/prewrite.ts';
 const STATUS = 'src/region/txn/commands/status.ts';
+const PESSIMISTIC = 'src/region/txn/commands/pessimistic.ts';
+const LOCKS = 'src/kv/txn/locks.ts';
 const ACCESS = 'src/kv/txn/txn-access.ts';
 const ROWS = 'src/kv/txn/rows.ts';
 const COMMIT = 'src/client/txn/commit.ts';
 
 const QUEUE_TEST = 'test/scenario/txn-queue.test.ts';
 const REGIONS_TEST = 'test/scenario/txn-regions.test.ts';
+const LOCKS_TEST = 'test/scenario/txn-locks.test.ts';
 const COMMANDS_TEST = 'test/unit/region/txn-commands.test.ts';
 const SDK_TEST = 'test/unit/client/transactions.test.ts';
 const HISTORIES = undefined;
@@ -133,6 +136,18 @@ const ROWS_OF_DEFECTS = [
     'true',
   ],
 
+  // Pessimistic locks.
+  ['pessimistic-lock-ignores-a-conflict', COMMANDS_TEST, PESSIMISTIC, 'touchedTs > forUpdateTs', 'false'],
+  ['pessimistic-lock-ignores-the-outcome', COMMANDS_TEST, PESSIMISTIC, 'commitTs !== undefined', 'false'],
+  ['prewrite-ignores-a-lost-lock', COMMANDS_TEST, PREWRITE, 'lock !== undefined || isChanged', 'lock !== undefined'],
+  ['former-primary-is-rolled-back', COMMANDS_TEST, STATUS, 'if (isForPessimisticLock) {', 'if (false) {'],
+
+  // Resolved timestamps.
+  ['resolved-timestamp-passes-locks', HISTORIES, LOCKS, '.filter(changesValue)', '.filter(() => false)'],
+  ['lock-index-misses-new-locks', LOCKS_TEST, QUEUE, 'txn.lockIndex?.note(keys ?? []);', ''],
+  ['lock-index-survives-a-merge', LOCKS_TEST, QUEUE, ' ${replica.region.epoch.version}', ''],
+  ['resolved-before-delivery', HISTORIES, 'src/changestream/resolving.ts', '!watch.hasPassed(mark)', 'false'],
+
   // The SDK.
   ['no-validation', HISTORIES, COMMIT, '(await this.#validate(commitTs)) ?? commitTs', 'commitTs'],
   [
@@ -233,12 +248,7 @@ export const LOCK_DEFECTS = [
     'false',
   ],
   ['signal-aborts-after-the-ttl', 'client/coordination/tenure.ts', 'TRUSTED_SHARE = 0.8', 'TRUSTED_SHARE = 2'],
-  [
-    'live-claims-are-dropped',
-    'server/service/lock/claims.ts',
-    'isExpired(expiresAt, nowMs)',
-    'isExpired(expiresAt, nowMs + 900)',
-  ],
+  ['live-claims-are-dropped', 'server/service/lock/claims.ts', 'isAlive(claim, nowMs)', 'isAlive(claim, nowMs + 900)'],
   ['dead-holder-is-noticed-late', 'server/service/lock/served-lock.ts', 'CHECK_MS = 250', 'CHECK_MS = 4_000'],
 ].map(([name, file, find, replace]) => ({
   name,

@@ -124,6 +124,14 @@ export {
   Rules,
   type RuleSettings,
 } from './client/admin/rules.ts';
+export type {
+  LockList,
+  LockListOptions,
+  TransactionLock,
+  Transactions,
+  TransactionState,
+  TransactionStatus,
+} from './client/admin/transactions.ts';
 export {
   type SchedulerChanged,
   type SchedulerChangeOptions,

@@ -22,6 +22,8 @@ export interface RawChange extends ChangePosition {
   readonly existed?: boolean;
   /** A delete because the time of the value was over. */
   readonly isExpiry: boolean;
+  /** The timestamp that all changes of a transaction share. Only changes in versioned regions have one. */
+  readonly commitTs?: bigint | undefined;
 }
 
 export const behind = (ts: bigint): ChangePosition => ({ ts, number: LAST_NUMBER });

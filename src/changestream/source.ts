@@ -4,6 +4,7 @@
  */
 import type { KeyRange } from '../base/key-range.ts';
 import type { ChangePosition, RawChange } from './change.ts';
+import type { Mark } from './resolved.ts';
 
 export interface StreamInfo {
   readonly name: string;
@@ -80,6 +81,8 @@ export interface ChangeSource {
     after: ChangePosition,
     roots: readonly PartitionStart[],
   ): Promise<boolean>;
+  /** Asks how far the commits of the stream are complete. A source without transactions omits this method. */
+  mark?(stream: StreamInfo, signal: AbortSignal): Promise<Mark>;
   /** Backfill: take the roots of `now`, then the rows of each, then its changes. Rows may be newer than the first changes. */
   rows(stream: StreamInfo, range: KeyRange): Promise<RowPage>;
   /** Keeps changes behind `ts` beyond the retention, within the stream's limits. Ends a day after it was last set. */

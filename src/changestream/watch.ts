@@ -33,6 +33,7 @@ import {
 } from './position.ts';
 import { type Moment, NO_SETTING, ProgressLog, type Setting } from './progress-log.ts';
 import { findContinuation, type Standing } from './recovery.ts';
+import { type Mark, revisionFor } from './resolved.ts';
 import { passScanned, type Scanned } from './scanned.ts';
 import type { StartPoint } from './source.ts';
 
@@ -103,6 +104,7 @@ export class RawWatch {
   #movedBy: 'changes' | 'heartbeat' | undefined = 'heartbeat';
   /** The latest progress; undefined if the reader wants none. */
   #reported: { readonly revision: bigint; readonly atMs: number } | undefined;
+  #isProgressWanted = false;
   readonly connection: Connection;
   #failure: { readonly cause: unknown } | undefined;
   /** Resolves when every region of the range records its changes: whatever is written from then on is seen. */
@@ -159,6 +161,10 @@ export class RawWatch {
     if (!this.#isEnded) {
       // The reader is back, so it has handled everything that it was given.
       this.#goals?.settle();
+      if (withProgress && this.#isProgressWanted) {
+        this.#isProgressWanted = false;
+        return 'progress';
+      }
       const change = this.#take();
       if (change !== undefined) {
         return change;
@@ -196,6 +202,19 @@ export class RawWatch {
     });
     this.#wake();
     return this.#goals.wait(goal, signal);
+  }
+
+  /** Returns whether the reader has been given every change of the mark. If not, the parts that lag are asked how far they are. */
+  hasPassed(mark: Mark): boolean {
+    const lagging = [...this.#parts.values()].filter((part) => throughTs(part) < revisionFor(mark, part));
+    lagging.forEach((part) => this.#probe(part));
+    return lagging.length === 0 && this.#setting.expected.every((part) => part.openTs >= revisionFor(mark, part));
+  }
+
+  /** Makes the next {@link poll} report progress, even if changes are waiting. */
+  reportProgress(): void {
+    this.#isProgressWanted = true;
+    this.#wake();
   }
 
   get #endCause(): Error {

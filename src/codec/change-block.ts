@@ -4,7 +4,7 @@
  *
  * ```text
  * block    0x01, offset (6), changes
- * change   flags (1), commits before the block's last one (4), number (4), expiry (8, only if flagged),
+ * change   flags (1), commits before the block's last one (4), number (4), expiry and commit timestamp (8 each, only if flagged),
  *          key, value, previous value (only if flagged); each of the three begins with its length (4)
  * ```
  *
@@ -20,6 +20,7 @@ const OFFSET_BYTES = 6;
 const HEAD_BYTES = 1 + OFFSET_BYTES;
 const LENGTH_BYTES = 4;
 const EXPIRY_BYTES = 8;
+const TS_BYTES = 8;
 const CHANGE_HEAD_BYTES = 9;
 
 const IS_DELETE = 1;
@@ -28,6 +29,7 @@ const EXISTED = 4;
 const IS_EXPIRY = 8;
 const HAS_EXPIRY = 16;
 const HAS_PREVIOUS = 32;
+const HAS_COMMIT_TS = 64;
 
 const keyOf = (change: Change): Uint8Array => (change.type === 'delete-range' ? change.start : change.key);
 const valueOf = (change: Change): Uint8Array =>
@@ -48,28 +50,31 @@ function flagsOf(change: Change): number {
   }
 }
 
-function sizeOf(change: Change): number {
+function sizeOf({ change, commitTs }: FoundChange): number {
   const previous = previousOf(change);
   const optional =
-    (expiryOf(change) === 0 ? 0 : EXPIRY_BYTES) + (previous === undefined ? 0 : LENGTH_BYTES + previous.length);
+    (expiryOf(change) === 0 ? 0 : EXPIRY_BYTES) +
+    (commitTs === undefined ? 0 : TS_BYTES) +
+    (previous === undefined ? 0 : LENGTH_BYTES + previous.length);
   return CHANGE_HEAD_BYTES + 2 * LENGTH_BYTES + keyOf(change).length + valueOf(change).length + optional;
 }
 
 export function encodeBlock(changes: readonly FoundChange[], offset: number): Uint8Array {
   const lastTs = (changes.at(-1) as FoundChange).ts;
-  const out = Buffer.allocUnsafe(changes.reduce((sum, { change }) => sum + sizeOf(change), HEAD_BYTES));
+  const out = Buffer.allocUnsafe(changes.reduce((sum, found) => sum + sizeOf(found), HEAD_BYTES));
   const writeBytes = (bytes: Uint8Array, start: number): number => {
     out.set(bytes, out.writeUInt32BE(bytes.length, start));
     return start + LENGTH_BYTES + bytes.length;
   };
   out[0] = BLOCK;
   let at = out.writeUIntBE(offset, 1, OFFSET_BYTES);
-  for (const { ts, number, change } of changes) {
+  for (const { ts, number, change, commitTs } of changes) {
     const previous = previousOf(change);
     const expireAtMs = expiryOf(change);
-    out[at++] = flagsOf(change);
+    out[at++] = flagsOf(change) | (commitTs === undefined ? 0 : HAS_COMMIT_TS);
     at = out.writeUInt32BE(number, out.writeUInt32BE(Number(lastTs - ts), at));
     at = expireAtMs === 0 ? at : out.writeDoubleBE(expireAtMs, at);
+    at = commitTs === undefined ? at : out.writeBigUInt64BE(commitTs, at);
     at = writeBytes(valueOf(change), writeBytes(keyOf(change), at));
     at = previous === undefined ? at : writeBytes(previous, at);
   }
@@ -101,6 +106,8 @@ export function decodeBlock(bytes: Uint8Array, last: ChangePosition): FoundChang
     const number = block.readUInt32BE(at + 5);
     const expireAtMs = has(HAS_EXPIRY) ? block.readDoubleBE(at + CHANGE_HEAD_BYTES) : 0;
     at += CHANGE_HEAD_BYTES + (has(HAS_EXPIRY) ? EXPIRY_BYTES : 0);
+    const commitTs = has(HAS_COMMIT_TS) ? block.readBigUInt64BE(at) : undefined;
+    at += has(HAS_COMMIT_TS) ? TS_BYTES : 0;
     const key = readBytes();
     const value = readBytes();
     const previous = has(HAS_PREVIOUS) ? readBytes() : undefined;
@@ -109,7 +116,7 @@ export function decodeBlock(bytes: Uint8Array, last: ChangePosition): FoundChang
       : has(IS_DELETE)
         ? { type: 'delete', key, previous, cause: has(IS_EXPIRY) ? 'ttl' : 'client' }
         : { type: 'put', key, value, expireAtMs, previous, existed: has(EXISTED) };
-    changes.push({ ts, number, change });
+    changes.push({ ts, number, change, commitTs });
   }
   return changes;
 }

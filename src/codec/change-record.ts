@@ -52,6 +52,8 @@ export interface ChangePosition {
 
 export interface FoundChange extends ChangePosition {
   readonly change: Change;
+  /** The timestamp from PD, in a versioned region. `ts` is the revision. */
+  readonly commitTs?: bigint | undefined;
 }
 
 /** A change takes about this much in a block or on the wire, apart from its keys and values. */

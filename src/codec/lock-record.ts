@@ -4,6 +4,7 @@
  */
 import { fromUtf8, utf8 } from '../base/bytes.ts';
 import { tsMs } from '../meta/timestamp.ts';
+import { isExpired } from './data-value.ts';
 
 /** Every change rewrites the whole record. */
 export const CLAIMS_MAX = 1_024;
@@ -27,6 +28,8 @@ export interface LockRecord {
 export type StoredLock = { readonly value?: Uint8Array | undefined; readonly revision: bigint | undefined };
 
 export const FREE_LOCK: LockRecord = Object.freeze({ claims: [], revision: 0n });
+
+export const isAlive = ({ expiresAt }: Claim, nowMs: number): boolean => !isExpired(expiresAt, nowMs);
 
 const FORMAT = 1;
 

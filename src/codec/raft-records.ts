@@ -121,19 +121,33 @@ const CAPTURE_FIELDS = 4;
 const VERSIONING_FIELDS = 3;
 
 /** @param next a further field, which came with the same feature level as `usesBlocks` */
-function packWish({ keepsPrevious, retentionMs, untilMs, usesBlocks }: CaptureWish, next: unknown): unknown[] {
+function packWish(
+  { keepsPrevious, retentionMs, untilMs, usesBlocks, keepsCommitTs }: CaptureWish,
+  next: unknown,
+): unknown[] {
   const fields = [keepsPrevious, retentionMs, untilMs];
+  if (keepsCommitTs) {
+    return [...fields, usesBlocks === true, next ?? null, true];
+  }
   if (next !== undefined) {
     return [...fields, usesBlocks === true, next];
   }
   return usesBlocks ? [...fields, true] : fields;
 }
 
-const unpackWish = ([keepsPrevious, retentionMs, untilMs, usesBlocks]: readonly unknown[]): CaptureWish => ({
+const unpackWish = ([
+  keepsPrevious,
+  retentionMs,
+  untilMs,
+  usesBlocks,
+  ,
+  keepsCommitTs,
+]: readonly unknown[]): CaptureWish => ({
   keepsPrevious: keepsPrevious === true,
   retentionMs: fieldInt(retentionMs, 'retention'),
   untilMs: fieldInt(untilMs, 'time'),
   ...(usesBlocks === true && { usesBlocks }),
+  ...(keepsCommitTs === true && { keepsCommitTs }),
 });
 
 const packCapture = (capture: Capture): unknown[] => [capture.openTs, ...packWish(capture, capture.rangeRecords)];
@@ -143,7 +157,7 @@ function unpackCapture(value: unknown): Capture {
   return {
     openTs: fieldTs(f[0], 'opening'),
     ...unpackWish(f.slice(1)),
-    ...(f[5] !== undefined && { rangeRecords: fieldInt(f[5], 'range records') }),
+    ...((f[5] ?? null) !== null && { rangeRecords: fieldInt(f[5], 'range records') }),
   };
 }
 
@@ -614,7 +628,7 @@ function unpackAdmin(value: unknown): AdminCommand {
       return {
         type: 'set-capture',
         wish: unpackWish(f.slice(1)),
-        ...(f[5] !== undefined && { range: unpackRange(f[5]) }),
+        ...((f[5] ?? null) !== null && { range: unpackRange(f[5]) }),
       };
     case ADMIN_DROP_HISTORY:
       return {

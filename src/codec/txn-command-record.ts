@@ -2,7 +2,7 @@
 import type { Assertion } from '../meta/txn.ts';
 import type { Versioning } from '../meta/versioning.ts';
 import { fieldArray, fieldBytes, fieldInt, fieldTs, RecordError } from './record.ts';
-import type { Mutation, MutationOp, TxnCommand } from './txn-command.ts';
+import { GUARD_TYPES, type Mutation, type MutationOp, type TxnCommand } from './txn-command.ts';
 
 /** The position in each of these lists is what is stored, so items may only be appended. */
 const TYPES: readonly TxnCommand['type'][] = [
@@ -15,6 +15,8 @@ const TYPES: readonly TxnCommand['type'][] = [
   'heartbeat',
   'cleanup',
   'forget-keys',
+  'pessimistic-lock',
+  'pessimistic-rollback',
 ];
 const OPS: readonly MutationOp[] = ['put', 'delete', 'lock', 'insert', 'check-not-exists'];
 const ASSERTIONS: readonly Assertion[] = ['none', 'exists', 'not-exists'];
@@ -29,12 +31,13 @@ export function fieldOneOf<T>(list: readonly T[], value: unknown, what: string):
 
 const fieldKeys = (value: unknown): Uint8Array[] => fieldArray(value, 'keys').map((key) => fieldBytes(key, 'key'));
 
-const packMutation = ({ op, key, value, ttlMs, assertion }: Mutation): unknown[] => [
+const packMutation = ({ op, key, value, ttlMs, assertion, guard }: Mutation): unknown[] => [
   OPS.indexOf(op),
   key,
   value,
   ttlMs,
   ASSERTIONS.indexOf(assertion),
+  ...(guard === undefined ? [] : [GUARD_TYPES.indexOf(guard.type), guard.forUpdateTs]),
 ];
 
 function unpackMutation(value: unknown): Mutation {
@@ -45,6 +48,9 @@ function unpackMutation(value: unknown): Mutation {
     value: fieldBytes(f[2], 'value'),
     ttlMs: fieldInt(f[3], 'time to live'),
     assertion: fieldOneOf(ASSERTIONS, f[4], 'assertion'),
+    ...(f[5] !== undefined && {
+      guard: { type: fieldOneOf(GUARD_TYPES, f[5], 'guard'), forUpdateTs: fieldTs(f[6], 'timestamp of the lock') },
+    }),
   };
 }
 
@@ -65,7 +71,24 @@ export function packTxnCommand(c: TxnCommand): unknown[] {
         c.secondaries,
         c.maxCommitTs,
         c.reads,
+        ...(c.forUpdateTs === undefined ? [] : [c.forUpdateTs]),
       ];
+    case 'pessimistic-lock':
+      return [
+        type,
+        c.startTs,
+        c.keys,
+        c.forUpdateTs,
+        c.primary,
+        c.absentKeys,
+        c.lockTtlMs,
+        c.minCommitTs,
+        c.returnsValues,
+        c.skipsAbsent,
+        c.isForced,
+      ];
+    case 'pessimistic-rollback':
+      return [type, c.startTs, c.keys, c.forUpdateTs];
     case 'commit':
     case 'resolve':
       return [type, c.startTs, c.keys, c.commitTs];
@@ -82,6 +105,7 @@ export function packTxnCommand(c: TxnCommand): unknown[] {
         c.rollsBackIfAbsent,
         c.forcesSyncCommit,
         c.verifiesPrimary,
+        ...(c.isForPessimisticLock ? [true] : []),
       ];
     case 'heartbeat':
       return [type, c.startTs, c.primary, c.ttlMs];
@@ -112,7 +136,24 @@ export function unpackTxnCommand(value: unknown): TxnCommand {
         secondaries: fieldKeys(f[9]),
         maxCommitTs: fieldTs(f[10], 'largest commit timestamp'),
         reads: fieldKeys(f[11]),
+        ...(f[12] !== undefined && { forUpdateTs: fieldTs(f[12], 'timestamp of the locks') }),
       };
+    case 'pessimistic-lock':
+      return {
+        type,
+        startTs,
+        keys: fieldKeys(f[2]),
+        forUpdateTs: fieldTs(f[3], 'timestamp of the locks'),
+        primary: fieldBytes(f[4], 'primary'),
+        absentKeys: fieldKeys(f[5]),
+        lockTtlMs: fieldInt(f[6], 'time to live'),
+        minCommitTs: fieldTs(f[7], 'least commit timestamp'),
+        returnsValues: f[8] === true,
+        skipsAbsent: f[9] === true,
+        isForced: f[10] === true,
+      };
+    case 'pessimistic-rollback':
+      return { type, startTs, keys: fieldKeys(f[2]), forUpdateTs: fieldTs(f[3], 'timestamp of the locks') };
     case 'commit':
     case 'resolve':
       return { type, startTs, keys: fieldKeys(f[2]), commitTs: fieldTs(f[3], 'commit timestamp') };
@@ -129,6 +170,7 @@ export function unpackTxnCommand(value: unknown): TxnCommand {
         rollsBackIfAbsent: f[5] === true,
         forcesSyncCommit: f[6] === true,
         verifiesPrimary: f[7] === true,
+        ...(f[8] === true && { isForPessimisticLock: true }),
       };
     case 'heartbeat':
       return { type, startTs, primary: fieldBytes(f[2], 'primary'), ttlMs: fieldInt(f[3], 'time to live') };

@@ -15,6 +15,17 @@ export interface Mutation {
   /** The time to live of the value, counted from the commit. If it is 0, the value never expires. */
   readonly ttlMs: number;
   readonly assertion: Assertion;
+  /** Only in a pessimistic transaction, whose other keys are written without a check for conflicts. */
+  readonly guard?: Guard;
+}
+
+/** `locked` says that the transaction has locked the key, and `unchanged` that nobody may have written it since the start. */
+export const GUARD_TYPES = ['locked', 'unchanged'] as const;
+
+export interface Guard {
+  readonly type: (typeof GUARD_TYPES)[number];
+  /** The timestamp that the lock must have, or 0 for any. */
+  readonly forUpdateTs: bigint;
 }
 
 export interface Prewrite {
@@ -34,6 +45,36 @@ export interface Prewrite {
   readonly maxCommitTs: bigint;
   /** Keys that were read and not written. A one-phase commit fails if one has changed or is locked for a change. */
   readonly reads: readonly Uint8Array[];
+  /** It is set if the transaction is pessimistic. */
+  readonly forUpdateTs?: bigint;
+}
+
+/** Reserves keys for a transaction that has not decided what to write yet. */
+export interface PessimisticLock {
+  readonly type: 'pessimistic-lock';
+  readonly startTs: bigint;
+  /** A commit after this timestamp is a conflict. */
+  readonly forUpdateTs: bigint;
+  readonly primary: Uint8Array;
+  readonly keys: readonly Uint8Array[];
+  /** Those of the keys that must have no value. */
+  readonly absentKeys: readonly Uint8Array[];
+  readonly lockTtlMs: number;
+  readonly minCommitTs: bigint;
+  readonly returnsValues: boolean;
+  /** A key without a value is not locked. */
+  readonly skipsAbsent: boolean;
+  /** A key is locked in spite of a conflict, which the result reports. */
+  readonly isForced: boolean;
+}
+
+/** Removes the transaction's pessimistic locks up to `forUpdateTs`, and leaves it undecided. */
+export interface PessimisticRollback {
+  readonly type: 'pessimistic-rollback';
+  readonly startTs: bigint;
+  readonly forUpdateTs: bigint;
+  /** A request without keys means the whole region. The leader finds the keys. */
+  readonly keys: readonly Uint8Array[];
 }
 
 export interface Commit {
@@ -69,6 +110,8 @@ export interface CheckStatus {
   /** Treat the lock of an async commit like an ordinary one. */
   readonly forcesSyncCommit: boolean;
   readonly verifiesPrimary: boolean;
+  /** The caller has met a pessimistic lock. Its transaction may since have chosen another primary, so this key must not decide it. */
+  readonly isForPessimisticLock?: true;
 }
 
 export interface CheckSecondaries {
@@ -100,6 +143,8 @@ export interface ForgetKeys {
 
 export type TxnCommand =
   | Prewrite
+  | PessimisticLock
+  | PessimisticRollback
   | Commit
   | Rollback
   | Resolve
@@ -126,7 +171,27 @@ export interface Prewritten {
   readonly onePhaseCommitTs: bigint;
 }
 
-export type StatusAction = 'none' | 'expired-rollback' | 'absent-rollback' | 'pushed';
+export interface AcquiredKey {
+  /** The newest value, or undefined if there is none. It is empty unless it was asked for. */
+  readonly value: Uint8Array | undefined;
+  /** The commit timestamp of the conflict that a forced lock has passed, or 0. */
+  readonly conflictTs: bigint;
+}
+
+export interface Acquired {
+  readonly type: 'acquired';
+  /** In the order of the request. */
+  readonly keys: readonly AcquiredKey[];
+}
+
+/** `expired-unlock` and `absent-ignored` decide nothing. They only allow the caller to remove the pessimistic lock that it has met. */
+export type StatusAction =
+  | 'none'
+  | 'expired-rollback'
+  | 'absent-rollback'
+  | 'pushed'
+  | 'expired-unlock'
+  | 'absent-ignored';
 
 /** With a lock, the transaction is undecided. Without one, it committed at `commitTs`, or was rolled back if that is 0. */
 export interface TxnStatus {
@@ -146,6 +211,8 @@ export interface SecondariesStatus {
 /** The result of each command that does not fail. */
 export interface CommandResults {
   readonly prewrite: Prewritten;
+  readonly 'pessimistic-lock': Acquired;
+  readonly 'pessimistic-rollback': Done;
   readonly commit: Done;
   readonly rollback: Done;
   readonly resolve: Done;
@@ -158,6 +225,9 @@ export interface CommandResults {
 }
 
 export type TxnResult = CommandResults[TxnCommand['type']] | TxnFailure;
+
+export const isPessimistic = (command: TxnCommand): boolean =>
+  'forUpdateTs' in command || 'isForPessimisticLock' in command;
 
 /** Returns every key that a command reads or writes. */
 export function keysOfCommand(command: TxnCommand): readonly Uint8Array[] {

@@ -9,7 +9,7 @@
  * | old value | its own `changedTs`, and then the data record, unless the key was absent |
  */
 import { Slab } from '../base/slab.ts';
-import type { Lock, LockType } from '../meta/txn.ts';
+import { type Lock, LOCK_TYPES } from '../meta/txn.ts';
 import { decodeRecord, encodeRecord, fieldArray, fieldBytes, fieldInt, fieldTs, RecordError } from './record.ts';
 
 export interface StoredLock extends Lock {
@@ -40,7 +40,6 @@ const TS_BYTES = 8;
 const ONE_TS_BYTES: number = 1 + TS_BYTES;
 /** A longer key state has a lock. */
 export const UNLOCKED_STATE_BYTES: number = 1 + 3 * TS_BYTES;
-const LOCK_TYPES: readonly LockType[] = ['put', 'delete', 'lock'];
 const LOCK_FIELDS = 10;
 
 const scratch = new DataView(new ArrayBuffer(TS_BYTES));
@@ -88,6 +87,7 @@ const encodeLock = (lock: StoredLock): Uint8Array =>
     lock.secondaries,
     lock.value,
     lock.valueTtlMs,
+    ...(lock.forUpdateTs === undefined ? [] : [lock.forUpdateTs]),
   ]);
 
 function decodeLock(bytes: Uint8Array): StoredLock {
@@ -107,6 +107,7 @@ function decodeLock(bytes: Uint8Array): StoredLock {
     secondaries: fieldArray(f[7], 'secondaries').map((key) => fieldBytes(key, 'secondary')),
     value: fieldBytes(f[8], 'value'),
     valueTtlMs: fieldInt(f[9], 'time to live'),
+    ...(f[10] !== undefined && { forUpdateTs: fieldTs(f[10], 'timestamp of the lock') }),
   };
 }
 

@@ -51,6 +51,13 @@ export interface ScanLocks {
   readonly limit: number;
 }
 
+/** Asks up to which timestamp the commits in a range are complete. `ts` must come from PD. The range is cut to the region. */
+export interface AskResolvedTs {
+  readonly type: 'resolved-ts';
+  readonly range: KeyRange;
+  readonly ts: bigint;
+}
+
 /** Resolves all locks that these transactions have in the region. A `commitTs` of 0 rolls back. */
 export interface ResolveRegion {
   readonly type: 'resolve-region';
@@ -79,6 +86,7 @@ export type TxnRequest =
   | ScanAt
   | Validate
   | ScanLocks
+  | AskResolvedTs
   | ResolveRegion
   | AskVersioning
   | Collect;
@@ -116,6 +124,16 @@ export interface VersioningState {
   readonly type: 'versioning-state';
   readonly range: KeyRange;
   readonly isVersioned: boolean;
+  /** The oldest lock that a step of the garbage collection has left. */
+  readonly oldestLock?: LockInfo;
+}
+
+/** Every change of the range with a commit timestamp up to `ts` has been made, and has a revision up to `revision`. */
+export interface Resolved {
+  readonly type: 'resolved';
+  readonly ts: bigint;
+  readonly revision: bigint;
+  readonly isVersioned: boolean;
 }
 
 export interface TxnResults extends Omit<CommandResults, 'forget-keys'> {
@@ -123,6 +141,7 @@ export interface TxnResults extends Omit<CommandResults, 'forget-keys'> {
   readonly scan: EntriesAt;
   readonly validate: Done;
   readonly 'scan-locks': Locks;
+  readonly 'resolved-ts': Resolved;
   readonly 'resolve-region': Done;
   readonly versioning: VersioningState;
   /** It fails with `locked` if a lock below the safe point could not be resolved. */
@@ -135,9 +154,11 @@ export type TxnResponse<Request extends TxnRequest = TxnRequest> = TxnResults[Re
 export interface TxnCallOptions {
   /**
    * How long a get, scan, validation or prewrite waits at the store for locks, which the store then also resolves. After
-   * that time the locks are reported. The default is 0.
+   * that time the locks are reported. A pessimistic lock waits too, but leaves resolving to its client. The default is 0.
    */
   readonly lockWaitMs?: number;
+  /** Identifies a waiting pessimistic lock in the report of a deadlock. */
+  readonly tag?: Uint8Array | undefined;
   /** Fail with `too-early` if the keys were not yet versioned at the timestamp of the request. */
   readonly isStrict?: boolean;
 }

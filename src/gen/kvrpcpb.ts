@@ -58,7 +58,16 @@ export namespace IsolationLevel {
   export type RCCheckTS = typeof IsolationLevel.RCCheckTS;
 }
 
-export const Op = { Put: 0, Del: 1, Lock: 2, Insert: 4, CheckNotExists: 6 } as const;
+export const Op = {
+  Put: 0,
+  Del: 1,
+  Lock: 2,
+  Insert: 4,
+  PessimisticLock: 5,
+  CheckNotExists: 6,
+  SharedLock: 7,
+  SharedPessimisticLock: 8,
+} as const;
 
 export type Op = typeof Op[keyof typeof Op];
 
@@ -67,7 +76,10 @@ export namespace Op {
   export type Del = typeof Op.Del;
   export type Lock = typeof Op.Lock;
   export type Insert = typeof Op.Insert;
+  export type PessimisticLock = typeof Op.PessimisticLock;
   export type CheckNotExists = typeof Op.CheckNotExists;
+  export type SharedLock = typeof Op.SharedLock;
+  export type SharedPessimisticLock = typeof Op.SharedPessimisticLock;
 }
 
 export const Assertion = { None: 0, Exist: 1, NotExist: 2 } as const;
@@ -90,7 +102,14 @@ export namespace AssertionLevel {
   export type Strict = typeof AssertionLevel.Strict;
 }
 
-export const Action = { NoAction: 0, TTLExpireRollback: 1, LockNotExistRollback: 2, MinCommitTSPushed: 3 } as const;
+export const Action = {
+  NoAction: 0,
+  TTLExpireRollback: 1,
+  LockNotExistRollback: 2,
+  MinCommitTSPushed: 3,
+  TTLExpirePessimisticRollback: 4,
+  LockNotExistDoNothing: 5,
+} as const;
 
 export type Action = typeof Action[keyof typeof Action];
 
@@ -99,6 +118,41 @@ export namespace Action {
   export type TTLExpireRollback = typeof Action.TTLExpireRollback;
   export type LockNotExistRollback = typeof Action.LockNotExistRollback;
   export type MinCommitTSPushed = typeof Action.MinCommitTSPushed;
+  export type TTLExpirePessimisticRollback = typeof Action.TTLExpirePessimisticRollback;
+  export type LockNotExistDoNothing = typeof Action.LockNotExistDoNothing;
+}
+
+export const WakeUpMode = { WakeUpModeNormal: 0, WakeUpModeForceLock: 1 } as const;
+
+export type WakeUpMode = typeof WakeUpMode[keyof typeof WakeUpMode];
+
+export namespace WakeUpMode {
+  export type WakeUpModeNormal = typeof WakeUpMode.WakeUpModeNormal;
+  export type WakeUpModeForceLock = typeof WakeUpMode.WakeUpModeForceLock;
+}
+
+export const LockResultType = { LockResultNormal: 0, LockResultLockedWithConflict: 1, LockResultFailed: 2 } as const;
+
+export type LockResultType = typeof LockResultType[keyof typeof LockResultType];
+
+export namespace LockResultType {
+  export type LockResultNormal = typeof LockResultType.LockResultNormal;
+  export type LockResultLockedWithConflict = typeof LockResultType.LockResultLockedWithConflict;
+  export type LockResultFailed = typeof LockResultType.LockResultFailed;
+}
+
+export const PessimisticAction = {
+  SKIP_PESSIMISTIC_CHECK: 0,
+  DO_PESSIMISTIC_CHECK: 1,
+  DO_CONSTRAINT_CHECK: 2,
+} as const;
+
+export type PessimisticAction = typeof PessimisticAction[keyof typeof PessimisticAction];
+
+export namespace PessimisticAction {
+  export type SKIP_PESSIMISTIC_CHECK = typeof PessimisticAction.SKIP_PESSIMISTIC_CHECK;
+  export type DO_PESSIMISTIC_CHECK = typeof PessimisticAction.DO_PESSIMISTIC_CHECK;
+  export type DO_CONSTRAINT_CHECK = typeof PessimisticAction.DO_CONSTRAINT_CHECK;
 }
 
 /** Routing part of a request. Everything clients send beside these fields is skipped. */
@@ -134,6 +188,7 @@ export interface KeyError {
   abort: string;
   conflict?: WriteConflict | undefined;
   alreadyExist?: AlreadyExist | undefined;
+  deadlock?: Deadlock | undefined;
   commitTsExpired?: CommitTsExpired | undefined;
   txnNotFound?: TxnNotFound | undefined;
   assertionFailed?: AssertionFailed | undefined;
@@ -400,7 +455,7 @@ export interface GetHealthFeedbackResponse {
 }
 
 /**
- * Context with the fields that only transactional reads use: 7, 13 and 22. TiKV has one message for both, but its lists would
+ * Context with the fields that only transactional reads and locks use: 7, 13, 18 and 22. TiKV has one message for both, but its lists would
  * cost every raw request two allocations.
  */
 export interface ReadContext {
@@ -416,6 +471,7 @@ export interface ReadContext {
   staleRead: boolean;
   isRetryRequest: boolean;
   apiVersion: APIVersion;
+  resourceGroupTag?: Uint8Array | undefined;
   committedLocks: string[];
   requestSource: string;
   busyThresholdMs: number;
@@ -430,6 +486,7 @@ export interface LockInfo {
   lockTtl: string;
   txnSize: string;
   lockType: Op;
+  lockForUpdateTs: string;
   useAsyncCommit: boolean;
   minCommitTs: string;
   secondaries: Uint8Array[];
@@ -444,15 +501,40 @@ export interface WriteConflict {
   reason: WriteConflict_Reason;
 }
 
-export const WriteConflict_Reason = { Unknown: 0, Optimistic: 1, SelfRolledBack: 3, RcCheckTs: 4 } as const;
+export const WriteConflict_Reason = {
+  Unknown: 0,
+  Optimistic: 1,
+  PessimisticRetry: 2,
+  SelfRolledBack: 3,
+  RcCheckTs: 4,
+  LazyUniquenessCheck: 5,
+} as const;
 
 export type WriteConflict_Reason = typeof WriteConflict_Reason[keyof typeof WriteConflict_Reason];
 
 export namespace WriteConflict_Reason {
   export type Unknown = typeof WriteConflict_Reason.Unknown;
   export type Optimistic = typeof WriteConflict_Reason.Optimistic;
+  export type PessimisticRetry = typeof WriteConflict_Reason.PessimisticRetry;
   export type SelfRolledBack = typeof WriteConflict_Reason.SelfRolledBack;
   export type RcCheckTs = typeof WriteConflict_Reason.RcCheckTs;
+  export type LazyUniquenessCheck = typeof WriteConflict_Reason.LazyUniquenessCheck;
+}
+
+export interface Deadlock {
+  /** The lock that the request would have waited for. */
+  lockTs: string;
+  lockKey: Uint8Array;
+  waitChain: Deadlock_Wait[];
+  /** The caller's own lock in the cycle. */
+  deadlockKey: Uint8Array;
+}
+
+export interface Deadlock_Wait {
+  txn: string;
+  waitForTxn: string;
+  key: Uint8Array;
+  resourceGroupTag: Uint8Array;
 }
 
 export interface AlreadyExist {
@@ -564,13 +646,60 @@ export interface Mutation {
   assertion: Assertion;
 }
 
-/** A `for_update_ts` marks a pessimistic transaction, which is refused. */
+export interface PessimisticLockRequest {
+  context?: ReadContext | undefined;
+  mutations: Mutation[];
+  primaryLock: Uint8Array;
+  startVersion: string;
+  lockTtl: string;
+  forUpdateTs: string;
+  /** Milliseconds. 0 means the default, and a negative number means no wait. */
+  waitTimeout: string;
+  returnValues: boolean;
+  minCommitTs: string;
+  checkExistence: boolean;
+  lockOnlyIfExists: boolean;
+  wakeUpMode: WakeUpMode;
+}
+
+export interface LockResult {
+  type: LockResultType;
+  value: Uint8Array;
+  existence: boolean;
+  lockedWithConflictTs: string;
+}
+
+export interface PessimisticLockResponse {
+  regionError?: Error | undefined;
+  errors: KeyError[];
+  values: Uint8Array[];
+  notFounds: boolean[];
+  /** With WakeUpModeForceLock, these replace the two lists above, and also come with errors. */
+  results: LockResult[];
+}
+
+export interface PessimisticRollbackRequest {
+  context?: Context | undefined;
+  startVersion: string;
+  forUpdateTs: string;
+  /** None means the whole region. */
+  keys: Uint8Array[];
+}
+
+export interface ForUpdateTsConstraint {
+  /** Of a mutation. */
+  index: number;
+  expectedForUpdateTs: string;
+}
+
+/** A `for_update_ts` marks a pessimistic transaction. */
 export interface PrewriteRequest {
   context?: Context | undefined;
   mutations: Mutation[];
   primaryLock: Uint8Array;
   startVersion: string;
   lockTtl: string;
+  pessimisticActions: PessimisticAction[];
   txnSize: string;
   forUpdateTs: string;
   minCommitTs: string;
@@ -579,6 +708,7 @@ export interface PrewriteRequest {
   tryOnePc: boolean;
   maxCommitTs: string;
   assertionLevel: AssertionLevel;
+  forUpdateTsConstraints: ForUpdateTsConstraint[];
 }
 
 export interface PrewriteResponse {
@@ -636,6 +766,7 @@ export interface CheckTxnStatusRequest {
   currentTs: string;
   rollbackIfNotExist: boolean;
   forceSyncCommit: boolean;
+  resolvingPessimisticLock: boolean;
   verifyIsPrimary: boolean;
 }
 
@@ -940,6 +1071,7 @@ function createBaseKeyError(): KeyError {
     abort: "",
     conflict: undefined,
     alreadyExist: undefined,
+    deadlock: undefined,
     commitTsExpired: undefined,
     txnNotFound: undefined,
     assertionFailed: undefined,
@@ -964,6 +1096,9 @@ export const KeyError: MessageFns<KeyError> = {
     }
     if (message.alreadyExist !== undefined) {
       AlreadyExist.encode(message.alreadyExist, writer.uint32(42).fork()).join();
+    }
+    if (message.deadlock !== undefined) {
+      Deadlock.encode(message.deadlock, writer.uint32(50).fork()).join();
     }
     if (message.commitTsExpired !== undefined) {
       CommitTsExpired.encode(message.commitTsExpired, writer.uint32(58).fork()).join();
@@ -1036,6 +1171,14 @@ export const KeyError: MessageFns<KeyError> = {
             message.alreadyExist = AlreadyExist.decode(reader, reader.uint32());
             continue;
           }
+          case 6: {
+            if (tag !== 50) {
+              break;
+            }
+
+            message.deadlock = Deadlock.decode(reader, reader.uint32());
+            continue;
+          }
           case 7: {
             if (tag !== 58) {
               break;
@@ -1103,6 +1246,9 @@ export const KeyError: MessageFns<KeyError> = {
       : undefined;
     message.alreadyExist = (object.alreadyExist !== undefined && object.alreadyExist !== null)
       ? AlreadyExist.fromPartial(object.alreadyExist)
+      : undefined;
+    message.deadlock = (object.deadlock !== undefined && object.deadlock !== null)
+      ? Deadlock.fromPartial(object.deadlock)
       : undefined;
     message.commitTsExpired = (object.commitTsExpired !== undefined && object.commitTsExpired !== null)
       ? CommitTsExpired.fromPartial(object.commitTsExpired)
@@ -4237,6 +4383,7 @@ function createBaseReadContext(): ReadContext {
     staleRead: false,
     isRetryRequest: false,
     apiVersion: 0,
+    resourceGroupTag: undefined,
     committedLocks: [],
     requestSource: "",
     busyThresholdMs: 0,
@@ -4282,6 +4429,9 @@ export const ReadContext: MessageFns<ReadContext> = {
     }
     if (message.apiVersion !== 0) {
       writer.uint32(168).int32(message.apiVersion);
+    }
+    if (message.resourceGroupTag !== undefined) {
+      writer.uint32(146).bytes(message.resourceGroupTag);
     }
     for (const v of message.committedLocks) {
       writer.uint32(176).uint64(v!);
@@ -4420,6 +4570,14 @@ export const ReadContext: MessageFns<ReadContext> = {
             message.apiVersion = reader.int32() as any;
             continue;
           }
+          case 18: {
+            if (tag !== 146) {
+              break;
+            }
+
+            message.resourceGroupTag = reader.bytes();
+            continue;
+          }
           case 22: {
             if (tag === 176) {
               message.committedLocks.push(reader.uint64().toString());
@@ -4501,6 +4659,7 @@ export const ReadContext: MessageFns<ReadContext> = {
     message.staleRead = object.staleRead ?? false;
     message.isRetryRequest = object.isRetryRequest ?? false;
     message.apiVersion = object.apiVersion ?? 0;
+    message.resourceGroupTag = object.resourceGroupTag ?? undefined;
     message.committedLocks = object.committedLocks?.map((e) => e) || [];
     message.requestSource = object.requestSource ?? "";
     message.busyThresholdMs = object.busyThresholdMs ?? 0;
@@ -4518,6 +4677,7 @@ function createBaseLockInfo(): LockInfo {
     lockTtl: "0",
     txnSize: "0",
     lockType: 0,
+    lockForUpdateTs: "0",
     useAsyncCommit: false,
     minCommitTs: "0",
     secondaries: [],
@@ -4543,6 +4703,9 @@ export const LockInfo: MessageFns<LockInfo> = {
     }
     if (message.lockType !== 0) {
       writer.uint32(48).int32(message.lockType);
+    }
+    if (message.lockForUpdateTs !== "0") {
+      writer.uint32(56).uint64(message.lockForUpdateTs);
     }
     if (message.useAsyncCommit !== false) {
       writer.uint32(64).bool(message.useAsyncCommit);
@@ -4617,6 +4780,14 @@ export const LockInfo: MessageFns<LockInfo> = {
             message.lockType = reader.int32() as any;
             continue;
           }
+          case 7: {
+            if (tag !== 56) {
+              break;
+            }
+
+            message.lockForUpdateTs = reader.uint64().toString();
+            continue;
+          }
           case 8: {
             if (tag !== 64) {
               break;
@@ -4664,6 +4835,7 @@ export const LockInfo: MessageFns<LockInfo> = {
     message.lockTtl = object.lockTtl ?? "0";
     message.txnSize = object.txnSize ?? "0";
     message.lockType = object.lockType ?? 0;
+    message.lockForUpdateTs = object.lockForUpdateTs ?? "0";
     message.useAsyncCommit = object.useAsyncCommit ?? false;
     message.minCommitTs = object.minCommitTs ?? "0";
     message.secondaries = object.secondaries?.map((e) => e) || [];
@@ -4789,6 +4961,188 @@ export const WriteConflict: MessageFns<WriteConflict> = {
     message.primary = object.primary ?? new Uint8Array(0);
     message.conflictCommitTs = object.conflictCommitTs ?? "0";
     message.reason = object.reason ?? 0;
+    return message;
+  },
+};
+
+function createBaseDeadlock(): Deadlock {
+  return { lockTs: "0", lockKey: new Uint8Array(0), waitChain: [], deadlockKey: new Uint8Array(0) };
+}
+
+export const Deadlock: MessageFns<Deadlock> = {
+  encode(message: Deadlock, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.lockTs !== "0") {
+      writer.uint32(8).uint64(message.lockTs);
+    }
+    if (message.lockKey.length !== 0) {
+      writer.uint32(18).bytes(message.lockKey);
+    }
+    for (const v of message.waitChain) {
+      Deadlock_Wait.encode(v!, writer.uint32(34).fork()).join();
+    }
+    if (message.deadlockKey.length !== 0) {
+      writer.uint32(42).bytes(message.deadlockKey);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): Deadlock {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseDeadlock();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 8) {
+              break;
+            }
+
+            message.lockTs = reader.uint64().toString();
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.lockKey = reader.bytes();
+            continue;
+          }
+          case 4: {
+            if (tag !== 34) {
+              break;
+            }
+
+            message.waitChain.push(Deadlock_Wait.decode(reader, reader.uint32()));
+            continue;
+          }
+          case 5: {
+            if (tag !== 42) {
+              break;
+            }
+
+            message.deadlockKey = reader.bytes();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<Deadlock>): Deadlock {
+    return Deadlock.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<Deadlock>): Deadlock {
+    const message = createBaseDeadlock();
+    message.lockTs = object.lockTs ?? "0";
+    message.lockKey = object.lockKey ?? new Uint8Array(0);
+    message.waitChain = object.waitChain?.map((e) => Deadlock_Wait.fromPartial(e)) || [];
+    message.deadlockKey = object.deadlockKey ?? new Uint8Array(0);
+    return message;
+  },
+};
+
+function createBaseDeadlock_Wait(): Deadlock_Wait {
+  return { txn: "0", waitForTxn: "0", key: new Uint8Array(0), resourceGroupTag: new Uint8Array(0) };
+}
+
+export const Deadlock_Wait: MessageFns<Deadlock_Wait> = {
+  encode(message: Deadlock_Wait, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.txn !== "0") {
+      writer.uint32(8).uint64(message.txn);
+    }
+    if (message.waitForTxn !== "0") {
+      writer.uint32(16).uint64(message.waitForTxn);
+    }
+    if (message.key.length !== 0) {
+      writer.uint32(34).bytes(message.key);
+    }
+    if (message.resourceGroupTag.length !== 0) {
+      writer.uint32(42).bytes(message.resourceGroupTag);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): Deadlock_Wait {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseDeadlock_Wait();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 8) {
+              break;
+            }
+
+            message.txn = reader.uint64().toString();
+            continue;
+          }
+          case 2: {
+            if (tag !== 16) {
+              break;
+            }
+
+            message.waitForTxn = reader.uint64().toString();
+            continue;
+          }
+          case 4: {
+            if (tag !== 34) {
+              break;
+            }
+
+            message.key = reader.bytes();
+            continue;
+          }
+          case 5: {
+            if (tag !== 42) {
+              break;
+            }
+
+            message.resourceGroupTag = reader.bytes();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<Deadlock_Wait>): Deadlock_Wait {
+    return Deadlock_Wait.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<Deadlock_Wait>): Deadlock_Wait {
+    const message = createBaseDeadlock_Wait();
+    message.txn = object.txn ?? "0";
+    message.waitForTxn = object.waitForTxn ?? "0";
+    message.key = object.key ?? new Uint8Array(0);
+    message.resourceGroupTag = object.resourceGroupTag ?? new Uint8Array(0);
     return message;
   },
 };
@@ -6202,6 +6556,578 @@ export const Mutation: MessageFns<Mutation> = {
   },
 };
 
+function createBasePessimisticLockRequest(): PessimisticLockRequest {
+  return {
+    context: undefined,
+    mutations: [],
+    primaryLock: new Uint8Array(0),
+    startVersion: "0",
+    lockTtl: "0",
+    forUpdateTs: "0",
+    waitTimeout: "0",
+    returnValues: false,
+    minCommitTs: "0",
+    checkExistence: false,
+    lockOnlyIfExists: false,
+    wakeUpMode: 0,
+  };
+}
+
+export const PessimisticLockRequest: MessageFns<PessimisticLockRequest> = {
+  encode(message: PessimisticLockRequest, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.context !== undefined) {
+      ReadContext.encode(message.context, writer.uint32(10).fork()).join();
+    }
+    for (const v of message.mutations) {
+      Mutation.encode(v!, writer.uint32(18).fork()).join();
+    }
+    if (message.primaryLock.length !== 0) {
+      writer.uint32(26).bytes(message.primaryLock);
+    }
+    if (message.startVersion !== "0") {
+      writer.uint32(32).uint64(message.startVersion);
+    }
+    if (message.lockTtl !== "0") {
+      writer.uint32(40).uint64(message.lockTtl);
+    }
+    if (message.forUpdateTs !== "0") {
+      writer.uint32(48).uint64(message.forUpdateTs);
+    }
+    if (message.waitTimeout !== "0") {
+      writer.uint32(64).int64(message.waitTimeout);
+    }
+    if (message.returnValues !== false) {
+      writer.uint32(80).bool(message.returnValues);
+    }
+    if (message.minCommitTs !== "0") {
+      writer.uint32(88).uint64(message.minCommitTs);
+    }
+    if (message.checkExistence !== false) {
+      writer.uint32(96).bool(message.checkExistence);
+    }
+    if (message.lockOnlyIfExists !== false) {
+      writer.uint32(104).bool(message.lockOnlyIfExists);
+    }
+    if (message.wakeUpMode !== 0) {
+      writer.uint32(112).int32(message.wakeUpMode);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): PessimisticLockRequest {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBasePessimisticLockRequest();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.context = ReadContext.decode(reader, reader.uint32());
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.mutations.push(Mutation.decode(reader, reader.uint32()));
+            continue;
+          }
+          case 3: {
+            if (tag !== 26) {
+              break;
+            }
+
+            message.primaryLock = reader.bytes();
+            continue;
+          }
+          case 4: {
+            if (tag !== 32) {
+              break;
+            }
+
+            message.startVersion = reader.uint64().toString();
+            continue;
+          }
+          case 5: {
+            if (tag !== 40) {
+              break;
+            }
+
+            message.lockTtl = reader.uint64().toString();
+            continue;
+          }
+          case 6: {
+            if (tag !== 48) {
+              break;
+            }
+
+            message.forUpdateTs = reader.uint64().toString();
+            continue;
+          }
+          case 8: {
+            if (tag !== 64) {
+              break;
+            }
+
+            message.waitTimeout = reader.int64().toString();
+            continue;
+          }
+          case 10: {
+            if (tag !== 80) {
+              break;
+            }
+
+            message.returnValues = reader.bool();
+            continue;
+          }
+          case 11: {
+            if (tag !== 88) {
+              break;
+            }
+
+            message.minCommitTs = reader.uint64().toString();
+            continue;
+          }
+          case 12: {
+            if (tag !== 96) {
+              break;
+            }
+
+            message.checkExistence = reader.bool();
+            continue;
+          }
+          case 13: {
+            if (tag !== 104) {
+              break;
+            }
+
+            message.lockOnlyIfExists = reader.bool();
+            continue;
+          }
+          case 14: {
+            if (tag !== 112) {
+              break;
+            }
+
+            message.wakeUpMode = reader.int32() as any;
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<PessimisticLockRequest>): PessimisticLockRequest {
+    return PessimisticLockRequest.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<PessimisticLockRequest>): PessimisticLockRequest {
+    const message = createBasePessimisticLockRequest();
+    message.context = (object.context !== undefined && object.context !== null)
+      ? ReadContext.fromPartial(object.context)
+      : undefined;
+    message.mutations = object.mutations?.map((e) => Mutation.fromPartial(e)) || [];
+    message.primaryLock = object.primaryLock ?? new Uint8Array(0);
+    message.startVersion = object.startVersion ?? "0";
+    message.lockTtl = object.lockTtl ?? "0";
+    message.forUpdateTs = object.forUpdateTs ?? "0";
+    message.waitTimeout = object.waitTimeout ?? "0";
+    message.returnValues = object.returnValues ?? false;
+    message.minCommitTs = object.minCommitTs ?? "0";
+    message.checkExistence = object.checkExistence ?? false;
+    message.lockOnlyIfExists = object.lockOnlyIfExists ?? false;
+    message.wakeUpMode = object.wakeUpMode ?? 0;
+    return message;
+  },
+};
+
+function createBaseLockResult(): LockResult {
+  return { type: 0, value: new Uint8Array(0), existence: false, lockedWithConflictTs: "0" };
+}
+
+export const LockResult: MessageFns<LockResult> = {
+  encode(message: LockResult, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.type !== 0) {
+      writer.uint32(8).int32(message.type);
+    }
+    if (message.value.length !== 0) {
+      writer.uint32(18).bytes(message.value);
+    }
+    if (message.existence !== false) {
+      writer.uint32(24).bool(message.existence);
+    }
+    if (message.lockedWithConflictTs !== "0") {
+      writer.uint32(32).uint64(message.lockedWithConflictTs);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): LockResult {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseLockResult();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 8) {
+              break;
+            }
+
+            message.type = reader.int32() as any;
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.value = reader.bytes();
+            continue;
+          }
+          case 3: {
+            if (tag !== 24) {
+              break;
+            }
+
+            message.existence = reader.bool();
+            continue;
+          }
+          case 4: {
+            if (tag !== 32) {
+              break;
+            }
+
+            message.lockedWithConflictTs = reader.uint64().toString();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<LockResult>): LockResult {
+    return LockResult.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<LockResult>): LockResult {
+    const message = createBaseLockResult();
+    message.type = object.type ?? 0;
+    message.value = object.value ?? new Uint8Array(0);
+    message.existence = object.existence ?? false;
+    message.lockedWithConflictTs = object.lockedWithConflictTs ?? "0";
+    return message;
+  },
+};
+
+function createBasePessimisticLockResponse(): PessimisticLockResponse {
+  return { regionError: undefined, errors: [], values: [], notFounds: [], results: [] };
+}
+
+export const PessimisticLockResponse: MessageFns<PessimisticLockResponse> = {
+  encode(message: PessimisticLockResponse, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.regionError !== undefined) {
+      Error.encode(message.regionError, writer.uint32(10).fork()).join();
+    }
+    for (const v of message.errors) {
+      KeyError.encode(v!, writer.uint32(18).fork()).join();
+    }
+    for (const v of message.values) {
+      writer.uint32(42).bytes(v!);
+    }
+    if (message.notFounds.length !== 0) {
+      writer.uint32(50).fork();
+      for (const v of message.notFounds) {
+        writer.bool(v);
+      }
+      writer.join();
+    }
+    for (const v of message.results) {
+      LockResult.encode(v!, writer.uint32(66).fork()).join();
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): PessimisticLockResponse {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBasePessimisticLockResponse();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.regionError = Error.decode(reader, reader.uint32());
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.errors.push(KeyError.decode(reader, reader.uint32()));
+            continue;
+          }
+          case 5: {
+            if (tag !== 42) {
+              break;
+            }
+
+            message.values.push(reader.bytes());
+            continue;
+          }
+          case 6: {
+            if (tag === 48) {
+              message.notFounds.push(reader.bool());
+
+              continue;
+            }
+
+            if (tag === 50) {
+              const end2 = reader.uint32() + reader.pos;
+              while (reader.pos < end2) {
+                message.notFounds.push(reader.bool());
+              }
+
+              continue;
+            }
+
+            break;
+          }
+          case 8: {
+            if (tag !== 66) {
+              break;
+            }
+
+            message.results.push(LockResult.decode(reader, reader.uint32()));
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<PessimisticLockResponse>): PessimisticLockResponse {
+    return PessimisticLockResponse.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<PessimisticLockResponse>): PessimisticLockResponse {
+    const message = createBasePessimisticLockResponse();
+    message.regionError = (object.regionError !== undefined && object.regionError !== null)
+      ? Error.fromPartial(object.regionError)
+      : undefined;
+    message.errors = object.errors?.map((e) => KeyError.fromPartial(e)) || [];
+    message.values = object.values?.map((e) => e) || [];
+    message.notFounds = object.notFounds?.map((e) => e) || [];
+    message.results = object.results?.map((e) => LockResult.fromPartial(e)) || [];
+    return message;
+  },
+};
+
+function createBasePessimisticRollbackRequest(): PessimisticRollbackRequest {
+  return { context: undefined, startVersion: "0", forUpdateTs: "0", keys: [] };
+}
+
+export const PessimisticRollbackRequest: MessageFns<PessimisticRollbackRequest> = {
+  encode(message: PessimisticRollbackRequest, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.context !== undefined) {
+      Context.encode(message.context, writer.uint32(10).fork()).join();
+    }
+    if (message.startVersion !== "0") {
+      writer.uint32(16).uint64(message.startVersion);
+    }
+    if (message.forUpdateTs !== "0") {
+      writer.uint32(24).uint64(message.forUpdateTs);
+    }
+    for (const v of message.keys) {
+      writer.uint32(34).bytes(v!);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): PessimisticRollbackRequest {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBasePessimisticRollbackRequest();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.context = Context.decode(reader, reader.uint32());
+            continue;
+          }
+          case 2: {
+            if (tag !== 16) {
+              break;
+            }
+
+            message.startVersion = reader.uint64().toString();
+            continue;
+          }
+          case 3: {
+            if (tag !== 24) {
+              break;
+            }
+
+            message.forUpdateTs = reader.uint64().toString();
+            continue;
+          }
+          case 4: {
+            if (tag !== 34) {
+              break;
+            }
+
+            message.keys.push(reader.bytes());
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<PessimisticRollbackRequest>): PessimisticRollbackRequest {
+    return PessimisticRollbackRequest.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<PessimisticRollbackRequest>): PessimisticRollbackRequest {
+    const message = createBasePessimisticRollbackRequest();
+    message.context = (object.context !== undefined && object.context !== null)
+      ? Context.fromPartial(object.context)
+      : undefined;
+    message.startVersion = object.startVersion ?? "0";
+    message.forUpdateTs = object.forUpdateTs ?? "0";
+    message.keys = object.keys?.map((e) => e) || [];
+    return message;
+  },
+};
+
+function createBaseForUpdateTsConstraint(): ForUpdateTsConstraint {
+  return { index: 0, expectedForUpdateTs: "0" };
+}
+
+export const ForUpdateTsConstraint: MessageFns<ForUpdateTsConstraint> = {
+  encode(message: ForUpdateTsConstraint, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.index !== 0) {
+      writer.uint32(8).uint32(message.index);
+    }
+    if (message.expectedForUpdateTs !== "0") {
+      writer.uint32(16).uint64(message.expectedForUpdateTs);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): ForUpdateTsConstraint {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseForUpdateTsConstraint();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 8) {
+              break;
+            }
+
+            message.index = reader.uint32();
+            continue;
+          }
+          case 2: {
+            if (tag !== 16) {
+              break;
+            }
+
+            message.expectedForUpdateTs = reader.uint64().toString();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<ForUpdateTsConstraint>): ForUpdateTsConstraint {
+    return ForUpdateTsConstraint.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<ForUpdateTsConstraint>): ForUpdateTsConstraint {
+    const message = createBaseForUpdateTsConstraint();
+    message.index = object.index ?? 0;
+    message.expectedForUpdateTs = object.expectedForUpdateTs ?? "0";
+    return message;
+  },
+};
+
 function createBasePrewriteRequest(): PrewriteRequest {
   return {
     context: undefined,
@@ -6209,6 +7135,7 @@ function createBasePrewriteRequest(): PrewriteRequest {
     primaryLock: new Uint8Array(0),
     startVersion: "0",
     lockTtl: "0",
+    pessimisticActions: [],
     txnSize: "0",
     forUpdateTs: "0",
     minCommitTs: "0",
@@ -6217,6 +7144,7 @@ function createBasePrewriteRequest(): PrewriteRequest {
     tryOnePc: false,
     maxCommitTs: "0",
     assertionLevel: 0,
+    forUpdateTsConstraints: [],
   };
 }
 
@@ -6236,6 +7164,13 @@ export const PrewriteRequest: MessageFns<PrewriteRequest> = {
     }
     if (message.lockTtl !== "0") {
       writer.uint32(40).uint64(message.lockTtl);
+    }
+    if (message.pessimisticActions.length !== 0) {
+      writer.uint32(58).fork();
+      for (const v of message.pessimisticActions) {
+        writer.int32(v);
+      }
+      writer.join();
     }
     if (message.txnSize !== "0") {
       writer.uint32(64).uint64(message.txnSize);
@@ -6260,6 +7195,9 @@ export const PrewriteRequest: MessageFns<PrewriteRequest> = {
     }
     if (message.assertionLevel !== 0) {
       writer.uint32(120).int32(message.assertionLevel);
+    }
+    for (const v of message.forUpdateTsConstraints) {
+      ForUpdateTsConstraint.encode(v!, writer.uint32(130).fork()).join();
     }
     return writer;
   },
@@ -6316,6 +7254,24 @@ export const PrewriteRequest: MessageFns<PrewriteRequest> = {
 
             message.lockTtl = reader.uint64().toString();
             continue;
+          }
+          case 7: {
+            if (tag === 56) {
+              message.pessimisticActions.push(reader.int32() as any);
+
+              continue;
+            }
+
+            if (tag === 58) {
+              const end2 = reader.uint32() + reader.pos;
+              while (reader.pos < end2) {
+                message.pessimisticActions.push(reader.int32() as any);
+              }
+
+              continue;
+            }
+
+            break;
           }
           case 8: {
             if (tag !== 64) {
@@ -6381,6 +7337,14 @@ export const PrewriteRequest: MessageFns<PrewriteRequest> = {
             message.assertionLevel = reader.int32() as any;
             continue;
           }
+          case 16: {
+            if (tag !== 130) {
+              break;
+            }
+
+            message.forUpdateTsConstraints.push(ForUpdateTsConstraint.decode(reader, reader.uint32()));
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -6405,6 +7369,7 @@ export const PrewriteRequest: MessageFns<PrewriteRequest> = {
     message.primaryLock = object.primaryLock ?? new Uint8Array(0);
     message.startVersion = object.startVersion ?? "0";
     message.lockTtl = object.lockTtl ?? "0";
+    message.pessimisticActions = object.pessimisticActions?.map((e) => e) || [];
     message.txnSize = object.txnSize ?? "0";
     message.forUpdateTs = object.forUpdateTs ?? "0";
     message.minCommitTs = object.minCommitTs ?? "0";
@@ -6413,6 +7378,8 @@ export const PrewriteRequest: MessageFns<PrewriteRequest> = {
     message.tryOnePc = object.tryOnePc ?? false;
     message.maxCommitTs = object.maxCommitTs ?? "0";
     message.assertionLevel = object.assertionLevel ?? 0;
+    message.forUpdateTsConstraints = object.forUpdateTsConstraints?.map((e) => ForUpdateTsConstraint.fromPartial(e)) ||
+      [];
     return message;
   },
 };
@@ -7041,6 +8008,7 @@ function createBaseCheckTxnStatusRequest(): CheckTxnStatusRequest {
     currentTs: "0",
     rollbackIfNotExist: false,
     forceSyncCommit: false,
+    resolvingPessimisticLock: false,
     verifyIsPrimary: false,
   };
 }
@@ -7067,6 +8035,9 @@ export const CheckTxnStatusRequest: MessageFns<CheckTxnStatusRequest> = {
     }
     if (message.forceSyncCommit !== false) {
       writer.uint32(56).bool(message.forceSyncCommit);
+    }
+    if (message.resolvingPessimisticLock !== false) {
+      writer.uint32(64).bool(message.resolvingPessimisticLock);
     }
     if (message.verifyIsPrimary !== false) {
       writer.uint32(72).bool(message.verifyIsPrimary);
@@ -7143,6 +8114,14 @@ export const CheckTxnStatusRequest: MessageFns<CheckTxnStatusRequest> = {
             message.forceSyncCommit = reader.bool();
             continue;
           }
+          case 8: {
+            if (tag !== 64) {
+              break;
+            }
+
+            message.resolvingPessimisticLock = reader.bool();
+            continue;
+          }
           case 9: {
             if (tag !== 72) {
               break;
@@ -7177,6 +8156,7 @@ export const CheckTxnStatusRequest: MessageFns<CheckTxnStatusRequest> = {
     message.currentTs = object.currentTs ?? "0";
     message.rollbackIfNotExist = object.rollbackIfNotExist ?? false;
     message.forceSyncCommit = object.forceSyncCommit ?? false;
+    message.resolvingPessimisticLock = object.resolvingPessimisticLock ?? false;
     message.verifyIsPrimary = object.verifyIsPrimary ?? false;
     return message;
   },

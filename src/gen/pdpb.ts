@@ -597,6 +597,62 @@ export interface UpdateServiceGCSafePointResponse {
   minSafePoint: string;
 }
 
+/** Clients without a keyspace send 0xFFFFFFFF. */
+export interface KeyspaceScope {
+  keyspaceId: number;
+}
+
+export interface GetGCStateRequest {
+  header?: RequestHeader | undefined;
+  keyspaceScope?: KeyspaceScope | undefined;
+}
+
+/** A barrier is a service safe point. */
+export interface GCBarrierInfo {
+  barrierId: string;
+  barrierTs: string;
+  ttlSeconds: string;
+}
+
+export interface GCState {
+  keyspaceScope?: KeyspaceScope | undefined;
+  txnSafePoint: string;
+  gcSafePoint: string;
+  gcBarriers: GCBarrierInfo[];
+}
+
+export interface GetGCStateResponse {
+  header?: ResponseHeader | undefined;
+  gcState?: GCState | undefined;
+}
+
+export interface AdvanceSafePointRequest {
+  header?: RequestHeader | undefined;
+  keyspaceScope?: KeyspaceScope | undefined;
+  target: string;
+}
+
+export interface AdvanceSafePointResponse {
+  header?: ResponseHeader | undefined;
+  oldSafePoint: string;
+  newSafePoint: string;
+  blockerDescription: string;
+}
+
+/** A deletion has only the id. */
+export interface GCBarrierRequest {
+  header?: RequestHeader | undefined;
+  keyspaceScope?: KeyspaceScope | undefined;
+  barrierId: string;
+  barrierTs: string;
+  ttlSeconds: string;
+}
+
+export interface GCBarrierResponse {
+  header?: ResponseHeader | undefined;
+  barrier?: GCBarrierInfo | undefined;
+}
+
 function createBaseError(): Error {
   return { type: 0, message: "" };
 }
@@ -7145,6 +7201,729 @@ export const UpdateServiceGCSafePointResponse: MessageFns<UpdateServiceGCSafePoi
   },
 };
 
+function createBaseKeyspaceScope(): KeyspaceScope {
+  return { keyspaceId: 0 };
+}
+
+export const KeyspaceScope: MessageFns<KeyspaceScope> = {
+  encode(message: KeyspaceScope, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.keyspaceId !== 0) {
+      writer.uint32(8).uint32(message.keyspaceId);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): KeyspaceScope {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseKeyspaceScope();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 8) {
+              break;
+            }
+
+            message.keyspaceId = reader.uint32();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<KeyspaceScope>): KeyspaceScope {
+    return KeyspaceScope.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<KeyspaceScope>): KeyspaceScope {
+    const message = createBaseKeyspaceScope();
+    message.keyspaceId = object.keyspaceId ?? 0;
+    return message;
+  },
+};
+
+function createBaseGetGCStateRequest(): GetGCStateRequest {
+  return { header: undefined, keyspaceScope: undefined };
+}
+
+export const GetGCStateRequest: MessageFns<GetGCStateRequest> = {
+  encode(message: GetGCStateRequest, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.header !== undefined) {
+      RequestHeader.encode(message.header, writer.uint32(10).fork()).join();
+    }
+    if (message.keyspaceScope !== undefined) {
+      KeyspaceScope.encode(message.keyspaceScope, writer.uint32(18).fork()).join();
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): GetGCStateRequest {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseGetGCStateRequest();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.header = RequestHeader.decode(reader, reader.uint32());
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.keyspaceScope = KeyspaceScope.decode(reader, reader.uint32());
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<GetGCStateRequest>): GetGCStateRequest {
+    return GetGCStateRequest.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<GetGCStateRequest>): GetGCStateRequest {
+    const message = createBaseGetGCStateRequest();
+    message.header = (object.header !== undefined && object.header !== null)
+      ? RequestHeader.fromPartial(object.header)
+      : undefined;
+    message.keyspaceScope = (object.keyspaceScope !== undefined && object.keyspaceScope !== null)
+      ? KeyspaceScope.fromPartial(object.keyspaceScope)
+      : undefined;
+    return message;
+  },
+};
+
+function createBaseGCBarrierInfo(): GCBarrierInfo {
+  return { barrierId: "", barrierTs: "0", ttlSeconds: "0" };
+}
+
+export const GCBarrierInfo: MessageFns<GCBarrierInfo> = {
+  encode(message: GCBarrierInfo, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.barrierId !== "") {
+      writer.uint32(10).string(message.barrierId);
+    }
+    if (message.barrierTs !== "0") {
+      writer.uint32(16).uint64(message.barrierTs);
+    }
+    if (message.ttlSeconds !== "0") {
+      writer.uint32(24).int64(message.ttlSeconds);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): GCBarrierInfo {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseGCBarrierInfo();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.barrierId = reader.string();
+            continue;
+          }
+          case 2: {
+            if (tag !== 16) {
+              break;
+            }
+
+            message.barrierTs = reader.uint64().toString();
+            continue;
+          }
+          case 3: {
+            if (tag !== 24) {
+              break;
+            }
+
+            message.ttlSeconds = reader.int64().toString();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<GCBarrierInfo>): GCBarrierInfo {
+    return GCBarrierInfo.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<GCBarrierInfo>): GCBarrierInfo {
+    const message = createBaseGCBarrierInfo();
+    message.barrierId = object.barrierId ?? "";
+    message.barrierTs = object.barrierTs ?? "0";
+    message.ttlSeconds = object.ttlSeconds ?? "0";
+    return message;
+  },
+};
+
+function createBaseGCState(): GCState {
+  return { keyspaceScope: undefined, txnSafePoint: "0", gcSafePoint: "0", gcBarriers: [] };
+}
+
+export const GCState: MessageFns<GCState> = {
+  encode(message: GCState, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.keyspaceScope !== undefined) {
+      KeyspaceScope.encode(message.keyspaceScope, writer.uint32(10).fork()).join();
+    }
+    if (message.txnSafePoint !== "0") {
+      writer.uint32(24).uint64(message.txnSafePoint);
+    }
+    if (message.gcSafePoint !== "0") {
+      writer.uint32(32).uint64(message.gcSafePoint);
+    }
+    for (const v of message.gcBarriers) {
+      GCBarrierInfo.encode(v!, writer.uint32(42).fork()).join();
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): GCState {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseGCState();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.keyspaceScope = KeyspaceScope.decode(reader, reader.uint32());
+            continue;
+          }
+          case 3: {
+            if (tag !== 24) {
+              break;
+            }
+
+            message.txnSafePoint = reader.uint64().toString();
+            continue;
+          }
+          case 4: {
+            if (tag !== 32) {
+              break;
+            }
+
+            message.gcSafePoint = reader.uint64().toString();
+            continue;
+          }
+          case 5: {
+            if (tag !== 42) {
+              break;
+            }
+
+            message.gcBarriers.push(GCBarrierInfo.decode(reader, reader.uint32()));
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<GCState>): GCState {
+    return GCState.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<GCState>): GCState {
+    const message = createBaseGCState();
+    message.keyspaceScope = (object.keyspaceScope !== undefined && object.keyspaceScope !== null)
+      ? KeyspaceScope.fromPartial(object.keyspaceScope)
+      : undefined;
+    message.txnSafePoint = object.txnSafePoint ?? "0";
+    message.gcSafePoint = object.gcSafePoint ?? "0";
+    message.gcBarriers = object.gcBarriers?.map((e) => GCBarrierInfo.fromPartial(e)) || [];
+    return message;
+  },
+};
+
+function createBaseGetGCStateResponse(): GetGCStateResponse {
+  return { header: undefined, gcState: undefined };
+}
+
+export const GetGCStateResponse: MessageFns<GetGCStateResponse> = {
+  encode(message: GetGCStateResponse, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.header !== undefined) {
+      ResponseHeader.encode(message.header, writer.uint32(10).fork()).join();
+    }
+    if (message.gcState !== undefined) {
+      GCState.encode(message.gcState, writer.uint32(18).fork()).join();
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): GetGCStateResponse {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseGetGCStateResponse();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.header = ResponseHeader.decode(reader, reader.uint32());
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.gcState = GCState.decode(reader, reader.uint32());
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<GetGCStateResponse>): GetGCStateResponse {
+    return GetGCStateResponse.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<GetGCStateResponse>): GetGCStateResponse {
+    const message = createBaseGetGCStateResponse();
+    message.header = (object.header !== undefined && object.header !== null)
+      ? ResponseHeader.fromPartial(object.header)
+      : undefined;
+    message.gcState = (object.gcState !== undefined && object.gcState !== null)
+      ? GCState.fromPartial(object.gcState)
+      : undefined;
+    return message;
+  },
+};
+
+function createBaseAdvanceSafePointRequest(): AdvanceSafePointRequest {
+  return { header: undefined, keyspaceScope: undefined, target: "0" };
+}
+
+export const AdvanceSafePointRequest: MessageFns<AdvanceSafePointRequest> = {
+  encode(message: AdvanceSafePointRequest, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.header !== undefined) {
+      RequestHeader.encode(message.header, writer.uint32(10).fork()).join();
+    }
+    if (message.keyspaceScope !== undefined) {
+      KeyspaceScope.encode(message.keyspaceScope, writer.uint32(18).fork()).join();
+    }
+    if (message.target !== "0") {
+      writer.uint32(24).uint64(message.target);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): AdvanceSafePointRequest {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseAdvanceSafePointRequest();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.header = RequestHeader.decode(reader, reader.uint32());
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.keyspaceScope = KeyspaceScope.decode(reader, reader.uint32());
+            continue;
+          }
+          case 3: {
+            if (tag !== 24) {
+              break;
+            }
+
+            message.target = reader.uint64().toString();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<AdvanceSafePointRequest>): AdvanceSafePointRequest {
+    return AdvanceSafePointRequest.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<AdvanceSafePointRequest>): AdvanceSafePointRequest {
+    const message = createBaseAdvanceSafePointRequest();
+    message.header = (object.header !== undefined && object.header !== null)
+      ? RequestHeader.fromPartial(object.header)
+      : undefined;
+    message.keyspaceScope = (object.keyspaceScope !== undefined && object.keyspaceScope !== null)
+      ? KeyspaceScope.fromPartial(object.keyspaceScope)
+      : undefined;
+    message.target = object.target ?? "0";
+    return message;
+  },
+};
+
+function createBaseAdvanceSafePointResponse(): AdvanceSafePointResponse {
+  return { header: undefined, oldSafePoint: "0", newSafePoint: "0", blockerDescription: "" };
+}
+
+export const AdvanceSafePointResponse: MessageFns<AdvanceSafePointResponse> = {
+  encode(message: AdvanceSafePointResponse, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.header !== undefined) {
+      ResponseHeader.encode(message.header, writer.uint32(10).fork()).join();
+    }
+    if (message.oldSafePoint !== "0") {
+      writer.uint32(16).uint64(message.oldSafePoint);
+    }
+    if (message.newSafePoint !== "0") {
+      writer.uint32(24).uint64(message.newSafePoint);
+    }
+    if (message.blockerDescription !== "") {
+      writer.uint32(34).string(message.blockerDescription);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): AdvanceSafePointResponse {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseAdvanceSafePointResponse();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.header = ResponseHeader.decode(reader, reader.uint32());
+            continue;
+          }
+          case 2: {
+            if (tag !== 16) {
+              break;
+            }
+
+            message.oldSafePoint = reader.uint64().toString();
+            continue;
+          }
+          case 3: {
+            if (tag !== 24) {
+              break;
+            }
+
+            message.newSafePoint = reader.uint64().toString();
+            continue;
+          }
+          case 4: {
+            if (tag !== 34) {
+              break;
+            }
+
+            message.blockerDescription = reader.string();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<AdvanceSafePointResponse>): AdvanceSafePointResponse {
+    return AdvanceSafePointResponse.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<AdvanceSafePointResponse>): AdvanceSafePointResponse {
+    const message = createBaseAdvanceSafePointResponse();
+    message.header = (object.header !== undefined && object.header !== null)
+      ? ResponseHeader.fromPartial(object.header)
+      : undefined;
+    message.oldSafePoint = object.oldSafePoint ?? "0";
+    message.newSafePoint = object.newSafePoint ?? "0";
+    message.blockerDescription = object.blockerDescription ?? "";
+    return message;
+  },
+};
+
+function createBaseGCBarrierRequest(): GCBarrierRequest {
+  return { header: undefined, keyspaceScope: undefined, barrierId: "", barrierTs: "0", ttlSeconds: "0" };
+}
+
+export const GCBarrierRequest: MessageFns<GCBarrierRequest> = {
+  encode(message: GCBarrierRequest, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.header !== undefined) {
+      RequestHeader.encode(message.header, writer.uint32(10).fork()).join();
+    }
+    if (message.keyspaceScope !== undefined) {
+      KeyspaceScope.encode(message.keyspaceScope, writer.uint32(18).fork()).join();
+    }
+    if (message.barrierId !== "") {
+      writer.uint32(26).string(message.barrierId);
+    }
+    if (message.barrierTs !== "0") {
+      writer.uint32(32).uint64(message.barrierTs);
+    }
+    if (message.ttlSeconds !== "0") {
+      writer.uint32(40).int64(message.ttlSeconds);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): GCBarrierRequest {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseGCBarrierRequest();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.header = RequestHeader.decode(reader, reader.uint32());
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.keyspaceScope = KeyspaceScope.decode(reader, reader.uint32());
+            continue;
+          }
+          case 3: {
+            if (tag !== 26) {
+              break;
+            }
+
+            message.barrierId = reader.string();
+            continue;
+          }
+          case 4: {
+            if (tag !== 32) {
+              break;
+            }
+
+            message.barrierTs = reader.uint64().toString();
+            continue;
+          }
+          case 5: {
+            if (tag !== 40) {
+              break;
+            }
+
+            message.ttlSeconds = reader.int64().toString();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<GCBarrierRequest>): GCBarrierRequest {
+    return GCBarrierRequest.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<GCBarrierRequest>): GCBarrierRequest {
+    const message = createBaseGCBarrierRequest();
+    message.header = (object.header !== undefined && object.header !== null)
+      ? RequestHeader.fromPartial(object.header)
+      : undefined;
+    message.keyspaceScope = (object.keyspaceScope !== undefined && object.keyspaceScope !== null)
+      ? KeyspaceScope.fromPartial(object.keyspaceScope)
+      : undefined;
+    message.barrierId = object.barrierId ?? "";
+    message.barrierTs = object.barrierTs ?? "0";
+    message.ttlSeconds = object.ttlSeconds ?? "0";
+    return message;
+  },
+};
+
+function createBaseGCBarrierResponse(): GCBarrierResponse {
+  return { header: undefined, barrier: undefined };
+}
+
+export const GCBarrierResponse: MessageFns<GCBarrierResponse> = {
+  encode(message: GCBarrierResponse, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.header !== undefined) {
+      ResponseHeader.encode(message.header, writer.uint32(10).fork()).join();
+    }
+    if (message.barrier !== undefined) {
+      GCBarrierInfo.encode(message.barrier, writer.uint32(18).fork()).join();
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): GCBarrierResponse {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseGCBarrierResponse();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.header = ResponseHeader.decode(reader, reader.uint32());
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.barrier = GCBarrierInfo.decode(reader, reader.uint32());
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<GCBarrierResponse>): GCBarrierResponse {
+    return GCBarrierResponse.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<GCBarrierResponse>): GCBarrierResponse {
+    const message = createBaseGCBarrierResponse();
+    message.header = (object.header !== undefined && object.header !== null)
+      ? ResponseHeader.fromPartial(object.header)
+      : undefined;
+    message.barrier = (object.barrier !== undefined && object.barrier !== null)
+      ? GCBarrierInfo.fromPartial(object.barrier)
+      : undefined;
+    return message;
+  },
+};
+
 export type PDDefinition = typeof PDDefinition;
 export const PDDefinition = {
   name: "PD",
@@ -7395,6 +8174,47 @@ export const PDDefinition = {
       requestType: UpdateServiceGCSafePointRequest as typeof UpdateServiceGCSafePointRequest,
       requestStream: false,
       responseType: UpdateServiceGCSafePointResponse as typeof UpdateServiceGCSafePointResponse,
+      responseStream: false,
+      options: {},
+    },
+    /** Only the transaction port serves these five. */
+    getGCState: {
+      name: "GetGCState",
+      requestType: GetGCStateRequest as typeof GetGCStateRequest,
+      requestStream: false,
+      responseType: GetGCStateResponse as typeof GetGCStateResponse,
+      responseStream: false,
+      options: {},
+    },
+    advanceTxnSafePoint: {
+      name: "AdvanceTxnSafePoint",
+      requestType: AdvanceSafePointRequest as typeof AdvanceSafePointRequest,
+      requestStream: false,
+      responseType: AdvanceSafePointResponse as typeof AdvanceSafePointResponse,
+      responseStream: false,
+      options: {},
+    },
+    advanceGCSafePoint: {
+      name: "AdvanceGCSafePoint",
+      requestType: AdvanceSafePointRequest as typeof AdvanceSafePointRequest,
+      requestStream: false,
+      responseType: AdvanceSafePointResponse as typeof AdvanceSafePointResponse,
+      responseStream: false,
+      options: {},
+    },
+    setGCBarrier: {
+      name: "SetGCBarrier",
+      requestType: GCBarrierRequest as typeof GCBarrierRequest,
+      requestStream: false,
+      responseType: GCBarrierResponse as typeof GCBarrierResponse,
+      responseStream: false,
+      options: {},
+    },
+    deleteGCBarrier: {
+      name: "DeleteGCBarrier",
+      requestType: GCBarrierRequest as typeof GCBarrierRequest,
+      requestStream: false,
+      responseType: GCBarrierResponse as typeof GCBarrierResponse,
       responseStream: false,
       options: {},
     },

@@ -23,6 +23,9 @@ import {
   GetResponse,
   HealthFeedback,
   KeyErrorResponse,
+  PessimisticLockRequest,
+  PessimisticLockResponse,
+  PessimisticRollbackRequest,
   PrewriteRequest,
   PrewriteResponse,
   RawBatchDeleteRequest,
@@ -124,8 +127,8 @@ export interface BatchCommandsRequest_Request {
     | { $case: "GC"; value: UnreadRequest }
     | { $case: "DeleteRange"; value: DeleteRangeRequest }
     | { $case: "Coprocessor"; value: UnreadRequest }
-    | { $case: "PessimisticLock"; value: UnreadRequest }
-    | { $case: "PessimisticRollback"; value: UnreadRequest }
+    | { $case: "PessimisticLock"; value: PessimisticLockRequest }
+    | { $case: "PessimisticRollback"; value: PessimisticRollbackRequest }
     | { $case: "CheckTxnStatus"; value: CheckTxnStatusRequest }
     | { $case: "TxnHeartBeat"; value: TxnHeartBeatRequest }
     | { $case: "CheckSecondaryLocks"; value: CheckSecondaryLocksRequest }
@@ -175,7 +178,7 @@ export interface BatchCommandsResponse_Response {
     | { $case: "GC"; value: KeyErrorResponse }
     | { $case: "DeleteRange"; value: TextErrorResponse }
     | { $case: "Coprocessor"; value: CoprocessorResponse }
-    | { $case: "PessimisticLock"; value: KeyErrorResponse }
+    | { $case: "PessimisticLock"; value: PessimisticLockResponse }
     | { $case: "PessimisticRollback"; value: KeyErrorResponse }
     | { $case: "CheckTxnStatus"; value: CheckTxnStatusResponse }
     | { $case: "TxnHeartBeat"; value: TxnHeartBeatResponse }
@@ -486,10 +489,10 @@ export const BatchCommandsRequest_Request: MessageFns<BatchCommandsRequest_Reque
         UnreadRequest.encode(message.cmd.value, writer.uint32(178).fork()).join();
         break;
       case "PessimisticLock":
-        UnreadRequest.encode(message.cmd.value, writer.uint32(186).fork()).join();
+        PessimisticLockRequest.encode(message.cmd.value, writer.uint32(186).fork()).join();
         break;
       case "PessimisticRollback":
-        UnreadRequest.encode(message.cmd.value, writer.uint32(194).fork()).join();
+        PessimisticRollbackRequest.encode(message.cmd.value, writer.uint32(194).fork()).join();
         break;
       case "CheckTxnStatus":
         CheckTxnStatusRequest.encode(message.cmd.value, writer.uint32(202).fork()).join();
@@ -772,7 +775,7 @@ export const BatchCommandsRequest_Request: MessageFns<BatchCommandsRequest_Reque
               break;
             }
 
-            message.cmd = { $case: "PessimisticLock", value: UnreadRequest.decode(reader, reader.uint32()) };
+            message.cmd = { $case: "PessimisticLock", value: PessimisticLockRequest.decode(reader, reader.uint32()) };
             continue;
           }
           case 24: {
@@ -780,7 +783,10 @@ export const BatchCommandsRequest_Request: MessageFns<BatchCommandsRequest_Reque
               break;
             }
 
-            message.cmd = { $case: "PessimisticRollback", value: UnreadRequest.decode(reader, reader.uint32()) };
+            message.cmd = {
+              $case: "PessimisticRollback",
+              value: PessimisticRollbackRequest.decode(reader, reader.uint32()),
+            };
             continue;
           }
           case 25: {
@@ -1044,13 +1050,16 @@ export const BatchCommandsRequest_Request: MessageFns<BatchCommandsRequest_Reque
       }
       case "PessimisticLock": {
         if (object.cmd?.value !== undefined && object.cmd?.value !== null) {
-          message.cmd = { $case: "PessimisticLock", value: UnreadRequest.fromPartial(object.cmd.value) };
+          message.cmd = { $case: "PessimisticLock", value: PessimisticLockRequest.fromPartial(object.cmd.value) };
         }
         break;
       }
       case "PessimisticRollback": {
         if (object.cmd?.value !== undefined && object.cmd?.value !== null) {
-          message.cmd = { $case: "PessimisticRollback", value: UnreadRequest.fromPartial(object.cmd.value) };
+          message.cmd = {
+            $case: "PessimisticRollback",
+            value: PessimisticRollbackRequest.fromPartial(object.cmd.value),
+          };
         }
         break;
       }
@@ -1312,7 +1321,7 @@ export const BatchCommandsResponse_Response: MessageFns<BatchCommandsResponse_Re
         CoprocessorResponse.encode(message.cmd.value, writer.uint32(178).fork()).join();
         break;
       case "PessimisticLock":
-        KeyErrorResponse.encode(message.cmd.value, writer.uint32(186).fork()).join();
+        PessimisticLockResponse.encode(message.cmd.value, writer.uint32(186).fork()).join();
         break;
       case "PessimisticRollback":
         KeyErrorResponse.encode(message.cmd.value, writer.uint32(194).fork()).join();
@@ -1598,7 +1607,7 @@ export const BatchCommandsResponse_Response: MessageFns<BatchCommandsResponse_Re
               break;
             }
 
-            message.cmd = { $case: "PessimisticLock", value: KeyErrorResponse.decode(reader, reader.uint32()) };
+            message.cmd = { $case: "PessimisticLock", value: PessimisticLockResponse.decode(reader, reader.uint32()) };
             continue;
           }
           case 24: {
@@ -1873,7 +1882,7 @@ export const BatchCommandsResponse_Response: MessageFns<BatchCommandsResponse_Re
       }
       case "PessimisticLock": {
         if (object.cmd?.value !== undefined && object.cmd?.value !== null) {
-          message.cmd = { $case: "PessimisticLock", value: KeyErrorResponse.fromPartial(object.cmd.value) };
+          message.cmd = { $case: "PessimisticLock", value: PessimisticLockResponse.fromPartial(object.cmd.value) };
         }
         break;
       }
@@ -2099,15 +2108,15 @@ export const TikvDefinition = {
     },
     kvPessimisticLock: {
       name: "KvPessimisticLock",
-      requestType: UnreadRequest as typeof UnreadRequest,
+      requestType: PessimisticLockRequest as typeof PessimisticLockRequest,
       requestStream: false,
-      responseType: KeyErrorResponse as typeof KeyErrorResponse,
+      responseType: PessimisticLockResponse as typeof PessimisticLockResponse,
       responseStream: false,
       options: {},
     },
     kVPessimisticRollback: {
       name: "KVPessimisticRollback",
-      requestType: UnreadRequest as typeof UnreadRequest,
+      requestType: PessimisticRollbackRequest as typeof PessimisticRollbackRequest,
       requestStream: false,
       responseType: KeyErrorResponse as typeof KeyErrorResponse,
       responseStream: false,

@@ -1,5 +1,6 @@
 /** The recording of a region's changes, part of its descriptor while it is on. */
 import type { KeyRange } from '../base/key-range.ts';
+import { COMMIT_TS_LEVEL } from './feature-level.ts';
 
 export interface Capture {
   /** Commit timestamp at which the open part of the history began; with the region's start key it names that part. */
@@ -12,12 +13,18 @@ export interface Capture {
   readonly untilMs: number;
   /** One record may hold several changes. The leader decides this, so that all replicas write the same records. */
   readonly usesBlocks?: true;
+  /** The changes of a versioned region are recorded with their commit timestamps. The leader decides this too. */
+  readonly keepsCommitTs?: true;
   /** The number of records that list the recorded ranges of the open part. Without it, all keys are recorded. */
   readonly rangeRecords?: number;
 }
 
 /** Whether only some ranges of the region are recorded. */
 export const isPartial = (capture: Omit<Capture, 'openTs'> | undefined): boolean => capture?.rangeRecords !== undefined;
+
+/** Whether a recording from before an upgrade must be renewed. */
+export const lacksCommitTs = (capture: Capture | undefined, featureLevel: number): boolean =>
+  featureLevel >= COMMIT_TS_LEVEL && capture?.keepsCommitTs !== true;
 
 /** What somebody wants of a region's capture. */
 export type CaptureWish = Omit<Capture, 'openTs' | 'rangeRecords'>;
@@ -51,6 +58,7 @@ export const unionOf = (a: CaptureWish, b: CaptureWish): CaptureWish => ({
   retentionMs: Math.max(a.retentionMs, b.retentionMs),
   untilMs: a.untilMs === 0 || b.untilMs === 0 ? 0 : Math.max(a.untilMs, b.untilMs),
   ...((a.usesBlocks ?? b.usesBlocks) && { usesBlocks: true }),
+  ...((a.keepsCommitTs ?? b.keepsCommitTs) && { keepsCommitTs: true }),
 });
 
 /** What a stream asks of the regions in its range. */

@@ -8,8 +8,12 @@ export const LATEST_TS: bigint = 2n ** 64n - 1n;
 /** The most bytes of keys and values that one transaction of the SDK may write. */
 export const TRANSACTION_BYTES_MAX: number = 64 * MIB;
 
-/** A lock of type `lock` changes nothing when it commits, and does not block readers. */
-export type LockType = 'put' | 'delete' | 'lock';
+/**
+ * A lock of type `lock` changes nothing when it commits. A `pessimistic` one only reserves its key until the prewrite replaces it.
+ * Neither blocks readers. The position in this list is what is stored and sent.
+ */
+export const LOCK_TYPES = ['put', 'delete', 'lock', 'pessimistic'] as const;
+export type LockType = (typeof LOCK_TYPES)[number];
 
 export interface Lock {
   readonly type: LockType;
@@ -25,11 +29,43 @@ export interface Lock {
   readonly isAsync: boolean;
   /** The other keys of an async commit. Only the lock of the primary lists them. */
   readonly secondaries: readonly Uint8Array[];
+  /** In a pessimistic transaction, the timestamp after which nobody else has changed the key. */
+  readonly forUpdateTs?: bigint;
 }
 
 export interface LockInfo extends Lock {
   readonly key: Uint8Array;
+  /** In a list of locks, the number of requests that wait for this one, if there are any. */
+  readonly waiters?: number;
 }
+
+/** A transaction waits to lock a key that another one has locked. Both are named by their start timestamps. */
+export interface LockWait {
+  readonly waiter: bigint;
+  readonly holder: bigint;
+  readonly key: Uint8Array;
+  /** What the client has attached to its request. It comes back in the report of a deadlock. */
+  readonly tag: Uint8Array;
+}
+
+/** A lock is reported as a problem when its transaction is older than this. */
+export const OLD_LOCK_MS = 60_000;
+
+/** A store repeats the report of a wait this often. */
+export const WAIT_REPORT_MS = 200;
+
+export const olderLock = (a: LockInfo | undefined, b: LockInfo | undefined): LockInfo | undefined =>
+  a === undefined || (b !== undefined && b.startTs < a.startTs) ? b : a;
+
+/** What a walk of the garbage collection has found. */
+export interface WalkReport {
+  /** The safe point of the order. Unless a region was skipped, no lock below it remains. */
+  readonly safePoint: bigint;
+  readonly skipped?: { readonly key: Uint8Array; readonly reason: string } | undefined;
+  readonly oldestLock?: Pick<LockInfo, 'key' | 'startTs'> | undefined;
+}
+
+export const changesValue = ({ type }: Lock): boolean => type === 'put' || type === 'delete';
 
 export const isLockExpired = (lock: Lock, currentTs: bigint): boolean =>
   currentTs === LATEST_TS || tsMs(lock.startTs) + lock.ttlMs < tsMs(currentTs);
@@ -37,13 +73,21 @@ export const isLockExpired = (lock: Lock, currentTs: bigint): boolean =>
 export type Assertion = 'none' | 'exists' | 'not-exists';
 
 /** `read-changed` and `read-committed` concern a key that was read. The others concern a key that is written. */
-export type ConflictReason = 'optimistic' | 'self-rolled-back' | 'read-changed' | 'read-committed';
+export type ConflictReason =
+  | 'optimistic'
+  | 'self-rolled-back'
+  | 'read-changed'
+  | 'read-committed'
+  | 'pessimistic-retry'
+  | 'late-constraint';
 
 export type AbortCode =
   /** The start timestamp is below the safe point, so the old values or the outcome may have been collected. */
   | 'too-old'
   | 'already-committed'
   | 'invalid'
+  /** A pessimistic transaction has lost a lock, so another one may have changed the key. */
+  | 'lock-lost'
   /** The cluster has not reached the feature level of transactions. */
   | 'unsupported';
 
@@ -58,6 +102,8 @@ export type KeyError =
       readonly conflictStartTs: bigint;
       readonly conflictCommitTs: bigint;
     }
+  /** In `cycle`, each holder is the next waiter, and the last wait is the one that was refused. */
+  | { readonly type: 'deadlock'; readonly lock: LockInfo; readonly cycle: readonly LockWait[] }
   | { readonly type: 'already-exists'; readonly key: Uint8Array }
   | {
       readonly type: 'assertion-failed';

@@ -19,6 +19,7 @@ import {
   checkPlacementConfig,
 } from './defaults.ts';
 import { DocumentManager } from './documents/document-manager.ts';
+import { WaitGraph } from './deadlock/wait-graph.ts';
 import { SafePoints } from './gc/safe-points.ts';
 import { Walks } from './gc/walks.ts';
 import { identify } from './ids/cluster-id.ts';
@@ -98,6 +99,7 @@ export class PdNode implements LeaderContext {
   readonly documents: DocumentManager;
   readonly safePoints: SafePoints;
   readonly walks: Walks;
+  readonly waitGraph: WaitGraph;
   readonly controls: ScheduleControls = new ScheduleControls(this);
   readonly operatorWaits: OperatorWaits = new OperatorWaits(this);
   readonly #periodic: PeriodicTasks = new PeriodicTasks(this);
@@ -136,6 +138,7 @@ export class PdNode implements LeaderContext {
     this.processes = new ProcessManager({ clock, log, logger: env.log, placement, members });
     this.timestamps = new TimestampService(this, config.allocation, this.processes);
     this.safePoints = new SafePoints(this, this.timestamps);
+    this.waitGraph = new WaitGraph(this.env.clock);
     this.walks = new Walks(this, config.transactions ?? DEFAULT_TRANSACTIONS_CONFIG, this.safePoints, this.timestamps);
     this.stores = new StoreRequests(this, this.processes);
     this.splits = new SplitRequests(this, this.ids);

@@ -45,7 +45,7 @@ export type OpResult =
   | { readonly type: 'adjusted'; readonly count: number }
   | { readonly type: 'not-adjusted'; readonly reason: 'absent' | 'not-a-counter' | 'overflow' }
   /** The plain request did nothing. The leader repeats it, so its client never gets this result. */
-  | { readonly type: 'locked'; readonly lock: LockInfo }
+  | { readonly type: 'locked'; readonly locks: readonly LockInfo[] }
   | { readonly type: 'txn'; readonly result: TxnResult };
 
 export type WriteOutcome =

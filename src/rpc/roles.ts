@@ -14,14 +14,16 @@ const OPEN_METHODS: Readonly<Record<string, { readonly read: string; readonly wr
       KvGet KvBatchGet KvScan KvScanLock GetStoreSafeTS`,
     write: `RawPut RawBatchPut RawDelete RawBatchDelete RawDeleteRange RawCompareAndSwap
       KvPrewrite KvCommit KvBatchRollback KvCleanup KvCheckTxnStatus KvCheckSecondaryLocks KvTxnHeartBeat KvResolveLock
-      KvDeleteRange KvGC KvPessimisticLock KVPessimisticRollback KvFlush KvBufferBatchGet BroadcastTxnStatus`,
+      KvDeleteRange KvGC KvPessimisticLock KVPessimisticRollback KvFlush KvBufferBatchGet BroadcastTxnStatus
+      UnsafeDestroyRange`,
   },
   // A snapshot only reads, but it holds the safe point back while it is open.
   'pdpb.PD': {
     read: `GetClusterInfo GetMembers Tso GetMinTS IsBootstrapped GetStore GetAllStores GetRegion GetPrevRegion
       GetRegionByID QueryRegion ScanRegions BatchScanRegions GetClusterConfig GetOperator GetGCSafePoint
-      UpdateServiceGCSafePoint`,
+      UpdateServiceGCSafePoint GetGCState SetGCBarrier DeleteGCBarrier`,
   },
+  'keyspacepb.Keyspace': { read: 'LoadKeyspace' },
   'etcdserverpb.KV': { read: 'Range' },
   'etcdserverpb.Cluster': { read: 'MemberList' },
   'meta_storagepb.MetaStorage': { read: 'Get Watch' },
@@ -37,7 +39,7 @@ const OPEN_METHODS: Readonly<Record<string, { readonly read: string; readonly wr
   'braid.admin.v1.Admin': {
     read: `GetStatus ListStores GetStore ListRegions GetRegion GetReload ListOperators GetOperator FinishedOperators ExplainMerge
       Explain ListSwitches ListSchedulers ListMembers ListEvents ListAudit ListDocuments WatchDocuments ListRules
-      ListPartitions`,
+      ListPartitions GetTransactions`,
     write: 'PinStream',
   },
 };

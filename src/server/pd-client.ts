@@ -42,6 +42,8 @@ import type {
   RegionHeartbeatReply,
   StoreHeartbeat,
 } from '../meta/heartbeat.ts';
+import type { LockWait, WalkReport } from '../meta/txn.ts';
+import { waitFromWire, waitToWire } from '../codec/lock-wait-wire.ts';
 import type { Region, Store } from '../meta/region.ts';
 import type { PdClient } from '../region/context.ts';
 import type { SplitIdsResult } from '../region/messages.ts';
@@ -376,9 +378,20 @@ export class StorePd implements PdClient {
     return { safePoint: BigInt(reply.safePoint), outcomeSafePoint: BigInt(reply.outcomeSafePoint) };
   }
 
-  /** Reports that a walk has resolved every lock below its safe point. */
-  async finishCollection(safePoint: bigint): Promise<void> {
-    await this.#ask(placementMethods.finishCollection, { header: this.#header(), safePoint: String(safePoint) });
+  async finishCollection({ safePoint, skipped, oldestLock }: WalkReport): Promise<void> {
+    await this.#ask(placementMethods.finishCollection, {
+      header: this.#header(),
+      // PD before 0.9.0 takes every report for that of a complete walk.
+      safePoint: skipped === undefined ? String(safePoint) : '0',
+      skipped,
+      oldestLock: oldestLock && { key: oldestLock.key, startTs: String(oldestLock.startTs) },
+    });
+  }
+
+  /** Returns the deadlock that the wait would cause, if there is one. */
+  async reportWait(wait: LockWait, isOver: boolean): Promise<readonly LockWait[]> {
+    const request = { header: this.#header(), wait: waitToWire(wait), isOver };
+    return (await this.#ask(placementMethods.reportWait, request)).cycle.map(waitFromWire);
   }
 
   regionHeartbeat(heartbeat: RegionHeartbeat): void {

@@ -39,7 +39,12 @@ export type SinkRecord =
     }
   | SinkReset
   /** From the leader: every change of the stream up to `ts` was acknowledged by the sink of some task. */
-  | { readonly type: 'watermark'; readonly ts: bigint };
+  | {
+      readonly type: 'watermark';
+      readonly ts: bigint;
+      /** The same holds for every change with a `commitTs` up to this one. */
+      readonly resolvedTs?: bigint | undefined;
+    };
 
 export interface Sink {
   /**

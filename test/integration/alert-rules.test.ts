@@ -28,6 +28,8 @@ const CASES: Readonly<Record<string, readonly [series: string, sound: string, fa
   ProblemPersists: ['braid_pd_problem', '0', '1'],
   PauseOverdue: ['braid_maintenance_overdue_regions', '0', '1'],
   DrainWithoutProgress: ['braid_maintenance_drain_keys', '100-1', '100'],
+  OldLock: ['braid_txn_oldest_lock_seconds', '3', '200'],
+  SafePointStuck: ['braid_txn_safe_point_stuck{cause="service"}', '0', '1'],
   GroupBehind: ['braid_group_problem{code="GroupLagging"}', '0', '1'],
   GroupStalled: ['braid_group_problem{code="GroupStalled"}', '0', '1'],
   GroupDegraded: ['braid_group_problem{code="GroupDegraded"}', '0', '1'],

@@ -1,6 +1,7 @@
 /** Transactions, snapshots, `braid txn` and consistent backups on one cluster of real processes. */
 import { afterAll, beforeAll, describe, expect, test, vi } from 'vitest';
-import { all, type Braid, json, range, type Submission, type Transaction, utf8 } from '../../src/index.ts';
+import { formatRecord } from '../../src/taskgroup/sinks/format.ts';
+import { all, prefix, type Braid, json, range, type Submission, type Transaction, utf8 } from '../../src/index.ts';
 import { braid, TestCluster } from './cluster.ts';
 import { brief, take } from './watching.ts';
 
@@ -309,3 +310,91 @@ test('a draining region refuses the whole transaction, but not one that only del
   expect(await write((tx) => tx.delete('zz/a'))).toBeUndefined();
   expect(await view.getMany(['drain/a', 'zz/a'])).toEqual([1, undefined]);
 }, 60_000);
+
+/** Applies changes as far as they are resolved, and notes the sum of all accounts each time. */
+class Mirror {
+  readonly sums: number[] = [];
+  applied = 0;
+  resolvedTs = 0n;
+  readonly #balances = new Map<string, number>();
+  #waiting: { key: string; value: number; commitTs: bigint }[] = [];
+
+  add(key: string, value: number, commitTs = 0n): void {
+    this.#waiting.push({ key, value, commitTs });
+  }
+
+  resolve(resolvedTs: bigint): void {
+    const due = this.#waiting.filter(({ commitTs }) => commitTs <= resolvedTs);
+    this.#waiting = this.#waiting.filter(({ commitTs }) => commitTs > resolvedTs);
+    due.forEach(({ key, value }) => this.#balances.set(key, value));
+    this.resolvedTs = resolvedTs;
+    this.applied += due.length;
+    this.sums.push([...this.#balances.values()].reduce((sum, value) => sum + value, 0));
+  }
+}
+
+test('consumers find the right sum at every resolved timestamp, while regions split and merge', async () => {
+  const bank = await openBank('mirror/');
+  await splitAt('mirror/a5');
+  await db.admin().streams.create('mirror', { range: prefix('mirror/') });
+  const mirrors = [new Mirror(), new Mirror(), new Mirror()] as const;
+  const [alone, inGroup, atSink] = mirrors;
+  const subscribe = (mirror: Mirror, more: { group: string } | { group: undefined }) =>
+    bank.subscribe(
+      { stream: 'mirror', from: 'initial' as const, onResolved: (ts) => mirror.resolve(ts), ...more },
+      (change) => {
+        if (change.type === 'put') {
+          mirror.add(change.key, change.value, change.commitTs);
+        }
+      },
+    );
+  const takeLine = (line: string): void => {
+    const {
+      type,
+      key = '',
+      value,
+      commitTs = '0',
+      resolvedTs,
+    } = JSON.parse(line) as Record<string, string | undefined>;
+    if (type === 'change') {
+      atSink.add(key, Number(value), BigInt(commitTs));
+    } else if (resolvedTs !== undefined) {
+      atSink.resolve(BigInt(resolvedTs));
+    }
+  };
+  const untilAllMove = async (): Promise<void> => {
+    const before = mirrors.map(({ applied }) => applied);
+    await vi.waitFor(
+      () => expect(mirrors.map(({ applied }, i) => applied > before[i]!)).toEqual([true, true, true]),
+      60_000,
+    );
+  };
+  await duringTransfers('mirror/', 4, async () => {
+    await using _alone = subscribe(alone, { group: undefined });
+    await using _inGroup = subscribe(inGroup, { group: 'mirror-program' });
+    const task = await db.admin().groups.run({
+      group: 'mirror-sink',
+      stream: 'mirror',
+      from: 'initial',
+      openSink: async () => ({
+        write: async (records) =>
+          records.forEach((record) =>
+            takeLine(formatRecord(record, { stream: 'mirror', cluster: '', version: '' }, 0)),
+          ),
+        close: async () => {},
+      }),
+    });
+    await using _task = { [Symbol.asyncDispose]: () => task.stop() };
+    await untilAllMove();
+    await splitAt('mirror/a2', 'mirror/a8');
+    await untilAllMove();
+    await mergeAt('mirror/a4', 'mirror/a5');
+    await mergeAt('mirror/a1', 'mirror/a2');
+    const { nowTs } = await db.admin().transactions.status();
+    await vi.waitFor(
+      () => expect(mirrors.map(({ resolvedTs }) => resolvedTs > nowTs)).toEqual([true, true, true]),
+      60_000,
+    );
+  });
+  expect(mirrors.map(({ sums }) => [...new Set(sums)])).toEqual([[TOTAL], [TOTAL], [TOTAL]]);
+});

@@ -30,13 +30,18 @@ const change: fc.Arbitrary<Change> = fc.oneof(
 const plain = structuredClone;
 
 test('a block returns its changes and its offset, as does a single change', () => {
-  const changes = fc.array(fc.record({ ts, number: fc.nat(), change }), { minLength: 1 });
+  const changes = fc.array(fc.record({ ts, number: fc.nat(), change, commitTs: fc.option(ts, { nil: undefined }) }), {
+    minLength: 1,
+  });
   fc.assert(
     fc.property(changes, fc.constantFrom(0, 2 ** 40), (unsorted, offset) => {
       const found = unsorted.toSorted((a, b) => Number(a.ts - b.ts));
       const last = found.at(-1) as FoundChange;
       const [block, single] = [encodeBlock(found, offset), encodeChange(last.change, offset)];
-      expect(plain([decodeBlock(block, last), decodeBlock(single, last)])).toEqual([found, [last]]);
+      expect(plain([decodeBlock(block, last), decodeBlock(single, last)])).toEqual([
+        found,
+        [{ ...last, commitTs: undefined }],
+      ]);
       expect([block, single].map(offsetOfBlock)).toEqual([offset, offset]);
     }),
     { seed: 1, numRuns: 50 },

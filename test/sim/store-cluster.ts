@@ -438,6 +438,7 @@ export class StoreCluster {
       transport: this.#transportOf(id, incarnation),
       pd: this.#pdOf(id),
       txn: {
+        ...NO_TXN_SERVICES,
         timestamps: (count) => this.txnOf(id).timestamps(count),
         safePoints: () => this.txnOf(id).safePoints(),
         resolver: { resolve: (locks, isForced) => this.txnOf(id).resolver.resolve(locks, isForced) },

@@ -1,6 +1,13 @@
 /** Builds transactional requests from text, with defaults for everything that a test does not care about. */
 import { EMPTY_BYTES, utf8 } from '../../src/base/bytes.ts';
-import type { CheckStatus, Commit, Mutation, Prewrite, Rollback } from '../../src/codec/txn-command.ts';
+import type {
+  CheckStatus,
+  Commit,
+  Mutation,
+  PessimisticLock,
+  Prewrite,
+  Rollback,
+} from '../../src/codec/txn-command.ts';
 
 export const mutation = (key: string, value: string | undefined, more: Partial<Mutation> = {}): Mutation => ({
   op: value === undefined ? 'delete' : 'put',
@@ -59,3 +66,35 @@ export const checkStatus = (startTs: bigint, primary: string, more: Partial<Chec
   verifiesPrimary: true,
   ...more,
 });
+
+export const pessimisticLock = (
+  startTs: bigint,
+  key: string,
+  more: Partial<PessimisticLock> = {},
+): PessimisticLock => ({
+  type: 'pessimistic-lock',
+  startTs,
+  forUpdateTs: startTs,
+  primary: utf8(key),
+  keys: [utf8(key)],
+  absentKeys: [],
+  lockTtlMs: 3_000,
+  minCommitTs: 0n,
+  returnsValues: true,
+  skipsAbsent: false,
+  isForced: false,
+  ...more,
+});
+
+/** Prewrites one key that the transaction has locked at `forUpdateTs`. */
+export const prewriteLocked = (
+  startTs: bigint,
+  forUpdateTs: bigint,
+  key: string,
+  more: Partial<Prewrite> = {},
+): Prewrite =>
+  prewrite(
+    startTs,
+    {},
+    { forUpdateTs, mutations: [mutation(key, 'locked', { guard: { type: 'locked', forUpdateTs } })], ...more },
+  );

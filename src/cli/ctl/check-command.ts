@@ -29,8 +29,9 @@ import {
   regionFindings,
 } from './check-findings.ts';
 import { consistencyShape, differenceText, PROBLEM_SHAPE, rangeObject, rangeText, timeText } from './shapes.ts';
+import { checkTransactions } from './txn-commands.ts';
 
-const WORDS = ['health', 'regions', 'consistency', 'config', 'clocks'] as const;
+const WORDS = ['health', 'regions', 'consistency', 'config', 'clocks', 'transactions'] as const;
 type What = (typeof WORDS)[number];
 
 /** Six times the interval in which regions report by default. */
@@ -48,6 +49,7 @@ const TASKS: Readonly<Record<What, string>> = {
   consistency: 'check the replicas',
   config: 'compare the configuration',
   clocks: 'compare the clocks',
+  transactions: 'check the transactions',
 };
 
 interface CheckFlags {
@@ -64,8 +66,8 @@ export function checkCommand(ctl: Command, app: App): void {
     isList: true,
     summary: 'Check the cluster for problems, for use in monitoring',
     details:
-      'The exit code is 0 if there are no findings and 5 otherwise. "regions" finds holes in the key space, regions without a leader, replicas that are down, lagging, missing or surplus, and regions that are too large or have stopped reporting. "consistency" shows when the replicas of each region were compared, and which ones differ. "config" checks the settings, versions and labels of all stores and PD members, and the numbers of replicas and members. "clocks" shows how far the clock of each process is from cluster time, which determines when entries expire.',
-    arguments: { what: 'health (default), regions, consistency, config or clocks' },
+      'The exit code is 0 if there are no findings and 5 otherwise. "regions" finds holes in the key space, regions without a leader, replicas that are down, lagging, missing or surplus, and regions that are too large or have stopped reporting. "consistency" shows when the replicas of each region were compared, and which ones differ. "config" checks the settings, versions and labels of all stores and PD members, and the numbers of replicas and members. "clocks" shows how far the clock of each process is from cluster time, which determines when entries expire. "transactions" searches all regions for locks that are older than a minute, and reports a stuck safe point.',
+    arguments: { what: 'health (default), regions, consistency, config, clocks or transactions' },
     examples: ['braid ctl check', 'braid ctl check regions -o json', 'braid ctl check config', 'braid ctl check -q'],
     modes: COMMON_MODES,
     mode: 'table',
@@ -100,6 +102,8 @@ export function checkCommand(ctl: Command, app: App): void {
           return checkConfig(session, admin);
         case 'clocks':
           return checkClocks(session, admin);
+        case 'transactions':
+          return checkTransactions(session, admin);
       }
     },
   });

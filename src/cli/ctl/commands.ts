@@ -31,6 +31,7 @@ import { explainCodeCommand } from './explain-code.ts';
 import { explainObjectCommands } from './explain-commands.ts';
 import { heatCommand } from './heat-command.ts';
 import { memberCommands } from './member-commands.ts';
+import { txnCommands } from './txn-commands.ts';
 import { ruleCommands } from './rule-commands.ts';
 import { operatorCommands } from './operator-commands.ts';
 import { type OperatorFlags, finishOperator, operatorFlags, requestOptions } from './operator-request.ts';
@@ -89,6 +90,7 @@ export function registerCtlCommands(program: Command, app: App): void {
       .description('Manage placement rules, which set how many replicas a key range has and which stores hold them.'),
     app,
   );
+  txnCommands(ctl, app);
   memberCommands(ctl, app);
   contextCommands(ctl, app);
   eventsCommand(ctl, app);

@@ -28,6 +28,7 @@ interface WatchFlags {
   readonly revision?: bigint;
   readonly key?: string;
   readonly progress?: true;
+  readonly resolved?: true;
   readonly positions?: true;
   readonly format?: Format;
   readonly encoding?: Encoding;
@@ -38,7 +39,11 @@ type Seen = WatchEvent<Uint8Array, Uint8Array>;
 
 const isProgress = (event: Seen): event is WatchProgress => event.type === 'synced' || event.type === 'progress';
 
-function changeShape(session: Session, withPositions: boolean): ListShape<Seen> {
+const timestampOf = (event: Seen): string | undefined =>
+  (isProgress(event) ? event.resolvedTs : event.commitTs)?.toString();
+
+function changeShape(session: Session, flags: WatchFlags): ListShape<Seen> {
+  const withPositions = hasPositions(flags);
   const { keyFormat, valueFormat } = session.options;
   const key = (event: Seen): string =>
     isProgress(event)
@@ -54,12 +59,14 @@ function changeShape(session: Session, withPositions: boolean): ListShape<Seen> 
       { head: 'key', cell: key },
       { head: 'value', cell: value },
       { head: 'revision', cell: (event) => String(event.revision), isWide: true },
+      ...(flags.resolved ? [{ head: 'timestamp', cell: (event: Seen) => timestampOf(event) ?? '' }] : []),
       ...(withPositions ? [{ head: 'position', cell: ({ position }: Seen) => position ?? '' }] : []),
     ],
     toObject: (change) => ({
       type: change.type,
       ...(isProgress(change) ? {} : objectOf(session, change)),
       revision: String(change.revision),
+      [isProgress(change) ? 'resolvedTs' : 'commitTs']: timestampOf(change),
       ...(withPositions ? { position: change.position } : {}),
     }),
     name: key,
@@ -127,10 +134,10 @@ async function watchedRange(
 /** Each change by itself: people and programs wait for it. */
 async function* blocks(
   watch: Watch<Uint8Array, Uint8Array>,
-  { progress, limit = Number.POSITIVE_INFINITY }: WatchFlags,
+  { progress, resolved, limit = Number.POSITIVE_INFINITY }: WatchFlags,
 ): AsyncGenerator<readonly Seen[], void, undefined> {
   let left = limit;
-  for await (const event of progress === true ? watch.events() : watch) {
+  for await (const event of (progress ?? resolved) === true ? watch.events() : watch) {
     yield [event];
     if (!isProgress(event) && --left <= 0) {
       return;
@@ -207,6 +214,7 @@ export function watchCommand(program: Command, app: App): Command {
         '--progress',
         'as --positions, and also print "synced" after the initial entries, and "progress" while nothing changes',
       ),
+      flag('--resolved', 'print "progress" with the timestamp up to which all transactions have been printed'),
       flag('--previous', 'include the previous value in changes from now on'),
       flag('--format <word>', `print JSON lines in a sink format, overriding -o: ${FORMATS.join(', ')}`).argParser(
         choice(FORMATS),
@@ -224,13 +232,14 @@ export function watchCommand(program: Command, app: App): Command {
         from: startOf(flags),
         initial: flags.initial ?? false,
         previous: flags.previous ?? false,
+        resolved: flags.resolved ?? false,
         timeoutMs: session.options.timeout,
         signal: session.signal,
         onState: stateNotes(session),
       };
       const found = blocks(db.watch(range, options), flags);
       if ((flags.format ?? flags.encoding) === undefined) {
-        await session.printer.stream(changeShape(session, hasPositions(flags)), found, true);
+        await session.printer.stream(changeShape(session, flags), found, true);
       } else {
         await printRecords(session, String(db.admin().clusterId), flags, found);
       }

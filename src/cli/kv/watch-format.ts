@@ -22,6 +22,7 @@ function recordOf(seen: Seen): SinkRecord {
       type: seen.type === 'deleteRange' ? 'delete-range' : seen.type,
       ts: seen.revision,
       number: seen.sequence,
+      commitTs: seen.commitTs,
       key: seen.key,
       value: put?.value ?? EMPTY_BYTES,
       end: seen.type === 'deleteRange' ? seen.end : EMPTY_BYTES,
@@ -47,5 +48,5 @@ export const watchWarning = (options: FormatOptions): string | undefined =>
   formatWarning(options, { isKafka: false, expandsRanges: false });
 
 /** No sink format has a record for the progress of a watch, so it has the same form in all of them. */
-export const progressLine = ({ type, revision, position }: WatchProgress): string =>
-  `${JSON.stringify({ type, revision: String(revision), position })}\n`;
+export const progressLine = ({ type, revision, resolvedTs, position }: WatchProgress): string =>
+  `${JSON.stringify({ type, revision: String(revision), resolvedTs: resolvedTs?.toString(), position })}\n`;

@@ -53,6 +53,7 @@ import { type DocumentCalls, Documents } from './documents.ts';
 import { Maintenance } from './maintenance.ts';
 import { RegionData, type RegionDataLimits } from '../kv/region-data.ts';
 import { Rules } from './rules.ts';
+import { Transactions } from './transactions.ts';
 import { Streams } from './streams.ts';
 import { Schedulers } from './schedulers.ts';
 import { ACTOR_CHARS_MAX, OPERATOR_WAIT_MS_MAX, ADMIN_TRY_TIMEOUT_MS, PD_TRY_TIMEOUT_MS } from '../core/defaults.ts';
@@ -227,6 +228,8 @@ export class AdminClient implements AsyncDisposable {
   readonly schedulers: Schedulers;
   /** Maintenance states of regions and stores. */
   readonly maintenance: Maintenance;
+  /** The locks, waits and safe points of transactions. */
+  readonly transactions: Transactions;
 
   /** If `owns` is true, `close` also closes the connection. */
   constructor(
@@ -248,6 +251,7 @@ export class AdminClient implements AsyncDisposable {
     this.streams = new Streams(calls);
     this.schedulers = new Schedulers(calls);
     this.maintenance = new Maintenance(calls);
+    this.transactions = new Transactions(calls);
   }
 
   /**

@@ -5,17 +5,10 @@ import type { CallLimits } from '../core/call.ts';
 import type { ClientCore } from '../core/client-core.ts';
 import { REGION_BACKOFF_CAP_MS } from '../core/defaults.ts';
 import { BraidError } from '../core/errors.ts';
+import { limitsOf } from '../txn/calls.ts';
 
-export function backgroundLimits({ env, options }: ClientCore, timeoutMsMax: number): CallLimits {
-  const timeoutMs = Math.min(options.timeoutMs, timeoutMsMax);
-  return {
-    dueMs: env.clock.monoMs() + timeoutMs,
-    timeoutMs,
-    signal: undefined,
-    read: 'leader',
-    policy: options.policy,
-  };
-}
+export const backgroundLimits = (core: ClientCore, timeoutMsMax: number): CallLimits =>
+  limitsOf(core, Math.min(core.options.timeoutMs, timeoutMsMax));
 
 /** The loops read before they write again, so they may also retry after an unknown outcome. */
 export const isTemporary = (error: unknown): boolean =>

@@ -1,7 +1,7 @@
 /** The sink of a program: pages wait here until it takes them, and are safe as far as it has acknowledged without a gap. */
 import { onAbort } from '../../base/abort.ts';
 import { AppError } from '../../base/app-error.ts';
-import type { Sink, SinkChange, SinkRecord, SinkReset } from '../../taskgroup/sink.ts';
+import type { Sink, SinkChange, SinkRecord } from '../../taskgroup/sink.ts';
 
 export interface Page {
   readonly token: string;
@@ -16,17 +16,18 @@ export class AckSink implements Sink {
   readonly #waiting = new Set<Page>();
   readonly #takers = new Set<() => void>();
   readonly #closed = new AbortController();
-  readonly #onReset: (reset: SinkReset) => Promise<void>;
+  readonly #onControl: (record: SinkRecord) => Promise<void>;
 
-  constructor(onReset: (reset: SinkReset) => Promise<void>) {
-    this.#onReset = onReset;
+  /** @param onControl gets the records that are not changes */
+  constructor(onControl: (record: SinkRecord) => Promise<void>) {
+    this.#onControl = onControl;
   }
 
   write(records: readonly SinkRecord[], signal: AbortSignal, onSafe?: (count: number) => void): Promise<void> {
     const ours = records.filter((record) => record.type === 'change');
     const token = ours[0]?.token;
     if (token === undefined) {
-      return records[0]?.type === 'reset' ? this.#onReset(records[0]) : Promise.resolve();
+      return records[0] === undefined ? Promise.resolve() : this.#onControl(records[0]);
     }
     return new Promise((resolve, reject) => {
       const acknowledged = new Set<number>();

@@ -2,7 +2,7 @@
 import { onAbort } from '../../base/abort.ts';
 import type { StreamInfo } from '../../changestream/index.ts';
 import type { TimerId } from '../../env/clock.ts';
-import type { SinkReset } from '../../taskgroup/sink.ts';
+import type { SinkRecord, SinkReset } from '../../taskgroup/sink.ts';
 import type { RunningTask } from '../../taskgroup/task-options.ts';
 import type { ClientCore } from '../core/client-core.ts';
 import type { EntryCodecs } from '../kv/entry-codec.ts';
@@ -27,6 +27,11 @@ export interface ChangesOptions extends JoinOptions {
   readonly onBadEntry?: (entry: BadEntry) => void;
   /** Told when changes were gone before they were read. The partition waits for it; a failure ends the loop. */
   readonly onReset?: (reset: GroupReset) => unknown;
+  /**
+   * Called in the task that leads the group, when the tasks have acknowledged every change with a `commitTs` up to `resolvedTs`. A
+   * failure ends the loop.
+   */
+  readonly onResolved?: (resolvedTs: bigint) => unknown;
 }
 
 /** Changes of `range`, whose keys are raw, are lost behind `revision`. */
@@ -59,7 +64,7 @@ export class GroupChanges<K, V> implements AsyncIterable<GroupChange<K, V>>, Asy
   readonly ended: Promise<void>;
   readonly #core: ClientCore;
   readonly #options: ChangesOptions;
-  readonly #sink = new AckSink((reset) => this.#tellReset(reset));
+  readonly #sink = new AckSink((record) => this.#tell(record));
   readonly #stop = new AbortController();
   /** Pages that the program has, and when it last got or acknowledged something of each. */
   readonly #held = new Map<Page, number>();
@@ -69,13 +74,27 @@ export class GroupChanges<K, V> implements AsyncIterable<GroupChange<K, V>>, Asy
 
   /** For `Braid.changes`. */
   constructor(core: ClientCore, groups: Groups, view: EntryCodecs<K, V>, options: ChangesOptions) {
-    requireKnownOptions('changes', options, [...JOIN_OPTIONS, 'autoAck', 'ackTimeoutMs', 'onBadEntry', 'onReset']);
+    requireKnownOptions('changes', options, [
+      ...JOIN_OPTIONS,
+      'autoAck',
+      'ackTimeoutMs',
+      'onBadEntry',
+      'onReset',
+      'onResolved',
+    ]);
     requireFlag(options.autoAck, 'autoAck');
     core.requireOpen('changes', options.signal);
     this.#core = core;
     this.#view = view;
     this.#options = options;
-    const { autoAck: _auto, onBadEntry: _bad, onReset: _reset, ackTimeoutMs, ...joining } = options;
+    const {
+      autoAck: _auto,
+      onBadEntry: _bad,
+      onReset: _reset,
+      onResolved: _resolved,
+      ackTimeoutMs,
+      ...joining
+    } = options;
     this.#watchAcks(requireTimeoutMs(ackTimeoutMs, 'ackTimeoutMs') ?? ACK_TIMEOUT_MS);
     const started = groups.run({
       ...joining,
@@ -147,9 +166,14 @@ export class GroupChanges<K, V> implements AsyncIterable<GroupChange<K, V>>, Asy
     }
   }
 
-  async #tellReset({ token, ts, range, action }: SinkReset): Promise<void> {
+  async #tell(record: SinkRecord): Promise<void> {
     try {
-      await this.#options.onReset?.({ partition: token, revision: ts, range, action });
+      if (record.type === 'reset') {
+        const { token, ts, range, action } = record;
+        await this.#options.onReset?.({ partition: token, revision: ts, range, action });
+      } else if (record.type === 'watermark' && record.resolvedTs !== undefined) {
+        await this.#options.onResolved?.(record.resolvedTs);
+      }
     } catch (error) {
       this.#fail(error);
       throw error;

@@ -22,6 +22,8 @@ export interface SoloOptions {
   /** `now` (default), `earliest`, `initial` (every entry that is there, then what changes), a moment, a revision or a `position`. */
   readonly from?: string | Date | bigint | undefined;
   readonly onBadEntry?: WatchOptions['onBadEntry'];
+  /** Called when every change with a `commitTs` up to `resolvedTs` has been acknowledged. The loop waits for it, and ends if it fails. */
+  readonly onResolved?: (resolvedTs: bigint) => unknown;
   /** A change is acknowledged when the loop asks for the next one. */
   readonly autoAck?: boolean;
   /** Ends the loop. */
@@ -46,8 +48,10 @@ export class SoloChanges<K, V> implements AsyncIterable<SoloChange<K, V>>, Async
   readonly ready: Promise<void>;
   readonly #options: SoloOptions;
   readonly #opened: Promise<Watch<K, V>>;
-  /** The place before each change that was not acknowledged, oldest first. */
-  readonly #pending = new Set<Place>();
+  /** The place before each change that was not acknowledged, oldest first, with the timestamp that was resolved there. */
+  readonly #pending = new Map<Place, bigint>();
+  #resolvedTs = 0n;
+  #reportedTs = 0n;
   #latest: Place = { position: undefined };
 
   /** For `Braid.changes`. */
@@ -60,6 +64,7 @@ export class SoloChanges<K, V> implements AsyncIterable<SoloChange<K, V>>, Async
       'from',
       'autoAck',
       'onBadEntry',
+      'onResolved',
       'signal',
     ]);
     if ([options.stream, options.prefix, options.range].filter((one) => one !== undefined).length !== 1) {
@@ -81,7 +86,7 @@ export class SoloChanges<K, V> implements AsyncIterable<SoloChange<K, V>>, Async
    * `initial` until all entries are acknowledged. It also advances while the range is quiet.
    */
   get position(): string | undefined {
-    const [oldest = this.#latest] = this.#pending;
+    const [oldest = this.#latest] = this.#pending.keys();
     return oldest.position;
   }
 
@@ -105,6 +110,7 @@ export class SoloChanges<K, V> implements AsyncIterable<SoloChange<K, V>>, Async
       for await (const change of (await this.#opened).events()) {
         if (change.type === 'synced' || change.type === 'progress') {
           this.#latest = change;
+          await this.#noteResolved(change.resolvedTs ?? 0n);
           continue;
         }
         const ack = this.#hold(change);
@@ -120,11 +126,20 @@ export class SoloChanges<K, V> implements AsyncIterable<SoloChange<K, V>>, Async
     }
   }
 
+  async #noteResolved(resolvedTs: bigint): Promise<void> {
+    this.#resolvedTs = resolvedTs;
+    const [acknowledgedTs = resolvedTs] = this.#pending.values();
+    if (acknowledgedTs > this.#reportedTs) {
+      this.#reportedTs = acknowledgedTs;
+      await this.#options.onResolved?.(acknowledgedTs);
+    }
+  }
+
   #hold(change: Place): () => void {
     // Let go once it is acknowledged, or each change would keep all before it alive.
     let before: Place | undefined = this.#latest;
     this.#latest = change;
-    if (this.#pending.add(before).size > UNACKNOWLEDGED_MAX) {
+    if (this.#pending.set(before, this.#resolvedTs).size > UNACKNOWLEDGED_MAX) {
       throw new InvalidArgumentError(`${UNACKNOWLEDGED_MAX} changes were not acknowledged`, {
         hint: 'call ack() on every change, or set autoAck',
       });
@@ -141,6 +156,7 @@ export class SoloChanges<K, V> implements AsyncIterable<SoloChange<K, V>>, Async
     const options = {
       ...limits,
       ...(onBadEntry && { onBadEntry }),
+      ...(this.#options.onResolved && { resolved: true }),
       ...(from === 'initial' ? { initial: true } : { from }),
     };
     if (stream === undefined) {

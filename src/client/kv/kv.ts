@@ -62,6 +62,7 @@ import { requireNonEmptyRange } from './ranges.ts';
 import { RegionData } from './region-data.ts';
 import { Scan, rangeAfter } from './scan.ts';
 import { historyAccess } from '../watch/access.ts';
+import { takeMark } from '../watch/take-mark.ts';
 import { Watch, type WatchOptions } from '../watch/typed-watch.ts';
 import type { WatchStart } from '../../changestream/watch.ts';
 import { type MaintenancePolicy, POLICY_OPTIONS, requirePolicy } from '../core/maintenance-policy.ts';
@@ -106,7 +107,16 @@ const SCAN_OPTIONS = [
   'onBadEntry',
   'copy',
 ] as const;
-const WATCH_OPTIONS = [...CALL_OPTIONS, 'from', 'initial', 'previous', 'read', 'onBadEntry', 'onState'] as const;
+const WATCH_OPTIONS = [
+  ...CALL_OPTIONS,
+  'from',
+  'initial',
+  'previous',
+  'resolved',
+  'read',
+  'onBadEntry',
+  'onState',
+] as const;
 const REACHED_OPTIONS = [...CALL_OPTIONS, 'key'] as const;
 const CLOSE_OPTIONS = ['drainMs'] as const;
 const CODEC_OPTIONS = ['key', 'value'] as const;
@@ -622,6 +632,9 @@ export class Braid<K = Uint8Array, V = Uint8Array> implements AsyncDisposable {
       onState: requireCallback(options.onState, 'onState'),
       rawKey: (key) => rawKeyOf(this.#view, key),
       limits: (given) => this.#limits({ timeoutMs, ...given }, 'reached', REACHED_OPTIONS),
+      takeMark: requireFlag(options.resolved, 'resolved')
+        ? (ended) => takeMark(core, whole, timeoutMs, ended)
+        : undefined,
       initial: requireFlag(options.initial, 'initial')
         ? (rest, ended) => new RegionData(core, { timeoutMs, signal: ended }).parts(rest)
         : undefined,

@@ -4,7 +4,7 @@
  */
 import { compareBytes, EMPTY_BYTES } from '../../base/bytes.ts';
 import { compareEnds, intersectRanges, type KeyRange } from '../../base/key-range.ts';
-import { keysOfCommand } from '../../codec/txn-command.ts';
+import { type CheckStatus, keysOfCommand } from '../../codec/txn-command.ts';
 import type { AskVersioning, Collect, TxnCallOptions, TxnRequest, TxnResponse } from '../../codec/txn-request.ts';
 import { encodeTxnRequest } from '../../codec/txn-wire/request.ts';
 import { decodeTxnResponse } from '../../codec/txn-wire/response.ts';
@@ -15,6 +15,7 @@ import { BATCH_GROUPS_MAX, BATCH_KEYS_MAX, BATCH_WRITE_BYTES_TARGET } from '../c
 import { RegroupSignal } from '../core/request-router.ts';
 import { refusal } from '../core/wire.ts';
 import { TRANSACTION_LEVEL, versionOfLevel } from '../../meta/feature-level.ts';
+import { isLockExpired, type LockInfo } from '../../meta/txn.ts';
 
 export const UPGRADE_HINT: string = `transactions need braid ${versionOfLevel(TRANSACTION_LEVEL)} or later: upgrade all stores and PD`;
 
@@ -51,6 +52,7 @@ class Routed {
         this.#include(request.reverse ? request.range.end : request.range.start);
         break;
       case 'scan-locks':
+      case 'resolved-ts':
         this.#include(request.range.start);
         break;
       case 'resolve-region':
@@ -99,6 +101,7 @@ function withinRegion(request: TxnRequest, region: KeyRange): TxnRequest {
   switch (request.type) {
     case 'scan':
     case 'scan-locks':
+    case 'resolved-ts':
       return { ...request, range: cut(request.range) };
     case 'validate':
       return request.ranges.length === 0 ? request : { ...request, ranges: request.ranges.map(cut) };
@@ -141,6 +144,9 @@ const KINDS: Readonly<Record<TxnRequest['type'], CallKind<Routed, TxnResponse>>>
   validate: kindOf('validate', false),
   'scan-locks': kindOf('scan-locks', false),
   versioning: kindOf('versioning', false),
+  'resolved-ts': kindOf('resolved-ts', false),
+  'pessimistic-lock': kindOf('pessimistic-lock', true),
+  'pessimistic-rollback': kindOf('pessimistic-rollback', true),
   prewrite: kindOf('prewrite', true),
   commit: kindOf('commit', true),
   rollback: kindOf('rollback', true),
@@ -313,3 +319,25 @@ export class TxnCalls {
 /** Returns the part of a range that lies after a region. */
 export const partAfter = (range: KeyRange, region: KeyRange): KeyRange | undefined =>
   compareEnds(region.end, range.end) >= 0 ? undefined : { start: region.end, end: range.end };
+
+/** Returns the limits of a call to a leader that begins now. */
+export const limitsOf = ({ env, options }: ClientCore, timeoutMs: number, signal?: AbortSignal): CallLimits => ({
+  dueMs: env.clock.monoMs() + timeoutMs,
+  timeoutMs,
+  signal,
+  read: 'leader',
+  policy: options.policy,
+});
+
+/** Returns the request that asks the primary about the transaction of a lock. With a `currentTs` of 0, it changes nothing. */
+export const checkOf = (lock: LockInfo, currentTs: bigint): CheckStatus => ({
+  type: 'check-status',
+  startTs: lock.startTs,
+  primary: lock.primary,
+  callerStartTs: 0n,
+  currentTs,
+  // The prewrite of the primary may still be on its way.
+  rollsBackIfAbsent: isLockExpired(lock, currentTs),
+  forcesSyncCommit: false,
+  verifiesPrimary: true,
+});

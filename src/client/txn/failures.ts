@@ -12,7 +12,6 @@ import {
   UndeterminedResultError,
   UnsupportedError,
 } from '../core/errors.ts';
-import { UPGRADE_HINT } from './calls.ts';
 
 /**
  * A region was not yet versioned at the timestamp of a read. A transaction then begins again. The error passes through the
@@ -41,7 +40,7 @@ export function errorOf(error: KeyError): BraidError {
         `the transaction or snapshot is older than the history that the cluster keeps: ${error.message}`,
       );
     case 'unsupported':
-      return new UnsupportedError(error.message, { hint: UPGRADE_HINT });
+      return new UnsupportedError(error.message, { hint: 'upgrade all stores and PD members' });
     default:
       return new ServerRefusedError(`the store refused the transaction: ${error.message}`);
   }

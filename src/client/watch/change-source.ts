@@ -8,6 +8,7 @@ import type { ClientCore } from '../core/client-core.ts';
 import { RegionData } from '../kv/region-data.ts';
 import { historyAccess } from './access.ts';
 import { entryAsPut } from './initial-scan.ts';
+import { takeMark } from './take-mark.ts';
 
 export function changeSource(core: ClientCore, streams: Streams): ChangeSource {
   const { timeoutMs } = core.options;
@@ -15,6 +16,7 @@ export function changeSource(core: ClientCore, streams: Streams): ChangeSource {
   return {
     ...partitionReader(historyAccess(core, timeoutMs)),
     stream,
+    mark: ({ range }, signal) => takeMark(core, range, timeoutMs, signal),
     rows: (info, range) => firstRows(new RegionData(core, { timeoutMs }), info, range),
     pin: (name, holder, ts) => streams.pin(name, holder, ts),
     unpin: async (name, holder) => ((await stream(name)) === undefined ? undefined : streams.unpin(name, holder)),

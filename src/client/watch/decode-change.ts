@@ -15,6 +15,8 @@ interface ChangeBase<K> {
   readonly sequence: number;
   /** Token of the partition that recorded it; empty for what was there at the beginning. */
   readonly partition: string;
+  /** The timestamp that all changes of a transaction share. Plain writes have one only while their region is used by transactions. */
+  readonly commitTs?: bigint;
 }
 
 export type Change<K, V> = ChangeContent<K, V> & {
@@ -112,7 +114,8 @@ export function decodeOrReport<K, V>(
   onBadEntry: ((entry: BadEntry) => void) | undefined,
 ): ChangeContent<K, V> | undefined {
   try {
-    return decodeChange(view, raw, partition);
+    const content = decodeChange(view, raw, partition);
+    return raw.commitTs === undefined ? content : Object.assign(content, { commitTs: raw.commitTs });
   } catch (cause) {
     if (onBadEntry === undefined) {
       throw cause;

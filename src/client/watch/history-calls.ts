@@ -39,6 +39,7 @@ const fromChange = (wire: WireChange): RawChange => ({
   isExpiry: wire.isExpiry,
   ts: BigInt(wire.ts),
   number: wire.number,
+  commitTs: wire.commitTs === undefined ? undefined : BigInt(wire.commitTs),
 });
 
 const toWireRange = ({ start, end }: KeyRange): { startKey: Uint8Array; endKey: Uint8Array } => ({

@@ -3,6 +3,8 @@ import { onAbort } from '../../base/abort.ts';
 import type { RawChange } from '../../changestream/change.ts';
 import type { WatchState } from '../../changestream/connection.ts';
 import type { Moment } from '../../changestream/progress-log.ts';
+import { ResolvedTs } from '../../changestream/resolved.ts';
+import { keepResolving, type TakeMark } from '../../changestream/resolving.ts';
 import { RawWatch, type WatchOptions as RawWatchOptions } from '../../changestream/watch.ts';
 import type { CallLimits, ReadMode } from '../core/call.ts';
 import { AbortError, DeadlineExceededError, InvalidArgumentError } from '../core/errors.ts';
@@ -22,6 +24,8 @@ export interface WatchOptions extends CallOptions {
   readonly initial?: boolean;
   /** Changes tell the value that was replaced or deleted, from now on. */
   readonly previous?: boolean;
+  /** The `progress` events of {@link Watch.events} have a `resolvedTs`, and come whenever it moves. */
+  readonly resolved?: boolean;
   /** `follower` takes the changes from another replica than the leader when one can serve; they come a little later. */
   readonly read?: ReadMode;
   /**
@@ -39,6 +43,8 @@ export type WatchProgress = ({ readonly type: 'synced' } | { readonly type: 'pro
   readonly revision: bigint;
   /** Pass it as `from` to resume here. */
   readonly position: string;
+  /** With the option `resolved`: every change with a `commitTs` up to this one has been delivered. The first events have none. */
+  readonly resolvedTs?: bigint;
 };
 
 export type WatchEvent<K, V> = Change<K, V> | WatchProgress;
@@ -52,6 +58,8 @@ export interface TypedWatchOptions<K, V> extends RawWatchOptions {
   readonly view: EntryCodecs<K, V>;
   /** Reads the range as it is; it is undefined if the watch has no initial scan. */
   readonly initial: ReadInitial | undefined;
+  /** It is set if the watch reports resolved timestamps. */
+  readonly takeMark?: TakeMark | undefined;
   readonly onBadEntry: WatchOptions['onBadEntry'];
   readonly rawKey: (key: Input<K>) => Uint8Array;
   /** Checks the options of {@link Watch.reached}. */
@@ -103,6 +111,7 @@ class Positioned extends Existing {
 export class Watch<K, V> implements AsyncIterable<Change<K, V>>, AsyncDisposable {
   readonly #options: TypedWatchOptions<K, V>;
   readonly #raw: RawWatch;
+  readonly #resolved = new ResolvedTs();
   #synced: Promise<void> | undefined;
   #isSynced = false;
   /** Resolves when every region of the range records its changes: whatever is written from then on is seen. */
@@ -202,6 +211,10 @@ export class Watch<K, V> implements AsyncIterable<Change<K, V>>, AsyncDisposable
       }
       this.#isSynced = !raw.ended.aborted;
       if (withProgress && this.#isSynced) {
+        const { access, takeMark } = this.#options;
+        if (takeMark !== undefined) {
+          keepResolving(raw, access, takeMark, this.#resolved).catch((cause: unknown) => raw.fail(cause));
+        }
         yield this.#progress('synced');
       }
       for (let next = raw.poll(withProgress); next !== 'closed'; next = raw.poll(withProgress)) {
@@ -238,7 +251,12 @@ export class Watch<K, V> implements AsyncIterable<Change<K, V>>, AsyncDisposable
   }
 
   #progress(type: WatchProgress['type']): WatchProgress {
-    return Positioned.at(this.#raw.moment, { type, revision: this.revision });
+    const resolvedTs = this.#resolved.value;
+    return Positioned.at(this.#raw.moment, {
+      type,
+      revision: this.revision,
+      ...(resolvedTs !== undefined && { resolvedTs }),
+    });
   }
 
   #decode(change: RawChange & { readonly isInitial?: boolean }, token: string): ChangeContent<K, V> | undefined {

@@ -3,7 +3,7 @@ import { EMPTY_BYTES } from '../../base/bytes.ts';
 import type { KeyRange } from '../../base/key-range.ts';
 import { BadMessageError } from '../bad-message-error.ts';
 import { REQUEST_FIELDS_MAX } from '../request-limits.ts';
-import type { Mutation, MutationOp } from '../txn-command.ts';
+import { GUARD_TYPES, type Mutation, type MutationOp } from '../txn-command.ts';
 import type { ReadOptions, TxnCallOptions, TxnRequest } from '../txn-request.ts';
 import { WireReader } from '../wire-reader.ts';
 import { WireWriter } from '../wire-writer.ts';
@@ -37,6 +37,9 @@ const TYPES: readonly (TxnRequest['type'] | undefined)[] = [
   'resolve-region',
   'versioning',
   'collect',
+  'pessimistic-lock',
+  'pessimistic-rollback',
+  'resolved-ts',
 ];
 const OPS: readonly MutationOp[] = ['put', 'delete', 'lock', 'insert', 'check-not-exists'];
 const ISOLATIONS: readonly NonNullable<ReadOptions['isolation']>[] = [
@@ -62,18 +65,22 @@ const SECONDARIES = section(14);
 const ISOLATION = varint(15);
 const RESOLVED_LOCKS = fixed(16);
 const COMMITTED_LOCKS = fixed(17);
+const FOR_UPDATE_TS = fixed(18);
 
 const MUTATION_OP = varint(1);
 const MUTATION_KEY = section(2);
 const MUTATION_VALUE = section(3);
 const MUTATION_TTL_MS = varint(4);
 const MUTATION_ASSERTION = varint(5);
+const MUTATION_GUARD = varint(6);
+const MUTATION_FOR_UPDATE_TS = fixed(7);
 
 const STRICT = 1;
 /** The meaning of these flags depends on the type of the request. */
 const FIRST = 2;
 const SECOND = 4;
 const THIRD = 8;
+const FOURTH = 16;
 
 const flag = (isSet: boolean, bit: number): number => (isSet ? bit : 0);
 
@@ -103,7 +110,25 @@ function writeFields(w: WireWriter, request: TxnRequest): number {
       writeEach(w, RANGES, [request.range], writeRange);
       writeReadOptions(w, request);
       return flag(request.reverse, FIRST) | flag(request.keysOnly, SECOND);
+    case 'pessimistic-lock':
+      w.optionalFixed64(FOR_UPDATE_TS, request.forUpdateTs);
+      writeByteStrings(w, SECONDARIES, request.absentKeys);
+      w.optionalNumber(TTL_MS, request.lockTtlMs);
+      w.optionalBytes(PRIMARY, request.primary);
+      writeByteStrings(w, KEYS, request.keys);
+      writeTimestamps(w, request.startTs, request.minCommitTs);
+      return flag(request.returnsValues, FIRST) | flag(request.skipsAbsent, SECOND) | flag(request.isForced, THIRD);
+    case 'pessimistic-rollback':
+      w.optionalFixed64(FOR_UPDATE_TS, request.forUpdateTs);
+      writeByteStrings(w, KEYS, request.keys);
+      writeTimestamps(w, request.startTs);
+      return 0;
+    case 'resolved-ts':
+      writeEach(w, RANGES, [request.range], writeRange);
+      writeTimestamps(w, request.ts);
+      return 0;
     case 'prewrite':
+      w.optionalFixed64(FOR_UPDATE_TS, request.forUpdateTs ?? 0n);
       writeByteStrings(w, SECONDARIES, request.secondaries);
       w.optionalNumber(LIMIT, request.txnSize);
       w.optionalNumber(TTL_MS, request.lockTtlMs);
@@ -128,7 +153,8 @@ function writeFields(w: WireWriter, request: TxnRequest): number {
       return (
         flag(request.rollsBackIfAbsent, FIRST) |
         flag(request.forcesSyncCommit, SECOND) |
-        flag(request.verifiesPrimary, THIRD)
+        flag(request.verifiesPrimary, THIRD) |
+        flag(request.isForPessimisticLock === true, FOURTH)
       );
     case 'heartbeat':
       w.optionalNumber(TTL_MS, request.ttlMs);
@@ -176,7 +202,11 @@ function writeReadOptions(w: WireWriter, { ts, isolation, resolvedLocks, committ
   w.optionalFixed64(TS, ts);
 }
 
-function writeMutation(w: WireWriter, { op, key, value, ttlMs, assertion }: Mutation): void {
+function writeMutation(w: WireWriter, { op, key, value, ttlMs, assertion, guard }: Mutation): void {
+  if (guard !== undefined) {
+    w.optionalFixed64(MUTATION_FOR_UPDATE_TS, guard.forUpdateTs);
+    w.optionalNumber(MUTATION_GUARD, GUARD_TYPES.indexOf(guard.type) + 1);
+  }
   w.optionalNumber(MUTATION_ASSERTION, ASSERTIONS.indexOf(assertion));
   w.optionalNumber(MUTATION_TTL_MS, ttlMs);
   w.optionalBytes(MUTATION_VALUE, value);
@@ -190,6 +220,7 @@ class Fields {
   ts = 0n;
   secondTs = 0n;
   thirdTs = 0n;
+  forUpdateTs = 0n;
   readonly keys: Uint8Array[] = [];
   readonly mutations: Mutation[] = [];
   primary: Uint8Array = EMPTY_BYTES;
@@ -244,6 +275,9 @@ function readFields(r: WireReader): Fields {
       case THIRD_TS:
         m.thirdTs = r.fixed64();
         break;
+      case FOR_UPDATE_TS:
+        m.forUpdateTs = r.fixed64();
+        break;
       case KEYS:
         m.keys.push(r.bytes());
         break;
@@ -295,6 +329,8 @@ function readMutation(r: WireReader): Mutation {
     ttlMs: 0,
     assertion: 'none' as Mutation['assertion'],
   };
+  let guard = 0;
+  let forUpdateTs = 0n;
   for (const end = r.sectionEnd(); r.isBefore(end); ) {
     const tag = r.tag();
     switch (tag) {
@@ -307,6 +343,12 @@ function readMutation(r: WireReader): Mutation {
       case MUTATION_VALUE:
         m.value = r.bytes();
         break;
+      case MUTATION_GUARD:
+        guard = r.uint32();
+        break;
+      case MUTATION_FOR_UPDATE_TS:
+        forUpdateTs = r.fixed64();
+        break;
       case MUTATION_TTL_MS:
         m.ttlMs = r.uint64();
         break;
@@ -317,12 +359,12 @@ function readMutation(r: WireReader): Mutation {
         r.skip(tag);
     }
   }
-  return m;
+  return guard === 0 ? m : { ...m, guard: { type: named(GUARD_TYPES, guard - 1, 'guard'), forUpdateTs } };
 }
 
 function requestOf(m: Fields): TxnRequest {
   const type = named(TYPES, m.type, 'type of request');
-  const { ts, keys, primary, limit, resolvedLocks, committedLocks } = m;
+  const { ts, keys, primary, limit, resolvedLocks, committedLocks, forUpdateTs } = m;
   const isolation = named(ISOLATIONS, m.isolation, 'isolation level');
   switch (type) {
     case 'get':
@@ -354,7 +396,26 @@ function requestOf(m: Fields): TxnRequest {
         secondaries: m.secondaries,
         maxCommitTs: m.thirdTs,
         reads: keys,
+        ...(forUpdateTs !== 0n && { forUpdateTs }),
       };
+    case 'pessimistic-lock':
+      return {
+        type,
+        startTs: ts,
+        forUpdateTs,
+        primary,
+        keys,
+        absentKeys: m.secondaries,
+        lockTtlMs: m.ttlMs,
+        minCommitTs: m.secondTs,
+        returnsValues: m.has(FIRST),
+        skipsAbsent: m.has(SECOND),
+        isForced: m.has(THIRD),
+      };
+    case 'pessimistic-rollback':
+      return { type, startTs: ts, forUpdateTs, keys };
+    case 'resolved-ts':
+      return { type, ts, range: required(m.ranges[0], 'range') };
     case 'commit':
     case 'resolve':
       return { type, startTs: ts, commitTs: m.secondTs, keys };
@@ -371,6 +432,7 @@ function requestOf(m: Fields): TxnRequest {
         rollsBackIfAbsent: m.has(FIRST),
         forcesSyncCommit: m.has(SECOND),
         verifiesPrimary: m.has(THIRD),
+        ...(m.has(FOURTH) && { isForPessimisticLock: true }),
       };
     case 'heartbeat':
       return { type, startTs: ts, primary, ttlMs: m.ttlMs };

@@ -1,9 +1,9 @@
 /** braid.txn.v1.Response, written by hand because every read and commit of a transaction passes here. */
 import { EMPTY_BYTES } from '../../base/bytes.ts';
 import type { KeyRange } from '../../base/key-range.ts';
-import type { AbortCode, ConflictReason, KeyError, LockInfo, LockType } from '../../meta/txn.ts';
+import { type AbortCode, type ConflictReason, type KeyError, LOCK_TYPES, type LockInfo } from '../../meta/txn.ts';
 import { BadMessageError } from '../bad-message-error.ts';
-import type { StatusAction } from '../txn-command.ts';
+import type { AcquiredKey, StatusAction } from '../txn-command.ts';
 import type { EntryAt, TxnResponse } from '../txn-request.ts';
 import { WireReader } from '../wire-reader.ts';
 import { WireWriter } from '../wire-writer.ts';
@@ -30,6 +30,8 @@ const TYPES: readonly (TxnResponse['type'] | undefined)[] = [
   'secondaries',
   'locks',
   'versioning-state',
+  'acquired',
+  'resolved',
 ];
 const ERROR_TYPES: readonly (KeyError['type'] | undefined)[] = [
   undefined,
@@ -43,11 +45,25 @@ const ERROR_TYPES: readonly (KeyError['type'] | undefined)[] = [
   'primary-mismatch',
   'too-early',
   'abort',
+  'deadlock',
 ];
-const ACTIONS: readonly StatusAction[] = ['none', 'expired-rollback', 'absent-rollback', 'pushed'];
-const LOCK_TYPES: readonly LockType[] = ['put', 'delete', 'lock'];
-const REASONS: readonly ConflictReason[] = ['optimistic', 'self-rolled-back', 'read-changed', 'read-committed'];
-const ABORT_CODES: readonly AbortCode[] = ['too-old', 'already-committed', 'invalid', 'unsupported'];
+const ACTIONS: readonly StatusAction[] = [
+  'none',
+  'expired-rollback',
+  'absent-rollback',
+  'pushed',
+  'expired-unlock',
+  'absent-ignored',
+];
+const REASONS: readonly ConflictReason[] = [
+  'optimistic',
+  'self-rolled-back',
+  'read-changed',
+  'read-committed',
+  'pessimistic-retry',
+  'late-constraint',
+];
+const ABORT_CODES: readonly AbortCode[] = ['too-old', 'already-committed', 'invalid', 'unsupported', 'lock-lost'];
 
 /** A response and a key error have these four fields in common. */
 const TYPE = varint(1);
@@ -59,6 +75,10 @@ const ENTRIES = section(3);
 const LOCKS = section(6);
 const ERRORS = section(7);
 const RANGE = section(8);
+const ACQUIRED = section(9);
+
+const ACQUIRED_VALUE = section(1);
+const ACQUIRED_CONFLICT_TS = fixed(2);
 
 const ERROR_KEY = section(3);
 const ERROR_LOCK = section(6);
@@ -80,6 +100,8 @@ const LOCK_TTL_MS = varint(6);
 const LOCK_TXN_SIZE = varint(7);
 const LOCK_IS_ASYNC = varint(8);
 const LOCK_SECONDARIES = section(9);
+const LOCK_FOR_UPDATE_TS = fixed(10);
+const LOCK_WAITERS = varint(11);
 
 /** The tags, lengths and timestamps around the key and value of an entry. */
 const ENTRY_BYTES_GUESS = 40;
@@ -125,6 +147,15 @@ export function encodeTxnResponse(response: TxnResponse): Uint8Array {
       break;
     case 'versioning-state':
       writeEach(w, RANGE, [response.range], writeRange);
+      writeEach(w, LOCKS, response.oldestLock === undefined ? [] : [response.oldestLock], writeLock);
+      w.optionalBool(DETAIL, response.isVersioned);
+      break;
+    case 'acquired':
+      writeEach(w, ACQUIRED, response.keys, writeAcquired);
+      break;
+    case 'resolved':
+      w.optionalFixed64(SECOND_TS, response.revision);
+      w.optionalFixed64(TS, response.ts);
       w.optionalBool(DETAIL, response.isVersioned);
       break;
   }
@@ -144,7 +175,16 @@ function writeEntry(w: WireWriter, { key, found, error }: EntryAt): void {
   w.optionalBytes(ENTRY_KEY, key);
 }
 
+function writeAcquired(w: WireWriter, { value, conflictTs }: AcquiredKey): void {
+  w.optionalFixed64(ACQUIRED_CONFLICT_TS, conflictTs);
+  if (value !== undefined) {
+    w.bytes(ACQUIRED_VALUE, value);
+  }
+}
+
 function writeLock(w: WireWriter, lock: LockInfo): void {
+  w.optionalNumber(LOCK_WAITERS, lock.waiters ?? 0);
+  w.optionalFixed64(LOCK_FOR_UPDATE_TS, lock.forUpdateTs ?? 0n);
   writeByteStrings(w, LOCK_SECONDARIES, lock.secondaries);
   w.optionalBool(LOCK_IS_ASYNC, lock.isAsync);
   w.optionalNumber(LOCK_TXN_SIZE, lock.txnSize);
@@ -159,6 +199,7 @@ function writeLock(w: WireWriter, lock: LockInfo): void {
 function writeError(w: WireWriter, error: KeyError): void {
   switch (error.type) {
     case 'locked':
+    case 'deadlock':
     case 'primary-mismatch':
       writeEach(w, ERROR_LOCK, [error.lock], writeLock);
       break;
@@ -217,6 +258,7 @@ function readResponse(r: WireReader): TxnResponse {
   const entries: EntryAt[] = [];
   const locks: LockInfo[] = [];
   const errors: KeyError[] = [];
+  const acquired: AcquiredKey[] = [];
   while (r.isBefore(r.length)) {
     const tag = r.tag();
     switch (tag) {
@@ -240,6 +282,9 @@ function readResponse(r: WireReader): TxnResponse {
         break;
       case ERRORS:
         errors.push(readError(r));
+        break;
+      case ACQUIRED:
+        acquired.push(readAcquired(r));
         break;
       case RANGE:
         range = readRange(r);
@@ -266,8 +311,33 @@ function readResponse(r: WireReader): TxnResponse {
     case 'locks':
       return { type, locks };
     case 'versioning-state':
-      return { type, range: required(range, 'range'), isVersioned: detail !== 0 };
+      return {
+        type,
+        range: required(range, 'range'),
+        isVersioned: detail !== 0,
+        ...(locks[0] && { oldestLock: locks[0] }),
+      };
+    case 'acquired':
+      return { type, keys: acquired };
+    case 'resolved':
+      return { type, ts, revision: secondTs, isVersioned: detail !== 0 };
   }
+}
+
+function readAcquired(r: WireReader): AcquiredKey {
+  let value: Uint8Array | undefined;
+  let conflictTs = 0n;
+  for (const end = r.sectionEnd(); r.isBefore(end); ) {
+    const tag = r.tag();
+    if (tag === ACQUIRED_VALUE) {
+      value = r.bytes();
+    } else if (tag === ACQUIRED_CONFLICT_TS) {
+      conflictTs = r.fixed64();
+    } else {
+      r.skip(tag);
+    }
+  }
+  return { value, conflictTs };
 }
 
 function readEntry(r: WireReader): EntryAt {
@@ -303,8 +373,9 @@ function readEntry(r: WireReader): EntryAt {
 }
 
 function readLock(r: WireReader): LockInfo {
-  const m = {
-    type: 'put' as LockType,
+  const secondaries: Uint8Array[] = [];
+  const m: { -readonly [Field in keyof LockInfo]: LockInfo[Field] } = {
+    type: 'put',
     key: EMPTY_BYTES,
     primary: EMPTY_BYTES,
     startTs: 0n,
@@ -312,7 +383,7 @@ function readLock(r: WireReader): LockInfo {
     ttlMs: 0,
     txnSize: 0,
     isAsync: false,
-    secondaries: [] as Uint8Array[],
+    secondaries,
   };
   for (const end = r.sectionEnd(); r.isBefore(end); ) {
     const tag = r.tag();
@@ -342,7 +413,13 @@ function readLock(r: WireReader): LockInfo {
         m.isAsync = r.bool();
         break;
       case LOCK_SECONDARIES:
-        m.secondaries.push(r.bytes());
+        secondaries.push(r.bytes());
+        break;
+      case LOCK_FOR_UPDATE_TS:
+        m.forUpdateTs = r.fixed64();
+        break;
+      case LOCK_WAITERS:
+        m.waiters = r.uint32();
         break;
       default:
         r.skip(tag);
@@ -392,6 +469,9 @@ function readError(r: WireReader): KeyError {
     case 'locked':
     case 'primary-mismatch':
       return { type, lock: required(lock, 'lock') };
+    case 'deadlock':
+      // Only TiKV's protocol carries the cycle.
+      return { type, lock: required(lock, 'lock'), cycle: [] };
     case 'conflict':
       return { type, reason: named(REASONS, detail, 'reason'), key, conflictStartTs: ts, conflictCommitTs: secondTs };
     case 'assertion-failed':

@@ -8,7 +8,7 @@ import type { Collect, VersioningState } from '../../codec/txn-request.ts';
 import { outcomeRange, tsOfTimedKey } from '../../engine/keyspace.ts';
 import type { Region } from '../../meta/region.ts';
 import { tsMs } from '../../meta/timestamp.ts';
-import type { LockInfo } from '../../meta/txn.ts';
+import { type LockInfo, olderLock } from '../../meta/txn.ts';
 import { isForgettable, isWoundDown, type Versioning } from '../../meta/versioning.ts';
 import type { RequestHeader } from '../../region/messages.ts';
 import { staleCommand } from '../../region/refusal.ts';
@@ -31,8 +31,8 @@ const EXPIRED_MS_MIN = 30_000;
 
 /** What a pass over the key states of a region has found. */
 interface Pass {
-  /** A lock below the safe point that could not be resolved. */
-  oldLock: LockInfo | undefined;
+  /** The oldest lock that was not resolved. */
+  oldestLock: LockInfo | undefined;
   hasLocks: boolean;
   hasStates: boolean;
 }
@@ -87,8 +87,11 @@ export class Collection {
         !(await hasOutcomes(view, found, versioning));
       return { region: found, pass: done, unusedSinceMs: mayEnd ? Math.min(sinceMs, startedMs) : undefined };
     });
-    if (pass.oldLock !== undefined) {
-      return failed({ type: 'locked', lock: pass.oldLock });
+    const { oldestLock } = pass;
+    if (oldestLock !== undefined) {
+      return oldestLock.startTs < (region.versioning as Versioning).safePoint
+        ? failed({ type: 'locked', lock: oldestLock })
+        : { ...stateOf(region), oldestLock };
     }
     const isEnding = unusedSinceMs !== undefined || isWoundDown(region.versioning as Versioning);
     return stateOf((isEnding ? await unlessRefused(this.#end(region, unusedSinceMs)) : undefined) ?? region);
@@ -118,7 +121,7 @@ export class Collection {
 
   async #passOverStates(view: Required<View>, region: Region, versioning: Versioning): Promise<Pass> {
     const { backend, cluster } = this.#options;
-    const pass: Pass = { oldLock: undefined, hasLocks: false, hasStates: false };
+    const pass: Pass = { oldestLock: undefined, hasLocks: false, hasStates: false };
     const isAbandoned = ({ startTs, ttlMs }: LockInfo): boolean =>
       tsMs(startTs) + ttlMs + EXPIRED_MS_MIN < (cluster.nowMs() ?? 0);
     for await (const page of scanStates(view, region.range)) {
@@ -127,7 +130,7 @@ export class Collection {
         const lock = group[0] as LockInfo;
         const isOld = lock.startTs < versioning.safePoint;
         const isGone = (isOld || isAbandoned(lock)) && (await backend.locks.resolver.resolve(group, isOld));
-        pass.oldLock ??= isOld && !isGone ? lock : undefined;
+        pass.oldestLock = isGone ? pass.oldestLock : olderLock(pass.oldestLock, lock);
       }
       const keys = page.filter(({ key, state }) => isForgettable(versioning, key, state)).map(({ key }) => key);
       pass.hasLocks ||= locks.length > 0;

@@ -8,7 +8,7 @@ import type { KeyState } from '../../codec/txn-records.ts';
 import type { Clock } from '../../env/clock.ts';
 import type { Engine } from '../../env/engine.ts';
 import type { Region } from '../../meta/region.ts';
-import { LATEST_TS, type LockInfo } from '../../meta/txn.ts';
+import { changesValue, LATEST_TS, type LockInfo } from '../../meta/txn.ts';
 import type { RequestHeader } from '../../region/messages.ts';
 import { serverIsBusy, staleCommand } from '../../region/refusal.ts';
 import { describeLock, holdUntilMs } from '../../region/txn/lock-waits.ts';
@@ -29,7 +29,7 @@ type Stored = Uint8Array | undefined;
 
 /** Returns whether the lock's transaction may commit a change of the key at or before the timestamp. */
 export const mayCommitBy = ({ lock }: KeyState, ts: bigint): boolean =>
-  lock !== undefined && lock.type !== 'lock' && lock.startTs <= ts && lock.minCommitTs <= ts;
+  lock !== undefined && changesValue(lock) && lock.startTs <= ts && lock.minCommitTs <= ts;
 
 export async function hasLock(view: Required<View>, range: KeyRange): Promise<boolean> {
   for await (const page of scanStates(view, range)) {

@@ -5,12 +5,12 @@ import { MIB } from '../../base/units.ts';
 import { decodeDataValue, isExpired } from '../../codec/data-value.ts';
 import type { Done, TxnFailure } from '../../codec/txn-command.ts';
 import { decodeKeyState, type OldValue } from '../../codec/txn-records.ts';
-import type { EntriesAt, EntryAt, GetAt, Locks, ScanAt, ScanLocks, Validate } from '../../codec/txn-request.ts';
+import type { EntriesAt, EntryAt, GetAt, ScanAt, Validate } from '../../codec/txn-request.ts';
 import { keyStateKey } from '../../engine/keyspace.ts';
 import { CorruptionError, type Engine } from '../../env/engine.ts';
 import type { Region } from '../../meta/region.ts';
 import { laterTs, tsMs } from '../../meta/timestamp.ts';
-import { type KeyError, LATEST_TS, type LockInfo } from '../../meta/txn.ts';
+import { type KeyError, LATEST_TS } from '../../meta/txn.ts';
 import { keyNotInRegion } from '../../region/refusal.ts';
 import { aborted, DONE, failed } from '../../region/txn/commands/command.ts';
 import { errorOfRead } from '../../region/txn/commands/prewrite.ts';
@@ -168,21 +168,3 @@ export async function validate({ engine, batcher, region }: ReadInput, request: 
   }
   return locked.length === 0 ? DONE : { type: 'failed', errors: locked };
 }
-
-export const scanLocks = ({ engine, region }: ReadInput, { range, maxTs, limit }: ScanLocks): Promise<Locks> =>
-  withSnapshot(engine, async (view) => {
-    const locks: LockInfo[] = [];
-    const part = partInRegion(range, region);
-    for await (const page of part === undefined ? [] : scanStates(view, part)) {
-      for (const { key, state } of page) {
-        if (
-          state.lock !== undefined &&
-          state.lock.startTs <= maxTs &&
-          locks.push(lockInfoOf(key, state.lock)) === limit
-        ) {
-          return { type: 'locks', locks };
-        }
-      }
-    }
-    return { type: 'locks', locks };
-  });

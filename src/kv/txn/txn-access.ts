@@ -4,21 +4,13 @@
  * ```text
  * request ─► start versioning, if the region is plain ─┬─ command ─► the leader's queue and log (src/region/txn)
  *                                                      └─ read ────► the leader allows it ─► reads.ts
- *            a lock is in the way, and the caller waits ─► lock-waits.ts ─► again
+ *            a lock is in the way, and the caller waits ─► lock-waits.ts or pessimistic-waits.ts ─► again
  * ```
  */
-import type { KeyRange } from '../../base/key-range.ts';
-import { keysOfCommand, type TxnCommand, type TxnFailure } from '../../codec/txn-command.ts';
-import type {
-  GetAt,
-  ResolveRegion,
-  ScanAt,
-  TxnCallOptions,
-  TxnRequest,
-  TxnResponse,
-  Validate,
-} from '../../codec/txn-request.ts';
-import { TRANSACTION_LEVEL, versionOfLevel } from '../../meta/feature-level.ts';
+import { FULL_RANGE, type KeyRange } from '../../base/key-range.ts';
+import { isPessimistic, keysOfCommand, type TxnCommand, type TxnFailure } from '../../codec/txn-command.ts';
+import type { GetAt, ScanAt, TxnCallOptions, TxnRequest, TxnResponse, Validate } from '../../codec/txn-request.ts';
+import { COMMIT_TS_LEVEL, PESSIMISTIC_LEVEL, TRANSACTION_LEVEL, versionOfLevel } from '../../meta/feature-level.ts';
 import type { Region } from '../../meta/region.ts';
 import { laterTs } from '../../meta/timestamp.ts';
 import { LATEST_TS, type LockInfo } from '../../meta/txn.ts';
@@ -32,8 +24,10 @@ import { ReadBatcher } from '../read-batcher.ts';
 import { readErrorOf } from '../region-access.ts';
 import { NotNowError, TIME_UNKNOWN } from '../stored-value.ts';
 import { Collection, stateOf } from './collect.ts';
+import { findLocks, resolvedTs, scanLocks } from './locks.ts';
 import { whenPermitted } from './permit.ts';
-import { getAt, type ReadInput, scanAt, scanLocks, validate } from './reads.ts';
+import { PessimisticWaits } from './pessimistic-waits.ts';
+import { getAt, type ReadInput, scanAt, validate } from './reads.ts';
 import { runCommand, stepVersioning } from './region-calls.ts';
 import type { RegionRefusal, TxnAccessOptions, TxnBackend } from './txn-backend.ts';
 
@@ -66,13 +60,24 @@ function tooEarly(
   return ts < sinceTs ? failed({ type: 'too-early', sinceTs }) : undefined;
 }
 
+function featureOf(request: TxnRequest): readonly [name: string, level: number] {
+  if (isCommand(request) && isPessimistic(request)) {
+    return ['pessimistic transactions', PESSIMISTIC_LEVEL];
+  }
+  return request.type === 'resolved-ts'
+    ? ['resolved timestamps', COMMIT_TS_LEVEL]
+    : ['transactions', TRANSACTION_LEVEL];
+}
+
 export class TxnAccess implements TxnBackend {
   readonly #options: TxnAccessOptions;
   readonly #batcher: ReadBatcher;
+  readonly #pessimistic: PessimisticWaits;
 
   constructor(options: TxnAccessOptions) {
     this.#options = options;
     this.#batcher = new ReadBatcher(options.engine);
+    this.#pessimistic = new PessimisticWaits(options);
   }
 
   async run<Request extends TxnRequest>(
@@ -95,9 +100,23 @@ export class TxnAccess implements TxnBackend {
       case 'collect':
         return new Collection(this.#options, asked).run(request);
       case 'scan-locks':
-        return whenPermitted(backend, { header: asked, keys: [] }, (region) => scanLocks(this.#input(region), request));
-      case 'resolve-region':
-        return this.#resolveRegion(asked, request);
+        return scanLocks(this.#options, asked, request);
+      case 'resolved-ts':
+        return this.#refusalOf(request) ?? resolvedTs(this.#options, asked, request);
+      case 'resolve-region': {
+        const outcomes = new Map(request.transactions.map(({ startTs, commitTs }) => [startTs, commitTs]));
+        return this.#forLockedKeys(asked, (startTs, keys) => {
+          const commitTs = outcomes.get(startTs);
+          return commitTs === undefined ? undefined : { type: 'resolve', startTs, commitTs, keys };
+        });
+      }
+      case 'pessimistic-rollback':
+        if (request.keys.length === 0) {
+          return this.#forLockedKeys(asked, (startTs, keys) =>
+            startTs === request.startTs ? { ...request, keys } : undefined,
+          );
+        }
+        break;
       case 'versioning':
         if (!request.enables) {
           return whenPermitted(backend, { header: asked, keys: [] }, (region) => Promise.resolve(stateOf(region)));
@@ -116,6 +135,9 @@ export class TxnAccess implements TxnBackend {
       : asked;
     const sinceMs = clock.monoMs();
     const untilMs = Math.min(sinceMs + (options.lockWaitMs ?? 0), header.deadlineMonoMs - DEADLINE_MARGIN_MS);
+    if (request.type === 'pessimistic-lock') {
+      return this.#pessimistic.acquire(header, request, untilMs, options.tag);
+    }
     for (let hasWaited = false; ; hasWaited = true) {
       const response = await this.#attempt(header, request, options.isStrict === true, hasWaited);
       const locks = (options.lockWaitMs ?? 0) === 0 ? [] : locksIn(response);
@@ -128,14 +150,14 @@ export class TxnAccess implements TxnBackend {
   /** Refuses a request that must not make a region versioned. */
   #refusalOf(request: TxnRequest): TxnFailure | undefined {
     const { cluster, keySizeMaxBytes, enableTtl } = this.#options;
-    if (cluster.featureLevel < TRANSACTION_LEVEL) {
+    const [feature, level] = featureOf(request);
+    if (cluster.featureLevel < level) {
       if (cluster.awaitsTime()) {
         throw new NotNowError(serverIsBusy(TIME_UNKNOWN));
       }
-      const version = versionOfLevel(TRANSACTION_LEVEL);
       return aborted(
         'unsupported',
-        `transactions need braid ${version} or newer on every store and PD member; finish the upgrade`,
+        `${feature} need braid ${versionOfLevel(level)} or newer on every store and PD member; finish the upgrade`,
       );
     }
     if (request.type === 'prewrite' && !enableTtl && request.mutations.some(({ ttlMs }) => ttlMs !== 0)) {
@@ -197,21 +219,17 @@ export class TxnAccess implements TxnBackend {
     });
   }
 
-  async #resolveRegion(header: RequestHeader, { transactions }: ResolveRegion): Promise<TxnResponse> {
-    const { backend } = this.#options;
-    const outcomes = new Map(transactions.map(({ startTs, commitTs }) => [startTs, commitTs]));
-    const { locks } = await whenPermitted(backend, { header, keys: [] }, (region) =>
-      scanLocks(this.#input(region), { type: 'scan-locks', range: region.range, maxTs: LATEST_TS, limit: 0 }),
-    );
-    for (const group of byTransaction(locks.filter(({ startTs }) => outcomes.has(startTs)))) {
-      const { startTs } = group[0] as LockInfo;
+  /** Sends a command for the keys that each transaction has locked in the region, unless `commandFor` returns none. */
+  async #forLockedKeys(
+    header: RequestHeader,
+    commandFor: (startTs: bigint, keys: readonly Uint8Array[]) => TxnRequest | undefined,
+  ): Promise<TxnResponse> {
+    const locks = await findLocks(this.#options, header, { range: FULL_RANGE, maxTs: LATEST_TS, limit: 0 });
+    for (const group of byTransaction(locks)) {
       for (let at = 0; at < group.length; at += KEYS_PER_COMMAND) {
         const keys = group.slice(at, at + KEYS_PER_COMMAND).map(({ key }) => key);
-        const result = await this.#serve(
-          header,
-          { type: 'resolve', startTs, commitTs: outcomes.get(startTs) as bigint, keys },
-          {},
-        );
+        const command = commandFor((group[0] as LockInfo).startTs, keys);
+        const result = command === undefined ? DONE : await this.#serve(header, command, {});
         if (result.type === 'failed') {
           return result;
         }
@@ -226,6 +244,7 @@ const NOT_COMMANDS: ReadonlySet<TxnRequest['type']> = new Set([
   'scan',
   'validate',
   'scan-locks',
+  'resolved-ts',
   'resolve-region',
   'versioning',
   'collect',

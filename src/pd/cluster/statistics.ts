@@ -11,6 +11,8 @@ export interface Problem {
   readonly code:
     | 'NotBootstrapped'
     | `${'Partition' | 'Assignment'}${'Unhealthy' | 'Blocked' | 'Stalled'}`
+    | 'OldLock'
+    | 'SafePointStuck'
     | 'StorageError'
     | 'StoreDown'
     | 'StoreDisconnected'

@@ -39,11 +39,18 @@ export class SafePoints {
     return Math.floor(tsMs(this.#timestamps.latest) / 1000);
   }
 
+  /** The service safe points that have not expired, lowest first. */
+  get services(): readonly ServiceSafePoint[] {
+    return [...this.#ctx.log.state.serviceSafePoints.values()]
+      .filter(({ expiresAtSeconds }) => expiresAtSeconds > this.nowSeconds)
+      .sort((a, b) => Number(a.safePoint - b.safePoint));
+  }
+
   /** Raises the safe point, but not beyond the present or a service safe point. Returns the safe point that is then in effect. */
   advanceGcSafePoint(wanted: bigint): Promise<bigint> {
     return this.#inTurn(async () => {
       await this.#dropExpired();
-      const limit = earlierTs(this.#timestamps.latest, this.#lowestService()?.safePoint ?? wanted);
+      const limit = earlierTs(this.#timestamps.latest, this.services[0]?.safePoint ?? wanted);
       const safePoint = earlierTs(wanted, limit);
       if (safePoint > this.gcSafePoint) {
         await this.#ctx.log.propose({ type: 'advance-gc-safe-point', safePoint });
@@ -80,7 +87,7 @@ export class SafePoints {
       } else if (ttlSeconds <= 0 && log.state.serviceSafePoints.has(serviceId)) {
         await log.propose({ type: 'drop-service-safe-point', serviceId });
       }
-      return this.#lowestService();
+      return this.services[0];
     });
   }
 
@@ -95,15 +102,5 @@ export class SafePoints {
     const { log } = this.#ctx;
     const expired = [...log.state.serviceSafePoints.values()].filter((one) => one.expiresAtSeconds <= this.nowSeconds);
     await Promise.all(expired.map(({ serviceId }) => log.propose({ type: 'drop-service-safe-point', serviceId })));
-  }
-
-  #lowestService(): ServiceSafePoint | undefined {
-    let lowest: ServiceSafePoint | undefined;
-    for (const point of this.#ctx.log.state.serviceSafePoints.values()) {
-      if (lowest === undefined || point.safePoint < lowest.safePoint) {
-        lowest = point;
-      }
-    }
-    return lowest;
   }
 }

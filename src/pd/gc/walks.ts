@@ -5,10 +5,12 @@
 import { EMPTY_BYTES } from '../../base/bytes.ts';
 import type { CollectionOrder, StoreHeartbeat } from '../../meta/heartbeat.ts';
 import { tsAt, tsMs } from '../../meta/timestamp.ts';
+import type { WalkReport } from '../../meta/txn.ts';
 import type { TransactionsConfig } from '../defaults.ts';
 import type { LeaderContext } from '../leader-context.ts';
 import type { TimestampService } from '../tso/timestamp-service.ts';
 import type { SafePoints } from './safe-points.ts';
+import type { CollectionStatus } from './status.ts';
 
 const WALKS_PER_HISTORY = 4;
 /** With a long history, the walks still run this often, so that each one has little to do. */
@@ -22,6 +24,9 @@ export class Walks {
   readonly #intervalMs: number;
   /** The monotonic time at which the next walk is due. */
   #dueMs: number;
+  #last: CollectionStatus['lastWalk'];
+  /** When the first walk after the last complete one was ordered. */
+  #incompleteSinceMs: number | undefined;
 
   constructor(ctx: LeaderContext, config: TransactionsConfig, safePoints: SafePoints, timestamps: TimestampService) {
     this.#ctx = ctx;
@@ -35,12 +40,37 @@ export class Walks {
   /** Returns the order for the store that sent this heartbeat, if it is to start a walk now. */
   async orderFor(store: StoreHeartbeat): Promise<CollectionOrder | undefined> {
     const nowMs = this.#ctx.env.clock.monoMs();
-    if (nowMs < this.#dueMs || !this.#mayWalk(store, nowMs) || !this.#isAnyRegionVersioned()) {
+    if (nowMs < this.#dueMs || !this.#mayWalk(store, nowMs) || this.#versionedRegions() === 0) {
       return undefined;
     }
     this.#dueMs = nowMs + this.#intervalMs;
+    this.#incompleteSinceMs ??= nowMs;
     const safePoint = await this.#safePoints.advanceGcSafePoint(tsAt(tsMs(this.#timestamps.latest) - this.#historyMs));
     return { safePoint, outcomeSafePoint: this.#safePoints.outcomeSafePoint };
+  }
+
+  async finish(report: WalkReport): Promise<void> {
+    this.#last = { ...report, atTs: this.#timestamps.latest };
+    if (report.skipped === undefined) {
+      this.#incompleteSinceMs = undefined;
+      await this.#safePoints.advanceOutcomeSafePoint(report.safePoint);
+    }
+  }
+
+  status(): CollectionStatus {
+    const { gcSafePoint: safePoint, outcomeSafePoint, services } = this.#safePoints;
+    const versionedRegions = this.#versionedRegions();
+    const nowMs = this.#ctx.env.clock.monoMs();
+    return {
+      nowTs: this.#timestamps.latest,
+      historyMs: this.#historyMs,
+      safePoint,
+      outcomeSafePoint,
+      services,
+      versionedRegions,
+      lastWalk: this.#last,
+      incompleteMs: nowMs - (this.#incompleteSinceMs ?? nowMs),
+    };
   }
 
   /** The leader of the first region walks. If it misses its turn, any store does, so that one region cannot stop the collection. */
@@ -52,12 +82,16 @@ export class Walks {
     return first?.leader?.storeId === store.storeId || nowMs >= this.#dueMs + this.#intervalMs;
   }
 
-  #isAnyRegionVersioned(): boolean {
+  /** Counts them, and forgets the last walk if there are none. */
+  #versionedRegions(): number {
+    let count = 0;
     for (const info of this.#ctx.placement.cluster.tree.values()) {
-      if (info.isVersioned) {
-        return true;
-      }
+      count += Number(info.isVersioned);
     }
-    return false;
+    if (count === 0) {
+      this.#last = undefined;
+      this.#incompleteSinceMs = undefined;
+    }
+    return count;
   }
 }

@@ -680,10 +680,10 @@ export class ApplyFsm {
       this.#state.search.askForPage(this.#ctx, this.regionId);
       return false;
     }
-    if (search.found !== undefined) {
+    if (search.found.length > 0) {
       this.#finishEntry(entry, {
         type: 'write-applied',
-        results: [{ type: 'locked', lock: search.found }],
+        results: [{ type: 'locked', locks: search.found }],
         firstTs: 0n,
       });
       return true;

@@ -18,8 +18,13 @@
  */
 import { FULL_RANGE, type KeyRange } from '../../base/key-range.ts';
 import type { AdminCommand } from '../../codec/command.ts';
-import { type CaptureWish, isPartial, unionOf } from '../../meta/capture.ts';
-import { HISTORY_BLOCK_LEVEL, MAINTENANCE_LEVEL, RECORDED_RANGES_LEVEL } from '../../meta/feature-level.ts';
+import { type CaptureWish, isPartial, lacksCommitTs, unionOf } from '../../meta/capture.ts';
+import {
+  COMMIT_TS_LEVEL,
+  HISTORY_BLOCK_LEVEL,
+  MAINTENANCE_LEVEL,
+  RECORDED_RANGES_LEVEL,
+} from '../../meta/feature-level.ts';
 import { tsMs } from '../../meta/timestamp.ts';
 import type { Region } from '../../meta/region.ts';
 import { answerAdmin, checkAdmin, proposeAdmin } from '../admin-proposal.ts';
@@ -49,7 +54,11 @@ function setCapture({ ctx, region }: Replica, wish: CaptureWish, range: KeyRange
   const added = (coverageOf(ctx, region)?.ranges ?? 0) < RANGES_MAX ? withShortBounds(range) : FULL_RANGE;
   return {
     type: 'set-capture',
-    wish: featureLevel >= HISTORY_BLOCK_LEVEL ? { ...wish, usesBlocks: true } : wish,
+    wish: {
+      ...wish,
+      ...(featureLevel >= HISTORY_BLOCK_LEVEL && { usesBlocks: true }),
+      ...(featureLevel >= COMMIT_TS_LEVEL && { keepsCommitTs: true }),
+    },
     ...(hasRanges && !records(ctx, region, range) && { range: added }),
   };
 }
@@ -78,7 +87,12 @@ export function ensureCapture(
   const nowMs = ctx.cluster.nowMs() ?? 0;
   const quietMs = nowMs - tsMs(replica.storage.applyState.maxTs);
   const isRecent = capture !== undefined && quietMs < WORTH_RENEWING * capture.retentionMs;
-  if (isRecent && serves(capture, wanted, nowMs) && records(ctx, region, range)) {
+  if (
+    isRecent &&
+    !lacksCommitTs(capture, ctx.cluster.featureLevel) &&
+    serves(capture, wanted, nowMs) &&
+    records(ctx, region, range)
+  ) {
     request.respond({ type: 'ok', regions: [region] });
     return;
   }

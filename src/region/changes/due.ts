@@ -1,6 +1,6 @@
 /** When a leader has something to do about the history of its region. */
 import type { KeyRange } from '../../base/key-range.ts';
-import { type Capture, type CaptureWish, STREAM_GRACE_MS } from '../../meta/capture.ts';
+import { type Capture, type CaptureWish, lacksCommitTs, STREAM_GRACE_MS } from '../../meta/capture.ts';
 import type { Replica } from '../replica.ts';
 import { isListed } from './listing.ts';
 import { crowdedCutMs, isUnwanted, keepsMsOf, streamsOver, type ToldOrders } from './outdated.ts';
@@ -20,7 +20,9 @@ export function wishOfStreams(
   const streams = streamsOver(orders, region.range);
   const lacking = streams.find(
     ({ range, keepsPrevious }) =>
-      (keepsPrevious && region.capture?.keepsPrevious !== true) || !records(ctx, region, range),
+      (keepsPrevious && region.capture?.keepsPrevious !== true) ||
+      lacksCommitTs(region.capture, ctx.cluster.featureLevel) ||
+      !records(ctx, region, range),
   );
   const keepsPrevious = streams.some((stream) => stream.keepsPrevious);
   const wish = { keepsPrevious, retentionMs: STREAM_GRACE_MS, untilMs: orders.atMs + STREAM_GRACE_MS };

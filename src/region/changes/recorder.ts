@@ -156,7 +156,8 @@ class Recorder implements WriteTarget {
   readonly #capture: Capture;
   readonly #coverage: Coverage;
   readonly #expiries: ExpiryQueue;
-  #commitTs = 0n;
+  #revision = 0n;
+  #commitTs: bigint | undefined;
   #number = 0;
 
   constructor(buffer: WriteTarget, capture: Capture, coverage: Coverage, expiries: ExpiryQueue) {
@@ -167,10 +168,14 @@ class Recorder implements WriteTarget {
   }
 
   /** What follows belongs to this commit. */
-  beginCommit(commitTs: bigint): void {
-    this.#buffer.beginCommit?.(commitTs);
-    this.#commitTs = commitTs;
+  beginCommit(revision: bigint): void {
+    this.#buffer.beginCommit?.(revision);
+    this.#revision = revision;
     this.#number = 0;
+  }
+
+  setCommitTs(ts: bigint): void {
+    this.#commitTs = this.#capture.keepsCommitTs ? ts : undefined;
   }
 
   read(key: Uint8Array): Uint8Array | undefined {
@@ -187,7 +192,7 @@ class Recorder implements WriteTarget {
     const { value, expireAtMs } = valueOf(stored);
     const found = this.#buffer.read(key);
     const before = found === undefined ? undefined : valueOf(found);
-    const existed = before !== undefined && !isExpired(before.expireAtMs, tsMs(this.#commitTs));
+    const existed = before !== undefined && !isExpired(before.expireAtMs, tsMs(this.#revision));
     const previous = existed && this.#capture.keepsPrevious ? before.value : undefined;
     this.#buffer.put(key, stored);
     if (isRecorded) {
@@ -223,7 +228,7 @@ class Recorder implements WriteTarget {
   }
 
   #note(change: Change): void {
-    this.changes.push({ ts: this.#commitTs, number: this.#number++, change });
+    this.changes.push({ ts: this.#revision, number: this.#number++, change, commitTs: this.#commitTs });
   }
 }
 

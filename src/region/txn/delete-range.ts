@@ -22,7 +22,8 @@ const PAGE_KEYS = 2048;
 const PAGE_BYTES: number = 256 * KIB;
 
 export class LockSearch {
-  found: LockInfo | undefined;
+  /** All locks of the first page that has any, so that they can be resolved together. */
+  readonly found: LockInfo[] = [];
   /** The stored keys that have not been read yet. */
   #rest: KeyRange;
 
@@ -43,13 +44,12 @@ export class LockSearch {
     for (const [stored, bytes] of entries) {
       const { lock } = decodeKeyState(bytes);
       if (lock !== undefined) {
-        this.found = lockInfoOf(keyOfKeyState(stored), lock);
-        return false;
+        this.found.push(lockInfoOf(keyOfKeyState(stored), lock));
       }
     }
     const last = entries.at(-1);
     this.#rest = { start: last === undefined ? this.#rest.start : keyAfter(last[0]), end: this.#rest.end };
-    return more;
+    return more && this.found.length === 0;
   }
 }
 

@@ -8,12 +8,14 @@ import type { WriteCommand, WriteOp, WriteStamp } from '../../codec/command.ts';
 import type { ForgetKeys, TxnCommand, TxnResult } from '../../codec/txn-command.ts';
 import { NO_STATE } from '../../codec/txn-records.ts';
 import { laterTs, nextCommitTs } from '../../meta/timestamp.ts';
+import type { LockInfo } from '../../meta/txn.ts';
 import { isForgettable } from '../../meta/versioning.ts';
 import type { OpResult } from '../messages.ts';
 import type { WriteTarget } from '../write/buffer.ts';
 import { executeRequest, type WriteResult } from '../write/execute.ts';
 import { type CommandInput, DONE } from './commands/command.ts';
 import { commit, resolve, rollback } from './commands/finish.ts';
+import { pessimisticLock, pessimisticRollback } from './commands/pessimistic.ts';
 import { prewrite } from './commands/prewrite.ts';
 import { checkSecondaries, checkStatus, cleanup, heartbeat } from './commands/status.ts';
 import { lockInfoOf, type TxnRecords } from './records.ts';
@@ -58,18 +60,22 @@ function executePlain(
   ops: readonly WriteOp[],
   results: OpResult[],
 ): void {
+  const locks: LockInfo[] = [];
   let ts = fetchedTs;
   for (const op of ops) {
     if (op.type !== 'delete-range' && op.type !== 'txn') {
       const { lock, touchedTs } = records.state(op.key);
       if (lock !== undefined) {
-        const locked: OpResult = { type: 'locked', lock: lockInfoOf(op.key, lock) };
-        ops.forEach(() => results.push(locked));
-        return;
+        locks.push(lockInfoOf(op.key, lock));
       }
       ts = laterTs(ts, touchedTs + 1n);
     }
   }
+  if (locks.length > 0) {
+    ops.forEach(() => results.push({ type: 'locked', locks }));
+    return;
+  }
+  records.data.setCommitTs?.(ts);
   executeRequest(ops, new KeepingTarget(records, ts), revision, results);
 }
 
@@ -86,6 +92,10 @@ function executeCommand(input: CommandInput, command: TxnCommand): TxnResult {
   switch (command.type) {
     case 'prewrite':
       return prewrite(input, command);
+    case 'pessimistic-lock':
+      return pessimisticLock(input, command);
+    case 'pessimistic-rollback':
+      return pessimisticRollback(input, command);
     case 'commit':
       return commit(input, command);
     case 'rollback':

@@ -18,11 +18,21 @@ function hasValidNumbers(command: TxnCommand): boolean {
     case 'prewrite':
       return (
         isStoredTs(command.minCommitTs) &&
+        isStoredTs(command.forUpdateTs ?? 0n) &&
         command.maxCommitTs >= 0n &&
         command.maxCommitTs <= LATEST_TS &&
         isCount(command.lockTtlMs) &&
         isCount(command.txnSize)
       );
+    case 'pessimistic-lock':
+      return (
+        command.forUpdateTs !== 0n &&
+        isStoredTs(command.forUpdateTs) &&
+        isStoredTs(command.minCommitTs) &&
+        isCount(command.lockTtlMs)
+      );
+    case 'pessimistic-rollback':
+      return isReadTs(command.forUpdateTs);
     case 'commit':
     case 'resolve':
       return isStoredTs(command.commitTs);
@@ -37,11 +47,7 @@ function hasValidNumbers(command: TxnCommand): boolean {
   }
 }
 
-function mutationsProblem({ mutations, primary }: Prewrite, keySizeMaxBytes: number): string | undefined {
-  const longest = mutations.reduce((bytes, { key }) => Math.max(bytes, key.length), primary.length);
-  if (longest > keySizeMaxBytes) {
-    return `max key size exceeded, size: ${longest}, limit: ${keySizeMaxBytes}`;
-  }
+function mutationsProblem({ mutations }: Prewrite): string | undefined {
   if (mutations.some(({ ttlMs }) => !isCount(ttlMs) || ttlMs > TTL_MS_MAX)) {
     return 'a time to live is too large or is not a whole number of milliseconds';
   }
@@ -55,5 +61,13 @@ export function commandProblem(command: TxnCommand, keySizeMaxBytes: number): st
   if (!hasValidStart || !hasValidNumbers(command)) {
     return `a ${command.type} has an invalid timestamp or time to live`;
   }
-  return command.type === 'prewrite' ? mutationsProblem(command, keySizeMaxBytes) : undefined;
+  if (command.type !== 'prewrite' && command.type !== 'pessimistic-lock') {
+    return undefined;
+  }
+  const locked = command.type === 'prewrite' ? command.mutations.map(({ key }) => key) : command.keys;
+  const longest = locked.reduce((bytes, key) => Math.max(bytes, key.length), command.primary.length);
+  if (longest > keySizeMaxBytes) {
+    return `max key size exceeded, size: ${longest}, limit: ${keySizeMaxBytes}`;
+  }
+  return command.type === 'prewrite' ? mutationsProblem(command) : undefined;
 }

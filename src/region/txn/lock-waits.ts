@@ -3,7 +3,7 @@
  * waiter always looks at the key again, and the garbage collection finds the locks that were placed under another leader.
  */
 import { copyBytes, escapeKey, toLatin1 } from '../../base/bytes.ts';
-import { keysOfCommand, type TxnCommand, type TxnResult } from '../../codec/txn-command.ts';
+import { isPessimistic, keysOfCommand, type TxnCommand, type TxnResult } from '../../codec/txn-command.ts';
 import type { Clock } from '../../env/clock.ts';
 import type { LockInfo } from '../../meta/txn.ts';
 import type { RequestHeader } from '../messages.ts';
@@ -47,9 +47,11 @@ export function byTransaction(locks: readonly LockInfo[]): Iterable<readonly Loc
   return groups.values();
 }
 
-/** Returns whether the command has left its keys without a lock of its transaction. */
+/** Returns whether the command may have removed locks of its transaction. */
 const endsLocks = (command: TxnCommand, result: TxnResult): boolean =>
-  result.type === 'status' ? result.lock === undefined : result.type === 'done' && command.type !== 'forget-keys';
+  result.type === 'status'
+    ? result.lock === undefined
+    : result.type === 'done' || (result.type === 'prewritten' && isPessimistic(command));
 
 export class LockWaits {
   readonly resolver: LockResolver;
@@ -68,13 +70,15 @@ export class LockWaits {
 
   /** Call this on the leader for every command that was applied. */
   noteApplied(command: TxnCommand, result: TxnResult): void {
-    if (command.type === 'prewrite') {
-      if (result.type === 'prewritten' && result.onePhaseCommitTs === 0n) {
-        this.#track(command, result.minCommitTs);
-      }
+    if (command.type === 'prewrite' && result.type === 'prewritten' && result.onePhaseCommitTs === 0n) {
+      this.#track(command, result.minCommitTs);
     } else if (command.type !== 'forget-keys' && endsLocks(command, result)) {
       this.#release(command.startTs, keysOfCommand(command).map(toLatin1));
     }
+  }
+
+  waitersOf(key: Uint8Array): number {
+    return this.#waiters.get(toLatin1(key))?.size ?? 0;
   }
 
   #track(command: Extract<TxnCommand, { type: 'prewrite' }>, minCommitTs: bigint): void {
@@ -120,8 +124,7 @@ export class LockWaits {
    * @returns false, immediately, if the time is over
    */
   wait(locks: readonly LockInfo[], sinceMs: number, untilMs: number): Promise<boolean> {
-    const clock = this.#clock;
-    const nowMs = clock.monoMs();
+    const nowMs = this.#clock.monoMs();
     const [first] = locks;
     if (first === undefined || this.#isStopped) {
       return Promise.resolve(false);
@@ -136,10 +139,16 @@ export class LockWaits {
     if (nowMs >= untilMs) {
       return Promise.resolve(false);
     }
-    const key = toLatin1(first.key);
     // A lock that is not tracked may have been removed since it was read, and then nothing will wake this waiter.
-    const isTracked = this.#placed.get(first.startTs)?.keys.has(key) === true;
+    const isTracked = this.#placed.get(first.startTs)?.keys.has(toLatin1(first.key)) === true;
     const pauseMs = isTracked ? PAUSE_MS_MAX : Math.min(Math.max(1, waitedMs), PAUSE_MS_MAX);
+    return this.awaitRelease(first.key, Math.min(pauseMs, untilMs - nowMs));
+  }
+
+  /** Waits until the lock of a key may be gone, or the pause is over. Returns false if the store stops. */
+  awaitRelease(lockedKey: Uint8Array, pauseMs: number): Promise<boolean> {
+    const clock = this.#clock;
+    const key = toLatin1(lockedKey);
     return new Promise((resolve) => {
       const waiters = this.#waiters.get(key) ?? new Set();
       const wake = (): void => {
@@ -150,7 +159,7 @@ export class LockWaits {
         }
         resolve(!this.#isStopped);
       };
-      const timer = clock.setTimer(Math.ceil(Math.min(pauseMs, untilMs - nowMs)), wake, 'lock-wait');
+      const timer = clock.setTimer(Math.ceil(pauseMs), wake, 'lock-wait');
       this.#waiters.set(key, waiters.add(wake));
     });
   }

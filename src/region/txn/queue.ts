@@ -20,6 +20,7 @@ import type { ReadRequest, WriteOutcome, WriteRequest } from '../messages.ts';
 import { serverIsBusy } from '../refusal.ts';
 import type { Replica } from '../replica.ts';
 import { keysOfOp } from '../write/operations.ts';
+import { LockIndex } from './lock-index.ts';
 import { describeLock, holdUntilMs } from './lock-waits.ts';
 import { type Queued, txnOf } from './state.ts';
 import { hasOpenItems, noteUse } from './use.ts';
@@ -59,6 +60,24 @@ export function enqueueWrite(replica: Replica, request: WriteRequest): void {
   }
   const keys = ops.some((op) => op.type === 'delete-range') ? undefined : ops.flatMap(keysOfOp).map(toLatin1);
   enqueue(replica, { type: 'write', request }, keys, needsTimestamp(first) ? undefined : 0n);
+  const txn = txnOf(replica);
+  if (first?.type === 'txn' && (first.command.type === 'prewrite' || first.command.type === 'pessimistic-lock')) {
+    txn.lockIndex?.note(keys ?? []);
+    if (txn.lockIndex?.isWorthKeeping(replica.ctx.clock.monoMs()) === false) {
+      txn.lockIndex = undefined;
+    }
+  }
+}
+
+/** Returns the index of the region's locks. It is a new one if the last one may have missed a lock. */
+export function lockIndexOf(replica: Replica): LockIndex {
+  const txn = txnOf(replica);
+  const scope = `${replica.node.term} ${replica.region.epoch.version}`;
+  if (txn.lockIndex?.scope !== scope) {
+    txn.lockIndex = new LockIndex(scope);
+  }
+  txn.lockIndex.usedAtMs = replica.ctx.clock.monoMs();
+  return txn.lockIndex;
 }
 
 /** Call this when an item is applied or refused. Reads that have nothing more to wait for are admitted again. */
@@ -106,7 +125,7 @@ export function answerQueued(replica: Replica, item: Queued, request: WriteReque
   const result = outcome.type === 'ok' ? outcome.results[0] : undefined;
   settle(replica, item);
   if (result?.type === 'locked') {
-    retryAfterLock(replica, request, result.lock);
+    retryAfterLock(replica, request, result.locks);
     return;
   }
   if (op?.type === 'txn' && result?.type === 'txn') {
@@ -115,13 +134,13 @@ export function answerQueued(replica: Replica, item: Queued, request: WriteReque
   request.respond(outcome);
 }
 
-function retryAfterLock({ ctx, regionId }: Replica, request: WriteRequest, lock: LockInfo): void {
+function retryAfterLock({ ctx, regionId }: Replica, request: WriteRequest, locks: readonly LockInfo[]): void {
   const sinceMs = request.blockedSinceMs ?? ctx.clock.monoMs();
-  void ctx.locks.wait([lock], sinceMs, holdUntilMs(request.header, sinceMs)).then((mayRetry) => {
+  void ctx.locks.wait(locks, sinceMs, holdUntilMs(request.header, sinceMs)).then((mayRetry) => {
     if (mayRetry) {
       ctx.router.toReplica(regionId, { type: 'write', request: { ...request, blockedSinceMs: sinceMs } });
     } else {
-      request.respond({ type: 'refused', error: serverIsBusy(describeLock(lock)) });
+      request.respond({ type: 'refused', error: serverIsBusy(describeLock(locks[0] as LockInfo)) });
     }
   });
 }

@@ -20,8 +20,19 @@ export const ROLLED_BACK = 0n;
 
 /** Returns what clients are told about a lock. */
 export function lockInfoOf(key: Uint8Array, lock: StoredLock): LockInfo {
-  const { type, startTs, primary, ttlMs, minCommitTs, txnSize, isAsync, secondaries } = lock;
-  return { key, type, startTs, primary, ttlMs, minCommitTs, txnSize, isAsync, secondaries };
+  const { type, startTs, primary, ttlMs, minCommitTs, txnSize, isAsync, secondaries, forUpdateTs } = lock;
+  return {
+    key,
+    type,
+    startTs,
+    primary,
+    ttlMs,
+    minCommitTs,
+    txnSize,
+    isAsync,
+    secondaries,
+    ...(forUpdateTs !== undefined && { forUpdateTs }),
+  };
 }
 
 export class TxnRecords {
@@ -62,6 +73,12 @@ export class TxnRecords {
   ownLock(key: Uint8Array, startTs: bigint): StoredLock | undefined {
     const { lock } = this.state(key);
     return lock?.startTs === startTs ? lock : undefined;
+  }
+
+  /** Like {@link ownLock}, but without a pessimistic lock, which does not count towards a commit. */
+  prewrittenLock(key: Uint8Array, startTs: bigint): StoredLock | undefined {
+    const lock = this.ownLock(key, startTs);
+    return lock?.type === 'pessimistic' ? undefined : lock;
   }
 
   setLock(key: Uint8Array, lock: StoredLock | undefined): void {

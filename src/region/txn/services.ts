@@ -1,5 +1,6 @@
 /** What the versioned regions of a store need from the rest of the cluster. */
-import type { LockInfo } from '../../meta/txn.ts';
+import type { KeyRange } from '../../base/key-range.ts';
+import type { LockInfo, LockWait } from '../../meta/txn.ts';
 import type { SafePoints } from '../../meta/versioning.ts';
 
 export interface LockResolver {
@@ -18,6 +19,10 @@ export interface TxnServices {
   /** Returns PD's present safe points. */
   safePoints(): Promise<SafePoints>;
   readonly resolver: LockResolver;
+  /** Tells PD that a wait continues or is over. Returns the cycle that the wait would close, which is usually empty. */
+  reportWait(wait: LockWait, isOver: boolean): Promise<readonly LockWait[]>;
+  /** Removes the locks and then the keys of the ranges, at whichever stores lead them. */
+  destroyRanges(ranges: readonly KeyRange[]): Promise<void>;
 }
 
 /** Fetches timestamps, and at the same time the safe points if they are needed. */
@@ -36,5 +41,7 @@ const unavailable = (): Promise<never> => Promise.reject(new Error('this store h
 export const NO_TXN_SERVICES: TxnServices = Object.freeze({
   timestamps: unavailable,
   safePoints: unavailable,
+  reportWait: unavailable,
+  destroyRanges: unavailable,
   resolver: { resolve: () => Promise.resolve(false) },
 });

@@ -1,6 +1,7 @@
 /** What the leader of a region with transactions keeps in memory. A new leader needs none of it. */
 import type { SafePoints } from '../../meta/versioning.ts';
 import type { AdminRequest, ReadRequest, WriteRequest } from '../messages.ts';
+import type { LockIndex } from './lock-index.ts';
 
 /** A write, or the start of versioning, from its arrival until it is applied or refused. */
 export interface Queued {
@@ -35,6 +36,7 @@ export class TxnState {
   readonly newestByKey: Map<string, Queued> = new Map();
   newestOfAnyKey: Queued | undefined;
   fetch: Fetch | undefined;
+  lockIndex: LockIndex | undefined;
   count = 0;
   /** The monotonic time of the last transactional request, or of the last event after which this leader cannot know it. */
   usedAtMs: number;

@@ -18,6 +18,9 @@ export function keysOfOp(op: WriteOp): readonly Uint8Array[] {
 function commandBytes(command: TxnCommand): number {
   const keyBytes = (sum: number, key: Uint8Array): number => sum + key.length + 16;
   const bytes = keysOfCommand(command).reduce(keyBytes, 64);
+  if (command.type === 'pessimistic-lock') {
+    return command.absentKeys.reduce(keyBytes, bytes + command.primary.length);
+  }
   return command.type === 'prewrite'
     ? command.mutations.reduce(
         (sum, { value }) => sum + value.length,

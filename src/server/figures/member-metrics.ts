@@ -9,6 +9,7 @@ import { by, type Metrics, only, used } from '../metrics.ts';
 import { jsonPage, type StatusRoutes } from '../status-server.ts';
 import { addClusterMetrics, type Leading } from './cluster-metrics.ts';
 import { addDiskMetrics, type Space } from './disk-metrics.ts';
+import { addCollectionMetrics } from './collection-metrics.ts';
 import { addStreamMetrics } from './stream-metrics.ts';
 
 export interface MemberSource {
@@ -45,6 +46,7 @@ export function monitorMember(metrics: Metrics, source: MemberSource): StatusRou
   addDiskMetrics(metrics, () => engine, lastSpaceOf(dataDir));
   addClusterMetrics(metrics, leading);
   addStreamMetrics(metrics, leading);
+  addCollectionMetrics(metrics, leading);
   return {
     '/metrics': (_, query) => metrics.page(query),
     '/livez': () => jsonPage({ live: true }),

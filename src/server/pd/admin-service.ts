@@ -25,6 +25,7 @@ import {
 } from '../../pd/cluster/statistics.ts';
 import type { RegionInfo } from '../../pd/cluster/region-info.ts';
 import { documentProblems } from '../../pd/documents/document-problems.ts';
+import { collectionProblems } from '../../pd/gc/status.ts';
 import type { Placement, RequestOptions, Submitted } from '../../pd/placement.ts';
 import type { StoreTarget } from '../../pd/stores/store-planner.ts';
 import type { StoreSettingsChange } from '../../pd/cluster/store-settings.ts';
@@ -156,6 +157,7 @@ export function problemsOf(context: ServiceContext): Problem[] {
     ...memberProblems(context.members()),
     ...(node.isBootstrapped ? processProblems(node.processes.status()) : []),
     ...groupSummaries(node).flatMap(({ problems }) => problems),
+    ...collectionProblems(node.walks.status()),
   ];
 }
 

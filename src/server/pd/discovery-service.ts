@@ -4,6 +4,7 @@ import type { Member } from '../../pd/replication/membership.ts';
 import type { ServiceBuilder } from '../../rpc/service-builder.ts';
 import { pdMethods } from '../../rpc/services/pd.ts';
 import type { Scheme } from './config.ts';
+import { refuseKeyspaces } from './keyspace-calls.ts';
 
 /** What is known at this moment. */
 export interface MembersView {
@@ -36,6 +37,7 @@ export function addDiscovery(
     readonly listed?: (header: RequestHeader | undefined) => Promise<MembersView>;
   },
 ): void {
+  refuseKeyspaces(builder);
   const { view, scheme, listed } = options;
   builder
     .unary(pdMethods.getMembers, async ({ header }) => {

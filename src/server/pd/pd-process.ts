@@ -30,6 +30,7 @@ import {
 } from './config.ts';
 import { ServiceContext } from './context.ts';
 import { addDocumentCalls } from './document-calls.ts';
+import { addTransactionCalls } from './transaction-calls.ts';
 import { addRuleCalls } from './rule-calls.ts';
 import { addSchedulerCalls } from './scheduler-calls.ts';
 import { addDiscovery, type MembersView } from './discovery-service.ts';
@@ -426,6 +427,7 @@ class StartingPd {
     addAdminService(builder, context);
     addDocumentCalls(builder, context);
     addRuleCalls(builder, context);
+    addTransactionCalls(builder, context);
     addSchedulerCalls(builder, context);
     addMaintenanceCalls(builder, context);
     addStoreMaintenanceCall(builder, context);

@@ -1,5 +1,5 @@
 /** The calls that read and move the safe points of garbage collection. */
-import { fromUtf8, utf8 } from '../../base/bytes.ts';
+import { copyBytes, fromUtf8, utf8 } from '../../base/bytes.ts';
 import { laterTs } from '../../meta/timestamp.ts';
 import type { ServiceBuilder } from '../../rpc/service-builder.ts';
 import { pdMethods } from '../../rpc/services/pd.ts';
@@ -40,7 +40,12 @@ export function addSafePointCalls(builder: ServiceBuilder, context: ServiceConte
     })
     .unary(placementMethods.finishCollection, async (request, call) => {
       context.check(request.header, call);
-      await safePoints.advanceOutcomeSafePoint(BigInt(request.safePoint));
+      const { safePoint, skipped, oldestLock } = request;
+      await context.node.walks.finish({
+        safePoint: BigInt(safePoint),
+        skipped: skipped && { key: copyBytes(skipped.key), reason: skipped.reason },
+        oldestLock: oldestLock && { key: copyBytes(oldestLock.key), startTs: BigInt(oldestLock.startTs) },
+      });
       return { header: context.header() };
     });
 }

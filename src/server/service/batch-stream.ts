@@ -63,6 +63,8 @@ function sizeOf(reply: Reply | undefined): number {
       return SMALL_BYTES + reply.value.response.length;
     case 'BraidWrite':
       return reply.value.previous.reduce((sum, { entry }) => sum + (entry?.value.length ?? 0), SMALL_BYTES);
+    case 'PessimisticLock':
+      return reply.value.values.reduce((sum, value) => sum + value.length, SMALL_BYTES);
     case 'RawBatchGet':
     case 'BatchGet':
     case 'Scan':

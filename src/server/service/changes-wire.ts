@@ -60,13 +60,14 @@ const TYPES: Readonly<Record<Change['type'], Change_Type>> = {
   'delete-range': Change_Type.DELETE_RANGE,
 };
 
-function changeToWire({ ts, number, change }: FoundChange): WireChange {
+function changeToWire({ ts, number, change, commitTs }: FoundChange): WireChange {
   const isPut = change.type === 'put';
   const isRange = change.type === 'delete-range';
   return {
     type: TYPES[change.type],
     ts: String(ts),
     number,
+    commitTs: commitTs?.toString(),
     key: isRange ? change.start : change.key,
     endKey: isRange ? change.end : EMPTY_BYTES,
     value: isPut ? change.value : EMPTY_BYTES,

@@ -27,6 +27,7 @@ const REQUEST_TYPES = [
   'txn_get',
   'txn_scan',
   'txn_validate',
+  'txn_lock',
   'txn_prewrite',
   'txn_commit',
   'txn_rollback',

@@ -62,7 +62,7 @@ function txnLimitedTo(role: CallerRole, txn: TxnCalls): TxnCalls {
       if (denial === undefined) {
         txn.run(name, request, call, respond);
       } else {
-        respond(TXN_CALLS[name].failed(undefined, [aborted(denial)]));
+        respond(TXN_CALLS[name].failed(undefined, [aborted(denial)], request));
       }
     },
   };

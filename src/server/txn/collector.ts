@@ -1,11 +1,12 @@
 /**
  * Walks the key space when PD orders it, and takes the safe points to every region. If no key was left out, no lock below the
- * safe point remains, and PD makes it the outcome safe point. A region that does not answer holds back only that report.
+ * safe point remains, and PD makes it the outcome safe point. A region that does not answer holds back only that mark.
  */
 import { compareBytes, EMPTY_BYTES, escapeKey } from '../../base/bytes.ts';
 import type { Collect, TxnResponse } from '../../codec/txn-request.ts';
 import type { Logger } from '../../env/log.ts';
 import type { CollectionOrder } from '../../meta/heartbeat.ts';
+import { type LockInfo, olderLock, type WalkReport } from '../../meta/txn.ts';
 
 /** Both calls have deadlines, and reject if they get no answer. */
 export interface WalkedRegions {
@@ -18,13 +19,15 @@ export interface WalkedRegions {
 export interface CollectorOptions {
   readonly log: Logger;
   readonly regions: WalkedRegions;
-  readonly pd: { finishCollection(safePoint: bigint): Promise<void> };
+  readonly pd: { finishCollection(report: WalkReport): Promise<void> };
 }
 
 export class Collector {
   readonly #options: CollectorOptions;
   #walking: Promise<void> | undefined;
   #isStopped = false;
+  /** The oldest lock that the running walk has left. */
+  #oldestLock: LockInfo | undefined;
 
   constructor(options: CollectorOptions) {
     this.#options = options;
@@ -47,7 +50,8 @@ export class Collector {
   async #walk(order: CollectionOrder): Promise<void> {
     const { regions, pd, log } = this.#options;
     const request: Collect = { type: 'collect', ...order };
-    let firstMissed: { readonly key: string; readonly reason: string } | undefined;
+    this.#oldestLock = undefined;
+    let skipped: WalkReport['skipped'];
     let key = EMPTY_BYTES;
     do {
       if (this.#isStopped) {
@@ -55,15 +59,20 @@ export class Collector {
       }
       const step = await this.#collect(key, request);
       if (typeof step === 'string') {
-        firstMissed ??= { key: escapeKey(key), reason: step };
+        skipped ??= { key, reason: step };
       }
       key = typeof step === 'string' ? await regions.endOf(key) : step;
     } while (key.length > 0);
-    if (firstMissed === undefined) {
-      await pd.finishCollection(order.safePoint);
-    } else if (!this.#isStopped) {
-      log.warn(firstMissed, 'the garbage collection skipped a region, so the outcomes of transactions are kept longer');
+    if (this.#isStopped) {
+      return;
     }
+    if (skipped !== undefined) {
+      log.warn(
+        { ...skipped, key: escapeKey(skipped.key) },
+        'the garbage collection skipped a region, so the outcomes of transactions are kept longer',
+      );
+    }
+    await pd.finishCollection({ safePoint: order.safePoint, skipped, oldestLock: this.#oldestLock });
   }
 
   /** Returns the key at which the walk continues, or the reason why the region was not collected. */
@@ -72,8 +81,10 @@ export class Collector {
       const answer = await this.#options.regions.collect(key, request);
       if (answer.type === 'failed') {
         const [error] = answer.errors;
+        this.#oldestLock = olderLock(this.#oldestLock, error?.type === 'locked' ? error.lock : undefined);
         return error?.type === 'abort' ? error.message : 'an old lock could not be resolved';
       }
+      this.#oldestLock = olderLock(this.#oldestLock, answer.oldestLock);
       // Only the answer says which keys were covered, because the region may have split or merged since it was looked up.
       const { start, end } = answer.range;
       const isCovered = compareBytes(start, key) <= 0 && (end.length === 0 || compareBytes(key, end) < 0);

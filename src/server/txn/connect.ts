@@ -1,10 +1,11 @@
 /** Connects the transactions of a store to the rest of the cluster: timestamps, the resolver, and the garbage collection's walk. */
 import type { CallLimits } from '../../client/core/call.ts';
 import type { ClientEnv } from '../../client/core/store-conn.ts';
-import { TxnCalls } from '../../client/txn/calls.ts';
+import { limitsOf, TxnCalls } from '../../client/txn/calls.ts';
 import type { TxnServices } from '../../region/txn/services.ts';
 import type { StorePd } from '../pd-client.ts';
 import { Collector } from './collector.ts';
+import { destroyRanges } from './destroy-range.ts';
 import { Resolver, storeClient } from './resolver.ts';
 
 /** A region reads all of its key states in one step, and may have to resolve locks. */
@@ -23,13 +24,8 @@ export function connectTransactions(
 ): TxnConnection {
   const core = storeClient(env, pdEndpoints, clusterId);
   const calls = new TxnCalls(core);
-  const limits = (): CallLimits => ({
-    dueMs: env.clock.monoMs() + COLLECT_TIMEOUT_MS,
-    timeoutMs: COLLECT_TIMEOUT_MS,
-    signal: undefined,
-    read: 'leader',
-    policy: core.options.policy,
-  });
+  const limits = (): CallLimits => limitsOf(core, COLLECT_TIMEOUT_MS);
+  const resolver = new Resolver(core);
   const collector = new Collector({
     log: env.log,
     pd,
@@ -42,7 +38,9 @@ export function connectTransactions(
   return {
     timestamps: (count) => pd.timestamps(count),
     safePoints: () => pd.safePoints(),
-    resolver: new Resolver(core),
+    resolver,
+    reportWait: (wait, isOver) => pd.reportWait(wait, isOver),
+    destroyRanges: (ranges) => destroyRanges(core, resolver, ranges),
     close: () => {
       collector.stop();
       core.destroy();

@@ -3,14 +3,14 @@
  * same one, and if its lock has expired, the transaction is rolled back there first. An async commit has no deciding key. It is
  * committed if all of its keys are locked.
  */
-import { compareBytes } from '../../base/bytes.ts';
+import { compareBytes, equalBytes } from '../../base/bytes.ts';
 import type { CallLimits } from '../../client/core/call.ts';
 import { ClientCore } from '../../client/core/client-core.ts';
 import { briefOf } from '../../client/core/errors.ts';
 import { resolveOptions } from '../../client/core/options.ts';
 import type { ClientEnv } from '../../client/core/store-conn.ts';
-import { TxnCalls } from '../../client/txn/calls.ts';
-import type { CheckStatus, SecondariesStatus } from '../../codec/txn-command.ts';
+import { checkOf, limitsOf, TxnCalls } from '../../client/txn/calls.ts';
+import type { SecondariesStatus } from '../../codec/txn-command.ts';
 import type { LockResolver } from '../../kv/txn/txn-backend.ts';
 import { laterTs } from '../../meta/timestamp.ts';
 import { isLockExpired, LATEST_TS, type LockInfo } from '../../meta/txn.ts';
@@ -43,58 +43,67 @@ export class Resolver implements LockResolver {
   }
 
   async resolve(locks: readonly LockInfo[], isForced: boolean): Promise<boolean> {
-    const [lock] = locks;
-    if (lock === undefined) {
-      return true;
-    }
-    const { env, options } = this.#core;
-    const { startTs } = lock;
-    const limits: CallLimits = {
-      dueMs: env.clock.monoMs() + ATTEMPT_TIMEOUT_MS,
-      timeoutMs: ATTEMPT_TIMEOUT_MS,
-      signal: undefined,
-      read: 'leader',
-      policy: options.policy,
-    };
+    const limits = limitsOf(this.#core, ATTEMPT_TIMEOUT_MS);
+    const prewritten = locks.filter(({ type }) => type !== 'pessimistic');
+    let pessimistic = locks.filter(({ type }) => type === 'pessimistic');
     try {
-      const decision = await this.#decide(
-        lock,
-        isForced ? LATEST_TS : await this.#core.timestamps.take(limits),
-        limits,
-      );
-      if (decision === undefined || decision === 'collected') {
-        return decision === 'collected';
+      const currentTs = isForced ? LATEST_TS : await this.#core.timestamps.take(limits);
+      let areGone = prewritten.length === 0 || (await this.#finish(prewritten, currentTs, limits));
+      while (pessimistic.length > 0) {
+        const { primary } = pessimistic[0] as LockInfo;
+        const namesIt = (lock: LockInfo): boolean => equalBytes(lock.primary, primary);
+        areGone = (await this.#unlock(pessimistic.filter(namesIt), currentTs, limits)) && areGone;
+        pessimistic = pessimistic.filter((lock) => !namesIt(lock));
       }
-      const { commitTs } = decision;
-      const all = sortedOnce([...locks.map(({ key }) => key), ...decision.keys]);
-      const responses = await this.#calls.sendForKeys(
-        all,
-        (keys) => ({ type: 'resolve', startTs, commitTs, keys }),
-        limits,
-      );
-      return responses.every(({ type }) => type === 'done');
+      return areGone;
     } catch (cause) {
-      env.log.debug({ startTs: String(startTs), cause: briefOf(cause) }, 'a lock could not be resolved');
+      this.#core.env.log.debug(
+        { startTs: String(locks[0]?.startTs), cause: briefOf(cause) },
+        'a lock could not be resolved',
+      );
       return false;
     }
   }
 
+  async #finish(locks: readonly LockInfo[], currentTs: bigint, limits: CallLimits): Promise<boolean> {
+    const lock = locks[0] as LockInfo;
+    const decision = await this.#decide(lock, currentTs, limits);
+    if (decision === undefined || decision === 'collected') {
+      return decision === 'collected';
+    }
+    const responses = await this.#calls.sendForKeys(
+      sortedOnce([...locks.map(({ key }) => key), ...decision.keys]),
+      (keys) => ({ type: 'resolve', startTs: lock.startTs, commitTs: decision.commitTs, keys }),
+      limits,
+    );
+    return responses.every(({ type }) => type === 'done');
+  }
+
+  /** A pessimistic lock may name a primary that its transaction has given up, so what that key says removes only these locks. */
+  async #unlock(locks: readonly LockInfo[], currentTs: bigint, limits: CallLimits): Promise<boolean> {
+    const lock = locks[0] as LockInfo;
+    const status = await this.#calls.send({ ...checkOf(lock, currentTs), isForPessimisticLock: true }, limits);
+    const isAlive =
+      status.type === 'failed'
+        ? status.errors[0]?.type === 'txn-not-found'
+        : status.lock !== undefined && !isLockExpired(status.lock, currentTs);
+    if (isAlive) {
+      return false;
+    }
+    const forUpdateTs = locks.map((one) => one.forUpdateTs ?? 0n).reduce(laterTs);
+    const responses = await this.#calls.sendForKeys(
+      sortedOnce(locks.map(({ key }) => key)),
+      (keys) => ({ type: 'pessimistic-rollback', startTs: lock.startTs, forUpdateTs, keys }),
+      limits,
+    );
+    return responses.every(({ type }) => type === 'done');
+  }
+
   /** Returns undefined while the transaction may still be running. */
   async #decide(lock: LockInfo, currentTs: bigint, limits: CallLimits): Promise<Decision | 'collected' | undefined> {
-    const hasExpired = (one: LockInfo): boolean => currentTs === LATEST_TS || isLockExpired(one, currentTs);
-    const check: CheckStatus = {
-      type: 'check-status',
-      startTs: lock.startTs,
-      primary: lock.primary,
-      callerStartTs: 0n,
-      currentTs,
-      // The prewrite of the primary may still be on its way.
-      rollsBackIfAbsent: hasExpired(lock),
-      forcesSyncCommit: false,
-      verifiesPrimary: true,
-    };
+    const check = checkOf(lock, currentTs);
     let status = await this.#calls.send(check, limits);
-    if (status.type === 'status' && status.lock?.isAsync === true && hasExpired(status.lock)) {
+    if (status.type === 'status' && status.lock?.isAsync === true && isLockExpired(status.lock, currentTs)) {
       const decision = await this.#decideAsync(status.lock, limits);
       if (decision !== 'fell-back') {
         return decision;

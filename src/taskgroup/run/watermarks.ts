@@ -1,21 +1,26 @@
 /** The leader tells how far the whole group has come: the stream, which keeps what lies behind, and its own sink. */
 import { lowWatermark } from '../../meta/partition-record.ts';
 import { noSuchStream } from '../origin.ts';
+import { GroupMarks } from './group-marks.ts';
 import { isRefusal, persist } from './patience.ts';
 import { isSinkBroken, type ReaderContext } from './reader.ts';
 
 const WATERMARK_MS = 10_000;
+/** A consumer of transactions applies nothing until the next watermark. */
+const VERSIONED_WATERMARK_MS = 1_000;
 const PIN_MS = 60_000;
 
 export class Watermarks {
   readonly #context: ReaderContext;
   readonly #group: string;
   readonly #signal: AbortSignal;
-  readonly #dueMs = { pin: 0, tell: 0 };
+  readonly #doneMs = { pin: -Infinity, tell: -Infinity };
+  readonly #marks: GroupMarks;
   #toldTs = 0n;
 
   constructor(context: ReaderContext, group: string, signal: AbortSignal) {
     this.#context = context;
+    this.#marks = new GroupMarks(context);
     this.#group = group;
     this.#signal = signal;
   }
@@ -24,16 +29,16 @@ export class Watermarks {
   attend(): Promise<unknown> {
     return Promise.all([
       this.#every('pin', PIN_MS, () => this.#pin()),
-      this.#every('tell', WATERMARK_MS, () => this.#tell()),
+      this.#every('tell', this.#marks.isVersioned ? VERSIONED_WATERMARK_MS : WATERMARK_MS, () => this.#tell()),
     ]);
   }
 
   async #every(job: 'pin' | 'tell', periodMs: number, run: () => Promise<void>): Promise<void> {
     const { clock } = this.#context.env;
-    if (clock.monoMs() >= this.#dueMs[job]) {
-      this.#dueMs[job] = Number.POSITIVE_INFINITY;
+    if (clock.monoMs() >= this.#doneMs[job] + periodMs) {
+      this.#doneMs[job] = Number.POSITIVE_INFINITY;
       await run();
-      this.#dueMs[job] = clock.monoMs() + periodMs;
+      this.#doneMs[job] = clock.monoMs();
     }
   }
 
@@ -63,8 +68,10 @@ export class Watermarks {
     // Entries of the initial scan are older than any position.
     if (ts > this.#toldTs && records.every(({ progress }) => progress.scanFrom === undefined)) {
       this.#toldTs = ts;
+      const resolvedTs = this.#marks.resolvedBy(records);
+      void this.#marks.take(signal);
       await persist({ env, signal, what: 'write to the sink', isFinal: isSinkBroken }, () =>
-        lease.whenValid(signal, () => sink.write([{ type: 'watermark', ts }], signal)),
+        lease.whenValid(signal, () => sink.write([{ type: 'watermark', ts, resolvedTs }], signal)),
       );
     }
   }

@@ -18,6 +18,7 @@ const SOURCE = struct('braid.Source', [
   ),
   field('ts_ms', 'int64'),
   field('region', 'int64'),
+  field('txn_commit_ts', 'string', true),
 ]);
 
 export const KEY_SCHEMA: object = struct('braid.Key', KEY_FIELDS);

@@ -45,7 +45,7 @@ function controlFields(record: Exclude<SinkRecord, { readonly type: 'change' }>,
   const ts = String(record.ts);
   switch (record.type) {
     case 'watermark':
-      return { ts };
+      return { ts, resolvedTs: record.resolvedTs?.toString() };
     case 'reset':
       return {
         token: record.token,
@@ -77,6 +77,7 @@ const native: Shape = (record, options, nowMs) => {
     ts: String(change.ts),
     seq: change.number,
     last: change.isLast,
+    commitTs: change.commitTs?.toString(),
     op: operationOf(change),
     ...keyFields('key', change.key, encoding),
     ...(change.type === 'delete-range' ? keyFields('endKey', change.end, encoding) : {}),
@@ -147,6 +148,7 @@ const debezium: Shape = (record, options, nowMs) => {
       region: Number.parseInt(token, 10),
       partition: token,
       commit_ts: String(change.ts),
+      txn_commit_ts: change.commitTs?.toString(),
       cause: causeOf(change),
     },
   };

@@ -9,6 +9,7 @@ import type { RegionRefusal, TxnAccessOptions } from '../../../src/kv/txn/txn-ba
 import { laterTs, tsAt } from '../../../src/meta/timestamp.ts';
 import { LATEST_TS, type LockInfo } from '../../../src/meta/txn.ts';
 import type { RequestHeader } from '../../../src/region/messages.ts';
+import { NO_TXN_SERVICES } from '../../../src/region/txn/services.ts';
 import { WALL_START_MS } from '../../sim/sim-clock.ts';
 import { checkStatus, prewrite } from '../../support/txn-requests.ts';
 import type { Scenario } from './scenario.ts';
@@ -33,6 +34,7 @@ export class Transactions {
   constructor(s: Scenario) {
     this.#s = s;
     s.cluster.txnOf = (store) => ({
+      ...NO_TXN_SERVICES,
       timestamps: (count) => this.#answer(store, count),
       safePoints: () => Promise.resolve(this.safePoints),
       resolver: { resolve: (locks, isForced) => this.#resolve(locks, isForced) },

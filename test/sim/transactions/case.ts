@@ -15,10 +15,15 @@ export interface KeyGroup {
   readonly plainShare: number;
 }
 
+/** A client uses the SDK, or acts as TiKV's optimistic or pessimistic clients do. */
+export type Style = 'sdk' | 'tikv' | 'pessimistic';
+
 export interface TxnConfig {
   readonly groups: readonly KeyGroup[];
-  /** For each client, whether it commits through the SDK or as TiKV's clients do. */
-  readonly styles: readonly ('sdk' | 'tikv')[];
+  /** One for each client. */
+  readonly styles: readonly Style[];
+  /** Whether a watch with resolved timestamps follows all keys. */
+  readonly isWatched: boolean;
   readonly historyMs: number;
   /** How far timestamps jump when PD gets a new leader. */
   readonly tsoWindowMs: number;
@@ -83,7 +88,10 @@ function drawTransactions(rng: Rng, clients: number, durationMs: number): TxnCon
   const hasLull = rng.chance(0.25);
   return {
     groups: [...groups, { prefix: rng.pick(['a', 'z']), workload: 'append', plainShare: 1 }],
-    styles: Array.from({ length: clients }, (_, n) => (n > 0 && rng.chance(0.45) ? 'tikv' : 'sdk')),
+    styles: Array.from({ length: clients }, (_, n) =>
+      n === 0 ? 'sdk' : n === 1 ? 'pessimistic' : rng.pick(['sdk', 'sdk', 'tikv', 'tikv', 'pessimistic'] as const),
+    ),
+    isWatched: rng.chance(0.3),
     historyMs: hasLull ? 300 : rng.pick([400, 700, 700, 1_500]),
     tsoWindowMs: rng.pick([200, 500, 3_000]),
     lullMs: hasLull ? [durationMs * 0.25, durationMs * (0.5 + 0.3 * rng.float())] : [0, rng.pick([0, 300])],

@@ -22,6 +22,7 @@ const around = (key: Uint8Array): KeyRange => ({ start: key, end: keyAfter(key) 
 function rangesOf(request: TxnRequest, region: KeyRange | undefined): readonly KeyRange[] {
   switch (request.type) {
     case 'collect':
+    case 'resolved-ts':
       return [];
     case 'versioning':
     case 'resolve-region':

@@ -31,7 +31,12 @@ export function drawLockCase(seed: number): FullCase {
   // A holder needs a calm moment to overtake a paused one. Cluster time follows the majority of the wall clocks, so only one jumps.
   const faults = schedule.filter(({ kind }, i) => kind !== 'wall-jump' && (kind === 'merge' || i % 2 === 0));
   const jumps = schedule.slice(seed % 8, (seed % 8) + 1).map((action) => ({ ...action, kind: 'wall-jump' as const }));
-  return { seed, profile: 'locks', config, schedule: [...faults, ...jumps] };
+  return {
+    seed,
+    profile: 'locks',
+    config: { ...config, transactions: { ...config.transactions!, isWatched: false } },
+    schedule: [...faults, ...jumps],
+  };
 }
 
 class LockWorld extends TxnWorld {

@@ -1,7 +1,7 @@
 /**
  * A client that behaves as TiKV's do, which the SDK does not: it commits in two phases, asynchronously or in one phase with
  * snapshot isolation, lets readers push its commit timestamp, and resolves the locks that it meets. It pauses at random and
- * takes short locks, so that others often decide its transactions.
+ * takes short locks, so that others often decide its transactions. A pessimistic one locks what it reads, unless it has scanned first.
  */
 import type {
   Row,
@@ -14,13 +14,14 @@ import { EMPTY_BYTES } from '../../../src/base/bytes.ts';
 import type { KeyRange } from '../../../src/base/key-range.ts';
 import type { CallLimits } from '../../../src/client/core/call.ts';
 import type { ClientCore } from '../../../src/client/core/client-core.ts';
-import { partAfter, TxnCalls } from '../../../src/client/txn/calls.ts';
+import { limitsOf as limitsFor, partAfter, TxnCalls } from '../../../src/client/txn/calls.ts';
 import type { Mutation, Prewrite, TxnFailure } from '../../../src/codec/txn-command.ts';
 import type { EntryAt, ReadOptions } from '../../../src/codec/txn-request.ts';
 import type { Rng } from '../../../src/env/rng.ts';
 import { laterTs, tsMs } from '../../../src/meta/timestamp.ts';
 import { isLockExpired, type KeyError, type LockInfo } from '../../../src/meta/txn.ts';
 import { toBytes, toText } from '../full-clients.ts';
+import { PessimisticLocks } from './pessimistic-locks.ts';
 
 const TIMEOUT_MS = 1_500;
 const ATTEMPTS_MAX = 3;
@@ -36,10 +37,7 @@ const refusal = (error: KeyError | undefined): AppError =>
 
 const sorted = (keys: Iterable<string>): Uint8Array[] => [...new Set(keys)].sort().map(toBytes);
 
-export function limitsOf({ env, options }: ClientCore): CallLimits {
-  const dueMs = env.clock.monoMs() + TIMEOUT_MS;
-  return { dueMs, timeoutMs: TIMEOUT_MS, signal: undefined, read: 'leader', policy: options.policy };
-}
+export const limitsOf = (core: ClientCore): CallLimits => limitsFor(core, TIMEOUT_MS);
 
 class Attempt implements TextTransaction {
   readonly #core: ClientCore;
@@ -51,12 +49,24 @@ class Attempt implements TextTransaction {
   readonly #seen = new Map<string, boolean>();
   readonly #resolvedLocks: bigint[] = [];
   readonly #committedLocks: bigint[] = [];
+  readonly locks: PessimisticLocks | undefined;
+  #hasScanned = false;
 
-  constructor(core: ClientCore, rng: Rng, startTs: bigint) {
+  constructor(core: ClientCore, rng: Rng, startTs: bigint, isPessimistic: boolean) {
     this.#core = core;
     this.#calls = new TxnCalls(core);
     this.#rng = rng;
     this.#startTs = startTs;
+    this.locks = isPessimistic
+      ? new PessimisticLocks({
+          calls: this.#calls,
+          rng,
+          startTs,
+          limits: () => this.#limits,
+          now: () => this.#now(),
+          pastLocks: (ask) => this.#pastLocks(false, ask),
+        })
+      : undefined;
   }
 
   get #limits(): CallLimits {
@@ -112,9 +122,20 @@ class Attempt implements TextTransaction {
         rollsBackIfAbsent: isLockExpired(lock, currentTs),
         forcesSyncCommit,
         verifiesPrimary: true,
+        ...(lock.type === 'pessimistic' && { isForPessimisticLock: true as const }),
       },
       this.#limits,
     );
+    if (
+      lock.type === 'pessimistic' &&
+      (status.type === 'failed' ? status.errors[0]?.type === 'primary-mismatch' : !status.lock)
+    ) {
+      await this.#calls.send(
+        { type: 'pessimistic-rollback', startTs, forUpdateTs: lock.forUpdateTs!, keys: [lock.key] },
+        this.#limits,
+      );
+      return true;
+    }
     if (status.type === 'failed') {
       return false;
     }
@@ -165,6 +186,11 @@ class Attempt implements TextTransaction {
   }
 
   async getMany(wanted: readonly string[]): Promise<(string | null)[]> {
+    const { locks } = this;
+    if (locks !== undefined && !this.#hasScanned) {
+      await locks.take(wanted, true);
+      return wanted.map((key) => (this.#writes.has(key) ? this.#writes.get(key) : locks.held.get(key)?.value) ?? null);
+    }
     let entries: readonly EntryAt[] = [];
     await this.#pastLocks(true, async () => {
       const answers = await this.#calls.sendForKeys(
@@ -184,6 +210,10 @@ class Attempt implements TextTransaction {
   }
 
   async scan(start: string, end: string, reverse: boolean): Promise<Row[]> {
+    if (this.locks?.primary !== undefined) {
+      throw new AppError('Refused', 'a scan would be older than what was locked', { outcome: 'not-applied' });
+    }
+    this.#hasScanned = true;
     const rows = new Map<string, string | null>();
     const whole = { start: toBytes(start), end: toBytes(end) };
     let rest: KeyRange | undefined = whole;
@@ -224,22 +254,34 @@ class Attempt implements TextTransaction {
   /** Some keys that were only read are locked too, as `LockKeys` does. */
   #mutations(): Mutation[] {
     const locked = [...this.#seen.keys()].filter(() => this.#rng.chance(0.2));
-    return sorted([...this.#writes.keys(), ...locked]).map((key) => {
+    return sorted([...this.#writes.keys(), ...locked, ...(this.locks?.held.keys() ?? [])]).map((key) => {
       const [value, existed] = [this.#writes.get(toText(key)), this.#seen.get(toText(key))];
       const op = value === undefined ? 'lock' : value === null ? 'delete' : existed === false ? 'insert' : 'put';
       const assertion = existed === true && this.#rng.chance(0.3) ? 'exists' : 'none';
-      return { op, key, value: typeof value === 'string' ? toBytes(value) : EMPTY_BYTES, ttlMs: 0, assertion };
+      return {
+        op,
+        key,
+        value: typeof value === 'string' ? toBytes(value) : EMPTY_BYTES,
+        ttlMs: 0,
+        assertion,
+        ...(this.locks && { guard: this.locks.guardOf(toText(key)) }),
+      };
     });
   }
 
+  async lockWrites(): Promise<void> {
+    await this.locks?.take([...this.#writes.keys()], !this.#hasScanned);
+  }
+
   async commit(onOutcome: OnOutcome): Promise<void> {
-    if (this.#writes.size === 0) {
+    // What was read under a lock is valid only if the prewrite still finds that lock.
+    if (this.#writes.size === 0 && this.locks?.primary === undefined) {
       return;
     }
     const startTs = this.#startTs;
     const mutations = this.#mutations();
     const all = mutations.map(({ key }) => key);
-    const primary = this.#rng.pick(all);
+    const primary = all.find((key) => toText(key) === this.locks?.primary) ?? this.#rng.pick(all);
     const isAsync = this.#rng.chance(0.6);
     const now = await this.#now();
     const prewrite: Prewrite = {
@@ -255,6 +297,7 @@ class Attempt implements TextTransaction {
       secondaries: isAsync ? all.filter((key) => key !== primary) : [],
       maxCommitTs: this.#rng.chance(0.25) ? now + BigInt(this.#rng.below(4)) : 0n,
       reads: [],
+      ...(this.locks && { forUpdateTs: this.locks.forUpdateTs }),
     };
     try {
       const commitTs = await this.#decide(prewrite);
@@ -347,13 +390,20 @@ const errorsOf = (entries: readonly EntryAt[]): TxnFailure['errors'] => entries.
 const rowsOf = (entries: readonly EntryAt[]): Row[] =>
   entries.flatMap(({ key, found }): Row[] => (found === undefined ? [] : [[toText(key), toText(found.value)]]));
 
-export function tikvTransactor(core: ClientCore, rng: Rng, onOutcome: OnOutcome): Transactor {
+export function tikvTransactor(core: ClientCore, rng: Rng, onOutcome: OnOutcome, isPessimistic = false): Transactor {
   const transact = async <T>(work: (tx: TextTransaction & TextReader) => Promise<T>): Promise<T> => {
     for (let attempts = 1; ; attempts++) {
       let isCommitting = false;
+      let attempt: Attempt | undefined;
       try {
-        const attempt = new Attempt(core, rng, await core.timestamps.take(limitsOf(core)));
+        attempt = new Attempt(
+          core,
+          rng,
+          await core.timestamps.take(limitsOf(core)),
+          isPessimistic && attempts < ATTEMPTS_MAX,
+        );
         const result = await work(attempt);
+        await attempt.lockWrites();
         isCommitting = true;
         await attempt.commit(onOutcome);
         return result;
@@ -361,6 +411,7 @@ export function tikvTransactor(core: ClientCore, rng: Rng, onOutcome: OnOutcome)
         if (!(error instanceof AppError) || (isCommitting && error.outcome === 'unknown')) {
           throw error;
         }
+        attempt?.locks?.release().catch(() => undefined);
         if (attempts === ATTEMPTS_MAX) {
           throw new AppError(error.code, error.message, { outcome: 'not-applied' });
         }

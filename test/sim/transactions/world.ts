@@ -18,8 +18,9 @@ import { type FullRunOptions, FullWorld } from '../full-world.ts';
 import { nameOf, recordsOn } from '../invariants/txn/disks.ts';
 import type { RunResult } from '../run-result.ts';
 import { WorldError } from '../world-error.ts';
-import { type KeyGroup, keysOf, type TxnConfig } from './case.ts';
+import { type KeyGroup, keysOf, type Style, type TxnConfig } from './case.ts';
 import { doomMerge, killClients, order, repeatRequests } from './faults.ts';
+import { ResolvedWatch } from './resolved-watch.ts';
 import { tikvTransactor } from './tikv-client.ts';
 
 const WORKLOADS = { append: APPEND, bank: BANK, phantom: PHANTOM };
@@ -45,6 +46,8 @@ export class TxnWorld extends FullWorld {
     const { cluster, simCase } = this;
     const { config, schedule } = simCase;
     const own = await this.begin();
+    const watch = this.#txn.isWatched ? new ResolvedWatch(own.braid, (check) => this.countCheck(check)) : undefined;
+    await this.pump(Promise.resolve(watch?.ready), LIMIT_MS, 'starting the watch');
     const nemesis = new FullNemesis(cluster, own.braid.admin(), {
       count: (action) => this.count(action),
       fault: (text, lane, forMs) => this.story.fault(text, lane, forMs),
@@ -71,6 +74,11 @@ export class TxnWorld extends FullWorld {
     this.story.note('all faults healed');
     await this.pump(clients, LIMIT_MS, 'the last answers of clients');
     await this.pump(this.readAll(own), LIMIT_MS, 'the last reads');
+    await this.pump(
+      Promise.resolve(watch?.finish(cluster.invariants.model.txn.ledger)),
+      LIMIT_MS,
+      'the last resolved timestamp',
+    );
     await this.finish();
   }
 
@@ -121,6 +129,7 @@ export class TxnWorld extends FullWorld {
       'a move': this.actions['move'],
       'a new PD leader': this.actions['crash-pd'],
       'a dead client': this.actions['client dies'],
+      'a pessimistic lock': counts['pessimistic locks'],
       'a committed transaction': counts['transactions committed'],
     };
     for (const [what, count = 0] of Object.entries(reached)) {
@@ -162,13 +171,13 @@ export class TxnWorld extends FullWorld {
   }
 
   /** Returns a client of the workloads whose operations are recorded in the history. */
-  actorOf(client: ClientProcess, group: KeyGroup, rng: Rng, style: 'sdk' | 'tikv' = 'sdk'): Actor {
+  actorOf(client: ClientProcess, group: KeyGroup, rng: Rng, style: Style = 'sdk'): Actor {
     const { history, cluster } = this;
     const { txnAnswers } = cluster.invariants;
     const onOutcome = (startTs: bigint, commitTs: bigint): void => txnAnswers.claim(client.name, startTs, commitTs);
     const transactor: Transactor =
-      style === 'tikv'
-        ? tikvTransactor(client.core, rng, onOutcome)
+      style !== 'sdk'
+        ? tikvTransactor(client.core, rng, onOutcome, style === 'pessimistic')
         : sdkTransactor(client.braid, rng.chance(0.1) ? 'snapshot' : 'serializable', { onCommitted: onOutcome });
     return {
       rng,

@@ -97,10 +97,13 @@ describe('a walk', () => {
   /** Walks regions that answer with these ranges, by the key that they are asked for. Any other region does not answer. */
   async function walk(answers: Readonly<Record<string, readonly [string, string]>>) {
     const asked: string[] = [];
-    const finished: bigint[] = [];
+    const finished: (bigint | string)[] = [];
     await new Collector({
       log: SILENT_LOGGER,
-      pd: { finishCollection: async (safePoint) => void finished.push(safePoint) },
+      pd: {
+        finishCollection: async ({ safePoint, skipped }) =>
+          void finished.push(skipped ? `skipped ${fromUtf8(skipped.key)}` : safePoint),
+      },
       regions: {
         collect: async (at) => {
           asked.push(fromUtf8(at));
@@ -124,7 +127,7 @@ describe('a walk', () => {
   });
 
   test('passes a region that does not answer for its key, and is then not reported as complete', async () => {
-    const skipped = { asked: ['', 'f', 't'], finished: [] };
+    const skipped = { asked: ['', 'f', 't'], finished: ['skipped f'] };
     expect(await walk({ '': ['', 'f'], t: ['t', ''] })).toEqual(skipped);
     expect(await walk({ '': ['', 'f'], f: ['g', 't'], t: ['t', ''] })).toEqual(skipped);
   });

@@ -13,7 +13,15 @@ import { commandProblem } from '../../../src/region/txn/gate.ts';
 import { TxnRecords } from '../../../src/region/txn/records.ts';
 import { WriteBuffer } from '../../../src/region/write/buffer.ts';
 import { cas, put } from '../../support/store-harness.ts';
-import { checkStatus, commit, mutation, prewrite, rollback } from '../../support/txn-requests.ts';
+import {
+  checkStatus,
+  commit,
+  mutation,
+  pessimisticLock,
+  prewrite,
+  prewriteLocked,
+  rollback,
+} from '../../support/txn-requests.ts';
 
 const NOW_MS = 1_000_000;
 const EXPIRED = tsAt(10_000);
@@ -227,4 +235,86 @@ test.each([
   [prewrite(1n, {}, { mutations: [mutation('a', '', { ttlMs: 2 ** 48 })] }), 'time to live is too large'],
 ])('a command that could not be stored or executed does not enter the log (%#)', (command, problem) => {
   expect(commandProblem(command, 16)).toContain(problem);
+});
+
+describe('a pessimistic lock', () => {
+  const unlock = (startTs: bigint, forUpdateTs: bigint, key: string) =>
+    run({ type: 'pessimistic-rollback', startTs, forUpdateTs, keys: [utf8(key)] });
+  const asResolver = { isForPessimisticLock: true, rollsBackIfAbsent: true, currentTs: EXPIRED } as const;
+
+  test('conflicts with a later commit unless it is forced, and then lets its transaction write over that commit', () => {
+    execute([put('a', '1')], 20n);
+    expect(run(pessimisticLock(10n, 'a'))).toMatchObject(
+      failure({ reason: 'pessimistic-retry', conflictCommitTs: 20n }),
+    );
+    expect(run(pessimisticLock(10n, 'a', { isForced: true }))).toMatchObject({
+      keys: [{ value: utf8('1'), conflictTs: 20n }],
+    });
+    expect(run(pessimisticLock(30n, 'a'))).toMatchObject(failure({ lock: { type: 'pessimistic', forUpdateTs: 20n } }));
+    expect(run(prewriteLocked(10n, 20n, 'a', { isOnePhase: true }), 40n)).toEqual(prewritten(0n, 40n));
+    expect([valueOf('a'), lockOn('a')]).toEqual(['locked', undefined]);
+  });
+
+  test('locks all keys or none, and skips absent ones on request', () => {
+    execute([put('b', '1')], 5n);
+    const keys = ['a', 'b'].map(utf8);
+    expect(run(pessimisticLock(10n, 'a', { keys, absentKeys: keys }))).toMatchObject(
+      failure({ type: 'already-exists' }),
+    );
+    expect(run(pessimisticLock(10n, 'b', { keys, skipsAbsent: true }))).toMatchObject({
+      keys: [{ value: undefined }, { value: utf8('1') }],
+    });
+    expect([lockOn('a'), lockOn('b')?.startTs]).toEqual([undefined, 10n]);
+  });
+
+  test('that was lost fails the prewrite if the key has changed, even if a late request has put it back', () => {
+    run(pessimisticLock(10n, 'a'));
+    expect(run(checkStatus(10n, 'a', asResolver))).toMatchObject({ action: 'expired-unlock' });
+    execute([put('a', '1')], 20n);
+    expect(run(prewriteLocked(10n, 10n, 'a'))).toMatchObject(failure({ code: 'lock-lost' }));
+    run(pessimisticLock(10n, 'a', { isForced: true }));
+    expect(run(prewriteLocked(10n, 10n, 'a'))).toMatchObject(failure({ code: 'lock-lost' }));
+    expect(run(prewriteLocked(10n, 10n, 'unchanged'))).toEqual(prewritten());
+  });
+
+  test('passes its pushed timestamp and its time to live on to the prewrite', () => {
+    run(pessimisticLock(10n, 'a', { minCommitTs: 11n, lockTtlMs: 9_000 }));
+    run(checkStatus(10n, 'a', { callerStartTs: 50n }));
+    run(prewriteLocked(10n, 10n, 'a', { minCommitTs: 11n }));
+    expect(lockOn('a')).toMatchObject({ type: 'put', minCommitTs: 51n, ttlMs: 9_000 });
+  });
+
+  test('is not removed by the late rollback of an earlier attempt, and neither is a prewritten lock', () => {
+    run(pessimisticLock(10n, 'a', { forUpdateTs: 20n }));
+    unlock(10n, 19n, 'a');
+    expect(lockOn('a')?.type).toBe('pessimistic');
+    run(prewriteLocked(10n, 20n, 'a'));
+    unlock(10n, LATEST_TS, 'a');
+    expect(lockOn('a')?.type).toBe('put');
+  });
+
+  test('does not count towards an async commit, and a commit only removes it', () => {
+    run(pessimisticLock(10n, 'a'));
+    expect(secondaries(10n, 'a')).toMatchObject({ locks: [], commitTs: 0n });
+    run(pessimisticLock(11n, 'b'));
+    run(commit(11n, 20n, 'b'));
+    expect([valueOf('b'), lockOn('b')]).toEqual([undefined, undefined]);
+  });
+
+  test('T-11 that names a former primary does not get its transaction rolled back', () => {
+    expect(run(checkStatus(10n, 'former', asResolver))).toMatchObject({ action: 'absent-ignored' });
+    expect(run(prewriteLocked(10n, 10n, 'former', { primary: utf8('new') }))).toEqual(prewritten());
+    expect(run(checkStatus(10n, 'former', asResolver))).toMatchObject(failure({ type: 'primary-mismatch' }));
+    expect(lockOn('former')?.type).toBe('put');
+  });
+
+  test('T-12 is refused when it arrives again after the commit, even if it is forced', () => {
+    const request = pessimisticLock(10n, 'a', { isForced: true });
+    run(request);
+    run(prewriteLocked(10n, 10n, 'a'));
+    expect(run(request)).toMatchObject(failure({ code: 'invalid' }));
+    run(commit(10n, 20n, 'a'));
+    expect(run(request)).toMatchObject(failure({ code: 'already-committed' }));
+    expect(run(checkStatus(10n, 'a', { currentTs: EXPIRED }))).toMatchObject({ commitTs: 20n });
+  });
 });

@@ -270,9 +270,9 @@ describe('unary twins', () => {
       notFound: false,
     });
     expect(
-      await ask(tikvMethods.unsafeDestroyRange, { context: context(), startKey: utf8('a'), endKey: utf8('b') }),
+      await ask(tikvMethods.unsafeDestroyRange, { context: context(), startKey: utf8('b'), endKey: utf8('a') }),
     ).toMatchObject({
-      error: expect.stringContaining('not supported') as string,
+      error: expect.stringContaining('not before its end') as string,
     });
     // Every method of the contract has a handler.
     expect([...unary.keys(), tikvMethods.batchCommands.path].sort()).toEqual(

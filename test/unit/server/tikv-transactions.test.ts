@@ -6,7 +6,7 @@ import { decodeKey, encodeKey } from '../../../src/codec/encoded-key.ts';
 import type { TxnRequest, TxnResponse } from '../../../src/codec/txn-request.ts';
 import { WireReader } from '../../../src/codec/wire-reader.ts';
 import { type CallerRole, RpcStatus, type ServiceTable } from '../../../src/env/net.ts';
-import { GetRequest, Op, PrewriteRequest, ScanRequest } from '../../../src/gen/kvrpcpb.ts';
+import { GetRequest, Op, PessimisticLockRequest, PrewriteRequest, ScanRequest } from '../../../src/gen/kvrpcpb.ts';
 import {
   BatchCommandsRequest,
   type BatchCommandsRequest_Request,
@@ -111,7 +111,15 @@ describe("TiKV's transactional calls", () => {
   });
 
   test('what is unsupported, invalid or not allowed is refused with a sentence and reaches no region', async () => {
-    expect(await send({ $case: 'PessimisticLock', value: {} })).toMatchObject({ error: abort('optimistic') });
+    const shared = PessimisticLockRequest.fromPartial({
+      context: context(),
+      mutations: [{ op: Op.SharedPessimisticLock }],
+      wakeUpMode: 1,
+    });
+    expect(await send({ $case: 'PessimisticLock', value: shared })).toMatchObject({
+      errors: [abort('shared locks')],
+      results: [{ type: 2 }],
+    });
     expect(await send({ $case: 'Flush', value: {} })).toMatchObject({ error: abort('pipelined') });
     expect(await send(prewrite({ forUpdateTs: '6' }))).toMatchObject({ errors: [abort('pessimistic')] });
     expect(await send(prewrite({ mutations: [put, put] }))).toMatchObject({ errors: [abort('twice')] });
@@ -125,7 +133,6 @@ describe("TiKV's transactional calls", () => {
 });
 
 test.each([
-  ['KvPessimisticLock', [2, 3]],
   ['KvFlush', [2, 3]],
   ['KvBufferBatchGet', [2, 3]],
   ['KvFlashbackToVersion', [2]],

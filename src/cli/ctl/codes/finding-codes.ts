@@ -40,6 +40,12 @@ export const STATUS_CODES: readonly CodeEntry[] = entriesOf('ctl status', 'none 
     'Wait until all stores have reported: braid ctl region holes.',
   ],
   ['TooFewStores', 'There are fewer stores than required replicas.', 'Add stores.'],
+  ['OldLock', 'A transaction that began more than a minute ago holds a lock.', 'braid ctl txn locks.'],
+  [
+    'SafePointStuck',
+    'A service or an unavailable region keeps the old records of transactions from being collected.',
+    'braid ctl txn safe-points.',
+  ],
   ['MemberSilent', 'A PD member is unreachable.', 'Start it, or remove it permanently.'],
   [
     'CertificateExpiring',

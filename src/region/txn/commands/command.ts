@@ -1,9 +1,10 @@
 /** What the commands have in common: their input, and the two ways in which a transaction ends on a key. */
+import { escapeKey } from '../../../base/bytes.ts';
 import { encodeDataValue } from '../../../codec/data-value.ts';
 import type { Done, TxnFailure } from '../../../codec/txn-command.ts';
-import type { StoredLock } from '../../../codec/txn-records.ts';
+import type { KeyState, StoredLock } from '../../../codec/txn-records.ts';
 import { tsMs } from '../../../meta/timestamp.ts';
-import type { AbortCode, KeyError } from '../../../meta/txn.ts';
+import type { AbortCode, ConflictReason, KeyError } from '../../../meta/txn.ts';
 import { ROLLED_BACK, type TxnRecords } from '../records.ts';
 
 export interface CommandInput {
@@ -31,6 +32,27 @@ export const tooOld = (ts: bigint, safePoint: bigint): TxnFailure =>
 export const alreadyCommitted = (startTs: bigint, commitTs: bigint): TxnFailure =>
   aborted('already-committed', `transaction ${startTs} was already committed at ${commitTs}`);
 
+export const conflict = (reason: ConflictReason, key: Uint8Array, state: KeyState): KeyError => ({
+  type: 'conflict',
+  reason,
+  key,
+  conflictStartTs: state.touchedBy,
+  conflictCommitTs: state.touchedTs,
+});
+
+/** Programs that were written for TiKV look for the first word. */
+export const lockLost = (key: Uint8Array, startTs: bigint): KeyError => ({
+  type: 'abort',
+  code: 'lock-lost',
+  message: `PessimisticLockNotFound: transaction ${startTs} has lost its lock on key ${escapeKey(key)}; run it again`,
+});
+
+export const otherLockType = (key: Uint8Array, startTs: bigint): KeyError => ({
+  type: 'abort',
+  code: 'invalid',
+  message: `LockTypeNotMatch: transaction ${startTs} already has another type of lock on key ${escapeKey(key)}`,
+});
+
 type Change = Pick<StoredLock, 'type' | 'startTs' | 'value' | 'valueTtlMs'>;
 
 /** Writes the old value, the data, the key state without a lock, and the outcome. */
@@ -44,6 +66,7 @@ export function commitKey(input: CommandInput, key: Uint8Array, change: Change, 
     return;
   }
   records.keepOldValue(key, records.data.read(key), commitTs, startTs);
+  records.data.setCommitTs?.(commitTs);
   if (type === 'delete') {
     records.data.delete(key);
   } else {

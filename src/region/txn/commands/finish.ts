@@ -19,14 +19,17 @@ function commitLocks(input: CommandInput, { startTs, commitTs, keys }: Commit | 
     return aborted('invalid', `the commit timestamp ${commitTs} is not after the start timestamp ${startTs}`);
   }
   for (const key of keys) {
-    const minCommitTs = records.ownLock(key, startTs)?.minCommitTs ?? 0n;
+    const minCommitTs = records.prewrittenLock(key, startTs)?.minCommitTs ?? 0n;
     if (commitTs < minCommitTs) {
       return failed({ type: 'commit-ts-expired', key, minCommitTs });
     }
   }
   for (const key of keys) {
     const lock = records.ownLock(key, startTs);
-    if (lock !== undefined) {
+    if (lock?.type === 'pessimistic') {
+      // The transaction has locked this key, but has not written it.
+      records.setLock(key, undefined);
+    } else if (lock !== undefined) {
       commitKey(input, key, lock, commitTs);
     }
   }

@@ -2,11 +2,11 @@
 import { equalBytes } from '../../../base/bytes.ts';
 import { NO_ITEMS } from '../../../base/short-list.ts';
 import type { Mutation, Prewrite, Prewritten, TxnFailure } from '../../../codec/txn-command.ts';
-import type { KeyState } from '../../../codec/txn-records.ts';
+import type { KeyState, StoredLock } from '../../../codec/txn-records.ts';
 import { laterTs } from '../../../meta/timestamp.ts';
-import type { ConflictReason, KeyError, LockType } from '../../../meta/txn.ts';
+import { changesValue, type KeyError, type LockType } from '../../../meta/txn.ts';
 import { lockInfoOf, ROLLED_BACK, type TxnRecords } from '../records.ts';
-import { type CommandInput, commitKey, failed, tooOld } from './command.ts';
+import { type CommandInput, commitKey, conflict, failed, lockLost, otherLockType, tooOld } from './command.ts';
 
 const prewritten = (minCommitTs: bigint, onePhaseCommitTs: bigint): Prewritten => ({
   type: 'prewritten',
@@ -14,24 +14,16 @@ const prewritten = (minCommitTs: bigint, onePhaseCommitTs: bigint): Prewritten =
   onePhaseCommitTs,
 });
 
-const conflict = (reason: ConflictReason, key: Uint8Array, state: KeyState): KeyError => ({
-  type: 'conflict',
-  reason,
-  key,
-  conflictStartTs: state.touchedBy,
-  conflictCommitTs: state.touchedTs,
-});
-
 const lockTypeOf = ({ op }: Mutation): LockType => (op === 'delete' || op === 'lock' ? op : 'put');
 
 /** A repeated request gets the answer of the first, whatever has happened to its keys since. */
 function answerFromOutcome(records: TxnRecords, command: Prewrite): Prewritten | TxnFailure | undefined {
   const { startTs, isAsync, isOnePhase } = command;
-  let rolledBack: Uint8Array | undefined;
-  for (const { key } of command.mutations) {
-    const commitTs = records.outcome(key, startTs);
+  let rolledBack: Mutation | undefined;
+  for (const mutation of command.mutations) {
+    const commitTs = records.outcome(mutation.key, startTs);
     if (commitTs === ROLLED_BACK) {
-      rolledBack ??= key;
+      rolledBack ??= mutation;
     } else if (commitTs !== undefined) {
       return prewritten(isAsync || isOnePhase ? commitTs : 0n, isOnePhase ? commitTs : 0n);
     }
@@ -40,23 +32,54 @@ function answerFromOutcome(records: TxnRecords, command: Prewrite): Prewritten |
   if (startTs < safePoint) {
     return tooOld(startTs, safePoint);
   }
+  if (rolledBack?.guard?.type === 'locked') {
+    return failed(lockLost(rolledBack.key, startTs));
+  }
   const self = { conflictStartTs: startTs, conflictCommitTs: startTs };
-  return rolledBack && failed({ type: 'conflict', reason: 'self-rolled-back', key: rolledBack, ...self });
+  return rolledBack && failed({ type: 'conflict', reason: 'self-rolled-back', key: rolledBack.key, ...self });
 }
 
-function errorOfWrite(records: TxnRecords, { op, key, assertion }: Mutation, startTs: bigint): KeyError | undefined {
-  const state = records.state(key);
-  if (state.lock !== undefined) {
-    return state.lock.startTs === startTs ? undefined : { type: 'locked', lock: lockInfoOf(key, state.lock) };
+/** Returns what another transaction has done to the key that keeps this one from writing it. */
+function conflictOf(
+  state: KeyState,
+  { key, guard }: Mutation,
+  { startTs, forUpdateTs }: Prewrite,
+): KeyError | undefined {
+  const { lock } = state;
+  if (lock?.startTs === startTs) {
+    if (forUpdateTs === undefined) {
+      return otherLockType(key, startTs);
+    }
+    // A request that arrived late may have put back a lock that was lost.
+    const expectedTs = guard?.forUpdateTs ?? 0n;
+    return expectedTs === 0n || expectedTs === lock.forUpdateTs ? undefined : lockLost(key, startTs);
   }
-  if (state.touchedTs > startTs) {
-    return conflict('optimistic', key, state);
+  const isChanged = state.touchedTs > startTs;
+  if (guard?.type === 'locked') {
+    return lock !== undefined || isChanged ? lockLost(key, startTs) : undefined;
+  }
+  if (lock !== undefined) {
+    // The deadlock detection does not see this wait, so a pessimistic transaction is told to remove the lock instead.
+    return { type: 'locked', lock: lockInfoOf(key, forUpdateTs === undefined ? lock : { ...lock, ttlMs: 0 }) };
+  }
+  if (isChanged && (forUpdateTs === undefined || guard !== undefined)) {
+    return conflict(guard === undefined ? 'optimistic' : 'late-constraint', key, state);
+  }
+  return undefined;
+}
+
+function errorOfWrite(records: TxnRecords, mutation: Mutation, command: Prewrite): KeyError | undefined {
+  const { op, key, assertion } = mutation;
+  const state = records.state(key);
+  const error = conflictOf(state, mutation, command);
+  if (error !== undefined) {
+    return error;
   }
   const needsAbsence = op === 'insert' || op === 'check-not-exists';
   if (!needsAbsence && assertion === 'none') {
     return undefined;
   }
-  const exists = records.liveValue(key, startTs) !== undefined;
+  const exists = records.liveValue(key, command.forUpdateTs ?? command.startTs) !== undefined;
   if (needsAbsence && exists) {
     return { type: 'already-exists', key };
   }
@@ -71,7 +94,7 @@ export function errorOfRead(key: Uint8Array, state: KeyState, startTs: bigint, c
   if (state.changedTs > startTs) {
     return conflict('read-changed', key, state);
   }
-  return lock !== undefined && lock.type !== 'lock' && lock.startTs !== startTs && lock.startTs < commitTs
+  return lock !== undefined && changesValue(lock) && lock.startTs !== startTs && lock.startTs < commitTs
     ? { type: 'locked', lock: lockInfoOf(key, lock) }
     : undefined;
 }
@@ -86,21 +109,29 @@ function failureOf(errors: readonly KeyError[]): TxnFailure {
 
 export function prewrite(input: CommandInput, command: Prewrite): Prewritten | TxnFailure {
   const { records } = input;
-  const { startTs, mutations, maxCommitTs } = command;
+  const { startTs, mutations, maxCommitTs, forUpdateTs } = command;
   const known = answerFromOutcome(records, command);
   if (known !== undefined) {
     return known;
   }
   const errors: KeyError[] = [];
-  let commitTs = laterTs(laterTs(input.fetchedTs, command.minCommitTs), startTs + 1n);
+  const own: StoredLock[] = [];
+  const fresh: Mutation[] = [];
+  let commitTs = laterTs(laterTs(input.fetchedTs, command.minCommitTs), laterTs(startTs, forUpdateTs ?? 0n) + 1n);
   for (const mutation of mutations) {
-    const error = errorOfWrite(records, mutation, startTs);
+    const { lock, touchedTs } = records.state(mutation.key);
+    if (lock?.startTs === startTs && lock.type !== 'pessimistic') {
+      own.push(lock);
+      continue;
+    }
+    const error = errorOfWrite(records, mutation, command);
     if (error !== undefined) {
       errors.push(error);
+    } else if (mutation.op !== 'check-not-exists') {
+      fresh.push(mutation);
+      commitTs = laterTs(commitTs, laterTs(touchedTs + 1n, lock?.minCommitTs ?? 0n));
     }
   }
-  const own = mutations.flatMap(({ key }) => records.ownLock(key, startTs) ?? []);
-  const fresh = mutations.filter(({ op, key }) => op !== 'check-not-exists' && !records.ownLock(key, startTs));
   const isRepeated = own.length > 0 && fresh.length === 0;
   if (isRepeated) {
     // Readers may already have committed the transaction at the timestamp of its locks.
@@ -124,11 +155,14 @@ export function prewrite(input: CommandInput, command: Prewrite): Prewritten | T
     if (isOnePhase) {
       commitKey(input, key, { type, startTs, value, valueTtlMs }, commitTs);
     } else {
-      const { primary, lockTtlMs: ttlMs, txnSize } = command;
-      const minCommitTs = isAsync ? commitTs : command.minCommitTs;
+      const { primary, txnSize } = command;
+      // Heartbeats and readers may have changed the pessimistic lock that this one replaces.
+      const before = records.ownLock(key, startTs);
+      const ttlMs = Math.max(command.lockTtlMs, before?.ttlMs ?? 0);
+      const minCommitTs = isAsync ? commitTs : laterTs(command.minCommitTs, before?.minCommitTs ?? 0n);
       const secondaries = isAsync && equalBytes(key, primary) ? command.secondaries : NO_ITEMS;
       const lock = { type, startTs, primary, ttlMs, minCommitTs, txnSize, isAsync, secondaries, value, valueTtlMs };
-      records.setLock(key, lock);
+      records.setLock(key, forUpdateTs === undefined ? lock : { ...lock, forUpdateTs });
     }
   }
   return isOnePhase ? prewritten(0n, commitTs) : prewritten(isAsync ? commitTs : 0n, 0n);

@@ -40,20 +40,25 @@ function answerFromOutcome(records: TxnRecords, key: Uint8Array, startTs: bigint
 }
 
 export function checkStatus({ records }: CommandInput, command: CheckStatus): TxnStatus | TxnFailure {
-  const { startTs, primary, callerStartTs, currentTs } = command;
+  const { startTs, primary, callerStartTs, currentTs, isForPessimisticLock = false } = command;
   const known = answerFromOutcome(records, primary, startTs);
   if (known !== undefined) {
     return known;
   }
   const lock = records.ownLock(primary, startTs);
-  if (lock === undefined) {
+  const namesOtherPrimary = lock !== undefined && command.verifiesPrimary && !equalBytes(lock.primary, primary);
+  // A prewritten lock names the final primary, so a pessimistic lock there that names another one is outdated.
+  if (lock === undefined || (namesOtherPrimary && lock.type === 'pessimistic' && !isForPessimisticLock)) {
     if (!command.rollsBackIfAbsent) {
       return failed({ type: 'txn-not-found', primary });
+    }
+    if (isForPessimisticLock) {
+      return decided(ROLLED_BACK, 'absent-ignored');
     }
     rollBackKey(records, primary, startTs);
     return decided(ROLLED_BACK, 'absent-rollback');
   }
-  if (command.verifiesPrimary && !equalBytes(lock.primary, primary)) {
+  if (namesOtherPrimary) {
     return failed({ type: 'primary-mismatch', lock: lockInfoOf(primary, lock) });
   }
   if (lock.isAsync && !command.forcesSyncCommit) {
@@ -61,6 +66,10 @@ export function checkStatus({ records }: CommandInput, command: CheckStatus): Tx
     return undecided(primary, lock);
   }
   if (isLockExpired(lock, currentTs)) {
+    if (isForPessimisticLock && lock.type === 'pessimistic') {
+      records.setLock(primary, undefined);
+      return decided(ROLLED_BACK, 'expired-unlock');
+    }
     rollBackKey(records, primary, startTs);
     return decided(ROLLED_BACK, 'expired-rollback');
   }
@@ -81,7 +90,7 @@ export function checkSecondaries(
 ): SecondariesStatus | TxnFailure {
   const locks: LockInfo[] = [];
   for (const key of keys) {
-    const lock = records.ownLock(key, startTs);
+    const lock = records.prewrittenLock(key, startTs);
     if (lock === undefined) {
       const known = answerFromOutcome(records, key, startTs);
       if (known === undefined) {

@@ -103,6 +103,9 @@ export class Pages {
     switch (name) {
       case 'ping':
         return textPage('pong');
+      case 'min-resolved-ts':
+        // Followers serve no stale reads, and 0 tells a client so.
+        return jsonPage({ is_real_time: true, min_resolved_ts: 0, stores_min_resolved_ts: {} });
       case 'version':
         return jsonPage({ version: VERSION, build_time: '', hash: '', branch: '' });
       case 'status':

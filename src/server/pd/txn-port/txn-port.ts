@@ -27,6 +27,7 @@ import { addClientCalls } from '../pd-service.ts';
 import { addSafePointCalls } from '../safe-point-calls.ts';
 import { addTimestampCalls } from '../tso-stream.ts';
 import { addEtcdCalls, refuseEtcdCalls } from './etcd-calls.ts';
+import { addGcStateCalls } from './gc-state-calls.ts';
 import { MemberPorts } from './member-ports.ts';
 
 /** What braid's SDK, command line and stores call themselves in their requests. */
@@ -225,6 +226,7 @@ export class TxnPort {
     addClientCalls(builder, context);
     addTimestampCalls(builder, context);
     addSafePointCalls(builder, context);
+    addGcStateCalls(builder, context);
     addMetaStorageService(builder, context);
     this.#front.serve(builder.build());
   }

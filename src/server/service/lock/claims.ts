@@ -1,6 +1,5 @@
 /** The rules for the queue of a lock. */
-import { isExpired } from '../../../codec/data-value.ts';
-import { type Claim, CLAIMS_MAX } from '../../../codec/lock-record.ts';
+import { type Claim, CLAIMS_MAX, isAlive } from '../../../codec/lock-record.ts';
 import type { LockRequest } from '../../../gen/braid/data/v1/data.ts';
 
 export type ClaimChange = Pick<LockRequest, 'added' | 'renewed' | 'removed'>;
@@ -20,7 +19,7 @@ export function claimsAfter(
     .map((claim) =>
       renewed.has(claim.id) ? { ...claim, expiresAt: Math.max(claim.expiresAt, nowMs + claim.ttlMs) } : claim,
     )
-    .filter(({ id, expiresAt }) => !removed.has(id) && !isExpired(expiresAt, nowMs));
+    .filter((claim) => !removed.has(claim.id) && isAlive(claim, nowMs));
   for (const { id, ttlMs, waits, value } of changes.flatMap((change) => change.added)) {
     if (claims.length < (waits ? CLAIMS_MAX : 1)) {
       claims.push({ id, ttlMs, expiresAt: nowMs + ttlMs, value });

@@ -6,6 +6,7 @@
 import { EMPTY_BYTES } from '../../../base/bytes.ts';
 import type { Error as WireRegionError } from '../../../gen/errorpb.ts';
 import type { Context, KvPair } from '../../../gen/kvrpcpb.ts';
+import { destroyRange } from './destroy-range.ts';
 import { tellHealth } from './health-feedback.ts';
 import { getTimeToLive, getValue, getValues } from './point-reads.ts';
 import { checksum, SCAN_REPLY_BYTES_MAX, scan, scanRanges } from './range-reads.ts';
@@ -105,12 +106,7 @@ export const RAW_CALLS: RawCallTable = {
     failed: (regionError, error) => ({ regionError, error, data: EMPTY_BYTES }),
     run: (_store, _request, _call, _respond, fail) => fail(undefined, 'Coprocessor plugin is disabled!'),
   },
-  UnsafeDestroyRange: {
-    metric: 'other',
-    failed: written,
-    run: (_store, _request, _call, _respond, fail) =>
-      fail(undefined, 'UnsafeDestroyRange is not supported: use RawDeleteRange or KvDeleteRange, which are replicated'),
-  },
+  UnsafeDestroyRange: { metric: 'other', failed: written, run: destroyRange },
 };
 
 export const RAW_CALL_NAMES: readonly RawCallName[] = Object.keys(RAW_CALLS) as RawCallName[];

@@ -1,13 +1,25 @@
-/** The commands of TiKV's optimistic transactions. */
+/** The commands with which TiKV's clients commit transactions and resolve locks. */
 import { EMPTY_BYTES, escapeKey, toLatin1 } from '../../../base/bytes.ts';
-import type { Mutation, MutationOp, StatusAction } from '../../../codec/txn-command.ts';
-import { Action, Assertion as WireAssertion, AssertionLevel, Op, type PrewriteRequest } from '../../../gen/kvrpcpb.ts';
+import type { Guard, Mutation, MutationOp, StatusAction } from '../../../codec/txn-command.ts';
+import {
+  Action,
+  Assertion as WireAssertion,
+  AssertionLevel,
+  Op,
+  PessimisticAction,
+  type PrewriteRequest,
+} from '../../../gen/kvrpcpb.ts';
 import type { Assertion } from '../../../meta/txn.ts';
 import type { WireAccess } from '../wire-access.ts';
 import { toWireLock } from './key-errors.ts';
 import type { Handler } from './txn-call.ts';
 
-export const NO_PESSIMISTIC_LOCKS = 'braid does not support pessimistic transactions: use an optimistic transaction';
+export const NO_SHARED_LOCKS = 'braid does not support shared locks: lock the key exclusively';
+
+const GUARDS: ReadonlyMap<PessimisticAction | undefined, Guard['type']> = new Map([
+  [PessimisticAction.DO_PESSIMISTIC_CHECK, 'locked'],
+  [PessimisticAction.DO_CONSTRAINT_CHECK, 'unchanged'],
+]);
 
 const OPS: ReadonlyMap<Op, MutationOp> = new Map([
   [Op.Put, 'put'],
@@ -27,20 +39,27 @@ const ACTIONS: Readonly<Record<StatusAction, Action>> = {
   'expired-rollback': Action.TTLExpireRollback,
   'absent-rollback': Action.LockNotExistRollback,
   pushed: Action.MinCommitTSPushed,
+  'expired-unlock': Action.TTLExpirePessimisticRollback,
+  'absent-ignored': Action.LockNotExistDoNothing,
 };
 
 /** Clients say "forever" with the largest 64-bit number. */
-const amountOf = (text: string): number => Math.min(Number(text), Number.MAX_SAFE_INTEGER);
+export const amountOf = (text: string): number => Math.min(Number(text), Number.MAX_SAFE_INTEGER);
 
 /** Returns the mutations, or a sentence that says what is wrong with them. */
 function mutationsOf(request: PrewriteRequest, access: WireAccess): Mutation[] | string {
-  if (request.forUpdateTs !== '0') {
-    return NO_PESSIMISTIC_LOCKS;
+  const actions = request.forUpdateTs === '0' ? [] : request.pessimisticActions;
+  if (request.forUpdateTs !== '0' && actions.length < request.mutations.length) {
+    return 'a pessimistic prewrite needs one of pessimistic_actions for each mutation';
   }
+  const expected = new Map(request.forUpdateTsConstraints.map((one) => [one.index, BigInt(one.expectedForUpdateTs)]));
   const mutations: Mutation[] = [];
   const seen = new Set<string>();
   for (const { op: wireOp, key, value, assertion } of request.mutations) {
     const op = OPS.get(wireOp);
+    if (wireOp === Op.SharedLock) {
+      return NO_SHARED_LOCKS;
+    }
     if (op === undefined) {
       return `braid does not support operation ${wireOp} in a prewrite: use Put, Del, Lock, Insert or CheckNotExists`;
     }
@@ -51,12 +70,14 @@ function mutationsOf(request: PrewriteRequest, access: WireAccess): Mutation[] |
     if (seen.size === seen.add(toLatin1(key)).size) {
       return `the key ${escapeKey(key)} occurs twice in the prewrite`;
     }
+    const guard = GUARDS.get(actions[mutations.length]);
     mutations.push({
       op,
       key,
       value: op === 'put' || op === 'insert' ? value : EMPTY_BYTES,
       ttlMs: 0,
       assertion: request.assertionLevel === AssertionLevel.Off ? 'none' : (ASSERTIONS.get(assertion) ?? 'none'),
+      ...(guard && { guard: { type: guard, forUpdateTs: expected.get(mutations.length) ?? 0n } }),
     });
   }
   return mutations;
@@ -82,6 +103,7 @@ export const prewrite: Handler<'Prewrite'> = (request, exchange) => {
       secondaries: request.secondaries,
       maxCommitTs: BigInt(request.maxCommitTs),
       reads: [],
+      ...(request.forUpdateTs !== '0' && { forUpdateTs: BigInt(request.forUpdateTs) }),
     },
     ({ minCommitTs, onePhaseCommitTs }) => ({
       errors: [],
@@ -119,6 +141,7 @@ export const checkStatus: Handler<'CheckTxnStatus'> = (request, exchange) =>
       rollsBackIfAbsent: request.rollbackIfNotExist,
       forcesSyncCommit: request.forceSyncCommit,
       verifiesPrimary: request.verifyIsPrimary,
+      ...(request.resolvingPessimisticLock && { isForPessimisticLock: true as const }),
     },
     ({ lock, commitTs, action }) => ({
       // A time to live of 0 would tell the client that the transaction was rolled back.

@@ -11,7 +11,12 @@ import {
 } from '../../../gen/kvrpcpb.ts';
 import type { Assertion, ConflictReason, KeyError, LockInfo, LockType } from '../../../meta/txn.ts';
 
-const LOCK_TYPES: Readonly<Record<LockType, Op>> = { put: Op.Put, delete: Op.Del, lock: Op.Lock };
+const LOCK_TYPES: Readonly<Record<LockType, Op>> = {
+  put: Op.Put,
+  delete: Op.Del,
+  lock: Op.Lock,
+  pessimistic: Op.PessimisticLock,
+};
 
 const ASSERTIONS: Readonly<Record<Assertion, WireAssertion>> = {
   none: WireAssertion.None,
@@ -24,6 +29,8 @@ const REASONS: Readonly<Record<ConflictReason, WriteConflict_Reason>> = {
   'self-rolled-back': WriteConflict_Reason.SelfRolledBack,
   'read-changed': WriteConflict_Reason.Optimistic,
   'read-committed': WriteConflict_Reason.RcCheckTs,
+  'pessimistic-retry': WriteConflict_Reason.PessimisticRetry,
+  'late-constraint': WriteConflict_Reason.LazyUniquenessCheck,
 };
 
 const NO_TEXT = { retryable: '', abort: '' } as const;
@@ -37,6 +44,7 @@ export const toWireLock = (lock: LockInfo): WireLockInfo => ({
   lockTtl: String(lock.ttlMs),
   txnSize: String(lock.txnSize),
   lockType: LOCK_TYPES[lock.type],
+  lockForUpdateTs: String(lock.forUpdateTs ?? 0n),
   useAsyncCommit: lock.isAsync,
   minCommitTs: String(lock.minCommitTs),
   secondaries: [...lock.secondaries],
@@ -62,6 +70,21 @@ export function toWireKeyError(error: KeyError, request: TxnRequest): WireKeyErr
           primary: 'primary' in request ? request.primary : EMPTY_BYTES,
           conflictCommitTs: String(error.conflictCommitTs),
           reason: REASONS[error.reason],
+        },
+      };
+    case 'deadlock':
+      return {
+        ...NO_TEXT,
+        deadlock: {
+          lockTs: String(error.lock.startTs),
+          lockKey: error.lock.key,
+          deadlockKey: error.cycle.at(-2)?.key ?? EMPTY_BYTES,
+          waitChain: error.cycle.map(({ waiter, holder, key, tag }) => ({
+            txn: String(waiter),
+            waitForTxn: String(holder),
+            key,
+            resourceGroupTag: tag,
+          })),
         },
       };
     case 'already-exists':

@@ -26,9 +26,12 @@ const CALLS: Readonly<Record<TxnRequest['type'], { readonly role: Role; readonly
   scan: { role: 'read', metric: 'txn_scan' },
   validate: { role: 'read', metric: 'txn_validate' },
   'scan-locks': { role: 'read', metric: 'txn_other' },
+  'resolved-ts': { role: 'read', metric: 'txn_other' },
   // A snapshot only reads, but it needs its regions to be versioned.
   versioning: { role: 'read', metric: 'txn_other' },
   prewrite: { role: 'write', metric: 'txn_prewrite' },
+  'pessimistic-lock': { role: 'write', metric: 'txn_lock' },
+  'pessimistic-rollback': { role: 'write', metric: 'txn_rollback' },
   commit: { role: 'write', metric: 'txn_commit' },
   rollback: { role: 'write', metric: 'txn_rollback' },
   resolve: { role: 'write', metric: 'txn_resolve' },
@@ -109,6 +112,7 @@ function problemOf(request: TxnRequest, enableTtl: boolean): string | undefined 
         ? 'a scan needs a limit and a range that is not empty'
         : undefined;
     case 'scan-locks':
+    case 'resolved-ts':
       return isEmptyRange(request.range) ? 'the range is empty' : undefined;
     case 'validate':
       return request.ranges.some(isEmptyRange) ? 'a range is empty' : undefined;

@@ -4,7 +4,7 @@ import type {
   TransactionalReplies,
   TransactionalRequests,
 } from '../../../codec/batch/transactional.ts';
-import type { TxnRequest, TxnResults } from '../../../codec/txn-request.ts';
+import type { TxnCallOptions, TxnRequest, TxnResults } from '../../../codec/txn-request.ts';
 import type { Error as WireRegionError } from '../../../gen/errorpb.ts';
 import type { KeyError } from '../../../gen/kvrpcpb.ts';
 import type { UnaryMethod } from '../../../rpc/method.ts';
@@ -17,7 +17,11 @@ export interface Exchange<Reply> {
   readonly access: WireAccess;
   readonly call: CallInfo;
   /** Runs the request in the region, and answers with the converted result or with the failure. */
-  ask<Request extends TxnRequest>(request: Request, replyOf: (result: TxnResults[Request['type']]) => Reply): void;
+  ask<Request extends TxnRequest>(
+    request: Request,
+    replyOf: (result: TxnResults[Request['type']]) => Reply,
+    options?: TxnCallOptions,
+  ): void;
   respond(reply: Reply): void;
   /** Answers with a sentence that the client hands to its caller without retrying. */
   refuse(reason: string): void;
@@ -36,7 +40,11 @@ export interface TxnCall<Name extends TransactionalCase> {
   readonly metric: RequestType;
   /** Where the request belongs if its client's region is out of date. Calls without a route are never redirected. */
   readonly route?: Route<TransactionalRequests[Name]>;
-  readonly failed: (regionError: WireRegionError | undefined, errors: KeyError[]) => TransactionalReplies[Name];
+  readonly failed: (
+    regionError: WireRegionError | undefined,
+    errors: KeyError[],
+    request?: TransactionalRequests[Name],
+  ) => TransactionalReplies[Name];
   readonly run: Handler<Name>;
 }
 

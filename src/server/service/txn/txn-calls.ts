@@ -16,11 +16,11 @@ import {
   commit,
   deleteRange,
   heartbeat,
-  NO_PESSIMISTIC_LOCKS,
   prewrite,
   resolveLock,
   rollback,
 } from './commands.ts';
+import { failedLock, pessimisticLock, pessimisticRollback } from './pessimistic.ts';
 import { batchGet, get, scan, scanLock } from './reads.ts';
 import type { Exchange, TxnCallTable } from './txn-call.ts';
 
@@ -47,9 +47,8 @@ const unsupported = (reason: string) =>
     run: (_: unknown, exchange: Pick<Exchange<never>, 'refuse'>) => exchange.refuse(reason),
   }) as const;
 
-const PESSIMISTIC = { ...unsupported(NO_PESSIMISTIC_LOCKS), failed: withError };
 const PIPELINED = {
-  ...unsupported('braid does not support pipelined transactions: use an ordinary optimistic transaction'),
+  ...unsupported('braid does not support pipelined transactions: use an ordinary transaction'),
   failed: withError,
 };
 const FLASHBACK = { ...unsupported('braid does not support flashback: restore a backup instead'), failed: withText };
@@ -143,13 +142,19 @@ export const TXN_CALLS: TxnCallTable = {
     failed: () => ({}),
     run: (_, exchange) => exchange.respond({}),
   },
-  PessimisticLock: { method: m.kvPessimisticLock, ...PESSIMISTIC },
-  // A client sends it after its lock was refused. No such lock exists, so there is nothing to do.
+  PessimisticLock: {
+    method: m.kvPessimisticLock,
+    metric: 'txn_lock',
+    route: writesKeys(({ mutations }) => mutations.map(({ key }) => key)),
+    failed: failedLock,
+    run: pessimisticLock,
+  },
+  // Like ResolveLock, it may have no keys.
   PessimisticRollback: {
     method: m.kVPessimisticRollback,
-    metric: 'other',
+    metric: 'txn_rollback',
     failed: withError,
-    run: (_, exchange) => exchange.respond({}),
+    run: pessimisticRollback,
   },
   Flush: { method: m.kvFlush, ...PIPELINED },
   BufferBatchGet: { method: m.kvBufferBatchGet, ...PIPELINED },

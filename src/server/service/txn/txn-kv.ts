@@ -71,7 +71,7 @@ export class TxnKv implements TxnCalls {
     const { failed, run } = TXN_CALLS[name];
     const { context } = wire;
     const fail: Fail = (regionError, error) =>
-      respond(failed(regionError && encodeErrorBoundaries(regionError), error === '' ? [] : [aborted(error)]));
+      respond(failed(regionError && encodeErrorBoundaries(regionError), error === '' ? [] : [aborted(error)], wire));
     // The context of a call that braid does not support is not read.
     if (context !== undefined && this.#access.refuse(context, '', fail)) {
       return;
@@ -82,14 +82,15 @@ export class TxnKv implements TxnCalls {
       respond,
       fail,
       refuse: (reason) => fail(undefined, reason),
-      ask: (request, replyOf) => {
+      ask: (request, replyOf, options) => {
         const header = headerOf(context ?? NO_CONTEXT, call.nowMs, call.timeoutMs);
-        void this.#options.txn.run(header, request).then((response: TxnResponse | RegionRefusal) => {
+        void this.#options.txn.run(header, request, options).then((response: TxnResponse | RegionRefusal) => {
           if (response.type === 'failed') {
             respond(
               failed(
                 undefined,
                 response.errors.map((error) => toWireKeyError(error, request)),
+                wire,
               ),
             );
           } else if (response.type !== 'refused') {

@@ -22,6 +22,10 @@ export class TxnAnswers {
   /** @param isStrict whether the store has refused timestamps from before the keys were versioned */
   onAnswer(request: TxnRequest, response: TxnResponse, isStrict: boolean): void {
     if (response.type === 'failed') {
+      this.#tally.add('deadlocks', Number(response.errors[0]?.type === 'deadlock'));
+      return;
+    }
+    if (response.type === 'status' && (response.action === 'expired-unlock' || response.action === 'absent-ignored')) {
       return;
     }
     if (request.type === 'get' || request.type === 'scan') {

@@ -1,6 +1,13 @@
 /** The effects of the transactional commands, written a second time without the product's functions. */
 import { decodeDataValue } from '../../../../src/codec/data-value.ts';
-import type { CheckStatus, Cleanup, Mutation, Prewrite, TxnCommand } from '../../../../src/codec/txn-command.ts';
+import type {
+  CheckStatus,
+  Cleanup,
+  Mutation,
+  PessimisticLock,
+  Prewrite,
+  TxnCommand,
+} from '../../../../src/codec/txn-command.ts';
 import { NO_STATE, type StoredLock } from '../../../../src/codec/txn-records.ts';
 import { type Tally, textOf } from '../observed.ts';
 import { type KeyHistory, type Ledger, ROLLED_BACK } from './ledger.ts';
@@ -53,6 +60,10 @@ class Execution {
     return lock?.startTs === this.#startTs ? lock : undefined;
   }
 
+  prewritten(key: Uint8Array): StoredLock | undefined {
+    return this.lock(key)?.type === 'pessimistic' ? undefined : this.lock(key);
+  }
+
   setLock(key: Uint8Array, lock: StoredLock | undefined): void {
     this.#context.ledger.setState(this.at(key), { ...this.at(key).state, lock });
   }
@@ -77,64 +88,132 @@ class Execution {
   }
 
   commitLocks(keys: readonly Uint8Array[], commitTs: bigint): void {
-    if (commitTs <= this.#startTs || keys.some((key) => commitTs < (this.lock(key)?.minCommitTs ?? 0n))) {
+    if (commitTs <= this.#startTs || keys.some((key) => commitTs < (this.prewritten(key)?.minCommitTs ?? 0n))) {
       this.#context.tally.add('commits below the least timestamp');
       return;
     }
     for (const key of keys) {
       const lock = this.lock(key);
-      if (lock !== undefined) {
+      if (lock?.type === 'pessimistic') {
+        this.setLock(key, undefined);
+      } else if (lock !== undefined) {
         this.apply(key, lock, commitTs);
       }
     }
   }
 
-  #mayWrite({ op, key, assertion }: Mutation): boolean {
-    const { state, stored } = this.at(key);
-    if (state.lock !== undefined) {
-      return state.lock.startTs === this.#startTs;
-    }
+  #exists(key: Uint8Array, ts: bigint): boolean {
+    const { stored } = this.at(key);
     const expireAtMs = stored === undefined ? undefined : decodeDataValue(stored)?.expireAtMs;
-    const exists = expireAtMs !== undefined && (expireAtMs === 0 || expireAtMs > msOf(this.#startTs));
+    return expireAtMs !== undefined && (expireAtMs === 0 || expireAtMs > msOf(ts));
+  }
+
+  #mayWrite({ op, key, assertion, guard }: Mutation, forUpdateTs: bigint | undefined): boolean {
+    const { lock, touchedTs } = this.at(key).state;
+    if (lock !== undefined && (lock.startTs !== this.#startTs || lock.type !== 'pessimistic')) {
+      return lock.startTs === this.#startTs;
+    }
+    const isFree =
+      lock === undefined
+        ? touchedTs <= this.#startTs || (forUpdateTs !== undefined && guard === undefined)
+        : forUpdateTs !== undefined && [undefined, 0n, lock.forUpdateTs].includes(guard?.forUpdateTs);
     const needsAbsence = op === 'insert' || op === 'check-not-exists' || assertion === 'not-exists';
-    return state.touchedTs <= this.#startTs && (exists ? !needsAbsence : assertion !== 'exists');
+    return isFree && (this.#exists(key, forUpdateTs ?? this.#startTs) ? !needsAbsence : assertion !== 'exists');
+  }
+
+  reserve(command: PessimisticLock): void {
+    const { versioning, tally } = this.#context;
+    const { startTs, keys, primary, isForced, skipsAbsent } = command;
+    const tsOf = (key: Uint8Array): bigint => later(command.forUpdateTs, isForced ? this.at(key).state.touchedTs : 0n);
+    const mayLock = (key: Uint8Array): boolean => {
+      const { lock, touchedTs } = this.at(key).state;
+      if (lock !== undefined) {
+        return lock.startTs === startTs && lock.type === 'pessimistic';
+      }
+      return this.#exists(key, tsOf(key))
+        ? touchedTs <= tsOf(key) && !command.absentKeys.map(textOf).includes(textOf(key))
+        : touchedTs <= (skipsAbsent ? command.forUpdateTs : tsOf(key));
+    };
+    if (startTs < versioning.safePoint || !keys.every((key) => this.outcome(key) === undefined && mayLock(key))) {
+      tally.add('pessimistic locks refused');
+      return;
+    }
+    for (const key of keys) {
+      const old = this.lock(key);
+      if (old === undefined ? !skipsAbsent || this.#exists(key, tsOf(key)) : tsOf(key) > (old.forUpdateTs ?? 0n)) {
+        tally.add(tsOf(key) > command.forUpdateTs ? 'forced pessimistic locks' : 'pessimistic locks');
+        this.setLock(key, {
+          type: 'pessimistic',
+          startTs,
+          primary,
+          forUpdateTs: tsOf(key),
+          ttlMs: Math.max(command.lockTtlMs, old?.ttlMs ?? 0),
+          minCommitTs: later(command.minCommitTs, old?.minCommitTs ?? 0n),
+          txnSize: 0,
+          isAsync: false,
+          secondaries: [],
+          value: new Uint8Array(0),
+          valueTtlMs: 0,
+        });
+      }
+    }
   }
 
   #isUnchanged(key: Uint8Array, commitTs: bigint): boolean {
     const { changedTs, lock } = this.at(key).state;
-    const mayChange = lock !== undefined && lock.type !== 'lock' && lock.startTs < commitTs;
+    const mayChange = (lock?.type === 'put' || lock?.type === 'delete') && lock.startTs < commitTs;
     return changedTs <= this.#startTs && (!mayChange || lock.startTs === this.#startTs);
   }
 
   prewrite(command: Prewrite): void {
     const { versioning, fetchedTs, tally } = this.#context;
-    const { startTs, mutations, primary, maxCommitTs, txnSize } = command;
+    const { startTs, mutations, primary, maxCommitTs, txnSize, forUpdateTs } = command;
     if (startTs < versioning.safePoint || mutations.some(({ key }) => this.outcome(key) !== undefined)) {
       tally.add('late prewrites');
       return;
     }
-    const commitTs = later(later(fetchedTs, command.minCommitTs), startTs + 1n);
-    const own = mutations.flatMap(({ key }) => this.lock(key) ?? []);
+    const fresh = mutations.filter(({ op, key }) => op !== 'check-not-exists' && this.prewritten(key) === undefined);
+    const commitTs = [
+      fetchedTs,
+      command.minCommitTs,
+      startTs + 1n,
+      (forUpdateTs ?? 0n) + 1n,
+      ...fresh.flatMap(({ key }) => [this.at(key).state.touchedTs + 1n, this.lock(key)?.minCommitTs ?? 0n]),
+    ].reduce(later);
+    const own = mutations.flatMap(({ key }) => this.prewritten(key) ?? []);
     const fallsBack = own.some(({ isAsync }) => !isAsync) || (maxCommitTs !== 0n && commitTs > maxCommitTs);
     const isOnePhase = command.isOnePhase && !fallsBack && own.length === 0;
     const isAsync = command.isAsync && !fallsBack;
     const reads = isOnePhase ? command.reads : [];
-    if (!mutations.every((one) => this.#mayWrite(one)) || !reads.every((key) => this.#isUnchanged(key, commitTs))) {
+    if (
+      !mutations.every((one) => this.#mayWrite(one, forUpdateTs)) ||
+      !reads.every((key) => this.#isUnchanged(key, commitTs))
+    ) {
       tally.add('conflicts');
       return;
     }
     tally.add(isOnePhase ? 'one-phase commits' : isAsync ? 'async prewrites' : 'two-phase prewrites');
     tally.add('fallbacks', Number(fallsBack && (command.isOnePhase || command.isAsync)));
-    const fresh = mutations.filter(({ op, key }) => op !== 'check-not-exists' && this.lock(key) === undefined);
+    tally.add('pessimistic prewrites', Number(forUpdateTs !== undefined));
     for (const { op, key, value, ttlMs: valueTtlMs } of fresh) {
       const intent: Intent = { type: op === 'delete' || op === 'lock' ? op : 'put', value, valueTtlMs };
       if (isOnePhase) {
         this.apply(key, intent, commitTs);
       } else {
-        const minCommitTs = isAsync ? commitTs : command.minCommitTs;
+        const minCommitTs = isAsync ? commitTs : later(command.minCommitTs, this.lock(key)?.minCommitTs ?? 0n);
         const secondaries = isAsync && textOf(key) === textOf(primary) ? command.secondaries : [];
-        const ttlMs = command.lockTtlMs;
-        this.setLock(key, { ...intent, startTs, primary, ttlMs, minCommitTs, txnSize, isAsync, secondaries });
+        const ttlMs = Math.max(command.lockTtlMs, this.lock(key)?.ttlMs ?? 0);
+        this.setLock(key, {
+          ...intent,
+          startTs,
+          primary,
+          ttlMs,
+          minCommitTs,
+          txnSize,
+          isAsync,
+          secondaries,
+          ...(forUpdateTs !== undefined && { forUpdateTs }),
+        });
       }
     }
   }
@@ -146,20 +225,26 @@ class Execution {
     }
     const lock = this.lock(primary);
     const isExpired = lock !== undefined && msOf(this.#startTs) + lock.ttlMs < msOf(currentTs);
-    if (command.type === 'cleanup' || lock === undefined) {
-      if (
-        command.type === 'cleanup' ? lock === undefined || isExpired || currentTs === 0n : command.rollsBackIfAbsent
-      ) {
+    if (command.type === 'cleanup') {
+      if (lock === undefined || isExpired || currentTs === 0n) {
         this.rollBack(primary);
       }
       return;
     }
-    const { callerStartTs } = command;
-    const isMisdirected = command.verifiesPrimary && textOf(lock.primary) !== textOf(primary);
-    if (isMisdirected || (lock.isAsync && !command.forcesSyncCommit)) {
+    const { callerStartTs, isForPessimisticLock } = command;
+    if (lock === undefined || (command.verifiesPrimary && textOf(lock.primary) !== textOf(primary))) {
+      if (this.prewritten(primary) === undefined && command.rollsBackIfAbsent && !isForPessimisticLock) {
+        this.rollBack(primary);
+      }
       return;
     }
-    if (isExpired) {
+    if (lock.isAsync && !command.forcesSyncCommit) {
+      return;
+    }
+    if (isExpired && isForPessimisticLock && lock.type === 'pessimistic') {
+      this.#context.tally.add('expired pessimistic locks');
+      this.setLock(primary, undefined);
+    } else if (isExpired) {
       this.#context.tally.add('expired locks');
       this.rollBack(primary);
     } else if (lock.minCommitTs !== 0n && lock.minCommitTs <= callerStartTs && callerStartTs !== LATEST) {
@@ -187,6 +272,16 @@ export function execute(context: CommandContext, command: TxnCommand): void {
   switch (command.type) {
     case 'prewrite':
       txn.prewrite(command);
+      return;
+    case 'pessimistic-lock':
+      txn.reserve(command);
+      return;
+    case 'pessimistic-rollback':
+      command.keys
+        .filter(
+          (key) => txn.lock(key)?.type === 'pessimistic' && (txn.lock(key)?.forUpdateTs ?? 0n) <= command.forUpdateTs,
+        )
+        .forEach((key) => txn.setLock(key, undefined));
       return;
     case 'commit':
       if (command.keys.every((key) => txn.lock(key) !== undefined || txn.isCommitted(key))) {
@@ -217,7 +312,7 @@ export function execute(context: CommandContext, command: TxnCommand): void {
       return;
     case 'check-secondaries': {
       context.tally.add('checks of secondaries');
-      const unlocked = command.keys.find((key) => txn.lock(key) === undefined);
+      const unlocked = command.keys.find((key) => txn.prewritten(key) === undefined);
       if (unlocked !== undefined && !txn.isForgotten && txn.outcome(unlocked) === undefined) {
         txn.rollBack(unlocked);
       }

@@ -119,7 +119,7 @@ export class Ledger {
     if (ts <= previousTs && !isSameRequest) {
       violated('TX4', `${key} changes at ${ts} after a change at ${previousTs}`);
     }
-    if (by !== 0n && previousTs > by) {
+    if (by !== 0n && previousTs > (state.lock?.forUpdateTs ?? by)) {
       violated('TX4', `transaction ${by} writes ${key} at ${ts} over a change at ${previousTs}`);
     }
     if (!isSameRequest) {

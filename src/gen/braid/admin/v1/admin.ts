@@ -1552,6 +1552,44 @@ export interface ChangeRuleResponse {
   regionsToChange: number;
 }
 
+export interface GetTransactionsRequest {
+  header?: RequestHeader | undefined;
+}
+
+export interface GetTransactionsResponse {
+  nowTs: string;
+  historyMs: number;
+  safePoint: string;
+  outcomeSafePoint: string;
+  versionedRegions: number;
+  /** Lowest first. */
+  services: GetTransactionsResponse_Service[];
+  blockers: GetTransactionsResponse_Blocker[];
+  waits: GetTransactionsResponse_Wait[];
+}
+
+export interface GetTransactionsResponse_Service {
+  id: string;
+  safePoint: string;
+  ttlSeconds: number;
+}
+
+export interface GetTransactionsResponse_Blocker {
+  /** "service" or "region". */
+  cause: string;
+  message: string;
+  hint: string;
+  /** It has lasted long enough to be a problem. */
+  isStuck: boolean;
+}
+
+/** Transactions are named by their start timestamps. */
+export interface GetTransactionsResponse_Wait {
+  waiter: string;
+  holder: string;
+  key: Uint8Array;
+}
+
 function createBaseRefusal(): Refusal {
   return { code: "", message: "", hint: "", details: new Map() };
 }
@@ -15188,6 +15226,460 @@ export const ChangeRuleResponse: MessageFns<ChangeRuleResponse> = {
   },
 };
 
+function createBaseGetTransactionsRequest(): GetTransactionsRequest {
+  return { header: undefined };
+}
+
+export const GetTransactionsRequest: MessageFns<GetTransactionsRequest> = {
+  encode(message: GetTransactionsRequest, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.header !== undefined) {
+      RequestHeader.encode(message.header, writer.uint32(10).fork()).join();
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): GetTransactionsRequest {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseGetTransactionsRequest();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.header = RequestHeader.decode(reader, reader.uint32());
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<GetTransactionsRequest>): GetTransactionsRequest {
+    return GetTransactionsRequest.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<GetTransactionsRequest>): GetTransactionsRequest {
+    const message = createBaseGetTransactionsRequest();
+    message.header = (object.header !== undefined && object.header !== null)
+      ? RequestHeader.fromPartial(object.header)
+      : undefined;
+    return message;
+  },
+};
+
+function createBaseGetTransactionsResponse(): GetTransactionsResponse {
+  return {
+    nowTs: "0",
+    historyMs: 0,
+    safePoint: "0",
+    outcomeSafePoint: "0",
+    versionedRegions: 0,
+    services: [],
+    blockers: [],
+    waits: [],
+  };
+}
+
+export const GetTransactionsResponse: MessageFns<GetTransactionsResponse> = {
+  encode(message: GetTransactionsResponse, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.nowTs !== "0") {
+      writer.uint32(8).uint64(message.nowTs);
+    }
+    if (message.historyMs !== 0) {
+      writer.uint32(16).uint64(message.historyMs);
+    }
+    if (message.safePoint !== "0") {
+      writer.uint32(24).uint64(message.safePoint);
+    }
+    if (message.outcomeSafePoint !== "0") {
+      writer.uint32(32).uint64(message.outcomeSafePoint);
+    }
+    if (message.versionedRegions !== 0) {
+      writer.uint32(40).uint32(message.versionedRegions);
+    }
+    for (const v of message.services) {
+      GetTransactionsResponse_Service.encode(v!, writer.uint32(50).fork()).join();
+    }
+    for (const v of message.blockers) {
+      GetTransactionsResponse_Blocker.encode(v!, writer.uint32(58).fork()).join();
+    }
+    for (const v of message.waits) {
+      GetTransactionsResponse_Wait.encode(v!, writer.uint32(66).fork()).join();
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): GetTransactionsResponse {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseGetTransactionsResponse();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 8) {
+              break;
+            }
+
+            message.nowTs = reader.uint64().toString();
+            continue;
+          }
+          case 2: {
+            if (tag !== 16) {
+              break;
+            }
+
+            message.historyMs = longToNumber(reader.uint64());
+            continue;
+          }
+          case 3: {
+            if (tag !== 24) {
+              break;
+            }
+
+            message.safePoint = reader.uint64().toString();
+            continue;
+          }
+          case 4: {
+            if (tag !== 32) {
+              break;
+            }
+
+            message.outcomeSafePoint = reader.uint64().toString();
+            continue;
+          }
+          case 5: {
+            if (tag !== 40) {
+              break;
+            }
+
+            message.versionedRegions = reader.uint32();
+            continue;
+          }
+          case 6: {
+            if (tag !== 50) {
+              break;
+            }
+
+            message.services.push(GetTransactionsResponse_Service.decode(reader, reader.uint32()));
+            continue;
+          }
+          case 7: {
+            if (tag !== 58) {
+              break;
+            }
+
+            message.blockers.push(GetTransactionsResponse_Blocker.decode(reader, reader.uint32()));
+            continue;
+          }
+          case 8: {
+            if (tag !== 66) {
+              break;
+            }
+
+            message.waits.push(GetTransactionsResponse_Wait.decode(reader, reader.uint32()));
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<GetTransactionsResponse>): GetTransactionsResponse {
+    return GetTransactionsResponse.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<GetTransactionsResponse>): GetTransactionsResponse {
+    const message = createBaseGetTransactionsResponse();
+    message.nowTs = object.nowTs ?? "0";
+    message.historyMs = object.historyMs ?? 0;
+    message.safePoint = object.safePoint ?? "0";
+    message.outcomeSafePoint = object.outcomeSafePoint ?? "0";
+    message.versionedRegions = object.versionedRegions ?? 0;
+    message.services = object.services?.map((e) => GetTransactionsResponse_Service.fromPartial(e)) || [];
+    message.blockers = object.blockers?.map((e) => GetTransactionsResponse_Blocker.fromPartial(e)) || [];
+    message.waits = object.waits?.map((e) => GetTransactionsResponse_Wait.fromPartial(e)) || [];
+    return message;
+  },
+};
+
+function createBaseGetTransactionsResponse_Service(): GetTransactionsResponse_Service {
+  return { id: "", safePoint: "0", ttlSeconds: 0 };
+}
+
+export const GetTransactionsResponse_Service: MessageFns<GetTransactionsResponse_Service> = {
+  encode(message: GetTransactionsResponse_Service, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.id !== "") {
+      writer.uint32(10).string(message.id);
+    }
+    if (message.safePoint !== "0") {
+      writer.uint32(16).uint64(message.safePoint);
+    }
+    if (message.ttlSeconds !== 0) {
+      writer.uint32(24).uint64(message.ttlSeconds);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): GetTransactionsResponse_Service {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseGetTransactionsResponse_Service();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.id = reader.string();
+            continue;
+          }
+          case 2: {
+            if (tag !== 16) {
+              break;
+            }
+
+            message.safePoint = reader.uint64().toString();
+            continue;
+          }
+          case 3: {
+            if (tag !== 24) {
+              break;
+            }
+
+            message.ttlSeconds = longToNumber(reader.uint64());
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<GetTransactionsResponse_Service>): GetTransactionsResponse_Service {
+    return GetTransactionsResponse_Service.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<GetTransactionsResponse_Service>): GetTransactionsResponse_Service {
+    const message = createBaseGetTransactionsResponse_Service();
+    message.id = object.id ?? "";
+    message.safePoint = object.safePoint ?? "0";
+    message.ttlSeconds = object.ttlSeconds ?? 0;
+    return message;
+  },
+};
+
+function createBaseGetTransactionsResponse_Blocker(): GetTransactionsResponse_Blocker {
+  return { cause: "", message: "", hint: "", isStuck: false };
+}
+
+export const GetTransactionsResponse_Blocker: MessageFns<GetTransactionsResponse_Blocker> = {
+  encode(message: GetTransactionsResponse_Blocker, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.cause !== "") {
+      writer.uint32(10).string(message.cause);
+    }
+    if (message.message !== "") {
+      writer.uint32(18).string(message.message);
+    }
+    if (message.hint !== "") {
+      writer.uint32(26).string(message.hint);
+    }
+    if (message.isStuck !== false) {
+      writer.uint32(32).bool(message.isStuck);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): GetTransactionsResponse_Blocker {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseGetTransactionsResponse_Blocker();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.cause = reader.string();
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.message = reader.string();
+            continue;
+          }
+          case 3: {
+            if (tag !== 26) {
+              break;
+            }
+
+            message.hint = reader.string();
+            continue;
+          }
+          case 4: {
+            if (tag !== 32) {
+              break;
+            }
+
+            message.isStuck = reader.bool();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<GetTransactionsResponse_Blocker>): GetTransactionsResponse_Blocker {
+    return GetTransactionsResponse_Blocker.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<GetTransactionsResponse_Blocker>): GetTransactionsResponse_Blocker {
+    const message = createBaseGetTransactionsResponse_Blocker();
+    message.cause = object.cause ?? "";
+    message.message = object.message ?? "";
+    message.hint = object.hint ?? "";
+    message.isStuck = object.isStuck ?? false;
+    return message;
+  },
+};
+
+function createBaseGetTransactionsResponse_Wait(): GetTransactionsResponse_Wait {
+  return { waiter: "0", holder: "0", key: new Uint8Array(0) };
+}
+
+export const GetTransactionsResponse_Wait: MessageFns<GetTransactionsResponse_Wait> = {
+  encode(message: GetTransactionsResponse_Wait, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.waiter !== "0") {
+      writer.uint32(8).uint64(message.waiter);
+    }
+    if (message.holder !== "0") {
+      writer.uint32(16).uint64(message.holder);
+    }
+    if (message.key.length !== 0) {
+      writer.uint32(26).bytes(message.key);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): GetTransactionsResponse_Wait {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseGetTransactionsResponse_Wait();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 8) {
+              break;
+            }
+
+            message.waiter = reader.uint64().toString();
+            continue;
+          }
+          case 2: {
+            if (tag !== 16) {
+              break;
+            }
+
+            message.holder = reader.uint64().toString();
+            continue;
+          }
+          case 3: {
+            if (tag !== 26) {
+              break;
+            }
+
+            message.key = reader.bytes();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<GetTransactionsResponse_Wait>): GetTransactionsResponse_Wait {
+    return GetTransactionsResponse_Wait.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<GetTransactionsResponse_Wait>): GetTransactionsResponse_Wait {
+    const message = createBaseGetTransactionsResponse_Wait();
+    message.waiter = object.waiter ?? "0";
+    message.holder = object.holder ?? "0";
+    message.key = object.key ?? new Uint8Array(0);
+    return message;
+  },
+};
+
 export type AdminDefinition = typeof AdminDefinition;
 export const AdminDefinition = {
   name: "Admin",
@@ -15607,6 +16099,15 @@ export const AdminDefinition = {
       requestType: DeleteRuleRequest as typeof DeleteRuleRequest,
       requestStream: false,
       responseType: ChangeRuleResponse as typeof ChangeRuleResponse,
+      responseStream: false,
+      options: {},
+    },
+    /** The safe points, what holds them back, and the waits of pessimistic transactions. */
+    getTransactions: {
+      name: "GetTransactions",
+      requestType: GetTransactionsRequest as typeof GetTransactionsRequest,
+      requestStream: false,
+      responseType: GetTransactionsResponse as typeof GetTransactionsResponse,
       responseStream: false,
       options: {},
     },

@@ -130,6 +130,8 @@ export interface Change {
   number: number;
   /** Of a put: the key had a value before. */
   existed: boolean;
+  /** The timestamp from PD that all changes of a transaction share. Only changes in versioned regions have one. */
+  commitTs?: string | undefined;
 }
 
 export const Change_Type = {
@@ -1080,6 +1082,7 @@ function createBaseChange(): Change {
     ts: "0",
     number: 0,
     existed: false,
+    commitTs: undefined,
   };
 }
 
@@ -1114,6 +1117,9 @@ export const Change: MessageFns<Change> = {
     }
     if (message.existed !== false) {
       writer.uint32(80).bool(message.existed);
+    }
+    if (message.commitTs !== undefined) {
+      writer.uint32(88).uint64(message.commitTs);
     }
     return writer;
   },
@@ -1211,6 +1217,14 @@ export const Change: MessageFns<Change> = {
             message.existed = reader.bool();
             continue;
           }
+          case 11: {
+            if (tag !== 88) {
+              break;
+            }
+
+            message.commitTs = reader.uint64().toString();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -1238,6 +1252,7 @@ export const Change: MessageFns<Change> = {
     message.ts = object.ts ?? "0";
     message.number = object.number ?? 0;
     message.existed = object.existed ?? false;
+    message.commitTs = object.commitTs ?? undefined;
     return message;
   },
 };

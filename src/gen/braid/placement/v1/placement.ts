@@ -236,8 +236,43 @@ export interface FinishCollectionRequest {
   header?:
     | RequestHeader
     | undefined;
-  /** That of the order. */
+  /** That of the order if no lock below it remains, and otherwise 0. */
   safePoint: string;
+  /** The first region that the walk could not collect. */
+  skipped?: SkippedRegion | undefined;
+  oldestLock?: OldestLock | undefined;
+}
+
+export interface SkippedRegion {
+  key: Uint8Array;
+  reason: string;
+}
+
+export interface OldestLock {
+  key: Uint8Array;
+  startTs: string;
+}
+
+/** Transactions are named by their start timestamps. */
+export interface LockWait {
+  waiter: string;
+  holder: string;
+  key: Uint8Array;
+  tag: Uint8Array;
+}
+
+export interface ReportWaitRequest {
+  header?: RequestHeader | undefined;
+  wait?: LockWait | undefined;
+  isOver: boolean;
+}
+
+export interface ReportWaitReply {
+  header?:
+    | ResponseHeader
+    | undefined;
+  /** The deadlock that the wait would cause. Each holder is the next waiter, and the reported wait is the last. */
+  cycle: LockWait[];
 }
 
 export interface FinishCollectionReply {
@@ -1988,7 +2023,7 @@ export const GetSafePointsReply: MessageFns<GetSafePointsReply> = {
 };
 
 function createBaseFinishCollectionRequest(): FinishCollectionRequest {
-  return { header: undefined, safePoint: "0" };
+  return { header: undefined, safePoint: "0", skipped: undefined, oldestLock: undefined };
 }
 
 export const FinishCollectionRequest: MessageFns<FinishCollectionRequest> = {
@@ -1998,6 +2033,12 @@ export const FinishCollectionRequest: MessageFns<FinishCollectionRequest> = {
     }
     if (message.safePoint !== "0") {
       writer.uint32(16).uint64(message.safePoint);
+    }
+    if (message.skipped !== undefined) {
+      SkippedRegion.encode(message.skipped, writer.uint32(26).fork()).join();
+    }
+    if (message.oldestLock !== undefined) {
+      OldestLock.encode(message.oldestLock, writer.uint32(34).fork()).join();
     }
     return writer;
   },
@@ -2031,6 +2072,22 @@ export const FinishCollectionRequest: MessageFns<FinishCollectionRequest> = {
             message.safePoint = reader.uint64().toString();
             continue;
           }
+          case 3: {
+            if (tag !== 26) {
+              break;
+            }
+
+            message.skipped = SkippedRegion.decode(reader, reader.uint32());
+            continue;
+          }
+          case 4: {
+            if (tag !== 34) {
+              break;
+            }
+
+            message.oldestLock = OldestLock.decode(reader, reader.uint32());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -2052,6 +2109,387 @@ export const FinishCollectionRequest: MessageFns<FinishCollectionRequest> = {
       ? RequestHeader.fromPartial(object.header)
       : undefined;
     message.safePoint = object.safePoint ?? "0";
+    message.skipped = (object.skipped !== undefined && object.skipped !== null)
+      ? SkippedRegion.fromPartial(object.skipped)
+      : undefined;
+    message.oldestLock = (object.oldestLock !== undefined && object.oldestLock !== null)
+      ? OldestLock.fromPartial(object.oldestLock)
+      : undefined;
+    return message;
+  },
+};
+
+function createBaseSkippedRegion(): SkippedRegion {
+  return { key: new Uint8Array(0), reason: "" };
+}
+
+export const SkippedRegion: MessageFns<SkippedRegion> = {
+  encode(message: SkippedRegion, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.key.length !== 0) {
+      writer.uint32(10).bytes(message.key);
+    }
+    if (message.reason !== "") {
+      writer.uint32(18).string(message.reason);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): SkippedRegion {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseSkippedRegion();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.key = reader.bytes();
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.reason = reader.string();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<SkippedRegion>): SkippedRegion {
+    return SkippedRegion.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<SkippedRegion>): SkippedRegion {
+    const message = createBaseSkippedRegion();
+    message.key = object.key ?? new Uint8Array(0);
+    message.reason = object.reason ?? "";
+    return message;
+  },
+};
+
+function createBaseOldestLock(): OldestLock {
+  return { key: new Uint8Array(0), startTs: "0" };
+}
+
+export const OldestLock: MessageFns<OldestLock> = {
+  encode(message: OldestLock, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.key.length !== 0) {
+      writer.uint32(10).bytes(message.key);
+    }
+    if (message.startTs !== "0") {
+      writer.uint32(16).uint64(message.startTs);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): OldestLock {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseOldestLock();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.key = reader.bytes();
+            continue;
+          }
+          case 2: {
+            if (tag !== 16) {
+              break;
+            }
+
+            message.startTs = reader.uint64().toString();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<OldestLock>): OldestLock {
+    return OldestLock.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<OldestLock>): OldestLock {
+    const message = createBaseOldestLock();
+    message.key = object.key ?? new Uint8Array(0);
+    message.startTs = object.startTs ?? "0";
+    return message;
+  },
+};
+
+function createBaseLockWait(): LockWait {
+  return { waiter: "0", holder: "0", key: new Uint8Array(0), tag: new Uint8Array(0) };
+}
+
+export const LockWait: MessageFns<LockWait> = {
+  encode(message: LockWait, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.waiter !== "0") {
+      writer.uint32(8).uint64(message.waiter);
+    }
+    if (message.holder !== "0") {
+      writer.uint32(16).uint64(message.holder);
+    }
+    if (message.key.length !== 0) {
+      writer.uint32(26).bytes(message.key);
+    }
+    if (message.tag.length !== 0) {
+      writer.uint32(34).bytes(message.tag);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): LockWait {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseLockWait();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 8) {
+              break;
+            }
+
+            message.waiter = reader.uint64().toString();
+            continue;
+          }
+          case 2: {
+            if (tag !== 16) {
+              break;
+            }
+
+            message.holder = reader.uint64().toString();
+            continue;
+          }
+          case 3: {
+            if (tag !== 26) {
+              break;
+            }
+
+            message.key = reader.bytes();
+            continue;
+          }
+          case 4: {
+            if (tag !== 34) {
+              break;
+            }
+
+            message.tag = reader.bytes();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<LockWait>): LockWait {
+    return LockWait.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<LockWait>): LockWait {
+    const message = createBaseLockWait();
+    message.waiter = object.waiter ?? "0";
+    message.holder = object.holder ?? "0";
+    message.key = object.key ?? new Uint8Array(0);
+    message.tag = object.tag ?? new Uint8Array(0);
+    return message;
+  },
+};
+
+function createBaseReportWaitRequest(): ReportWaitRequest {
+  return { header: undefined, wait: undefined, isOver: false };
+}
+
+export const ReportWaitRequest: MessageFns<ReportWaitRequest> = {
+  encode(message: ReportWaitRequest, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.header !== undefined) {
+      RequestHeader.encode(message.header, writer.uint32(10).fork()).join();
+    }
+    if (message.wait !== undefined) {
+      LockWait.encode(message.wait, writer.uint32(18).fork()).join();
+    }
+    if (message.isOver !== false) {
+      writer.uint32(24).bool(message.isOver);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): ReportWaitRequest {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseReportWaitRequest();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.header = RequestHeader.decode(reader, reader.uint32());
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.wait = LockWait.decode(reader, reader.uint32());
+            continue;
+          }
+          case 3: {
+            if (tag !== 24) {
+              break;
+            }
+
+            message.isOver = reader.bool();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<ReportWaitRequest>): ReportWaitRequest {
+    return ReportWaitRequest.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<ReportWaitRequest>): ReportWaitRequest {
+    const message = createBaseReportWaitRequest();
+    message.header = (object.header !== undefined && object.header !== null)
+      ? RequestHeader.fromPartial(object.header)
+      : undefined;
+    message.wait = (object.wait !== undefined && object.wait !== null) ? LockWait.fromPartial(object.wait) : undefined;
+    message.isOver = object.isOver ?? false;
+    return message;
+  },
+};
+
+function createBaseReportWaitReply(): ReportWaitReply {
+  return { header: undefined, cycle: [] };
+}
+
+export const ReportWaitReply: MessageFns<ReportWaitReply> = {
+  encode(message: ReportWaitReply, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.header !== undefined) {
+      ResponseHeader.encode(message.header, writer.uint32(10).fork()).join();
+    }
+    for (const v of message.cycle) {
+      LockWait.encode(v!, writer.uint32(18).fork()).join();
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): ReportWaitReply {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseReportWaitReply();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.header = ResponseHeader.decode(reader, reader.uint32());
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.cycle.push(LockWait.decode(reader, reader.uint32()));
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<ReportWaitReply>): ReportWaitReply {
+    return ReportWaitReply.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<ReportWaitReply>): ReportWaitReply {
+    const message = createBaseReportWaitReply();
+    message.header = (object.header !== undefined && object.header !== null)
+      ? ResponseHeader.fromPartial(object.header)
+      : undefined;
+    message.cycle = object.cycle?.map((e) => LockWait.fromPartial(e)) || [];
     return message;
   },
 };
@@ -2761,12 +3199,21 @@ export const PlacementDefinition = {
       responseStream: false,
       options: {},
     },
-    /** A walk has resolved every lock below its safe point. Called only after a CollectionOrder. */
+    /** A walk has ended. Called only after a CollectionOrder. */
     finishCollection: {
       name: "FinishCollection",
       requestType: FinishCollectionRequest as typeof FinishCollectionRequest,
       requestStream: false,
       responseType: FinishCollectionReply as typeof FinishCollectionReply,
+      responseStream: false,
+      options: {},
+    },
+    /** A pessimistic transaction waits for a lock. The store repeats the call while that lasts. */
+    reportWait: {
+      name: "ReportWait",
+      requestType: ReportWaitRequest as typeof ReportWaitRequest,
+      requestStream: false,
+      responseType: ReportWaitReply as typeof ReportWaitReply,
       responseStream: false,
       options: {},
     },

@@ -53,6 +53,10 @@ export interface Mutation {
   ttlMs: number;
   /** 0 none, 1 exists, 2 does not exist. */
   assertion: number;
+  /** In a pessimistic transaction: 0 no check, 1 the key was locked, 2 the key is unchanged since the start. */
+  guard: number;
+  /** The timestamp that the lock must have, or 0 for any. */
+  forUpdateTs: string;
 }
 
 /**
@@ -63,10 +67,10 @@ export interface Mutation {
  * |---|---|---|
  * | 1 get | ts, keys, isolation, resolved_locks, committed_locks | |
  * | 2 scan | the same without keys; one range, limit, max_bytes | reverse, keys only |
- * | 3 prewrite | ts, primary, mutations, keys (read, not written), secondaries, ttl_ms, limit (size of the transaction), second_ts (minimum commit), third_ts (maximum commit) | one phase, async |
+ * | 3 prewrite | ts, primary, mutations, keys (read, not written), secondaries, ttl_ms, limit (size of the transaction), second_ts (minimum commit), third_ts (maximum commit), for_update_ts (if pessimistic) | one phase, async |
  * | 4 commit, 6 resolve | ts, second_ts (commit), keys | |
  * | 5 rollback, 8 check secondaries | ts, keys | |
- * | 7 check status | ts, primary, second_ts (now), third_ts (of the caller) | roll back if absent, force sync commit, verify the primary |
+ * | 7 check status | ts, primary, second_ts (now), third_ts (of the caller) | roll back if absent, force sync commit, verify the primary, for a pessimistic lock |
  * | 9 heartbeat | ts, primary, ttl_ms | |
  * | 10 cleanup | ts, primary, second_ts (now) | |
  * | 11 validate | ts, second_ts (commit), keys, ranges | |
@@ -74,6 +78,9 @@ export interface Mutation {
  * | 13 resolve region | resolved_locks (start timestamps), committed_locks (their commit timestamps, or 0) | |
  * | 14 versioning | | switch on |
  * | 15 collect | ts (safe point), second_ts (outcome safe point) | |
+ * | 16 pessimistic lock | ts, for_update_ts, primary, keys, secondaries (keys that must be absent), ttl_ms, second_ts (minimum commit) | return values, skip absent keys, force |
+ * | 17 pessimistic rollback | ts, for_update_ts, keys | |
+ * | 18 resolved timestamp | ts (now), one range | |
  */
 export interface Request {
   type: number;
@@ -97,10 +104,11 @@ export interface Request {
   isolation: number;
   resolvedLocks: string[];
   committedLocks: string[];
+  forUpdateTs: string;
 }
 
 export interface Lock {
-  /** 0 put, 1 delete, 2 lock. */
+  /** 0 put, 1 delete, 2 lock, 3 pessimistic. */
   type: number;
   key: Uint8Array;
   primary: Uint8Array;
@@ -110,18 +118,26 @@ export interface Lock {
   txnSize: number;
   isAsync: boolean;
   secondaries: Uint8Array[];
+  forUpdateTs: string;
+  waiters: number;
+}
+
+export interface AcquiredKey {
+  /** Absent if the key has no value. */
+  value?: Uint8Array | undefined;
+  conflictTs: string;
 }
 
 /**
  * | type | fields |
  * |---|---|
- * | 1 locked, 8 primary mismatch | lock |
- * | 2 conflict | key, ts and second_ts (start and commit of the other writer), detail (0 optimistic, 1 rolled back, 2 read changed, 3 read committed) |
+ * | 1 locked, 8 primary mismatch, 11 deadlock | lock |
+ * | 2 conflict | key, ts and second_ts (start and commit of the other writer), detail (0 optimistic, 1 rolled back, 2 read changed, 3 read committed, 4 pessimistic retry, 5 late constraint) |
  * | 3 already exists, 6 lock not found, 7 transaction not found | key |
  * | 4 assertion failed | key, ts and second_ts (of the existing value), detail (the assertion) |
  * | 5 commit timestamp expired | key, ts (minimum) |
  * | 9 too early | ts (since when the keys are versioned) |
- * | 10 abort | message, detail (0 too old, 1 already committed, 2 invalid, 3 unsupported) |
+ * | 10 abort | message, detail (0 too old, 1 already committed, 2 invalid, 3 unsupported, 4 lock lost) |
  */
 export interface KeyError {
   type: number;
@@ -150,10 +166,12 @@ export interface Entry {
  * | 2 failed | errors, at least one |
  * | 3 entries | entries, range (the part of a scan's range in this region that has not been read) |
  * | 4 prewritten | ts (minimum commit), second_ts (commit of one phase) |
- * | 5 status | ts (commit), at most one lock, detail (0 no action, 1 rolled back as expired, 2 rolled back as absent, 3 pushed) |
+ * | 5 status | ts (commit), at most one lock, detail (0 no action, 1 rolled back as expired, 2 rolled back as absent, 3 pushed, 4 unlocked as expired, 5 absent and ignored) |
  * | 6 secondaries | ts (commit), locks |
  * | 7 locks | locks |
- * | 8 versioning state | range, detail (1 if versioned) |
+ * | 8 versioning state | range, detail (1 if versioned), at most one lock (the oldest) |
+ * | 9 acquired | acquired |
+ * | 10 resolved | ts, second_ts (revision), detail (1 if versioned) |
  */
 export interface Response {
   type: number;
@@ -164,6 +182,7 @@ export interface Response {
   locks: Lock[];
   errors: KeyError[];
   range?: Range | undefined;
+  acquired: AcquiredKey[];
 }
 
 function createBaseCall(): Call {
@@ -384,7 +403,15 @@ export const Range: MessageFns<Range> = {
 };
 
 function createBaseMutation(): Mutation {
-  return { op: 0, key: new Uint8Array(0), value: new Uint8Array(0), ttlMs: 0, assertion: 0 };
+  return {
+    op: 0,
+    key: new Uint8Array(0),
+    value: new Uint8Array(0),
+    ttlMs: 0,
+    assertion: 0,
+    guard: 0,
+    forUpdateTs: "0",
+  };
 }
 
 export const Mutation: MessageFns<Mutation> = {
@@ -403,6 +430,12 @@ export const Mutation: MessageFns<Mutation> = {
     }
     if (message.assertion !== 0) {
       writer.uint32(40).uint32(message.assertion);
+    }
+    if (message.guard !== 0) {
+      writer.uint32(48).uint32(message.guard);
+    }
+    if (message.forUpdateTs !== "0") {
+      writer.uint32(57).fixed64(message.forUpdateTs);
     }
     return writer;
   },
@@ -460,6 +493,22 @@ export const Mutation: MessageFns<Mutation> = {
             message.assertion = reader.uint32();
             continue;
           }
+          case 6: {
+            if (tag !== 48) {
+              break;
+            }
+
+            message.guard = reader.uint32();
+            continue;
+          }
+          case 7: {
+            if (tag !== 57) {
+              break;
+            }
+
+            message.forUpdateTs = reader.fixed64().toString();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -482,6 +531,8 @@ export const Mutation: MessageFns<Mutation> = {
     message.value = object.value ?? new Uint8Array(0);
     message.ttlMs = object.ttlMs ?? 0;
     message.assertion = object.assertion ?? 0;
+    message.guard = object.guard ?? 0;
+    message.forUpdateTs = object.forUpdateTs ?? "0";
     return message;
   },
 };
@@ -505,6 +556,7 @@ function createBaseRequest(): Request {
     isolation: 0,
     resolvedLocks: [],
     committedLocks: [],
+    forUpdateTs: "0",
   };
 }
 
@@ -560,6 +612,9 @@ export const Request: MessageFns<Request> = {
     }
     for (const v of message.committedLocks) {
       writer.uint32(137).fixed64(v!);
+    }
+    if (message.forUpdateTs !== "0") {
+      writer.uint32(145).fixed64(message.forUpdateTs);
     }
     return writer;
   },
@@ -733,6 +788,14 @@ export const Request: MessageFns<Request> = {
 
             break;
           }
+          case 18: {
+            if (tag !== 145) {
+              break;
+            }
+
+            message.forUpdateTs = reader.fixed64().toString();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -767,6 +830,7 @@ export const Request: MessageFns<Request> = {
     message.isolation = object.isolation ?? 0;
     message.resolvedLocks = object.resolvedLocks?.map((e) => e) || [];
     message.committedLocks = object.committedLocks?.map((e) => e) || [];
+    message.forUpdateTs = object.forUpdateTs ?? "0";
     return message;
   },
 };
@@ -782,6 +846,8 @@ function createBaseLock(): Lock {
     txnSize: 0,
     isAsync: false,
     secondaries: [],
+    forUpdateTs: "0",
+    waiters: 0,
   };
 }
 
@@ -813,6 +879,12 @@ export const Lock: MessageFns<Lock> = {
     }
     for (const v of message.secondaries) {
       writer.uint32(74).bytes(v!);
+    }
+    if (message.forUpdateTs !== "0") {
+      writer.uint32(81).fixed64(message.forUpdateTs);
+    }
+    if (message.waiters !== 0) {
+      writer.uint32(88).uint32(message.waiters);
     }
     return writer;
   },
@@ -902,6 +974,22 @@ export const Lock: MessageFns<Lock> = {
             message.secondaries.push(reader.bytes());
             continue;
           }
+          case 10: {
+            if (tag !== 81) {
+              break;
+            }
+
+            message.forUpdateTs = reader.fixed64().toString();
+            continue;
+          }
+          case 11: {
+            if (tag !== 88) {
+              break;
+            }
+
+            message.waiters = reader.uint32();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -928,6 +1016,75 @@ export const Lock: MessageFns<Lock> = {
     message.txnSize = object.txnSize ?? 0;
     message.isAsync = object.isAsync ?? false;
     message.secondaries = object.secondaries?.map((e) => e) || [];
+    message.forUpdateTs = object.forUpdateTs ?? "0";
+    message.waiters = object.waiters ?? 0;
+    return message;
+  },
+};
+
+function createBaseAcquiredKey(): AcquiredKey {
+  return { value: undefined, conflictTs: "0" };
+}
+
+export const AcquiredKey: MessageFns<AcquiredKey> = {
+  encode(message: AcquiredKey, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.value !== undefined) {
+      writer.uint32(10).bytes(message.value);
+    }
+    if (message.conflictTs !== "0") {
+      writer.uint32(17).fixed64(message.conflictTs);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): AcquiredKey {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseAcquiredKey();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.value = reader.bytes();
+            continue;
+          }
+          case 2: {
+            if (tag !== 17) {
+              break;
+            }
+
+            message.conflictTs = reader.fixed64().toString();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<AcquiredKey>): AcquiredKey {
+    return AcquiredKey.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<AcquiredKey>): AcquiredKey {
+    const message = createBaseAcquiredKey();
+    message.value = object.value ?? undefined;
+    message.conflictTs = object.conflictTs ?? "0";
     return message;
   },
 };
@@ -1184,7 +1341,17 @@ export const Entry: MessageFns<Entry> = {
 };
 
 function createBaseResponse(): Response {
-  return { type: 0, detail: 0, entries: [], ts: "0", secondTs: "0", locks: [], errors: [], range: undefined };
+  return {
+    type: 0,
+    detail: 0,
+    entries: [],
+    ts: "0",
+    secondTs: "0",
+    locks: [],
+    errors: [],
+    range: undefined,
+    acquired: [],
+  };
 }
 
 export const Response: MessageFns<Response> = {
@@ -1212,6 +1379,9 @@ export const Response: MessageFns<Response> = {
     }
     if (message.range !== undefined) {
       Range.encode(message.range, writer.uint32(66).fork()).join();
+    }
+    for (const v of message.acquired) {
+      AcquiredKey.encode(v!, writer.uint32(74).fork()).join();
     }
     return writer;
   },
@@ -1293,6 +1463,14 @@ export const Response: MessageFns<Response> = {
             message.range = Range.decode(reader, reader.uint32());
             continue;
           }
+          case 9: {
+            if (tag !== 74) {
+              break;
+            }
+
+            message.acquired.push(AcquiredKey.decode(reader, reader.uint32()));
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -1318,6 +1496,7 @@ export const Response: MessageFns<Response> = {
     message.locks = object.locks?.map((e) => Lock.fromPartial(e)) || [];
     message.errors = object.errors?.map((e) => KeyError.fromPartial(e)) || [];
     message.range = (object.range !== undefined && object.range !== null) ? Range.fromPartial(object.range) : undefined;
+    message.acquired = object.acquired?.map((e) => AcquiredKey.fromPartial(e)) || [];
     return message;
   },
 };

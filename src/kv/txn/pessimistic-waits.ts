@@ -1,0 +1,136 @@
+/**
+ * Holds the request for a pessimistic lock while another transaction has the key. Clients repeat such a request without a pause, so
+ * a store that answered immediately would be flooded. PD hears of every longer wait, and finds the deadlocks (`pd/deadlock`).
+ */
+import { EMPTY_BYTES, toLatin1 } from '../../base/bytes.ts';
+import type { PessimisticLock, TxnFailure, TxnResult } from '../../codec/txn-command.ts';
+import { decodeKeyState, type KeyState } from '../../codec/txn-records.ts';
+import { keyStateKey } from '../../engine/keyspace.ts';
+import { sleep } from '../../env/clock.ts';
+import { tsAt } from '../../meta/timestamp.ts';
+import { isLockExpired, type LockInfo, type LockWait, WAIT_REPORT_MS } from '../../meta/txn.ts';
+import type { RequestHeader } from '../../region/messages.ts';
+import { conflict, failed } from '../../region/txn/commands/command.ts';
+import { whenPermitted } from './permit.ts';
+import { runCommand } from './region-calls.ts';
+import type { TxnAccessOptions } from './txn-backend.ts';
+
+/** Most waits are shorter than this, and are never reported. */
+const FIRST_REPORT_MS = 20;
+/** The oldest transaction gets this much time to take a released key before the others try. */
+const HEAD_START_MS = 20;
+
+export class PessimisticWaits {
+  readonly #options: TxnAccessOptions;
+  /** The waits for each key. */
+  readonly #waits = new Map<string, Set<LockWait>>();
+
+  constructor(options: TxnAccessOptions) {
+    this.#options = options;
+  }
+
+  async acquire(
+    header: RequestHeader,
+    command: PessimisticLock,
+    untilMs: number,
+    tag: Uint8Array = EMPTY_BYTES,
+  ): Promise<TxnResult> {
+    const { backend, clock, cluster } = this.#options;
+    for (;;) {
+      const result = await runCommand(backend, header, command);
+      const error = result.type === 'failed' ? result.errors[0] : undefined;
+      if (error?.type !== 'locked' || clock.monoMs() >= untilMs) {
+        return result;
+      }
+      const { lock } = error;
+      const wait = { waiter: command.startTs, holder: lock.startTs, key: lock.key, tag };
+      const end = await this.#wait(header, wait, lock, untilMs);
+      if ('errors' in end) {
+        return end;
+      }
+      // A client expects a conflict after the end of a live transaction. It would have resolved an expired lock itself, and gone on.
+      if (!command.isForced && !isLockExpired(lock, tsAt(cluster.nowMs() ?? 0))) {
+        return failed(conflict('pessimistic-retry', lock.key, { ...end, touchedBy: lock.startTs }));
+      }
+    }
+  }
+
+  /** Returns the state of the key once the lock is gone. */
+  async #wait(header: RequestHeader, wait: LockWait, lock: LockInfo, untilMs: number): Promise<KeyState | TxnFailure> {
+    const { backend, clock } = this.#options;
+    const name = toLatin1(wait.key);
+    const rivals = (this.#waits.get(name) ?? new Set<LockWait>()).add(wait);
+    const reports = new WaitReports(backend.txn, wait);
+    this.#waits.set(name, rivals);
+    try {
+      for (let round = 0; clock.monoMs() < untilMs; round++) {
+        const isOldest = [...rivals].every(({ waiter }) => waiter >= wait.waiter);
+        const pauseMs = Math.min(round === 0 ? FIRST_REPORT_MS : WAIT_REPORT_MS, untilMs - clock.monoMs());
+        // The wait begins before the key is read, so that no release falls between the two.
+        const woken = backend.locks.awaitRelease(wait.key, Math.max(0, pauseMs));
+        const state = await this.#stateOf(header, wait.key);
+        if (state.lock?.startTs !== wait.holder) {
+          reports.end();
+          await (isOldest ? undefined : sleep(clock, HEAD_START_MS, 'lock-wait'));
+          return state;
+        }
+        if (round > 0) {
+          reports.send();
+        }
+        const outcome = await Promise.race([reports.cycle, woken]);
+        if (outcome !== true) {
+          return failed(outcome === false ? { type: 'locked', lock } : { type: 'deadlock', lock, cycle: outcome });
+        }
+      }
+      return failed({ type: 'locked', lock });
+    } finally {
+      reports.end();
+      if (rivals.delete(wait) && rivals.size === 0) {
+        this.#waits.delete(name);
+      }
+    }
+  }
+
+  #stateOf(header: RequestHeader, key: Uint8Array): Promise<KeyState> {
+    const { backend, engine } = this.#options;
+    return whenPermitted(backend, { header, keys: [key], isPointRead: true, hasWaited: true }, async () =>
+      decodeKeyState((await engine.getMany([keyStateKey(key)]))[0]),
+    );
+  }
+}
+
+/** The reports of one wait. They are sent one at a time, so that the last one cannot be overtaken. */
+class WaitReports {
+  /** Resolves only if PD finds a deadlock. */
+  readonly cycle: Promise<readonly LockWait[]>;
+  readonly #report: (isOver: boolean) => Promise<void>;
+  #last: Promise<void> | undefined;
+  #isSending = false;
+
+  constructor(pd: TxnAccessOptions['backend']['txn'], wait: LockWait) {
+    let onCycle: (cycle: readonly LockWait[]) => void;
+    this.cycle = new Promise((resolve) => {
+      onCycle = resolve;
+    });
+    this.#report = async (isOver) => {
+      this.#isSending = true;
+      // Without PD, a wait still ends at its time limit.
+      const cycle = await pd.reportWait(wait, isOver).catch(() => []);
+      this.#isSending = false;
+      if (cycle.length > 0) {
+        onCycle(cycle);
+      }
+    };
+  }
+
+  send(): void {
+    if (!this.#isSending) {
+      this.#last = this.#report(false);
+    }
+  }
+
+  end(): void {
+    void this.#last?.then(() => this.#report(true));
+    this.#last = undefined;
+  }
+}

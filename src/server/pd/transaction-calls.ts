@@ -1,0 +1,38 @@
+/** The deadlock detection for stores, and what administrators can see of transactions at PD. */
+import { waitFromWire, waitToWire } from '../../codec/lock-wait-wire.ts';
+import { blockersOf } from '../../pd/gc/status.ts';
+import type { ServiceBuilder } from '../../rpc/service-builder.ts';
+import { adminMethods } from '../../rpc/services/admin.ts';
+import { placementMethods } from '../../rpc/services/placement.ts';
+import type { ServiceContext } from './context.ts';
+
+export function addTransactionCalls(builder: ServiceBuilder, context: ServiceContext): void {
+  const { waitGraph, walks, safePoints } = context.node;
+  builder
+    .unary(placementMethods.reportWait, ({ header, wait, isOver }, call) => {
+      context.check(header, call);
+      if (wait !== undefined && isOver) {
+        waitGraph.remove(waitFromWire(wait));
+      }
+      const cycle = wait === undefined || isOver ? [] : waitGraph.add(waitFromWire(wait));
+      return { header: context.header(), cycle: cycle.map(waitToWire) };
+    })
+    .unary(adminMethods.getTransactions, ({ header }, call) => {
+      context.check(header, call);
+      const status = walks.status();
+      return {
+        nowTs: String(status.nowTs),
+        historyMs: status.historyMs,
+        safePoint: String(status.safePoint),
+        outcomeSafePoint: String(status.outcomeSafePoint),
+        versionedRegions: status.versionedRegions,
+        services: status.services.map(({ serviceId, safePoint, expiresAtSeconds }) => ({
+          id: serviceId,
+          safePoint: String(safePoint),
+          ttlSeconds: expiresAtSeconds - safePoints.nowSeconds,
+        })),
+        blockers: blockersOf(status),
+        waits: waitGraph.waits.map(waitToWire),
+      };
+    });
+}

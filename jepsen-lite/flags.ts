@@ -48,14 +48,16 @@ export const timeFlag = (name: string, description: string, defaultMs: number): 
 
 /** Names of a catalogue, separated by commas. */
 export const namesIn =
-  (catalogue: readonly { readonly name: string }[]) =>
+  (catalogue: readonly { readonly name: string; readonly needsCompiler?: boolean }[]) =>
   (text: string): readonly string[] => {
     const known = catalogue.map(({ name }) => name);
     const unknown = words(text).find((word) => !known.includes(word));
     if (unknown !== undefined && text !== 'all') {
       throw new InvalidArgumentError(`There is no "${unknown}"; there are ${known.join(', ')}, or all.`);
     }
-    return text === 'all' ? known : [...new Set(words(text))];
+    return text === 'all'
+      ? catalogue.filter((one) => one.needsCompiler !== true).map(({ name }) => name)
+      : [...new Set(words(text))];
   };
 
 const path = (text: string): string => resolve(text);

@@ -5,10 +5,12 @@ import { buildLedger } from '../../test/support/sync-ledger.ts';
 import { needs } from '../faults/catalogue.ts';
 import { Namespaces } from '../network/namespaces.ts';
 import { CLIENTS, type Network } from '../network/network.ts';
+import { reservePorts } from '../network/ports.ts';
 import { Proxies } from '../network/proxies.ts';
 import type { Plan } from '../run/plan.ts';
 import { dataOf } from '../run/record.ts';
 import { RunFailure } from '../run/verdict.ts';
+import { workloadNamed } from '../workloads/catalogue.ts';
 import { Disk, hasLedger } from './disk.ts';
 import { Member } from './member.ts';
 import { install } from './programs.ts';
@@ -31,6 +33,8 @@ const flagsOf = (settings: readonly string[]): string[] => settings.flatMap((set
 export class Cluster {
   readonly placement: Member[] = [];
   readonly stores: Member[] = [];
+  /** PD's ports for TiKV's transactional clients. */
+  readonly txnEndpoints: string[] = [];
   readonly network: Network;
   /** The build that is judged. */
   readonly program: string;
@@ -60,8 +64,13 @@ export class Cluster {
     }
     const member = (name: string, args: readonly string[]): Member =>
       new Member({ name, args, program, network, directory, fail, disk: new Disk(join(data, name), library) });
-    for (const name of placement) {
-      const founder = member(name, ['pd', '--name', name, ...flagsOf(PLACEMENT_SETTINGS)]);
+    // Older versions have no such port.
+    const hasTxnPorts = plan.workloads.some((name) => workloadNamed(name).needsCompiler);
+    const txnPorts = hasTxnPorts ? await reservePorts(placement.length) : [];
+    for (const [i, name] of placement.entries()) {
+      const txnArgs = hasTxnPorts ? ['--txn-addr', network.addressOf(name).replace(/\d+$/, String(txnPorts[i]))] : [];
+      cluster.txnEndpoints.push(...txnArgs.slice(1));
+      const founder = member(name, ['pd', '--name', name, ...txnArgs, ...flagsOf(PLACEMENT_SETTINGS)]);
       founder.firstArgs = [
         '--initial-cluster',
         placement.map((one) => `${one}=http://${network.addressOf(one)}`).join(),

@@ -62,6 +62,9 @@ export async function playPhases(stage: Stage): Promise<void> {
   await load.stop();
   await load.readBack('leader');
   await load.catchUp();
+  for (const workload of workloads) {
+    await workload.checkHealed?.(stage);
+  }
 
   enter('reading', 'everything is read back, before and after all machines go down simultaneously');
   await load.readBack('follower');

@@ -7,6 +7,7 @@ import { RANGE_WORKLOADS } from './ranges.ts';
 import { RAW_WORKLOADS } from './raw.ts';
 import { REGISTER_WORKLOADS } from './registers.ts';
 import { TRANSACTION_WORKLOADS } from './transactions/on-cluster.ts';
+import { TIKV_WORKLOADS } from './transactions/tikv-bank.ts';
 import { WATCH_WORKLOAD } from './watch.ts';
 import type { Workload } from './workload.ts';
 
@@ -19,6 +20,7 @@ export const WORKLOADS: readonly Workload[] = [
   GROUP_WORKLOAD,
   ...TRANSACTION_WORKLOADS,
   LOCK_WORKLOAD,
+  ...TIKV_WORKLOADS,
 ];
 
 /** @throws RunFailure */

@@ -30,12 +30,16 @@ export interface Workload {
   /** It needs more than the first release has. */
   readonly isRecent?: boolean;
   readonly hasTransactions?: boolean;
+  /** It builds one of TiKV's clients, so it runs only if it is named. */
+  readonly needsCompiler?: boolean;
   /** Without an answer that came this way, the workload has not done what it is for. */
   readonly mustMeet?: string;
   /** Who reads its changes; `prepare` starts them. */
   readonly readers?: readonly Reader[];
   readonly prepare?: (stage: Stage) => Promise<void>;
   readonly step: (turn: Turn) => Promise<unknown>;
+  /** Checks what is promised only for a healthy cluster. It runs after the faults and the load have ended. */
+  readonly checkHealed?: (stage: Stage) => Promise<void>;
   /** Reads all of a generation; by default with one scan. */
   readonly readBack?: (turn: Turn) => Promise<Response | undefined>;
 }

@@ -2,12 +2,16 @@
 import { setTimeout as wait } from 'node:timers/promises';
 import type { Clock } from '../../../src/env/clock.ts';
 import { realClock } from '../../../src/env/real/real-clock.ts';
+import type { Stage } from '../../run/stage.ts';
+import { RunFailure } from '../../run/verdict.ts';
+import { PATIENCE_MS } from '../../run/waiting.ts';
 import { plainKey } from '../keys.ts';
 import type { Turn, Workload } from '../workload.ts';
 import { appendUnderLock, type Holder, readList } from './holder.ts';
 
 const TTL_MS = 1_000;
 const CALL_TIMEOUT_MS = 3_000;
+const REPLACEMENT_MS_MAX = 1_000;
 const SUSPENDED_SHARE = 0.08;
 
 /** While it is suspended, time stands still and no timer fires, so its client cannot tell that its lock has expired. */
@@ -49,10 +53,27 @@ async function holdSuspended(turn: Turn): Promise<void> {
   await appendUnderLock({ ...holderOf(turn), db, work });
 }
 
+async function replaceDeadHolder({ connect, say }: Stage): Promise<void> {
+  const key = 'lock/dead-holder';
+  const dying = await connect(PATIENCE_MS);
+  await using successor = await connect(PATIENCE_MS);
+  await dying.lock(key, { ttlMs: TTL_MS });
+  dying.destroy();
+  const diedMs = performance.now();
+  await successor.lock(key, { timeoutMs: PATIENCE_MS });
+  const tookMs = Math.round(performance.now() - diedMs);
+  const text = `a dead holder with a TTL of ${TTL_MS} ms was replaced after ${tookMs} ms`;
+  if (tookMs > TTL_MS + REPLACEMENT_MS_MAX) {
+    throw new RunFailure('wrong-result', text);
+  }
+  say(text);
+}
+
 export const LOCK_WORKLOAD: Workload = {
   name: 'lock',
   about: 'the guarded writes of two holders never both succeed, and fencing tokens increase',
   isRecent: true,
   step: (turn) => (turn.rng.chance(SUSPENDED_SHARE) ? holdSuspended(turn) : appendUnderLock(holderOf(turn))),
+  checkHealed: replaceDeadHolder,
   readBack: (turn) => readList(holderOf(turn)),
 };

@@ -12,10 +12,13 @@ const AMOUNTS = [10, 20, 50] as const;
 const balanceOf = (value: string | null | undefined): number => Number.parseInt(value ?? String(OPENING_BALANCE), 10);
 const answer = (values: readonly (string | null)[]): Response => ({ f: 'balances', balances: values.map(balanceOf) });
 
-function transfer({ rng, keys, record, transactor }: Actor): Promise<unknown> {
+export function drawTransfer(rng: Actor['rng'], keys: Actor['keys']): { from: string; to: string; amount: number } {
   const from = rng.pick(keys);
-  const to = rng.pick(keys.filter((key) => key !== from));
-  const amount = rng.pick(AMOUNTS);
+  return { from, to: rng.pick(keys.filter((key) => key !== from)), amount: rng.pick(AMOUNTS) };
+}
+
+function transfer({ rng, keys, record, transactor }: Actor): Promise<unknown> {
+  const { from, to, amount } = drawTransfer(rng, keys);
   return record({ f: 'transfer', keys: [from, to], amount }, () =>
     transactor.transact(async (tx) => {
       const [source, target] = (await tx.getMany([from, to])).map(balanceOf) as [number, number];

@@ -15,7 +15,7 @@ const COMMIT_MESSAGES = 6;
 /** The last message of a victim needs this time to leave the process. */
 const LAST_MESSAGE_MS = 5;
 
-const actorOf = (turn: Turn): Actor => ({
+export const actorOf = (turn: Turn): Actor => ({
   ...turn,
   keys: plainKeys(turn.prefix),
   plainShare: PLAIN_SHARE,

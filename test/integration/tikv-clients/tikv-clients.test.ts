@@ -4,10 +4,17 @@ import { randomInt } from 'node:crypto';
 import { setTimeout as pause } from 'node:timers/promises';
 import { promisify } from 'node:util';
 import { afterAll, beforeAll, describe, test } from 'vitest';
+import {
+  buildWithClientGo,
+  buildYcsb,
+  CLIENT_GO_VERSIONS,
+  type ClientName,
+  hasGo,
+} from '../../../jepsen-lite/tikv-clients/go-builds.ts';
+import { buildTeller, Teller } from '../../../jepsen-lite/tikv-clients/teller.ts';
 import { fromUtf8 } from '../../../src/base/bytes.ts';
 import { all, type Braid, prefix } from '../../../src/index.ts';
 import { TemporaryDirectory, TestCluster } from '../cluster.ts';
-import { buildTransfers, buildYcsb, CLIENT_GO_VERSIONS, type ClientName, hasGo } from './go-builds.ts';
 
 /** client-go fails all reads after 100 s unless it can read the safe point, so the run is much longer than that. */
 const TRANSFER_MS = 190_000;
@@ -43,7 +50,8 @@ describe.skipIf(!hasGo()).concurrent("TiKV's transactional clients", () => {
   beforeAll(async () => {
     // One build after another, so that each finds the packages of the one before in Go's cache.
     for (const name of NAMES) {
-      programs.set(name, await buildTransfers(directory.path, name));
+      const files = ['transfers.go', `api-${name}.go`].map((file) => new URL(file, import.meta.url));
+      programs.set(name, await buildWithClientGo(directory.join(name), name, files));
     }
     // With this history, the garbage collection runs many times during the transfers.
     cluster = await TestCluster.start({ pdSettings: ['pd.txn-addr=127.0.0.1:0', 'transactions.history=60s'] });
@@ -128,6 +136,14 @@ describe.skipIf(!hasGo()).concurrent("TiKV's transactional clients", () => {
       expect(sumOf(new RegExp(`/count/${name}$`)), `commits of ${name}`).toBe(twoPhase + async + onePhase);
       expect(Math.min(twoPhase, async, onePhase, raw, audits), JSON.stringify(counts[i])).toBeGreaterThan(3);
     }
+  });
+
+  test('client-go is told of a deadlock among three transactions, and the other two continue', {
+    timeout: LIMIT_MS,
+  }, async ({ expect }) => {
+    using teller = new Teller(await buildTeller('go'), [txnPd]);
+    const [victims, cycleLength] = await teller.ask(['deadlock', 'a', 'm', 'z'], LIMIT_MS);
+    expect({ victims, cycleLength }).toEqual({ victims: 1, cycleLength: 3 });
   });
 
   test('go-ycsb loads, reads, updates and scans with tikv.type=txn', { timeout: LIMIT_MS }, async ({

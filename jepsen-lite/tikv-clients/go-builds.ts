@@ -1,7 +1,7 @@
-/** Builds TiKV's Go clients from their published modules, outside the repository. */
+/** Builds TiKV's Go clients from their published modules. */
 import { execFile, spawnSync } from 'node:child_process';
 import { chmodSync, copyFileSync, cpSync, mkdirSync, readdirSync, readFileSync, writeFileSync } from 'node:fs';
-import { join } from 'node:path';
+import { basename, join } from 'node:path';
 import { promisify } from 'node:util';
 
 export const CLIENT_GO_VERSIONS = {
@@ -34,19 +34,16 @@ async function go(cwd: string, ...args: string[]): Promise<string> {
   return (await promisify(execFile)('go', args, { cwd, env, timeout: BUILD_LIMIT_MS })).stdout;
 }
 
-/** Returns the path of `transfers.go` as a program that uses this version of client-go. */
-export async function buildTransfers(root: string, name: ClientName): Promise<string> {
-  const directory = join(root, name);
-  mkdirSync(directory);
-  for (const file of ['transfers.go', `api-${name}.go`]) {
-    copyFileSync(new URL(file, import.meta.url), join(directory, file));
-  }
+/** Returns the path of a program that is built from these files with this version of client-go. */
+export async function buildWithClientGo(directory: string, name: ClientName, files: readonly URL[]): Promise<string> {
+  mkdirSync(directory, { recursive: true });
+  files.forEach((file) => copyFileSync(file, join(directory, basename(file.pathname))));
   writeFileSync(
     join(directory, 'go.mod'),
-    `module transfers\n\ngo 1.${GO_MINOR_MIN}\n\nrequire github.com/tikv/client-go/v2 ${CLIENT_GO_VERSIONS[name]}\n`,
+    `module client\n\ngo 1.${GO_MINOR_MIN}\n\nrequire github.com/tikv/client-go/v2 ${CLIENT_GO_VERSIONS[name]}\n`,
   );
-  await go(directory, ...QUICK_BUILD, '-mod=mod', '-o', 'transfers', '.');
-  return join(directory, 'transfers');
+  await go(directory, ...QUICK_BUILD, '-buildvcs=false', '-mod=mod', '-o', 'client', '.');
+  return join(directory, 'client');
 }
 
 /** Returns the path of go-ycsb with only its TiKV driver. `go install` refuses the module, so it is built from a copy. */

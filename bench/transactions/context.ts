@@ -16,6 +16,7 @@ export interface Flags {
   readonly dir: string;
   readonly previous?: string;
   readonly accounts: number;
+  readonly minutes: number;
   readonly rounds: number;
   readonly warmup: number;
   readonly duration: number;
@@ -30,6 +31,7 @@ export type Part = (context: Context) => AsyncIterable<Row>;
 
 export interface Connected extends AsyncDisposable {
   readonly pd: string;
+  readonly directory: string;
   readonly db: Braid;
 }
 
@@ -44,6 +46,7 @@ export async function startConnected({ dir, profiles }: Context, checkout?: stri
   const db = await connect({ pd: cluster.pd, timeoutMs: CALL_TIMEOUT_MS, lazy: true });
   return {
     pd: cluster.pd,
+    directory: directory.path,
     db,
     [Symbol.asyncDispose]: async () => {
       await db.close();

@@ -8,15 +8,17 @@ import type { Flags, Part } from './context.ts';
 import { increments, locks } from './coordination.ts';
 import { hot } from './hot.ts';
 import { plain } from './plain.ts';
+import { sustained } from './sustained.ts';
 import { transfers } from './transfers.ts';
 
-const PARTS: Readonly<Record<string, Part>> = { plain, transfers, hot, locks, increments };
+const QUICK_PARTS: Readonly<Record<string, Part>> = { plain, transfers, hot, locks, increments };
+const PARTS: Readonly<Record<string, Part>> = { ...QUICK_PARTS, sustained };
 
 async function run(names: readonly string[], flags: Flags): Promise<void> {
   const context = { ...flags, signal: interruption() };
   const steal = watchSteal();
   let [rows, met] = [0, 0];
-  for (const name of names.length === 0 ? Object.keys(PARTS) : names) {
+  for (const name of names.length === 0 ? Object.keys(QUICK_PARTS) : names) {
     for await (const row of (PARTS[name] as Part)(context)) {
       process.stdout.write(formatRow(row));
       rows++;
@@ -30,9 +32,10 @@ await new Command('bench:transactions')
   .description(
     'Measures transactions and locks beside etcd, increments, and plain calls with and without transactions.',
   )
-  .addArgument(new Argument('[parts...]', 'all of them if none is named').choices(Object.keys(PARTS)))
+  .addArgument(new Argument('[parts...]', 'all but sustained if none is named').choices(Object.keys(PARTS)))
   .option('--previous <directory>', 'a built checkout of the version to compare plain calls with')
   .option('--accounts <count>', 'for the part transfers', count(2, 10_000_000), 100_000)
+  .option('--minutes <count>', 'of load in the part sustained', count(10, 1_440), 23)
   .option('--rounds <count>', 'how often each ratio is measured', count(1, 100), 3)
   .option('--warmup <time>', 'of each system, before the first round', duration, 2_000)
   .option('--duration <time>', 'of each system in each round', duration, 3_000)

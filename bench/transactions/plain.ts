@@ -1,4 +1,5 @@
 /** What transactions cost plain calls: in regions that have none, and in versioned regions. */
+import { join } from 'node:path';
 import { BraidTarget } from '../../src/cli/bench/braid-target.ts';
 import { preload } from '../../src/cli/bench/workload.ts';
 import { type Series, ratioRow, textOf } from '../table/compare.ts';
@@ -13,7 +14,10 @@ export const plain: Part = async function* (context) {
   const data = dataSet(KEYS);
   // The versioned region has a cluster of its own, so that its old values are not compacted at the cost of the plain one.
   await using current = await startConnected(context);
-  await using versioned = await startConnected(context);
+  await using versioned = await startConnected({
+    ...context,
+    ...(context.profiles !== undefined && { profiles: join(context.profiles, 'versioned') }),
+  });
   await using previous = context.previous === undefined ? undefined : await startConnected(context, context.previous);
   if (previous === undefined) {
     note('the comparison with the previous version is left out; pass --previous');

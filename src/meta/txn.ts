@@ -50,6 +50,9 @@ export interface LockWait {
 
 /** A lock is reported as a problem when its transaction is older than this. */
 export const OLD_LOCK_MS = 60_000;
+/** The length of a list of locks for an administrator. */
+export const LOCKS_DEFAULT = 100;
+export const LOCKS_MAX = 10_000;
 
 /** A store repeats the report of a wait this often. */
 export const WAIT_REPORT_MS = 200;

@@ -1,6 +1,7 @@
 /** Pessimistic locks on real processes, and what an administrator sees of them. */
 import { afterAll, beforeAll, expect, test, vi } from 'vitest';
 import { utf8 } from '../../src/base/bytes.ts';
+import { COMMON_MODES } from '../../src/cli/output/mode.ts';
 import type { ClientCore } from '../../src/client/core/client-core.ts';
 import { limitsOf, TxnCalls } from '../../src/client/txn/calls.ts';
 import type { TxnRequest } from '../../src/codec/txn-request.ts';
@@ -144,9 +145,12 @@ test('a barrier holds the safe point until an administrator releases it', async 
   expect(await ctl('txn', 'safe-points')).toMatchObject({
     items: [{ type: 'gc', timestamp: barrierTs }, { type: 'outcome' }, { service: 'export', expiresInMs: null }],
   });
-  expect(await ctl('txn', 'release', 'export', '--yes')).toMatchObject({
+  expect(await ctl('txn', 'release', 'export', '--yes', '--reason', 'it is gone')).toMatchObject({
     code: 0,
     items: [{ type: 'gc' }, { type: 'outcome' }],
+  });
+  expect(await ctl('maintenance', 'log')).toMatchObject({
+    items: expect.arrayContaining([expect.objectContaining({ type: 'safe-point', reason: 'it is gone' })]),
   });
   await ask(txnPd, pdMethods.advanceTxnSafePoint, { target });
   expect(await ask(txnPd, pdMethods.getGCState, {})).toMatchObject({
@@ -161,5 +165,15 @@ test('both ports of PD tell a client of API V2 what to use instead', async () =>
   const loadKeyspace = { ...pdMethods.getMembers, path: '/keyspacepb.Keyspace/LoadKeyspace' };
   for (const address of [cluster.pdAddress, txnPd]) {
     await expect(ask(address, loadKeyspace, {})).rejects.toThrow('use API V1');
+  }
+});
+
+test('the commands work in every output mode', async () => {
+  for (const mode of COMMON_MODES) {
+    await ask(txnPd, pdMethods.setGCBarrier, { barrierId: mode, barrierTs: `${await now()}`, ttlSeconds: '600' });
+    for (const args of [['locks'], ['waiters'], ['safe-points'], ['release', mode, '--yes']]) {
+      const { code, stderr } = await braid(['ctl', 'txn', ...args, '--pd', cluster.pdAddress, '-o', mode]);
+      expect(code, stderr).toBe(0);
+    }
   }
 });

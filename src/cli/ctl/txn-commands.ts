@@ -1,10 +1,10 @@
 /** `braid ctl txn` and `braid ctl check transactions`: locks, waits, and what holds back the garbage collection. */
 import type { Command } from 'commander';
 import type { AdminClient } from '../../client/admin/admin.ts';
-import { type LockList, type LockListOptions, LOCKS_DEFAULT, LOCKS_MAX } from '../../client/admin/transactions.ts';
-import { OLD_LOCK_MS } from '../../meta/txn.ts';
+import type { LockList, LockListOptions } from '../../client/admin/transactions.ts';
+import { LOCKS_DEFAULT, LOCKS_MAX, OLD_LOCK_MS } from '../../meta/txn.ts';
 import { type App, addCommand } from '../command.ts';
-import { count, flag, span } from '../common-options.ts';
+import { count, flag, reasonFlag, span } from '../common-options.ts';
 import { confirmByName } from '../confirm.ts';
 import { EXIT_DONE, EXIT_NO, type ExitCode } from '../exit-code.ts';
 import { UsageError } from '../failure.ts';
@@ -128,7 +128,7 @@ export function txnCommands(ctl: Command, app: App): void {
     examples: ['braid ctl txn release old-export', 'braid ctl txn release old-export --yes'],
     modes: COMMON_MODES,
     mode: 'table',
-    options: [flag('--yes', 'do not ask for confirmation')],
+    options: [flag('--yes', 'do not ask for confirmation'), reasonFlag()],
     task: ([service]) => `release the safe point of ${service}`,
     run: async (session, [service = ''], { yes }) => {
       const { transactions } = await session.admin();

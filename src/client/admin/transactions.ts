@@ -1,18 +1,14 @@
 /** What an administrator can see of transactions: locks, waits and safe points. */
-import { copyBytes, toLatin1, utf8 } from '../../base/bytes.ts';
+import { copyBytes, toLatin1 } from '../../base/bytes.ts';
 import { FULL_RANGE, intersectRanges, type KeyRange } from '../../base/key-range.ts';
 import { tsAt, tsMs } from '../../meta/timestamp.ts';
-import { LATEST_TS, type LockInfo, type LockType } from '../../meta/txn.ts';
+import { LATEST_TS, LOCKS_DEFAULT, LOCKS_MAX, type LockInfo, type LockType } from '../../meta/txn.ts';
 import { adminMethods } from '../../rpc/services/admin.ts';
-import { pdMethods } from '../../rpc/services/pd.ts';
 import type { CallLimits } from '../core/call.ts';
 import { BraidError, briefOf } from '../core/errors.ts';
 import { type CallOptions, requireCount, requireKnownOptions, requireTimeoutMs } from '../core/options.ts';
 import { checkOf, limitsOf, partAfter, TxnCalls } from '../txn/calls.ts';
 import type { DocumentCalls } from './documents.ts';
-
-export const LOCKS_DEFAULT = 100;
-export const LOCKS_MAX = 10_000;
 
 export interface LockListOptions extends CallOptions {
   /** Default: all keys. */
@@ -111,9 +107,8 @@ export class Transactions {
 
   /** Removes the safe point of a service. Its reads fail once the garbage collection has passed it. */
   async release(service: string, options?: CallOptions): Promise<void> {
-    const { call, core } = this.#calls;
-    const request = { header: core.pd.header(), serviceId: utf8(service), TTL: '0', safePoint: '0' };
-    await call(pdMethods.updateServiceGCSafePoint, request, options, { once: false, known: [] });
+    const { call, header } = this.#calls;
+    await call(adminMethods.releaseSafePoint, { header: header(), service }, options, { once: false, known: [] });
   }
 
   /** Lists locks, and asks their primaries about them, which needs the role `write`. The timeout applies to each call to a region. */

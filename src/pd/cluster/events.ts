@@ -36,6 +36,7 @@ export type EventType =
   | 'rule-changed'
   | 'config-changed'
   | 'feature-level'
+  | 'safe-point'
   | 'document';
 
 export interface ClusterEvent {

@@ -44,6 +44,7 @@ import {
 } from '../../pd/schedule/verdict.ts';
 import type { ServiceBuilder } from '../../rpc/service-builder.ts';
 import { adminMethods } from '../../rpc/services/admin.ts';
+import { actorOf } from './actor.ts';
 import {
   auditToWire,
   checkToWire,
@@ -79,9 +80,6 @@ export function addAdminService(builder: ServiceBuilder, context: ServiceContext
   addOperatorCalls(builder, context);
   addSettingCalls(builder, context);
 }
-
-const actorOf = (header: RequestHeader | undefined): string =>
-  header === undefined || header.actor === '' ? 'an administrator' : header.actor;
 
 /** Ids from outside: out of range is an error of the request, not of the program. */
 function id<T>(make: (value: number) => T, value: number): T {

@@ -1,6 +1,6 @@
 /** Calls of braid.admin.v1.Admin about placement rules. */
 import { copyBytes } from '../../base/bytes.ts';
-import type { ChangeRuleResponse, PlacementRule as WireRule, RequestHeader } from '../../gen/braid/admin/v1/admin.ts';
+import type { ChangeRuleResponse, PlacementRule as WireRule } from '../../gen/braid/admin/v1/admin.ts';
 import {
   CONSTRAINT_OPS,
   DEFAULT_RULE_NAME,
@@ -13,11 +13,9 @@ import { type RulePlan, ruleNotFound } from '../../pd/schedule/placement/rule-pl
 import { type Refusal, type Result, ok, refuse, refused } from '../../pd/schedule/verdict.ts';
 import type { ServiceBuilder } from '../../rpc/service-builder.ts';
 import { adminMethods } from '../../rpc/services/admin.ts';
+import { actorOf } from './actor.ts';
 import { refusalToWire } from './admin-wire.ts';
 import type { ServiceContext } from './context.ts';
-
-const actorOf = (header: RequestHeader | undefined): string =>
-  header === undefined || header.actor === '' ? 'an administrator' : header.actor;
 
 export function addRuleCalls(builder: ServiceBuilder, context: ServiceContext): void {
   const { node } = context;

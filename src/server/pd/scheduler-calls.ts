@@ -4,7 +4,6 @@ import { RpcError, RpcStatus } from '../../env/net.ts';
 import type {
   ChangeSchedulerRequest,
   ChangeSchedulerResponse,
-  RequestHeader,
   Scheduler as WireScheduler,
 } from '../../gen/braid/admin/v1/admin.ts';
 import { settingsOf } from '../../pd/cluster/store-info.ts';
@@ -17,11 +16,9 @@ import { SWITCHES, type SwitchName, isSwitchName, switchInfo } from '../../pd/sc
 import { type Refusal, refuse, unknownSwitch } from '../../pd/schedule/verdict.ts';
 import type { ServiceBuilder } from '../../rpc/service-builder.ts';
 import { adminMethods } from '../../rpc/services/admin.ts';
+import { actorOf } from './actor.ts';
 import { refusalToWire } from './admin-wire.ts';
 import type { ServiceContext } from './context.ts';
-
-const actorOf = (header: RequestHeader | undefined): string =>
-  header === undefined || header.actor === '' ? 'an administrator' : header.actor;
 
 export function addSchedulerCalls(builder: ServiceBuilder, context: ServiceContext): void {
   const { node } = context;

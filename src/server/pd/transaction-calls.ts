@@ -4,10 +4,11 @@ import { blockersOf } from '../../pd/gc/status.ts';
 import type { ServiceBuilder } from '../../rpc/service-builder.ts';
 import { adminMethods } from '../../rpc/services/admin.ts';
 import { placementMethods } from '../../rpc/services/placement.ts';
+import { actorOf } from './actor.ts';
 import type { ServiceContext } from './context.ts';
 
 export function addTransactionCalls(builder: ServiceBuilder, context: ServiceContext): void {
-  const { waitGraph, walks, safePoints } = context.node;
+  const { waitGraph, walks, safePoints, auditor } = context.node;
   builder
     .unary(placementMethods.reportWait, ({ header, wait, isOver }, call) => {
       context.check(header, call);
@@ -16,6 +17,16 @@ export function addTransactionCalls(builder: ServiceBuilder, context: ServiceCon
       }
       const cycle = wait === undefined || isOver ? [] : waitGraph.add(waitFromWire(wait));
       return { header: context.header(), cycle: cycle.map(waitToWire) };
+    })
+    .unary(adminMethods.releaseSafePoint, async ({ header, service: serviceId }, call) => {
+      context.check(header, call);
+      if (safePoints.services.some((service) => service.serviceId === serviceId)) {
+        const message = `the safe point of the service ${JSON.stringify(serviceId)} was released`;
+        await auditor.change({ type: 'drop-service-safe-point', serviceId }, [
+          { type: 'safe-point', message, actor: actorOf(header), reason: header?.reason ?? '' },
+        ]);
+      }
+      return {};
     })
     .unary(adminMethods.getTransactions, ({ header }, call) => {
       context.check(header, call);

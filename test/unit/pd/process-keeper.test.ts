@@ -138,7 +138,7 @@ describe('feature level', () => {
     const refused = await machine.settle(next.stores.putStore(store(2), 3));
     expect(refused).toMatchObject({
       code: 'ProgramTooOld',
-      message: expect.stringMatching(/store 2 runs braid 0\.1\.0 \(feature level 1\).* level 6/),
+      message: expect.stringMatching(/store 2 runs braid 0\.1\.0 \(feature level 1\).* level 7/),
       hint: expect.stringContaining('install braidkv 0.9.0 or newer'),
     });
   });

@@ -1552,6 +1552,14 @@ export interface ChangeRuleResponse {
   regionsToChange: number;
 }
 
+export interface ReleaseSafePointRequest {
+  header?: RequestHeader | undefined;
+  service: string;
+}
+
+export interface ReleaseSafePointResponse {
+}
+
 export interface GetTransactionsRequest {
   header?: RequestHeader | undefined;
 }
@@ -15226,6 +15234,118 @@ export const ChangeRuleResponse: MessageFns<ChangeRuleResponse> = {
   },
 };
 
+function createBaseReleaseSafePointRequest(): ReleaseSafePointRequest {
+  return { header: undefined, service: "" };
+}
+
+export const ReleaseSafePointRequest: MessageFns<ReleaseSafePointRequest> = {
+  encode(message: ReleaseSafePointRequest, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.header !== undefined) {
+      RequestHeader.encode(message.header, writer.uint32(10).fork()).join();
+    }
+    if (message.service !== "") {
+      writer.uint32(18).string(message.service);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): ReleaseSafePointRequest {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseReleaseSafePointRequest();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.header = RequestHeader.decode(reader, reader.uint32());
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.service = reader.string();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<ReleaseSafePointRequest>): ReleaseSafePointRequest {
+    return ReleaseSafePointRequest.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<ReleaseSafePointRequest>): ReleaseSafePointRequest {
+    const message = createBaseReleaseSafePointRequest();
+    message.header = (object.header !== undefined && object.header !== null)
+      ? RequestHeader.fromPartial(object.header)
+      : undefined;
+    message.service = object.service ?? "";
+    return message;
+  },
+};
+
+function createBaseReleaseSafePointResponse(): ReleaseSafePointResponse {
+  return {};
+}
+
+export const ReleaseSafePointResponse: MessageFns<ReleaseSafePointResponse> = {
+  encode(_: ReleaseSafePointResponse, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): ReleaseSafePointResponse {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseReleaseSafePointResponse();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<ReleaseSafePointResponse>): ReleaseSafePointResponse {
+    return ReleaseSafePointResponse.fromPartial(base ?? {});
+  },
+  fromPartial(_: DeepPartial<ReleaseSafePointResponse>): ReleaseSafePointResponse {
+    const message = createBaseReleaseSafePointResponse();
+    return message;
+  },
+};
+
 function createBaseGetTransactionsRequest(): GetTransactionsRequest {
   return { header: undefined };
 }
@@ -16108,6 +16228,15 @@ export const AdminDefinition = {
       requestType: GetTransactionsRequest as typeof GetTransactionsRequest,
       requestStream: false,
       responseType: GetTransactionsResponse as typeof GetTransactionsResponse,
+      responseStream: false,
+      options: {},
+    },
+    /** Removes the safe point of a service, if it has one. */
+    releaseSafePoint: {
+      name: "ReleaseSafePoint",
+      requestType: ReleaseSafePointRequest as typeof ReleaseSafePointRequest,
+      requestStream: false,
+      responseType: ReleaseSafePointResponse as typeof ReleaseSafePointResponse,
       responseStream: false,
       options: {},
     },

@@ -51,13 +51,12 @@ export const namesIn =
   (catalogue: readonly { readonly name: string; readonly needsCompiler?: boolean }[]) =>
   (text: string): readonly string[] => {
     const known = catalogue.map(({ name }) => name);
-    const unknown = words(text).find((word) => !known.includes(word));
-    if (unknown !== undefined && text !== 'all') {
+    const unknown = words(text).find((word) => word !== 'all' && !known.includes(word));
+    if (unknown !== undefined) {
       throw new InvalidArgumentError(`There is no "${unknown}"; there are ${known.join(', ')}, or all.`);
     }
-    return text === 'all'
-      ? catalogue.filter((one) => one.needsCompiler !== true).map(({ name }) => name)
-      : [...new Set(words(text))];
+    const all = catalogue.filter((one) => one.needsCompiler !== true).map(({ name }) => name);
+    return [...new Set(words(text).flatMap((word) => (word === 'all' ? all : word)))];
   };
 
 const path = (text: string): string => resolve(text);

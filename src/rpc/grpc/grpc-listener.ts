@@ -2,7 +2,7 @@
  * The serving side: one port with a table of byte handlers. The port does TLS, so gRPC always sees plain bytes. Each
  * role has a gRPC server of its own, in which the methods it may not call only refuse: no call pays for a check.
  */
-import type { Http2Server } from 'node:http2';
+import { constants, type Http2Server } from 'node:http2';
 import {
   type ConnectionInjector,
   type Metadata,
@@ -82,10 +82,9 @@ const isInvariantError = (error: unknown): boolean =>
   error instanceof InvariantError || (error instanceof Error && error.cause instanceof InvariantError);
 
 /** The HTTP/2 stream below a grpc-js server call, which its public interface does not show. */
-function resetHttp2Stream(call: DuplexCall): void {
+function resetHttp2Stream(call: DuplexCall, code: number): void {
   const inner = (call as unknown as { readonly call?: { readonly stream?: { close(code: number): void } } }).call;
-  const HTTP2_CANCEL = 8;
-  inner?.stream?.close(HTTP2_CANCEL);
+  inner?.stream?.close(code);
 }
 
 /**
@@ -105,11 +104,22 @@ function resetWhenStuck(call: DuplexCall, stream: GrpcStream, flushMs: number): 
   let unsentBytes = stream.bufferedBytes;
   const timer = setInterval(() => {
     if (stream.bufferedBytes > 0 && stream.bufferedBytes === unsentBytes) {
-      resetHttp2Stream(call);
+      resetHttp2Stream(call, constants.NGHTTP2_CANCEL);
     }
     unsentBytes = stream.bufferedBytes;
   }, flushMs);
   call.once('close', () => clearInterval(timer));
+}
+
+/** Most clients close their half of a stream within this time after its status, which saves the reset. */
+const HALF_OPEN_MS_MAX = 100;
+
+/**
+ * Unlike other gRPC servers, grpc-js leaves the client's half of a finished stream open. client-rust would keep sending its
+ * requests for timestamps into it, and wait forever for the answers.
+ */
+function closeClientHalf(call: DuplexCall): void {
+  setTimeout(() => resetHttp2Stream(call, constants.NGHTTP2_NO_ERROR), HALF_OPEN_MS_MAX).unref();
 }
 
 export interface GrpcListener extends Listener {
@@ -228,9 +238,10 @@ function serveStream(handler: StreamHandler, role: CallerRole, options: Resolved
     });
     call.on('end', () => stream.halfClosed());
     // Comes once at the end of every call, however it ended.
-    call.on('cancelled', () =>
-      stream.finish(outcome ?? { status: RpcStatus.CANCELLED, message: 'the caller disconnected' }),
-    );
+    call.on('cancelled', () => {
+      stream.finish(outcome ?? { status: RpcStatus.CANCELLED, message: 'the caller disconnected' });
+      closeClientHalf(call);
+    });
     // Clients wait for the initial metadata before they count a stream as open.
     call.sendMetadata(toMetadata(undefined));
     cancelsAtError(handler, options)(stream, new GrpcServerCall(call, role));

@@ -1,5 +1,6 @@
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
+import { connect as connectHttp2 } from 'node:http2';
 import { fileURLToPath } from 'node:url';
 import { afterEach, beforeEach, describe, expect, test, vi } from 'vitest';
 import { fromUtf8, utf8 } from '../../../src/base/bytes.ts';
@@ -561,6 +562,20 @@ describe('GrpcNet', () => {
       });
     }
     expect(fromUtf8(reply as Uint8Array)).toBe('c');
+  });
+
+  test('a stream that the server has ended is closed, although its client keeps sending', async () => {
+    const refuse = (stream: ByteStream): void => {
+      stream.onMessage = () => stream.cancel(RpcStatus.UNAVAILABLE, 'not the leader');
+    };
+    const listener = await net.listen(LOOPBACK, table({ stream: new Map([['/t.T/Refuse', refuse]]) }));
+    const session = connectHttp2(`http://${listener.address}`);
+    const call = session.request({ ':method': 'POST', ':path': '/t.T/Refuse', 'content-type': 'application/grpc' });
+    call.resume().write(new Uint8Array(5));
+    const [[trailers]] = await Promise.all([once(call, 'trailers'), once(call, 'close')]);
+    expect(trailers).toMatchObject({ 'grpc-status': String(RpcStatus.UNAVAILABLE) });
+    expect(call.rstCode).toBe(0);
+    session.close();
   });
 
   test('a broken stream whose reader stopped reading is reset', async () => {

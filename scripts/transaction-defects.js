@@ -21,6 +21,7 @@ const REGIONS_TEST = 'test/scenario/txn-regions.test.ts';
 const LOCKS_TEST = 'test/scenario/txn-locks.test.ts';
 const COMMANDS_TEST = 'test/unit/region/txn-commands.test.ts';
 const SDK_TEST = 'test/unit/client/transactions.test.ts';
+const RESOLVING_TEST = 'test/unit/changestream/resolving.test.ts';
 const HISTORIES = undefined;
 
 const TAKE_COMMIT_TS = 'await this.#core.timestamps.take(this.#limits)';
@@ -146,7 +147,7 @@ const ROWS_OF_DEFECTS = [
   ['resolved-timestamp-passes-locks', HISTORIES, LOCKS, '.filter(changesValue)', '.filter(() => false)'],
   ['lock-index-misses-new-locks', LOCKS_TEST, QUEUE, 'txn.lockIndex?.note(keys ?? []);', ''],
   ['lock-index-survives-a-merge', LOCKS_TEST, QUEUE, ' ${replica.region.epoch.version}', ''],
-  ['resolved-before-delivery', HISTORIES, 'src/changestream/resolving.ts', '!watch.hasPassed(mark)', 'false'],
+  ['resolved-before-delivery', RESOLVING_TEST, 'src/changestream/resolving.ts', '!watch.hasPassed(mark)', 'false'],
 
   // The SDK.
   ['no-validation', HISTORIES, COMMIT, '(await this.#validate(commitTs)) ?? commitTs', 'commitTs'],

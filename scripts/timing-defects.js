@@ -132,7 +132,12 @@ const STALLS = foundBy('test/scenario/disk-stall.test.ts', 'stalled disks', [
 ]);
 
 const EXPIRY = foundBy('test/unit/server/data-service.test.ts', 'reads', [
-  ['scan-hides-expired-values', 'src/kv/region-access.ts', 'await this.#commitExpiry(headerOf(), expired);', ''],
+  [
+    'scan-hides-expired-values',
+    'src/kv/region-access.ts',
+    'await this.#commitExpiry(headerOf(), expired, RENEWAL_STAMP_MS);',
+    '',
+  ],
 ]);
 
 export const TIMING_DEFECTS = [

@@ -55,7 +55,7 @@ const ROWS_OF_DEFECTS = [
     'timestamps-from-a-stock',
     HISTORIES,
     RELEASE,
-    'askPd(ctx.txn, items.length, hasStart)',
+    'askPd(ctx.txn, items.length, hasStart, needsTime)',
     '(txn.stock = [txn.stock?.[1] ?? askPd(ctx.txn, 64, true), askPd(ctx.txn, 64, true)]).map((p) => (p.catch(() => {}), p))[0]',
   ],
   ['plain-write-uses-its-revision', QUEUE_TEST, EXECUTE, 'let ts = fetchedTs;', 'let ts = revision;'],

@@ -4,7 +4,7 @@ namespace: braid
 resources: [pd.yaml, store.yaml, network.yaml]
 images:
   # Where you have pushed the image of ../Dockerfile.
-  - { name: braid, newName: registry.invalid/braid, newTag: 0.9.0 }
+  - { name: braid, newName: registry.invalid/braid, newTag: 0.10.0 }
 configMapGenerator:
   # Settings of both roles, as "braid config default" names their variables. A change restarts the pods one by one.
   - name: braid-settings

@@ -61,8 +61,11 @@ export type WriteOp =
       readonly nowMs: number;
     }
   | Adjustment
-  /** Only in a versioned region, and as the only operation of its request. */
-  | { readonly type: 'txn'; readonly command: TxnCommand };
+  /**
+   * Only in a versioned region, and as the only operation of its request. `timeMs` is the cluster time of the timestamp at which the
+   * command reads or commits.
+   */
+  | { readonly type: 'txn'; readonly command: TxnCommand; readonly timeMs?: number };
 
 /** `region/txn/switching.ts` has the states that these changes lead through. */
 export type VersioningChange =

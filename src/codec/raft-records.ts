@@ -422,7 +422,7 @@ function packOp(op: WriteOp, unit: TimeUnit): unknown[] {
     case 'touch':
       return [OP_TOUCH, op.key, op.expireAtMs, op.nowMs];
     case 'txn':
-      return [OP_TXN, packTxnCommand(op.command)];
+      return [OP_TXN, packTxnCommand(op.command), ...(op.timeMs === undefined ? [] : [op.timeMs])];
   }
 }
 
@@ -457,7 +457,8 @@ function unpackExpectation(type: unknown, value: unknown): Expectation {
 function unpackOp(value: unknown, unit: TimeUnit): WriteOp {
   const f = fieldArray(value, 'operation');
   if (f[0] === OP_TXN) {
-    return { type: 'txn', command: unpackTxnCommand(f[1]) };
+    const command = unpackTxnCommand(f[1]);
+    return f[2] === undefined ? { type: 'txn', command } : { type: 'txn', command, timeMs: fieldInt(f[2], 'time') };
   }
   const key = fieldBytes(f[1], 'key');
   switch (f[0]) {

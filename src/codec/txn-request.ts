@@ -112,6 +112,8 @@ export interface EntriesAt {
   readonly entries: readonly EntryAt[];
   /** For a scan, the part of the range in this region that has not been read yet. */
   readonly rest: KeyRange | undefined;
+  /** A value has a TTL, and all stores of the cluster check `commitBeforeMs`. */
+  readonly checksCommitTime?: boolean;
 }
 
 export interface Locks {
@@ -161,4 +163,6 @@ export interface TxnCallOptions {
   readonly tag?: Uint8Array | undefined;
   /** Fail with `too-early` if the keys were not yet versioned at the timestamp of the request. */
   readonly isStrict?: boolean;
+  /** A commit or a one-phase prewrite commits only if the cluster time of its commit timestamp is earlier. */
+  readonly commitBeforeMs?: number | undefined;
 }

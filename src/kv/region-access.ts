@@ -16,13 +16,14 @@ import type { RegionError } from '../codec/region-error.ts';
 import { dataKey, dataRange, userKeyOf } from '../engine/keyspace.ts';
 import { CorruptionError, type Engine, type EngineSnapshot } from '../env/engine.ts';
 import type { Region } from '../meta/region.ts';
-import type { RequestHeader } from '../region/messages.ts';
+import type { OpResult, RequestHeader } from '../region/messages.ts';
 import { ReadBatcher } from './read-batcher.ts';
-import { type ExpiredValue, liveValue, NotNowError, type ReadTime } from './stored-value.ts';
+import { type ExpiredValue, fixedTime, liveValue, NotNowError, type ReadTime } from './stored-value.ts';
 import type { Clock } from '../env/clock.ts';
 import { hasLock, PlainReads } from './txn/plain-reads.ts';
 import { rangeAfter, rangeThrough } from './txn/rows.ts';
 import type { TxnStore } from './txn/txn-backend.ts';
+import { tsMs } from '../meta/timestamp.ts';
 
 /** The part of the store that reads and writes need. */
 export interface KvBackend extends TxnStore {
@@ -57,8 +58,8 @@ export interface PageRequest {
   readonly maxBytes: number;
   readonly isCacheable: boolean;
   readonly snapshot: EngineSnapshot;
-  /** A scan that shows one moment passes a fixed time. The default is the current cluster time. */
-  readonly time?: ReadTime;
+  /** The time at which the snapshot was taken. */
+  readonly time: ReadTime;
 }
 
 export interface Page<Entry> {
@@ -68,6 +69,9 @@ export interface Page<Entry> {
   /** The part of the range that has not been read yet. */
   readonly rest: ScanRange | undefined;
 }
+
+/** A write gets its revision within this time after it was accepted. A long scan must not start again for every later write. */
+const RENEWAL_STAMP_MS = 20;
 
 type Stored = readonly (Uint8Array | undefined)[];
 export type Values = readonly (DataValue | undefined)[];
@@ -91,9 +95,10 @@ export class RegionAccess {
     refused: (error: RegionError) => void,
     found: (values: Values) => void,
   ): void {
-    const { backend, engine } = this.#options;
+    const { backend, engine, cluster } = this.#options;
     const failed = (failure: unknown): void => refused(this.errorOf(failure));
-    const onStored = (stored: Stored): void => this.#answerGet(header, keys, stored, failed, found);
+    const onStored = (stored: Stored, time = cluster): void =>
+      this.#answerGet(header, keys, stored, time, failed, found);
     backend.read({
       header,
       keys,
@@ -103,7 +108,8 @@ export class RegionAccess {
         if (outcome.type !== 'ok') {
           refused(outcome.error);
         } else if (outcome.region.versioning !== undefined) {
-          this.#versioned.get(header, keys).then(onStored, failed);
+          const time = fixedTime(cluster);
+          this.#versioned.get(header, keys).then((stored) => onStored(stored, time), failed);
         } else if (keys.length === 1) {
           this.#batcher.add(dataKey(keys[0] as Uint8Array), (stored, failure) =>
             failure === undefined ? onStored([stored]) : failed(failure),
@@ -119,10 +125,11 @@ export class RegionAccess {
     header: RequestHeader,
     keys: readonly Uint8Array[],
     stored: Stored,
+    time: ReadTime,
     failed: (failure: unknown) => void,
     found: (values: Values) => void,
   ): void {
-    const { backend, cluster } = this.#options;
+    const { backend } = this.#options;
     const expired: ExpiredValue[] = [];
     const values: (DataValue | undefined)[] = [];
     let bytes = 0;
@@ -131,7 +138,7 @@ export class RegionAccess {
         const key = keys[i] as Uint8Array;
         const value = stored[i];
         bytes += key.length + (value?.length ?? 0);
-        values.push(value === undefined ? undefined : liveValue(key, value, cluster, expired));
+        values.push(value === undefined ? undefined : liveValue(key, value, time, expired));
       }
     } catch (failure) {
       failed(failure);
@@ -141,7 +148,7 @@ export class RegionAccess {
     if (expired.length === 0) {
       found(values);
     } else {
-      this.#commitExpiry(header, expired).then(() => found(values), failed);
+      this.#commitExpiry(header, expired, Infinity).then(() => found(values), failed);
     }
   }
 
@@ -155,8 +162,8 @@ export class RegionAccess {
     headerOf: () => RequestHeader,
     entryOf: (key: Uint8Array, value: DataValue) => Entry,
   ): Promise<Page<Entry>> {
-    const { engine, cluster } = this.#options;
-    const { range, reverse, limit, maxBytes, isCacheable, snapshot, time = cluster } = request;
+    const { engine } = this.#options;
+    const { range, reverse, limit, maxBytes, isCacheable, snapshot, time } = request;
     const atTs =
       typeof range.readsAt === 'bigint'
         ? await this.#versioned.page(headerOf(), range, request, range.readsAt)
@@ -185,7 +192,7 @@ export class RegionAccess {
       }
     }
     if (expired.length > 0) {
-      await this.#commitExpiry(headerOf(), expired);
+      await this.#commitExpiry(headerOf(), expired, RENEWAL_STAMP_MS);
     }
     const rest = last && rangeAfter(range, last, reverse);
     return {
@@ -198,15 +205,22 @@ export class RegionAccess {
   /**
    * Resolves when the values have been removed from the region, so that they may be reported as absent. Every store advances
    * the cluster time by itself, so without a log entry the next leader or another replica could still show them.
+   *
+   * A renewal that was accepted just before the expiry may have been in flight during the read, which is then repeated.
+   * @param renewalMs a value that was written this long after the expiry is a new one, and not such a renewal
    */
-  #commitExpiry(header: RequestHeader, values: readonly ExpiredValue[]): Promise<void> {
+  #commitExpiry(header: RequestHeader, values: readonly ExpiredValue[], renewalMs: number): Promise<void> {
     const ops = values.map(({ key, expireAtMs }): WriteOp => ({ type: 'expire', key, expireAtMs }));
+    const wasRenewed = (result: OpResult, i: number): boolean =>
+      result.type === 'kept' && tsMs(result.revision) < (values[i] as ExpiredValue).expireAtMs + renewalMs;
     return new Promise((resolve, reject) => {
       this.#options.backend.write({
         header,
         ops,
         respond: (outcome) => {
-          if (outcome.type === 'ok') {
+          if (outcome.type === 'ok' && outcome.results.some(wasRenewed)) {
+            reject(new NotNowError({ type: 'stale-command' }));
+          } else if (outcome.type === 'ok') {
             resolve();
           } else {
             // An unknown outcome does not matter to a read, which can simply be repeated.

@@ -7,6 +7,12 @@ import type { ClusterView } from '../region/cluster-view.ts';
 /** The time that decides whether a value has expired. */
 export type ReadTime = Pick<ClusterView, 'passedMs' | 'awaitsTime'>;
 
+/** Returns the present for a read that takes a while. Its values may be renewed meanwhile, so a later time must not judge them. */
+export function fixedTime(time: ReadTime): ReadTime {
+  const [nowMs, isAwaited] = [time.passedMs(), time.awaitsTime()];
+  return { passedMs: () => nowMs, awaitsTime: () => isAwaited };
+}
+
 export const TIME_UNKNOWN = 'this store does not know the cluster time yet';
 
 /** The read can be answered a little later, or by another store. */

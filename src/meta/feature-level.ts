@@ -11,10 +11,11 @@
  * | 5 | hibernating leaders hold a lease; the change history is written in blocks and only for watched ranges, and its summaries are stored |
  * | 6 | transactions; increments and touches |
  * | 7 | pessimistic locks; the change history has commit timestamps |
+ * | 8 | PD stores the timeline of its timestamps; transactional commands carry the cluster time of theirs |
  */
 export const FIRST_FEATURE_LEVEL = 1;
 /** What this program understands. */
-export const FEATURE_LEVEL = 7;
+export const FEATURE_LEVEL = 8;
 
 /** Log entries carry a timestamp, and one write may have many conditions. An older process stops at such an entry. */
 export const STAMPED_LEVEL = 2;
@@ -41,9 +42,11 @@ export const ADJUSTMENT_LEVEL = 6;
 export const PESSIMISTIC_LEVEL = 7;
 /** The change history has the commit timestamps of versioned regions. */
 export const COMMIT_TS_LEVEL = 7;
+/** PD stores the timeline, and log entries may carry times that were taken from it. */
+export const TIMELINE_LEVEL = 8;
 
 /** The first version of the program with each level, beginning with level 1. */
-const SINCE: readonly string[] = ['0.1.0', '0.2.0', '0.3.0', '0.4.0', '0.7.0', '0.8.0', '0.9.0'];
+const SINCE: readonly string[] = ['0.1.0', '0.2.0', '0.3.0', '0.4.0', '0.7.0', '0.8.0', '0.9.0', '0.10.0'];
 
 /** The oldest program that has a level, for people who are to install one. */
 export const versionOfLevel = (level: number): string => SINCE[level - 1] ?? `with feature level ${level}`;

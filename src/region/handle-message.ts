@@ -9,6 +9,7 @@ import { onCheckStalePeer, onCheckStalePeerResponse, onGc, onGcWithTarget } from
 import { onSleep } from './hibernation/hibernation.ts';
 import type { Replica } from './replica.ts';
 import { attendReload } from './maintenance/duties.ts';
+import { holdsReadIndex } from './txn/queue.ts';
 
 export function onPeerMessage(replica: Replica, message: PeerMessage): void {
   const { body, from, to, epoch } = message;
@@ -80,6 +81,9 @@ export function onPeerMessage(replica: Replica, message: PeerMessage): void {
     raftMessage.type !== MsgType.Heartbeat &&
     raftMessage.type !== MsgType.App
   ) {
+    return;
+  }
+  if (replica.isLeader && holdsReadIndex(replica, raftMessage)) {
     return;
   }
   const result = replica.node.step(raftMessage);

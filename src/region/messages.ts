@@ -14,7 +14,7 @@ import type { CaptureWish } from '../meta/capture.ts';
 import type { MaintenanceChange } from '../meta/maintenance.ts';
 import type { Peer, Region, RegionEpoch } from '../meta/region.ts';
 import type { RefusedStep, StepRefusalCode } from '../meta/step-refusal.ts';
-import type { ConfChangeV2, Entry, Snapshot } from '../raft/types.ts';
+import type { ConfChangeV2, Entry, Message, Snapshot } from '../raft/types.ts';
 import type { Outdated } from './changes/outdated.ts';
 import type { MergeExecuted, MergeMsg, MergeTask } from './merge/messages.ts';
 import type { MeasuredPart } from './split/size.ts';
@@ -41,6 +41,8 @@ export type OpResult =
   | { readonly type: 'done' }
   | { readonly type: 'compared'; readonly swapped: boolean; readonly previous: DataValue | undefined }
   | { readonly type: 'checked'; readonly holds: boolean; readonly previous: DataValue | undefined }
+  /** An expiry removed nothing, because the key has a newer value. */
+  | { readonly type: 'kept'; readonly revision: bigint }
   /** `count` is the new value after an increment. */
   | { readonly type: 'adjusted'; readonly count: number }
   | { readonly type: 'not-adjusted'; readonly reason: 'absent' | 'not-a-counter' | 'overflow' }
@@ -63,6 +65,8 @@ export interface WriteRequest {
   /** The leader of a versioned region sets these: PD's timestamp, and the monotonic time when the request first met a lock. */
   readonly ts?: bigint | undefined;
   readonly blockedSinceMs?: number;
+  /** A one-phase prewrite commits only before this cluster time. */
+  readonly commitBeforeMs?: number | undefined;
   /** Called exactly once. */
   readonly respond: (outcome: WriteOutcome) => void;
 }
@@ -261,6 +265,8 @@ export type ReplicaMsg =
       readonly firstTs: bigint;
       readonly safePoints: SafePoints | undefined;
     }
+  /** A follower's request for a read index has waited for the queue. */
+  | { readonly type: 'read-index'; readonly message: Message }
   | { readonly type: 'timestamps-failed'; readonly fetch: object; readonly failure: string }
   | { readonly type: 'raft-tick'; readonly ticks: number }
   | { readonly type: 'maintenance-tick' }

@@ -63,6 +63,11 @@ export class PeerFsm {
       case 'timestamps':
         onTimestamps(peer, msg);
         return;
+      case 'read-index':
+        if (peer.isActive && peer.isLeader) {
+          peer.node.step(msg.message);
+        }
+        return;
       case 'timestamps-failed':
         onFetchFailed(peer, msg.fetch, msg.failure);
         return;

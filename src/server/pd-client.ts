@@ -53,6 +53,7 @@ import { openStream, type TypedStream } from '../rpc/call.ts';
 import type { UnaryMethod } from '../rpc/method.ts';
 import { pdMethods } from '../rpc/services/pd.ts';
 import { placementMethods } from '../rpc/services/placement.ts';
+import type { Timeline } from '../meta/timeline.ts';
 
 /** The public protocol has one word for too many bytes and too many keys. */
 const SPLIT_REASONS: Readonly<Record<SplitCause, SplitReason>> = {
@@ -376,6 +377,18 @@ export class StorePd implements PdClient {
   async safePoints(): Promise<CollectionOrder> {
     const reply = await this.#ask(placementMethods.getSafePoints, { header: this.#header() });
     return { safePoint: BigInt(reply.safePoint), outcomeSafePoint: BigInt(reply.outcomeSafePoint) };
+  }
+
+  /** Returns undefined while the cluster has a process that does not support the timeline. */
+  async timeline(): Promise<Timeline | undefined> {
+    try {
+      return (await this.#ask(placementMethods.getTimeline, { header: this.#header() })).timeline;
+    } catch (cause) {
+      if (cause instanceof Error && cause.cause instanceof RpcError && cause.cause.status === RpcStatus.UNIMPLEMENTED) {
+        return undefined;
+      }
+      throw cause;
+    }
   }
 
   async finishCollection({ safePoint, skipped, oldestLock }: WalkReport): Promise<void> {

@@ -16,6 +16,7 @@ export const PEER_POINTS: Readonly<Record<ReplicaMsg['type'], Around>> = {
   timestamps: { before: 'peer::before-write', after: 'peer::after-write' },
   'timestamps-failed': { before: 'peer::before-write', after: 'peer::after-write' },
   read: { before: 'peer::before-read', after: 'peer::after-read' },
+  'read-index': { before: 'peer::before-read', after: 'peer::after-read' },
   admin: { before: 'peer::before-admin', after: 'peer::after-admin' },
   'propose-commit-merge': { before: 'peer::before-propose-commit-merge', after: 'peer::after-propose-commit-merge' },
   'raft-tick': { before: 'peer::before-raft-tick', after: 'peer::after-raft-tick' },

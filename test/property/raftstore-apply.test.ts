@@ -48,7 +48,7 @@ function applyOp(model: Model, op: WriteOp): string {
       if (held !== undefined && held.expiry === op.expireAtMs && op.expireAtMs !== 0) {
         model.delete(key);
       }
-      return 'done';
+      return model.has(key) ? 'kept' : 'done';
     case 'compare-and-swap': {
       const current = held === undefined || (held.expiry !== 0 && held.expiry <= op.nowMs) ? undefined : held.value;
       const swapped = current === (op.expected === undefined ? undefined : fromUtf8(op.expected));

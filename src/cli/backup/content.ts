@@ -5,7 +5,6 @@ import { positionBehind } from '../../changestream/position.ts';
 import type { Single } from '../output/printer.ts';
 import { type KeyFormat, formatAge, formatCount, formatEnd, formatNumberOf, formatStart } from '../text-form.ts';
 import type { Manifest } from './format/manifest.ts';
-import { tsMs } from '../../meta/timestamp.ts';
 
 const isoOrNull = (ms: number): string | null => (ms === 0 ? null : new Date(ms).toISOString());
 
@@ -73,7 +72,7 @@ export function contentSingle(manifest: Manifest, format: KeyFormat, more: Parti
         name: 'as of',
         value:
           consistentAt !== undefined
-            ? `${new Date(tsMs(consistentAt)).toISOString()}, consistent across all regions`
+            ? `${new Date(last === 0 ? manifest.startedAtMs : last).toISOString()}, consistent across all regions`
             : first === 0
               ? 'not known'
               : `${new Date(first).toISOString()}${last === first ? '' : `, the latest region ${formatAge(last - first)} later`}`,

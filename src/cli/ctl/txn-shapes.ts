@@ -1,6 +1,6 @@
 /** How `braid ctl txn` shows locks, waits and safe points. Timestamps are strings in JSON, which has no numbers of that size. */
 import type { TransactionLock, TransactionStatus } from '../../client/admin/transactions.ts';
-import { tsMs } from '../../meta/timestamp.ts';
+import { elapsedMs } from '../../meta/timeline.ts';
 import type { ListShape } from '../output/printer.ts';
 import { formatAge, formatKey, type KeyFormat } from '../text-form.ts';
 
@@ -52,12 +52,13 @@ export interface SafePointRow {
   readonly expiresInMs: number | null;
 }
 
-export function safePointRows({ nowTs, safePoint, outcomeSafePoint, services }: TransactionStatus): SafePointRow[] {
+export function safePointRows(status: TransactionStatus): SafePointRow[] {
+  const { nowTs, jumps = [], safePoint, outcomeSafePoint, services } = status;
   const row = (type: SafePointRow['type'], ts: bigint): SafePointRow => ({
     type,
     service: null,
     timestamp: String(ts),
-    ageMs: ts === 0n ? null : Math.max(0, tsMs(nowTs) - tsMs(ts)),
+    ageMs: ts === 0n ? null : elapsedMs(jumps, ts, nowTs),
     expiresInMs: null,
   });
   return [

@@ -1,7 +1,7 @@
 /** What an administrator can see of transactions: locks, waits and safe points. */
 import { copyBytes, toLatin1 } from '../../base/bytes.ts';
 import { FULL_RANGE, intersectRanges, type KeyRange } from '../../base/key-range.ts';
-import { tsAt, tsMs } from '../../meta/timestamp.ts';
+import { elapsedMs, type Jump, timeOfTs, tsOfTime } from '../../meta/timeline.ts';
 import { LATEST_TS, LOCKS_DEFAULT, LOCKS_MAX, type LockInfo, type LockType } from '../../meta/txn.ts';
 import { adminMethods } from '../../rpc/services/admin.ts';
 import type { CallLimits } from '../core/call.ts';
@@ -47,6 +47,8 @@ export interface LockList {
 
 export interface TransactionStatus {
   readonly nowTs: bigint;
+  /** Where timestamps differ from the cluster time, because PD's leader has changed. */
+  readonly jumps?: readonly Jump[];
   readonly historyMs: number;
   /** No read and no new lock may have a lower timestamp. */
   readonly safePoint: bigint;
@@ -68,14 +70,14 @@ export interface TransactionStatus {
 
 const RESOLVED_BY = 'the next request that the lock blocks, or the garbage collection';
 
-async function stateOf(calls: TxnCalls, lock: LockInfo, nowTs: bigint, limits: CallLimits): Promise<TransactionState> {
+async function stateOf(calls: TxnCalls, lock: LockInfo, ageMs: number, limits: CallLimits): Promise<TransactionState> {
   const status = await calls.send(checkOf(lock, 0n), limits);
   if (status.type === 'status' && status.lock === undefined) {
     const state = status.commitTs === 0n ? 'rolled-back' : 'committed';
     return { state, explanation: `the transaction is decided; this key is finished by its client, by ${RESOLVED_BY}` };
   }
   const { ttlMs } = (status.type === 'status' ? status.lock : undefined) ?? lock;
-  const leftSeconds = Math.ceil((tsMs(lock.startTs) + ttlMs - tsMs(nowTs)) / 1000);
+  const leftSeconds = Math.ceil((ttlMs - ageMs) / 1000);
   return leftSeconds > 0
     ? { state: 'running', explanation: `it expires in ${leftSeconds} s unless its client sends a heartbeat` }
     : { state: 'expired', explanation: `its client has stopped sending heartbeats; it is resolved by ${RESOLVED_BY}` };
@@ -123,8 +125,8 @@ export class Transactions {
       policy: { ...core.options.policy, onPaused: 'fail' },
     });
     const calls = new TxnCalls(core);
-    const nowTs = await core.timestamps.take(limits());
-    const maxTs = olderThanMs > 0 ? tsAt(tsMs(nowTs) - olderThanMs) : LATEST_TS;
+    const { nowTs, jumps = [] } = await this.status({ timeoutMs, ...(signal && { signal }) });
+    const maxTs = olderThanMs > 0 ? tsOfTime(jumps, timeOfTs(jumps, nowTs) - olderThanMs) : LATEST_TS;
     const found: LockInfo[] = [];
     const unread: LockList['unread'][number][] = [];
     for (let rest: KeyRange | undefined = range; rest !== undefined && found.length <= limit; ) {
@@ -147,16 +149,16 @@ export class Transactions {
     const describe = async (lock: LockInfo): Promise<TransactionLock> => {
       const { type, startTs, waiters = 0 } = lock;
       const name = `${startTs} ${toLatin1(lock.primary)}`;
+      const ageMs = elapsedMs(jumps, startTs, nowTs);
       const state =
         states.get(name) ??
-        stateOf(calls, lock, nowTs, limits()).catch(
+        stateOf(calls, lock, ageMs, limits()).catch(
           (cause: unknown): TransactionState => ({
             state: 'unknown',
             explanation: `its primary cannot be asked: ${briefOf(cause)}`,
           }),
         );
       states.set(name, state);
-      const ageMs = Math.max(0, tsMs(nowTs) - tsMs(startTs));
       return {
         key: copyBytes(lock.key),
         type,

@@ -40,6 +40,8 @@ interface InFlight {
 }
 
 export class Timestamps {
+  /** Whether the stores are known to convert a commit timestamp to cluster time. Older ones leave the comparison to the client. */
+  areConvertedByStores = false;
   readonly #env: ClientEnv;
   readonly #pd: PdClient;
   readonly #deadlines: TimerWheel<Waiter>;

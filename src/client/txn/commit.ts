@@ -78,7 +78,9 @@ export class Commit {
   readonly #plan: CommitPlan;
   readonly #limits: CallLimits;
   readonly #primary: Uint8Array;
-  /** The latest C at which every value that was read still exists, or 0 if none of them expires. */
+  /** When the first of the values that were read expires. */
+  readonly #commitBeforeMs: number | undefined;
+  /** The same limit as a timestamp, or 0, for stores that take timestamps for times. */
   readonly #maxCommitTs: bigint;
   /** The keys that may hold a lock of this transaction, in key order. */
   #locked: readonly Uint8Array[] = NO_KEYS;
@@ -90,6 +92,7 @@ export class Commit {
     this.#plan = plan;
     this.#limits = limits;
     this.#primary = (plan.mutations[0] as Mutation).key;
+    this.#commitBeforeMs = plan.firstExpiryMs === Infinity ? undefined : plan.firstExpiryMs;
     this.#maxCommitTs = plan.firstExpiryMs < tsMs(LATEST_TS) ? tsAt(plan.firstExpiryMs) - 1n : 0n;
   }
 
@@ -130,6 +133,7 @@ export class Commit {
         const response = await this.#calls.send(request, this.#limits, {
           isStrict: true,
           lockWaitMs: COMMIT_LOCK_WAIT_MS,
+          commitBeforeMs: this.#commitBeforeMs,
           delivery,
         });
         if (response.type === 'failed') {
@@ -138,7 +142,7 @@ export class Commit {
         if (response.onePhaseCommitTs !== 0n) {
           return { type: 'committed', commitTs: response.onePhaseCommitTs };
         }
-        // The store took locks instead, because C would have been above `maxCommitTs`.
+        // The store took locks instead, because a value that was read has expired.
         this.#locked = mutations.map(keyOf);
         return EXPIRED;
       } catch (error) {
@@ -171,7 +175,7 @@ export class Commit {
       return refusal;
     }
     const commitTs = await this.#core.timestamps.take(this.#limits);
-    if (this.#maxCommitTs !== 0n && commitTs > this.#maxCommitTs) {
+    if (this.#maxCommitTs !== 0n && commitTs > this.#maxCommitTs && !this.#core.timestamps.areConvertedByStores) {
       return EXPIRED;
     }
     if (this.#plan.guard !== undefined) {
@@ -256,7 +260,8 @@ export class Commit {
     const region = this.#core.router.cache.locate(this.#primary);
     const isSmall = mutations.length <= BATCH_KEYS_MAX && writtenBytes <= ONE_PHASE_BYTES_MAX;
     let keys = isSmall && region !== undefined ? this.#locked.filter((key) => region.contains(key)) : [this.#primary];
-    const send = () => this.#calls.send({ type: 'commit', startTs, commitTs, keys }, this.#limits, { delivery });
+    const options = { delivery, commitBeforeMs: this.#commitBeforeMs };
+    const send = () => this.#calls.send({ type: 'commit', startTs, commitTs, keys }, this.#limits, options);
     const response = await send().catch((error: unknown) => {
       if (!(error instanceof RegroupSignal)) {
         throw error;
@@ -408,8 +413,9 @@ function outcomeOf({ errors }: TxnFailure): CommitOutcome {
         ? ROLLED_BACK
         : { type: 'conflict', reason: 'changed', key: copyBytes(error.key) };
     case 'lock-not-found':
-    case 'commit-ts-expired':
       return ROLLED_BACK;
+    case 'commit-ts-expired':
+      return EXPIRED;
     case 'too-early':
       return { type: 'too-early' };
     default:

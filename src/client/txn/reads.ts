@@ -70,7 +70,7 @@ export class ReadsAt {
     try {
       for (;;) {
         const response = await this.#calls.send(request, limits, this.#waiting(limits));
-        const obstacle = obstacleIn(response);
+        const obstacle = this.#obstacleIn(response);
         if (obstacle === undefined) {
           return (response as EntriesAt).entries;
         }
@@ -110,7 +110,7 @@ export class ReadsAt {
         }
         entries.push(stored(copyBytes(key), found));
       }
-      const obstacle = obstacleIn(response);
+      const obstacle = this.#obstacleIn(response);
       const last = entries.at(-1);
       if (obstacle === undefined) {
         const { rest } = response as EntriesAt;
@@ -135,6 +135,14 @@ export class ReadsAt {
       }
       this.#requireWorthWaiting(obstacle, limits);
     }
+  }
+
+  #obstacleIn(response: TxnResponse<GetAt | ScanAt>): KeyError | undefined {
+    if (response.type === 'failed') {
+      return response.errors[0];
+    }
+    this.#core.timestamps.areConvertedByStores ||= response.checksCommitTime === true;
+    return response.entries.find(({ error }) => error !== undefined)?.error;
   }
 
   #waiting({ dueMs }: CallLimits): SendOptions {
@@ -181,9 +189,6 @@ async function askVersioning(
   });
   return isAny;
 }
-
-const obstacleIn = (response: TxnResponse<GetAt | ScanAt>): KeyError | undefined =>
-  response.type === 'failed' ? response.errors[0] : response.entries.find(({ error }) => error !== undefined)?.error;
 
 const stored = (key: Uint8Array, { value, expireAtMs, revision }: ValueAt): StoredEntry => ({
   key,

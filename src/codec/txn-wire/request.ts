@@ -66,6 +66,7 @@ const ISOLATION = varint(15);
 const RESOLVED_LOCKS = fixed(16);
 const COMMITTED_LOCKS = fixed(17);
 const FOR_UPDATE_TS = fixed(18);
+const COMMIT_BEFORE_MS = varint(19);
 
 const MUTATION_OP = varint(1);
 const MUTATION_KEY = section(2);
@@ -90,6 +91,7 @@ const FIXED_BYTES_GUESS = 160;
 /** @param payloadBytes about how many bytes its keys and values have */
 export function encodeTxnRequest(request: TxnRequest, options: TxnCallOptions, payloadBytes: number = 0): Uint8Array {
   const w = new WireWriter(FIXED_BYTES_GUESS + payloadBytes);
+  w.optionalNumber(COMMIT_BEFORE_MS, options.commitBeforeMs ?? 0);
   w.optionalNumber(LOCK_WAIT_MS, Math.ceil(options.lockWaitMs ?? 0));
   const flags = writeFields(w, request);
   w.optionalNumber(FLAGS, flags | flag(options.isStrict === true, STRICT));
@@ -227,6 +229,7 @@ class Fields {
   ttlMs = 0;
   limit = 0;
   lockWaitMs = 0;
+  commitBeforeMs = 0;
   readonly ranges: KeyRange[] = [];
   maxBytes = 0;
   readonly secondaries: Uint8Array[] = [];
@@ -249,7 +252,8 @@ export function decodeTxnRequest(bytes: Uint8Array): {
 } {
   try {
     const m = readFields(new WireReader(bytes, REQUEST_FIELDS_MAX));
-    return { request: requestOf(m), options: { lockWaitMs: m.lockWaitMs, isStrict: m.has(STRICT) } };
+    const commitBeforeMs = m.commitBeforeMs === 0 ? undefined : m.commitBeforeMs;
+    return { request: requestOf(m), options: { lockWaitMs: m.lockWaitMs, isStrict: m.has(STRICT), commitBeforeMs } };
   } catch (cause) {
     throw new BadMessageError('braid.txn.v1.Request', cause);
   }
@@ -295,6 +299,9 @@ function readFields(r: WireReader): Fields {
         break;
       case LOCK_WAIT_MS:
         m.lockWaitMs = r.uint64();
+        break;
+      case COMMIT_BEFORE_MS:
+        m.commitBeforeMs = r.uint64();
         break;
       case RANGES:
         m.ranges.push(readRange(r));

@@ -128,6 +128,7 @@ export function encodeTxnResponse(response: TxnResponse): Uint8Array {
         writeEach(w, RANGE, [response.rest], writeRange);
       }
       writeEach(w, ENTRIES, response.entries, writeEntry);
+      w.optionalNumber(DETAIL, Number(response.checksCommitTime === true));
       break;
     case 'prewritten':
       w.optionalFixed64(SECOND_TS, response.onePhaseCommitTs);
@@ -301,7 +302,7 @@ function readResponse(r: WireReader): TxnResponse {
       required(errors[0], 'error');
       return { type, errors };
     case 'entries':
-      return { type, entries, rest: range };
+      return detail === 0 ? { type, entries, rest: range } : { type, entries, rest: range, checksCommitTime: true };
     case 'prewritten':
       return { type, minCommitTs: ts, onePhaseCommitTs: secondTs };
     case 'status':

@@ -7,7 +7,6 @@ import type { TxnFailure } from '../../codec/txn-command.ts';
 import type { Collect, VersioningState } from '../../codec/txn-request.ts';
 import { outcomeRange, tsOfTimedKey } from '../../engine/keyspace.ts';
 import type { Region } from '../../meta/region.ts';
-import { tsMs } from '../../meta/timestamp.ts';
 import { type LockInfo, olderLock } from '../../meta/txn.ts';
 import { isForgettable, isWoundDown, type Versioning } from '../../meta/versioning.ts';
 import type { RequestHeader } from '../../region/messages.ts';
@@ -20,6 +19,7 @@ import { whenPermitted, withSnapshot } from './permit.ts';
 import { runCommand, stepVersioning } from './region-calls.ts';
 import { scanStates, type View } from './rows.ts';
 import type { TxnAccessOptions } from './txn-backend.ts';
+import { ageMsOf } from './expiry.ts';
 
 /** A large region takes many commands, so each has a deadline of its own. */
 const COMMAND_MS_MAX = 5_000;
@@ -74,6 +74,7 @@ export class Collection {
     if (isMoving || outcomeSafePoint > before.versioning.outcomeSafePoint) {
       await stepVersioning(backend, before, { type: 'advance', safePoints: { safePoint, outcomeSafePoint } });
     }
+    await backend.txn.times.learn(safePoint);
     const startedMs = clock.monoMs();
     const { region, pass, unusedSinceMs } = await this.#read(before, async (view, found, versioning) => {
       if (versioning.safePoint < safePoint) {
@@ -99,9 +100,8 @@ export class Collection {
 
   /** Returns the monotonic time at which the cluster time passed a timestamp. */
   #monoMsOf(ts: bigint): number | undefined {
-    const { cluster, clock } = this.#options;
-    const nowMs = cluster.nowMs();
-    return nowMs === undefined ? undefined : clock.monoMs() - (nowMs - tsMs(ts));
+    const ageMs = ageMsOf(this.#options, ts);
+    return ageMs === undefined ? undefined : this.#options.clock.monoMs() - ageMs;
   }
 
   #headerOf({ epoch }: Region): RequestHeader {
@@ -120,10 +120,10 @@ export class Collection {
   }
 
   async #passOverStates(view: Required<View>, region: Region, versioning: Versioning): Promise<Pass> {
-    const { backend, cluster } = this.#options;
+    const { backend } = this.#options;
     const pass: Pass = { oldestLock: undefined, hasLocks: false, hasStates: false };
     const isAbandoned = ({ startTs, ttlMs }: LockInfo): boolean =>
-      tsMs(startTs) + ttlMs + EXPIRED_MS_MIN < (cluster.nowMs() ?? 0);
+      (ageMsOf(this.#options, startTs) ?? 0) > ttlMs + EXPIRED_MS_MIN;
     for await (const page of scanStates(view, region.range)) {
       const locks = page.flatMap(({ key, state }) => (state.lock === undefined ? [] : [lockInfoOf(key, state.lock)]));
       for (const group of byTransaction(locks)) {

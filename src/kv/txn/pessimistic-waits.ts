@@ -7,12 +7,11 @@ import type { PessimisticLock, TxnFailure, TxnResult } from '../../codec/txn-com
 import { decodeKeyState, type KeyState } from '../../codec/txn-records.ts';
 import { keyStateKey } from '../../engine/keyspace.ts';
 import { sleep } from '../../env/clock.ts';
-import { tsAt } from '../../meta/timestamp.ts';
-import { isLockExpired, type LockInfo, type LockWait, WAIT_REPORT_MS } from '../../meta/txn.ts';
+import { type LockInfo, type LockWait, WAIT_REPORT_MS } from '../../meta/txn.ts';
 import type { RequestHeader } from '../../region/messages.ts';
 import { conflict, failed } from '../../region/txn/commands/command.ts';
 import { whenPermitted } from './permit.ts';
-import { runCommand } from './region-calls.ts';
+import { ageMsOf, runTimed } from './expiry.ts';
 import type { TxnAccessOptions } from './txn-backend.ts';
 
 /** Most waits are shorter than this, and are never reported. */
@@ -35,9 +34,9 @@ export class PessimisticWaits {
     untilMs: number,
     tag: Uint8Array = EMPTY_BYTES,
   ): Promise<TxnResult> {
-    const { backend, clock, cluster } = this.#options;
+    const { clock } = this.#options;
     for (;;) {
-      const result = await runCommand(backend, header, command);
+      const result = await runTimed(this.#options, header, command);
       const error = result.type === 'failed' ? result.errors[0] : undefined;
       if (error?.type !== 'locked' || clock.monoMs() >= untilMs) {
         return result;
@@ -49,7 +48,7 @@ export class PessimisticWaits {
         return end;
       }
       // A client expects a conflict after the end of a live transaction. It would have resolved an expired lock itself, and gone on.
-      if (!command.isForced && !isLockExpired(lock, tsAt(cluster.nowMs() ?? 0))) {
+      if (!command.isForced && (ageMsOf(this.#options, lock.startTs) ?? 0) <= lock.ttlMs) {
         return failed(conflict('pessimistic-retry', lock.key, { ...end, touchedBy: lock.startTs }));
       }
     }

@@ -2,24 +2,25 @@
 import { EMPTY_BYTES, equalBytes } from '../../base/bytes.ts';
 import { intersectRanges, isEmptyRange, type KeyRange, rangeCovers } from '../../base/key-range.ts';
 import { MIB } from '../../base/units.ts';
-import { decodeDataValue, isExpired } from '../../codec/data-value.ts';
+import { decodeDataValue } from '../../codec/data-value.ts';
 import type { Done, TxnFailure } from '../../codec/txn-command.ts';
 import { decodeKeyState, type OldValue } from '../../codec/txn-records.ts';
 import type { EntriesAt, EntryAt, GetAt, ScanAt, Validate } from '../../codec/txn-request.ts';
 import { keyStateKey } from '../../engine/keyspace.ts';
 import { CorruptionError, type Engine } from '../../env/engine.ts';
 import type { Region } from '../../meta/region.ts';
-import { laterTs, tsMs } from '../../meta/timestamp.ts';
+import { laterTs } from '../../meta/timestamp.ts';
 import { type KeyError, LATEST_TS } from '../../meta/txn.ts';
 import { keyNotInRegion } from '../../region/refusal.ts';
 import { aborted, DONE, failed } from '../../region/txn/commands/command.ts';
 import { errorOfRead } from '../../region/txn/commands/prewrite.ts';
 import { lockInfoOf } from '../../region/txn/records.ts';
 import type { ReadBatcher } from '../read-batcher.ts';
-import { NotNowError, type ReadTime } from '../stored-value.ts';
+import { NotNowError } from '../stored-value.ts';
 import { withSnapshot } from './permit.ts';
 import { mayCommitBy } from './plain-reads.ts';
 import { rangeAfter, readRows, type Row, scanRows, scanStates, versionAt, type View } from './rows.ts';
+import { type Clocks, liveAt, mayHaveExpired } from './expiry.ts';
 
 /** TiKV's protocol cannot say that a scan was cut short, so a larger reply is refused as a whole. */
 const SCAN_REPLY_BYTES_MAX: number = 256 * MIB;
@@ -27,7 +28,7 @@ const SCAN_REPLY_BYTES_MAX: number = 256 * MIB;
 export interface ReadInput {
   readonly engine: Engine;
   readonly batcher: ReadBatcher;
-  readonly time: ReadTime;
+  readonly clocks: Clocks;
   readonly region: Region;
 }
 
@@ -49,7 +50,8 @@ function meet({ key, state }: Row, read: Read): Found | 'pass' {
   if (lock === undefined || !isLocked || !mayCommitBy(state, ts) || isolation === 'read-committed') {
     return 'pass';
   }
-  if (read.committedLocks?.includes(lock.startTs) === true) {
+  // The expiry of a locked value depends on its commit timestamp, which the reader does not send.
+  if (read.committedLocks?.includes(lock.startTs) === true && lock.valueTtlMs === 0) {
     const found = { value: lock.value, expireAtMs: 0, revision: 0n, commitTs: 0n };
     return lock.type === 'put' ? { key, found } : undefined;
   }
@@ -58,7 +60,7 @@ function meet({ key, state }: Row, read: Read): Found | 'pass' {
   return isUncommitted ? 'pass' : { key, error: { type: 'locked', lock: lockInfoOf(key, lock) } };
 }
 
-function entryOf({ region, time }: ReadInput, key: Uint8Array, { stored, changedTs }: OldValue, read: Read): Found {
+function entryOf({ region }: ReadInput, key: Uint8Array, { stored, changedTs }: OldValue, read: Read): Found {
   if (stored === undefined) {
     return undefined;
   }
@@ -67,9 +69,6 @@ function entryOf({ region, time }: ReadInput, key: Uint8Array, { stored, changed
     throw new CorruptionError('a stored value has an unknown format', { bytes: stored.length });
   }
   const { expireAtMs, revision } = data;
-  if (isExpired(expireAtMs, read.ts === LATEST_TS ? time.passedMs() : tsMs(read.ts))) {
-    return undefined;
-  }
   const value = read.type === 'scan' && read.keysOnly ? EMPTY_BYTES : data.value;
   const commitTs = changedTs === 0n ? laterTs(region.versioning?.safePoint ?? 0n, 1n) : changedTs;
   return { key, found: { value, expireAtMs, revision, commitTs } };
@@ -90,7 +89,10 @@ async function entriesOf(input: ReadInput, view: View, rows: readonly Row[], rea
   if (olderReads.length > 0) {
     await Promise.all(olderReads);
   }
-  return entries.filter((entry) => entry !== undefined);
+  const present = entries.filter((entry) => entry !== undefined);
+  return present.some(({ found }) => mayHaveExpired(input.clocks, found?.expireAtMs))
+    ? liveAt(input.clocks, present, read.ts)
+    : present;
 }
 
 export async function getAt(input: ReadInput, read: GetAt): Promise<EntriesAt> {

@@ -7,11 +7,22 @@ import { refusalOf, serverIsBusy } from '../../region/refusal.ts';
 import { NotNowError } from '../stored-value.ts';
 import type { TxnStore } from './txn-backend.ts';
 
-export const runCommand = (store: TxnStore, header: RequestHeader, command: TxnCommand): Promise<TxnResult> =>
+interface CommandTimes {
+  readonly timeMs?: number | undefined;
+  readonly commitBeforeMs?: number | undefined;
+}
+
+export const runCommand = (
+  store: TxnStore,
+  header: RequestHeader,
+  command: TxnCommand,
+  { timeMs, commitBeforeMs }: CommandTimes = {},
+): Promise<TxnResult> =>
   new Promise((resolve, reject) => {
     store.write({
       header,
-      ops: [{ type: 'txn', command }],
+      ops: [timeMs === undefined ? { type: 'txn', command } : { type: 'txn', command, timeMs }],
+      commitBeforeMs,
       respond: (outcome) =>
         outcome.type === 'ok'
           ? resolve((outcome.results[0] as Extract<OpResult, { type: 'txn' }>).result)

@@ -10,7 +10,13 @@
 import { FULL_RANGE, type KeyRange } from '../../base/key-range.ts';
 import { isPessimistic, keysOfCommand, type TxnCommand, type TxnFailure } from '../../codec/txn-command.ts';
 import type { GetAt, ScanAt, TxnCallOptions, TxnRequest, TxnResponse, Validate } from '../../codec/txn-request.ts';
-import { COMMIT_TS_LEVEL, PESSIMISTIC_LEVEL, TRANSACTION_LEVEL, versionOfLevel } from '../../meta/feature-level.ts';
+import {
+  COMMIT_TS_LEVEL,
+  PESSIMISTIC_LEVEL,
+  TIMELINE_LEVEL,
+  TRANSACTION_LEVEL,
+  versionOfLevel,
+} from '../../meta/feature-level.ts';
 import type { Region } from '../../meta/region.ts';
 import { laterTs } from '../../meta/timestamp.ts';
 import { LATEST_TS, type LockInfo } from '../../meta/txn.ts';
@@ -28,8 +34,9 @@ import { findLocks, resolvedTs, scanLocks } from './locks.ts';
 import { whenPermitted } from './permit.ts';
 import { PessimisticWaits } from './pessimistic-waits.ts';
 import { getAt, type ReadInput, scanAt, validate } from './reads.ts';
-import { runCommand, stepVersioning } from './region-calls.ts';
+import { stepVersioning } from './region-calls.ts';
 import type { RegionRefusal, TxnAccessOptions, TxnBackend } from './txn-backend.ts';
+import { runTimed } from './expiry.ts';
 
 const KEYS_PER_COMMAND = 256;
 
@@ -139,7 +146,7 @@ export class TxnAccess implements TxnBackend {
       return this.#pessimistic.acquire(header, request, untilMs, options.tag);
     }
     for (let hasWaited = false; ; hasWaited = true) {
-      const response = await this.#attempt(header, request, options.isStrict === true, hasWaited);
+      const response = await this.#attempt(header, request, options, hasWaited);
       const locks = (options.lockWaitMs ?? 0) === 0 ? [] : locksIn(response);
       if (locks.length === 0 || !(await backend.locks.wait(locks, sinceMs, untilMs))) {
         return response;
@@ -160,24 +167,35 @@ export class TxnAccess implements TxnBackend {
         `${feature} need braid ${versionOfLevel(level)} or newer on every store and PD member; finish the upgrade`,
       );
     }
-    if (request.type === 'prewrite' && !enableTtl && request.mutations.some(({ ttlMs }) => ttlMs !== 0)) {
-      return aborted('invalid', 'ttl is not enabled, but a write has a time to live');
+    if (request.type === 'prewrite' && request.mutations.some(({ ttlMs }) => ttlMs !== 0)) {
+      if (!enableTtl) {
+        return aborted('invalid', 'ttl is not enabled, but a write has a time to live');
+      }
+      if (cluster.nowMs() === undefined) {
+        throw new NotNowError(serverIsBusy(TIME_UNKNOWN));
+      }
     }
     const problem = isCommand(request) ? commandProblem(request, keySizeMaxBytes) : undefined;
     return problem === undefined ? undefined : aborted('invalid', problem);
   }
 
   #input(region: Region): ReadInput {
-    return { engine: this.#options.engine, time: this.#options.cluster, batcher: this.#batcher, region };
+    return { engine: this.#options.engine, clocks: this.#options, batcher: this.#batcher, region };
   }
 
-  #attempt(header: RequestHeader, request: TxnRequest, isStrict: boolean, hasWaited: boolean): Promise<TxnResponse> {
+  #attempt(
+    header: RequestHeader,
+    request: TxnRequest,
+    options: TxnCallOptions,
+    hasWaited: boolean,
+  ): Promise<TxnResponse> {
+    const { isStrict = false, commitBeforeMs } = options;
     const { backend } = this.#options;
     if (isCommand(request)) {
       const versioning =
         isStrict && request.type === 'prewrite' ? backend.regionById(header.regionId)?.versioning : undefined;
       const early = versioning && tooEarly(versioning, request.startTs, keysOfCommand(request), []);
-      return early === undefined ? runCommand(backend, header, request) : Promise.resolve(early);
+      return early === undefined ? runTimed(this.#options, header, request, commitBeforeMs) : Promise.resolve(early);
     }
     if (request.type === 'get' || request.type === 'scan' || request.type === 'validate') {
       return this.#read(header, request, isStrict, hasWaited);
@@ -189,7 +207,7 @@ export class TxnAccess implements TxnBackend {
 
   /** @param hasWaited whatever was queued since the first attempt gets a later timestamp, so the read need not wait for it */
   #read(header: RequestHeader, request: Read, isStrict: boolean, hasWaited: boolean): Promise<TxnResponse> {
-    const { backend } = this.#options;
+    const { backend, cluster } = this.#options;
     const keys = request.type === 'scan' ? [] : request.keys;
     const ranges = request.type === 'get' ? [] : request.type === 'scan' ? [request.range] : request.ranges;
     const ts = request.type === 'validate' ? request.startTs : request.ts;
@@ -214,6 +232,8 @@ export class TxnAccess implements TxnBackend {
           0,
         );
         backend.noteBytesRead?.(region.id, bytes);
+        const hasTtl = response.entries.some(({ found }) => found !== undefined && found.expireAtMs !== 0);
+        return hasTtl && cluster.featureLevel >= TIMELINE_LEVEL ? { ...response, checksCommitTime: true } : response;
       }
       return response;
     });

@@ -10,7 +10,7 @@
  * A safe point is durable before anyone is told of it, so a region that becomes versioned later starts at or above it.
  */
 import { TRANSACTION_LEVEL } from '../../meta/feature-level.ts';
-import { earlierTs, tsMs } from '../../meta/timestamp.ts';
+import { earlierTs } from '../../meta/timestamp.ts';
 import type { LeaderContext } from '../leader-context.ts';
 import type { ServiceSafePoint } from '../state/pd-state.ts';
 import type { TimestampService } from '../tso/timestamp-service.ts';
@@ -34,9 +34,9 @@ export class SafePoints {
     return this.#ctx.log.state.outcomeSafePoint;
   }
 
-  /** Service safe points expire by the time of timestamps, which never goes back, unlike the clock of a member. */
+  /** Service safe points expire by cluster time, which never goes back, unlike the clock of a member. */
   get nowSeconds(): number {
-    return Math.floor(tsMs(this.#timestamps.latest) / 1000);
+    return Math.floor(this.#timestamps.timeline.nowMs() / 1000);
   }
 
   /** The service safe points that have not expired, lowest first. */

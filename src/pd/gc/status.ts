@@ -1,7 +1,7 @@
 /** Explains what holds back the garbage collection, and decides when that or an old lock is a problem. */
 import { escapeKey } from '../../base/bytes.ts';
 import { formatAge } from '../../base/units.ts';
-import { tsMs } from '../../meta/timestamp.ts';
+import { elapsedMs, type Jump } from '../../meta/timeline.ts';
 import { OLD_LOCK_MS, type WalkReport } from '../../meta/txn.ts';
 import type { SafePoints } from '../../meta/versioning.ts';
 import type { Problem } from '../cluster/statistics.ts';
@@ -12,6 +12,7 @@ const STUCK_MS_MIN = 60_000;
 
 export interface CollectionStatus extends SafePoints {
   readonly nowTs: bigint;
+  readonly jumps: readonly Jump[];
   readonly historyMs: number;
   /** Lowest first. */
   readonly services: readonly ServiceSafePoint[];
@@ -34,7 +35,7 @@ export function blockersOf(status: CollectionStatus): Blocker[] {
   const stuckMs = Math.max(historyMs, STUCK_MS_MIN);
   const blockers: Blocker[] = [];
   const [service] = status.versionedRegions === 0 ? [] : status.services;
-  const ageMs = tsMs(nowTs) - tsMs(service?.safePoint ?? nowTs);
+  const ageMs = elapsedMs(status.jumps, service?.safePoint ?? nowTs, nowTs);
   if (service !== undefined && ageMs > historyMs) {
     blockers.push({
       cause: 'service',
@@ -60,8 +61,8 @@ export function blockersOf(status: CollectionStatus): Blocker[] {
 }
 
 /** Returns the age that the oldest lock had during the last walk, or 0 if there was none. */
-export const oldestLockMs = ({ lastWalk }: CollectionStatus): number =>
-  lastWalk?.oldestLock === undefined ? 0 : tsMs(lastWalk.atTs) - tsMs(lastWalk.oldestLock.startTs);
+export const oldestLockMs = ({ lastWalk, jumps }: CollectionStatus): number =>
+  lastWalk?.oldestLock === undefined ? 0 : elapsedMs(jumps, lastWalk.oldestLock.startTs, lastWalk.atTs);
 
 export function collectionProblems(status: CollectionStatus): Problem[] {
   const problems = blockersOf(status)

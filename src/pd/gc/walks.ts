@@ -4,7 +4,7 @@
  */
 import { EMPTY_BYTES } from '../../base/bytes.ts';
 import type { CollectionOrder, StoreHeartbeat } from '../../meta/heartbeat.ts';
-import { tsAt, tsMs } from '../../meta/timestamp.ts';
+import { timeOfTs, tsOfTime } from '../../meta/timeline.ts';
 import type { WalkReport } from '../../meta/txn.ts';
 import type { TransactionsConfig } from '../defaults.ts';
 import type { LeaderContext } from '../leader-context.ts';
@@ -45,7 +45,9 @@ export class Walks {
     }
     this.#dueMs = nowMs + this.#intervalMs;
     this.#incompleteSinceMs ??= nowMs;
-    const safePoint = await this.#safePoints.advanceGcSafePoint(tsAt(tsMs(this.#timestamps.latest) - this.#historyMs));
+    const { jumps } = this.#timestamps.timeline;
+    const wanted = tsOfTime(jumps, timeOfTs(jumps, this.#timestamps.latest) - this.#historyMs);
+    const safePoint = await this.#safePoints.advanceGcSafePoint(wanted);
     return { safePoint, outcomeSafePoint: this.#safePoints.outcomeSafePoint };
   }
 
@@ -63,6 +65,7 @@ export class Walks {
     const nowMs = this.#ctx.env.clock.monoMs();
     return {
       nowTs: this.#timestamps.latest,
+      jumps: this.#timestamps.timeline.jumps,
       historyMs: this.#historyMs,
       safePoint,
       outcomeSafePoint,

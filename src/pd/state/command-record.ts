@@ -16,6 +16,7 @@ import { schedulerFields, schedulerOfFields } from './scheduler-record.ts';
 import { settingsFields, settingsOfFields } from './settings-record.ts';
 import { streamChangeFields, streamChangeOf } from './stream-record.ts';
 import { decodePause, decodeResource, decodeStore, encodePause, encodeResource, encodeStore } from './record.ts';
+import { decodeJumps, encodeJumps } from './timeline-record.ts';
 
 const VERSION = 1;
 
@@ -45,6 +46,7 @@ const KIND = {
   'put-reload': 28,
   audited: 32,
   'advance-outcome-safe-point': 36,
+  'set-timeline': 40,
 } as const satisfies Record<PdCommand['type'], number>;
 
 function fieldsOf(command: PdCommand): unknown[] {
@@ -63,6 +65,8 @@ function fieldsOf(command: PdCommand): unknown[] {
       return [command.expected, command.limit];
     case 'extend-tso':
       return [command.savedMs];
+    case 'set-timeline':
+      return [encodeJumps(command.jumps)];
     case 'set-switch':
       return [
         command.name,
@@ -235,6 +239,8 @@ function decodePlain(f: readonly unknown[]): PlainCommand {
       return { type: 'extend-ids', expected: int(f[1]), limit: int(f[2]) };
     case KIND['extend-tso']:
       return { type: 'extend-tso', savedMs: int(f[1]) };
+    case KIND['set-timeline']:
+      return { type: 'set-timeline', jumps: decodeJumps(fieldBytes(f[1], 'timeline')) };
     case KIND['set-switch']:
       return {
         type: 'set-switch',

@@ -21,6 +21,7 @@ import type { SchedulerRecord } from '../schedule/scheduler-settings.ts';
 import type { SwitchSetting } from '../schedule/switches.ts';
 import { type GroupCommand, type GroupRecordKey, TaskGroupState } from '../taskgroup/state.ts';
 import { type AuditEntry, type AuditInput, AuditLog } from './audit-log.ts';
+import type { Jump } from '../../meta/timeline.ts';
 
 export interface ClusterMeta {
   readonly clusterId: bigint;
@@ -60,6 +61,7 @@ export type PlainCommand =
   | { readonly type: 'extend-ids'; readonly expected: number; readonly limit: number }
   /** Refused unless it grows. */
   | { readonly type: 'extend-tso'; readonly savedMs: number }
+  | { readonly type: 'set-timeline'; readonly jumps: readonly Jump[] }
   /** Refused unless the switch was set `expectVersion` times before, if that is given. */
   | ({ readonly type: 'set-switch'; readonly name: string; readonly expectVersion?: number } & SwitchSetting)
   /** Answers the effective value: safe points only grow. */
@@ -122,7 +124,7 @@ export type PdRecordKey =
   | { readonly type: 'first-region'; readonly region: Region }
   | GroupRecordKey
   | { readonly type: 'ids' }
-  | { readonly type: 'tso' }
+  | { readonly type: 'tso' | 'timeline' }
   | { readonly type: 'switches' }
   | { readonly type: 'gc' }
   | { readonly type: 'resource'; readonly kind: ResourceKind; readonly name: string }
@@ -155,6 +157,7 @@ export class PdState {
   readonly #stores = new Map<StoreId, StoreRecord>();
   #idLimit = 0;
   #tsoSavedMs = 0;
+  #jumps: readonly Jump[] = [];
   readonly #switches = new Map<string, SwitchSetting>();
   readonly #switchVersions = new Map<string, number>();
   #gcSafePoint = 0n;
@@ -188,6 +191,10 @@ export class PdState {
 
   get tsoSavedMs(): number {
     return this.#tsoSavedMs;
+  }
+
+  get jumps(): readonly Jump[] {
+    return this.#jumps;
   }
 
   get switches(): ReadonlyMap<string, SwitchSetting> {
@@ -322,6 +329,10 @@ export class PdState {
         }
         this.#tsoSavedMs = command.savedMs;
         touched.push({ type: 'tso' });
+        return DONE;
+      case 'set-timeline':
+        this.#jumps = command.jumps;
+        touched.push({ type: 'timeline' });
         return DONE;
       case 'set-switch': {
         const version = this.#switchVersions.get(command.name) ?? 0;
@@ -544,6 +555,7 @@ export class PdState {
     }
     this.#idLimit = saved.idLimit;
     this.#tsoSavedMs = saved.tsoSavedMs;
+    this.#jumps = saved.jumps ?? [];
     for (const [name, setting] of saved.switches) {
       this.#switches.set(name, setting);
     }
@@ -584,6 +596,7 @@ export interface SavedState {
   readonly stores: readonly StoreRecord[];
   readonly idLimit: number;
   readonly tsoSavedMs: number;
+  readonly jumps?: readonly Jump[] | undefined;
   readonly switches: readonly (readonly [string, SwitchSetting])[];
   readonly switchVersions: readonly (readonly [string, number])[];
   readonly gcSafePoint: bigint;

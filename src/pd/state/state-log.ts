@@ -53,6 +53,7 @@ import { RULES_KEY, decodeRules, encodeRules } from './rule-record.ts';
 import { SCHEDULERS_KEY, decodeSchedulers, encodeSchedulers } from './scheduler-record.ts';
 import { STREAMS_KEY, decodeStreams, encodeStreams } from './stream-record.ts';
 import { SETTINGS_KEY, decodeSettings, encodeSettings } from './settings-record.ts';
+import { TIMELINE_KEY, decodeJumps, encodeJumps } from './timeline-record.ts';
 
 export interface StateLog {
   /**
@@ -101,6 +102,9 @@ export function writeRecord(state: PdState, key: PdRecordKey, batch: WriteBatch)
       return;
     case 'tso':
       batch.put(TSO_KEY, encodeLimit(state.tsoSavedMs));
+      return;
+    case 'timeline':
+      batch.put(TIMELINE_KEY, encodeJumps(state.jumps));
       return;
     case 'switches':
       batch.put(SWITCHES_KEY, encodeSwitches(state.switches, state.switchVersions));
@@ -202,6 +206,7 @@ export async function loadState(engine: Engine): Promise<LoadedState> {
       TIME_KEY,
       LEVEL_KEY,
     ]);
+  const timeline = await engine.get(TIMELINE_KEY);
   const savedSwitches = switches === undefined ? { switches: [], versions: [] } : decodeSwitches(switches);
   const gcSaved = gc === undefined ? { safePoint: 0n, services: [], outcomeSafePoint: 0n } : decodeGc(gc);
   const state = new PdState();
@@ -210,6 +215,7 @@ export async function loadState(engine: Engine): Promise<LoadedState> {
     stores: (await readAll(engine, STORE_KEYS)).map(decodeStore),
     idLimit: ids === undefined ? 0 : decodeLimit(ids, 'id limit'),
     tsoSavedMs: tso === undefined ? 0 : decodeLimit(tso, 'timestamp reservation'),
+    jumps: timeline && decodeJumps(timeline),
     switches: savedSwitches.switches,
     switchVersions: savedSwitches.versions,
     gcSafePoint: gcSaved.safePoint,

@@ -10,6 +10,7 @@ import { assert } from '../../base/assert.ts';
 
 /** Differences up to this are those of clocks that are kept right, and of messages on their way. */
 const STEP_MS = 1_000;
+const AGREEMENT_MS = 50;
 /** Part of the time passed by which small differences are evened out. */
 const SLEW = 1 / 1_000;
 /** How fast the time lets the clocks catch up when it is far ahead of them: it runs at half its speed. */
@@ -18,6 +19,12 @@ const SLOW_DOWN = 1 / 2;
 /** The lower median of the known offsets between wall clock and monotonic clock; undefined unless most are known. */
 export const medianOffset = (offsetsMs: readonly number[], processes: number): number | undefined =>
   offsetsMs.length * 2 <= processes ? undefined : [...offsetsMs].sort((a, b) => a - b)[(offsetsMs.length - 1) >> 1];
+
+/** Returns whether most processes have nearly the same clock, so that the unknown clocks cannot move the median. */
+export function doMostAgree(offsetsMs: readonly number[], processes: number): boolean {
+  const sorted = offsetsMs.toSorted((a, b) => a - b);
+  return sorted.some((offsetMs, i) => (sorted[i + (processes >> 1)] ?? Infinity) - offsetMs <= AGREEMENT_MS);
+}
 
 export class ClusterClock {
   /** Earlier leaders of the service may have told times up to this. */

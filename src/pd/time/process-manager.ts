@@ -16,7 +16,7 @@ import type { Placement } from '../placement.ts';
 import { type Refusal, refuse } from '../schedule/verdict.ts';
 import type { PdCommand, PdResult } from '../state/pd-state.ts';
 import type { StateLog } from '../state/state-log.ts';
-import { ClusterClock, medianOffset } from './cluster-clock.ts';
+import { ClusterClock, doMostAgree, medianOffset } from './cluster-clock.ts';
 import type { ProcessStatus, ProcessesStatus } from './process-problems.ts';
 import { type MemberSight, type ProcessSight, sightOf } from './process-sight.ts';
 
@@ -93,7 +93,8 @@ export class ProcessManager {
     const processes = this.#processes().filter(({ sight }) => !isSilent(sight));
     const offsets = processes.flatMap(({ sight }) => sight?.offsetMs ?? []);
     const monoMs = this.#options.clock.monoMs();
-    if (!this.#isTimeKnown && offsets.length < processes.length && monoMs - this.#startedMs < SETTLE_MS) {
+    const isEarly = !this.#isTimeKnown && offsets.length < processes.length && monoMs - this.#startedMs < SETTLE_MS;
+    if (isEarly && !doMostAgree(offsets, processes.length)) {
       return;
     }
     const offsetMs = medianOffset(offsets, processes.length);

@@ -6,6 +6,7 @@ import type { AllocationConfig } from '../defaults.ts';
 import type { LeaderContext } from '../leader-context.ts';
 import type { ProcessManager } from '../time/process-manager.ts';
 import { LOGICAL_MAX, type Timestamp, TimestampOracle, composeTimestamp } from './timestamp-oracle.ts';
+import { TimelineManager } from './timeline-manager.ts';
 
 /** The service cannot give timestamps at the moment. */
 export class TimestampUnavailableError extends AppError {
@@ -20,8 +21,7 @@ export class TimestampService {
   readonly #processes: ProcessManager;
   readonly #oracle: TimestampOracle;
   #extendingTso: Promise<void> | undefined;
-  /** The first timestamp of this leadership minus the monotonic clock at that time. */
-  #tsoBaseMs = Number.NEGATIVE_INFINITY;
+  #timeline: TimelineManager | undefined;
 
   constructor(ctx: LeaderContext, config: AllocationConfig, processes: ProcessManager) {
     this.#ctx = ctx;
@@ -32,10 +32,17 @@ export class TimestampService {
 
   /** Reserves the first window of this leadership. */
   async start(): Promise<void> {
-    const planned = this.#oracle.plan(this.#timeForTimestamps(this.#ctx.log.state.tsoSavedMs));
-    this.#tsoBaseMs = planned.physical - this.#ctx.env.clock.monoMs();
-    await this.#ctx.log.propose({ type: 'extend-tso', savedMs: planned.save });
+    const { env, log } = this.#ctx;
+    // The clock of this process may be hours off, and a timestamp is never taken back. Only a new cluster has nothing else.
+    const planned = this.#oracle.plan(this.#processes.nowMs() ?? (log.state.tsoSavedMs === 0 ? env.clock.wallMs() : 0));
+    this.#timeline = new TimelineManager(this.#ctx, this.#processes, planned.physical);
+    await Promise.all([log.propose({ type: 'extend-tso', savedMs: planned.save }), this.#timeline.start()]);
     this.#oracle.start(planned);
+  }
+
+  get timeline(): TimelineManager {
+    assert(this.#timeline !== undefined, 'the timestamp service has started');
+    return this.#timeline;
   }
 
   /** The present as a timestamp: every timestamp that is given out later is larger. */
@@ -48,12 +55,11 @@ export class TimestampService {
     assert(count >= 1 && count <= LOGICAL_MAX, 'timestamp count out of range', { count });
     for (let round = 0; round < this.#config.tsoWaitRoundsMax && !this.#ctx.isClosed; round++) {
       // A lease that has just run out may come back at the next answer of the majority.
-      if (this.#ctx.isLeading) {
+      if (this.#ctx.isLeading && this.tick()) {
         const verdict = this.#oracle.serve(count);
         if (verdict.type === 'ok') {
           return verdict.last;
         }
-        this.tick();
       }
       if (this.#extendingTso === undefined) {
         await sleep(this.#ctx.env.clock, this.#config.tsoUpdateMs, 'pd-tso-wait');
@@ -65,17 +71,10 @@ export class TimestampService {
     throw new TimestampUnavailableError();
   }
 
-  /**
-   * Timestamps follow cluster time. Until it is known they continue from the last ones: the clock of this process alone may
-   * be hours off, and what a timestamp has reached once is never taken back. Only a new service has nothing else.
-   */
-  #timeForTimestamps(savedMs: number): number {
-    const { clock } = this.#ctx.env;
-    return this.#processes.nowMs() ?? (savedMs === 0 ? clock.wallMs() : clock.monoMs() + this.#tsoBaseMs);
-  }
-
-  tick(): void {
-    const save = this.#oracle.tick(this.#timeForTimestamps(this.#ctx.log.state.tsoSavedMs));
+  /** Advances the timestamps. Returns false if they cannot reach the present before the window has been extended. */
+  tick(): boolean {
+    const physicalMs = this.timeline.physicalMs();
+    const save = this.#oracle.tick(physicalMs);
     if (save !== undefined && this.#extendingTso === undefined) {
       this.#extendingTso = this.#ctx.log
         .propose({ type: 'extend-tso', savedMs: save })
@@ -89,5 +88,6 @@ export class TimestampService {
         });
       this.#ctx.inBackground(this.#extendingTso);
     }
+    return physicalMs < this.#oracle.saved;
   }
 }

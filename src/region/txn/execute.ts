@@ -124,7 +124,8 @@ export function executeVersioned({ ops, stamp }: WriteCommand, records: TxnRecor
   for (const [i, count] of requests.entries()) {
     const own = ops.slice(results.length, results.length + count);
     const [first] = own;
-    const input = { records, fetchedTs: timestamps[i] as bigint, revision, nowMs };
+    const timeMs = first?.type === 'txn' ? first.timeMs : undefined;
+    const input = { records, fetchedTs: timestamps[i] as bigint, revision, nowMs, timeMs };
     records.data.beginCommit?.(revision);
     if (first?.type === 'txn') {
       results.push({ type: 'txn', result: executeCommand(input, first.command) });

@@ -24,6 +24,7 @@ import { LockIndex } from './lock-index.ts';
 import { describeLock, holdUntilMs } from './lock-waits.ts';
 import { type Queued, txnOf } from './state.ts';
 import { hasOpenItems, noteUse } from './use.ts';
+import { type Message, MsgType } from '../../raft/types.ts';
 
 const OPEN_ITEMS_MAX = 20_000;
 
@@ -97,6 +98,9 @@ export function settle(replica: Replica, item: Queued): void {
     for (const request of oldest.reads ?? []) {
       replica.ctx.router.toReplica(replica.regionId, { type: 'read', request: { ...request, hasWaited: true } });
     }
+    for (const message of oldest.readIndexes ?? []) {
+      replica.ctx.router.toReplica(replica.regionId, { type: 'read-index', message });
+    }
   }
 }
 
@@ -115,6 +119,15 @@ export function waitsForQueue(replica: Replica, request: ReadRequest): boolean {
   }
   if (newest !== undefined) {
     (newest.reads ??= []).push(request);
+  }
+  return newest !== undefined;
+}
+
+/** Returns true for a follower's request for a read index that has to wait. It names no keys, so it waits for all items, like a scan. */
+export function holdsReadIndex({ txn }: Replica, message: Message): boolean {
+  const newest = message.type === MsgType.ReadIndex ? txn?.open.at(-1) : undefined;
+  if (newest !== undefined) {
+    (newest.readIndexes ??= []).push(message);
   }
   return newest !== undefined;
 }

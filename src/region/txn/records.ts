@@ -11,7 +11,6 @@ import {
   type StoredLock,
 } from '../../codec/txn-records.ts';
 import { keyStateKey, oldValueKey, outcomeKey } from '../../engine/keyspace.ts';
-import { tsMs } from '../../meta/timestamp.ts';
 import type { LockInfo } from '../../meta/txn.ts';
 import { sinceTsAt, type Versioning } from '../../meta/versioning.ts';
 import type { WriteBuffer, WriteTarget } from '../write/buffer.ts';
@@ -99,11 +98,11 @@ export class TxnRecords {
     this.#buffer.setRecord(outcomeKey(key, startTs), encodeOutcome(commitTs));
   }
 
-  /** Returns the newest value, unless it has expired at this timestamp. */
-  liveValue(key: Uint8Array, ts: bigint): DataValue | undefined {
+  /** Returns the newest value, unless it has expired at this cluster time. */
+  liveValue(key: Uint8Array, timeMs: number): DataValue | undefined {
     const stored = this.data.read(key);
     const value = stored && decodeDataValue(stored);
-    return value === undefined || isExpired(value.expireAtMs, tsMs(ts)) ? undefined : value;
+    return value === undefined || isExpired(value.expireAtMs, timeMs) ? undefined : value;
   }
 
   /** Call this before the data record changes. It keeps the present value, and removes the lock. */

@@ -11,6 +11,7 @@ import { answerQueued, refuseItem, settle } from './queue.ts';
 import { askPd } from './services.ts';
 import type { Fetch, Queued, TxnState } from './state.ts';
 import { proposeStart } from './switching.ts';
+import { CLOCK_MARGIN_MS, dependsOnTime, earlyByMs, opsAt } from './write-time.ts';
 
 /** Reads wait for queued writes, so a write must not wait long for a placement service that does not answer. */
 const FETCH_MS_MAX = 1_000;
@@ -54,7 +55,23 @@ function releaseWrite(replica: Replica, item: Queued, request: WriteRequest): vo
   }
   // The region is not versioned if the command that was to start it has failed.
   const ts = replica.region.versioning === undefined ? undefined : item.ts;
-  collectWrite(replica, { header, ops, ts, respond: (outcome) => answerQueued(replica, item, request, outcome) });
+  const { ctx, regionId } = replica;
+  const isTimed = ts !== undefined && ts !== 0n && dependsOnTime(request);
+  const earlyMs = isTimed ? earlyByMs(ctx, request, ts) : 0;
+  if (earlyMs > CLOCK_MARGIN_MS) {
+    refuseItem(
+      replica,
+      item,
+      serverIsBusy(`the cluster time of this store is ${Math.round(earlyMs)} ms ahead of PD's`),
+    );
+  } else if (earlyMs > 0) {
+    settle(replica, item);
+    const again = (): void => void ctx.router.toReplica(regionId, { type: 'write', request });
+    ctx.clock.setTimer(Math.min(Math.ceil(earlyMs), ctx.config.tickMs), again, 'early-expiry');
+  } else {
+    const respond: WriteRequest['respond'] = (outcome) => answerQueued(replica, item, request, outcome);
+    collectWrite(replica, { header, ops: isTimed ? opsAt(ctx, request, ts) : ops, ts, respond });
+  }
 }
 
 function startFetch({ ctx, regionId }: Replica, txn: TxnState): void {
@@ -62,7 +79,8 @@ function startFetch({ ctx, regionId }: Replica, txn: TxnState): void {
   const fetch: Fetch = { items, startedAtMs: ctx.clock.monoMs() };
   txn.fetch = fetch;
   const hasStart = items.some(({ work }) => work.type === 'start');
-  askPd(ctx.txn, items.length, hasStart).then(
+  const needsTime = items.some(({ work }) => work.type === 'write' && dependsOnTime(work.request));
+  askPd(ctx.txn, items.length, hasStart, needsTime).then(
     ([firstTs, safePoints]) => ctx.router.toReplica(regionId, { type: 'timestamps', fetch, firstTs, safePoints }),
     (cause: unknown) => {
       const failure = cause instanceof Error ? cause.message : String(cause);

@@ -2,6 +2,7 @@
 import type { KeyRange } from '../../base/key-range.ts';
 import type { LockInfo, LockWait } from '../../meta/txn.ts';
 import type { SafePoints } from '../../meta/versioning.ts';
+import { tsMs } from '../../meta/timestamp.ts';
 
 export interface LockResolver {
   /**
@@ -13,11 +14,25 @@ export interface LockResolver {
   resolve(locks: readonly LockInfo[], isForced: boolean): Promise<boolean>;
 }
 
+/** Converts timestamps to cluster time with PD's timeline. */
+export interface TimestampTimes {
+  /** Whether all processes support the timeline. Until they do, a timestamp counts as the time of its physical part. */
+  readonly isSupported: boolean;
+  /** Returns the cluster time of a timestamp, or undefined if this store has yet to learn it. */
+  known(ts: bigint): number | undefined;
+  /**
+   * Returns the cluster time of a timestamp, and asks PD if necessary. The result is Infinity for a timestamp that PD has yet to
+   * reach, and undefined if PD does not answer or does not know the cluster time yet.
+   */
+  learn(ts: bigint): Promise<number | undefined>;
+}
+
 export interface TxnServices {
   /** Returns the first of `count` consecutive timestamps. PD must be asked after the call has begun. */
   timestamps(count: number): Promise<bigint>;
   /** Returns PD's present safe points. */
   safePoints(): Promise<SafePoints>;
+  readonly times: TimestampTimes;
   readonly resolver: LockResolver;
   /** Tells PD that a wait continues or is over. Returns the cycle that the wait would close, which is usually empty. */
   reportWait(wait: LockWait, isOver: boolean): Promise<readonly LockWait[]>;
@@ -25,14 +40,16 @@ export interface TxnServices {
   destroyRanges(ranges: readonly KeyRange[]): Promise<void>;
 }
 
-/** Fetches timestamps, and at the same time the safe points if they are needed. */
+/** Fetches timestamps, and the safe points and the cluster time of the timestamps if they are needed. */
 export function askPd(
   services: TxnServices,
   count: number,
   needsSafePoints: boolean,
+  needsTime: boolean,
 ): Promise<[bigint, SafePoints | undefined]> {
   const safePoints = needsSafePoints ? services.safePoints() : undefined;
-  return Promise.all([services.timestamps(count), safePoints]);
+  const firstTs = services.timestamps(count);
+  return Promise.all([needsTime ? firstTs.then((ts) => services.times.learn(ts).then(() => ts)) : firstTs, safePoints]);
 }
 
 const unavailable = (): Promise<never> => Promise.reject(new Error('this store has no source of timestamps'));
@@ -41,6 +58,7 @@ const unavailable = (): Promise<never> => Promise.reject(new Error('this store h
 export const NO_TXN_SERVICES: TxnServices = Object.freeze({
   timestamps: unavailable,
   safePoints: unavailable,
+  times: { isSupported: false, known: tsMs, learn: (ts: bigint) => Promise.resolve(tsMs(ts)) },
   reportWait: unavailable,
   destroyRanges: unavailable,
   resolver: { resolve: () => Promise.resolve(false) },

@@ -2,6 +2,7 @@
 import type { SafePoints } from '../../meta/versioning.ts';
 import type { AdminRequest, ReadRequest, WriteRequest } from '../messages.ts';
 import type { LockIndex } from './lock-index.ts';
+import type { Message } from '../../raft/types.ts';
 
 /** A write, or the start of versioning, from its arrival until it is applied or refused. */
 export interface Queued {
@@ -19,6 +20,8 @@ export interface Queued {
   isSettled: boolean;
   /** The reads that wait for this item and for all earlier ones. */
   reads: ReadRequest[] | undefined;
+  /** The same for the requests of followers for a read index. */
+  readIndexes?: Message[];
 }
 
 /** One call to PD. A region has at most one, so its timestamps grow in the order of the queue. */

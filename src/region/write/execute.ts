@@ -94,8 +94,9 @@ function execute(op: WriteOp, buffer: WriteTarget, commitTs: bigint, isStamped: 
       const found = readValue(buffer, op.key);
       if (found !== undefined && op.expireAtMs !== 0 && found.expireAtMs === op.expireAtMs) {
         buffer.delete(op.key, true);
+        return DONE;
       }
-      return DONE;
+      return found === undefined ? DONE : { type: 'kept', revision: found.revision };
     }
     case 'check': {
       const previous = liveValue(buffer, op.key, op.nowMs, isStamped);

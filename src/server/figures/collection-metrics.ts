@@ -1,5 +1,5 @@
 /** Metrics of locks and of the garbage collection of transactions, from the leader of PD. */
-import { tsMs } from '../../meta/timestamp.ts';
+import { elapsedMs } from '../../meta/timeline.ts';
 import { blockersOf, type CollectionStatus, oldestLockMs } from '../../pd/gc/status.ts';
 import { by, type Metrics, only, type Samples } from '../metrics.ts';
 import type { Leading } from './cluster-metrics.ts';
@@ -18,7 +18,11 @@ export function addCollectionMetrics(metrics: Metrics, leading: Leading): void {
     only(oldestLockMs(status) / 1000),
   );
   gauge('braid_txn_safe_point_age_seconds', 'Age of the safe point; 0 while no region is versioned.', (status) =>
-    only(status.versionedRegions === 0 || status.safePoint === 0n ? 0 : tsMs(status.nowTs - status.safePoint) / 1000),
+    only(
+      status.versionedRegions === 0 || status.safePoint === 0n
+        ? 0
+        : elapsedMs(status.jumps, status.safePoint, status.nowTs) / 1000,
+    ),
   );
   gauge('braid_txn_safe_point_stuck', '1 while the garbage collection is held back for too long.', (status) => {
     const stuck = blockersOf(status).map(({ cause, isStuck }) => [cause, Number(isStuck)] as const);

@@ -1,4 +1,4 @@
-/** The deadlock detection for stores, and what administrators can see of transactions at PD. */
+/** The deadlock detection and the timeline for stores, and what administrators can see of transactions at PD. */
 import { waitFromWire, waitToWire } from '../../codec/lock-wait-wire.ts';
 import { blockersOf } from '../../pd/gc/status.ts';
 import type { ServiceBuilder } from '../../rpc/service-builder.ts';
@@ -8,7 +8,7 @@ import { actorOf } from './actor.ts';
 import type { ServiceContext } from './context.ts';
 
 export function addTransactionCalls(builder: ServiceBuilder, context: ServiceContext): void {
-  const { waitGraph, walks, safePoints, auditor } = context.node;
+  const { waitGraph, walks, safePoints, auditor, timestamps } = context.node;
   builder
     .unary(placementMethods.reportWait, ({ header, wait, isOver }, call) => {
       context.check(header, call);
@@ -17,6 +17,11 @@ export function addTransactionCalls(builder: ServiceBuilder, context: ServiceCon
       }
       const cycle = wait === undefined || isOver ? [] : waitGraph.add(waitFromWire(wait));
       return { header: context.header(), cycle: cycle.map(waitToWire) };
+    })
+    .unary(placementMethods.getTimeline, async ({ header }, call) => {
+      context.check(header, call);
+      const timeline = await timestamps.timeline.report();
+      return { header: context.header(), timeline: timeline && { ...timeline, jumps: [...timeline.jumps] } };
     })
     .unary(adminMethods.releaseSafePoint, async ({ header, service: serviceId }, call) => {
       context.check(header, call);
@@ -33,6 +38,7 @@ export function addTransactionCalls(builder: ServiceBuilder, context: ServiceCon
       const status = walks.status();
       return {
         nowTs: String(status.nowTs),
+        jumps: [...status.jumps],
         historyMs: status.historyMs,
         safePoint: String(status.safePoint),
         outcomeSafePoint: String(status.outcomeSafePoint),

@@ -18,7 +18,7 @@ import type { EngineSnapshot } from '../../env/engine.ts';
 import { RpcStatus, type RpcStatusCode, type ServerCall } from '../../env/net.ts';
 import type { Entry, ScanPage, ScanRequest } from '../../gen/braid/data/v1/data.ts';
 import type { Page, PageRequest } from '../../kv/region-access.ts';
-import type { ReadTime } from '../../kv/stored-value.ts';
+import { fixedTime } from '../../kv/stored-value.ts';
 import { hasGrace, refusedRead } from '../../region/maintenance/gate.ts';
 import type { TypedStream } from '../../rpc/call.ts';
 import { newBulkLimiter } from './bulk-reads.ts';
@@ -209,9 +209,7 @@ class DataScan {
     snapshot: EngineSnapshot,
   ): Promise<void> {
     const { kv, access, bulkLimiter, stream } = this.#call;
-    const nowMs = kv.cluster.passedMs();
-    const isAwaited = kv.cluster.awaitsTime();
-    const time: ReadTime = { passedMs: () => nowMs, awaitsTime: () => isAwaited };
+    const time = fixedTime(kv.cluster);
     const empty: ScanPage = { ...NO_PAGE, nowMs: kv.cluster.nowMs() ?? 0 };
     let page: ScanPage;
     try {

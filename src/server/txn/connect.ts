@@ -7,6 +7,7 @@ import type { StorePd } from '../pd-client.ts';
 import { Collector } from './collector.ts';
 import { destroyRanges } from './destroy-range.ts';
 import { Resolver, storeClient } from './resolver.ts';
+import { TimelineCache } from './timeline-cache.ts';
 
 /** A region reads all of its key states in one step, and may have to resolve locks. */
 const COLLECT_TIMEOUT_MS = 60_000;
@@ -25,7 +26,8 @@ export function connectTransactions(
   const core = storeClient(env, pdEndpoints, clusterId);
   const calls = new TxnCalls(core);
   const limits = (): CallLimits => limitsOf(core, COLLECT_TIMEOUT_MS);
-  const resolver = new Resolver(core);
+  const times = new TimelineCache(() => pd.timeline());
+  const resolver = new Resolver(core, times);
   const collector = new Collector({
     log: env.log,
     pd,
@@ -38,6 +40,7 @@ export function connectTransactions(
   return {
     timestamps: (count) => pd.timestamps(count),
     safePoints: () => pd.safePoints(),
+    times,
     resolver,
     reportWait: (wait, isOver) => pd.reportWait(wait, isOver),
     destroyRanges: (ranges) => destroyRanges(core, resolver, ranges),

@@ -12,8 +12,9 @@ import type { ClientEnv } from '../../client/core/store-conn.ts';
 import { checkOf, limitsOf, TxnCalls } from '../../client/txn/calls.ts';
 import type { SecondariesStatus } from '../../codec/txn-command.ts';
 import type { LockResolver } from '../../kv/txn/txn-backend.ts';
-import { laterTs } from '../../meta/timestamp.ts';
+import { laterTs, tsAt } from '../../meta/timestamp.ts';
 import { isLockExpired, LATEST_TS, type LockInfo } from '../../meta/txn.ts';
+import type { TxnServices } from '../../region/txn/services.ts';
 
 /** The deadline of one attempt, with all of its calls. */
 const ATTEMPT_TIMEOUT_MS = 5000;
@@ -36,8 +37,10 @@ export function storeClient(env: ClientEnv, pdEndpoints: readonly string[], clus
 export class Resolver implements LockResolver {
   readonly #core: ClientCore;
   readonly #calls: TxnCalls;
+  readonly #times: TxnServices['times'];
 
-  constructor(core: ClientCore) {
+  constructor(core: ClientCore, times: TxnServices['times']) {
+    this.#times = times;
     this.#core = core;
     this.#calls = new TxnCalls(core);
   }
@@ -47,7 +50,7 @@ export class Resolver implements LockResolver {
     const prewritten = locks.filter(({ type }) => type !== 'pessimistic');
     let pessimistic = locks.filter(({ type }) => type === 'pessimistic');
     try {
-      const currentTs = isForced ? LATEST_TS : await this.#core.timestamps.take(limits);
+      const currentTs = isForced ? LATEST_TS : await this.#presentFor(locks[0] as LockInfo, limits);
       let areGone = prewritten.length === 0 || (await this.#finish(prewritten, currentTs, limits));
       while (pessimistic.length > 0) {
         const { primary } = pessimistic[0] as LockInfo;
@@ -63,6 +66,13 @@ export class Resolver implements LockResolver {
       );
       return false;
     }
+  }
+
+  /** Stores compute the age of a lock from two timestamps. This returns the second one that gives the true age, even across a jump. */
+  async #presentFor({ startTs }: LockInfo, limits: CallLimits): Promise<bigint> {
+    const nowTs = await this.#core.timestamps.take(limits);
+    const ageMs = ((await this.#times.learn(nowTs)) ?? Number.NaN) - (this.#times.known(startTs) ?? Number.NaN);
+    return Number.isFinite(ageMs) ? startTs + tsAt(ageMs) : nowTs;
   }
 
   async #finish(locks: readonly LockInfo[], currentTs: bigint, limits: CallLimits): Promise<boolean> {

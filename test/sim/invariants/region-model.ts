@@ -317,7 +317,7 @@ export class RegionModel {
         this.#time = { ts, by };
         this.#set(region, key, value, expireAtMs);
       };
-      const context = { ledger: this.txn.ledger, tally: this.#tally, fetchedTs, nowMs, write };
+      const context = { ledger: this.txn.ledger, tally: this.#tally, fetchedTs, nowMs, timeMs: first.timeMs, write };
       execute(
         {
           ...context,

@@ -32,6 +32,7 @@ test.each<[string, Partial<CollectionStatus>, string[], RegExp[]]>([
 ])('%s', (_, change, causes, problems) => {
   const status = {
     nowTs: ago(0),
+    jumps: [],
     historyMs: 10 * MINUTE_MS,
     safePoint: ago(10),
     outcomeSafePoint: ago(10),

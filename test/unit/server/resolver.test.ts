@@ -5,13 +5,14 @@ import { FULL_RANGE } from '../../../src/base/key-range.ts';
 import type { LockInfo } from '../../../src/meta/txn.ts';
 import { Resolver, storeClient } from '../../../src/server/txn/resolver.ts';
 import { FakeCluster } from '../client/fake-cluster.ts';
+import { NO_TXN_SERVICES } from '../../../src/region/txn/services.ts';
 
 const TTL_MS = 3000;
 
 function open() {
   const cluster = new FakeCluster({ splits: ['m'] });
   const { txn, clock } = cluster;
-  const resolver = new Resolver(storeClient(cluster.env, ['pd:1'], cluster.clusterId));
+  const resolver = new Resolver(storeClient(cluster.env, ['pd:1'], cluster.clusterId), NO_TXN_SERVICES.times);
   const startTs = txn.timestamp();
   const prewrite = (key: string, isAsync = false) =>
     txn.execute(

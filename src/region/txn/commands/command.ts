@@ -15,6 +15,8 @@ export interface CommandInput {
   readonly revision: bigint;
   /** The cluster time in the entry, or 0 if the leader did not know it. */
   readonly nowMs: number;
+  /** The cluster time of the timestamp at which the command reads or commits. Entries have it from feature level 8 on, if it matters. */
+  readonly timeMs?: number | undefined;
 }
 
 export const DONE: Done = Object.freeze({ type: 'done' });
@@ -57,7 +59,7 @@ type Change = Pick<StoredLock, 'type' | 'startTs' | 'value' | 'valueTtlMs'>;
 
 /** Writes the old value, the data, the key state without a lock, and the outcome. */
 export function commitKey(input: CommandInput, key: Uint8Array, change: Change, commitTs: bigint): void {
-  const { records, revision, nowMs } = input;
+  const { records, revision, nowMs, timeMs } = input;
   const { type, startTs, value, valueTtlMs } = change;
   records.setOutcome(key, startTs, commitTs);
   if (type === 'lock') {
@@ -70,7 +72,7 @@ export function commitKey(input: CommandInput, key: Uint8Array, change: Change, 
   if (type === 'delete') {
     records.data.delete(key);
   } else {
-    const expireAtMs = valueTtlMs === 0 ? 0 : (nowMs === 0 ? tsMs(commitTs) : nowMs) + valueTtlMs;
+    const expireAtMs = valueTtlMs === 0 ? 0 : (timeMs ?? (nowMs === 0 ? tsMs(commitTs) : nowMs)) + valueTtlMs;
     records.data.put(key, encodeDataValue(value, expireAtMs, revision));
   }
 }

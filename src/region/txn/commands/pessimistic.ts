@@ -9,7 +9,7 @@ import type {
   PessimisticRollback,
   TxnFailure,
 } from '../../../codec/txn-command.ts';
-import { laterTs } from '../../../meta/timestamp.ts';
+import { laterTs, tsMs } from '../../../meta/timestamp.ts';
 import type { KeyError } from '../../../meta/txn.ts';
 import { lockInfoOf, ROLLED_BACK, type TxnRecords } from '../records.ts';
 import {
@@ -38,7 +38,7 @@ function failureIfOver(records: TxnRecords, { startTs, keys }: PessimisticLock):
 }
 
 function examine(
-  records: TxnRecords,
+  { records, timeMs }: CommandInput,
   command: PessimisticLock,
   key: Uint8Array,
   mustBeAbsent: boolean,
@@ -52,7 +52,7 @@ function examine(
   if (lock !== undefined && lock.type !== 'pessimistic') {
     return otherLockType(key, startTs);
   }
-  const value = records.liveValue(key, laterTs(forUpdateTs, touchedTs))?.value;
+  const value = records.liveValue(key, timeMs ?? tsMs(laterTs(forUpdateTs, touchedTs)))?.value;
   const hasConflict = touchedTs > forUpdateTs;
   const isLockable = value === undefined ? !command.skipsAbsent : !mustBeAbsent;
   if (lock === undefined && hasConflict && !(isForced && isLockable)) {
@@ -87,7 +87,8 @@ function place(records: TxnRecords, command: PessimisticLock, key: Uint8Array, f
   }
 }
 
-export function pessimisticLock({ records }: CommandInput, command: PessimisticLock): Acquired | TxnFailure {
+export function pessimisticLock(input: CommandInput, command: PessimisticLock): Acquired | TxnFailure {
+  const { records } = input;
   const over = failureIfOver(records, command);
   if (over !== undefined) {
     return over;
@@ -95,7 +96,7 @@ export function pessimisticLock({ records }: CommandInput, command: PessimisticL
   const absent = new Set(command.absentKeys.map(toLatin1));
   const keys: AcquiredKey[] = [];
   for (const key of command.keys) {
-    const found = examine(records, command, key, absent.has(toLatin1(key)));
+    const found = examine(input, command, key, absent.has(toLatin1(key)));
     if ('type' in found) {
       return failed(found);
     }

@@ -3,7 +3,7 @@ import { equalBytes } from '../../../base/bytes.ts';
 import { NO_ITEMS } from '../../../base/short-list.ts';
 import type { Mutation, Prewrite, Prewritten, TxnFailure } from '../../../codec/txn-command.ts';
 import type { KeyState, StoredLock } from '../../../codec/txn-records.ts';
-import { laterTs } from '../../../meta/timestamp.ts';
+import { laterTs, tsMs } from '../../../meta/timestamp.ts';
 import { changesValue, type KeyError, type LockType } from '../../../meta/txn.ts';
 import { lockInfoOf, ROLLED_BACK, type TxnRecords } from '../records.ts';
 import { type CommandInput, commitKey, conflict, failed, lockLost, otherLockType, tooOld } from './command.ts';
@@ -68,7 +68,7 @@ function conflictOf(
   return undefined;
 }
 
-function errorOfWrite(records: TxnRecords, mutation: Mutation, command: Prewrite): KeyError | undefined {
+function errorOfWrite({ records, timeMs }: CommandInput, mutation: Mutation, command: Prewrite): KeyError | undefined {
   const { op, key, assertion } = mutation;
   const state = records.state(key);
   const error = conflictOf(state, mutation, command);
@@ -79,7 +79,7 @@ function errorOfWrite(records: TxnRecords, mutation: Mutation, command: Prewrite
   if (!needsAbsence && assertion === 'none') {
     return undefined;
   }
-  const exists = records.liveValue(key, command.forUpdateTs ?? command.startTs) !== undefined;
+  const exists = records.liveValue(key, timeMs ?? tsMs(command.forUpdateTs ?? command.startTs)) !== undefined;
   if (needsAbsence && exists) {
     return { type: 'already-exists', key };
   }
@@ -124,7 +124,7 @@ export function prewrite(input: CommandInput, command: Prewrite): Prewritten | T
       own.push(lock);
       continue;
     }
-    const error = errorOfWrite(records, mutation, command);
+    const error = errorOfWrite(input, mutation, command);
     if (error !== undefined) {
       errors.push(error);
     } else if (mutation.op !== 'check-not-exists') {
@@ -153,7 +153,13 @@ export function prewrite(input: CommandInput, command: Prewrite): Prewritten | T
     const { key, value, ttlMs: valueTtlMs } = mutation;
     const type = lockTypeOf(mutation);
     if (isOnePhase) {
-      commitKey(input, key, { type, startTs, value, valueTtlMs }, commitTs);
+      // The time in a prewrite is that of its reads. All keys of a one-phase commit count their TTLs from this entry.
+      commitKey(
+        input.timeMs === undefined ? input : { ...input, timeMs: undefined },
+        key,
+        { type, startTs, value, valueTtlMs },
+        commitTs,
+      );
     } else {
       const { primary, txnSize } = command;
       // Heartbeats and readers may have changed the pessimistic lock that this one replaces.

@@ -10,14 +10,14 @@ export class RawKv implements RawCalls {
   readonly #store: RawStore;
 
   constructor(options: KvOptions) {
-    const { clock, engine, backend } = options;
+    const { clock, engine, backend, cluster } = options;
     const access = new WireAccess(options);
     const times = new TimesToLive(options);
     this.#store = {
       access,
       backend,
       times,
-      views: new ScanViews({ clock, engine, access }),
+      views: new ScanViews({ clock, engine, access, cluster }),
       feedbacks: new HealthFeedbacks(),
     };
   }

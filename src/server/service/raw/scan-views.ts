@@ -9,6 +9,7 @@ import type { Context, KvPair } from '../../../gen/kvrpcpb.ts';
 import type { Page } from '../../../kv/region-access.ts';
 import type { CallInfo, Fail, WireAccess } from '../wire-access.ts';
 import type { Region } from '../../../meta/region.ts';
+import { fixedTime, type ReadTime } from '../../../kv/stored-value.ts';
 
 /** Scans, checksums and batch scans that read at a time; each holds a view of the engine. */
 export const SCANS_RUNNING_MAX = 512;
@@ -32,6 +33,7 @@ export interface ScanViewsOptions {
   readonly clock: Clock;
   readonly engine: Engine;
   readonly access: WireAccess;
+  readonly cluster: ReadTime;
 }
 
 export class ScanViews {
@@ -71,6 +73,7 @@ export class ScanViews {
       this.#scansRunning--;
       snapshot.close();
     };
+    const time = fixedTime(this.#options.cluster);
     const isVersioned = region.versioning !== undefined;
     const page: ScanView['page'] = (range, reverse, pairsMax) => {
       const limit = Math.min(SCAN_PAGE_PAIRS, pairsMax);
@@ -79,7 +82,17 @@ export class ScanViews {
       return access.readPage(
         context,
         call,
-        { range, reverse, limit, maxBytes: SCAN_PAGE_BYTES, isCacheable, snapshot, isVersioned, wanted: pairsMax },
+        {
+          range,
+          reverse,
+          limit,
+          maxBytes: SCAN_PAGE_BYTES,
+          isCacheable,
+          snapshot,
+          time,
+          isVersioned,
+          wanted: pairsMax,
+        },
         pairOf,
       );
     };

@@ -22,6 +22,7 @@ export interface CommandContext {
   readonly versioning: ModelVersioning;
   readonly fetchedTs: bigint;
   readonly nowMs: number;
+  readonly timeMs: number | undefined;
   /** Changes the data. An undefined value deletes the key. */
   readonly write: (key: Uint8Array, value: Uint8Array | undefined, expireAtMs: number, ts: bigint, by: bigint) => void;
 }
@@ -76,13 +77,13 @@ class Execution {
   }
 
   apply(key: Uint8Array, { type, value, valueTtlMs }: Intent, commitTs: bigint): void {
-    const { ledger, write, nowMs } = this.#context;
+    const { ledger, write, nowMs, timeMs } = this.#context;
     const history = this.at(key);
     ledger.setOutcome(history, this.#startTs, commitTs);
     if (type === 'lock') {
       ledger.setState(history, { ...history.state, touchedTs: commitTs, touchedBy: this.#startTs, lock: undefined });
     } else {
-      const expireAtMs = valueTtlMs === 0 ? 0 : (nowMs || msOf(commitTs)) + valueTtlMs;
+      const expireAtMs = valueTtlMs === 0 ? 0 : (timeMs ?? (nowMs || msOf(commitTs))) + valueTtlMs;
       write(key, type === 'put' ? value : undefined, expireAtMs, commitTs, this.#startTs);
     }
   }
@@ -105,7 +106,7 @@ class Execution {
   #exists(key: Uint8Array, ts: bigint): boolean {
     const { stored } = this.at(key);
     const expireAtMs = stored === undefined ? undefined : decodeDataValue(stored)?.expireAtMs;
-    return expireAtMs !== undefined && (expireAtMs === 0 || expireAtMs > msOf(ts));
+    return expireAtMs !== undefined && (expireAtMs === 0 || expireAtMs > (this.#context.timeMs ?? msOf(ts)));
   }
 
   #mayWrite({ op, key, assertion, guard }: Mutation, forUpdateTs: bigint | undefined): boolean {

@@ -2,6 +2,7 @@
 // source: braid/admin/v1/admin.proto
 
 import { BinaryReader, BinaryWriter } from "@bufbuild/protobuf/wire";
+import { TimestampJump } from "../../txn/v1/timeline.ts";
 
 export const protobufPackage = "braid.admin.v1";
 
@@ -1574,6 +1575,7 @@ export interface GetTransactionsResponse {
   services: GetTransactionsResponse_Service[];
   blockers: GetTransactionsResponse_Blocker[];
   waits: GetTransactionsResponse_Wait[];
+  jumps: TimestampJump[];
 }
 
 export interface GetTransactionsResponse_Service {
@@ -15413,6 +15415,7 @@ function createBaseGetTransactionsResponse(): GetTransactionsResponse {
     services: [],
     blockers: [],
     waits: [],
+    jumps: [],
   };
 }
 
@@ -15441,6 +15444,9 @@ export const GetTransactionsResponse: MessageFns<GetTransactionsResponse> = {
     }
     for (const v of message.waits) {
       GetTransactionsResponse_Wait.encode(v!, writer.uint32(66).fork()).join();
+    }
+    for (const v of message.jumps) {
+      TimestampJump.encode(v!, writer.uint32(74).fork()).join();
     }
     return writer;
   },
@@ -15522,6 +15528,14 @@ export const GetTransactionsResponse: MessageFns<GetTransactionsResponse> = {
             message.waits.push(GetTransactionsResponse_Wait.decode(reader, reader.uint32()));
             continue;
           }
+          case 9: {
+            if (tag !== 74) {
+              break;
+            }
+
+            message.jumps.push(TimestampJump.decode(reader, reader.uint32()));
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -15547,6 +15561,7 @@ export const GetTransactionsResponse: MessageFns<GetTransactionsResponse> = {
     message.services = object.services?.map((e) => GetTransactionsResponse_Service.fromPartial(e)) || [];
     message.blockers = object.blockers?.map((e) => GetTransactionsResponse_Blocker.fromPartial(e)) || [];
     message.waits = object.waits?.map((e) => GetTransactionsResponse_Wait.fromPartial(e)) || [];
+    message.jumps = object.jumps?.map((e) => TimestampJump.fromPartial(e)) || [];
     return message;
   },
 };

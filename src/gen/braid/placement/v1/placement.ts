@@ -15,6 +15,7 @@ import {
   StoreHeartbeatResponse,
   TransferLeader,
 } from "../../../pdpb.ts";
+import { Timeline } from "../../txn/v1/timeline.ts";
 
 export const protobufPackage = "braid.placement.v1";
 
@@ -259,6 +260,18 @@ export interface LockWait {
   holder: string;
   key: Uint8Array;
   tag: Uint8Array;
+}
+
+export interface GetTimelineRequest {
+  header?: RequestHeader | undefined;
+}
+
+export interface GetTimelineReply {
+  header?:
+    | ResponseHeader
+    | undefined;
+  /** Absent below feature level 8. */
+  timeline?: Timeline | undefined;
 }
 
 export interface ReportWaitRequest {
@@ -2344,6 +2357,134 @@ export const LockWait: MessageFns<LockWait> = {
   },
 };
 
+function createBaseGetTimelineRequest(): GetTimelineRequest {
+  return { header: undefined };
+}
+
+export const GetTimelineRequest: MessageFns<GetTimelineRequest> = {
+  encode(message: GetTimelineRequest, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.header !== undefined) {
+      RequestHeader.encode(message.header, writer.uint32(10).fork()).join();
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): GetTimelineRequest {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseGetTimelineRequest();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.header = RequestHeader.decode(reader, reader.uint32());
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<GetTimelineRequest>): GetTimelineRequest {
+    return GetTimelineRequest.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<GetTimelineRequest>): GetTimelineRequest {
+    const message = createBaseGetTimelineRequest();
+    message.header = (object.header !== undefined && object.header !== null)
+      ? RequestHeader.fromPartial(object.header)
+      : undefined;
+    return message;
+  },
+};
+
+function createBaseGetTimelineReply(): GetTimelineReply {
+  return { header: undefined, timeline: undefined };
+}
+
+export const GetTimelineReply: MessageFns<GetTimelineReply> = {
+  encode(message: GetTimelineReply, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.header !== undefined) {
+      ResponseHeader.encode(message.header, writer.uint32(10).fork()).join();
+    }
+    if (message.timeline !== undefined) {
+      Timeline.encode(message.timeline, writer.uint32(18).fork()).join();
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): GetTimelineReply {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseGetTimelineReply();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.header = ResponseHeader.decode(reader, reader.uint32());
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.timeline = Timeline.decode(reader, reader.uint32());
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<GetTimelineReply>): GetTimelineReply {
+    return GetTimelineReply.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<GetTimelineReply>): GetTimelineReply {
+    const message = createBaseGetTimelineReply();
+    message.header = (object.header !== undefined && object.header !== null)
+      ? ResponseHeader.fromPartial(object.header)
+      : undefined;
+    message.timeline = (object.timeline !== undefined && object.timeline !== null)
+      ? Timeline.fromPartial(object.timeline)
+      : undefined;
+    return message;
+  },
+};
+
 function createBaseReportWaitRequest(): ReportWaitRequest {
   return { header: undefined, wait: undefined, isOver: false };
 }
@@ -3214,6 +3355,15 @@ export const PlacementDefinition = {
       requestType: ReportWaitRequest as typeof ReportWaitRequest,
       requestStream: false,
       responseType: ReportWaitReply as typeof ReportWaitReply,
+      responseStream: false,
+      options: {},
+    },
+    /** The cluster times at which timestamps were given out. */
+    getTimeline: {
+      name: "GetTimeline",
+      requestType: GetTimelineRequest as typeof GetTimelineRequest,
+      requestStream: false,
+      responseType: GetTimelineReply as typeof GetTimelineReply,
       responseStream: false,
       options: {},
     },

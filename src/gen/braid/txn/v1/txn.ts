@@ -105,6 +105,11 @@ export interface Request {
   resolvedLocks: string[];
   committedLocks: string[];
   forUpdateTs: string;
+  /**
+   * A commit or a one-phase prewrite commits only if the cluster time of its commit timestamp is earlier. It replaces the maximum
+   * commit timestamp. 0 means no limit.
+   */
+  commitBeforeMs: number;
 }
 
 export interface Lock {
@@ -164,7 +169,7 @@ export interface Entry {
  * |---|---|
  * | 1 done | |
  * | 2 failed | errors, at least one |
- * | 3 entries | entries, range (the part of a scan's range in this region that has not been read) |
+ * | 3 entries | entries, range (the part of a scan's range in this region that has not been read), detail (1 if all stores check `commit_before_ms`) |
  * | 4 prewritten | ts (minimum commit), second_ts (commit of one phase) |
  * | 5 status | ts (commit), at most one lock, detail (0 no action, 1 rolled back as expired, 2 rolled back as absent, 3 pushed, 4 unlocked as expired, 5 absent and ignored) |
  * | 6 secondaries | ts (commit), locks |
@@ -557,6 +562,7 @@ function createBaseRequest(): Request {
     resolvedLocks: [],
     committedLocks: [],
     forUpdateTs: "0",
+    commitBeforeMs: 0,
   };
 }
 
@@ -615,6 +621,9 @@ export const Request: MessageFns<Request> = {
     }
     if (message.forUpdateTs !== "0") {
       writer.uint32(145).fixed64(message.forUpdateTs);
+    }
+    if (message.commitBeforeMs !== 0) {
+      writer.uint32(152).uint64(message.commitBeforeMs);
     }
     return writer;
   },
@@ -796,6 +805,14 @@ export const Request: MessageFns<Request> = {
             message.forUpdateTs = reader.fixed64().toString();
             continue;
           }
+          case 19: {
+            if (tag !== 152) {
+              break;
+            }
+
+            message.commitBeforeMs = longToNumber(reader.uint64());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -831,6 +848,7 @@ export const Request: MessageFns<Request> = {
     message.resolvedLocks = object.resolvedLocks?.map((e) => e) || [];
     message.committedLocks = object.committedLocks?.map((e) => e) || [];
     message.forUpdateTs = object.forUpdateTs ?? "0";
+    message.commitBeforeMs = object.commitBeforeMs ?? 0;
     return message;
   },
 };

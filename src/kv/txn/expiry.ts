@@ -1,0 +1,100 @@
+/** Expiry in transactions. Every store judges it at the cluster time of the transaction's timestamp, so all regions agree. */
+import { isExpired } from '../../codec/data-value.ts';
+import type { Commit, Resolve, TxnCommand, TxnResult } from '../../codec/txn-command.ts';
+import { decodeKeyState } from '../../codec/txn-records.ts';
+import type { EntryAt } from '../../codec/txn-request.ts';
+import { keyStateKey } from '../../engine/keyspace.ts';
+import { LATEST_TS } from '../../meta/txn.ts';
+import type { RequestHeader } from '../../region/messages.ts';
+import { serverIsBusy } from '../../region/refusal.ts';
+import { failed } from '../../region/txn/commands/command.ts';
+import { CLOCK_MARGIN_MS, readTsOf } from '../../region/txn/write-time.ts';
+import { NotNowError, TIME_UNKNOWN } from '../stored-value.ts';
+import { whenPermitted } from './permit.ts';
+import { runCommand } from './region-calls.ts';
+import type { TxnAccessOptions } from './txn-backend.ts';
+
+export type Clocks = Pick<TxnAccessOptions, 'backend' | 'cluster'>;
+
+/** A timestamp of the future stands for the present. @throws NotNowError */
+async function timeAt({ backend, cluster }: Clocks, ts: bigint): Promise<number> {
+  const { times } = backend.txn;
+  const timeMs = ts === LATEST_TS ? Infinity : await times.learn(ts);
+  if (timeMs === undefined) {
+    throw new NotNowError(serverIsBusy('a TTL in a transaction needs the cluster time from PD, which has not sent it'));
+  }
+  if (times.isSupported && timeMs !== Infinity) {
+    return timeMs;
+  }
+  if (cluster.awaitsTime()) {
+    throw new NotNowError(serverIsBusy(TIME_UNKNOWN));
+  }
+  return Math.min(timeMs, Math.floor(cluster.passedMs() ?? 0));
+}
+
+/** Returns how long ago a timestamp was given out, or undefined if this store cannot tell yet. */
+export function ageMsOf({ backend, cluster }: Clocks, ts: bigint): number | undefined {
+  const [nowMs, timeMs] = [cluster.nowMs(), backend.txn.times.known(ts)];
+  return nowMs === undefined || timeMs === undefined ? undefined : nowMs - timeMs;
+}
+
+/** A value that is far from its expiry is live at every timestamp that has been given out, so its readers do not need PD. */
+export const mayHaveExpired = ({ cluster }: Clocks, expireAtMs: number | undefined): boolean =>
+  expireAtMs !== undefined && expireAtMs !== 0 && expireAtMs <= (cluster.nowMs() ?? Infinity) + CLOCK_MARGIN_MS;
+
+/** Returns the entries whose values had not expired at a timestamp. @throws NotNowError */
+export async function liveAt(clocks: Clocks, entries: readonly EntryAt[], ts: bigint): Promise<EntryAt[]> {
+  const timeMs = await timeAt(clocks, ts);
+  return entries.filter(({ found }) => {
+    if (found === undefined || !isExpired(found.expireAtMs, timeMs)) {
+      return true;
+    }
+    if (!isExpired(found.expireAtMs, clocks.cluster.passedMs())) {
+      // A plain read at this store would still show the value.
+      throw new NotNowError(serverIsBusy("the cluster time of this store is behind PD's"));
+    }
+    return false;
+  });
+}
+
+const commitsTtl = (
+  { backend, engine }: TxnAccessOptions,
+  header: RequestHeader,
+  { keys }: Commit | Resolve,
+): Promise<boolean> =>
+  whenPermitted(backend, { header, keys, isPointRead: true }, async () =>
+    (await engine.getMany(keys.map(keyStateKey))).some((state) => (decodeKeyState(state).lock?.valueTtlMs ?? 0) !== 0),
+  );
+
+/**
+ * Runs a command with the cluster time of the timestamp at which it reads or commits.
+ * @param commitBeforeMs when the first of the values that the transaction has read expires
+ */
+export async function runTimed(
+  options: TxnAccessOptions,
+  header: RequestHeader,
+  command: TxnCommand,
+  commitBeforeMs?: number,
+): Promise<TxnResult> {
+  const { backend, cluster } = options;
+  const { times } = backend.txn;
+  const readTs = readTsOf(command);
+  let timeMs: number | undefined;
+  if (readTs !== undefined) {
+    const learnedMs = times.known(readTs) ?? (await times.learn(readTs));
+    timeMs = Number.isFinite(learnedMs) ? learnedMs : (cluster.nowMs() ?? (await timeAt(options, readTs)));
+  } else if ((command.type === 'commit' || command.type === 'resolve') && command.commitTs !== 0n) {
+    const { commitTs, keys } = command;
+    timeMs = times.known(commitTs);
+    if (
+      mayHaveExpired(options, commitBeforeMs) ||
+      (timeMs === undefined && (await commitsTtl(options, header, command)))
+    ) {
+      timeMs = await timeAt(options, commitTs);
+    }
+    if (mayHaveExpired(options, commitBeforeMs) && isExpired(commitBeforeMs ?? 0, timeMs)) {
+      return failed({ type: 'commit-ts-expired', key: keys[0] as Uint8Array, minCommitTs: 0n });
+    }
+  }
+  return runCommand(backend, header, command, { timeMs: times.isSupported ? timeMs : undefined, commitBeforeMs });
+}

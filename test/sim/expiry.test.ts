@@ -1,0 +1,180 @@
+/** Plain calls, transactions and snapshots agree on what has expired. The keys `a` and `x` are in different regions. */
+import { describe, expect, test } from 'vitest';
+import { all, json, utf8 } from '../../src/index.ts';
+import { CalmCluster } from './calm-cluster.ts';
+import type { TxnConfig } from './transactions/case.ts';
+
+const CODECS = { key: utf8, value: json<number>() };
+const viewOf = (calm: CalmCluster) => calm.db.withCodec(CODECS);
+type View = ReturnType<typeof viewOf>;
+
+/** A restart of PD makes its timestamps jump by up to `tsoWindowMs`. */
+const run = (tsoWindowMs: number, script: (calm: CalmCluster, db: View) => Promise<void>) =>
+  CalmCluster.run(
+    ['m'],
+    async (calm) => {
+      await calm.db.transaction((tx) => tx.getMany(['a', 'x']));
+      await script(calm, viewOf(calm));
+    },
+    { transactions: { tsoWindowMs, historyMs: 20_000 } as TxnConfig },
+  );
+
+async function restartPd(calm: CalmCluster, downMs = 0) {
+  calm.cluster.crashPd('kill');
+  await calm.sleep(downMs);
+  await calm.cluster.startPd();
+}
+
+/** Delays the commits of a key, and resolves when the first one has arrived. */
+const delayCommits = (calm: CalmCluster, key: string, delayMs: number) =>
+  new Promise<void>((resolve) => {
+    calm.cluster.interceptTxn = async (request, _, serve) => {
+      if (request.type === 'commit' && request.keys.some((one) => utf8.decode(one) === key)) {
+        resolve();
+        await calm.sleep(delayMs);
+      }
+      return serve();
+    };
+  });
+
+const putBoth = (db: View, options = {}) =>
+  db.transaction((tx) => {
+    tx.put('a', 1, options);
+    tx.put('x', 1, options);
+  });
+
+describe.each([5_000, 3_600_000])('after timestamps have jumped by %i ms', (jumpMs) => {
+  test('a claim succeeds once, a counter counts, and both expire on time for all readers', () =>
+    run(jumpMs, async (calm, db) => {
+      await restartPd(calm);
+      const add = (...keys: string[]) =>
+        db.transaction(
+          async (tx) => {
+            const count = ((await tx.get(keys[0]!)) ?? 0) + 1;
+            keys.forEach((key) => tx.put(key, count, { ttlMs: 1_500 }));
+            return count;
+          },
+          { attemptsMax: 1 },
+        );
+      for (let count = 1; count <= 5; count++) {
+        expect([await add('a', 'x'), await add('b')]).toEqual([count, count]);
+      }
+      await using snapshot = await db.snapshot();
+      await calm.sleep(1_500);
+      expect(await db.transaction((tx) => tx.scan(all()).toArray())).toEqual([]);
+      expect(await db.getMany(['a', 'b', 'x'])).toEqual([undefined, undefined, undefined]);
+      expect(await snapshot.getMany(['a', 'b', 'x'])).toEqual([5, 5, 5]);
+    }));
+
+  test('the keys of a transaction expire together, even if a store commits one of them later', () =>
+    run(jumpMs, async (calm, db) => {
+      await restartPd(calm);
+      void delayCommits(calm, 'x', 2_000);
+      await putBoth(db, { ttlMs: 3_000 });
+      const [a, x] = await Promise.all(['a', 'x'].map((key) => db.get(key, { details: true })));
+      expect(a?.expireAtMs).toBeGreaterThan(0);
+      expect(x?.expireAtMs).toBe(a?.expireAtMs);
+      expect(await db.ttl('x')).toBeCloseTo(2_500, -3);
+    }));
+
+  test('the locks of a dead client expire after their TTL', () =>
+    run(jumpMs, async (calm, db) => {
+      await restartPd(calm);
+      const client = await calm.cluster.connect('client-2');
+      const arrived = delayCommits(calm, 'a', 60_000);
+      void putBoth(client.braid.withCodec(CODECS));
+      await arrived;
+      client.kill();
+      await calm.sleep(2_000);
+      const { locks } = await calm.admin.transactions.locks({ olderThanMs: 1_900 });
+      expect(locks.map(({ state }) => state)).toEqual(['running', 'running']);
+      expect(await db.get('x', { timeoutMs: 2_500 })).toBeUndefined();
+    }));
+
+  test('an open snapshot and a running transaction keep their old values', () =>
+    run(jumpMs, async (calm, db) => {
+      await db.put('a', 1);
+      await using snapshot = await db.snapshot();
+      const late = db.transaction(
+        async (tx) => {
+          await tx.get('x');
+          await calm.sleep(8_000);
+          return tx.get('a');
+        },
+        { timeoutMs: 20_000 },
+      );
+      await calm.sleep(200);
+      await db.put('a', 2);
+      await restartPd(calm);
+      expect([await late, await snapshot.get('a')]).toEqual([1, 1]);
+    }));
+});
+
+test.each([[['b']], [['b', 'x']]])('a write of %j does not commit on a value that expired while PD was down', (keys) =>
+  run(500, async (calm, db) => {
+    await db.put('a', 7, { ttlMs: 2_000 });
+    await db.transaction(
+      async (tx) => {
+        const seen = await tx.get('a');
+        await (seen === undefined ? undefined : restartPd(calm, 2_100));
+        keys.forEach((key) => tx.put(key, seen ?? 0));
+      },
+      { timeoutMs: 20_000 },
+    );
+    expect(await db.get('b')).toBe(0);
+  }),
+);
+
+test('a plain read that waits for a lock still finds a key that is renewed meanwhile', () =>
+  run(5_000, async (calm, db) => {
+    const arrived = delayCommits(calm, 'a', 800);
+    const committed = putBoth(db);
+    await arrived;
+    await db.put('b', 7, { ttlMs: 400 });
+    const reads = Promise.all([db.getMany(['a', 'b']), db.scan(all()).toArray()]);
+    await calm.sleep(200);
+    expect(await db.touch('b', 10_000)).toBe(true);
+    const [values, rows] = await reads;
+    expect(values[1]).toBe(7);
+    expect(rows).toContainEqual({ key: 'b', value: 7 });
+    await committed;
+  }));
+
+test('a touch that waits for a lock does not revive a value that expired meanwhile', () =>
+  run(5_000, async (calm, db) => {
+    const arrived = delayCommits(calm, 'a', 800);
+    const committed = putBoth(db, { ttlMs: 400 });
+    await arrived;
+    expect(await db.touch('a', 10_000)).toBe(false);
+    await committed;
+  }));
+
+test('a get does not miss a key whose renewal is being replicated when it expires', () =>
+  CalmCluster.run(['m'], async (calm) => {
+    const db = viewOf(calm);
+    const leader = calm.machineOf((await calm.region('a')).leader);
+    await db.put('a', 7, { ttlMs: 100 });
+    const heal = calm.cutOff(leader);
+    const touched = db.touch('a', 10_000);
+    await calm.sleep(120);
+    const found = db.get('a');
+    await calm.sleep(30);
+    heal();
+    expect([await touched, await found]).toEqual([true, 7]);
+  }));
+
+test('a follower read sees a write that has an earlier timestamp than an acknowledged one', () =>
+  run(5_000, async (calm, db) => {
+    await db.put('a', 0);
+    await db.get('a', { read: 'follower' });
+    const { host } = calm.machineOf((await calm.region('a')).leader);
+    const block = (from: string, to: string) => from === 'pd' && to === host?.name;
+    calm.cluster.network.blocks.add(block);
+    const put = db.put('a', 1);
+    await calm.sleep(100);
+    const reads = Promise.all([1, 2, 3].map(() => db.get('a', { read: 'follower' })));
+    await calm.sleep(200);
+    calm.cluster.network.blocks.delete(block);
+    expect(await reads).toEqual([1, 1, 1]);
+    await put;
+  }));

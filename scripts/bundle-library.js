@@ -13,7 +13,10 @@ export const COMPACT = { minifyWhitespace: true, minifySyntax: true, lineLimit: 
 
 /** The bundler renames some classes, for example `Braid` to `_Braid`. Its option `keepNames` would slow down every closure. */
 const ENTRY_FOOTER = `for (const [name, value] of Object.entries(module.exports))
-  if (typeof value === 'function') Object.defineProperty(value, 'name', { value: name });`;
+  if (typeof value === 'function' && name !== 'default') Object.defineProperty(value, 'name', { value: name });`;
+/** In Node, a default import of a CommonJS file is its `module.exports`. So that becomes the default export, with the others as properties. */
+const DEFAULT_FOOTER =
+  'if (module.exports.default) module.exports = Object.assign(module.exports.default, module.exports);';
 /** The converted exports are getters, which would slow down every call between chunks. No exported variable is ever reassigned. */
 const CHUNK_FOOTER = 'module.exports = { ...module.exports };';
 
@@ -49,7 +52,7 @@ export async function bundleLibrary(root, directory, entries) {
       // With this extension, a default import has the meaning that it has in Node.
       sourcefile: 'chunk.mjs',
       banner: "'use strict';",
-      footer: isEntry ? ENTRY_FOOTER : CHUNK_FOOTER,
+      footer: isEntry ? `${ENTRY_FOOTER}\n${DEFAULT_FOOTER}` : CHUNK_FOOTER,
       sourcemap: 'external',
     });
     const file = join(directory, relative(outdir, path));

@@ -1,15 +1,22 @@
 /** `braidkv/unstorage`: a driver for unstorage. */
 import { types } from 'node:util';
 import type { Driver, StorageMeta, WatchCallback } from 'unstorage';
-import { fromUtf8 } from '../base/bytes.ts';
+import { copyBytes, fromUtf8 } from '../base/bytes.ts';
 import { ClientClosedError, InvalidArgumentError } from '../client/core/errors.ts';
-import { requireKnownOptions } from '../client/core/options.ts';
-import { utf8Codec } from '../client/kv/codecs.ts';
+import {
+  CONNECT_OPTION_NAMES,
+  type ConnectOptions,
+  requireKnownOptions,
+  resolveOptions,
+} from '../client/core/options.ts';
+import { bytesCodec, utf8Codec } from '../client/kv/codecs.ts';
 import type { Braid } from '../client/kv/kv.ts';
 import { all, prefix } from '../client/kv/ranges.ts';
+import { connect } from '../client/real.ts';
 import type { Watch } from '../client/watch/typed-watch.ts';
 import { tsMs } from '../meta/timestamp.ts';
-import { type Connection, openView } from './connection.ts';
+import { type Connection, isConnection, keyOf, openQueue } from './connection.ts';
+import { getEach } from './reads.ts';
 import { deleteEach, putFor } from './writes.ts';
 
 export interface BraidDriverOptions {
@@ -21,49 +28,95 @@ export interface BraidDriverOptions {
   readonly onError?: (error: unknown) => void;
 }
 
-/** Use it as `createStorage({ driver: braidDriver(db) })`. Its watch reports the changes of all processes, and expired items. */
-export function braidDriver(connection: Connection, options: BraidDriverOptions = {}): Driver {
-  requireKnownOptions('braidDriver', options, ['prefix', 'ttl', 'onError']);
+/** The options of a driver that opens its own connection. They can be written as JSON, as in Nitro's configuration. */
+export interface BraidMountOptions extends BraidDriverOptions, ConnectOptions {
+  /** Nitro passes the name of the driver along with its options. It is ignored. */
+  readonly driver?: string;
+}
+
+const PREFIX = 'unstorage/';
+const DRIVER_OPTIONS = ['prefix', 'ttl', 'onError'];
+
+/**
+ * Use it as `createStorage({ driver: braidDriver(db) })`. With options in place of `db`, the driver connects at its first call, and
+ * `dispose` closes that connection. Its watch reports the changes of all processes, and expired items. It is also the default export.
+ */
+export function braidDriver(options: BraidMountOptions): Driver;
+export function braidDriver(connection: Connection, options?: BraidDriverOptions): Driver;
+export function braidDriver(source: Connection | BraidMountOptions, options: BraidDriverOptions = {}): Driver {
+  requireKnownOptions('braidDriver', options, DRIVER_OPTIONS);
+  if (typeof source !== 'object' || isConnection(source)) {
+    return driverOn(source, options);
+  }
+  requireKnownOptions('braidDriver', source, [...DRIVER_OPTIONS, ...CONNECT_OPTION_NAMES, 'driver']);
+  const { driver: _, prefix: start = PREFIX, ttl = 0, onError = warn, ...connectOptions } = { ...source, ...options };
+  // A wrong configuration is reported at the start. The cluster is not contacted yet, because Nitro also mounts drivers during a build.
+  resolveOptions(connectOptions);
+  const connection = connect({ lazy: true, ...connectOptions });
+  const opened = connection.catch(() => undefined);
+  const driver = driverOn(connection, { prefix: start, ttl, onError });
+  return {
+    ...driver,
+    async dispose() {
+      await driver.dispose?.();
+      await (await opened)?.close();
+    },
+  };
+}
+
+export default braidDriver;
+
+function driverOn(connection: Connection, options: BraidDriverOptions): Driver {
   const { ttl = 0, onError = warn } = options;
   requireSeconds(ttl);
-  const view = openView('braidDriver', connection, options.prefix ?? 'unstorage/');
+  const calls = openQueue('braidDriver', connection, options.prefix ?? PREFIX);
   const watches = new Set<Watch<string, Uint8Array>>();
 
   async function set(key: string, value: string | Uint8Array | ArrayBuffer, item?: { ttl?: unknown }): Promise<void> {
     const seconds = requireSeconds(item?.ttl ?? ttl);
-    const content = types.isArrayBuffer(value) ? new Uint8Array(value) : value;
-    await putFor(await view, key, content, seconds === 0 ? Infinity : seconds * 1000);
+    const content = copyBytes(
+      bytesCodec.encode(types.isArrayBuffer(value) ? new Uint8Array(value) : (value as Uint8Array)),
+    );
+    const stored = keyOf(key);
+    // Writes are not combined, because watchers expect an event for each of them.
+    await calls.write([stored], (view) => putFor(view, stored, content, seconds === 0 ? Infinity : seconds * 1000));
   }
+
+  const get = (key: string): Promise<Uint8Array | undefined> => calls.read([keyOf(key)], (view) => view.get(key));
 
   return {
     name: 'braid',
     flags: { ttl: true },
     options,
-    hasItem: async (key) => (await view).has(key),
-    getItem: async (key) => textOf(await (await view).get(key)),
+    hasItem: async (key) => calls.read([keyOf(key)], (view) => view.has(key)),
+    getItem: async (key) => textOf(await get(key)),
     async getItems(items) {
-      const values = await (await view).getMany(items.map(({ key }) => key));
+      const keys = items.map(({ key }) => keyOf(key));
+      const values = await calls.read(keys, (view) => getEach(view, keys));
       return items.map(({ key }, i) => ({ key, value: textOf(values[i]) }));
     },
     async getItemRaw(key) {
-      const value = await (await view).get(key);
+      const value = await get(key);
       return value === undefined ? null : Buffer.from(value.buffer, value.byteOffset, value.length);
     },
     setItem: set,
     setItemRaw: set,
-    removeItem: async (key) => (await view).delete(key),
-    getMeta: async (key) => metaOf(await view, key),
+    removeItem: async (key) => calls.write([keyOf(key)], (view) => view.delete(key)),
+    getMeta: async (key) => calls.read([keyOf(key)], (view) => metaOf(view, key)),
     async getKeys(base: string | undefined) {
-      const scan = (await view).withCodec({ key: utf8Codec }).scan(prefix(base ?? ''), { keysOnly: true });
-      return (await scan.toArray()).map(({ key }) => key);
+      const range = prefix(base ?? '');
+      const entries = await calls.read(range, (view) =>
+        view.withCodec({ key: utf8Codec }).scan(range, { keysOnly: true }).toArray(),
+      );
+      return entries.map(({ key }) => key);
     },
     async clear(base: string | undefined) {
       // A range deletion would not tell watchers which keys it has removed.
-      const db = await view;
-      await deleteEach(db, db.scan(prefix(base ?? ''), { keysOnly: true }));
+      const range = prefix(base ?? '');
+      await calls.write(range, (view) => deleteEach(view, view.scan(range, { keysOnly: true })));
     },
     async watch(listener) {
-      const watch = (await view).withCodec({ key: utf8Codec }).watch(all());
+      const watch = (await calls.view).withCodec({ key: utf8Codec }).watch(all());
       const stop = (): void => {
         watches.delete(watch);
         watch.close();
@@ -73,7 +126,8 @@ export function braidDriver(connection: Connection, options: BraidDriverOptions 
       void forward(watch, listener, onError);
       return stop;
     },
-    dispose() {
+    async dispose() {
+      await calls.settled();
       watches.forEach((watch) => watch.close());
       watches.clear();
     },

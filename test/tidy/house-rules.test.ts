@@ -44,7 +44,8 @@ describe('sources', () => {
   });
 
   test('export by name', () => {
-    const ours = all.filter(({ path }) => path !== 'vitest.config.ts');
+    // Vitest and Nitro load these files by their default exports.
+    const ours = all.filter(({ path }) => path !== 'vitest.config.ts' && path !== 'src/adapters/unstorage.ts');
     expect(places(/\bexport default\b|\bas default\b/, ours)).toEqual([]);
   });
 

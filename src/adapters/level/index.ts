@@ -1,16 +1,20 @@
 /**
  * `braidkv/level`: an abstract-level database.
  *
- * abstract-level takes snapshots synchronously, but the cluster needs a few round trips. So a write waits for the snapshots that
- * this database is still opening, and none of them sees a write that was started after it.
+ * abstract-level takes snapshots synchronously, but the cluster needs a few round trips. So opening a snapshot is a read of its
+ * range in the order of calls: it waits for earlier writes, and later writes wait until it is open.
  */
 import { type AbstractDatabaseOptions, AbstractLevel } from 'abstract-level';
 import { copyBytes } from '../../base/bytes.ts';
 import { FULL_RANGE, type KeyRange } from '../../base/key-range.ts';
-import type { Braid } from '../../client/kv/kv.ts';
+import { TIMEOUT_MS_MAX } from '../../client/core/defaults.ts';
 import type { Snapshot } from '../../client/txn/snapshot.ts';
-import { type Connection, openView } from '../connection.ts';
-import { deleteEach, requireWritten } from '../writes.ts';
+import type { Scope } from '../call-order.ts';
+import type { CallQueue } from '../call-queue.ts';
+import { type Connection, openQueue } from '../connection.ts';
+import { getEach, hasEach } from '../reads.ts';
+import { deleteEach, queuePut, requireWritten } from '../writes.ts';
+import { type ReadEach, readAtomically } from './atomic-read.ts';
 import { type IteratorOptions, LevelIterator, type Source } from './iterator.ts';
 import { type RangeOptions, rangeOf, scanOptionsOf } from './range.ts';
 import { LevelSnapshot, release } from './snapshot.ts';
@@ -18,7 +22,7 @@ import { LevelSnapshot, release } from './snapshot.ts';
 export interface BraidLevelOptions<K, V> extends AbstractDatabaseOptions<K, V> {
   /** The start of every stored key. Default: `level/`. */
   readonly prefix?: string;
-  /** With false, an iterator is a plain scan, which starts faster but may see later writes. Default: true. */
+  /** With false, iterators, `getMany` and `hasMany` are plain reads, which are faster but may see part of a batch. Default: true. */
   readonly implicitSnapshots?: boolean;
 }
 
@@ -30,24 +34,18 @@ type Operation =
   | { readonly type: 'put'; readonly key: Uint8Array; readonly value: Uint8Array }
   | { readonly type: 'del'; readonly key: Uint8Array };
 
-/** Keeps `promise` in `pending` until it is settled. */
-function track<T>(pending: Set<Promise<unknown>>, promise: Promise<T>): Promise<T> {
-  const forget = (): boolean => pending.delete(promise);
-  pending.add(promise);
-  promise.then(forget, forget);
-  return promise;
-}
+/** A batch cannot be written in steps, so it gets the timeout once for this many operations. */
+const OPERATIONS_PER_TIMEOUT = 10_000;
 
 /** Use `new BraidLevel(db, options)` in place of `new Level(location, options)`. Closing it leaves the connection open. */
 export class BraidLevel<K = string, V = string> extends AbstractLevel<string | Uint8Array, K, V> {
-  readonly #view: Promise<Braid>;
-  readonly #openingSnapshots = new Set<Promise<unknown>>();
-  /** The writes and releases of snapshots that `close` waits for. */
-  readonly #running = new Set<Promise<unknown>>();
+  readonly #calls: CallQueue;
+  /** The releases of the iterators' snapshots, which `close` waits for. */
+  readonly #releases = new Set<Promise<void>>();
 
   constructor(connection: Connection, options?: BraidLevelOptions<K, V>) {
     const { prefix = 'level/', implicitSnapshots = true, ...forwarded } = options ?? {};
-    const view = openView('BraidLevel', connection, prefix);
+    const calls = openQueue('BraidLevel', connection, prefix);
     const manifest = {
       encodings: { view: true },
       has: true,
@@ -56,43 +54,42 @@ export class BraidLevel<K = string, V = string> extends AbstractLevel<string | U
       signals: { iterators: true },
     };
     super(manifest, forwarded);
-    this.#view = view;
+    this.#calls = calls;
   }
 
   protected async _open(): Promise<void> {
-    await this.#view;
+    await this.#calls.view;
   }
 
   protected async _close(): Promise<void> {
-    await Promise.allSettled(this.#running);
+    await Promise.all([this.#calls.settled(), ...this.#releases]);
   }
 
   // Keys and values are copied before the first await, because classic-level lets callers reuse their buffers immediately.
-  protected async _get(key: Uint8Array, options: ReadOptions): Promise<Uint8Array | undefined> {
+  protected _get(key: Uint8Array, options: ReadOptions): Promise<Uint8Array | undefined> {
     const copy = copyBytes(key);
-    return (await this.#source(options)).get(copy);
+    return this.#read([copy], options, (source) => source.get(copy));
   }
 
-  protected async _getMany(keys: Uint8Array[], options: ReadOptions): Promise<(Uint8Array | undefined)[]> {
-    const copies = keys.map(copyBytes);
-    return (await this.#source(options)).getMany(copies);
+  protected _getMany(keys: Uint8Array[], options: ReadOptions): Promise<(Uint8Array | undefined)[]> {
+    return this.#readMany(keys.map(copyBytes), options, getEach);
   }
 
-  protected async _has(key: Uint8Array, options: ReadOptions): Promise<boolean> {
+  protected _has(key: Uint8Array, options: ReadOptions): Promise<boolean> {
     const copy = copyBytes(key);
-    return (await this.#source(options)).has(copy);
+    return this.#read([copy], options, (source) => source.has(copy));
   }
 
   protected _hasMany(keys: Uint8Array[], options: ReadOptions): Promise<boolean[]> {
-    return Promise.all(keys.map((key) => this._has(key, options)));
+    return this.#readMany(keys.map(copyBytes), options, hasEach);
   }
 
   protected _put(key: Uint8Array, value: Uint8Array): Promise<void> {
-    return this._batch([{ type: 'put', key, value }]);
+    return queuePut(this.#calls, copyBytes(key), copyBytes(value), Infinity);
   }
 
   protected _del(key: Uint8Array): Promise<void> {
-    return this._batch([{ type: 'del', key }]);
+    return queuePut(this.#calls, copyBytes(key), undefined, Infinity);
   }
 
   protected _batch(operations: readonly Operation[]): Promise<void> {
@@ -101,8 +98,15 @@ export class BraidLevel<K = string, V = string> extends AbstractLevel<string | U
         ? { type: 'put' as const, key: copyBytes(operation.key), value: copyBytes(operation.value) }
         : { type: 'delete' as const, key: copyBytes(operation.key) },
     );
-    // A single write is atomic without the cost of a transaction.
-    return this.#write(async (view) => requireWritten(await view.writeMany(writes, { atomic: writes.length > 1 })));
+    const keys = writes.map(({ key }) => key);
+    return this.#calls.write(keys, async (view) => {
+      const timeoutMs = Math.min(
+        TIMEOUT_MS_MAX,
+        view.internals.timeoutMs * Math.max(1, writes.length / OPERATIONS_PER_TIMEOUT),
+      );
+      // A single write is atomic without the cost of a transaction.
+      requireWritten(await view.writeMany(writes, { atomic: writes.length > 1, timeoutMs }));
+    });
   }
 
   protected async _clear(options: RangeOptions & ReadOptions): Promise<void> {
@@ -110,11 +114,11 @@ export class BraidLevel<K = string, V = string> extends AbstractLevel<string | U
     if (range === undefined) {
       return;
     }
-    await this.#write(async (view) => {
+    await this.#calls.write(range, async (view) => {
       if (options.limit < 0 && !options.snapshot) {
         await view.deleteRange(range);
       } else {
-        const source = await this.#source(options);
+        const source: Source = (await options.snapshot?.opened) ?? view;
         await deleteEach(view, source.scan(range, { ...scanOptionsOf(options), keysOnly: true }));
       }
     });
@@ -123,28 +127,36 @@ export class BraidLevel<K = string, V = string> extends AbstractLevel<string | U
   protected _iterator(options: IteratorOptions & ReadOptions): LevelIterator {
     const range = rangeOf(options);
     if (range === undefined || options.snapshot || !this.supports.implicitSnapshots) {
-      return new LevelIterator(this, options, this.#source(options));
+      return new LevelIterator(
+        this,
+        options,
+        this.#read(range ?? [], options, async (source) => source),
+      );
     }
     const opened = this.#openSnapshot(range);
     // The reader has its entries and need not wait for the release.
-    return new LevelIterator(this, options, opened, () => void track(this.#running, release(opened)));
+    return new LevelIterator(this, options, opened, () => {
+      const released: Promise<void> = release(opened).finally(() => this.#releases.delete(released));
+      this.#releases.add(released);
+    });
   }
 
   protected _snapshot(options: object): LevelSnapshot {
     return new LevelSnapshot(options, this.#openSnapshot(FULL_RANGE));
   }
 
-  #source({ snapshot }: ReadOptions): Promise<Source> {
-    return snapshot?.opened ?? this.#view;
+  /** A read from an explicit snapshot needs no place in the order, because no write can change its result. */
+  #read<Result>(scope: Scope, { snapshot }: ReadOptions, read: (source: Source) => Promise<Result>): Promise<Result> {
+    return snapshot ? snapshot.opened.then(read) : this.#calls.read(scope, read);
+  }
+
+  #readMany<Result>(keys: Uint8Array[], options: ReadOptions, read: ReadEach<Result>): Promise<Result[]> {
+    return options.snapshot || !this.supports.implicitSnapshots
+      ? this.#read(keys, options, (source) => read(source, keys))
+      : this.#calls.read(keys, (view) => readAtomically(view, keys, read));
   }
 
   #openSnapshot(range: KeyRange): Promise<Snapshot> {
-    const opened = this.#view.then((view) => view.snapshot({ range }));
-    return track(this.#openingSnapshots, opened);
-  }
-
-  #write(write: (view: Braid) => Promise<void>): Promise<void> {
-    const written = Promise.allSettled(this.#openingSnapshots).then(async () => write(await this.#view));
-    return track(this.#running, written);
+    return this.#calls.read(range, (view) => view.snapshot({ range }));
   }
 }

@@ -3,15 +3,13 @@ import { AbstractIterator } from 'abstract-level';
 import type { KeyRange } from '../../base/key-range.ts';
 import type { KeyValue } from '../../client/kv/kv-types.ts';
 import type { ScanAtOptions } from '../../client/txn/reader.ts';
+import type { KeyReader } from '../reads.ts';
 import { type RangeOptions, rangeFrom, rangeOf, scanOptionsOf } from './range.ts';
 
 type Entry = KeyValue<Uint8Array, Uint8Array | undefined>;
 
 /** The reads that a view and a snapshot have in common. */
-export interface Source {
-  get(key: Uint8Array): Promise<Uint8Array | undefined>;
-  getMany(keys: readonly Uint8Array[]): Promise<(Uint8Array | undefined)[]>;
-  has(key: Uint8Array): Promise<boolean>;
+export interface Source extends KeyReader {
   scan(range: KeyRange, options: ScanAtOptions): AsyncIterable<Entry>;
 }
 
@@ -33,6 +31,8 @@ export class LevelIterator extends AbstractIterator<object, Uint8Array, Uint8Arr
     super(db, options);
     this.#options = options;
     this.#source = source;
+    // The first read reports a failure, and there may be no read.
+    source.catch(() => {});
     this.#onClose = onClose;
     this.#range = rangeOf(options);
     this.#entries = this.#scan(this.#range);

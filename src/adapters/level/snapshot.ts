@@ -11,6 +11,8 @@ export class LevelSnapshot extends Base {
   constructor(options: object, opened: Promise<Snapshot>) {
     super(options);
     this.opened = opened;
+    // The first read reports a failure, and there may be no read.
+    opened.catch(() => {});
   }
 
   _close(): Promise<void> {

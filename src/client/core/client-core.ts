@@ -39,6 +39,8 @@ export class ClientCore {
   readonly tracer: Tracer | undefined;
   /** Tasks of task groups, snapshots, locks and leases, which need the connection in order to end cleanly. Each removes itself from the set. */
   readonly consumers: Set<{ close(): Promise<void> }> = new Set();
+  /** The queues of adapters that have unfinished calls. Each removes itself from the set. */
+  readonly queues: Set<{ drain(drainMs: number): Promise<void> }> = new Set();
   /** What acts for this connection's contenders for each lock, by the lock's key in Latin-1. */
   readonly lockQueues: Map<string, object> = new Map();
   readonly #destroyed = new AbortController();
@@ -119,6 +121,12 @@ export class ClientCore {
 
   /** Stops accepting calls, waits up to `drainMs` for running calls, then cancels the rest. Only the first `drainMs` takes effect. */
   close(drainMs: number): Promise<void> {
+    if (this.queues.size > 0 && drainMs > 0) {
+      const { clock } = this.env;
+      const dueMs = clock.monoMs() + drainMs;
+      const drained = [...this.queues].map((queue) => queue.drain(drainMs));
+      return Promise.all(drained).then(() => this.close(Math.max(0, dueMs - clock.monoMs())));
+    }
     if (this.consumers.size > 0) {
       return Promise.all([...this.consumers].map((consumer) => consumer.close())).then(() => this.close(drainMs));
     }

@@ -84,7 +84,7 @@ export interface ResolvedOptions {
   readonly policy: MaintenancePolicy;
 }
 
-const CONNECT_OPTION_NAMES: readonly (keyof ConnectOptions)[] = [
+export const CONNECT_OPTION_NAMES: readonly (keyof ConnectOptions)[] = [
   'pd',
   'tls',
   'name',

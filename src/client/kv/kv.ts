@@ -752,6 +752,11 @@ export class Braid<K = Uint8Array, V = Uint8Array> implements AsyncDisposable {
     });
   }
 
+  /** @internal The adapters queue their calls in front of the connection, and need its limits for that. */
+  get internals(): { readonly core: ClientCore; readonly timeoutMs: number } {
+    return { core: this.#core, timeoutMs: this.#view.timeoutMs };
+  }
+
   /** Returns a client for cluster administration that uses this connection. Closing that client leaves the connection open. */
   admin(): AdminClient {
     return new AdminClient(this.#core, { owns: false });

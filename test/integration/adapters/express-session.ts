@@ -25,6 +25,7 @@ async function startApp(db: Setting['db']): Promise<string> {
       response.send('welcome');
     })
     .get('/user', (request, response) => void response.send(request.session.user ?? 'nobody'))
+    .get('/save', (request, response) => void request.session.save(() => response.send('saved')))
     .get('/logout', (request, response) => void request.session.destroy(() => response.send('bye')))
     .listen(0, '127.0.0.1');
   onTestFinished(() => server.close().closeAllConnections());
@@ -67,6 +68,40 @@ export function sessionTests(setting: Setting): void {
     await db.touch(key, HOUR_MS);
     expect(await visit(`${app}/user`)).toBe('ann');
     expect(await hoursLeft(db, key)).toBe(5);
+  });
+
+  test('saving a session whose TTL has outlived its stored cookie keeps it', async () => {
+    const { db } = setting;
+    const [app, visit] = [await startApp(db), browser()];
+    await visit(`${app}/login/ann`);
+    const key = (await db.scan(all()).toArray())[0]?.key as string;
+    await db.update(key, (text) => text?.replace(/"expires":"\d{4}-\d\d-\d\d/, '"expires":"2000-01-01'));
+    expect([await visit(`${app}/save`), await visit(`${app}/user`)]).toEqual(['saved', 'ann']);
+  });
+
+  test('saving a session keeps the expiry of its last touch', async () => {
+    const store = withPromises(new BraidStore(setting.db));
+    await store.set('a', expiringIn(1, 'ann'));
+    await store.touch('a', expiringIn(3, 'ann'));
+    await store.set('a', (await store.get('a')) as SessionData);
+    expect(await hoursLeft(setting.db, 'session/a')).toBe(3);
+  });
+
+  test('a touch does not undo a concurrent write of another client', async () => {
+    const [first, second] = [withPromises(new BraidStore(setting.db)), withPromises(new BraidStore(setting.other))];
+    for (let i = 0; i < 20; i++) {
+      await Promise.all([first.touch('a', expiringIn(2, 'old')), second.set('a', expiringIn(1, `${i}`))]);
+      expect(await first.get('a')).toMatchObject({ user: `${i}` });
+    }
+  });
+
+  test('set stores the session as it was at the call', async () => {
+    const store = withPromises(new BraidStore(setting.db));
+    const data = expiringIn(1, 'ann');
+    const written = store.set('a', data);
+    data.user = 'bob';
+    await written;
+    expect(await store.get('a')).toMatchObject({ user: 'ann' });
   });
 
   test('touch neither overwrites a session nor restores one', async () => {

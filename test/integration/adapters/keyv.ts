@@ -3,7 +3,7 @@ import keyvTestSuite, { keyvIteratorTests } from '@keyv/test-suite';
 import { Keyv } from 'keyv';
 import * as vitest from 'vitest';
 import { KeyvBraid } from '../../../src/adapters/keyv.ts';
-import { failing, HOUR_MS, hoursLeft, type Setting } from './setting.ts';
+import { failing, HOUR_MS, hoursLeft, MANY_KEYS, type Setting, smallClient } from './setting.ts';
 
 const { describe, expect, test } = vitest;
 
@@ -36,6 +36,40 @@ export function keyvTests(setting: Setting): void {
     const caches = [setting.db, setting.other].map((db) => new Keyv(new KeyvBraid(db)));
     await caches[0]?.set('token', 1);
     expect((await Promise.all(caches.map((cache) => cache.delete('token')))).filter(Boolean)).toHaveLength(1);
+  });
+
+  test('a set follows a delete that was not awaited, and an iterator follows both', async () => {
+    const adapter = store();
+    await adapter.set('a', 'old');
+    const [existed, , first] = await Promise.all([
+      adapter.delete('a'),
+      adapter.set('a', 'new'),
+      adapter.iterator().next(),
+    ]);
+    expect([existed, first.value, await adapter.get('a')]).toEqual([true, ['a', 'new'], 'new']);
+  });
+
+  test('multi-key calls take more keys than the connection takes calls', async () => {
+    await using db = await smallClient(setting);
+    const cache = new Keyv(new KeyvBraid(db), { throwOnErrors: true });
+    await cache.setMany(MANY_KEYS.map((key) => ({ key, value: key })));
+    expect(
+      await Promise.all([
+        cache.getMany(MANY_KEYS),
+        cache.deleteMany(MANY_KEYS.slice(1)),
+        cache.hasMany(MANY_KEYS),
+        cache.deleteMany(MANY_KEYS),
+      ]),
+    ).toEqual([MANY_KEYS, true, MANY_KEYS.map((_, i) => i === 0), false]);
+  });
+
+  test('disconnect waits for a set', async () => {
+    const db = await smallClient(setting);
+    const cache = new Keyv(new KeyvBraid(db));
+    const written = cache.set('a', 1);
+    await cache.disconnect();
+    db.destroy();
+    expect(await written).toBe(true);
   });
 
   test('failed reads and writes are error events', async () => {

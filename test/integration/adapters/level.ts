@@ -4,8 +4,7 @@ import { createRequire } from 'node:module';
 import { expect, test } from 'vitest';
 import { BraidLevel } from '../../../src/adapters/level/index.ts';
 import { all } from '../../../src/index.ts';
-import { waitFor } from '../cluster.ts';
-import { failing, type Setting } from './setting.ts';
+import { failing, MANY_KEYS, type Setting, smallClient, splitAt } from './setting.ts';
 
 interface TapeHarness {
   createStream(options: { objectMode: true }): EventEmitter;
@@ -43,7 +42,7 @@ function runSuite(factory: (options?: object) => BraidLevel): Promise<object> {
 const puts = (keys: readonly string[], value: string) => keys.map((key) => ({ type: 'put' as const, key, value }));
 
 export function levelTests(setting: Setting): void {
-  // The manual states these counts. They also reveal a capability flag that switches tests off.
+  // The counts reveal a capability flag that switches tests off.
   test('passes abstract-level/test', { timeout: 600_000 }, async () => {
     let count = 0;
     const result = await runSuite((options) => new BraidLevel(setting.db, { ...options, prefix: `${count++}/` }));
@@ -51,21 +50,38 @@ export function levelTests(setting: Setting): void {
   });
 
   test('another client sees a batch across two regions entirely or not at all', async () => {
-    const db = await setting.cluster.client({ timeoutMs: 60_000 });
-    await waitFor('the split', async () => {
-      const regions = await db.regions(all());
-      if (regions.length === 1) {
-        await db.admin().splitRegion(regions[0]?.id as number, [Buffer.from('level/m')]);
-      }
-      return regions.length > 1;
-    });
-    await using writer = new BraidLevel(db);
-    await using reader = new BraidLevel(setting.cluster.client({ timeoutMs: 60_000 }));
-    for (let round = 0; round < 20; round++) {
-      const [, [a, z]] = await Promise.all([writer.batch(puts(['a', 'z'], `${round}`)), reader.values().all()]);
-      expect(a).toBe(z);
-    }
-    expect(await reader.values({ reverse: true }).all()).toEqual(['19', '19']);
+    await splitAt(setting, ['level/m']);
+    await using writer = new BraidLevel(setting.db);
+    await using reader = new BraidLevel(setting.other);
+    const keys = ['a', 'z'];
+    const deletes = keys.map((key) => ({ type: 'del' as const, key }));
+    const written = Array.from({ length: 60 }, (_, i) => writer.batch(i % 2 === 0 ? deletes : puts(keys, `${i}`)));
+    const reads = [() => reader.values().all(), () => reader.getMany(keys), () => reader.hasMany(keys)];
+    await Promise.all(
+      reads.map(async (read) => {
+        for (const batch of written) {
+          for (const [a, z] of [await read(), await read()]) {
+            expect(a).toBe(z);
+          }
+          await batch;
+        }
+      }),
+    );
+    expect(await reader.values({ reverse: true }).all()).toEqual(['59', '59']);
+  });
+
+  test('multi-key calls take more keys than the connection takes calls', async () => {
+    await using db = await smallClient(setting);
+    await using level = new BraidLevel(db);
+    const keys = [...MANY_KEYS, 'absent'];
+    const [, found, values] = await Promise.all([
+      level.batch(puts(MANY_KEYS, 'v')),
+      level.hasMany(keys),
+      level.getMany(keys),
+      level.clear(),
+    ]);
+    expect(found).toEqual([...MANY_KEYS.map(() => true), false]);
+    expect(values).toEqual([...MANY_KEYS.map(() => 'v'), undefined]);
   });
 
   test.each([true, false])('reads and clears many pages (implicitSnapshots: %s)', async (implicitSnapshots) => {

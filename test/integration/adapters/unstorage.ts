@@ -4,7 +4,7 @@ import { expect, onTestFinished, test } from 'vitest';
 import { type BraidDriverOptions, braidDriver } from '../../../src/adapters/unstorage.ts';
 import { CodecError } from '../../../src/index.ts';
 import { waitFor } from '../cluster.ts';
-import { failing, hoursLeft, type Setting } from './setting.ts';
+import { failing, hoursLeft, MANY_KEYS, type Setting } from './setting.ts';
 
 function storageOn(db: Setting['db'], options?: BraidDriverOptions): Storage {
   const storage = createStorage({ driver: braidDriver(db, options) });
@@ -71,6 +71,31 @@ export function unstorageTests(setting: Setting): void {
     await storage.setItem('b', 1);
     await waitFor('two errors', () => errors.length >= 2);
     expect(errors).toEqual([new Error('a'), new Error('b')]);
+  });
+
+  test('with JSON options it has its own connection, which dispose closes after the calls in flight', async () => {
+    const { cluster, prefix } = setting;
+    const options = {
+      driver: 'braidkv/unstorage',
+      pd: cluster.pdAddress,
+      timeoutMs: 60_000,
+      queueMax: 1000,
+      prefix,
+      ttl: 3600,
+    };
+    const storage = createStorage({ driver: braidDriver(options) });
+    const items = MANY_KEYS.map((key) => ({ key, value: key }));
+    const [, read] = await Promise.all([storage.setItems(items), storage.getItems(MANY_KEYS), storage.dispose()]);
+    expect([read, await hoursLeft(setting.db, 'k0')]).toEqual([items, 1]);
+    await expect(storage.getItem('k0')).rejects.toMatchObject({ code: 'ClientClosed' });
+  });
+
+  test('the caller of setItemRaw may reuse its buffer immediately', async () => {
+    const bytes = Buffer.from('kept');
+    const written = storageOn(setting.db).setItemRaw('a', bytes);
+    bytes.fill(0);
+    await written;
+    expect(await setting.db.get('unstorage/a')).toBe('kept');
   });
 
   test('reports failed calls and a failed watch', async () => {

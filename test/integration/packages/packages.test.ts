@@ -130,12 +130,12 @@ test('require and import give the same exports, under their own names', () => {
       import(name).then((imported) => {
         for (const [key, value] of Object.entries(require(name))) {
           assert.strictEqual(imported[key], value, key);
-          console.log(typeof value === 'function' ? value.name : key);
+          console.log(typeof value === 'function' && key !== 'default' ? value.name : key);
         }
       });
     }`;
   writeFileSync(join(fromTarball, 'both.cjs'), program);
-  const others = ['startCluster', 'TestCluster', 'BraidLevel', 'KeyvBraid', 'braidDriver', 'BraidStore'];
+  const others = ['startCluster', 'TestCluster', 'BraidLevel', 'KeyvBraid', 'braidDriver', 'default', 'BraidStore'];
   expect(run('node both.cjs', fromTarball).trim().split('\n').toSorted()).toEqual(
     [...Object.keys(sdk), ...others].toSorted(),
   );

@@ -80,7 +80,8 @@ async function ignoreInternalDeclarations() {
   const { reach } = await import('./reach.js');
   const { files } = reach(EXPORTS.map(([, { types }]) => join(fresh, withinDist(types))));
   const kept = [...files].map((file) => `!/${relative(fresh, file).replaceAll('\\', '/')}\n`);
-  writeFileSync(join(fresh, '.npmignore'), `*.d.ts\n${kept.join('')}`);
+  // The bytecode is large, and fits only the Node version and platform that built it.
+  writeFileSync(join(fresh, '.npmignore'), `*.bytecode\n*.d.ts\n${kept.join('')}`);
 }
 
 /** Node, Jest and TypeScript take the module format of a file from the nearest package.json. */

@@ -1,5 +1,6 @@
 /** Opens connections of a real process: real clock, real chance, gRPC. The only file of the room that knows them. */
 import { SILENT_LOGGER } from '../env/log.ts';
+import { realAsyncContext } from '../env/real/real-async-context.ts';
 import { realClock } from '../env/real/real-clock.ts';
 import { realRng } from '../env/real/real-rng.ts';
 import { CertificateFiles } from '../rpc/grpc/certificate-files.ts';
@@ -38,6 +39,7 @@ const realClientEnv = ({ tls, tracer }: ConnectOptions): ClientEnv => ({
   rng: realRng(),
   net: netFor(tls),
   log: SILENT_LOGGER,
+  asyncContext: realAsyncContext,
   telemetry: new NodeTelemetry(tracer),
 });
 

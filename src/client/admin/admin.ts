@@ -491,8 +491,8 @@ export class AdminClient implements AsyncDisposable {
     const holes: RegionList['holes'][number][] = [];
     const limit = options.limit ?? Infinity;
     let start = options.start ?? new Uint8Array(0);
-    for (;;) {
-      const reply = await this.#read(
+    for (let isStep = false; ; isStep = true) {
+      const reply = await this.#call(
         adminMethods.listRegions,
         {
           header: this.#header(),
@@ -503,7 +503,7 @@ export class AdminClient implements AsyncDisposable {
           filter: filterToWire(options.filter ?? 'all'),
         },
         options,
-        ['start', 'end', 'storeId', 'filter', 'limit'],
+        { once: false, known: ['start', 'end', 'storeId', 'filter', 'limit'], isStep },
       );
       const page = regionListFromWire(reply);
       regions.push(...page.regions);
@@ -931,13 +931,17 @@ export class AdminClient implements AsyncDisposable {
       readonly tryTimeoutMs?: number;
       /** Returns a response that contains a refusal instead of throwing, because the response has further details. */
       readonly keepsRefusal?: boolean;
+      /** The request continues a call that has begun, so a closing client accepts it. */
+      readonly isStep?: boolean;
     },
   ): Promise<Reply> {
     requireKnownOptions(method.path, options, [...CALL_OPTIONS, ...how.known]);
     refuseStrayFields('expectEpoch', (options as ExpectEpoch | undefined)?.expectEpoch, {
       fields: ['confVer', 'version'],
     });
-    this.#core.requireOpen(method.path, options?.signal);
+    if (how.isStep !== true) {
+      this.#core.requireOpen(method.path, options?.signal);
+    }
     // A read is retried on another member if the leader does not respond. A change is sent only once, so it waits for the response.
     const tryTimeoutMs =
       how.tryTimeoutMs ?? (how.once ? Math.max(PD_TRY_TIMEOUT_MS, options?.timeoutMs ?? 0) : ADMIN_TRY_TIMEOUT_MS);
@@ -945,7 +949,7 @@ export class AdminClient implements AsyncDisposable {
       requireTimeoutMs(options?.timeoutMs, 'timeoutMs') ?? this.#core.options.timeoutMs,
       how.tryTimeoutMs ?? 0,
     );
-    return this.#core.request(method.path.replace(/.*\//, 'admin.'), async () => {
+    const call = this.#core.request(method.path.replace(/.*\//, 'admin.'), async () => {
       const reply = await this.#core.pd.call(method, request, {
         timeoutMs,
         tryTimeoutMs,
@@ -958,5 +962,7 @@ export class AdminClient implements AsyncDisposable {
       }
       return reply;
     });
+    // A long poll only observes work that continues in the cluster, so `close` does not wait for it.
+    return how.tryTimeoutMs === undefined ? this.#core.track(call) : call;
   }
 }

@@ -4,7 +4,7 @@ import { copyBytes } from '../../base/bytes.ts';
 import { type CallLimits, keyText } from '../core/call.ts';
 import { ClientClosedError, InvalidArgumentError } from '../core/errors.ts';
 import type { CallOptions } from '../core/options.ts';
-import type { Codec } from '../kv/codecs.ts';
+import { type Codec, encodeWith } from '../kv/codecs.ts';
 import { decodeValue } from '../kv/entry-codec.ts';
 import type { Input } from '../kv/kv-types.ts';
 import { isTemporary, pauseAfterFailure } from './background.ts';
@@ -41,7 +41,7 @@ export class Election<V> implements AsyncDisposable {
   /** Waits until this process is the leader. It is the leader until the signal of the returned lock aborts. */
   async campaign(value: Input<V>, options?: LockOptions): Promise<Lock> {
     const { signal, ...limits } = this.#limitsOf(options, 'campaign', [...CALL_OPTIONS, 'ttlMs']);
-    const bytes = this.#codec.encode(value as V);
+    const bytes = encodeWith(this.#codec, value as V, 'the value');
     if (bytes.length > VALUE_BYTES_MAX) {
       throw new InvalidArgumentError(
         `the value for the election ${keyText(this.#key.key)} has ${bytes.length} bytes, but the limit is ${VALUE_BYTES_MAX}`,

@@ -1,10 +1,12 @@
 /** The state that all views of one connection share: the environment, the router and the PD client. It also closes them. */
+import { onAbort } from '../../base/abort.ts';
 import type { CallKind } from './call-kind.ts';
 import { Call, type CallLimits, keyText } from './call.ts';
 import { AbortError, ClientClosedError } from './errors.ts';
 import { KeySetTurns } from './key-set-turns.ts';
 import { KeyTurns } from './key-turns.ts';
 import type { ResolvedOptions } from './options.ts';
+import { OutsideWrites } from './outside-writes.ts';
 import { PdClient } from './pd-client.ts';
 import type { CachedRegion } from './region-cache.ts';
 import { RequestRouter } from './request-router.ts';
@@ -23,6 +25,12 @@ const LOCATE: CallKind<Uint8Array, undefined> = {
   describe: (key) => `locate of ${keyText(key)}`,
 };
 
+export function requireNotAborted(what: string, signal: AbortSignal | undefined): void {
+  if (signal?.aborted === true) {
+    throw new AbortError(`${what} was aborted`, { cause: signal.reason });
+  }
+}
+
 export class ClientCore {
   readonly env: ClientEnv;
   readonly options: ResolvedOptions;
@@ -33,20 +41,24 @@ export class ClientCore {
   readonly updates: KeyTurns;
   /** Transactions that have conflicted wait for each other here. */
   readonly turns: KeySetTurns;
+  readonly outsideWrites: OutsideWrites;
   readonly pages: SharedPages;
   readonly renewals: SharedRenewals = new SharedRenewals();
   /** Undefined if there is neither an `onTrace` hook nor telemetry. */
   readonly tracer: Tracer | undefined;
-  /** Tasks of task groups, snapshots, locks and leases, which need the connection in order to end cleanly. Each removes itself from the set. */
+  /** Tasks of task groups, locks and leases, which need the connection in order to end cleanly. Each removes itself from the set. */
   readonly consumers: Set<{ close(): Promise<void> }> = new Set();
   /** The queues of adapters that have unfinished calls. Each removes itself from the set. */
   readonly queues: Set<{ drain(drainMs: number): Promise<void> }> = new Set();
+  /** The safe points of snapshots, which are released after the last read. Each removes itself from the set. */
+  readonly holds: Set<{ close(): Promise<void> }> = new Set();
   /** What acts for this connection's contenders for each lock, by the lock's key in Latin-1. */
   readonly lockQueues: Map<string, object> = new Map();
   readonly #destroyed = new AbortController();
   #ended: Promise<void> | undefined;
   /** The number of running operations that consist of several calls. */
   #operations = 0;
+  readonly #tracked = new Set<Promise<unknown>>();
   #onOperationsDone: (() => void) | undefined;
 
   constructor(env: ClientEnv, options: ResolvedOptions) {
@@ -59,6 +71,7 @@ export class ClientCore {
     this.pages = new SharedPages(this.env.clock);
     this.turns = new KeySetTurns(this.env.clock);
     this.updates = new KeyTurns(this.env.clock);
+    this.outsideWrites = new OutsideWrites(env.asyncContext?.());
     this.router = new RequestRouter({
       env: this.env,
       pd: this.pd,
@@ -104,6 +117,18 @@ export class ClientCore {
     }
   }
 
+  /** Makes `close` wait for a call of several steps, and keep the client's locks and leases until the call has ended. */
+  async track<R>(call: Promise<R>): Promise<R> {
+    this.beginOperation();
+    this.#tracked.add(call);
+    try {
+      return await call;
+    } finally {
+      this.#tracked.delete(call);
+      this.endOperation();
+    }
+  }
+
   /** Returns the region of a key, from the cache if possible. */
   locate(key: Uint8Array, limits: CallLimits): Promise<CachedRegion> {
     return this.run(LOCATE, key, limits, (_, entry) => entry);
@@ -114,9 +139,7 @@ export class ClientCore {
     if (this.#ended !== undefined) {
       throw new ClientClosedError(`${what}: the client is closed`);
     }
-    if (signal?.aborted === true) {
-      throw new AbortError(`${what} was aborted`, { cause: signal.reason });
-    }
+    requireNotAborted(what, signal);
   }
 
   /** Stops accepting calls, waits up to `drainMs` for running calls, then cancels the rest. Only the first `drainMs` takes effect. */
@@ -128,7 +151,7 @@ export class ClientCore {
       return Promise.all(drained).then(() => this.close(Math.max(0, dueMs - clock.monoMs())));
     }
     if (this.consumers.size > 0) {
-      return Promise.all([...this.consumers].map((consumer) => consumer.close())).then(() => this.close(drainMs));
+      return this.#closeConsumers(drainMs);
     }
     this.#ended ??= this.#close(drainMs);
     return this.#ended;
@@ -146,25 +169,53 @@ export class ClientCore {
     this.#destroyed.abort();
   }
 
-  async #idle(): Promise<void> {
-    if (this.#operations > 0) {
-      await new Promise<void>((resolve) => {
-        this.#onOperationsDone = resolve;
-      });
+  async #closeConsumers(drainMs: number): Promise<void> {
+    const startedMs = this.env.clock.monoMs();
+    if (this.#tracked.size > 0 && drainMs > 0) {
+      await this.#waitAtMost(drainMs, Promise.allSettled(this.#tracked));
     }
-    await this.router.idle();
+    const leftMs = drainMs - (this.env.clock.monoMs() - startedMs);
+    await Promise.all([...this.consumers].map((consumer) => consumer.close()));
+    return this.close(leftMs);
+  }
+
+  get #isBusy(): boolean {
+    return this.router.active + this.#operations > 0;
+  }
+
+  async #idle(): Promise<void> {
+    do {
+      if (this.#operations > 0) {
+        await new Promise<void>((resolve) => {
+          this.#onOperationsDone = resolve;
+        });
+      }
+      await this.router.idle();
+      // An answer may lead to a further step in the same turn, such as the next page of a scan.
+      await new Promise<void>((resolve) => this.env.clock.defer(resolve, 'client-drain'));
+    } while (this.#isBusy);
+  }
+
+  #waitAtMost(timeoutMs: number, done: Promise<unknown>): Promise<void> {
+    return new Promise((resolve) => {
+      const stop = (): void => {
+        this.env.clock.clearTimer(timer);
+        forget();
+        resolve();
+      };
+      const timer = this.env.clock.setTimer(timeoutMs, stop, 'client-drain');
+      const forget = onAbort(this.destroyed, stop);
+      void done.then(stop);
+    });
   }
 
   async #close(drainMs: number): Promise<void> {
     this.router.stopAccepting();
-    if (this.router.active + this.#operations > 0 && drainMs > 0) {
-      await new Promise<void>((resolve) => {
-        const timer = this.env.clock.setTimer(drainMs, resolve, 'client-drain');
-        void this.#idle().then(() => {
-          this.env.clock.clearTimer(timer);
-          resolve();
-        });
-      });
+    if (this.#isBusy && drainMs > 0) {
+      await this.#waitAtMost(drainMs, this.#idle());
+    }
+    if (this.holds.size > 0) {
+      await Promise.all([...this.holds].map((hold) => hold.close()));
     }
     this.#cancelAll();
   }

@@ -42,6 +42,7 @@ import {
   HEALTH_METHOD,
   probeHealth,
 } from './wire.ts';
+import type { AsyncContext } from '../../env/async-context.ts';
 
 /** Released calls are removed from the queue once they outnumber both this limit and the calls that are still wanted. */
 const RELEASED_MAX = 256;
@@ -55,7 +56,10 @@ const READS_AHEAD = 32;
 /** The transport's deadline of a unary call is this much later than the call's own deadline. */
 const UNARY_MARGIN_MS = 100;
 
-export type ClientEnv = Pick<Env, 'clock' | 'rng' | 'net' | 'log'> & { readonly telemetry?: Telemetry };
+export type ClientEnv = Pick<Env, 'clock' | 'rng' | 'net' | 'log'> & {
+  readonly telemetry?: Telemetry;
+  readonly asyncContext?: <T>() => AsyncContext<T>;
+};
 
 /** Receives the outcome of calls. Every call given to `enqueue` is reported exactly once, unless it is released first. */
 export interface StoreConnOwner {

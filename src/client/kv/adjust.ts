@@ -1,8 +1,10 @@
 /** Increments and touches. The store executes them, so concurrent calls never conflict. */
+import { toLatin1, utf8 } from '../../base/bytes.ts';
 import { type CallLimits, keyText } from '../core/call.ts';
 import type { ClientCore } from '../core/client-core.ts';
 import { InvalidArgumentError } from '../core/errors.ts';
 import type { CallOptions } from '../core/options.ts';
+import { type Codec, COUNTER_CODECS } from './codecs.ts';
 import { ADJUST } from './data-calls.ts';
 import { ttlMsOf } from './exact-ttl.ts';
 
@@ -22,6 +24,29 @@ export interface TouchResult {
   readonly revision: bigint | undefined;
 }
 
+/** Refuses a codec that would read a counter as another number, or not at all. An unknown codec is tried on two counters. */
+export function requireCounterCodec(codec: Codec<unknown>): void {
+  if (COUNTER_CODECS.has(codec)) {
+    return;
+  }
+  if (!readsBack(codec, '7') || !readsBack(codec, '10')) {
+    throw new InvalidArgumentError('increment stores decimal text, which the value codec of this view does not read', {
+      hint: 'keep counters in a view with the json or utf8 codec, or add to this value with update()',
+    });
+  }
+  COUNTER_CODECS.add(codec);
+}
+
+function readsBack(codec: Codec<unknown>, counter: string): boolean {
+  try {
+    const value = codec.decode(utf8(counter));
+    return (value instanceof Uint8Array ? toLatin1(value) : String(value)) === counter;
+  } catch {
+    // The codec does not accept decimal text.
+    return false;
+  }
+}
+
 export function increment(
   core: ClientCore,
   args: { readonly key: Uint8Array; readonly by: number; readonly ttlMs: number },
@@ -35,6 +60,7 @@ export function increment(
       hint: 'for example db.increment(key, 1, { ttlMs: 60_000 })',
     });
   }
+  core.outsideWrites.announce([{ key }]);
   return core.run(ADJUST, args, limits, ({ unchanged, count, revision }) => {
     if (unchanged === '') {
       return hasDetails ? { value: count, revision: BigInt(revision) } : count;
@@ -58,6 +84,7 @@ export function touch(
     });
   }
   const args = { key, ttlMs: ttlMs === Infinity ? 0 : ttlMsOf(ttlMs) };
+  core.outsideWrites.announce([{ key }]);
   return core.run(ADJUST, args, limits, ({ unchanged, revision }) => {
     const touched = unchanged === '';
     return hasDetails ? { touched, revision: touched ? BigInt(revision) : undefined } : touched;

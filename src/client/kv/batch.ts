@@ -179,6 +179,11 @@ export async function writeMany(
       hint: 'use atomic: true, which takes both and is atomic across regions',
     });
   }
+  if (core.outsideWrites.isNoting) {
+    core.outsideWrites.announce(
+      writes.map(({ key, value }) => ({ key, condition: value === undefined ? 'present' : undefined })),
+    );
+  }
   const results = new Array<WriteResult>(writes.length).fill(WRITTEN);
   const settle = (settled: readonly Item<BatchWrite>[], result: WriteResult): void => {
     for (const position of settled.flatMap(({ at }) => at)) {

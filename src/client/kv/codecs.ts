@@ -4,6 +4,7 @@
  */
 import { concatBytes, hasHalfPair, utf8 } from '../../base/bytes.ts';
 import { CodecError, InvalidArgumentError } from '../core/errors.ts';
+import { isPromise, refusePromise } from './promises.ts';
 
 export interface Codec<T> {
   /** Encodes a value. The client reads the result before the call that needed it returns, so the codec may keep the buffer. */
@@ -56,12 +57,25 @@ export const bytesCodec: KeyCodec<Uint8Array> = {
   decode: (bytes) => bytes,
 };
 
+/** The codecs that are known to read decimal text, which is how counters are stored. */
+export const COUNTER_CODECS: WeakSet<Codec<unknown>> = new WeakSet();
+
+/** Encodes with any codec, including one that would accept a promise. */
+export function encodeWith<T>(codec: Codec<T>, input: T, what: string): Uint8Array {
+  refusePromise(input, what);
+  const bytes = codec.encode(input);
+  if (isPromise(bytes)) {
+    throw new InvalidArgumentError(`the codec returned a promise for ${what}`, { hint: 'a codec must be synchronous' });
+  }
+  return bytes;
+}
+
 const isBrokenText = (key: unknown): boolean =>
   typeof key === 'string' ? hasHalfPair(key) : Array.isArray(key) && key.some(isBrokenText);
 
 /** Encodes a key and rejects unpaired surrogates. UTF-8 encoding replaces each of them with U+FFFD, so different keys would collide. */
 export function encodeKey<K>(codec: Codec<K>, key: K): Uint8Array {
-  const bytes = codec.encode(key);
+  const bytes = encodeWith(codec, key, 'the key');
   if (isBrokenText(key) && Buffer.from(bytes).includes('\uFFFD')) {
     throw new InvalidArgumentError('the key contains an unpaired surrogate, which cannot be encoded as UTF-8', {
       hint: 'the string may have been cut inside a character; pass bytes, or key.toWellFormed() to replace the surrogate',
@@ -115,7 +129,11 @@ export function tuple<T extends readonly unknown[]>(
 ): TupleCodec<T> {
   const parts = codecs as readonly KeyCodec<unknown>[];
   const encodeFirst = (values: readonly unknown[]): Uint8Array =>
-    concatBytes(...values.map((value, i) => escapeElement((parts[i] as KeyCodec<unknown>).encode(value))));
+    concatBytes(
+      ...values.map((value, i) =>
+        escapeElement(encodeWith(parts[i] as KeyCodec<unknown>, value, 'an element of the tuple')),
+      ),
+    );
   return {
     ordered: true,
     encode(value) {
@@ -192,6 +210,9 @@ function splitElements(bytes: Uint8Array): Uint8Array[] {
 function describe(value: unknown): string {
   if (value === null) {
     return 'null';
+  }
+  if (isPromise(value)) {
+    return 'a promise: an await is missing';
   }
   if (Array.isArray(value)) {
     return `an array of ${value.length}`;

@@ -1,5 +1,7 @@
 /** Conditional writes: by value, by revision, and the read-modify-write loop. */
+import { crc32 } from 'node:zlib';
 import { equalBytes } from '../../base/bytes.ts';
+import { rangeContains } from '../../base/key-range.ts';
 import { backoffMs } from '../core/backoff.ts';
 import { type CallLimits, keyText } from '../core/call.ts';
 import { DATA_GET, DATA_WRITE } from './data-calls.ts';
@@ -8,6 +10,7 @@ import type { DataWrite, StoredEntry, WriteCondition } from './records.ts';
 import type { ClientCore } from '../core/client-core.ts';
 import { REGION_BACKOFF_CAP_MS } from '../core/defaults.ts';
 import { AbortError, DeadlineExceededError } from '../core/errors.ts';
+import type { Footprint, Origin, Suspicion } from '../core/outside-writes.ts';
 import { isWholeSeconds, orRaw, toSeconds } from './exact-ttl.ts';
 import { sleep } from '../../env/clock.ts';
 
@@ -40,6 +43,9 @@ export async function swapByValue(
   limits: CallLimits,
 ): Promise<SwapOutcome> {
   let { expected } = swap;
+  if (core.outsideWrites.isNoting) {
+    core.outsideWrites.announce([{ key: swap.key, condition: expected === undefined ? 'absent' : crc32(expected) }]);
+  }
   for (;;) {
     const outcome = await swapOnce(core, { ...swap, expected }, limits);
     const { previous } = outcome;
@@ -119,10 +125,28 @@ export async function updateEntry(
   options: { readonly ttlMs: number; readonly limits: CallLimits },
 ): Promise<UpdatedEntry> {
   const { limits } = options;
-  const { updates } = core;
+  const { updates, outsideWrites } = core;
   const name = Buffer.from(key).toString('latin1');
-  const tryOnce = (): Promise<UpdatedEntry | undefined> =>
-    tryUpdate(core, key, (current) => updates.runCallback(name, () => change(current)), options);
+  const origin = outsideWrites.origin();
+  const footprint: Footprint = {
+    hasBegun: () => true,
+    conflictsWith: ({ key: start, end }) =>
+      end === undefined ? equalBytes(start, key) : rangeContains({ start, end }, key),
+  };
+  let suspicion: Suspicion | undefined;
+  const tryOnce = async (): Promise<UpdatedEntry | undefined> => {
+    const current = await readOne(core, key, limits);
+    const run = outsideWrites.begin('update', origin, footprint, suspicion);
+    try {
+      const changed = await updates.runCallback(name, () => outsideWrites.call(run, () => change(current)));
+      outsideWrites.returned(run);
+      const written = await writeChange(core, { key, current, changed, origin }, options);
+      suspicion = written === undefined ? outsideWrites.suspicionAfter(run) : undefined;
+      return written;
+    } finally {
+      outsideWrites.end(run);
+    }
+  };
   core.requireOpen('update', limits.signal);
   // An update inside the callback of another update of the same key must not wait for the outer update to finish.
   const nested = updates.isInCallback(name) ? await tryOnce() : undefined;
@@ -145,15 +169,19 @@ export async function updateEntry(
   }
 }
 
-/** Makes one update attempt. Returns undefined if another writer changed the key in between. */
-async function tryUpdate(
+interface UpdateAttempt {
+  readonly key: Uint8Array;
+  readonly current: StoredEntry | undefined;
+  readonly changed: Change;
+  readonly origin: Origin;
+}
+
+/** Returns undefined if another writer has changed the key since it was read. */
+async function writeChange(
   core: ClientCore,
-  key: Uint8Array,
-  change: (current: StoredEntry | undefined) => Promise<Change>,
+  { key, current, changed, origin }: UpdateAttempt,
   { ttlMs, limits }: { readonly ttlMs: number; readonly limits: CallLimits },
 ): Promise<UpdatedEntry | undefined> {
-  const current = await readOne(core, key, limits);
-  const changed = await change(current);
   if (changed.type === 'keep') {
     return { value: current?.value, revision: current?.revision };
   }
@@ -162,6 +190,8 @@ async function tryUpdate(
   if (value === undefined && current === undefined) {
     return { value, revision: undefined };
   }
+  core.outsideWrites.check(origin, [{ key }]);
+  core.outsideWrites.note(origin, [{ key }]);
   const life = ttlMs > 0 ? { ttlMs } : { expireAtMs: current?.expireAtMs };
   const outcome = await writeIf(core, { key, value, ...life, condition: stillHolds(current) }, limits);
   return outcome.written ? { value, revision: outcome.revision } : undefined;

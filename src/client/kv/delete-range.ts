@@ -24,7 +24,6 @@ interface Step extends DeletionStep {
 
 async function step({ core, needsRevision, limits }: DeletionPlan, range: KeyRange): Promise<Step> {
   const own = limits();
-  core.requireOpen('deleteRange', own.signal);
   try {
     return await core.run(DATA_DELETE_RANGE, { range }, own, (done, { region }) => ({
       ...done,
@@ -54,6 +53,7 @@ function noteEmptied({ core, range }: DeletionPlan, key: Uint8Array): void {
 
 export async function deleteRange(plan: DeletionPlan): Promise<{ regionsDone: number; revision: bigint | undefined }> {
   const { end } = plan.range;
+  plan.core.outsideWrites.announce([{ key: plan.range.start, end, condition: 'present' }]);
   let start: Uint8Array | undefined = plan.range.start;
   let regionsDone = 0;
   let keysDeleted: number | undefined = 0;

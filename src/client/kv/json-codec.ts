@@ -4,9 +4,10 @@
  */
 import { parse, stringify } from 'lossless-json';
 import { utf8 } from '../../base/bytes.ts';
-import { type Codec, utf8Codec } from './codecs.ts';
+import { type Codec, COUNTER_CODECS, utf8Codec } from './codecs.ts';
 import { CodecError, InvalidArgumentError } from '../core/errors.ts';
 import { refuseStrayFields } from '../core/stray-fields.ts';
+import { refuseNestedPromise } from './promises.ts';
 
 /**
  * How to decode a number that JavaScript's `number` cannot represent. `exact` throws an error. `bigint` returns a `bigint` for integers
@@ -38,13 +39,17 @@ export function json<T>(how: ((value: unknown) => T) | JsonOptions<T> = {}): Cod
   if (numbers !== 'exact' && numbers !== 'bigint' && numbers !== 'nearest') {
     throw new InvalidArgumentError(`numbers must be 'exact', 'bigint' or 'nearest', got ${JSON.stringify(numbers)}`);
   }
-  return {
+  const codec: Codec<T> = {
     encode(value) {
       const text = numbers === 'bigint' ? stringify(value) : stringifyNumbers(value);
       if (text === undefined) {
         throw new InvalidArgumentError(`${typeof value} has no JSON form`, {
           hint: 'delete the key instead of storing undefined',
         });
+      }
+      // A promise is written as an empty object, so other values need no search.
+      if (text.includes('{}')) {
+        refuseNestedPromise(value);
       }
       return utf8(text);
     },
@@ -75,6 +80,8 @@ export function json<T>(how: ((value: unknown) => T) | JsonOptions<T> = {}): Cod
       return validate === undefined ? (parsed as T) : validate(parsed);
     },
   };
+  COUNTER_CODECS.add(codec);
+  return codec;
 }
 
 function stringifyNumbers(value: unknown): string | undefined {

@@ -11,7 +11,14 @@ import { Election } from '../coordination/election.ts';
 import { Lease, type LeaseOptions } from '../coordination/lease.ts';
 import { acquire, Lock, type LockOptions } from '../coordination/lock.ts';
 import type { LockKey } from '../coordination/lock-feed.ts';
-import { type IncrementOptions, type IncrementResult, increment, type TouchResult, touch } from './adjust.ts';
+import {
+  type IncrementOptions,
+  type IncrementResult,
+  increment,
+  requireCounterCodec,
+  type TouchResult,
+  touch,
+} from './adjust.ts';
 import { type BatchWrite, type WriteResult, getMany, writeMany } from './batch.ts';
 import { type CallLimits, type ReadMode, keyText } from '../core/call.ts';
 import { type Codec, type KeyCodec, bytesCodec, encodeKey } from './codecs.ts';
@@ -19,7 +26,7 @@ import { deleteRange } from './delete-range.ts';
 import { DELETE, GET, PUT, SCAN } from './raw-calls.ts';
 import type { StoredEntry } from './records.ts';
 import { readOne, reportedRevision, swapByValue, updateEntry, writeIf } from './compare.ts';
-import type { ClientCore } from '../core/client-core.ts';
+import { type ClientCore, requireNotAborted } from '../core/client-core.ts';
 import { DRAIN_MS_DEFAULT, REGIONS_PAGE, SCAN_ASK_MAX, SCAN_PAGE_DEFAULT, SCAN_PAGE_MAX } from '../core/defaults.ts';
 import { type EntryCodecs, badEntryHandler, decodeEntry, decodeKey, decodeValue, detailed } from './entry-codec.ts';
 import { BraidError, CodecError, InvalidArgumentError, briefOf } from '../core/errors.ts';
@@ -58,6 +65,7 @@ import type {
   WriteRevision,
 } from './kv-types.ts';
 import { type CallOptions, requireCount, requireKnownOptions, requireTimeoutMs } from '../core/options.ts';
+import { refusePromise, unconvertible } from './promises.ts';
 import { requireNonEmptyRange } from './ranges.ts';
 import { RegionData } from './region-data.ts';
 import { Scan, rangeAfter } from './scan.ts';
@@ -150,7 +158,7 @@ export class Braid<K = Uint8Array, V = Uint8Array> implements AsyncDisposable {
   get(key: Input<K>, options: ReadOptions & WithDetails): Promise<DetailedEntry<K, V> | undefined>;
   get(key: Input<K>, options?: ReadOptions): Promise<V | undefined>;
   get(key: Input<K>, options?: ReadOptions & Partial<WithDetails>): Promise<DetailedEntry<K, V> | V | undefined> {
-    return this.#attempt<DetailedEntry<K, V> | V | undefined>('get', () => {
+    const read = this.#attempt<DetailedEntry<K, V> | V | undefined>('get', () => {
       const rawKey = entryKey(this.#view, key);
       const limits = this.#limits(options, 'get', GET_OPTIONS);
       const { value: codec } = this.#view;
@@ -161,6 +169,7 @@ export class Braid<K = Uint8Array, V = Uint8Array> implements AsyncDisposable {
         value === undefined ? undefined : decodeValue(codec, rawKey, value),
       );
     });
+    return unconvertible(read);
   }
 
   /**
@@ -171,9 +180,10 @@ export class Braid<K = Uint8Array, V = Uint8Array> implements AsyncDisposable {
    * console.log(await db.withCodec({ value: utf8 }).getMany(['a', 'b'])); // → [ undefined, '2' ]
    */
   getMany(keys: readonly Input<K>[], options?: ReadOptions): Promise<(V | undefined)[]> {
-    return this.#attempt('getMany', async () => {
+    return this.#inSteps('getMany', async () => {
       const limits = this.#limits(options, 'getMany', READ_OPTIONS);
       this.#core.requireOpen('getMany', limits.signal);
+      refusePromise(keys, 'the list of keys');
       const raw = keys.map((key) => entryKey(this.#view, key));
       const values = await getMany(this.#core, raw, limits);
       return values.map((value, i) =>
@@ -223,6 +233,7 @@ export class Braid<K = Uint8Array, V = Uint8Array> implements AsyncDisposable {
           hasDetails ? { written: swapped, revision } : swapped ? WRITTEN : NOT_WRITTEN,
         );
       }
+      this.#core.outsideWrites.announce([{ key: rawKey }]);
       if (hasDetails) {
         const write = { key: rawKey, value: encoded, ttlMs };
         return writeIf(this.#core, write, limits).then(({ written, revision }) => ({ written, revision }));
@@ -243,6 +254,7 @@ export class Braid<K = Uint8Array, V = Uint8Array> implements AsyncDisposable {
       const limits = this.#limits(options, 'delete', DELETE_OPTIONS);
       const hasDetails = wantsDetails(options);
       const ifRevision = revisionOf('delete', options);
+      this.#core.outsideWrites.announce([{ key: write.key, condition: ifRevision ?? 'present' }]);
       if (ifRevision === undefined) {
         return hasDetails
           ? writeIf(this.#core, write, limits).then(({ revision }) => ({ revision }))
@@ -276,7 +288,7 @@ export class Braid<K = Uint8Array, V = Uint8Array> implements AsyncDisposable {
     key: Input<K>,
     options: CompareAndSwapOptions<V> | SwapByRevisionOptions<V>,
   ): Promise<CompareAndSwapResult<V>> {
-    return this.#attempt('compareAndSwap', () => {
+    return this.#inSteps('compareAndSwap', () => {
       const limits = this.#limits(options, 'compareAndSwap', CAS_OPTIONS);
       if (!('value' in ((options as object | undefined) ?? {}))) {
         throw new InvalidArgumentError('compareAndSwap needs the option value', {
@@ -300,6 +312,7 @@ export class Braid<K = Uint8Array, V = Uint8Array> implements AsyncDisposable {
           ...(hasDetails ? { revision: outcome.revision } : {}),
         }));
       }
+      this.#core.outsideWrites.announce([{ key: rawKey, condition: revision }]);
       const condition = { type: 'revision', revision } as const;
       return writeIf(this.#core, { key: rawKey, value, ttlMs, condition }, limits).then(
         (outcome): SwapByRevisionResult<V> => ({
@@ -324,7 +337,7 @@ export class Braid<K = Uint8Array, V = Uint8Array> implements AsyncDisposable {
     change: (current: V | undefined) => Input<V> | undefined | Promise<Input<V> | undefined>,
     options?: UpdateOptions & Partial<WithDetails>,
   ): Promise<UpdateResult<V>> {
-    return this.#attempt('update', async () => {
+    return this.#inSteps('update', async () => {
       const limits = this.#limits(options, 'update', UPDATE_OPTIONS);
       const rawKey = entryKey(this.#view, key);
       const { value: codec } = this.#view;
@@ -351,7 +364,7 @@ export class Braid<K = Uint8Array, V = Uint8Array> implements AsyncDisposable {
 
   /**
    * Atomically adds to a counter, and returns its new value. A key without a value counts as 0. The counter is stored as decimal text,
-   * whatever the view's codec is. If the error's `outcome` is `unknown`, the amount was added once or not at all.
+   * which the view's codec must read. If the error's `outcome` is `unknown`, the amount was added once or not at all.
    * @example
    * console.log(await db.increment('hits'), await db.increment('hits', 10)); // → 1 11
    */
@@ -359,6 +372,7 @@ export class Braid<K = Uint8Array, V = Uint8Array> implements AsyncDisposable {
   increment(key: Input<K>, by?: number, options?: IncrementOptions): Promise<number>;
   increment(key: Input<K>, by: number = 1, options?: IncrementOptions): Promise<IncrementResult | number> {
     return this.#attempt('increment', () => {
+      requireCounterCodec(this.#view.value);
       const args = { key: entryKey(this.#view, key), by, ttlMs: ttlMsOf(options?.ttlMs) };
       return increment(this.#core, args, this.#limits(options, 'increment', UPDATE_OPTIONS), wantsDetails(options));
     });
@@ -386,7 +400,7 @@ export class Braid<K = Uint8Array, V = Uint8Array> implements AsyncDisposable {
     ops: readonly WriteOp<K, V>[],
     options?: WriteManyOptions & Partial<WithDetails>,
   ): Promise<readonly WriteResult[]> {
-    return this.#attempt('writeMany', async () => {
+    return this.#inSteps('writeMany', async () => {
       const limits = this.#limits(options, 'writeMany', WRITE_MANY_OPTIONS);
       this.#core.requireOpen('writeMany', limits.signal);
       const atomic = options?.atomic ?? 'none';
@@ -403,7 +417,9 @@ export class Braid<K = Uint8Array, V = Uint8Array> implements AsyncDisposable {
           hint: 'omit details, and read the keys with details if you need their revisions',
         });
       }
+      refusePromise(ops, 'the list of operations');
       const writes = ops.map((op): BatchWrite => {
+        refusePromise(op, 'an operation of writeMany');
         refuseStrayFields('an operation of writeMany', op, WRITE_OP);
         const key = entryKey(this.#view, op.key);
         switch (op.type) {
@@ -480,7 +496,7 @@ export class Braid<K = Uint8Array, V = Uint8Array> implements AsyncDisposable {
    * await snapshot.close();
    */
   snapshot(options?: SnapshotOptions): Promise<Snapshot<K, V>> {
-    return this.#attempt('snapshot', async () => {
+    return this.#inSteps('snapshot', async () => {
       const limits = (): CallLimits => ({ ...this.#limits(options, 'snapshot', SNAPSHOT_OPTIONS), read: 'leader' });
       const range = options?.range ?? FULL_RANGE;
       requireNonEmptyRange(range, 'snapshot');
@@ -549,7 +565,7 @@ export class Braid<K = Uint8Array, V = Uint8Array> implements AsyncDisposable {
   deleteRange(range: KeyRange, options: DeleteRangeOptions & WithDetails): Promise<DeleteRangeResult & WriteRevision>;
   deleteRange(range: KeyRange, options?: DeleteRangeOptions): Promise<DeleteRangeResult>;
   deleteRange(range: KeyRange, options?: DeleteRangeOptions): Promise<DeleteRangeResult> {
-    return this.#attempt('deleteRange', async () => {
+    return this.#inSteps('deleteRange', async () => {
       requireNonEmptyRange(range, 'deleteRange');
       requireKnownOptions('deleteRange', options, DELETE_RANGE_OPTIONS);
       const needsRevision = wantsDetails(options);
@@ -697,13 +713,13 @@ export class Braid<K = Uint8Array, V = Uint8Array> implements AsyncDisposable {
 
   /** Returns the regions of a range in key order. They are fetched from PD, not from the cache. */
   regions(range: KeyRange, options?: CallOptions): Promise<readonly RegionInfo[]> {
-    return this.#attempt('regions', async () => {
+    return this.#inSteps('regions', async () => {
       requireNonEmptyRange(range, 'regions');
       const found: RegionInfo[] = [];
       let rest: KeyRange | undefined = rawRange(this.#view, range);
       while (rest !== undefined) {
         const limits = this.#limits(options, 'regions', CALL_OPTIONS);
-        this.#core.requireOpen('regions', limits.signal);
+        requireNotAborted('regions', limits.signal);
         const { start, end }: KeyRange = rest;
         const routes = await this.#core.pd.scanRegions(start, end, REGIONS_PAGE, limits.timeoutMs);
         for (const route of routes) {
@@ -783,10 +799,15 @@ export class Braid<K = Uint8Array, V = Uint8Array> implements AsyncDisposable {
   /** Runs an operation so that invalid arguments reject the promise, like any other failure, instead of throwing synchronously. */
   #attempt<R>(operation: string, start: () => Promise<R>): Promise<R> {
     try {
+      this.#core.requireOpen(operation, undefined);
       return this.#core.request(operation, start);
     } catch (error) {
       return Promise.reject(error instanceof Error ? error : new BraidError('Internal', String(error)));
     }
+  }
+
+  #inSteps<R>(operation: string, start: () => Promise<R>): Promise<R> {
+    return this.#core.track(this.#attempt(operation, start));
   }
 
   #detailed(found: StoredEntry | undefined): DetailedEntry<K, V> | undefined {
@@ -848,6 +869,7 @@ export class Braid<K = Uint8Array, V = Uint8Array> implements AsyncDisposable {
     return view.#view;
   }
 
+  /** A closing client refuses a call when it begins, so all of its requests count as steps. */
   #limits(options: ReadOptions | undefined, call: string, known: readonly string[]): CallLimits {
     const view = this.#view;
     const nowMs = this.#core.env.clock.monoMs();
@@ -858,6 +880,7 @@ export class Braid<K = Uint8Array, V = Uint8Array> implements AsyncDisposable {
         signal: view.signal,
         read: view.read,
         policy: view.policy,
+        isStep: true,
       };
     }
     requireKnownOptions(call, options, known);
@@ -868,6 +891,7 @@ export class Braid<K = Uint8Array, V = Uint8Array> implements AsyncDisposable {
       signal: options.signal ?? view.signal,
       read: requireReadMode(options.read) ?? view.read,
       policy: view.policy,
+      isStep: true,
     };
   }
 }

@@ -4,9 +4,12 @@ import { FULL_RANGE, type KeyRange, formatRange, isEmptyRange } from '../../base
 import { type KeyCodec, encodeKey, utf8Codec } from './codecs.ts';
 import { InvalidArgumentError } from '../core/errors.ts';
 import { refuseStrayFields, type Shape } from '../core/stray-fields.ts';
+import { refusePromise } from './promises.ts';
 
-const toBytes = (value: string | Uint8Array): Uint8Array =>
-  typeof value === 'string' ? encodeKey(utf8Codec, value) : value;
+function toBytes(value: string | Uint8Array): Uint8Array {
+  refusePromise(value, 'the boundary of the range');
+  return typeof value === 'string' ? encodeKey(utf8Codec, value) : value;
+}
 
 /** Returns the range of all keys that start with `p`. */
 export function prefix(p: string | Uint8Array): KeyRange {

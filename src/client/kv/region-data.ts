@@ -317,7 +317,7 @@ export class RegionData {
 
   #callLimits(): CallLimits {
     const { timeoutMs, signal } = this.#limits;
-    return { dueMs: this.#core.env.clock.monoMs() + timeoutMs, timeoutMs, signal, read: 'leader' };
+    return { dueMs: this.#core.env.clock.monoMs() + timeoutMs, timeoutMs, signal, read: 'leader', isStep: true };
   }
 }
 

@@ -100,6 +100,7 @@ export class Scan<T extends { readonly key: K }, K> implements AsyncIterable<T> 
     if (left <= 0 || isEmptyRange(first)) {
       return;
     }
+    core.requireOpen('scan', undefined);
     let requests = this.#request(first, Math.min(ask, left), undefined, [], 0);
     let emptyRegions = 0;
     while (requests[0] !== undefined) {
@@ -128,8 +129,11 @@ export class Scan<T extends { readonly key: K }, K> implements AsyncIterable<T> 
   }
 
   /** Returns all entries as an array. Throws if there are more than `max`, because a truncated result would look complete. */
-  async toArray(options: { readonly max?: number } = {}): Promise<T[]> {
-    const max = options.max ?? Infinity;
+  toArray(options: { readonly max?: number } = {}): Promise<T[]> {
+    return this.#plan.core.track(this.#collect(options.max ?? Infinity));
+  }
+
+  async #collect(max: number): Promise<T[]> {
     const all: T[] = [];
     for await (const page of this.pages()) {
       if (all.length + page.entries.length > max) {

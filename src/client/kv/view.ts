@@ -4,7 +4,7 @@ import type { KeyRange } from '../../base/key-range.ts';
 import { keyText } from '../core/call.ts';
 import { ENTRY_BYTES_MAX, KEY_BYTES_MAX } from '../core/defaults.ts';
 import { EntryTooLargeError, emptyKey, InvalidArgumentError } from '../core/errors.ts';
-import { encodeKey } from './codecs.ts';
+import { encodeKey, encodeWith } from './codecs.ts';
 import type { EntryCodecs } from './entry-codec.ts';
 import type { Input } from './kv-types.ts';
 
@@ -31,7 +31,7 @@ export function rawKeyOf<K>(view: EntryCodecs<K, unknown>, key: Input<K>): Uint8
 }
 
 export function rawValue<V>(view: EntryCodecs<unknown, V>, value: Input<V>, key: Uint8Array): Uint8Array {
-  const encoded = view.value.encode(value as V);
+  const encoded = encodeWith(view.value, value as V, 'the value');
   const sizeBytes = key.length + encoded.length;
   if (sizeBytes > ENTRY_BYTES_MAX) {
     throw new EntryTooLargeError(

@@ -4,14 +4,16 @@
  */
 import { compareBytes, copyBytes, EMPTY_BYTES, keyAfter } from '../../base/bytes.ts';
 import { KeyMap } from '../../base/key-map.ts';
-import { isBeforeEnd, type KeyRange } from '../../base/key-range.ts';
+import { isBeforeEnd, type KeyRange, rangeContains, rangesOverlap } from '../../base/key-range.ts';
 import type { Mutation } from '../../codec/txn-command.ts';
 import { TRANSACTION_BYTES_MAX } from '../../meta/txn.ts';
 import type { CallLimits } from '../core/call.ts';
 import type { ClientCore } from '../core/client-core.ts';
-import { InvalidArgumentError, TransactionTooLargeError } from '../core/errors.ts';
+import { TransactionTooLargeError } from '../core/errors.ts';
+import type { Write } from '../core/outside-writes.ts';
 import type { StoredEntry } from '../kv/records.ts';
 import { TooEarlyError } from './failures.ts';
+import { Lifetime } from './lifetime.ts';
 import { TRANSACTION_KEYS_MAX } from './limits.ts';
 import type { Cursor, Source } from './reader.ts';
 import { type Page, type PageRequest, ReadsAt, switchOn } from './reads.ts';
@@ -33,7 +35,7 @@ export class Attempt implements Source {
   readonly #readKeys = new KeyMap<Uint8Array>();
   readonly #scans: ScanProgress[] = [];
   #reads: Promise<ReadsAt> | undefined;
-  #isOver = false;
+  readonly lifetime: Lifetime = new Lifetime();
   /** The monotonic time at which the start timestamp was requested. */
   startedMs = 0;
   /** When the first of the values that were read expires, in Unix milliseconds of cluster time. */
@@ -61,14 +63,9 @@ export class Attempt implements Source {
     return this.#reads !== undefined;
   }
 
-  /** The function has returned or thrown. */
-  end(): void {
-    this.#isOver = true;
-  }
-
   /** An undefined `value` deletes the key. */
   write(key: Uint8Array, value: Uint8Array | undefined, ttlMs: number): void {
-    this.#requireRunning();
+    this.lifetime.use();
     const replaced = this.#writes.get(key);
     const sizeBytes =
       this.#writtenBytes + (value?.length ?? 0) + (replaced === undefined ? key.length : -replaced.value.length);
@@ -96,15 +93,18 @@ export class Attempt implements Source {
   }
 
   async get(keys: readonly Uint8Array[]): Promise<readonly (StoredEntry | undefined)[]> {
-    this.#requireRunning();
+    this.lifetime.use();
     const buffered = keys.map((key) => this.#writes.get(key));
     const unwritten = keys.filter((_, i) => buffered[i] === undefined);
     let found: readonly (StoredEntry | undefined)[] = [];
     if (unwritten.length > 0) {
+      this.lifetime.beginRead();
       try {
         found = await (await this.begin()).get(unwritten, this.#limits);
       } catch (error) {
-        throw this.#noted(error);
+        return await this.#failRead(error);
+      } finally {
+        this.lifetime.endRead();
       }
       unwritten.forEach((key, i) => this.#noteRead(key, found[i]));
     }
@@ -113,11 +113,12 @@ export class Attempt implements Source {
   }
 
   async has(range: KeyRange): Promise<boolean> {
-    this.#requireRunning();
+    this.lifetime.use();
     const write = this.#writes.get(range.start);
     if (write !== undefined) {
       return write.op === 'put';
     }
+    this.lifetime.beginRead();
     try {
       const { entries } = await (await this.begin()).page(
         { range, limit: 1, reverse: false, keysOnly: true },
@@ -126,41 +127,61 @@ export class Attempt implements Source {
       this.#noteRead(range.start, entries[0]);
       return entries.length > 0;
     } catch (error) {
-      throw this.#noted(error);
+      return await this.#failRead(error);
+    } finally {
+      this.lifetime.endRead();
     }
   }
 
   /** The scan sees the writes that were buffered before it began, so a loop that writes into its own range ends. */
   open({ range, reverse, limit }: PageRequest): Cursor {
-    this.#requireRunning();
+    this.lifetime.use();
     const writes = this.#writes.clone();
     const progress: ScanProgress = { range, reverse, lastKey: undefined, isFinished: false };
     this.#scans.push(progress);
     return {
       page: async (request) => withWrites(await this.#page(request, limit), request, writes),
       handOut: (entry) => {
-        this.#requireRunning();
-        // The key belongs to the caller, who may change it.
-        progress.lastKey = copyBytes(entry.key);
-        this.#noteExpiry(entry);
+        this.lifetime.continueRead();
+        if (this.lifetime.isRunning) {
+          // The key belongs to the caller, who may change it.
+          progress.lastKey = copyBytes(entry.key);
+          this.#noteExpiry(entry);
+        }
       },
       finish: () => {
-        progress.isFinished = true;
+        progress.isFinished = this.lifetime.isRunning;
       },
     };
   }
 
   async #page(request: PageRequest, scanLimit: number): Promise<Page> {
-    this.#requireRunning();
+    this.lifetime.continueRead();
+    this.lifetime.beginRead();
     try {
       return await (await this.begin()).page(request, this.#limits);
     } catch (error) {
       // Without this, the transaction would begin again once for every region. A scan with a limit may never leave its first one.
       if (error instanceof TooEarlyError && (scanLimit === Infinity || this.#hasRestarted)) {
-        await switchOn(this.#core, request.range, () => this.#limits);
+        await switchOn(this.#core, request.range, () => this.#limits).catch((cause: unknown) => this.#failRead(cause));
       }
-      throw this.#noted(error);
+      return await this.#failRead(error);
+    } finally {
+      this.lifetime.endRead();
     }
+  }
+
+  /** Whether the commit would fail if another writer made this write now. */
+  conflictsWith({ key, end }: Write, isSerializable: boolean): boolean {
+    const range = { start: key, end: end ?? keyAfter(key) };
+    const isIn = (keys: KeyMap<Mutation> | KeyMap<Uint8Array>): boolean => {
+      const [first] = keys.entriesFrom(key);
+      return first !== undefined && rangeContains(range, first[0]);
+    };
+    return (
+      isIn(this.#writes) ||
+      (isSerializable && (isIn(this.#readKeys) || this.rangesRead().some((read) => rangesOverlap(read, range))))
+    );
   }
 
   get writtenBytes(): number {
@@ -189,6 +210,10 @@ export class Attempt implements Source {
 
   /** An absent key is noted too, because the transaction may rely on its absence. */
   #noteRead(key: Uint8Array, found: StoredEntry | undefined): void {
+    if (!this.lifetime.isRunning) {
+      // The function has returned without this value, so its writes do not depend on it.
+      return;
+    }
     this.#readKeys.set(key, key);
     this.#noteExpiry(found);
   }
@@ -197,17 +222,9 @@ export class Attempt implements Source {
     this.firstExpiryMs = Math.min(this.firstExpiryMs, found?.expireAtMs ?? Infinity);
   }
 
-  #noted(error: unknown): unknown {
+  #failRead(error: unknown): Promise<never> {
     this.mustRestart ||= error instanceof TooEarlyError;
-    return error;
-  }
-
-  #requireRunning(): void {
-    if (this.#isOver) {
-      throw new InvalidArgumentError('the transaction was used after its function had ended', {
-        hint: 'await every read inside the function, and do not keep tx or its views',
-      });
-    }
+    return this.lifetime.failRead(error);
   }
 }
 

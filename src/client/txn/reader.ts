@@ -7,6 +7,7 @@ import { requireCount, requireKnownOptions } from '../core/options.ts';
 import { requireFlag } from '../core/stray-fields.ts';
 import { badEntryHandler, decodeEntry, decodeKey, decodeValue, detailed, type EntryCodecs } from '../kv/entry-codec.ts';
 import type { BadEntry, DetailedEntry, Input, KeyValue, WithDetails } from '../kv/kv-types.ts';
+import { refusePromise, unconvertible } from '../kv/promises.ts';
 import { requireNonEmptyRange } from '../kv/ranges.ts';
 import type { StoredEntry } from '../kv/records.ts';
 import { type ScannedEntry, tooManyEntries } from '../kv/scan.ts';
@@ -44,6 +45,12 @@ export interface Source {
 const GET_OPTIONS = ['details'] as const;
 const SCAN_OPTIONS = ['reverse', 'keysOnly', 'limit', 'details', 'onBadEntry'] as const;
 
+/** A read that is awaited later than another one, or never, must not end the process when its transaction begins again. */
+function guarded<T>(read: Promise<T>): Promise<T> {
+  read.catch(() => {});
+  return unconvertible(read);
+}
+
 /** The entries of a range as of one moment. They are fetched page by page during iteration. */
 export class ScanAt<T> implements AsyncIterable<T> {
   readonly #source: Source;
@@ -69,8 +76,11 @@ export class ScanAt<T> implements AsyncIterable<T> {
   }
 
   /** Returns all entries as an array. Throws if there are more than `max`, because a truncated result would look complete. */
-  async toArray(options: { readonly max?: number } = {}): Promise<T[]> {
-    const max = options.max ?? Infinity;
+  toArray(options: { readonly max?: number } = {}): Promise<T[]> {
+    return guarded(this.#collect(options.max ?? Infinity));
+  }
+
+  async #collect(max: number): Promise<T[]> {
     const cursor = this.#source.open(this.#scan);
     const all: T[] = [];
     for await (const entries of this.#pages(cursor)) {
@@ -114,7 +124,11 @@ export class Reader<K, V> {
   /** Returns the value of a key, or undefined if the key has none. With `details`, returns the whole entry. */
   get(key: Input<K>, options: WithDetails): Promise<DetailedEntry<K, V> | undefined>;
   get(key: Input<K>): Promise<V | undefined>;
-  async get(key: Input<K>, options?: WithDetails): Promise<DetailedEntry<K, V> | V | undefined> {
+  get(key: Input<K>, options?: WithDetails): Promise<DetailedEntry<K, V> | V | undefined> {
+    return guarded(this.#get(key, options));
+  }
+
+  async #get(key: Input<K>, options?: WithDetails): Promise<DetailedEntry<K, V> | V | undefined> {
     requireKnownOptions('get', options, GET_OPTIONS);
     const hasDetails = requireFlag(options?.details, 'details');
     const view = this.#view;
@@ -127,14 +141,23 @@ export class Reader<K, V> {
   }
 
   /** Returns the values in the order of `keys`, with undefined for a key that has none. */
-  async getMany(keys: readonly Input<K>[]): Promise<(V | undefined)[]> {
+  getMany(keys: readonly Input<K>[]): Promise<(V | undefined)[]> {
+    return guarded(this.#getMany(keys));
+  }
+
+  async #getMany(keys: readonly Input<K>[]): Promise<(V | undefined)[]> {
+    refusePromise(keys, 'the list of keys');
     const view = this.#view;
     const entries = await this.#source.get(keys.map((key) => entryKey(view, key)));
     return entries.map((found) => (found === undefined ? undefined : decodeValue(view.value, found.key, found.value)));
   }
 
   /** Returns whether a key has a value, without transferring the value. */
-  async has(key: Input<K>): Promise<boolean> {
+  has(key: Input<K>): Promise<boolean> {
+    return guarded(this.#has(key));
+  }
+
+  async #has(key: Input<K>): Promise<boolean> {
     const start = entryKey(this.#view, key);
     return this.#source.has({ start, end: keyAfter(start) });
   }

@@ -16,6 +16,7 @@ import {
   TooOldError,
 } from '../core/errors.ts';
 import type { Turn } from '../core/key-set-turns.ts';
+import type { Footprint, FunctionRun, Origin, Suspicion } from '../core/outside-writes.ts';
 import type { BatchWrite, WriteResult } from '../kv/batch.ts';
 import { Attempt } from './attempt.ts';
 import { Commit, type CommitOutcome, type CommitPlan, type Conflict } from './commit.ts';
@@ -38,6 +39,11 @@ export interface TransactionResult<R> {
   readonly startTs: bigint | undefined;
   /** The timestamp of its writes, or undefined if it wrote nothing. Timestamps must not be compared with revisions. */
   readonly commitTs: bigint | undefined;
+}
+
+/** The function must run again when `wait` has resolved. */
+interface Retry {
+  readonly wait: () => Promise<void>;
 }
 
 /** A transaction that writes more keys takes its turn only on the key of its conflict. */
@@ -68,6 +74,8 @@ export class TransactionRun<R> {
   readonly #options: RunOptions;
   readonly #limits: CallLimits;
   readonly #body: (attempt: Attempt) => R | Promise<R>;
+  readonly #origin: Origin;
+  #suspicion: Suspicion | undefined;
   #attempts = 1;
   #pauses = 0;
   #hasRestarted = false;
@@ -80,41 +88,63 @@ export class TransactionRun<R> {
     const { dueMs, timeoutMs, signal, policy = {} } = options.limits;
     this.#limits = { dueMs, timeoutMs, signal, policy, read: 'leader', isStep: true };
     this.#body = body;
+    this.#origin = core.outsideWrites.origin();
   }
 
-  async run(): Promise<TransactionResult<R>> {
+  run(): Promise<TransactionResult<R>> {
+    return this.#core.track(this.#repeat());
+  }
+
+  async #repeat(): Promise<TransactionResult<R>> {
     const core = this.#core;
     core.requireOpen('transaction', this.#limits.signal);
-    core.beginOperation();
     try {
       for (;;) {
-        const result = await this.#try(new Attempt(core, this.#limits, this.#hasRestarted));
-        if (result !== undefined) {
-          return result;
+        const attempt = new Attempt(core, this.#limits, this.#hasRestarted);
+        const footprint: Footprint = {
+          hasBegun: () => attempt.hasBegun,
+          conflictsWith: (write) => attempt.conflictsWith(write, this.#options.isSerializable),
+        };
+        const run = core.outsideWrites.begin('transaction', this.#origin, footprint, this.#suspicion);
+        let result: TransactionResult<R> | Retry;
+        try {
+          result = await this.#try(attempt, run);
+          if ('value' in result) {
+            return result;
+          }
+          if (this.#options.attemptsMax === Infinity) {
+            // A run that ended early, at its first use of a region, has not cleared the function.
+            this.#suspicion =
+              core.outsideWrites.suspicionAfter(run) ?? (attempt.mustRestart ? this.#suspicion : undefined);
+          }
+        } finally {
+          core.outsideWrites.end(run);
         }
+        await result.wait();
         this.#requireTime();
       }
     } finally {
       this.#turn?.leave();
-      core.endOperation();
     }
   }
 
-  /** Returns undefined when the transaction should be run again. */
-  async #try(attempt: Attempt): Promise<TransactionResult<R> | undefined> {
+  async #try(attempt: Attempt, run: FunctionRun): Promise<TransactionResult<R> | Retry> {
+    const { outsideWrites, env } = this.#core;
+    const { lifetime } = attempt;
     let value: R | undefined;
     try {
-      value = await this.#inTime(this.#body(attempt));
+      value = await this.#inTime(outsideWrites.call(run, () => this.#body(attempt)));
+      await lifetime.settle(env.clock);
     } catch (error) {
       if (!attempt.mustRestart) {
         throw error;
       }
     } finally {
-      attempt.end();
+      lifetime.seal();
     }
+    outsideWrites.returned(run);
     if (attempt.mustRestart) {
-      await this.#restartAfter(attempt);
-      return undefined;
+      return { wait: () => this.#restartAfter(attempt) };
     }
     const mutations = attempt.mutations();
     if (mutations.length === 0) {
@@ -122,28 +152,29 @@ export class TransactionRun<R> {
         await this.#options.guard(this.#limits);
       }
       const startTs = attempt.hasBegun ? (await attempt.begin()).ts : undefined;
+      lifetime.requireNoLateUse(false);
       return { value: value as R, attempts: this.#attempts, startTs, commitTs: undefined };
     }
     this.#requireTime();
+    outsideWrites.check(this.#origin, mutations);
     const wanted = this.#keyThatOthersAwait(mutations);
     if (wanted !== undefined) {
       this.#noteConflict({ type: 'conflict', reason: 'locked', key: wanted });
-      await this.#takeTurn(mutations, wanted);
-      return undefined;
+      return { wait: () => this.#takeTurn(mutations, wanted) };
     }
     const { ts: startTs } = await attempt.begin();
+    lifetime.requireNoLateUse(false);
     const outcome = await this.#commit(attempt, startTs, mutations);
+    lifetime.requireNoLateUse(outcome.type === 'committed');
     if (outcome.type === 'committed') {
+      outsideWrites.note(this.#origin, mutations);
       return { value: value as R, attempts: this.#attempts, startTs, commitTs: outcome.commitTs };
     }
     if (outcome.type === 'too-early') {
-      await this.#restartAfter(attempt);
-    } else {
-      this.#noteConflict(outcome);
-      await this.#pause();
-      await this.#takeTurn(mutations, outcome.key);
+      return { wait: () => this.#restartAfter(attempt) };
     }
-    return undefined;
+    this.#noteConflict(outcome);
+    return { wait: () => this.#pause().then(() => this.#takeTurn(mutations, outcome.key)) };
   }
 
   /** The function may wait for anything, so the deadline, the signal and the end of the client stop the wait for it. */

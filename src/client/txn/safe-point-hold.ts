@@ -38,7 +38,7 @@ export class SafePointHold {
     this.#core = core;
     this.ts = ts;
     this.#forgetCore = onAbort(core.destroyed, () => this.#closed.abort());
-    core.consumers.add(this);
+    core.holds.add(this);
   }
 
   get isClosed(): boolean {
@@ -86,7 +86,7 @@ export class SafePointHold {
       // If PD cannot be reached, the safe point expires.
       await this.#update(0, PD_TRY_TIMEOUT_MS, undefined).catch(() => {});
     }
-    this.#core.consumers.delete(this);
+    this.#core.holds.delete(this);
   }
 
   async #update(ttlSeconds: number, timeoutMs: number, signal: AbortSignal | undefined): Promise<void> {

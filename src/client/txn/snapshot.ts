@@ -65,14 +65,16 @@ export class SnapshotSource implements Source {
     if (outside !== undefined) {
       throw this.#outside(keyText(outside));
     }
+    this.#core.requireOpen('get of a snapshot', undefined);
     return this.#read('get', (limits) => this.#reads.get(keys, limits));
   }
 
   async has(range: KeyRange): Promise<boolean> {
-    return (await this.page({ range, limit: 1, reverse: false, keysOnly: true })).entries.length > 0;
+    return (await this.open().page({ range, limit: 1, reverse: false, keysOnly: true })).entries.length > 0;
   }
 
   open(): Cursor {
+    this.#core.requireOpen('scan of a snapshot', undefined);
     return { page: (request) => this.page(request), handOut: () => {}, finish: () => {} };
   }
 
@@ -89,12 +91,12 @@ export class SnapshotSource implements Source {
 
   async #read<R>(operation: string, read: (limits: CallLimits) => Promise<R>): Promise<R> {
     const limits = this.#limits();
-    this.#core.requireOpen(`${operation} of a snapshot`, limits.signal);
     if (this.#hold.isClosed) {
+      this.#core.requireOpen(`${operation} of a snapshot`, limits.signal);
       throw new InvalidArgumentError('the snapshot was used after it was closed');
     }
     try {
-      return await this.#core.request(operation, () => read(limits));
+      return await this.#core.request(operation, () => this.#core.track(read(limits)));
     } catch (error) {
       throw error instanceof TooEarlyError
         ? new TooOldError('a region no longer has the values of the snapshot', { hint: 'take a new snapshot' })

@@ -7,6 +7,7 @@ import { KeyMap } from '../../../src/base/key-map.ts';
 import { isBeforeEnd, rangeContains } from '../../../src/base/key-range.ts';
 import { type ByteStream, RpcError, RpcStatus, type ServiceTable } from '../../../src/env/net.ts';
 import { SILENT_LOGGER } from '../../../src/env/log.ts';
+import { realAsyncContext } from '../../../src/env/real/real-async-context.ts';
 import { createRng } from '../../../src/env/rng.ts';
 import { type Peer, type Region, type Store } from '../../../src/meta/region.ts';
 import { peerId, regionId, storeId } from '../../../src/base/ids.ts';
@@ -122,7 +123,7 @@ export class FakeCluster {
   }
 
   get env(): ClientEnv {
-    return { clock: this.clock, rng: createRng(7), net: this.net, log: SILENT_LOGGER };
+    return { clock: this.clock, rng: createRng(7), net: this.net, log: SILENT_LOGGER, asyncContext: realAsyncContext };
   }
 
   addressOf(store: number): string {

@@ -137,12 +137,12 @@ describe('values of other programs', () => {
     const db = await users(cluster);
     const inner = () => db.update('k', (current) => ({ n: (current?.n ?? 0) + 1 }));
     const outer = db.update('k', async (current) => {
-      if (current === undefined || current.n < 3) {
+      if (current === undefined) {
         await inner();
       }
       return { n: (current?.n ?? 0) + 100 };
     });
-    expect((await cluster.clock.drive(outer)).value).toEqual({ n: 103 });
+    expect((await cluster.clock.drive(outer)).value).toEqual({ n: 101 });
   });
 
   test('an update that waits for another one keeps its own deadline', async () => {

@@ -1,0 +1,7 @@
+/** A value that follows a function through its awaits and callbacks. */
+export interface AsyncContext<T> {
+  run<R>(value: T, body: () => R): R;
+  current(): T | undefined;
+  /** Stops following all functions until the next `run`, because following slows down every promise of the process. */
+  stop(): void;
+}

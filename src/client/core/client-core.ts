@@ -59,6 +59,7 @@ export class ClientCore {
   /** The number of running operations that consist of several calls. */
   #operations = 0;
   readonly #tracked = new Set<Promise<unknown>>();
+  #turnEnd: Promise<void> | undefined;
   #onOperationsDone: (() => void) | undefined;
 
   constructor(env: ClientEnv, options: ResolvedOptions) {
@@ -129,6 +130,17 @@ export class ClientCore {
     }
   }
 
+  /** Resolves after every continuation that needs no I/O and no timer has run. All callers of a turn share one event. */
+  endOfTurn(): Promise<void> {
+    this.#turnEnd ??= new Promise((resolve) =>
+      this.env.clock.defer(() => {
+        this.#turnEnd = undefined;
+        resolve();
+      }, 'client-end-of-turn'),
+    );
+    return this.#turnEnd;
+  }
+
   /** Returns the region of a key, from the cache if possible. */
   locate(key: Uint8Array, limits: CallLimits): Promise<CachedRegion> {
     return this.run(LOCATE, key, limits, (_, entry) => entry);
@@ -192,7 +204,7 @@ export class ClientCore {
       }
       await this.router.idle();
       // An answer may lead to a further step in the same turn, such as the next page of a scan.
-      await new Promise<void>((resolve) => this.env.clock.defer(resolve, 'client-drain'));
+      await this.endOfTurn();
     } while (this.#isBusy);
   }
 

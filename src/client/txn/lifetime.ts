@@ -4,7 +4,7 @@
  *   running ─► settling: the function has returned, and its open reads finish ─► sealed: the commit may begin
  *                  └─► abandoned: it was used meanwhile, so the transaction fails
  */
-import type { Clock } from '../../env/clock.ts';
+import type { ClientCore } from '../core/client-core.ts';
 import { InvalidArgumentError } from '../core/errors.ts';
 
 const LATE_USE = 'the transaction was used after its function had ended, so an await is probably missing';
@@ -72,7 +72,7 @@ export class Lifetime {
   }
 
   /** Call when the function has returned. Waits for its open reads, and for the code that continues after them. */
-  async settle(clock: Clock): Promise<void> {
+  async settle(core: ClientCore): Promise<void> {
     this.#phase = 'settling';
     do {
       if (this.#hasOpenReads) {
@@ -80,7 +80,7 @@ export class Lifetime {
           this.#onChange = resolve;
         });
       }
-      await new Promise<void>((resolve) => clock.defer(resolve, 'client-txn-settle'));
+      await core.endOfTurn();
       if (this.#failure !== undefined) {
         throw this.#failure.error;
       }

@@ -129,12 +129,12 @@ export class TransactionRun<R> {
   }
 
   async #try(attempt: Attempt, run: FunctionRun): Promise<TransactionResult<R> | Retry> {
-    const { outsideWrites, env } = this.#core;
+    const { outsideWrites } = this.#core;
     const { lifetime } = attempt;
     let value: R | undefined;
     try {
       value = await this.#inTime(outsideWrites.call(run, () => this.#body(attempt)));
-      await lifetime.settle(env.clock);
+      await lifetime.settle(this.#core);
     } catch (error) {
       if (!attempt.mustRestart) {
         throw error;
@@ -185,7 +185,8 @@ export class TransactionRun<R> {
     const { clock } = this.#core.env;
     const { signal } = this.#limits;
     let stop = (): void => {};
-    const stopped = new Promise<never>((_, reject) => {
+    const first = new Promise<R>((resolve, reject) => {
+      running.then(resolve, reject);
       stop = () => reject(this.#interruption() ?? this.#timeout());
     });
     const delayMs = Math.min(TIMEOUT_MS_MAX, Math.max(0, this.#leftMs()) + FUNCTION_GRACE_MS);
@@ -196,7 +197,7 @@ export class TransactionRun<R> {
       stop();
     }
     try {
-      return await Promise.race([running, stopped]);
+      return await first;
     } finally {
       clock.clearTimer(timer);
       forgetCore();

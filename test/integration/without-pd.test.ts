@@ -113,6 +113,9 @@ test.each(['running', 'stopped'])('PD is rebuilt from %s stores', async (kind) =
 
   const fresh = await cluster.client({ timeoutMs: 30_000 });
   expect(text(await fresh.get('k'))).toBe(kind);
+  expect(await fresh.admin().switches()).toContainEqual(
+    expect.objectContaining({ name: 'merge-checker', enabled: true }),
+  );
   const { revision } = await fresh.update('k', () => 'after', { ttlMs: 600_500 });
   expect(revision).toBeGreaterThan(before?.revision as bigint);
   expect(await splitAt(`o-${kind}`)).toBeGreaterThan(largestId + 1_000_000);

@@ -14,6 +14,7 @@ import { encodeRegion } from '../../codec/raft-records.ts';
 import type { Engine } from '../../env/engine.ts';
 import { INITIAL_EPOCH, isVoterRole, type Region, type Store, unlistedStore } from '../../meta/region.ts';
 import type { StoreRecord } from '../cluster/store-info.ts';
+import { NEW_CLUSTER_DEFAULTS } from '../ids/cluster-id.ts';
 import { type PdCommand, PdState } from '../state/pd-state.ts';
 import { regionKey } from '../state/record.ts';
 import { inspectDisk } from './group-disk.ts';
@@ -170,6 +171,7 @@ export async function writeRebuilt(engine: Engine, plan: RebuildPlan, wallMs: nu
     peers: [{ id: peerId(plan.idsAbove - 1), storeId: first.store.id, role: 'voter' }],
   };
   const commands: readonly PdCommand[] = [
+    ...NEW_CLUSTER_DEFAULTS,
     { type: 'init-cluster', clusterId: plan.clusterId, maxReplicas: plan.maxReplicas },
     { type: 'bootstrap', store: first, region: placeholder, wallMs: Math.floor(wallMs) },
     ...records.map((record) => ({ type: 'put-store', record }) as const),

@@ -525,6 +525,8 @@ export interface Deadlock {
   /** The lock that the request would have waited for. */
   lockTs: string;
   lockKey: Uint8Array;
+  /** FarmHash's Fingerprint64 of deadlock_key. client-go reports the deadlock as retryable if the failed call itself locked that key. */
+  deadlockKeyHash: string;
   waitChain: Deadlock_Wait[];
   /** The caller's own lock in the cycle. */
   deadlockKey: Uint8Array;
@@ -533,6 +535,7 @@ export interface Deadlock {
 export interface Deadlock_Wait {
   txn: string;
   waitForTxn: string;
+  keyHash: string;
   key: Uint8Array;
   resourceGroupTag: Uint8Array;
 }
@@ -4966,7 +4969,13 @@ export const WriteConflict: MessageFns<WriteConflict> = {
 };
 
 function createBaseDeadlock(): Deadlock {
-  return { lockTs: "0", lockKey: new Uint8Array(0), waitChain: [], deadlockKey: new Uint8Array(0) };
+  return {
+    lockTs: "0",
+    lockKey: new Uint8Array(0),
+    deadlockKeyHash: "0",
+    waitChain: [],
+    deadlockKey: new Uint8Array(0),
+  };
 }
 
 export const Deadlock: MessageFns<Deadlock> = {
@@ -4976,6 +4985,9 @@ export const Deadlock: MessageFns<Deadlock> = {
     }
     if (message.lockKey.length !== 0) {
       writer.uint32(18).bytes(message.lockKey);
+    }
+    if (message.deadlockKeyHash !== "0") {
+      writer.uint32(24).uint64(message.deadlockKeyHash);
     }
     for (const v of message.waitChain) {
       Deadlock_Wait.encode(v!, writer.uint32(34).fork()).join();
@@ -5015,6 +5027,14 @@ export const Deadlock: MessageFns<Deadlock> = {
             message.lockKey = reader.bytes();
             continue;
           }
+          case 3: {
+            if (tag !== 24) {
+              break;
+            }
+
+            message.deadlockKeyHash = reader.uint64().toString();
+            continue;
+          }
           case 4: {
             if (tag !== 34) {
               break;
@@ -5050,6 +5070,7 @@ export const Deadlock: MessageFns<Deadlock> = {
     const message = createBaseDeadlock();
     message.lockTs = object.lockTs ?? "0";
     message.lockKey = object.lockKey ?? new Uint8Array(0);
+    message.deadlockKeyHash = object.deadlockKeyHash ?? "0";
     message.waitChain = object.waitChain?.map((e) => Deadlock_Wait.fromPartial(e)) || [];
     message.deadlockKey = object.deadlockKey ?? new Uint8Array(0);
     return message;
@@ -5057,7 +5078,7 @@ export const Deadlock: MessageFns<Deadlock> = {
 };
 
 function createBaseDeadlock_Wait(): Deadlock_Wait {
-  return { txn: "0", waitForTxn: "0", key: new Uint8Array(0), resourceGroupTag: new Uint8Array(0) };
+  return { txn: "0", waitForTxn: "0", keyHash: "0", key: new Uint8Array(0), resourceGroupTag: new Uint8Array(0) };
 }
 
 export const Deadlock_Wait: MessageFns<Deadlock_Wait> = {
@@ -5067,6 +5088,9 @@ export const Deadlock_Wait: MessageFns<Deadlock_Wait> = {
     }
     if (message.waitForTxn !== "0") {
       writer.uint32(16).uint64(message.waitForTxn);
+    }
+    if (message.keyHash !== "0") {
+      writer.uint32(24).uint64(message.keyHash);
     }
     if (message.key.length !== 0) {
       writer.uint32(34).bytes(message.key);
@@ -5106,6 +5130,14 @@ export const Deadlock_Wait: MessageFns<Deadlock_Wait> = {
             message.waitForTxn = reader.uint64().toString();
             continue;
           }
+          case 3: {
+            if (tag !== 24) {
+              break;
+            }
+
+            message.keyHash = reader.uint64().toString();
+            continue;
+          }
           case 4: {
             if (tag !== 34) {
               break;
@@ -5141,6 +5173,7 @@ export const Deadlock_Wait: MessageFns<Deadlock_Wait> = {
     const message = createBaseDeadlock_Wait();
     message.txn = object.txn ?? "0";
     message.waitForTxn = object.waitForTxn ?? "0";
+    message.keyHash = object.keyHash ?? "0";
     message.key = object.key ?? new Uint8Array(0);
     message.resourceGroupTag = object.resourceGroupTag ?? new Uint8Array(0);
     return message;

@@ -1,6 +1,7 @@
 /** Locks and key errors as TiKV's clients read them. */
 import { unreachable } from '../../../base/assert.ts';
 import { EMPTY_BYTES, escapeKey } from '../../../base/bytes.ts';
+import { fingerprint64 } from '../../../base/farmhash.ts';
 import type { TxnRequest } from '../../../codec/txn-request.ts';
 import {
   Assertion as WireAssertion,
@@ -72,21 +73,25 @@ export function toWireKeyError(error: KeyError, request: TxnRequest): WireKeyErr
           reason: REASONS[error.reason],
         },
       };
-    case 'deadlock':
+    case 'deadlock': {
+      const deadlockKey = error.cycle.at(-2)?.key ?? EMPTY_BYTES;
       return {
         ...NO_TEXT,
         deadlock: {
           lockTs: String(error.lock.startTs),
           lockKey: error.lock.key,
-          deadlockKey: error.cycle.at(-2)?.key ?? EMPTY_BYTES,
+          deadlockKey,
+          deadlockKeyHash: String(fingerprint64(deadlockKey)),
           waitChain: error.cycle.map(({ waiter, holder, key, tag }) => ({
             txn: String(waiter),
             waitForTxn: String(holder),
             key,
+            keyHash: String(fingerprint64(key)),
             resourceGroupTag: tag,
           })),
         },
       };
+    }
     case 'already-exists':
       return { ...NO_TEXT, alreadyExist: { key: error.key } };
     case 'assertion-failed':

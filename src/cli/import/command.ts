@@ -153,7 +153,7 @@ function importFile(session: Session, file: string, flags: ImportFlags): Promise
   const { keyColumn, keyPrefix, valueColumns, valueAs, columns, header, headerRow, delimiter, trim } = flags;
   const named = formatOfName(file);
   const format = flags.format ?? named;
-  if (format === 'jsonl' || format === 'json' || format === 'rows') {
+  if (format === 'jsonl' || format === 'json') {
     if (delimiter !== undefined || flags.quote !== undefined || trim !== undefined) {
       throw new UsageError('delimiter and quote options do not apply to JSON', 'omit --delimiter, --quote and --trim');
     }

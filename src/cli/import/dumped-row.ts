@@ -6,12 +6,14 @@ import { concatBytes, utf8, hasHalfPair } from '../../base/bytes.ts';
 import { UsageError } from '../failure.ts';
 import { type KeyFormat, parseKey } from '../text-form.ts';
 import { textOfCell } from '../kv/csv-rows.ts';
-import type { Layout } from './layout.ts';
+import { parseTime } from '../parse-time.ts';
+import { type Layout, preview } from './layout.ts';
+import { ROW_FIELDS } from './row-columns.ts';
 import type { MappedRow } from './row-mapper.ts';
 import type { RejectCode, SourceRecord } from './source-record.ts';
 
 export interface DumpedRowOptions {
-  /** Form of the keys in the file. */
+  /** The form of the keys in JSON. In CSV they are always escaped text. */
   readonly keyFormat: KeyFormat;
   /** Put before every key. */
   readonly keyPrefix: string;
@@ -23,15 +25,15 @@ export interface DumpedRowOptions {
   readonly layout?: Layout | undefined;
 }
 
-/** The revision is one of the cluster that the row comes from; here it gets a new one. */
-const FIELDS: ReadonlySet<string> = new Set(['key', 'value', 'encoding', 'expireAt', 'revision']);
-
 /** Maps records to rows; the same face as `RowMapper`. */
 export class DumpedRowMapper {
   readonly #options: DumpedRowOptions;
   readonly #prefix: Uint8Array;
   /** Rows passed over because they have expired. */
   expired = 0;
+  /** Lines that repeat the header, as in files that were joined. */
+  repeatedHeaders = 0;
+  #header: string | undefined;
 
   constructor(options: DumpedRowOptions) {
     this.#options = options;
@@ -42,30 +44,41 @@ export class DumpedRowMapper {
   map(record: SourceRecord): MappedRow | undefined {
     switch (record.type) {
       case 'reject':
-        return record;
+        return record.reject.line < (this.#options.layout?.firstLine ?? 0) ? undefined : record;
       case 'fields':
-        return this.#mapCells(record.line, record.fields);
+        return this.#mapCells(record.line, record.fields, record.raw);
       case 'object':
         return this.#mapObject(record.line, record.object);
     }
   }
 
-  #mapCells(line: number, cells: readonly string[]): MappedRow | undefined {
-    const { names = [], firstLine = 0 } = this.#options.layout ?? {};
+  #mapCells(line: number, cells: readonly string[], raw: string): MappedRow | undefined {
+    const { names = [], firstLine = 0, headerLine } = this.#options.layout ?? {};
+    // Without an expiry column, a line that equals the header is a valid entry.
+    if (line === headerLine && names.includes('expireAt')) {
+      this.#header = raw;
+    }
     if (line < firstLine) {
       return undefined;
     }
-    if (cells.length !== names.length) {
+    if (raw.replace(/^\uFEFF/, '') === this.#header) {
+      this.repeatedHeaders++;
+      return undefined;
+    }
+    if (cells.length < names.length || cells.slice(names.length).some((cell) => cell.trim() !== '')) {
       return rejected(line, 'WrongColumnCount', `${cells.length} columns instead of ${names.length}`);
     }
-    const { expireAt = '', ...row } = Object.fromEntries(
-      names.map((name, i) => [name, textOfCell(cells[i] as string)]),
-    );
-    return this.#mapObject(line, { encoding: 'text', ...row, ...(expireAt !== '' && { expireAt }) });
+    const cell = (name: string): string => textOfCell(cells[names.indexOf(name)] ?? '');
+    return this.#mapObject(line, {
+      key: cell('key'),
+      value: cell('value'),
+      encoding: cell('encoding').trim() || 'text',
+      expireAt: cell('expireAt').trim() || undefined,
+    });
   }
 
   #mapObject(line: number, object: Readonly<Record<string, unknown>>): MappedRow | undefined {
-    const unknown = Object.keys(object).find((name) => !FIELDS.has(name));
+    const unknown = Object.keys(object).find((name) => !ROW_FIELDS.includes(name));
     if (unknown !== undefined) {
       return rejected(line, 'NotARow', `the field ${JSON.stringify(unknown)} is not part of the rows format`);
     }
@@ -76,11 +89,17 @@ export class DumpedRowMapper {
     if (typeof valueText !== 'string') {
       return rejected(line, 'NotARow', 'the field "value" is missing or is not a string');
     }
-    const expireAtMs = expireAt === undefined ? undefined : typeof expireAt === 'string' ? Date.parse(expireAt) : NaN;
-    if (Number.isNaN(expireAtMs)) {
-      return rejected(line, 'NotARow', 'the field "expireAt" is not a time such as 2030-01-31T12:00:00Z');
+    const expireAtMs = typeof expireAt === 'string' ? parseTime(expireAt) : undefined;
+    if (expireAtMs === undefined && expireAt !== undefined && expireAt !== null) {
+      const shown = preview([JSON.stringify(expireAt)]);
+      return rejected(
+        line,
+        'NotARow',
+        `the field "expireAt" is ${shown}, which is ambiguous or not a time; write it like 2030-01-31T12:00:00Z`,
+      );
     }
-    const { keyFormat, keyBytesMax, entryBytesMax, nowMs } = this.#options;
+    const { layout, keyBytesMax, entryBytesMax, nowMs } = this.#options;
+    const keyFormat = layout === undefined ? this.#options.keyFormat : 'text';
     const own = bytesOf(keyText, keyFormat);
     const value = bytesOf(valueText, encoding);
     if (own === undefined) {

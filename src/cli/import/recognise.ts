@@ -11,10 +11,10 @@ import { type JsonForm, JsonLinesReader, JsonValuesReader } from './json-reader.
 import { firstValueEnd } from './json-text.ts';
 import { asHeadRow, HEADER_ROWS_MAX, type Layout, type LayoutOptions, hasName, resolveLayout } from './layout.ts';
 import { otherEncoding } from './legacy-encoding.ts';
-import { isCsvHeader } from '../kv/csv-rows.ts';
 import { HEAD_CHARS_MAX, HEAD_LINES_MAX } from './limits.ts';
 import { type LineEnd, type SourceLine, readLines } from './line-reader.ts';
 import type { ImportFormat, RecordReader } from './record-reader.ts';
+import { rowsLayout } from './row-columns.ts';
 import type { ImportSource } from './source.ts';
 import { isFence } from './source-record.ts';
 
@@ -82,7 +82,7 @@ export async function recognise(source: ImportSource, options: ReadingOptions, f
   const texts = lines.flatMap((line) => (line.type === 'line' && line.text.trim() !== '' ? [line.text] : []));
   const firstText = texts.find((text) => !isFence(text)) ?? '';
   const format = options.format ?? options.formatOfName ?? (/^\s*[[{]/.test(firstText) ? 'json' : 'csv');
-  const isJson = format === 'rows' ? !isCsvHeader(firstText) : format !== 'csv' && format !== 'tsv';
+  const isJson = format === 'rows' ? !areCsvRows(texts, options) : format !== 'csv' && format !== 'tsv';
   const spelled =
     encoding === UTF8
       ? 'UTF-8'
@@ -102,10 +102,14 @@ export async function recognise(source: ImportSource, options: ReadingOptions, f
       remark,
     };
   }
-  const { dialect, layout, isDelimiterGuessed } =
-    format === 'csv' || format === 'tsv'
-      ? tableOf(lines, firstText, format, lineEnd, options, found)
-      : tableOf(lines, firstText, 'csv', lineEnd, { ...options, ...csvRowsOptions(firstText) }, found);
+  const {
+    dialect,
+    layout: columns,
+    isDelimiterGuessed,
+  } = format === 'csv' || format === 'tsv'
+    ? tableOf(lines, firstText, format, lineEnd, options, found)
+    : tableOf(lines, firstText, 'csv', lineEnd, { ...options, keyColumn: 'key', quote: options.quote ?? QUOTE }, found);
+  const layout = format === 'rows' ? rowsLayout(columns) : columns;
   const { headerLine, firstLine } = layout;
   const names =
     headerLine > 0
@@ -139,18 +143,16 @@ export async function recognise(source: ImportSource, options: ReadingOptions, f
     layout,
     jsonForm: undefined,
     isDelimiterGuessed,
-    remark: remarkOf(parts, format === 'rows' ? [] : flags),
+    remark: remarkOf(parts, flags),
   };
 }
 
-/** Nothing is guessed about the CSV of `braid scan`. */
-const csvRowsOptions = (header: string): Partial<ReadingOptions> => ({
-  keyColumn: 'key',
-  header: true,
-  delimiter: /[,;\t]/.exec(header)?.[0] ?? ',',
-  quote: QUOTE,
-  trim: false,
-});
+/** Rows are CSV if their columns are given, or if a line before the first JSON line names the key column. */
+function areCsvRows(texts: readonly string[], { columns, delimiter }: ReadingOptions): boolean {
+  const jsonAt = texts.findIndex((text) => /^\s*[[{]/.test(text));
+  const isHeader = (text: string): boolean => /(^|[,;|\t]) *"?key"?\s*([,;|\t]|$)/i.test(text);
+  return (columns ?? delimiter) !== undefined || (jsonAt < 0 ? texts : texts.slice(0, jsonAt)).some(isHeader);
+}
 
 const remarkOf = (parts: readonly string[], flags: readonly string[]): string =>
   `recognised: ${parts.join('; ')}${flags.length === 0 ? '' : ` (override with ${flags.join(', ')})`}`;

@@ -85,7 +85,7 @@ function mappersOf(session: Session, job: ImportJob, nowMs: number): (reading: R
   const { keyFormat } = session.options;
   return ({ format, layout }) =>
     format === 'rows'
-      ? new DumpedRowMapper({ ...limits, keyPrefix, keyFormat: layout ? 'text' : keyFormat, nowMs, layout })
+      ? new DumpedRowMapper({ ...limits, keyPrefix, keyFormat, nowMs, layout })
       : new RowMapper({ ...job.mapping, ...limits }, layout);
 }
 
@@ -225,7 +225,7 @@ async function load(session: Session, parts: LoadParts): Promise<ExitCode> {
   if (mapper instanceof RowMapper && mapper.unitsLine > 0) {
     await session.printer.note(`line ${mapper.unitsLine} below the header has units and no key, so it is skipped`);
   }
-  if (mapper instanceof RowMapper && mapper.repeatedHeaders > 0) {
+  if (mapper.repeatedHeaders > 0) {
     await session.printer.note(`${formatNumberOf(mapper.repeatedHeaders, 'repetition')} of the header skipped`);
   }
   if (mapper instanceof RowMapper && mapper.totalLine > 0) {

@@ -24,6 +24,3 @@ export const csvLine = (cells: readonly string[]): string => `${cells.join(',')}
 
 /** Returns the escaped text of a cell whose quotes have been removed. */
 export const textOfCell = (cell: string): string => (cell.startsWith("'") ? cell.substring(1) : cell);
-
-/** A spreadsheet may have saved the file with other delimiters and quotes. */
-export const isCsvHeader = (line: string): boolean => /^\uFEFF?"?key"?\s*([,;\t]|$)/.test(line);

@@ -339,3 +339,35 @@ test('Ctrl-C ends an import that waits for its input', async () => {
   controller.abort(new Error('interrupted'));
   expect(await running).toMatchObject({ code: 130, stderr: 'interrupted before anything was stored\n' });
 });
+
+describe('rows as CSV', () => {
+  const AT = '2130-03-04T12:00:00.000Z';
+  const read = (stdin: string) => runAlone(['import', '-', '--format', 'rows', '--dry-run', '--print'], { stdin });
+
+  test.each([
+    `expireAt,value,key\r\n${AT},"x, y",a`,
+    `KEY;Value;Expire_At\na;x, y;${AT}`,
+    `note,key,value,expireAt\nold,a,"x, y",${AT}`,
+    `key, value, expireAt\na, "x, y", ${AT}`,
+    `Sessions\n\nkey,value,expireAt,\na,"x, y",${AT},`,
+    `key,value,expireAt\na,"x, y",${AT}\n\uFEFFkey,value,expireAt`,
+    'key|value|expireAt\na|x, y|Sat, 04 Mar 2130 12:00:00 GMT',
+  ])('%j is read by its column names', async (text) => {
+    const { code, stdout } = await read(text);
+    expect([code, JSON.parse(stdout)]).toMatchObject([0, { key: 'a', value: 'x, y', expireAt: AT }]);
+  });
+
+  test.each([
+    ...['03/04/2130', '3.4.2130', '2130-02-30', '3600', '60', 'in 5'].map((at) => [
+      `key,value,expireAt\na,x,${at}`,
+      `"${at}", which is ambiguous`,
+    ]),
+    ['{"key":"a","value":"x","expireAt":"03/04/2130"}', 'ambiguous'],
+    ['key,value,ttl\na,x,60', 'would never expire'],
+    ['key,value,Value\na,x,y', '"value" twice'],
+    ['key,name\na,x', 'no column "value"'],
+  ])('%j is refused', async (text, reason) => {
+    const { code, stdout, stderr } = await read(text);
+    expect([code === 0, stdout, stderr]).toEqual([false, '', expect.stringContaining(reason)]);
+  });
+});

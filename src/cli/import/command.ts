@@ -14,6 +14,7 @@ import type { LineEnd } from './line-reader.ts';
 import { IMPORT_FORMATS, type ImportFormat } from './record-reader.ts';
 import { requireOneRawColumn } from './row-mapper.ts';
 import { type DuplicatePolicy, runImport } from './run.ts';
+import { refuseTableOptions } from './recognise.ts';
 
 export interface ImportFlags {
   readonly format?: ImportFormat;
@@ -154,12 +155,7 @@ function importFile(session: Session, file: string, flags: ImportFlags): Promise
   const named = formatOfName(file);
   const format = flags.format ?? named;
   if (format === 'jsonl' || format === 'json') {
-    if (delimiter !== undefined || flags.quote !== undefined || trim !== undefined) {
-      throw new UsageError('delimiter and quote options do not apply to JSON', 'omit --delimiter, --quote and --trim');
-    }
-    if (columns !== undefined || header !== undefined || headerRow !== undefined) {
-      throw new UsageError('JSON objects already name their fields', 'omit --columns, --header and --header-row');
-    }
+    refuseTableOptions(flags);
   }
   if (format === 'rows' && (keyColumn !== undefined || valueColumns !== undefined || valueAs !== 'json')) {
     throw new UsageError(

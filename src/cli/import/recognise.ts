@@ -88,6 +88,9 @@ export async function recognise(source: ImportSource, options: ReadingOptions, f
       ? 'UTF-8'
       : `${encoding}${found.example === undefined ? '' : ` (it has ${JSON.stringify(found.example)})`}`;
   if (isJson) {
+    if (format === 'rows') {
+      refuseTableOptions(options);
+    }
     const jsonForm = jsonFormOf(texts, options.format);
     const shape = { lines: 'one object per line', array: 'an array', values: 'objects over several lines' }[jsonForm];
     const remark = remarkOf([`JSON, ${shape}`, spelled], options.encoding === undefined ? ['--encoding'] : []);
@@ -147,11 +150,25 @@ export async function recognise(source: ImportSource, options: ReadingOptions, f
   };
 }
 
-/** Rows are CSV if their columns are given, or if a line before the first JSON line names the key column. */
+type TableOptions = Partial<Pick<ReadingOptions, 'delimiter' | 'quote' | 'trim' | 'columns' | 'header' | 'headerRow'>>;
+
+/** Call for JSON input. @throws UsageError */
+export function refuseTableOptions({ delimiter, quote, trim, columns, header, headerRow }: TableOptions): void {
+  if (delimiter !== undefined || quote !== undefined || trim !== undefined) {
+    throw new UsageError('delimiter and quote options do not apply to JSON', 'omit --delimiter, --quote and --trim');
+  }
+  if (columns !== undefined || header !== undefined || headerRow !== undefined) {
+    throw new UsageError('JSON objects already name their fields', 'omit --columns, --header and --header-row');
+  }
+}
+
+/** Rows are CSV if a line before the first JSON line names the key column, or if the user has described its columns. */
 function areCsvRows(texts: readonly string[], { columns, delimiter }: ReadingOptions): boolean {
   const jsonAt = texts.findIndex((text) => /^\s*[[{]/.test(text));
   const isHeader = (text: string): boolean => /(^|[,;|\t]) *"?key"?\s*([,;|\t]|$)/i.test(text);
-  return (columns ?? delimiter) !== undefined || (jsonAt < 0 ? texts : texts.slice(0, jsonAt)).some(isHeader);
+  return (jsonAt < 0 ? texts : texts.slice(0, jsonAt)).some(
+    (text) => (columns ?? delimiter) !== undefined || isHeader(text),
+  );
 }
 
 const remarkOf = (parts: readonly string[], flags: readonly string[]): string =>

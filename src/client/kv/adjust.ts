@@ -4,7 +4,7 @@ import { type CallLimits, keyText } from '../core/call.ts';
 import type { ClientCore } from '../core/client-core.ts';
 import { InvalidArgumentError } from '../core/errors.ts';
 import type { CallOptions } from '../core/options.ts';
-import { type Codec, COUNTER_CODECS } from './codecs.ts';
+import { bytesCodec, type Codec, READS_COUNTERS, utf8Codec } from './codecs.ts';
 import { ADJUST } from './data-calls.ts';
 import { ttlMsOf } from './exact-ttl.ts';
 
@@ -26,7 +26,7 @@ export interface TouchResult {
 
 /** Refuses a codec that would read a counter as another number, or not at all. An unknown codec is tried on two counters. */
 export function requireCounterCodec(codec: Codec<unknown>): void {
-  if (COUNTER_CODECS.has(codec)) {
+  if (codec === bytesCodec || codec === utf8Codec || READS_COUNTERS in codec) {
     return;
   }
   if (!readsBack(codec, '7') || !readsBack(codec, '10')) {
@@ -34,7 +34,6 @@ export function requireCounterCodec(codec: Codec<unknown>): void {
       hint: 'keep counters in a view with the json or utf8 codec, or add to this value with update()',
     });
   }
-  COUNTER_CODECS.add(codec);
 }
 
 function readsBack(codec: Codec<unknown>, counter: string): boolean {

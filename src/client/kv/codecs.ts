@@ -57,8 +57,8 @@ export const bytesCodec: KeyCodec<Uint8Array> = {
   decode: (bytes) => bytes,
 };
 
-/** The codecs that are known to read decimal text, which is how counters are stored. */
-export const COUNTER_CODECS: WeakSet<Codec<unknown>> = new WeakSet();
+/** Marks a codec that reads counters, but must not be tried on one because it calls the application's validation. */
+export const READS_COUNTERS: unique symbol = Symbol('reads counters');
 
 /** Encodes with any codec, including one that would accept a promise. */
 export function encodeWith<T>(codec: Codec<T>, input: T, what: string): Uint8Array {

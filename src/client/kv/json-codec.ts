@@ -4,7 +4,7 @@
  */
 import { parse, stringify } from 'lossless-json';
 import { utf8 } from '../../base/bytes.ts';
-import { type Codec, COUNTER_CODECS, utf8Codec } from './codecs.ts';
+import { type Codec, READS_COUNTERS, utf8Codec } from './codecs.ts';
 import { CodecError, InvalidArgumentError } from '../core/errors.ts';
 import { refuseStrayFields } from '../core/stray-fields.ts';
 import { refuseNestedPromise } from './promises.ts';
@@ -80,8 +80,7 @@ export function json<T>(how: ((value: unknown) => T) | JsonOptions<T> = {}): Cod
       return validate === undefined ? (parsed as T) : validate(parsed);
     },
   };
-  COUNTER_CODECS.add(codec);
-  return codec;
+  return Object.defineProperty(codec, READS_COUNTERS, { value: true });
 }
 
 function stringifyNumbers(value: unknown): string | undefined {

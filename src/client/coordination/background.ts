@@ -3,12 +3,15 @@ import { sleep } from '../../env/clock.ts';
 import { backoffMs } from '../core/backoff.ts';
 import type { CallLimits } from '../core/call.ts';
 import type { ClientCore } from '../core/client-core.ts';
-import { REGION_BACKOFF_CAP_MS } from '../core/defaults.ts';
+import { REGION_BACKOFF_CAP_MS, TIMEOUT_MS_DEFAULT } from '../core/defaults.ts';
 import { BraidError } from '../core/errors.ts';
 import { limitsOf } from '../txn/calls.ts';
 
-export const backgroundLimits = (core: ClientCore, timeoutMsMax: number): CallLimits =>
-  limitsOf(core, Math.min(core.options.timeoutMs, timeoutMsMax));
+/** A short timeout that the application has chosen for its own calls must not make every renewal fail. */
+export const backgroundLimits = (core: ClientCore, timeoutMsMax: number): CallLimits => ({
+  ...limitsOf(core, Math.min(Math.max(core.options.timeoutMs, TIMEOUT_MS_DEFAULT), timeoutMsMax)),
+  isKeepAlive: true,
+});
 
 /** The loops read before they write again, so they may also retry after an unknown outcome. */
 export const isTemporary = (error: unknown): boolean =>

@@ -29,6 +29,8 @@ export interface CallLimits {
   readonly policy?: MaintenancePolicy;
   /** The call is a step of an operation that `close` waits for, so it is accepted while the client drains. */
   readonly isStep?: boolean;
+  /** Something expires if the call is late, so it shares neither a connection nor a queue with ordinary calls. */
+  readonly isKeepAlive?: boolean;
 }
 
 export class Call implements WheelItem {
@@ -38,6 +40,7 @@ export class Call implements WheelItem {
   /** Whether the call may be sent again after an attempt that got no answer. */
   readonly isRepeatable: boolean;
   readonly isStep: boolean;
+  readonly isKeepAlive: boolean;
   /** The timeout that the caller asked for. The deadline is `dueMs`. */
   readonly timeoutMs: number;
   readonly signal: AbortSignal | undefined;
@@ -88,6 +91,7 @@ export class Call implements WheelItem {
     this.isWrite = kind.isWrite;
     this.isRepeatable = !kind.isWrite || kind.onLost !== undefined;
     this.isStep = limits.isStep === true;
+    this.isKeepAlive = limits.isKeepAlive === true;
     this.dueMs = limits.dueMs;
     this.policy = limits.policy;
     this.timeoutMs = limits.timeoutMs;

@@ -16,6 +16,8 @@ export const DRAIN_MS_DEFAULT = 5000;
 
 /** The maximum number of accepted but unanswered calls across all stores. Further calls fail with `QueueFullError`. */
 export const QUEUE_MAX_DEFAULT = 65_536;
+/** The same limit for keep-alive calls, which are counted separately. */
+export const KEEP_ALIVES_MAX = 65_536;
 /** The maximum number of unanswered commands sent to one store. Further commands wait in the client. */
 export const IN_FLIGHT_PER_STORE_DEFAULT = 4096;
 /** The maximum number of cached regions. The least recently used ones are evicted. */

@@ -74,6 +74,7 @@ export class PdClient {
   readonly #name: string;
   readonly #tracer: Tracer | undefined;
   readonly #channels = new Map<string, Channel>();
+  readonly #keepAliveChannels = new Map<string, Channel>();
   readonly #userEndpoints: ReadonlySet<string>;
   /** The endpoints in the order in which they are tried: the user's first, then the members that PD reported. */
   #endpoints: readonly string[];
@@ -218,6 +219,8 @@ export class PdClient {
       readonly timeoutMs: number;
       readonly signal?: AbortSignal;
       readonly once?: boolean;
+      /** The call uses a connection that carries no large requests or replies. */
+      readonly isKeepAlive?: boolean;
       readonly tryTimeoutMs?: number;
       readonly metadata?: Readonly<Record<string, string>>;
     },
@@ -230,6 +233,7 @@ export class PdClient {
         const current = request instanceof Function ? request() : request;
         const reply = await this.#unary(address, method, current, {
           timeoutMs,
+          isKeepAlive: options.isKeepAlive === true,
           ...(options.signal === undefined ? {} : { signal: options.signal }),
           ...(options.metadata === undefined ? {} : { metadata: options.metadata }),
         });
@@ -243,7 +247,7 @@ export class PdClient {
           });
         }
         if (isRoutingFailure(cause)) {
-          this.#noteFailure(address, cause);
+          this.#noteFailure(address, cause, options.isKeepAlive);
           if (options.once === true && !isRefusedByFollower(cause) && !(cause instanceof RpcError && !cause.sent)) {
             throw new UnavailableError(
               `${method.path} was sent to ${address}, then the call failed: ${briefOf(cause)}`,
@@ -312,10 +316,11 @@ export class PdClient {
 
   close(): void {
     this.#isClosed = true;
-    for (const channel of this.#channels.values()) {
+    for (const channel of [...this.#channels.values(), ...this.#keepAliveChannels.values()]) {
       channel.close();
     }
     this.#channels.clear();
+    this.#keepAliveChannels.clear();
   }
 
   header(): PdHeader {
@@ -342,17 +347,18 @@ export class PdClient {
     address: string,
     method: UnaryMethod<Request, Reply>,
     request: Request,
-    options: ChannelCallOptions,
+    options: ChannelCallOptions & { readonly isKeepAlive?: boolean },
   ): Promise<Reply> {
-    const call = (): Promise<Reply> => unaryCall(this.#channel(address), method, request, options);
+    const call = (): Promise<Reply> => unaryCall(this.#channel(address, options.isKeepAlive), method, request, options);
     return this.#tracer === undefined ? call() : this.#tracer.call({ method: method.path, endpoint: address }, call);
   }
 
-  #channel(address: string): Channel {
-    let channel = this.#channels.get(address);
+  #channel(address: string, isKeepAlive: boolean = false): Channel {
+    const channels = isKeepAlive ? this.#keepAliveChannels : this.#channels;
+    let channel = channels.get(address);
     if (channel === undefined) {
       channel = this.#env.net.dial(address);
-      this.#channels.set(address, channel);
+      channels.set(address, channel);
     }
     return channel;
   }
@@ -363,7 +369,7 @@ export class PdClient {
     this.#tlsFailures.delete(address);
   }
 
-  #noteFailure(address: string, cause: unknown): void {
+  #noteFailure(address: string, cause: unknown, isKeepAlive: boolean = false): void {
     this.#failures.set(address, briefOf(cause));
     const tlsError = tlsErrorOf(cause);
     if (tlsError === undefined && cause instanceof RpcError && !cause.sent) {
@@ -386,6 +392,10 @@ export class PdClient {
       // The next attempt uses a new channel, so that the transport's own reconnect delays do not add to ours.
       this.#channels.get(address)?.close();
       this.#channels.delete(address);
+      if (isKeepAlive) {
+        this.#keepAliveChannels.get(address)?.close();
+        this.#keepAliveChannels.delete(address);
+      }
     }
   }
 

@@ -17,7 +17,12 @@ import { backoffMs } from './backoff.ts';
 import type { Reply } from './call-kind.ts';
 import type { Call } from './call.ts';
 import { ChannelPool } from './channel-pool.ts';
-import { IMMEDIATE_RETRIES_MAX, REGION_BACKOFF_CAP_MS } from './defaults.ts';
+import {
+  IMMEDIATE_RETRIES_MAX,
+  IN_FLIGHT_PER_STORE_DEFAULT,
+  KEEP_ALIVES_MAX,
+  REGION_BACKOFF_CAP_MS,
+} from './defaults.ts';
 import {
   AbortError,
   ClientClosedError,
@@ -78,9 +83,12 @@ export class RequestRouter implements StoreConnOwner {
   readonly #tracer: Tracer | undefined;
   readonly #notices: MaintenanceNotices | undefined;
   readonly #pool: ChannelPool;
+  readonly #keepAlivePool: ChannelPool;
   readonly #queueMax: number;
   readonly #deadlines: TimerWheel<Call>;
   #active = 0;
+  /** How many of the active calls are keep-alives. */
+  #keepAlives = 0;
   #closed: ClientClosedError | undefined;
   #isDestroyed = false;
   #onIdle: (() => void)[] = [];
@@ -102,14 +110,18 @@ export class RequestRouter implements StoreConnOwner {
     });
     this.cache = this.locator.cache;
     this.#deadlines = new TimerWheel(options.env.clock, 'client-deadline', (call) => this.#onDeadline(call));
-    this.#pool = new ChannelPool({
-      env: options.env,
-      maxInFlightPerStore: options.maxInFlightPerStore,
-      queueMax: options.queueMax,
-      tracer: options.tracer,
-      clusterId: () => String(options.pd.clusterId),
-      owner: this,
-    });
+    const { env, tracer, pd } = options;
+    const createPool = (maxInFlightPerStore: number, queueMax: number): ChannelPool =>
+      new ChannelPool({
+        env,
+        maxInFlightPerStore,
+        queueMax,
+        tracer,
+        clusterId: () => String(pd.clusterId),
+        owner: this,
+      });
+    this.#pool = createPool(options.maxInFlightPerStore, options.queueMax);
+    this.#keepAlivePool = createPool(IN_FLIGHT_PER_STORE_DEFAULT, KEEP_ALIVES_MAX);
   }
 
   /** The number of calls that were accepted and have not ended yet. */
@@ -128,14 +140,14 @@ export class RequestRouter implements StoreConnOwner {
       call.onError(new AbortError(`${call.describe()} was aborted before it started`, { cause: call.signal.reason }));
       return;
     }
-    if (this.#active >= this.#queueMax) {
+    const accepted = call.isKeepAlive ? this.#keepAlives : this.#active - this.#keepAlives;
+    if (accepted >= (call.isKeepAlive ? KEEP_ALIVES_MAX : this.#queueMax)) {
       call.phase = 'done';
-      call.onError(
-        new QueueFullError(`${call.describe()} was not accepted: ${this.#active} calls are already in flight`),
-      );
+      call.onError(new QueueFullError(`${call.describe()} was not accepted: ${accepted} calls are already in flight`));
       return;
     }
     this.#active++;
+    this.#keepAlives += call.isKeepAlive ? 1 : 0;
     if (this.#env.telemetry?.isHeard === true) {
       call.scope = this.#env.telemetry.scope();
     }
@@ -162,11 +174,16 @@ export class RequestRouter implements StoreConnOwner {
     this.#isDestroyed = true;
     this.locator.stop();
     this.#pool.close(this.#closed);
+    this.#keepAlivePool.close(this.#closed);
     // The calls that the connections did not hand back are waiting for a route, for a backoff delay or only for their deadline.
     this.#deadlines.drain().forEach((call) => this.#fail(call, this.#closedError(call, false)));
   }
 
   // ------------------------------------------------------------------------------------------------------- dispatch
+
+  #poolOf(call: Call): ChannelPool {
+    return call.isKeepAlive ? this.#keepAlivePool : this.#pool;
+  }
 
   #dispatch(call: Call): void {
     const { kind, args } = call;
@@ -193,28 +210,28 @@ export class RequestRouter implements StoreConnOwner {
     call.peer = peer;
     if (peer === undefined) {
       entry.needsReload = true;
-      const finalError = this.#tlsErrorOfAll(entry) ?? this.#pd.mismatch;
+      const finalError = this.#tlsErrorOfAll(entry, call) ?? this.#pd.mismatch;
       if (finalError !== undefined) {
         this.#fail(call, finalError);
         return;
       }
-      this.#retryLater(call, this.#noStoreError(entry), 0);
+      this.#retryLater(call, this.#noStoreError(entry, call), 0);
       return;
     }
-    this.#pool.conn(peer.storeId).enqueue(call);
+    this.#poolOf(call).conn(peer.storeId).enqueue(call);
   }
 
   /** Chooses the peer to send a call to. Returns undefined if no store of the region is reachable. */
   #choosePeer(entry: CachedRegion, call: Call): Peer | undefined {
     const { leader } = entry;
     if (call.read === 'follower') {
-      const follower = this.#chooseFollower(entry);
+      const follower = this.#chooseFollower(entry, call);
       if (follower !== undefined) {
         return follower;
       }
     }
     if (leader !== undefined) {
-      const conn = this.#pool.conn(leader.storeId);
+      const conn = this.#poolOf(call).conn(leader.storeId);
       if (conn.isAvailable) {
         return leader;
       }
@@ -227,7 +244,7 @@ export class RequestRouter implements StoreConnOwner {
       if (peer === leader || !isVoterRole(peer.role)) {
         continue;
       }
-      const conn = this.#pool.conn(peer.storeId);
+      const conn = this.#poolOf(call).conn(peer.storeId);
       if (conn.isAvailable) {
         return peer;
       }
@@ -236,24 +253,24 @@ export class RequestRouter implements StoreConnOwner {
     return undefined;
   }
 
-  #chooseFollower(entry: CachedRegion): Peer | undefined {
+  #chooseFollower(entry: CachedRegion, call: Call): Peer | undefined {
     const followers = entry.region.peers.filter(
-      (peer) => peer !== entry.leader && isVoterRole(peer.role) && this.#pool.isAvailable(peer.storeId),
+      (peer) => peer !== entry.leader && isVoterRole(peer.role) && this.#poolOf(call).isAvailable(peer.storeId),
     );
     return followers.length === 0 ? undefined : this.#env.rng.pick(followers);
   }
 
   /** Returns a TLS error if the stores of all voters failed with one, because waiting does not fix that. */
-  #tlsErrorOfAll(entry: CachedRegion): TlsError | undefined {
+  #tlsErrorOfAll(entry: CachedRegion, call: Call): TlsError | undefined {
     const errors = entry.region.peers
       .filter(({ role }) => isVoterRole(role))
-      .map(({ storeId }) => tlsErrorOf(this.#pool.conn(storeId).downCause));
+      .map(({ storeId }) => tlsErrorOf(this.#poolOf(call).conn(storeId).downCause));
     return errors.includes(undefined) ? undefined : errors[0];
   }
 
-  #noStoreError(entry: CachedRegion): UnavailableError {
+  #noStoreError(entry: CachedRegion, call: Call): UnavailableError {
     const tried = entry.region.peers.map(({ storeId }) => {
-      const conn = this.#pool.conn(storeId);
+      const conn = this.#poolOf(call).conn(storeId);
       return { store: storeId, address: conn.address, failure: briefOf(conn.downCause ?? 'not tried') };
     });
     const list = tried.map(
@@ -470,7 +487,7 @@ export class RequestRouter implements StoreConnOwner {
       case 'store-not-match':
         this.#distrustRoute(call, entry, peer);
         this.locator.forgetAddress(peer.storeId);
-        this.#pool.conn(peer.storeId).distrustAddress(cause);
+        this.#poolOf(call).conn(peer.storeId).distrustAddress(cause);
         this.#retryLater(call, cause, 0);
         return;
       case 'maintenance':
@@ -506,7 +523,7 @@ export class RequestRouter implements StoreConnOwner {
   /** One store's address may have been reused by another cluster, so a single refusal does not end the call. */
   #onOtherCluster(call: Call, entry: CachedRegion, peer: Peer, cause: RegionRefusalError): void {
     this.#foreignStores.add(peer.storeId);
-    this.#pool.conn(peer.storeId).distrustAddress(cause);
+    this.#poolOf(call).conn(peer.storeId).distrustAddress(cause);
     const voters = entry.region.peers.filter(({ role }) => isVoterRole(role));
     if (this.#pd.mismatch !== undefined || voters.every(({ storeId }) => this.#foreignStores.has(storeId))) {
       this.#fail(
@@ -544,7 +561,7 @@ export class RequestRouter implements StoreConnOwner {
       // The leader joined after the region was cached, and PD cannot confirm it. A store checks only the version of the epoch.
       entry.leader = leader;
     }
-    if (entry.leader !== undefined && this.#pool.isAvailable(leader.storeId)) {
+    if (entry.leader !== undefined && this.#poolOf(call).isAvailable(leader.storeId)) {
       this.#retryNow(call, cause);
       return;
     }
@@ -559,7 +576,8 @@ export class RequestRouter implements StoreConnOwner {
   /** Moves on to the next replica. Many calls fail together when a leader is lost, so only the first of them advances the rotation. */
   #tryNextReplica(call: Call, entry: CachedRegion, asked: Peer): void {
     const { leader } = entry;
-    const isStillBelieved = leader !== undefined && leader.id !== asked.id && this.#pool.isAvailable(leader.storeId);
+    const isStillBelieved =
+      leader !== undefined && leader.id !== asked.id && this.#poolOf(call).isAvailable(leader.storeId);
     if (call.rotation === entry.rotation && !isStillBelieved) {
       this.cache.forgetLeader(entry);
     }
@@ -680,6 +698,7 @@ export class RequestRouter implements StoreConnOwner {
     call.forgetSignal?.();
     call.forgetSignal = undefined;
     this.#active--;
+    this.#keepAlives -= call.isKeepAlive ? 1 : 0;
     if (this.#active === 0 && this.#onIdle.length > 0) {
       const waiting = this.#onIdle;
       this.#onIdle = [];

@@ -359,7 +359,7 @@ export class Commit {
       this.#calls
         .send(
           { type: 'heartbeat', startTs, primary: this.#primary, ttlMs: this.#lockTtlMs() },
-          this.#ownLimits(LOCK_TTL_MS),
+          { ...this.#ownLimits(LOCK_TTL_MS), isKeepAlive: true },
         )
         .catch(() => {});
     };

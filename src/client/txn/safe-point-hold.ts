@@ -70,7 +70,7 @@ export class SafePointHold {
     while (!signal.aborted) {
       try {
         await sleep(clock, RENEWAL_MS, 'client-snapshot', signal);
-        await this.#update(HOLD_SECONDS, RENEWAL_MS, signal);
+        await this.#update(HOLD_SECONDS, RENEWAL_MS, signal, true);
       } catch (cause) {
         if (!signal.aborted) {
           log.warn({ cause: briefOf(cause) }, 'the safe point of a snapshot could not be renewed');
@@ -89,7 +89,12 @@ export class SafePointHold {
     this.#core.holds.delete(this);
   }
 
-  async #update(ttlSeconds: number, timeoutMs: number, signal: AbortSignal | undefined): Promise<void> {
+  async #update(
+    ttlSeconds: number,
+    timeoutMs: number,
+    signal: AbortSignal | undefined,
+    isKeepAlive: boolean = false,
+  ): Promise<void> {
     const { pd } = this.#core;
     // PD gives out each timestamp once, so it makes the name unique.
     const request = {
@@ -100,6 +105,7 @@ export class SafePointHold {
     };
     const { header } = await pd.call(pdMethods.updateServiceGCSafePoint, request, {
       timeoutMs,
+      isKeepAlive,
       ...(signal === undefined ? {} : { signal }),
     });
     if (header?.error !== undefined && header.error.type !== 0) {

@@ -43,7 +43,14 @@ export function historyAccess(core: ClientCore, timeoutMs: number, read: ReadMod
     capture,
     renew: async (key, terms, signal) => {
       const name = JSON.stringify([toLatin1(await regionEnd(key, signal)), { ...terms, range: undefined }]);
-      return core.renewals.join(clock, name, key, async () => (await capture(key, terms, signal)).part);
+      return core.renewals.join(clock, name, key, () =>
+        core.run(
+          CAPTURE,
+          { key, ...terms },
+          { dueMs: clock.monoMs() + timeoutMs, timeoutMs, signal, read: 'leader', isKeepAlive: true },
+          ({ part }) => part,
+        ),
+      );
     },
     checkUnchanged: ({ start: key, end }, afterTs, throughTs, signal) =>
       run(CHECK_UNCHANGED, { key, end, afterTs, throughTs }, timeoutMs, signal).catch((cause: unknown) => {

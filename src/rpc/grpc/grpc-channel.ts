@@ -21,6 +21,7 @@ import {
   type StreamEnd,
   type StreamOptions,
 } from '../../env/net.ts';
+import { BulkTraffic } from './bulk-traffic.ts';
 import { DirectCall, isDialable } from './direct/dial.ts';
 import { GrpcStream } from './grpc-stream.ts';
 import { Liveness } from './liveness.ts';
@@ -83,6 +84,9 @@ export class GrpcChannel implements Channel {
   readonly address: string;
   #options: ResolvedGrpcNetOptions;
   #client: Client;
+  /** A second connection, for probes that would wait behind bulk traffic on the first. */
+  #probeClient: Client | undefined;
+  readonly #bulk: BulkTraffic = new BulkTraffic(nowMs);
   /** The open connection began with certificates that were renewed since. */
   #isOutdated = false;
   readonly #liveness: Liveness;
@@ -110,8 +114,22 @@ export class GrpcChannel implements Channel {
   }
 
   #createClient(): Client {
-    const { address } = this;
     this.#isOutdated = false;
+    this.#closeProbeClient();
+    return this.#dial();
+  }
+
+  #closeProbeClient(): void {
+    this.#probeClient?.close();
+    this.#probeClient = undefined;
+  }
+
+  #clientFor(method: string): Client {
+    return method === PROBE_METHOD && this.#bulk.isFlowing ? (this.#probeClient ??= this.#dial()) : this.#client;
+  }
+
+  #dial(): Client {
+    const { address } = this;
     return new Client(address, channelCredentials(address, this.#options.tls), {
       ...channelSettings(this.#options),
       ...nameSettings(address, this.#options.tls),
@@ -119,13 +137,21 @@ export class GrpcChannel implements Channel {
   }
 
   #probe(): void {
-    const probe = this.#client.makeUnaryRequest(PROBE_METHOD, toBuffer, fromBuffer, EMPTY_MESSAGE, () => {
+    const client = this.#clientFor(PROBE_METHOD);
+    const probe = client.makeUnaryRequest(PROBE_METHOD, toBuffer, fromBuffer, EMPTY_MESSAGE, (error) => {
       this.#running.delete(breakProbe);
-      this.#liveness.heard();
+      this.#noteAnswer(client, error);
     });
     const breakProbe: Breaker = () => probe.cancel();
     // Not counted as a call of anybody's: alone it would keep the connection under watch for ever.
     this.#running.add(breakProbe);
+  }
+
+  /** A second connection that cannot be opened is no sign of life. */
+  #noteAnswer(client: Client, error: ServiceError | null): void {
+    if (client === this.#client || error === null) {
+      this.#liveness.heard();
+    }
   }
 
   /** The other end is silent: what runs is broken, and the next call opens a new connection. */
@@ -143,6 +169,7 @@ export class GrpcChannel implements Channel {
   renewTls(tls: TlsCredentials): void {
     this.#options = { ...this.#options, tls };
     this.#isOutdated = true;
+    this.#closeProbeClient();
   }
 
   get #isConnected(): boolean {
@@ -188,12 +215,14 @@ export class GrpcChannel implements Channel {
       let forgetSignal: (() => void) | undefined;
       const finish = (): void => {
         isOver = true;
+        this.#bulk.noteEnded(running);
         clearTimeout(timer);
         forgetSignal?.();
         this.#end(breakCall);
       };
       this.#renewIfDisconnected();
-      const running = this.#client.makeUnaryRequest(
+      const client = this.#clientFor(method);
+      const running = client.makeUnaryRequest(
         method,
         toBuffer,
         fromBuffer,
@@ -201,7 +230,7 @@ export class GrpcChannel implements Channel {
         metadata,
         (error: ServiceError | null, reply?: Uint8Array) => {
           this.#resets.ended(running);
-          this.#liveness.heard();
+          this.#noteAnswer(client, error);
           if (isOver) {
             return;
           }
@@ -218,6 +247,8 @@ export class GrpcChannel implements Channel {
           }
         },
       );
+      this.#bulk.noteRequest(running, request.length);
+      running.on('metadata', () => this.#bulk.noteReplyBegun(running));
       const breakCall: Breaker = (status, why) => {
         finish();
         running.cancel();
@@ -295,7 +326,10 @@ export class GrpcChannel implements Channel {
     });
     // Only keeps the process alive: the status event that follows says the same.
     call.on('error', () => undefined);
-    call.on('data', () => this.#liveness.heard());
+    call.on('data', (message: Uint8Array) => {
+      this.#liveness.heard();
+      this.#bulk.noteStreamed(message.length);
+    });
     this.#begin(breakStream);
     return stream;
   }
@@ -352,6 +386,7 @@ export class GrpcChannel implements Channel {
     this.#direct.forEach((call) => call.cancel(RpcStatus.CANCELLED, why));
     this.#liveness.rest();
     this.#client.close();
+    this.#closeProbeClient();
     this.#onClosed(this);
   }
 }

@@ -25,6 +25,18 @@ function openingOf(body: Buffer): Opening | undefined {
 /** The streams between the servers of a cluster. Clients that take all connections must not keep them out. */
 const SERVER_METHOD = /^\/braid\.(peer|pd)\./;
 
+/** The caller's ping waits behind what it is sending, so the server answers without being asked while bytes arrive. */
+function acknowledgeUploads(socket: Socket, stream: DirectStream, intervalMs: number): void {
+  let dueMs = performance.now() + intervalMs;
+  socket.on('data', () => {
+    const nowMs = performance.now();
+    if (nowMs >= dueMs && socket.writable && stream.bufferedBytes === 0) {
+      dueMs = nowMs + intervalMs;
+      stream.write(Kind.PONG);
+    }
+  });
+}
+
 /**
  * @param handlerOf one that has checked the role, and does not throw
  * @param isOverLimit the port has too many connections; a refused client then uses the gRPC connection that it has
@@ -46,6 +58,7 @@ export function serveDirect(
       return;
     }
     stream.write(Kind.ACCEPTED);
+    acknowledgeUploads(socket, stream, options.keepaliveTimeoutMs);
     const handler = opening && handlerOf(opening.method);
     if (opening === undefined || handler === undefined) {
       stream.cancel(RpcStatus.UNIMPLEMENTED, 'this port serves no such stream');

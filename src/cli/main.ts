@@ -8,6 +8,10 @@ if (args.includes('--debug')) {
   // written down: no server and no other command may do that.
   process.setSourceMapsEnabled(true);
 }
-const { runInProcess } = precompiledFor(args) ?? (await import('./in-process.ts'));
-// Not process.exit: output still under way must arrive. Handles left open keep a server running and nothing else.
-process.exitCode = await runInProcess(args);
+if (args[0] === '__supervise') {
+  (await import('./lock/supervisor.ts')).supervise();
+} else {
+  const { runInProcess } = precompiledFor(args) ?? (await import('./in-process.ts'));
+  // Not process.exit: output still under way must arrive. Handles left open keep a server running and nothing else.
+  process.exitCode = await runInProcess(args);
+}

@@ -39,7 +39,7 @@ export type { ReadMode } from './client/core/call.ts';
 export type { IncrementOptions, IncrementResult, TouchResult } from './client/kv/adjust.ts';
 export { Election, type Leader } from './client/coordination/election.ts';
 export { Lease, type LeaseOptions } from './client/coordination/lease.ts';
-export { Lock, type LockOptions } from './client/coordination/lock.ts';
+export { Lock, type LockedWork, type LockOptions } from './client/coordination/lock.ts';
 export { Reader, ScanAt, type ScanAtOptions } from './client/txn/reader.ts';
 export type { TransactionResult } from './client/txn/run.ts';
 export { Snapshot, type SnapshotOptions } from './client/txn/snapshot.ts';

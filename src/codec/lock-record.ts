@@ -8,6 +8,11 @@ import { isExpired } from './data-value.ts';
 
 /** Every change rewrites the whole record. */
 export const CLAIMS_MAX = 1_024;
+/** The limits of the TTL of a claim. Leases have the same. */
+export const CLAIM_TTL_MS_MIN = 1_000;
+export const CLAIM_TTL_MS_MAX: number = 24 * 3_600_000;
+/** The limit of a candidate's value, before it is encoded in base64. */
+export const CLAIM_VALUE_BYTES_MAX = 2_048;
 
 export interface Claim {
   readonly id: string;

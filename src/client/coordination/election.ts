@@ -1,6 +1,7 @@
 /** An election is a lock whose contenders each have a value, such as their address, that other processes can observe. */
 import { onAbort } from '../../base/abort.ts';
 import { copyBytes } from '../../base/bytes.ts';
+import { CLAIM_VALUE_BYTES_MAX } from '../../codec/lock-record.ts';
 import { type CallLimits, keyText } from '../core/call.ts';
 import { ClientClosedError, InvalidArgumentError } from '../core/errors.ts';
 import type { CallOptions } from '../core/options.ts';
@@ -20,7 +21,6 @@ export interface Leader<V> {
 /** Checks the options of a call, and applies the defaults of the view. */
 export type LimitsOf = (options: CallOptions | undefined, call: string, known: readonly string[]) => CallLimits;
 
-const VALUE_BYTES_MAX = 2_048;
 const CALL_OPTIONS = ['timeoutMs', 'signal'] as const;
 
 /** Chooses one leader among processes, in the order in which they have begun to campaign. */
@@ -30,6 +30,8 @@ export class Election<V> implements AsyncDisposable {
   readonly #limitsOf: LimitsOf;
   /** Each of these ends a campaign or a term of this object. */
   readonly #resignations = new Set<() => Promise<unknown>>();
+  /** A term that was lost keeps the leadership until it expires or is released. */
+  #lastTerm: Lock | undefined;
 
   /** Applications get one from `db.election`. */
   constructor(key: LockKey, codec: Codec<V>, limitsOf: LimitsOf) {
@@ -42,9 +44,9 @@ export class Election<V> implements AsyncDisposable {
   async campaign(value: Input<V>, options?: LockOptions): Promise<Lock> {
     const { signal, ...limits } = this.#limitsOf(options, 'campaign', [...CALL_OPTIONS, 'ttlMs']);
     const bytes = encodeWith(this.#codec, value as V, 'the value');
-    if (bytes.length > VALUE_BYTES_MAX) {
+    if (bytes.length > CLAIM_VALUE_BYTES_MAX) {
       throw new InvalidArgumentError(
-        `the value for the election ${keyText(this.#key.key)} has ${bytes.length} bytes, but the limit is ${VALUE_BYTES_MAX}`,
+        `the value for the election ${keyText(this.#key.key)} has ${bytes.length} bytes, but the limit is ${CLAIM_VALUE_BYTES_MAX}`,
         { hint: 'campaign with a name, and store the rest under another key' },
       );
     }
@@ -63,7 +65,8 @@ export class Election<V> implements AsyncDisposable {
     };
     this.#resignations.add(resign);
     try {
-      onAbort((await elected).signal, () => this.#resignations.delete(resign));
+      this.#lastTerm = await elected;
+      onAbort(this.#lastTerm.signal, () => this.#resignations.delete(resign));
       return await elected;
     } catch (error) {
       this.#resignations.delete(resign);
@@ -75,7 +78,7 @@ export class Election<V> implements AsyncDisposable {
 
   /** Gives up the leadership. A campaign that is still waiting rejects with an `AbortError`. */
   async resign(): Promise<void> {
-    await Promise.allSettled([...this.#resignations].map((resign) => resign()));
+    await Promise.allSettled([this.#lastTerm?.release(), ...[...this.#resignations].map((resign) => resign())]);
   }
 
   [Symbol.asyncDispose](): Promise<void> {

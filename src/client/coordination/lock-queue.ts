@@ -30,6 +30,8 @@ export interface Contender {
   /** The id of its newest claim. */
   id: string;
   state: 'new' | 'queued' | 'holding';
+  /** If true, the lock is held for a function, and only the end of that function releases it. */
+  readonly isScoped: boolean;
   grant(token: bigint): void;
   /** Without an error, it means that the lock is taken and the contender does not wait. */
   refuse(error?: Error): void;
@@ -54,6 +56,8 @@ const claimsOf = ({ ids, holds, revision }: LockReply): Claims => ({
 });
 
 const TURN_WAIT_MS = 2_000;
+/** The store does not let a connection wait for its own claim, so the loop asks this often whether a lost one has expired. */
+const LOST_CHECK_MS = 250;
 
 export class LockQueue {
   readonly #lock: LockKey;
@@ -62,8 +66,11 @@ export class LockQueue {
   readonly #idPrefix: string;
   readonly #contenders = new Set<Contender>();
   readonly #departures = new Set<Departure>();
+  /** Holders that may still be stopping their work, each with the time by which its claim has expired. */
+  readonly #lost = new Map<Contender, number>();
   readonly #ended: Promise<void>;
   #claimCount = 0;
+  #changedMs = 0;
   #claims: Claims = { ids: new Set(), holder: undefined, revision: 0n };
   /** The claims may have changed in a way that no answer has shown. */
   #isStale = false;
@@ -90,10 +97,19 @@ export class LockQueue {
     this.#alarm.wake();
   }
 
+  /** Stops renewing a claim without removing it. */
+  abandon(contender: Contender): void {
+    this.#contenders.delete(contender);
+    this.#lost.set(contender, this.#lock.core.env.clock.monoMs() + contender.tenure.ttlMs);
+    this.#alarm.wake();
+  }
+
   /** Resolves when the claim is gone. If the cluster does not answer in time, it resolves anyway, and the claim expires. */
   leave(contender: Contender): Promise<void> {
     const { env, options } = this.#lock.core;
-    this.#contenders.delete(contender);
+    if (!this.#contenders.delete(contender) && !this.#lost.delete(contender)) {
+      return Promise.resolve();
+    }
     this.#alarm.wake();
     return new Promise((resolve) => {
       const done = (): void => {
@@ -111,11 +127,16 @@ export class LockQueue {
     this.#isClosing = true;
     for (const contender of this.#contenders) {
       if (contender.state === 'holding') {
-        contender.tenure.end('was released, because the client was closed');
+        contender.tenure.end('has ended, because the client was closed');
       } else {
         contender.refuse(
           new ClientClosedError(`waiting for the lock ${keyText(this.#lock.key)}: the client is closed`),
         );
+      }
+    }
+    for (const contender of this.#lost.keys()) {
+      if (!contender.isScoped) {
+        void this.leave(contender);
       }
     }
     this.#alarm.wake();
@@ -134,7 +155,13 @@ export class LockQueue {
       if (this.#isClosing) {
         void this.close();
       }
-      if (core.destroyed.aborted || this.#contenders.size + this.#departures.size === 0) {
+      for (const [contender, expiredMs] of this.#lost) {
+        if (clock.monoMs() >= expiredMs || !this.#claims.ids.has(contender.id)) {
+          this.#lost.delete(contender);
+        }
+      }
+      const awaitsRelease = this.#lost.size > 0 && !this.#isClosing;
+      if (core.destroyed.aborted || (this.#contenders.size + this.#departures.size === 0 && !awaitsRelease)) {
         break;
       }
       try {
@@ -146,6 +173,7 @@ export class LockQueue {
       }
     }
     forget();
+    this.#lost.clear();
     this.#departures.forEach(({ done }) => done());
     this.#turn?.abort();
     core.lockQueues.delete(toLatin1(key));
@@ -164,8 +192,9 @@ export class LockQueue {
     }
     const { ids, holder } = this.#claims;
     const contenders = [...this.#contenders];
-    const renewAtMs = contenders.reduce((first, { tenure }) => Math.min(first, tenure.renewAtMs), Infinity);
-    const isAsWanted = contenders.length === ids.size && contenders.every(({ id }) => ids.has(id));
+    const checkAtMs = this.#lost.size > 0 ? this.#changedMs + LOST_CHECK_MS : Infinity;
+    const renewAtMs = contenders.reduce((first, { tenure }) => Math.min(first, tenure.renewAtMs), checkAtMs);
+    const isAsWanted = contenders.length + this.#lost.size === ids.size && contenders.every(({ id }) => ids.has(id));
     if (this.#isStale || !isAsWanted || this.#lock.core.env.clock.monoMs() >= renewAtMs) {
       return this.#change(contenders);
     }
@@ -203,7 +232,7 @@ export class LockQueue {
     return hasAnswered;
   }
 
-  /** Every call renews all of our claims. */
+  /** Every call renews all of our claims, except the lost ones. */
   async #change(contenders: readonly Contender[]): Promise<void> {
     const { core, key } = this.#lock;
     const { ids } = this.#claims;
@@ -214,7 +243,9 @@ export class LockQueue {
       contender.id = `${this.#idPrefix}${++this.#claimCount}`;
       return { id: contender.id, ttlMs: contender.tenure.ttlMs, waits: contender.waits, value: contender.value };
     });
-    const args = this.#args({ added, renewed: [...renewed], removed: [...ids].filter((id) => !renewed.has(id)) });
+    const kept = new Set([...renewed, ...[...this.#lost.keys()].map(({ id }) => id)]);
+    const args = this.#args({ added, renewed: [...renewed], removed: [...ids].filter((id) => !kept.has(id)) });
+    this.#changedMs = sentMs;
     this.#isStale = false;
     const reply = await core.run(CHANGE_CLAIMS, args, this.#limits(), (answer) => answer);
     if (reply.isOtherData) {
@@ -269,8 +300,12 @@ export class LockQueue {
     }
   }
 
+  /** A waiter with a short TTL must not cut the renewals of the holder short. */
   #limits(): CallLimits {
-    const attemptMs = [...this.#contenders].reduce((least, { tenure }) => Math.min(least, tenure.attemptMs), Infinity);
+    const contenders = [...this.#contenders];
+    const attemptMs =
+      contenders.find(({ state }) => state === 'holding')?.tenure.attemptMs ??
+      contenders.reduce((least, { tenure }) => Math.min(least, tenure.attemptMs), Infinity);
     return backgroundLimits(this.#lock.core, attemptMs);
   }
 }

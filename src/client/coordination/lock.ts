@@ -1,7 +1,7 @@
 /** A held lock, and the call that waits for it. */
 import { onAbort } from '../../base/abort.ts';
 import { type CallLimits, keyText } from '../core/call.ts';
-import { AbortError, briefOf, DeadlineExceededError, InvalidArgumentError } from '../core/errors.ts';
+import { AbortError, briefOf, DeadlineExceededError, InvalidArgumentError, LeaseLostError } from '../core/errors.ts';
 import type { CallOptions } from '../core/options.ts';
 import { LockFeed, type LockKey } from './lock-feed.ts';
 import { type Contender, LockQueue } from './lock-queue.ts';
@@ -14,12 +14,17 @@ export interface LockOptions extends CallOptions {
   readonly timeoutMs?: number;
 }
 
+/** A function that runs while a lock is held. It should stop when the signal of the lock aborts. */
+export type LockedWork<R> = (lock: Lock) => R | Promise<R>;
+
 /** A lock that this process holds. It is renewed automatically until it is released or lost. */
 export class Lock implements AsyncDisposable {
   /** The fencing token. It is larger than that of every earlier holder of this lock. */
   readonly token: bigint;
   readonly #key: LockKey;
+  readonly #queue: LockQueue;
   readonly #contender: Contender;
+  #isReleasedInTime = false;
   #left: Promise<void> | undefined;
 
   /** Applications get one from `db.lock`, `db.tryLock` or `election.campaign`. */
@@ -27,9 +32,8 @@ export class Lock implements AsyncDisposable {
     this.token = token;
     this.#key = key;
     this.#contender = contender;
-    onAbort(contender.tenure.signal, () => {
-      this.#left = queue.leave(contender);
-    });
+    this.#queue = queue;
+    onAbort(contender.tenure.signal, () => queue.abandon(contender));
     contender.tenure.begin();
   }
 
@@ -40,7 +44,9 @@ export class Lock implements AsyncDisposable {
 
   /** Passes the lock on. It never rejects: if the cluster is unreachable, the lock expires instead. */
   async release(): Promise<void> {
+    this.#isReleasedInTime ||= !this.signal.aborted;
     this.#contender.tenure.end('was released');
+    this.#left ??= this.#queue.leave(this.#contender);
     await this.#left;
   }
 
@@ -48,14 +54,33 @@ export class Lock implements AsyncDisposable {
     return this.release();
   }
 
-  /** Used by `db.transaction`. Returns a check that asks the cluster, and throws unless the lock has had no other holder since. */
-  static checkOf(lock: unknown): (limits: CallLimits) => Promise<void> {
-    if (!(lock instanceof Lock)) {
-      // An undefined lock must not turn into "no condition".
-      throw new InvalidArgumentError('ifHolding must be a lock from db.lock, db.tryLock or election.campaign', {
-        hint: 'await the lock first, and check that tryLock has not returned undefined',
+  /** Used by `db.lock`. Runs `work`, and then releases the lock. */
+  static async run<R>(lock: Lock, work: LockedWork<R>): Promise<R> {
+    let result: R;
+    try {
+      lock.signal.throwIfAborted();
+      result = await work(lock);
+    } finally {
+      await lock.release();
+    }
+    if (!lock.#isReleasedInTime) {
+      const cause: unknown = lock.signal.reason;
+      throw new LeaseLostError(`the function finished without its lock: ${briefOf(cause)}`, {
+        cause,
+        outcome: 'unknown',
+        hint: 'another holder may have run at the same time: stop when lock.signal aborts, and guard writes with ifHolding',
       });
     }
+    return result;
+  }
+
+  /** Used by `braid lock`. Returns the time until the signal aborts, unless the lock is renewed. */
+  static leftMs(lock: Lock): number {
+    return lock.#contender.tenure.leftMs;
+  }
+
+  /** Used by `db.transaction`. Returns a check that asks the cluster, and throws unless the lock has had no other holder since. */
+  static checkOf(lock: Lock): (limits: CallLimits) => Promise<void> {
     lock.signal.throwIfAborted();
     return async (limits) => {
       const feed = new LockFeed(lock.#key);
@@ -68,15 +93,34 @@ export class Lock implements AsyncDisposable {
   }
 }
 
+/** Sorts the arguments after the name of a lock. The function may come before or after the options. */
+export function lockArguments(
+  call: string,
+  second: unknown,
+  third: unknown,
+): { readonly options: LockOptions | undefined; readonly work: LockedWork<unknown> | undefined } {
+  const [options, work] = typeof second === 'function' ? [third, second] : [second, third];
+  if (options instanceof Promise || (work !== undefined && typeof work !== 'function')) {
+    throw new InvalidArgumentError(`${call} takes a name, options and a function`, {
+      hint: `pass the function without calling it, for example db.${call}(name, () => work())`,
+    });
+  }
+  return { options: options as LockOptions | undefined, work: work as LockedWork<unknown> | undefined };
+}
+
 export interface Acquisition {
   readonly options: LockOptions | undefined;
   readonly limits: CallLimits;
   readonly waits: boolean;
+  readonly isScoped?: boolean;
   readonly value?: string;
 }
 
 /** Resolves with undefined only if the caller does not wait and the lock is taken. */
-export function acquire(key: LockKey, { options, limits, waits, value }: Acquisition): Promise<Lock | undefined> {
+export function acquire(
+  key: LockKey,
+  { options, limits, waits, isScoped = false, value }: Acquisition,
+): Promise<Lock | undefined> {
   const { clock } = key.core.env;
   const { signal, timeoutMs } = limits;
   const what = `the lock ${keyText(key.key)}`;
@@ -92,6 +136,7 @@ export function acquire(key: LockKey, { options, limits, waits, value }: Acquisi
       tenure,
       value,
       waits,
+      isScoped,
       id: '',
       state: 'new',
       grant: (token) => {
@@ -110,7 +155,9 @@ export function acquire(key: LockKey, { options, limits, waits, value }: Acquisi
         const { failure: cause } = tenure;
         const reason = briefOf(cause ?? (isQueued ? 'it has another holder' : 'the cluster has not answered'));
         contender.refuse(
-          new DeadlineExceededError(`${what} was not acquired within ${timeoutMs} ms: ${reason}`, { cause }),
+          new DeadlineExceededError(`${what} was not acquired within ${Math.round(timeoutMs)} ms: ${reason}`, {
+            cause,
+          }),
         );
       }
     };

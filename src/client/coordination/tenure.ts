@@ -2,22 +2,24 @@
  * Tracks how long a client may rely on something that expires in the cluster. The time counts from the moment at which the last
  * successful renewal was sent, so it ends here before it ends there, however long the messages took.
  */
+import { CLAIM_TTL_MS_MAX, CLAIM_TTL_MS_MIN } from '../../codec/lock-record.ts';
 import type { Clock, TimerId } from '../../env/clock.ts';
 import { briefOf, InvalidArgumentError, LeaseLostError } from '../core/errors.ts';
 
 const TTL_MS_DEFAULT = 10_000;
-const TTL_MS_MIN = 1_000;
-const TTL_MS_MAX: number = 24 * 3_600_000;
 /** The rest of the TTL allows for clocks that drift, for stores whose cluster times differ, and for the holder to stop. */
 const TRUSTED_SHARE = 0.8;
 const RENEWAL_SHARE = 0.25;
 const ATTEMPT_MS_MIN = 1_000;
 
 export function renewedTtlMs(ttlMs: number = TTL_MS_DEFAULT): number {
-  if (!(typeof ttlMs === 'number' && ttlMs >= TTL_MS_MIN && ttlMs <= TTL_MS_MAX)) {
-    throw new InvalidArgumentError(`ttlMs must be from ${TTL_MS_MIN} to ${TTL_MS_MAX}, got ${String(ttlMs)}`, {
-      hint: 'it is renewed automatically, so it only decides how long a dead owner is waited for',
-    });
+  if (!(typeof ttlMs === 'number' && ttlMs >= CLAIM_TTL_MS_MIN && ttlMs <= CLAIM_TTL_MS_MAX)) {
+    throw new InvalidArgumentError(
+      `ttlMs must be a number from ${CLAIM_TTL_MS_MIN} to ${CLAIM_TTL_MS_MAX}, got ${String(ttlMs)}`,
+      {
+        hint: 'it is renewed automatically, so it only decides how long a dead owner is waited for',
+      },
+    );
   }
   return Math.ceil(ttlMs);
 }
@@ -48,9 +50,10 @@ export class Tenure {
     return this.#renewedMs + RENEWAL_SHARE * this.ttlMs;
   }
 
-  /** A renewal that hangs must leave time for another one. */
+  /** A renewal that hangs must leave time for another one. It also ends with the tenure, so that it does not prolong what was lost. */
   get attemptMs(): number {
-    return Math.max(ATTEMPT_MS_MIN, Math.ceil(RENEWAL_SHARE * this.ttlMs));
+    const attemptMs = Math.max(ATTEMPT_MS_MIN, Math.ceil(RENEWAL_SHARE * this.ttlMs));
+    return this.#timer === undefined ? attemptMs : Math.max(1, Math.min(attemptMs, Math.floor(this.leftMs)));
   }
 
   get leftMs(): number {

@@ -8,8 +8,9 @@ import type { Peer, Region } from '../../meta/region.ts';
 import { tsAt } from '../../meta/timestamp.ts';
 import { AdminClient } from '../admin/admin.ts';
 import { Election } from '../coordination/election.ts';
+import { guardOf } from '../coordination/guard.ts';
 import { Lease, type LeaseOptions } from '../coordination/lease.ts';
-import { acquire, Lock, type LockOptions } from '../coordination/lock.ts';
+import { acquire, Lock, lockArguments, type LockedWork, type LockOptions } from '../coordination/lock.ts';
 import type { LockKey } from '../coordination/lock-feed.ts';
 import {
   type IncrementOptions,
@@ -476,7 +477,7 @@ export class Braid<K = Uint8Array, V = Uint8Array> implements AsyncDisposable {
         limits: this.#limits(options, 'transaction', TRANSACTION_OPTIONS),
         attemptsMax: requireCount(options?.attemptsMax, 'attemptsMax') ?? Infinity,
         isSerializable: isSerializable(options?.isolation),
-        guard: options !== undefined && 'ifHolding' in options ? Lock.checkOf(options.ifHolding) : undefined,
+        guard: options !== undefined && 'ifHolding' in options ? guardOf(options.ifHolding) : undefined,
       };
       const hasDetails = wantsDetails(options);
       const run = new TransactionRun(this.#core, how, (attempt) =>
@@ -516,13 +517,21 @@ export class Braid<K = Uint8Array, V = Uint8Array> implements AsyncDisposable {
    * await db.transaction((tx) => tx.put('report', 'done'), { ifHolding: lock });
    * await lock.release();
    */
-  lock(name: Input<K>, options?: LockOptions): Promise<Lock> {
-    return this.#lock('lock', name, options) as Promise<Lock>;
+  lock(name: Input<K>, options?: LockOptions): Promise<Lock>;
+  /** Runs `work` under the lock, releases it, and returns the result. It rejects with `LeaseLostError` if the lock was lost meanwhile. */
+  lock<R>(name: Input<K>, options: LockOptions | undefined, work: LockedWork<R>): Promise<R>;
+  lock<R>(name: Input<K>, work: LockedWork<R>, options?: LockOptions): Promise<R>;
+  lock(name: Input<K>, second?: unknown, third?: unknown): Promise<unknown> {
+    return this.#lock('lock', name, second, third);
   }
 
   /** Takes a lock if it is free, and otherwise returns undefined. */
-  tryLock(name: Input<K>, options?: LockOptions): Promise<Lock | undefined> {
-    return this.#lock('tryLock', name, options);
+  tryLock(name: Input<K>, options?: LockOptions): Promise<Lock | undefined>;
+  /** Runs `work` as {@link lock} does if the lock is free, and otherwise returns undefined. */
+  tryLock<R>(name: Input<K>, options: LockOptions | undefined, work: LockedWork<R>): Promise<R | undefined>;
+  tryLock<R>(name: Input<K>, work: LockedWork<R>, options?: LockOptions): Promise<R | undefined>;
+  tryLock(name: Input<K>, second?: unknown, third?: unknown): Promise<unknown> {
+    return this.#lock('tryLock', name, second, third);
   }
 
   /** Returns the election that is stored under the key `name`. The values of its candidates use the codec of this view. */
@@ -542,11 +551,13 @@ export class Braid<K = Uint8Array, V = Uint8Array> implements AsyncDisposable {
     return this.#attempt('lease', () => Lease.open(this.#core, this.#view, this.#limits.bind(this), options));
   }
 
-  #lock(call: 'lock' | 'tryLock', name: Input<K>, options: LockOptions | undefined): Promise<Lock | undefined> {
-    return this.#attempt(call, () => {
+  async #lock(call: 'lock' | 'tryLock', name: Input<K>, second: unknown, third: unknown): Promise<unknown> {
+    const { options, work } = lockArguments(call, second, third);
+    const lock = await this.#attempt(call, () => {
       const limits = this.#limits(options, call, LOCK_OPTIONS);
-      return acquire(this.#lockKey(name), { options, limits, waits: call === 'lock' });
+      return acquire(this.#lockKey(name), { options, limits, waits: call === 'lock', isScoped: work !== undefined });
     });
+    return lock === undefined || work === undefined ? lock : Lock.run(lock, work);
   }
 
   #lockKey(name: Input<K>): LockKey {

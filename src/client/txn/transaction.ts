@@ -1,4 +1,5 @@
 /** What the function of `db.transaction` works with, and the options of that call. */
+import type { Lease } from '../coordination/lease.ts';
 import type { Lock } from '../coordination/lock.ts';
 import { InvalidArgumentError } from '../core/errors.ts';
 import { type CallOptions, requireKnownOptions } from '../core/options.ts';
@@ -20,8 +21,8 @@ export interface TransactionOptions extends CallOptions {
    * the keys that it writes are checked, which allows write skew and phantoms.
    */
   readonly isolation?: 'serializable' | 'snapshot';
-  /** The transaction commits only while this lock is held, whatever the clocks do. Otherwise it fails with a `LeaseLostError`. */
-  readonly ifHolding?: Lock;
+  /** The transaction commits only while this lock or lease is held, whatever the clocks do. Otherwise it fails with a `LeaseLostError`. */
+  readonly ifHolding?: Lock | Omit<Lease<unknown, unknown>, 'put'>;
 }
 
 /** Returns the prefix and codecs of a view. It throws if the view belongs to another connection. */

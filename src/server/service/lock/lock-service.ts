@@ -3,6 +3,7 @@ import { copyBytes, toLatin1 } from '../../../base/bytes.ts';
 import { FREE_LOCK, type LockRecord } from '../../../codec/lock-record.ts';
 import type { LockReply, LockRequest } from '../../../gen/braid/data/v1/data.ts';
 import { type CallInfo, type Fail, type KvOptions, type Respond, WireAccess } from '../wire-access.ts';
+import { requestProblem } from './claims.ts';
 import { failedLock, type LockHost, ServedLock } from './served-lock.ts';
 
 /** The records of this many held locks are remembered, which saves their release a read. */
@@ -24,7 +25,11 @@ export class LockService {
   serve(request: LockRequest, call: CallInfo, respond: Respond<LockReply>): void {
     const access = this.#access;
     const fail: Fail = (regionError, error) => respond(failedLock(regionError, error));
-    if (!access.refuse(request.context, '', fail) && !access.refuseUntimed({ hasTtl: true }, fail)) {
+    if (
+      !access.refuse(request.context, '', fail) &&
+      !access.refuseText(access.keyProblem(request.key) ?? requestProblem(request), fail) &&
+      !access.refuseUntimed({ hasTtl: true }, fail)
+    ) {
       this.#lockOf(request.key).serve(request, call, respond);
     }
   }

@@ -4,6 +4,7 @@ import { exponentialMs } from '../../base/backoff.ts';
 import { escapeKey, toLatin1 } from '../../base/bytes.ts';
 import type { Mutation } from '../../codec/txn-command.ts';
 import { sleep } from '../../env/clock.ts';
+import type { Guard } from '../coordination/guard.ts';
 import { type CallLimits, keyText } from '../core/call.ts';
 import type { ClientCore } from '../core/client-core.ts';
 import { TIMEOUT_MS_MAX } from '../core/defaults.ts';
@@ -19,14 +20,14 @@ import type { Turn } from '../core/key-set-turns.ts';
 import type { Footprint, FunctionRun, Origin, Suspicion } from '../core/outside-writes.ts';
 import type { BatchWrite, WriteResult } from '../kv/batch.ts';
 import { Attempt } from './attempt.ts';
-import { Commit, type CommitOutcome, type CommitPlan, type Conflict } from './commit.ts';
+import { Commit, type CommitOutcome, type Conflict } from './commit.ts';
 import { safePointOf } from './safe-point-hold.ts';
 
 export interface RunOptions {
   readonly limits: CallLimits;
   readonly attemptsMax: number;
   readonly isSerializable: boolean;
-  readonly guard?: CommitPlan['guard'];
+  readonly guard?: Guard | undefined;
 }
 
 /** What `db.transaction` returns with `details: true`. */
@@ -149,7 +150,8 @@ export class TransactionRun<R> {
     const mutations = attempt.mutations();
     if (mutations.length === 0) {
       if (this.#options.guard !== undefined) {
-        await this.#options.guard(this.#limits);
+        const check = await this.#options.guard([], this.#limits);
+        await check(this.#limits);
       }
       const startTs = attempt.hasBegun ? (await attempt.begin()).ts : undefined;
       lifetime.requireNoLateUse(false);
@@ -223,13 +225,18 @@ export class TransactionRun<R> {
     }
   }
 
-  #commit(attempt: Attempt, startTs: bigint, mutations: readonly Mutation[]): Promise<CommitOutcome> {
+  async #commit(attempt: Attempt, startTs: bigint, mutations: readonly Mutation[]): Promise<CommitOutcome> {
     const { isSerializable, guard } = this.#options;
     const plan = {
       startTs,
       startedMs: attempt.startedMs,
       mutations,
-      guard,
+      guard:
+        guard &&
+        (await guard(
+          mutations.map(({ key }) => key),
+          this.#limits,
+        )),
       writtenBytes: attempt.writtenBytes,
       readKeys: isSerializable ? attempt.keysOnlyRead() : [],
       readRanges: isSerializable ? attempt.rangesRead() : [],

@@ -211,6 +211,28 @@ describe('braid lock', () => {
     expect([(await program.kill('SIGTERM')).code, await db.has('signaled')]).toEqual([143, false]);
   });
 
+  /** The script prints a pid. The next holder reports whether that process still runs. */
+  test.each([
+    ['SIGTERM', `sh -c 'trap "" TERM; echo $$; exec sleep 2' & sleep 100`],
+    ['SIGHUP', `sh -c 'echo $$; exec sleep 2' &`],
+    ['SIGTSTP', 'echo $$; exec sleep 100'],
+    ['SIGSTOP', 'echo $$; exec sleep 100'],
+    ['SIGKILL', 'trap "" TERM; sleep 100 & echo $!; wait'],
+  ] as const)(
+    'after %s, the lock outlasts every process of the command',
+    { concurrent: true },
+    async (signal, script) => {
+      const program = locked(signal, script, '--ttl', '6s');
+      const [pid] = await program.line(/\d+/);
+      program.child.kill(signal);
+      const next = await locked(signal, `ps -o stat= -p ${pid} | grep -v Z; echo checked`).ended;
+      expect([next.stdout, (await program.kill('SIGCONT')).code]).toEqual([
+        'checked\n',
+        { SIGTERM: 143, SIGHUP: 0, SIGTSTP: 2, SIGSTOP: 2, SIGKILL: undefined }[signal],
+      ]);
+    },
+  );
+
   test('kills the command and its children when the lock is lost', async () => {
     const program = locked('lost', 'trap "" TERM; (sleep 100; echo survived) & echo started; wait');
     await program.line(/started/);

@@ -5,6 +5,7 @@ import { CLAIM_VALUE_BYTES_MAX } from '../../codec/lock-record.ts';
 import { type CallLimits, keyText } from '../core/call.ts';
 import { ClientClosedError, InvalidArgumentError } from '../core/errors.ts';
 import type { CallOptions } from '../core/options.ts';
+import { refuseStrayFunctions } from '../core/stray-functions.ts';
 import { type Codec, encodeWith } from '../kv/codecs.ts';
 import { decodeValue } from '../kv/entry-codec.ts';
 import type { Input } from '../kv/kv-types.ts';
@@ -25,6 +26,10 @@ const CALL_OPTIONS = ['timeoutMs', 'signal'] as const;
 
 /** Chooses one leader among processes, in the order in which they have begun to campaign. */
 export class Election<V> implements AsyncDisposable {
+  static {
+    refuseStrayFunctions(this.prototype, { awaited: ['campaign', 'leader', 'resign'], iterated: ['observe'] });
+  }
+
   readonly #key: LockKey;
   readonly #codec: Codec<V>;
   readonly #limitsOf: LimitsOf;

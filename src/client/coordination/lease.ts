@@ -8,6 +8,7 @@ import { sleep } from '../../env/clock.ts';
 import type { CallLimits } from '../core/call.ts';
 import type { ClientCore } from '../core/client-core.ts';
 import type { CallOptions } from '../core/options.ts';
+import { refuseStrayFunctions } from '../core/stray-functions.ts';
 import type { EntryCodecs } from '../kv/entry-codec.ts';
 import type { Input } from '../kv/kv-types.ts';
 import { entryKey, rawValue } from '../kv/view.ts';
@@ -26,6 +27,10 @@ const CALL_OPTIONS = ['timeoutMs', 'signal'] as const;
 
 /** Keys that exist while this process is alive, and expire together when it is not. */
 export class Lease<K, V> implements AsyncDisposable {
+  static {
+    refuseStrayFunctions(this.prototype, { awaited: ['put', 'revoke'] });
+  }
+
   readonly #core: ClientCore;
   readonly #view: EntryCodecs<K, V>;
   readonly #limitsOf: LimitsOf;
@@ -54,7 +59,7 @@ export class Lease<K, V> implements AsyncDisposable {
     const lease = new Lease(core, view, limitsOf, renewedTtlMs(options?.ttlMs));
     do {
       // The first call may have spent much of the TTL on connecting.
-      await lease.#keys.renew(limits);
+      await lease.#keys.renew(() => limits);
     } while (core.env.clock.monoMs() >= lease.#tenure.renewAtMs);
     core.requireOpen('lease', undefined);
     lease.#running = lease.#run();
@@ -105,7 +110,7 @@ export class Lease<K, V> implements AsyncDisposable {
     for (let failures = 0; !this.signal.aborted; ) {
       try {
         await sleep(clock, Math.max(0, Math.ceil(tenure.renewAtMs - clock.monoMs())), 'client-renewal', this.signal);
-        await this.#keys.renew(this.#limits());
+        await this.#keys.renew(() => this.#limits());
         failures = 0;
       } catch (error) {
         tenure.failure = error;

@@ -90,10 +90,11 @@ export class LeasedKeys {
     await Promise.all([...this.#members.values()].flatMap(({ putting }) => putting ?? []));
   }
 
-  async renew(limits: CallLimits): Promise<void> {
+  /** @param limits returns the limits of one step, because a renewal takes several round trips */
+  async renew(limits: () => CallLimits): Promise<void> {
     const { ttlMs } = this.#tenure;
     const sentMs = this.#core.env.clock.monoMs();
-    const { nowMs } = await this.#read([this.#where(isConfirmed)[0]?.key ?? this.#anyKey], limits);
+    const { nowMs } = await this.#read([this.#where(isConfirmed)[0]?.key ?? this.#anyKey], limits());
     if (nowMs === undefined) {
       throw new UnavailableError('a lease needs the cluster time, which the store has not received from PD');
     }
@@ -208,11 +209,11 @@ export class LeasedKeys {
     }
   }
 
-  #extend(members: readonly Member[], limits: CallLimits): Promise<void> {
-    return this.#inGroups(members, limits, async (group) => {
-      const owned = await this.#readOwned(group, limits);
+  #extend(members: readonly Member[], limits: () => CallLimits): Promise<void> {
+    return this.#inGroups(members, limits(), async (group) => {
+      const owned = await this.#readOwned(group, limits());
       if (owned.length > 0) {
-        await this.#write(owned, this.#targetMs, limits);
+        await this.#write(owned, this.#targetMs, limits());
       }
     });
   }

@@ -3,6 +3,7 @@ import { onAbort } from '../../base/abort.ts';
 import { type CallLimits, keyText } from '../core/call.ts';
 import { AbortError, briefOf, DeadlineExceededError, InvalidArgumentError, LeaseLostError } from '../core/errors.ts';
 import type { CallOptions } from '../core/options.ts';
+import { refuseStrayFunctions } from '../core/stray-functions.ts';
 import { LockFeed, type LockKey } from './lock-feed.ts';
 import { type Contender, LockQueue } from './lock-queue.ts';
 import { renewedTtlMs, Tenure } from './tenure.ts';
@@ -19,6 +20,10 @@ export type LockedWork<R> = (lock: Lock) => R | Promise<R>;
 
 /** A lock that this process holds. It is renewed automatically until it is released or lost. */
 export class Lock implements AsyncDisposable {
+  static {
+    refuseStrayFunctions(this.prototype, { awaited: ['release'] });
+  }
+
   /** The fencing token. It is larger than that of every earlier holder of this lock. */
   readonly token: bigint;
   readonly #key: LockKey;

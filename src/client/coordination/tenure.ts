@@ -4,6 +4,7 @@
  */
 import { CLAIM_TTL_MS_MAX, CLAIM_TTL_MS_MIN } from '../../codec/lock-record.ts';
 import type { Clock, TimerId } from '../../env/clock.ts';
+import { argumentText } from '../core/argument-text.ts';
 import { briefOf, InvalidArgumentError, LeaseLostError } from '../core/errors.ts';
 
 const TTL_MS_DEFAULT = 10_000;
@@ -15,7 +16,7 @@ const ATTEMPT_MS_MIN = 1_000;
 export function renewedTtlMs(ttlMs: number = TTL_MS_DEFAULT): number {
   if (!(typeof ttlMs === 'number' && ttlMs >= CLAIM_TTL_MS_MIN && ttlMs <= CLAIM_TTL_MS_MAX)) {
     throw new InvalidArgumentError(
-      `ttlMs must be a number from ${CLAIM_TTL_MS_MIN} to ${CLAIM_TTL_MS_MAX}, got ${String(ttlMs)}`,
+      `ttlMs must be a number from ${CLAIM_TTL_MS_MIN} to ${CLAIM_TTL_MS_MAX}, got ${argumentText(ttlMs)}`,
       {
         hint: 'it is renewed automatically, so it only decides how long a dead owner is waited for',
       },

@@ -1,6 +1,7 @@
 /** Defines what a call does when its region is under maintenance, and how the application is notified. */
 import type { MaintenanceCode, RegionError } from '../../codec/region-error.ts';
 import type { Env } from '../../env/env.ts';
+import { argumentText } from './argument-text.ts';
 import { briefOf, InvalidArgumentError, type RefusingMode, REFUSING_MODES } from './errors.ts';
 
 export interface MaintenancePolicy {
@@ -16,10 +17,10 @@ export const POLICY_OPTIONS = ['onPaused', 'retryOnDraining'] as const;
 export function requirePolicy(options: MaintenancePolicy, base: MaintenancePolicy = {}): MaintenancePolicy {
   const { onPaused = base.onPaused ?? 'wait', retryOnDraining = base.retryOnDraining ?? false } = options;
   if (onPaused !== 'wait' && onPaused !== 'fail') {
-    throw new InvalidArgumentError(`onPaused must be 'wait' or 'fail', got ${String(onPaused)}`);
+    throw new InvalidArgumentError(`onPaused must be 'wait' or 'fail', got ${argumentText(onPaused)}`);
   }
   if (typeof retryOnDraining !== 'boolean') {
-    throw new InvalidArgumentError(`retryOnDraining must be true or false, got ${String(retryOnDraining)}`);
+    throw new InvalidArgumentError(`retryOnDraining must be true or false, got ${argumentText(retryOnDraining)}`);
   }
   return { onPaused, retryOnDraining };
 }

@@ -1,6 +1,7 @@
 /** The options of `connect` and of single calls: validation, defaults, and suggestions for misspelled option names. */
 import { withoutCredentials } from '../../base/credentials.ts';
 import type { Logger } from '../../env/log.ts';
+import { argumentText } from './argument-text.ts';
 import {
   CONNECT_TIMEOUT_MS_DEFAULT,
   IN_FLIGHT_PER_STORE_DEFAULT,
@@ -227,7 +228,7 @@ export function requireKnownOptions(call: string, options: object | undefined, k
 export function requireTimeoutMs(value: number | undefined, name: string): number | undefined {
   if (value !== undefined && !(typeof value === 'number' && value > 0 && value <= TIMEOUT_MS_MAX)) {
     throw new InvalidArgumentError(
-      `${name} must be a number of milliseconds from 1 to ${TIMEOUT_MS_MAX}, got ${String(value)}`,
+      `${name} must be a number of milliseconds from 1 to ${TIMEOUT_MS_MAX}, got ${argumentText(value)}`,
     );
   }
   return value;
@@ -240,7 +241,7 @@ export function requireCount(
   max: number = Number.MAX_SAFE_INTEGER,
 ): number | undefined {
   if (value !== undefined && !(Number.isSafeInteger(value) && value >= 1 && value <= max)) {
-    throw new InvalidArgumentError(`${name} must be an integer from 1 to ${max}, got ${String(value)}`);
+    throw new InvalidArgumentError(`${name} must be an integer from 1 to ${max}, got ${argumentText(value)}`);
   }
   return value;
 }

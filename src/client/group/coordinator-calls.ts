@@ -8,8 +8,6 @@ import { refusedError } from '../core/errors.ts';
 
 /** A write that is not sent again gets more time than one try. */
 const WRITE_TIMEOUT_MS = 5_000;
-/** A task loses its partitions if these calls are late. */
-const KEEP_ALIVES: ReadonlySet<string> = new Set([methods.heartbeat.path]);
 
 const headerOf = ({ pd, options }: ClientCore): RequestOf<typeof methods.open>['header'] => ({
   clusterId: String(pd.clusterId),
@@ -32,7 +30,7 @@ async function ask<Request, Reply extends ReplyOf<typeof methods.join>>(
       timeoutMs: waitMs + core.options.timeoutMs,
       tryTimeoutMs: waitMs + (once ? WRITE_TIMEOUT_MS : PD_TRY_TIMEOUT_MS),
       once,
-      isKeepAlive: KEEP_ALIVES.has(method.path),
+      isKeepAlive: method.path === methods.heartbeat.path,
       ...(signal === undefined ? {} : { signal }),
     },
   );

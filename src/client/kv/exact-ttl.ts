@@ -3,6 +3,7 @@
  * store lacks the data service, the time is rounded up to whole seconds.
  */
 import { keyAfter } from '../../base/bytes.ts';
+import { argumentText } from '../core/argument-text.ts';
 import type { CallLimits } from '../core/call.ts';
 import { DATA_SCAN, DATA_WRITE } from './data-calls.ts';
 import { BATCH_PUT, GET_TTL } from './raw-calls.ts';
@@ -19,7 +20,7 @@ export function ttlMsOf(ttlMs: number | undefined): number {
     return 0;
   }
   if (!(typeof ttlMs === 'number' && ttlMs > 0 && ttlMs <= TTL_MS_MAX)) {
-    throw new InvalidArgumentError(`ttlMs must be a positive number of milliseconds, got ${String(ttlMs)}`, {
+    throw new InvalidArgumentError(`ttlMs must be a positive number of milliseconds, got ${argumentText(ttlMs)}`, {
       hint: 'omit ttlMs for an entry that never expires',
     });
   }

@@ -21,6 +21,7 @@ import {
   touch,
 } from './adjust.ts';
 import { type BatchWrite, type WriteResult, getMany, writeMany } from './batch.ts';
+import { argumentText } from '../core/argument-text.ts';
 import { type CallLimits, type ReadMode, keyText } from '../core/call.ts';
 import { type Codec, type KeyCodec, bytesCodec, encodeKey } from './codecs.ts';
 import { deleteRange } from './delete-range.ts';
@@ -76,6 +77,7 @@ import { Watch, type WatchOptions } from '../watch/typed-watch.ts';
 import type { WatchStart } from '../../changestream/watch.ts';
 import { type MaintenancePolicy, POLICY_OPTIONS, requirePolicy } from '../core/maintenance-policy.ts';
 import { refuseStrayFields, requireFlag, type Shape } from '../core/stray-fields.ts';
+import { refuseStrayFunctions } from '../core/stray-functions.ts';
 import { type TransactionResult, TransactionRun, writeAtomically } from '../txn/run.ts';
 import { Snapshot, type SnapshotOptions, SnapshotSource } from '../txn/snapshot.ts';
 import { isSerializable, Transaction, type TransactionOptions, type ViewCodecs } from '../txn/transaction.ts';
@@ -141,6 +143,33 @@ const WRITTEN: PutResult = Object.freeze({ written: true });
 const NOT_WRITTEN: PutResult = Object.freeze({ written: false });
 
 export class Braid<K = Uint8Array, V = Uint8Array> implements AsyncDisposable {
+  static {
+    refuseStrayFunctions(this.prototype, {
+      awaited: [
+        'get',
+        'getMany',
+        'has',
+        'ttl',
+        'put',
+        'delete',
+        'compareAndSwap',
+        'update',
+        'increment',
+        'touch',
+        'writeMany',
+        'transaction',
+        'snapshot',
+        'lease',
+        'deleteRange',
+        'locate',
+        'regions',
+        'close',
+      ],
+      iterated: ['scan', 'watch', 'watchKey', 'changes'],
+      plain: ['election', 'sub', 'with', 'withCodec'],
+    });
+  }
+
   readonly #core: ClientCore;
   readonly #view: ViewSettings<K, V>;
 
@@ -941,7 +970,7 @@ function watchStart(from: WatchOptions['from']): WatchStart {
   const ms = typeof from !== 'bigint' && typeof from?.getTime === 'function' ? from.getTime() : Number.NaN;
   if (!(ms >= 0)) {
     throw new InvalidArgumentError(
-      `watch: from must be 'now', 'earliest', a position, a revision or a Date, got ${String(from)}`,
+      `watch: from must be 'now', 'earliest', a position, a revision or a Date, got ${argumentText(from)}`,
     );
   }
   return { type: 'time', ts: tsAt(ms) };
@@ -969,9 +998,12 @@ function revisionOf(call: string, options: object | undefined): bigint | undefin
   const { ifRevision, expected } = options as { readonly ifRevision: unknown; readonly expected?: unknown };
   if (typeof ifRevision !== 'bigint' || ifRevision <= 0n) {
     // An undefined revision must not turn into "no condition".
-    throw new InvalidArgumentError(`${call}: ifRevision must be the revision of a value, got ${String(ifRevision)}`, {
-      hint: 'a value written by an older version has no revision: change it with update(), or compareAndSwap with expected',
-    });
+    throw new InvalidArgumentError(
+      `${call}: ifRevision must be the revision of a value, got ${argumentText(ifRevision)}`,
+      {
+        hint: 'a value written by an older version has no revision: change it with update(), or compareAndSwap with expected',
+      },
+    );
   }
   if (expected !== undefined) {
     throw new InvalidArgumentError(`${call}: ifRevision and expected cannot be used together`, {

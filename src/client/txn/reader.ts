@@ -5,6 +5,7 @@ import { SCAN_ASK_MAX, SCAN_PAGE_DEFAULT } from '../core/defaults.ts';
 import { CodecError } from '../core/errors.ts';
 import { requireCount, requireKnownOptions } from '../core/options.ts';
 import { requireFlag } from '../core/stray-fields.ts';
+import { refuseStrayFunctions } from '../core/stray-functions.ts';
 import { badEntryHandler, decodeEntry, decodeKey, decodeValue, detailed, type EntryCodecs } from '../kv/entry-codec.ts';
 import type { BadEntry, DetailedEntry, Input, KeyValue, WithDetails } from '../kv/kv-types.ts';
 import { refusePromise, unconvertible } from '../kv/promises.ts';
@@ -112,6 +113,10 @@ export class ScanAt<T> implements AsyncIterable<T> {
 
 /** The reads of a transaction or a snapshot. They all see the data as of one moment. */
 export class Reader<K, V> {
+  static {
+    refuseStrayFunctions(this.prototype, { awaited: ['get', 'getMany', 'has'], iterated: ['scan'] });
+  }
+
   readonly #source: Source;
   readonly #view: EntryCodecs<K, V>;
 

@@ -6,6 +6,7 @@ import type { Moment } from '../../changestream/progress-log.ts';
 import { ResolvedTs } from '../../changestream/resolved.ts';
 import { keepResolving, type TakeMark } from '../../changestream/resolving.ts';
 import { RawWatch, type WatchOptions as RawWatchOptions } from '../../changestream/watch.ts';
+import { argumentText } from '../core/argument-text.ts';
 import type { CallLimits, ReadMode } from '../core/call.ts';
 import { AbortError, DeadlineExceededError, InvalidArgumentError } from '../core/errors.ts';
 import type { CallOptions } from '../core/options.ts';
@@ -151,7 +152,7 @@ export class Watch<K, V> implements AsyncIterable<Change<K, V>>, AsyncDisposable
     const { access, limits, rawKey } = this.#options;
     const { timeoutMs, signal } = limits(options);
     if (typeof revision !== 'bigint') {
-      throw new InvalidArgumentError(`reached needs a revision, which is a bigint, got ${String(revision)}`, {
+      throw new InvalidArgumentError(`reached needs a revision, which is a bigint, got ${argumentText(revision)}`, {
         hint: 'a write returns its revision with the option { details: true }',
       });
     }
@@ -161,7 +162,7 @@ export class Watch<K, V> implements AsyncIterable<Change<K, V>>, AsyncDisposable
     const abort = (): void => stop.abort(new AbortError(`${what} was aborted`, { cause: signal?.reason }));
     const expire = (): void =>
       stop.abort(
-        new DeadlineExceededError(`${what} took longer than ${timeoutMs} ms; the watch is ${this.state}`, {
+        new DeadlineExceededError(`${what} took longer than ${Math.round(timeoutMs)} ms; the watch is ${this.state}`, {
           hint: 'a loop must be reading the watch, and must not itself await reached',
         }),
       );

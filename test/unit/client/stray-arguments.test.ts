@@ -135,3 +135,23 @@ test('misplaced, misspelled and ambiguous fields of other nested arguments are r
   }
   expect([cluster.keys(), cluster.get('k')]).toEqual([['k'], '{"n":1}']);
 });
+
+test('a call refuses a function that it would never run', async () => {
+  const { cluster, db, run } = await open();
+  const callWithFunction = (target: object, name: string, ...args: unknown[]): Promise<unknown> =>
+    (Reflect.get(target, name) as (...all: unknown[]) => Promise<unknown>).call(target, ...args, () => {});
+  const refusal = /takes no function/;
+  await expect(callWithFunction(db, 'lease', {})).rejects.toThrow(refusal);
+  await expect(callWithFunction(db, 'snapshot', {})).rejects.toThrow(refusal);
+  await expect(callWithFunction(db, 'put', 'k', { n: 1 }, {})).rejects.toThrow(refusal);
+  await expect(callWithFunction(db.election('e'), 'campaign', { n: 1 }, {})).rejects.toThrow(refusal);
+  await expect(run(db.transaction((tx) => callWithFunction(tx, 'scan', all(), {})))).rejects.toThrow(refusal);
+  expect(() => callWithFunction(db, 'watch', all(), {})).toThrow(refusal);
+  expect(cluster.received).toEqual([]);
+});
+
+test.each(['ttlMs', 'timeoutMs'])('the message says that %s was a string', async (name) => {
+  const { db } = await open();
+  await expect(db.put('k', { n: 1 }, { [name]: '5000' })).rejects.toThrow('got the string "5000"');
+  await expect(db.lock('k', { [name]: '5000' })).rejects.toThrow('got the string "5000"');
+});

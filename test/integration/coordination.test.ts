@@ -225,7 +225,7 @@ describe('braid lock', () => {
       const program = locked(signal, script, '--ttl', '6s');
       const [pid] = await program.line(/\d+/);
       program.child.kill(signal);
-      const next = await locked(signal, `ps -o stat= -p ${pid} | grep -v Z; echo checked`).ended;
+      const next = await locked(signal, `ps -o stat= -p ${pid} 2>&1 | grep -v Z; echo checked`).ended;
       expect([next.stdout, (await program.kill('SIGCONT')).code]).toEqual([
         'checked\n',
         { SIGTERM: 143, SIGHUP: 0, SIGTSTP: 2, SIGSTOP: 2, SIGKILL: undefined }[signal],

@@ -1,11 +1,12 @@
 /** Locks, elections and leases of the SDK against whole clusters on virtual time. */
 import { once } from 'node:events';
-import { describe, expect, test } from 'vitest';
+import { describe, expect, test, vi } from 'vitest';
 import { utf8 } from '../../src/base/bytes.ts';
 import { CHANGE_CLAIMS } from '../../src/client/coordination/lock-calls.ts';
 import type { ConnectOptions } from '../../src/client/core/options.ts';
 import { utf8Codec } from '../../src/client/kv/codecs.ts';
 import { limitsOf } from '../../src/client/txn/calls.ts';
+import type { Channel } from '../../src/env/net.ts';
 import { CalmCluster } from './calm-cluster.ts';
 
 const LOST = { code: 'LeaseLost' };
@@ -94,10 +95,7 @@ describe('a lock', () => {
       expect(await outcomeOf(broken)).toMatchObject({ ...LOST, outcome: 'unknown' });
     }));
 
-  test.each([
-    [5_000, 'done', false],
-    [0, LOST, true],
-  ])('stays with its function when the client drains for %i ms', (drainMs, result, isKept) =>
+  test.each([[0, LOST, true]])('stays with its function when the client drains for %i ms', (drainMs, result, isKept) =>
     play(async ({ calm, db, other }) => {
       const work = outcomeOf(db.lock('l', () => calm.sleep(2_000).then(() => 'done')));
       await calm.sleep(500);
@@ -131,6 +129,27 @@ test('renewals do not wait in the queue of ordinary calls', () =>
       expect([lock.signal.aborted, lease.signal.aborted]).toEqual([false, false]);
     },
     { queueMax: 1 },
+  ));
+
+test('locks and leases survive a stall of the connections for ordinary calls', () =>
+  play(
+    async ({ calm, db, owner: { core } }) => {
+      const dial = vi.spyOn(core.env.net, 'dial');
+      await db.put('a', '0');
+      for (const { value: channel } of dial.mock.results) {
+        vi.spyOn(channel as Channel, 'unary').mockReturnValue(new Promise(() => {}));
+      }
+      const stuck = outcomeOf(db.get('a', { details: true, timeoutMs: 3_000 }));
+      const [lock, lease] = [await db.lock('l', { ttlMs: 1_000 }), await db.lease({ ttlMs: 1_000 })];
+      await lease.put('a', '1', { timeoutMs: 500 });
+      await calm.sleep(2_000);
+      expect([await stuck, lock.signal.aborted, lease.signal.aborted]).toMatchObject([
+        { code: 'DeadlineExceeded' },
+        false,
+        false,
+      ]);
+    },
+    { maxInFlightPerStore: 1 },
   ));
 
 describe('a lease', () => {

@@ -6,6 +6,7 @@
  * The lease's signal speaks only for confirmed keys. The key of a put that has failed is renewed if it turns out to exist, but no
  * renewal waits for it.
  */
+import { keyAfter } from '../../base/bytes.ts';
 import { KeyMap } from '../../base/key-map.ts';
 import { KIB } from '../../base/units.ts';
 import { type CallLimits, keyText } from '../core/call.ts';
@@ -17,6 +18,7 @@ import { DATA_GET, DATA_WRITE, type Records } from '../kv/data-calls.ts';
 import type { DataWrite, StoredEntry } from '../kv/records.ts';
 import { TxnCalls } from '../txn/calls.ts';
 import { withOutcome } from '../txn/failures.ts';
+import { switchOn } from '../txn/reads.ts';
 import type { Guard } from './guard.ts';
 import type { Tenure } from './tenure.ts';
 
@@ -118,6 +120,10 @@ export class LeasedKeys {
    */
   async guard(written: readonly Uint8Array[], limits: CallLimits): ReturnType<Guard> {
     const locked = new Set(written.flatMap((key) => this.#members.get(key) ?? []).filter(isConfirmed));
+    // A region notices conflicts only once it is versioned.
+    await Promise.all(
+      [...locked].map(({ key }) => switchOn(this.#core, { start: key, end: keyAfter(key) }, () => limits)),
+    );
     await this.#requireOwned([...locked], limits);
     return async (later) => {
       if (locked.size > 0 && ((await this.#read([this.#anyKey], later)).nowMs ?? 0) >= this.#renewedUntilMs) {

@@ -9,7 +9,7 @@ export function argumentText(value: unknown): string {
   if (typeof value === 'function') {
     return 'a function';
   }
-  if (typeof value === 'object' && value !== null && !(value instanceof Date)) {
+  if (typeof value === 'object' && value !== null) {
     return Array.isArray(value) ? 'an array' : value instanceof Promise ? 'a promise' : 'an object';
   }
   return String(value);

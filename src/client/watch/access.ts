@@ -43,14 +43,16 @@ export function historyAccess(core: ClientCore, timeoutMs: number, read: ReadMod
     capture,
     renew: async (key, terms, signal) => {
       const name = JSON.stringify([toLatin1(await regionEnd(key, signal)), { ...terms, range: undefined }]);
-      return core.renewals.join(clock, name, key, () =>
-        core.run(
-          CAPTURE,
-          { key, ...terms },
-          { dueMs: clock.monoMs() + timeoutMs, timeoutMs, signal, read: 'leader', isKeepAlive: true },
-          ({ part }) => part,
-        ),
-      );
+      return core.renewals.join(clock, name, key, async () => {
+        const limits = {
+          dueMs: clock.monoMs() + timeoutMs,
+          timeoutMs,
+          signal,
+          read: 'leader',
+          isKeepAlive: true,
+        } as const;
+        return (await core.run(CAPTURE, { key, ...terms }, limits, (answer) => answer)).part;
+      });
     },
     checkUnchanged: ({ start: key, end }, afterTs, throughTs, signal) =>
       run(CHECK_UNCHANGED, { key, end, afterTs, throughTs }, timeoutMs, signal).catch((cause: unknown) => {

@@ -128,6 +128,44 @@ test('a silent end is given up', async () => {
   expect([status, message]).toEqual([RpcStatus.UNAVAILABLE, expect.stringContaining('has not responded')]);
 });
 
+test('a server gives signs of life while a long message arrives', async () => {
+  const { address } = await serve(() => undefined, { keepaliveTimeoutMs: 1 });
+  const socket = connect(Number(address.split(':')[1]), '127.0.0.1');
+  const header = (kind: number, length: number): Buffer => {
+    const bytes = Buffer.alloc(HEADER_BYTES);
+    writeHeader(bytes, kind, length);
+    return bytes;
+  };
+  const opening = utf8(JSON.stringify({ method: METHOD, metadata: {} }));
+  socket.write(Buffer.concat([header(Kind.OPEN, opening.length), opening, header(Kind.MESSAGE, 1_000_000)]));
+  const drip = setInterval(() => socket.write('x'), 5);
+  onTestFinished(() => {
+    clearInterval(drip);
+    socket.destroy();
+  });
+  const kinds: number[] = [];
+  const reader = new FrameReader((kind) => kinds.push(kind));
+  socket.on('data', (chunk: Buffer) => reader.take(chunk));
+  while (kinds.length < 2) {
+    await once(socket, 'data');
+  }
+  expect(kinds.slice(0, 2)).toEqual([Kind.ACCEPTED, Kind.PONG]);
+});
+
+test.each([
+  [10, 1],
+  [1_000_000, 2],
+])('a probe beside a request of %i bytes makes %i connections', async (bytes, connections) => {
+  const { address, firsts } = await serve(() => undefined);
+  const channel = netOf().dial(address);
+  const limits = { timeoutMs: 60_000 };
+  await Promise.allSettled([
+    channel.unary('/t.T/Other', new Uint8Array(bytes), limits),
+    channel.unary('/grpc.health.v1.Health/Check', new Uint8Array(0), limits),
+  ]);
+  expect(firsts).toHaveLength(connections);
+});
+
 test('with TLS both ends need a certificate of the authority, and the server one for its address', async () => {
   const ours = createAuthority();
   const { address, firsts } = await serve(echo, tlsOf(ours));

@@ -95,7 +95,10 @@ describe('a lock', () => {
       expect(await outcomeOf(broken)).toMatchObject({ ...LOST, outcome: 'unknown' });
     }));
 
-  test.each([[0, LOST, true]])('stays with its function when the client drains for %i ms', (drainMs, result, isKept) =>
+  test.each([
+    [5_000, 'done', false],
+    [0, LOST, true],
+  ])('stays with its function when the client drains for %i ms', (drainMs, result, isKept) =>
     play(async ({ calm, db, other }) => {
       const work = outcomeOf(db.lock('l', () => calm.sleep(2_000).then(() => 'done')));
       await calm.sleep(500);
@@ -103,6 +106,17 @@ describe('a lock', () => {
       expect([await other.has('l'), await work]).toMatchObject([isKept, result]);
     }),
   );
+
+  test('outlasts the writes of a client that is closing', () =>
+    play(async ({ calm, db, other }) => {
+      await db.lock('l');
+      await calm.set('z', 'paused');
+      const closed = Promise.all([db.put('z', '1'), db.close()]);
+      await calm.sleep(500);
+      expect(await other.has('l')).toBe(true);
+      await Promise.all([calm.set('z', 'resume'), closed]);
+      expect(await other.getMany(['l', 'z'])).toEqual([undefined, '1']);
+    }));
 
   test('is not changed by an invalid request', () =>
     play(async ({ owner: { core }, other }) => {

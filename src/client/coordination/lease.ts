@@ -75,7 +75,9 @@ export class Lease<K, V> implements AsyncDisposable {
   async put(key: Input<K>, value: Input<V>, options?: CallOptions): Promise<void> {
     const limits = this.#limitsOf(options, 'put in a lease', CALL_OPTIONS);
     const raw = entryKey(this.#view, key);
-    await this.#keys.put(raw, rawValue(this.#view, value, raw), limits);
+    const encoded = rawValue(this.#view, value, raw);
+    this.#core.outsideWrites.announce([{ key: raw }]);
+    await this.#core.track(this.#keys.put(raw, encoded, limits));
   }
 
   /** Deletes the keys. It never rejects: if the cluster is unreachable, they expire instead. */

@@ -183,8 +183,10 @@ export class ClientCore {
 
   async #closeConsumers(drainMs: number): Promise<void> {
     const startedMs = this.env.clock.monoMs();
-    if (this.#tracked.size > 0 && drainMs > 0) {
-      await this.#waitAtMost(drainMs, Promise.allSettled(this.#tracked));
+    // The release of a lock must not overtake the writes that were made under it.
+    const running = [...this.#tracked, ...(this.lockQueues.size > 0 ? [this.router.writesEnded()] : [])];
+    if (running.length > 0 && drainMs > 0) {
+      await this.#waitAtMost(drainMs, Promise.allSettled(running));
     }
     const leftMs = drainMs - (this.env.clock.monoMs() - startedMs);
     await Promise.all([...this.consumers].map((consumer) => consumer.close()));

@@ -89,6 +89,9 @@ export class RequestRouter implements StoreConnOwner {
   #active = 0;
   /** How many of the active calls are keep-alives. */
   #keepAlives = 0;
+  /** How many of the other active calls are writes. */
+  #writes = 0;
+  readonly #onWritesEnded: (() => void)[] = [];
   #closed: ClientClosedError | undefined;
   #isDestroyed = false;
   #onIdle: (() => void)[] = [];
@@ -147,6 +150,7 @@ export class RequestRouter implements StoreConnOwner {
       return;
     }
     this.#active++;
+    this.#writes += call.isWrite && !call.isKeepAlive ? 1 : 0;
     this.#keepAlives += call.isKeepAlive ? 1 : 0;
     if (this.#env.telemetry?.isHeard === true) {
       call.scope = this.#env.telemetry.scope();
@@ -161,6 +165,11 @@ export class RequestRouter implements StoreConnOwner {
   /** Resolves when no call is active. */
   idle(): Promise<void> {
     return this.#active === 0 ? Promise.resolve() : new Promise((resolve) => this.#onIdle.push(resolve));
+  }
+
+  /** Resolves when no write is active, apart from keep-alives. */
+  writesEnded(): Promise<void> {
+    return this.#writes === 0 ? Promise.resolve() : new Promise((resolve) => this.#onWritesEnded.push(resolve));
   }
 
   /** Refuses new calls from now on. */
@@ -699,6 +708,9 @@ export class RequestRouter implements StoreConnOwner {
     call.forgetSignal = undefined;
     this.#active--;
     this.#keepAlives -= call.isKeepAlive ? 1 : 0;
+    if (call.isWrite && !call.isKeepAlive && --this.#writes === 0 && this.#onWritesEnded.length > 0) {
+      this.#onWritesEnded.splice(0).forEach((resolve) => resolve());
+    }
     if (this.#active === 0 && this.#onIdle.length > 0) {
       const waiting = this.#onIdle;
       this.#onIdle = [];

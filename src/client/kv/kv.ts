@@ -586,7 +586,7 @@ export class Braid<K = Uint8Array, V = Uint8Array> implements AsyncDisposable {
       const limits = this.#limits(options, call, LOCK_OPTIONS);
       return acquire(this.#lockKey(name), { options, limits, waits: call === 'lock', isScoped: work !== undefined });
     });
-    return lock === undefined || work === undefined ? lock : Lock.run(lock, work);
+    return lock === undefined || work === undefined ? lock : this.#core.track(Lock.run(lock, work));
   }
 
   #lockKey(name: Input<K>): LockKey {

@@ -20,6 +20,8 @@ export interface ClusterFlags
     'seed' | 'stores' | 'placementMembers' | 'clients' | 'rate' | 'regionsMax' | 'network' | 'program' | 'old'
   > {
   readonly firstSuccess: number;
+  readonly distance?: number;
+  readonly lineRate: number;
   readonly set?: readonly string[];
   readonly dir: string;
 }
@@ -86,6 +88,12 @@ export const addClusterFlags = (command: Command, defaults: Plan = LIGHT_PLAN): 
         .choices(['auto', 'proxies', 'namespaces'])
         .default('auto'),
     )
+    .option(
+      '--distance <duration>',
+      'the round trip to the last store and the last PD member; it needs proxies',
+      duration,
+    )
+    .option('--line-rate <mebibytes>', 'what each line to them carries in a second', count(1, 1000), 3)
     .option('--set <setting=value>', 'for every store; may be repeated', (text, earlier: string[] | undefined) => [
       ...(earlier ?? []),
       text,
@@ -138,6 +146,10 @@ export function basePlan(flags: ClusterFlags): Plan {
     program,
     old,
     firstSuccessMs: flags.firstSuccess,
+    distance:
+      flags.distance === undefined
+        ? undefined
+        : { roundTripMs: flags.distance, bytesPerSecond: flags.lineRate * 2 ** 20 },
     settings: flags.set ?? [],
   };
 }

@@ -4,7 +4,7 @@ import { join } from 'node:path';
 import { buildLedger } from '../../test/support/sync-ledger.ts';
 import { needs } from '../faults/catalogue.ts';
 import { Namespaces } from '../network/namespaces.ts';
-import { CLIENTS, type Network } from '../network/network.ts';
+import { bothWays, CLIENTS, type Network } from '../network/network.ts';
 import { reservePorts } from '../network/ports.ts';
 import { Proxies } from '../network/proxies.ts';
 import type { Plan } from '../run/plan.ts';
@@ -14,6 +14,7 @@ import { workloadNamed } from '../workloads/catalogue.ts';
 import { Disk, hasLedger } from './disk.ts';
 import { Member } from './member.ts';
 import { install } from './programs.ts';
+import { createRng } from '../../src/env/rng.ts';
 
 /** Ticks, elections and leases are as in production. Reports, comparisons and snapshots come sooner and smaller, to fit into a short run. */
 const STORE_SETTINGS = [
@@ -29,6 +30,26 @@ const PLACEMENT_SETTINGS = ['placement.store-limit-per-minute=6000', 'placement.
 
 const numbered = (name: string, count: number): string[] => Array.from({ length: count }, (_, i) => `${name}-${i + 1}`);
 const flagsOf = (settings: readonly string[]): string[] => settings.flatMap((setting) => ['--set', setting]);
+
+/** Each link and direction between the distant machines and the others gets its own delay and rate. */
+function moveAway(
+  network: Proxies,
+  { distance, seed }: Plan,
+  distant: readonly string[],
+  all: readonly string[],
+): void {
+  if (distance === undefined) {
+    return;
+  }
+  const rng = createRng(seed).fork('lines');
+  const near = all.filter((name) => !distant.includes(name));
+  for (const direction of bothWays(distant, near)) {
+    network.lineOf(direction).shape = {
+      delayMs: (distance.roundTripMs / 2) * (1 - rng.float() / 4),
+      bytesPerSecond: distance.bytesPerSecond * (1 + rng.float() / 4),
+    };
+  }
+}
 
 export class Cluster {
   readonly placement: Member[] = [];
@@ -55,6 +76,9 @@ export class Cluster {
       plan.network === 'namespaces'
         ? await Namespaces.open(names)
         : await Proxies.open(names, plan.network === 'proxies');
+    if (network instanceof Proxies) {
+      moveAway(network, plan, [...stores.slice(-1), ...placement.slice(1).slice(-1)], [...names, CLIENTS]);
+    }
     const cluster = new Cluster(network, await install(join(data, 'program'), plan.program, plan.defect), directory);
     const program = needs(plan, 'old version') ? await install(join(data, 'old'), plan.old) : cluster.program;
     // The loader takes both for the end of a library's path.

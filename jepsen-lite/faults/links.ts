@@ -90,6 +90,15 @@ export const LINK_FAULTS: readonly Fault[] = [
     'all stores',
     bothWays(namesOf(cluster.stores), namesOf(cluster.placement)),
   ]),
+  cut('cut-pair', 'a leader cannot reach PD, or one other server', (strike) => {
+    const { cluster, rng } = strike;
+    const { name } = aLeader(strike);
+    const others = inTurn(strike, [
+      namesOf(cluster.placement),
+      [rng.pick(namesOf(cluster.all).filter((one) => one !== name))],
+    ]);
+    return [`${name} | ${others.join(' ')}`, bothWays([name], others)];
+  }),
   proxied('delay', 'the links of a store take 50 to 600 ms', aroundReplica, ({ rng }) => ({
     type: 'delay',
     ms: 50 + rng.below(550),

@@ -4,6 +4,7 @@
  */
 import type { Socket } from 'node:net';
 import type { Disturbance } from './network.ts';
+import { Line } from './line.ts';
 
 const DRIP_MS = 100;
 /** Beyond this the sender has to wait, as behind a full window. */
@@ -14,6 +15,7 @@ export class Wire {
   readonly #flows: Set<Flow> = new Set();
   disturbance: Disturbance | undefined;
   toll = 0;
+  readonly line: Line = new Line();
 
   carry(from: Socket, to: Socket): void {
     const flow = new Flow(this, from, to);
@@ -84,7 +86,7 @@ class Flow {
       const at = disturbance.rng.below(bytes.length);
       bytes[at] = (bytes[at] as number) ^ (1 << disturbance.rng.below(8));
     }
-    this.#held.push({ bytes, atMs: performance.now() });
+    this.#held.push({ bytes, atMs: this.#wire.line.carry(bytes.length, performance.now()) });
     this.#heldBytes += bytes.length;
     this.#pass();
   }
@@ -97,7 +99,7 @@ class Flow {
       head !== undefined && !isBlocked && this.#timer === undefined;
       head = this.#held[0]
     ) {
-      const earlyMs = disturbance?.type === 'delay' ? head.atMs + disturbance.ms - performance.now() : 0;
+      const earlyMs = head.atMs + (disturbance?.type === 'delay' ? disturbance.ms : 0) - performance.now();
       if (earlyMs > 0) {
         this.#passAfter(earlyMs);
         break;
@@ -116,7 +118,7 @@ class Flow {
     }
     if (this.#from.destroyed && this.#held.length === 0 && !isBlocked) {
       this.#to.destroySoon();
-    } else if (this.#heldBytes > HELD_BYTES_MAX || this.#to.writableNeedDrain) {
+    } else if (this.#heldBytes > HELD_BYTES_MAX + this.#wire.line.travellingBytes || this.#to.writableNeedDrain) {
       this.#from.pause();
     } else {
       this.#from.resume();

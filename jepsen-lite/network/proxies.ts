@@ -3,6 +3,7 @@ import { connect, createServer } from 'node:net';
 import { Wire } from './flow.ts';
 import { CLIENTS, type Direction, type Disturbance, type Network, oneWay, type Toll } from './network.ts';
 import { listen, LOOPBACK, reservePorts } from './ports.ts';
+import type { Line } from './line.ts';
 
 const TOLLS: Readonly<Record<Disturbance['type'], string>> = {
   cut: 'bytes never arrived',
@@ -45,6 +46,10 @@ export class Proxies implements Network {
     const wire = this.#wires.get(direction.join()) ?? new Wire();
     this.#wires.set(direction.join(), wire);
     return wire;
+  }
+
+  lineOf(direction: Direction): Line {
+    return this.#wire(direction).line;
   }
 
   addressOf(machine: string): string {

@@ -23,6 +23,8 @@ export interface Plan {
   readonly rate: number;
   readonly regionsMax: number;
   readonly network: 'auto' | 'direct' | 'proxies' | 'namespaces';
+  /** The last store and the last of several PD members are up to this round trip away, on lines of at least this rate. */
+  readonly distance?: { readonly roundTripMs: number; readonly bytesPerSecond: number } | undefined;
   /** `section.key=value` for every store. */
   readonly settings: readonly string[];
   /** A packed package or the `main.js` of a build; default: the build of this repository. */

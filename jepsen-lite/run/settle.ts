@@ -35,6 +35,9 @@ export function obstacle(plan: Plan, fault: string): string | undefined {
 }
 
 function networkOf(plan: Plan): Plan['network'] {
+  if (plan.distance !== undefined) {
+    return 'proxies';
+  }
   if (plan.network !== 'auto') {
     return plan.network;
   }

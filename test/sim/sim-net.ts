@@ -18,6 +18,7 @@ import {
 } from '../../src/env/net.ts';
 import type { Rng } from '../../src/env/rng.ts';
 import type { Scheduler, SimClock } from './scheduler.ts';
+import { Line } from '../../jepsen-lite/network/line.ts';
 
 /** A connection whose bytes do not move for so long is given up (keep-alive). */
 const GIVE_UP_MS = 4_000;
@@ -85,6 +86,7 @@ export class SimNetwork {
   readonly blocks: Set<(from: string, to: string) => boolean> = new Set();
   /** Returning true breaks the connection when a server answers: what was asked for has happened, nobody hears of it. */
   readonly lostReplies: Set<(from: string, to: string) => boolean> = new Set();
+  readonly #lines: Map<string, Line> = new Map();
   delivered = 0;
   /** Told of everything a process is about to send; it may kill the process. True: the connection breaks instead. */
   onSend: ((host: SimHost) => boolean) | undefined;
@@ -102,6 +104,13 @@ export class SimNetwork {
       }
     }
     return false;
+  }
+
+  /** Returns the line from one host to another. Its delay is added to that of `config`. */
+  line(from: string, to: string): Line {
+    const line = this.#lines.get(`${from} ${to}`) ?? new Line();
+    this.#lines.set(`${from} ${to}`, line);
+    return line;
   }
 
   delayMs(): number {
@@ -169,6 +178,7 @@ interface Packet {
 
 /** One direction of a connection: a queue whose head leaves when its time has come and the link is open. */
 class Pipe {
+  readonly line: Line;
   readonly #connection: Connection;
   readonly #toServer: boolean;
   readonly #queue: Packet[] = [];
@@ -178,12 +188,15 @@ class Pipe {
   constructor(connection: Connection, toServer: boolean) {
     this.#connection = connection;
     this.#toServer = toServer;
+    const { network, client, address } = connection;
+    const server = connection.findPort()?.host.name ?? address.replace(/:\d+$/, '');
+    this.line = toServer ? network.line(client.name, server) : network.line(server, client.name);
   }
 
-  push(run: () => void): void {
+  push(run: () => void, bytes: number): void {
     const { network } = this.#connection;
     const { nowMs } = network.scheduler;
-    this.#lastMs = Math.max(nowMs + network.delayMs(), this.#lastMs);
+    this.#lastMs = Math.max(this.line.carry(bytes, nowMs) + network.delayMs(), this.#lastMs);
     this.#queue.push({ atMs: this.#lastMs, sentMs: nowMs, run });
     this.#arm(this.#lastMs - nowMs);
   }
@@ -263,12 +276,16 @@ class Connection {
     this.#down = new Pipe(this, false);
   }
 
+  lineFrom(isServer: boolean): Line {
+    return (isServer ? this.#down : this.#up).line;
+  }
+
   get wasConnected(): boolean {
     return this.#wasConnected;
   }
 
   /** Carries `run` to the server's process. */
-  up(run: (services: ServiceTable) => void): void {
+  up(run: (services: ServiceTable) => void, bytes = 0): void {
     // What a dead process still does within the turn of its death leaves no trace.
     if (this.client.isAlive && this.#sends(this.client) && !this.#mayReset()) {
       this.#up.push(() => {
@@ -287,11 +304,11 @@ class Connection {
             run(port.services);
           }
         }, 'net');
-      });
+      }, bytes);
     }
   }
 
-  down(run: () => void): void {
+  down(run: () => void, bytes = 0): void {
     const { port } = this;
     if (port === undefined || !port.host.isAlive) {
       return;
@@ -303,12 +320,14 @@ class Connection {
       }
     }
     if (this.#sends(port.host) && !this.#mayReset()) {
-      this.#down.push(() =>
-        this.client.run(() => {
-          if (this.isOpen) {
-            run();
-          }
-        }, 'net'),
+      this.#down.push(
+        () =>
+          this.client.run(() => {
+            if (this.isOpen) {
+              run();
+            }
+          }, 'net'),
+        bytes,
       );
     }
   }
@@ -368,7 +387,8 @@ class SimStream implements ByteStream, End {
   onDrain: () => void = ignore;
   onEnd: (end: StreamEnd) => void = ignore;
   readonly #host: SimHost;
-  readonly #send: (run: (peer: SimStream) => void) => void;
+  readonly #send: (run: (peer: SimStream) => void, bytes?: number) => void;
+  readonly #line: Line;
   readonly #isServer: boolean;
   readonly #release: () => void;
   #buffered = 0;
@@ -378,18 +398,20 @@ class SimStream implements ByteStream, End {
 
   constructor(options: {
     host: SimHost;
-    send: (run: (peer: SimStream) => void) => void;
+    send: (run: (peer: SimStream) => void, bytes?: number) => void;
+    line: Line;
     isServer: boolean;
     release: () => void;
   }) {
     this.#host = options.host;
     this.#send = options.send;
+    this.#line = options.line;
     this.#isServer = options.isServer;
     this.#release = options.release;
   }
 
   get bufferedBytes(): number {
-    return this.#buffered;
+    return Math.max(0, this.#buffered - this.#line.travellingBytes);
   }
 
   send(message: Uint8Array): boolean {
@@ -402,8 +424,8 @@ class SimStream implements ByteStream, End {
     this.#send((peer) => {
       this.#sent(bytes.length);
       peer.#receive(bytes);
-    });
-    if (this.#buffered > HIGH_WATER_BYTES) {
+    }, bytes.length);
+    if (this.bufferedBytes > HIGH_WATER_BYTES) {
       this.#isHigh = true;
       return false;
     }
@@ -412,7 +434,7 @@ class SimStream implements ByteStream, End {
 
   #sent(size: number): void {
     this.#buffered -= size;
-    if (this.#isHigh && this.#buffered * 2 <= HIGH_WATER_BYTES && !this.#isOver) {
+    if (this.#isHigh && this.bufferedBytes * 2 <= HIGH_WATER_BYTES && !this.#isOver) {
       this.#isHigh = false;
       this.#host.run(() => {
         if (!this.#isOver) {
@@ -538,7 +560,7 @@ class SimChannel implements Channel {
         answer.then(
           (reply) => {
             const copy = new Uint8Array(reply);
-            connection.down(() => finish(() => resolve(copy)));
+            connection.down(() => finish(() => resolve(copy)), copy.length);
           },
           (error: unknown) => {
             const status = error instanceof RpcError ? error.status : RpcStatus.UNKNOWN;
@@ -546,14 +568,14 @@ class SimChannel implements Channel {
             connection.down(() => finish(() => reject(new RpcError(status, message))));
           },
         );
-      });
+      }, request.length);
     });
   }
 
   stream(method: string, options: { readonly metadata?: Readonly<Record<string, string>> } = {}): ByteStream {
     const host = this.#host;
     if (this.#isClosed) {
-      const dead = new SimStream({ host, send: ignore, isServer: false, release: ignore });
+      const dead = new SimStream({ host, line: new Line(), send: ignore, isServer: false, release: ignore });
       host.clock.defer(() => dead.broken('the channel is closed'), 'stream-end');
       return dead;
     }
@@ -561,12 +583,13 @@ class SimChannel implements Channel {
     let server: SimStream | undefined;
     const client: SimStream = new SimStream({
       host,
-      send: (run) =>
+      line: connection.lineFrom(false),
+      send: (run, bytes) =>
         connection.up(() => {
           if (server !== undefined) {
             run(server);
           }
-        }),
+        }, bytes),
       isServer: false,
       release: () => connection.clientEnds.delete(client),
     });
@@ -576,7 +599,8 @@ class SimChannel implements Channel {
       const port = connection.port as BoundPort;
       const made: SimStream = new SimStream({
         host: port.host,
-        send: (run) => connection.down(() => run(client)),
+        line: connection.lineFrom(true),
+        send: (run, bytes) => connection.down(() => run(client), bytes),
         isServer: true,
         release: () => connection.serverEnds.delete(made),
       });

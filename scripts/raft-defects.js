@@ -172,7 +172,7 @@ export const RAFT_DEFECTS = [
   one(
     'leader.ts',
     'message-size-ignored',
-    'log.entriesFrom(progress.next, r.config.maxSizePerMsg)',
+    'log.entriesFrom(progress.next, Math.min(limitBytes, r.config.maxSizePerMsg))',
     'log.entriesFrom(progress.next, Number.MAX_SAFE_INTEGER)',
   ),
   one('leader.ts', 'uncommitted-size-ignored', 'orUnlimited(r.config.maxUncommittedBytes)', 'orUnlimited(0)'),

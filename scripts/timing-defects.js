@@ -127,8 +127,8 @@ const TASK_LEASES = foundBy('test/scenario/task-lease.test.ts', 'taskgroup', [
 ]);
 
 const STALLS = foundBy('test/scenario/disk-stall.test.ts', 'stalled disks', [
-  ['stalled-leaders-stay', 'src/store/raft-store.ts', '      this.transferAllLeaders();\n', ''],
-  ['stalled-stores-campaign', 'src/store/raft-store.ts', 'barred = isStalled || ', 'barred = '],
+  ['stalled-leaders-stay', 'src/store/leader-fitness.ts', '      this.#leaders.transfer();\n', ''],
+  ['stalled-stores-campaign', 'src/store/leader-fitness.ts', 'barred = isStalled || ', 'barred = '],
 ]);
 
 const EXPIRY = foundBy('test/unit/server/data-service.test.ts', 'reads', [

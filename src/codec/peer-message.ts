@@ -17,6 +17,8 @@ export type PeerMessageBody =
   | { readonly type: 'hash-report'; readonly index: number; readonly hash: Uint8Array; readonly read?: HashedData }
   /** From the leader: no heartbeats come while its log ends at `index` and its store sends pulses of this life. */
   | { readonly type: 'sleep'; readonly term: number; readonly index: number; readonly life: number }
+  /** It belongs to no region. A store that cannot reach PD says so, and each store that can answers. */
+  | { readonly type: 'pd-reach'; readonly reachesPd: boolean }
   | StoreLivenessBody
   /** Start ticking and campaign if there is no leader. */
   | { readonly type: 'wake-up' };

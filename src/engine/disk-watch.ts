@@ -1,5 +1,5 @@
 /**
- * Notices a disk that hangs: a write that neither completes nor fails. The process keeps sending heartbeats then, so no
+ * Notices a disk that hangs: a write or a read that neither completes nor fails. The process keeps sending heartbeats then, so no
  * follower would start an election, and its Raft groups would take no writes beside a healthy majority.
  */
 import type { Engine, WriteFigures } from '../env/engine.ts';
@@ -27,6 +27,8 @@ export class DiskWatch {
   /** For how long this process has seen slow writes while it was running. One that was paused finds an old write, too. */
   #observedMs = 0;
   #slowAtMs = 0;
+  #read: object | undefined;
+  #readSeenMs = 0;
 
   constructor(log: Logger) {
     this.#log = log;
@@ -37,8 +39,13 @@ export class DiskWatch {
   }
 
   /** @returns whether a stall began or ended */
-  tick(nowMs: number, writes: Pick<WriteFigures, 'pendingMs'> | undefined): boolean {
-    const pendingMs = writes?.pendingMs ?? 0;
+  tick(nowMs: number, writes: Pick<WriteFigures, 'pendingMs'> | undefined, oldestRead?: object): boolean {
+    if (oldestRead === undefined || oldestRead !== this.#read) {
+      this.#read = oldestRead;
+      this.#readSeenMs = nowMs;
+    }
+    const writeMs = writes?.pendingMs ?? 0;
+    const pendingMs = Math.max(writeMs, nowMs - this.#readSeenMs);
     if (pendingMs >= SLOW_MS) {
       this.#observedMs += Math.min(nowMs - this.#slowAtMs, SLOW_MS);
       this.#slowAtMs = nowMs;
@@ -46,11 +53,11 @@ export class DiskWatch {
       this.#observedMs = 0;
     }
     if (this.#stall === undefined && pendingMs >= STALL_MS && this.#observedMs >= STALL_MS) {
-      const reason = `the disk is stalled: a write did not complete within ${STALL_MS / 1000} s`;
+      const reason = `the disk is stalled: a ${writeMs >= STALL_MS ? 'write' : 'read'} did not complete within ${STALL_MS / 1000} s`;
       this.#stall = { reason, sinceMs: nowMs - pendingMs };
       this.#log.error(
         { pendingMs: Math.round(pendingMs) },
-        'the disk is stalled: this process gives up its leadership and takes none until writes complete again',
+        'the disk is stalled: this process gives up its leadership and takes none until the disk responds again',
       );
       return true;
     }

@@ -116,6 +116,8 @@ export interface Engine {
   readonly bytesWritten: number;
   /** Undefined without a real disk. */
   readonly writes?: WriteFigures;
+  /** Identifies the oldest get or scan that has not finished. An engine whose reads block the process has none. */
+  readonly oldestRead?: object | undefined;
   /**
    * Number of the last acknowledged write, which grows over the whole life of the database: one that is opened later and begins
    * below has lost some. Undefined if the engine does not count them.

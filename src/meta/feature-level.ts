@@ -11,7 +11,7 @@
  * | 5 | hibernating leaders hold a lease; the change history is written in blocks and only for watched ranges, and its summaries are stored |
  * | 6 | transactions; increments and touches |
  * | 7 | pessimistic locks; the change history has commit timestamps |
- * | 8 | PD stores the timeline of its timestamps; transactional commands carry the cluster time of theirs |
+ * | 8 | PD stores the timeline of its timestamps; transactional commands carry the cluster time of theirs; the receiver of a snapshot grants its window |
  */
 export const FIRST_FEATURE_LEVEL = 1;
 /** What this program understands. */
@@ -44,6 +44,8 @@ export const PESSIMISTIC_LEVEL = 7;
 export const COMMIT_TS_LEVEL = 7;
 /** PD stores the timeline, and log entries may carry times that were taken from it. */
 export const TIMELINE_LEVEL = 8;
+/** The receiver of a snapshot answers before the first chunk, and says how many bytes may be in flight. */
+export const SNAPSHOT_WINDOW_LEVEL = 8;
 
 /** The first version of the program with each level, beginning with level 1. */
 const SINCE: readonly string[] = ['0.1.0', '0.2.0', '0.3.0', '0.4.0', '0.7.0', '0.8.0', '0.9.0', '0.10.0'];

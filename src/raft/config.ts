@@ -47,6 +47,8 @@ export interface RaftSettings {
   readonly disableConfChangeValidation: boolean;
   /** D5: acknowledgements carry the sender's applied index, which a crash does not take back. */
   readonly reportCommit: boolean;
+  /** D15: a probe carries at most this many bytes of entries, and may be empty. Default: as many as any append. */
+  readonly maxProbeBytes?: number;
   /** D11: vote traffic carries commit positions, and a non-leader learns from them. */
   readonly commitByVote: boolean;
   /** Followers learn a new commit index with the next append or heartbeat instead of by a message of its own. */

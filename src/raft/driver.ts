@@ -270,6 +270,7 @@ export const drivenSettings = (options: GroupOptions): RaftSettings => ({
   disableProposalForwarding: true,
   disableConfChangeValidation: false,
   reportCommit: true,
+  maxProbeBytes: 4096,
   commitByVote: true,
   skipBcastCommit: false,
 });

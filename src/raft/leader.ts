@@ -183,8 +183,10 @@ export function maybeSendAppend(r: Raft, progress: Progress, sendIfEmpty: boolea
     return maybeSendSnapshot(r, progress);
   }
   let entries: readonly Entry[] = EMPTY_ENTRIES;
+  // Each heartbeat repeats a probe, although the last copy may still be queued on a slow link.
+  const limitBytes = progress.state === 'probe' ? (r.config.maxProbeBytes ?? UNLIMITED) : UNLIMITED;
   if (progress.state !== 'replicate' || !progress.inflightFull) {
-    const found = log.entriesFrom(progress.next, r.config.maxSizePerMsg);
+    const found = log.entriesFrom(progress.next, Math.min(limitBytes, r.config.maxSizePerMsg));
     if (typeof found === 'number') {
       return found === COMPACTED ? maybeSendSnapshot(r, progress) : false;
     }
@@ -197,10 +199,11 @@ export function maybeSendAppend(r: Raft, progress: Progress, sendIfEmpty: boolea
   const m = r.message(MsgType.App, progress.id);
   m.index = previous;
   m.logTerm = previousTerm;
-  m.entries = entries;
+  const bytes = payloadsBytes(entries);
+  m.entries = bytes > limitBytes ? EMPTY_ENTRIES : entries;
   m.commit = log.committed;
   r.send(m);
-  progress.sentEntries(entries.length, payloadsBytes(entries));
+  progress.sentEntries(entries.length, bytes);
   progress.sentCommit = log.committed;
   return true;
 }

@@ -91,11 +91,17 @@ export interface SnapshotSource {
   readonly snapshot: EngineSnapshot;
   /** Called by whoever reads the region and finds it damaged; stops the store. */
   readonly onDamage?: (error: CorruptionError) => void;
+  /** Returns true once the follower could no longer use the snapshot. */
+  readonly isOutdated?: () => boolean;
   close(): void;
 }
 
 /** The placement service as a store uses it. Failures are reported by rejection; nothing here blocks a round. */
 export interface PdClient {
+  /** The monotonic time of the first heartbeat or request for timestamps since PD last answered one. */
+  readonly unansweredSinceMs?: number | undefined;
+  /** Returns whether PD answers now. */
+  probe?(): Promise<boolean>;
   regionHeartbeat(heartbeat: RegionHeartbeat): void;
   storeHeartbeat(heartbeat: StoreHeartbeat): Promise<RedirectOrders>;
   askBatchSplit(region: Region, count: number, cause: SplitCause): Promise<readonly SplitIdsResult[]>;

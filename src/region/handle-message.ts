@@ -45,6 +45,7 @@ export function onPeerMessage(replica: Replica, message: PeerMessage): void {
       onSleep(replica, from, body);
       return;
     case 'pulse':
+    case 'pd-reach':
     case 'wake-up':
       return;
     case 'hash-report':

@@ -134,11 +134,21 @@ export type AdminOutcome =
   | { readonly type: 'refused'; readonly error: RegionError; readonly refusal?: AdminRefusal }
   | { readonly type: 'rejected'; readonly refusal: AdminRefusal };
 
+/** The end of the log, and the position of the slowest replica, when a request arrived at the leader. */
+export interface Lag {
+  readonly atMs: number;
+  readonly lastIndex: number;
+  readonly matched: number;
+  readonly committed: number;
+}
+
 export interface AdminRequest {
   readonly regionId: RegionId;
   /** Epoch the sender believes in; undefined skips the check (internal requests). */
   readonly epoch: RegionEpoch | undefined;
   readonly body: AdminRequestBody;
+  /** The leader sets this when the request waits for a lagging replica. */
+  readonly lag?: Lag;
   readonly respond: (outcome: AdminOutcome) => void;
 }
 

@@ -4,6 +4,7 @@ import { refusedRead } from './maintenance/gate.ts';
 import { addRead } from './read/read.ts';
 import type { Replica } from './replica.ts';
 import { addWrite } from './write/propose.ts';
+import { holdsWrites } from './merge/close-gap.ts';
 
 /** Those whose obstacle is gone are handled, those that waited long enough refused. */
 export function retryHeld(replica: Replica): void {
@@ -26,7 +27,7 @@ export function retryHeld(replica: Replica): void {
 function isBlocked(replica: Replica, kind: HeldRequest['kind']): boolean {
   switch (kind) {
     case 'merging':
-      return replica.merge.pending !== undefined;
+      return holdsWrites(replica.merge, replica.ctx.clock);
     case 'no-leader':
       return !replica.isLeader && replica.lead === 0;
     case 'resting':

@@ -149,6 +149,7 @@ export class StorePd implements PdClient {
   onCollection: (order: CollectionOrder) => void = () => undefined;
   /** Reports go to another leader from now on, which knows nothing of this store yet. Set before {@link start}. */
   onConnected: () => void = () => undefined;
+  unansweredSinceMs: number | undefined;
   /** This store is not a member any more. Set before {@link start}. */
   onRemoved: () => void = () => undefined;
 
@@ -306,10 +307,22 @@ export class StorePd implements PdClient {
 
   /** Returns the first of `count` consecutive timestamps, which PD assigns after this call. `count` is at most `TIMESTAMPS_MAX`. */
   timestamps(count: number): Promise<bigint> {
-    return this.#timestamps.take(
-      { dueMs: this.#options.env.clock.monoMs() + CALL_TIMEOUT_MS, signal: undefined },
-      count,
+    const dueMs = this.#options.env.clock.monoMs() + CALL_TIMEOUT_MS;
+    return this.#watched(this.#timestamps.take({ dueMs, signal: undefined }, count));
+  }
+
+  probe(): Promise<boolean> {
+    return this.timestamps(1).then(
+      () => true,
+      () => false,
     );
+  }
+
+  async #watched<T>(call: Promise<T>): Promise<T> {
+    this.unansweredSinceMs ??= this.#options.env.clock.monoMs();
+    const reply = await call;
+    this.unansweredSinceMs = undefined;
+    return reply;
   }
 
   async scanRegions(range: KeyRange, limit: number): Promise<readonly Region[]> {
@@ -347,7 +360,9 @@ export class StorePd implements PdClient {
         const process = { wallMs: clock.wallMs(), featureLevel: FEATURE_LEVEL, version: this.#options.version ?? '' };
         return toWireStoreReport(this.#header(), { ...heartbeat, process });
       };
-      const reply = await this.#client.call(placementMethods.reportStore, report, { timeoutMs: CALL_TIMEOUT_MS });
+      const reply = await this.#watched(
+        this.#client.call(placementMethods.reportStore, report, { timeoutMs: CALL_TIMEOUT_MS }),
+      );
       checkHeader(placementMethods.reportStore.path, reply.heartbeat?.header);
       this.onCluster(
         reply.cluster === undefined

@@ -380,7 +380,8 @@ const RAFTSTORE: readonly Setting[] = sectionOf('raftstore', DEFAULT_RAFTSTORE_C
   maxCommittedPerReadyBytes: 'Maximum size of the committed entries that are passed to the apply stage in one batch.',
   entryCacheMaxBytes: 'Memory per store for applied log entries that leaders keep for slow followers.',
   mergeCheckMs: 'Interval between checks of a merge in progress.',
-  mergeMaxLogGap: 'Maximum number of entries by which a replica may lag when its region is merged.',
+  mergeMaxLogGap:
+    'Maximum number of entries by which a replica that does not advance may lag when its region is merged.',
   maintenanceTickMs: 'Interval of background checks of each region.',
   logGcThreshold: 'Compact the Raft log when this many entries are replicated to all peers.',
   logGcCountLimit: 'Compact the Raft log above this many entries, even if followers are lagging.',
@@ -422,7 +423,8 @@ const RAFTSTORE: readonly Setting[] = sectionOf('raftstore', DEFAULT_RAFTSTORE_C
     'On a store with at least this many regions, plain puts and deletes use the Raft fast path. 0 disables the fast path.',
   hibernateFromRegions:
     'On a store with at least this many regions, idle regions hibernate and send no Raft heartbeats. 0 disables hibernation.',
-  leaderTransferMaxLogLag: 'Leadership is not transferred to a replica that lags by more than this many entries.',
+  leaderTransferMaxLogLag:
+    'Leadership is not transferred to a replica that lags by more than this many entries and does not catch up promptly.',
   keySizeMaxBytes: 'Maximum size of a key.',
 });
 

@@ -342,6 +342,7 @@ async function open(options: StoreOptions, { closers, pd, guard, startSeconds }:
       target: {
         receive: (message) => part().store.receive(message),
         receiveSnapshot: (message) => part().store.receiveSnapshot(message),
+        snapshotObstacle: (region, peerId) => part().store.snapshotObstacle(region, peerId),
         snapshotReceived: (message, staged) => part().store.snapshotReceived(message, staged),
       },
     });

@@ -7,10 +7,10 @@ import type { EndWait, Interest, Wake } from '../region/changes/feeds.ts';
 import type { Summaries } from '../region/changes/summaries.ts';
 import { countBytesRead } from '../region/report/heartbeat.ts';
 import { LeaseClock } from '../raft/lease.ts';
-import type { RegionId } from '../base/ids.ts';
+import type { RegionId, StoreId } from '../base/ids.ts';
 import type { PeerMessage } from '../codec/peer-message.ts';
 import type { RegionError } from '../codec/region-error.ts';
-import { type DiskStall, DiskWatch } from '../engine/disk-watch.ts';
+import type { DiskStall } from '../engine/disk-watch.ts';
 import type { Engine, WriteBatch } from '../env/engine.ts';
 import type { Env } from '../env/env.ts';
 import type { Failpoints } from '../env/failpoints.ts';
@@ -68,6 +68,8 @@ import { lockIndexOf } from '../region/txn/queue.ts';
 import { LockWaits } from '../region/txn/lock-waits.ts';
 import { NO_TXN_SERVICES, type TxnServices } from '../region/txn/services.ts';
 import { isUnusedSince } from '../region/txn/use.ts';
+import { rangeObstacle } from '../region/snapshot/precheck.ts';
+import { LeaderFitness } from './leader-fitness.ts';
 
 export type { RegionStatus } from './region-status.ts';
 
@@ -107,7 +109,7 @@ export class RaftStore {
   readonly #loop: StoreLoop;
   readonly #writer: StoreWriter;
   readonly #workers: StoreWorkers;
-  readonly #diskWatch: DiskWatch;
+  readonly #fitness: LeaderFitness;
   readonly #sweepers: readonly (TtlSweeper | WatchedExpiry)[];
   #isStopped = false;
   /** Why the store can use its disk no more. */
@@ -169,7 +171,7 @@ export class RaftStore {
       liveness,
       cluster: this.cluster,
       onStoreMsg: (msg) => this.#onStoreMsg(msg),
-      onTick: (nowMs) => this.#watchDisk(nowMs),
+      onTick: (nowMs) => this.#fitness.tick(nowMs),
       onMaintenance: (nowMs) => {
         this.#maintainRedirects(nowMs);
         this.locks.resolveAbandoned();
@@ -180,7 +182,6 @@ export class RaftStore {
       onConsistencyCheck: () => this.#checkNextRegion(),
     });
     const log = env.log.child({ store: storeId });
-    this.#diskWatch = new DiskWatch(log);
     this.#workers = createWorkers({
       engine,
       config,
@@ -219,6 +220,10 @@ export class RaftStore {
       flushWrites: () => this.#writer.flush(),
       abort: (reason, cause) => this.#loop.abort(reason, cause),
     };
+    this.#fitness = new LeaderFitness(this.#ctx, {
+      replicas: () => Array.from(this.mailboxes.replicas.values(), ({ fsm }) => fsm.replica),
+      transfer: (mayLead) => this.transferAllLeaders(mayLead),
+    });
     const host: ExpiryHost = {
       isLeader: (region) => this.mailboxes.replicaOf(region)?.isLeader === true,
       onExpired: (region, keys, done) => {
@@ -414,6 +419,10 @@ export class RaftStore {
     if (this.#isStopped) {
       return;
     }
+    if (message.body.type === 'pd-reach') {
+      this.#fitness.hear(message.from.storeId, message.body.reachesPd);
+      return;
+    }
     if (message.body.type === 'pulse') {
       this.#ctx.liveness.hear(message.from.storeId, message.body);
       return;
@@ -434,6 +443,11 @@ export class RaftStore {
   /** Prepares to receive the chunks of a snapshot announced by `message`; throws if there are too many already. */
   receiveSnapshot(message: PeerMessage): SnapshotReceiver {
     return this.#workers.receiveSnapshot(message);
+  }
+
+  /** Returns why a snapshot of this region is not worth transferring now. */
+  snapshotObstacle(region: Region, peerId: number): string | undefined {
+    return rangeObstacle(this.#ctx, region, peerId);
   }
 
   /** All chunks are staged. */
@@ -515,9 +529,9 @@ export class RaftStore {
     return count;
   }
 
-  /** Set while a write hangs, and for a moment after that. */
+  /** Set while a write or a read hangs, and for a moment after that. */
   get diskStall(): DiskStall | undefined {
-    return this.#isStopped ? undefined : this.#diskWatch.stall;
+    return this.#isStopped ? undefined : this.#fitness.diskStall;
   }
 
   get counters(): StoreCounters {
@@ -568,14 +582,16 @@ export class RaftStore {
   }
 
   /** Asks every leader here to hand over; call repeatedly until {@link movableLeaderCount} is zero. */
-  transferAllLeaders(): void {
+  transferAllLeaders(mayLead: (replica: Replica, store: StoreId) => boolean = () => true): void {
     const slots = [...this.mailboxes.replicas.values()];
     let awake = slots.filter(({ fsm: { replica } }) => replica.isLeader && !replica.hibernation.isHibernating).length;
     for (const slot of slots) {
       const { replica } = slot.fsm;
-      if (replica.isLeader && (!replica.hibernation.isHibernating || awake++ < HANDOVERS_MAX)) {
+      const { peers } = replica.region;
+      const unfit = replica.isLeader ? peers.filter(({ storeId }) => !mayLead(replica, storeId)) : peers;
+      if (unfit.length < peers.length && (!replica.hibernation.isHibernating || awake++ < HANDOVERS_MAX)) {
         this.mailboxes.recall(slot);
-        evacuate(replica);
+        evacuate(replica, new Set([...replica.consistency.divergent, ...unfit.map(({ id }) => id)]));
         this.mailboxes.schedule(slot);
       }
     }
@@ -632,20 +648,6 @@ export class RaftStore {
         return;
       case 'range-cleaned':
         return;
-    }
-  }
-
-  /** While its disk is stalled, a store hands its leaders over and does not campaign. It continues as a follower. */
-  #watchDisk(nowMs: number): void {
-    const hasChanged = this.#diskWatch.tick(nowMs, this.#engine.writes);
-    const isStalled = this.#diskWatch.stall !== undefined;
-    if (hasChanged || isStalled) {
-      for (const { fsm } of this.mailboxes.replicas.values()) {
-        fsm.replica.node.barred = isStalled || fsm.replica.fence !== undefined;
-      }
-    }
-    if (isStalled) {
-      this.transferAllLeaders();
     }
   }
 

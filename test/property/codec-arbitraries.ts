@@ -133,6 +133,7 @@ const body: fc.Arbitrary<PeerMessageBody> = fc.oneof(
   fc.record({ type: fc.constant('check-stale-peer-response' as const), region }),
   fc.record({ type: fc.constant('want-rollback-merge' as const), commit: safeInt }),
   fc.record({ type: fc.constant('wake-up' as const) }),
+  fc.record({ type: fc.constant('pd-reach' as const), reachesPd: fc.boolean() }),
   fc.record({ type: fc.constant('sleep' as const), term: safeInt, index: safeInt, life: safeInt }),
   fc.record({
     type: fc.constant('pulse' as const),

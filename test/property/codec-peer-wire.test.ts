@@ -68,6 +68,8 @@ function wireBody({ body }: PeerMessage): NonNullable<RaftEnvelope['body']> {
       return { $case: 'wakeUp', value: {} };
     case 'sleep':
       return { $case: 'sleep', value: { term: body.term, index: body.index, life: body.life } };
+    case 'pd-reach':
+      return { $case: 'pdReach', value: { reachesPd: body.reachesPd } };
     case 'pulse':
       return {
         $case: 'pulse',

@@ -147,7 +147,7 @@ describe('a merge is refused', () => {
 
 describe('a refused step', () => {
   scenario(
-    'is reported at once and once, with the word, the numbers and the epoch',
+    'is reported once, with the word, the numbers and the epoch',
     { isExact: true, config: { mergeMaxLogGap: 5, pdHeartbeatMs: 60_000 } },
     async (s) => {
       const { cluster } = s;
@@ -170,7 +170,8 @@ describe('a refused step', () => {
         step: { type: 'merge' as const, target: s.region(right) },
       };
       leader.onStep(step);
-      await cluster.advance(300);
+      // The leader first watches for half a second whether the replica advances.
+      await cluster.advance(800);
       expect(reports).toEqual([
         expect.objectContaining({
           step: 'merge',
@@ -178,7 +179,7 @@ describe('a refused step', () => {
           outlook: 'passing',
           epoch: s.region(left).epoch,
           message: expect.stringMatching(
-            /^peer \d+ of region \d+ is at \d+ \(committed \d+\) of \d+; at most 5 entries may be missing$/,
+            /^peer \d+ of region \d+ is at \d+ \(committed \d+\) of \d+ and does not advance; at most 5 entries may be missing$/,
           ) as string,
         }),
       ]);

@@ -26,10 +26,12 @@ describe('large writes in the round of a merge', () => {
         // The first is in the log when the merge is looked at, the second still waits for the end of the round. Either
         // alone fits into CommitMerge.
         const keys = ['b', 'c'];
+        const heal = s.cut(left, 3);
         const value = 'x'.repeat(ENTRY_MAX_BYTES * 0.7);
         const writes = keys.map((key) => s.askWrite(1, s.region(left), key, value));
         const merge = s.askAdmin(1, s.region(left), { type: 'merge', target: s.region(right) });
         expect(await s.answer(merge)).toBe('EntriesTooLarge');
+        heal();
         for (const [i, write] of writes.entries()) {
           expect(await s.answer(write)).toBe('ok');
           s.expectRow(keys[i] as string, value);

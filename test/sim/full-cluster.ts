@@ -522,6 +522,7 @@ export class FullCluster {
       resolve: async (storeId) => (await pd.getStore(brandStoreId(storeId))).address,
       snapshotSendsMax: this.#raftstore.snapshotSendsMax,
       snapshotChunkBytes: this.#raftstore.snapshotChunkBytes,
+      featureLevel: (): number => store.cluster.featureLevel,
     });
     const txn = connectTransactions(env, pd, [PD_ADDRESS], ident.clusterId);
     const store = await RaftStore.open({
@@ -607,6 +608,7 @@ export class FullCluster {
           store.receive(message);
         },
         receiveSnapshot: (message) => store.receiveSnapshot(message),
+        snapshotObstacle: (region, peerId) => store.snapshotObstacle(region, peerId),
         snapshotReceived: (message, staged) => {
           this.invariants.onReceive(message, machine.storeId);
           store.snapshotReceived(message, staged);

@@ -63,6 +63,8 @@ export class LevelEngine implements Engine {
   readonly #readers: ValueReaders;
   readonly #cached: CachedReads;
   readonly #snapshots = new Set<LevelSnapshot>();
+  /** The gets and scans that wait for the disk, oldest first. */
+  readonly #diskReads = new Set<object>();
   #running = 0;
   #onIdle: (() => void) | undefined;
   #closing: Promise<void> | undefined;
@@ -138,7 +140,7 @@ export class LevelEngine implements Engine {
   ): Promise<(Uint8Array | undefined)[]> {
     const { journal } = this.#writer;
     const newer = keys.map((key) => journal?.read(key));
-    const sealed = await this.#database.getMany(keys, options);
+    const sealed = await this.#watched(this.#database.getMany(keys, options));
     const places: number[] = [];
     const pointers: Pointer[] = [];
     keys.forEach((key, i) => {
@@ -151,7 +153,9 @@ export class LevelEngine implements Engine {
       }
     });
     if (pointers.length > 0) {
-      (await this.#readers.readMany(pointers)).forEach((bytes, i) => (sealed[places[i] as number] = bytes));
+      (await this.#watched(this.#readers.readMany(pointers))).forEach(
+        (bytes, i) => (sealed[places[i] as number] = bytes),
+      );
     }
     return sealed.map((value, i) => value && unseal(keys[i] as Uint8Array, value));
   }
@@ -192,7 +196,7 @@ export class LevelEngine implements Engine {
     try {
       const { journal } = this.#writer;
       const newer = journal && journalPage(journal, journal.keysOf(range), shape);
-      const page = await readPage(iterator, shape, this.#writer.values);
+      const page = await this.#watched(readPage(iterator, shape, this.#writer.values));
       return newer === undefined || newer.entries.length === 0 ? page : mergePages(newer, page, shape);
     } catch (error) {
       throw readError(range.start, error);
@@ -273,6 +277,17 @@ export class LevelEngine implements Engine {
 
   get writes(): WriteFigures {
     return this.#writer.figures;
+  }
+
+  get oldestRead(): object | undefined {
+    return this.#diskReads.values().next().value;
+  }
+
+  #watched<T>(read: Promise<T>): Promise<T> {
+    const forget = (): boolean => this.#diskReads.delete(read);
+    this.#diskReads.add(read);
+    read.then(forget, forget);
+    return read;
   }
 
   get bytesWritten(): number {

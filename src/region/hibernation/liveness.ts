@@ -46,6 +46,16 @@ const GROWTH_MAX = 10;
 
 const wholeStore = (id: number): Peer => ({ id: peerId(0), storeId: storeId(id), role: 'voter' });
 
+/** Returns a message between two stores that belongs to no region. */
+export const storeMessage = (from: number, to: number, body: PeerMessage['body']): PeerMessage => ({
+  regionId: regionId(0),
+  from: wholeStore(from),
+  to: wholeStore(to),
+  epoch: { confVer: 0, version: 0 },
+  range: undefined,
+  body,
+});
+
 export class StoreLiveness {
   readonly incarnation: number;
   readonly #options: StoreLivenessOptions;
@@ -152,14 +162,8 @@ export class StoreLiveness {
 
   #send(store: number, asks: boolean, support: Support | undefined): void {
     const sentAtMs = Math.floor(this.#options.leaseClock.nowMs());
-    this.#options.send({
-      regionId: regionId(0),
-      from: wholeStore(this.#options.storeId),
-      to: wholeStore(store),
-      epoch: { confVer: 0, version: 0 },
-      range: undefined,
-      body: { type: 'pulse', life: this.incarnation, asks, dozes: true, sentAtMs, support },
-    });
+    const body = { type: 'pulse', life: this.incarnation, asks, dozes: true, sentAtMs, support } as const;
+    this.#options.send(storeMessage(this.#options.storeId, store, body));
   }
 
   #other(store: number): OtherStore {

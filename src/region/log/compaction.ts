@@ -7,6 +7,7 @@ import type { AdminRequest } from '../messages.ts';
 import { adminRefused } from '../refusal.ts';
 import type { Replica } from '../replica.ts';
 import { isTakenAway } from '../maintenance/gate.ts';
+import { neededAfterSnapshots } from '../snapshot/offer.ts';
 
 /** Entries deleted per batch. */
 const DELETE_BATCH_MAX = 4096;
@@ -15,6 +16,9 @@ const DELETE_BATCH_MAX = 4096;
 const REPLICATED_SHARE = 1 / 16;
 /** What a cut at the size limit leaves, so that not every entry behind it needs another one. */
 const LEFT_SHARE = 3 / 4;
+
+/** For a snapshot or a merge, the log may grow to this multiple of its limit or of the largest region, whichever is more. */
+const GRACE_FACTOR = 3;
 
 /** Looks whether the log can be cut and proposes it. */
 export function maybeCompactLog(replica: Replica): void {
@@ -36,6 +40,13 @@ export function maybeCompactLog(replica: Replica): void {
   let target = replicated;
   const total = appliedIndex - first + 1;
   const limitBytes = config.logGcSizeLimitBytes;
+  const isCovered = (index: number): boolean =>
+    appliedIndex - index <= config.logGcCountLimit / 2 && logSize.behind(index) <= limitBytes / 2;
+  const needed = neededAfterSnapshots(replica, isCovered);
+  const graceBytes = Math.max(limitBytes, config.regionMaxSizeBytes) * GRACE_FACTOR;
+  if (replica.ctx.clock.monoMs() < replica.merge.keepsLogUntilMs && logSize.bytes <= graceBytes) {
+    return;
+  }
   const isEager = total > 2 && isBiased(replica.ctx.failpoints, 'bias::eager-log-gc', replica.regionId);
   // In both cases slow followers lose their place and will need a snapshot. An unavailable region gives none: only the size bounds its log.
   if (isEager || (total > config.logGcCountLimit && !isTakenAway(replica.region))) {
@@ -47,6 +58,9 @@ export function maybeCompactLog(replica: Replica): void {
     logSize.bytes - logSize.behind(replicated) <= Math.min(limitBytes, config.regionSplitSizeBytes) * REPLICATED_SHARE
   ) {
     return;
+  }
+  if (!isEager && logSize.behind(needed) <= graceBytes) {
+    target = Math.min(target, needed);
   }
   // One entry stays, so that the term at the cut is known from the log as well.
   target -= 1;

@@ -8,6 +8,10 @@ import { disturb } from '../hibernation/hibernation.ts';
 import { refusedTransfer } from '../maintenance/gate.ts';
 import type { Replica } from '../replica.ts';
 import { adminRefused, notLeader } from '../refusal.ts';
+import { awaitLag } from '../log/await-lag.ts';
+
+/** A transfer is abandoned after an election timeout. Its target may need this part of that time to catch up. */
+const CATCH_UP_SHARE = 0.6;
 
 /**
  * While a transfer is under way the region takes no writes, until the target leads or an election timeout has passed. So
@@ -35,7 +39,8 @@ function silenceOf(replica: Replica, target: Peer): AdminRefusal | undefined {
 const isSilent = ({ ctx, contacts }: Replica, id: number): boolean =>
   contacts.silentMs(id, ctx.clock.monoMs()) > ctx.config.tickMs * ctx.config.electionTicks;
 
-function refusalFor(replica: Replica, target: Peer): AdminRefusal | undefined {
+/** @param lastIndex the end of the log when the request arrived */
+function refusalFor(replica: Replica, target: Peer, lastIndex: number): AdminRefusal | undefined {
   const found = replica.region.peers.find((p) => p.id === target.id);
   if (found === undefined) {
     return { code: 'UnknownPeer', message: `peer ${target.id} is not a member of region ${replica.regionId}` };
@@ -59,7 +64,7 @@ function refusalFor(replica: Replica, target: Peer): AdminRefusal | undefined {
         message: `peer ${view.id} of region ${replica.regionId} is receiving a snapshot`,
       };
     }
-    if (view.id === target.id && view.match + replica.ctx.config.leaderTransferMaxLogLag < replica.node.lastIndex) {
+    if (view.id === target.id && view.match + replica.ctx.config.leaderTransferMaxLogLag < lastIndex) {
       return {
         code: 'TargetLags',
         message: `peer ${target.id} is at index ${view.match} of ${replica.node.lastIndex}, so the transfer would block the region for too long`,
@@ -84,9 +89,14 @@ export function transferLeader(replica: Replica, request: AdminRequest, target: 
     request.respond({ type: 'ok', regions: [replica.region] });
     return;
   }
-  const refusal = refusedTransfer(replica.region) ?? refusalFor(replica, target);
+  const refusal =
+    refusedTransfer(replica.region) ?? refusalFor(replica, target, request.lag?.lastIndex ?? replica.node.lastIndex);
   if (refusal !== undefined) {
-    request.respond({ type: 'rejected', refusal });
+    const { tickMs, electionTicks } = replica.ctx.config;
+    const mayCatchUp = refusal.code === 'TargetLags' && !isSilent(replica, target.id);
+    if (!mayCatchUp || !awaitLag(replica, request, tickMs * electionTicks * CATCH_UP_SHARE)) {
+      request.respond({ type: 'rejected', refusal });
+    }
     return;
   }
   if (replica.node.leadTransferee !== target.id) {

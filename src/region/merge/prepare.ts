@@ -14,7 +14,7 @@ import { unequalModes } from '../../meta/maintenance.ts';
 import { formatRegion, isEpochStale, isInJointState, regionsEqual, type Region } from '../../meta/region.ts';
 import type { StepRefusalCode } from '../../meta/step-refusal.ts';
 import { EntryType, type Entry } from '../../raft/types.ts';
-import type { AdminRefusal, AdminRequest } from '../messages.ts';
+import type { AdminRefusal, AdminRequest, Lag } from '../messages.ts';
 import { entrySizeBytes } from '../log/storage.ts';
 import { answerAdmin, checkAdmin, proposeAdmin } from '../admin-proposal.ts';
 import type { UpkeepView } from '../maintenance/state.ts';
@@ -25,6 +25,11 @@ import { checkJoinable } from './joinable.ts';
 import { minProgress, type ProgressView } from './min-progress.ts';
 import { checkMerge } from './schedule.ts';
 import { mergeOf, type MergeView } from './state.ts';
+import { closeGap } from './close-gap.ts';
+import { MIB } from '../../base/units.ts';
+
+/** Each check reads the entries that some replica has not applied. */
+const GAP_BYTES_MAX: number = 16 * MIB;
 
 export type Check =
   | { readonly type: 'ok'; readonly minIndex: number }
@@ -51,6 +56,7 @@ export interface PrepareView extends ProgressView {
   readonly contacts: Pick<Replica['contacts'], 'silentMs'>;
   readonly merge: Pick<MergeView, 'lastSentSnapshotIndex'>;
   readonly upkeep: UpkeepView;
+  readonly storage: { readonly logSize: Pick<Replica['storage']['logSize'], 'behind'> };
   readonly ctx: {
     readonly storeId: number;
     readonly clock: Pick<Replica['ctx']['clock'], 'monoMs'>;
@@ -74,8 +80,11 @@ function longestSilence(
   return longest;
 }
 
-/** P1 to P10, in the order in which their answers are worth most; changes nothing. */
-export function checkPrepare(peer: PrepareView, target: Region): Check {
+/**
+ * P1 to P10, in the order in which their answers are worth most; changes nothing.
+ * @param earlier if the replicas have advanced since then, only the bytes of the gap are limited
+ */
+export function checkPrepare(peer: PrepareView, target: Region, earlier?: Lag): Check {
   const { region, node, ctx } = peer;
   const { config } = ctx;
   for (const each of [region, target]) {
@@ -118,10 +127,13 @@ export function checkPrepare(peer: PrepareView, target: Region): Check {
     return refuse('PeerUnknown', `peer ${slowest} of region ${region.id} has not reported its log position yet`);
   }
   const { lastIndex } = node;
-  if (lastIndex - matched > config.mergeMaxLogGap || lastIndex - committed > 2 * config.mergeMaxLogGap) {
+  const isStuck =
+    (lastIndex - matched > config.mergeMaxLogGap && matched <= (earlier?.matched ?? matched)) ||
+    (lastIndex - committed > 2 * config.mergeMaxLogGap && committed <= (earlier?.committed ?? committed));
+  if (isStuck) {
     return refuse(
       'LogGapTooLarge',
-      `peer ${slowest} of region ${region.id} is at ${matched} (committed ${committed}) of ${lastIndex}; at most ${config.mergeMaxLogGap} entries may be missing`,
+      `peer ${slowest} of region ${region.id} is at ${matched} (committed ${committed}) of ${lastIndex} and does not advance; at most ${config.mergeMaxLogGap} entries may be missing`,
     );
   }
   if (matched < peer.merge.lastSentSnapshotIndex) {
@@ -131,6 +143,10 @@ export function checkPrepare(peer: PrepareView, target: Region): Check {
     );
   }
   const low = Math.min(matched, committed) + 1;
+  const gapBytes = peer.storage.logSize.behind(low - 1);
+  if (gapBytes > Math.max(GAP_BYTES_MAX, config.entrySizeMaxBytes)) {
+    return refuse('EntriesTooLarge', `a peer of region ${region.id} has yet to apply ${gapBytes} bytes of its log`);
+  }
   if (low < node.firstIndex) {
     return refuse(
       'AdminInLogGap',
@@ -166,8 +182,11 @@ export function proposePrepareMerge(replica: Replica, request: AdminRequest, tar
     request.respond(refusal);
     return;
   }
-  const check = checkPrepare(replica, target);
+  const check = checkPrepare(replica, target, request.lag);
   if (check.type === 'refused') {
+    if (closeGap(replica, request, check.refusal.code)) {
+      return;
+    }
     replica.log.info({ code: check.refusal.code, target: target.id }, 'merge refused');
     request.respond({ type: 'rejected', refusal: check.refusal });
     return;

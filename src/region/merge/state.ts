@@ -19,6 +19,9 @@ export interface MergeView {
   readonly committedPrepareIndex: number;
   /** Highest index of a snapshot sent in this leadership; the last index on becoming leader. */
   readonly lastSentSnapshotIndex: number;
+  /** Monotonic times until which the leader helps a requested merge (`close-gap.ts`), or 0. */
+  readonly keepsLogUntilMs: number;
+  readonly holdsWritesUntilMs: number;
   /** The next look at the target. */
   readonly checkTimer: TimerId | undefined;
 }
@@ -29,6 +32,8 @@ export class Merge implements MergeView {
   rollbackVotes: readonly number[] = NO_ITEMS;
   committedPrepareIndex = 0;
   lastSentSnapshotIndex = 0;
+  keepsLogUntilMs = 0;
+  holdsWritesUntilMs = 0;
   checkTimer: TimerId | undefined;
 
   /** @param pending as the disk says at a start */

@@ -21,6 +21,7 @@ import { isBiased } from '../bias.ts';
 import type { StoreContext } from '../context.ts';
 import type { Replica } from '../replica.ts';
 import { type Report, reportOf } from './state.ts';
+import type { ProgressView } from '../../raft/ready.ts';
 
 /** A sleeper with nothing new reports at every fourth interval, but well before anybody calls its silence suspect. */
 const QUIET_INTERVALS = 3.5;
@@ -61,7 +62,7 @@ export function regionHeartbeat(replica: Replica): RegionHeartbeat {
       continue;
     }
     const view = views.get(member.id);
-    if (view === undefined || view.match === 0 || view.match < node.firstIndex - 1 || view.state === 'snapshot') {
+    if (view === undefined || isPending(replica, view)) {
       pending = [...pending, member];
     }
     const silentMs = replica.contacts.silentMs(member.id, nowMs);
@@ -102,6 +103,13 @@ export function regionHeartbeat(replica: Replica): RegionHeartbeat {
   return heartbeat;
 }
 
+/** A new replica is pending until it has also replayed most of the log that was kept for it. As a voter it would stall commits. */
+const isPending = ({ ctx, node, snapshots, storage }: Replica, { id, match, state }: ProgressView): boolean =>
+  match === 0 ||
+  match < node.firstIndex - 1 ||
+  state === 'snapshot' ||
+  (snapshots.catchingUp?.has(id) === true && storage.logSize.behind(match) > ctx.config.maxInflightBytes);
+
 /** A step of an operator was not carried out here; the leader says so in a report that leaves at once. */
 export function noteRefusal(replica: Replica, step: RefusedStep, refusal: AdminRefusal): void {
   const report = reportOf(replica);
@@ -127,7 +135,7 @@ export function reportIfDue(replica: Replica): void {
   }
   const report = reportOf(replica);
   if (report.hadPending && !report.isDue) {
-    report.isDue = replica.node.progress().every((view) => view.match > 0 && view.state !== 'snapshot');
+    report.isDue = replica.node.progress().every((view) => !isPending(replica, view));
   }
   if (report.isDue) {
     replica.ctx.pd.regionHeartbeat(regionHeartbeat(replica));

@@ -6,6 +6,9 @@ import { onSnapshotSent } from '../merge/notices.ts';
 import type { Replica } from '../replica.ts';
 import { snapshotsOf } from './state.ts';
 
+/** The log is not kept for a follower that has not responded for this many election timeouts. */
+const SILENT_TIMEOUTS_MAX = 10;
+
 /** Asks the applier for a snapshot behind everything handed to it so far. */
 export function requestWanted(replica: Replica): void {
   if (replica.snapshots.generating.type === 'wanted') {
@@ -51,6 +54,38 @@ export function sendSnapshot(replica: Replica, message: Message): void {
     return;
   }
   onSnapshotSent(replica, index);
+  (snapshotsOf(replica).catchingUp ??= new Map()).set(to.id, index);
+  const isOutdated = (): boolean =>
+    !replica.isActive ||
+    !replica.isLeader ||
+    index + 1 < replica.node.firstIndex ||
+    !replica.node.progress().some(({ id, pendingSnapshot }) => id === to.id && pendingSnapshot === index);
   replica.log.info({ to: to.id, toStore: to.storeId, index }, 'sending a snapshot');
-  ctx.transport.sendSnapshot(replica.envelope(to, { type: 'raft', message }, true), source, done);
+  ctx.transport.sendSnapshot(replica.envelope(to, { type: 'raft', message }, true), { ...source, isOutdated }, done);
+}
+
+/**
+ * Returns the index after which followers need the log to continue from their snapshots, or Infinity. Without those entries,
+ * each snapshot of a busy region would be outdated when it arrives.
+ * @param isCovered whether the ordinary limits of the log keep the entries after an index
+ */
+export function neededAfterSnapshots(replica: Replica, isCovered: (index: number) => boolean): number {
+  if (replica.snapshots.catchingUp === undefined) {
+    return Infinity;
+  }
+  const { ctx, node, contacts, snapshots } = replica;
+  const silentMsMax = SILENT_TIMEOUTS_MAX * ctx.config.electionTicks * ctx.config.tickMs;
+  const rest = new Map<number, number>();
+  let needed = Infinity;
+  for (const { id, match } of node.progress()) {
+    const index = snapshots.catchingUp?.get(id);
+    if (index !== undefined && (match < index || !isCovered(match)) && Math.max(index, match) + 1 >= node.firstIndex) {
+      rest.set(id, index);
+      if (contacts.silentMs(id, ctx.clock.monoMs()) < silentMsMax) {
+        needed = Math.min(needed, Math.max(index, match));
+      }
+    }
+  }
+  snapshotsOf(replica).catchingUp = rest.size === 0 ? undefined : rest;
+  return needed;
 }

@@ -5,7 +5,7 @@
  */
 import { assert } from '../../base/assert.ts';
 import { compareBytes, equalBytes } from '../../base/bytes.ts';
-import { isBeforeEnd, type KeyRange } from '../../base/key-range.ts';
+import { isBeforeEnd, type KeyRange, rangesOverlap } from '../../base/key-range.ts';
 import { RateLimiter } from '../../base/rate-limiter.ts';
 import { KIB } from '../../base/units.ts';
 import type { PeerMessage } from '../../codec/peer-message.ts';
@@ -238,8 +238,9 @@ export class SnapshotInbox implements ReceiverOwner {
       return refuse(`the snapshot of region ${region.id} is not for peer ${to.id} of region ${regionId}`);
     }
     for (const receiver of this.#receivers) {
-      if (receiver.region.id === regionId) {
-        return refuse(`a snapshot of region ${regionId} is being received`);
+      // The part of a region that has split must not overtake the snapshot of the whole, whose log will create it.
+      if (receiver.region.id === regionId || rangesOverlap(receiver.region.range, region.range)) {
+        return refuse(`a snapshot of region ${receiver.region.id} is being received`);
       }
     }
     if (this.#receivers.size >= this.ctx.config.snapshotReceivesMax) {

@@ -47,6 +47,8 @@ export type Generating =
 export interface SnapshotsView {
   readonly installing: Installing;
   readonly generating: Generating;
+  /** The followers that were sent a snapshot and have not caught up yet, with its index. */
+  readonly catchingUp: ReadonlyMap<number, number> | undefined;
 }
 
 const NONE = { type: 'none' } as const;
@@ -54,6 +56,7 @@ const NONE = { type: 'none' } as const;
 export class Snapshots implements SnapshotsView {
   installing: Installing = NONE;
   generating: Generating = NONE;
+  catchingUp: Map<number, number> | undefined;
   nextRequestId = 1;
 }
 

@@ -12,6 +12,7 @@ import { entryTooLarge, mergingMode, messageOnly, serverIsBusy, staleCommand } f
 import type { Replica } from '../replica.ts';
 import { checkOpsInRegion, opsBytes, singleValueBytes } from './operations.ts';
 import { isFullyVersioned } from '../../meta/versioning.ts';
+import { holdsWrites } from '../merge/close-gap.ts';
 
 /** Call this after `headerObstacle` has found nothing. */
 export const writeObstacle = (replica: Replica, ops: readonly WriteOp[]): Obstacle | undefined =>
@@ -65,7 +66,7 @@ function stateObstacle(replica: Replica, ops: readonly WriteOp[]): Obstacle | un
     const isTemporary = error.type === 'maintenance' && error.code !== 'MaintenanceDraining';
     return isTemporary ? { error, waitsFor: 'resting' } : { error };
   }
-  if (replica.merge.pending !== undefined) {
+  if (holdsWrites(replica.merge, ctx.clock)) {
     return { error: mergingMode(region.id), waitsFor: 'merging' };
   }
   return replica.epochChecker?.conflict(DATA_CHECKS, replica.node.term) === undefined

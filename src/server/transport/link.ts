@@ -92,6 +92,22 @@ function bytesOf(message: PeerMessage): number {
   return bytes;
 }
 
+/**
+ * Orders a backlog so that all regions advance by the same number of bytes, each in its own order. The heartbeats and votes of other
+ * regions then do not wait for the entries of one that catches up.
+ */
+function inFairOrder(queue: readonly PeerMessage[]): PeerMessage[] {
+  const bytesByRegion = new Map<number, number>();
+  return queue
+    .map((message) => {
+      const before = bytesByRegion.get(message.regionId) ?? 0;
+      bytesByRegion.set(message.regionId, before + bytesOf(message));
+      return { message, turn: Math.floor(before / FRAME_BYTES_MAX) };
+    })
+    .sort((a, b) => a.turn - b.turn)
+    .map(({ message }) => message);
+}
+
 export class Link {
   readonly stats: LinkStats = { sentMessages: 0, sentFrames: 0, droppedMessages: 0, connects: 0 };
   readonly #options: LinkOptions;
@@ -281,6 +297,9 @@ export class Link {
   }
 
   #write(stream: TypedStream<readonly PeerMessage[], RaftAck>): void {
+    if (this.#queueBytes > FRAME_BYTES_MAX && !this.#isFull) {
+      this.#queue = inFairOrder(this.#queue);
+    }
     let at = 0;
     while (at < this.#queue.length && !this.#isFull && this.#framesSent - this.#framesAcked < FRAMES_UNACKED_MAX) {
       let bytes = 0;

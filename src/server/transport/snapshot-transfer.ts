@@ -1,6 +1,6 @@
 /**
  * Sending and receiving region snapshots, each on a call and a connection of its own so that a large copy never delays
- * heartbeats. The sender keeps a few chunks under way; the receiver answers each one when it is durable.
+ * heartbeats. The sender keeps a window of chunks in flight; the receiver answers each one when it is durable.
  */
 import { BoundedQueue } from '../../base/bounded-queue.ts';
 import type { PeerMessage } from '../../codec/peer-message.ts';
@@ -19,15 +19,22 @@ import { openStream, type TypedStream } from '../../rpc/call.ts';
 import { peerMethods } from '../../rpc/services/peer.ts';
 import type { StoreIdentity } from '../service/request-context.ts';
 import { callMetadata } from './identity.ts';
+import { SNAPSHOT_WINDOW_LEVEL } from '../../meta/feature-level.ts';
+import type { Region } from '../../meta/region.ts';
+import { CHUNKS_MIN, STORE_WINDOW_BYTES, TransferWindow } from './transfer-window.ts';
 
 /** A transfer in which nothing happens for so long is given up by both sides. */
 export const TRANSFER_STALL_MS = 30_000;
-/** Chunks under way that the receiver has not staged yet. */
-const CHUNKS_UNDER_WAY_MAX = 4;
-/** What a receiver lets wait; a sender that keeps to the rules never gets here. */
-const CHUNKS_WAITING_MAX: number = 2 * CHUNKS_UNDER_WAY_MAX;
+/** Raft asks for the next snapshot immediately, so a refusal is reported only after this time. */
+const REFUSAL_PAUSE_MS = 500;
+/** The memory of a waiting chunk besides its payload. */
+const CHUNK_OVERHEAD_BYTES = 1024;
+const REFUSED = 'refused: ';
 /** Transfers waiting for their turn; each pins a view of the engine. */
 const TRANSFERS_WAITING_MAX = 32;
+
+const bytesOf = (chunk: SnapshotChunk): number =>
+  (chunk.type === 'data' ? chunk.payload.length : 0) + CHUNK_OVERHEAD_BYTES;
 
 // ------------------------------------------------------------------------------------------------- sending
 
@@ -96,9 +103,13 @@ export class SnapshotSends {
     if (transfer === undefined) {
       return;
     }
-    const run = this.#run(transfer).then((ok) => {
+    const run = this.#run(transfer).then((problem) => {
       this.#running.delete(run);
-      transfer.done(ok);
+      if (problem?.startsWith(REFUSED) === true && !this.#isClosed) {
+        this.#options.env.clock.setTimer(REFUSAL_PAUSE_MS, () => transfer.done(false), 'snapshot-refused');
+      } else {
+        transfer.done(problem === undefined);
+      }
       if (!this.#isClosed) {
         this.#startNext();
       }
@@ -106,8 +117,8 @@ export class SnapshotSends {
     this.#running.add(run);
   }
 
-  /** Never rejects. */
-  async #run({ message, source }: Transfer): Promise<boolean> {
+  /** Returns what went wrong, if anything. It never rejects. */
+  async #run({ message, source }: Transfer): Promise<string | undefined> {
     const { env, engine, chunkBytes } = this.#options;
     const toStore = message.to.storeId;
     const fields = { region: message.regionId, toStore, index: source.index };
@@ -116,26 +127,34 @@ export class SnapshotSends {
     try {
       env.log.info(fields, 'sending a region snapshot');
       const address = await this.#options.resolve(toStore);
-      const problem = await this.#transfer(address, message, sender);
+      const problem = await this.#transfer(address, message, sender, source);
       if (problem === undefined) {
         env.log.info({ ...fields, tookMs: Math.round(env.clock.monoMs() - startMs) }, 'a region snapshot was sent');
-        return true;
+      } else {
+        env.log.warn({ ...fields, reason: problem }, 'a region snapshot was not sent');
       }
-      env.log.warn({ ...fields, reason: problem }, 'a region snapshot was not sent');
+      return problem;
     } catch (cause) {
       env.log.warn({ ...fields, cause }, 'a region snapshot was not sent');
+      return String(cause);
     } finally {
       sender.close();
     }
-    return false;
   }
 
   /** Undefined if the receiver has everything, else what went wrong. */
-  async #transfer(address: string, message: PeerMessage, sender: SnapshotSender): Promise<string | undefined> {
+  async #transfer(
+    address: string,
+    message: PeerMessage,
+    sender: SnapshotSender,
+    source: SnapshotSource,
+  ): Promise<string | undefined> {
     const { env, self, featureLevel } = this.#options;
+    const hasGrants = featureLevel() >= SNAPSHOT_WINDOW_LEVEL;
     const channel = env.net.dial(address);
     const stream = openStream(channel, peerMethods.snapshot, {
       metadata: callMetadata(self, message.to.storeId, featureLevel()),
+      isDirect: hasGrants,
     });
     const events = new Events(env.clock);
     let outcome: { readonly problem: string | undefined } | undefined;
@@ -143,13 +162,17 @@ export class SnapshotSends {
       outcome ??= { problem };
       events.signal();
     };
-    let staged = 0;
-    stream.onMessage = ({ reply }) => {
+    const window = new TransferWindow();
+    let grantedBytes = hasGrants ? undefined : 0;
+    const hasRoom = (): boolean =>
+      grantedBytes !== undefined && window.hasRoom(Math.min(grantedBytes, STORE_WINDOW_BYTES / this.#running.size));
+    stream.onMessage = ({ reply, windowBytes = 0 }) => {
       if (reply?.$case === 'staged') {
-        staged = reply.value;
+        grantedBytes = windowBytes;
+        window.noteStaged(reply.value, env.clock.monoMs());
         events.signal();
       } else if (reply?.$case === 'done') {
-        finish(reply.value.accepted ? undefined : `refused: ${reply.value.reason}`);
+        finish(reply.value.accepted ? undefined : REFUSED + reply.value.reason);
       }
     };
     stream.onEnd = (end) => finish(`the call ended: ${end.message === '' ? `status ${end.status}` : end.message}`);
@@ -157,14 +180,15 @@ export class SnapshotSends {
     this.#cancels.add(cancel);
     try {
       stream.send({ type: 'message', message });
-      let sent = 0;
       let isAllSent = false;
       while (outcome === undefined) {
-        if (!isAllSent && sent - staged < CHUNKS_UNDER_WAY_MAX) {
+        if (!isAllSent && source.isOutdated?.() === true) {
+          finish('the snapshot is outdated');
+        } else if (!isAllSent && hasRoom()) {
           const chunk = await sender.next();
           if (outcome === undefined && chunk !== undefined) {
             stream.send({ type: 'chunk', chunk });
-            sent++;
+            window.noteSent(bytesOf(chunk), env.clock.monoMs());
             isAllSent = chunk.type === 'end';
           }
         } else if (!(await events.next(TRANSFER_STALL_MS))) {
@@ -219,6 +243,7 @@ class Events {
 export interface SnapshotTarget {
   /** Throws if the snapshot is not wanted now. */
   receiveSnapshot(message: PeerMessage): SnapshotReceiver;
+  snapshotObstacle?(region: Region, peerId: number): string | undefined;
   snapshotReceived(message: PeerMessage, staged: StagedSnapshot): void;
 }
 
@@ -230,10 +255,13 @@ export function receiveTransfer(
     readonly target: SnapshotTarget;
     readonly self: StoreIdentity;
     readonly fromStore: number;
+    /** The streams of all incoming transfers of this store. */
+    readonly incoming: Set<unknown>;
   },
 ): void {
-  const { env, target, self, fromStore } = options;
-  const chunks = new BoundedQueue<SnapshotChunk>(CHUNKS_WAITING_MAX);
+  const { env, target, self, fromStore, incoming } = options;
+  const chunks: SnapshotChunk[] = [];
+  let waitingBytes = 0;
   let transfer: { readonly message: PeerMessage; readonly receiver: SnapshotReceiver } | undefined;
   let isWorking = false;
   let isOver = false;
@@ -242,6 +270,7 @@ export function receiveTransfer(
 
   const over = (): void => {
     isOver = true;
+    incoming.delete(stream);
     if (stall !== undefined) {
       env.clock.clearTimer(stall);
     }
@@ -264,9 +293,17 @@ export function receiveTransfer(
     }
     stall = env.clock.setTimer(TRANSFER_STALL_MS, () => answer(false, 'the sender stopped sending'), 'snapshot-stall');
   };
+  const acknowledge = (): void => {
+    stream.send({
+      reply: { $case: 'staged', value: staged },
+      windowBytes: Math.floor(STORE_WINDOW_BYTES / incoming.size),
+    });
+    armStall();
+  };
   const work = async (): Promise<void> => {
     for (let chunk = chunks.shift(); chunk !== undefined && transfer !== undefined && !isOver; chunk = chunks.shift()) {
       const { message, receiver } = transfer;
+      waitingBytes -= bytesOf(chunk);
       const verdict = await receiver.accept(chunk);
       if (verdict.type === 'complete') {
         // The snapshot is ours now even if the sender has gone.
@@ -276,8 +313,7 @@ export function receiveTransfer(
         answer(false, verdict.reason);
       } else if (!isOver) {
         staged++;
-        stream.send({ reply: { $case: 'staged', value: staged } });
-        armStall();
+        acknowledge();
       }
     }
   };
@@ -299,15 +335,24 @@ export function receiveTransfer(
       }
       try {
         transfer = { message: part.message, receiver: target.receiveSnapshot(part.message) };
+        const obstacle = target.snapshotObstacle?.(transfer.receiver.region, part.message.to.id);
+        if (obstacle === undefined) {
+          incoming.add(stream);
+          acknowledge();
+        } else {
+          answer(false, obstacle);
+        }
       } catch (cause) {
         answer(false, cause instanceof Error ? cause.message : String(cause));
       }
       return;
     }
-    if (transfer === undefined || !chunks.push(part.chunk)) {
+    if (transfer === undefined || (chunks.length >= 2 * CHUNKS_MIN && waitingBytes > STORE_WINDOW_BYTES)) {
       answer(false, transfer === undefined ? 'a chunk came before its snapshot' : 'too many chunks are in flight');
       return;
     }
+    chunks.push(part.chunk);
+    waitingBytes += bytesOf(part.chunk);
     if (!isWorking) {
       isWorking = true;
       work().then(

@@ -174,7 +174,8 @@ export function addPeerService(
       env.log.debug({ fromStore, status: end.status, reason: end.message }, 'the stream of another store ended');
     };
   });
+  const incoming = new Set<unknown>();
   builder.stream(peerMethods.snapshot, (stream, call) => {
-    receiveTransfer(stream, { env, target, self, fromStore: checkCaller(call, self) });
+    receiveTransfer(stream, { env, target, self, incoming, fromStore: checkCaller(call, self) });
   });
 }

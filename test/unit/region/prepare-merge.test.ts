@@ -71,6 +71,7 @@ function ask(sketch: Sketch = {}): string | number {
     contacts: { silentMs: () => sketch.silentMs ?? 0 },
     merge: { lastSentSnapshotIndex: sketch.lastSentSnapshotIndex ?? 0 },
     upkeep: { drainedVersion: undefined },
+    storage: { logSize: { behind: () => 0 } },
     ctx: {
       storeId: 1,
       clock: { monoMs: () => NOW_MS },

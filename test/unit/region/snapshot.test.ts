@@ -395,14 +395,20 @@ describe('receiving', () => {
     expect(await stagedKeys(to)).toBe(0);
   });
 
-  it('takes a bounded number of transfers and one per region', async () => {
+  it('takes a bounded number of transfers and one for each range', async () => {
     const to = await StoreHarness.open({ snapshotReceivesMax: 2 });
     expect(() => to.workers.receiveSnapshot(envelope(region))).toThrow('not ready');
     await startWorkers(to);
     const first = to.workers.receiveSnapshot(envelope(region));
     expect(() => to.workers.receiveSnapshot(envelope(region))).toThrow('is being received');
-    to.workers.receiveSnapshot(envelope({ ...region, id: regionId(2) }));
-    expect(() => to.workers.receiveSnapshot(envelope({ ...region, id: regionId(3) }))).toThrow('too many');
+    expect(() => to.workers.receiveSnapshot(envelope({ ...region, id: regionId(2) }))).toThrow('is being received');
+    const apart = (id: number) => ({
+      ...region,
+      id: regionId(id),
+      range: { start: Uint8Array.of(id), end: Uint8Array.of(id, 0) },
+    });
+    to.workers.receiveSnapshot(envelope(apart(2)));
+    expect(() => to.workers.receiveSnapshot(envelope(apart(3)))).toThrow('too many');
     first.abort();
     to.workers.receiveSnapshot(envelope({ ...region, id: regionId(3) }));
   });
@@ -551,10 +557,10 @@ describe('installing', () => {
     await accept(s, snapshot, true);
     const { chunks } = await transfer();
     const other = { ...region, id: regionId(2) };
-    const broken = s.workers.receiveSnapshot(envelope(other));
-    await s.wait(broken.accept(chunks[0] as SnapshotChunk));
     const complete = { ...region, id: regionId(3) };
     await receive(s, s.workers.receiveSnapshot(envelope(complete)), chunks);
+    const broken = s.workers.receiveSnapshot(envelope(other));
+    await s.wait(broken.accept(chunks[0] as SnapshotChunk));
     const again = await s.restart();
     again.own(region);
     await startWorkers(again);

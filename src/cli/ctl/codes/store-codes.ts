@@ -28,7 +28,7 @@ const MEANINGS: Readonly<Record<keyof typeof STEP_REFUSALS, string>> = {
   PeerDown: 'A peer of the source has been unreachable for raftstore.max-peer-down.',
   PeerNeedsSnapshot: 'A peer of the source is waiting for a snapshot.',
   PeerUnknown: 'A peer of the source has not reported its log position.',
-  LogGapTooLarge: 'A peer of the source lags by too many entries.',
+  LogGapTooLarge: 'A peer of the source lags by too many entries and does not advance.',
   PeerBehindSnapshot:
     'A peer of the source may have been initialized from a snapshot that is ahead of its reported position.',
   AdminInLogGap: 'An entry that changes the source is not known to be committed everywhere.',

@@ -55,6 +55,7 @@ export interface RaftEnvelope {
     | { $case: "hashReport"; value: HashReport }
     | { $case: "sleep"; value: Sleep }
     | { $case: "pulse"; value: Pulse }
+    | { $case: "pdReach"; value: PdReach }
     | undefined;
 }
 
@@ -131,6 +132,11 @@ export interface Support {
   knownVersion: number;
 }
 
+/** From store to store; region and peer ids are 0. A store that cannot reach PD says so, and each store that can answers. */
+export interface PdReach {
+  reachesPd: boolean;
+}
+
 export interface PromiseChange {
   regionId: number;
   /** The term of the leader that gets the promise. 0 withdraws the promise. */
@@ -205,6 +211,11 @@ export interface SnapshotReply {
     /** The end of the transfer. */
     { $case: "done"; value: SnapshotDone }
     | undefined;
+  /**
+   * How many bytes may be in flight. The first reply, with 0 staged chunks, accepts the transfer. Below feature level 8 a
+   * receiver may send neither, and then takes four chunks at a time.
+   */
+  windowBytes?: number | undefined;
 }
 
 export interface SnapshotDone {
@@ -372,6 +383,9 @@ export const RaftEnvelope: MessageFns<RaftEnvelope> = {
       case "pulse":
         Pulse.encode(message.body.value, writer.uint32(146).fork()).join();
         break;
+      case "pdReach":
+        PdReach.encode(message.body.value, writer.uint32(154).fork()).join();
+        break;
     }
     return writer;
   },
@@ -504,6 +518,14 @@ export const RaftEnvelope: MessageFns<RaftEnvelope> = {
             message.body = { $case: "pulse", value: Pulse.decode(reader, reader.uint32()) };
             continue;
           }
+          case 19: {
+            if (tag !== 154) {
+              break;
+            }
+
+            message.body = { $case: "pdReach", value: PdReach.decode(reader, reader.uint32()) };
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -585,6 +607,12 @@ export const RaftEnvelope: MessageFns<RaftEnvelope> = {
       case "pulse": {
         if (object.body?.value !== undefined && object.body?.value !== null) {
           message.body = { $case: "pulse", value: Pulse.fromPartial(object.body.value) };
+        }
+        break;
+      }
+      case "pdReach": {
+        if (object.body?.value !== undefined && object.body?.value !== null) {
+          message.body = { $case: "pdReach", value: PdReach.fromPartial(object.body.value) };
         }
         break;
       }
@@ -1301,6 +1329,61 @@ export const Support: MessageFns<Support> = {
     message.toVersion = object.toVersion ?? 0;
     message.changes = object.changes?.map((e) => PromiseChange.fromPartial(e)) || [];
     message.knownVersion = object.knownVersion ?? 0;
+    return message;
+  },
+};
+
+function createBasePdReach(): PdReach {
+  return { reachesPd: false };
+}
+
+export const PdReach: MessageFns<PdReach> = {
+  encode(message: PdReach, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.reachesPd !== false) {
+      writer.uint32(8).bool(message.reachesPd);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): PdReach {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBasePdReach();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 8) {
+              break;
+            }
+
+            message.reachesPd = reader.bool();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<PdReach>): PdReach {
+    return PdReach.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<PdReach>): PdReach {
+    const message = createBasePdReach();
+    message.reachesPd = object.reachesPd ?? false;
     return message;
   },
 };
@@ -2051,7 +2134,7 @@ export const SnapshotChunk: MessageFns<SnapshotChunk> = {
 };
 
 function createBaseSnapshotReply(): SnapshotReply {
-  return { reply: undefined };
+  return { reply: undefined, windowBytes: undefined };
 }
 
 export const SnapshotReply: MessageFns<SnapshotReply> = {
@@ -2063,6 +2146,9 @@ export const SnapshotReply: MessageFns<SnapshotReply> = {
       case "done":
         SnapshotDone.encode(message.reply.value, writer.uint32(18).fork()).join();
         break;
+    }
+    if (message.windowBytes !== undefined) {
+      writer.uint32(24).uint64(message.windowBytes);
     }
     return writer;
   },
@@ -2096,6 +2182,14 @@ export const SnapshotReply: MessageFns<SnapshotReply> = {
             message.reply = { $case: "done", value: SnapshotDone.decode(reader, reader.uint32()) };
             continue;
           }
+          case 3: {
+            if (tag !== 24) {
+              break;
+            }
+
+            message.windowBytes = longToNumber(reader.uint64());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -2127,6 +2221,7 @@ export const SnapshotReply: MessageFns<SnapshotReply> = {
         break;
       }
     }
+    message.windowBytes = object.windowBytes ?? undefined;
     return message;
   },
 };

@@ -1,0 +1,110 @@
+/**
+ * Decides when this store gives up its leadership because it cannot do a leader's work. Its heartbeats still arrive then, so no
+ * follower would start an election.
+ *
+ * | dependency | the store |
+ * |---|---|
+ * | a write or a read of the disk hangs | transfers all leaders, and does not campaign |
+ * | PD does not answer | asks the other stores, and transfers leaders only to those that PD answers |
+ *
+ * So no leadership moves while PD is down for all stores.
+ */
+import type { StoreId } from '../base/ids.ts';
+import { type DiskStall, DiskWatch } from '../engine/disk-watch.ts';
+import type { StoreContext } from '../region/context.ts';
+import { storeMessage } from '../region/hibernation/liveness.ts';
+import type { Replica } from '../region/replica.ts';
+
+/** The other stores are asked when PD has not answered for this long, and then again at this interval. */
+const ASK_MS = 500;
+const ANSWER_VALID_MS = 2_000;
+/**
+ * How long another store must have reached PD while this one has not. After a failover, stores find PD's new leader at different
+ * times. Regions with transactions cannot write meanwhile, whereas the others only cannot split, merge or move.
+ */
+const TRANSACTIONS_GRACE_MS = 300;
+const OTHERS_GRACE_MS = 5_000;
+
+export interface Leaders {
+  replicas(): readonly Replica[];
+  /** Transfers each leadership to a voter on one of the stores that `mayLead` allows for it. */
+  transfer(mayLead?: (replica: Replica, store: StoreId) => boolean): void;
+}
+
+export class LeaderFitness {
+  readonly #ctx: StoreContext;
+  readonly #leaders: Leaders;
+  readonly #disk: DiskWatch;
+  /** When each store has first and last said that it reaches PD. */
+  readonly #answers = new Map<StoreId, { readonly firstMs: number; readonly lastMs: number }>();
+  #askedMs = -Infinity;
+
+  constructor(ctx: StoreContext, leaders: Leaders) {
+    this.#ctx = ctx;
+    this.#leaders = leaders;
+    this.#disk = new DiskWatch(ctx.log);
+  }
+
+  get diskStall(): DiskStall | undefined {
+    return this.#disk.stall;
+  }
+
+  tick(nowMs: number): void {
+    const { engine, pd } = this.#ctx;
+    const hasChanged = this.#disk.tick(nowMs, engine.writes, engine.oldestRead);
+    const isStalled = this.#disk.stall !== undefined;
+    if (hasChanged || isStalled) {
+      for (const replica of this.#leaders.replicas()) {
+        replica.node.barred = isStalled || replica.fence !== undefined;
+      }
+    }
+    if (isStalled) {
+      this.#leaders.transfer();
+    } else if (nowMs - (pd.unansweredSinceMs ?? nowMs) >= ASK_MS) {
+      this.#withoutPd(nowMs);
+    } else if (this.#answers.size > 0) {
+      this.#answers.clear();
+    }
+  }
+
+  /** Handles what another store says about its connection to PD. */
+  hear(store: StoreId, reachesPd: boolean): void {
+    const { clock, pd } = this.#ctx;
+    if (reachesPd) {
+      const nowMs = clock.monoMs();
+      this.#answers.set(store, { firstMs: this.#reachesSinceMs(store, nowMs) ?? nowMs, lastMs: nowMs });
+    } else if (this.#disk.stall === undefined) {
+      void pd.probe?.().then((isReached) => isReached && this.#tell([store], true));
+    }
+  }
+
+  #withoutPd(nowMs: number): void {
+    if (nowMs - this.#askedMs >= ASK_MS) {
+      this.#askedMs = nowMs;
+      void this.#ctx.pd.probe?.();
+      const led = this.#leaders.replicas().filter(({ isLeader }) => isLeader);
+      this.#tell(new Set(led.flatMap(({ region }) => region.peers.map(({ storeId }) => storeId))), false);
+    }
+    if (this.#answers.size > 0) {
+      this.#leaders.transfer(({ region, txn }, store) => {
+        const graceMs = (region.versioning ?? txn) === undefined ? OTHERS_GRACE_MS : TRANSACTIONS_GRACE_MS;
+        return nowMs - (this.#reachesSinceMs(store, nowMs) ?? nowMs) >= graceMs;
+      });
+    }
+  }
+
+  #reachesSinceMs(store: StoreId, nowMs: number): number | undefined {
+    const answer = this.#answers.get(store);
+    return answer !== undefined && nowMs - answer.lastMs < ANSWER_VALID_MS ? answer.firstMs : undefined;
+  }
+
+  #tell(stores: Iterable<StoreId>, reachesPd: boolean): void {
+    const { transport, storeId } = this.#ctx;
+    for (const store of stores) {
+      if (store !== storeId) {
+        transport.send(storeMessage(storeId, store, { type: 'pd-reach', reachesPd }));
+      }
+    }
+    transport.flush();
+  }
+}

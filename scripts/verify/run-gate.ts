@@ -16,14 +16,25 @@ export interface GateResult {
   readonly passed: number;
   readonly failed: number;
   readonly skipped: number;
-  readonly files: readonly { readonly path: string; readonly seconds: number; readonly hasFailed: boolean }[];
+  readonly files: readonly {
+    readonly path: string;
+    readonly seconds: number;
+    readonly hasFailed: boolean;
+    readonly skipped: number;
+  }[];
 }
 
 interface VitestReport {
   readonly numPassedTests: number;
   readonly numFailedTests: number;
   readonly numPendingTests: number;
-  readonly testResults: readonly { name: string; status: string; startTime: number; endTime: number }[];
+  readonly testResults: readonly {
+    name: string;
+    status: string;
+    startTime: number;
+    endTime: number;
+    assertionResults: readonly { status: string }[];
+  }[];
 }
 
 /** The process groups of the running gates. */
@@ -100,10 +111,11 @@ async function runVitest(gate: Gate, depth: Depth, scratch: string): Promise<Out
     passed: report.numPassedTests,
     failed: report.numFailedTests,
     skipped: report.numPendingTests,
-    files: report.testResults.map(({ name, status, startTime, endTime }) => ({
+    files: report.testResults.map(({ name, status, startTime, endTime, assertionResults }) => ({
       path: relative(ROOT, name),
       seconds: (endTime - startTime) / 1000,
       hasFailed: status === 'failed',
+      skipped: assertionResults.filter((one) => one.status === 'skipped' || one.status === 'pending').length,
     })),
   };
   if (counts.failed > 0) {

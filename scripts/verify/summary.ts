@@ -25,6 +25,10 @@ export function summary(results: readonly GateResult[], wallSeconds: number): st
       slowest.map(({ path, seconds }) => `${time(seconds)}  ${path}`),
     ),
     ...section(
+      'Skipped tests',
+      files.filter(({ skipped }) => skipped > 0).map(({ path, skipped }) => `${String(skipped).padStart(9)}  ${path}`),
+    ),
+    ...section(
       'Files with failures',
       failing.map(({ path }) => path),
     ),

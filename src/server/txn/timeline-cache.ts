@@ -28,7 +28,9 @@ export class TimelineCache implements TimestampTimes {
   known(ts: bigint): number | undefined {
     const { jumps, knownBeforeMs } = this.#timeline;
     const physicalMs = tsMs(ts);
-    if (physicalMs >= knownBeforeMs - PREFETCH_MS && Math.abs(physicalMs - this.#askedMs) >= PREFETCH_PAUSE_MS) {
+    // Without a timeline, the bound came from a client's timestamp, which may have been far in the future.
+    const isDue = physicalMs >= knownBeforeMs - PREFETCH_MS || (!this.#isSupported && physicalMs < this.#askedMs);
+    if (isDue && Math.abs(physicalMs - this.#askedMs) >= PREFETCH_PAUSE_MS) {
       void this.#refresh(physicalMs);
     }
     return physicalMs < knownBeforeMs ? timeOfTs(jumps, ts) : undefined;

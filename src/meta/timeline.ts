@@ -2,7 +2,7 @@
  * The timeline says at which cluster time PD gave out each timestamp. Use it wherever a timestamp is compared with a time.
  *
  * The physical part of a timestamp is usually the cluster time. A new leader of PD, however, must start above everything that its
- * predecessor may have given out: seconds ahead after a failover, and an hour after a recovery. Its timestamps then advance at half
+ * predecessor may have given out: seconds ahead after a failover, and minutes after a recovery. Its timestamps then advance at half
  * speed until the cluster time has caught up. They never stand still, so each of them still stands for one moment.
  */
 import { tsAt, tsMs } from './timestamp.ts';

@@ -78,3 +78,7 @@ export interface HistoryOrders {
 
 /** A recording that is begun for a stream holds by itself so long; by then every store has heard of the stream. */
 export const STREAM_GRACE_MS = 30_000;
+
+/** The default size of a page of changes, and the largest size that a reader may ask for. */
+export const CHANGE_PAGE_BYTES: number = 512 * 1024;
+export const CHANGE_PAGE_BYTES_MAX: number = 16 * CHANGE_PAGE_BYTES;

@@ -86,6 +86,8 @@ export class PdClient {
   readonly #refusing = new Set<string>();
   /** The endpoints that failed because of TLS, which no retry fixes. */
   readonly #tlsFailures = new Map<string, TlsError>();
+  /** How long each endpoint took to answer its last discovery. A distant member needs more than the grace period. */
+  readonly #discoveryMs = new Map<string, number>();
   #discovery: Promise<string> | undefined;
   #isClosed = false;
   #mismatch: ClusterMismatchError | undefined;
@@ -456,6 +458,8 @@ export class PdClient {
     let last: unknown = new RpcError(RpcStatus.UNAVAILABLE, 'no PD member reports a leader');
     let doubtful: { readonly members: Members; readonly leader: string } | undefined;
     const endpoints = this.#endpoints;
+    const startedMs = this.#env.clock.monoMs();
+    const graceMs = DISCOVERY_GRACE_MS + Math.max(0, ...endpoints.map((one) => this.#discoveryMs.get(one) ?? 0));
     const grace = new AbortController();
     const found = await new Promise<{ readonly members: Members; readonly leader: string } | undefined>(
       (resolve, reject) => {
@@ -477,7 +481,7 @@ export class PdClient {
             resolve({ members, leader });
           }
           // Stop waiting for endpoints that do not respond soon after the first one.
-          sleep(this.#env.clock, DISCOVERY_GRACE_MS, 'client-discovery', grace.signal).then(
+          sleep(this.#env.clock, graceMs, 'client-discovery', grace.signal).then(
             () => resolve(doubtful),
             () => undefined,
           );
@@ -489,10 +493,12 @@ export class PdClient {
                 if (members.leader !== undefined) {
                   this.#noteSuccess(endpoint);
                 }
+                this.#discoveryMs.set(endpoint, this.#env.clock.monoMs() - startedMs);
                 answered(endpoint, members);
               },
               (cause: unknown) => {
                 this.#noteFailure(endpoint, cause);
+                this.#discoveryMs.delete(endpoint);
                 last = cause;
               },
             )

@@ -16,6 +16,7 @@ import {
   UnsupportedError,
 } from '../core/errors.ts';
 import { CAPTURE, CHECK_UNCHANGED, LIST_PARTS, READ_CHANGES } from './history-calls.ts';
+import { PageSizes } from './page-sizes.ts';
 
 /** A store that holds an answer back so much longer than it was asked to counts as silent. */
 const WAIT_MARGIN_MS = 10_000;
@@ -37,6 +38,7 @@ export function historyAccess(core: ClientCore, timeoutMs: number, read: ReadMod
   const capture: HistoryAccess['capture'] = (key, terms, signal) => run(CAPTURE, { key, ...terms }, timeoutMs, signal);
   // A watch asks for every page with the same range.
   let named: { readonly range: KeyRange; readonly name: string } | undefined;
+  const sizes = new PageSizes();
   return {
     clock,
     regionEnd,
@@ -69,11 +71,29 @@ export function historyAccess(core: ClientCore, timeoutMs: number, read: ReadMod
       if (named?.range !== range) {
         named = { range, name: JSON.stringify([toLatin1(range.start), toLatin1(range.end)]) };
       }
-      const name = `${named.name} ${nameOf(part)} ${after.ts}.${after.number} ${askedMs} ${from}`;
+      const partName = nameOf(part);
+      const name = `${named.name} ${partName} ${after.ts}.${after.number} ${askedMs} ${from}`;
       return core.pages.join(name, options, (unwanted, onRetry) => {
         const waitMs = mayWaitLonger && askedMs > 0 ? extendedWaitMs(askedMs, core.pages.size, rng.float()) : askedMs;
-        const args = { key: part.start, openTs: part.openTs, after, range, waitMs, onRetry };
-        return run(READ_CHANGES, args, waitMs + WAIT_MARGIN_MS, unwanted, from);
+        const args = {
+          key: part.start,
+          openTs: part.openTs,
+          after,
+          range,
+          waitMs,
+          pageBytes: sizes.bytesOf(partName),
+          onRetry,
+        };
+        const startedMs = clock.monoMs();
+        const reading = run(READ_CHANGES, args, waitMs + WAIT_MARGIN_MS, unwanted, from);
+        reading.then(
+          (page) =>
+            page.type === 'changes' && page.closing === undefined
+              ? sizes.notePage(partName, page.next !== undefined, clock.monoMs() - startedMs)
+              : sizes.forget(partName),
+          () => sizes.forget(partName),
+        );
+        return reading;
       });
     },
     afterDelivery: (task) => core.pages.afterDelivery(task),

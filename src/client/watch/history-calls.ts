@@ -71,6 +71,7 @@ interface ChangesArgs extends OneKey {
   readonly after: ChangePosition;
   readonly range: KeyRange;
   waitMs: number;
+  readonly pageBytes: number | undefined;
   readonly onRetry: (cause: unknown) => void;
 }
 
@@ -85,7 +86,7 @@ export const READ_CHANGES: CallKind<ChangesArgs, ReplyOfType<'changes' | 'forgot
     args.waitMs = 0;
     args.onRetry(cause);
   },
-  transport: ownRpc(async ({ key, openTs, after, range, waitMs }, target) => {
+  transport: ownRpc(async ({ key, openTs, after, range, waitMs, pageBytes }, target) => {
     const request = {
       context: target.context,
       startKey: key,
@@ -94,6 +95,7 @@ export const READ_CHANGES: CallKind<ChangesArgs, ReplyOfType<'changes' | 'forgot
       afterNumber: after.number,
       range: toWireRange(range),
       waitMs,
+      pageBytes,
     };
     const reply = await target.shared(readsOnStream)(request, target.timeoutMs);
     return refusal(reply.regionError, reply.error) ?? answered(changesOf(reply));

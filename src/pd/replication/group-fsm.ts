@@ -63,6 +63,8 @@ export const PROPOSALS_MAX = 10_000;
 const UNCOMMITTED_BYTES_MAX: number = 64 * 1024 * 1024;
 const APPEND_BYTES_MAX: number = 1024 * 1024;
 const APPEND_INFLIGHT_MAX = 64;
+/** The log may grow to this multiple of its limits for a member that receives a snapshot, which otherwise would need another one. */
+const CATCH_UP_LOG_FACTOR = 8;
 /** The maximum number of Ready rounds in one `collect`. Each round handles the work that the previous one enabled. */
 const READIES_MAX = 64;
 /** The maximum number of unknown members that are remembered. */
@@ -159,6 +161,8 @@ export class GroupFsm {
   #applied: LogPosition;
   #role: Role = 'follower';
   #isInstalling = false;
+  /** The applied index when a snapshot was last in transfer, or 0 once all members have reached it. */
+  #catchUpIndex = 0;
   #isRemoved = false;
   #effects: GroupEffect[] = [];
   readonly #driver: Driver;
@@ -618,11 +622,32 @@ export class GroupFsm {
     const { logKeepEntries, logKeepBytes } = this.#config;
     const { truncated, bytes } = this.#storage;
     const kept = this.#applied.index - truncated.index;
+    if (
+      this.#isCatchingUp() &&
+      kept <= CATCH_UP_LOG_FACTOR * logKeepEntries &&
+      bytes <= CATCH_UP_LOG_FACTOR * logKeepBytes
+    ) {
+      return;
+    }
     if (kept > 2 * logKeepEntries) {
       this.#storage.compact(batch, this.#applied.index - logKeepEntries);
     } else if (bytes > logKeepBytes && kept > 1) {
       this.#storage.compact(batch, truncated.index + Math.ceil(kept / 2));
     }
+  }
+
+  /** Returns whether a member still needs the entries that were written while its snapshot was in transfer. */
+  #isCatchingUp(): boolean {
+    const views = this.#node.progress();
+    if (views.some(({ state }) => state === 'snapshot')) {
+      this.#catchUpIndex = this.#applied.index;
+    } else if (
+      views.every(({ match }) => match >= this.#catchUpIndex) ||
+      this.#storage.truncated.index >= this.#catchUpIndex
+    ) {
+      this.#catchUpIndex = 0;
+    }
+    return this.#catchUpIndex > 0;
   }
 
   #forgetPassing(): void {

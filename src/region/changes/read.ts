@@ -24,9 +24,9 @@ import type { Engine } from '../../env/engine.ts';
 import { forgottenUpTo, readOpening } from './parts.ts';
 import type { StoredChange } from '../write/buffer.ts';
 import { laterTs } from '../../meta/timestamp.ts';
+import { CHANGE_PAGE_BYTES } from '../../meta/capture.ts';
 
 const PAGE_CHANGES = 2048;
-const PAGE_BYTES = 512 * 1024;
 
 /** What an applier has executed beyond what the engine surely holds. */
 export interface HistoryTail {
@@ -94,12 +94,17 @@ function* changesIn(records: readonly StoredChange[], after: ChangePosition): Ge
 const touches = (range: KeyRange, change: Change): boolean =>
   change.type === 'delete-range' ? rangesOverlap(range, change) : rangeContains(range, change.key);
 
-function filledPage(found: Iterable<FoundChange>, throughTs: bigint | undefined, range: KeyRange): ChangesPage {
+function filledPage(
+  found: Iterable<FoundChange>,
+  throughTs: bigint | undefined,
+  range: KeyRange,
+  pageBytes = CHANGE_PAGE_BYTES,
+): ChangesPage {
   const changes: FoundChange[] = [];
   let last: FoundChange | undefined;
   let bytesRead = 0;
   for (const one of found) {
-    if (bytesRead > PAGE_BYTES) {
+    if (bytesRead > pageBytes) {
       return { type: 'page', changes, closing: undefined, throughTs: undefined, next: last, bytesRead };
     }
     bytesRead += changeBytes(one.change);
@@ -135,8 +140,9 @@ function pageOf(
   after: ChangePosition,
   throughTs: bigint | undefined,
   range: KeyRange,
+  pageBytes?: number,
 ): ChangesPage {
-  const page = filledPage(changesIn(entries, after), throughTs, range);
+  const page = filledPage(changesIn(entries, after), throughTs, range, pageBytes);
   const [key, value] = entries.at(-1) ?? [];
   const isClosed = key !== undefined && readRest(partsOfHistoryKey(key).rest).ts === LAST_TS;
   return isClosed && page.next === undefined ? { ...page, closing: decodeClosing(value as Uint8Array) } : page;
@@ -174,6 +180,7 @@ export async function readHistory(
   part: PartName,
   after: ChangePosition,
   range: KeyRange = FULL_RANGE,
+  pageBytes: number = CHANGE_PAGE_BYTES,
 ): Promise<HistoryPage> {
   const recent = readRecent(engine, tail, part, after, range);
   if (recent !== undefined) {
@@ -183,12 +190,13 @@ export async function readHistory(
   // Taken in one turn with `tail`: what left the tail is in the snapshot.
   const snapshot = engine.snapshot();
   try {
-    const { entries, more } = await engine.scan({ range: keys, limit: PAGE_CHANGES, maxBytes: PAGE_BYTES, snapshot });
+    const limit = Math.ceil((PAGE_CHANGES * pageBytes) / CHANGE_PAGE_BYTES);
+    const { entries, more } = await engine.scan({ range: keys, limit, maxBytes: pageBytes, snapshot });
     const last = entries.at(-1)?.[0];
     const rest = last === undefined ? keys : { start: keyAfter(last), end: keys.end };
     return more
-      ? pageOf(entries, after, undefined, range)
-      : pageOf([...entries, ...freshIn(tail, rest)], after, tail.newestTs, range);
+      ? pageOf(entries, after, undefined, range, pageBytes)
+      : pageOf([...entries, ...freshIn(tail, rest)], after, tail.newestTs, range, pageBytes);
   } finally {
     snapshot.close();
   }

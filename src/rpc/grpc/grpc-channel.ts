@@ -3,7 +3,7 @@ import { isIP } from 'node:net';
 import { checkServerIdentity } from 'node:tls';
 import {
   type ChannelCredentials,
-  Client,
+  type Client,
   type ClientDuplexStream,
   type ServiceError,
   type StatusObject,
@@ -21,6 +21,7 @@ import {
   type StreamEnd,
   type StreamOptions,
 } from '../../env/net.ts';
+import { AbortableClient } from './abortable-client.ts';
 import { BulkTraffic } from './bulk-traffic.ts';
 import { DirectCall, isDialable } from './direct/dial.ts';
 import { GrpcStream } from './grpc-stream.ts';
@@ -130,7 +131,7 @@ export class GrpcChannel implements Channel {
 
   #dial(): Client {
     const { address } = this;
-    return new Client(address, channelCredentials(address, this.#options.tls), {
+    return new AbortableClient(address, channelCredentials(address, this.#options.tls), {
       ...channelSettings(this.#options),
       ...nameSettings(address, this.#options.tls),
     });

@@ -9,7 +9,7 @@ import { REFUSAL_MARK, type RefusalWord } from './tls-refusal.ts';
 import type { TlsCredentials } from './tls-credentials.ts';
 
 /** Longest time for finding out; the failed call waits for it. */
-const DIAGNOSIS_LIMIT_MS = 1_000;
+const DIAGNOSIS_LIMIT_MS = 2_000;
 /** Bytes of an answer that are looked at. */
 const ANSWER_BYTES_MAX = 512;
 

@@ -6,6 +6,7 @@ import type { PartName } from '../../codec/command.ts';
 import { sleep } from '../../env/clock.ts';
 import type { ReadReply, ReadRequest } from '../../gen/braid/changes/v1/changes.ts';
 import { NotNowError } from '../../kv/stored-value.ts';
+import { CHANGE_PAGE_BYTES, CHANGE_PAGE_BYTES_MAX } from '../../meta/capture.ts';
 import type { Region } from '../../meta/region.ts';
 import { earlierTs } from '../../meta/timestamp.ts';
 import { openPart } from '../../region/changes/boundary.ts';
@@ -109,7 +110,7 @@ export class ChangeReads {
       };
       const endWait = history.awaitChange(id, (wakeup) => onWakeup(wakeup), { range, sinceTs: tail.newestTs });
       stopWaiting = () => onWakeup({ quietTs: endWait(), changes: [], throughTs: 0n });
-      this.#page(region, tail, part, after, range)
+      this.#page(region, tail, part, after, range, request.pageBytes)
         .then((page) => {
           if (!isCaughtUp(page) || isDue) {
             answer(replyOf(page, quietTs));
@@ -179,6 +180,7 @@ export class ChangeReads {
     part: PartName,
     after: ChangePosition,
     range: KeyRange,
+    askedBytes = 0,
   ): Promise<HistoryPage> {
     const { clock, engine } = this.#options;
     const sinceTs = this.#recordedSince(region, part, range);
@@ -195,7 +197,12 @@ export class ChangeReads {
     }
     this.#catchingUp++;
     try {
-      const page = await readHistory(engine, tail, part, after, range);
+      // Concurrent readers share the memory for large pages.
+      const pageBytes = Math.max(
+        CHANGE_PAGE_BYTES,
+        Math.min(askedBytes, Math.floor(CHANGE_PAGE_BYTES_MAX / this.#catchingUp)),
+      );
+      const page = await readHistory(engine, tail, part, after, range, pageBytes);
       const delayMs = this.#bulkLimiter.delayMs(page.type === 'page' ? page.bytesRead : 0, clock.monoMs());
       if (delayMs > 0) {
         await sleep(clock, delayMs, 'changes-pace');

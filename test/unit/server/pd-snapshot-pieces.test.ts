@@ -23,6 +23,7 @@ function member({ bytesPerMs = Infinity, knowsPieces = true } = {}) {
   const assembler = new SnapshotAssembler();
   const received: GroupFrame[] = [];
   const paths: string[] = [];
+  let nowMs = 0;
   const unary: Channel['unary'] = async (path, bytes, { timeoutMs }) => {
     paths.push(path);
     if (path === installSnapshotPiece.path && !knowsPieces) {
@@ -31,6 +32,7 @@ function member({ bytesPerMs = Infinity, knowsPieces = true } = {}) {
     if (bytes.length / bytesPerMs > timeoutMs) {
       throw new RpcError(RpcStatus.DEADLINE_EXCEEDED, 'too slow');
     }
+    nowMs += 300 + bytes.length / bytesPerMs;
     const frame =
       path === installSnapshot.path
         ? installSnapshot.request.decode(bytes)
@@ -42,19 +44,26 @@ function member({ bytesPerMs = Infinity, knowsPieces = true } = {}) {
     const hex = (one: GroupFrame) => Buffer.from(installSnapshot.request.encode(one)).toString('hex');
     expect(received.map((one) => hex(one) === hex(frame))).toEqual([true]);
   };
-  return { unary, paths, expectReceived };
+  return { unary, paths, expectReceived, monoMs: () => nowMs };
 }
 
 test('a large state arrives over a link on which it takes several deadlines', async () => {
   const [to, frame] = [member({ bytesPerMs: 5 }), frameOf(4.5 * PIECE_BYTES)];
-  await sendSnapshotFrame(to, frame, {});
+  await sendSnapshotFrame(to, frame, {}, to);
   to.expectReceived(frame);
   expect(to.paths).toEqual(Array.from({ length: 5 }, () => installSnapshotPiece.path));
 });
 
+test('pieces grow on a fast link, so that a distant member needs few round trips', async () => {
+  const [to, frame] = [member(), frameOf(6.5 * PIECE_BYTES)];
+  await sendSnapshotFrame(to, frame, {}, to);
+  to.expectReceived(frame);
+  expect(to.paths).toHaveLength(3);
+});
+
 test('a transfer without progress fails at its first piece', async () => {
   const to = member({ bytesPerMs: 0 });
-  await expect(sendSnapshotFrame(to, frameOf(4.5 * PIECE_BYTES), {})).rejects.toThrow('too slow');
+  await expect(sendSnapshotFrame(to, frameOf(4.5 * PIECE_BYTES), {}, to)).rejects.toThrow('too slow');
   expect(to.paths).toHaveLength(1);
 });
 
@@ -63,7 +72,7 @@ test.each([
   [2 * PIECE_BYTES, [installSnapshotPiece.path, installSnapshot.path]],
 ])('an older member receives a state of %i bytes in one call', async (bytes, paths) => {
   const [to, frame] = [member({ knowsPieces: false }), frameOf(bytes)];
-  await sendSnapshotFrame(to, frame, {});
+  await sendSnapshotFrame(to, frame, {}, to);
   to.expectReceived(frame);
   expect(to.paths).toEqual(paths);
 });

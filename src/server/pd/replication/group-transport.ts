@@ -97,7 +97,7 @@ export class RpcGroupTransport implements GroupTransport {
     const to = { ...located, address: this.#links.get(located.id)?.address ?? located.address };
     const channel = env.net.dial(to.address);
     const frame = { messages: [message], sender: undefined };
-    sendSnapshotFrame(channel, frame, groupMetadata(identity(), to)).then(
+    sendSnapshotFrame(channel, frame, groupMetadata(identity(), to), env.clock).then(
       () => {
         channel.close();
         done(true);

@@ -33,7 +33,7 @@ export class JoinError extends AppError {
 }
 
 /** The timeout of one probe of another member, and the pause before all members are probed again. */
-const PROBE_TIMEOUT_MS = 1_000;
+const PROBE_TIMEOUT_MS = 3_000;
 const PROBE_PAUSE_MS = 250;
 /** The only temporary refusal: members join one at a time. */
 const MEMBERSHIP_CHANGING: RefusalCode = 'MembershipChanging';

@@ -5,6 +5,7 @@
 import { concatBytes } from '../../../base/bytes.ts';
 import { KIB, MIB } from '../../../base/units.ts';
 import type { GroupFrame } from '../../../codec/peer-wire.ts';
+import type { Clock } from '../../../env/clock.ts';
 import { type CallOptions, type Channel, RpcError, RpcStatus } from '../../../env/net.ts';
 import type { SnapshotPiece } from '../../../gen/braid/pd/v1/pd.ts';
 import { unaryCall } from '../../../rpc/call.ts';
@@ -12,6 +13,9 @@ import { decodeMessage } from '../../../rpc/method.ts';
 import { groupMethods } from '../../../rpc/services/group.ts';
 
 export const PIECE_BYTES: number = 256 * KIB;
+/** Each piece costs a round trip, so pieces double up to this size while they take less than {@link QUICK_PIECE_MS}. */
+const PIECE_BYTES_MAX: number = 4 * MIB;
+const QUICK_PIECE_MS = 2_000;
 const PIECE_TIMEOUT_MS = 60_000;
 /** A port accepts no larger request either. */
 const STATE_BYTES_MAX: number = 256 * MIB;
@@ -22,6 +26,7 @@ export async function sendSnapshotFrame(
   channel: Pick<Channel, 'unary'>,
   frame: GroupFrame,
   metadata: NonNullable<CallOptions['metadata']>,
+  clock: Pick<Clock, 'monoMs'>,
 ): Promise<void> {
   const bytes = installSnapshot.request.encode(frame);
   const sendWhole = (): Promise<unknown> => {
@@ -33,9 +38,15 @@ export async function sendSnapshotFrame(
     return;
   }
   try {
-    for (let offset = 0; offset < bytes.length; offset += PIECE_BYTES) {
-      const piece = { offset, totalBytes: bytes.length, data: bytes.subarray(offset, offset + PIECE_BYTES) };
+    for (let offset = 0, size = PIECE_BYTES; offset < bytes.length; ) {
+      const startedMs = clock.monoMs();
+      const piece = { offset, totalBytes: bytes.length, data: bytes.subarray(offset, offset + size) };
       await unaryCall(channel, installSnapshotPiece, piece, { timeoutMs: PIECE_TIMEOUT_MS, metadata });
+      offset += size;
+      size =
+        clock.monoMs() - startedMs < QUICK_PIECE_MS
+          ? Math.min(2 * size, PIECE_BYTES_MAX)
+          : Math.max(size / 2, PIECE_BYTES);
     }
   } catch (error) {
     // Members before 0.6.0 take the state only in one call.

@@ -8,8 +8,10 @@ import type { Member } from '../../../pd/replication/membership.ts';
 import { unaryCall } from '../../../rpc/call.ts';
 import { groupMethods } from '../../../rpc/services/group.ts';
 
-/** Clients wait one second for the list of members. */
-const ASK_TIMEOUT_MS = 500;
+/** Clients wait one second for the list of members. A later answer serves their next request. */
+const WAIT_MS = 500;
+/** A new connection with TLS and the call take four round trips. */
+const ASK_TIMEOUT_MS = 3_000;
 const FRESH_MS = 2_000;
 
 interface Known {
@@ -32,8 +34,14 @@ export class MemberPorts {
     const known = this.#known.get(member.id) ?? { address: '', askedMs: -Infinity, asking: undefined };
     this.#known.set(member.id, known);
     if (known.address === '' || this.#env.clock.monoMs() - known.askedMs >= FRESH_MS) {
-      known.asking ??= this.#ask(member, clusterId, known).finally(() => {
-        known.asking = undefined;
+      known.asking ??= new Promise((resolve) => {
+        const { clock } = this.#env;
+        const timer = clock.setTimer(WAIT_MS, resolve, 'pd-member-port');
+        void this.#ask(member, clusterId, known).finally(() => {
+          known.asking = undefined;
+          clock.clearTimer(timer);
+          resolve();
+        });
       });
       await known.asking;
     }

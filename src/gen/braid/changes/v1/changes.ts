@@ -64,7 +64,11 @@ export interface ReadRequest {
   /** How long the answer may wait for a change. */
   waitMs: number;
   /** Only changes of these keys are wanted. The default is all keys. Stores before 0.6.0 ignore it. */
-  range?: Range | undefined;
+  range?:
+    | Range
+    | undefined;
+  /** The size at which the page ends, from 512 KiB (the default) to 8 MiB. Stores before 0.10.0 ignore it. */
+  pageBytes?: number | undefined;
 }
 
 export interface Range {
@@ -508,6 +512,7 @@ function createBaseReadRequest(): ReadRequest {
     afterNumber: 0,
     waitMs: 0,
     range: undefined,
+    pageBytes: undefined,
   };
 }
 
@@ -533,6 +538,9 @@ export const ReadRequest: MessageFns<ReadRequest> = {
     }
     if (message.range !== undefined) {
       Range.encode(message.range, writer.uint32(58).fork()).join();
+    }
+    if (message.pageBytes !== undefined) {
+      writer.uint32(64).uint32(message.pageBytes);
     }
     return writer;
   },
@@ -606,6 +614,14 @@ export const ReadRequest: MessageFns<ReadRequest> = {
             message.range = Range.decode(reader, reader.uint32());
             continue;
           }
+          case 8: {
+            if (tag !== 64) {
+              break;
+            }
+
+            message.pageBytes = reader.uint32();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -632,6 +648,7 @@ export const ReadRequest: MessageFns<ReadRequest> = {
     message.afterNumber = object.afterNumber ?? 0;
     message.waitMs = object.waitMs ?? 0;
     message.range = (object.range !== undefined && object.range !== null) ? Range.fromPartial(object.range) : undefined;
+    message.pageBytes = object.pageBytes ?? undefined;
     return message;
   },
 };

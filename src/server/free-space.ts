@@ -33,6 +33,8 @@ export interface MeasuredSpace extends DiskSpace {
   readonly isFull: boolean;
   /** How much can be written before the disk is full; negative if it is. */
   readonly spareBytes: number;
+  /** Free space inside the engine's files, which the file system counts as used. */
+  readonly reusableBytes: number;
 }
 
 interface ServingPart {
@@ -97,7 +99,7 @@ export class FreeSpaceWatch {
         env.log.info(figures, 'the disk is no longer full');
       }
     }
-    return { ...disk, isFull, spareBytes };
+    return { ...disk, isFull, spareBytes, reusableBytes };
   }
 
   /** @param stores undefined if PD did not answer */

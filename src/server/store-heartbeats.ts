@@ -200,7 +200,7 @@ export class StoreHeartbeats {
     return {
       storeId: brandStoreId(store.storeId),
       capacityBytes,
-      availableBytes: Math.min(space.availableBytes, Math.max(0, capacityBytes - usedBytes)),
+      availableBytes: Math.min(space.availableBytes + space.reusableBytes, Math.max(0, capacityBytes - usedBytes)),
       usedBytes,
       isFull: space.isFull,
       ...(this.#engine === undefined ? {} : { engine: this.#engine }),

@@ -103,10 +103,13 @@ function findingsOf(region: RegionDetails, facts: RegionFacts): readonly RegionF
   }
   const voters = region.peers.filter(({ role }) => role !== 'learner').length;
   if (facts.underReplicated.has(region.id)) {
+    const joining = region.pendingPeers.find(({ id, role }) => role === 'learner' && !down.has(id));
     add(
       'MissingReplica',
       `it has ${voters} voters, fewer than its rules require`,
-      `find out why no replica is added: ${explain}`,
+      joining === undefined
+        ? `find out why no replica is added: ${explain}`
+        : `wait until the new replica on store ${joining.storeId} has caught up: ${explain}`,
     );
   }
   if (facts.overReplicated.has(region.id)) {

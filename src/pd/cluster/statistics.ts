@@ -206,7 +206,7 @@ function regionProblems(cluster: Cluster): Problem[] {
       found.push({
         code: 'RegionUnderReplicated',
         message: `region ${regionId} has ${votersOf(info.region).length} of ${wanted} voters`,
-        hint: 'it is repaired automatically when enough stores are up',
+        hint: `braid ctl explain region ${regionId}`,
         regionId,
       });
     }
@@ -265,7 +265,7 @@ function problemsOfStore(store: StoreInfo, cluster: Cluster, nowMs: number): Pro
         message: `store ${storeId} at ${store.record.store.address} ${store.stats?.isClosed === true ? 'is unavailable: its database is closed' : `has been unreachable for ${Math.floor(silentMs / 1000)} s`}`,
         hint: isPaused(store)
           ? `it is paused; after it restarts, run: braid ctl maintenance resume --store ${storeId}`
-          : `check the process and the network of store ${storeId}`,
+          : `check the process and the network of store ${storeId}, including its link to PD`,
         storeId,
       },
     ];

@@ -117,14 +117,31 @@ export function mergeLabels(old: readonly StoreLabel[], added: readonly StoreLab
   return [...old.filter((label) => !replaced.has(label.key.toLowerCase())), ...added];
 }
 
-/** Whether less than the allowed share of the capacity is left. Unknown capacity is not low. */
-export function isLowOnSpace(info: StoreInfo, config: PlacementConfig): boolean {
-  const stats = info.stats;
-  return (
-    stats !== undefined &&
-    stats.capacityBytes > 0 &&
-    stats.availableBytes / stats.capacityBytes < 1 - config.lowSpaceRatio
-  );
+/** A store with a large reserve is full before it reaches the ratio. It then lacks at least this share of its capacity. */
+const FULL_LACKS_SHARE = 0.05;
+
+/** Returns how much a store can take before it is low on space, which is negative if it is. An unknown capacity has no limit. */
+export function spareBytes({ stats }: StoreInfo, config: PlacementConfig): number {
+  if (stats === undefined || stats.capacityBytes === 0) {
+    return Infinity;
+  }
+  const spare = stats.availableBytes - (1 - config.lowSpaceRatio) * stats.capacityBytes;
+  return stats.isFull === true ? Math.min(spare, -FULL_LACKS_SHARE * stats.capacityBytes) : spare;
+}
+
+export const isLowOnSpace = (info: StoreInfo, config: PlacementConfig): boolean => spareBytes(info, config) < 0;
+
+/**
+ * Returns a function for the share of the data that a store should hold: its capacity relative to the largest one. Region weights
+ * replace the capacities as soon as an administrator has set one, because they usually express the same thing.
+ */
+export function dataWeights(stores: readonly StoreInfo[]): (info: StoreInfo) => number {
+  const up = stores.filter(isUp);
+  if (up.some((info) => settingsOf(info).regionWeight !== 1)) {
+    return (info) => settingsOf(info).regionWeight;
+  }
+  const largest = Math.max(1, ...up.map(({ stats }) => stats?.capacityBytes ?? 0));
+  return ({ stats }) => (stats?.capacityBytes || largest) / largest;
 }
 
 /**

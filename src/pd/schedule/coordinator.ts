@@ -22,6 +22,7 @@ import { projectedLoads } from './scheduler/load.ts';
 import { LoadWindow } from './scheduler/load-window.ts';
 import { scheduleRandomMerge } from './scheduler/random-merge.ts';
 import { RecentMoves } from './scheduler/recent-moves.ts';
+import { SearchCursors } from './scheduler/search-cursors.ts';
 import { scheduleLeaderShuffle } from './scheduler/shuffle-leader.ts';
 import { scheduleRegionShuffle } from './scheduler/shuffle-region.ts';
 import type { BatchOwner, RoundOwner } from './parameters.ts';
@@ -78,6 +79,7 @@ export class Coordinator {
   readonly #movedForTraffic = new Map<RegionId, number>();
   readonly #window = new LoadWindow();
   readonly #moves = new RecentMoves();
+  readonly #cursors = new SearchCursors();
   readonly #rng: Rng;
   /** When a scheduler had its latest round. */
   readonly #roundAtMs = new Map<RoundOwner, number>();
@@ -267,6 +269,7 @@ export class Coordinator {
       keepsLeaders: this.#keepsLeaders(),
       window: this.#window,
       moves: this.#moves,
+      cursors: this.#cursors,
     };
     // Somebody waits for it, and schedulers may be off just because stores are restarted.
     for (const group of leavePausedStores(context)) {

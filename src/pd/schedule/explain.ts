@@ -16,11 +16,13 @@ import { hasRole } from './placement/fit.ts';
 import { leftAsItIs, lockedByPeople } from './maintenance-rules.ts';
 import { type ParameterUnit, parametersOf } from './parameters.ts';
 import { formatConstraint, ruleName } from './placement/rule.ts';
-import { ledTraffic } from './scheduler/hot-region.ts';
+import { ledTraffic, trafficOf } from './scheduler/hot-region.ts';
 import { leaderScore, projectedLoads, regionScore } from './scheduler/load.ts';
 import { notAdded } from './scheduler-plan.ts';
 import { SWITCHES, type SwitchName, type Switches } from './switches.ts';
 import { type Refusal, refuse } from './verdict.ts';
+import { describeProgress } from './operator/progress.ts';
+import { lowSpaceHint, repairHint } from './wait-reasons.ts';
 
 export interface Finding {
   /** Stable word such as `replica-checker` or `takes-replicas`. */
@@ -94,7 +96,7 @@ export function explainRegion(context: ExplainContext, info: RegionInfo): Findin
           refusal: refuse(
             info.downPeers.length > 0 ? 'DownPeer' : info.pendingPeers.length > 0 ? 'PendingPeer' : 'JointState',
             `down: ${info.downPeers.map((down) => down.peer.storeId).join(', ') || 'none'}; catching up: ${info.pendingPeers.map((peer) => peer.storeId).join(', ') || 'none'} (stores)`,
-            'it is repaired when enough stores are up',
+            repairHint(context, info),
             details,
           ),
         },
@@ -105,13 +107,13 @@ export function explainRegion(context: ExplainContext, info: RegionInfo): Findin
           detail: '',
           refusal: refuse(
             'OperatorExists',
-            `operator ${running.id} (${running.brief}) is running`,
+            describeProgress(running),
             `show it: braid ctl operator show ${running.id}`,
             { ...details, operator_id: running.id },
           ),
         },
   ];
-  findings.push(...ruleFindings(cluster, info));
+  findings.push(...loadFindings(cluster, info), ...ruleFindings(cluster, info));
   const merge = coordinator.mergeContext();
   const checker: CheckerContext = { cluster, factory: context.factory, nowMs: context.nowMs, merge };
   for (const one of CHECKERS) {
@@ -158,6 +160,28 @@ function maintenanceFinding(info: RegionInfo): Finding {
     : { name: 'maintenance', detail: '', refusal };
 }
 
+/** The stores decide about splits by load, so PD can only name the load and the rule. */
+function loadFindings({ config }: Cluster, info: RegionInfo): Finding[] {
+  const load = `${info.keysPerSecond} keys and ${formatBytes(trafficOf(info))} per second`;
+  const rule =
+    'above the load-split limits it splits if a key divides the load, which none does for appends or one hot key';
+  return info.keysPerSecond > config.mergeQpsMax || trafficOf(info) > config.mergeFlowMaxBytes
+    ? [fine('load', `${load}; ${rule}`)]
+    : [];
+}
+
+/** Returns a remark on the leaders of a store that balancing may not move, or an empty string. */
+function boundLeaders(cluster: Cluster, store: StoreId): string {
+  const isBound = (info: RegionInfo): boolean =>
+    (cluster.claims.pinnedReason(info) ?? cluster.claims.pausedReason(info)) !== undefined ||
+    (!cluster.rulesOf(info).isDefault &&
+      !votersOf(info.region).some(({ storeId }) => storeId !== store && cluster.rulesWantLeadOn(info, storeId)));
+  const { length } = [...cluster.tree.ofStore(store).leaders]
+    .flatMap((id) => cluster.tree.get(id) ?? [])
+    .filter(isBound);
+  return length === 0 ? '' : `; ${length} bound by rules, pins or pauses`;
+}
+
 /** Which rules hold for a region, and what each has. */
 function ruleFindings(cluster: Cluster, info: RegionInfo): Finding[] {
   const [border] = cluster.rules.bordersIn(info.region.range);
@@ -200,7 +224,8 @@ export function explainStore(context: ExplainContext, id: StoreId, blockers: rea
   const { leadersEvicted, leaderWeight, regionWeight, limitPerMinute } = settingsOf(info);
   const load = projectedLoads(cluster, controller).find((one) => one.storeId === id);
   const usable = checkPeerTarget(cluster, id, nowMs);
-  const room = checkRoom(cluster, id);
+  const lack = checkRoom(cluster, id);
+  const room = lack?.code === 'StoreLowOnSpace' ? { ...lack, hint: lowSpaceHint(context, id, nowMs) } : lack;
   const leads = checkLeaderTarget(cluster, id, nowMs);
   const limit = limitPerMinute ?? cluster.config.storeLimitPerMinute;
   const finding = (name: string, detail: string, refusal: Refusal | undefined): Finding =>
@@ -215,11 +240,11 @@ export function explainStore(context: ExplainContext, id: StoreId, blockers: rea
     ),
     fine(
       'leaders',
-      `${load?.leaders ?? 0}, weight ${leaderWeight}, score ${load === undefined ? 0 : round(leaderScore(load))}`,
+      `${load?.leaders ?? 0}, weight ${leaderWeight}, score ${load === undefined ? 0 : round(leaderScore(load))}${boundLeaders(cluster, id)}`,
     ),
     fine(
       'data',
-      `${formatNumberOf(load?.regions ?? 0, 'replica')}, ${formatBytes(load?.sizeBytes ?? 0)}, weight ${regionWeight}, score ${load === undefined ? 0 : formatBytes(regionScore(load))}`,
+      `${formatNumberOf(load?.regions ?? 0, 'replica')}, ${formatBytes(load?.sizeBytes ?? 0)}, weight ${round(load?.regionWeight ?? regionWeight)}, score ${load === undefined ? 0 : formatBytes(regionScore(load))}`,
     ),
     fine('traffic', `${formatBytes(ledTraffic(cluster, id))} per second through its leaders`),
     ...blockers.map((refusal) => ({ name: 'keeps-it-from-being-removed', detail: '', refusal })),
@@ -261,7 +286,8 @@ export function explainScheduler(context: ExplainContext, name: string): Finding
         },
   );
   const describe: Readonly<Partial<Record<SwitchName, (load: ReturnType<typeof projectedLoads>[number]) => string>>> = {
-    'balance-leader': (load) => `${formatNumberOf(load.leaders, 'leader')}, score ${round(leaderScore(load))}`,
+    'balance-leader': (load) =>
+      `${formatNumberOf(load.leaders, 'leader')}, score ${round(leaderScore(load))}${boundLeaders(cluster, load.storeId)}`,
     'balance-region': (load) =>
       `${formatNumberOf(load.regions, 'replica')}, ${formatBytes(load.sizeBytes)}, score ${formatBytes(regionScore(load))}`,
     'evict-leader': (load) =>

@@ -23,6 +23,7 @@ import type { Coordinator } from '../schedule/coordinator.ts';
 import { checkLeaderTarget } from '../schedule/filter/store-filter.ts';
 import type { OperatorController } from '../schedule/operator/controller.ts';
 import { type Refusal, type Result, ok, refuse, refused, storeNotFound, versionConflict } from '../schedule/verdict.ts';
+import { describeProgress } from '../schedule/operator/progress.ts';
 
 /** The state that an administrator requests for a store. */
 export type StoreTarget = 'up' | 'removing' | 'removed';
@@ -312,7 +313,7 @@ export class StorePlanner {
       const leader = this.#view.cluster.tree.get(region)?.leader;
       if (running !== undefined) {
         blockers.push(
-          refuse('PeersLeft', `operator ${running.id} (${running.brief}) is running on region ${region}`, 'wait', {
+          refuse('PeersLeft', describeProgress(running), 'wait', {
             region_id: region,
             operator_id: running.id,
           }),

@@ -63,6 +63,7 @@ import {
 import type { ServiceContext } from './context.ts';
 import { groupSummaries } from './group-summary.ts';
 import { memberProblems, memberToWire } from './member-calls.ts';
+import { withWaitReason } from '../../pd/schedule/wait-reasons.ts';
 
 /** Regions, events and operators in one answer at most. */
 const REGIONS_PER_ANSWER_MAX = 1_024;
@@ -149,8 +150,9 @@ function addStatusCalls(builder: ServiceBuilder, context: ServiceContext): void 
 export function problemsOf(context: ServiceContext): Problem[] {
   const { node } = context;
   const { placement } = node;
+  const nowMs = context.clock.monoMs();
   return [
-    ...findProblems(placement.cluster, context.clock.monoMs()),
+    ...findProblems(placement.cluster, nowMs).map((problem) => withWaitReason(placement, problem, nowMs)),
     ...documentProblems(placement.resources.store),
     ...memberProblems(context.members()),
     ...(node.isBootstrapped ? processProblems(node.processes.status()) : []),

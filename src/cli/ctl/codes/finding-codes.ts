@@ -16,7 +16,11 @@ export const STATUS_CODES: readonly CodeEntry[] = entriesOf('ctl status', 'none 
     'Restart the store, or remove it.',
   ],
   ['StoreDisconnected', 'A store is unreachable. Its replicas are not being replaced yet.', 'Restart the store.'],
-  ['StoreLowOnSpace', 'A store is low on disk space and receives no new replicas.', 'Free space or add a store.'],
+  [
+    'StoreLowOnSpace',
+    'A store is low on disk space. Its replicas move to stores that have space.',
+    'Free space or add a store.',
+  ],
   [
     'RegionWithoutLeader',
     'A region has no leader, so its keys cannot be read or written.',

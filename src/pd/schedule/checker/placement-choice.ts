@@ -3,7 +3,7 @@ import type { StoreId } from '../../../base/ids.ts';
 import type { Peer, Store } from '../../../meta/region.ts';
 import type { Cluster } from '../../cluster/cluster.ts';
 import type { RegionInfo } from '../../cluster/region-info.ts';
-import { type StoreInfo, isLowOnSpace, isolationScore } from '../../cluster/store-info.ts';
+import { type StoreInfo, dataWeights, isLowOnSpace, isolationScore } from '../../cluster/store-info.ts';
 import { checkPeerTarget, checkRoom } from '../filter/store-filter.ts';
 import type { SlotTarget } from '../placement/fit.ts';
 import { type Refusal, type Result, ok, refuse, refused } from '../verdict.ts';
@@ -25,15 +25,19 @@ export function chooseTarget(
   const staying = stayingStores(cluster, info, leaving);
   const { locationLabels } = wanted;
   let bestScore = -1;
+  let lowOnSpace: StoreId | undefined;
   let best: StoreInfo[] = [];
   for (const candidate of cluster.stores()) {
     const { store } = candidate.record;
     if (
       checkPeerTarget(cluster, store.id, nowMs) !== undefined ||
       info.region.peers.some((peer) => peer.storeId === store.id) ||
-      isLowOnSpace(candidate, cluster.config) ||
       !wanted.accepts(store)
     ) {
+      continue;
+    }
+    if (isLowOnSpace(candidate, cluster.config)) {
+      lowOnSpace = store.id;
       continue;
     }
     const score = isolationScore(store, staying, locationLabels);
@@ -45,15 +49,15 @@ export function chooseTarget(
       best.push(candidate);
     }
   }
-  best.sort((a, b) => compareLoad(cluster, a.record.store, b.record.store));
+  best.sort(byLoad(cluster));
   const [first] = best;
   if (first === undefined) {
     return refused(
       refuse(
         'NoTargetStore',
-        `no store can take another replica of region ${info.region.id}`,
-        'add a store, or restart an unreachable one',
-        { region_id: info.region.id },
+        `no store can take another replica of region ${info.region.id}${lowOnSpace === undefined ? '' : `: store ${lowOnSpace} is low on space`}`,
+        lowOnSpace === undefined ? 'add a store, or restart an unreachable one' : 'add a store or free space',
+        { region_id: info.region.id, ...(lowOnSpace === undefined ? {} : { store_id: lowOnSpace }) },
       ),
     );
   }
@@ -70,13 +74,14 @@ export function chooseSurplus(cluster: Cluster, info: RegionInfo): Peer | undefi
   const voters = info.region.peers.filter(
     (peer) => peer.role === 'voter' && !cluster.claims.protects(info, peer.storeId),
   );
+  const fullnessOf = fullness(cluster);
   const rank = (peer: Peer): readonly [number, number, number, number] => {
     const store = cluster.store(peer.storeId)?.record.store;
     const others = stayingStores(cluster, info, peer);
     return [
       store === undefined ? -1 : isolationScore(store, others, cluster.config.locationLabels),
       peer.id === info.leader?.id ? 1 : 0,
-      -cluster.tree.sizeOfStoreBytes(peer.storeId),
+      -fullnessOf(peer.storeId),
       -peer.id,
     ];
   };
@@ -130,8 +135,24 @@ export function stayingStores(cluster: Cluster, info: RegionInfo, leaving: Peer 
     .filter((store): store is Store => store !== undefined);
 }
 
-/** Less data first, then fewer regions, then the smaller id. */
-const compareLoad = (cluster: Cluster, a: Store, b: Store): number =>
-  cluster.tree.sizeOfStoreBytes(a.id) - cluster.tree.sizeOfStoreBytes(b.id) ||
-  cluster.tree.ofStore(a.id).peers.size - cluster.tree.ofStore(b.id).peers.size ||
-  a.id - b.id;
+/** Returns a function for the data of a store relative to its share. A store that is low on space is the fullest. */
+function fullness(cluster: Cluster): (id: StoreId) => number {
+  const weightOf = dataWeights(cluster.stores());
+  return (id) => {
+    const info = cluster.store(id);
+    return info === undefined || isLowOnSpace(info, cluster.config)
+      ? Number.MAX_VALUE
+      : cluster.tree.sizeOfStoreBytes(id) / weightOf(info);
+  };
+}
+
+/** Orders stores by their fullness, then by their number of regions, and then by id. */
+function byLoad(cluster: Cluster): (a: StoreInfo, b: StoreInfo) => number {
+  const fullnessOf = fullness(cluster);
+  return (first, second) => {
+    const [a, b] = [first.record.store.id, second.record.store.id];
+    return (
+      fullnessOf(a) - fullnessOf(b) || cluster.tree.ofStore(a).peers.size - cluster.tree.ofStore(b).peers.size || a - b
+    );
+  };
+}

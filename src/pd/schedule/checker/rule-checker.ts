@@ -72,7 +72,10 @@ function placeFor(
   view: RuleCheckerView,
 ): Result<StoreId> {
   const target = chooseTarget(cluster, info, leaving, nowMs, view.canTake, targetOf(fit, slot, cluster.fitView()));
-  return target.type === 'refused' && target.refusal.code === 'NoTargetStore' ? refused(lacking(info, slot)) : target;
+  // A refusal that names a store has found one that matches the rule.
+  return target.type === 'refused' && target.refusal.details['store_id'] === undefined
+    ? refused(lacking(info, slot))
+    : target;
 }
 
 const lacking = (info: RegionInfo, { rule }: Slot): Refusal =>

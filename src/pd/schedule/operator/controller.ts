@@ -576,7 +576,7 @@ export class OperatorController {
     }
     if (this.#send(info, { type: 'merge', target: step.target })) {
       times.sends++;
-      times.detail = 'sent; waiting until the source has prepared the merge';
+      times.detail = resendDetail(operator, step) ?? 'sent; waiting until the source has prepared the merge';
       operator.mergeProgress = { type: 'sent', epoch: info.region.epoch };
     }
   }
@@ -790,10 +790,15 @@ function detailOf(operator: Operator, step: Step, info: RegionInfo, command: Reg
     return `sending a snapshot or log entries to store ${step.storeId}`;
   }
   if (command === undefined) {
-    return '';
+    return step.type === 'promote-learner' || step.type === 'enter-joint'
+      ? 'waiting until the new replica has caught up'
+      : '';
   }
-  const { lastRefusal } = operator;
+  return resendDetail(operator, step) ?? `sent to store ${info.leader.storeId}`;
+}
+
+function resendDetail({ lastRefusal }: Operator, step: Step): string | undefined {
   return lastRefusal !== undefined && isRefusalOf(lastRefusal, step)
     ? `sent again; store ${lastRefusal.storeId} refused (${lastRefusal.code}): ${lastRefusal.message}`
-    : `sent to store ${info.leader.storeId}`;
+    : undefined;
 }

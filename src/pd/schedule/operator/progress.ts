@@ -27,6 +27,13 @@ export interface PhaseProgress {
   readonly detail: string;
 }
 
+/** Says in one sentence what a running operator is waiting for. The target of a merge waits for its source. */
+export function describeProgress(operator: Operator): string {
+  const { currentStep, currentIndex, stepTimes } = operator.isMergeTarget ? (operator.related ?? operator) : operator;
+  const detail = currentStep === undefined ? '' : `: ${stepTimes[currentIndex]?.detail || describeStep(currentStep)}`;
+  return `operator ${operator.id} (${operator.brief}) is running${detail}`;
+}
+
 export function stepProgress(operator: Operator, config: PlacementConfig): StepProgress[] {
   return operator.steps.map((step, i) => {
     const times = operator.stepTimes[i];

@@ -9,6 +9,7 @@ import type { OperatorGroup } from '../operator/waiting-queue.ts';
 import { type StoreLoad, leaderScore, projectedLoads } from './load.ts';
 import type { LoadWindow } from './load-window.ts';
 import type { RecentMoves } from './recent-moves.ts';
+import type { SearchCursors } from './search-cursors.ts';
 
 export interface SchedulerContext {
   readonly cluster: Cluster;
@@ -20,6 +21,7 @@ export interface SchedulerContext {
   /** What stores had during the last while. */
   readonly window: LoadWindow;
   readonly moves: RecentMoves;
+  readonly cursors: SearchCursors;
 }
 
 /** Regions looked at per pair of stores. */
@@ -63,7 +65,7 @@ function moveOneLeader(context: SchedulerContext, from: StoreId, to: StoreId): O
     return undefined;
   }
   let seen = 0;
-  for (const id of cluster.tree.ofStore(from).leaders) {
+  for (const id of context.cursors.resume(`balance-leader ${from} ${to}`, cluster.tree.ofStore(from).leaders)) {
     if (++seen > CANDIDATES_MAX) {
       return undefined;
     }

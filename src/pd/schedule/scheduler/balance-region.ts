@@ -1,7 +1,9 @@
-/** Moves replicas from the store with the most data to those with less, never to a worse place. */
+/** Moves replicas off stores that are low on space, and from stores above their share of the data to those below. Isolation never suffers. */
 import type { StoreId } from '../../../base/ids.ts';
+import { GIB } from '../../../base/units.ts';
+import type { Cluster } from '../../cluster/cluster.ts';
 import { type RegionInfo, isHealthy, peerOn } from '../../cluster/region-info.ts';
-import { isLowOnSpace, isPaused, isolationScore } from '../../cluster/store-info.ts';
+import { type StoreInfo, isPaused, isolationScore, spareBytes } from '../../cluster/store-info.ts';
 import { scoreOf, stayingStores } from '../checker/placement-choice.ts';
 import { checkPeerTarget, checkRoom } from '../filter/store-filter.ts';
 import type { OperatorGroup } from '../operator/waiting-queue.ts';
@@ -10,6 +12,9 @@ import { REPLICA_COST_BYTES, type StoreLoad, projectedLoads, regionScore } from 
 
 /** Regions looked at per pair of stores. */
 const CANDIDATES_MAX = 64;
+/** Balancing fills a store only up to this margin below the low-space ratio, so that the data does not have to leave again. */
+const MARGIN_SHARE = 0.05;
+const MARGIN_BYTES_MAX: number = 4 * GIB;
 
 /** At most one move; undefined when data is spread well enough, is being moved to and fro, or nothing fits. */
 export function scheduleRegionBalance(context: SchedulerContext): OperatorGroup | undefined {
@@ -23,13 +28,24 @@ export function scheduleRegionBalance(context: SchedulerContext): OperatorGroup 
   const bySize = (a: StoreLoad, b: StoreLoad): number => regionScore(a) - regionScore(b) || a.storeId - b.storeId;
   const targets = loads.map((load) => context.window.highest(load, regionScore)).sort(bySize);
   const sources = loads.map((load) => context.window.lowest(load, regionScore)).sort(bySize);
+  const budgets = new Map(loads.map((load) => [load.storeId, intakeBytes(context, load)]));
+  const move = (source: StoreLoad, target: StoreLoad, sizeBytesMax: number): OperatorGroup | undefined =>
+    moveOneReplica(context, source.storeId, target.storeId, Math.min(sizeBytesMax, budgets.get(target.storeId) ?? 0));
+  for (const source of loads.filter((load) => mustShed(context, load))) {
+    for (const target of targets) {
+      const group = move(source, target, Infinity);
+      if (group !== undefined) {
+        return group;
+      }
+    }
+  }
   const tolerance = averageSizeBytes(loads) * cluster.config.regionToleranceRatio;
   for (const source of sources.reverse()) {
     for (const target of targets) {
       if (regionScore(source) - regionScore(target) <= tolerance) {
         break;
       }
-      const group = isOpen(context, target.storeId) ? moveOneReplica(context, source, target) : undefined;
+      const group = move(source, target, equalizingBytes(source, target));
       if (group !== undefined) {
         return group;
       }
@@ -44,36 +60,61 @@ function averageSizeBytes(loads: readonly StoreLoad[]): number {
   return regions === 0 ? 0 : size / regions + REPLICA_COST_BYTES;
 }
 
-function isOpen(context: SchedulerContext, store: StoreId): boolean {
-  const info = context.cluster.store(store);
+/** A larger region would leave the source emptier than the target, and the next round would move something back. */
+const equalizingBytes = (source: StoreLoad, target: StoreLoad): number =>
+  (regionScore(source) - regionScore(target)) / (1 / source.regionWeight + 1 / target.regionWeight) -
+  REPLICA_COST_BYTES;
+
+/** Free space follows a move with a delay, so replicas that are leaving or have just left count as freed. */
+function mustShed({ cluster, window }: SchedulerContext, load: StoreLoad): boolean {
+  const before = Math.max(window.highest(load, regionScore).sizeBytes, cluster.tree.sizeOfStoreBytes(load.storeId));
   return (
-    info !== undefined &&
-    checkPeerTarget(context.cluster, store, context.nowMs) === undefined &&
-    checkRoom(context.cluster, store) === undefined &&
-    !isLowOnSpace(info, context.cluster.config)
+    spareBytes(cluster.store(load.storeId) as StoreInfo, cluster.config) + Math.max(0, before - load.sizeBytes) < 0
   );
 }
 
-function moveOneReplica(context: SchedulerContext, source: StoreLoad, target: StoreLoad): OperatorGroup | undefined {
-  const { cluster, controller, factory } = context;
+/** Returns how much balancing may add to a store according to its last heartbeat. */
+export const balancingSpaceBytes = (cluster: Cluster, info: StoreInfo): number =>
+  spareBytes(info, cluster.config) - Math.min(MARGIN_SHARE * (info.stats?.capacityBytes ?? 0), MARGIN_BYTES_MAX);
+
+/** Returns how much a store can take now. Replicas that are arriving or have just arrived may be missing from its heartbeat. */
+function intakeBytes({ cluster, window, nowMs }: SchedulerContext, load: StoreLoad): number {
+  const { storeId } = load;
+  if ((checkPeerTarget(cluster, storeId, nowMs) ?? checkRoom(cluster, storeId)) !== undefined) {
+    return 0;
+  }
+  const before = Math.min(window.lowest(load, regionScore).sizeBytes, cluster.tree.sizeOfStoreBytes(storeId));
+  return balancingSpaceBytes(cluster, cluster.store(storeId) as StoreInfo) - Math.max(0, load.sizeBytes - before);
+}
+
+function moveOneReplica(
+  context: SchedulerContext,
+  from: StoreId,
+  to: StoreId,
+  sizeBytesMax: number,
+): OperatorGroup | undefined {
+  const { cluster, controller, factory, cursors, moves, nowMs } = context;
+  if (sizeBytesMax <= 0) {
+    return undefined;
+  }
+  const present = cluster.tree.ofStore(to).peers;
   let seen = 0;
-  for (const id of cluster.tree.ofStore(source.storeId).peers) {
-    const info = cluster.tree.get(id);
-    // Regions that have gone to the target, or are on their way, stay at the front of the list and must not use up the budget.
-    if (info === undefined || peerOn(info, target.storeId) !== undefined || controller.runningOn(id) !== undefined) {
+  for (const id of cursors.resume(`balance-region ${from} ${to}`, cluster.tree.ofStore(from).peers)) {
+    const info = present.has(id) ? undefined : cluster.tree.get(id);
+    if (info === undefined || controller.runningOn(id) !== undefined) {
       continue;
     }
     if (++seen > CANDIDATES_MAX) {
       return undefined;
     }
-    if (!fits(context, info, source, target)) {
+    if (
+      info.sizeBytes > sizeBytesMax ||
+      moves.hasLeft('replica', id, to, nowMs) ||
+      moveObstacle(cluster, info, from, to) !== undefined
+    ) {
       continue;
     }
-    const made = factory.move(info, source.storeId, target.storeId, {
-      name: 'balance-region',
-      kind: 'region',
-      priority: 'low',
-    });
+    const made = factory.move(info, from, to, { name: 'balance-region', kind: 'region', priority: 'low' });
     if (made.type === 'ok' && made.value !== undefined) {
       return made.value;
     }
@@ -81,29 +122,31 @@ function moveOneReplica(context: SchedulerContext, source: StoreLoad, target: St
   return undefined;
 }
 
-/** Only quiet, complete regions, only if the difference stays positive, only to a place that is at least as good. */
-function fits(context: SchedulerContext, info: RegionInfo, source: StoreLoad, target: StoreLoad): boolean {
-  const { cluster } = context;
-  const leaving = peerOn(info, source.storeId);
-  const store = cluster.store(target.storeId)?.record.store;
+/** Returns why balancing does not move a replica to a store that has none, as the predicate of a sentence about the region. */
+export function moveObstacle(cluster: Cluster, info: RegionInfo, from: StoreId, to: StoreId): string | undefined {
+  const leaving = peerOn(info, from);
+  const store = cluster.store(to)?.record.store;
   if (
     leaving === undefined ||
     store === undefined ||
     !isHealthy(info) ||
     info.merging ||
-    cluster.claims.protects(info, source.storeId) ||
-    cluster.claims.pausedReason(info) !== undefined ||
-    context.moves.hasLeft('replica', info.region.id, target.storeId, context.nowMs) ||
-    !cluster.isFullyReplicated(info) ||
-    !cluster.rulesLetMove(info, source.storeId, target.storeId)
+    !cluster.isFullyReplicated(info)
   ) {
-    return false;
+    return 'is being repaired or merged';
   }
-  // The source must not be the emptier one afterwards, or the next round would move something back.
-  const cost = info.sizeBytes + REPLICA_COST_BYTES;
-  if (regionScore(source) - cost / source.regionWeight < regionScore(target) + cost / target.regionWeight) {
-    return false;
+  if (cluster.claims.protects(info, from) || cluster.claims.pausedReason(info) !== undefined) {
+    return 'is paused, or placed by a Partition';
+  }
+  if (!cluster.rulesLetMove(info, from, to)) {
+    return 'is bound by a placement rule';
   }
   const others = stayingStores(cluster, info, leaving);
-  return isolationScore(store, others, cluster.config.locationLabels) >= scoreOf(cluster, info, leaving);
+  // The drain might have to copy the region back to the store that it would leave now.
+  if (others.some(({ state }) => state === 'offline')) {
+    return 'first has to leave a store that is being drained';
+  }
+  return isolationScore(store, others, cluster.config.locationLabels) < scoreOf(cluster, info, leaving)
+    ? 'would have its replicas in fewer failure domains'
+    : undefined;
 }

@@ -52,7 +52,7 @@ function transfersFrom(
       if (cluster.claims.pausedReason(region) !== undefined) {
         continue;
       }
-      const to = successor(context, region, leaders, isUrgent);
+      const to = successor(context, region, leaders);
       const made = to === undefined ? undefined : factory.transferLeader(region, to, maker, isUrgent);
       if (made?.type === 'ok' && made.value !== undefined) {
         groups.push(made.value);
@@ -68,10 +68,9 @@ function successor(
   { cluster, nowMs }: SchedulerContext,
   region: RegionInfo,
   leaders: ReadonlyMap<StoreId, number>,
-  isUrgent: boolean,
 ): StoreId | undefined {
-  // While it is urgent, a store where the rules want no lead is better than one that is about to stop.
-  const rank = (store: StoreId): number => (isUrgent && !cluster.rulesLetLead(region, store) ? 1 : 0);
+  // A store on which the rules allow no leader comes last. Only an urgent transfer accepts it.
+  const rank = (store: StoreId): number => (cluster.rulesLetLead(region, store) ? 0 : 1);
   return region.region.peers
     .filter(
       (peer) =>

@@ -23,7 +23,7 @@ export function scheduleLeaderGrant(context: SchedulerContext): OperatorGroup[] 
     }
     const { peers, leaders } = cluster.tree.ofStore(store);
     let seen = 0;
-    for (const id of peers) {
+    for (const id of context.cursors.resume(`grant-leader ${store}`, peers)) {
       if (leaders.has(id)) {
         continue;
       }

@@ -38,15 +38,17 @@ export function scheduleHotRegion(
     .filter(({ record }) => cluster.isUsable(record.store.id, nowMs))
     .map(({ record }) => ({ id: record.store.id, traffic: ledTraffic(cluster, record.store.id) }))
     .sort((a, b) => b.traffic - a.traffic || a.id - b.id);
-  const busiest = loads.find(({ id }) => !context.keepsLeaders(id));
-  if (busiest === undefined || busiest.traffic < minBytesPerSecond) {
-    return undefined;
-  }
-  const hot = [...cluster.tree.ofStore(busiest.id).leaders]
-    .map((id) => cluster.tree.get(id))
-    .filter((info): info is RegionInfo => info !== undefined && trafficOf(info) >= minBytesPerSecond)
-    .sort((a, b) => trafficOf(b) - trafficOf(a) || a.region.id - b.region.id);
-  for (const info of hot) {
+  // The busiest store may have nothing that can move, so the others are examined too.
+  const hot = loads
+    .filter(({ id, traffic }) => traffic >= minBytesPerSecond && !context.keepsLeaders(id))
+    .flatMap((source) =>
+      [...cluster.tree.ofStore(source.id).leaders]
+        .map((id) => cluster.tree.get(id))
+        .filter((info): info is RegionInfo => info !== undefined && trafficOf(info) >= minBytesPerSecond)
+        .sort((a, b) => trafficOf(b) - trafficOf(a) || a.region.id - b.region.id)
+        .map((info) => ({ source, info })),
+    );
+  for (const { source, info } of hot) {
     if (!isHealthy(info) || info.merging || isResting(info) || controller.runningOn(info.region.id) !== undefined) {
       continue;
     }
@@ -55,7 +57,7 @@ export function scheduleHotRegion(
     }
     for (const target of [...loads].reverse()) {
       const peer = peerOn(info, target.id);
-      if (busiest.traffic < (target.traffic + trafficOf(info)) * ratioMin) {
+      if (source.traffic < (target.traffic + trafficOf(info)) * ratioMin) {
         break;
       }
       if (

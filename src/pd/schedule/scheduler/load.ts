@@ -1,7 +1,7 @@
 /** Load of the stores as it will be when the running operators are done. */
 import type { StoreId } from '../../../base/ids.ts';
 import { MIB } from '../../../base/units.ts';
-import { settingsOf } from '../../cluster/store-info.ts';
+import { dataWeights, settingsOf } from '../../cluster/store-info.ts';
 import type { Cluster } from '../../cluster/cluster.ts';
 import type { OperatorController } from '../operator/controller.ts';
 import type { Operator } from '../operator/operator.ts';
@@ -27,9 +27,10 @@ export const regionScore = (load: StoreLoad): number =>
 
 export function projectedLoads(cluster: Cluster, controller: OperatorController): StoreLoad[] {
   const loads = new Map<StoreId, StoreLoad>();
+  const weightOf = dataWeights(cluster.stores());
   for (const info of cluster.stores()) {
     const { record } = info;
-    const { leaderWeight, regionWeight } = settingsOf(info);
+    const { leaderWeight } = settingsOf(info);
     const sets = cluster.tree.ofStore(record.store.id);
     loads.set(record.store.id, {
       storeId: record.store.id,
@@ -37,7 +38,7 @@ export function projectedLoads(cluster: Cluster, controller: OperatorController)
       regions: sets.peers.size,
       sizeBytes: cluster.tree.sizeOfStoreBytes(record.store.id),
       leaderWeight,
-      regionWeight,
+      regionWeight: weightOf(info),
     });
   }
   for (const operator of controller.running()) {

@@ -1,0 +1,104 @@
+/** Says what a repair, or the relief of a full store, is waiting for. `ctl check` and `ctl explain` show these texts. */
+import { type StoreId, regionId, storeId } from '../../base/ids.ts';
+import { type RegionInfo, peerOn } from '../cluster/region-info.ts';
+import type { Problem } from '../cluster/statistics.ts';
+import type { Cluster } from '../cluster/cluster.ts';
+import type { Coordinator } from './coordinator.ts';
+import { checkPeerTarget } from './filter/store-filter.ts';
+import type { OperatorController } from './operator/controller.ts';
+import { describeProgress } from './operator/progress.ts';
+import { balancingSpaceBytes, moveObstacle } from './scheduler/balance-region.ts';
+import type { SwitchName, Switches } from './switches.ts';
+
+interface Scheduling {
+  readonly cluster: Cluster;
+  readonly controller: OperatorController;
+  readonly coordinator: Coordinator;
+  readonly switches: Switches;
+}
+
+/** The regions that are examined for an explanation. Monitors ask every second. */
+const EXAMINED_MAX = 256;
+
+function inactivity({ switches, coordinator }: Scheduling, name: SwitchName): string | undefined {
+  if (!switches.isOn(name)) {
+    return `switch ${name} on: braid ctl switch on ${name}`;
+  }
+  const idle = coordinator.idleReason(name);
+  return idle === undefined ? undefined : `${name} is idle: ${idle}`;
+}
+
+/** Returns the next step for a region that lacks a healthy replica. */
+export function repairHint(scheduling: Scheduling, info: RegionInfo): string {
+  const { cluster, controller, coordinator } = scheduling;
+  const [down] = info.downPeers;
+  const [pending] = info.pendingPeers;
+  const running = controller.runningOn(info.region.id);
+  if (info.leader === undefined) {
+    return 'it needs a leader first: check that most of its stores are up';
+  }
+  if (running !== undefined) {
+    return `wait: ${describeProgress(running)}`;
+  }
+  if (down !== undefined) {
+    return `start store ${down.peer.storeId}, or wait until its replica is replaced`;
+  }
+  const blocked = coordinator.misplacedReason(info.region.id);
+  if (blocked !== undefined) {
+    return `${blocked.message}; ${blocked.hint}`;
+  }
+  if (pending !== undefined) {
+    const { receivingSnapshots = 0, applyingSnapshots = 0 } = cluster.store(pending.storeId)?.stats ?? {};
+    return receivingSnapshots + applyingSnapshots > 0
+      ? `wait: store ${pending.storeId} is receiving snapshots`
+      : `wait until store ${pending.storeId} has caught up; if it does not, check it and its link to store ${info.leader.storeId}`;
+  }
+  return inactivity(scheduling, 'replica-checker') ?? 'wait: the repair starts when the limits of operators allow it';
+}
+
+/** Returns the next step for a store that is low on space. */
+export function lowSpaceHint(scheduling: Scheduling, id: StoreId, nowMs: number): string {
+  const { cluster, controller } = scheduling;
+  const leaving = controller
+    .running()
+    .find(({ steps }) => steps.some((step) => step.type === 'remove-peer' && step.storeId === id));
+  if (leaving !== undefined) {
+    return `wait: ${describeProgress(leaving)}`;
+  }
+  const regions = [...cluster.tree.ofStore(id).peers]
+    .slice(0, EXAMINED_MAX)
+    .flatMap((region) => cluster.tree.get(region) ?? []);
+  if (regions.length === 0) {
+    return 'free space on its disk: it holds no replicas';
+  }
+  let reason = 'no other store can take its replicas';
+  for (const target of cluster
+    .stores()
+    .filter(({ record }) => checkPeerTarget(cluster, record.store.id, nowMs) === undefined)) {
+    const to = target.record.store.id;
+    for (const info of regions.filter((one) => peerOn(one, to) === undefined)) {
+      const obstacle =
+        info.sizeBytes > balancingSpaceBytes(cluster, target)
+          ? 'does not fit there'
+          : moveObstacle(cluster, info, id, to);
+      if (obstacle === undefined) {
+        return (
+          inactivity(scheduling, 'balance-region') ??
+          'wait: its replicas move to other stores until it has enough space'
+        );
+      }
+      reason = `region ${info.region.id} cannot move to store ${to}, because it ${obstacle}`;
+    }
+  }
+  return `add a store or free space: ${reason}`;
+}
+
+/** Replaces the general hint of a problem that PD solves automatically with the state of that work. */
+export function withWaitReason(scheduling: Scheduling, problem: Problem, nowMs: number): Problem {
+  const { code, regionId: region = 0, storeId: store = 0 } = problem;
+  if (code === 'StoreLowOnSpace') {
+    return { ...problem, hint: lowSpaceHint(scheduling, storeId(store), nowMs) };
+  }
+  const info = code === 'RegionUnderReplicated' ? scheduling.cluster.tree.get(regionId(region)) : undefined;
+  return info === undefined ? problem : { ...problem, hint: repairHint(scheduling, info) };
+}

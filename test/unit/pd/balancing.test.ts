@@ -1,0 +1,131 @@
+import { expect, test } from 'vitest';
+import { GIB, MIB } from '../../../src/base/units.ts';
+import type { StoreHeartbeat } from '../../../src/meta/heartbeat.ts';
+import { findProblems } from '../../../src/pd/cluster/statistics.ts';
+import { defaultRule } from '../../../src/pd/schedule/placement/rule.ts';
+import { withWaitReason } from '../../../src/pd/schedule/wait-reasons.ts';
+import { key, S, World } from './world.ts';
+
+const bound = (at: number): string => `k${String(at).padStart(4, '0')}`;
+
+function filled(regions: number, on = ['1', '2', '3']): World {
+  const world = new World({ warmupMaxMs: 0 });
+  for (let id = 1; id <= regions; id++) {
+    world.region({
+      id,
+      start: id === 1 ? '' : bound(id - 1),
+      end: id === regions ? '' : bound(id),
+      on,
+      sizeBytes: 50 * MIB,
+    });
+  }
+  return world;
+}
+
+type Disk = (store: number, usedBytes: number) => Partial<StoreHeartbeat>;
+
+const storesOf = ({ placement }: World) => placement.cluster.stores().map(({ record }) => record.store.id);
+const counts = (world: World, what: 'peers' | 'leaders'): number[] =>
+  storesOf(world).map((id) => world.placement.cluster.tree.ofStore(id)[what].size);
+const copies = ({ ended }: World): number =>
+  ended.flatMap(({ steps }) => steps).filter(({ type }) => type === 'add-learner').length;
+const hints = ({ placement, time }: World): string[] =>
+  findProblems(placement.cluster, time.nowMs).map((problem) => withWaitReason(placement, problem, time.nowMs).hint);
+
+/** Stores report their disks only every ten seconds, and moves take up to three. */
+function run(world: World, seconds: number, disk: Disk = () => ({})): void {
+  const { placement } = world;
+  for (let second = 0; second < seconds; second++) {
+    if (second % 10 === 0) {
+      storesOf(world).forEach((id) => world.beat(id, disk(id, placement.cluster.tree.sizeOfStoreBytes(id))));
+    }
+    placement.tickPatrol();
+    placement.tickSchedulers();
+    world.advance(1_000);
+    placement.tickOperators();
+    if (second % 3 === 2) {
+      world.settle();
+    }
+  }
+}
+
+test('a store that is low on space sheds what it must, and nothing returns', () => {
+  const world = filled(20);
+  const disk: Disk = (id, used) => ({
+    capacityBytes: 4000 * MIB,
+    availableBytes: (id === 1 ? 1025 : 4000) * MIB - used,
+  });
+  run(world, 9, disk);
+  expect(hints(world)).toEqual(['add a store or free space: no other store can take its replicas']);
+  world.addStore(4);
+  expect(hints(world)).toEqual(['wait: its replicas move to other stores until it has enough space']);
+  run(world, 420, disk);
+  expect(counts(world, 'peers')[0]).toBe(4);
+  expect(
+    world.ended.filter(({ steps }) => steps.some((step) => step.type === 'add-learner' && step.storeId === 1)),
+  ).toEqual([]);
+  expect(hints(world)).toEqual([]);
+});
+
+test('stores hold data in proportion to their capacity', () => {
+  const world = filled(70);
+  world.addStore(4);
+  run(world, 120, (id) => (id === 4 ? { capacityBytes: 50 * GIB, availableBytes: 45 * GIB } : {}));
+  expect(counts(world, 'peers')[3]).toBeGreaterThanOrEqual(28);
+  expect(counts(world, 'peers')[3]).toBeLessThanOrEqual(30);
+});
+
+test('balancing does not fill a store until it is low on space', () => {
+  const world = filled(20);
+  world.addStore(4);
+  run(world, 120, (id, used) => ({ capacityBytes: 4000 * MIB, availableBytes: (id === 4 ? 1175 : 4000) * MIB - used }));
+  expect(copies(world)).toBe(3);
+});
+
+test('leaders that a rule binds do not hide the free ones', () => {
+  const world = filled(100);
+  world.addStore(1, [{ key: 'disk', value: 'ssd' }]);
+  const rule = { ...defaultRule(2), range: { start: key(''), end: key(bound(70)) } };
+  world.placement.cluster.setRules([
+    {
+      ...rule,
+      id: 'leader',
+      index: 1,
+      override: true,
+      role: 'leader',
+      count: 1,
+      constraints: [{ key: 'disk', op: 'in', values: ['ssd'] }],
+    },
+    { ...rule, id: 'others', index: 2 },
+  ]);
+  run(world, 90);
+  expect(counts(world, 'leaders')).toEqual([70, 15, 15]);
+});
+
+test.each([0, 5, 90])(
+  'three stores that are drained %i s after three others joined copy each replica once',
+  (seconds) => {
+    const world = filled(20);
+    const { placement } = world;
+    [4, 5, 6].forEach((id) => world.addStore(id));
+    run(world, seconds);
+    for (const id of [1, 2, 3]) {
+      const planned = placement.planStoreState(S(id), 'removing', false);
+      if (planned.type === 'ok' && planned.value !== undefined) {
+        placement.cluster.applyStoreRecord(planned.value, world.time.nowMs);
+      }
+    }
+    run(world, 90);
+    expect(counts(world, 'peers')).toEqual([0, 0, 0, 20, 20, 20]);
+    expect(copies(world)).toBe(60);
+  },
+);
+
+test('a missing replica is explained by what it waits for', () => {
+  const world = filled(1, ['1', '2']);
+  run(world, 3, (id) => (id === 3 ? { isFull: true } : {}));
+  expect(hints(world)[0]).toContain('store 3 is low on space');
+  world.truth(1).pending.add(3);
+  run(world, 3);
+  expect(hints(world)).toEqual([expect.stringContaining('sending a snapshot or log entries to store 3')]);
+});

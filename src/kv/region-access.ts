@@ -144,7 +144,7 @@ export class RegionAccess {
       failed(failure);
       return;
     }
-    backend.noteBytesRead?.(header.regionId, bytes);
+    backend.noteBytesRead?.(header.regionId, bytes, keys);
     if (expired.length === 0) {
       found(values);
     } else {

@@ -46,7 +46,7 @@ export function onApplied(replica: Replica, result: ApplyResult): void {
   const firstIndex = replica.storage.firstIndex();
   replica.storage.applyState = result.applyState;
   countWritten(replica, result.keysWritten, result.bytesWritten);
-  replica.size.noteWritten(result.bytesWritten, result.keysDeleted);
+  replica.size.noteWritten(result.bytesWritten, result.keysDeleted, result.keysWritten);
   for (const exec of result.results) {
     onExecResult(replica, exec, firstIndex);
   }

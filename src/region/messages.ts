@@ -83,8 +83,6 @@ export interface ReadRequest {
   readonly replicaRead: boolean;
   /** Nothing but `keys` is read. Default false: anything of the region may be. */
   readonly isPointRead?: boolean;
-  /** Of a scan that begins at the only key: its end, exclusive, empty = the end of the key space. */
-  readonly scanEnd?: Uint8Array;
   /** Only the history is read, which a paused region still shows. */
   readonly isHistory?: boolean;
   /** The reader waits for what follows, and so is content with what a sleeper has: that need not wake for it. */
@@ -283,7 +281,8 @@ export type ReplicaMsg =
   /** The hash job of a consistency check has read more pages. */
   | { readonly type: 'hash-progress' }
   | { readonly type: 'pd-heartbeat-tick' }
-  | { readonly type: 'split-check-tick' }
+  /** With `collectedBytes`, the check is not periodic: the store has deleted that many bytes of old versions. */
+  | { readonly type: 'split-check-tick'; readonly collectedBytes?: number }
   | { readonly type: 'persisted'; readonly peerId: number; readonly readyNumber: number }
   | { readonly type: 'applied'; readonly result: ApplyResult }
   | { readonly type: 'apply-destroyed'; readonly peerId: number; readonly mergeFromSnapshot: boolean }
@@ -302,6 +301,8 @@ export type ReplicaMsg =
       readonly epoch: RegionEpoch;
       readonly sizeBytes: number;
       readonly keys: number;
+      /** The smallest number of records that hold a quarter of the bytes. */
+      readonly heavyKeys?: number;
       readonly splitKeys: readonly Uint8Array[];
       /** Before, between and behind the split keys; empty if they were not looked for by size. */
       readonly parts: readonly MeasuredPart[];

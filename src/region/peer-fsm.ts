@@ -94,7 +94,11 @@ export class PeerFsm {
         onReportTick(peer);
         return;
       case 'split-check-tick':
-        lookAtSize(peer);
+        if (msg.collectedBytes === undefined) {
+          lookAtSize(peer);
+        } else {
+          peer.size.noteCollected(msg.collectedBytes);
+        }
         return;
       case 'persisted':
         if (msg.peerId === peer.peer.id) {

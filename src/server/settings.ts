@@ -397,11 +397,12 @@ const RAFTSTORE: readonly Setting[] = sectionOf('raftstore', DEFAULT_RAFTSTORE_C
   regionSplitKeys: 'Target number of keys in the regions that a split creates.',
   regionInitialSizeBytes:
     'Split regions at this size until the store has 8 regions, and at 8 times this size until it has 16. 0 disables these early splits.',
-  loadSplitQps: 'Split a region whose reads and writes exceed this many keys per second. 0 disables this trigger.',
+  loadSplitQps:
+    'Split a region whose reads and writes exceed this many keys per second. Each row of a scan counts. 0 disables this trigger.',
   loadSplitFlowBytes:
     'Split a region whose reads and writes exceed this many bytes per second. 0 disables this trigger.',
   loadSplitDetectMs:
-    'How long the load must stay above a limit before the region is split. The split key halves the load.',
+    'How long the load must stay above a limit before the region is split. It splits only at a key that divides the load, so not for appends or one hot key.',
   snapshotChunkBytes: 'Size of the chunks in which a snapshot is sent to another store.',
   snapshotRateBytes:
     'Bytes per second at which a store receives snapshots, all together. This limits how fast a new store is filled. 0 disables the limit.',
@@ -459,7 +460,7 @@ const PLACEMENT: readonly Setting[] = sectionOf('placement', DEFAULT_PLACEMENT_C
   stepStoreSilentMs: 'An operator step is abandoned when a store that it needs is unreachable for this long.',
   storeCheckMs: 'Interval between checks that mark an empty draining store as removed.',
   storeHeartbeatSaveMs: "A store's last heartbeat is written to disk at most this often.",
-  lowSpaceRatio: 'Fraction of used capacity above which a store receives no new replicas.',
+  lowSpaceRatio: 'Fraction of used capacity above which replicas move off a store.',
   leaderScheduleLimit: 'Maximum number of running operators that move leaders. 0 disables them.',
   regionScheduleLimit: 'Maximum number of running operators that move regions. 0 disables them.',
   replicaScheduleLimit: 'Maximum number of running operators that repair replicas. 0 disables them.',

@@ -5,7 +5,7 @@
 import type { Coverages } from '../region/changes/coverage.ts';
 import type { EndWait, Interest, Wake } from '../region/changes/feeds.ts';
 import type { Summaries } from '../region/changes/summaries.ts';
-import { countBytesRead } from '../region/report/heartbeat.ts';
+import { countBytesRead, countKeysRead } from '../region/report/heartbeat.ts';
 import { LeaseClock } from '../raft/lease.ts';
 import type { RegionId, StoreId } from '../base/ids.ts';
 import type { PeerMessage } from '../codec/peer-message.ts';
@@ -70,6 +70,7 @@ import { NO_TXN_SERVICES, type TxnServices } from '../region/txn/services.ts';
 import { isUnusedSince } from '../region/txn/use.ts';
 import { rangeObstacle } from '../region/snapshot/precheck.ts';
 import { LeaderFitness } from './leader-fitness.ts';
+import type { LoadWatch, ScannedRow } from '../region/split/load-watch.ts';
 
 export type { RegionStatus } from './region-status.ts';
 
@@ -347,15 +348,27 @@ export class RaftStore {
   }
 
   /** What a read that was allowed found. */
-  noteBytesRead(region: RegionId, bytes: number): void {
+  noteBytesRead(region: RegionId, bytes: number, keys: readonly Uint8Array[]): void {
+    this.#countRead(region, 0, bytes)?.noteBytes(bytes, keys);
+  }
+
+  noteScanned(region: RegionId, rows: readonly ScannedRow[], bytes: number): void {
+    this.#countRead(region, rows.length, bytes)?.noteScan(rows, bytes);
+  }
+
+  /** Adds a read to the region's next heartbeat, and returns the statistics for its splits. */
+  #countRead(region: RegionId, keys: number, bytes: number): LoadWatch | undefined {
     const slot = this.mailboxes.replicas.get(region);
     if (slot?.fastPath !== undefined) {
+      slot.fastPath.keysRead += keys;
       slot.fastPath.bytesRead += bytes;
-      slot.fastPath.load?.noteBytes(bytes);
-    } else if (slot !== undefined) {
-      countBytesRead(slot.fsm.replica, bytes);
-      slot.fsm.replica.load?.noteBytes(bytes);
+      return slot.fastPath.load;
     }
+    if (slot !== undefined) {
+      countKeysRead(slot.fsm.replica, keys);
+      countBytesRead(slot.fsm.replica, bytes);
+    }
+    return slot?.fsm.replica.load;
   }
 
   regionById(region: RegionId): Region | undefined {

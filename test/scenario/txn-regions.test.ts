@@ -223,6 +223,23 @@ describe('the garbage collection', () => {
     await t.write({ a: 'again' });
   });
 
+  scenario(
+    'reports a smaller size after old versions were collected',
+    { isExact: true, seedsMax: 2, config: { splitCheckMs: 500, regionSplitSizeBytes: 40_000 } },
+    async (s) => {
+      const t = new Transactions(s);
+      const reportedBytes = (): number => [...s.cluster.heartbeats.values()][0]?.approximateSizeBytes ?? 0;
+      await t.enable('a');
+      for (let i = 0; i < 20; i++) {
+        await s.put('a', String(i).padEnd(1_000));
+      }
+      await s.cluster.until('the old versions are counted', () => reportedBytes() > 10_000);
+      await s.cluster.advance(5_000);
+      expect(await t.collect()).toBe(true);
+      await s.cluster.until('the size follows', () => reportedBytes() < 3_000);
+    },
+  );
+
   scenario('does not end versioning under a snapshot that holds the safe point', { isExact: true }, async (s) => {
     const t = new Transactions(s);
     await t.enable('a');

@@ -231,7 +231,11 @@ export class TxnAccess implements TxnBackend {
           (sum, { key, found }) => sum + key.length + (found?.value.length ?? 0),
           0,
         );
-        backend.noteBytesRead?.(region.id, bytes);
+        if (request.type === 'get') {
+          backend.noteBytesRead?.(region.id, bytes, keys);
+        } else {
+          backend.noteScanned?.(region.id, response.entries, bytes);
+        }
         const hasTtl = response.entries.some(({ found }) => found !== undefined && found.expireAtMs !== 0);
         return hasTtl && cluster.featureLevel >= TIMELINE_LEVEL ? { ...response, checksCommitTime: true } : response;
       }

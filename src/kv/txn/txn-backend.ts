@@ -10,6 +10,7 @@ import type { AdminRequest, ReadRequest, RequestHeader, WriteRequest } from '../
 import type { LockIndex } from '../../region/txn/lock-index.ts';
 import type { LockWaits } from '../../region/txn/lock-waits.ts';
 import type { TxnServices } from '../../region/txn/services.ts';
+import type { ScannedRow } from '../../region/split/load-watch.ts';
 
 export type { LockResolver } from '../../region/txn/services.ts';
 
@@ -41,7 +42,8 @@ export interface TxnStore {
   /** `newestTs` is the revision of the region's last write. */
   historyTail?(region: RegionId): { readonly newestTs: bigint } | undefined;
   /** Adds the result of a read to the statistics of its region. */
-  noteBytesRead?(region: RegionId, bytes: number): void;
+  noteBytesRead?(region: RegionId, bytes: number, keys: readonly Uint8Array[]): void;
+  noteScanned?(region: RegionId, rows: readonly ScannedRow[], bytes: number): void;
   readonly txn: TxnServices;
   readonly locks: LockWaits;
 }

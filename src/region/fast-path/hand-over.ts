@@ -81,7 +81,7 @@ export function syncReplica(path: FastPath): void {
   replica.storage.applyState = durable;
   replica.node.syncWith(raft, { tail, executed, applied: durable.appliedIndex });
   replica.progress.passTo(executed);
-  replica.size.noteWritten(path.bytesWritten, path.keysDeleted);
+  replica.size.noteWritten(path.bytesWritten, path.keysDeleted, path.keysWritten);
   if (path.raft.isLeader) {
     replica.progress.commit(raft.committed);
     countWritten(replica, path.keysWritten, path.bytesWritten);

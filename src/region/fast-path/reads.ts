@@ -74,7 +74,7 @@ export function serveReads(path: FastPath): void {
 function serve(path: FastPath, request: ReadRequest): void {
   path.keysRead += request.keys.length;
   for (const key of request.keys) {
-    path.load?.noteKey(key, request.scanEnd);
+    path.load?.noteKey(key);
   }
   request.respond({ type: 'ok', region: path.region });
 }

@@ -21,6 +21,8 @@ export function skipsPeriodicWork(replica: Replica): boolean {
   return (
     !replica.isLeader ||
     (!hasHistoryWork(replica) &&
+      !replica.size.isSuspect &&
+      !replica.size.isMuchCollected &&
       maintenanceOf(replica.region).mode === 'available' &&
       replica.load?.mayBeHot(config.splitCheckMs) !== true)
   );

@@ -300,14 +300,14 @@ export function refuseReads(replica: Replica, error: RegionError): void {
 }
 
 /** Counts a read before it is served; a leader's count says how busy the region is. */
-function noteRead(replica: Replica, { keys, scanEnd, isHistory }: ReadRequest): void {
+function noteRead(replica: Replica, { keys, isHistory }: ReadRequest): void {
   if (isHistory === true) {
     return;
   }
   countKeysRead(replica, keys.length);
   if (replica.isLeader) {
     for (const key of keys) {
-      replica.load?.noteKey(key, scanEnd);
+      replica.load?.noteKey(key);
     }
   }
 }

@@ -12,6 +12,7 @@ import type { StoreContext } from '../context.ts';
 import { isTakenAway } from '../maintenance/gate.ts';
 import { type EarlyPhase, splitLimits } from './limits.ts';
 import { type RecordSize, SizeScan } from './size-scan.ts';
+import { HeavyKeys } from './heavy-keys.ts';
 
 /** Most keys one look finds; a larger region is looked at again afterwards. */
 export const FOUND_KEYS_MAX = 4096;
@@ -22,6 +23,7 @@ export interface RegionMeasure {
   /** Stored key and value bytes. */
   readonly sizeBytes: number;
   readonly keys: number;
+  readonly heavyKeys: number;
   /** Strictly increasing user keys inside the region; empty if it need not (or cannot) be split. */
   readonly splitKeys: readonly Uint8Array[];
   /** What lies before, between and behind the split keys. */
@@ -154,6 +156,7 @@ export async function measureRegion(
   const scan = new SizeScan(engine, region);
   const parts = new PartFinder(config, region.range.start);
   const middle = new MiddleFinder();
+  const heavy = new HeavyKeys();
   let sizeBytes = 0;
   let keys = 0;
   let previous: Uint8Array | undefined;
@@ -170,21 +173,22 @@ export async function measureRegion(
         middle.add(record.userKey, sizeBytes, keys);
       }
       parts.add(record, isNewKey);
+      heavy.add(record.bytes);
       sizeBytes += record.bytes;
       keys += record.keys;
     }
   }
-  const { bytesBeside } = scan;
+  const totals = { sizeBytes, keys, heavyKeys: heavy.count(), bytesBeside: scan.bytesBeside };
   const isTooLarge = sizeBytes > config.regionMaxSizeBytes || keys > config.regionMaxKeys;
   if (isTooLarge && !forced) {
-    return { sizeBytes, keys, bytesBeside, ...parts.result() };
+    return { ...totals, ...parts.result() };
   }
   const { maxBytes, partBytes, early } = splitLimits({ config, meta });
   if (early !== undefined && sizeBytes > maxBytes && !forced) {
     const count = Math.min(Math.floor(sizeBytes / partBytes), early.partsMax);
-    return { sizeBytes, keys, bytesBeside, ...equalParts(middle, { sizeBytes, keys }, count, early) };
+    return { ...totals, ...equalParts(middle, { sizeBytes, keys }, count, early) };
   }
   const half = forced ? middle.closestTo(sizeBytes / 2)?.key : undefined;
   const splitKeys = half === undefined || equalBytes(half, region.range.start) ? [] : [half];
-  return { sizeBytes, keys, bytesBeside, splitKeys, parts: [] };
+  return { ...totals, splitKeys, parts: [] };
 }

@@ -19,7 +19,7 @@ export interface LoadLimits {
 }
 
 /** Keys kept at most. */
-export const SAMPLES_MAX = 128;
+export const SAMPLES_MAX = 256;
 /** Fewer samples say nothing. */
 export const SAMPLES_MIN = 20;
 /** Difference of the sides relative to all samples that a split may leave: 0 halves, 1 moves everything to one side. */
@@ -27,13 +27,20 @@ export const BALANCE_MAX = 0.5;
 /** Share of scans that a split may cut. */
 export const CONTAINED_MAX = 0.5;
 /** Samples drawn per kept one, so that the whole time is represented. */
-const DRAWN_PER_KEPT = 4;
+const DRAWN_PER_KEPT = 2;
+/** A longer scan counts as several, because reading its parts from different regions is worth another request. */
+const SCAN_PART_ROWS = 1024;
 
-/** What was read or written: one key, or all keys from `key` to `end`. */
+/** What was read or written: one key, or all keys from `key` to `last`. */
 interface Sample {
   readonly key: Uint8Array;
-  /** Exclusive; undefined for a single key. */
-  readonly end: Uint8Array | undefined;
+  readonly last: Uint8Array | undefined;
+  /** Later samples have higher numbers. */
+  readonly number: number;
+}
+
+export interface ScannedRow {
+  readonly key: Uint8Array;
 }
 
 export class LoadWatch {
@@ -57,15 +64,44 @@ export class LoadWatch {
   }
 
   /** Takes note of a key that was asked for; the key is copied if it is kept. */
-  noteKey(key: Uint8Array, end?: Uint8Array): void {
-    this.#keys++;
-    if (--this.#skip <= 0 && !this.#isOff) {
-      this.#sample(key, end);
+  noteKey(key: Uint8Array, bytes = 0): void {
+    for (let draws = this.#count(1, bytes); draws > 0; draws--) {
+      this.#sample(key, undefined);
     }
   }
 
-  noteBytes(bytes: number): void {
+  /** Adds the bytes of keys that were already noted. */
+  noteBytes(bytes: number, keys: readonly Uint8Array[]): void {
+    for (let draws = this.#count(0, bytes); draws > 0 && keys.length > 0; draws--) {
+      this.#sample(keys[this.#rng.below(keys.length)] as Uint8Array, undefined);
+    }
+  }
+
+  /** Takes note of the rows that a scan returned, in either direction. */
+  noteScan(rows: readonly ScannedRow[], bytes: number): void {
+    for (let draws = this.#count(rows.length, bytes); draws > 0 && rows.length > 0; draws--) {
+      const from = Math.floor(this.#rng.below(rows.length) / SCAN_PART_ROWS) * SCAN_PART_ROWS;
+      const a = (rows[from] as ScannedRow).key;
+      const b = (rows[Math.min(from + SCAN_PART_ROWS, rows.length) - 1] as ScannedRow).key;
+      const isForward = compareBytes(a, b) <= 0;
+      this.#sample(isForward ? a : b, isForward ? b : a);
+    }
+  }
+
+  /** Counts traffic, and returns how many samples to draw from it. Keys and bytes weigh by their share of their limit. */
+  #count(keys: number, bytes: number): number {
+    const { loadSplitQps, loadSplitFlowBytes, loadSplitDetectMs } = this.#limits;
+    this.#keys += keys;
     this.#bytes += bytes;
+    const rate = loadSplitQps || SAMPLES_MAX;
+    this.#skip -= (loadSplitQps > 0 ? keys : 0) + (loadSplitFlowBytes > 0 ? (bytes * rate) / loadSplitFlowBytes : 0);
+    let draws = 0;
+    while (this.#skip <= 0) {
+      const stride = Math.max(1, Math.floor((rate * loadSplitDetectMs) / 1000 / (SAMPLES_MAX * DRAWN_PER_KEPT)));
+      // Regular steps could follow the rhythm of the clients.
+      this.#skip = ++draws < SAMPLES_MAX ? this.#skip + 1 + this.#rng.below(2 * stride - 1) : 1;
+    }
+    return draws;
   }
 
   /** Returns whether the region is hot, or has had half of the traffic that would make it hot in one interval. */
@@ -79,16 +115,11 @@ export class LoadWatch {
     );
   }
 
-  #sample(key: Uint8Array, end: Uint8Array | undefined): void {
-    const { loadSplitQps, loadSplitDetectMs } = this.#limits;
-    const expected = (Math.max(loadSplitQps, SAMPLES_MAX) * loadSplitDetectMs) / 1000;
-    const stride = Math.max(1, Math.floor(expected / (SAMPLES_MAX * DRAWN_PER_KEPT)));
-    // Regular steps could follow the rhythm of the clients.
-    this.#skip = 1 + this.#rng.below(2 * stride - 1);
+  #sample(key: Uint8Array, last: Uint8Array | undefined): void {
     this.#drawn++;
     const at = this.#samples.length < SAMPLES_MAX ? this.#samples.length : this.#rng.below(this.#drawn);
     if (at < SAMPLES_MAX) {
-      const sample = { key: copyBytes(key), end: end === undefined ? undefined : copyBytes(end) };
+      const sample = { key: copyBytes(key), last: last && copyBytes(last), number: this.#drawn };
       this.#samples = this.#samples.toSpliced(at, 1, sample);
     }
   }
@@ -136,24 +167,24 @@ export class LoadWatch {
   }
 }
 
-/** The sampled key with the best balance and the fewest scans across it; undefined if no key is good enough. */
+/**
+ * Returns the key with the best balance and the fewest scans across it, if one is good enough. The candidates come from the older
+ * half of the samples, and the newer half judges them. A load that moves, such as appends, has by then passed every candidate.
+ */
 function chooseKey(samples: readonly Sample[], range: KeyRange): Uint8Array | undefined {
-  const inside = samples.filter(({ key }) => rangeContains(range, key)).sort((a, b) => compareBytes(a.key, b.key));
+  const inside = samples.filter(({ key }) => rangeContains(range, key)).sort((a, b) => a.number - b.number);
   if (inside.length < SAMPLES_MIN) {
     return undefined;
   }
+  const newer = inside.splice(inside.length >> 1);
   let best: { readonly key: Uint8Array; readonly score: number } | undefined;
-  for (const [i, { key }] of inside.entries()) {
-    // Everything in front of the key goes to the left: nothing would, at the first key.
-    if (i === 0 || equalBytes(key, (inside[i - 1] as Sample).key) || equalBytes(key, range.start)) {
-      continue;
-    }
-    const cut = inside.filter((one) => one.end !== undefined && isAcross(one.key, one.end, key)).length;
-    const left =
-      i - inside.slice(0, i).filter((one) => one.end !== undefined && isAcross(one.key, one.end, key)).length;
-    const right = inside.length - i;
+  for (const { key } of inside.filter((one) => !equalBytes(one.key, range.start))) {
+    const before = newer.filter((one) => compareBytes(one.key, key) < 0);
+    const cut = before.filter(({ last }) => last !== undefined && compareBytes(key, last) <= 0).length;
+    const left = before.length - cut;
+    const right = newer.length - before.length;
     const balance = Math.abs(left - right) / Math.max(1, left + right);
-    const contained = cut / inside.length;
+    const contained = cut / newer.length;
     if (balance > BALANCE_MAX || contained > CONTAINED_MAX) {
       continue;
     }
@@ -163,7 +194,3 @@ function chooseKey(samples: readonly Sample[], range: KeyRange): Uint8Array | un
   }
   return best?.key;
 }
-
-/** Whether a scan reads on both sides of a key. An empty end is the end of the key space. */
-const isAcross = (start: Uint8Array, end: Uint8Array, key: Uint8Array): boolean =>
-  compareBytes(start, key) < 0 && (end.length === 0 || compareBytes(key, end) < 0);

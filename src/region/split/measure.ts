@@ -44,7 +44,7 @@ export function lookAtSize(replica: Replica): void {
     return;
   }
   const isDue = size.isDue(bytesBetweenLooks(replica));
-  if (isDue || size.bytes === 0) {
+  if (isDue || size.bytes === 0 || size.isDueOnSuspicion()) {
     measure(replica);
   }
 }
@@ -112,7 +112,7 @@ function takeMeasure(replica: Replica, msg: Measured): void {
   if (isCurrent) {
     const changed = size.bytes === 0 || Math.abs(size.bytes - msg.sizeBytes) > splitLimits(replica.ctx).partBytes / 10;
     // PD takes zero for "unknown"; an empty region is reported as one byte.
-    size.set(Math.max(1, msg.sizeBytes), msg.keys);
+    size.setMeasured(Math.max(1, msg.sizeBytes), msg.keys, msg.heavyKeys);
     noteCounted(replica, msg.epoch.version, msg.keys);
     if (changed) {
       askForReport(replica);

@@ -1,5 +1,14 @@
 /** What a region holds, as far as that is known without reading it, and when it is worth reading it again. */
+import { MIB } from '../../base/units.ts';
 import { DeletionWatch } from './deletion-watch.ts';
+import { HEAVY_SHARE } from './heavy-keys.ts';
+
+/** A region has shrunk notably when it has lost this share of its bytes. */
+const SHRUNK_SHARE = 1 / 8;
+/** A smaller region is not measured on suspicion, because no decision depends on its exact size. */
+const SUSPECT_BYTES_MIN: number = MIB;
+/** The longest delay of a measurement on suspicion, in size checks. It is about half an hour by default. */
+const BACKOFF_CHECKS_MAX = 1024;
 
 /** What was measured between two split keys. */
 export interface MeasuredPart {
@@ -14,6 +23,13 @@ export class RegionSize {
   #written = 0;
   /** From the first one on. */
   #deletions: DeletionWatch | undefined;
+  /** The keys written or deleted, and the bytes of old versions collected, since the last measurement. */
+  #keysWritten = 0;
+  #collected = 0;
+  /** See heavy-keys.ts. It is 1 if the size was inherited or came with a snapshot. */
+  #heavyKeys = 1;
+  #suspectChecks = 0;
+  #backoffChecks = 2;
 
   /** 0 if unknown. */
   get bytes(): number {
@@ -34,10 +50,33 @@ export class RegionSize {
     return this.#deletions?.isNear(this.#keys) === true;
   }
 
+  /** Writes do not know what they replace. There were enough small ones to have replaced the largest values. */
+  get isSuspect(): boolean {
+    const heavyBytes = (HEAVY_SHARE * this.#bytes) / this.#heavyKeys;
+    return (
+      this.#bytes >= SUSPECT_BYTES_MIN &&
+      this.#keysWritten >= this.#heavyKeys &&
+      this.#written < (this.#keysWritten * heavyBytes) / 2
+    );
+  }
+
+  get isMuchCollected(): boolean {
+    return this.#bytes > 0 && this.#collected >= SHRUNK_SHARE * this.#bytes;
+  }
+
+  setMeasured(bytes: number, keys: number, heavyKeys = 1): void {
+    if (bytes < (1 - SHRUNK_SHARE) * this.#bytes) {
+      this.#backoffChecks = 2;
+    }
+    this.set(bytes, keys);
+    this.#heavyKeys = heavyKeys;
+  }
+
   set(bytes: number, keys: number, written: number = this.#written): void {
     this.#bytes = bytes;
     this.#keys = keys;
     this.#written = written;
+    this.#heavyKeys = 1;
   }
 
   /** The region took in another one: nobody knows, and the next look measures it. */
@@ -45,7 +84,12 @@ export class RegionSize {
     this.set(0, 0, Number.MAX_SAFE_INTEGER);
   }
 
-  noteWritten(bytes: number, keysDeleted: number): void {
+  noteCollected(bytes: number): void {
+    this.#collected += bytes;
+  }
+
+  noteWritten(bytes: number, keysDeleted: number, keysWritten = 0): void {
+    this.#keysWritten += keysWritten;
     this.#written += bytes;
     if (keysDeleted > 0) {
       this.#deletions ??= new DeletionWatch();
@@ -55,12 +99,24 @@ export class RegionSize {
 
   /** Looks, at intervals, whether so much was written, or much deleted, that the region is another one now. */
   isDue(writtenBytes: number): boolean {
-    return this.#deletions?.isDue(this.#keys) === true || this.#written >= writtenBytes;
+    return this.#deletions?.isDue(this.#keys) === true || this.isMuchCollected || this.#written >= writtenBytes;
+  }
+
+  /** Call this at each size check. The delay doubles until a measurement confirms the suspicion. */
+  isDueOnSuspicion(): boolean {
+    if (!this.isSuspect || ++this.#suspectChecks < this.#backoffChecks) {
+      return false;
+    }
+    this.#backoffChecks = Math.min(2 * this.#backoffChecks, BACKOFF_CHECKS_MAX);
+    return true;
   }
 
   /** It is being measured from now on. */
   measure(): void {
     this.#written = 0;
+    this.#keysWritten = 0;
+    this.#collected = 0;
+    this.#suspectChecks = 0;
     this.#deletions?.measured();
   }
 }

@@ -3,6 +3,7 @@
  * descriptor already make them count as absent, so each replica deletes them by itself, outside the log.
  */
 import { keyAfter } from '../../base/bytes.ts';
+import type { RegionId } from '../../base/ids.ts';
 import { type KeyRange, rangeContains, rangeCovers } from '../../base/key-range.ts';
 import { FAMILIES, type Family } from '../../engine/families.ts';
 import type { Region } from '../../meta/region.ts';
@@ -17,7 +18,7 @@ import { isTakenAway } from '../maintenance/gate.ts';
 
 const PAGE_KEYS = 1024;
 
-type Context = Pick<StoreContext, 'engine' | 'meta' | 'clock' | 'abort' | 'write'>;
+type Context = Pick<StoreContext, 'engine' | 'meta' | 'clock' | 'abort' | 'write' | 'router'>;
 
 export class VersionCollector {
   readonly #ctx: Context;
@@ -52,7 +53,7 @@ export class VersionCollector {
     const { engine, clock } = this.#ctx;
     let { start } = range;
     let liveBytes = 0;
-    let hasDeleted = false;
+    const collected = new Map<RegionId, number>();
     for (let more = true; more; ) {
       this.#queue.checkpoint();
       const startedMs = clock.monoMs();
@@ -68,6 +69,8 @@ export class VersionCollector {
           owner.every((region) => owns(region) && family.isGarbage?.(stored, region.versioning))
         ) {
           batch.del(stored);
+          const { id } = owner[0] as Region;
+          collected.set(id, (collected.get(id) ?? 0) + stored.length + value.length);
         } else {
           liveBytes += stored.length + value.length;
         }
@@ -77,13 +80,15 @@ export class VersionCollector {
       ({ more } = page);
       const workedMs = clock.monoMs() - startedMs;
       if (batch.count > 0) {
-        hasDeleted = true;
         await writeBatch(this.#ctx, batch);
       } else if (more) {
         await sleep(clock, workedMs, 'collect-versions');
       }
     }
-    if (hasDeleted) {
+    for (const [region, collectedBytes] of collected) {
+      this.#ctx.router.toReplica(region, { type: 'split-check-tick', collectedBytes });
+    }
+    if (collected.size > 0) {
       this.#space.measured(range, liveBytes);
     }
   }

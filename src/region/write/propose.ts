@@ -34,7 +34,7 @@ import { droppedError, propose, stampOf } from '../proposals.ts';
 import type { Replica } from '../replica.ts';
 import type { LoadWatch } from '../split/load-watch.ts';
 import { writeObstacle } from './admit.ts';
-import { keysOfOp, opsBytes } from './operations.ts';
+import { keysOfOp, opBytes, opsBytes } from './operations.ts';
 import { takeCollected, writesOf } from './state.ts';
 import { enqueueWrite, usesQueue } from '../txn/queue.ts';
 
@@ -45,12 +45,13 @@ export function noteLoad(load: LoadWatch | undefined, ops: readonly WriteOp[]): 
   }
   for (const op of ops) {
     if (op.type === 'txn') {
-      keysOfOp(op).forEach((key) => load.noteKey(key));
+      const keys = keysOfOp(op);
+      keys.forEach((key) => load.noteKey(key));
+      load.noteBytes(opBytes(op), keys);
     } else if (op.type !== 'delete-range') {
-      load.noteKey(op.key);
+      load.noteKey(op.key, opBytes(op));
     }
   }
-  load.noteBytes(opsBytes(ops));
 }
 
 /**

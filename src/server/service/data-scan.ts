@@ -240,7 +240,7 @@ class DataScan {
         this.#fail(access.readFailure(failure), '');
         return;
       }
-      kv.backend.noteBytesRead?.(region, read.bytes);
+      kv.backend.noteScanned?.(region, read.entries, read.bytes);
       const delayMs = request.limit === 0 ? bulkLimiter.delayMs(read.bytes, kv.clock.monoMs()) : 0;
       if (delayMs > 0) {
         await sleep(kv.clock, delayMs, 'data-scan-pace');

@@ -49,8 +49,6 @@ export type Fail = (regionError: WireRegionError | undefined, error: string) => 
 
 export interface RangeRead {
   readonly keys: readonly Uint8Array[];
-  /** See {@link ReadRequest.scanEnd}. */
-  readonly scanEnd?: Uint8Array | undefined;
   /** Whether only the change history is read, which a paused region still allows. */
   readonly isHistory?: boolean;
   /** Whether the reader waits for later changes. The state of a hibernated replica is then enough, so the replica need not wake. */
@@ -104,7 +102,7 @@ export class WireAccess {
   read(
     context: Context | undefined,
     call: CallInfo,
-    { keys, scanEnd, isHistory, isPatient = false, openedAt }: RangeRead,
+    { keys, isHistory, isPatient = false, openedAt }: RangeRead,
     fail: Fail,
     allowed: (region: Region) => void,
   ): void {
@@ -112,7 +110,6 @@ export class WireAccess {
       header: headerOf(context ?? NO_CONTEXT, call.nowMs, call.timeoutMs),
       keys,
       isPointRead: false,
-      ...(scanEnd === undefined ? {} : { scanEnd }),
       ...(isHistory === true ? { isHistory, isPatient } : {}),
       ...(openedAt === undefined ? {} : { openedAt }),
       replicaRead: context?.replicaRead ?? false,

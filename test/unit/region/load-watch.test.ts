@@ -67,17 +67,50 @@ describe('LoadWatch', () => {
     const scans = (end: (i: number) => Uint8Array) =>
       watch((load) => {
         for (let i = 0; i < 400; i++) {
-          load.noteKey(keyOf(i), end(i));
+          load.noteScan([{ key: keyOf(i) }, { key: end(i) }], 0);
         }
       });
     expect(scans(() => utf8('z'))).toBeUndefined();
     expect(scans((i) => keyOf(i + 2))).toBeDefined();
   });
 
+  const rowKey = (prefix: string, i: number): Uint8Array => utf8(prefix + String(i).padStart(6, '0'));
+  const appends = (prefixes: readonly string[], step: number) => (load: LoadWatch, n: number) => {
+    for (let i = 0; i < 400; i++) {
+      prefixes.forEach((prefix) => load.noteKey(rowKey(prefix, 500_000 + step * (n * 400 + i))));
+    }
+  };
+
+  test('splits between two streams of appends, and never inside one', () => {
+    expect(watch(appends(['a'], 1))).toBeUndefined();
+    expect(watch(appends(['a'], -1))).toBeUndefined();
+    expect(watch(appends(['a', 'b'], 1))?.key[0]).toBe('b');
+    expect(watch(appends(['a', 'b'], -1))?.key[0]).toBe('a');
+  });
+
+  test('splits for repeated long scans, but not for one pass', () => {
+    const rows = (from: number) => Array.from({ length: 4096 }, (_, i) => ({ key: rowKey('r', from + i) }));
+    expect(watch((load) => load.noteScan(rows(0), 0))?.key).toBe('r002048');
+    expect(watch((load) => load.noteScan(rows(0).toReversed(), 0))?.key).toBe('r002048');
+    expect(watch((load, n) => rows(n * 4096).forEach((row) => load.noteScan([row], 0)))).toBeUndefined();
+  });
+
+  test('weighs keys by their bytes', () => {
+    const limits = { loadSplitQps: 10_000, loadSplitFlowBytes: 1_000_000 };
+    const large = (keys: readonly number[]) => (load: LoadWatch) => {
+      for (let round = 0; round < 4; round++) {
+        spread(100)(load);
+        keys.forEach((i) => load.noteKey(keyOf(i), 500_000));
+      }
+    };
+    expect(watch(large([998, 999]), limits)?.key).toBe('k999');
+    expect(watch(large([500]), limits)).toBeUndefined();
+  });
+
   test('counts bytes as well; 0 switches a limit off', () => {
     const large = (load: LoadWatch): void => {
       spread(60)(load);
-      load.noteBytes(5_000_000);
+      load.noteBytes(5_000_000, [keyOf(1), keyOf(999)]);
     };
     expect(watch(large)).toBeUndefined();
     expect(watch(large, { loadSplitFlowBytes: 1_000_000 })).toBeDefined();

@@ -21,6 +21,9 @@ interface ScanWork {
   readonly keyOnly: boolean;
 }
 
+const bytesOf = (pairs: readonly { key: Uint8Array; value: Uint8Array }[]): number =>
+  pairs.reduce((sum, { key, value }) => sum + key.length + value.length, 0);
+
 export const scan: Handler<'RawScan'> = ({ access, backend, views }, request, call, respond, fail) => {
   const { context, startKey, endKey, limit, reverse, keyOnly } = request;
   if (access.refuse(context, request.cf, fail)) {
@@ -28,8 +31,7 @@ export const scan: Handler<'RawScan'> = ({ access, backend, views }, request, ca
   }
   // The upper bound of a reverse scan may be the region's end, which no key check lets pass.
   const keys = reverse ? [] : [startKey];
-  const scanEnd = reverse || endKey.length === 0 ? undefined : endKey;
-  access.read(context, call, { keys, scanEnd }, fail, (region) => {
+  access.read(context, call, { keys }, fail, (region) => {
     const range = partOf(region, startKey, endKey, reverse, fail);
     if (range === undefined) {
       return;
@@ -41,15 +43,14 @@ export const scan: Handler<'RawScan'> = ({ access, backend, views }, request, ca
       fail,
       (view) => pairsOf([{ range, reverse, limit, keyOnly }], view),
       (kvs) => {
-        const bytes = kvs.reduce((sum, { key, value }) => sum + key.length + value.length, 0);
-        backend.noteBytesRead?.(region.id, bytes);
+        backend.noteScanned?.(region.id, kvs, bytesOf(kvs));
         respond({ kvs });
       },
     );
   });
 };
 
-export const scanRanges: Handler<'RawBatchScan'> = ({ access, views }, request, call, respond, fail) => {
+export const scanRanges: Handler<'RawBatchScan'> = ({ access, backend, views }, request, call, respond, fail) => {
   const { context, ranges, eachLimit, keyOnly, reverse } = request;
   if (access.refuse(context, request.cf, fail)) {
     return;
@@ -75,7 +76,10 @@ export const scanRanges: Handler<'RawBatchScan'> = ({ access, views }, request, 
       region,
       fail,
       (view) => pairsOf(works, view),
-      (kvs) => respond({ kvs }),
+      (kvs) => {
+        backend.noteScanned?.(region.id, kvs, bytesOf(kvs));
+        respond({ kvs });
+      },
     );
   });
 };

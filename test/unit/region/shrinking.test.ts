@@ -1,0 +1,52 @@
+import { expect, test } from 'vitest';
+import { MIB } from '../../../src/base/units.ts';
+import { HeavyKeys } from '../../../src/region/split/heavy-keys.ts';
+import { RegionSize } from '../../../src/region/split/size.ts';
+
+function measure(size: RegionSize, records: readonly number[]): RegionSize {
+  const heavy = new HeavyKeys();
+  records.forEach((bytes) => heavy.add(bytes));
+  size.measure();
+  size.setMeasured(
+    records.reduce((sum, bytes) => sum + bytes),
+    records.length,
+    heavy.count(),
+  );
+  return size;
+}
+
+const UNIFORM = Array.from({ length: 4000 }, () => 4096);
+const SKEWED = Array.from({ length: 4000 }, (_, i) => (i < 20 ? MIB : 100));
+
+test.each([
+  ['values are replaced by small ones', true, UNIFORM, 2000, 20],
+  ['the few large values may be gone', true, SKEWED, 20, 10],
+  ['values keep their size', false, UNIFORM, 2000, 4096],
+  ['few values are touched', false, UNIFORM, 100, 20],
+])('when %s, a size is suspect: %s', (_, isSuspect, records, keys, bytes) => {
+  const size = measure(new RegionSize(), records);
+  size.noteWritten(keys * bytes, 0, keys);
+  expect(size.isSuspect).toBe(isSuspect);
+});
+
+test('a suspicion that is never confirmed causes ever fewer measurements', () => {
+  const size = measure(new RegionSize(), SKEWED);
+  const checks: number[] = [];
+  for (let check = 1; check <= 100; check++) {
+    size.noteWritten(1000, 0, 10);
+    if (size.isDueOnSuspicion()) {
+      checks.push(check);
+      measure(size, SKEWED);
+    }
+  }
+  expect(checks).toEqual([2, 6, 14, 30, 62]);
+});
+
+test('collected versions add up until the region is measured', () => {
+  const size = measure(new RegionSize(), UNIFORM);
+  size.noteCollected(MIB);
+  expect(size.isDue(Infinity)).toBe(false);
+  size.noteCollected(MIB);
+  expect(size.isDue(Infinity)).toBe(true);
+  expect(measure(size, UNIFORM).isDue(Infinity)).toBe(false);
+});

@@ -18,7 +18,8 @@ interface Known {
   /** Empty if the member has no transaction port, or has never answered. */
   address: string;
   askedMs: number;
-  asking: Promise<void> | undefined;
+  /** `waited` resolves with the answer, or after {@link WAIT_MS}. */
+  asking: { readonly answered: Promise<void>; readonly waited: Promise<void> } | undefined;
 }
 
 export class MemberPorts {
@@ -30,20 +31,25 @@ export class MemberPorts {
   }
 
   /** Returns the member's transaction address, or an empty string. A member that is down keeps its last known address. */
-  async addressOf(member: Member, clusterId: bigint): Promise<string> {
+  async addressOf(member: Member, clusterId: bigint, isLeader: boolean): Promise<string> {
     const known = this.#known.get(member.id) ?? { address: '', askedMs: -Infinity, asking: undefined };
     this.#known.set(member.id, known);
     if (known.address === '' || this.#env.clock.monoMs() - known.askedMs >= FRESH_MS) {
-      known.asking ??= new Promise((resolve) => {
+      if (known.asking === undefined) {
         const { clock } = this.#env;
-        const timer = clock.setTimer(WAIT_MS, resolve, 'pd-member-port');
-        void this.#ask(member, clusterId, known).finally(() => {
-          known.asking = undefined;
-          clock.clearTimer(timer);
-          resolve();
+        const answered = this.#ask(member, clusterId, known);
+        const waited = new Promise<void>((resolve) => {
+          const timer = clock.setTimer(WAIT_MS, resolve, 'pd-member-port');
+          void answered.finally(() => {
+            known.asking = undefined;
+            clock.clearTimer(timer);
+            resolve();
+          });
         });
-      });
-      await known.asking;
+        known.asking = { answered, waited };
+      }
+      // A list without the leader is of no use, however soon it arrives.
+      await (isLeader && known.address === '' ? known.asking.answered : known.asking.waited);
     }
     return known.address;
   }

@@ -177,7 +177,7 @@ export class TxnPort {
     const ownId = this.#options.member()?.id;
     const located = async (one: Member): Promise<Member> => ({
       ...one,
-      address: one.id === ownId ? this.#address : await this.#others.addressOf(one, clusterId),
+      address: one.id === ownId ? this.#address : await this.#others.addressOf(one, clusterId, one.id === leader?.id),
     });
     const open = (await Promise.all(members.map(located))).filter(({ address }) => address !== '');
     const openLeader = open.find(({ id }) => id === leader?.id);

@@ -44,6 +44,8 @@ export interface RegionAccessOptions {
 /** The rest of a scan of a versioned region also says how the scan continues: without locks in its snapshot, or at a timestamp. */
 export interface ScanRange extends KeyRange {
   readonly readsAt?: 'snapshot' | bigint;
+  /** How many expired values the previous page had. */
+  readonly expired?: number;
 }
 
 export interface PageRequest {
@@ -72,6 +74,10 @@ export interface Page<Entry> {
 
 /** A write gets its revision within this time after it was accepted. A long scan must not start again for every later write. */
 const RENEWAL_STAMP_MS = 20;
+
+/** Each page with expired values costs a log entry, so the pages after it grow beyond what the caller wants. */
+const EXPIRED_PAGE_GROWTH = 8;
+const EXPIRED_PAGE_KEYS = 1024;
 
 type Stored = readonly (Uint8Array | undefined)[];
 export type Values = readonly (DataValue | undefined)[];
@@ -163,10 +169,11 @@ export class RegionAccess {
     entryOf: (key: Uint8Array, value: DataValue) => Entry,
   ): Promise<Page<Entry>> {
     const { engine } = this.#options;
-    const { range, reverse, limit, maxBytes, isCacheable, snapshot, time } = request;
+    const { range, reverse, maxBytes, isCacheable, snapshot, time } = request;
+    const limit = Math.max(request.limit, Math.min(EXPIRED_PAGE_KEYS, (range.expired ?? 0) * EXPIRED_PAGE_GROWTH));
     const atTs =
       typeof range.readsAt === 'bigint'
-        ? await this.#versioned.page(headerOf(), range, request, range.readsAt)
+        ? await this.#versioned.page(headerOf(), range, { ...request, limit }, range.readsAt)
         : undefined;
     const page =
       atTs ?? (await engine.scan({ range: dataRange(range), reverse, limit, maxBytes, isCacheable, snapshot }));
@@ -175,6 +182,9 @@ export class RegionAccess {
     let bytes = 0;
     let last: Uint8Array | undefined;
     for (const [storedKey, stored] of page.entries) {
+      if (entries.length === request.limit) {
+        break;
+      }
       last = atTs === undefined ? userKeyOf(storedKey) : storedKey;
       bytes += last.length + stored.length;
       const value = liveValue(last, stored, time, expired);
@@ -182,7 +192,9 @@ export class RegionAccess {
         entries.push(entryOf(last, value));
       }
     }
-    last = 'last' in page ? page.last : page.more ? last : undefined;
+    if (entries.length + expired.length === page.entries.length) {
+      last = 'last' in page ? page.last : page.more ? last : undefined;
+    }
     if (request.isVersioned && range.readsAt === undefined) {
       // The first page checks everything that the scan will read, so that all of its pages show one moment.
       const read = last !== undefined && entries.length >= request.wanted ? rangeThrough(range, last, reverse) : range;
@@ -194,7 +206,8 @@ export class RegionAccess {
     if (expired.length > 0) {
       await this.#commitExpiry(headerOf(), expired, RENEWAL_STAMP_MS);
     }
-    const rest = last && rangeAfter(range, last, reverse);
+    const after = last && rangeAfter(range, last, reverse);
+    const rest = after && expired.length > 0 ? { ...after, expired: expired.length } : after;
     return {
       entries,
       bytes,

@@ -8,7 +8,13 @@
  * ```
  */
 import { FULL_RANGE, type KeyRange } from '../../base/key-range.ts';
-import { isPessimistic, keysOfCommand, type TxnCommand, type TxnFailure } from '../../codec/txn-command.ts';
+import {
+  isPessimistic,
+  keysOfCommand,
+  type Prewrite,
+  type TxnCommand,
+  type TxnFailure,
+} from '../../codec/txn-command.ts';
 import type { GetAt, ScanAt, TxnCallOptions, TxnRequest, TxnResponse, Validate } from '../../codec/txn-request.ts';
 import {
   COMMIT_TS_LEVEL,
@@ -192,10 +198,9 @@ export class TxnAccess implements TxnBackend {
     const { isStrict = false, commitBeforeMs } = options;
     const { backend } = this.#options;
     if (isCommand(request)) {
-      const versioning =
-        isStrict && request.type === 'prewrite' ? backend.regionById(header.regionId)?.versioning : undefined;
-      const early = versioning && tooEarly(versioning, request.startTs, keysOfCommand(request), []);
-      return early === undefined ? runTimed(this.#options, header, request, commitBeforeMs) : Promise.resolve(early);
+      return isStrict && request.type === 'prewrite'
+        ? this.#strictPrewrite(header, request, commitBeforeMs)
+        : runTimed(this.#options, header, request, commitBeforeMs);
     }
     if (request.type === 'get' || request.type === 'scan' || request.type === 'validate') {
       return this.#read(header, request, isStrict, hasWaited);
@@ -203,6 +208,19 @@ export class TxnAccess implements TxnBackend {
     return whenPermitted(backend, { header, keys: [], isTransactional: true }, (region) =>
       Promise.resolve(stateOf(region)),
     );
+  }
+
+  /** The store's copy of a descriptor lags behind the answer to a change of versioning, so only one of the request's epoch may decide. */
+  #strictPrewrite(header: RequestHeader, request: Prewrite, commitBeforeMs: number | undefined): Promise<TxnResponse> {
+    const { backend } = this.#options;
+    const run = ({ versioning }: Region): Promise<TxnResponse> => {
+      const early = versioning && tooEarly(versioning, request.startTs, keysOfCommand(request), []);
+      return early === undefined ? runTimed(this.#options, header, request, commitBeforeMs) : Promise.resolve(early);
+    };
+    const known = backend.regionById(header.regionId);
+    return known?.epoch.version === header.epoch.version
+      ? run(known)
+      : whenPermitted(backend, { header, keys: [] }, (region) => Promise.resolve(region)).then(run);
   }
 
   /** @param hasWaited whatever was queued since the first attempt gets a later timestamp, so the read need not wait for it */

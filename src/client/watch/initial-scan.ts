@@ -8,6 +8,9 @@ import type { RawWatch } from '../../changestream/watch.ts';
 import { sleep } from '../../env/clock.ts';
 import type { StoredEntry } from '../kv/records.ts';
 
+/** Each of these keys lengthens the position. The changes of further ones are delivered although the scan has shown them. */
+const NEWER_KEYS_MAX = 32;
+
 /** One region of the range as of one moment. */
 export interface InitialPart extends AsyncIterable<readonly StoredEntry[]> {
   readonly range: KeyRange;
@@ -28,20 +31,34 @@ export async function* initialPages(
 ): AsyncGenerator<readonly StoredEntry[], void, undefined> {
   const { ended, connection } = watch;
   const scanned: Scanned[] = [];
+  let newerKeys = 0;
   for (let rest = range, failures = 0; !isEmptyRange(rest); failures++) {
     try {
       for await (const part of read(rest, ended)) {
         connection.onSuccess(read);
-        const at = scanned.length;
-        const whole = { start: copyBytes(part.range.start), end: copyBytes(part.range.end), ts: part.revision ?? 0n };
+        const ts = part.revision ?? 0n;
+        let [at, start] = [scanned.length, copyBytes(part.range.start)];
+        const reach = (end: Uint8Array): void => {
+          if (!isEmptyRange({ start, end })) {
+            scanned[at] = { start, end, ts };
+          }
+        };
         for await (const entries of part) {
+          // A scan that has met the lock of a transaction reads at a later moment than its revision says.
+          for (const { key, revision = 0n } of entries) {
+            if (revision > ts && newerKeys++ < NEWER_KEYS_MAX) {
+              reach(copyBytes(key));
+              start = keyAfter(key);
+              at = scanned.push({ start: copyBytes(key), end: start, ts: revision });
+            }
+          }
           const last = entries.at(-1);
           if (last !== undefined) {
-            scanned[at] = { ...whole, end: keyAfter(last.key) };
+            reach(keyAfter(last.key));
             yield entries;
           }
         }
-        scanned[at] = whole;
+        reach(copyBytes(part.range.end));
       }
       break;
     } catch (cause) {

@@ -39,6 +39,9 @@ export function changeVersioning(replica: Replica, request: AdminRequest, step: 
     request.respond({ type: 'refused', error });
   } else if (step.type === 'start') {
     requestStart(replica, request);
+  } else if (replica.ctx.clock.monoMs() < replica.merge.keepsLogUntilMs) {
+    // A merge waits until every replica has applied each such command, so frequent ones would keep it waiting for a distant replica.
+    request.respond({ type: 'refused', error: serverIsBusy(`region ${region.id} is about to merge`) });
   } else if (region.versioning === undefined) {
     request.respond({ type: 'ok', regions: [region] });
   } else if (step.type === 'advance') {

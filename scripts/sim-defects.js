@@ -16,6 +16,7 @@ import { JEPSEN_DEFECTS } from './jepsen-defects.js';
 import { MAINTENANCE_DEFECTS } from './maintenance-defects.js';
 import { RAFT_DEFECTS, raftEdits } from './raft-defects.js';
 import { STORAGE_DEFECTS } from './storage-defects.js';
+import { SWARM_DEFECTS } from './sim-swarm-defects.js';
 import { TIMING_DEFECTS } from './timing-defects.js';
 import { LOCK_DEFECTS, TRANSACTION_DEFECTS } from './transaction-defects.js';
 
@@ -773,6 +774,7 @@ export const DEFECTS = [
   ...TIMING_DEFECTS,
   ...TRANSACTION_DEFECTS,
   ...LOCK_DEFECTS,
+  ...SWARM_DEFECTS,
 ].map(({ name, room, profile, test, edits, file, find, replace }) => ({
   name,
   room,

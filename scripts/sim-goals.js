@@ -76,6 +76,19 @@ export const VACUITY = [
       'histories with collection under load',
     ],
   },
+  {
+    profiles: ['swarm'],
+    checks: [
+      'calls of transaction',
+      'calls of touch',
+      'calls of watch',
+      'calls of lease',
+      'calls of backup',
+      'merges committed',
+      'budgets',
+      'endings with slow store',
+    ],
+  },
   { profiles: ['full-history'], checks: ['watched changes', 'ends of partitions'] },
   {
     profiles: ['history'],

@@ -19,6 +19,7 @@ import { parseArgs } from 'node:util';
 import { bundle } from './planting.js';
 import { DEFECTS, findDefect } from './sim-defects.js';
 import { GOAL_HISTORIES, matrix, unmetGoals, vacuous, VACUITY_HISTORIES } from './sim-goals.js';
+import { withVariableLimits } from './sim-limits.js';
 
 const root = fileURLToPath(new URL('..', import.meta.url));
 const cache = join(root, 'node_modules', '.cache', 'sim');
@@ -82,7 +83,6 @@ const PROFILES = [
   'deputies',
   'storage',
   'sweep',
-  'pd-chaos',
   'full-maintenance',
   'full-history',
   'pd',
@@ -92,6 +92,7 @@ const PROFILES = [
   'group-large',
   'transactions',
   'locks',
+  'swarm',
 ];
 
 function number(name) {
@@ -109,7 +110,7 @@ process.setMaxListeners(0);
 async function workerProgram(defect) {
   const outfile = join(cache, `${defect?.name ?? 'main'}-${process.pid}.mjs`);
   process.once('exit', () => rmSync(outfile, { force: true }));
-  await bundle('test/sim/main.ts', outfile, defect);
+  await bundle('test/sim/main.ts', outfile, withVariableLimits(defect));
   return outfile;
 }
 

@@ -3,12 +3,15 @@ import { describe, expect, test } from 'vitest';
 import { misfit } from '../../scripts/planting.js';
 import { RAFT_DEFECTS } from '../../scripts/raft-defects.js';
 import { DEFECTS } from '../../scripts/sim-defects.js';
+import { withVariableLimits } from '../../scripts/sim-limits.js';
 import { longTest } from '../support/depth.ts';
 import { runFrontEnd } from './front-end.ts';
 
 describe('planted defects', () => {
   test('all fit the source, each text at exactly one place', () => {
-    expect([...DEFECTS, ...RAFT_DEFECTS].map(misfit).filter((text) => text !== undefined)).toEqual([]);
+    expect(
+      [...DEFECTS, ...RAFT_DEFECTS, withVariableLimits()].map(misfit).filter((text) => text !== undefined),
+    ).toEqual([]);
     expect(DEFECTS.length).toBeGreaterThanOrEqual(25);
   });
 

@@ -4,9 +4,10 @@
  */
 import { createRng, type Rng } from '../../src/env/rng.ts';
 import { drawMessageLimits, type SimConfig } from './case.ts';
+import type { SwarmConfig } from './swarm/case.ts';
 import type { TxnConfig } from './transactions/case.ts';
 
-export const FULL_PROFILES = ['full', 'pd-chaos', 'full-maintenance', 'full-history'] as const;
+export const FULL_PROFILES = ['full', 'full-maintenance', 'full-history'] as const;
 export type FullProfile = (typeof FULL_PROFILES)[number];
 
 export const FULL_KINDS = [
@@ -62,6 +63,9 @@ export const FULL_KINDS = [
   'deaf-pd',
   'swap-addresses',
   'maintain',
+  'transfer-pd',
+  'cut-pair',
+  'slow-link',
 ] as const;
 export type FullKind = (typeof FULL_KINDS)[number];
 
@@ -99,11 +103,14 @@ export interface FullConfig extends SimConfig {
   /** Where the nemesis splits regions, if the clients are not those of `full-clients.ts`. */
   readonly splitPoints?: readonly string[];
   readonly transactions?: TxnConfig;
+  /** Default: 1. */
+  readonly pdMembers?: 1 | 3;
+  readonly swarm?: SwarmConfig;
 }
 
 export interface FullCase {
   readonly seed: number;
-  readonly profile: FullProfile | 'transactions' | 'locks';
+  readonly profile: FullProfile | 'transactions' | 'locks' | 'swarm';
   readonly config: FullConfig;
   readonly schedule: readonly FullAction[];
 }
@@ -190,37 +197,6 @@ const SPECS: Readonly<Record<FullProfile, Spec>> = {
   'full-maintenance': FULL,
   // People watch ranges of a stream through the SDK.
   'full-history': FULL,
-  'pd-chaos': {
-    weights: {
-      ...WISHES,
-      split: 12,
-      merge: 10,
-      move: 6,
-      cancel: 3,
-      switch: 2,
-      crash: 1.5,
-      wipe: 0.5,
-      ...PD_FAULTS,
-      'crash-pd': 8,
-      'stall-pd': 4,
-      'cut-pd': 6,
-      'disk-slow-pd': 4,
-      'disk-error-pd': 1,
-      'pd-wall-jump': 2,
-      'pd-clock-rate': 1,
-      'crash-everything': 0.5,
-      'old-commands': 6,
-      reset: 2,
-      'lose-replies': 3,
-      bisect: 0.7,
-    },
-    meanActionMs: [150, 700],
-    stores: [3, 4, 5],
-    always: ['split', 'merge', 'crash-pd', 'move'],
-    clients: [3, 4],
-    thinkMs: [150, 300],
-    regionsMax: [6, 10, 14],
-  },
 };
 
 /** Faults happen during this part of the sixty seconds; the rest is for healing and the last checks. */
@@ -309,7 +285,7 @@ export function drawSchedule(spec: Spec, config: FullConfig, rng: Rng): FullActi
   // Cluster time withstands one wrong clock. More of them could be a majority of the processes that are up.
   const rightClocks = config.roles.includes('ttl') ? rng.fork('wrong clock').pick(WALL_JUMPS) : undefined;
   const kinds: (readonly [FullKind, number])[] = [];
-  for (const kind of FULL_KINDS.filter((one) => one !== 'maintain')) {
+  for (const kind of FULL_KINDS.filter((one, at) => at < FULL_KINDS.indexOf('maintain') || one in spec.weights)) {
     const weight = kind === rightClocks ? 0 : (spec.weights[kind] ?? 0);
     const isOn = spec.always.includes(kind) || rng.chance(0.5);
     if (weight > 0 && isOn) {

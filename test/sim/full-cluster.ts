@@ -43,6 +43,7 @@ import { TikvService } from '../../src/server/service/tikv-service.ts';
 import { addPeerService, StoreTransport } from '../../src/server/transport/store-transport.ts';
 import { connectTransactions } from '../../src/server/txn/connect.ts';
 import { TxnAccess } from '../../src/kv/txn/txn-access.ts';
+import { timeOfTs } from '../../src/meta/timeline.ts';
 import { laterTs, tsAt } from '../../src/meta/timestamp.ts';
 import { levelAtMs } from './case.ts';
 import type { FullConfig } from './full-case.ts';
@@ -87,6 +88,17 @@ export interface Machine {
   address: string;
   /** What its process reports of its disk. */
   storageError?: string;
+}
+
+interface PdMember {
+  readonly name: string;
+  readonly node: number;
+  readonly disk: MemoryDisk;
+  host?: SimHost | undefined;
+  process?: PdProcess | undefined;
+  /** The node of its present leadership, which the checks have seen. */
+  watched?: PdNode | undefined;
+  wasUp?: boolean;
 }
 
 /** A client process. */
@@ -136,10 +148,12 @@ export class FullCluster {
   onEffect: ((number: number, host: SimHost) => boolean) | undefined;
   observer: ClusterObserver | undefined;
   interceptTxn: TxnInterceptor | undefined;
-  readonly pdDisk: MemoryDisk;
-  pdHost: SimHost | undefined;
-  #pd: PdProcess | undefined;
-  #watchedNode: PdNode | undefined;
+  readonly pdMembers: readonly PdMember[];
+  /** The member that was the last to become leader. Faults of PD strike this one. */
+  pdLeader: PdMember;
+  readonly #pdAddresses: string[];
+  /** Is told the stored key of each record that a scan of an engine returns. */
+  onScanned: ((key: Uint8Array) => void) | undefined;
   /** How often a store has closed its database because people made it unavailable. */
   closedDatabases = 0;
   pdRate = 1;
@@ -147,7 +161,6 @@ export class FullCluster {
   /** Reports of regions are lost: the placement service goes on telling what it knew last. */
   hidesRegions = false;
   #pdIncarnation = 0;
-  #wasPdUp = false;
   /** Wall clocks survive restarts. */
   readonly #wallOffsetMs: Map<number, number> = new Map();
   readonly #raftstore: RaftstoreConfig;
@@ -179,7 +192,13 @@ export class FullCluster {
       resetChance: config.lossChance / 50,
     });
     this.network.onSend = (host) => this.#effect(host);
-    this.pdDisk = new MemoryDisk(this.rng.fork('disk-pd'), { writeDelayMs: config.pdWriteDelayMs });
+    this.pdMembers = ['pd', 'pd2', 'pd3'].slice(0, config.pdMembers ?? 1).map((name, n) => ({
+      name,
+      node: PD_NODE + n,
+      disk: new MemoryDisk(this.rng.fork(`disk-${name}`), { writeDelayMs: config.pdWriteDelayMs }),
+    }));
+    this.pdLeader = this.pdMembers[0] as PdMember;
+    this.#pdAddresses = this.pdMembers.map(({ name }) => `${name}:2379`);
     this.#raftstore = raftstoreConfig(config);
     const observed = (m: Machine): ObservedMachine => ({
       id: m.storeId,
@@ -198,8 +217,8 @@ export class FullCluster {
       },
     );
     this.scheduler.afterEvent = (node, kind) => {
-      if (node === PD_NODE) {
-        this.#followPd();
+      if (node >= PD_NODE) {
+        this.#followPd(this.pdMembers[node - PD_NODE] as PdMember);
       }
       this.invariants.afterEvent(this.machines.get(node)?.storeId ?? 0, kind);
     };
@@ -309,6 +328,18 @@ export class FullCluster {
           this.#effect(host);
           return write(batch);
         };
+        const scan = engine.scan.bind(engine);
+        engine.scan = (request) => {
+          const { onScanned } = this;
+          const page = scan(request);
+          if (onScanned !== undefined) {
+            page.then(
+              ({ entries }) => entries.forEach(([key]) => onScanned(key)),
+              () => undefined,
+            );
+          }
+          return page;
+        };
         return engine;
       },
     };
@@ -320,29 +351,46 @@ export class FullCluster {
     return this.pdHost !== undefined;
   }
 
+  get pdHost(): SimHost | undefined {
+    return this.pdLeader.host;
+  }
+
+  get pdDisk(): MemoryDisk {
+    return this.pdLeader.disk;
+  }
+
+  /** Starts the members that are down. */
   async startPd(): Promise<void> {
-    if (this.pdHost !== undefined) {
+    await Promise.all(this.pdMembers.map((member) => this.#startMember(member)));
+  }
+
+  async #startMember(member: PdMember): Promise<void> {
+    if (member.host !== undefined) {
       return;
     }
-    const clock = this.#clock(PD_NODE, this.pdRate);
-    const host = new SimHost(this.network, 'pd', PD_NODE, clock);
-    this.pdHost = host;
+    const clock = this.#clock(member.node, this.pdRate);
+    const host = new SimHost(this.network, member.name, member.node, clock);
+    member.host = host;
     this.#pdIncarnation++;
-    const env = this.#env(host, this.pdDisk, `pd-${this.#pdIncarnation}`, (kind, reason) => {
+    const env = this.#env(host, member.disk, `pd-${this.#pdIncarnation}`, (kind, reason) => {
       if (!(kind === 'storage' && this.pdMayStop)) {
         this.failStops.push(`pd ${kind}: ${reason}`);
       }
       this.pdMayStop = false;
-      this.pdDisk.clearFaults();
-      this.crashPd('kill');
+      member.disk.clearFaults();
+      this.crashPd('kill', member);
     });
     const { config } = this;
     const pd = await startPd({
       env,
       config: {
         dataDir: 'pd',
-        createIfMissing: !this.#wasPdUp,
-        listenAddress: PD_ADDRESS,
+        createIfMissing: member.wasUp !== true,
+        listenAddress: `${member.name}:2379`,
+        ...(this.pdMembers.length > 1 && {
+          name: member.name,
+          initialCluster: this.pdMembers.map(({ name }) => `${name}=http://${name}:2379`),
+        }),
         allocation: { idWindow: 20, tsoWindowMs: config.transactions?.tsoWindowMs ?? 500 },
         ...(config.transactions && { transactions: { historyMs: config.transactions.historyMs } }),
         cluster: {
@@ -363,34 +411,35 @@ export class FullCluster {
         },
       },
     });
-    if (this.pdHost !== host) {
+    if (member.host !== host) {
       return;
     }
-    this.#pd = pd;
-    this.#wasPdUp = true;
-    this.#followPd();
+    member.process = pd;
+    member.wasUp = true;
+    this.#followPd(member);
     this.observer?.onStart(undefined);
   }
 
   /** The checks follow the node that serves; after each loss of the lead it is another one. */
-  #followPd(): void {
-    const node = this.#pd?.member.node;
-    const clock = this.pdHost?.clock;
-    this.invariants.model.upkeep.onReloadJob(node?.reloads.job);
-    if (node === this.#watchedNode) {
-      return;
+  #followPd(member: PdMember): void {
+    const node = member.process?.member.node;
+    const clock = member.host?.clock;
+    if (node !== member.watched) {
+      member.watched = node;
+      if (node !== undefined && clock !== undefined) {
+        this.pdLeader = member;
+        this.pdChecks.attach(node, () => clock.monoMs());
+        this.#watchTimestamps(node);
+      } else if (member === this.pdLeader) {
+        this.pdChecks.detach();
+      }
     }
-    this.#watchedNode = node;
-    if (node === undefined || clock === undefined) {
-      this.pdChecks.detach();
-    } else {
-      this.pdChecks.attach(node, () => clock.monoMs());
-      this.#watchTimestamps(node);
-    }
+    this.invariants.model.upkeep.onReloadJob(this.pdLeader.watched?.reloads.job);
   }
 
   #watchTimestamps({ timestamps }: PdNode): void {
     const { ledger } = this.invariants.model.txn;
+    ledger.timeOf = (ts) => timeOfTs(timestamps.timeline.jumps, ts);
     const allocate = timestamps.allocate.bind(timestamps);
     timestamps.allocate = async (count) => {
       const last = await allocate(count);
@@ -399,15 +448,15 @@ export class FullCluster {
     };
   }
 
-  crashPd(kind: CrashKind): void {
-    const host = this.pdHost;
+  crashPd(kind: CrashKind, member: PdMember = this.pdLeader): void {
+    const { host } = member;
     if (host !== undefined) {
-      this.pdHost = undefined;
-      this.#pd = undefined;
-      this.#followPd();
+      member.host = undefined;
+      member.process = undefined;
+      this.#followPd(member);
       this.network.kill(host);
       host.clock.kill();
-      this.pdDisk.crash(kind);
+      member.disk.crash(kind);
     }
   }
 
@@ -486,7 +535,7 @@ export class FullCluster {
       this.crashStore(id, 'kill');
     });
     const { address } = machine;
-    const pd = new StorePd({ env, endpoints: [PD_ADDRESS] });
+    const pd = new StorePd({ env, endpoints: this.#pdAddresses });
     await this.#retry(env, () => pd.connect(600_000));
     alive();
     const engine: Engine = await env.engines.open({ path: 'db', createIfMissing: machine.storeId === 0 });
@@ -524,7 +573,7 @@ export class FullCluster {
       snapshotChunkBytes: this.#raftstore.snapshotChunkBytes,
       featureLevel: (): number => store.cluster.featureLevel,
     });
-    const txn = connectTransactions(env, pd, [PD_ADDRESS], ident.clusterId);
+    const txn = connectTransactions(env, pd, this.#pdAddresses, ident.clusterId);
     const store = await RaftStore.open({
       env,
       config: this.#raftstore,
@@ -773,7 +822,7 @@ export class FullCluster {
     const core = await connectCore(
       { clock: host.clock, rng: this.rng.fork(name), net: host.net, log: SILENT_LOGGER },
       {
-        pd: [PD_ADDRESS],
+        pd: this.#pdAddresses,
         name,
         timeoutMs: CLIENT_TIMEOUT_MS,
         connectTimeoutMs: 600_000,

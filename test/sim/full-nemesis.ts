@@ -1,4 +1,5 @@
 /** What the nemesis of the full world does to processes, disks, clocks, links and regions. */
+import { LOOPBACK_SHAPE } from '../../jepsen-lite/network/line.ts';
 import type { AdminClient } from '../../src/client/admin/admin.ts';
 import { isBeforeEnd } from '../../src/base/key-range.ts';
 import { FAILPOINT_NAMES } from '../../src/env/failpoint-names.ts';
@@ -310,7 +311,7 @@ export class FullNemesis {
           this.#later(forMs * (0.1 + ((other * 7919 + b) % 10) / 20), () => cluster.bootStore(other));
         }
         if (kind === 'crash-everything') {
-          cluster.crashPd('power-loss');
+          cluster.pdMembers.forEach((member) => cluster.crashPd('power-loss', member));
           this.#later(forMs * ((b % 10) / 10), () => cluster.bootPd());
         }
         return true;
@@ -338,6 +339,9 @@ export class FullNemesis {
         this.#note(kind, `the placement service crashes (${loss})`, this.#pdLane, forMs);
         cluster.crashPd(loss);
         this.#later(forMs, () => cluster.bootPd());
+        return true;
+      case 'transfer-pd':
+        this.#ask(kind, this.#admin.transferPlacementLeader());
         return true;
       case 'crash-client': {
         const client = pick(
@@ -517,7 +521,32 @@ export class FullNemesis {
     const machines = [...cluster.machines.values()];
     const machine = pick(machines, a) as Machine;
     const host = hostOf(machine);
+    const pd = cluster.pdLeader.name;
     switch (kind) {
+      case 'cut-pair':
+      case 'slow-link': {
+        const servers = [...machines.map(hostOf), ...cluster.pdMembers.map(({ name }) => name)];
+        const one = pick(servers, a) as string;
+        const others = [...servers, ...[...cluster.clients].map(({ name }) => name).filter(isClient)];
+        const other = pick(
+          others.filter((name) => name !== one),
+          b,
+        ) as string;
+        this.#note(kind, `the link from ${one} to ${other} is ${kind === 'cut-pair' ? 'cut' : 'slow'}`, 0, forMs);
+        if (kind === 'cut-pair') {
+          this.#block(
+            forMs,
+            (from, to) => (from === one && to === other) || (c % 3 > 0 && from === other && to === one),
+          );
+        } else {
+          const line = network.line(one, other);
+          line.shape = { delayMs: c % 150, bytesPerSecond: 10_000 };
+          this.#later(forMs, () => {
+            line.shape = LOOPBACK_SHAPE;
+          });
+        }
+        return true;
+      }
       case 'isolate':
         this.#note(kind, `machine ${machine.id} is cut off`, machine.id, forMs);
         this.#block(forMs, (from, to) => from === host || to === host);
@@ -560,7 +589,7 @@ export class FullNemesis {
         const isCut = (name: string): boolean => b % 2 === 0 || side(name, c);
         this.#note(kind, `the placement service is cut off${b % 2 === 0 ? '' : ' from some'}`, this.#pdLane, forMs);
         const isOneWay = b % 3 === 0;
-        this.#block(forMs, (from, to) => (from === 'pd' && isCut(to)) || (!isOneWay && to === 'pd' && isCut(from)));
+        this.#block(forMs, (from, to) => (from === pd && isCut(to)) || (!isOneWay && to === pd && isCut(from)));
         return true;
       }
       case 'deaf-pd': {
@@ -609,14 +638,14 @@ export class FullNemesis {
         return true;
       }
       case 'reset': {
-        const name = b % 4 === 0 ? 'pd' : host;
-        this.#note(kind, `connections of ${name} are reset`, name === 'pd' ? this.#pdLane : machine.id, 0);
+        const name = b % 4 === 0 ? pd : host;
+        this.#note(kind, `connections of ${name} are reset`, name === pd ? this.#pdLane : machine.id, 0);
         network.reset(name);
         return true;
       }
       case 'lose-replies': {
-        const name = b % 4 === 0 ? 'pd' : host;
-        this.#note(kind, `answers of ${name} are lost`, name === 'pd' ? this.#pdLane : machine.id, forMs);
+        const name = b % 4 === 0 ? pd : host;
+        this.#note(kind, `answers of ${name} are lost`, name === pd ? this.#pdLane : machine.id, forMs);
         const isLost = (from: string, to: string): boolean => from === name && !isStore(to) && side(to, c);
         network.lostReplies.add(isLost);
         this.#later(Math.min(forMs, 1_500), () => network.lostReplies.delete(isLost));

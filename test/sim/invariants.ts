@@ -216,6 +216,10 @@ export class Invariants {
 
   /** A store dies in this moment, perhaps in the middle of a round: what it has committed by now may be known to others. */
   beforeDeath(id: number): void {
+    this.learnCommits(id);
+  }
+
+  learnCommits(id: number): void {
     const machine = this.#machine(id);
     this.#inside(() => {
       if (machine?.store !== undefined) {

@@ -36,7 +36,7 @@ const RUNS: readonly (readonly [profile: string, seeds: number])[] = [
   ['full', 4],
   ['full-maintenance', 3],
   ['full-history', 2],
-  ['pd-chaos', 6],
+  ['swarm', 24],
   ['transactions', 24],
   ['locks', 8],
 ];
@@ -75,11 +75,11 @@ describe('random histories', () => {
         'replicas',
         // Where damage is beyond what can be borne, the rules about single entries are not looked at.
         ...(profile === 'disaster' ? [] : ['entries']),
-        ...(profile === 'pd-chaos' ? [] : ['log records']),
+        'log records',
         // In so few histories nobody may restart who has promised something.
         ...(profile === 'unsafe-clock' ? [] : ['promises']),
-        ...(profile === 'pd-chaos'
-          ? ['crash-pd', 'pd-commands', 'pd-timestamps', 'converged']
+        ...(profile === 'swarm'
+          ? ['transfer-pd', 'pd-commands', 'budgets', 'converged']
           : profile === 'unsafe-clock'
             ? []
             : ['crash']),

@@ -8,11 +8,13 @@ import { runLite } from './lite-world.ts';
 import { drawPdCase, PD_PROFILES, type PdCase, type PdProfile } from './pd-case.ts';
 import { runPd } from './pd-world.ts';
 import type { RunResult } from './run-result.ts';
+import { drawSwarmCase } from './swarm/case.ts';
+import { runSwarm } from './swarm/world.ts';
 import { drawTxnCase } from './transactions/case.ts';
 import { drawLockCase, runLocks } from './transactions/locks.ts';
 import { runTransactions } from './transactions/world.ts';
 
-export type AnyProfile = ProfileName | FullProfile | PdProfile | GroupProfile | 'transactions' | 'locks';
+export type AnyProfile = ProfileName | PdProfile | GroupProfile | FullCase['profile'];
 export type WorldCase = SimCase | FullCase | PdCase | GroupCase;
 
 export const ALL_PROFILES: readonly AnyProfile[] = [
@@ -22,6 +24,7 @@ export const ALL_PROFILES: readonly AnyProfile[] = [
   ...GROUP_PROFILES,
   'transactions',
   'locks',
+  'swarm',
 ];
 
 const isFull = (profile: string): profile is FullProfile => (FULL_PROFILES as readonly string[]).includes(profile);
@@ -32,8 +35,8 @@ export const isFullCase = (simCase: WorldCase): simCase is FullCase => simCase.c
 export const isPdCase = (simCase: WorldCase): simCase is PdCase => simCase.config.world === 'pd';
 
 export const draw = (profile: Exclude<AnyProfile, 'sweep'>, seed: number): WorldCase =>
-  profile === 'transactions' || profile === 'locks'
-    ? (profile === 'locks' ? drawLockCase : drawTxnCase)(seed)
+  profile === 'transactions' || profile === 'locks' || profile === 'swarm'
+    ? { transactions: drawTxnCase, locks: drawLockCase, swarm: drawSwarmCase }[profile](seed)
     : isGroup(profile)
       ? drawGroupCase(profile, seed)
       : isPd(profile)
@@ -50,7 +53,10 @@ export function runCase(simCase: WorldCase, options: { readonly trace?: boolean 
     return runPd(simCase, options);
   }
   if (isFullCase(simCase)) {
-    const run = simCase.profile === 'locks' ? runLocks : simCase.profile === 'transactions' ? runTransactions : runFull;
+    const { profile } = simCase;
+    const run = isFull(profile)
+      ? runFull
+      : { transactions: runTransactions, locks: runLocks, swarm: runSwarm }[profile];
     return run(simCase, options);
   }
   return runLite(simCase, options);

@@ -9,7 +9,7 @@ import type { RaftStore } from '../../../src/store/raft-store.ts';
 import type { DiskView } from './durable.ts';
 import type { ObservedMachine } from './observed.ts';
 
-const listsOf = (replica: Replica): Readonly<Record<string, number>> => ({
+export const listsOf = (replica: Replica): Readonly<Record<string, number>> => ({
   'ready in flight': Number(!replica.driver.isIdle),
   'unacknowledged application': replica.progress.unacknowledged,
   'write to propose': replica.writes.collected.length,

@@ -334,7 +334,7 @@ export class RegionModel {
       this.#time = { ts: this.txn.plainTs(ops, fetchedTs), by: 0n };
     }
     for (const op of ops) {
-      if (op.type === 'check' || op.type === 'increment' || op.type === 'touch') {
+      if ('nowMs' in op) {
         const expireAtMs = this.#valueOf(op.key)?.expireAtMs ?? 0;
         if (expireAtMs !== 0 && expireAtMs <= op.nowMs) {
           this.#writeOne(region, { type: 'expire', key: op.key, expireAtMs });

@@ -79,7 +79,7 @@ export class TxnAnswers {
       }
       const change = changes.findLast((one) => one.ts !== undefined && one.ts <= ts);
       const value = change?.stored === undefined ? undefined : decodeDataValue(change.stored);
-      const isLive = value !== undefined && (value.expireAtMs === 0 || BigInt(value.expireAtMs) > ts / 262_144n);
+      const isLive = value !== undefined && (value.expireAtMs === 0 || value.expireAtMs > this.#ledger.timeOf(ts));
       const show = (bytes: Uint8Array | undefined): string =>
         bytes === undefined
           ? 'nothing'

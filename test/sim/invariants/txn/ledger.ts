@@ -50,6 +50,8 @@ export class Ledger {
   step = 0;
   /** The highest timestamp that PD has given out. */
   issuedTs = 0n;
+  /** Returns the cluster time of a timestamp by PD's newest timeline. */
+  timeOf: (ts: bigint) => number = (ts) => Number(ts / 262_144n);
   #outcomeSafePoint = 0n;
   readonly #tally: Tally;
 

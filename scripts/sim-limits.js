@@ -1,0 +1,87 @@
+/**
+ * The page sizes, batch sizes and table sizes that the profile `swarm` makes small. In the simulator's bundle, each of these constants
+ * is a variable, and `globalThis.simLimits` has a function that sets it and returns its previous value. Limits above which the product
+ * refuses valid input do not belong here.
+ */
+const BY_FILE = {
+  'changestream/progress-log': ['STEPS_MIN'],
+  'client/admin/admin': ['REGION_PAGE'],
+  'client/core/defaults': [
+    'BATCH_COMMANDS_MAX',
+    'BATCH_GROUPS_MAX',
+    'BATCH_KEYS_MAX',
+    'LOOKUPS_MAX',
+    'REGIONS_PAGE',
+    'RELOADS_MAX',
+    'SCAN_ASK_MAX',
+    'SCAN_PAGE_DEFAULT',
+  ],
+  'client/core/key-set-turns': ['PASSES_MAX'],
+  'client/core/locator': ['DROPPED_ROUTES_MAX'],
+  'client/core/outside-writes': ['NOTES_MAX'],
+  'client/core/region-cache': ['EVICTION_STEPS_MAX'],
+  'client/kv/data-calls': ['DELETION_STEP_KEYS'],
+  'client/kv/scan': ['REGIONS_AHEAD_MAX'],
+  'client/txn/limits': ['IN_ORDER_KEYS_MAX', 'ONE_PHASE_KEYS_MAX'],
+  'client/txn/run': ['TURN_KEYS_MAX'],
+  'kv/read-batcher': ['READ_BATCH_KEYS_MAX'],
+  'kv/region-access': ['EXPIRED_PAGE_KEYS'],
+  'kv/txn/collect': ['KEYS_PER_COMMAND', 'OUTCOMES_PER_PAGE'],
+  'kv/txn/locks': ['KEYS_PER_READ'],
+  'kv/txn/rows': ['PAGE_KEYS'],
+  'kv/txn/txn-access': ['KEYS_PER_COMMAND'],
+  'pd/cluster/vacated': ['FORMER_MAX'],
+  'pd/replication/group-disk': ['PAGE_MAX'],
+  'pd/replication/group-fsm': ['APPEND_INFLIGHT_MAX'],
+  'pd/replication/term-log': ['REGIONS_PER_ENTRY_MAX'],
+  'pd/schedule/operator/controller': ['PROMOTIONS_MAX'],
+  'pd/state/state-log': ['LOAD_PAGE_MAX'],
+  'raft/unstable': ['COMPACT_SLOTS'],
+  'region/apply/apply-batches': ['FLIGHTS_MAX'],
+  'region/apply/apply-fsm': ['BATCH_ENTRIES_MAX'],
+  'region/changes/coverage': ['CACHED_MAX'],
+  'region/changes/read': ['PAGE_CHANGES'],
+  'region/changes/recorded-ranges': ['RANGES_PER_RECORD'],
+  'region/changes/summaries': ['REGION_KEYS_MAX'],
+  'region/consistency/hash': ['PAGE_KEYS'],
+  'region/ending/clean-range': ['PAGE_TASKS'],
+  'region/ending/region-owners': ['PAGE'],
+  'region/fast-path/limits': ['ENTRIES_MAX'],
+  'region/fast-path/reads': ['KEYS_COMPARED_MAX', 'WAITING_READS_MAX'],
+  'region/log/compaction': ['DELETE_BATCH_MAX'],
+  'region/merge/merged-away': ['MERGED_AWAY_MAX'],
+  'region/redirect/records': ['TRAILS_MAX', 'VERSIONS_MAX'],
+  'region/snapshot/send': ['PAGE_KEYS'],
+  'region/split/plan': ['KEYS_PER_COMMAND'],
+  'region/split/size-scan': ['PAGE_KEYS'],
+  'region/txn/collect': ['PAGE_KEYS'],
+  'region/txn/delete-range': ['PAGE_KEYS'],
+  'region/txn/lock-index': ['KEYS_MAX'],
+  'region/txn/lock-waits': ['SWEPT_TRANSACTIONS_MAX', 'TRACKED_KEYS_MAX'],
+  'region/write/buffer': ['COMPARISONS_MAX'],
+  'server/service/batch-stream': ['REPLIES_PER_MESSAGE_MAX'],
+  'server/service/data-scan': ['PAGE_KEYS'],
+  'server/service/lock/lock-service': ['REMEMBERED_MAX'],
+  'server/service/raw/scan-views': ['SCANS_PER_TURN', 'SCAN_PAGE_PAIRS'],
+  'store/jobs/watched-expiry': ['ENTRIES_PER_TICK', 'SCAN_PAGE_KEYS'],
+  'store/load': ['DELETE_BATCH_MAX', 'PAGE_RECORDS'],
+  'store/raft-store': ['HANDOVERS_MAX'],
+};
+
+export const LIMITS = Object.entries(BY_FILE).flatMap(([file, names]) => names.map((name) => `${file} ${name}`));
+
+function editOf(limit) {
+  const [file, name] = limit.split(' ');
+  const swap = `(value) => { const old = ${name}; ${name} = value; return old; }`;
+  return {
+    file: `src/${file}.ts`,
+    find: `const ${name} =`,
+    replace: `let ${name}_SWAP = ((globalThis.simLimits ??= {})['${limit}'] = ${swap}), ${name} =`,
+  };
+}
+
+/** Adds the edits that make the limits variable to those of a planted defect. */
+export const withVariableLimits = (defect) => ({
+  name: defect?.name ?? 'of sim-limits.js',
+  edits: [...(defect?.edits ?? []), ...LIMITS.map(editOf)],
+});

@@ -14,7 +14,7 @@ export type WalkedRecord =
   | { readonly type: 'record'; readonly key: Uint8Array; readonly value: Uint8Array }
   /** The value under this key does not match its checksum. */
   | { readonly type: 'damaged'; readonly key: Uint8Array; readonly reason: string }
-  /** The database cannot read its files after this key, so the walk ends. */
+  /** The database cannot read its files from this position on, so the walk ends. The position is not the key of a record. */
   | { readonly type: 'unreadable'; readonly key: Uint8Array; readonly reason: string };
 
 /**

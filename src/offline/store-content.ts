@@ -152,6 +152,10 @@ async function logFacts(engine: Engine, id: RegionId, bad: BadRecord[]): Promise
   const termDrops: number[] = [];
   for await (const page of walkRecords(engine, wholeRaftLogRange(id))) {
     for (const record of page) {
+      if (record.type === 'unreadable') {
+        pushBad(bad, `the log of region ${id}`, record.reason);
+        continue;
+      }
       const index = logIndexOfKey(record.key);
       if (count > 0 && index !== lastIndex + 1 && gaps.length < EXAMPLES_MAX) {
         gaps.push({ from: lastIndex + 1, to: index - 1 });
@@ -243,12 +247,15 @@ export async function readRegion(engine: Engine, id: RegionId): Promise<RegionFa
   };
 }
 
-/** Returns the ids of all regions that have any record, in ascending order. */
+/** Returns the ids of all regions that have any record, in ascending order. @throws CorruptionError */
 export async function regionIds(engine: Engine): Promise<RegionId[]> {
   const ids = new Set<RegionId>();
   for await (const page of walkRecords(engine, regionStateRange())) {
-    for (const { key } of page) {
-      ids.add(regionIdOfStateKey(key));
+    for (const record of page) {
+      if (record.type === 'unreadable') {
+        throw damageOf(`the list of regions cannot be read: ${record.reason}`);
+      }
+      ids.add(regionIdOfStateKey(record.key));
     }
   }
   // A replica without a region state still has a vote. Only one key is read per region, and its other records are skipped.
@@ -273,8 +280,12 @@ const redirectsOf = (id: RegionId): KeyRange => ({
 async function countRedirects(engine: Engine, range: KeyRange, bad: BadRecord[]): Promise<number> {
   let count = 0;
   for await (const page of walkRecords(engine, range)) {
-    count += page.length;
     for (const record of page) {
+      if (record.type === 'unreadable') {
+        pushBad(bad, 'the redirects', record.reason);
+        continue;
+      }
+      count++;
       await attempt(bad, `a redirect of region ${regionIdOfRedirectKey(record.key)}`, () =>
         record.type === 'record' ? decodeRedirect(record.value) : Promise.reject(damageOf(record.reason)),
       );
@@ -289,6 +300,10 @@ async function stagedFacts(engine: Engine, bad: BadRecord[]): Promise<readonly S
   const found = new Map<number, { record: StagingRecord | undefined; rows: number; bytes: number }>();
   for await (const page of walkRecords(engine, stagingRangeFrom(0))) {
     for (const walked of page) {
+      if (walked.type === 'unreadable') {
+        pushBad(bad, 'the staged snapshots', walked.reason);
+        continue;
+      }
       const id = stagingIdOfKey(walked.key);
       const facts = found.get(id) ?? { record: undefined, rows: 0, bytes: 0 };
       found.set(id, facts);
@@ -364,7 +379,10 @@ export async function* readEntries(
   const end = to >= INDEX_MAX ? whole.end : raftLogKey(id, logIndex(to + 1));
   for await (const page of walkRecords(engine, { start: raftLogKey(id, logIndex(from)), end })) {
     yield page.map((record) => {
-      if (record.type !== 'record') {
+      if (record.type === 'unreadable') {
+        throw damageOf(`the log of region ${id} cannot be read: ${record.reason}`);
+      }
+      if (record.type === 'damaged') {
         const index = logIndexOfKey(record.key);
         throw new CorruptionError(`log entry ${index} cannot be read: ${record.reason}`, { index });
       }

@@ -107,7 +107,8 @@ export function mutantsOf(file: string, source: string): Mutant[] {
       const original = source.slice(start, end);
       mutants.push({ file, line: node.loc.start.line, operator, start, end, original, replacement });
     }
-    Object.values(node).flat().filter(isNode).forEach(visit);
+    const children = Object.values(node).flat().filter(isNode);
+    children.filter((child) => child !== node['key'] || node['computed'] === true).forEach(visit);
   };
   visit(parse(source, { sourceType: 'module', plugins: ['typescript'] }).program as unknown as SyntaxNode);
   return mutants;
@@ -121,4 +122,40 @@ export function shuffled(mutants: readonly Mutant[], seed: number): Mutant[] {
     .map((mutant) => ({ mutant, rank: rank(mutant) }))
     .toSorted((a, b) => (a.rank < b.rank ? -1 : 1))
     .map(({ mutant }) => mutant);
+}
+
+const STATEMENT_OPERATORS: ReadonlySet<string> = new Set(['skip branch', 'drop statement', 'drop await']);
+
+function switchOf({ operator, replacement }: Mutant, id: number, original: string): string {
+  const isOn = `isMutantOn(${id})`;
+  if (operator === 'swap method') {
+    // A conditional around the whole member would lose the receiver of the call.
+    const swap = (_all: string, optional: string, name: string): string =>
+      `${optional === '' ? '' : '?.'}[${isOn} ? '${SWAPPED_METHODS[name]}' : '${name}']`;
+    return original.replace(/(\??)\.(\w+)$/, swap);
+  }
+  return STATEMENT_OPERATORS.has(operator)
+    ? `{ if (${isOn}) { ${replacement} } else { ${original} } }`
+    : `(${isOn} ? (${replacement}) : (${original}))`;
+}
+
+/**
+ * Compiles all mutants into the source, each behind a call of the global `isMutantOn(id)`, so that one bundle serves them all.
+ * @param firstId the id of the first mutant; the others follow in their order
+ */
+export function withSwitches(source: string, mutants: readonly Mutant[], firstId: number): string {
+  const pending = mutants
+    .map((mutant, i) => ({ ...mutant, id: firstId + i }))
+    .toSorted((a, b) => a.start - b.start || b.end - a.end);
+  const render = (start: number, end: number): string => {
+    let text = '';
+    let at = start;
+    for (let next = pending[0]; next !== undefined && next.end <= end; [next] = pending) {
+      pending.shift();
+      text += source.slice(at, next.start) + switchOf(next, next.id, render(next.start, next.end));
+      at = next.end;
+    }
+    return text + source.slice(at, end);
+  };
+  return render(0, source.length);
 }

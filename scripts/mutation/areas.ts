@@ -1,0 +1,58 @@
+/** The parts of the product that are mutated, and the tests that judge them. */
+export interface Area {
+  readonly name: string;
+  /** Prefixes of the paths of its source files. */
+  readonly sources: readonly string[];
+  /** Tests whose path or title matches are preferred. */
+  readonly near?: RegExp;
+  /**
+   * Filters for test files that run from the sources, as tests that start other processes must. Each list is one run of the
+   * test runner; the quickest comes first. An area without stages is judged by `BUNDLED_TESTS`.
+   */
+  readonly stages?: readonly (readonly string[])[];
+}
+
+export const AREAS: readonly Area[] = [
+  {
+    name: 'engine',
+    sources: ['src/engine/level/'],
+    stages: [
+      ['test/unit/engine/', 'test/property/engine-p'],
+      ['test/contract/engine', '--exclude', '**/engine-{journal,crash}*'],
+      ['test/contract/engine-journal', 'test/contract/engine-crash', 'test/contract/reclaim-space'],
+      ['test/property/engine-differential', 'test/contract/sync-ledger'],
+    ],
+  },
+  { name: 'backup', sources: ['src/cli/backup/'], stages: [['test/unit/cli/backup', 'test/property/backup']] },
+  {
+    name: 'import',
+    sources: ['src/cli/import/duplicate-keys.ts'],
+    stages: [['test/unit/cli/import-loader', 'test/unit/cli/import-duplicate', 'test/unit/cli/import.test.ts']],
+  },
+  { name: 'region-txn', sources: ['src/region/txn/'], near: /txn|transaction/ },
+  { name: 'kv', sources: ['src/kv/'], near: /kv|txn|transaction|expiry/ },
+  { name: 'client-txn', sources: ['src/client/txn/'], near: /txn|transaction/ },
+  { name: 'coordination', sources: ['src/client/coordination/'], near: /coordination|locks/ },
+  {
+    name: 'lock-service',
+    sources: ['src/server/service/lock/', 'src/codec/lock-record.ts'],
+    near: /coordination|lock/,
+  },
+  { name: 'fast-path', sources: ['src/region/fast-path/'], near: /fast-path|deputies/ },
+  { name: 'hibernation', sources: ['src/region/hibernation/'], near: /hibernat|lease|idle/ },
+  { name: 'changes', sources: ['src/region/changes/'], near: /history|watch|change|recorded/ },
+  { name: 'roles', sources: ['src/rpc/roles.ts', 'src/rpc/grpc/certificate-role.ts'] },
+  { name: 'rebuild', sources: ['src/pd/replication/rebuild.ts', 'src/server/pd/rebuild.ts'] },
+  { name: 'offline', sources: ['src/offline/'] },
+];
+
+export const BUNDLED_TESTS: readonly RegExp[] = [
+  /^test\/unit\/(client|kv|offline|region)\//,
+  /^test\/unit\/.*(offline|txn|transaction|rebuild|roles|\block|deadlock|-kv|data-service|batch-stream|garbage|consistent)/,
+  /^test\/property\/(bounds|coordination|coverage|raftstore|txn)/,
+  /^test\/scenario\/(fast-path|hibernation|history|read|recorded|store-lease|txn|watch)/,
+  /^test\/sim\/(coordination|distance|each-profile|expiry)/,
+];
+
+export const areaOf = (file: string): Area | undefined =>
+  AREAS.find(({ sources }) => sources.some((prefix) => file.startsWith(prefix)));

@@ -129,7 +129,7 @@ export const CALLS: Readonly<Record<string, Call>> = {
       ({ written }) => written,
     );
     if (result.written) {
-      user.saw('the result of a put', fromMs, [shows(key, { ...result, value })]);
+      user.saw('the result of a put', fromMs, [{ ...shows(key, { ...result, value }), ignoresExpiry: true }]);
     }
   },
 
@@ -156,7 +156,7 @@ export const CALLS: Readonly<Record<string, Call>> = {
   },
 
   async compareAndSwap(user: User): Promise<void> {
-    const [key, ttl] = [user.key(), user.ttl()];
+    const [key, ttl] = [await user.expiringKey(), user.ttl()];
     const found = await user.db.get(key, { details: true });
     await user.think();
     const write = putOrDelete(user, key, ttl.ttlMs);
@@ -184,14 +184,18 @@ export const CALLS: Readonly<Record<string, Call>> = {
   },
 
   async increment(user: User): Promise<void> {
-    const [key, ttl, value] = [user.key(), user.ttl(), user.model.unique()];
+    const [key, ttl, value] = [await user.expiringKey(), user.ttl(), user.model.unique()];
     const step = user.begin('increment', [{ key, type: 'increment', value, ...ttl }]);
     const sum = await user.settle(() => step, user.view().increment(key, value, ttl));
     step.reads.push(holds(key, sum === value ? undefined : String(sum - value)));
   },
 
   async touch(user: User): Promise<void> {
-    const [key, ttlMs, fromMs] = [user.key(), user.rng.chance(0.1) ? Infinity : user.habits.ttlMs, user.model.nowMs()];
+    const [key, ttlMs, fromMs] = [
+      await user.expiringKey(),
+      user.rng.chance(0.1) ? Infinity : user.habits.ttlMs,
+      user.model.nowMs(),
+    ];
     if (
       await writeIf(
         user,
@@ -202,7 +206,7 @@ export const CALLS: Readonly<Record<string, Call>> = {
         Boolean,
       )
     ) {
-      user.saw('the result of a touch', fromMs, [expiresIn(user, key, fromMs, ttlMs)]);
+      user.saw('the result of a touch', fromMs, [{ ...expiresIn(user, key, fromMs, ttlMs), ignoresExpiry: true }]);
     }
   },
 

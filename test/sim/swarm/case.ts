@@ -57,12 +57,14 @@ const SPEC: Spec = {
   faultMs: [60, 120, 250, 500, 1_000, 2_500],
   stores: [3, 3, 4],
   always: ['split', 'merge'],
-  clients: [4, 5, 6],
+  clients: [6, 7],
   thinkMs: [0],
   regionsMax: [3, 4],
 };
 
 const ENDINGS = [...LASTING_FAULTS, 'cost'] as const;
+/** Reads are cheap, and a wrong state may last for only a few milliseconds, so some clients do nothing else. */
+const OBSERVERS = 2;
 const DURATION_MS = 3_000;
 
 function drawUsers(rng: Rng, count: number): SwarmConfig['users'] {
@@ -77,14 +79,24 @@ function drawUsers(rng: Rng, count: number): SwarmConfig['users'] {
   const options = OPTIONS.filter((name) => rng.chance(name === 'ttlMs' || name === 'read' ? 0.8 : 0.6));
   // A watch occupies its client for long, so only the first client has any.
   const brief = calls.filter((name) => !(name in WATCHES));
-  return Array.from({ length: count }, (_, n) => ({
+  const users = Array.from({ length: count - OBSERVERS }, (_, n) => ({
     calls: n === 0 ? calls : [rng.pick(brief), ...brief.filter(() => rng.chance(0.5))],
     options,
     ttlMs: rng.pick([40, 80, 150, 400, 1_000, 2_500]),
     timeoutMs: rng.pick([150, 600, 1_500, 3_000]),
     thinkMs: rng.pick([5, 20, 60]),
+    chasing: rng.pick([0, 0.3]),
     distanceMs: rng.pick([0, 0, 5, 40]),
   }));
+  const observer = {
+    ...users[0]!,
+    calls: ['get', 'get', 'getMany'],
+    timeoutMs: 600,
+    thinkMs: 8,
+    distanceMs: 0,
+    chasing: 0.8,
+  };
+  return [...users, ...Array.from({ length: OBSERVERS }, () => observer)];
 }
 
 export function drawSwarmCase(seed: number): FullCase {
@@ -102,7 +114,7 @@ export function drawSwarmCase(seed: number): FullCase {
       maxInflightMsgs: 256,
       snapshotChunkBytes: 16 * KIB,
     }),
-    ...(ending === 'slow store' && { stores: 4 }),
+    ...(ending === 'slow store' && { stores: 4, logGcCountLimit: rng.pick([12, 20]) }),
     durationMs: DURATION_MS,
     pdMembers: 3,
     keys,
@@ -123,8 +135,8 @@ export function drawSwarmCase(seed: number): FullCase {
       isWatched: rng.chance(0.15),
       historyMs: rng.pick([700, 1_500]),
       // Timestamps jump by an hour after a recovery of PD.
-      tsoWindowMs: rng.pick([500, 5_000, 3_600_000]),
-      deathChance: rng.pick([0, 0, 0.003]),
+      tsoWindowMs: rng.pick([500, 5_000, 5_000, 3_600_000]),
+      deathChance: rng.pick([0, 0, 0, 0.002]),
       repeatChance: rng.pick([0, 0, 0.05]),
     },
     swarm: {
@@ -132,7 +144,7 @@ export function drawSwarmCase(seed: number): FullCase {
       limits: Object.fromEntries(small.map((name) => [name, 1 + rng.fork(`size of ${name}`).below(3)])),
       distanceMs: rng.pick([0, 20, 20, 60, 150]),
       hasLearners: rng.chance(0.15),
-      hasJumped: rng.chance(0.4),
+      hasJumped: rng.chance(0.5),
       ending,
     },
   };

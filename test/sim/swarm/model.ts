@@ -23,6 +23,8 @@ export interface Entry {
 export interface Read {
   readonly key: string;
   readonly text: string;
+  /** A write reports what it wrote, even if that had expired by the time it took effect. */
+  readonly ignoresExpiry?: boolean;
   readonly fits: (entry: Entry | undefined) => boolean;
 }
 
@@ -66,6 +68,8 @@ export class Model {
   readonly nowMs: () => number;
   /** By how much the time that judges an expiry may differ from the true time. */
   slackMs = 0;
+  /** When PD had given out which timestamps, in ascending order. */
+  readonly issued: { readonly ts: bigint; readonly atMs: number }[] = [];
   #serial = 0;
 
   constructor(keys: readonly string[], log: RegionModel, nowMs: () => number) {

@@ -24,7 +24,7 @@ export class Order {
 
   /** Call this after the changes have got their authors. */
   check(): void {
-    const { changes, steps } = this.#model;
+    const { changes, steps, issued } = this.#model;
     for (const all of changes.values()) {
       all.slice(1).forEach((change, i) => this.#link(all[i], change));
     }
@@ -38,6 +38,11 @@ export class Order {
         stamped.find(({ ts }) => ts! > change.ts!),
       ),
     );
+    // Once a timestamp is given out, a write with a later one can be acknowledged, and a snapshot can show that it came second.
+    for (const change of stamped) {
+      const moment = this.#momentOf(change);
+      moment.untilMs = Math.min(moment.untilMs, issued.find(({ ts }) => ts >= change.ts!)?.atMs ?? Infinity);
+    }
     const effective = steps.filter((step) => step.outcome === 'ok' || this.#moments.has(step));
     while (this.#hasGrown) {
       this.#hasGrown = false;
@@ -68,7 +73,7 @@ export class Order {
     }
   }
 
-  #place(step: Step, { key, fits, text }: Read): void {
+  #place(step: Step, { key, fits, text, ignoresExpiry = false }: Read): void {
     const { slackMs } = this.#model;
     const changes = this.#model.changes.get(key)!;
     const { fromMs, untilMs } = this.#momentOf(step);
@@ -87,7 +92,7 @@ export class Order {
       }
       const isRenewed = next?.entry?.value === entry.value;
       return (
-        (fits(entry) && (isRenewed || fromMs < entry.expireAtMs + slackMs)) ||
+        (fits(entry) && (ignoresExpiry || isRenewed || fromMs < entry.expireAtMs + slackMs)) ||
         (fits(undefined) && !isRenewed && untilMs >= entry.expireAtMs - slackMs)
       );
     });

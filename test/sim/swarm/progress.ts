@@ -30,7 +30,7 @@ const PAUSE_MS = 50;
 const WRITE_TIMEOUT_MS = 2_000;
 /** Twice as many requests as have a caller that still waits. */
 const QUEUE_MAX = (2 * WRITE_TIMEOUT_MS) / PAUSE_MS;
-const BYTES_FACTOR = 1.3;
+const BYTES_FACTOR = 1.15;
 const LARGE_BYTES = 4 * KIB;
 const LARGE_ROWS = 60;
 const LOOK_MS = 100;
@@ -166,8 +166,10 @@ class Progress {
     const { id, peers } = this.#region();
     const far = this.#machines.find(({ storeId }) => peers.every((peer) => peer.storeId !== storeId))!;
     const fromStore = this.#replicas().find(({ role }) => role !== 'leader')!.machine.storeId;
-    const bytesPerSecond = (this.#rng.pick([2, 3]) * LARGE_BYTES * 1_000) / PAUSE_MS;
-    const lines = this.#moveAway(far, { delayMs: this.#rng.pick([10, 100]), bytesPerSecond });
+    const bytesPerSecond = (this.#rng.pick([1.6, 2]) * LARGE_BYTES * 1_000) / PAUSE_MS;
+    const lines = this.#moveAway(far, { delayMs: this.#rng.pick([50, 150]), bytesPerSecond });
+    far.disk.setBehavior({ writeDelayMs: [100, 200] });
+    this.#undo.push(() => far.disk.setBehavior({ writeDelayMs: [0.1, 1] }));
     const sentBytes = (): number => lines.reduce((sum, line) => sum + line.sentBytes, 0);
     const [bytesBefore, writesBefore] = [sentBytes(), this.#writes];
     await this.#request(

@@ -31,12 +31,17 @@ export const OPTIONS = [
 ] as const;
 type Option = (typeof OPTIONS)[number];
 
+const RECENT_STEPS = 40;
+const SOON_MS = 150;
+
 export interface Habits {
   readonly options: readonly Option[];
   readonly ttlMs: number;
   readonly timeoutMs: number;
   readonly thinkMs: number;
   readonly distanceMs: number;
+  /** The chance that it chooses a key that is being written. */
+  readonly chasing: number;
 }
 
 export type Call = (user: User) => Promise<unknown>;
@@ -90,8 +95,24 @@ export class User {
     return sleep(this.client.host.clock, this.rng.below(2 * ms), 'think');
   }
 
+  /** Prefers a key that another call is writing. */
   key(): string {
-    return this.rng.pick(this.keys);
+    const open = this.model.steps
+      .slice(-RECENT_STEPS)
+      .flatMap(({ outcome, writes }) => (outcome === 'unknown' ? writes : []));
+    return open.length > 0 && this.rng.chance(this.habits.chasing) ? this.rng.pick(open).key : this.rng.pick(this.keys);
+  }
+
+  /** Returns a key for a write that depends on its value. If a value expires soon, it may wait until just before that. */
+  async expiringKey(): Promise<string> {
+    const leftMs = (key: string): number =>
+      (this.model.changes.get(key)!.at(-1)?.entry?.expireAtMs ?? 0) - this.model.nowMs();
+    const key = this.keys.find((one) => leftMs(one) > 0 && leftMs(one) < SOON_MS);
+    if (key === undefined || this.rng.chance(0.2)) {
+      return this.key();
+    }
+    await sleep(this.client.host.clock, Math.max(0, Math.floor(leftMs(key)) - this.rng.below(15)), 'think');
+    return key;
   }
 
   someKeys(): string[] {

@@ -77,7 +77,7 @@ class SwarmWorld extends TxnWorld {
     for (const line of this.#lines.filter(() => rng.chance(0.3))) {
       line.shape = { delayMs: rng.float() * this.#swarm.distanceMs, bytesPerSecond: rng.pick([100_000, Infinity]) };
     }
-    this.#measureSkew();
+    this.#followTime();
     this.#followCommits();
     return own;
   }
@@ -113,12 +113,16 @@ class SwarmWorld extends TxnWorld {
   }
 
   /** Each process estimates the cluster time from delayed messages. The model allows for the largest error that occurred. */
-  #measureSkew(): void {
+  #followTime(): void {
     const { scheduler, machines } = this.cluster;
     const { afterEvent } = scheduler;
     const model = this.#model;
     scheduler.afterEvent = (node, kind) => {
       afterEvent?.(node, kind);
+      const { issuedTs } = this.cluster.invariants.model.txn.ledger;
+      if (issuedTs !== model.issued.at(-1)?.ts) {
+        model.issued.push({ ts: issuedTs, atMs: model.nowMs() });
+      }
       const timeMs = (machines.get(node)?.store?.cluster ?? this.cluster.pdLeader.watched?.processes)?.nowMs();
       model.slackMs = Math.max(model.slackMs, Math.abs((timeMs ?? model.nowMs()) - model.nowMs()) + ROUNDING_MS);
     };

@@ -6,6 +6,9 @@ const defect = (name, ...edits) => ({
   edits: edits.map(([file, find, replace]) => ({ file: `src/${file}.ts`, find, replace })),
 });
 
+/** Few seeds reach these, so a script finds them. */
+const scripted = (...args) => ({ ...defect(...args), test: 'test/sim/swarm.test.ts' });
+
 export const SWARM_DEFECTS = [
   defect('timestamp-is-taken-for-a-time', [
     'kv/txn/reads',
@@ -23,7 +26,7 @@ export const SWARM_DEFECTS = [
     ['kv/region-access', 'outcome.results.some(wasRenewed)', 'false'],
   ),
   defect('follower-read-passes-the-queue', ['region/txn/queue', 'message.type === MsgType.ReadIndex ?', 'false ?']),
-  defect('prewrite-trusts-an-old-descriptor', [
+  scripted('prewrite-trusts-an-old-descriptor', [
     'kv/txn/txn-access',
     'known?.epoch.version === header.epoch.version',
     'known !== undefined',
@@ -33,12 +36,12 @@ export const SWARM_DEFECTS = [
     'closeGap(replica, request, check.refusal.code)',
     'false',
   ]),
-  defect('safe-points-starve-a-merge', [
+  scripted('safe-points-starve-a-merge', [
     'region/txn/switching',
     'replica.ctx.clock.monoMs() < replica.merge.keepsLogUntilMs',
     'false',
   ]),
-  defect('watch-repeats-its-initial-scan', ['client/watch/initial-scan', 'revision > ts &&', 'false &&']),
+  scripted('watch-repeats-its-initial-scan', ['client/watch/initial-scan', 'revision > ts &&', 'false &&']),
   defect('probes-carry-the-backlog', ['raft/driver', 'maxProbeBytes: 4096,', '']),
   defect('log-is-truncated-under-a-snapshot', ['region/log/compaction', 'target = Math.min(target, needed);', '']),
   defect('leader-without-pd-stays', ['store/leader-fitness', 'this.#withoutPd(nowMs);', '']),

@@ -55,4 +55,23 @@ describe('planted defects', () => {
     expect(code, output).toBe(1);
     expect(output).toContain(`: ${checker} at `);
   });
+
+  // The search stops at the first finding. It begins at a seed that is likely to have one, but any change of timing may move that.
+  for (const [name, firstSeed, checker] of [
+    ['timestamp-is-taken-for-a-time', 2, 'TX3|W3'],
+    ['each-region-starts-its-own-ttl', 2, 'W2'],
+    ['read-misses-a-renewal', 9, 'W3'],
+    ['follower-read-passes-the-queue', 3, 'W3'],
+    ['merge-waits-for-a-quiet-moment', 6, 'V2'],
+    ['probes-carry-the-backlog', 1, 'V2|V4'],
+    ['log-is-truncated-under-a-snapshot', 7, 'V2|V4'],
+    ['leader-without-pd-stays', 2, 'V1|V3'],
+    ['one-log-entry-for-each-expired-value', 5, 'Q2'],
+  ] as const) {
+    longTest(`the swarm finds ${name}`, { concurrent: true }, async () => {
+      const search = ['--profile', 'swarm', '--first-seed', String(firstSeed), '--seeds', '100', '--jobs', '1'];
+      const { output } = await runFrontEnd([...search, '--defect', name]);
+      expect(output).toMatch(new RegExp(`: (${checker}) at `));
+    });
+  }
 });

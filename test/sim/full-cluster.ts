@@ -564,11 +564,17 @@ export class FullCluster {
       startTimestamp: Math.floor(clock.wallMs() / 1000),
     };
     await this.#retry(env, () => joinCluster({ engine, pd, store: self, log: env.log }));
+    const addresses = new Map<number, string>();
+    const resolve = async (storeId: number): Promise<string> => {
+      const found = await pd.getStore(brandStoreId(storeId));
+      addresses.set(storeId, found.address);
+      return found.address;
+    };
     const transport = new StoreTransport({
       env,
       self: identity,
       engine,
-      resolve: async (storeId) => (await pd.getStore(brandStoreId(storeId))).address,
+      resolve,
       snapshotSendsMax: this.#raftstore.snapshotSendsMax,
       snapshotChunkBytes: this.#raftstore.snapshotChunkBytes,
       featureLevel: (): number => store.cluster.featureLevel,
@@ -620,7 +626,8 @@ export class FullCluster {
       redirects: store,
       net: env.net,
       log: env.log,
-      resolve: async (id) => (await pd.getStore(brandStoreId(id))).address,
+      // Like a real store, it forwards to a known address without PD.
+      resolve: async (storeId) => addresses.get(storeId) ?? resolve(storeId),
       holdMs: this.#raftstore.proxyHoldMs,
       servesSelfRouting: this.#servesSelfRouting,
     });

@@ -156,6 +156,7 @@ describe('determinism', () => {
   longTest.each([
     ['full', 2],
     ['transactions', 4],
+    ['swarm', 2],
     ['pd', 60],
     ['pd-members', 12],
     ['pd-rules', 20],

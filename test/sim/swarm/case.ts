@@ -114,7 +114,7 @@ export function drawSwarmCase(seed: number): FullCase {
       maxInflightMsgs: 256,
       snapshotChunkBytes: 16 * KIB,
     }),
-    ...(ending === 'slow store' && { stores: 4, logGcCountLimit: rng.pick([12, 20]) }),
+    ...(ending === 'slow store' && { stores: 4, logGcCountLimit: rng.pick([20, 500]) }),
     durationMs: DURATION_MS,
     pdMembers: 3,
     keys,

@@ -168,8 +168,8 @@ class Progress {
     const fromStore = this.#replicas().find(({ role }) => role !== 'leader')!.machine.storeId;
     const bytesPerSecond = (this.#rng.pick([1.6, 2]) * LARGE_BYTES * 1_000) / PAUSE_MS;
     const lines = this.#moveAway(far, { delayMs: this.#rng.pick([50, 150]), bytesPerSecond });
-    far.disk.setBehavior({ writeDelayMs: [100, 200] });
-    this.#undo.push(() => far.disk.setBehavior({ writeDelayMs: [0.1, 1] }));
+    // Other traffic is queued on the line, as when several regions move at once.
+    lines.forEach((line) => line.carry(bytesPerSecond * (1 + this.#rng.float()), this.#world.cluster.scheduler.nowMs));
     const sentBytes = (): number => lines.reduce((sum, line) => sum + line.sentBytes, 0);
     const [bytesBefore, writesBefore] = [sentBytes(), this.#writes];
     await this.#request(

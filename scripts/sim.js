@@ -9,7 +9,8 @@
  *   npm run sim -- --defects [--only NAME,NAME] [--tries 3] [--cpu-seconds 60] [--minutes 1]
  *
  * Bundles test/sim/main.ts (with one planted defect if asked), runs it in worker processes and counts. A failing seed is
- * one line with the seed, the commit, the profile and the command that replays it; exit code 1.
+ * one line with the seed, the commit, the profile and the command that replays it; exit code 1. With --defect NAME, the first one
+ * ends the run, unless --keep-going is given.
  */
 import { execFileSync, spawn, spawnSync } from 'node:child_process';
 import { mkdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
@@ -297,7 +298,7 @@ async function loop(program) {
       if (result.failure !== undefined && shown++ < 20) {
         report(result);
       }
-      return undefined;
+      return shown > 0 && flags.defect !== undefined && !flags['keep-going'] ? 'stop' : undefined;
     },
   });
   for (const broken of totals.broken) {

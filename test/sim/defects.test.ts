@@ -17,7 +17,15 @@ describe('planted defects', () => {
 
   for (const name of ['read-index-not-awaited', 'cas-ignores-expected']) {
     test(`${name} is found within a few seeds`, async () => {
-      const { code, output } = await runFrontEnd(['--profile', 'lite', '--seeds', '12', '--defect', name]);
+      const { code, output } = await runFrontEnd([
+        '--profile',
+        'lite',
+        '--seeds',
+        '12',
+        '--keep-going',
+        '--defect',
+        name,
+      ]);
       expect(code, output).toBe(1);
       // The clients' histories show it, or sooner the replicas and answers beside the model of their log.
       expect(output).toMatch(/: (linearizable|R7|I21) at /);
@@ -46,7 +54,6 @@ describe('planted defects', () => {
     ['reload-keeps-the-statistics', 'maintenance', 3, 'U9'],
     ['second-reload-begins', 'full-maintenance', 1, 'U11'],
     ['row-cache-shows-snapshots-the-future', 'storage', 12, 'D1'],
-    ['guard-trusts-the-clock', 'locks', 3, 'TX5'],
     ['database-ahead-of-the-log', 'storage', 1, 'D2'],
     ['deleted-entries-return-from-the-log', 'storage', 1, 'D3'],
   ])('%s is found by its own checker', async (name, profile, seed, checker) => {
@@ -57,7 +64,8 @@ describe('planted defects', () => {
   });
 
   // The search stops at the first finding. It begins at a seed that is likely to have one, but any change of timing may move that.
-  for (const [name, firstSeed, checker] of [
+  for (const [name, firstSeed, checker, profile = 'swarm'] of [
+    ['guard-trusts-the-clock', 5, 'TX5', 'locks'],
     ['timestamp-is-taken-for-a-time', 2, 'TX3|W3'],
     ['each-region-starts-its-own-ttl', 2, 'W2'],
     ['read-misses-a-renewal', 9, 'W3'],
@@ -68,8 +76,8 @@ describe('planted defects', () => {
     ['leader-without-pd-stays', 2, 'V1|V3'],
     ['one-log-entry-for-each-expired-value', 5, 'Q2'],
   ] as const) {
-    longTest(`the swarm finds ${name}`, { concurrent: true }, async () => {
-      const search = ['--profile', 'swarm', '--first-seed', String(firstSeed), '--seeds', '100', '--jobs', '1'];
+    longTest(`the profile ${profile} finds ${name}`, { concurrent: true }, async () => {
+      const search = ['--profile', profile, '--first-seed', String(firstSeed), '--seeds', '100', '--jobs', '1'];
       const { output } = await runFrontEnd([...search, '--defect', name]);
       expect(output).toMatch(new RegExp(`: (${checker}) at `));
     });

@@ -115,6 +115,7 @@ export function drawSwarmCase(seed: number): FullCase {
       snapshotChunkBytes: 16 * KIB,
     }),
     ...(ending === 'slow store' && { stores: 4, logGcCountLimit: rng.pick([20, 500]) }),
+    ...(ending === 'distant store' && { mergeMaxLogGap: 2 }),
     durationMs: DURATION_MS,
     pdMembers: 3,
     keys,

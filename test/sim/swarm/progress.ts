@@ -114,7 +114,7 @@ class Progress {
     const victim = rng.pick([nameOf(leader), cluster.pdLeader.name, rng.pick(servers)]);
     switch (this.#fault) {
       case 'distant store':
-        this.#moveAway(rng.pick(this.#replicas()).machine, { ...LOOPBACK_SHAPE, delayMs: rng.pick([75, 150]) });
+        this.#moveAway(rng.pick(this.#replicas()).machine, { ...LOOPBACK_SHAPE, delayMs: rng.pick([100, 150]) });
         await this.#steady();
         return this.#merge();
       case 'slow store':

@@ -128,12 +128,13 @@ export function drawSwarmCase(seed: number): FullCase {
     writeDelayMs: [0.1, rng.pick([1, 1, 8])],
     lossChance: rng.pick([0, 0, 0.003]),
     storeDownMs: 600_000,
-    expiryCheckMs: rng.pick([500, 600_000, 600_000]),
+    // The count of costs needs expired values that no sweep or watch has removed.
+    expiryCheckMs: rng.pick([ending === 'cost' ? 600_000 : 500, 600_000, 600_000]),
     transactions: {
       groups: [],
       styles: [],
       lullMs: [0, 0],
-      isWatched: rng.chance(0.15),
+      isWatched: rng.chance(0.15) && ending !== 'cost',
       historyMs: rng.pick([700, 1_500]),
       // Timestamps jump by an hour after a recovery of PD.
       tsoWindowMs: rng.pick([500, 5_000, 5_000, 3_600_000]),

@@ -49,6 +49,7 @@ export async function merges(options: SiteOptions, roundTripMs: number, count: n
       site.region(n % 2 === 0 ? 'a' : 'x'),
       site.region(n % 2 === 0 ? 'x' : 'a'),
     ]);
+    await writes.answered();
     const startMs = performance.now();
     writes.longestMs = 0;
     const merged = site.finish(admin.mergeRegions({ source: source.id, target: target.id }));
@@ -126,6 +127,7 @@ export async function replaceStores(options: SiteOptions, dataMib: number): Prom
   await fill(site, dataMib);
   const writes = new Writes(site.db, 100, 100, (n) => `${keyOf(n)}+`);
   const old = site.stores.map(({ storeId }) => storeId);
+  site.stores.forEach((store) => (store.mayEnd = true));
   const names = site.stores.map(({ name }) => name);
   const beforeBytes = site.bytesSentTo(names);
   for (const _ of old) {

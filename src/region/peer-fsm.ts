@@ -29,7 +29,7 @@ import { addWrite, proposeBatch } from './write/propose.ts';
 import type { Replica } from './replica.ts';
 import { addRead, repeatReadIndex, sendReadIndex, serveReads } from './read/read.ts';
 import { noteRefusal, onReportTick, reportIfDue } from './report/heartbeat.ts';
-import { onSnapshotGenerated } from './snapshot/offer.ts';
+import { onSnapshotGenerated, onTransferEnded } from './snapshot/offer.ts';
 import { acceptSnapshot, onSnapshotInstalled, onSnapshotPersisted } from './snapshot/accept.ts';
 import { advanceQueue, expireFetch, onFetchFailed, onTimestamps } from './txn/release.ts';
 
@@ -143,7 +143,7 @@ export class PeerFsm {
         return;
       case 'snapshot-sent':
         if (peer.isActive) {
-          peer.node.reportSnapshot(msg.toPeer, msg.ok);
+          onTransferEnded(peer, msg.toPeer, msg.index, msg.ok);
         }
         return;
       case 'snapshot-received':

@@ -119,3 +119,23 @@ test.each([
     expect(led()).toEqual(isAlone ? [] : before);
   }),
 );
+
+test('a learner of an idle region is promoted only after it has installed its snapshot', () =>
+  CalmCluster.run(
+    ['m'],
+    async (calm) => {
+      await calm.admin.setSwitch('balance-region', false);
+      const { id, peers } = await calm.region('a');
+      const to = [...calm.cluster.machines.values()].find((one) => peers.every((p) => p.storeId !== one.storeId))!;
+      const role = async () => (await calm.region('a')).peers.find(({ storeId }) => storeId === to.storeId)?.role;
+      const fromStore = (await aFollower(calm)).storeId;
+      calm.cluster.failpoints.set(`${to.id}!snapshot::before-install`, { type: 'pause' });
+      const moved = calm.carryOut(calm.admin.moveRegion(id, { fromStore, toStore: to.storeId }));
+      await calm.sleep(5_000);
+      expect(await role()).toBe('learner');
+      calm.cluster.failpoints.clear();
+      await moved;
+      expect(await role()).toBe('voter');
+    },
+    { ...DEFAULTS, stores: 4 },
+  ));

@@ -22,6 +22,7 @@ import type { StoreContext } from '../context.ts';
 import type { Replica } from '../replica.ts';
 import { type Report, reportOf } from './state.ts';
 import type { ProgressView } from '../../raft/ready.ts';
+import { isCatchingUp } from '../snapshot/offer.ts';
 
 /** A sleeper with nothing new reports at every fourth interval, but well before anybody calls its silence suspect. */
 const QUIET_INTERVALS = 3.5;
@@ -103,12 +104,9 @@ export function regionHeartbeat(replica: Replica): RegionHeartbeat {
   return heartbeat;
 }
 
-/** A new replica is pending until it has also replayed most of the log that was kept for it. As a voter it would stall commits. */
-const isPending = ({ ctx, node, snapshots, storage }: Replica, { id, match, state }: ProgressView): boolean =>
-  match === 0 ||
-  match < node.firstIndex - 1 ||
-  state === 'snapshot' ||
-  (snapshots.catchingUp?.has(id) === true && storage.logSize.behind(match) > ctx.config.maxInflightBytes);
+/** PD does not promote a pending learner. */
+const isPending = (replica: Replica, { id, match, state }: ProgressView): boolean =>
+  match === 0 || match < replica.node.firstIndex - 1 || state === 'snapshot' || isCatchingUp(replica, id, match);
 
 /** A step of an operator was not carried out here; the leader says so in a report that leaves at once. */
 export function noteRefusal(replica: Replica, step: RefusedStep, refusal: AdminRefusal): void {

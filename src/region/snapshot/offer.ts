@@ -5,6 +5,7 @@ import type { Message, Snapshot } from '../../raft/types.ts';
 import { onSnapshotSent } from '../merge/notices.ts';
 import type { Replica } from '../replica.ts';
 import { snapshotsOf } from './state.ts';
+import { EMPTY_BYTES } from '../../base/bytes.ts';
 
 /** The log is not kept for a follower that has not responded for this many election timeouts. */
 const SILENT_TIMEOUTS_MAX = 10;
@@ -64,6 +65,25 @@ export function sendSnapshot(replica: Replica, message: Message): void {
   ctx.transport.sendSnapshot(replica.envelope(to, { type: 'raft', message }, true), { ...source, isOutdated }, done);
 }
 
+/** The transfer has ended. Only an entry after the snapshot shows when it is installed, so an idle region gets an empty one. */
+export function onTransferEnded(replica: Replica, toPeer: number, index: number, isSent: boolean): void {
+  const { node } = replica;
+  node.reportSnapshot(toPeer, isSent);
+  const isAwaited = isSent && (node.lastIndex > index || node.propose(EMPTY_BYTES).type === 'proposed');
+  if (!isAwaited && replica.snapshots.catchingUp?.get(toPeer) === index) {
+    snapshotsOf(replica).catchingUp?.delete(toPeer);
+  }
+}
+
+/**
+ * Returns whether a follower would stall commits, because it is installing its snapshot or replaying the log after it. It
+ * acknowledges the snapshot as soon as that is durable, which can be minutes earlier on a store that receives many.
+ */
+export function isCatchingUp({ ctx, snapshots, storage }: Replica, id: number, match: number): boolean {
+  const index = snapshots.catchingUp?.get(id);
+  return index !== undefined && (match <= index || storage.logSize.behind(match) > ctx.config.maxInflightBytes);
+}
+
 /**
  * Returns the index after which followers need the log to continue from their snapshots, or Infinity. Without those entries,
  * each snapshot of a busy region would be outdated when it arrives.
@@ -79,7 +99,7 @@ export function neededAfterSnapshots(replica: Replica, isCovered: (index: number
   let needed = Infinity;
   for (const { id, match } of node.progress()) {
     const index = snapshots.catchingUp?.get(id);
-    if (index !== undefined && (match < index || !isCovered(match)) && Math.max(index, match) + 1 >= node.firstIndex) {
+    if (index !== undefined && (match <= index || !isCovered(match)) && Math.max(index, match) + 1 >= node.firstIndex) {
       rest.set(id, index);
       if (contacts.silentMs(id, ctx.clock.monoMs()) < silentMsMax) {
         needed = Math.min(needed, Math.max(index, match));

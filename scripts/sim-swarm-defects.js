@@ -26,7 +26,7 @@ export const SWARM_DEFECTS = [
     ['kv/region-access', 'outcome.results.some(wasRenewed)', 'false'],
   ),
   defect('follower-read-passes-the-queue', ['region/txn/queue', 'message.type === MsgType.ReadIndex ?', 'false ?']),
-  scripted('prewrite-trusts-an-old-descriptor', [
+  defect('prewrite-trusts-an-old-descriptor', [
     'kv/txn/txn-access',
     'known?.epoch.version === header.epoch.version',
     'known !== undefined',

@@ -83,10 +83,11 @@ test('a merge finishes although safe points advance more often than a distant re
       const merged = calm
         .sleep(2_000)
         .then(() => calm.carryOut(calm.admin.mergeRegions({ source: source.id, target: target.id })))
-        .then(() => true);
-      while ((await Promise.race([merged, calm.sleep(100)])) !== true) {
+        .then(() => 'merged', String);
+      while ((await Promise.race([merged, calm.sleep(100)])) === undefined) {
         await calm.db.transaction((tx) => tx.get('a'));
       }
+      expect(await merged).toBe('merged');
       expect((await calm.region('a')).id).toBe(target.id);
     },
     { stores: 3, balance: false, transactions: { historyMs: 700 } as TxnConfig },

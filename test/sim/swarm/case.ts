@@ -62,14 +62,15 @@ const SPEC: Spec = {
   regionsMax: [3, 4],
 };
 
+const WATCHING = [...Object.keys(WATCHES), 'lock', 'election'];
 const ENDINGS = [...LASTING_FAULTS, 'cost'] as const;
 /** Reads are cheap, and a wrong state may last for only a few milliseconds, so some clients do nothing else. */
 const OBSERVERS = 2;
 const DURATION_MS = 3_000;
 
-function drawUsers(rng: Rng, count: number): SwarmConfig['users'] {
+function drawUsers(rng: Rng, count: number, mayWatch: boolean): SwarmConfig['users'] {
   const share = rng.pick([0.15, 0.3, 0.6]);
-  const calls = Object.keys(CALLS).filter(() => rng.chance(share));
+  const calls = Object.keys(CALLS).filter((name) => rng.chance(share) && (mayWatch || !WATCHING.includes(name)));
   // Most rules concern a writer, a reader, a transaction and an expiry, so these are enabled more often.
   calls.push(
     'put',
@@ -142,7 +143,7 @@ export function drawSwarmCase(seed: number): FullCase {
       repeatChance: rng.pick([0, 0, 0.05]),
     },
     swarm: {
-      users: drawUsers(rng.fork('users'), drawn.clients),
+      users: drawUsers(rng.fork('users'), drawn.clients, ending !== 'cost'),
       limits: Object.fromEntries(small.map((name) => [name, 1 + rng.fork(`size of ${name}`).below(3)])),
       distanceMs: rng.pick([0, 20, 20, 60, 150]),
       hasLearners: rng.chance(0.15),

@@ -135,7 +135,8 @@ export function drawSwarmCase(seed: number): FullCase {
       groups: [],
       styles: [],
       lullMs: [0, 0],
-      isWatched: rng.chance(0.15) && ending !== 'cost',
+      // A watch of all keys would add its history to the bytes that a slow store needs.
+      isWatched: rng.chance(0.15) && ending !== 'cost' && ending !== 'slow store',
       historyMs: rng.pick([700, 1_500]),
       // Timestamps jump by an hour after a recovery of PD.
       tsoWindowMs: rng.pick([500, 5_000, 5_000, 3_600_000]),

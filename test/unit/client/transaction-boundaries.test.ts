@@ -27,7 +27,7 @@ import { tsAt } from '../../../src/meta/timestamp.ts';
 import { type KeyError, type LockInfo, TRANSACTION_BYTES_MAX } from '../../../src/meta/txn.ts';
 import { json } from '../../../src/index.ts';
 import { numbered, span, stub } from '../../support/stubs.ts';
-import { mutation } from '../../support/txn-requests.ts';
+import { mutation, pessimisticLock } from '../../support/txn-requests.ts';
 import { FakeCluster } from './fake-cluster.ts';
 
 const ALL = span('', '');
@@ -587,4 +587,115 @@ describe('a run', () => {
       expect(await write()).toMatchObject([{ error: { code } }, { error: { code } }]);
     }
   });
+});
+
+describe('the hold of a safe point', () => {
+  const open = (own = limits) => drive(SnapshotSource.open(core, [], () => own));
+
+  test('is renewed past the queue even after a failure, and is dropped when PD refuses it', async () => {
+    const { signal } = new AbortController();
+    const call = vi
+      .fn<
+        (
+          method: unknown,
+          request: { TTL: string },
+          options: { isKeepAlive: boolean; signal?: AbortSignal },
+        ) => Promise<object>
+      >()
+      .mockResolvedValue({ header: { error: { type: 0 } } });
+    core.timestamps.take = async () => 5n;
+    Object.assign(core.pd, { call });
+    const source = await open({ ...limits, signal });
+    call.mockResolvedValue({ header: { error: { type: 1, message: 'no' } } });
+    await cluster.clock.advance(30_000);
+    await source.close();
+    await expect(open()).rejects.toThrow('PD refused the safe point');
+    await cluster.clock.advance(30_000);
+    expect(call.mock.calls.map(([, { TTL }, { isKeepAlive }]) => `${TTL} ${isKeepAlive}`)).toEqual([
+      '60 false',
+      '60 true',
+      '60 true',
+      '0 false',
+      '60 false',
+      '0 false',
+    ]);
+    expect(call.mock.calls[0]?.[2].signal).toBe(signal);
+  });
+
+  test('ends with its client, and so do the reads', async () => {
+    const source = await open();
+    await drive(core.close(1_000));
+    expect(() => source.get([])).toThrow('the client is closed');
+    expect(() => source.open()).toThrow('the client is closed');
+    await expect(open()).rejects.toThrow('snapshot: the client is closed');
+  });
+});
+
+describe('after the function has returned', () => {
+  test('the first failed read fails the transaction immediately, and nothing else', async () => {
+    const { lifetime } = new Attempt(core, limits, false);
+    lifetime.beginRead();
+    const settled = lifetime.settle(core);
+    ['first', 'second'].forEach((text) => void lifetime.failRead(new Error(text)));
+    await expect(drive(settled)).rejects.toThrow('first');
+    lifetime.seal();
+    expect(() => lifetime.use()).not.toThrow();
+  });
+
+  test('a late use is reported with what it means for the commit', async () => {
+    const { lifetime } = new Attempt(core, limits, false);
+    await drive(lifetime.settle(core));
+    expect(() => lifetime.failRead(new Error('own'))).toThrow('own');
+    expect(() => lifetime.use()).toThrow('await is probably missing');
+    for (const [isCommitted, outcome, text] of [
+      [true, 'unknown', 'only the earlier writes'],
+      [false, 'not-applied', 'nothing was written'],
+    ] as const) {
+      expect(() => lifetime.requireNoLateUse(isCommitted)).toThrow(
+        expect.objectContaining({ outcome, message: expect.stringContaining(text) }),
+      );
+    }
+  });
+});
+
+test.each([
+  [64, 2, 2],
+  [65, 2, 1],
+  [1, 1, 1],
+])(
+  'a transaction of %i keys and at most %i attempts takes %i while others wait for one of its keys',
+  async (count, attemptsMax, attempts) => {
+    const turn = await core.turns.take(['b0'], 5_000, undefined);
+    void core.turns.take(['b0'], 5_000, undefined).then((next) => next.leave());
+    cluster.clock.setTimer(20, () => turn.leave(), 'test');
+    const run = new TransactionRun(core, { limits, attemptsMax, isSerializable: true }, (attempt) =>
+      numbered(count, (i) => attempt.write(utf8(`b${i}`), undefined, 0)),
+    );
+    expect(await drive(run.run())).toMatchObject({ attempts });
+  },
+);
+
+test('every request says whether it writes, and goes to the region of its first key', async () => {
+  const [primary, range, startTs] = [utf8('x'), span('x', ''), 5n];
+  const keys = [primary];
+  const reads: TxnRequest[] = [
+    { type: 'scan-locks', range, maxTs: 5n, limit: 0 },
+    { type: 'resolved-ts', range, ts: 5n },
+    { type: 'versioning', enables: false },
+    { type: 'scan', ts: 5n, range: span('a', 'y'), reverse: true, limit: 1, maxBytes: 9, keysOnly: false },
+  ];
+  const writes: TxnRequest[] = [
+    pessimisticLock(startTs, 'x'),
+    { type: 'pessimistic-rollback', startTs, forUpdateTs: 5n, keys },
+    { type: 'resolve', startTs, commitTs: 6n, keys },
+    { type: 'resolve-region', transactions: [] },
+    { type: 'check-secondaries', startTs, keys },
+    { type: 'heartbeat', startTs, primary, ttlMs: 1 },
+    { type: 'cleanup', startTs, primary, currentTs: 6n },
+    { type: 'collect', safePoint: 1n, outcomeSafePoint: 1n },
+  ];
+  for (const request of [...reads, ...writes]) {
+    const { region } = await drive(new TxnCalls(core).sendToRegion(request, limits, { at: primary }));
+    expect([fromUtf8(region.start), sent.at(-1)?.isWrite], request.type).toEqual(['m', writes.includes(request)]);
+  }
 });

@@ -292,6 +292,13 @@ describe('a read at a timestamp', () => {
     ]);
   });
 
+  test('is not allowed by an outdated copy of the descriptor, and neither is a prewrite', async () => {
+    patch(w.backend, { regionById: () => someRegion({ epoch: { confVer: 3, version: 4 } }) });
+    for (const request of [get(4n, 'a'), prewrite(4n, { a: '' })]) {
+      expect(await run(request, { isStrict: true })).toMatchObject(failure({ type: 'too-early' }));
+    }
+  });
+
   test('is too early only if it is strict, and only for its own keys', async () => {
     w.state.versioning = { ...since(5n), segments: [...since(5n).segments, { start: utf8('m'), sinceTs: 20n }] };
     for (const request of [get(19n, 'am'), scan(19n), prewrite(19n, { n: '' })]) {
@@ -660,6 +667,18 @@ describe('a plain read', () => {
         () => false,
       ),
     ]).toEqual([{ type: 'stale-command' }, isScanned]);
+  });
+
+  test('reads larger pages after expired values, but returns no more than its limit', async () => {
+    await put(10n, 'abcdefgh', '1', 500);
+    await put(10n, 'ijk');
+    const first = await page();
+    expect([first, await page({ range: first.rest! }), w.writes.length]).toMatchObject([
+      { entries: [] },
+      { entries: ['i', 'j'], rest: span('j\0', '') },
+      2,
+    ]);
+    expect((await page()).bytes).toBe(2 * (1 + w.engine.getSync(dataKey(utf8('i')))!.length));
   });
 
   test('shows only values without a TTL while the time is unknown', () => {

@@ -286,6 +286,8 @@ describe('periodic work', () => {
     [{ hibernation, storage: { lastIndex: () => 56 } }, false, true],
     [{ load: { mayBeHot: () => true } }, false, true],
     [{ region: { capture: {} }, ctx: { cluster: { history: {} } } }, false, true],
+    [{ size: { isSuspect: true } }, false, true],
+    [{ size: { isMuchCollected: true } }, false, true],
     [PAUSED, false, true],
   ])('with %j is skipped by a leader: %s, and by a follower: %s', (changes, ...expected) => {
     expect(
@@ -319,4 +321,19 @@ test.each([
     stub<StoreLivenessOptions>({ config: ctx.config, regions: () => size }),
   );
   expect([announceTimeout(ctx), replicateTimeout(ctx), hibernationTicksMax]).toEqual(expected);
+});
+
+test('a store answers heartbeats for one election timeout, and counts each silence and return once', () => {
+  const { replica, calls, pass } = quietReplica('leader');
+  const { liveness } = replica.ctx;
+  const hear = (dozes: boolean) =>
+    liveness.hear(4, { type: 'pulse', life: 9, asks: true, dozes, sentAtMs: 0, support: undefined });
+  liveness.givenTo(4);
+  expect([liveness.incarnationOf(4), liveness.silentTicks(4, 9), liveness.changes]).toEqual([0, 100, 2]);
+  hear(false);
+  expect([liveness.isSteady(4, 3), liveness.tick(), liveness.tick()]).toEqual([false, false, true]);
+  pass(20);
+  expect([calls['storeHeartbeat']?.length, liveness.changes]).toEqual([5, 4]);
+  hear(true);
+  expect([liveness.isSteady(4, 4), liveness.isSteady(4, 5)]).toEqual([false, true]);
 });

@@ -389,6 +389,14 @@ describe('a commit', () => {
     ]);
   });
 
+  test('takes two phases if a split has moved a key that was only read', async () => {
+    cluster.split('b');
+    expect([await commit({ readKeys: [utf8('c')] }), steps()]).toMatchObject([
+      { type: 'committed' },
+      'one-phase prewrite validate1 commit1',
+    ]);
+  });
+
   test('leaves expiry to stores that convert timestamps, and continues after a split', async () => {
     core.timestamps.areConvertedByStores = true;
     onSend = () => sent.length === 3 && cluster.split('b');

@@ -580,8 +580,11 @@ describe('a step of the garbage collection', () => {
   });
 
   test('finishes an interrupted end, and promises nothing for a safe point that was not adopted', async () => {
-    w.state.versioning = since(0n);
-    expect([await collect(0n), w.steps]).toMatchObject([{ isVersioned: false }, ['stop']]);
+    for (const safePoint of [0n, 9n]) {
+      w.state.versioning = since(0n);
+      expect(await collect(safePoint)).toMatchObject({ isVersioned: false });
+    }
+    expect(w.steps).toEqual(['stop', 'advance', 'stop']);
     w.state.versioning = since(5n);
     patch(w.backend, { admin: ({ respond }: AdminRequest) => respond({ type: 'ok', regions: [] }) });
     expect(await collect(9n)).toMatchObject(refused('stale-command'));

@@ -4,7 +4,6 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterEach, beforeEach, describe, expect, test } from 'vitest';
 import { utf8 } from '../../../src/base/bytes.ts';
-import { regionId } from '../../../src/base/ids.ts';
 import { encodeStoreIdent } from '../../../src/codec/raft-records.ts';
 import { storeIdentKey } from '../../../src/engine/keyspace.ts';
 import { createLevelEngineFactory } from '../../../src/engine/level/level-engine.ts';
@@ -74,6 +73,8 @@ describe('a recovery', () => {
       chosen: { directory },
       action: { type: 'recover', after: region },
     });
+    const now = engine.write.bind(engine);
+    engine.write = (batch) => new Promise(setImmediate).then(() => now(batch));
     const isChanged = await carryOut(engine, patch(plan, changes), { at: new Date(0), reason });
     return { isChanged, facts: await readRegion(engine, region.id) };
   }

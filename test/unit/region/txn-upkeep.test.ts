@@ -39,7 +39,14 @@ describe('the collector', () => {
   /** The key `a` has outcomes from timestamp 10 on, and `x` has one at 10. */
   async function open(inMemory: Region | undefined, region: Region, state: PeerState = 'normal', count = 2) {
     await inBatch(engine, (batch) => {
-      batch.put(regionStateKey(region.id), encodeRegionLocalState({ state, region, mergeState: undefined }));
+      batch.put(
+        regionStateKey(region.id),
+        encodeRegionLocalState({
+          state,
+          region,
+          mergeState: state === 'merging' ? { minIndex: 1, target: region, commit: 2, maxTs: 0n } : undefined,
+        }),
+      );
       numbered(count, (i) => batch.put(outcomeKey(utf8('a'), BigInt(10 + i)), VALUE));
       batch.put(outcomeKey(utf8('x'), 10n), VALUE);
     });
@@ -59,6 +66,7 @@ describe('the collector', () => {
     [regionAt(10n), regionAt(11n), 'normal', 0],
     [regionAt(11n), regionAt(10n), 'normal', 0],
     [regionAt(11n), regionAt(11n, { range: span('', 'm') }), 'normal', 1],
+    [regionAt(11n), regionAt(11n), 'merging', 2],
     [regionAt(11n), regionAt(11n), 'applying', 0],
     [regionAt(11n, { maintenance: stub({ mode: 'unavailable' }) }), regionAt(11n), 'normal', 0],
     [undefined, regionAt(11n), 'normal', 0],

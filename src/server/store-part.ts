@@ -35,6 +35,9 @@ import { StoreTransport } from './transport/store-transport.ts';
 import { TxnAccess } from '../kv/txn/txn-access.ts';
 import type { TxnServices } from '../region/txn/services.ts';
 
+/** The results of consistency checks do not survive a restart, so the first check runs as soon as leaders are elected. */
+const FIRST_CHECK_MS = 7_000;
+
 export interface StorePartOptions {
   readonly env: Env;
   readonly config: StoreProcessConfig;
@@ -152,7 +155,7 @@ export class StorePart implements LivingStore {
 
   start(guard: DamageGuard): void {
     if (this.failure === undefined) {
-      this.store.start();
+      this.store.start({ consistency: FIRST_CHECK_MS });
       void this.catchUp.run(this.#open.signal);
       guard.startScrub(this.engine, this.#open.signal, (error) => this.#disk.failed(error.message, error));
     }

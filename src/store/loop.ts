@@ -23,7 +23,7 @@ import type { Stages } from '../region/counters.ts';
 import { APPLY_POINTS, PEER_POINTS, STORE_POINTS } from './crash-points.ts';
 import { type Appended, FastPaths } from './fast-paths.ts';
 import type { Mailboxes, ReplicaSlot } from './mailboxes.ts';
-import { PeriodicWork } from './periodic-work.ts';
+import { type FirstTurns, PeriodicWork } from './periodic-work.ts';
 import { prefetchFastPaths } from './prefetch.ts';
 import { Ticks } from './ticks.ts';
 import type { StoreWriter } from './writer.ts';
@@ -85,11 +85,11 @@ export class StoreLoop {
   }
 
   /** Starts ticking and taking rounds. */
-  start(): void {
+  start(firstMs?: FirstTurns): void {
     assert(!this.#isRunning, 'the store was started twice');
     this.#isRunning = true;
     const { env, mailboxes } = this.#options;
-    this.#periodic.start(env.clock.monoMs());
+    this.#periodic.start(env.clock.monoMs(), firstMs);
     for (const slot of mailboxes.replicas.values()) {
       mailboxes.schedule(slot);
     }

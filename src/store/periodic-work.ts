@@ -5,6 +5,8 @@
 
 export type PeriodicJob = 'maintenance' | 'heartbeat' | 'split-check' | 'consistency';
 
+export type FirstTurns = Readonly<Partial<Record<PeriodicJob, number>>>;
+
 export class PeriodicWork {
   /** In milliseconds; 0 = never. */
   readonly #intervals: Readonly<Record<PeriodicJob, number>>;
@@ -14,10 +16,10 @@ export class PeriodicWork {
     this.#intervals = intervals;
   }
 
-  /** The first turn of everything comes one interval from now. Times are those of the monotonic clock. */
-  start(nowMs: number): void {
+  /** The first turn of everything comes one interval from now, unless `firstMs` is sooner. Times are those of the monotonic clock. */
+  start(nowMs: number, firstMs: FirstTurns = {}): void {
     for (const job of Object.keys(this.#dues) as PeriodicJob[]) {
-      this.#dues[job] = nowMs + this.#intervals[job];
+      this.#dues[job] = nowMs + Math.min(this.#intervals[job], firstMs[job] ?? Infinity);
     }
   }
 

@@ -71,6 +71,7 @@ import { isUnusedSince } from '../region/txn/use.ts';
 import { rangeObstacle } from '../region/snapshot/precheck.ts';
 import { LeaderFitness } from './leader-fitness.ts';
 import type { LoadWatch, ScannedRow } from '../region/split/load-watch.ts';
+import type { FirstTurns } from './periodic-work.ts';
 
 export type { RegionStatus } from './region-status.ts';
 
@@ -262,8 +263,8 @@ export class RaftStore {
   }
 
   /** Starts ticking and taking rounds. */
-  start(): void {
-    this.#loop.start();
+  start(firstMs?: FirstTurns): void {
+    this.#loop.start(firstMs);
     this.#sweepers.forEach((sweeper) => sweeper.start());
   }
 

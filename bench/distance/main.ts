@@ -3,7 +3,7 @@
  *
  *   npm run bench:distance -- [CASE...] [--merges 100] [--program MAIN_JS]...
  *
- * Several programs are assigned to PD and the stores in turn, which gives a cluster of mixed versions.
+ * Several programs are assigned to PD and the stores in turn, which gives a cluster of mixed versions. Name the older one first.
  */
 import { parseArgs } from 'node:util';
 import { BUILD } from '../../jepsen-lite/cluster/programs.ts';

@@ -7,7 +7,7 @@ import { defineConfig, type Plugin, type ViteUserConfig } from 'vitest/config';
 import { bundledTests } from './scripts/bundled-tests.ts';
 import { plantedSource } from './scripts/planting.js';
 import type { Choice } from './scripts/replay-choice.js';
-import { findDefect } from './scripts/sim-defects.js';
+import { findDefect } from './test/defects/sim-defects.js';
 
 type Project = NonNullable<ViteUserConfig['test']>;
 

@@ -8,7 +8,7 @@
  */
 import { performance } from 'node:perf_hooks';
 import { parseArgs } from 'node:util';
-import { RAFT_DEFECTS } from '../scripts/raft-defects.js';
+import { RAFT_DEFECTS } from '../test/defects/raft-defects.js';
 import { runSeed } from '../test/property/raft-adversary.ts';
 import { importPlanted } from '../test/support/planted.ts';
 

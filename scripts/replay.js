@@ -26,7 +26,7 @@ import { dirname, join, relative, resolve } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { parseArgs } from 'node:util';
 import { CHOICES } from './replay-choice.js';
-import { findDefect } from './sim-defects.js';
+import { findDefect } from '../test/defects/sim-defects.js';
 
 const SELF = fileURLToPath(import.meta.url);
 const ROOT = dirname(dirname(SELF));
@@ -59,7 +59,7 @@ function choiceOf(values) {
     const number = Number(values[name]);
     if (name === 'defect') {
       if (findDefect(values.defect) === undefined) {
-        throw new Refusal(`there is no defect ${values.defect}; scripts/sim-defects.js and raft-defects.js list them`);
+        throw new Refusal(`there is no defect ${values.defect}; the files in test/defects list them`);
       }
       choice.defect = values.defect;
     } else if (/^-?\d+$/.test(values[name]) && Number.isSafeInteger(number) && (number >= 0 || name === 'seed')) {

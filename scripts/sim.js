@@ -18,7 +18,7 @@ import { join, relative, resolve } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { parseArgs } from 'node:util';
 import { bundle } from './planting.js';
-import { DEFECTS, findDefect } from './sim-defects.js';
+import { DEFECTS, findDefect } from '../test/defects/sim-defects.js';
 import { GOAL_HISTORIES, matrix, unmetGoals, vacuous, VACUITY_HISTORIES } from './sim-goals.js';
 import { withVariableLimits } from './sim-limits.js';
 

@@ -9,7 +9,7 @@ const STRIKE_EVERY_MS = 5000;
 const STRIKES = 3;
 
 export interface Trial {
-  /** Of the defect, in `scripts/*-defects.js`. */
+  /** Of the defect, in `test/defects/*-defects.js`. */
   readonly name: string;
   readonly workload: string;
   readonly fault: string;

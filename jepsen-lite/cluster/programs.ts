@@ -4,7 +4,7 @@ import { cpSync, mkdirSync, symlinkSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { fileURLToPath, pathToFileURL } from 'node:url';
 import { bundleInParts, type Defect } from '../../scripts/planting.js';
-import { findDefect } from '../../scripts/sim-defects.js';
+import { findDefect } from '../../test/defects/sim-defects.js';
 import * as soundSdk from '../../src/client/connect.ts';
 import { RunFailure } from '../run/verdict.ts';
 
@@ -16,7 +16,7 @@ export const BUILD: string = join(ROOT, MAIN);
 export function defectNamed(name: string): Defect {
   const defect = findDefect(name);
   if (defect === undefined) {
-    throw new RunFailure('invalid', `there is no defect ${name}; scripts/*-defects.js list them`);
+    throw new RunFailure('invalid', `there is no defect ${name}; test/defects/*-defects.js list them`);
   }
   return defect;
 }

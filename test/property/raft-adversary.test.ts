@@ -3,7 +3,7 @@
  * `npx tsx bench/raft-adversary.ts --seeds 100000`.
  */
 import { describe, expect, test } from 'vitest';
-import { RAFT_DEFECTS } from '../../scripts/raft-defects.js';
+import { RAFT_DEFECTS } from '../defects/raft-defects.js';
 import { byDepth, longTest } from '../support/depth.ts';
 import { importPlanted } from '../support/planted.ts';
 import { forSeeds, seedsOf } from '../support/replay.ts';

@@ -1,8 +1,8 @@
 /** Planted defects must fit the source they change; measuring them takes long (`npm run sim -- --defects`). */
 import { describe, expect, test } from 'vitest';
 import { misfit } from '../../scripts/planting.js';
-import { RAFT_DEFECTS } from '../../scripts/raft-defects.js';
-import { DEFECTS } from '../../scripts/sim-defects.js';
+import { RAFT_DEFECTS } from '../defects/raft-defects.js';
+import { DEFECTS } from '../defects/sim-defects.js';
 import { withVariableLimits } from '../../scripts/sim-limits.js';
 import { longTest } from '../support/depth.ts';
 import { runFrontEnd } from './front-end.ts';

@@ -3,7 +3,7 @@ import { mkdirSync, mkdtempSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
 import { fileURLToPath, pathToFileURL } from 'node:url';
 import { bundle } from '../../scripts/planting.js';
-import { findDefect } from '../../scripts/sim-defects.js';
+import { findDefect } from '../defects/sim-defects.js';
 
 /** Inside the repository, so that the bundle finds installed packages. */
 const CACHE = fileURLToPath(new URL('../../node_modules/.cache/planted', import.meta.url));

@@ -1,4 +1,4 @@
-import type { Defect, Edit } from './planting.js';
+import type { Defect, Edit } from '../../scripts/planting.js';
 
 export declare const RAFT_DEFECTS: readonly Defect[];
 export declare function raftEdits(name: string): readonly Edit[];

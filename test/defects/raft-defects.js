@@ -1,6 +1,6 @@
 /**
  * Planted defects of the consensus core: each switches one rule of the protocol off, so that the adversary
- * (`test/property/raft-adversary.ts`) can show that it would notice. See `planting.js`.
+ * (`test/property/raft-adversary.ts`) can show that it would notice. See `scripts/planting.js`.
  */
 const one = (file, name, find, replace) => ({ name, edits: [{ file: `src/raft/${file}`, find, replace }] });
 

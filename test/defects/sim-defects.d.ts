@@ -1,4 +1,4 @@
-import type { Defect } from './planting.js';
+import type { Defect } from '../../scripts/planting.js';
 
 export interface SimDefect extends Defect {
   /** What it breaks. */

@@ -1,7 +1,7 @@
 /**
  * Planted defects: one small wrong change of the product's source each, made only in the bundle that the simulator
  * runs (`npm run sim -- --defects`, or `--defect NAME` for one). They measure what the simulator can find. See
- * `planting.js`; those of the consensus core stand in `raft-defects.js`, those of maintenance in `maintenance-defects.js`, those of
+ * `scripts/planting.js`; those of the consensus core stand in `raft-defects.js`, those of maintenance in `maintenance-defects.js`, those of
  * watched changes in `history-defects.js`, those of the fast path in `fast-path-defects.js`, those of the storage layer in
  * `storage-defects.js`, those of transactions in `transaction-defects.js`, and those that need an exact moment in `timing-defects.js`.
  *

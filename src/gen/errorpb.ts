@@ -191,18 +191,6 @@ export const NotLeader: MessageFns<NotLeader> = {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
   },
-
-  create(base?: DeepPartial<NotLeader>): NotLeader {
-    return NotLeader.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<NotLeader>): NotLeader {
-    const message = createBaseNotLeader();
-    message.regionId = object.regionId ?? 0;
-    message.leader = (object.leader !== undefined && object.leader !== null)
-      ? Peer.fromPartial(object.leader)
-      : undefined;
-    return message;
-  },
 };
 
 function createBaseStoreNotMatch(): StoreNotMatch {
@@ -260,16 +248,6 @@ export const StoreNotMatch: MessageFns<StoreNotMatch> = {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
   },
-
-  create(base?: DeepPartial<StoreNotMatch>): StoreNotMatch {
-    return StoreNotMatch.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<StoreNotMatch>): StoreNotMatch {
-    const message = createBaseStoreNotMatch();
-    message.requestStoreId = object.requestStoreId ?? 0;
-    message.actualStoreId = object.actualStoreId ?? 0;
-    return message;
-  },
 };
 
 function createBaseRegionNotFound(): RegionNotFound {
@@ -316,15 +294,6 @@ export const RegionNotFound: MessageFns<RegionNotFound> = {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
   },
-
-  create(base?: DeepPartial<RegionNotFound>): RegionNotFound {
-    return RegionNotFound.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<RegionNotFound>): RegionNotFound {
-    const message = createBaseRegionNotFound();
-    message.regionId = object.regionId ?? 0;
-    return message;
-  },
 };
 
 function createBaseRegionNotInitialized(): RegionNotInitialized {
@@ -370,15 +339,6 @@ export const RegionNotInitialized: MessageFns<RegionNotInitialized> = {
     } finally {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
-  },
-
-  create(base?: DeepPartial<RegionNotInitialized>): RegionNotInitialized {
-    return RegionNotInitialized.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<RegionNotInitialized>): RegionNotInitialized {
-    const message = createBaseRegionNotInitialized();
-    message.regionId = object.regionId ?? 0;
-    return message;
   },
 };
 
@@ -459,18 +419,6 @@ export const KeyNotInRegion: MessageFns<KeyNotInRegion> = {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
   },
-
-  create(base?: DeepPartial<KeyNotInRegion>): KeyNotInRegion {
-    return KeyNotInRegion.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<KeyNotInRegion>): KeyNotInRegion {
-    const message = createBaseKeyNotInRegion();
-    message.key = object.key ?? new Uint8Array(0);
-    message.regionId = object.regionId ?? 0;
-    message.startKey = object.startKey ?? new Uint8Array(0);
-    message.endKey = object.endKey ?? new Uint8Array(0);
-    return message;
-  },
 };
 
 function createBaseEpochNotMatch(): EpochNotMatch {
@@ -516,15 +464,6 @@ export const EpochNotMatch: MessageFns<EpochNotMatch> = {
     } finally {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
-  },
-
-  create(base?: DeepPartial<EpochNotMatch>): EpochNotMatch {
-    return EpochNotMatch.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<EpochNotMatch>): EpochNotMatch {
-    const message = createBaseEpochNotMatch();
-    message.currentRegions = object.currentRegions?.map((e) => Region.fromPartial(e)) || [];
-    return message;
   },
 };
 
@@ -605,18 +544,6 @@ export const ServerIsBusy: MessageFns<ServerIsBusy> = {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
   },
-
-  create(base?: DeepPartial<ServerIsBusy>): ServerIsBusy {
-    return ServerIsBusy.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<ServerIsBusy>): ServerIsBusy {
-    const message = createBaseServerIsBusy();
-    message.reason = object.reason ?? "";
-    message.backoffMs = object.backoffMs ?? 0;
-    message.estimatedWaitMs = object.estimatedWaitMs ?? 0;
-    message.appliedIndex = object.appliedIndex ?? 0;
-    return message;
-  },
 };
 
 function createBaseStaleCommand(): StaleCommand {
@@ -651,14 +578,6 @@ export const StaleCommand: MessageFns<StaleCommand> = {
     } finally {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
-  },
-
-  create(base?: DeepPartial<StaleCommand>): StaleCommand {
-    return StaleCommand.fromPartial(base ?? {});
-  },
-  fromPartial(_: DeepPartial<StaleCommand>): StaleCommand {
-    const message = createBaseStaleCommand();
-    return message;
   },
 };
 
@@ -717,16 +636,6 @@ export const RaftEntryTooLarge: MessageFns<RaftEntryTooLarge> = {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
   },
-
-  create(base?: DeepPartial<RaftEntryTooLarge>): RaftEntryTooLarge {
-    return RaftEntryTooLarge.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<RaftEntryTooLarge>): RaftEntryTooLarge {
-    const message = createBaseRaftEntryTooLarge();
-    message.regionId = object.regionId ?? 0;
-    message.entrySize = object.entrySize ?? 0;
-    return message;
-  },
 };
 
 function createBaseMaxTimestampNotSynced(): MaxTimestampNotSynced {
@@ -761,14 +670,6 @@ export const MaxTimestampNotSynced: MessageFns<MaxTimestampNotSynced> = {
     } finally {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
-  },
-
-  create(base?: DeepPartial<MaxTimestampNotSynced>): MaxTimestampNotSynced {
-    return MaxTimestampNotSynced.fromPartial(base ?? {});
-  },
-  fromPartial(_: DeepPartial<MaxTimestampNotSynced>): MaxTimestampNotSynced {
-    const message = createBaseMaxTimestampNotSynced();
-    return message;
   },
 };
 
@@ -827,16 +728,6 @@ export const ReadIndexNotReady: MessageFns<ReadIndexNotReady> = {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
   },
-
-  create(base?: DeepPartial<ReadIndexNotReady>): ReadIndexNotReady {
-    return ReadIndexNotReady.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<ReadIndexNotReady>): ReadIndexNotReady {
-    const message = createBaseReadIndexNotReady();
-    message.reason = object.reason ?? "";
-    message.regionId = object.regionId ?? 0;
-    return message;
-  },
 };
 
 function createBaseProposalInMergingMode(): ProposalInMergingMode {
@@ -882,15 +773,6 @@ export const ProposalInMergingMode: MessageFns<ProposalInMergingMode> = {
     } finally {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
-  },
-
-  create(base?: DeepPartial<ProposalInMergingMode>): ProposalInMergingMode {
-    return ProposalInMergingMode.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<ProposalInMergingMode>): ProposalInMergingMode {
-    const message = createBaseProposalInMergingMode();
-    message.regionId = object.regionId ?? 0;
-    return message;
   },
 };
 
@@ -959,17 +841,6 @@ export const DataIsNotReady: MessageFns<DataIsNotReady> = {
     } finally {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
-  },
-
-  create(base?: DeepPartial<DataIsNotReady>): DataIsNotReady {
-    return DataIsNotReady.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<DataIsNotReady>): DataIsNotReady {
-    const message = createBaseDataIsNotReady();
-    message.regionId = object.regionId ?? 0;
-    message.peerId = object.peerId ?? 0;
-    message.safeTs = object.safeTs ?? "0";
-    return message;
   },
 };
 
@@ -1042,16 +913,6 @@ export const DiskFull: MessageFns<DiskFull> = {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
   },
-
-  create(base?: DeepPartial<DiskFull>): DiskFull {
-    return DiskFull.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<DiskFull>): DiskFull {
-    const message = createBaseDiskFull();
-    message.storeId = object.storeId?.map((e) => e) || [];
-    message.reason = object.reason ?? "";
-    return message;
-  },
 };
 
 function createBaseRecoveryInProgress(): RecoveryInProgress {
@@ -1097,15 +958,6 @@ export const RecoveryInProgress: MessageFns<RecoveryInProgress> = {
     } finally {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
-  },
-
-  create(base?: DeepPartial<RecoveryInProgress>): RecoveryInProgress {
-    return RecoveryInProgress.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<RecoveryInProgress>): RecoveryInProgress {
-    const message = createBaseRecoveryInProgress();
-    message.regionId = object.regionId ?? 0;
-    return message;
   },
 };
 
@@ -1164,16 +1016,6 @@ export const FlashbackInProgress: MessageFns<FlashbackInProgress> = {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
   },
-
-  create(base?: DeepPartial<FlashbackInProgress>): FlashbackInProgress {
-    return FlashbackInProgress.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<FlashbackInProgress>): FlashbackInProgress {
-    const message = createBaseFlashbackInProgress();
-    message.regionId = object.regionId ?? 0;
-    message.flashbackStartTs = object.flashbackStartTs ?? "0";
-    return message;
-  },
 };
 
 function createBaseFlashbackNotPrepared(): FlashbackNotPrepared {
@@ -1220,15 +1062,6 @@ export const FlashbackNotPrepared: MessageFns<FlashbackNotPrepared> = {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
   },
-
-  create(base?: DeepPartial<FlashbackNotPrepared>): FlashbackNotPrepared {
-    return FlashbackNotPrepared.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<FlashbackNotPrepared>): FlashbackNotPrepared {
-    const message = createBaseFlashbackNotPrepared();
-    message.regionId = object.regionId ?? 0;
-    return message;
-  },
 };
 
 function createBaseIsWitness(): IsWitness {
@@ -1274,15 +1107,6 @@ export const IsWitness: MessageFns<IsWitness> = {
     } finally {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
-  },
-
-  create(base?: DeepPartial<IsWitness>): IsWitness {
-    return IsWitness.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<IsWitness>): IsWitness {
-    const message = createBaseIsWitness();
-    message.regionId = object.regionId ?? 0;
-    return message;
   },
 };
 
@@ -1341,16 +1165,6 @@ export const MismatchPeerId: MessageFns<MismatchPeerId> = {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
   },
-
-  create(base?: DeepPartial<MismatchPeerId>): MismatchPeerId {
-    return MismatchPeerId.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<MismatchPeerId>): MismatchPeerId {
-    const message = createBaseMismatchPeerId();
-    message.requestPeerId = object.requestPeerId ?? 0;
-    message.storePeerId = object.storePeerId ?? 0;
-    return message;
-  },
 };
 
 function createBaseBucketVersionNotMatch(): BucketVersionNotMatch {
@@ -1408,16 +1222,6 @@ export const BucketVersionNotMatch: MessageFns<BucketVersionNotMatch> = {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
   },
-
-  create(base?: DeepPartial<BucketVersionNotMatch>): BucketVersionNotMatch {
-    return BucketVersionNotMatch.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<BucketVersionNotMatch>): BucketVersionNotMatch {
-    const message = createBaseBucketVersionNotMatch();
-    message.version = object.version ?? 0;
-    message.keys = object.keys?.map((e) => e) || [];
-    return message;
-  },
 };
 
 function createBaseUndeterminedResult(): UndeterminedResult {
@@ -1463,15 +1267,6 @@ export const UndeterminedResult: MessageFns<UndeterminedResult> = {
     } finally {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
-  },
-
-  create(base?: DeepPartial<UndeterminedResult>): UndeterminedResult {
-    return UndeterminedResult.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<UndeterminedResult>): UndeterminedResult {
-    const message = createBaseUndeterminedResult();
-    message.message = object.message ?? "";
-    return message;
   },
 };
 
@@ -1773,91 +1568,7 @@ export const Error: MessageFns<Error> = {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
   },
-
-  create(base?: DeepPartial<Error>): Error {
-    return Error.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<Error>): Error {
-    const message = createBaseError();
-    message.message = object.message ?? "";
-    message.notLeader = (object.notLeader !== undefined && object.notLeader !== null)
-      ? NotLeader.fromPartial(object.notLeader)
-      : undefined;
-    message.regionNotFound = (object.regionNotFound !== undefined && object.regionNotFound !== null)
-      ? RegionNotFound.fromPartial(object.regionNotFound)
-      : undefined;
-    message.keyNotInRegion = (object.keyNotInRegion !== undefined && object.keyNotInRegion !== null)
-      ? KeyNotInRegion.fromPartial(object.keyNotInRegion)
-      : undefined;
-    message.epochNotMatch = (object.epochNotMatch !== undefined && object.epochNotMatch !== null)
-      ? EpochNotMatch.fromPartial(object.epochNotMatch)
-      : undefined;
-    message.serverIsBusy = (object.serverIsBusy !== undefined && object.serverIsBusy !== null)
-      ? ServerIsBusy.fromPartial(object.serverIsBusy)
-      : undefined;
-    message.staleCommand = (object.staleCommand !== undefined && object.staleCommand !== null)
-      ? StaleCommand.fromPartial(object.staleCommand)
-      : undefined;
-    message.storeNotMatch = (object.storeNotMatch !== undefined && object.storeNotMatch !== null)
-      ? StoreNotMatch.fromPartial(object.storeNotMatch)
-      : undefined;
-    message.raftEntryTooLarge = (object.raftEntryTooLarge !== undefined && object.raftEntryTooLarge !== null)
-      ? RaftEntryTooLarge.fromPartial(object.raftEntryTooLarge)
-      : undefined;
-    message.maxTimestampNotSynced =
-      (object.maxTimestampNotSynced !== undefined && object.maxTimestampNotSynced !== null)
-        ? MaxTimestampNotSynced.fromPartial(object.maxTimestampNotSynced)
-        : undefined;
-    message.readIndexNotReady = (object.readIndexNotReady !== undefined && object.readIndexNotReady !== null)
-      ? ReadIndexNotReady.fromPartial(object.readIndexNotReady)
-      : undefined;
-    message.proposalInMergingMode =
-      (object.proposalInMergingMode !== undefined && object.proposalInMergingMode !== null)
-        ? ProposalInMergingMode.fromPartial(object.proposalInMergingMode)
-        : undefined;
-    message.dataIsNotReady = (object.dataIsNotReady !== undefined && object.dataIsNotReady !== null)
-      ? DataIsNotReady.fromPartial(object.dataIsNotReady)
-      : undefined;
-    message.regionNotInitialized = (object.regionNotInitialized !== undefined && object.regionNotInitialized !== null)
-      ? RegionNotInitialized.fromPartial(object.regionNotInitialized)
-      : undefined;
-    message.diskFull = (object.diskFull !== undefined && object.diskFull !== null)
-      ? DiskFull.fromPartial(object.diskFull)
-      : undefined;
-    message.RecoveryInProgress = (object.RecoveryInProgress !== undefined && object.RecoveryInProgress !== null)
-      ? RecoveryInProgress.fromPartial(object.RecoveryInProgress)
-      : undefined;
-    message.FlashbackInProgress = (object.FlashbackInProgress !== undefined && object.FlashbackInProgress !== null)
-      ? FlashbackInProgress.fromPartial(object.FlashbackInProgress)
-      : undefined;
-    message.FlashbackNotPrepared = (object.FlashbackNotPrepared !== undefined && object.FlashbackNotPrepared !== null)
-      ? FlashbackNotPrepared.fromPartial(object.FlashbackNotPrepared)
-      : undefined;
-    message.isWitness = (object.isWitness !== undefined && object.isWitness !== null)
-      ? IsWitness.fromPartial(object.isWitness)
-      : undefined;
-    message.mismatchPeerId = (object.mismatchPeerId !== undefined && object.mismatchPeerId !== null)
-      ? MismatchPeerId.fromPartial(object.mismatchPeerId)
-      : undefined;
-    message.bucketVersionNotMatch =
-      (object.bucketVersionNotMatch !== undefined && object.bucketVersionNotMatch !== null)
-        ? BucketVersionNotMatch.fromPartial(object.bucketVersionNotMatch)
-        : undefined;
-    message.undeterminedResult = (object.undeterminedResult !== undefined && object.undeterminedResult !== null)
-      ? UndeterminedResult.fromPartial(object.undeterminedResult)
-      : undefined;
-    return message;
-  },
 };
-
-type Builtin = Date | Function | Uint8Array | string | number | boolean | undefined;
-
-export type DeepPartial<T> = T extends Builtin ? T
-  : T extends globalThis.Array<infer U> ? globalThis.Array<DeepPartial<U>>
-  : T extends ReadonlyArray<infer U> ? ReadonlyArray<DeepPartial<U>>
-  : T extends { $case: string; value: unknown } ? { $case: T["$case"]; value?: DeepPartial<T["value"]> }
-  : T extends {} ? { [K in keyof T]?: DeepPartial<T[K]> }
-  : Partial<T>;
 
 function longToNumber(int64: bigint | string): number {
   const num = globalThis.Number(int64);
@@ -1873,6 +1584,4 @@ function longToNumber(int64: bigint | string): number {
 export interface MessageFns<T> {
   encode(message: T, writer?: BinaryWriter): BinaryWriter;
   decode(input: BinaryReader | Uint8Array, length?: number): T;
-  create(base?: DeepPartial<T>): T;
-  fromPartial(object: DeepPartial<T>): T;
 }

@@ -100,15 +100,6 @@ export const ResponseHeader: MessageFns<ResponseHeader> = {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
   },
-
-  create(base?: DeepPartial<ResponseHeader>): ResponseHeader {
-    return ResponseHeader.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<ResponseHeader>): ResponseHeader {
-    const message = createBaseResponseHeader();
-    message.clusterId = object.clusterId ?? "0";
-    return message;
-  },
 };
 
 function createBaseKeyValue(): KeyValue {
@@ -166,16 +157,6 @@ export const KeyValue: MessageFns<KeyValue> = {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
   },
-
-  create(base?: DeepPartial<KeyValue>): KeyValue {
-    return KeyValue.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<KeyValue>): KeyValue {
-    const message = createBaseKeyValue();
-    message.key = object.key ?? new Uint8Array(0);
-    message.value = object.value ?? new Uint8Array(0);
-    return message;
-  },
 };
 
 function createBaseRangeRequest(): RangeRequest {
@@ -232,16 +213,6 @@ export const RangeRequest: MessageFns<RangeRequest> = {
     } finally {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
-  },
-
-  create(base?: DeepPartial<RangeRequest>): RangeRequest {
-    return RangeRequest.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<RangeRequest>): RangeRequest {
-    const message = createBaseRangeRequest();
-    message.key = object.key ?? new Uint8Array(0);
-    message.rangeEnd = object.rangeEnd ?? new Uint8Array(0);
-    return message;
   },
 };
 
@@ -311,19 +282,6 @@ export const RangeResponse: MessageFns<RangeResponse> = {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
   },
-
-  create(base?: DeepPartial<RangeResponse>): RangeResponse {
-    return RangeResponse.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<RangeResponse>): RangeResponse {
-    const message = createBaseRangeResponse();
-    message.header = (object.header !== undefined && object.header !== null)
-      ? ResponseHeader.fromPartial(object.header)
-      : undefined;
-    message.kvs = object.kvs?.map((e) => KeyValue.fromPartial(e)) || [];
-    message.count = object.count ?? 0;
-    return message;
-  },
 };
 
 function createBasePutRequest(): PutRequest {
@@ -381,16 +339,6 @@ export const PutRequest: MessageFns<PutRequest> = {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
   },
-
-  create(base?: DeepPartial<PutRequest>): PutRequest {
-    return PutRequest.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<PutRequest>): PutRequest {
-    const message = createBasePutRequest();
-    message.key = object.key ?? new Uint8Array(0);
-    message.value = object.value ?? new Uint8Array(0);
-    return message;
-  },
 };
 
 function createBasePutResponse(): PutResponse {
@@ -436,17 +384,6 @@ export const PutResponse: MessageFns<PutResponse> = {
     } finally {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
-  },
-
-  create(base?: DeepPartial<PutResponse>): PutResponse {
-    return PutResponse.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<PutResponse>): PutResponse {
-    const message = createBasePutResponse();
-    message.header = (object.header !== undefined && object.header !== null)
-      ? ResponseHeader.fromPartial(object.header)
-      : undefined;
-    return message;
   },
 };
 
@@ -516,17 +453,6 @@ export const Member: MessageFns<Member> = {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
   },
-
-  create(base?: DeepPartial<Member>): Member {
-    return Member.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<Member>): Member {
-    const message = createBaseMember();
-    message.id = object.id ?? 0;
-    message.name = object.name ?? "";
-    message.clientUrls = object.clientUrls?.map((e) => e) || [];
-    return message;
-  },
 };
 
 function createBaseMemberListRequest(): MemberListRequest {
@@ -561,14 +487,6 @@ export const MemberListRequest: MessageFns<MemberListRequest> = {
     } finally {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
-  },
-
-  create(base?: DeepPartial<MemberListRequest>): MemberListRequest {
-    return MemberListRequest.fromPartial(base ?? {});
-  },
-  fromPartial(_: DeepPartial<MemberListRequest>): MemberListRequest {
-    const message = createBaseMemberListRequest();
-    return message;
   },
 };
 
@@ -627,18 +545,6 @@ export const MemberListResponse: MessageFns<MemberListResponse> = {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
   },
-
-  create(base?: DeepPartial<MemberListResponse>): MemberListResponse {
-    return MemberListResponse.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<MemberListResponse>): MemberListResponse {
-    const message = createBaseMemberListResponse();
-    message.header = (object.header !== undefined && object.header !== null)
-      ? ResponseHeader.fromPartial(object.header)
-      : undefined;
-    message.members = object.members?.map((e) => Member.fromPartial(e)) || [];
-    return message;
-  },
 };
 
 export type KVDefinition = typeof KVDefinition;
@@ -681,15 +587,6 @@ export const ClusterDefinition = {
   },
 } as const;
 
-type Builtin = Date | Function | Uint8Array | string | number | boolean | undefined;
-
-export type DeepPartial<T> = T extends Builtin ? T
-  : T extends globalThis.Array<infer U> ? globalThis.Array<DeepPartial<U>>
-  : T extends ReadonlyArray<infer U> ? ReadonlyArray<DeepPartial<U>>
-  : T extends { $case: string; value: unknown } ? { $case: T["$case"]; value?: DeepPartial<T["value"]> }
-  : T extends {} ? { [K in keyof T]?: DeepPartial<T[K]> }
-  : Partial<T>;
-
 function longToNumber(int64: bigint | string): number {
   const num = globalThis.Number(int64);
   if (num > globalThis.Number.MAX_SAFE_INTEGER) {
@@ -704,6 +601,4 @@ function longToNumber(int64: bigint | string): number {
 export interface MessageFns<T> {
   encode(message: T, writer?: BinaryWriter): BinaryWriter;
   decode(input: BinaryReader | Uint8Array, length?: number): T;
-  create(base?: DeepPartial<T>): T;
-  fromPartial(object: DeepPartial<T>): T;
 }

@@ -1041,30 +1041,6 @@ export const Context: MessageFns<Context> = {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
   },
-
-  create(base?: DeepPartial<Context>): Context {
-    return Context.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<Context>): Context {
-    const message = createBaseContext();
-    message.regionId = object.regionId ?? 0;
-    message.regionEpoch = (object.regionEpoch !== undefined && object.regionEpoch !== null)
-      ? RegionEpoch.fromPartial(object.regionEpoch)
-      : undefined;
-    message.peer = (object.peer !== undefined && object.peer !== null) ? Peer.fromPartial(object.peer) : undefined;
-    message.term = object.term ?? 0;
-    message.priority = object.priority ?? 0;
-    message.replicaRead = object.replicaRead ?? false;
-    message.maxExecutionDurationMs = object.maxExecutionDurationMs ?? 0;
-    message.staleRead = object.staleRead ?? false;
-    message.isRetryRequest = object.isRetryRequest ?? false;
-    message.apiVersion = object.apiVersion ?? 0;
-    message.requestSource = object.requestSource ?? "";
-    message.busyThresholdMs = object.busyThresholdMs ?? 0;
-    message.keyspaceId = object.keyspaceId ?? 0;
-    message.clusterId = object.clusterId ?? "0";
-    return message;
-  },
 };
 
 function createBaseKeyError(): KeyError {
@@ -1233,43 +1209,6 @@ export const KeyError: MessageFns<KeyError> = {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
   },
-
-  create(base?: DeepPartial<KeyError>): KeyError {
-    return KeyError.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<KeyError>): KeyError {
-    const message = createBaseKeyError();
-    message.locked = (object.locked !== undefined && object.locked !== null)
-      ? LockInfo.fromPartial(object.locked)
-      : undefined;
-    message.retryable = object.retryable ?? "";
-    message.abort = object.abort ?? "";
-    message.conflict = (object.conflict !== undefined && object.conflict !== null)
-      ? WriteConflict.fromPartial(object.conflict)
-      : undefined;
-    message.alreadyExist = (object.alreadyExist !== undefined && object.alreadyExist !== null)
-      ? AlreadyExist.fromPartial(object.alreadyExist)
-      : undefined;
-    message.deadlock = (object.deadlock !== undefined && object.deadlock !== null)
-      ? Deadlock.fromPartial(object.deadlock)
-      : undefined;
-    message.commitTsExpired = (object.commitTsExpired !== undefined && object.commitTsExpired !== null)
-      ? CommitTsExpired.fromPartial(object.commitTsExpired)
-      : undefined;
-    message.txnNotFound = (object.txnNotFound !== undefined && object.txnNotFound !== null)
-      ? TxnNotFound.fromPartial(object.txnNotFound)
-      : undefined;
-    message.assertionFailed = (object.assertionFailed !== undefined && object.assertionFailed !== null)
-      ? AssertionFailed.fromPartial(object.assertionFailed)
-      : undefined;
-    message.primaryMismatch = (object.primaryMismatch !== undefined && object.primaryMismatch !== null)
-      ? PrimaryMismatch.fromPartial(object.primaryMismatch)
-      : undefined;
-    message.txnLockNotFound = (object.txnLockNotFound !== undefined && object.txnLockNotFound !== null)
-      ? TxnLockNotFound.fromPartial(object.txnLockNotFound)
-      : undefined;
-    return message;
-  },
 };
 
 function createBaseKvPair(): KvPair {
@@ -1338,19 +1277,6 @@ export const KvPair: MessageFns<KvPair> = {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
   },
-
-  create(base?: DeepPartial<KvPair>): KvPair {
-    return KvPair.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<KvPair>): KvPair {
-    const message = createBaseKvPair();
-    message.error = (object.error !== undefined && object.error !== null)
-      ? KeyError.fromPartial(object.error)
-      : undefined;
-    message.key = object.key ?? new Uint8Array(0);
-    message.value = object.value ?? new Uint8Array(0);
-    return message;
-  },
 };
 
 function createBaseKeyRange(): KeyRange {
@@ -1407,16 +1333,6 @@ export const KeyRange: MessageFns<KeyRange> = {
     } finally {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
-  },
-
-  create(base?: DeepPartial<KeyRange>): KeyRange {
-    return KeyRange.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<KeyRange>): KeyRange {
-    const message = createBaseKeyRange();
-    message.startKey = object.startKey ?? new Uint8Array(0);
-    message.endKey = object.endKey ?? new Uint8Array(0);
-    return message;
   },
 };
 
@@ -1485,19 +1401,6 @@ export const RawGetRequest: MessageFns<RawGetRequest> = {
     } finally {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
-  },
-
-  create(base?: DeepPartial<RawGetRequest>): RawGetRequest {
-    return RawGetRequest.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<RawGetRequest>): RawGetRequest {
-    const message = createBaseRawGetRequest();
-    message.context = (object.context !== undefined && object.context !== null)
-      ? Context.fromPartial(object.context)
-      : undefined;
-    message.key = object.key ?? new Uint8Array(0);
-    message.cf = object.cf ?? "";
-    return message;
   },
 };
 
@@ -1578,20 +1481,6 @@ export const RawGetResponse: MessageFns<RawGetResponse> = {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
   },
-
-  create(base?: DeepPartial<RawGetResponse>): RawGetResponse {
-    return RawGetResponse.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<RawGetResponse>): RawGetResponse {
-    const message = createBaseRawGetResponse();
-    message.regionError = (object.regionError !== undefined && object.regionError !== null)
-      ? Error.fromPartial(object.regionError)
-      : undefined;
-    message.error = object.error ?? "";
-    message.value = object.value ?? new Uint8Array(0);
-    message.notFound = object.notFound ?? false;
-    return message;
-  },
 };
 
 function createBaseRawBatchGetRequest(): RawBatchGetRequest {
@@ -1660,19 +1549,6 @@ export const RawBatchGetRequest: MessageFns<RawBatchGetRequest> = {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
   },
-
-  create(base?: DeepPartial<RawBatchGetRequest>): RawBatchGetRequest {
-    return RawBatchGetRequest.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<RawBatchGetRequest>): RawBatchGetRequest {
-    const message = createBaseRawBatchGetRequest();
-    message.context = (object.context !== undefined && object.context !== null)
-      ? Context.fromPartial(object.context)
-      : undefined;
-    message.keys = object.keys?.map((e) => e) || [];
-    message.cf = object.cf ?? "";
-    return message;
-  },
 };
 
 function createBaseRawBatchGetResponse(): RawBatchGetResponse {
@@ -1729,18 +1605,6 @@ export const RawBatchGetResponse: MessageFns<RawBatchGetResponse> = {
     } finally {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
-  },
-
-  create(base?: DeepPartial<RawBatchGetResponse>): RawBatchGetResponse {
-    return RawBatchGetResponse.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<RawBatchGetResponse>): RawBatchGetResponse {
-    const message = createBaseRawBatchGetResponse();
-    message.regionError = (object.regionError !== undefined && object.regionError !== null)
-      ? Error.fromPartial(object.regionError)
-      : undefined;
-    message.pairs = object.pairs?.map((e) => KvPair.fromPartial(e)) || [];
-    return message;
   },
 };
 
@@ -1843,22 +1707,6 @@ export const RawPutRequest: MessageFns<RawPutRequest> = {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
   },
-
-  create(base?: DeepPartial<RawPutRequest>): RawPutRequest {
-    return RawPutRequest.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<RawPutRequest>): RawPutRequest {
-    const message = createBaseRawPutRequest();
-    message.context = (object.context !== undefined && object.context !== null)
-      ? Context.fromPartial(object.context)
-      : undefined;
-    message.key = object.key ?? new Uint8Array(0);
-    message.value = object.value ?? new Uint8Array(0);
-    message.cf = object.cf ?? "";
-    message.ttl = object.ttl ?? 0;
-    message.forCas = object.forCas ?? false;
-    return message;
-  },
 };
 
 function createBaseRawPutResponse(): RawPutResponse {
@@ -1915,18 +1763,6 @@ export const RawPutResponse: MessageFns<RawPutResponse> = {
     } finally {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
-  },
-
-  create(base?: DeepPartial<RawPutResponse>): RawPutResponse {
-    return RawPutResponse.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<RawPutResponse>): RawPutResponse {
-    const message = createBaseRawPutResponse();
-    message.regionError = (object.regionError !== undefined && object.regionError !== null)
-      ? Error.fromPartial(object.regionError)
-      : undefined;
-    message.error = object.error ?? "";
-    return message;
   },
 };
 
@@ -2043,22 +1879,6 @@ export const RawBatchPutRequest: MessageFns<RawBatchPutRequest> = {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
   },
-
-  create(base?: DeepPartial<RawBatchPutRequest>): RawBatchPutRequest {
-    return RawBatchPutRequest.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<RawBatchPutRequest>): RawBatchPutRequest {
-    const message = createBaseRawBatchPutRequest();
-    message.context = (object.context !== undefined && object.context !== null)
-      ? Context.fromPartial(object.context)
-      : undefined;
-    message.pairs = object.pairs?.map((e) => KvPair.fromPartial(e)) || [];
-    message.cf = object.cf ?? "";
-    message.ttl = object.ttl ?? 0;
-    message.forCas = object.forCas ?? false;
-    message.ttls = object.ttls?.map((e) => e) || [];
-    return message;
-  },
 };
 
 function createBaseRawBatchPutResponse(): RawBatchPutResponse {
@@ -2115,18 +1935,6 @@ export const RawBatchPutResponse: MessageFns<RawBatchPutResponse> = {
     } finally {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
-  },
-
-  create(base?: DeepPartial<RawBatchPutResponse>): RawBatchPutResponse {
-    return RawBatchPutResponse.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<RawBatchPutResponse>): RawBatchPutResponse {
-    const message = createBaseRawBatchPutResponse();
-    message.regionError = (object.regionError !== undefined && object.regionError !== null)
-      ? Error.fromPartial(object.regionError)
-      : undefined;
-    message.error = object.error ?? "";
-    return message;
   },
 };
 
@@ -2207,20 +2015,6 @@ export const RawDeleteRequest: MessageFns<RawDeleteRequest> = {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
   },
-
-  create(base?: DeepPartial<RawDeleteRequest>): RawDeleteRequest {
-    return RawDeleteRequest.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<RawDeleteRequest>): RawDeleteRequest {
-    const message = createBaseRawDeleteRequest();
-    message.context = (object.context !== undefined && object.context !== null)
-      ? Context.fromPartial(object.context)
-      : undefined;
-    message.key = object.key ?? new Uint8Array(0);
-    message.cf = object.cf ?? "";
-    message.forCas = object.forCas ?? false;
-    return message;
-  },
 };
 
 function createBaseRawDeleteResponse(): RawDeleteResponse {
@@ -2277,18 +2071,6 @@ export const RawDeleteResponse: MessageFns<RawDeleteResponse> = {
     } finally {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
-  },
-
-  create(base?: DeepPartial<RawDeleteResponse>): RawDeleteResponse {
-    return RawDeleteResponse.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<RawDeleteResponse>): RawDeleteResponse {
-    const message = createBaseRawDeleteResponse();
-    message.regionError = (object.regionError !== undefined && object.regionError !== null)
-      ? Error.fromPartial(object.regionError)
-      : undefined;
-    message.error = object.error ?? "";
-    return message;
   },
 };
 
@@ -2369,20 +2151,6 @@ export const RawBatchDeleteRequest: MessageFns<RawBatchDeleteRequest> = {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
   },
-
-  create(base?: DeepPartial<RawBatchDeleteRequest>): RawBatchDeleteRequest {
-    return RawBatchDeleteRequest.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<RawBatchDeleteRequest>): RawBatchDeleteRequest {
-    const message = createBaseRawBatchDeleteRequest();
-    message.context = (object.context !== undefined && object.context !== null)
-      ? Context.fromPartial(object.context)
-      : undefined;
-    message.keys = object.keys?.map((e) => e) || [];
-    message.cf = object.cf ?? "";
-    message.forCas = object.forCas ?? false;
-    return message;
-  },
 };
 
 function createBaseRawBatchDeleteResponse(): RawBatchDeleteResponse {
@@ -2439,18 +2207,6 @@ export const RawBatchDeleteResponse: MessageFns<RawBatchDeleteResponse> = {
     } finally {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
-  },
-
-  create(base?: DeepPartial<RawBatchDeleteResponse>): RawBatchDeleteResponse {
-    return RawBatchDeleteResponse.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<RawBatchDeleteResponse>): RawBatchDeleteResponse {
-    const message = createBaseRawBatchDeleteResponse();
-    message.regionError = (object.regionError !== undefined && object.regionError !== null)
-      ? Error.fromPartial(object.regionError)
-      : undefined;
-    message.error = object.error ?? "";
-    return message;
   },
 };
 
@@ -2531,20 +2287,6 @@ export const RawDeleteRangeRequest: MessageFns<RawDeleteRangeRequest> = {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
   },
-
-  create(base?: DeepPartial<RawDeleteRangeRequest>): RawDeleteRangeRequest {
-    return RawDeleteRangeRequest.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<RawDeleteRangeRequest>): RawDeleteRangeRequest {
-    const message = createBaseRawDeleteRangeRequest();
-    message.context = (object.context !== undefined && object.context !== null)
-      ? Context.fromPartial(object.context)
-      : undefined;
-    message.startKey = object.startKey ?? new Uint8Array(0);
-    message.endKey = object.endKey ?? new Uint8Array(0);
-    message.cf = object.cf ?? "";
-    return message;
-  },
 };
 
 function createBaseRawDeleteRangeResponse(): RawDeleteRangeResponse {
@@ -2601,18 +2343,6 @@ export const RawDeleteRangeResponse: MessageFns<RawDeleteRangeResponse> = {
     } finally {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
-  },
-
-  create(base?: DeepPartial<RawDeleteRangeResponse>): RawDeleteRangeResponse {
-    return RawDeleteRangeResponse.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<RawDeleteRangeResponse>): RawDeleteRangeResponse {
-    const message = createBaseRawDeleteRangeResponse();
-    message.regionError = (object.regionError !== undefined && object.regionError !== null)
-      ? Error.fromPartial(object.regionError)
-      : undefined;
-    message.error = object.error ?? "";
-    return message;
   },
 };
 
@@ -2734,23 +2464,6 @@ export const RawScanRequest: MessageFns<RawScanRequest> = {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
   },
-
-  create(base?: DeepPartial<RawScanRequest>): RawScanRequest {
-    return RawScanRequest.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<RawScanRequest>): RawScanRequest {
-    const message = createBaseRawScanRequest();
-    message.context = (object.context !== undefined && object.context !== null)
-      ? Context.fromPartial(object.context)
-      : undefined;
-    message.startKey = object.startKey ?? new Uint8Array(0);
-    message.limit = object.limit ?? 0;
-    message.keyOnly = object.keyOnly ?? false;
-    message.cf = object.cf ?? "";
-    message.reverse = object.reverse ?? false;
-    message.endKey = object.endKey ?? new Uint8Array(0);
-    return message;
-  },
 };
 
 function createBaseRawScanResponse(): RawScanResponse {
@@ -2807,18 +2520,6 @@ export const RawScanResponse: MessageFns<RawScanResponse> = {
     } finally {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
-  },
-
-  create(base?: DeepPartial<RawScanResponse>): RawScanResponse {
-    return RawScanResponse.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<RawScanResponse>): RawScanResponse {
-    const message = createBaseRawScanResponse();
-    message.regionError = (object.regionError !== undefined && object.regionError !== null)
-      ? Error.fromPartial(object.regionError)
-      : undefined;
-    message.kvs = object.kvs?.map((e) => KvPair.fromPartial(e)) || [];
-    return message;
   },
 };
 
@@ -2921,22 +2622,6 @@ export const RawBatchScanRequest: MessageFns<RawBatchScanRequest> = {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
   },
-
-  create(base?: DeepPartial<RawBatchScanRequest>): RawBatchScanRequest {
-    return RawBatchScanRequest.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<RawBatchScanRequest>): RawBatchScanRequest {
-    const message = createBaseRawBatchScanRequest();
-    message.context = (object.context !== undefined && object.context !== null)
-      ? Context.fromPartial(object.context)
-      : undefined;
-    message.ranges = object.ranges?.map((e) => KeyRange.fromPartial(e)) || [];
-    message.eachLimit = object.eachLimit ?? 0;
-    message.keyOnly = object.keyOnly ?? false;
-    message.cf = object.cf ?? "";
-    message.reverse = object.reverse ?? false;
-    return message;
-  },
 };
 
 function createBaseRawBatchScanResponse(): RawBatchScanResponse {
@@ -2993,18 +2678,6 @@ export const RawBatchScanResponse: MessageFns<RawBatchScanResponse> = {
     } finally {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
-  },
-
-  create(base?: DeepPartial<RawBatchScanResponse>): RawBatchScanResponse {
-    return RawBatchScanResponse.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<RawBatchScanResponse>): RawBatchScanResponse {
-    const message = createBaseRawBatchScanResponse();
-    message.regionError = (object.regionError !== undefined && object.regionError !== null)
-      ? Error.fromPartial(object.regionError)
-      : undefined;
-    message.kvs = object.kvs?.map((e) => KvPair.fromPartial(e)) || [];
-    return message;
   },
 };
 
@@ -3073,19 +2746,6 @@ export const RawGetKeyTTLRequest: MessageFns<RawGetKeyTTLRequest> = {
     } finally {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
-  },
-
-  create(base?: DeepPartial<RawGetKeyTTLRequest>): RawGetKeyTTLRequest {
-    return RawGetKeyTTLRequest.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<RawGetKeyTTLRequest>): RawGetKeyTTLRequest {
-    const message = createBaseRawGetKeyTTLRequest();
-    message.context = (object.context !== undefined && object.context !== null)
-      ? Context.fromPartial(object.context)
-      : undefined;
-    message.key = object.key ?? new Uint8Array(0);
-    message.cf = object.cf ?? "";
-    return message;
   },
 };
 
@@ -3165,20 +2825,6 @@ export const RawGetKeyTTLResponse: MessageFns<RawGetKeyTTLResponse> = {
     } finally {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
-  },
-
-  create(base?: DeepPartial<RawGetKeyTTLResponse>): RawGetKeyTTLResponse {
-    return RawGetKeyTTLResponse.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<RawGetKeyTTLResponse>): RawGetKeyTTLResponse {
-    const message = createBaseRawGetKeyTTLResponse();
-    message.regionError = (object.regionError !== undefined && object.regionError !== null)
-      ? Error.fromPartial(object.regionError)
-      : undefined;
-    message.error = object.error ?? "";
-    message.ttl = object.ttl ?? 0;
-    message.notFound = object.notFound ?? false;
-    return message;
   },
 };
 
@@ -3312,24 +2958,6 @@ export const RawCASRequest: MessageFns<RawCASRequest> = {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
   },
-
-  create(base?: DeepPartial<RawCASRequest>): RawCASRequest {
-    return RawCASRequest.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<RawCASRequest>): RawCASRequest {
-    const message = createBaseRawCASRequest();
-    message.context = (object.context !== undefined && object.context !== null)
-      ? Context.fromPartial(object.context)
-      : undefined;
-    message.key = object.key ?? new Uint8Array(0);
-    message.value = object.value ?? new Uint8Array(0);
-    message.previousNotExist = object.previousNotExist ?? false;
-    message.previousValue = object.previousValue ?? new Uint8Array(0);
-    message.cf = object.cf ?? "";
-    message.ttl = object.ttl ?? 0;
-    message.delete = object.delete ?? false;
-    return message;
-  },
 };
 
 function createBaseRawCASResponse(): RawCASResponse {
@@ -3426,21 +3054,6 @@ export const RawCASResponse: MessageFns<RawCASResponse> = {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
   },
-
-  create(base?: DeepPartial<RawCASResponse>): RawCASResponse {
-    return RawCASResponse.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<RawCASResponse>): RawCASResponse {
-    const message = createBaseRawCASResponse();
-    message.regionError = (object.regionError !== undefined && object.regionError !== null)
-      ? Error.fromPartial(object.regionError)
-      : undefined;
-    message.error = object.error ?? "";
-    message.succeed = object.succeed ?? false;
-    message.previousNotExist = object.previousNotExist ?? false;
-    message.previousValue = object.previousValue ?? new Uint8Array(0);
-    return message;
-  },
 };
 
 function createBaseRawChecksumRequest(): RawChecksumRequest {
@@ -3508,19 +3121,6 @@ export const RawChecksumRequest: MessageFns<RawChecksumRequest> = {
     } finally {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
-  },
-
-  create(base?: DeepPartial<RawChecksumRequest>): RawChecksumRequest {
-    return RawChecksumRequest.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<RawChecksumRequest>): RawChecksumRequest {
-    const message = createBaseRawChecksumRequest();
-    message.context = (object.context !== undefined && object.context !== null)
-      ? Context.fromPartial(object.context)
-      : undefined;
-    message.algorithm = object.algorithm ?? 0;
-    message.ranges = object.ranges?.map((e) => KeyRange.fromPartial(e)) || [];
-    return message;
   },
 };
 
@@ -3612,21 +3212,6 @@ export const RawChecksumResponse: MessageFns<RawChecksumResponse> = {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
   },
-
-  create(base?: DeepPartial<RawChecksumResponse>): RawChecksumResponse {
-    return RawChecksumResponse.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<RawChecksumResponse>): RawChecksumResponse {
-    const message = createBaseRawChecksumResponse();
-    message.regionError = (object.regionError !== undefined && object.regionError !== null)
-      ? Error.fromPartial(object.regionError)
-      : undefined;
-    message.error = object.error ?? "";
-    message.checksum = object.checksum ?? "0";
-    message.totalKvs = object.totalKvs ?? 0;
-    message.totalBytes = object.totalBytes ?? 0;
-    return message;
-  },
 };
 
 function createBaseRawCoprocessorRequest(): RawCoprocessorRequest {
@@ -3717,21 +3302,6 @@ export const RawCoprocessorRequest: MessageFns<RawCoprocessorRequest> = {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
   },
-
-  create(base?: DeepPartial<RawCoprocessorRequest>): RawCoprocessorRequest {
-    return RawCoprocessorRequest.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<RawCoprocessorRequest>): RawCoprocessorRequest {
-    const message = createBaseRawCoprocessorRequest();
-    message.context = (object.context !== undefined && object.context !== null)
-      ? Context.fromPartial(object.context)
-      : undefined;
-    message.coprName = object.coprName ?? "";
-    message.coprVersionReq = object.coprVersionReq ?? "";
-    message.ranges = object.ranges?.map((e) => KeyRange.fromPartial(e)) || [];
-    message.data = object.data ?? new Uint8Array(0);
-    return message;
-  },
 };
 
 function createBaseRawCoprocessorResponse(): RawCoprocessorResponse {
@@ -3799,19 +3369,6 @@ export const RawCoprocessorResponse: MessageFns<RawCoprocessorResponse> = {
     } finally {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
-  },
-
-  create(base?: DeepPartial<RawCoprocessorResponse>): RawCoprocessorResponse {
-    return RawCoprocessorResponse.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<RawCoprocessorResponse>): RawCoprocessorResponse {
-    const message = createBaseRawCoprocessorResponse();
-    message.regionError = (object.regionError !== undefined && object.regionError !== null)
-      ? Error.fromPartial(object.regionError)
-      : undefined;
-    message.error = object.error ?? "";
-    message.data = object.data ?? new Uint8Array(0);
-    return message;
   },
 };
 
@@ -3891,20 +3448,6 @@ export const SplitRegionRequest: MessageFns<SplitRegionRequest> = {
     } finally {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
-  },
-
-  create(base?: DeepPartial<SplitRegionRequest>): SplitRegionRequest {
-    return SplitRegionRequest.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<SplitRegionRequest>): SplitRegionRequest {
-    const message = createBaseSplitRegionRequest();
-    message.context = (object.context !== undefined && object.context !== null)
-      ? Context.fromPartial(object.context)
-      : undefined;
-    message.splitKey = object.splitKey ?? new Uint8Array(0);
-    message.splitKeys = object.splitKeys?.map((e) => e) || [];
-    message.isRawKv = object.isRawKv ?? false;
-    return message;
   },
 };
 
@@ -3996,23 +3539,6 @@ export const SplitRegionResponse: MessageFns<SplitRegionResponse> = {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
   },
-
-  create(base?: DeepPartial<SplitRegionResponse>): SplitRegionResponse {
-    return SplitRegionResponse.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<SplitRegionResponse>): SplitRegionResponse {
-    const message = createBaseSplitRegionResponse();
-    message.regionError = (object.regionError !== undefined && object.regionError !== null)
-      ? Error.fromPartial(object.regionError)
-      : undefined;
-    message.left = (object.left !== undefined && object.left !== null) ? Region.fromPartial(object.left) : undefined;
-    message.right = (object.right !== undefined && object.right !== null)
-      ? Region.fromPartial(object.right)
-      : undefined;
-    message.regions = object.regions?.map((e) => Region.fromPartial(e)) || [];
-    message.errors = object.errors?.map((e) => KeyError.fromPartial(e)) || [];
-    return message;
-  },
 };
 
 function createBaseUnsafeDestroyRangeRequest(): UnsafeDestroyRangeRequest {
@@ -4081,19 +3607,6 @@ export const UnsafeDestroyRangeRequest: MessageFns<UnsafeDestroyRangeRequest> = 
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
   },
-
-  create(base?: DeepPartial<UnsafeDestroyRangeRequest>): UnsafeDestroyRangeRequest {
-    return UnsafeDestroyRangeRequest.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<UnsafeDestroyRangeRequest>): UnsafeDestroyRangeRequest {
-    const message = createBaseUnsafeDestroyRangeRequest();
-    message.context = (object.context !== undefined && object.context !== null)
-      ? Context.fromPartial(object.context)
-      : undefined;
-    message.startKey = object.startKey ?? new Uint8Array(0);
-    message.endKey = object.endKey ?? new Uint8Array(0);
-    return message;
-  },
 };
 
 function createBaseUnsafeDestroyRangeResponse(): UnsafeDestroyRangeResponse {
@@ -4150,18 +3663,6 @@ export const UnsafeDestroyRangeResponse: MessageFns<UnsafeDestroyRangeResponse> 
     } finally {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
-  },
-
-  create(base?: DeepPartial<UnsafeDestroyRangeResponse>): UnsafeDestroyRangeResponse {
-    return UnsafeDestroyRangeResponse.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<UnsafeDestroyRangeResponse>): UnsafeDestroyRangeResponse {
-    const message = createBaseUnsafeDestroyRangeResponse();
-    message.regionError = (object.regionError !== undefined && object.regionError !== null)
-      ? Error.fromPartial(object.regionError)
-      : undefined;
-    message.error = object.error ?? "";
-    return message;
   },
 };
 
@@ -4231,17 +3732,6 @@ export const HealthFeedback: MessageFns<HealthFeedback> = {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
   },
-
-  create(base?: DeepPartial<HealthFeedback>): HealthFeedback {
-    return HealthFeedback.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<HealthFeedback>): HealthFeedback {
-    const message = createBaseHealthFeedback();
-    message.storeId = object.storeId ?? 0;
-    message.feedbackSeqNo = object.feedbackSeqNo ?? 0;
-    message.slowScore = object.slowScore ?? 0;
-    return message;
-  },
 };
 
 function createBaseGetHealthFeedbackRequest(): GetHealthFeedbackRequest {
@@ -4287,17 +3777,6 @@ export const GetHealthFeedbackRequest: MessageFns<GetHealthFeedbackRequest> = {
     } finally {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
-  },
-
-  create(base?: DeepPartial<GetHealthFeedbackRequest>): GetHealthFeedbackRequest {
-    return GetHealthFeedbackRequest.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<GetHealthFeedbackRequest>): GetHealthFeedbackRequest {
-    const message = createBaseGetHealthFeedbackRequest();
-    message.context = (object.context !== undefined && object.context !== null)
-      ? Context.fromPartial(object.context)
-      : undefined;
-    return message;
   },
 };
 
@@ -4355,20 +3834,6 @@ export const GetHealthFeedbackResponse: MessageFns<GetHealthFeedbackResponse> = 
     } finally {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
-  },
-
-  create(base?: DeepPartial<GetHealthFeedbackResponse>): GetHealthFeedbackResponse {
-    return GetHealthFeedbackResponse.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<GetHealthFeedbackResponse>): GetHealthFeedbackResponse {
-    const message = createBaseGetHealthFeedbackResponse();
-    message.regionError = (object.regionError !== undefined && object.regionError !== null)
-      ? Error.fromPartial(object.regionError)
-      : undefined;
-    message.healthFeedback = (object.healthFeedback !== undefined && object.healthFeedback !== null)
-      ? HealthFeedback.fromPartial(object.healthFeedback)
-      : undefined;
-    return message;
   },
 };
 
@@ -4642,34 +4107,6 @@ export const ReadContext: MessageFns<ReadContext> = {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
   },
-
-  create(base?: DeepPartial<ReadContext>): ReadContext {
-    return ReadContext.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<ReadContext>): ReadContext {
-    const message = createBaseReadContext();
-    message.regionId = object.regionId ?? 0;
-    message.regionEpoch = (object.regionEpoch !== undefined && object.regionEpoch !== null)
-      ? RegionEpoch.fromPartial(object.regionEpoch)
-      : undefined;
-    message.peer = (object.peer !== undefined && object.peer !== null) ? Peer.fromPartial(object.peer) : undefined;
-    message.term = object.term ?? 0;
-    message.priority = object.priority ?? 0;
-    message.isolationLevel = object.isolationLevel ?? 0;
-    message.replicaRead = object.replicaRead ?? false;
-    message.resolvedLocks = object.resolvedLocks?.map((e) => e) || [];
-    message.maxExecutionDurationMs = object.maxExecutionDurationMs ?? 0;
-    message.staleRead = object.staleRead ?? false;
-    message.isRetryRequest = object.isRetryRequest ?? false;
-    message.apiVersion = object.apiVersion ?? 0;
-    message.resourceGroupTag = object.resourceGroupTag ?? undefined;
-    message.committedLocks = object.committedLocks?.map((e) => e) || [];
-    message.requestSource = object.requestSource ?? "";
-    message.busyThresholdMs = object.busyThresholdMs ?? 0;
-    message.keyspaceId = object.keyspaceId ?? 0;
-    message.clusterId = object.clusterId ?? "0";
-    return message;
-  },
 };
 
 function createBaseLockInfo(): LockInfo {
@@ -4826,24 +4263,6 @@ export const LockInfo: MessageFns<LockInfo> = {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
   },
-
-  create(base?: DeepPartial<LockInfo>): LockInfo {
-    return LockInfo.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<LockInfo>): LockInfo {
-    const message = createBaseLockInfo();
-    message.primaryLock = object.primaryLock ?? new Uint8Array(0);
-    message.lockVersion = object.lockVersion ?? "0";
-    message.key = object.key ?? new Uint8Array(0);
-    message.lockTtl = object.lockTtl ?? "0";
-    message.txnSize = object.txnSize ?? "0";
-    message.lockType = object.lockType ?? 0;
-    message.lockForUpdateTs = object.lockForUpdateTs ?? "0";
-    message.useAsyncCommit = object.useAsyncCommit ?? false;
-    message.minCommitTs = object.minCommitTs ?? "0";
-    message.secondaries = object.secondaries?.map((e) => e) || [];
-    return message;
-  },
 };
 
 function createBaseWriteConflict(): WriteConflict {
@@ -4952,20 +4371,6 @@ export const WriteConflict: MessageFns<WriteConflict> = {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
   },
-
-  create(base?: DeepPartial<WriteConflict>): WriteConflict {
-    return WriteConflict.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<WriteConflict>): WriteConflict {
-    const message = createBaseWriteConflict();
-    message.startTs = object.startTs ?? "0";
-    message.conflictTs = object.conflictTs ?? "0";
-    message.key = object.key ?? new Uint8Array(0);
-    message.primary = object.primary ?? new Uint8Array(0);
-    message.conflictCommitTs = object.conflictCommitTs ?? "0";
-    message.reason = object.reason ?? 0;
-    return message;
-  },
 };
 
 function createBaseDeadlock(): Deadlock {
@@ -5062,19 +4467,6 @@ export const Deadlock: MessageFns<Deadlock> = {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
   },
-
-  create(base?: DeepPartial<Deadlock>): Deadlock {
-    return Deadlock.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<Deadlock>): Deadlock {
-    const message = createBaseDeadlock();
-    message.lockTs = object.lockTs ?? "0";
-    message.lockKey = object.lockKey ?? new Uint8Array(0);
-    message.deadlockKeyHash = object.deadlockKeyHash ?? "0";
-    message.waitChain = object.waitChain?.map((e) => Deadlock_Wait.fromPartial(e)) || [];
-    message.deadlockKey = object.deadlockKey ?? new Uint8Array(0);
-    return message;
-  },
 };
 
 function createBaseDeadlock_Wait(): Deadlock_Wait {
@@ -5165,19 +4557,6 @@ export const Deadlock_Wait: MessageFns<Deadlock_Wait> = {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
   },
-
-  create(base?: DeepPartial<Deadlock_Wait>): Deadlock_Wait {
-    return Deadlock_Wait.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<Deadlock_Wait>): Deadlock_Wait {
-    const message = createBaseDeadlock_Wait();
-    message.txn = object.txn ?? "0";
-    message.waitForTxn = object.waitForTxn ?? "0";
-    message.keyHash = object.keyHash ?? "0";
-    message.key = object.key ?? new Uint8Array(0);
-    message.resourceGroupTag = object.resourceGroupTag ?? new Uint8Array(0);
-    return message;
-  },
 };
 
 function createBaseAlreadyExist(): AlreadyExist {
@@ -5223,15 +4602,6 @@ export const AlreadyExist: MessageFns<AlreadyExist> = {
     } finally {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
-  },
-
-  create(base?: DeepPartial<AlreadyExist>): AlreadyExist {
-    return AlreadyExist.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<AlreadyExist>): AlreadyExist {
-    const message = createBaseAlreadyExist();
-    message.key = object.key ?? new Uint8Array(0);
-    return message;
   },
 };
 
@@ -5312,18 +4682,6 @@ export const CommitTsExpired: MessageFns<CommitTsExpired> = {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
   },
-
-  create(base?: DeepPartial<CommitTsExpired>): CommitTsExpired {
-    return CommitTsExpired.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<CommitTsExpired>): CommitTsExpired {
-    const message = createBaseCommitTsExpired();
-    message.startTs = object.startTs ?? "0";
-    message.attemptedCommitTs = object.attemptedCommitTs ?? "0";
-    message.key = object.key ?? new Uint8Array(0);
-    message.minCommitTs = object.minCommitTs ?? "0";
-    return message;
-  },
 };
 
 function createBaseTxnNotFound(): TxnNotFound {
@@ -5380,16 +4738,6 @@ export const TxnNotFound: MessageFns<TxnNotFound> = {
     } finally {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
-  },
-
-  create(base?: DeepPartial<TxnNotFound>): TxnNotFound {
-    return TxnNotFound.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<TxnNotFound>): TxnNotFound {
-    const message = createBaseTxnNotFound();
-    message.startTs = object.startTs ?? "0";
-    message.primaryKey = object.primaryKey ?? new Uint8Array(0);
-    return message;
   },
 };
 
@@ -5481,19 +4829,6 @@ export const AssertionFailed: MessageFns<AssertionFailed> = {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
   },
-
-  create(base?: DeepPartial<AssertionFailed>): AssertionFailed {
-    return AssertionFailed.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<AssertionFailed>): AssertionFailed {
-    const message = createBaseAssertionFailed();
-    message.startTs = object.startTs ?? "0";
-    message.key = object.key ?? new Uint8Array(0);
-    message.assertion = object.assertion ?? 0;
-    message.existingStartTs = object.existingStartTs ?? "0";
-    message.existingCommitTs = object.existingCommitTs ?? "0";
-    return message;
-  },
 };
 
 function createBasePrimaryMismatch(): PrimaryMismatch {
@@ -5540,17 +4875,6 @@ export const PrimaryMismatch: MessageFns<PrimaryMismatch> = {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
   },
-
-  create(base?: DeepPartial<PrimaryMismatch>): PrimaryMismatch {
-    return PrimaryMismatch.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<PrimaryMismatch>): PrimaryMismatch {
-    const message = createBasePrimaryMismatch();
-    message.lockInfo = (object.lockInfo !== undefined && object.lockInfo !== null)
-      ? LockInfo.fromPartial(object.lockInfo)
-      : undefined;
-    return message;
-  },
 };
 
 function createBaseTxnLockNotFound(): TxnLockNotFound {
@@ -5596,15 +4920,6 @@ export const TxnLockNotFound: MessageFns<TxnLockNotFound> = {
     } finally {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
-  },
-
-  create(base?: DeepPartial<TxnLockNotFound>): TxnLockNotFound {
-    return TxnLockNotFound.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<TxnLockNotFound>): TxnLockNotFound {
-    const message = createBaseTxnLockNotFound();
-    message.key = object.key ?? new Uint8Array(0);
-    return message;
   },
 };
 
@@ -5685,20 +5000,6 @@ export const VersionedPair: MessageFns<VersionedPair> = {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
   },
-
-  create(base?: DeepPartial<VersionedPair>): VersionedPair {
-    return VersionedPair.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<VersionedPair>): VersionedPair {
-    const message = createBaseVersionedPair();
-    message.error = (object.error !== undefined && object.error !== null)
-      ? KeyError.fromPartial(object.error)
-      : undefined;
-    message.key = object.key ?? new Uint8Array(0);
-    message.value = object.value ?? new Uint8Array(0);
-    message.commitTs = object.commitTs ?? "0";
-    return message;
-  },
 };
 
 function createBaseGetRequest(): GetRequest {
@@ -5777,20 +5078,6 @@ export const GetRequest: MessageFns<GetRequest> = {
     } finally {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
-  },
-
-  create(base?: DeepPartial<GetRequest>): GetRequest {
-    return GetRequest.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<GetRequest>): GetRequest {
-    const message = createBaseGetRequest();
-    message.context = (object.context !== undefined && object.context !== null)
-      ? ReadContext.fromPartial(object.context)
-      : undefined;
-    message.key = object.key ?? new Uint8Array(0);
-    message.version = object.version ?? "0";
-    message.needCommitTs = object.needCommitTs ?? false;
-    return message;
   },
 };
 
@@ -5882,23 +5169,6 @@ export const GetResponse: MessageFns<GetResponse> = {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
   },
-
-  create(base?: DeepPartial<GetResponse>): GetResponse {
-    return GetResponse.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<GetResponse>): GetResponse {
-    const message = createBaseGetResponse();
-    message.regionError = (object.regionError !== undefined && object.regionError !== null)
-      ? Error.fromPartial(object.regionError)
-      : undefined;
-    message.error = (object.error !== undefined && object.error !== null)
-      ? KeyError.fromPartial(object.error)
-      : undefined;
-    message.value = object.value ?? new Uint8Array(0);
-    message.notFound = object.notFound ?? false;
-    message.commitTs = object.commitTs ?? "0";
-    return message;
-  },
 };
 
 function createBaseBatchGetRequest(): BatchGetRequest {
@@ -5978,20 +5248,6 @@ export const BatchGetRequest: MessageFns<BatchGetRequest> = {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
   },
-
-  create(base?: DeepPartial<BatchGetRequest>): BatchGetRequest {
-    return BatchGetRequest.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<BatchGetRequest>): BatchGetRequest {
-    const message = createBaseBatchGetRequest();
-    message.context = (object.context !== undefined && object.context !== null)
-      ? ReadContext.fromPartial(object.context)
-      : undefined;
-    message.keys = object.keys?.map((e) => e) || [];
-    message.version = object.version ?? "0";
-    message.needCommitTs = object.needCommitTs ?? false;
-    return message;
-  },
 };
 
 function createBaseBatchGetResponse(): BatchGetResponse {
@@ -6059,21 +5315,6 @@ export const BatchGetResponse: MessageFns<BatchGetResponse> = {
     } finally {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
-  },
-
-  create(base?: DeepPartial<BatchGetResponse>): BatchGetResponse {
-    return BatchGetResponse.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<BatchGetResponse>): BatchGetResponse {
-    const message = createBaseBatchGetResponse();
-    message.regionError = (object.regionError !== undefined && object.regionError !== null)
-      ? Error.fromPartial(object.regionError)
-      : undefined;
-    message.pairs = object.pairs?.map((e) => VersionedPair.fromPartial(e)) || [];
-    message.error = (object.error !== undefined && object.error !== null)
-      ? KeyError.fromPartial(object.error)
-      : undefined;
-    return message;
   },
 };
 
@@ -6207,24 +5448,6 @@ export const ScanRequest: MessageFns<ScanRequest> = {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
   },
-
-  create(base?: DeepPartial<ScanRequest>): ScanRequest {
-    return ScanRequest.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<ScanRequest>): ScanRequest {
-    const message = createBaseScanRequest();
-    message.context = (object.context !== undefined && object.context !== null)
-      ? ReadContext.fromPartial(object.context)
-      : undefined;
-    message.startKey = object.startKey ?? new Uint8Array(0);
-    message.limit = object.limit ?? 0;
-    message.version = object.version ?? "0";
-    message.keyOnly = object.keyOnly ?? false;
-    message.reverse = object.reverse ?? false;
-    message.endKey = object.endKey ?? new Uint8Array(0);
-    message.sampleStep = object.sampleStep ?? 0;
-    return message;
-  },
 };
 
 function createBaseScanResponse(): ScanResponse {
@@ -6292,21 +5515,6 @@ export const ScanResponse: MessageFns<ScanResponse> = {
     } finally {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
-  },
-
-  create(base?: DeepPartial<ScanResponse>): ScanResponse {
-    return ScanResponse.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<ScanResponse>): ScanResponse {
-    const message = createBaseScanResponse();
-    message.regionError = (object.regionError !== undefined && object.regionError !== null)
-      ? Error.fromPartial(object.regionError)
-      : undefined;
-    message.pairs = object.pairs?.map((e) => VersionedPair.fromPartial(e)) || [];
-    message.error = (object.error !== undefined && object.error !== null)
-      ? KeyError.fromPartial(object.error)
-      : undefined;
-    return message;
   },
 };
 
@@ -6398,21 +5606,6 @@ export const ScanLockRequest: MessageFns<ScanLockRequest> = {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
   },
-
-  create(base?: DeepPartial<ScanLockRequest>): ScanLockRequest {
-    return ScanLockRequest.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<ScanLockRequest>): ScanLockRequest {
-    const message = createBaseScanLockRequest();
-    message.context = (object.context !== undefined && object.context !== null)
-      ? Context.fromPartial(object.context)
-      : undefined;
-    message.maxVersion = object.maxVersion ?? "0";
-    message.startKey = object.startKey ?? new Uint8Array(0);
-    message.limit = object.limit ?? 0;
-    message.endKey = object.endKey ?? new Uint8Array(0);
-    return message;
-  },
 };
 
 function createBaseScanLockResponse(): ScanLockResponse {
@@ -6480,21 +5673,6 @@ export const ScanLockResponse: MessageFns<ScanLockResponse> = {
     } finally {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
-  },
-
-  create(base?: DeepPartial<ScanLockResponse>): ScanLockResponse {
-    return ScanLockResponse.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<ScanLockResponse>): ScanLockResponse {
-    const message = createBaseScanLockResponse();
-    message.regionError = (object.regionError !== undefined && object.regionError !== null)
-      ? Error.fromPartial(object.regionError)
-      : undefined;
-    message.error = (object.error !== undefined && object.error !== null)
-      ? KeyError.fromPartial(object.error)
-      : undefined;
-    message.locks = object.locks?.map((e) => LockInfo.fromPartial(e)) || [];
-    return message;
   },
 };
 
@@ -6574,18 +5752,6 @@ export const Mutation: MessageFns<Mutation> = {
     } finally {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
-  },
-
-  create(base?: DeepPartial<Mutation>): Mutation {
-    return Mutation.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<Mutation>): Mutation {
-    const message = createBaseMutation();
-    message.op = object.op ?? 0;
-    message.key = object.key ?? new Uint8Array(0);
-    message.value = object.value ?? new Uint8Array(0);
-    message.assertion = object.assertion ?? 0;
-    return message;
   },
 };
 
@@ -6767,28 +5933,6 @@ export const PessimisticLockRequest: MessageFns<PessimisticLockRequest> = {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
   },
-
-  create(base?: DeepPartial<PessimisticLockRequest>): PessimisticLockRequest {
-    return PessimisticLockRequest.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<PessimisticLockRequest>): PessimisticLockRequest {
-    const message = createBasePessimisticLockRequest();
-    message.context = (object.context !== undefined && object.context !== null)
-      ? ReadContext.fromPartial(object.context)
-      : undefined;
-    message.mutations = object.mutations?.map((e) => Mutation.fromPartial(e)) || [];
-    message.primaryLock = object.primaryLock ?? new Uint8Array(0);
-    message.startVersion = object.startVersion ?? "0";
-    message.lockTtl = object.lockTtl ?? "0";
-    message.forUpdateTs = object.forUpdateTs ?? "0";
-    message.waitTimeout = object.waitTimeout ?? "0";
-    message.returnValues = object.returnValues ?? false;
-    message.minCommitTs = object.minCommitTs ?? "0";
-    message.checkExistence = object.checkExistence ?? false;
-    message.lockOnlyIfExists = object.lockOnlyIfExists ?? false;
-    message.wakeUpMode = object.wakeUpMode ?? 0;
-    return message;
-  },
 };
 
 function createBaseLockResult(): LockResult {
@@ -6867,18 +6011,6 @@ export const LockResult: MessageFns<LockResult> = {
     } finally {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
-  },
-
-  create(base?: DeepPartial<LockResult>): LockResult {
-    return LockResult.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<LockResult>): LockResult {
-    const message = createBaseLockResult();
-    message.type = object.type ?? 0;
-    message.value = object.value ?? new Uint8Array(0);
-    message.existence = object.existence ?? false;
-    message.lockedWithConflictTs = object.lockedWithConflictTs ?? "0";
-    return message;
   },
 };
 
@@ -6984,21 +6116,6 @@ export const PessimisticLockResponse: MessageFns<PessimisticLockResponse> = {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
   },
-
-  create(base?: DeepPartial<PessimisticLockResponse>): PessimisticLockResponse {
-    return PessimisticLockResponse.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<PessimisticLockResponse>): PessimisticLockResponse {
-    const message = createBasePessimisticLockResponse();
-    message.regionError = (object.regionError !== undefined && object.regionError !== null)
-      ? Error.fromPartial(object.regionError)
-      : undefined;
-    message.errors = object.errors?.map((e) => KeyError.fromPartial(e)) || [];
-    message.values = object.values?.map((e) => e) || [];
-    message.notFounds = object.notFounds?.map((e) => e) || [];
-    message.results = object.results?.map((e) => LockResult.fromPartial(e)) || [];
-    return message;
-  },
 };
 
 function createBasePessimisticRollbackRequest(): PessimisticRollbackRequest {
@@ -7078,20 +6195,6 @@ export const PessimisticRollbackRequest: MessageFns<PessimisticRollbackRequest> 
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
   },
-
-  create(base?: DeepPartial<PessimisticRollbackRequest>): PessimisticRollbackRequest {
-    return PessimisticRollbackRequest.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<PessimisticRollbackRequest>): PessimisticRollbackRequest {
-    const message = createBasePessimisticRollbackRequest();
-    message.context = (object.context !== undefined && object.context !== null)
-      ? Context.fromPartial(object.context)
-      : undefined;
-    message.startVersion = object.startVersion ?? "0";
-    message.forUpdateTs = object.forUpdateTs ?? "0";
-    message.keys = object.keys?.map((e) => e) || [];
-    return message;
-  },
 };
 
 function createBaseForUpdateTsConstraint(): ForUpdateTsConstraint {
@@ -7148,16 +6251,6 @@ export const ForUpdateTsConstraint: MessageFns<ForUpdateTsConstraint> = {
     } finally {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
-  },
-
-  create(base?: DeepPartial<ForUpdateTsConstraint>): ForUpdateTsConstraint {
-    return ForUpdateTsConstraint.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<ForUpdateTsConstraint>): ForUpdateTsConstraint {
-    const message = createBaseForUpdateTsConstraint();
-    message.index = object.index ?? 0;
-    message.expectedForUpdateTs = object.expectedForUpdateTs ?? "0";
-    return message;
   },
 };
 
@@ -7389,32 +6482,6 @@ export const PrewriteRequest: MessageFns<PrewriteRequest> = {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
   },
-
-  create(base?: DeepPartial<PrewriteRequest>): PrewriteRequest {
-    return PrewriteRequest.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<PrewriteRequest>): PrewriteRequest {
-    const message = createBasePrewriteRequest();
-    message.context = (object.context !== undefined && object.context !== null)
-      ? Context.fromPartial(object.context)
-      : undefined;
-    message.mutations = object.mutations?.map((e) => Mutation.fromPartial(e)) || [];
-    message.primaryLock = object.primaryLock ?? new Uint8Array(0);
-    message.startVersion = object.startVersion ?? "0";
-    message.lockTtl = object.lockTtl ?? "0";
-    message.pessimisticActions = object.pessimisticActions?.map((e) => e) || [];
-    message.txnSize = object.txnSize ?? "0";
-    message.forUpdateTs = object.forUpdateTs ?? "0";
-    message.minCommitTs = object.minCommitTs ?? "0";
-    message.useAsyncCommit = object.useAsyncCommit ?? false;
-    message.secondaries = object.secondaries?.map((e) => e) || [];
-    message.tryOnePc = object.tryOnePc ?? false;
-    message.maxCommitTs = object.maxCommitTs ?? "0";
-    message.assertionLevel = object.assertionLevel ?? 0;
-    message.forUpdateTsConstraints = object.forUpdateTsConstraints?.map((e) => ForUpdateTsConstraint.fromPartial(e)) ||
-      [];
-    return message;
-  },
 };
 
 function createBasePrewriteResponse(): PrewriteResponse {
@@ -7493,20 +6560,6 @@ export const PrewriteResponse: MessageFns<PrewriteResponse> = {
     } finally {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
-  },
-
-  create(base?: DeepPartial<PrewriteResponse>): PrewriteResponse {
-    return PrewriteResponse.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<PrewriteResponse>): PrewriteResponse {
-    const message = createBasePrewriteResponse();
-    message.regionError = (object.regionError !== undefined && object.regionError !== null)
-      ? Error.fromPartial(object.regionError)
-      : undefined;
-    message.errors = object.errors?.map((e) => KeyError.fromPartial(e)) || [];
-    message.minCommitTs = object.minCommitTs ?? "0";
-    message.onePcCommitTs = object.onePcCommitTs ?? "0";
-    return message;
   },
 };
 
@@ -7587,20 +6640,6 @@ export const CommitRequest: MessageFns<CommitRequest> = {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
   },
-
-  create(base?: DeepPartial<CommitRequest>): CommitRequest {
-    return CommitRequest.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<CommitRequest>): CommitRequest {
-    const message = createBaseCommitRequest();
-    message.context = (object.context !== undefined && object.context !== null)
-      ? Context.fromPartial(object.context)
-      : undefined;
-    message.startVersion = object.startVersion ?? "0";
-    message.keys = object.keys?.map((e) => e) || [];
-    message.commitVersion = object.commitVersion ?? "0";
-    return message;
-  },
 };
 
 function createBaseCommitResponse(): CommitResponse {
@@ -7668,21 +6707,6 @@ export const CommitResponse: MessageFns<CommitResponse> = {
     } finally {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
-  },
-
-  create(base?: DeepPartial<CommitResponse>): CommitResponse {
-    return CommitResponse.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<CommitResponse>): CommitResponse {
-    const message = createBaseCommitResponse();
-    message.regionError = (object.regionError !== undefined && object.regionError !== null)
-      ? Error.fromPartial(object.regionError)
-      : undefined;
-    message.error = (object.error !== undefined && object.error !== null)
-      ? KeyError.fromPartial(object.error)
-      : undefined;
-    message.commitVersion = object.commitVersion ?? "0";
-    return message;
   },
 };
 
@@ -7763,20 +6787,6 @@ export const CleanupRequest: MessageFns<CleanupRequest> = {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
   },
-
-  create(base?: DeepPartial<CleanupRequest>): CleanupRequest {
-    return CleanupRequest.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<CleanupRequest>): CleanupRequest {
-    const message = createBaseCleanupRequest();
-    message.context = (object.context !== undefined && object.context !== null)
-      ? Context.fromPartial(object.context)
-      : undefined;
-    message.key = object.key ?? new Uint8Array(0);
-    message.startVersion = object.startVersion ?? "0";
-    message.currentTs = object.currentTs ?? "0";
-    return message;
-  },
 };
 
 function createBaseBatchRollbackRequest(): BatchRollbackRequest {
@@ -7845,19 +6855,6 @@ export const BatchRollbackRequest: MessageFns<BatchRollbackRequest> = {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
   },
-
-  create(base?: DeepPartial<BatchRollbackRequest>): BatchRollbackRequest {
-    return BatchRollbackRequest.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<BatchRollbackRequest>): BatchRollbackRequest {
-    const message = createBaseBatchRollbackRequest();
-    message.context = (object.context !== undefined && object.context !== null)
-      ? Context.fromPartial(object.context)
-      : undefined;
-    message.startVersion = object.startVersion ?? "0";
-    message.keys = object.keys?.map((e) => e) || [];
-    return message;
-  },
 };
 
 function createBaseTxnInfo(): TxnInfo {
@@ -7914,16 +6911,6 @@ export const TxnInfo: MessageFns<TxnInfo> = {
     } finally {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
-  },
-
-  create(base?: DeepPartial<TxnInfo>): TxnInfo {
-    return TxnInfo.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<TxnInfo>): TxnInfo {
-    const message = createBaseTxnInfo();
-    message.txn = object.txn ?? "0";
-    message.status = object.status ?? "0";
-    return message;
   },
 };
 
@@ -8014,21 +7001,6 @@ export const ResolveLockRequest: MessageFns<ResolveLockRequest> = {
     } finally {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
-  },
-
-  create(base?: DeepPartial<ResolveLockRequest>): ResolveLockRequest {
-    return ResolveLockRequest.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<ResolveLockRequest>): ResolveLockRequest {
-    const message = createBaseResolveLockRequest();
-    message.context = (object.context !== undefined && object.context !== null)
-      ? Context.fromPartial(object.context)
-      : undefined;
-    message.startVersion = object.startVersion ?? "0";
-    message.commitVersion = object.commitVersion ?? "0";
-    message.txnInfos = object.txnInfos?.map((e) => TxnInfo.fromPartial(e)) || [];
-    message.keys = object.keys?.map((e) => e) || [];
-    return message;
   },
 };
 
@@ -8174,25 +7146,6 @@ export const CheckTxnStatusRequest: MessageFns<CheckTxnStatusRequest> = {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
   },
-
-  create(base?: DeepPartial<CheckTxnStatusRequest>): CheckTxnStatusRequest {
-    return CheckTxnStatusRequest.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<CheckTxnStatusRequest>): CheckTxnStatusRequest {
-    const message = createBaseCheckTxnStatusRequest();
-    message.context = (object.context !== undefined && object.context !== null)
-      ? Context.fromPartial(object.context)
-      : undefined;
-    message.primaryKey = object.primaryKey ?? new Uint8Array(0);
-    message.lockTs = object.lockTs ?? "0";
-    message.callerStartTs = object.callerStartTs ?? "0";
-    message.currentTs = object.currentTs ?? "0";
-    message.rollbackIfNotExist = object.rollbackIfNotExist ?? false;
-    message.forceSyncCommit = object.forceSyncCommit ?? false;
-    message.resolvingPessimisticLock = object.resolvingPessimisticLock ?? false;
-    message.verifyIsPrimary = object.verifyIsPrimary ?? false;
-    return message;
-  },
 };
 
 function createBaseCheckTxnStatusResponse(): CheckTxnStatusResponse {
@@ -8294,26 +7247,6 @@ export const CheckTxnStatusResponse: MessageFns<CheckTxnStatusResponse> = {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
   },
-
-  create(base?: DeepPartial<CheckTxnStatusResponse>): CheckTxnStatusResponse {
-    return CheckTxnStatusResponse.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<CheckTxnStatusResponse>): CheckTxnStatusResponse {
-    const message = createBaseCheckTxnStatusResponse();
-    message.regionError = (object.regionError !== undefined && object.regionError !== null)
-      ? Error.fromPartial(object.regionError)
-      : undefined;
-    message.error = (object.error !== undefined && object.error !== null)
-      ? KeyError.fromPartial(object.error)
-      : undefined;
-    message.lockTtl = object.lockTtl ?? "0";
-    message.commitVersion = object.commitVersion ?? "0";
-    message.action = object.action ?? 0;
-    message.lockInfo = (object.lockInfo !== undefined && object.lockInfo !== null)
-      ? LockInfo.fromPartial(object.lockInfo)
-      : undefined;
-    return message;
-  },
 };
 
 function createBaseTxnHeartBeatRequest(): TxnHeartBeatRequest {
@@ -8393,20 +7326,6 @@ export const TxnHeartBeatRequest: MessageFns<TxnHeartBeatRequest> = {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
   },
-
-  create(base?: DeepPartial<TxnHeartBeatRequest>): TxnHeartBeatRequest {
-    return TxnHeartBeatRequest.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<TxnHeartBeatRequest>): TxnHeartBeatRequest {
-    const message = createBaseTxnHeartBeatRequest();
-    message.context = (object.context !== undefined && object.context !== null)
-      ? Context.fromPartial(object.context)
-      : undefined;
-    message.primaryLock = object.primaryLock ?? new Uint8Array(0);
-    message.startVersion = object.startVersion ?? "0";
-    message.adviseLockTtl = object.adviseLockTtl ?? "0";
-    return message;
-  },
 };
 
 function createBaseTxnHeartBeatResponse(): TxnHeartBeatResponse {
@@ -8475,21 +7394,6 @@ export const TxnHeartBeatResponse: MessageFns<TxnHeartBeatResponse> = {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
   },
-
-  create(base?: DeepPartial<TxnHeartBeatResponse>): TxnHeartBeatResponse {
-    return TxnHeartBeatResponse.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<TxnHeartBeatResponse>): TxnHeartBeatResponse {
-    const message = createBaseTxnHeartBeatResponse();
-    message.regionError = (object.regionError !== undefined && object.regionError !== null)
-      ? Error.fromPartial(object.regionError)
-      : undefined;
-    message.error = (object.error !== undefined && object.error !== null)
-      ? KeyError.fromPartial(object.error)
-      : undefined;
-    message.lockTtl = object.lockTtl ?? "0";
-    return message;
-  },
 };
 
 function createBaseCheckSecondaryLocksRequest(): CheckSecondaryLocksRequest {
@@ -8557,19 +7461,6 @@ export const CheckSecondaryLocksRequest: MessageFns<CheckSecondaryLocksRequest> 
     } finally {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
-  },
-
-  create(base?: DeepPartial<CheckSecondaryLocksRequest>): CheckSecondaryLocksRequest {
-    return CheckSecondaryLocksRequest.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<CheckSecondaryLocksRequest>): CheckSecondaryLocksRequest {
-    const message = createBaseCheckSecondaryLocksRequest();
-    message.context = (object.context !== undefined && object.context !== null)
-      ? Context.fromPartial(object.context)
-      : undefined;
-    message.keys = object.keys?.map((e) => e) || [];
-    message.startVersion = object.startVersion ?? "0";
-    return message;
   },
 };
 
@@ -8650,22 +7541,6 @@ export const CheckSecondaryLocksResponse: MessageFns<CheckSecondaryLocksResponse
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
   },
-
-  create(base?: DeepPartial<CheckSecondaryLocksResponse>): CheckSecondaryLocksResponse {
-    return CheckSecondaryLocksResponse.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<CheckSecondaryLocksResponse>): CheckSecondaryLocksResponse {
-    const message = createBaseCheckSecondaryLocksResponse();
-    message.regionError = (object.regionError !== undefined && object.regionError !== null)
-      ? Error.fromPartial(object.regionError)
-      : undefined;
-    message.error = (object.error !== undefined && object.error !== null)
-      ? KeyError.fromPartial(object.error)
-      : undefined;
-    message.locks = object.locks?.map((e) => LockInfo.fromPartial(e)) || [];
-    message.commitTs = object.commitTs ?? "0";
-    return message;
-  },
 };
 
 function createBaseDeleteRangeRequest(): DeleteRangeRequest {
@@ -8745,20 +7620,6 @@ export const DeleteRangeRequest: MessageFns<DeleteRangeRequest> = {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
   },
-
-  create(base?: DeepPartial<DeleteRangeRequest>): DeleteRangeRequest {
-    return DeleteRangeRequest.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<DeleteRangeRequest>): DeleteRangeRequest {
-    const message = createBaseDeleteRangeRequest();
-    message.context = (object.context !== undefined && object.context !== null)
-      ? Context.fromPartial(object.context)
-      : undefined;
-    message.startKey = object.startKey ?? new Uint8Array(0);
-    message.endKey = object.endKey ?? new Uint8Array(0);
-    message.notifyOnly = object.notifyOnly ?? false;
-    return message;
-  },
 };
 
 function createBaseUnreadRequest(): UnreadRequest {
@@ -8793,14 +7654,6 @@ export const UnreadRequest: MessageFns<UnreadRequest> = {
     } finally {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
-  },
-
-  create(base?: DeepPartial<UnreadRequest>): UnreadRequest {
-    return UnreadRequest.fromPartial(base ?? {});
-  },
-  fromPartial(_: DeepPartial<UnreadRequest>): UnreadRequest {
-    const message = createBaseUnreadRequest();
-    return message;
   },
 };
 
@@ -8859,20 +7712,6 @@ export const KeyErrorResponse: MessageFns<KeyErrorResponse> = {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
   },
-
-  create(base?: DeepPartial<KeyErrorResponse>): KeyErrorResponse {
-    return KeyErrorResponse.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<KeyErrorResponse>): KeyErrorResponse {
-    const message = createBaseKeyErrorResponse();
-    message.regionError = (object.regionError !== undefined && object.regionError !== null)
-      ? Error.fromPartial(object.regionError)
-      : undefined;
-    message.error = (object.error !== undefined && object.error !== null)
-      ? KeyError.fromPartial(object.error)
-      : undefined;
-    return message;
-  },
 };
 
 function createBaseTextErrorResponse(): TextErrorResponse {
@@ -8929,18 +7768,6 @@ export const TextErrorResponse: MessageFns<TextErrorResponse> = {
     } finally {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
-  },
-
-  create(base?: DeepPartial<TextErrorResponse>): TextErrorResponse {
-    return TextErrorResponse.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<TextErrorResponse>): TextErrorResponse {
-    const message = createBaseTextErrorResponse();
-    message.regionError = (object.regionError !== undefined && object.regionError !== null)
-      ? Error.fromPartial(object.regionError)
-      : undefined;
-    message.error = object.error ?? "";
-    return message;
   },
 };
 
@@ -8999,18 +7826,6 @@ export const CoprocessorResponse: MessageFns<CoprocessorResponse> = {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
   },
-
-  create(base?: DeepPartial<CoprocessorResponse>): CoprocessorResponse {
-    return CoprocessorResponse.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<CoprocessorResponse>): CoprocessorResponse {
-    const message = createBaseCoprocessorResponse();
-    message.regionError = (object.regionError !== undefined && object.regionError !== null)
-      ? Error.fromPartial(object.regionError)
-      : undefined;
-    message.otherError = object.otherError ?? "";
-    return message;
-  },
 };
 
 function createBaseSilentResponse(): SilentResponse {
@@ -9046,24 +7861,7 @@ export const SilentResponse: MessageFns<SilentResponse> = {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
   },
-
-  create(base?: DeepPartial<SilentResponse>): SilentResponse {
-    return SilentResponse.fromPartial(base ?? {});
-  },
-  fromPartial(_: DeepPartial<SilentResponse>): SilentResponse {
-    const message = createBaseSilentResponse();
-    return message;
-  },
 };
-
-type Builtin = Date | Function | Uint8Array | string | number | boolean | undefined;
-
-export type DeepPartial<T> = T extends Builtin ? T
-  : T extends globalThis.Array<infer U> ? globalThis.Array<DeepPartial<U>>
-  : T extends ReadonlyArray<infer U> ? ReadonlyArray<DeepPartial<U>>
-  : T extends { $case: string; value: unknown } ? { $case: T["$case"]; value?: DeepPartial<T["value"]> }
-  : T extends {} ? { [K in keyof T]?: DeepPartial<T[K]> }
-  : Partial<T>;
 
 function longToNumber(int64: bigint | string): number {
   const num = globalThis.Number(int64);
@@ -9079,6 +7877,4 @@ function longToNumber(int64: bigint | string): number {
 export interface MessageFns<T> {
   encode(message: T, writer?: BinaryWriter): BinaryWriter;
   decode(input: BinaryReader | Uint8Array, length?: number): T;
-  create(base?: DeepPartial<T>): T;
-  fromPartial(object: DeepPartial<T>): T;
 }

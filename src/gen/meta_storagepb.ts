@@ -159,16 +159,6 @@ export const Error: MessageFns<Error> = {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
   },
-
-  create(base?: DeepPartial<Error>): Error {
-    return Error.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<Error>): Error {
-    const message = createBaseError();
-    message.type = object.type ?? 0;
-    message.message = object.message ?? "";
-    return message;
-  },
 };
 
 function createBaseRequestHeader(): RequestHeader {
@@ -225,16 +215,6 @@ export const RequestHeader: MessageFns<RequestHeader> = {
     } finally {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
-  },
-
-  create(base?: DeepPartial<RequestHeader>): RequestHeader {
-    return RequestHeader.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<RequestHeader>): RequestHeader {
-    const message = createBaseRequestHeader();
-    message.clusterId = object.clusterId ?? "0";
-    message.source = object.source ?? "";
-    return message;
   },
 };
 
@@ -303,17 +283,6 @@ export const ResponseHeader: MessageFns<ResponseHeader> = {
     } finally {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
-  },
-
-  create(base?: DeepPartial<ResponseHeader>): ResponseHeader {
-    return ResponseHeader.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<ResponseHeader>): ResponseHeader {
-    const message = createBaseResponseHeader();
-    message.clusterId = object.clusterId ?? "0";
-    message.error = (object.error !== undefined && object.error !== null) ? Error.fromPartial(object.error) : undefined;
-    message.revision = object.revision ?? 0;
-    return message;
   },
 };
 
@@ -416,20 +385,6 @@ export const KeyValue: MessageFns<KeyValue> = {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
   },
-
-  create(base?: DeepPartial<KeyValue>): KeyValue {
-    return KeyValue.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<KeyValue>): KeyValue {
-    const message = createBaseKeyValue();
-    message.key = object.key ?? new Uint8Array(0);
-    message.createRevision = object.createRevision ?? 0;
-    message.modRevision = object.modRevision ?? 0;
-    message.version = object.version ?? 0;
-    message.value = object.value ?? new Uint8Array(0);
-    message.lease = object.lease ?? 0;
-    return message;
-  },
 };
 
 function createBaseEvent(): Event {
@@ -497,19 +452,6 @@ export const Event: MessageFns<Event> = {
     } finally {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
-  },
-
-  create(base?: DeepPartial<Event>): Event {
-    return Event.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<Event>): Event {
-    const message = createBaseEvent();
-    message.type = object.type ?? 0;
-    message.kv = (object.kv !== undefined && object.kv !== null) ? KeyValue.fromPartial(object.kv) : undefined;
-    message.prevKv = (object.prevKv !== undefined && object.prevKv !== null)
-      ? KeyValue.fromPartial(object.prevKv)
-      : undefined;
-    return message;
   },
 };
 
@@ -601,21 +543,6 @@ export const WatchRequest: MessageFns<WatchRequest> = {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
   },
-
-  create(base?: DeepPartial<WatchRequest>): WatchRequest {
-    return WatchRequest.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<WatchRequest>): WatchRequest {
-    const message = createBaseWatchRequest();
-    message.header = (object.header !== undefined && object.header !== null)
-      ? RequestHeader.fromPartial(object.header)
-      : undefined;
-    message.key = object.key ?? new Uint8Array(0);
-    message.rangeEnd = object.rangeEnd ?? new Uint8Array(0);
-    message.startRevision = object.startRevision ?? 0;
-    message.prevKv = object.prevKv ?? false;
-    return message;
-  },
 };
 
 function createBaseWatchResponse(): WatchResponse {
@@ -683,19 +610,6 @@ export const WatchResponse: MessageFns<WatchResponse> = {
     } finally {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
-  },
-
-  create(base?: DeepPartial<WatchResponse>): WatchResponse {
-    return WatchResponse.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<WatchResponse>): WatchResponse {
-    const message = createBaseWatchResponse();
-    message.header = (object.header !== undefined && object.header !== null)
-      ? ResponseHeader.fromPartial(object.header)
-      : undefined;
-    message.compactRevision = object.compactRevision ?? 0;
-    message.events = object.events?.map((e) => Event.fromPartial(e)) || [];
-    return message;
   },
 };
 
@@ -787,21 +701,6 @@ export const GetRequest: MessageFns<GetRequest> = {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
   },
-
-  create(base?: DeepPartial<GetRequest>): GetRequest {
-    return GetRequest.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<GetRequest>): GetRequest {
-    const message = createBaseGetRequest();
-    message.header = (object.header !== undefined && object.header !== null)
-      ? RequestHeader.fromPartial(object.header)
-      : undefined;
-    message.key = object.key ?? new Uint8Array(0);
-    message.rangeEnd = object.rangeEnd ?? new Uint8Array(0);
-    message.limit = object.limit ?? 0;
-    message.revision = object.revision ?? 0;
-    return message;
-  },
 };
 
 function createBaseGetResponse(): GetResponse {
@@ -880,20 +779,6 @@ export const GetResponse: MessageFns<GetResponse> = {
     } finally {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
-  },
-
-  create(base?: DeepPartial<GetResponse>): GetResponse {
-    return GetResponse.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<GetResponse>): GetResponse {
-    const message = createBaseGetResponse();
-    message.header = (object.header !== undefined && object.header !== null)
-      ? ResponseHeader.fromPartial(object.header)
-      : undefined;
-    message.kvs = object.kvs?.map((e) => KeyValue.fromPartial(e)) || [];
-    message.more = object.more ?? false;
-    message.count = object.count ?? 0;
-    return message;
   },
 };
 
@@ -985,21 +870,6 @@ export const PutRequest: MessageFns<PutRequest> = {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
   },
-
-  create(base?: DeepPartial<PutRequest>): PutRequest {
-    return PutRequest.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<PutRequest>): PutRequest {
-    const message = createBasePutRequest();
-    message.header = (object.header !== undefined && object.header !== null)
-      ? RequestHeader.fromPartial(object.header)
-      : undefined;
-    message.key = object.key ?? new Uint8Array(0);
-    message.value = object.value ?? new Uint8Array(0);
-    message.lease = object.lease ?? 0;
-    message.prevKv = object.prevKv ?? false;
-    return message;
-  },
 };
 
 function createBasePutResponse(): PutResponse {
@@ -1057,20 +927,6 @@ export const PutResponse: MessageFns<PutResponse> = {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
   },
-
-  create(base?: DeepPartial<PutResponse>): PutResponse {
-    return PutResponse.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<PutResponse>): PutResponse {
-    const message = createBasePutResponse();
-    message.header = (object.header !== undefined && object.header !== null)
-      ? ResponseHeader.fromPartial(object.header)
-      : undefined;
-    message.prevKv = (object.prevKv !== undefined && object.prevKv !== null)
-      ? KeyValue.fromPartial(object.prevKv)
-      : undefined;
-    return message;
-  },
 };
 
 export type MetaStorageDefinition = typeof MetaStorageDefinition;
@@ -1105,15 +961,6 @@ export const MetaStorageDefinition = {
   },
 } as const;
 
-type Builtin = Date | Function | Uint8Array | string | number | boolean | undefined;
-
-export type DeepPartial<T> = T extends Builtin ? T
-  : T extends globalThis.Array<infer U> ? globalThis.Array<DeepPartial<U>>
-  : T extends ReadonlyArray<infer U> ? ReadonlyArray<DeepPartial<U>>
-  : T extends { $case: string; value: unknown } ? { $case: T["$case"]; value?: DeepPartial<T["value"]> }
-  : T extends {} ? { [K in keyof T]?: DeepPartial<T[K]> }
-  : Partial<T>;
-
 function longToNumber(int64: bigint | string): number {
   const num = globalThis.Number(int64);
   if (num > globalThis.Number.MAX_SAFE_INTEGER) {
@@ -1128,6 +975,4 @@ function longToNumber(int64: bigint | string): number {
 export interface MessageFns<T> {
   encode(message: T, writer?: BinaryWriter): BinaryWriter;
   decode(input: BinaryReader | Uint8Array, length?: number): T;
-  create(base?: DeepPartial<T>): T;
-  fromPartial(object: DeepPartial<T>): T;
 }

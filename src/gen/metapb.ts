@@ -162,16 +162,6 @@ export const Cluster: MessageFns<Cluster> = {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
   },
-
-  create(base?: DeepPartial<Cluster>): Cluster {
-    return Cluster.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<Cluster>): Cluster {
-    const message = createBaseCluster();
-    message.id = object.id ?? "0";
-    message.maxPeerCount = object.maxPeerCount ?? 0;
-    return message;
-  },
 };
 
 function createBaseStoreLabel(): StoreLabel {
@@ -228,16 +218,6 @@ export const StoreLabel: MessageFns<StoreLabel> = {
     } finally {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
-  },
-
-  create(base?: DeepPartial<StoreLabel>): StoreLabel {
-    return StoreLabel.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<StoreLabel>): StoreLabel {
-    const message = createBaseStoreLabel();
-    message.key = object.key ?? "";
-    message.value = object.value ?? "";
-    return message;
   },
 };
 
@@ -431,27 +411,6 @@ export const Store: MessageFns<Store> = {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
   },
-
-  create(base?: DeepPartial<Store>): Store {
-    return Store.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<Store>): Store {
-    const message = createBaseStore();
-    message.id = object.id ?? 0;
-    message.address = object.address ?? "";
-    message.state = object.state ?? 0;
-    message.labels = object.labels?.map((e) => StoreLabel.fromPartial(e)) || [];
-    message.version = object.version ?? "";
-    message.peerAddress = object.peerAddress ?? "";
-    message.statusAddress = object.statusAddress ?? "";
-    message.gitHash = object.gitHash ?? "";
-    message.startTimestamp = object.startTimestamp ?? 0;
-    message.deployPath = object.deployPath ?? "";
-    message.lastHeartbeat = object.lastHeartbeat ?? "0";
-    message.physicallyDestroyed = object.physicallyDestroyed ?? false;
-    message.nodeState = object.nodeState ?? 0;
-    return message;
-  },
 };
 
 function createBaseRegionEpoch(): RegionEpoch {
@@ -508,16 +467,6 @@ export const RegionEpoch: MessageFns<RegionEpoch> = {
     } finally {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
-  },
-
-  create(base?: DeepPartial<RegionEpoch>): RegionEpoch {
-    return RegionEpoch.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<RegionEpoch>): RegionEpoch {
-    const message = createBaseRegionEpoch();
-    message.confVer = object.confVer ?? 0;
-    message.version = object.version ?? 0;
-    return message;
   },
 };
 
@@ -597,18 +546,6 @@ export const Peer: MessageFns<Peer> = {
     } finally {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
-  },
-
-  create(base?: DeepPartial<Peer>): Peer {
-    return Peer.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<Peer>): Peer {
-    const message = createBasePeer();
-    message.id = object.id ?? 0;
-    message.storeId = object.storeId ?? 0;
-    message.role = object.role ?? 0;
-    message.isWitness = object.isWitness ?? false;
-    return message;
   },
 };
 
@@ -700,31 +637,7 @@ export const Region: MessageFns<Region> = {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
   },
-
-  create(base?: DeepPartial<Region>): Region {
-    return Region.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<Region>): Region {
-    const message = createBaseRegion();
-    message.id = object.id ?? 0;
-    message.startKey = object.startKey ?? new Uint8Array(0);
-    message.endKey = object.endKey ?? new Uint8Array(0);
-    message.regionEpoch = (object.regionEpoch !== undefined && object.regionEpoch !== null)
-      ? RegionEpoch.fromPartial(object.regionEpoch)
-      : undefined;
-    message.peers = object.peers?.map((e) => Peer.fromPartial(e)) || [];
-    return message;
-  },
 };
-
-type Builtin = Date | Function | Uint8Array | string | number | boolean | undefined;
-
-export type DeepPartial<T> = T extends Builtin ? T
-  : T extends globalThis.Array<infer U> ? globalThis.Array<DeepPartial<U>>
-  : T extends ReadonlyArray<infer U> ? ReadonlyArray<DeepPartial<U>>
-  : T extends { $case: string; value: unknown } ? { $case: T["$case"]; value?: DeepPartial<T["value"]> }
-  : T extends {} ? { [K in keyof T]?: DeepPartial<T[K]> }
-  : Partial<T>;
 
 function longToNumber(int64: bigint | string): number {
   const num = globalThis.Number(int64);
@@ -740,6 +653,4 @@ function longToNumber(int64: bigint | string): number {
 export interface MessageFns<T> {
   encode(message: T, writer?: BinaryWriter): BinaryWriter;
   decode(input: BinaryReader | Uint8Array, length?: number): T;
-  create(base?: DeepPartial<T>): T;
-  fromPartial(object: DeepPartial<T>): T;
 }

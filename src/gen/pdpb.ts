@@ -708,16 +708,6 @@ export const Error: MessageFns<Error> = {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
   },
-
-  create(base?: DeepPartial<Error>): Error {
-    return Error.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<Error>): Error {
-    const message = createBaseError();
-    message.type = object.type ?? 0;
-    message.message = object.message ?? "";
-    return message;
-  },
 };
 
 function createBaseRequestHeader(): RequestHeader {
@@ -797,18 +787,6 @@ export const RequestHeader: MessageFns<RequestHeader> = {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
   },
-
-  create(base?: DeepPartial<RequestHeader>): RequestHeader {
-    return RequestHeader.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<RequestHeader>): RequestHeader {
-    const message = createBaseRequestHeader();
-    message.clusterId = object.clusterId ?? "0";
-    message.senderId = object.senderId ?? 0;
-    message.callerId = object.callerId ?? "";
-    message.callerComponent = object.callerComponent ?? "";
-    return message;
-  },
 };
 
 function createBaseResponseHeader(): ResponseHeader {
@@ -865,16 +843,6 @@ export const ResponseHeader: MessageFns<ResponseHeader> = {
     } finally {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
-  },
-
-  create(base?: DeepPartial<ResponseHeader>): ResponseHeader {
-    return ResponseHeader.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<ResponseHeader>): ResponseHeader {
-    const message = createBaseResponseHeader();
-    message.clusterId = object.clusterId ?? "0";
-    message.error = (object.error !== undefined && object.error !== null) ? Error.fromPartial(object.error) : undefined;
-    return message;
   },
 };
 
@@ -1008,22 +976,6 @@ export const Member: MessageFns<Member> = {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
   },
-
-  create(base?: DeepPartial<Member>): Member {
-    return Member.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<Member>): Member {
-    const message = createBaseMember();
-    message.name = object.name ?? "";
-    message.memberId = object.memberId ?? "0";
-    message.peerUrls = object.peerUrls?.map((e) => e) || [];
-    message.clientUrls = object.clientUrls?.map((e) => e) || [];
-    message.leaderPriority = object.leaderPriority ?? 0;
-    message.deployPath = object.deployPath ?? "";
-    message.binaryVersion = object.binaryVersion ?? "";
-    message.gitHash = object.gitHash ?? "";
-    return message;
-  },
 };
 
 function createBaseGetMembersRequest(): GetMembersRequest {
@@ -1069,17 +1021,6 @@ export const GetMembersRequest: MessageFns<GetMembersRequest> = {
     } finally {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
-  },
-
-  create(base?: DeepPartial<GetMembersRequest>): GetMembersRequest {
-    return GetMembersRequest.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<GetMembersRequest>): GetMembersRequest {
-    const message = createBaseGetMembersRequest();
-    message.header = (object.header !== undefined && object.header !== null)
-      ? RequestHeader.fromPartial(object.header)
-      : undefined;
-    return message;
   },
 };
 
@@ -1160,24 +1101,6 @@ export const GetMembersResponse: MessageFns<GetMembersResponse> = {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
   },
-
-  create(base?: DeepPartial<GetMembersResponse>): GetMembersResponse {
-    return GetMembersResponse.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<GetMembersResponse>): GetMembersResponse {
-    const message = createBaseGetMembersResponse();
-    message.header = (object.header !== undefined && object.header !== null)
-      ? ResponseHeader.fromPartial(object.header)
-      : undefined;
-    message.members = object.members?.map((e) => Member.fromPartial(e)) || [];
-    message.leader = (object.leader !== undefined && object.leader !== null)
-      ? Member.fromPartial(object.leader)
-      : undefined;
-    message.etcdLeader = (object.etcdLeader !== undefined && object.etcdLeader !== null)
-      ? Member.fromPartial(object.etcdLeader)
-      : undefined;
-    return message;
-  },
 };
 
 function createBaseGetClusterInfoRequest(): GetClusterInfoRequest {
@@ -1223,17 +1146,6 @@ export const GetClusterInfoRequest: MessageFns<GetClusterInfoRequest> = {
     } finally {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
-  },
-
-  create(base?: DeepPartial<GetClusterInfoRequest>): GetClusterInfoRequest {
-    return GetClusterInfoRequest.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<GetClusterInfoRequest>): GetClusterInfoRequest {
-    const message = createBaseGetClusterInfoRequest();
-    message.header = (object.header !== undefined && object.header !== null)
-      ? ResponseHeader.fromPartial(object.header)
-      : undefined;
-    return message;
   },
 };
 
@@ -1317,19 +1229,6 @@ export const GetClusterInfoResponse: MessageFns<GetClusterInfoResponse> = {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
   },
-
-  create(base?: DeepPartial<GetClusterInfoResponse>): GetClusterInfoResponse {
-    return GetClusterInfoResponse.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<GetClusterInfoResponse>): GetClusterInfoResponse {
-    const message = createBaseGetClusterInfoResponse();
-    message.header = (object.header !== undefined && object.header !== null)
-      ? ResponseHeader.fromPartial(object.header)
-      : undefined;
-    message.serviceModes = object.serviceModes?.map((e) => e) || [];
-    message.tsoUrls = object.tsoUrls?.map((e) => e) || [];
-    return message;
-  },
 };
 
 function createBaseTimestamp(): Timestamp {
@@ -1397,17 +1296,6 @@ export const Timestamp: MessageFns<Timestamp> = {
     } finally {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
-  },
-
-  create(base?: DeepPartial<Timestamp>): Timestamp {
-    return Timestamp.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<Timestamp>): Timestamp {
-    const message = createBaseTimestamp();
-    message.physical = object.physical ?? 0;
-    message.logical = object.logical ?? 0;
-    message.suffixBits = object.suffixBits ?? 0;
-    return message;
   },
 };
 
@@ -1477,19 +1365,6 @@ export const TsoRequest: MessageFns<TsoRequest> = {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
   },
-
-  create(base?: DeepPartial<TsoRequest>): TsoRequest {
-    return TsoRequest.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<TsoRequest>): TsoRequest {
-    const message = createBaseTsoRequest();
-    message.header = (object.header !== undefined && object.header !== null)
-      ? RequestHeader.fromPartial(object.header)
-      : undefined;
-    message.count = object.count ?? 0;
-    message.dcLocation = object.dcLocation ?? "";
-    return message;
-  },
 };
 
 function createBaseTsoResponse(): TsoResponse {
@@ -1558,21 +1433,6 @@ export const TsoResponse: MessageFns<TsoResponse> = {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
   },
-
-  create(base?: DeepPartial<TsoResponse>): TsoResponse {
-    return TsoResponse.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<TsoResponse>): TsoResponse {
-    const message = createBaseTsoResponse();
-    message.header = (object.header !== undefined && object.header !== null)
-      ? ResponseHeader.fromPartial(object.header)
-      : undefined;
-    message.count = object.count ?? 0;
-    message.timestamp = (object.timestamp !== undefined && object.timestamp !== null)
-      ? Timestamp.fromPartial(object.timestamp)
-      : undefined;
-    return message;
-  },
 };
 
 function createBaseGetMinTSRequest(): GetMinTSRequest {
@@ -1618,17 +1478,6 @@ export const GetMinTSRequest: MessageFns<GetMinTSRequest> = {
     } finally {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
-  },
-
-  create(base?: DeepPartial<GetMinTSRequest>): GetMinTSRequest {
-    return GetMinTSRequest.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<GetMinTSRequest>): GetMinTSRequest {
-    const message = createBaseGetMinTSRequest();
-    message.header = (object.header !== undefined && object.header !== null)
-      ? RequestHeader.fromPartial(object.header)
-      : undefined;
-    return message;
   },
 };
 
@@ -1686,20 +1535,6 @@ export const GetMinTSResponse: MessageFns<GetMinTSResponse> = {
     } finally {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
-  },
-
-  create(base?: DeepPartial<GetMinTSResponse>): GetMinTSResponse {
-    return GetMinTSResponse.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<GetMinTSResponse>): GetMinTSResponse {
-    const message = createBaseGetMinTSResponse();
-    message.header = (object.header !== undefined && object.header !== null)
-      ? ResponseHeader.fromPartial(object.header)
-      : undefined;
-    message.timestamp = (object.timestamp !== undefined && object.timestamp !== null)
-      ? Timestamp.fromPartial(object.timestamp)
-      : undefined;
-    return message;
   },
 };
 
@@ -1769,21 +1604,6 @@ export const BootstrapRequest: MessageFns<BootstrapRequest> = {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
   },
-
-  create(base?: DeepPartial<BootstrapRequest>): BootstrapRequest {
-    return BootstrapRequest.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<BootstrapRequest>): BootstrapRequest {
-    const message = createBaseBootstrapRequest();
-    message.header = (object.header !== undefined && object.header !== null)
-      ? RequestHeader.fromPartial(object.header)
-      : undefined;
-    message.store = (object.store !== undefined && object.store !== null) ? Store.fromPartial(object.store) : undefined;
-    message.region = (object.region !== undefined && object.region !== null)
-      ? Region1.fromPartial(object.region)
-      : undefined;
-    return message;
-  },
 };
 
 function createBaseBootstrapResponse(): BootstrapResponse {
@@ -1830,17 +1650,6 @@ export const BootstrapResponse: MessageFns<BootstrapResponse> = {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
   },
-
-  create(base?: DeepPartial<BootstrapResponse>): BootstrapResponse {
-    return BootstrapResponse.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<BootstrapResponse>): BootstrapResponse {
-    const message = createBaseBootstrapResponse();
-    message.header = (object.header !== undefined && object.header !== null)
-      ? ResponseHeader.fromPartial(object.header)
-      : undefined;
-    return message;
-  },
 };
 
 function createBaseIsBootstrappedRequest(): IsBootstrappedRequest {
@@ -1886,17 +1695,6 @@ export const IsBootstrappedRequest: MessageFns<IsBootstrappedRequest> = {
     } finally {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
-  },
-
-  create(base?: DeepPartial<IsBootstrappedRequest>): IsBootstrappedRequest {
-    return IsBootstrappedRequest.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<IsBootstrappedRequest>): IsBootstrappedRequest {
-    const message = createBaseIsBootstrappedRequest();
-    message.header = (object.header !== undefined && object.header !== null)
-      ? RequestHeader.fromPartial(object.header)
-      : undefined;
-    return message;
   },
 };
 
@@ -1955,18 +1753,6 @@ export const IsBootstrappedResponse: MessageFns<IsBootstrappedResponse> = {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
   },
-
-  create(base?: DeepPartial<IsBootstrappedResponse>): IsBootstrappedResponse {
-    return IsBootstrappedResponse.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<IsBootstrappedResponse>): IsBootstrappedResponse {
-    const message = createBaseIsBootstrappedResponse();
-    message.header = (object.header !== undefined && object.header !== null)
-      ? ResponseHeader.fromPartial(object.header)
-      : undefined;
-    message.bootstrapped = object.bootstrapped ?? false;
-    return message;
-  },
 };
 
 function createBaseAllocIDRequest(): AllocIDRequest {
@@ -2023,18 +1809,6 @@ export const AllocIDRequest: MessageFns<AllocIDRequest> = {
     } finally {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
-  },
-
-  create(base?: DeepPartial<AllocIDRequest>): AllocIDRequest {
-    return AllocIDRequest.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<AllocIDRequest>): AllocIDRequest {
-    const message = createBaseAllocIDRequest();
-    message.header = (object.header !== undefined && object.header !== null)
-      ? RequestHeader.fromPartial(object.header)
-      : undefined;
-    message.count = object.count ?? 0;
-    return message;
   },
 };
 
@@ -2104,19 +1878,6 @@ export const AllocIDResponse: MessageFns<AllocIDResponse> = {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
   },
-
-  create(base?: DeepPartial<AllocIDResponse>): AllocIDResponse {
-    return AllocIDResponse.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<AllocIDResponse>): AllocIDResponse {
-    const message = createBaseAllocIDResponse();
-    message.header = (object.header !== undefined && object.header !== null)
-      ? ResponseHeader.fromPartial(object.header)
-      : undefined;
-    message.id = object.id ?? 0;
-    message.count = object.count ?? 0;
-    return message;
-  },
 };
 
 function createBaseGetStoreRequest(): GetStoreRequest {
@@ -2173,18 +1934,6 @@ export const GetStoreRequest: MessageFns<GetStoreRequest> = {
     } finally {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
-  },
-
-  create(base?: DeepPartial<GetStoreRequest>): GetStoreRequest {
-    return GetStoreRequest.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<GetStoreRequest>): GetStoreRequest {
-    const message = createBaseGetStoreRequest();
-    message.header = (object.header !== undefined && object.header !== null)
-      ? RequestHeader.fromPartial(object.header)
-      : undefined;
-    message.storeId = object.storeId ?? 0;
-    return message;
   },
 };
 
@@ -2254,21 +2003,6 @@ export const GetStoreResponse: MessageFns<GetStoreResponse> = {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
   },
-
-  create(base?: DeepPartial<GetStoreResponse>): GetStoreResponse {
-    return GetStoreResponse.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<GetStoreResponse>): GetStoreResponse {
-    const message = createBaseGetStoreResponse();
-    message.header = (object.header !== undefined && object.header !== null)
-      ? ResponseHeader.fromPartial(object.header)
-      : undefined;
-    message.store = (object.store !== undefined && object.store !== null) ? Store.fromPartial(object.store) : undefined;
-    message.stats = (object.stats !== undefined && object.stats !== null)
-      ? StoreStats.fromPartial(object.stats)
-      : undefined;
-    return message;
-  },
 };
 
 function createBasePutStoreRequest(): PutStoreRequest {
@@ -2326,18 +2060,6 @@ export const PutStoreRequest: MessageFns<PutStoreRequest> = {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
   },
-
-  create(base?: DeepPartial<PutStoreRequest>): PutStoreRequest {
-    return PutStoreRequest.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<PutStoreRequest>): PutStoreRequest {
-    const message = createBasePutStoreRequest();
-    message.header = (object.header !== undefined && object.header !== null)
-      ? RequestHeader.fromPartial(object.header)
-      : undefined;
-    message.store = (object.store !== undefined && object.store !== null) ? Store.fromPartial(object.store) : undefined;
-    return message;
-  },
 };
 
 function createBasePutStoreResponse(): PutStoreResponse {
@@ -2383,17 +2105,6 @@ export const PutStoreResponse: MessageFns<PutStoreResponse> = {
     } finally {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
-  },
-
-  create(base?: DeepPartial<PutStoreResponse>): PutStoreResponse {
-    return PutStoreResponse.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<PutStoreResponse>): PutStoreResponse {
-    const message = createBasePutStoreResponse();
-    message.header = (object.header !== undefined && object.header !== null)
-      ? ResponseHeader.fromPartial(object.header)
-      : undefined;
-    return message;
   },
 };
 
@@ -2452,18 +2163,6 @@ export const GetAllStoresRequest: MessageFns<GetAllStoresRequest> = {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
   },
-
-  create(base?: DeepPartial<GetAllStoresRequest>): GetAllStoresRequest {
-    return GetAllStoresRequest.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<GetAllStoresRequest>): GetAllStoresRequest {
-    const message = createBaseGetAllStoresRequest();
-    message.header = (object.header !== undefined && object.header !== null)
-      ? RequestHeader.fromPartial(object.header)
-      : undefined;
-    message.excludeTombstoneStores = object.excludeTombstoneStores ?? false;
-    return message;
-  },
 };
 
 function createBaseGetAllStoresResponse(): GetAllStoresResponse {
@@ -2521,18 +2220,6 @@ export const GetAllStoresResponse: MessageFns<GetAllStoresResponse> = {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
   },
-
-  create(base?: DeepPartial<GetAllStoresResponse>): GetAllStoresResponse {
-    return GetAllStoresResponse.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<GetAllStoresResponse>): GetAllStoresResponse {
-    const message = createBaseGetAllStoresResponse();
-    message.header = (object.header !== undefined && object.header !== null)
-      ? ResponseHeader.fromPartial(object.header)
-      : undefined;
-    message.stores = object.stores?.map((e) => Store.fromPartial(e)) || [];
-    return message;
-  },
 };
 
 function createBaseGetClusterConfigRequest(): GetClusterConfigRequest {
@@ -2578,17 +2265,6 @@ export const GetClusterConfigRequest: MessageFns<GetClusterConfigRequest> = {
     } finally {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
-  },
-
-  create(base?: DeepPartial<GetClusterConfigRequest>): GetClusterConfigRequest {
-    return GetClusterConfigRequest.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<GetClusterConfigRequest>): GetClusterConfigRequest {
-    const message = createBaseGetClusterConfigRequest();
-    message.header = (object.header !== undefined && object.header !== null)
-      ? RequestHeader.fromPartial(object.header)
-      : undefined;
-    return message;
   },
 };
 
@@ -2647,20 +2323,6 @@ export const GetClusterConfigResponse: MessageFns<GetClusterConfigResponse> = {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
   },
-
-  create(base?: DeepPartial<GetClusterConfigResponse>): GetClusterConfigResponse {
-    return GetClusterConfigResponse.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<GetClusterConfigResponse>): GetClusterConfigResponse {
-    const message = createBaseGetClusterConfigResponse();
-    message.header = (object.header !== undefined && object.header !== null)
-      ? ResponseHeader.fromPartial(object.header)
-      : undefined;
-    message.cluster = (object.cluster !== undefined && object.cluster !== null)
-      ? Cluster.fromPartial(object.cluster)
-      : undefined;
-    return message;
-  },
 };
 
 function createBasePutClusterConfigRequest(): PutClusterConfigRequest {
@@ -2718,20 +2380,6 @@ export const PutClusterConfigRequest: MessageFns<PutClusterConfigRequest> = {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
   },
-
-  create(base?: DeepPartial<PutClusterConfigRequest>): PutClusterConfigRequest {
-    return PutClusterConfigRequest.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<PutClusterConfigRequest>): PutClusterConfigRequest {
-    const message = createBasePutClusterConfigRequest();
-    message.header = (object.header !== undefined && object.header !== null)
-      ? RequestHeader.fromPartial(object.header)
-      : undefined;
-    message.cluster = (object.cluster !== undefined && object.cluster !== null)
-      ? Cluster.fromPartial(object.cluster)
-      : undefined;
-    return message;
-  },
 };
 
 function createBasePutClusterConfigResponse(): PutClusterConfigResponse {
@@ -2777,17 +2425,6 @@ export const PutClusterConfigResponse: MessageFns<PutClusterConfigResponse> = {
     } finally {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
-  },
-
-  create(base?: DeepPartial<PutClusterConfigResponse>): PutClusterConfigResponse {
-    return PutClusterConfigResponse.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<PutClusterConfigResponse>): PutClusterConfigResponse {
-    const message = createBasePutClusterConfigResponse();
-    message.header = (object.header !== undefined && object.header !== null)
-      ? ResponseHeader.fromPartial(object.header)
-      : undefined;
-    return message;
   },
 };
 
@@ -2845,16 +2482,6 @@ export const PeerStats: MessageFns<PeerStats> = {
     } finally {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
-  },
-
-  create(base?: DeepPartial<PeerStats>): PeerStats {
-    return PeerStats.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<PeerStats>): PeerStats {
-    const message = createBasePeerStats();
-    message.peer = (object.peer !== undefined && object.peer !== null) ? Peer.fromPartial(object.peer) : undefined;
-    message.downSeconds = object.downSeconds ?? 0;
-    return message;
   },
 };
 
@@ -2935,22 +2562,6 @@ export const Region: MessageFns<Region> = {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
   },
-
-  create(base?: DeepPartial<Region>): Region {
-    return Region.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<Region>): Region {
-    const message = createBaseRegion();
-    message.region = (object.region !== undefined && object.region !== null)
-      ? Region1.fromPartial(object.region)
-      : undefined;
-    message.leader = (object.leader !== undefined && object.leader !== null)
-      ? Peer.fromPartial(object.leader)
-      : undefined;
-    message.downPeers = object.downPeers?.map((e) => PeerStats.fromPartial(e)) || [];
-    message.pendingPeers = object.pendingPeers?.map((e) => Peer.fromPartial(e)) || [];
-    return message;
-  },
 };
 
 function createBaseGetRegionRequest(): GetRegionRequest {
@@ -3019,19 +2630,6 @@ export const GetRegionRequest: MessageFns<GetRegionRequest> = {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
   },
-
-  create(base?: DeepPartial<GetRegionRequest>): GetRegionRequest {
-    return GetRegionRequest.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<GetRegionRequest>): GetRegionRequest {
-    const message = createBaseGetRegionRequest();
-    message.header = (object.header !== undefined && object.header !== null)
-      ? RequestHeader.fromPartial(object.header)
-      : undefined;
-    message.regionKey = object.regionKey ?? new Uint8Array(0);
-    message.needBuckets = object.needBuckets ?? false;
-    return message;
-  },
 };
 
 function createBaseGetRegionByIDRequest(): GetRegionByIDRequest {
@@ -3099,19 +2697,6 @@ export const GetRegionByIDRequest: MessageFns<GetRegionByIDRequest> = {
     } finally {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
-  },
-
-  create(base?: DeepPartial<GetRegionByIDRequest>): GetRegionByIDRequest {
-    return GetRegionByIDRequest.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<GetRegionByIDRequest>): GetRegionByIDRequest {
-    const message = createBaseGetRegionByIDRequest();
-    message.header = (object.header !== undefined && object.header !== null)
-      ? RequestHeader.fromPartial(object.header)
-      : undefined;
-    message.regionId = object.regionId ?? 0;
-    message.needBuckets = object.needBuckets ?? false;
-    return message;
   },
 };
 
@@ -3202,25 +2787,6 @@ export const GetRegionResponse: MessageFns<GetRegionResponse> = {
     } finally {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
-  },
-
-  create(base?: DeepPartial<GetRegionResponse>): GetRegionResponse {
-    return GetRegionResponse.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<GetRegionResponse>): GetRegionResponse {
-    const message = createBaseGetRegionResponse();
-    message.header = (object.header !== undefined && object.header !== null)
-      ? ResponseHeader.fromPartial(object.header)
-      : undefined;
-    message.region = (object.region !== undefined && object.region !== null)
-      ? Region1.fromPartial(object.region)
-      : undefined;
-    message.leader = (object.leader !== undefined && object.leader !== null)
-      ? Peer.fromPartial(object.leader)
-      : undefined;
-    message.downPeers = object.downPeers?.map((e) => PeerStats.fromPartial(e)) || [];
-    message.pendingPeers = object.pendingPeers?.map((e) => Peer.fromPartial(e)) || [];
-    return message;
   },
 };
 
@@ -3326,21 +2892,6 @@ export const QueryRegionRequest: MessageFns<QueryRegionRequest> = {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
   },
-
-  create(base?: DeepPartial<QueryRegionRequest>): QueryRegionRequest {
-    return QueryRegionRequest.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<QueryRegionRequest>): QueryRegionRequest {
-    const message = createBaseQueryRegionRequest();
-    message.header = (object.header !== undefined && object.header !== null)
-      ? RequestHeader.fromPartial(object.header)
-      : undefined;
-    message.needBuckets = object.needBuckets ?? false;
-    message.ids = object.ids?.map((e) => e) || [];
-    message.keys = object.keys?.map((e) => e) || [];
-    message.prevKeys = object.prevKeys?.map((e) => e) || [];
-    return message;
-  },
 };
 
 function createBaseRegionResponse(): RegionResponse {
@@ -3419,22 +2970,6 @@ export const RegionResponse: MessageFns<RegionResponse> = {
     } finally {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
-  },
-
-  create(base?: DeepPartial<RegionResponse>): RegionResponse {
-    return RegionResponse.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<RegionResponse>): RegionResponse {
-    const message = createBaseRegionResponse();
-    message.region = (object.region !== undefined && object.region !== null)
-      ? Region1.fromPartial(object.region)
-      : undefined;
-    message.leader = (object.leader !== undefined && object.leader !== null)
-      ? Peer.fromPartial(object.leader)
-      : undefined;
-    message.downPeers = object.downPeers?.map((e) => PeerStats.fromPartial(e)) || [];
-    message.pendingPeers = object.pendingPeers?.map((e) => Peer.fromPartial(e)) || [];
-    return message;
   },
 };
 
@@ -3546,28 +3081,6 @@ export const QueryRegionResponse: MessageFns<QueryRegionResponse> = {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
   },
-
-  create(base?: DeepPartial<QueryRegionResponse>): QueryRegionResponse {
-    return QueryRegionResponse.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<QueryRegionResponse>): QueryRegionResponse {
-    const message = createBaseQueryRegionResponse();
-    message.header = (object.header !== undefined && object.header !== null)
-      ? ResponseHeader.fromPartial(object.header)
-      : undefined;
-    message.keyIdMap = object.keyIdMap?.map((e) => e) || [];
-    message.prevKeyIdMap = object.prevKeyIdMap?.map((e) => e) || [];
-    message.regionsById = (() => {
-      const m = new Map();
-      (object.regionsById as Map<number, RegionResponse> ?? new Map()).forEach((value, key) => {
-        if (value !== undefined) {
-          m.set(key, RegionResponse.fromPartial(value));
-        }
-      });
-      return m;
-    })();
-    return message;
-  },
 };
 
 function createBaseQueryRegionResponse_RegionsByIdEntry(): QueryRegionResponse_RegionsByIdEntry {
@@ -3624,18 +3137,6 @@ export const QueryRegionResponse_RegionsByIdEntry: MessageFns<QueryRegionRespons
     } finally {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
-  },
-
-  create(base?: DeepPartial<QueryRegionResponse_RegionsByIdEntry>): QueryRegionResponse_RegionsByIdEntry {
-    return QueryRegionResponse_RegionsByIdEntry.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<QueryRegionResponse_RegionsByIdEntry>): QueryRegionResponse_RegionsByIdEntry {
-    const message = createBaseQueryRegionResponse_RegionsByIdEntry();
-    message.key = object.key ?? 0;
-    message.value = (object.value !== undefined && object.value !== null)
-      ? RegionResponse.fromPartial(object.value)
-      : undefined;
-    return message;
   },
 };
 
@@ -3716,20 +3217,6 @@ export const ScanRegionsRequest: MessageFns<ScanRegionsRequest> = {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
   },
-
-  create(base?: DeepPartial<ScanRegionsRequest>): ScanRegionsRequest {
-    return ScanRegionsRequest.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<ScanRegionsRequest>): ScanRegionsRequest {
-    const message = createBaseScanRegionsRequest();
-    message.header = (object.header !== undefined && object.header !== null)
-      ? RequestHeader.fromPartial(object.header)
-      : undefined;
-    message.startKey = object.startKey ?? new Uint8Array(0);
-    message.limit = object.limit ?? 0;
-    message.endKey = object.endKey ?? new Uint8Array(0);
-    return message;
-  },
 };
 
 function createBaseScanRegionsResponse(): ScanRegionsResponse {
@@ -3809,20 +3296,6 @@ export const ScanRegionsResponse: MessageFns<ScanRegionsResponse> = {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
   },
-
-  create(base?: DeepPartial<ScanRegionsResponse>): ScanRegionsResponse {
-    return ScanRegionsResponse.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<ScanRegionsResponse>): ScanRegionsResponse {
-    const message = createBaseScanRegionsResponse();
-    message.header = (object.header !== undefined && object.header !== null)
-      ? ResponseHeader.fromPartial(object.header)
-      : undefined;
-    message.regionMetas = object.regionMetas?.map((e) => Region1.fromPartial(e)) || [];
-    message.leaders = object.leaders?.map((e) => Peer.fromPartial(e)) || [];
-    message.regions = object.regions?.map((e) => Region.fromPartial(e)) || [];
-    return message;
-  },
 };
 
 function createBaseKeyRange(): KeyRange {
@@ -3879,16 +3352,6 @@ export const KeyRange: MessageFns<KeyRange> = {
     } finally {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
-  },
-
-  create(base?: DeepPartial<KeyRange>): KeyRange {
-    return KeyRange.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<KeyRange>): KeyRange {
-    const message = createBaseKeyRange();
-    message.startKey = object.startKey ?? new Uint8Array(0);
-    message.endKey = object.endKey ?? new Uint8Array(0);
-    return message;
   },
 };
 
@@ -3980,21 +3443,6 @@ export const BatchScanRegionsRequest: MessageFns<BatchScanRegionsRequest> = {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
   },
-
-  create(base?: DeepPartial<BatchScanRegionsRequest>): BatchScanRegionsRequest {
-    return BatchScanRegionsRequest.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<BatchScanRegionsRequest>): BatchScanRegionsRequest {
-    const message = createBaseBatchScanRegionsRequest();
-    message.header = (object.header !== undefined && object.header !== null)
-      ? RequestHeader.fromPartial(object.header)
-      : undefined;
-    message.needBuckets = object.needBuckets ?? false;
-    message.ranges = object.ranges?.map((e) => KeyRange.fromPartial(e)) || [];
-    message.limit = object.limit ?? 0;
-    message.containAllKeyRange = object.containAllKeyRange ?? false;
-    return message;
-  },
 };
 
 function createBaseBatchScanRegionsResponse(): BatchScanRegionsResponse {
@@ -4052,18 +3500,6 @@ export const BatchScanRegionsResponse: MessageFns<BatchScanRegionsResponse> = {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
   },
-
-  create(base?: DeepPartial<BatchScanRegionsResponse>): BatchScanRegionsResponse {
-    return BatchScanRegionsResponse.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<BatchScanRegionsResponse>): BatchScanRegionsResponse {
-    const message = createBaseBatchScanRegionsResponse();
-    message.header = (object.header !== undefined && object.header !== null)
-      ? ResponseHeader.fromPartial(object.header)
-      : undefined;
-    message.regions = object.regions?.map((e) => Region.fromPartial(e)) || [];
-    return message;
-  },
 };
 
 function createBaseTimeInterval(): TimeInterval {
@@ -4120,16 +3556,6 @@ export const TimeInterval: MessageFns<TimeInterval> = {
     } finally {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
-  },
-
-  create(base?: DeepPartial<TimeInterval>): TimeInterval {
-    return TimeInterval.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<TimeInterval>): TimeInterval {
-    const message = createBaseTimeInterval();
-    message.startTimestamp = object.startTimestamp ?? 0;
-    message.endTimestamp = object.endTimestamp ?? 0;
-    return message;
   },
 };
 
@@ -4371,33 +3797,6 @@ export const StoreStats: MessageFns<StoreStats> = {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
   },
-
-  create(base?: DeepPartial<StoreStats>): StoreStats {
-    return StoreStats.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<StoreStats>): StoreStats {
-    const message = createBaseStoreStats();
-    message.storeId = object.storeId ?? 0;
-    message.capacity = object.capacity ?? 0;
-    message.available = object.available ?? 0;
-    message.regionCount = object.regionCount ?? 0;
-    message.sendingSnapCount = object.sendingSnapCount ?? 0;
-    message.receivingSnapCount = object.receivingSnapCount ?? 0;
-    message.startTime = object.startTime ?? 0;
-    message.applyingSnapCount = object.applyingSnapCount ?? 0;
-    message.isBusy = object.isBusy ?? false;
-    message.usedSize = object.usedSize ?? 0;
-    message.bytesWritten = object.bytesWritten ?? 0;
-    message.keysWritten = object.keysWritten ?? 0;
-    message.bytesRead = object.bytesRead ?? 0;
-    message.keysRead = object.keysRead ?? 0;
-    message.interval = (object.interval !== undefined && object.interval !== null)
-      ? TimeInterval.fromPartial(object.interval)
-      : undefined;
-    message.slowScore = object.slowScore ?? 0;
-    message.isStopping = object.isStopping ?? false;
-    return message;
-  },
 };
 
 function createBaseStoreHeartbeatRequest(): StoreHeartbeatRequest {
@@ -4454,20 +3853,6 @@ export const StoreHeartbeatRequest: MessageFns<StoreHeartbeatRequest> = {
     } finally {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
-  },
-
-  create(base?: DeepPartial<StoreHeartbeatRequest>): StoreHeartbeatRequest {
-    return StoreHeartbeatRequest.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<StoreHeartbeatRequest>): StoreHeartbeatRequest {
-    const message = createBaseStoreHeartbeatRequest();
-    message.header = (object.header !== undefined && object.header !== null)
-      ? RequestHeader.fromPartial(object.header)
-      : undefined;
-    message.stats = (object.stats !== undefined && object.stats !== null)
-      ? StoreStats.fromPartial(object.stats)
-      : undefined;
-    return message;
   },
 };
 
@@ -4536,19 +3921,6 @@ export const StoreHeartbeatResponse: MessageFns<StoreHeartbeatResponse> = {
     } finally {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
-  },
-
-  create(base?: DeepPartial<StoreHeartbeatResponse>): StoreHeartbeatResponse {
-    return StoreHeartbeatResponse.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<StoreHeartbeatResponse>): StoreHeartbeatResponse {
-    const message = createBaseStoreHeartbeatResponse();
-    message.header = (object.header !== undefined && object.header !== null)
-      ? ResponseHeader.fromPartial(object.header)
-      : undefined;
-    message.clusterVersion = object.clusterVersion ?? "";
-    message.state = object.state ?? 0;
-    return message;
   },
 };
 
@@ -4742,35 +4114,6 @@ export const RegionHeartbeatRequest: MessageFns<RegionHeartbeatRequest> = {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
   },
-
-  create(base?: DeepPartial<RegionHeartbeatRequest>): RegionHeartbeatRequest {
-    return RegionHeartbeatRequest.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<RegionHeartbeatRequest>): RegionHeartbeatRequest {
-    const message = createBaseRegionHeartbeatRequest();
-    message.header = (object.header !== undefined && object.header !== null)
-      ? RequestHeader.fromPartial(object.header)
-      : undefined;
-    message.region = (object.region !== undefined && object.region !== null)
-      ? Region1.fromPartial(object.region)
-      : undefined;
-    message.leader = (object.leader !== undefined && object.leader !== null)
-      ? Peer.fromPartial(object.leader)
-      : undefined;
-    message.downPeers = object.downPeers?.map((e) => PeerStats.fromPartial(e)) || [];
-    message.pendingPeers = object.pendingPeers?.map((e) => Peer.fromPartial(e)) || [];
-    message.bytesWritten = object.bytesWritten ?? 0;
-    message.bytesRead = object.bytesRead ?? 0;
-    message.keysWritten = object.keysWritten ?? 0;
-    message.keysRead = object.keysRead ?? 0;
-    message.approximateSize = object.approximateSize ?? 0;
-    message.interval = (object.interval !== undefined && object.interval !== null)
-      ? TimeInterval.fromPartial(object.interval)
-      : undefined;
-    message.approximateKeys = object.approximateKeys ?? 0;
-    message.term = object.term ?? 0;
-    return message;
-  },
 };
 
 function createBaseChangePeer(): ChangePeer {
@@ -4828,16 +4171,6 @@ export const ChangePeer: MessageFns<ChangePeer> = {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
   },
-
-  create(base?: DeepPartial<ChangePeer>): ChangePeer {
-    return ChangePeer.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<ChangePeer>): ChangePeer {
-    const message = createBaseChangePeer();
-    message.peer = (object.peer !== undefined && object.peer !== null) ? Peer.fromPartial(object.peer) : undefined;
-    message.changeType = object.changeType ?? 0;
-    return message;
-  },
 };
 
 function createBaseChangePeerV2(): ChangePeerV2 {
@@ -4883,15 +4216,6 @@ export const ChangePeerV2: MessageFns<ChangePeerV2> = {
     } finally {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
-  },
-
-  create(base?: DeepPartial<ChangePeerV2>): ChangePeerV2 {
-    return ChangePeerV2.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<ChangePeerV2>): ChangePeerV2 {
-    const message = createBaseChangePeerV2();
-    message.changes = object.changes?.map((e) => ChangePeer.fromPartial(e)) || [];
-    return message;
   },
 };
 
@@ -4950,16 +4274,6 @@ export const TransferLeader: MessageFns<TransferLeader> = {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
   },
-
-  create(base?: DeepPartial<TransferLeader>): TransferLeader {
-    return TransferLeader.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<TransferLeader>): TransferLeader {
-    const message = createBaseTransferLeader();
-    message.peer = (object.peer !== undefined && object.peer !== null) ? Peer.fromPartial(object.peer) : undefined;
-    message.peers = object.peers?.map((e) => Peer.fromPartial(e)) || [];
-    return message;
-  },
 };
 
 function createBaseMerge(): Merge {
@@ -5005,17 +4319,6 @@ export const Merge: MessageFns<Merge> = {
     } finally {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
-  },
-
-  create(base?: DeepPartial<Merge>): Merge {
-    return Merge.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<Merge>): Merge {
-    const message = createBaseMerge();
-    message.target = (object.target !== undefined && object.target !== null)
-      ? Region1.fromPartial(object.target)
-      : undefined;
-    return message;
   },
 };
 
@@ -5073,16 +4376,6 @@ export const SplitRegion: MessageFns<SplitRegion> = {
     } finally {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
-  },
-
-  create(base?: DeepPartial<SplitRegion>): SplitRegion {
-    return SplitRegion.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<SplitRegion>): SplitRegion {
-    const message = createBaseSplitRegion();
-    message.policy = object.policy ?? 0;
-    message.keys = object.keys?.map((e) => e) || [];
-    return message;
   },
 };
 
@@ -5228,37 +4521,6 @@ export const RegionHeartbeatResponse: MessageFns<RegionHeartbeatResponse> = {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
   },
-
-  create(base?: DeepPartial<RegionHeartbeatResponse>): RegionHeartbeatResponse {
-    return RegionHeartbeatResponse.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<RegionHeartbeatResponse>): RegionHeartbeatResponse {
-    const message = createBaseRegionHeartbeatResponse();
-    message.header = (object.header !== undefined && object.header !== null)
-      ? ResponseHeader.fromPartial(object.header)
-      : undefined;
-    message.changePeer = (object.changePeer !== undefined && object.changePeer !== null)
-      ? ChangePeer.fromPartial(object.changePeer)
-      : undefined;
-    message.transferLeader = (object.transferLeader !== undefined && object.transferLeader !== null)
-      ? TransferLeader.fromPartial(object.transferLeader)
-      : undefined;
-    message.regionId = object.regionId ?? 0;
-    message.regionEpoch = (object.regionEpoch !== undefined && object.regionEpoch !== null)
-      ? RegionEpoch.fromPartial(object.regionEpoch)
-      : undefined;
-    message.targetPeer = (object.targetPeer !== undefined && object.targetPeer !== null)
-      ? Peer.fromPartial(object.targetPeer)
-      : undefined;
-    message.merge = (object.merge !== undefined && object.merge !== null) ? Merge.fromPartial(object.merge) : undefined;
-    message.splitRegion = (object.splitRegion !== undefined && object.splitRegion !== null)
-      ? SplitRegion.fromPartial(object.splitRegion)
-      : undefined;
-    message.changePeerV2 = (object.changePeerV2 !== undefined && object.changePeerV2 !== null)
-      ? ChangePeerV2.fromPartial(object.changePeerV2)
-      : undefined;
-    return message;
-  },
 };
 
 function createBaseAskSplitRequest(): AskSplitRequest {
@@ -5315,20 +4577,6 @@ export const AskSplitRequest: MessageFns<AskSplitRequest> = {
     } finally {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
-  },
-
-  create(base?: DeepPartial<AskSplitRequest>): AskSplitRequest {
-    return AskSplitRequest.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<AskSplitRequest>): AskSplitRequest {
-    const message = createBaseAskSplitRequest();
-    message.header = (object.header !== undefined && object.header !== null)
-      ? RequestHeader.fromPartial(object.header)
-      : undefined;
-    message.region = (object.region !== undefined && object.region !== null)
-      ? Region1.fromPartial(object.region)
-      : undefined;
-    return message;
   },
 };
 
@@ -5412,19 +4660,6 @@ export const AskSplitResponse: MessageFns<AskSplitResponse> = {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
   },
-
-  create(base?: DeepPartial<AskSplitResponse>): AskSplitResponse {
-    return AskSplitResponse.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<AskSplitResponse>): AskSplitResponse {
-    const message = createBaseAskSplitResponse();
-    message.header = (object.header !== undefined && object.header !== null)
-      ? ResponseHeader.fromPartial(object.header)
-      : undefined;
-    message.newRegionId = object.newRegionId ?? 0;
-    message.newPeerIds = object.newPeerIds?.map((e) => e) || [];
-    return message;
-  },
 };
 
 function createBaseReportSplitRequest(): ReportSplitRequest {
@@ -5493,21 +4728,6 @@ export const ReportSplitRequest: MessageFns<ReportSplitRequest> = {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
   },
-
-  create(base?: DeepPartial<ReportSplitRequest>): ReportSplitRequest {
-    return ReportSplitRequest.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<ReportSplitRequest>): ReportSplitRequest {
-    const message = createBaseReportSplitRequest();
-    message.header = (object.header !== undefined && object.header !== null)
-      ? RequestHeader.fromPartial(object.header)
-      : undefined;
-    message.left = (object.left !== undefined && object.left !== null) ? Region1.fromPartial(object.left) : undefined;
-    message.right = (object.right !== undefined && object.right !== null)
-      ? Region1.fromPartial(object.right)
-      : undefined;
-    return message;
-  },
 };
 
 function createBaseReportSplitResponse(): ReportSplitResponse {
@@ -5553,17 +4773,6 @@ export const ReportSplitResponse: MessageFns<ReportSplitResponse> = {
     } finally {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
-  },
-
-  create(base?: DeepPartial<ReportSplitResponse>): ReportSplitResponse {
-    return ReportSplitResponse.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<ReportSplitResponse>): ReportSplitResponse {
-    const message = createBaseReportSplitResponse();
-    message.header = (object.header !== undefined && object.header !== null)
-      ? ResponseHeader.fromPartial(object.header)
-      : undefined;
-    return message;
   },
 };
 
@@ -5644,22 +4853,6 @@ export const AskBatchSplitRequest: MessageFns<AskBatchSplitRequest> = {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
   },
-
-  create(base?: DeepPartial<AskBatchSplitRequest>): AskBatchSplitRequest {
-    return AskBatchSplitRequest.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<AskBatchSplitRequest>): AskBatchSplitRequest {
-    const message = createBaseAskBatchSplitRequest();
-    message.header = (object.header !== undefined && object.header !== null)
-      ? RequestHeader.fromPartial(object.header)
-      : undefined;
-    message.region = (object.region !== undefined && object.region !== null)
-      ? Region1.fromPartial(object.region)
-      : undefined;
-    message.splitCount = object.splitCount ?? 0;
-    message.reason = object.reason ?? 0;
-    return message;
-  },
 };
 
 function createBaseSplitID(): SplitID {
@@ -5731,16 +4924,6 @@ export const SplitID: MessageFns<SplitID> = {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
   },
-
-  create(base?: DeepPartial<SplitID>): SplitID {
-    return SplitID.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<SplitID>): SplitID {
-    const message = createBaseSplitID();
-    message.newRegionId = object.newRegionId ?? 0;
-    message.newPeerIds = object.newPeerIds?.map((e) => e) || [];
-    return message;
-  },
 };
 
 function createBaseAskBatchSplitResponse(): AskBatchSplitResponse {
@@ -5797,18 +4980,6 @@ export const AskBatchSplitResponse: MessageFns<AskBatchSplitResponse> = {
     } finally {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
-  },
-
-  create(base?: DeepPartial<AskBatchSplitResponse>): AskBatchSplitResponse {
-    return AskBatchSplitResponse.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<AskBatchSplitResponse>): AskBatchSplitResponse {
-    const message = createBaseAskBatchSplitResponse();
-    message.header = (object.header !== undefined && object.header !== null)
-      ? ResponseHeader.fromPartial(object.header)
-      : undefined;
-    message.ids = object.ids?.map((e) => SplitID.fromPartial(e)) || [];
-    return message;
   },
 };
 
@@ -5867,18 +5038,6 @@ export const ReportBatchSplitRequest: MessageFns<ReportBatchSplitRequest> = {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
   },
-
-  create(base?: DeepPartial<ReportBatchSplitRequest>): ReportBatchSplitRequest {
-    return ReportBatchSplitRequest.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<ReportBatchSplitRequest>): ReportBatchSplitRequest {
-    const message = createBaseReportBatchSplitRequest();
-    message.header = (object.header !== undefined && object.header !== null)
-      ? RequestHeader.fromPartial(object.header)
-      : undefined;
-    message.regions = object.regions?.map((e) => Region1.fromPartial(e)) || [];
-    return message;
-  },
 };
 
 function createBaseReportBatchSplitResponse(): ReportBatchSplitResponse {
@@ -5924,17 +5083,6 @@ export const ReportBatchSplitResponse: MessageFns<ReportBatchSplitResponse> = {
     } finally {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
-  },
-
-  create(base?: DeepPartial<ReportBatchSplitResponse>): ReportBatchSplitResponse {
-    return ReportBatchSplitResponse.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<ReportBatchSplitResponse>): ReportBatchSplitResponse {
-    const message = createBaseReportBatchSplitResponse();
-    message.header = (object.header !== undefined && object.header !== null)
-      ? ResponseHeader.fromPartial(object.header)
-      : undefined;
-    return message;
   },
 };
 
@@ -6003,19 +5151,6 @@ export const SplitRegionsRequest: MessageFns<SplitRegionsRequest> = {
     } finally {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
-  },
-
-  create(base?: DeepPartial<SplitRegionsRequest>): SplitRegionsRequest {
-    return SplitRegionsRequest.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<SplitRegionsRequest>): SplitRegionsRequest {
-    const message = createBaseSplitRegionsRequest();
-    message.header = (object.header !== undefined && object.header !== null)
-      ? RequestHeader.fromPartial(object.header)
-      : undefined;
-    message.splitKeys = object.splitKeys?.map((e) => e) || [];
-    message.retryLimit = object.retryLimit ?? 0;
-    return message;
   },
 };
 
@@ -6098,19 +5233,6 @@ export const SplitRegionsResponse: MessageFns<SplitRegionsResponse> = {
     } finally {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
-  },
-
-  create(base?: DeepPartial<SplitRegionsResponse>): SplitRegionsResponse {
-    return SplitRegionsResponse.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<SplitRegionsResponse>): SplitRegionsResponse {
-    const message = createBaseSplitRegionsResponse();
-    message.header = (object.header !== undefined && object.header !== null)
-      ? ResponseHeader.fromPartial(object.header)
-      : undefined;
-    message.finishedPercentage = object.finishedPercentage ?? 0;
-    message.regionsId = object.regionsId?.map((e) => e) || [];
-    return message;
   },
 };
 
@@ -6258,28 +5380,6 @@ export const ScatterRegionRequest: MessageFns<ScatterRegionRequest> = {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
   },
-
-  create(base?: DeepPartial<ScatterRegionRequest>): ScatterRegionRequest {
-    return ScatterRegionRequest.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<ScatterRegionRequest>): ScatterRegionRequest {
-    const message = createBaseScatterRegionRequest();
-    message.header = (object.header !== undefined && object.header !== null)
-      ? RequestHeader.fromPartial(object.header)
-      : undefined;
-    message.regionId = object.regionId ?? 0;
-    message.region = (object.region !== undefined && object.region !== null)
-      ? Region1.fromPartial(object.region)
-      : undefined;
-    message.leader = (object.leader !== undefined && object.leader !== null)
-      ? Peer.fromPartial(object.leader)
-      : undefined;
-    message.group = object.group ?? "";
-    message.regionsId = object.regionsId?.map((e) => e) || [];
-    message.retryLimit = object.retryLimit ?? 0;
-    message.skipStoreLimit = object.skipStoreLimit ?? false;
-    return message;
-  },
 };
 
 function createBaseScatterRegionResponse(): ScatterRegionResponse {
@@ -6362,19 +5462,6 @@ export const ScatterRegionResponse: MessageFns<ScatterRegionResponse> = {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
   },
-
-  create(base?: DeepPartial<ScatterRegionResponse>): ScatterRegionResponse {
-    return ScatterRegionResponse.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<ScatterRegionResponse>): ScatterRegionResponse {
-    const message = createBaseScatterRegionResponse();
-    message.header = (object.header !== undefined && object.header !== null)
-      ? ResponseHeader.fromPartial(object.header)
-      : undefined;
-    message.finishedPercentage = object.finishedPercentage ?? 0;
-    message.failedRegionsId = object.failedRegionsId?.map((e) => e) || [];
-    return message;
-  },
 };
 
 function createBaseSplitAndScatterRegionsRequest(): SplitAndScatterRegionsRequest {
@@ -6453,20 +5540,6 @@ export const SplitAndScatterRegionsRequest: MessageFns<SplitAndScatterRegionsReq
     } finally {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
-  },
-
-  create(base?: DeepPartial<SplitAndScatterRegionsRequest>): SplitAndScatterRegionsRequest {
-    return SplitAndScatterRegionsRequest.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<SplitAndScatterRegionsRequest>): SplitAndScatterRegionsRequest {
-    const message = createBaseSplitAndScatterRegionsRequest();
-    message.header = (object.header !== undefined && object.header !== null)
-      ? RequestHeader.fromPartial(object.header)
-      : undefined;
-    message.splitKeys = object.splitKeys?.map((e) => e) || [];
-    message.group = object.group ?? "";
-    message.retryLimit = object.retryLimit ?? 0;
-    return message;
   },
 };
 
@@ -6561,20 +5634,6 @@ export const SplitAndScatterRegionsResponse: MessageFns<SplitAndScatterRegionsRe
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
   },
-
-  create(base?: DeepPartial<SplitAndScatterRegionsResponse>): SplitAndScatterRegionsResponse {
-    return SplitAndScatterRegionsResponse.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<SplitAndScatterRegionsResponse>): SplitAndScatterRegionsResponse {
-    const message = createBaseSplitAndScatterRegionsResponse();
-    message.header = (object.header !== undefined && object.header !== null)
-      ? ResponseHeader.fromPartial(object.header)
-      : undefined;
-    message.splitFinishedPercentage = object.splitFinishedPercentage ?? 0;
-    message.scatterFinishedPercentage = object.scatterFinishedPercentage ?? 0;
-    message.regionsId = object.regionsId?.map((e) => e) || [];
-    return message;
-  },
 };
 
 function createBaseGetOperatorRequest(): GetOperatorRequest {
@@ -6631,18 +5690,6 @@ export const GetOperatorRequest: MessageFns<GetOperatorRequest> = {
     } finally {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
-  },
-
-  create(base?: DeepPartial<GetOperatorRequest>): GetOperatorRequest {
-    return GetOperatorRequest.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<GetOperatorRequest>): GetOperatorRequest {
-    const message = createBaseGetOperatorRequest();
-    message.header = (object.header !== undefined && object.header !== null)
-      ? RequestHeader.fromPartial(object.header)
-      : undefined;
-    message.regionId = object.regionId ?? 0;
-    return message;
   },
 };
 
@@ -6734,21 +5781,6 @@ export const GetOperatorResponse: MessageFns<GetOperatorResponse> = {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
   },
-
-  create(base?: DeepPartial<GetOperatorResponse>): GetOperatorResponse {
-    return GetOperatorResponse.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<GetOperatorResponse>): GetOperatorResponse {
-    const message = createBaseGetOperatorResponse();
-    message.header = (object.header !== undefined && object.header !== null)
-      ? ResponseHeader.fromPartial(object.header)
-      : undefined;
-    message.regionId = object.regionId ?? 0;
-    message.desc = object.desc ?? new Uint8Array(0);
-    message.status = object.status ?? 0;
-    message.kind = object.kind ?? new Uint8Array(0);
-    return message;
-  },
 };
 
 function createBaseGetGCSafePointRequest(): GetGCSafePointRequest {
@@ -6794,17 +5826,6 @@ export const GetGCSafePointRequest: MessageFns<GetGCSafePointRequest> = {
     } finally {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
-  },
-
-  create(base?: DeepPartial<GetGCSafePointRequest>): GetGCSafePointRequest {
-    return GetGCSafePointRequest.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<GetGCSafePointRequest>): GetGCSafePointRequest {
-    const message = createBaseGetGCSafePointRequest();
-    message.header = (object.header !== undefined && object.header !== null)
-      ? RequestHeader.fromPartial(object.header)
-      : undefined;
-    return message;
   },
 };
 
@@ -6863,18 +5884,6 @@ export const GetGCSafePointResponse: MessageFns<GetGCSafePointResponse> = {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
   },
-
-  create(base?: DeepPartial<GetGCSafePointResponse>): GetGCSafePointResponse {
-    return GetGCSafePointResponse.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<GetGCSafePointResponse>): GetGCSafePointResponse {
-    const message = createBaseGetGCSafePointResponse();
-    message.header = (object.header !== undefined && object.header !== null)
-      ? ResponseHeader.fromPartial(object.header)
-      : undefined;
-    message.safePoint = object.safePoint ?? "0";
-    return message;
-  },
 };
 
 function createBaseUpdateGCSafePointRequest(): UpdateGCSafePointRequest {
@@ -6932,18 +5941,6 @@ export const UpdateGCSafePointRequest: MessageFns<UpdateGCSafePointRequest> = {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
   },
-
-  create(base?: DeepPartial<UpdateGCSafePointRequest>): UpdateGCSafePointRequest {
-    return UpdateGCSafePointRequest.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<UpdateGCSafePointRequest>): UpdateGCSafePointRequest {
-    const message = createBaseUpdateGCSafePointRequest();
-    message.header = (object.header !== undefined && object.header !== null)
-      ? RequestHeader.fromPartial(object.header)
-      : undefined;
-    message.safePoint = object.safePoint ?? "0";
-    return message;
-  },
 };
 
 function createBaseUpdateGCSafePointResponse(): UpdateGCSafePointResponse {
@@ -7000,18 +5997,6 @@ export const UpdateGCSafePointResponse: MessageFns<UpdateGCSafePointResponse> = 
     } finally {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
-  },
-
-  create(base?: DeepPartial<UpdateGCSafePointResponse>): UpdateGCSafePointResponse {
-    return UpdateGCSafePointResponse.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<UpdateGCSafePointResponse>): UpdateGCSafePointResponse {
-    const message = createBaseUpdateGCSafePointResponse();
-    message.header = (object.header !== undefined && object.header !== null)
-      ? ResponseHeader.fromPartial(object.header)
-      : undefined;
-    message.newSafePoint = object.newSafePoint ?? "0";
-    return message;
   },
 };
 
@@ -7092,20 +6077,6 @@ export const UpdateServiceGCSafePointRequest: MessageFns<UpdateServiceGCSafePoin
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
   },
-
-  create(base?: DeepPartial<UpdateServiceGCSafePointRequest>): UpdateServiceGCSafePointRequest {
-    return UpdateServiceGCSafePointRequest.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<UpdateServiceGCSafePointRequest>): UpdateServiceGCSafePointRequest {
-    const message = createBaseUpdateServiceGCSafePointRequest();
-    message.header = (object.header !== undefined && object.header !== null)
-      ? RequestHeader.fromPartial(object.header)
-      : undefined;
-    message.serviceId = object.serviceId ?? new Uint8Array(0);
-    message.TTL = object.TTL ?? "0";
-    message.safePoint = object.safePoint ?? "0";
-    return message;
-  },
 };
 
 function createBaseUpdateServiceGCSafePointResponse(): UpdateServiceGCSafePointResponse {
@@ -7185,20 +6156,6 @@ export const UpdateServiceGCSafePointResponse: MessageFns<UpdateServiceGCSafePoi
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
   },
-
-  create(base?: DeepPartial<UpdateServiceGCSafePointResponse>): UpdateServiceGCSafePointResponse {
-    return UpdateServiceGCSafePointResponse.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<UpdateServiceGCSafePointResponse>): UpdateServiceGCSafePointResponse {
-    const message = createBaseUpdateServiceGCSafePointResponse();
-    message.header = (object.header !== undefined && object.header !== null)
-      ? ResponseHeader.fromPartial(object.header)
-      : undefined;
-    message.serviceId = object.serviceId ?? new Uint8Array(0);
-    message.TTL = object.TTL ?? "0";
-    message.minSafePoint = object.minSafePoint ?? "0";
-    return message;
-  },
 };
 
 function createBaseKeyspaceScope(): KeyspaceScope {
@@ -7244,15 +6201,6 @@ export const KeyspaceScope: MessageFns<KeyspaceScope> = {
     } finally {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
-  },
-
-  create(base?: DeepPartial<KeyspaceScope>): KeyspaceScope {
-    return KeyspaceScope.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<KeyspaceScope>): KeyspaceScope {
-    const message = createBaseKeyspaceScope();
-    message.keyspaceId = object.keyspaceId ?? 0;
-    return message;
   },
 };
 
@@ -7310,20 +6258,6 @@ export const GetGCStateRequest: MessageFns<GetGCStateRequest> = {
     } finally {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
-  },
-
-  create(base?: DeepPartial<GetGCStateRequest>): GetGCStateRequest {
-    return GetGCStateRequest.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<GetGCStateRequest>): GetGCStateRequest {
-    const message = createBaseGetGCStateRequest();
-    message.header = (object.header !== undefined && object.header !== null)
-      ? RequestHeader.fromPartial(object.header)
-      : undefined;
-    message.keyspaceScope = (object.keyspaceScope !== undefined && object.keyspaceScope !== null)
-      ? KeyspaceScope.fromPartial(object.keyspaceScope)
-      : undefined;
-    return message;
   },
 };
 
@@ -7392,17 +6326,6 @@ export const GCBarrierInfo: MessageFns<GCBarrierInfo> = {
     } finally {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
-  },
-
-  create(base?: DeepPartial<GCBarrierInfo>): GCBarrierInfo {
-    return GCBarrierInfo.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<GCBarrierInfo>): GCBarrierInfo {
-    const message = createBaseGCBarrierInfo();
-    message.barrierId = object.barrierId ?? "";
-    message.barrierTs = object.barrierTs ?? "0";
-    message.ttlSeconds = object.ttlSeconds ?? "0";
-    return message;
   },
 };
 
@@ -7483,20 +6406,6 @@ export const GCState: MessageFns<GCState> = {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
   },
-
-  create(base?: DeepPartial<GCState>): GCState {
-    return GCState.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<GCState>): GCState {
-    const message = createBaseGCState();
-    message.keyspaceScope = (object.keyspaceScope !== undefined && object.keyspaceScope !== null)
-      ? KeyspaceScope.fromPartial(object.keyspaceScope)
-      : undefined;
-    message.txnSafePoint = object.txnSafePoint ?? "0";
-    message.gcSafePoint = object.gcSafePoint ?? "0";
-    message.gcBarriers = object.gcBarriers?.map((e) => GCBarrierInfo.fromPartial(e)) || [];
-    return message;
-  },
 };
 
 function createBaseGetGCStateResponse(): GetGCStateResponse {
@@ -7553,20 +6462,6 @@ export const GetGCStateResponse: MessageFns<GetGCStateResponse> = {
     } finally {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
-  },
-
-  create(base?: DeepPartial<GetGCStateResponse>): GetGCStateResponse {
-    return GetGCStateResponse.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<GetGCStateResponse>): GetGCStateResponse {
-    const message = createBaseGetGCStateResponse();
-    message.header = (object.header !== undefined && object.header !== null)
-      ? ResponseHeader.fromPartial(object.header)
-      : undefined;
-    message.gcState = (object.gcState !== undefined && object.gcState !== null)
-      ? GCState.fromPartial(object.gcState)
-      : undefined;
-    return message;
   },
 };
 
@@ -7635,21 +6530,6 @@ export const AdvanceSafePointRequest: MessageFns<AdvanceSafePointRequest> = {
     } finally {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
-  },
-
-  create(base?: DeepPartial<AdvanceSafePointRequest>): AdvanceSafePointRequest {
-    return AdvanceSafePointRequest.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<AdvanceSafePointRequest>): AdvanceSafePointRequest {
-    const message = createBaseAdvanceSafePointRequest();
-    message.header = (object.header !== undefined && object.header !== null)
-      ? RequestHeader.fromPartial(object.header)
-      : undefined;
-    message.keyspaceScope = (object.keyspaceScope !== undefined && object.keyspaceScope !== null)
-      ? KeyspaceScope.fromPartial(object.keyspaceScope)
-      : undefined;
-    message.target = object.target ?? "0";
-    return message;
   },
 };
 
@@ -7729,20 +6609,6 @@ export const AdvanceSafePointResponse: MessageFns<AdvanceSafePointResponse> = {
     } finally {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
-  },
-
-  create(base?: DeepPartial<AdvanceSafePointResponse>): AdvanceSafePointResponse {
-    return AdvanceSafePointResponse.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<AdvanceSafePointResponse>): AdvanceSafePointResponse {
-    const message = createBaseAdvanceSafePointResponse();
-    message.header = (object.header !== undefined && object.header !== null)
-      ? ResponseHeader.fromPartial(object.header)
-      : undefined;
-    message.oldSafePoint = object.oldSafePoint ?? "0";
-    message.newSafePoint = object.newSafePoint ?? "0";
-    message.blockerDescription = object.blockerDescription ?? "";
-    return message;
   },
 };
 
@@ -7834,23 +6700,6 @@ export const GCBarrierRequest: MessageFns<GCBarrierRequest> = {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
   },
-
-  create(base?: DeepPartial<GCBarrierRequest>): GCBarrierRequest {
-    return GCBarrierRequest.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<GCBarrierRequest>): GCBarrierRequest {
-    const message = createBaseGCBarrierRequest();
-    message.header = (object.header !== undefined && object.header !== null)
-      ? RequestHeader.fromPartial(object.header)
-      : undefined;
-    message.keyspaceScope = (object.keyspaceScope !== undefined && object.keyspaceScope !== null)
-      ? KeyspaceScope.fromPartial(object.keyspaceScope)
-      : undefined;
-    message.barrierId = object.barrierId ?? "";
-    message.barrierTs = object.barrierTs ?? "0";
-    message.ttlSeconds = object.ttlSeconds ?? "0";
-    return message;
-  },
 };
 
 function createBaseGCBarrierResponse(): GCBarrierResponse {
@@ -7907,20 +6756,6 @@ export const GCBarrierResponse: MessageFns<GCBarrierResponse> = {
     } finally {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
-  },
-
-  create(base?: DeepPartial<GCBarrierResponse>): GCBarrierResponse {
-    return GCBarrierResponse.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<GCBarrierResponse>): GCBarrierResponse {
-    const message = createBaseGCBarrierResponse();
-    message.header = (object.header !== undefined && object.header !== null)
-      ? ResponseHeader.fromPartial(object.header)
-      : undefined;
-    message.barrier = (object.barrier !== undefined && object.barrier !== null)
-      ? GCBarrierInfo.fromPartial(object.barrier)
-      : undefined;
-    return message;
   },
 };
 
@@ -8221,15 +7056,6 @@ export const PDDefinition = {
   },
 } as const;
 
-type Builtin = Date | Function | Uint8Array | string | number | boolean | undefined;
-
-export type DeepPartial<T> = T extends Builtin ? T
-  : T extends globalThis.Array<infer U> ? globalThis.Array<DeepPartial<U>>
-  : T extends ReadonlyArray<infer U> ? ReadonlyArray<DeepPartial<U>>
-  : T extends { $case: string; value: unknown } ? { $case: T["$case"]; value?: DeepPartial<T["value"]> }
-  : T extends {} ? { [K in keyof T]?: DeepPartial<T[K]> }
-  : Partial<T>;
-
 function longToNumber(int64: bigint | string): number {
   const num = globalThis.Number(int64);
   if (num > globalThis.Number.MAX_SAFE_INTEGER) {
@@ -8244,6 +7070,4 @@ function longToNumber(int64: bigint | string): number {
 export interface MessageFns<T> {
   encode(message: T, writer?: BinaryWriter): BinaryWriter;
   decode(input: BinaryReader | Uint8Array, length?: number): T;
-  create(base?: DeepPartial<T>): T;
-  fromPartial(object: DeepPartial<T>): T;
 }

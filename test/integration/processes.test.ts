@@ -7,11 +7,13 @@ import { EXIT_CODE_STORAGE } from '../../src/base/assert.ts';
 import { AppError } from '../../src/base/app-error.ts';
 import { fromUtf8, utf8 } from '../../src/base/bytes.ts';
 import { Context, type RawGetResponse } from '../../src/gen/kvrpcpb.ts';
+import { Peer } from '../../src/gen/metapb.ts';
 import { all, type Braid } from '../../src/index.ts';
 import { unaryCall } from '../../src/rpc/call.ts';
 import { createGrpcNet } from '../../src/rpc/grpc/grpc-net.ts';
 import { tikvMethods } from '../../src/rpc/services/tikv.ts';
 import { tablesOf } from '../../src/engine/level/tables/manifest.ts';
+import { wireMessage } from '../support/wire-message.ts';
 import { braid, TestCluster, type TestStore, waitFor } from './cluster.ts';
 
 const KIB = 1024;
@@ -217,7 +219,11 @@ describe('a cluster of processes', () => {
         channel,
         tikvMethods.rawGet,
         {
-          context: Context.create({ regionId: id, regionEpoch: epoch, peer: { ...peer, role: 0 } }),
+          context: wireMessage(Context, {
+            regionId: id,
+            regionEpoch: epoch,
+            peer: wireMessage(Peer, { ...peer, role: 0 }),
+          }),
           key: utf8('k'),
           cf: '',
         },

@@ -16,6 +16,7 @@ import { pdMethods } from '../../src/rpc/services/pd.ts';
 import { pdConfig } from '../../src/server/pd/config.ts';
 import { TxnPort } from '../../src/server/pd/txn-port/txn-port.ts';
 import { startCluster, type TestCluster } from '../../src/testing/index.ts';
+import { wireMessage } from '../support/wire-message.ts';
 
 const NOTHING = new Uint8Array(0);
 const SAFE_POINT = utf8('/tidb/store/gcworker/saved_safe_point');
@@ -61,7 +62,7 @@ describe('on a cluster with three members', () => {
     const stream = openStream(channel, pdMethods.queryRegion);
     const queried = await new Promise<Region | undefined>((resolve) => {
       stream.onMessage = ({ regionsById, prevKeyIdMap }) => resolve(regionsById.get(prevKeyIdMap[0] ?? 0)?.region);
-      stream.send(QueryRegionRequest.fromPartial({ prevKeys: [m] }));
+      stream.send(wireMessage(QueryRegionRequest, { prevKeys: [m] }));
     });
     channel.close();
     expect(

@@ -21,6 +21,7 @@ import {
 import { aborted } from '../../src/server/service/txn/key-errors.ts';
 import { TXN_CALLS } from '../../src/server/service/txn/txn-calls.ts';
 import { runsOf } from '../support/replay.ts';
+import { wireMessage } from '../support/wire-message.ts';
 import { bytes, longBytes, regionError, safeInt, uint64 } from './codec-arbitraries.ts';
 
 type Command = NonNullable<BatchCommandsRequest_Request['cmd']>;
@@ -199,12 +200,16 @@ describe('BatchCommandsRequest', () => {
   });
 
   test('unknown fields are skipped in the message, the command and its context', () => {
-    const ctx = Buffer.concat([UNKNOWN, WireContext.encode(WireContext.create({ regionId: 4 })).finish(), UNKNOWN]);
+    const ctx = Buffer.concat([
+      UNKNOWN,
+      WireContext.encode(wireMessage(WireContext, { regionId: 4 })).finish(),
+      UNKNOWN,
+    ]);
     const put = Buffer.concat([
       Uint8Array.of(0x0a, ctx.length),
       ctx,
       UNKNOWN,
-      RawPutRequest.encode(RawPutRequest.create({ key: utf8('k'), value: utf8('v') })).finish(),
+      RawPutRequest.encode(wireMessage(RawPutRequest, { key: utf8('k'), value: utf8('v') })).finish(),
     ]);
     const oneof = Buffer.concat([UNKNOWN, Uint8Array.of(0x7a, put.length), put, UNKNOWN]);
     expect(oneof.length).toBeLessThan(128);

@@ -3,10 +3,11 @@ import { describe, expect, test } from 'vitest';
 import { BadMessageError } from '../../src/codec/bad-message-error.ts';
 import type { PeerMessage } from '../../src/codec/peer-message.ts';
 import { decodeFrame, decodeSnapshotPart, encodeFrame, encodeSnapshotPart } from '../../src/codec/peer-wire.ts';
-import { RaftEnvelope, RaftFrame, SnapshotChunk } from '../../src/gen/braid/peer/v1/peer.ts';
-import type * as metapb from '../../src/gen/metapb.ts';
+import { RaftEnvelope, RaftFrame, SnapshotChunk, RaftMessage } from '../../src/gen/braid/peer/v1/peer.ts';
+import * as metapb from '../../src/gen/metapb.ts';
 import type { Peer, Region } from '../../src/meta/region.ts';
 import { runsOf } from '../support/replay.ts';
+import { wireMessage } from '../support/wire-message.ts';
 import { peerMessage } from './codec-arbitraries.ts';
 
 const ROLES = ['voter', 'learner', 'incoming-voter', 'demoting-voter'] as const;
@@ -160,8 +161,17 @@ describe('frames between stores', () => {
     const known: PeerMessage = decodeFrame(
       RaftFrame.encode({
         envelopes: [
-          RaftEnvelope.create({ regionId: 1, from: { id: 2 }, to: { id: 3 } }),
-          RaftEnvelope.create({ regionId: 4, from: { id: 2 }, to: { id: 3 }, body: { $case: 'wakeUp', value: {} } }),
+          wireMessage(RaftEnvelope, {
+            regionId: 1,
+            from: wireMessage(metapb.Peer, { id: 2 }),
+            to: wireMessage(metapb.Peer, { id: 3 }),
+          }),
+          wireMessage(RaftEnvelope, {
+            regionId: 4,
+            from: wireMessage(metapb.Peer, { id: 2 }),
+            to: wireMessage(metapb.Peer, { id: 3 }),
+            body: { $case: 'wakeUp', value: {} },
+          }),
         ],
       }).finish(),
     )[0] as PeerMessage;
@@ -169,16 +179,27 @@ describe('frames between stores', () => {
   });
 
   test('numbers above 2^53-1, unknown roles and message types that never travel are refused', () => {
-    const envelope = (part: Parameters<typeof RaftEnvelope.create>[0]): Uint8Array =>
-      RaftFrame.encode({ envelopes: [RaftEnvelope.create({ from: { id: 1 }, to: { id: 2 }, ...part })] }).finish();
-    const raft = (type: number) => ({ $case: 'raft' as const, value: { type } });
+    const envelope = (part: Partial<RaftEnvelope>): Uint8Array =>
+      RaftFrame.encode({
+        envelopes: [
+          wireMessage(RaftEnvelope, {
+            from: wireMessage(metapb.Peer, { id: 1 }),
+            to: wireMessage(metapb.Peer, { id: 2 }),
+            ...part,
+          }),
+        ],
+      }).finish();
+    const raft = (type: number) => ({
+      $case: 'raft' as const,
+      value: wireMessage(RaftMessage, { type }),
+    });
     expect(() => decodeFrame(envelope({ body: raft(3) }))).not.toThrow();
     expect(() => decodeFrame(envelope({ body: raft(0) }))).toThrow(BadMessageError);
     expect(() => decodeFrame(envelope({ body: raft(19) }))).toThrow(BadMessageError);
     expect(() => decodeFrame(envelope({ body: raft(99) }))).toThrow(BadMessageError);
-    expect(() => decodeFrame(envelope({ from: { id: 1, role: 9 as never }, body: raft(3) }))).toThrow(
-      /unknown peer role/,
-    );
+    expect(() =>
+      decodeFrame(envelope({ from: wireMessage(metapb.Peer, { id: 1, role: 9 as never }), body: raft(3) })),
+    ).toThrow(/unknown peer role/);
     const tooLarge = Uint8Array.of(0x0a, 9, 0x08, 0x80, 0x80, 0x80, 0x80, 0x80, 0x80, 0x80, 0x10);
     expect(() => decodeFrame(tooLarge)).toThrow(/2\^53-1/);
   });

@@ -41,9 +41,11 @@ import {
   RequestHeader,
   ResponseHeader,
   StoreStats,
+  RegionHeartbeatRequest,
 } from '../../src/gen/pdpb.ts';
 import type { Peer } from '../../src/meta/region.ts';
 import { runsOf } from '../support/replay.ts';
+import { wireMessage } from '../support/wire-message.ts';
 import {
   epoch,
   heartbeat,
@@ -167,7 +169,7 @@ describe('domain values through protobuf bytes', () => {
   });
 
   test('an answer without a step asks for nothing', () => {
-    expect(fromWireReply(RegionHeartbeatResponse.create({ header: { clusterId: '1' } }))).toBeUndefined();
+    expect(fromWireReply(wireMessage(RegionHeartbeatResponse, { header: { clusterId: '1' } }))).toBeUndefined();
   });
 
   test('routes, with and without a leader', () => {
@@ -178,12 +180,12 @@ describe('domain values through protobuf bytes', () => {
         fc.array(peer, { maxLength: 2 }),
         (value, leader: Peer | undefined, others) => {
           const route = { region: value, leader, downPeers: others, pendingPeers: others };
-          const wire = GetRegionResponse.create(toWireRoute(route));
+          const wire = wireMessage(GetRegionResponse, toWireRoute(route));
           expect(fromWireRoute(GetRegionResponse.decode(GetRegionResponse.encode(wire).finish()))).toEqual(route);
         },
       ),
     );
-    expect(fromWireRoute(GetRegionResponse.create())).toBeUndefined();
+    expect(fromWireRoute(wireMessage(GetRegionResponse))).toBeUndefined();
   });
 
   test('cluster ids of 64 bits', () => {
@@ -210,9 +212,9 @@ describe('domain values through protobuf bytes', () => {
 
 describe('refusals', () => {
   test('numbers outside the safe range are refused', () => {
-    const region = WireRegion.create({ id: 2 ** 53 });
+    const region = wireMessage(WireRegion, { id: 2 ** 53 });
     expect(() => fromWireRegion(region)).toThrow(BadMessageError);
-    expect(() => fromWireRegion(WireRegion.create({ id: -1 }))).toThrow(BadMessageError);
+    expect(() => fromWireRegion(wireMessage(WireRegion, { id: -1 }))).toThrow(BadMessageError);
     expect(() => fromWireEpoch({ confVer: 1.5, version: 0 })).toThrow(BadMessageError);
     expect(() => WireRegion.decode(Uint8Array.of(0x08, 0x80, 0x80, 0x80, 0x80, 0x80, 0x80, 0x80, 0x10))).toThrow(
       /MAX_SAFE_INTEGER/,
@@ -220,31 +222,42 @@ describe('refusals', () => {
   });
 
   test('witnesses, unknown roles and unknown store states are refused', () => {
-    expect(() => fromWirePeer(WirePeer.create({ isWitness: true }))).toThrow(BadMessageError);
-    expect(() => fromWirePeer(WirePeer.create({ role: 7 as never }))).toThrow(BadMessageError);
-    expect(() => fromWireStore(WireStore.create({ state: 7 as never }))).toThrow(BadMessageError);
-    expect(fromWirePeerOrNone(WirePeer.create())).toBeUndefined();
+    expect(() => fromWirePeer(wireMessage(WirePeer, { isWitness: true }))).toThrow(BadMessageError);
+    expect(() => fromWirePeer(wireMessage(WirePeer, { role: 7 as never }))).toThrow(BadMessageError);
+    expect(() => fromWireStore(wireMessage(WireStore, { state: 7 as never }))).toThrow(BadMessageError);
+    expect(fromWirePeerOrNone(wireMessage(WirePeer))).toBeUndefined();
   });
 
   test('reports and steps that miss a part are refused', () => {
     expect(() => fromWireReport({ merging: false, isDrained: false })).toThrow(BadMessageError);
-    expect(() => fromWireReport(RegionReport.create({ heartbeat: { region: {} } }))).toThrow(BadMessageError);
-    expect(() => fromWireReply(RegionHeartbeatResponse.create({ merge: {}, targetPeer: { id: 1 } }))).toThrow(
+    expect(() =>
+      fromWireReport(
+        wireMessage(RegionReport, {
+          heartbeat: wireMessage(RegionHeartbeatRequest, { region: wireMessage(WireRegion) }),
+        }),
+      ),
+    ).toThrow(BadMessageError);
+    expect(() =>
+      fromWireReply(wireMessage(RegionHeartbeatResponse, { merge: {}, targetPeer: wireMessage(WirePeer, { id: 1 }) })),
+    ).toThrow(BadMessageError);
+    expect(() => fromWireReply(wireMessage(RegionHeartbeatResponse, { splitRegion: { policy: 0, keys: [] } }))).toThrow(
       BadMessageError,
     );
-    expect(() => fromWireReply(RegionHeartbeatResponse.create({ splitRegion: {} }))).toThrow(BadMessageError);
     expect(() => fromWireTimestamp({ physical: 1, logical: 2 ** 18, suffixBits: 0 })).toThrow(BadMessageError);
   });
 
   test('errors that only other servers raise keep their text', () => {
-    const flashback = WireError.create({ message: 'in flashback', FlashbackInProgress: { regionId: 1 } });
+    const flashback = wireMessage(WireError, {
+      message: 'in flashback',
+      FlashbackInProgress: { regionId: 1, flashbackStartTs: '0' },
+    });
     expect(fromWireRegionError(flashback)).toEqual({ type: 'message', message: 'in flashback' });
   });
 
   test('a split step that leaves the keys to the store has none', () => {
-    const wire = RegionHeartbeatResponse.create({
+    const wire = wireMessage(RegionHeartbeatResponse, {
       regionId: 1,
-      targetPeer: { id: 1 },
+      targetPeer: wireMessage(WirePeer, { id: 1 }),
       splitRegion: { policy: 0, keys: [utf8('ignored')] },
     });
     expect(fromWireReply(wire)?.step).toEqual({ type: 'split', keys: [] });

@@ -7,7 +7,7 @@ import type { Braid } from '../../src/client/kv/kv.ts';
 import type { WriteResult } from '../../src/client/kv/batch.ts';
 import { range } from '../../src/client/kv/ranges.ts';
 import { dataKey } from '../../src/engine/index.ts';
-import { WriteRequest } from '../../src/gen/braid/data/v1/data.ts';
+import { WriteRequest, WriteOp } from '../../src/gen/braid/data/v1/data.ts';
 import * as kv from '../../src/gen/kvrpcpb.ts';
 import { MAINTENANCE_MODES, type MaintenanceMode } from '../../src/meta/maintenance.ts';
 import { SCAN_GRACE_MS } from '../../src/region/maintenance/gate.ts';
@@ -15,6 +15,7 @@ import { unaryCall } from '../../src/rpc/call.ts';
 import type { UnaryMethod } from '../../src/rpc/method.ts';
 import { dataMethods } from '../../src/rpc/services/data.ts';
 import { tikvMethods as tikv } from '../../src/rpc/services/tikv.ts';
+import { wireMessage } from '../support/wire-message.ts';
 import { CalmCluster } from './calm-cluster.ts';
 
 const PAUSED = 'MaintenancePaused';
@@ -89,34 +90,46 @@ const [previousValue, value] = [utf8('old'), utf8('new')];
 const only = (key: Uint8Array) => ({ startKey: key, endKey: Uint8Array.of(...key, 0) });
 
 const RAW: readonly (readonly [string, Kind, (send: Send, key: Uint8Array) => Promise<string>])[] = [
-  ['get', 'read', (send, key) => send(tikv.rawGet, kv.RawGetRequest.create({ key }))],
-  ['batch get', 'read', (send, key) => send(tikv.rawBatchGet, kv.RawBatchGetRequest.create({ keys: [key] }))],
-  ['ttl', 'read', (send, key) => send(tikv.rawGetKeyTTL, kv.RawGetKeyTTLRequest.create({ key }))],
-  ['scan', 'read', (send, key) => send(tikv.rawScan, kv.RawScanRequest.create({ ...only(key), limit: 1 }))],
+  ['get', 'read', (send, key) => send(tikv.rawGet, wireMessage(kv.RawGetRequest, { key }))],
+  ['batch get', 'read', (send, key) => send(tikv.rawBatchGet, wireMessage(kv.RawBatchGetRequest, { keys: [key] }))],
+  ['ttl', 'read', (send, key) => send(tikv.rawGetKeyTTL, wireMessage(kv.RawGetKeyTTLRequest, { key }))],
+  ['scan', 'read', (send, key) => send(tikv.rawScan, wireMessage(kv.RawScanRequest, { ...only(key), limit: 1 }))],
   [
     'batch scan',
     'read',
-    (send, key) => send(tikv.rawBatchScan, kv.RawBatchScanRequest.create({ ranges: [only(key)], eachLimit: 1 })),
+    (send, key) => send(tikv.rawBatchScan, wireMessage(kv.RawBatchScanRequest, { ranges: [only(key)], eachLimit: 1 })),
   ],
-  ['checksum', 'read', (send, key) => send(tikv.rawChecksum, kv.RawChecksumRequest.create({ ranges: [only(key)] }))],
-  ['put', 'put', (send, key) => send(tikv.rawPut, kv.RawPutRequest.create({ key, value }))],
+  [
+    'checksum',
+    'read',
+    (send, key) => send(tikv.rawChecksum, wireMessage(kv.RawChecksumRequest, { ranges: [only(key)] })),
+  ],
+  ['put', 'put', (send, key) => send(tikv.rawPut, wireMessage(kv.RawPutRequest, { key, value }))],
   [
     'batch put',
     'put',
-    (send, key) => send(tikv.rawBatchPut, kv.RawBatchPutRequest.create({ pairs: [{ key, value }] })),
+    (send, key) => send(tikv.rawBatchPut, wireMessage(kv.RawBatchPutRequest, { pairs: [{ key, value }] })),
   ],
-  ['swap', 'put', (send, key) => send(tikv.rawCompareAndSwap, kv.RawCASRequest.create({ key, previousValue, value }))],
-  ['delete', 'delete', (send, key) => send(tikv.rawDelete, kv.RawDeleteRequest.create({ key }))],
+  [
+    'swap',
+    'put',
+    (send, key) => send(tikv.rawCompareAndSwap, wireMessage(kv.RawCASRequest, { key, previousValue, value })),
+  ],
+  ['delete', 'delete', (send, key) => send(tikv.rawDelete, wireMessage(kv.RawDeleteRequest, { key }))],
   [
     'batch delete',
     'delete',
-    (send, key) => send(tikv.rawBatchDelete, kv.RawBatchDeleteRequest.create({ keys: [key] })),
+    (send, key) => send(tikv.rawBatchDelete, wireMessage(kv.RawBatchDeleteRequest, { keys: [key] })),
   ],
-  ['delete range', 'delete', (send, key) => send(tikv.rawDeleteRange, kv.RawDeleteRangeRequest.create(only(key)))],
+  [
+    'delete range',
+    'delete',
+    (send, key) => send(tikv.rawDeleteRange, wireMessage(kv.RawDeleteRangeRequest, only(key))),
+  ],
   [
     'swap away',
     'delete',
-    (send, key) => send(tikv.rawCompareAndSwap, kv.RawCASRequest.create({ key, previousValue, delete: true })),
+    (send, key) => send(tikv.rawCompareAndSwap, wireMessage(kv.RawCASRequest, { key, previousValue, delete: true })),
   ],
   // Only braid's own protocol has such a batch. The key looked at is the deleted one: it stays if the put is refused.
   [
@@ -125,11 +138,8 @@ const RAW: readonly (readonly [string, Kind, (send: Send, key: Uint8Array) => Pr
     (send, key) =>
       send(
         dataMethods.write,
-        WriteRequest.create({
-          ops: [
-            { key, delete: true },
-            { key: utf8('b'), value },
-          ],
+        wireMessage(WriteRequest, {
+          ops: [wireMessage(WriteOp, { key, delete: true }), wireMessage(WriteOp, { key: utf8('b'), value })],
         }),
       ),
   ],
@@ -167,10 +177,10 @@ const askSdk = (path: Path, db: Braid): Promise<Cell[]> =>
 function askRaw(calm: CalmCluster, path: Path, region: RegionDetails, peer: AdminPeer | undefined): Promise<Cell[]> {
   const channel = calm.cluster.newHost(`client-${path}`).net.dial(calm.machineOf(peer).address);
   const replicaRead = path === 'raw follower';
-  const context = kv.Context.create({
+  const context = wireMessage(kv.Context, {
     regionId: region.id,
     regionEpoch: region.epoch,
-    peer: { id: peer?.id ?? 0, storeId: peer?.storeId ?? 0 },
+    peer: { id: peer?.id ?? 0, storeId: peer?.storeId ?? 0, role: 0, isWitness: false },
     replicaRead,
   });
   const send: Send = async (method, request) => {

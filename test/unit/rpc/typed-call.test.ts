@@ -12,6 +12,7 @@ import { healthMethods } from '../../../src/rpc/services/health.ts';
 import { pdMethods } from '../../../src/rpc/services/pd.ts';
 import { peerMethods } from '../../../src/rpc/services/peer.ts';
 import { tikvMethods } from '../../../src/rpc/services/tikv.ts';
+import { wireMessage } from '../../support/wire-message.ts';
 import { deferred } from './deferred.ts';
 
 const LOOPBACK = '127.0.0.1:0';
@@ -40,9 +41,14 @@ describe('typed calls', () => {
   test('a unary call carries messages and a cluster id of 64 bits', async () => {
     const services = new ServiceBuilder()
       .unary(pdMethods.getRegion, (request) =>
-        GetRegionResponse.create({
-          header: ResponseHeader.create({ clusterId: request.header?.clusterId ?? '0' }),
-          region: { id: 2 ** 53 - 1, startKey: request.regionKey, endKey: utf8('z'), peers: [{ id: 2, storeId: 3 }] },
+        wireMessage(GetRegionResponse, {
+          header: wireMessage(ResponseHeader, { clusterId: request.header?.clusterId ?? '0' }),
+          region: {
+            id: 2 ** 53 - 1,
+            startKey: request.regionKey,
+            endKey: utf8('z'),
+            peers: [{ id: 2, storeId: 3, role: 0, isWitness: false }],
+          },
         }),
       )
       .build();
@@ -78,7 +84,7 @@ describe('typed calls', () => {
 
   test('a malformed request is refused with INVALID_ARGUMENT and a malformed reply with BadMessage', async () => {
     const services = new ServiceBuilder()
-      .unary(pdMethods.getRegion, () => GetRegionResponse.create())
+      .unary(pdMethods.getRegion, () => wireMessage(GetRegionResponse))
       .rawUnary(pdMethods.getStore.path, async () => Uint8Array.of(0x0a, 0x7f))
       .build();
     const listener = await net.listen(LOOPBACK, services);
@@ -92,7 +98,7 @@ describe('typed calls', () => {
   });
 
   test('a number above 2^53-1 is refused', async () => {
-    const services = new ServiceBuilder().unary(pdMethods.getRegionByID, () => GetRegionResponse.create()).build();
+    const services = new ServiceBuilder().unary(pdMethods.getRegionByID, () => wireMessage(GetRegionResponse)).build();
     const listener = await net.listen(LOOPBACK, services);
     const tooLarge = Uint8Array.of(0x10, 0x80, 0x80, 0x80, 0x80, 0x80, 0x80, 0x80, 0x10);
     await expect(net.dial(listener.address).unary(pdMethods.getRegionByID.path, tooLarge, CALL)).rejects.toThrow(
@@ -105,7 +111,7 @@ describe('typed calls', () => {
       .stream(pdMethods.queryRegion, (stream) => {
         stream.onMessage = (request) => {
           const regionsById = new Map(request.ids.map((id) => [id, { downPeers: [], pendingPeers: [] }]));
-          stream.send(QueryRegionResponse.create({ regionsById }));
+          stream.send(wireMessage(QueryRegionResponse, { regionsById }));
         };
         stream.onHalfClose = () => stream.end();
       })
@@ -116,8 +122,8 @@ describe('typed calls', () => {
     const ended = deferred<StreamEnd>();
     stream.onMessage = (reply) => answers.push([...reply.regionsById.keys()]);
     stream.onEnd = ended.resolve;
-    stream.send(QueryRegionRequest.create({ ids: [4, 5] }));
-    stream.send(QueryRegionRequest.create({ ids: [6] }));
+    stream.send(wireMessage(QueryRegionRequest, { ids: [4, 5] }));
+    stream.send(wireMessage(QueryRegionRequest, { ids: [6] }));
     stream.end();
     expect((await ended.promise).status).toBe(RpcStatus.OK);
     expect(answers).toEqual([[4, 5], [6]]);
@@ -178,7 +184,7 @@ describe('typed calls', () => {
     const ended = deferred<StreamEnd>();
     stream.onEnd = ended.resolve;
     stream.send(Uint8Array.of(0x0a, 0x7f));
-    stream.send(QueryRegionRequest.encode(QueryRegionRequest.create({ ids: [1] })).finish());
+    stream.send(QueryRegionRequest.encode(wireMessage(QueryRegionRequest, { ids: [1] })).finish());
     const end = await ended.promise;
     expect(end.status).toBe(RpcStatus.INTERNAL);
     expect(end.message).toContain('/pdpb.PD/QueryRegion');
@@ -188,13 +194,13 @@ describe('typed calls', () => {
 
 describe('ServiceBuilder', () => {
   test('refuses two handlers for one method', () => {
-    const builder = new ServiceBuilder().unary(pdMethods.getRegion, () => GetRegionResponse.create());
+    const builder = new ServiceBuilder().unary(pdMethods.getRegion, () => wireMessage(GetRegionResponse));
     expect(() => builder.rawUnary(pdMethods.getRegion.path, async () => utf8(''))).toThrow(InvariantError);
     expect(() => builder.merge(builder.build())).toThrow(InvariantError);
   });
 
   test('merges the tables of several services', () => {
-    const pd = new ServiceBuilder().unary(pdMethods.getRegion, () => GetRegionResponse.create()).build();
+    const pd = new ServiceBuilder().unary(pdMethods.getRegion, () => wireMessage(GetRegionResponse)).build();
     const health = new ServiceBuilder().stream(healthMethods.watch, () => undefined).build();
     const all = new ServiceBuilder().merge(pd).merge(health).build();
     expect([...all.unary.keys()]).toEqual(['/pdpb.PD/GetRegion']);

@@ -6,7 +6,15 @@ import { decodeKey, encodeKey } from '../../../src/codec/encoded-key.ts';
 import type { TxnRequest, TxnResponse } from '../../../src/codec/txn-request.ts';
 import { WireReader } from '../../../src/codec/wire-reader.ts';
 import { type CallerRole, RpcStatus, type ServiceTable } from '../../../src/env/net.ts';
-import { GetRequest, Op, PessimisticLockRequest, PrewriteRequest, ScanRequest } from '../../../src/gen/kvrpcpb.ts';
+import {
+  GetRequest,
+  Op,
+  PessimisticLockRequest,
+  PrewriteRequest,
+  ScanRequest,
+  Mutation,
+  ReadContext,
+} from '../../../src/gen/kvrpcpb.ts';
 import {
   BatchCommandsRequest,
   type BatchCommandsRequest_Request,
@@ -21,6 +29,7 @@ import { RequestMetrics } from '../../../src/server/service/request-metrics.ts';
 import { TikvService } from '../../../src/server/service/tikv-service.ts';
 import { TxnKv } from '../../../src/server/service/txn/txn-kv.ts';
 import { drainMicrotasks } from '../../support/manual-clock.ts';
+import { wireMessage } from '../../support/wire-message.ts';
 import { FakeStream } from './fake-stream.ts';
 import { context, KvFixture, REGION } from './kv-fixture.ts';
 
@@ -58,17 +67,17 @@ async function send(cmd: Command, role: CallerRole = 'admin'): Promise<unknown> 
   return stream.sent[0]?.responses[0]?.cmd?.value;
 }
 
-const put = { op: Op.Put, key: utf8('k'), value: utf8('v') };
-const prewriteOf = (change: Parameters<typeof PrewriteRequest.fromPartial>[0] = {}): PrewriteRequest =>
-  PrewriteRequest.fromPartial({ context: context(), mutations: [put], startVersion: '5', ...change });
+const put = wireMessage(Mutation, { op: Op.Put, key: utf8('k'), value: utf8('v') });
+const prewriteOf = (change: Partial<PrewriteRequest> = {}): PrewriteRequest =>
+  wireMessage(PrewriteRequest, { context: context(), mutations: [put], startVersion: '5', ...change });
 const prewrite = (change?: Parameters<typeof prewriteOf>[0]): Command => ({
   $case: 'Prewrite',
   value: prewriteOf(change),
 });
 const get: Command = {
   $case: 'Get',
-  value: GetRequest.fromPartial({
-    context: { ...context(), resolvedLocks: ['7'] },
+  value: wireMessage(GetRequest, {
+    context: wireMessage(ReadContext, { ...context(), resolvedLocks: ['7'] }),
     key: put.key,
     version: String(LATEST_TS),
   }),
@@ -78,8 +87,14 @@ const abort = (text: string) => ({ abort: expect.stringContaining(text) });
 describe("TiKV's transactional calls", () => {
   test('reads keep all 64 bits of their timestamp, and a reverse scan names its upper bound first', async () => {
     expect(await send(get)).toMatchObject({ notFound: true });
-    const scan = { context: context(), startKey: utf8('x'), endKey: utf8('c'), reverse: true, limit: 3 };
-    await send({ $case: 'Scan', value: ScanRequest.fromPartial(scan) });
+    const scan = {
+      context: wireMessage(ReadContext, context()),
+      startKey: utf8('x'),
+      endKey: utf8('c'),
+      reverse: true,
+      limit: 3,
+    };
+    await send({ $case: 'Scan', value: wireMessage(ScanRequest, scan) });
     expect(asked).toMatchObject([
       { ts: LATEST_TS, resolvedLocks: [7n] },
       { range: { start: utf8('c'), end: utf8('x') }, maxBytes: Infinity },
@@ -111,9 +126,9 @@ describe("TiKV's transactional calls", () => {
   });
 
   test('what is unsupported, invalid or not allowed is refused with a sentence and reaches no region', async () => {
-    const shared = PessimisticLockRequest.fromPartial({
-      context: context(),
-      mutations: [{ op: Op.SharedPessimisticLock }],
+    const shared = wireMessage(PessimisticLockRequest, {
+      context: wireMessage(ReadContext, context()),
+      mutations: [wireMessage(Mutation, { op: Op.SharedPessimisticLock })],
       wakeUpMode: 1,
     });
     expect(await send({ $case: 'PessimisticLock', value: shared })).toMatchObject({
@@ -123,7 +138,7 @@ describe("TiKV's transactional calls", () => {
     expect(await send({ $case: 'Flush', value: {} })).toMatchObject({ error: abort('pipelined') });
     expect(await send(prewrite({ forUpdateTs: '6' }))).toMatchObject({ errors: [abort('pessimistic')] });
     expect(await send(prewrite({ mutations: [put, put] }))).toMatchObject({ errors: [abort('twice')] });
-    expect(await send(prewrite({ mutations: [{ key: new Uint8Array(17) }] }))).toMatchObject({
+    expect(await send(prewrite({ mutations: [{ ...put, key: new Uint8Array(17) }] }))).toMatchObject({
       errors: [abort('key size')],
     });
     expect(await send(prewrite(), 'read')).toMatchObject({ errors: [abort('needs the role write')] });

@@ -1680,26 +1680,6 @@ export const Refusal: MessageFns<Refusal> = {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
   },
-
-  create(base?: DeepPartial<Refusal>): Refusal {
-    return Refusal.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<Refusal>): Refusal {
-    const message = createBaseRefusal();
-    message.code = object.code ?? "";
-    message.message = object.message ?? "";
-    message.hint = object.hint ?? "";
-    message.details = (() => {
-      const m = new Map();
-      (object.details as Map<string, string> ?? new Map()).forEach((value, key) => {
-        if (value !== undefined) {
-          m.set(key, globalThis.String(value));
-        }
-      });
-      return m;
-    })();
-    return message;
-  },
 };
 
 function createBaseRefusal_DetailsEntry(): Refusal_DetailsEntry {
@@ -1756,16 +1736,6 @@ export const Refusal_DetailsEntry: MessageFns<Refusal_DetailsEntry> = {
     } finally {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
-  },
-
-  create(base?: DeepPartial<Refusal_DetailsEntry>): Refusal_DetailsEntry {
-    return Refusal_DetailsEntry.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<Refusal_DetailsEntry>): Refusal_DetailsEntry {
-    const message = createBaseRefusal_DetailsEntry();
-    message.key = object.key ?? "";
-    message.value = object.value ?? "";
-    return message;
   },
 };
 
@@ -1835,17 +1805,6 @@ export const RequestHeader: MessageFns<RequestHeader> = {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
   },
-
-  create(base?: DeepPartial<RequestHeader>): RequestHeader {
-    return RequestHeader.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<RequestHeader>): RequestHeader {
-    const message = createBaseRequestHeader();
-    message.clusterId = object.clusterId ?? "0";
-    message.actor = object.actor ?? "";
-    message.reason = object.reason ?? "";
-    return message;
-  },
 };
 
 function createBaseGetStatusRequest(): GetStatusRequest {
@@ -1891,17 +1850,6 @@ export const GetStatusRequest: MessageFns<GetStatusRequest> = {
     } finally {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
-  },
-
-  create(base?: DeepPartial<GetStatusRequest>): GetStatusRequest {
-    return GetStatusRequest.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<GetStatusRequest>): GetStatusRequest {
-    const message = createBaseGetStatusRequest();
-    message.header = (object.header !== undefined && object.header !== null)
-      ? RequestHeader.fromPartial(object.header)
-      : undefined;
-    return message;
   },
 };
 
@@ -2071,33 +2019,6 @@ export const GetStatusResponse: MessageFns<GetStatusResponse> = {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
   },
-
-  create(base?: DeepPartial<GetStatusResponse>): GetStatusResponse {
-    return GetStatusResponse.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<GetStatusResponse>): GetStatusResponse {
-    const message = createBaseGetStatusResponse();
-    message.clusterId = object.clusterId ?? "0";
-    message.bootstrapped = object.bootstrapped ?? false;
-    message.members = object.members?.map((e) => Member.fromPartial(e)) || [];
-    message.stores = (object.stores !== undefined && object.stores !== null)
-      ? StoresSummary.fromPartial(object.stores)
-      : undefined;
-    message.regions = (object.regions !== undefined && object.regions !== null)
-      ? RegionsSummary.fromPartial(object.regions)
-      : undefined;
-    message.runningOperators = object.runningOperators ?? 0;
-    message.problems = object.problems?.map((e) => Problem.fromPartial(e)) || [];
-    message.warmup = (object.warmup !== undefined && object.warmup !== null)
-      ? Warmup.fromPartial(object.warmup)
-      : undefined;
-    message.maxReplicas = object.maxReplicas ?? 0;
-    message.uptimeMs = object.uptimeMs ?? 0;
-    message.processes = (object.processes !== undefined && object.processes !== null)
-      ? Processes.fromPartial(object.processes)
-      : undefined;
-    return message;
-  },
 };
 
 function createBaseProcesses(): Processes {
@@ -2165,17 +2086,6 @@ export const Processes: MessageFns<Processes> = {
     } finally {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
-  },
-
-  create(base?: DeepPartial<Processes>): Processes {
-    return Processes.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<Processes>): Processes {
-    const message = createBaseProcesses();
-    message.clusterUnixMs = object.clusterUnixMs ?? 0;
-    message.featureLevel = object.featureLevel ?? 0;
-    message.list = object.list?.map((e) => ProcessInfo.fromPartial(e)) || [];
-    return message;
   },
 };
 
@@ -2277,20 +2187,6 @@ export const ProcessInfo: MessageFns<ProcessInfo> = {
     } finally {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
-  },
-
-  create(base?: DeepPartial<ProcessInfo>): ProcessInfo {
-    return ProcessInfo.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<ProcessInfo>): ProcessInfo {
-    const message = createBaseProcessInfo();
-    message.name = object.name ?? "";
-    message.role = object.role ?? "";
-    message.id = object.id ?? 0;
-    message.clockDifferenceMs = object.clockDifferenceMs ?? undefined;
-    message.featureLevel = object.featureLevel ?? 0;
-    message.version = object.version ?? "";
-    return message;
   },
 };
 
@@ -2404,21 +2300,6 @@ export const Member: MessageFns<Member> = {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
   },
-
-  create(base?: DeepPartial<Member>): Member {
-    return Member.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<Member>): Member {
-    const message = createBaseMember();
-    message.name = object.name ?? "";
-    message.id = object.id ?? 0;
-    message.clientUrls = object.clientUrls?.map((e) => e) || [];
-    message.isLeader = object.isLeader ?? false;
-    message.isVoter = object.isVoter ?? false;
-    message.isAnswering = object.isAnswering ?? false;
-    message.lag = object.lag ?? 0;
-    return message;
-  },
 };
 
 function createBaseListMembersRequest(): ListMembersRequest {
@@ -2464,17 +2345,6 @@ export const ListMembersRequest: MessageFns<ListMembersRequest> = {
     } finally {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
-  },
-
-  create(base?: DeepPartial<ListMembersRequest>): ListMembersRequest {
-    return ListMembersRequest.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<ListMembersRequest>): ListMembersRequest {
-    const message = createBaseListMembersRequest();
-    message.header = (object.header !== undefined && object.header !== null)
-      ? RequestHeader.fromPartial(object.header)
-      : undefined;
-    return message;
   },
 };
 
@@ -2543,17 +2413,6 @@ export const ListMembersResponse: MessageFns<ListMembersResponse> = {
     } finally {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
-  },
-
-  create(base?: DeepPartial<ListMembersResponse>): ListMembersResponse {
-    return ListMembersResponse.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<ListMembersResponse>): ListMembersResponse {
-    const message = createBaseListMembersResponse();
-    message.members = object.members?.map((e) => Member.fromPartial(e)) || [];
-    message.term = object.term ?? 0;
-    message.version = object.version ?? 0;
-    return message;
   },
 };
 
@@ -2634,20 +2493,6 @@ export const RemoveMemberRequest: MessageFns<RemoveMemberRequest> = {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
   },
-
-  create(base?: DeepPartial<RemoveMemberRequest>): RemoveMemberRequest {
-    return RemoveMemberRequest.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<RemoveMemberRequest>): RemoveMemberRequest {
-    const message = createBaseRemoveMemberRequest();
-    message.header = (object.header !== undefined && object.header !== null)
-      ? RequestHeader.fromPartial(object.header)
-      : undefined;
-    message.member = object.member ?? "";
-    message.dryRun = object.dryRun ?? false;
-    message.expectVersion = object.expectVersion ?? undefined;
-    return message;
-  },
 };
 
 function createBaseTransferMemberLeaderRequest(): TransferMemberLeaderRequest {
@@ -2716,19 +2561,6 @@ export const TransferMemberLeaderRequest: MessageFns<TransferMemberLeaderRequest
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
   },
-
-  create(base?: DeepPartial<TransferMemberLeaderRequest>): TransferMemberLeaderRequest {
-    return TransferMemberLeaderRequest.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<TransferMemberLeaderRequest>): TransferMemberLeaderRequest {
-    const message = createBaseTransferMemberLeaderRequest();
-    message.header = (object.header !== undefined && object.header !== null)
-      ? RequestHeader.fromPartial(object.header)
-      : undefined;
-    message.member = object.member ?? "";
-    message.expectVersion = object.expectVersion ?? undefined;
-    return message;
-  },
 };
 
 function createBaseChangeMemberResponse(): ChangeMemberResponse {
@@ -2785,20 +2617,6 @@ export const ChangeMemberResponse: MessageFns<ChangeMemberResponse> = {
     } finally {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
-  },
-
-  create(base?: DeepPartial<ChangeMemberResponse>): ChangeMemberResponse {
-    return ChangeMemberResponse.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<ChangeMemberResponse>): ChangeMemberResponse {
-    const message = createBaseChangeMemberResponse();
-    message.refusal = (object.refusal !== undefined && object.refusal !== null)
-      ? Refusal.fromPartial(object.refusal)
-      : undefined;
-    message.member = (object.member !== undefined && object.member !== null)
-      ? Member.fromPartial(object.member)
-      : undefined;
-    return message;
   },
 };
 
@@ -2931,22 +2749,6 @@ export const StoresSummary: MessageFns<StoresSummary> = {
     } finally {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
-  },
-
-  create(base?: DeepPartial<StoresSummary>): StoresSummary {
-    return StoresSummary.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<StoresSummary>): StoresSummary {
-    const message = createBaseStoresSummary();
-    message.up = object.up ?? 0;
-    message.disconnected = object.disconnected ?? 0;
-    message.down = object.down ?? 0;
-    message.removing = object.removing ?? 0;
-    message.removed = object.removed ?? 0;
-    message.capacityBytes = object.capacityBytes ?? 0;
-    message.usedBytes = object.usedBytes ?? 0;
-    message.availableBytes = object.availableBytes ?? 0;
-    return message;
   },
 };
 
@@ -3128,26 +2930,6 @@ export const RegionsSummary: MessageFns<RegionsSummary> = {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
   },
-
-  create(base?: DeepPartial<RegionsSummary>): RegionsSummary {
-    return RegionsSummary.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<RegionsSummary>): RegionsSummary {
-    const message = createBaseRegionsSummary();
-    message.total = object.total ?? 0;
-    message.withoutLeader = object.withoutLeader ?? 0;
-    message.withDownPeers = object.withDownPeers ?? 0;
-    message.withPendingPeers = object.withPendingPeers ?? 0;
-    message.underReplicated = object.underReplicated ?? 0;
-    message.overReplicated = object.overReplicated ?? 0;
-    message.inJointState = object.inJointState ?? 0;
-    message.withLearners = object.withLearners ?? 0;
-    message.holes = object.holes ?? 0;
-    message.sizeBytes = object.sizeBytes ?? 0;
-    message.keys = object.keys ?? 0;
-    message.reported = object.reported ?? 0;
-    return message;
-  },
 };
 
 function createBaseProblem(): Problem {
@@ -3237,19 +3019,6 @@ export const Problem: MessageFns<Problem> = {
     } finally {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
-  },
-
-  create(base?: DeepPartial<Problem>): Problem {
-    return Problem.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<Problem>): Problem {
-    const message = createBaseProblem();
-    message.code = object.code ?? "";
-    message.message = object.message ?? "";
-    message.hint = object.hint ?? "";
-    message.storeId = object.storeId ?? 0;
-    message.regionId = object.regionId ?? 0;
-    return message;
   },
 };
 
@@ -3341,19 +3110,6 @@ export const Warmup: MessageFns<Warmup> = {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
   },
-
-  create(base?: DeepPartial<Warmup>): Warmup {
-    return Warmup.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<Warmup>): Warmup {
-    const message = createBaseWarmup();
-    message.done = object.done ?? false;
-    message.reportedRegions = object.reportedRegions ?? 0;
-    message.knownRegions = object.knownRegions ?? 0;
-    message.elapsedMs = object.elapsedMs ?? 0;
-    message.limitMs = object.limitMs ?? 0;
-    return message;
-  },
 };
 
 function createBaseLabel(): Label {
@@ -3410,16 +3166,6 @@ export const Label: MessageFns<Label> = {
     } finally {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
-  },
-
-  create(base?: DeepPartial<Label>): Label {
-    return Label.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<Label>): Label {
-    const message = createBaseLabel();
-    message.key = object.key ?? "";
-    message.value = object.value ?? "";
-    return message;
   },
 };
 
@@ -3901,55 +3647,6 @@ export const Store: MessageFns<Store> = {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
   },
-
-  create(base?: DeepPartial<Store>): Store {
-    return Store.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<Store>): Store {
-    const message = createBaseStore();
-    message.id = object.id ?? 0;
-    message.address = object.address ?? "";
-    message.statusAddress = object.statusAddress ?? "";
-    message.state = object.state ?? 0;
-    message.labels = object.labels?.map((e) => Label.fromPartial(e)) || [];
-    message.version = object.version ?? "";
-    message.capacityBytes = object.capacityBytes ?? 0;
-    message.availableBytes = object.availableBytes ?? 0;
-    message.usedBytes = object.usedBytes ?? 0;
-    message.regionCount = object.regionCount ?? 0;
-    message.leaderCount = object.leaderCount ?? 0;
-    message.learnerCount = object.learnerCount ?? 0;
-    message.pendingPeerCount = object.pendingPeerCount ?? 0;
-    message.regionSizeBytes = object.regionSizeBytes ?? 0;
-    message.lastHeartbeatAgeMs = object.lastHeartbeatAgeMs ?? 0;
-    message.heartbeatSeen = object.heartbeatSeen ?? false;
-    message.startUnixMs = object.startUnixMs ?? 0;
-    message.isBusy = object.isBusy ?? false;
-    message.isStopping = object.isStopping ?? false;
-    message.sendingSnapshots = object.sendingSnapshots ?? 0;
-    message.receivingSnapshots = object.receivingSnapshots ?? 0;
-    message.applyingSnapshots = object.applyingSnapshots ?? 0;
-    message.blockers = object.blockers?.map((e) => Problem.fromPartial(e)) || [];
-    message.leadersEvicted = object.leadersEvicted ?? false;
-    message.leaderWeight = object.leaderWeight ?? 0;
-    message.regionWeight = object.regionWeight ?? 0;
-    message.limitPerMinute = object.limitPerMinute ?? 0;
-    message.limitIsOwn = object.limitIsOwn ?? false;
-    message.removingSinceUnixMs = object.removingSinceUnixMs ?? 0;
-    message.removingPeers = object.removingPeers ?? 0;
-    message.removingSizeBytes = object.removingSizeBytes ?? 0;
-    message.settingsVersion = object.settingsVersion ?? 0;
-    message.clockDifferenceMs = object.clockDifferenceMs ?? undefined;
-    message.storageError = (object.storageError !== undefined && object.storageError !== null)
-      ? StorageError.fromPartial(object.storageError)
-      : undefined;
-    message.pause = (object.pause !== undefined && object.pause !== null)
-      ? StorePause.fromPartial(object.pause)
-      : undefined;
-    message.engine = object.engine ?? "";
-    message.isClosed = object.isClosed ?? undefined;
-    return message;
-  },
 };
 
 function createBaseStorageError(): StorageError {
@@ -4017,17 +3714,6 @@ export const StorageError: MessageFns<StorageError> = {
     } finally {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
-  },
-
-  create(base?: DeepPartial<StorageError>): StorageError {
-    return StorageError.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<StorageError>): StorageError {
-    const message = createBaseStorageError();
-    message.reason = object.reason ?? "";
-    message.forMs = object.forMs ?? 0;
-    message.attempts = object.attempts ?? 0;
-    return message;
   },
 };
 
@@ -4130,20 +3816,6 @@ export const StorePause: MessageFns<StorePause> = {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
   },
-
-  create(base?: DeepPartial<StorePause>): StorePause {
-    return StorePause.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<StorePause>): StorePause {
-    const message = createBaseStorePause();
-    message.sinceUnixMs = object.sinceUnixMs ?? 0;
-    message.untilUnixMs = object.untilUnixMs ?? 0;
-    message.actor = object.actor ?? "";
-    message.reason = object.reason ?? "";
-    message.leadersLeft = object.leadersLeft ?? 0;
-    message.unavailable = object.unavailable ?? undefined;
-    return message;
-  },
 };
 
 function createBaseListStoresRequest(): ListStoresRequest {
@@ -4201,18 +3873,6 @@ export const ListStoresRequest: MessageFns<ListStoresRequest> = {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
   },
-
-  create(base?: DeepPartial<ListStoresRequest>): ListStoresRequest {
-    return ListStoresRequest.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<ListStoresRequest>): ListStoresRequest {
-    const message = createBaseListStoresRequest();
-    message.header = (object.header !== undefined && object.header !== null)
-      ? RequestHeader.fromPartial(object.header)
-      : undefined;
-    message.includeRemoved = object.includeRemoved ?? false;
-    return message;
-  },
 };
 
 function createBaseListStoresResponse(): ListStoresResponse {
@@ -4258,15 +3918,6 @@ export const ListStoresResponse: MessageFns<ListStoresResponse> = {
     } finally {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
-  },
-
-  create(base?: DeepPartial<ListStoresResponse>): ListStoresResponse {
-    return ListStoresResponse.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<ListStoresResponse>): ListStoresResponse {
-    const message = createBaseListStoresResponse();
-    message.stores = object.stores?.map((e) => Store.fromPartial(e)) || [];
-    return message;
   },
 };
 
@@ -4325,18 +3976,6 @@ export const GetStoreRequest: MessageFns<GetStoreRequest> = {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
   },
-
-  create(base?: DeepPartial<GetStoreRequest>): GetStoreRequest {
-    return GetStoreRequest.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<GetStoreRequest>): GetStoreRequest {
-    const message = createBaseGetStoreRequest();
-    message.header = (object.header !== undefined && object.header !== null)
-      ? RequestHeader.fromPartial(object.header)
-      : undefined;
-    message.storeId = object.storeId ?? 0;
-    return message;
-  },
 };
 
 function createBaseGetStoreResponse(): GetStoreResponse {
@@ -4393,18 +4032,6 @@ export const GetStoreResponse: MessageFns<GetStoreResponse> = {
     } finally {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
-  },
-
-  create(base?: DeepPartial<GetStoreResponse>): GetStoreResponse {
-    return GetStoreResponse.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<GetStoreResponse>): GetStoreResponse {
-    const message = createBaseGetStoreResponse();
-    message.refusal = (object.refusal !== undefined && object.refusal !== null)
-      ? Refusal.fromPartial(object.refusal)
-      : undefined;
-    message.store = (object.store !== undefined && object.store !== null) ? Store.fromPartial(object.store) : undefined;
-    return message;
   },
 };
 
@@ -4513,22 +4140,6 @@ export const SetStoreStateRequest: MessageFns<SetStoreStateRequest> = {
     } finally {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
-  },
-
-  create(base?: DeepPartial<SetStoreStateRequest>): SetStoreStateRequest {
-    return SetStoreStateRequest.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<SetStoreStateRequest>): SetStoreStateRequest {
-    const message = createBaseSetStoreStateRequest();
-    message.header = (object.header !== undefined && object.header !== null)
-      ? RequestHeader.fromPartial(object.header)
-      : undefined;
-    message.storeId = object.storeId ?? 0;
-    message.target = object.target ?? 0;
-    message.physicallyDestroyed = object.physicallyDestroyed ?? false;
-    message.dryRun = object.dryRun ?? false;
-    message.expectVersion = object.expectVersion ?? undefined;
-    return message;
   },
 };
 
@@ -4686,26 +4297,6 @@ export const SetStoreSettingsRequest: MessageFns<SetStoreSettingsRequest> = {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
   },
-
-  create(base?: DeepPartial<SetStoreSettingsRequest>): SetStoreSettingsRequest {
-    return SetStoreSettingsRequest.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<SetStoreSettingsRequest>): SetStoreSettingsRequest {
-    const message = createBaseSetStoreSettingsRequest();
-    message.header = (object.header !== undefined && object.header !== null)
-      ? RequestHeader.fromPartial(object.header)
-      : undefined;
-    message.storeId = object.storeId ?? 0;
-    message.leadersEvicted = object.leadersEvicted ?? undefined;
-    message.leaderWeight = object.leaderWeight ?? undefined;
-    message.regionWeight = object.regionWeight ?? undefined;
-    message.limitPerMinute = object.limitPerMinute ?? undefined;
-    message.clearLimit = object.clearLimit ?? false;
-    message.labels = object.labels?.map((e) => Label.fromPartial(e)) || [];
-    message.replaceLabels = object.replaceLabels ?? false;
-    message.expectVersion = object.expectVersion ?? undefined;
-    return message;
-  },
 };
 
 function createBaseSetStoreMaintenanceRequest(): SetStoreMaintenanceRequest {
@@ -4818,23 +4409,6 @@ export const SetStoreMaintenanceRequest: MessageFns<SetStoreMaintenanceRequest> 
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
   },
-
-  create(base?: DeepPartial<SetStoreMaintenanceRequest>): SetStoreMaintenanceRequest {
-    return SetStoreMaintenanceRequest.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<SetStoreMaintenanceRequest>): SetStoreMaintenanceRequest {
-    const message = createBaseSetStoreMaintenanceRequest();
-    message.header = (object.header !== undefined && object.header !== null)
-      ? RequestHeader.fromPartial(object.header)
-      : undefined;
-    message.storeId = object.storeId ?? 0;
-    message.to = object.to ?? "";
-    message.forMs = object.forMs ?? 0;
-    message.force = object.force ?? false;
-    message.dryRun = object.dryRun ?? false;
-    message.expectVersion = object.expectVersion ?? undefined;
-    return message;
-  },
 };
 
 function createBaseSetStoreStateResponse(): SetStoreStateResponse {
@@ -4891,18 +4465,6 @@ export const SetStoreStateResponse: MessageFns<SetStoreStateResponse> = {
     } finally {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
-  },
-
-  create(base?: DeepPartial<SetStoreStateResponse>): SetStoreStateResponse {
-    return SetStoreStateResponse.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<SetStoreStateResponse>): SetStoreStateResponse {
-    const message = createBaseSetStoreStateResponse();
-    message.refusal = (object.refusal !== undefined && object.refusal !== null)
-      ? Refusal.fromPartial(object.refusal)
-      : undefined;
-    message.store = (object.store !== undefined && object.store !== null) ? Store.fromPartial(object.store) : undefined;
-    return message;
   },
 };
 
@@ -4972,17 +4534,6 @@ export const Peer: MessageFns<Peer> = {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
   },
-
-  create(base?: DeepPartial<Peer>): Peer {
-    return Peer.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<Peer>): Peer {
-    const message = createBasePeer();
-    message.id = object.id ?? 0;
-    message.storeId = object.storeId ?? 0;
-    message.role = object.role ?? 0;
-    return message;
-  },
 };
 
 function createBaseRegionEpoch(): RegionEpoch {
@@ -5039,16 +4590,6 @@ export const RegionEpoch: MessageFns<RegionEpoch> = {
     } finally {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
-  },
-
-  create(base?: DeepPartial<RegionEpoch>): RegionEpoch {
-    return RegionEpoch.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<RegionEpoch>): RegionEpoch {
-    const message = createBaseRegionEpoch();
-    message.confVer = object.confVer ?? 0;
-    message.version = object.version ?? 0;
-    return message;
   },
 };
 
@@ -5388,48 +4929,6 @@ export const Region: MessageFns<Region> = {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
   },
-
-  create(base?: DeepPartial<Region>): Region {
-    return Region.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<Region>): Region {
-    const message = createBaseRegion();
-    message.id = object.id ?? 0;
-    message.startKey = object.startKey ?? new Uint8Array(0);
-    message.endKey = object.endKey ?? new Uint8Array(0);
-    message.epoch = (object.epoch !== undefined && object.epoch !== null)
-      ? RegionEpoch.fromPartial(object.epoch)
-      : undefined;
-    message.peers = object.peers?.map((e) => Peer.fromPartial(e)) || [];
-    message.leader = (object.leader !== undefined && object.leader !== null)
-      ? Peer.fromPartial(object.leader)
-      : undefined;
-    message.term = object.term ?? 0;
-    message.sizeBytes = object.sizeBytes ?? 0;
-    message.keys = object.keys ?? 0;
-    message.downPeers = object.downPeers?.map((e) => DownPeer.fromPartial(e)) || [];
-    message.pendingPeers = object.pendingPeers?.map((e) => Peer.fromPartial(e)) || [];
-    message.operatorId = object.operatorId ?? 0;
-    message.merging = object.merging ?? false;
-    message.bytesWrittenPerSecond = object.bytesWrittenPerSecond ?? 0;
-    message.bytesReadPerSecond = object.bytesReadPerSecond ?? 0;
-    message.lastReportAgeMs = object.lastReportAgeMs ?? 0;
-    message.reportSeen = object.reportSeen ?? false;
-    message.pinned = object.pinned ?? false;
-    message.partition = object.partition ?? "";
-    message.consistency = (object.consistency !== undefined && object.consistency !== null)
-      ? ConsistencyCheck.fromPartial(object.consistency)
-      : undefined;
-    message.damagedPeerIds = object.damagedPeerIds?.map((e) => e) || [];
-    message.pause = (object.pause !== undefined && object.pause !== null)
-      ? RegionPause.fromPartial(object.pause)
-      : undefined;
-    message.maintenance = (object.maintenance !== undefined && object.maintenance !== null)
-      ? Maintenance.fromPartial(object.maintenance)
-      : undefined;
-    message.fault = object.fault ?? undefined;
-    return message;
-  },
 };
 
 function createBaseMaintenance(): Maintenance {
@@ -5598,27 +5097,6 @@ export const Maintenance: MessageFns<Maintenance> = {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
   },
-
-  create(base?: DeepPartial<Maintenance>): Maintenance {
-    return Maintenance.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<Maintenance>): Maintenance {
-    const message = createBaseMaintenance();
-    message.mode = object.mode ?? "";
-    message.version = object.version ?? 0;
-    message.sinceUnixMs = object.sinceUnixMs ?? 0;
-    message.untilUnixMs = object.untilUnixMs ?? 0;
-    message.by = object.by ?? "";
-    message.reason = object.reason ?? "";
-    message.lock = (object.lock !== undefined && object.lock !== null)
-      ? MaintenanceLock.fromPartial(object.lock)
-      : undefined;
-    message.draining = object.draining ?? false;
-    message.keysAtStart = object.keysAtStart ?? 0;
-    message.drained = object.drained ?? false;
-    message.afterDrain = object.afterDrain ?? "";
-    return message;
-  },
 };
 
 function createBaseMaintenanceLock(): MaintenanceLock {
@@ -5675,16 +5153,6 @@ export const MaintenanceLock: MessageFns<MaintenanceLock> = {
     } finally {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
-  },
-
-  create(base?: DeepPartial<MaintenanceLock>): MaintenanceLock {
-    return MaintenanceLock.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<MaintenanceLock>): MaintenanceLock {
-    const message = createBaseMaintenanceLock();
-    message.kind = object.kind ?? "";
-    message.holder = object.holder ?? "";
-    return message;
   },
 };
 
@@ -5776,19 +5244,6 @@ export const RegionPause: MessageFns<RegionPause> = {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
   },
-
-  create(base?: DeepPartial<RegionPause>): RegionPause {
-    return RegionPause.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<RegionPause>): RegionPause {
-    const message = createBaseRegionPause();
-    message.reason = object.reason ?? "";
-    message.actor = object.actor ?? "";
-    message.sinceUnixMs = object.sinceUnixMs ?? 0;
-    message.untilUnixMs = object.untilUnixMs ?? 0;
-    message.regionId = object.regionId ?? 0;
-    return message;
-  },
 };
 
 function createBaseConsistencyCheck(): ConsistencyCheck {
@@ -5857,17 +5312,6 @@ export const ConsistencyCheck: MessageFns<ConsistencyCheck> = {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
   },
-
-  create(base?: DeepPartial<ConsistencyCheck>): ConsistencyCheck {
-    return ConsistencyCheck.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<ConsistencyCheck>): ConsistencyCheck {
-    const message = createBaseConsistencyCheck();
-    message.index = object.index ?? 0;
-    message.unixMs = object.unixMs ?? 0;
-    message.result = object.result ?? "";
-    return message;
-  },
 };
 
 function createBaseDownPeer(): DownPeer {
@@ -5924,16 +5368,6 @@ export const DownPeer: MessageFns<DownPeer> = {
     } finally {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
-  },
-
-  create(base?: DeepPartial<DownPeer>): DownPeer {
-    return DownPeer.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<DownPeer>): DownPeer {
-    const message = createBaseDownPeer();
-    message.peer = (object.peer !== undefined && object.peer !== null) ? Peer.fromPartial(object.peer) : undefined;
-    message.downSeconds = object.downSeconds ?? 0;
-    return message;
   },
 };
 
@@ -6036,22 +5470,6 @@ export const ListRegionsRequest: MessageFns<ListRegionsRequest> = {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
   },
-
-  create(base?: DeepPartial<ListRegionsRequest>): ListRegionsRequest {
-    return ListRegionsRequest.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<ListRegionsRequest>): ListRegionsRequest {
-    const message = createBaseListRegionsRequest();
-    message.header = (object.header !== undefined && object.header !== null)
-      ? RequestHeader.fromPartial(object.header)
-      : undefined;
-    message.limit = object.limit ?? 0;
-    message.start = object.start ?? new Uint8Array(0);
-    message.end = object.end ?? new Uint8Array(0);
-    message.storeId = object.storeId ?? 0;
-    message.filter = object.filter ?? 0;
-    return message;
-  },
 };
 
 function createBaseListRegionsResponse(): ListRegionsResponse {
@@ -6131,18 +5549,6 @@ export const ListRegionsResponse: MessageFns<ListRegionsResponse> = {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
   },
-
-  create(base?: DeepPartial<ListRegionsResponse>): ListRegionsResponse {
-    return ListRegionsResponse.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<ListRegionsResponse>): ListRegionsResponse {
-    const message = createBaseListRegionsResponse();
-    message.regions = object.regions?.map((e) => Region.fromPartial(e)) || [];
-    message.more = object.more ?? false;
-    message.nextStart = object.nextStart ?? new Uint8Array(0);
-    message.holes = object.holes?.map((e) => Hole.fromPartial(e)) || [];
-    return message;
-  },
 };
 
 function createBaseHole(): Hole {
@@ -6199,16 +5605,6 @@ export const Hole: MessageFns<Hole> = {
     } finally {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
-  },
-
-  create(base?: DeepPartial<Hole>): Hole {
-    return Hole.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<Hole>): Hole {
-    const message = createBaseHole();
-    message.startKey = object.startKey ?? new Uint8Array(0);
-    message.endKey = object.endKey ?? new Uint8Array(0);
-    return message;
   },
 };
 
@@ -6279,31 +5675,6 @@ export const GetRegionRequest: MessageFns<GetRegionRequest> = {
     } finally {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
-  },
-
-  create(base?: DeepPartial<GetRegionRequest>): GetRegionRequest {
-    return GetRegionRequest.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<GetRegionRequest>): GetRegionRequest {
-    const message = createBaseGetRegionRequest();
-    message.header = (object.header !== undefined && object.header !== null)
-      ? RequestHeader.fromPartial(object.header)
-      : undefined;
-    switch (object.which?.$case) {
-      case "id": {
-        if (object.which?.value !== undefined && object.which?.value !== null) {
-          message.which = { $case: "id", value: object.which.value };
-        }
-        break;
-      }
-      case "key": {
-        if (object.which?.value !== undefined && object.which?.value !== null) {
-          message.which = { $case: "key", value: object.which.value };
-        }
-        break;
-      }
-    }
-    return message;
   },
 };
 
@@ -6384,24 +5755,6 @@ export const GetRegionResponse: MessageFns<GetRegionResponse> = {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
   },
-
-  create(base?: DeepPartial<GetRegionResponse>): GetRegionResponse {
-    return GetRegionResponse.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<GetRegionResponse>): GetRegionResponse {
-    const message = createBaseGetRegionResponse();
-    message.refusal = (object.refusal !== undefined && object.refusal !== null)
-      ? Refusal.fromPartial(object.refusal)
-      : undefined;
-    message.region = (object.region !== undefined && object.region !== null)
-      ? Region.fromPartial(object.region)
-      : undefined;
-    message.previous = (object.previous !== undefined && object.previous !== null)
-      ? Region.fromPartial(object.previous)
-      : undefined;
-    message.next = (object.next !== undefined && object.next !== null) ? Region.fromPartial(object.next) : undefined;
-    return message;
-  },
 };
 
 function createBaseOperatorOptions(): OperatorOptions {
@@ -6469,19 +5822,6 @@ export const OperatorOptions: MessageFns<OperatorOptions> = {
     } finally {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
-  },
-
-  create(base?: DeepPartial<OperatorOptions>): OperatorOptions {
-    return OperatorOptions.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<OperatorOptions>): OperatorOptions {
-    const message = createBaseOperatorOptions();
-    message.dryRun = object.dryRun ?? false;
-    message.expectEpoch = (object.expectEpoch !== undefined && object.expectEpoch !== null)
-      ? RegionEpoch.fromPartial(object.expectEpoch)
-      : undefined;
-    message.reason = object.reason ?? "";
-    return message;
   },
 };
 
@@ -6572,23 +5912,6 @@ export const MoveRegionRequest: MessageFns<MoveRegionRequest> = {
     } finally {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
-  },
-
-  create(base?: DeepPartial<MoveRegionRequest>): MoveRegionRequest {
-    return MoveRegionRequest.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<MoveRegionRequest>): MoveRegionRequest {
-    const message = createBaseMoveRegionRequest();
-    message.header = (object.header !== undefined && object.header !== null)
-      ? RequestHeader.fromPartial(object.header)
-      : undefined;
-    message.regionId = object.regionId ?? 0;
-    message.fromStore = object.fromStore ?? 0;
-    message.toStore = object.toStore ?? 0;
-    message.options = (object.options !== undefined && object.options !== null)
-      ? OperatorOptions.fromPartial(object.options)
-      : undefined;
-    return message;
   },
 };
 
@@ -6693,36 +6016,6 @@ export const MigrateRegionRequest: MessageFns<MigrateRegionRequest> = {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
   },
-
-  create(base?: DeepPartial<MigrateRegionRequest>): MigrateRegionRequest {
-    return MigrateRegionRequest.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<MigrateRegionRequest>): MigrateRegionRequest {
-    const message = createBaseMigrateRegionRequest();
-    message.header = (object.header !== undefined && object.header !== null)
-      ? RequestHeader.fromPartial(object.header)
-      : undefined;
-    message.regionId = object.regionId ?? 0;
-    switch (object.to?.$case) {
-      case "store": {
-        if (object.to?.value !== undefined && object.to?.value !== null) {
-          message.to = { $case: "store", value: object.to.value };
-        }
-        break;
-      }
-      case "engine": {
-        if (object.to?.value !== undefined && object.to?.value !== null) {
-          message.to = { $case: "engine", value: object.to.value };
-        }
-        break;
-      }
-    }
-    message.fromStore = object.fromStore ?? 0;
-    message.options = (object.options !== undefined && object.options !== null)
-      ? OperatorOptions.fromPartial(object.options)
-      : undefined;
-    return message;
-  },
 };
 
 function createBaseMergeRegionRequest(): MergeRegionRequest {
@@ -6801,22 +6094,6 @@ export const MergeRegionRequest: MessageFns<MergeRegionRequest> = {
     } finally {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
-  },
-
-  create(base?: DeepPartial<MergeRegionRequest>): MergeRegionRequest {
-    return MergeRegionRequest.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<MergeRegionRequest>): MergeRegionRequest {
-    const message = createBaseMergeRegionRequest();
-    message.header = (object.header !== undefined && object.header !== null)
-      ? RequestHeader.fromPartial(object.header)
-      : undefined;
-    message.sourceId = object.sourceId ?? 0;
-    message.targetId = object.targetId ?? 0;
-    message.options = (object.options !== undefined && object.options !== null)
-      ? OperatorOptions.fromPartial(object.options)
-      : undefined;
-    return message;
   },
 };
 
@@ -6919,24 +6196,6 @@ export const SplitRegionRequest: MessageFns<SplitRegionRequest> = {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
   },
-
-  create(base?: DeepPartial<SplitRegionRequest>): SplitRegionRequest {
-    return SplitRegionRequest.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<SplitRegionRequest>): SplitRegionRequest {
-    const message = createBaseSplitRegionRequest();
-    message.header = (object.header !== undefined && object.header !== null)
-      ? RequestHeader.fromPartial(object.header)
-      : undefined;
-    message.regionId = object.regionId ?? 0;
-    message.policy = object.policy ?? 0;
-    message.keys = object.keys?.map((e) => e) || [];
-    message.options = (object.options !== undefined && object.options !== null)
-      ? OperatorOptions.fromPartial(object.options)
-      : undefined;
-    message.force = object.force ?? false;
-    return message;
-  },
 };
 
 function createBaseTransferLeaderRequest(): TransferLeaderRequest {
@@ -7015,22 +6274,6 @@ export const TransferLeaderRequest: MessageFns<TransferLeaderRequest> = {
     } finally {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
-  },
-
-  create(base?: DeepPartial<TransferLeaderRequest>): TransferLeaderRequest {
-    return TransferLeaderRequest.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<TransferLeaderRequest>): TransferLeaderRequest {
-    const message = createBaseTransferLeaderRequest();
-    message.header = (object.header !== undefined && object.header !== null)
-      ? RequestHeader.fromPartial(object.header)
-      : undefined;
-    message.regionId = object.regionId ?? 0;
-    message.toStore = object.toStore ?? 0;
-    message.options = (object.options !== undefined && object.options !== null)
-      ? OperatorOptions.fromPartial(object.options)
-      : undefined;
-    return message;
   },
 };
 
@@ -7122,23 +6365,6 @@ export const AddPeerRequest: MessageFns<AddPeerRequest> = {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
   },
-
-  create(base?: DeepPartial<AddPeerRequest>): AddPeerRequest {
-    return AddPeerRequest.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<AddPeerRequest>): AddPeerRequest {
-    const message = createBaseAddPeerRequest();
-    message.header = (object.header !== undefined && object.header !== null)
-      ? RequestHeader.fromPartial(object.header)
-      : undefined;
-    message.regionId = object.regionId ?? 0;
-    message.storeId = object.storeId ?? 0;
-    message.learner = object.learner ?? false;
-    message.options = (object.options !== undefined && object.options !== null)
-      ? OperatorOptions.fromPartial(object.options)
-      : undefined;
-    return message;
-  },
 };
 
 function createBaseRemovePeerRequest(): RemovePeerRequest {
@@ -7218,22 +6444,6 @@ export const RemovePeerRequest: MessageFns<RemovePeerRequest> = {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
   },
-
-  create(base?: DeepPartial<RemovePeerRequest>): RemovePeerRequest {
-    return RemovePeerRequest.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<RemovePeerRequest>): RemovePeerRequest {
-    const message = createBaseRemovePeerRequest();
-    message.header = (object.header !== undefined && object.header !== null)
-      ? RequestHeader.fromPartial(object.header)
-      : undefined;
-    message.regionId = object.regionId ?? 0;
-    message.storeId = object.storeId ?? 0;
-    message.options = (object.options !== undefined && object.options !== null)
-      ? OperatorOptions.fromPartial(object.options)
-      : undefined;
-    return message;
-  },
 };
 
 function createBaseScatterRegionRequest(): ScatterRegionRequest {
@@ -7301,21 +6511,6 @@ export const ScatterRegionRequest: MessageFns<ScatterRegionRequest> = {
     } finally {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
-  },
-
-  create(base?: DeepPartial<ScatterRegionRequest>): ScatterRegionRequest {
-    return ScatterRegionRequest.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<ScatterRegionRequest>): ScatterRegionRequest {
-    const message = createBaseScatterRegionRequest();
-    message.header = (object.header !== undefined && object.header !== null)
-      ? RequestHeader.fromPartial(object.header)
-      : undefined;
-    message.regionId = object.regionId ?? 0;
-    message.options = (object.options !== undefined && object.options !== null)
-      ? OperatorOptions.fromPartial(object.options)
-      : undefined;
-    return message;
   },
 };
 
@@ -7398,37 +6593,6 @@ export const ExplainRequest: MessageFns<ExplainRequest> = {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
   },
-
-  create(base?: DeepPartial<ExplainRequest>): ExplainRequest {
-    return ExplainRequest.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<ExplainRequest>): ExplainRequest {
-    const message = createBaseExplainRequest();
-    message.header = (object.header !== undefined && object.header !== null)
-      ? RequestHeader.fromPartial(object.header)
-      : undefined;
-    switch (object.which?.$case) {
-      case "regionId": {
-        if (object.which?.value !== undefined && object.which?.value !== null) {
-          message.which = { $case: "regionId", value: object.which.value };
-        }
-        break;
-      }
-      case "storeId": {
-        if (object.which?.value !== undefined && object.which?.value !== null) {
-          message.which = { $case: "storeId", value: object.which.value };
-        }
-        break;
-      }
-      case "scheduler": {
-        if (object.which?.value !== undefined && object.which?.value !== null) {
-          message.which = { $case: "scheduler", value: object.which.value };
-        }
-        break;
-      }
-    }
-    return message;
-  },
 };
 
 function createBaseExplainResponse(): ExplainResponse {
@@ -7485,18 +6649,6 @@ export const ExplainResponse: MessageFns<ExplainResponse> = {
     } finally {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
-  },
-
-  create(base?: DeepPartial<ExplainResponse>): ExplainResponse {
-    return ExplainResponse.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<ExplainResponse>): ExplainResponse {
-    const message = createBaseExplainResponse();
-    message.refusal = (object.refusal !== undefined && object.refusal !== null)
-      ? Refusal.fromPartial(object.refusal)
-      : undefined;
-    message.findings = object.findings?.map((e) => Finding.fromPartial(e)) || [];
-    return message;
   },
 };
 
@@ -7566,19 +6718,6 @@ export const Finding: MessageFns<Finding> = {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
   },
-
-  create(base?: DeepPartial<Finding>): Finding {
-    return Finding.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<Finding>): Finding {
-    const message = createBaseFinding();
-    message.name = object.name ?? "";
-    message.detail = object.detail ?? "";
-    message.refusal = (object.refusal !== undefined && object.refusal !== null)
-      ? Refusal.fromPartial(object.refusal)
-      : undefined;
-    return message;
-  },
 };
 
 function createBaseSubmitOperatorResponse(): SubmitOperatorResponse {
@@ -7646,21 +6785,6 @@ export const SubmitOperatorResponse: MessageFns<SubmitOperatorResponse> = {
     } finally {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
-  },
-
-  create(base?: DeepPartial<SubmitOperatorResponse>): SubmitOperatorResponse {
-    return SubmitOperatorResponse.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<SubmitOperatorResponse>): SubmitOperatorResponse {
-    const message = createBaseSubmitOperatorResponse();
-    message.refusal = (object.refusal !== undefined && object.refusal !== null)
-      ? Refusal.fromPartial(object.refusal)
-      : undefined;
-    message.operator = (object.operator !== undefined && object.operator !== null)
-      ? Operator.fromPartial(object.operator)
-      : undefined;
-    message.nothingToDo = object.nothingToDo ?? false;
-    return message;
   },
 };
 
@@ -7986,42 +7110,6 @@ export const Operator: MessageFns<Operator> = {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
   },
-
-  create(base?: DeepPartial<Operator>): Operator {
-    return Operator.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<Operator>): Operator {
-    const message = createBaseOperator();
-    message.id = object.id ?? 0;
-    message.regionId = object.regionId ?? 0;
-    message.relatedRegionId = object.relatedRegionId ?? 0;
-    message.relatedOperatorId = object.relatedOperatorId ?? 0;
-    message.desc = object.desc ?? "";
-    message.brief = object.brief ?? "";
-    message.kinds = object.kinds?.map((e) => e) || [];
-    message.priority = object.priority ?? 0;
-    message.status = object.status ?? 0;
-    message.reasonCode = object.reasonCode ?? "";
-    message.reason = object.reason ?? "";
-    message.hint = object.hint ?? "";
-    message.createdUnixMs = object.createdUnixMs ?? 0;
-    message.startedUnixMs = object.startedUnixMs ?? 0;
-    message.finishedUnixMs = object.finishedUnixMs ?? 0;
-    message.timeoutMs = object.timeoutMs ?? 0;
-    message.epoch = (object.epoch !== undefined && object.epoch !== null)
-      ? RegionEpoch.fromPartial(object.epoch)
-      : undefined;
-    message.steps = object.steps?.map((e) => Step.fromPartial(e)) || [];
-    message.phases = object.phases?.map((e) => Phase.fromPartial(e)) || [];
-    message.cancelable = object.cancelable ?? false;
-    message.isMergeSource = object.isMergeSource ?? false;
-    message.isMergeTarget = object.isMergeTarget ?? false;
-    message.note = object.note ?? "";
-    message.lastRefusal = (object.lastRefusal !== undefined && object.lastRefusal !== null)
-      ? StepRefusal.fromPartial(object.lastRefusal)
-      : undefined;
-    return message;
-  },
 };
 
 function createBaseStepRefusal(): StepRefusal {
@@ -8155,23 +7243,6 @@ export const StepRefusal: MessageFns<StepRefusal> = {
     } finally {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
-  },
-
-  create(base?: DeepPartial<StepRefusal>): StepRefusal {
-    return StepRefusal.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<StepRefusal>): StepRefusal {
-    const message = createBaseStepRefusal();
-    message.code = object.code ?? "";
-    message.message = object.message ?? "";
-    message.hint = object.hint ?? "";
-    message.storeId = object.storeId ?? 0;
-    message.regionId = object.regionId ?? 0;
-    message.unixMs = object.unixMs ?? 0;
-    message.count = object.count ?? 0;
-    message.lasting = object.lasting ?? false;
-    message.step = object.step ?? "";
-    return message;
   },
 };
 
@@ -8329,24 +7400,6 @@ export const Step: MessageFns<Step> = {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
   },
-
-  create(base?: DeepPartial<Step>): Step {
-    return Step.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<Step>): Step {
-    const message = createBaseStep();
-    message.type = object.type ?? "";
-    message.text = object.text ?? "";
-    message.state = object.state ?? 0;
-    message.startedUnixMs = object.startedUnixMs ?? 0;
-    message.finishedUnixMs = object.finishedUnixMs ?? 0;
-    message.detail = object.detail ?? "";
-    message.current = object.current ?? false;
-    message.sends = object.sends ?? 0;
-    message.phase = object.phase ?? "";
-    message.timeoutMs = object.timeoutMs ?? 0;
-    return message;
-  },
 };
 
 function createBasePhase(): Phase {
@@ -8437,19 +7490,6 @@ export const Phase: MessageFns<Phase> = {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
   },
-
-  create(base?: DeepPartial<Phase>): Phase {
-    return Phase.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<Phase>): Phase {
-    const message = createBasePhase();
-    message.name = object.name ?? "";
-    message.state = object.state ?? 0;
-    message.startedUnixMs = object.startedUnixMs ?? 0;
-    message.finishedUnixMs = object.finishedUnixMs ?? 0;
-    message.detail = object.detail ?? "";
-    return message;
-  },
 };
 
 function createBaseListOperatorsRequest(): ListOperatorsRequest {
@@ -8518,19 +7558,6 @@ export const ListOperatorsRequest: MessageFns<ListOperatorsRequest> = {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
   },
-
-  create(base?: DeepPartial<ListOperatorsRequest>): ListOperatorsRequest {
-    return ListOperatorsRequest.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<ListOperatorsRequest>): ListOperatorsRequest {
-    const message = createBaseListOperatorsRequest();
-    message.header = (object.header !== undefined && object.header !== null)
-      ? RequestHeader.fromPartial(object.header)
-      : undefined;
-    message.kind = object.kind ?? "";
-    message.includeWaiting = object.includeWaiting ?? false;
-    return message;
-  },
 };
 
 function createBaseListOperatorsResponse(): ListOperatorsResponse {
@@ -8576,15 +7603,6 @@ export const ListOperatorsResponse: MessageFns<ListOperatorsResponse> = {
     } finally {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
-  },
-
-  create(base?: DeepPartial<ListOperatorsResponse>): ListOperatorsResponse {
-    return ListOperatorsResponse.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<ListOperatorsResponse>): ListOperatorsResponse {
-    const message = createBaseListOperatorsResponse();
-    message.operators = object.operators?.map((e) => Operator.fromPartial(e)) || [];
-    return message;
   },
 };
 
@@ -8667,32 +7685,6 @@ export const GetOperatorRequest: MessageFns<GetOperatorRequest> = {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
   },
-
-  create(base?: DeepPartial<GetOperatorRequest>): GetOperatorRequest {
-    return GetOperatorRequest.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<GetOperatorRequest>): GetOperatorRequest {
-    const message = createBaseGetOperatorRequest();
-    message.header = (object.header !== undefined && object.header !== null)
-      ? RequestHeader.fromPartial(object.header)
-      : undefined;
-    switch (object.which?.$case) {
-      case "id": {
-        if (object.which?.value !== undefined && object.which?.value !== null) {
-          message.which = { $case: "id", value: object.which.value };
-        }
-        break;
-      }
-      case "regionId": {
-        if (object.which?.value !== undefined && object.which?.value !== null) {
-          message.which = { $case: "regionId", value: object.which.value };
-        }
-        break;
-      }
-    }
-    message.waitMs = object.waitMs ?? 0;
-    return message;
-  },
 };
 
 function createBaseGetOperatorResponse(): GetOperatorResponse {
@@ -8749,20 +7741,6 @@ export const GetOperatorResponse: MessageFns<GetOperatorResponse> = {
     } finally {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
-  },
-
-  create(base?: DeepPartial<GetOperatorResponse>): GetOperatorResponse {
-    return GetOperatorResponse.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<GetOperatorResponse>): GetOperatorResponse {
-    const message = createBaseGetOperatorResponse();
-    message.refusal = (object.refusal !== undefined && object.refusal !== null)
-      ? Refusal.fromPartial(object.refusal)
-      : undefined;
-    message.operator = (object.operator !== undefined && object.operator !== null)
-      ? Operator.fromPartial(object.operator)
-      : undefined;
-    return message;
   },
 };
 
@@ -8843,20 +7821,6 @@ export const FinishedOperatorsRequest: MessageFns<FinishedOperatorsRequest> = {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
   },
-
-  create(base?: DeepPartial<FinishedOperatorsRequest>): FinishedOperatorsRequest {
-    return FinishedOperatorsRequest.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<FinishedOperatorsRequest>): FinishedOperatorsRequest {
-    const message = createBaseFinishedOperatorsRequest();
-    message.header = (object.header !== undefined && object.header !== null)
-      ? RequestHeader.fromPartial(object.header)
-      : undefined;
-    message.limit = object.limit ?? 0;
-    message.regionId = object.regionId ?? 0;
-    message.sinceUnixMs = object.sinceUnixMs ?? 0;
-    return message;
-  },
 };
 
 function createBaseCancelOperatorRequest(): CancelOperatorRequest {
@@ -8927,31 +7891,6 @@ export const CancelOperatorRequest: MessageFns<CancelOperatorRequest> = {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
   },
-
-  create(base?: DeepPartial<CancelOperatorRequest>): CancelOperatorRequest {
-    return CancelOperatorRequest.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<CancelOperatorRequest>): CancelOperatorRequest {
-    const message = createBaseCancelOperatorRequest();
-    message.header = (object.header !== undefined && object.header !== null)
-      ? RequestHeader.fromPartial(object.header)
-      : undefined;
-    switch (object.which?.$case) {
-      case "id": {
-        if (object.which?.value !== undefined && object.which?.value !== null) {
-          message.which = { $case: "id", value: object.which.value };
-        }
-        break;
-      }
-      case "regionId": {
-        if (object.which?.value !== undefined && object.which?.value !== null) {
-          message.which = { $case: "regionId", value: object.which.value };
-        }
-        break;
-      }
-    }
-    return message;
-  },
 };
 
 function createBaseCancelOperatorResponse(): CancelOperatorResponse {
@@ -9008,20 +7947,6 @@ export const CancelOperatorResponse: MessageFns<CancelOperatorResponse> = {
     } finally {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
-  },
-
-  create(base?: DeepPartial<CancelOperatorResponse>): CancelOperatorResponse {
-    return CancelOperatorResponse.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<CancelOperatorResponse>): CancelOperatorResponse {
-    const message = createBaseCancelOperatorResponse();
-    message.refusal = (object.refusal !== undefined && object.refusal !== null)
-      ? Refusal.fromPartial(object.refusal)
-      : undefined;
-    message.operator = (object.operator !== undefined && object.operator !== null)
-      ? Operator.fromPartial(object.operator)
-      : undefined;
-    return message;
   },
 };
 
@@ -9102,20 +8027,6 @@ export const ExplainMergeRequest: MessageFns<ExplainMergeRequest> = {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
   },
-
-  create(base?: DeepPartial<ExplainMergeRequest>): ExplainMergeRequest {
-    return ExplainMergeRequest.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<ExplainMergeRequest>): ExplainMergeRequest {
-    const message = createBaseExplainMergeRequest();
-    message.header = (object.header !== undefined && object.header !== null)
-      ? RequestHeader.fromPartial(object.header)
-      : undefined;
-    message.sourceId = object.sourceId ?? 0;
-    message.targetId = object.targetId ?? 0;
-    message.automatic = object.automatic ?? false;
-    return message;
-  },
 };
 
 function createBaseExplainMergeResponse(): ExplainMergeResponse {
@@ -9195,20 +8106,6 @@ export const ExplainMergeResponse: MessageFns<ExplainMergeResponse> = {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
   },
-
-  create(base?: DeepPartial<ExplainMergeResponse>): ExplainMergeResponse {
-    return ExplainMergeResponse.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<ExplainMergeResponse>): ExplainMergeResponse {
-    const message = createBaseExplainMergeResponse();
-    message.allowed = object.allowed ?? false;
-    message.checks = object.checks?.map((e) => Check.fromPartial(e)) || [];
-    message.steps = object.steps?.map((e) => Step.fromPartial(e)) || [];
-    message.lastRefusal = (object.lastRefusal !== undefined && object.lastRefusal !== null)
-      ? StepRefusal.fromPartial(object.lastRefusal)
-      : undefined;
-    return message;
-  },
 };
 
 function createBaseCheck(): Check {
@@ -9276,19 +8173,6 @@ export const Check: MessageFns<Check> = {
     } finally {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
-  },
-
-  create(base?: DeepPartial<Check>): Check {
-    return Check.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<Check>): Check {
-    const message = createBaseCheck();
-    message.name = object.name ?? "";
-    message.passed = object.passed ?? false;
-    message.refusal = (object.refusal !== undefined && object.refusal !== null)
-      ? Refusal.fromPartial(object.refusal)
-      : undefined;
-    return message;
   },
 };
 
@@ -9391,20 +8275,6 @@ export const Switch: MessageFns<Switch> = {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
   },
-
-  create(base?: DeepPartial<Switch>): Switch {
-    return Switch.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<Switch>): Switch {
-    const message = createBaseSwitch();
-    message.name = object.name ?? "";
-    message.enabled = object.enabled ?? false;
-    message.description = object.description ?? "";
-    message.idleReason = object.idleReason ?? "";
-    message.offUntilUnixMs = object.offUntilUnixMs ?? 0;
-    message.version = object.version ?? 0;
-    return message;
-  },
 };
 
 function createBaseListSwitchesRequest(): ListSwitchesRequest {
@@ -9451,17 +8321,6 @@ export const ListSwitchesRequest: MessageFns<ListSwitchesRequest> = {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
   },
-
-  create(base?: DeepPartial<ListSwitchesRequest>): ListSwitchesRequest {
-    return ListSwitchesRequest.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<ListSwitchesRequest>): ListSwitchesRequest {
-    const message = createBaseListSwitchesRequest();
-    message.header = (object.header !== undefined && object.header !== null)
-      ? RequestHeader.fromPartial(object.header)
-      : undefined;
-    return message;
-  },
 };
 
 function createBaseListSwitchesResponse(): ListSwitchesResponse {
@@ -9507,15 +8366,6 @@ export const ListSwitchesResponse: MessageFns<ListSwitchesResponse> = {
     } finally {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
-  },
-
-  create(base?: DeepPartial<ListSwitchesResponse>): ListSwitchesResponse {
-    return ListSwitchesResponse.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<ListSwitchesResponse>): ListSwitchesResponse {
-    const message = createBaseListSwitchesResponse();
-    message.switches = object.switches?.map((e) => Switch.fromPartial(e)) || [];
-    return message;
   },
 };
 
@@ -9607,21 +8457,6 @@ export const SetSwitchRequest: MessageFns<SetSwitchRequest> = {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
   },
-
-  create(base?: DeepPartial<SetSwitchRequest>): SetSwitchRequest {
-    return SetSwitchRequest.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<SetSwitchRequest>): SetSwitchRequest {
-    const message = createBaseSetSwitchRequest();
-    message.header = (object.header !== undefined && object.header !== null)
-      ? RequestHeader.fromPartial(object.header)
-      : undefined;
-    message.name = object.name ?? "";
-    message.enabled = object.enabled ?? false;
-    message.offMs = object.offMs ?? 0;
-    message.expectVersion = object.expectVersion ?? undefined;
-    return message;
-  },
 };
 
 function createBaseSetSwitchResponse(): SetSwitchResponse {
@@ -9678,20 +8513,6 @@ export const SetSwitchResponse: MessageFns<SetSwitchResponse> = {
     } finally {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
-  },
-
-  create(base?: DeepPartial<SetSwitchResponse>): SetSwitchResponse {
-    return SetSwitchResponse.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<SetSwitchResponse>): SetSwitchResponse {
-    const message = createBaseSetSwitchResponse();
-    message.refusal = (object.refusal !== undefined && object.refusal !== null)
-      ? Refusal.fromPartial(object.refusal)
-      : undefined;
-    message.switch = (object.switch !== undefined && object.switch !== null)
-      ? Switch.fromPartial(object.switch)
-      : undefined;
-    return message;
   },
 };
 
@@ -9851,23 +8672,6 @@ export const Scheduler: MessageFns<Scheduler> = {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
   },
-
-  create(base?: DeepPartial<Scheduler>): Scheduler {
-    return Scheduler.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<Scheduler>): Scheduler {
-    const message = createBaseScheduler();
-    message.name = object.name ?? "";
-    message.kind = object.kind ?? "";
-    message.description = object.description ?? "";
-    message.state = object.state ?? "";
-    message.idleReason = object.idleReason ?? "";
-    message.offUntilUnixMs = object.offUntilUnixMs ?? 0;
-    message.storeIds = object.storeIds?.map((e) => e) || [];
-    message.version = object.version ?? 0;
-    message.parameters = object.parameters?.map((e) => SchedulerParameter.fromPartial(e)) || [];
-    return message;
-  },
 };
 
 function createBaseSchedulerParameter(): SchedulerParameter {
@@ -9980,21 +8784,6 @@ export const SchedulerParameter: MessageFns<SchedulerParameter> = {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
   },
-
-  create(base?: DeepPartial<SchedulerParameter>): SchedulerParameter {
-    return SchedulerParameter.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<SchedulerParameter>): SchedulerParameter {
-    const message = createBaseSchedulerParameter();
-    message.name = object.name ?? "";
-    message.unit = object.unit ?? "";
-    message.description = object.description ?? "";
-    message.value = object.value ?? 0;
-    message.defaultValue = object.defaultValue ?? 0;
-    message.min = object.min ?? 0;
-    message.max = object.max ?? 0;
-    return message;
-  },
 };
 
 function createBaseListSchedulersRequest(): ListSchedulersRequest {
@@ -10041,17 +8830,6 @@ export const ListSchedulersRequest: MessageFns<ListSchedulersRequest> = {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
   },
-
-  create(base?: DeepPartial<ListSchedulersRequest>): ListSchedulersRequest {
-    return ListSchedulersRequest.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<ListSchedulersRequest>): ListSchedulersRequest {
-    const message = createBaseListSchedulersRequest();
-    message.header = (object.header !== undefined && object.header !== null)
-      ? RequestHeader.fromPartial(object.header)
-      : undefined;
-    return message;
-  },
 };
 
 function createBaseListSchedulersResponse(): ListSchedulersResponse {
@@ -10097,15 +8875,6 @@ export const ListSchedulersResponse: MessageFns<ListSchedulersResponse> = {
     } finally {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
-  },
-
-  create(base?: DeepPartial<ListSchedulersResponse>): ListSchedulersResponse {
-    return ListSchedulersResponse.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<ListSchedulersResponse>): ListSchedulersResponse {
-    const message = createBaseListSchedulersResponse();
-    message.schedulers = object.schedulers?.map((e) => Scheduler.fromPartial(e)) || [];
-    return message;
   },
 };
 
@@ -10221,40 +8990,6 @@ export const ChangeSchedulerRequest: MessageFns<ChangeSchedulerRequest> = {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
   },
-
-  create(base?: DeepPartial<ChangeSchedulerRequest>): ChangeSchedulerRequest {
-    return ChangeSchedulerRequest.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<ChangeSchedulerRequest>): ChangeSchedulerRequest {
-    const message = createBaseChangeSchedulerRequest();
-    message.header = (object.header !== undefined && object.header !== null)
-      ? RequestHeader.fromPartial(object.header)
-      : undefined;
-    message.name = object.name ?? "";
-    switch (object.change?.$case) {
-      case "add": {
-        if (object.change?.value !== undefined && object.change?.value !== null) {
-          message.change = { $case: "add", value: AddScheduler.fromPartial(object.change.value) };
-        }
-        break;
-      }
-      case "remove": {
-        if (object.change?.value !== undefined && object.change?.value !== null) {
-          message.change = { $case: "remove", value: RemoveScheduler.fromPartial(object.change.value) };
-        }
-        break;
-      }
-      case "configure": {
-        if (object.change?.value !== undefined && object.change?.value !== null) {
-          message.change = { $case: "configure", value: ConfigureScheduler.fromPartial(object.change.value) };
-        }
-        break;
-      }
-    }
-    message.dryRun = object.dryRun ?? false;
-    message.expectVersion = object.expectVersion ?? undefined;
-    return message;
-  },
 };
 
 function createBaseAddScheduler(): AddScheduler {
@@ -10301,15 +9036,6 @@ export const AddScheduler: MessageFns<AddScheduler> = {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
   },
-
-  create(base?: DeepPartial<AddScheduler>): AddScheduler {
-    return AddScheduler.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<AddScheduler>): AddScheduler {
-    const message = createBaseAddScheduler();
-    message.storeId = object.storeId ?? 0;
-    return message;
-  },
 };
 
 function createBaseRemoveScheduler(): RemoveScheduler {
@@ -10355,15 +9081,6 @@ export const RemoveScheduler: MessageFns<RemoveScheduler> = {
     } finally {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
-  },
-
-  create(base?: DeepPartial<RemoveScheduler>): RemoveScheduler {
-    return RemoveScheduler.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<RemoveScheduler>): RemoveScheduler {
-    const message = createBaseRemoveScheduler();
-    message.storeId = object.storeId ?? 0;
-    return message;
   },
 };
 
@@ -10433,17 +9150,6 @@ export const ConfigureScheduler: MessageFns<ConfigureScheduler> = {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
   },
-
-  create(base?: DeepPartial<ConfigureScheduler>): ConfigureScheduler {
-    return ConfigureScheduler.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<ConfigureScheduler>): ConfigureScheduler {
-    const message = createBaseConfigureScheduler();
-    message.set = object.set?.map((e) => ParameterValue.fromPartial(e)) || [];
-    message.reset = object.reset?.map((e) => e) || [];
-    message.resetAll = object.resetAll ?? false;
-    return message;
-  },
 };
 
 function createBaseParameterValue(): ParameterValue {
@@ -10500,16 +9206,6 @@ export const ParameterValue: MessageFns<ParameterValue> = {
     } finally {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
-  },
-
-  create(base?: DeepPartial<ParameterValue>): ParameterValue {
-    return ParameterValue.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<ParameterValue>): ParameterValue {
-    const message = createBaseParameterValue();
-    message.name = object.name ?? "";
-    message.value = object.value ?? 0;
-    return message;
   },
 };
 
@@ -10578,21 +9274,6 @@ export const ChangeSchedulerResponse: MessageFns<ChangeSchedulerResponse> = {
     } finally {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
-  },
-
-  create(base?: DeepPartial<ChangeSchedulerResponse>): ChangeSchedulerResponse {
-    return ChangeSchedulerResponse.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<ChangeSchedulerResponse>): ChangeSchedulerResponse {
-    const message = createBaseChangeSchedulerResponse();
-    message.refusal = (object.refusal !== undefined && object.refusal !== null)
-      ? Refusal.fromPartial(object.refusal)
-      : undefined;
-    message.scheduler = (object.scheduler !== undefined && object.scheduler !== null)
-      ? Scheduler.fromPartial(object.scheduler)
-      : undefined;
-    message.changed = object.changed ?? false;
-    return message;
   },
 };
 
@@ -10750,24 +9431,6 @@ export const Event: MessageFns<Event> = {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
   },
-
-  create(base?: DeepPartial<Event>): Event {
-    return Event.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<Event>): Event {
-    const message = createBaseEvent();
-    message.sequence = object.sequence ?? 0;
-    message.unixMs = object.unixMs ?? 0;
-    message.type = object.type ?? "";
-    message.message = object.message ?? "";
-    message.regionId = object.regionId ?? 0;
-    message.storeId = object.storeId ?? 0;
-    message.operatorId = object.operatorId ?? 0;
-    message.actor = object.actor ?? "";
-    message.reason = object.reason ?? "";
-    message.auditSequence = object.auditSequence ?? 0;
-    return message;
-  },
 };
 
 function createBaseListAuditRequest(): ListAuditRequest {
@@ -10835,19 +9498,6 @@ export const ListAuditRequest: MessageFns<ListAuditRequest> = {
     } finally {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
-  },
-
-  create(base?: DeepPartial<ListAuditRequest>): ListAuditRequest {
-    return ListAuditRequest.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<ListAuditRequest>): ListAuditRequest {
-    const message = createBaseListAuditRequest();
-    message.header = (object.header !== undefined && object.header !== null)
-      ? RequestHeader.fromPartial(object.header)
-      : undefined;
-    message.afterSequence = object.afterSequence ?? 0;
-    message.limit = object.limit ?? 0;
-    return message;
   },
 };
 
@@ -10993,23 +9643,6 @@ export const AuditEntry: MessageFns<AuditEntry> = {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
   },
-
-  create(base?: DeepPartial<AuditEntry>): AuditEntry {
-    return AuditEntry.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<AuditEntry>): AuditEntry {
-    const message = createBaseAuditEntry();
-    message.sequence = object.sequence ?? 0;
-    message.unixMs = object.unixMs ?? 0;
-    message.type = object.type ?? "";
-    message.message = object.message ?? "";
-    message.regionId = object.regionId ?? 0;
-    message.storeId = object.storeId ?? 0;
-    message.operatorId = object.operatorId ?? 0;
-    message.actor = object.actor ?? "";
-    message.reason = object.reason ?? "";
-    return message;
-  },
 };
 
 function createBaseListAuditResponse(): ListAuditResponse {
@@ -11077,17 +9710,6 @@ export const ListAuditResponse: MessageFns<ListAuditResponse> = {
     } finally {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
-  },
-
-  create(base?: DeepPartial<ListAuditResponse>): ListAuditResponse {
-    return ListAuditResponse.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<ListAuditResponse>): ListAuditResponse {
-    const message = createBaseListAuditResponse();
-    message.entries = object.entries?.map((e) => AuditEntry.fromPartial(e)) || [];
-    message.oldestSequence = object.oldestSequence ?? 0;
-    message.lastSequence = object.lastSequence ?? 0;
-    return message;
   },
 };
 
@@ -11168,20 +9790,6 @@ export const ListEventsRequest: MessageFns<ListEventsRequest> = {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
   },
-
-  create(base?: DeepPartial<ListEventsRequest>): ListEventsRequest {
-    return ListEventsRequest.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<ListEventsRequest>): ListEventsRequest {
-    const message = createBaseListEventsRequest();
-    message.header = (object.header !== undefined && object.header !== null)
-      ? RequestHeader.fromPartial(object.header)
-      : undefined;
-    message.afterSequence = object.afterSequence ?? 0;
-    message.limit = object.limit ?? 0;
-    message.afterTerm = object.afterTerm ?? 0;
-    return message;
-  },
 };
 
 function createBaseListEventsResponse(): ListEventsResponse {
@@ -11250,17 +9858,6 @@ export const ListEventsResponse: MessageFns<ListEventsResponse> = {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
   },
-
-  create(base?: DeepPartial<ListEventsResponse>): ListEventsResponse {
-    return ListEventsResponse.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<ListEventsResponse>): ListEventsResponse {
-    const message = createBaseListEventsResponse();
-    message.events = object.events?.map((e) => Event.fromPartial(e)) || [];
-    message.oldestSequence = object.oldestSequence ?? 0;
-    message.term = object.term ?? 0;
-    return message;
-  },
 };
 
 function createBaseCondition(): Condition {
@@ -11317,16 +9914,6 @@ export const Condition: MessageFns<Condition> = {
     } finally {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
-  },
-
-  create(base?: DeepPartial<Condition>): Condition {
-    return Condition.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<Condition>): Condition {
-    const message = createBaseCondition();
-    message.type = object.type ?? "";
-    message.message = object.message ?? "";
-    return message;
   },
 };
 
@@ -11571,39 +10158,6 @@ export const Document: MessageFns<Document> = {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
   },
-
-  create(base?: DeepPartial<Document>): Document {
-    return Document.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<Document>): Document {
-    const message = createBaseDocument();
-    message.kind = object.kind ?? "";
-    message.name = object.name ?? "";
-    message.uid = object.uid ?? "";
-    message.generation = object.generation ?? 0;
-    message.resourceVersion = object.resourceVersion ?? 0;
-    message.createdUnixMs = object.createdUnixMs ?? 0;
-    message.specJson = object.specJson ?? "";
-    message.statusJson = object.statusJson ?? "";
-    message.conditions = object.conditions?.map((e) => Condition.fromPartial(e)) || [];
-    message.regions = object.regions?.map((e) => Region.fromPartial(e)) || [];
-    message.pods = (() => {
-      const m = new Map();
-      (object.pods as Map<number, string> ?? new Map()).forEach((value, key) => {
-        if (value !== undefined) {
-          m.set(key, globalThis.String(value));
-        }
-      });
-      return m;
-    })();
-    message.remainingMs = object.remainingMs ?? 0;
-    message.settled = object.settled ?? false;
-    message.changedBy = object.changedBy ?? "";
-    message.changeReason = object.changeReason ?? "";
-    message.observedJson = object.observedJson ?? "";
-    message.writtenJson = object.writtenJson ?? "";
-    return message;
-  },
 };
 
 function createBaseDocument_PodsEntry(): Document_PodsEntry {
@@ -11660,16 +10214,6 @@ export const Document_PodsEntry: MessageFns<Document_PodsEntry> = {
     } finally {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
-  },
-
-  create(base?: DeepPartial<Document_PodsEntry>): Document_PodsEntry {
-    return Document_PodsEntry.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<Document_PodsEntry>): Document_PodsEntry {
-    const message = createBaseDocument_PodsEntry();
-    message.key = object.key ?? 0;
-    message.value = object.value ?? "";
-    return message;
   },
 };
 
@@ -11738,19 +10282,6 @@ export const ApplyDocumentsRequest: MessageFns<ApplyDocumentsRequest> = {
     } finally {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
-  },
-
-  create(base?: DeepPartial<ApplyDocumentsRequest>): ApplyDocumentsRequest {
-    return ApplyDocumentsRequest.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<ApplyDocumentsRequest>): ApplyDocumentsRequest {
-    const message = createBaseApplyDocumentsRequest();
-    message.header = (object.header !== undefined && object.header !== null)
-      ? RequestHeader.fromPartial(object.header)
-      : undefined;
-    message.documents = object.documents?.map((e) => e) || [];
-    message.dryRun = object.dryRun ?? false;
-    return message;
   },
 };
 
@@ -11864,27 +10395,6 @@ export const DocumentResult: MessageFns<DocumentResult> = {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
   },
-
-  create(base?: DeepPartial<DocumentResult>): DocumentResult {
-    return DocumentResult.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<DocumentResult>): DocumentResult {
-    const message = createBaseDocumentResult();
-    message.kind = object.kind ?? "";
-    message.name = object.name ?? "";
-    message.outcome = object.outcome ?? "";
-    message.refusal = (object.refusal !== undefined && object.refusal !== null)
-      ? Refusal.fromPartial(object.refusal)
-      : undefined;
-    message.warnings = object.warnings?.map((e) => e) || [];
-    message.before = (object.before !== undefined && object.before !== null)
-      ? Document.fromPartial(object.before)
-      : undefined;
-    message.after = (object.after !== undefined && object.after !== null)
-      ? Document.fromPartial(object.after)
-      : undefined;
-    return message;
-  },
 };
 
 function createBaseApplyDocumentsResponse(): ApplyDocumentsResponse {
@@ -11941,18 +10451,6 @@ export const ApplyDocumentsResponse: MessageFns<ApplyDocumentsResponse> = {
     } finally {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
-  },
-
-  create(base?: DeepPartial<ApplyDocumentsResponse>): ApplyDocumentsResponse {
-    return ApplyDocumentsResponse.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<ApplyDocumentsResponse>): ApplyDocumentsResponse {
-    const message = createBaseApplyDocumentsResponse();
-    message.refusal = (object.refusal !== undefined && object.refusal !== null)
-      ? Refusal.fromPartial(object.refusal)
-      : undefined;
-    message.results = object.results?.map((e) => DocumentResult.fromPartial(e)) || [];
-    return message;
   },
 };
 
@@ -12022,19 +10520,6 @@ export const ListDocumentsRequest: MessageFns<ListDocumentsRequest> = {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
   },
-
-  create(base?: DeepPartial<ListDocumentsRequest>): ListDocumentsRequest {
-    return ListDocumentsRequest.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<ListDocumentsRequest>): ListDocumentsRequest {
-    const message = createBaseListDocumentsRequest();
-    message.header = (object.header !== undefined && object.header !== null)
-      ? RequestHeader.fromPartial(object.header)
-      : undefined;
-    message.kind = object.kind ?? "";
-    message.name = object.name ?? "";
-    return message;
-  },
 };
 
 function createBaseListDocumentsResponse(): ListDocumentsResponse {
@@ -12102,19 +10587,6 @@ export const ListDocumentsResponse: MessageFns<ListDocumentsResponse> = {
     } finally {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
-  },
-
-  create(base?: DeepPartial<ListDocumentsResponse>): ListDocumentsResponse {
-    return ListDocumentsResponse.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<ListDocumentsResponse>): ListDocumentsResponse {
-    const message = createBaseListDocumentsResponse();
-    message.refusal = (object.refusal !== undefined && object.refusal !== null)
-      ? Refusal.fromPartial(object.refusal)
-      : undefined;
-    message.documents = object.documents?.map((e) => Document.fromPartial(e)) || [];
-    message.version = object.version ?? 0;
-    return message;
   },
 };
 
@@ -12206,21 +10678,6 @@ export const DeleteDocumentRequest: MessageFns<DeleteDocumentRequest> = {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
   },
-
-  create(base?: DeepPartial<DeleteDocumentRequest>): DeleteDocumentRequest {
-    return DeleteDocumentRequest.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<DeleteDocumentRequest>): DeleteDocumentRequest {
-    const message = createBaseDeleteDocumentRequest();
-    message.header = (object.header !== undefined && object.header !== null)
-      ? RequestHeader.fromPartial(object.header)
-      : undefined;
-    message.kind = object.kind ?? "";
-    message.name = object.name ?? "";
-    message.expectVersion = object.expectVersion ?? 0;
-    message.dryRun = object.dryRun ?? false;
-    return message;
-  },
 };
 
 function createBaseRetryAssignmentRequest(): RetryAssignmentRequest {
@@ -12288,19 +10745,6 @@ export const RetryAssignmentRequest: MessageFns<RetryAssignmentRequest> = {
     } finally {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
-  },
-
-  create(base?: DeepPartial<RetryAssignmentRequest>): RetryAssignmentRequest {
-    return RetryAssignmentRequest.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<RetryAssignmentRequest>): RetryAssignmentRequest {
-    const message = createBaseRetryAssignmentRequest();
-    message.header = (object.header !== undefined && object.header !== null)
-      ? RequestHeader.fromPartial(object.header)
-      : undefined;
-    message.name = object.name ?? "";
-    message.expectVersion = object.expectVersion ?? 0;
-    return message;
   },
 };
 
@@ -12370,19 +10814,6 @@ export const WatchDocumentsRequest: MessageFns<WatchDocumentsRequest> = {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
   },
-
-  create(base?: DeepPartial<WatchDocumentsRequest>): WatchDocumentsRequest {
-    return WatchDocumentsRequest.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<WatchDocumentsRequest>): WatchDocumentsRequest {
-    const message = createBaseWatchDocumentsRequest();
-    message.header = (object.header !== undefined && object.header !== null)
-      ? RequestHeader.fromPartial(object.header)
-      : undefined;
-    message.afterVersion = object.afterVersion ?? 0;
-    message.waitMs = object.waitMs ?? 0;
-    return message;
-  },
 };
 
 function createBaseDocumentChange(): DocumentChange {
@@ -12450,19 +10881,6 @@ export const DocumentChange: MessageFns<DocumentChange> = {
     } finally {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
-  },
-
-  create(base?: DeepPartial<DocumentChange>): DocumentChange {
-    return DocumentChange.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<DocumentChange>): DocumentChange {
-    const message = createBaseDocumentChange();
-    message.version = object.version ?? 0;
-    message.deleted = object.deleted ?? false;
-    message.document = (object.document !== undefined && object.document !== null)
-      ? Document.fromPartial(object.document)
-      : undefined;
-    return message;
   },
 };
 
@@ -12532,17 +10950,6 @@ export const WatchDocumentsResponse: MessageFns<WatchDocumentsResponse> = {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
   },
-
-  create(base?: DeepPartial<WatchDocumentsResponse>): WatchDocumentsResponse {
-    return WatchDocumentsResponse.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<WatchDocumentsResponse>): WatchDocumentsResponse {
-    const message = createBaseWatchDocumentsResponse();
-    message.changes = object.changes?.map((e) => DocumentChange.fromPartial(e)) || [];
-    message.version = object.version ?? 0;
-    message.reset = object.reset ?? false;
-    return message;
-  },
 };
 
 function createBaseListPartitionsRequest(): ListPartitionsRequest {
@@ -12611,19 +11018,6 @@ export const ListPartitionsRequest: MessageFns<ListPartitionsRequest> = {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
   },
-
-  create(base?: DeepPartial<ListPartitionsRequest>): ListPartitionsRequest {
-    return ListPartitionsRequest.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<ListPartitionsRequest>): ListPartitionsRequest {
-    const message = createBaseListPartitionsRequest();
-    message.header = (object.header !== undefined && object.header !== null)
-      ? RequestHeader.fromPartial(object.header)
-      : undefined;
-    message.startKey = object.startKey ?? new Uint8Array(0);
-    message.endKey = object.endKey ?? new Uint8Array(0);
-    return message;
-  },
 };
 
 function createBaseListPartitionsResponse(): ListPartitionsResponse {
@@ -12669,15 +11063,6 @@ export const ListPartitionsResponse: MessageFns<ListPartitionsResponse> = {
     } finally {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
-  },
-
-  create(base?: DeepPartial<ListPartitionsResponse>): ListPartitionsResponse {
-    return ListPartitionsResponse.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<ListPartitionsResponse>): ListPartitionsResponse {
-    const message = createBaseListPartitionsResponse();
-    message.partitions = object.partitions?.map((e) => ListedPartition.fromPartial(e)) || [];
-    return message;
   },
 };
 
@@ -12811,22 +11196,6 @@ export const ListedPartition: MessageFns<ListedPartition> = {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
   },
-
-  create(base?: DeepPartial<ListedPartition>): ListedPartition {
-    return ListedPartition.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<ListedPartition>): ListedPartition {
-    const message = createBaseListedPartition();
-    message.regionId = object.regionId ?? 0;
-    message.openTs = object.openTs ?? "0";
-    message.endTs = object.endTs ?? "0";
-    message.startKey = object.startKey ?? new Uint8Array(0);
-    message.endKey = object.endKey ?? new Uint8Array(0);
-    message.parents = object.parents?.map((e) => e) || [];
-    message.children = object.children?.map((e) => e) || [];
-    message.holder = object.holder ?? 0;
-    return message;
-  },
 };
 
 function createBasePinStreamRequest(): PinStreamRequest {
@@ -12906,20 +11275,6 @@ export const PinStreamRequest: MessageFns<PinStreamRequest> = {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
   },
-
-  create(base?: DeepPartial<PinStreamRequest>): PinStreamRequest {
-    return PinStreamRequest.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<PinStreamRequest>): PinStreamRequest {
-    const message = createBasePinStreamRequest();
-    message.header = (object.header !== undefined && object.header !== null)
-      ? RequestHeader.fromPartial(object.header)
-      : undefined;
-    message.stream = object.stream ?? "";
-    message.holder = object.holder ?? "";
-    message.fromUnixMs = object.fromUnixMs ?? undefined;
-    return message;
-  },
 };
 
 function createBasePinStreamResponse(): PinStreamResponse {
@@ -12965,17 +11320,6 @@ export const PinStreamResponse: MessageFns<PinStreamResponse> = {
     } finally {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
-  },
-
-  create(base?: DeepPartial<PinStreamResponse>): PinStreamResponse {
-    return PinStreamResponse.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<PinStreamResponse>): PinStreamResponse {
-    const message = createBasePinStreamResponse();
-    message.refusal = (object.refusal !== undefined && object.refusal !== null)
-      ? Refusal.fromPartial(object.refusal)
-      : undefined;
-    return message;
   },
 };
 
@@ -13056,22 +11400,6 @@ export const PinRegionRequest: MessageFns<PinRegionRequest> = {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
   },
-
-  create(base?: DeepPartial<PinRegionRequest>): PinRegionRequest {
-    return PinRegionRequest.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<PinRegionRequest>): PinRegionRequest {
-    const message = createBasePinRegionRequest();
-    message.header = (object.header !== undefined && object.header !== null)
-      ? RequestHeader.fromPartial(object.header)
-      : undefined;
-    message.regionId = object.regionId ?? 0;
-    message.pinned = object.pinned ?? false;
-    message.expectEpoch = (object.expectEpoch !== undefined && object.expectEpoch !== null)
-      ? RegionEpoch.fromPartial(object.expectEpoch)
-      : undefined;
-    return message;
-  },
 };
 
 function createBasePinRegionResponse(): PinRegionResponse {
@@ -13128,18 +11456,6 @@ export const PinRegionResponse: MessageFns<PinRegionResponse> = {
     } finally {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
-  },
-
-  create(base?: DeepPartial<PinRegionResponse>): PinRegionResponse {
-    return PinRegionResponse.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<PinRegionResponse>): PinRegionResponse {
-    const message = createBasePinRegionResponse();
-    message.refusal = (object.refusal !== undefined && object.refusal !== null)
-      ? Refusal.fromPartial(object.refusal)
-      : undefined;
-    message.changed = object.changed ?? false;
-    return message;
   },
 };
 
@@ -13231,23 +11547,6 @@ export const PauseRegionRequest: MessageFns<PauseRegionRequest> = {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
   },
-
-  create(base?: DeepPartial<PauseRegionRequest>): PauseRegionRequest {
-    return PauseRegionRequest.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<PauseRegionRequest>): PauseRegionRequest {
-    const message = createBasePauseRegionRequest();
-    message.header = (object.header !== undefined && object.header !== null)
-      ? RequestHeader.fromPartial(object.header)
-      : undefined;
-    message.regionId = object.regionId ?? 0;
-    message.reason = object.reason ?? "";
-    message.forMs = object.forMs ?? 0;
-    message.expectEpoch = (object.expectEpoch !== undefined && object.expectEpoch !== null)
-      ? RegionEpoch.fromPartial(object.expectEpoch)
-      : undefined;
-    return message;
-  },
 };
 
 function createBaseResumeRegionRequest(): ResumeRegionRequest {
@@ -13315,21 +11614,6 @@ export const ResumeRegionRequest: MessageFns<ResumeRegionRequest> = {
     } finally {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
-  },
-
-  create(base?: DeepPartial<ResumeRegionRequest>): ResumeRegionRequest {
-    return ResumeRegionRequest.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<ResumeRegionRequest>): ResumeRegionRequest {
-    const message = createBaseResumeRegionRequest();
-    message.header = (object.header !== undefined && object.header !== null)
-      ? RequestHeader.fromPartial(object.header)
-      : undefined;
-    message.regionId = object.regionId ?? 0;
-    message.expectEpoch = (object.expectEpoch !== undefined && object.expectEpoch !== null)
-      ? RegionEpoch.fromPartial(object.expectEpoch)
-      : undefined;
-    return message;
   },
 };
 
@@ -13437,20 +11721,6 @@ export const PauseRegionResponse: MessageFns<PauseRegionResponse> = {
     } finally {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
-  },
-
-  create(base?: DeepPartial<PauseRegionResponse>): PauseRegionResponse {
-    return PauseRegionResponse.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<PauseRegionResponse>): PauseRegionResponse {
-    const message = createBasePauseRegionResponse();
-    message.refusal = (object.refusal !== undefined && object.refusal !== null)
-      ? Refusal.fromPartial(object.refusal)
-      : undefined;
-    message.changed = object.changed ?? false;
-    message.stoppedOperatorIds = object.stoppedOperatorIds?.map((e) => e) || [];
-    message.goingOperatorIds = object.goingOperatorIds?.map((e) => e) || [];
-    return message;
   },
 };
 
@@ -13631,50 +11901,6 @@ export const SetMaintenanceRequest: MessageFns<SetMaintenanceRequest> = {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
   },
-
-  create(base?: DeepPartial<SetMaintenanceRequest>): SetMaintenanceRequest {
-    return SetMaintenanceRequest.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<SetMaintenanceRequest>): SetMaintenanceRequest {
-    const message = createBaseSetMaintenanceRequest();
-    message.header = (object.header !== undefined && object.header !== null)
-      ? RequestHeader.fromPartial(object.header)
-      : undefined;
-    switch (object.which?.$case) {
-      case "regionId": {
-        if (object.which?.value !== undefined && object.which?.value !== null) {
-          message.which = { $case: "regionId", value: object.which.value };
-        }
-        break;
-      }
-      case "key": {
-        if (object.which?.value !== undefined && object.which?.value !== null) {
-          message.which = { $case: "key", value: object.which.value };
-        }
-        break;
-      }
-      case "range": {
-        if (object.which?.value !== undefined && object.which?.value !== null) {
-          message.which = { $case: "range", value: KeyRange.fromPartial(object.which.value) };
-        }
-        break;
-      }
-      case "partition": {
-        if (object.which?.value !== undefined && object.which?.value !== null) {
-          message.which = { $case: "partition", value: object.which.value };
-        }
-        break;
-      }
-    }
-    message.to = object.to ?? "";
-    message.forMs = object.forMs ?? 0;
-    message.expectVersion = object.expectVersion ?? undefined;
-    message.dryRun = object.dryRun ?? false;
-    message.force = object.force ?? false;
-    message.keepPaused = object.keepPaused ?? false;
-    message.afterDrain = object.afterDrain ?? "";
-    return message;
-  },
 };
 
 function createBaseStartReloadRequest(): StartReloadRequest {
@@ -13783,22 +12009,6 @@ export const StartReloadRequest: MessageFns<StartReloadRequest> = {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
   },
-
-  create(base?: DeepPartial<StartReloadRequest>): StartReloadRequest {
-    return StartReloadRequest.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<StartReloadRequest>): StartReloadRequest {
-    const message = createBaseStartReloadRequest();
-    message.header = (object.header !== undefined && object.header !== null)
-      ? RequestHeader.fromPartial(object.header)
-      : undefined;
-    message.ranges = object.ranges?.map((e) => KeyRange.fromPartial(e)) || [];
-    message.storeId = object.storeId ?? 0;
-    message.authoritative = object.authoritative ?? false;
-    message.keepPaused = object.keepPaused ?? false;
-    message.expectVersion = object.expectVersion ?? undefined;
-    return message;
-  },
 };
 
 function createBaseReloadRequest(): ReloadRequest {
@@ -13844,17 +12054,6 @@ export const ReloadRequest: MessageFns<ReloadRequest> = {
     } finally {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
-  },
-
-  create(base?: DeepPartial<ReloadRequest>): ReloadRequest {
-    return ReloadRequest.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<ReloadRequest>): ReloadRequest {
-    const message = createBaseReloadRequest();
-    message.header = (object.header !== undefined && object.header !== null)
-      ? RequestHeader.fromPartial(object.header)
-      : undefined;
-    return message;
   },
 };
 
@@ -13912,20 +12111,6 @@ export const ReloadResponse: MessageFns<ReloadResponse> = {
     } finally {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
-  },
-
-  create(base?: DeepPartial<ReloadResponse>): ReloadResponse {
-    return ReloadResponse.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<ReloadResponse>): ReloadResponse {
-    const message = createBaseReloadResponse();
-    message.refusal = (object.refusal !== undefined && object.refusal !== null)
-      ? Refusal.fromPartial(object.refusal)
-      : undefined;
-    message.reload = (object.reload !== undefined && object.reload !== null)
-      ? Reload.fromPartial(object.reload)
-      : undefined;
-    return message;
   },
 };
 
@@ -14095,25 +12280,6 @@ export const Reload: MessageFns<Reload> = {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
   },
-
-  create(base?: DeepPartial<Reload>): Reload {
-    return Reload.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<Reload>): Reload {
-    const message = createBaseReload();
-    message.id = object.id ?? 0;
-    message.state = object.state ?? "";
-    message.by = object.by ?? "";
-    message.reason = object.reason ?? "";
-    message.sinceUnixMs = object.sinceUnixMs ?? 0;
-    message.storeId = object.storeId ?? 0;
-    message.regionId = object.regionId ?? 0;
-    message.total = object.total ?? 0;
-    message.done = object.done ?? 0;
-    message.failed = object.failed ?? 0;
-    message.results = object.results?.map((e) => ReloadResult.fromPartial(e)) || [];
-    return message;
-  },
 };
 
 function createBaseReloadResult(): ReloadResult {
@@ -14215,20 +12381,6 @@ export const ReloadResult: MessageFns<ReloadResult> = {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
   },
-
-  create(base?: DeepPartial<ReloadResult>): ReloadResult {
-    return ReloadResult.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<ReloadResult>): ReloadResult {
-    const message = createBaseReloadResult();
-    message.regionId = object.regionId ?? 0;
-    message.startKey = object.startKey ?? new Uint8Array(0);
-    message.endKey = object.endKey ?? new Uint8Array(0);
-    message.from = object.from ?? "";
-    message.code = object.code ?? "";
-    message.message = object.message ?? "";
-    return message;
-  },
 };
 
 function createBaseKeyRange(): KeyRange {
@@ -14285,16 +12437,6 @@ export const KeyRange: MessageFns<KeyRange> = {
     } finally {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
-  },
-
-  create(base?: DeepPartial<KeyRange>): KeyRange {
-    return KeyRange.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<KeyRange>): KeyRange {
-    const message = createBaseKeyRange();
-    message.start = object.start ?? new Uint8Array(0);
-    message.end = object.end ?? new Uint8Array(0);
-    return message;
   },
 };
 
@@ -14364,19 +12506,6 @@ export const SetMaintenanceResponse: MessageFns<SetMaintenanceResponse> = {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
   },
-
-  create(base?: DeepPartial<SetMaintenanceResponse>): SetMaintenanceResponse {
-    return SetMaintenanceResponse.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<SetMaintenanceResponse>): SetMaintenanceResponse {
-    const message = createBaseSetMaintenanceResponse();
-    message.refusal = (object.refusal !== undefined && object.refusal !== null)
-      ? Refusal.fromPartial(object.refusal)
-      : undefined;
-    message.results = object.results?.map((e) => MaintenanceResult.fromPartial(e)) || [];
-    message.rest = (object.rest !== undefined && object.rest !== null) ? KeyRange.fromPartial(object.rest) : undefined;
-    return message;
-  },
 };
 
 function createBaseMaintenanceResult(): MaintenanceResult {
@@ -14445,23 +12574,6 @@ export const MaintenanceResult: MessageFns<MaintenanceResult> = {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
   },
-
-  create(base?: DeepPartial<MaintenanceResult>): MaintenanceResult {
-    return MaintenanceResult.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<MaintenanceResult>): MaintenanceResult {
-    const message = createBaseMaintenanceResult();
-    message.region = (object.region !== undefined && object.region !== null)
-      ? Region.fromPartial(object.region)
-      : undefined;
-    message.refusal = (object.refusal !== undefined && object.refusal !== null)
-      ? Refusal.fromPartial(object.refusal)
-      : undefined;
-    message.operator = (object.operator !== undefined && object.operator !== null)
-      ? Operator.fromPartial(object.operator)
-      : undefined;
-    return message;
-  },
 };
 
 function createBaseLabelConstraint(): LabelConstraint {
@@ -14529,17 +12641,6 @@ export const LabelConstraint: MessageFns<LabelConstraint> = {
     } finally {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
-  },
-
-  create(base?: DeepPartial<LabelConstraint>): LabelConstraint {
-    return LabelConstraint.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<LabelConstraint>): LabelConstraint {
-    const message = createBaseLabelConstraint();
-    message.key = object.key ?? "";
-    message.op = object.op ?? "";
-    message.values = object.values?.map((e) => e) || [];
-    return message;
   },
 };
 
@@ -14721,26 +12822,6 @@ export const PlacementRule: MessageFns<PlacementRule> = {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
   },
-
-  create(base?: DeepPartial<PlacementRule>): PlacementRule {
-    return PlacementRule.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<PlacementRule>): PlacementRule {
-    const message = createBasePlacementRule();
-    message.group = object.group ?? "";
-    message.id = object.id ?? "";
-    message.index = object.index ?? 0;
-    message.override = object.override ?? false;
-    message.start = object.start ?? new Uint8Array(0);
-    message.end = object.end ?? new Uint8Array(0);
-    message.role = object.role ?? "";
-    message.count = object.count ?? 0;
-    message.constraints = object.constraints?.map((e) => LabelConstraint.fromPartial(e)) || [];
-    message.locationLabels = object.locationLabels?.map((e) => e) || [];
-    message.isolationLevel = object.isolationLevel ?? "";
-    message.version = object.version ?? 0;
-    return message;
-  },
 };
 
 function createBaseListRulesRequest(): ListRulesRequest {
@@ -14820,20 +12901,6 @@ export const ListRulesRequest: MessageFns<ListRulesRequest> = {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
   },
-
-  create(base?: DeepPartial<ListRulesRequest>): ListRulesRequest {
-    return ListRulesRequest.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<ListRulesRequest>): ListRulesRequest {
-    const message = createBaseListRulesRequest();
-    message.header = (object.header !== undefined && object.header !== null)
-      ? RequestHeader.fromPartial(object.header)
-      : undefined;
-    message.group = object.group ?? "";
-    message.id = object.id ?? "";
-    message.key = object.key ?? undefined;
-    return message;
-  },
 };
 
 function createBaseListRulesResponse(): ListRulesResponse {
@@ -14890,18 +12957,6 @@ export const ListRulesResponse: MessageFns<ListRulesResponse> = {
     } finally {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
-  },
-
-  create(base?: DeepPartial<ListRulesResponse>): ListRulesResponse {
-    return ListRulesResponse.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<ListRulesResponse>): ListRulesResponse {
-    const message = createBaseListRulesResponse();
-    message.refusal = (object.refusal !== undefined && object.refusal !== null)
-      ? Refusal.fromPartial(object.refusal)
-      : undefined;
-    message.rules = object.rules?.map((e) => PlacementRule.fromPartial(e)) || [];
-    return message;
   },
 };
 
@@ -14992,23 +13047,6 @@ export const SetRuleRequest: MessageFns<SetRuleRequest> = {
     } finally {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
-  },
-
-  create(base?: DeepPartial<SetRuleRequest>): SetRuleRequest {
-    return SetRuleRequest.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<SetRuleRequest>): SetRuleRequest {
-    const message = createBaseSetRuleRequest();
-    message.header = (object.header !== undefined && object.header !== null)
-      ? RequestHeader.fromPartial(object.header)
-      : undefined;
-    message.rule = (object.rule !== undefined && object.rule !== null)
-      ? PlacementRule.fromPartial(object.rule)
-      : undefined;
-    message.dryRun = object.dryRun ?? false;
-    message.expectVersion = object.expectVersion ?? undefined;
-    message.reason = object.reason ?? "";
-    return message;
   },
 };
 
@@ -15111,22 +13149,6 @@ export const DeleteRuleRequest: MessageFns<DeleteRuleRequest> = {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
   },
-
-  create(base?: DeepPartial<DeleteRuleRequest>): DeleteRuleRequest {
-    return DeleteRuleRequest.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<DeleteRuleRequest>): DeleteRuleRequest {
-    const message = createBaseDeleteRuleRequest();
-    message.header = (object.header !== undefined && object.header !== null)
-      ? RequestHeader.fromPartial(object.header)
-      : undefined;
-    message.group = object.group ?? "";
-    message.id = object.id ?? "";
-    message.dryRun = object.dryRun ?? false;
-    message.expectVersion = object.expectVersion ?? undefined;
-    message.reason = object.reason ?? "";
-    return message;
-  },
 };
 
 function createBaseChangeRuleResponse(): ChangeRuleResponse {
@@ -15217,23 +13239,6 @@ export const ChangeRuleResponse: MessageFns<ChangeRuleResponse> = {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
   },
-
-  create(base?: DeepPartial<ChangeRuleResponse>): ChangeRuleResponse {
-    return ChangeRuleResponse.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<ChangeRuleResponse>): ChangeRuleResponse {
-    const message = createBaseChangeRuleResponse();
-    message.refusal = (object.refusal !== undefined && object.refusal !== null)
-      ? Refusal.fromPartial(object.refusal)
-      : undefined;
-    message.outcome = object.outcome ?? "";
-    message.rule = (object.rule !== undefined && object.rule !== null)
-      ? PlacementRule.fromPartial(object.rule)
-      : undefined;
-    message.regionsToSplit = object.regionsToSplit ?? 0;
-    message.regionsToChange = object.regionsToChange ?? 0;
-    return message;
-  },
 };
 
 function createBaseReleaseSafePointRequest(): ReleaseSafePointRequest {
@@ -15291,18 +13296,6 @@ export const ReleaseSafePointRequest: MessageFns<ReleaseSafePointRequest> = {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
   },
-
-  create(base?: DeepPartial<ReleaseSafePointRequest>): ReleaseSafePointRequest {
-    return ReleaseSafePointRequest.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<ReleaseSafePointRequest>): ReleaseSafePointRequest {
-    const message = createBaseReleaseSafePointRequest();
-    message.header = (object.header !== undefined && object.header !== null)
-      ? RequestHeader.fromPartial(object.header)
-      : undefined;
-    message.service = object.service ?? "";
-    return message;
-  },
 };
 
 function createBaseReleaseSafePointResponse(): ReleaseSafePointResponse {
@@ -15337,14 +13330,6 @@ export const ReleaseSafePointResponse: MessageFns<ReleaseSafePointResponse> = {
     } finally {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
-  },
-
-  create(base?: DeepPartial<ReleaseSafePointResponse>): ReleaseSafePointResponse {
-    return ReleaseSafePointResponse.fromPartial(base ?? {});
-  },
-  fromPartial(_: DeepPartial<ReleaseSafePointResponse>): ReleaseSafePointResponse {
-    const message = createBaseReleaseSafePointResponse();
-    return message;
   },
 };
 
@@ -15391,17 +13376,6 @@ export const GetTransactionsRequest: MessageFns<GetTransactionsRequest> = {
     } finally {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
-  },
-
-  create(base?: DeepPartial<GetTransactionsRequest>): GetTransactionsRequest {
-    return GetTransactionsRequest.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<GetTransactionsRequest>): GetTransactionsRequest {
-    const message = createBaseGetTransactionsRequest();
-    message.header = (object.header !== undefined && object.header !== null)
-      ? RequestHeader.fromPartial(object.header)
-      : undefined;
-    return message;
   },
 };
 
@@ -15547,23 +13521,6 @@ export const GetTransactionsResponse: MessageFns<GetTransactionsResponse> = {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
   },
-
-  create(base?: DeepPartial<GetTransactionsResponse>): GetTransactionsResponse {
-    return GetTransactionsResponse.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<GetTransactionsResponse>): GetTransactionsResponse {
-    const message = createBaseGetTransactionsResponse();
-    message.nowTs = object.nowTs ?? "0";
-    message.historyMs = object.historyMs ?? 0;
-    message.safePoint = object.safePoint ?? "0";
-    message.outcomeSafePoint = object.outcomeSafePoint ?? "0";
-    message.versionedRegions = object.versionedRegions ?? 0;
-    message.services = object.services?.map((e) => GetTransactionsResponse_Service.fromPartial(e)) || [];
-    message.blockers = object.blockers?.map((e) => GetTransactionsResponse_Blocker.fromPartial(e)) || [];
-    message.waits = object.waits?.map((e) => GetTransactionsResponse_Wait.fromPartial(e)) || [];
-    message.jumps = object.jumps?.map((e) => TimestampJump.fromPartial(e)) || [];
-    return message;
-  },
 };
 
 function createBaseGetTransactionsResponse_Service(): GetTransactionsResponse_Service {
@@ -15631,17 +13588,6 @@ export const GetTransactionsResponse_Service: MessageFns<GetTransactionsResponse
     } finally {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
-  },
-
-  create(base?: DeepPartial<GetTransactionsResponse_Service>): GetTransactionsResponse_Service {
-    return GetTransactionsResponse_Service.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<GetTransactionsResponse_Service>): GetTransactionsResponse_Service {
-    const message = createBaseGetTransactionsResponse_Service();
-    message.id = object.id ?? "";
-    message.safePoint = object.safePoint ?? "0";
-    message.ttlSeconds = object.ttlSeconds ?? 0;
-    return message;
   },
 };
 
@@ -15722,18 +13668,6 @@ export const GetTransactionsResponse_Blocker: MessageFns<GetTransactionsResponse
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
   },
-
-  create(base?: DeepPartial<GetTransactionsResponse_Blocker>): GetTransactionsResponse_Blocker {
-    return GetTransactionsResponse_Blocker.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<GetTransactionsResponse_Blocker>): GetTransactionsResponse_Blocker {
-    const message = createBaseGetTransactionsResponse_Blocker();
-    message.cause = object.cause ?? "";
-    message.message = object.message ?? "";
-    message.hint = object.hint ?? "";
-    message.isStuck = object.isStuck ?? false;
-    return message;
-  },
 };
 
 function createBaseGetTransactionsResponse_Wait(): GetTransactionsResponse_Wait {
@@ -15801,17 +13735,6 @@ export const GetTransactionsResponse_Wait: MessageFns<GetTransactionsResponse_Wa
     } finally {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
-  },
-
-  create(base?: DeepPartial<GetTransactionsResponse_Wait>): GetTransactionsResponse_Wait {
-    return GetTransactionsResponse_Wait.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<GetTransactionsResponse_Wait>): GetTransactionsResponse_Wait {
-    const message = createBaseGetTransactionsResponse_Wait();
-    message.waiter = object.waiter ?? "0";
-    message.holder = object.holder ?? "0";
-    message.key = object.key ?? new Uint8Array(0);
-    return message;
   },
 };
 
@@ -16258,15 +14181,6 @@ export const AdminDefinition = {
   },
 } as const;
 
-type Builtin = Date | Function | Uint8Array | string | number | boolean | undefined;
-
-export type DeepPartial<T> = T extends Builtin ? T
-  : T extends globalThis.Array<infer U> ? globalThis.Array<DeepPartial<U>>
-  : T extends ReadonlyArray<infer U> ? ReadonlyArray<DeepPartial<U>>
-  : T extends { $case: string; value: unknown } ? { $case: T["$case"]; value?: DeepPartial<T["value"]> }
-  : T extends {} ? { [K in keyof T]?: DeepPartial<T[K]> }
-  : Partial<T>;
-
 function longToNumber(int64: bigint | string): number {
   const num = globalThis.Number(int64);
   if (num > globalThis.Number.MAX_SAFE_INTEGER) {
@@ -16281,6 +14195,4 @@ function longToNumber(int64: bigint | string): number {
 export interface MessageFns<T> {
   encode(message: T, writer?: BinaryWriter): BinaryWriter;
   decode(input: BinaryReader | Uint8Array, length?: number): T;
-  create(base?: DeepPartial<T>): T;
-  fromPartial(object: DeepPartial<T>): T;
 }

@@ -302,21 +302,6 @@ export const CaptureRequest: MessageFns<CaptureRequest> = {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
   },
-
-  create(base?: DeepPartial<CaptureRequest>): CaptureRequest {
-    return CaptureRequest.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<CaptureRequest>): CaptureRequest {
-    const message = createBaseCaptureRequest();
-    message.context = (object.context !== undefined && object.context !== null)
-      ? Context.fromPartial(object.context)
-      : undefined;
-    message.keepPrevious = object.keepPrevious ?? false;
-    message.retentionMs = object.retentionMs ?? 0;
-    message.forMs = object.forMs ?? 0;
-    message.range = (object.range !== undefined && object.range !== null) ? Range.fromPartial(object.range) : undefined;
-    return message;
-  },
 };
 
 function createBaseCaptureReply(): CaptureReply {
@@ -396,20 +381,6 @@ export const CaptureReply: MessageFns<CaptureReply> = {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
   },
-
-  create(base?: DeepPartial<CaptureReply>): CaptureReply {
-    return CaptureReply.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<CaptureReply>): CaptureReply {
-    const message = createBaseCaptureReply();
-    message.regionError = (object.regionError !== undefined && object.regionError !== null)
-      ? Error.fromPartial(object.regionError)
-      : undefined;
-    message.error = object.error ?? "";
-    message.part = (object.part !== undefined && object.part !== null) ? Part.fromPartial(object.part) : undefined;
-    message.ts = object.ts ?? "0";
-    return message;
-  },
 };
 
 function createBasePart(): Part {
@@ -488,18 +459,6 @@ export const Part: MessageFns<Part> = {
     } finally {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
-  },
-
-  create(base?: DeepPartial<Part>): Part {
-    return Part.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<Part>): Part {
-    const message = createBasePart();
-    message.startKey = object.startKey ?? new Uint8Array(0);
-    message.endKey = object.endKey ?? new Uint8Array(0);
-    message.openTs = object.openTs ?? "0";
-    message.regionId = object.regionId ?? 0;
-    return message;
   },
 };
 
@@ -633,24 +592,6 @@ export const ReadRequest: MessageFns<ReadRequest> = {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
   },
-
-  create(base?: DeepPartial<ReadRequest>): ReadRequest {
-    return ReadRequest.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<ReadRequest>): ReadRequest {
-    const message = createBaseReadRequest();
-    message.context = (object.context !== undefined && object.context !== null)
-      ? Context.fromPartial(object.context)
-      : undefined;
-    message.startKey = object.startKey ?? new Uint8Array(0);
-    message.openTs = object.openTs ?? "0";
-    message.afterTs = object.afterTs ?? "0";
-    message.afterNumber = object.afterNumber ?? 0;
-    message.waitMs = object.waitMs ?? 0;
-    message.range = (object.range !== undefined && object.range !== null) ? Range.fromPartial(object.range) : undefined;
-    message.pageBytes = object.pageBytes ?? undefined;
-    return message;
-  },
 };
 
 function createBaseRange(): Range {
@@ -708,16 +649,6 @@ export const Range: MessageFns<Range> = {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
   },
-
-  create(base?: DeepPartial<Range>): Range {
-    return Range.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<Range>): Range {
-    const message = createBaseRange();
-    message.startKey = object.startKey ?? new Uint8Array(0);
-    message.endKey = object.endKey ?? new Uint8Array(0);
-    return message;
-  },
 };
 
 function createBasePosition(): Position {
@@ -774,16 +705,6 @@ export const Position: MessageFns<Position> = {
     } finally {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
-  },
-
-  create(base?: DeepPartial<Position>): Position {
-    return Position.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<Position>): Position {
-    const message = createBasePosition();
-    message.ts = object.ts ?? "0";
-    message.number = object.number ?? 0;
-    return message;
   },
 };
 
@@ -917,26 +838,6 @@ export const ReadReply: MessageFns<ReadReply> = {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
   },
-
-  create(base?: DeepPartial<ReadReply>): ReadReply {
-    return ReadReply.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<ReadReply>): ReadReply {
-    const message = createBaseReadReply();
-    message.regionError = (object.regionError !== undefined && object.regionError !== null)
-      ? Error.fromPartial(object.regionError)
-      : undefined;
-    message.error = object.error ?? "";
-    message.changes = object.changes?.map((e) => Change.fromPartial(e)) || [];
-    message.closing = (object.closing !== undefined && object.closing !== null)
-      ? Closing.fromPartial(object.closing)
-      : undefined;
-    message.throughTs = object.throughTs ?? "0";
-    message.isForgotten = object.isForgotten ?? false;
-    message.watermarkTs = object.watermarkTs ?? "0";
-    message.next = (object.next !== undefined && object.next !== null) ? Position.fromPartial(object.next) : undefined;
-    return message;
-  },
 };
 
 function createBaseReadManyRequest(): ReadManyRequest {
@@ -1005,19 +906,6 @@ export const ReadManyRequest: MessageFns<ReadManyRequest> = {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
   },
-
-  create(base?: DeepPartial<ReadManyRequest>): ReadManyRequest {
-    return ReadManyRequest.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<ReadManyRequest>): ReadManyRequest {
-    const message = createBaseReadManyRequest();
-    message.id = object.id ?? 0;
-    message.read = (object.read !== undefined && object.read !== null)
-      ? ReadRequest.fromPartial(object.read)
-      : undefined;
-    message.timeoutMs = object.timeoutMs ?? 0;
-    return message;
-  },
 };
 
 function createBaseReadManyReply(): ReadManyReply {
@@ -1074,16 +962,6 @@ export const ReadManyReply: MessageFns<ReadManyReply> = {
     } finally {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
-  },
-
-  create(base?: DeepPartial<ReadManyReply>): ReadManyReply {
-    return ReadManyReply.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<ReadManyReply>): ReadManyReply {
-    const message = createBaseReadManyReply();
-    message.id = object.id ?? 0;
-    message.page = (object.page !== undefined && object.page !== null) ? ReadReply.fromPartial(object.page) : undefined;
-    return message;
   },
 };
 
@@ -1253,25 +1131,6 @@ export const Change: MessageFns<Change> = {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
   },
-
-  create(base?: DeepPartial<Change>): Change {
-    return Change.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<Change>): Change {
-    const message = createBaseChange();
-    message.type = object.type ?? 0;
-    message.key = object.key ?? new Uint8Array(0);
-    message.value = object.value ?? new Uint8Array(0);
-    message.endKey = object.endKey ?? new Uint8Array(0);
-    message.expireAtMs = object.expireAtMs ?? 0;
-    message.previous = object.previous ?? undefined;
-    message.isExpiry = object.isExpiry ?? false;
-    message.ts = object.ts ?? "0";
-    message.number = object.number ?? 0;
-    message.existed = object.existed ?? false;
-    message.commitTs = object.commitTs ?? undefined;
-    return message;
-  },
 };
 
 function createBaseClosing(): Closing {
@@ -1340,17 +1199,6 @@ export const Closing: MessageFns<Closing> = {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
   },
-
-  create(base?: DeepPartial<Closing>): Closing {
-    return Closing.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<Closing>): Closing {
-    const message = createBaseClosing();
-    message.endTs = object.endTs ?? "0";
-    message.children = object.children?.map((e) => Part.fromPartial(e)) || [];
-    message.parents = object.parents?.map((e) => Part.fromPartial(e)) || [];
-    return message;
-  },
 };
 
 function createBaseListPartsRequest(): ListPartsRequest {
@@ -1407,18 +1255,6 @@ export const ListPartsRequest: MessageFns<ListPartsRequest> = {
     } finally {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
-  },
-
-  create(base?: DeepPartial<ListPartsRequest>): ListPartsRequest {
-    return ListPartsRequest.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<ListPartsRequest>): ListPartsRequest {
-    const message = createBaseListPartsRequest();
-    message.context = (object.context !== undefined && object.context !== null)
-      ? Context.fromPartial(object.context)
-      : undefined;
-    message.range = (object.range !== undefined && object.range !== null) ? Range.fromPartial(object.range) : undefined;
-    return message;
   },
 };
 
@@ -1510,21 +1346,6 @@ export const ListPartsReply: MessageFns<ListPartsReply> = {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
   },
-
-  create(base?: DeepPartial<ListPartsReply>): ListPartsReply {
-    return ListPartsReply.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<ListPartsReply>): ListPartsReply {
-    const message = createBaseListPartsReply();
-    message.regionError = (object.regionError !== undefined && object.regionError !== null)
-      ? Error.fromPartial(object.regionError)
-      : undefined;
-    message.error = object.error ?? "";
-    message.parts = object.parts?.map((e) => KeptPart.fromPartial(e)) || [];
-    message.endKey = object.endKey ?? new Uint8Array(0);
-    message.lagMs = object.lagMs ?? 0;
-    return message;
-  },
 };
 
 function createBaseKeptPart(): KeptPart {
@@ -1615,19 +1436,6 @@ export const KeptPart: MessageFns<KeptPart> = {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
   },
-
-  create(base?: DeepPartial<KeptPart>): KeptPart {
-    return KeptPart.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<KeptPart>): KeptPart {
-    const message = createBaseKeptPart();
-    message.part = (object.part !== undefined && object.part !== null) ? Part.fromPartial(object.part) : undefined;
-    message.parents = object.parents?.map((e) => Part.fromPartial(e)) || [];
-    message.endTs = object.endTs ?? "0";
-    message.forgottenTs = object.forgottenTs ?? "0";
-    message.bytes = object.bytes ?? 0;
-    return message;
-  },
 };
 
 function createBaseCheckUnchangedRequest(): CheckUnchangedRequest {
@@ -1706,20 +1514,6 @@ export const CheckUnchangedRequest: MessageFns<CheckUnchangedRequest> = {
     } finally {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
-  },
-
-  create(base?: DeepPartial<CheckUnchangedRequest>): CheckUnchangedRequest {
-    return CheckUnchangedRequest.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<CheckUnchangedRequest>): CheckUnchangedRequest {
-    const message = createBaseCheckUnchangedRequest();
-    message.context = (object.context !== undefined && object.context !== null)
-      ? Context.fromPartial(object.context)
-      : undefined;
-    message.range = (object.range !== undefined && object.range !== null) ? Range.fromPartial(object.range) : undefined;
-    message.afterTs = object.afterTs ?? "0";
-    message.throughTs = object.throughTs ?? "0";
-    return message;
   },
 };
 
@@ -1800,20 +1594,6 @@ export const CheckUnchangedReply: MessageFns<CheckUnchangedReply> = {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
   },
-
-  create(base?: DeepPartial<CheckUnchangedReply>): CheckUnchangedReply {
-    return CheckUnchangedReply.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<CheckUnchangedReply>): CheckUnchangedReply {
-    const message = createBaseCheckUnchangedReply();
-    message.regionError = (object.regionError !== undefined && object.regionError !== null)
-      ? Error.fromPartial(object.regionError)
-      : undefined;
-    message.error = object.error ?? "";
-    message.isUnchanged = object.isUnchanged ?? false;
-    message.endKey = object.endKey ?? new Uint8Array(0);
-    return message;
-  },
 };
 
 export type ChangesDefinition = typeof ChangesDefinition;
@@ -1869,15 +1649,6 @@ export const ChangesDefinition = {
   },
 } as const;
 
-type Builtin = Date | Function | Uint8Array | string | number | boolean | undefined;
-
-export type DeepPartial<T> = T extends Builtin ? T
-  : T extends globalThis.Array<infer U> ? globalThis.Array<DeepPartial<U>>
-  : T extends ReadonlyArray<infer U> ? ReadonlyArray<DeepPartial<U>>
-  : T extends { $case: string; value: unknown } ? { $case: T["$case"]; value?: DeepPartial<T["value"]> }
-  : T extends {} ? { [K in keyof T]?: DeepPartial<T[K]> }
-  : Partial<T>;
-
 function longToNumber(int64: bigint | string): number {
   const num = globalThis.Number(int64);
   if (num > globalThis.Number.MAX_SAFE_INTEGER) {
@@ -1892,6 +1663,4 @@ function longToNumber(int64: bigint | string): number {
 export interface MessageFns<T> {
   encode(message: T, writer?: BinaryWriter): BinaryWriter;
   decode(input: BinaryReader | Uint8Array, length?: number): T;
-  create(base?: DeepPartial<T>): T;
-  fromPartial(object: DeepPartial<T>): T;
 }

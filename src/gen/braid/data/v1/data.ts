@@ -287,16 +287,6 @@ export const VersionsRequest: MessageFns<VersionsRequest> = {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
   },
-
-  create(base?: DeepPartial<VersionsRequest>): VersionsRequest {
-    return VersionsRequest.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<VersionsRequest>): VersionsRequest {
-    const message = createBaseVersionsRequest();
-    message.storeId = object.storeId ?? 0;
-    message.regionIds = object.regionIds?.map((e) => e) || [];
-    return message;
-  },
 };
 
 function createBaseVersionsReply(): VersionsReply {
@@ -356,15 +346,6 @@ export const VersionsReply: MessageFns<VersionsReply> = {
     } finally {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
-  },
-
-  create(base?: DeepPartial<VersionsReply>): VersionsReply {
-    return VersionsReply.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<VersionsReply>): VersionsReply {
-    const message = createBaseVersionsReply();
-    message.versions = object.versions?.map((e) => e) || [];
-    return message;
   },
 };
 
@@ -445,18 +426,6 @@ export const Entry: MessageFns<Entry> = {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
   },
-
-  create(base?: DeepPartial<Entry>): Entry {
-    return Entry.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<Entry>): Entry {
-    const message = createBaseEntry();
-    message.key = object.key ?? new Uint8Array(0);
-    message.value = object.value ?? new Uint8Array(0);
-    message.expireAtMs = object.expireAtMs ?? 0;
-    message.revision = object.revision ?? "0";
-    return message;
-  },
 };
 
 function createBaseGetRequest(): GetRequest {
@@ -513,18 +482,6 @@ export const GetRequest: MessageFns<GetRequest> = {
     } finally {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
-  },
-
-  create(base?: DeepPartial<GetRequest>): GetRequest {
-    return GetRequest.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<GetRequest>): GetRequest {
-    const message = createBaseGetRequest();
-    message.context = (object.context !== undefined && object.context !== null)
-      ? Context.fromPartial(object.context)
-      : undefined;
-    message.keys = object.keys?.map((e) => e) || [];
-    return message;
   },
 };
 
@@ -605,20 +562,6 @@ export const GetReply: MessageFns<GetReply> = {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
   },
-
-  create(base?: DeepPartial<GetReply>): GetReply {
-    return GetReply.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<GetReply>): GetReply {
-    const message = createBaseGetReply();
-    message.regionError = (object.regionError !== undefined && object.regionError !== null)
-      ? Error.fromPartial(object.regionError)
-      : undefined;
-    message.error = object.error ?? "";
-    message.entries = object.entries?.map((e) => Entry.fromPartial(e)) || [];
-    message.nowMs = object.nowMs ?? 0;
-    return message;
-  },
 };
 
 function createBaseWriteRequest(): WriteRequest {
@@ -675,18 +618,6 @@ export const WriteRequest: MessageFns<WriteRequest> = {
     } finally {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
-  },
-
-  create(base?: DeepPartial<WriteRequest>): WriteRequest {
-    return WriteRequest.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<WriteRequest>): WriteRequest {
-    const message = createBaseWriteRequest();
-    message.context = (object.context !== undefined && object.context !== null)
-      ? Context.fromPartial(object.context)
-      : undefined;
-    message.ops = object.ops?.map((e) => WriteOp.fromPartial(e)) || [];
-    return message;
   },
 };
 
@@ -796,22 +727,6 @@ export const WriteOp: MessageFns<WriteOp> = {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
   },
-
-  create(base?: DeepPartial<WriteOp>): WriteOp {
-    return WriteOp.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<WriteOp>): WriteOp {
-    const message = createBaseWriteOp();
-    message.key = object.key ?? new Uint8Array(0);
-    message.delete = object.delete ?? false;
-    message.value = object.value ?? new Uint8Array(0);
-    message.ttlMs = object.ttlMs ?? 0;
-    message.expireAtMs = object.expireAtMs ?? 0;
-    message.condition = (object.condition !== undefined && object.condition !== null)
-      ? Condition.fromPartial(object.condition)
-      : undefined;
-    return message;
-  },
 };
 
 function createBaseDeleteRangeRequest(): DeleteRangeRequest {
@@ -891,20 +806,6 @@ export const DeleteRangeRequest: MessageFns<DeleteRangeRequest> = {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
   },
-
-  create(base?: DeepPartial<DeleteRangeRequest>): DeleteRangeRequest {
-    return DeleteRangeRequest.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<DeleteRangeRequest>): DeleteRangeRequest {
-    const message = createBaseDeleteRangeRequest();
-    message.context = (object.context !== undefined && object.context !== null)
-      ? Context.fromPartial(object.context)
-      : undefined;
-    message.startKey = object.startKey ?? new Uint8Array(0);
-    message.endKey = object.endKey ?? new Uint8Array(0);
-    message.keysMax = object.keysMax ?? 0;
-    return message;
-  },
 };
 
 function createBaseCondition(): Condition {
@@ -974,34 +875,6 @@ export const Condition: MessageFns<Condition> = {
     } finally {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
-  },
-
-  create(base?: DeepPartial<Condition>): Condition {
-    return Condition.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<Condition>): Condition {
-    const message = createBaseCondition();
-    switch (object.is?.$case) {
-      case "revision": {
-        if (object.is?.value !== undefined && object.is?.value !== null) {
-          message.is = { $case: "revision", value: object.is.value };
-        }
-        break;
-      }
-      case "value": {
-        if (object.is?.value !== undefined && object.is?.value !== null) {
-          message.is = { $case: "value", value: object.is.value };
-        }
-        break;
-      }
-      case "absent": {
-        if (object.is?.value !== undefined && object.is?.value !== null) {
-          message.is = { $case: "absent", value: object.is.value };
-        }
-        break;
-      }
-    }
-    return message;
   },
 };
 
@@ -1104,24 +977,6 @@ export const WriteReply: MessageFns<WriteReply> = {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
   },
-
-  create(base?: DeepPartial<WriteReply>): WriteReply {
-    return WriteReply.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<WriteReply>): WriteReply {
-    const message = createBaseWriteReply();
-    message.regionError = (object.regionError !== undefined && object.regionError !== null)
-      ? Error.fromPartial(object.regionError)
-      : undefined;
-    message.error = object.error ?? "";
-    message.written = object.written ?? false;
-    message.revision = object.revision ?? "0";
-    message.previous = object.previous?.map((e) => Previous.fromPartial(e)) || [];
-    message.deleted = (object.deleted !== undefined && object.deleted !== null)
-      ? DeletedPart.fromPartial(object.deleted)
-      : undefined;
-    return message;
-  },
 };
 
 function createBaseAdjustRequest(): AdjustRequest {
@@ -1200,20 +1055,6 @@ export const AdjustRequest: MessageFns<AdjustRequest> = {
     } finally {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
-  },
-
-  create(base?: DeepPartial<AdjustRequest>): AdjustRequest {
-    return AdjustRequest.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<AdjustRequest>): AdjustRequest {
-    const message = createBaseAdjustRequest();
-    message.context = (object.context !== undefined && object.context !== null)
-      ? Context.fromPartial(object.context)
-      : undefined;
-    message.key = object.key ?? new Uint8Array(0);
-    message.by = object.by ?? undefined;
-    message.ttlMs = object.ttlMs ?? 0;
-    return message;
   },
 };
 
@@ -1304,21 +1145,6 @@ export const AdjustReply: MessageFns<AdjustReply> = {
     } finally {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
-  },
-
-  create(base?: DeepPartial<AdjustReply>): AdjustReply {
-    return AdjustReply.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<AdjustReply>): AdjustReply {
-    const message = createBaseAdjustReply();
-    message.regionError = (object.regionError !== undefined && object.regionError !== null)
-      ? Error.fromPartial(object.regionError)
-      : undefined;
-    message.error = object.error ?? "";
-    message.unchanged = object.unchanged ?? "";
-    message.count = object.count ?? 0;
-    message.revision = object.revision ?? "0";
-    return message;
   },
 };
 
@@ -1452,24 +1278,6 @@ export const LockRequest: MessageFns<LockRequest> = {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
   },
-
-  create(base?: DeepPartial<LockRequest>): LockRequest {
-    return LockRequest.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<LockRequest>): LockRequest {
-    const message = createBaseLockRequest();
-    message.context = (object.context !== undefined && object.context !== null)
-      ? Context.fromPartial(object.context)
-      : undefined;
-    message.key = object.key ?? new Uint8Array(0);
-    message.owner = object.owner ?? "";
-    message.added = object.added?.map((e) => NewClaim.fromPartial(e)) || [];
-    message.renewed = object.renewed?.map((e) => e) || [];
-    message.removed = object.removed?.map((e) => e) || [];
-    message.waitMs = object.waitMs ?? 0;
-    message.revision = object.revision ?? "0";
-    return message;
-  },
 };
 
 function createBaseNewClaim(): NewClaim {
@@ -1548,18 +1356,6 @@ export const NewClaim: MessageFns<NewClaim> = {
     } finally {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
-  },
-
-  create(base?: DeepPartial<NewClaim>): NewClaim {
-    return NewClaim.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<NewClaim>): NewClaim {
-    const message = createBaseNewClaim();
-    message.id = object.id ?? "";
-    message.ttlMs = object.ttlMs ?? 0;
-    message.waits = object.waits ?? false;
-    message.value = object.value ?? undefined;
-    return message;
   },
 };
 
@@ -1662,22 +1458,6 @@ export const LockReply: MessageFns<LockReply> = {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
   },
-
-  create(base?: DeepPartial<LockReply>): LockReply {
-    return LockReply.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<LockReply>): LockReply {
-    const message = createBaseLockReply();
-    message.regionError = (object.regionError !== undefined && object.regionError !== null)
-      ? Error.fromPartial(object.regionError)
-      : undefined;
-    message.error = object.error ?? "";
-    message.ids = object.ids?.map((e) => e) || [];
-    message.holds = object.holds ?? false;
-    message.revision = object.revision ?? "0";
-    message.isOtherData = object.isOtherData ?? false;
-    return message;
-  },
 };
 
 function createBaseDeletedPart(): DeletedPart {
@@ -1735,16 +1515,6 @@ export const DeletedPart: MessageFns<DeletedPart> = {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
   },
-
-  create(base?: DeepPartial<DeletedPart>): DeletedPart {
-    return DeletedPart.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<DeletedPart>): DeletedPart {
-    const message = createBaseDeletedPart();
-    message.resumeKey = object.resumeKey ?? new Uint8Array(0);
-    message.keys = object.keys ?? 0;
-    return message;
-  },
 };
 
 function createBasePrevious(): Previous {
@@ -1801,16 +1571,6 @@ export const Previous: MessageFns<Previous> = {
     } finally {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
-  },
-
-  create(base?: DeepPartial<Previous>): Previous {
-    return Previous.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<Previous>): Previous {
-    const message = createBasePrevious();
-    message.exists = object.exists ?? false;
-    message.entry = (object.entry !== undefined && object.entry !== null) ? Entry.fromPartial(object.entry) : undefined;
-    return message;
   },
 };
 
@@ -1931,23 +1691,6 @@ export const ScanRequest: MessageFns<ScanRequest> = {
     } finally {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
-  },
-
-  create(base?: DeepPartial<ScanRequest>): ScanRequest {
-    return ScanRequest.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<ScanRequest>): ScanRequest {
-    const message = createBaseScanRequest();
-    message.context = (object.context !== undefined && object.context !== null)
-      ? Context.fromPartial(object.context)
-      : undefined;
-    message.startKey = object.startKey ?? new Uint8Array(0);
-    message.endKey = object.endKey ?? new Uint8Array(0);
-    message.limit = object.limit ?? 0;
-    message.reverse = object.reverse ?? false;
-    message.keysOnly = object.keysOnly ?? false;
-    message.openedAtVersion = object.openedAtVersion ?? undefined;
-    return message;
   },
 };
 
@@ -2081,24 +1824,6 @@ export const ScanPage: MessageFns<ScanPage> = {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
   },
-
-  create(base?: DeepPartial<ScanPage>): ScanPage {
-    return ScanPage.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<ScanPage>): ScanPage {
-    const message = createBaseScanPage();
-    message.regionError = (object.regionError !== undefined && object.regionError !== null)
-      ? Error.fromPartial(object.regionError)
-      : undefined;
-    message.error = object.error ?? "";
-    message.entries = object.entries?.map((e) => Entry.fromPartial(e)) || [];
-    message.nowMs = object.nowMs ?? 0;
-    message.startKey = object.startKey ?? new Uint8Array(0);
-    message.endKey = object.endKey ?? new Uint8Array(0);
-    message.done = object.done ?? false;
-    message.revision = object.revision ?? "0";
-    return message;
-  },
 };
 
 export type DataDefinition = typeof DataDefinition;
@@ -2162,15 +1887,6 @@ export const DataDefinition = {
   },
 } as const;
 
-type Builtin = Date | Function | Uint8Array | string | number | boolean | undefined;
-
-export type DeepPartial<T> = T extends Builtin ? T
-  : T extends globalThis.Array<infer U> ? globalThis.Array<DeepPartial<U>>
-  : T extends ReadonlyArray<infer U> ? ReadonlyArray<DeepPartial<U>>
-  : T extends { $case: string; value: unknown } ? { $case: T["$case"]; value?: DeepPartial<T["value"]> }
-  : T extends {} ? { [K in keyof T]?: DeepPartial<T[K]> }
-  : Partial<T>;
-
 function longToNumber(int64: bigint | string): number {
   const num = globalThis.Number(int64);
   if (num > globalThis.Number.MAX_SAFE_INTEGER) {
@@ -2185,6 +1901,4 @@ function longToNumber(int64: bigint | string): number {
 export interface MessageFns<T> {
   encode(message: T, writer?: BinaryWriter): BinaryWriter;
   decode(input: BinaryReader | Uint8Array, length?: number): T;
-  create(base?: DeepPartial<T>): T;
-  fromPartial(object: DeepPartial<T>): T;
 }

@@ -328,16 +328,6 @@ export const GroupRef: MessageFns<GroupRef> = {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
   },
-
-  create(base?: DeepPartial<GroupRef>): GroupRef {
-    return GroupRef.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<GroupRef>): GroupRef {
-    const message = createBaseGroupRef();
-    message.name = object.name ?? "";
-    message.createdMs = object.createdMs ?? 0;
-    return message;
-  },
 };
 
 function createBaseMember(): Member {
@@ -405,17 +395,6 @@ export const Member: MessageFns<Member> = {
     } finally {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
-  },
-
-  create(base?: DeepPartial<Member>): Member {
-    return Member.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<Member>): Member {
-    const message = createBaseMember();
-    message.memberId = object.memberId ?? "";
-    message.taskId = object.taskId ?? "";
-    message.sessionTimeoutMs = object.sessionTimeoutMs ?? 0;
-    return message;
   },
 };
 
@@ -597,26 +576,6 @@ export const Summary: MessageFns<Summary> = {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
   },
-
-  create(base?: DeepPartial<Summary>): Summary {
-    return Summary.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<Summary>): Summary {
-    const message = createBaseSummary();
-    message.name = object.name ?? "";
-    message.createdMs = object.createdMs ?? 0;
-    message.stream = object.stream ?? "";
-    message.brokers = object.brokers ?? "";
-    message.state = object.state ?? "";
-    message.generation = object.generation ?? 0;
-    message.members = object.members?.map((e) => Member.fromPartial(e)) || [];
-    message.partitions = object.partitions ?? 0;
-    message.unowned = object.unowned ?? 0;
-    message.lagMs = object.lagMs ?? 0;
-    message.config = object.config ?? "";
-    message.problems = object.problems?.map((e) => Problem.fromPartial(e)) || [];
-    return message;
-  },
 };
 
 function createBaseProblem(): Problem {
@@ -696,18 +655,6 @@ export const Problem: MessageFns<Problem> = {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
   },
-
-  create(base?: DeepPartial<Problem>): Problem {
-    return Problem.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<Problem>): Problem {
-    const message = createBaseProblem();
-    message.code = object.code ?? "";
-    message.message = object.message ?? "";
-    message.hint = object.hint ?? "";
-    message.cause = object.cause ?? "";
-    return message;
-  },
 };
 
 function createBaseCheckpoint(): Checkpoint {
@@ -776,17 +723,6 @@ export const Checkpoint: MessageFns<Checkpoint> = {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
   },
-
-  create(base?: DeepPartial<Checkpoint>): Checkpoint {
-    return Checkpoint.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<Checkpoint>): Checkpoint {
-    const message = createBaseCheckpoint();
-    message.key = object.key ?? "";
-    message.value = object.value ?? "";
-    message.version = object.version ?? 0;
-    return message;
-  },
 };
 
 function createBaseTransaction(): Transaction {
@@ -832,15 +768,6 @@ export const Transaction: MessageFns<Transaction> = {
     } finally {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
-  },
-
-  create(base?: DeepPartial<Transaction>): Transaction {
-    return Transaction.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<Transaction>): Transaction {
-    const message = createBaseTransaction();
-    message.changes = object.changes?.map((e) => Transaction_Change.fromPartial(e)) || [];
-    return message;
   },
 };
 
@@ -910,17 +837,6 @@ export const Transaction_Change: MessageFns<Transaction_Change> = {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
   },
-
-  create(base?: DeepPartial<Transaction_Change>): Transaction_Change {
-    return Transaction_Change.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<Transaction_Change>): Transaction_Change {
-    const message = createBaseTransaction_Change();
-    message.key = object.key ?? "";
-    message.expect = object.expect ?? 0;
-    message.value = object.value ?? undefined;
-    return message;
-  },
 };
 
 function createBaseReply(): Reply {
@@ -966,17 +882,6 @@ export const Reply: MessageFns<Reply> = {
     } finally {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
-  },
-
-  create(base?: DeepPartial<Reply>): Reply {
-    return Reply.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<Reply>): Reply {
-    const message = createBaseReply();
-    message.refusal = (object.refusal !== undefined && object.refusal !== null)
-      ? Refusal.fromPartial(object.refusal)
-      : undefined;
-    return message;
   },
 };
 
@@ -1057,20 +962,6 @@ export const OpenRequest: MessageFns<OpenRequest> = {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
   },
-
-  create(base?: DeepPartial<OpenRequest>): OpenRequest {
-    return OpenRequest.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<OpenRequest>): OpenRequest {
-    const message = createBaseOpenRequest();
-    message.header = (object.header !== undefined && object.header !== null)
-      ? RequestHeader.fromPartial(object.header)
-      : undefined;
-    message.name = object.name ?? "";
-    message.stream = object.stream ?? "";
-    message.brokers = object.brokers ?? "";
-    return message;
-  },
 };
 
 function createBaseOpenReply(): OpenReply {
@@ -1127,18 +1018,6 @@ export const OpenReply: MessageFns<OpenReply> = {
     } finally {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
-  },
-
-  create(base?: DeepPartial<OpenReply>): OpenReply {
-    return OpenReply.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<OpenReply>): OpenReply {
-    const message = createBaseOpenReply();
-    message.refusal = (object.refusal !== undefined && object.refusal !== null)
-      ? Refusal.fromPartial(object.refusal)
-      : undefined;
-    message.createdMs = object.createdMs ?? 0;
-    return message;
   },
 };
 
@@ -1218,22 +1097,6 @@ export const JoinRequest: MessageFns<JoinRequest> = {
     } finally {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
-  },
-
-  create(base?: DeepPartial<JoinRequest>): JoinRequest {
-    return JoinRequest.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<JoinRequest>): JoinRequest {
-    const message = createBaseJoinRequest();
-    message.header = (object.header !== undefined && object.header !== null)
-      ? RequestHeader.fromPartial(object.header)
-      : undefined;
-    message.group = (object.group !== undefined && object.group !== null)
-      ? GroupRef.fromPartial(object.group)
-      : undefined;
-    message.taskId = object.taskId ?? "";
-    message.sessionTimeoutMs = object.sessionTimeoutMs ?? 0;
-    return message;
   },
 };
 
@@ -1336,24 +1199,6 @@ export const HeartbeatRequest: MessageFns<HeartbeatRequest> = {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
   },
-
-  create(base?: DeepPartial<HeartbeatRequest>): HeartbeatRequest {
-    return HeartbeatRequest.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<HeartbeatRequest>): HeartbeatRequest {
-    const message = createBaseHeartbeatRequest();
-    message.header = (object.header !== undefined && object.header !== null)
-      ? RequestHeader.fromPartial(object.header)
-      : undefined;
-    message.group = (object.group !== undefined && object.group !== null)
-      ? GroupRef.fromPartial(object.group)
-      : undefined;
-    message.taskId = object.taskId ?? "";
-    message.generation = object.generation ?? 0;
-    message.isRejoining = object.isRejoining ?? false;
-    message.waitMs = object.waitMs ?? 0;
-    return message;
-  },
 };
 
 function createBaseHeartbeatReply(): HeartbeatReply {
@@ -1444,21 +1289,6 @@ export const HeartbeatReply: MessageFns<HeartbeatReply> = {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
   },
-
-  create(base?: DeepPartial<HeartbeatReply>): HeartbeatReply {
-    return HeartbeatReply.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<HeartbeatReply>): HeartbeatReply {
-    const message = createBaseHeartbeatReply();
-    message.refusal = (object.refusal !== undefined && object.refusal !== null)
-      ? Refusal.fromPartial(object.refusal)
-      : undefined;
-    message.memberId = object.memberId ?? "";
-    message.isRebalancing = object.isRebalancing ?? false;
-    message.generation = object.generation ?? 0;
-    message.members = object.members?.map((e) => Member.fromPartial(e)) || [];
-    return message;
-  },
 };
 
 function createBaseLeaveRequest(): LeaveRequest {
@@ -1537,22 +1367,6 @@ export const LeaveRequest: MessageFns<LeaveRequest> = {
     } finally {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
-  },
-
-  create(base?: DeepPartial<LeaveRequest>): LeaveRequest {
-    return LeaveRequest.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<LeaveRequest>): LeaveRequest {
-    const message = createBaseLeaveRequest();
-    message.header = (object.header !== undefined && object.header !== null)
-      ? RequestHeader.fromPartial(object.header)
-      : undefined;
-    message.group = (object.group !== undefined && object.group !== null)
-      ? GroupRef.fromPartial(object.group)
-      : undefined;
-    message.member = object.member ?? "";
-    message.generation = object.generation ?? 0;
-    return message;
   },
 };
 
@@ -1633,22 +1447,6 @@ export const ReportRequest: MessageFns<ReportRequest> = {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
   },
-
-  create(base?: DeepPartial<ReportRequest>): ReportRequest {
-    return ReportRequest.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<ReportRequest>): ReportRequest {
-    const message = createBaseReportRequest();
-    message.header = (object.header !== undefined && object.header !== null)
-      ? RequestHeader.fromPartial(object.header)
-      : undefined;
-    message.group = (object.group !== undefined && object.group !== null)
-      ? GroupRef.fromPartial(object.group)
-      : undefined;
-    message.members = object.members?.map((e) => Member.fromPartial(e)) || [];
-    message.generation = object.generation ?? 0;
-    return message;
-  },
 };
 
 function createBaseAppendRequest(): AppendRequest {
@@ -1717,21 +1515,6 @@ export const AppendRequest: MessageFns<AppendRequest> = {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
   },
-
-  create(base?: DeepPartial<AppendRequest>): AppendRequest {
-    return AppendRequest.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<AppendRequest>): AppendRequest {
-    const message = createBaseAppendRequest();
-    message.header = (object.header !== undefined && object.header !== null)
-      ? RequestHeader.fromPartial(object.header)
-      : undefined;
-    message.group = (object.group !== undefined && object.group !== null)
-      ? GroupRef.fromPartial(object.group)
-      : undefined;
-    message.message = object.message ?? new Uint8Array(0);
-    return message;
-  },
 };
 
 function createBaseAppendReply(): AppendReply {
@@ -1788,18 +1571,6 @@ export const AppendReply: MessageFns<AppendReply> = {
     } finally {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
-  },
-
-  create(base?: DeepPartial<AppendReply>): AppendReply {
-    return AppendReply.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<AppendReply>): AppendReply {
-    const message = createBaseAppendReply();
-    message.refusal = (object.refusal !== undefined && object.refusal !== null)
-      ? Refusal.fromPartial(object.refusal)
-      : undefined;
-    message.offset = object.offset ?? 0;
-    return message;
   },
 };
 
@@ -1879,22 +1650,6 @@ export const ReadRequest: MessageFns<ReadRequest> = {
     } finally {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
-  },
-
-  create(base?: DeepPartial<ReadRequest>): ReadRequest {
-    return ReadRequest.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<ReadRequest>): ReadRequest {
-    const message = createBaseReadRequest();
-    message.header = (object.header !== undefined && object.header !== null)
-      ? RequestHeader.fromPartial(object.header)
-      : undefined;
-    message.group = (object.group !== undefined && object.group !== null)
-      ? GroupRef.fromPartial(object.group)
-      : undefined;
-    message.from = object.from ?? 0;
-    message.waitMs = object.waitMs ?? 0;
-    return message;
   },
 };
 
@@ -1986,21 +1741,6 @@ export const ReadReply: MessageFns<ReadReply> = {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
   },
-
-  create(base?: DeepPartial<ReadReply>): ReadReply {
-    return ReadReply.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<ReadReply>): ReadReply {
-    const message = createBaseReadReply();
-    message.refusal = (object.refusal !== undefined && object.refusal !== null)
-      ? Refusal.fromPartial(object.refusal)
-      : undefined;
-    message.begin = object.begin ?? 0;
-    message.end = object.end ?? 0;
-    message.first = object.first ?? 0;
-    message.messages = object.messages?.map((e) => e) || [];
-    return message;
-  },
 };
 
 function createBaseTruncateRequest(): TruncateRequest {
@@ -2068,21 +1808,6 @@ export const TruncateRequest: MessageFns<TruncateRequest> = {
     } finally {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
-  },
-
-  create(base?: DeepPartial<TruncateRequest>): TruncateRequest {
-    return TruncateRequest.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<TruncateRequest>): TruncateRequest {
-    const message = createBaseTruncateRequest();
-    message.header = (object.header !== undefined && object.header !== null)
-      ? RequestHeader.fromPartial(object.header)
-      : undefined;
-    message.group = (object.group !== undefined && object.group !== null)
-      ? GroupRef.fromPartial(object.group)
-      : undefined;
-    message.before = object.before ?? 0;
-    return message;
   },
 };
 
@@ -2152,21 +1877,6 @@ export const ReadCheckpointsRequest: MessageFns<ReadCheckpointsRequest> = {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
   },
-
-  create(base?: DeepPartial<ReadCheckpointsRequest>): ReadCheckpointsRequest {
-    return ReadCheckpointsRequest.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<ReadCheckpointsRequest>): ReadCheckpointsRequest {
-    const message = createBaseReadCheckpointsRequest();
-    message.header = (object.header !== undefined && object.header !== null)
-      ? RequestHeader.fromPartial(object.header)
-      : undefined;
-    message.group = (object.group !== undefined && object.group !== null)
-      ? GroupRef.fromPartial(object.group)
-      : undefined;
-    message.keys = object.keys?.map((e) => e) || [];
-    return message;
-  },
 };
 
 function createBaseReadCheckpointsReply(): ReadCheckpointsReply {
@@ -2223,18 +1933,6 @@ export const ReadCheckpointsReply: MessageFns<ReadCheckpointsReply> = {
     } finally {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
-  },
-
-  create(base?: DeepPartial<ReadCheckpointsReply>): ReadCheckpointsReply {
-    return ReadCheckpointsReply.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<ReadCheckpointsReply>): ReadCheckpointsReply {
-    const message = createBaseReadCheckpointsReply();
-    message.refusal = (object.refusal !== undefined && object.refusal !== null)
-      ? Refusal.fromPartial(object.refusal)
-      : undefined;
-    message.entries = object.entries?.map((e) => Checkpoint.fromPartial(e)) || [];
-    return message;
   },
 };
 
@@ -2303,21 +2001,6 @@ export const WriteCheckpointsRequest: MessageFns<WriteCheckpointsRequest> = {
     } finally {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
-  },
-
-  create(base?: DeepPartial<WriteCheckpointsRequest>): WriteCheckpointsRequest {
-    return WriteCheckpointsRequest.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<WriteCheckpointsRequest>): WriteCheckpointsRequest {
-    const message = createBaseWriteCheckpointsRequest();
-    message.header = (object.header !== undefined && object.header !== null)
-      ? RequestHeader.fromPartial(object.header)
-      : undefined;
-    message.group = (object.group !== undefined && object.group !== null)
-      ? GroupRef.fromPartial(object.group)
-      : undefined;
-    message.transactions = object.transactions?.map((e) => Transaction.fromPartial(e)) || [];
-    return message;
   },
 };
 
@@ -2390,18 +2073,6 @@ export const WriteCheckpointsReply: MessageFns<WriteCheckpointsReply> = {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
   },
-
-  create(base?: DeepPartial<WriteCheckpointsReply>): WriteCheckpointsReply {
-    return WriteCheckpointsReply.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<WriteCheckpointsReply>): WriteCheckpointsReply {
-    const message = createBaseWriteCheckpointsReply();
-    message.refusal = (object.refusal !== undefined && object.refusal !== null)
-      ? Refusal.fromPartial(object.refusal)
-      : undefined;
-    message.versions = object.versions?.map((e) => e) || [];
-    return message;
-  },
 };
 
 function createBaseListRequest(): ListRequest {
@@ -2458,18 +2129,6 @@ export const ListRequest: MessageFns<ListRequest> = {
     } finally {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
-  },
-
-  create(base?: DeepPartial<ListRequest>): ListRequest {
-    return ListRequest.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<ListRequest>): ListRequest {
-    const message = createBaseListRequest();
-    message.header = (object.header !== undefined && object.header !== null)
-      ? RequestHeader.fromPartial(object.header)
-      : undefined;
-    message.name = object.name ?? undefined;
-    return message;
   },
 };
 
@@ -2539,19 +2198,6 @@ export const ListReply: MessageFns<ListReply> = {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
   },
-
-  create(base?: DeepPartial<ListReply>): ListReply {
-    return ListReply.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<ListReply>): ListReply {
-    const message = createBaseListReply();
-    message.refusal = (object.refusal !== undefined && object.refusal !== null)
-      ? Refusal.fromPartial(object.refusal)
-      : undefined;
-    message.groups = object.groups?.map((e) => Summary.fromPartial(e)) || [];
-    message.nowMs = object.nowMs ?? 0;
-    return message;
-  },
 };
 
 function createBaseEvictRequest(): EvictRequest {
@@ -2619,21 +2265,6 @@ export const EvictRequest: MessageFns<EvictRequest> = {
     } finally {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
-  },
-
-  create(base?: DeepPartial<EvictRequest>): EvictRequest {
-    return EvictRequest.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<EvictRequest>): EvictRequest {
-    const message = createBaseEvictRequest();
-    message.header = (object.header !== undefined && object.header !== null)
-      ? RequestHeader.fromPartial(object.header)
-      : undefined;
-    message.group = (object.group !== undefined && object.group !== null)
-      ? GroupRef.fromPartial(object.group)
-      : undefined;
-    message.member = object.member ?? "";
-    return message;
   },
 };
 
@@ -2725,21 +2356,6 @@ export const CreateRequest: MessageFns<CreateRequest> = {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
   },
-
-  create(base?: DeepPartial<CreateRequest>): CreateRequest {
-    return CreateRequest.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<CreateRequest>): CreateRequest {
-    const message = createBaseCreateRequest();
-    message.header = (object.header !== undefined && object.header !== null)
-      ? RequestHeader.fromPartial(object.header)
-      : undefined;
-    message.name = object.name ?? "";
-    message.stream = object.stream ?? "";
-    message.brokers = object.brokers ?? "";
-    message.config = object.config ?? "";
-    return message;
-  },
 };
 
 function createBaseConfigureRequest(): ConfigureRequest {
@@ -2818,22 +2434,6 @@ export const ConfigureRequest: MessageFns<ConfigureRequest> = {
     } finally {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
-  },
-
-  create(base?: DeepPartial<ConfigureRequest>): ConfigureRequest {
-    return ConfigureRequest.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<ConfigureRequest>): ConfigureRequest {
-    const message = createBaseConfigureRequest();
-    message.header = (object.header !== undefined && object.header !== null)
-      ? RequestHeader.fromPartial(object.header)
-      : undefined;
-    message.group = (object.group !== undefined && object.group !== null)
-      ? GroupRef.fromPartial(object.group)
-      : undefined;
-    message.before = object.before ?? "";
-    message.config = object.config ?? "";
-    return message;
   },
 };
 
@@ -2925,23 +2525,6 @@ export const ResetRequest: MessageFns<ResetRequest> = {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
   },
-
-  create(base?: DeepPartial<ResetRequest>): ResetRequest {
-    return ResetRequest.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<ResetRequest>): ResetRequest {
-    const message = createBaseResetRequest();
-    message.header = (object.header !== undefined && object.header !== null)
-      ? RequestHeader.fromPartial(object.header)
-      : undefined;
-    message.group = (object.group !== undefined && object.group !== null)
-      ? GroupRef.fromPartial(object.group)
-      : undefined;
-    message.to = object.to ?? "";
-    message.seenVersion = object.seenVersion ?? 0;
-    message.changes = object.changes?.map((e) => Transaction_Change.fromPartial(e)) || [];
-    return message;
-  },
 };
 
 function createBaseDropRequest(): DropRequest {
@@ -2998,20 +2581,6 @@ export const DropRequest: MessageFns<DropRequest> = {
     } finally {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
-  },
-
-  create(base?: DeepPartial<DropRequest>): DropRequest {
-    return DropRequest.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<DropRequest>): DropRequest {
-    const message = createBaseDropRequest();
-    message.header = (object.header !== undefined && object.header !== null)
-      ? RequestHeader.fromPartial(object.header)
-      : undefined;
-    message.group = (object.group !== undefined && object.group !== null)
-      ? GroupRef.fromPartial(object.group)
-      : undefined;
-    return message;
   },
 };
 
@@ -3162,15 +2731,6 @@ export const TaskGroupsDefinition = {
   },
 } as const;
 
-type Builtin = Date | Function | Uint8Array | string | number | boolean | undefined;
-
-export type DeepPartial<T> = T extends Builtin ? T
-  : T extends globalThis.Array<infer U> ? globalThis.Array<DeepPartial<U>>
-  : T extends ReadonlyArray<infer U> ? ReadonlyArray<DeepPartial<U>>
-  : T extends { $case: string; value: unknown } ? { $case: T["$case"]; value?: DeepPartial<T["value"]> }
-  : T extends {} ? { [K in keyof T]?: DeepPartial<T[K]> }
-  : Partial<T>;
-
 function longToNumber(int64: bigint | string): number {
   const num = globalThis.Number(int64);
   if (num > globalThis.Number.MAX_SAFE_INTEGER) {
@@ -3185,6 +2745,4 @@ function longToNumber(int64: bigint | string): number {
 export interface MessageFns<T> {
   encode(message: T, writer?: BinaryWriter): BinaryWriter;
   decode(input: BinaryReader | Uint8Array, length?: number): T;
-  create(base?: DeepPartial<T>): T;
-  fromPartial(object: DeepPartial<T>): T;
 }

@@ -157,17 +157,6 @@ export const GroupFrame: MessageFns<GroupFrame> = {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
   },
-
-  create(base?: DeepPartial<GroupFrame>): GroupFrame {
-    return GroupFrame.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<GroupFrame>): GroupFrame {
-    const message = createBaseGroupFrame();
-    message.messages = object.messages?.map((e) => RaftMessage.fromPartial(e)) || [];
-    message.unixMs = object.unixMs ?? 0;
-    message.featureLevel = object.featureLevel ?? 0;
-    return message;
-  },
 };
 
 function createBaseGroupAck(): GroupAck {
@@ -202,14 +191,6 @@ export const GroupAck: MessageFns<GroupAck> = {
     } finally {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
-  },
-
-  create(base?: DeepPartial<GroupAck>): GroupAck {
-    return GroupAck.fromPartial(base ?? {});
-  },
-  fromPartial(_: DeepPartial<GroupAck>): GroupAck {
-    const message = createBaseGroupAck();
-    return message;
   },
 };
 
@@ -256,17 +237,6 @@ export const SnapshotRequest: MessageFns<SnapshotRequest> = {
     } finally {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
-  },
-
-  create(base?: DeepPartial<SnapshotRequest>): SnapshotRequest {
-    return SnapshotRequest.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<SnapshotRequest>): SnapshotRequest {
-    const message = createBaseSnapshotRequest();
-    message.message = (object.message !== undefined && object.message !== null)
-      ? RaftMessage.fromPartial(object.message)
-      : undefined;
-    return message;
   },
 };
 
@@ -336,17 +306,6 @@ export const SnapshotPiece: MessageFns<SnapshotPiece> = {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
   },
-
-  create(base?: DeepPartial<SnapshotPiece>): SnapshotPiece {
-    return SnapshotPiece.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<SnapshotPiece>): SnapshotPiece {
-    const message = createBaseSnapshotPiece();
-    message.offset = object.offset ?? 0;
-    message.totalBytes = object.totalBytes ?? 0;
-    message.data = object.data ?? new Uint8Array(0);
-    return message;
-  },
 };
 
 function createBaseSnapshotReply(): SnapshotReply {
@@ -381,14 +340,6 @@ export const SnapshotReply: MessageFns<SnapshotReply> = {
     } finally {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
-  },
-
-  create(base?: DeepPartial<SnapshotReply>): SnapshotReply {
-    return SnapshotReply.fromPartial(base ?? {});
-  },
-  fromPartial(_: DeepPartial<SnapshotReply>): SnapshotReply {
-    const message = createBaseSnapshotReply();
-    return message;
   },
 };
 
@@ -458,17 +409,6 @@ export const JoinRequest: MessageFns<JoinRequest> = {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
   },
-
-  create(base?: DeepPartial<JoinRequest>): JoinRequest {
-    return JoinRequest.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<JoinRequest>): JoinRequest {
-    const message = createBaseJoinRequest();
-    message.name = object.name ?? "";
-    message.address = object.address ?? "";
-    message.featureLevel = object.featureLevel ?? 0;
-    return message;
-  },
 };
 
 function createBaseJoinReply(): JoinReply {
@@ -537,19 +477,6 @@ export const JoinReply: MessageFns<JoinReply> = {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
   },
-
-  create(base?: DeepPartial<JoinReply>): JoinReply {
-    return JoinReply.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<JoinReply>): JoinReply {
-    const message = createBaseJoinReply();
-    message.refusal = (object.refusal !== undefined && object.refusal !== null)
-      ? JoinRefusal.fromPartial(object.refusal)
-      : undefined;
-    message.clusterId = object.clusterId ?? "0";
-    message.memberId = object.memberId ?? 0;
-    return message;
-  },
 };
 
 function createBaseJoinRefusal(): JoinRefusal {
@@ -617,17 +544,6 @@ export const JoinRefusal: MessageFns<JoinRefusal> = {
     } finally {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
-  },
-
-  create(base?: DeepPartial<JoinRefusal>): JoinRefusal {
-    return JoinRefusal.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<JoinRefusal>): JoinRefusal {
-    const message = createBaseJoinRefusal();
-    message.code = object.code ?? "";
-    message.message = object.message ?? "";
-    message.hint = object.hint ?? "";
-    return message;
   },
 };
 
@@ -708,18 +624,6 @@ export const UpdateMemberRequest: MessageFns<UpdateMemberRequest> = {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
   },
-
-  create(base?: DeepPartial<UpdateMemberRequest>): UpdateMemberRequest {
-    return UpdateMemberRequest.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<UpdateMemberRequest>): UpdateMemberRequest {
-    const message = createBaseUpdateMemberRequest();
-    message.clusterId = object.clusterId ?? "0";
-    message.memberId = object.memberId ?? 0;
-    message.name = object.name ?? "";
-    message.address = object.address ?? "";
-    return message;
-  },
 };
 
 function createBaseUpdateMemberReply(): UpdateMemberReply {
@@ -755,14 +659,6 @@ export const UpdateMemberReply: MessageFns<UpdateMemberReply> = {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
   },
-
-  create(base?: DeepPartial<UpdateMemberReply>): UpdateMemberReply {
-    return UpdateMemberReply.fromPartial(base ?? {});
-  },
-  fromPartial(_: DeepPartial<UpdateMemberReply>): UpdateMemberReply {
-    const message = createBaseUpdateMemberReply();
-    return message;
-  },
 };
 
 function createBaseGetTxnPortRequest(): GetTxnPortRequest {
@@ -797,14 +693,6 @@ export const GetTxnPortRequest: MessageFns<GetTxnPortRequest> = {
     } finally {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
-  },
-
-  create(base?: DeepPartial<GetTxnPortRequest>): GetTxnPortRequest {
-    return GetTxnPortRequest.fromPartial(base ?? {});
-  },
-  fromPartial(_: DeepPartial<GetTxnPortRequest>): GetTxnPortRequest {
-    const message = createBaseGetTxnPortRequest();
-    return message;
   },
 };
 
@@ -874,17 +762,6 @@ export const GetTxnPortReply: MessageFns<GetTxnPortReply> = {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
   },
-
-  create(base?: DeepPartial<GetTxnPortReply>): GetTxnPortReply {
-    return GetTxnPortReply.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<GetTxnPortReply>): GetTxnPortReply {
-    const message = createBaseGetTxnPortReply();
-    message.clusterId = object.clusterId ?? "0";
-    message.memberId = object.memberId ?? 0;
-    message.address = object.address ?? "";
-    return message;
-  },
 };
 
 export type GroupDefinition = typeof GroupDefinition;
@@ -949,15 +826,6 @@ export const GroupDefinition = {
   },
 } as const;
 
-type Builtin = Date | Function | Uint8Array | string | number | boolean | undefined;
-
-export type DeepPartial<T> = T extends Builtin ? T
-  : T extends globalThis.Array<infer U> ? globalThis.Array<DeepPartial<U>>
-  : T extends ReadonlyArray<infer U> ? ReadonlyArray<DeepPartial<U>>
-  : T extends { $case: string; value: unknown } ? { $case: T["$case"]; value?: DeepPartial<T["value"]> }
-  : T extends {} ? { [K in keyof T]?: DeepPartial<T[K]> }
-  : Partial<T>;
-
 function longToNumber(int64: bigint | string): number {
   const num = globalThis.Number(int64);
   if (num > globalThis.Number.MAX_SAFE_INTEGER) {
@@ -972,6 +840,4 @@ function longToNumber(int64: bigint | string): number {
 export interface MessageFns<T> {
   encode(message: T, writer?: BinaryWriter): BinaryWriter;
   decode(input: BinaryReader | Uint8Array, length?: number): T;
-  create(base?: DeepPartial<T>): T;
-  fromPartial(object: DeepPartial<T>): T;
 }

@@ -268,15 +268,6 @@ export const RaftFrame: MessageFns<RaftFrame> = {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
   },
-
-  create(base?: DeepPartial<RaftFrame>): RaftFrame {
-    return RaftFrame.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<RaftFrame>): RaftFrame {
-    const message = createBaseRaftFrame();
-    message.envelopes = object.envelopes?.map((e) => RaftEnvelope.fromPartial(e)) || [];
-    return message;
-  },
 };
 
 function createBaseRaftAck(): RaftAck {
@@ -322,15 +313,6 @@ export const RaftAck: MessageFns<RaftAck> = {
     } finally {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
-  },
-
-  create(base?: DeepPartial<RaftAck>): RaftAck {
-    return RaftAck.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<RaftAck>): RaftAck {
-    const message = createBaseRaftAck();
-    message.frames = object.frames ?? 0;
-    return message;
   },
 };
 
@@ -537,88 +519,6 @@ export const RaftEnvelope: MessageFns<RaftEnvelope> = {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
   },
-
-  create(base?: DeepPartial<RaftEnvelope>): RaftEnvelope {
-    return RaftEnvelope.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<RaftEnvelope>): RaftEnvelope {
-    const message = createBaseRaftEnvelope();
-    message.regionId = object.regionId ?? 0;
-    message.from = (object.from !== undefined && object.from !== null) ? Peer.fromPartial(object.from) : undefined;
-    message.to = (object.to !== undefined && object.to !== null) ? Peer.fromPartial(object.to) : undefined;
-    message.epoch = (object.epoch !== undefined && object.epoch !== null)
-      ? RegionEpoch.fromPartial(object.epoch)
-      : undefined;
-    message.range = (object.range !== undefined && object.range !== null)
-      ? KeyRange.fromPartial(object.range)
-      : undefined;
-    switch (object.body?.$case) {
-      case "raft": {
-        if (object.body?.value !== undefined && object.body?.value !== null) {
-          message.body = { $case: "raft", value: RaftMessage.fromPartial(object.body.value) };
-        }
-        break;
-      }
-      case "gc": {
-        if (object.body?.value !== undefined && object.body?.value !== null) {
-          message.body = { $case: "gc", value: Gc.fromPartial(object.body.value) };
-        }
-        break;
-      }
-      case "checkStalePeer": {
-        if (object.body?.value !== undefined && object.body?.value !== null) {
-          message.body = { $case: "checkStalePeer", value: CheckStalePeer.fromPartial(object.body.value) };
-        }
-        break;
-      }
-      case "checkStalePeerResponse": {
-        if (object.body?.value !== undefined && object.body?.value !== null) {
-          message.body = {
-            $case: "checkStalePeerResponse",
-            value: CheckStalePeerResponse.fromPartial(object.body.value),
-          };
-        }
-        break;
-      }
-      case "wantRollbackMerge": {
-        if (object.body?.value !== undefined && object.body?.value !== null) {
-          message.body = { $case: "wantRollbackMerge", value: WantRollbackMerge.fromPartial(object.body.value) };
-        }
-        break;
-      }
-      case "wakeUp": {
-        if (object.body?.value !== undefined && object.body?.value !== null) {
-          message.body = { $case: "wakeUp", value: WakeUp.fromPartial(object.body.value) };
-        }
-        break;
-      }
-      case "hashReport": {
-        if (object.body?.value !== undefined && object.body?.value !== null) {
-          message.body = { $case: "hashReport", value: HashReport.fromPartial(object.body.value) };
-        }
-        break;
-      }
-      case "sleep": {
-        if (object.body?.value !== undefined && object.body?.value !== null) {
-          message.body = { $case: "sleep", value: Sleep.fromPartial(object.body.value) };
-        }
-        break;
-      }
-      case "pulse": {
-        if (object.body?.value !== undefined && object.body?.value !== null) {
-          message.body = { $case: "pulse", value: Pulse.fromPartial(object.body.value) };
-        }
-        break;
-      }
-      case "pdReach": {
-        if (object.body?.value !== undefined && object.body?.value !== null) {
-          message.body = { $case: "pdReach", value: PdReach.fromPartial(object.body.value) };
-        }
-        break;
-      }
-    }
-    return message;
-  },
 };
 
 function createBaseKeyRange(): KeyRange {
@@ -676,16 +576,6 @@ export const KeyRange: MessageFns<KeyRange> = {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
   },
-
-  create(base?: DeepPartial<KeyRange>): KeyRange {
-    return KeyRange.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<KeyRange>): KeyRange {
-    const message = createBaseKeyRange();
-    message.start = object.start ?? new Uint8Array(0);
-    message.end = object.end ?? new Uint8Array(0);
-    return message;
-  },
 };
 
 function createBaseGc(): Gc {
@@ -732,17 +622,6 @@ export const Gc: MessageFns<Gc> = {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
   },
-
-  create(base?: DeepPartial<Gc>): Gc {
-    return Gc.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<Gc>): Gc {
-    const message = createBaseGc();
-    message.mergeTarget = (object.mergeTarget !== undefined && object.mergeTarget !== null)
-      ? Region.fromPartial(object.mergeTarget)
-      : undefined;
-    return message;
-  },
 };
 
 function createBaseCheckStalePeer(): CheckStalePeer {
@@ -777,14 +656,6 @@ export const CheckStalePeer: MessageFns<CheckStalePeer> = {
     } finally {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
-  },
-
-  create(base?: DeepPartial<CheckStalePeer>): CheckStalePeer {
-    return CheckStalePeer.fromPartial(base ?? {});
-  },
-  fromPartial(_: DeepPartial<CheckStalePeer>): CheckStalePeer {
-    const message = createBaseCheckStalePeer();
-    return message;
   },
 };
 
@@ -832,17 +703,6 @@ export const CheckStalePeerResponse: MessageFns<CheckStalePeerResponse> = {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
   },
-
-  create(base?: DeepPartial<CheckStalePeerResponse>): CheckStalePeerResponse {
-    return CheckStalePeerResponse.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<CheckStalePeerResponse>): CheckStalePeerResponse {
-    const message = createBaseCheckStalePeerResponse();
-    message.region = (object.region !== undefined && object.region !== null)
-      ? Region.fromPartial(object.region)
-      : undefined;
-    return message;
-  },
 };
 
 function createBaseWantRollbackMerge(): WantRollbackMerge {
@@ -889,15 +749,6 @@ export const WantRollbackMerge: MessageFns<WantRollbackMerge> = {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
   },
-
-  create(base?: DeepPartial<WantRollbackMerge>): WantRollbackMerge {
-    return WantRollbackMerge.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<WantRollbackMerge>): WantRollbackMerge {
-    const message = createBaseWantRollbackMerge();
-    message.commit = object.commit ?? 0;
-    return message;
-  },
 };
 
 function createBaseWakeUp(): WakeUp {
@@ -932,14 +783,6 @@ export const WakeUp: MessageFns<WakeUp> = {
     } finally {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
-  },
-
-  create(base?: DeepPartial<WakeUp>): WakeUp {
-    return WakeUp.fromPartial(base ?? {});
-  },
-  fromPartial(_: DeepPartial<WakeUp>): WakeUp {
-    const message = createBaseWakeUp();
-    return message;
   },
 };
 
@@ -1020,18 +863,6 @@ export const HashReport: MessageFns<HashReport> = {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
   },
-
-  create(base?: DeepPartial<HashReport>): HashReport {
-    return HashReport.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<HashReport>): HashReport {
-    const message = createBaseHashReport();
-    message.index = object.index ?? 0;
-    message.hash = object.hash ?? new Uint8Array(0);
-    message.keys = object.keys ?? undefined;
-    message.sizeBytes = object.sizeBytes ?? undefined;
-    return message;
-  },
 };
 
 function createBaseSleep(): Sleep {
@@ -1099,17 +930,6 @@ export const Sleep: MessageFns<Sleep> = {
     } finally {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
-  },
-
-  create(base?: DeepPartial<Sleep>): Sleep {
-    return Sleep.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<Sleep>): Sleep {
-    const message = createBaseSleep();
-    message.term = object.term ?? 0;
-    message.index = object.index ?? 0;
-    message.life = object.life ?? 0;
-    return message;
   },
 };
 
@@ -1200,21 +1020,6 @@ export const Pulse: MessageFns<Pulse> = {
     } finally {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
-  },
-
-  create(base?: DeepPartial<Pulse>): Pulse {
-    return Pulse.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<Pulse>): Pulse {
-    const message = createBasePulse();
-    message.life = object.life ?? 0;
-    message.asks = object.asks ?? false;
-    message.dozes = object.dozes ?? false;
-    message.sentAtMs = object.sentAtMs ?? 0;
-    message.support = (object.support !== undefined && object.support !== null)
-      ? Support.fromPartial(object.support)
-      : undefined;
-    return message;
   },
 };
 
@@ -1317,20 +1122,6 @@ export const Support: MessageFns<Support> = {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
   },
-
-  create(base?: DeepPartial<Support>): Support {
-    return Support.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<Support>): Support {
-    const message = createBaseSupport();
-    message.heardLife = object.heardLife ?? 0;
-    message.heardSentAtMs = object.heardSentAtMs ?? 0;
-    message.fromVersion = object.fromVersion ?? 0;
-    message.toVersion = object.toVersion ?? 0;
-    message.changes = object.changes?.map((e) => PromiseChange.fromPartial(e)) || [];
-    message.knownVersion = object.knownVersion ?? 0;
-    return message;
-  },
 };
 
 function createBasePdReach(): PdReach {
@@ -1376,15 +1167,6 @@ export const PdReach: MessageFns<PdReach> = {
     } finally {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
-  },
-
-  create(base?: DeepPartial<PdReach>): PdReach {
-    return PdReach.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<PdReach>): PdReach {
-    const message = createBasePdReach();
-    message.reachesPd = object.reachesPd ?? false;
-    return message;
   },
 };
 
@@ -1442,16 +1224,6 @@ export const PromiseChange: MessageFns<PromiseChange> = {
     } finally {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
-  },
-
-  create(base?: DeepPartial<PromiseChange>): PromiseChange {
-    return PromiseChange.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<PromiseChange>): PromiseChange {
-    const message = createBasePromiseChange();
-    message.regionId = object.regionId ?? 0;
-    message.term = object.term ?? 0;
-    return message;
   },
 };
 
@@ -1531,18 +1303,6 @@ export const Entry: MessageFns<Entry> = {
     } finally {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
-  },
-
-  create(base?: DeepPartial<Entry>): Entry {
-    return Entry.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<Entry>): Entry {
-    const message = createBaseEntry();
-    message.type = object.type ?? 0;
-    message.term = object.term ?? 0;
-    message.index = object.index ?? 0;
-    message.data = object.data ?? new Uint8Array(0);
-    return message;
   },
 };
 
@@ -1690,19 +1450,6 @@ export const ConfState: MessageFns<ConfState> = {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
   },
-
-  create(base?: DeepPartial<ConfState>): ConfState {
-    return ConfState.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<ConfState>): ConfState {
-    const message = createBaseConfState();
-    message.voters = object.voters?.map((e) => e) || [];
-    message.votersOutgoing = object.votersOutgoing?.map((e) => e) || [];
-    message.learners = object.learners?.map((e) => e) || [];
-    message.learnersNext = object.learnersNext?.map((e) => e) || [];
-    message.autoLeave = object.autoLeave ?? false;
-    return message;
-  },
 };
 
 function createBaseRaftSnapshot(): RaftSnapshot {
@@ -1781,20 +1528,6 @@ export const RaftSnapshot: MessageFns<RaftSnapshot> = {
     } finally {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
-  },
-
-  create(base?: DeepPartial<RaftSnapshot>): RaftSnapshot {
-    return RaftSnapshot.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<RaftSnapshot>): RaftSnapshot {
-    const message = createBaseRaftSnapshot();
-    message.data = object.data ?? new Uint8Array(0);
-    message.index = object.index ?? 0;
-    message.term = object.term ?? 0;
-    message.confState = (object.confState !== undefined && object.confState !== null)
-      ? ConfState.fromPartial(object.confState)
-      : undefined;
-    return message;
   },
 };
 
@@ -2024,32 +1757,6 @@ export const RaftMessage: MessageFns<RaftMessage> = {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
   },
-
-  create(base?: DeepPartial<RaftMessage>): RaftMessage {
-    return RaftMessage.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<RaftMessage>): RaftMessage {
-    const message = createBaseRaftMessage();
-    message.type = object.type ?? 0;
-    message.to = object.to ?? 0;
-    message.from = object.from ?? 0;
-    message.term = object.term ?? 0;
-    message.logTerm = object.logTerm ?? 0;
-    message.index = object.index ?? 0;
-    message.entries = object.entries?.map((e) => Entry.fromPartial(e)) || [];
-    message.commit = object.commit ?? 0;
-    message.vote = object.vote ?? 0;
-    message.snapshot = (object.snapshot !== undefined && object.snapshot !== null)
-      ? RaftSnapshot.fromPartial(object.snapshot)
-      : undefined;
-    message.reject = object.reject ?? false;
-    message.rejectHint = object.rejectHint ?? 0;
-    message.context = object.context ?? new Uint8Array(0);
-    message.reportedCommit = object.reportedCommit ?? 0;
-    message.voteCommit = object.voteCommit ?? 0;
-    message.voteCommitTerm = object.voteCommitTerm ?? 0;
-    return message;
-  },
 };
 
 function createBaseSnapshotChunk(): SnapshotChunk {
@@ -2108,28 +1815,6 @@ export const SnapshotChunk: MessageFns<SnapshotChunk> = {
     } finally {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
-  },
-
-  create(base?: DeepPartial<SnapshotChunk>): SnapshotChunk {
-    return SnapshotChunk.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<SnapshotChunk>): SnapshotChunk {
-    const message = createBaseSnapshotChunk();
-    switch (object.part?.$case) {
-      case "message": {
-        if (object.part?.value !== undefined && object.part?.value !== null) {
-          message.part = { $case: "message", value: RaftEnvelope.fromPartial(object.part.value) };
-        }
-        break;
-      }
-      case "record": {
-        if (object.part?.value !== undefined && object.part?.value !== null) {
-          message.part = { $case: "record", value: object.part.value };
-        }
-        break;
-      }
-    }
-    return message;
   },
 };
 
@@ -2201,29 +1886,6 @@ export const SnapshotReply: MessageFns<SnapshotReply> = {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
   },
-
-  create(base?: DeepPartial<SnapshotReply>): SnapshotReply {
-    return SnapshotReply.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<SnapshotReply>): SnapshotReply {
-    const message = createBaseSnapshotReply();
-    switch (object.reply?.$case) {
-      case "staged": {
-        if (object.reply?.value !== undefined && object.reply?.value !== null) {
-          message.reply = { $case: "staged", value: object.reply.value };
-        }
-        break;
-      }
-      case "done": {
-        if (object.reply?.value !== undefined && object.reply?.value !== null) {
-          message.reply = { $case: "done", value: SnapshotDone.fromPartial(object.reply.value) };
-        }
-        break;
-      }
-    }
-    message.windowBytes = object.windowBytes ?? undefined;
-    return message;
-  },
 };
 
 function createBaseSnapshotDone(): SnapshotDone {
@@ -2281,16 +1943,6 @@ export const SnapshotDone: MessageFns<SnapshotDone> = {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
   },
-
-  create(base?: DeepPartial<SnapshotDone>): SnapshotDone {
-    return SnapshotDone.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<SnapshotDone>): SnapshotDone {
-    const message = createBaseSnapshotDone();
-    message.accepted = object.accepted ?? false;
-    message.reason = object.reason ?? "";
-    return message;
-  },
 };
 
 export type PeerDefinition = typeof PeerDefinition;
@@ -2319,15 +1971,6 @@ export const PeerDefinition = {
   },
 } as const;
 
-type Builtin = Date | Function | Uint8Array | string | number | boolean | undefined;
-
-export type DeepPartial<T> = T extends Builtin ? T
-  : T extends globalThis.Array<infer U> ? globalThis.Array<DeepPartial<U>>
-  : T extends ReadonlyArray<infer U> ? ReadonlyArray<DeepPartial<U>>
-  : T extends { $case: string; value: unknown } ? { $case: T["$case"]; value?: DeepPartial<T["value"]> }
-  : T extends {} ? { [K in keyof T]?: DeepPartial<T[K]> }
-  : Partial<T>;
-
 function longToNumber(int64: bigint | string): number {
   const num = globalThis.Number(int64);
   if (num > globalThis.Number.MAX_SAFE_INTEGER) {
@@ -2342,6 +1985,4 @@ function longToNumber(int64: bigint | string): number {
 export interface MessageFns<T> {
   encode(message: T, writer?: BinaryWriter): BinaryWriter;
   decode(input: BinaryReader | Uint8Array, length?: number): T;
-  create(base?: DeepPartial<T>): T;
-  fromPartial(object: DeepPartial<T>): T;
 }

@@ -489,32 +489,6 @@ export const RegionReport: MessageFns<RegionReport> = {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
   },
-
-  create(base?: DeepPartial<RegionReport>): RegionReport {
-    return RegionReport.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<RegionReport>): RegionReport {
-    const message = createBaseRegionReport();
-    message.heartbeat = (object.heartbeat !== undefined && object.heartbeat !== null)
-      ? RegionHeartbeatRequest.fromPartial(object.heartbeat)
-      : undefined;
-    message.merging = object.merging ?? false;
-    message.refusal = (object.refusal !== undefined && object.refusal !== null)
-      ? StepRefusal.fromPartial(object.refusal)
-      : undefined;
-    message.consistency = (object.consistency !== undefined && object.consistency !== null)
-      ? ConsistencyReport.fromPartial(object.consistency)
-      : undefined;
-    message.maintenance = (object.maintenance !== undefined && object.maintenance !== null)
-      ? Maintenance.fromPartial(object.maintenance)
-      : undefined;
-    message.isDrained = object.isDrained ?? false;
-    message.history = (object.history !== undefined && object.history !== null)
-      ? HeldParts.fromPartial(object.history)
-      : undefined;
-    message.isVersioned = object.isVersioned ?? undefined;
-    return message;
-  },
 };
 
 function createBaseHeldParts(): HeldParts {
@@ -560,15 +534,6 @@ export const HeldParts: MessageFns<HeldParts> = {
     } finally {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
-  },
-
-  create(base?: DeepPartial<HeldParts>): HeldParts {
-    return HeldParts.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<HeldParts>): HeldParts {
-    const message = createBaseHeldParts();
-    message.parts = object.parts?.map((e) => HeldPart.fromPartial(e)) || [];
-    return message;
   },
 };
 
@@ -670,20 +635,6 @@ export const HeldPart: MessageFns<HeldPart> = {
     } finally {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
-  },
-
-  create(base?: DeepPartial<HeldPart>): HeldPart {
-    return HeldPart.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<HeldPart>): HeldPart {
-    const message = createBaseHeldPart();
-    message.regionId = object.regionId ?? 0;
-    message.openTs = object.openTs ?? "0";
-    message.endTs = object.endTs ?? "0";
-    message.startKey = object.startKey ?? new Uint8Array(0);
-    message.endKey = object.endKey ?? new Uint8Array(0);
-    message.parents = object.parents?.map((e) => e) || [];
-    return message;
   },
 };
 
@@ -840,40 +791,6 @@ export const RegionOrder: MessageFns<RegionOrder> = {
     } finally {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
-  },
-
-  create(base?: DeepPartial<RegionOrder>): RegionOrder {
-    return RegionOrder.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<RegionOrder>): RegionOrder {
-    const message = createBaseRegionOrder();
-    message.header = (object.header !== undefined && object.header !== null)
-      ? ResponseHeader.fromPartial(object.header)
-      : undefined;
-    message.changePeer = (object.changePeer !== undefined && object.changePeer !== null)
-      ? ChangePeer.fromPartial(object.changePeer)
-      : undefined;
-    message.transferLeader = (object.transferLeader !== undefined && object.transferLeader !== null)
-      ? TransferLeader.fromPartial(object.transferLeader)
-      : undefined;
-    message.regionId = object.regionId ?? 0;
-    message.regionEpoch = (object.regionEpoch !== undefined && object.regionEpoch !== null)
-      ? RegionEpoch.fromPartial(object.regionEpoch)
-      : undefined;
-    message.targetPeer = (object.targetPeer !== undefined && object.targetPeer !== null)
-      ? Peer.fromPartial(object.targetPeer)
-      : undefined;
-    message.merge = (object.merge !== undefined && object.merge !== null) ? Merge.fromPartial(object.merge) : undefined;
-    message.splitRegion = (object.splitRegion !== undefined && object.splitRegion !== null)
-      ? SplitRegion.fromPartial(object.splitRegion)
-      : undefined;
-    message.changePeerV2 = (object.changePeerV2 !== undefined && object.changePeerV2 !== null)
-      ? ChangePeerV2.fromPartial(object.changePeerV2)
-      : undefined;
-    message.setMaintenance = (object.setMaintenance !== undefined && object.setMaintenance !== null)
-      ? MaintenanceChange.fromPartial(object.setMaintenance)
-      : undefined;
-    return message;
   },
 };
 
@@ -1043,27 +960,6 @@ export const Maintenance: MessageFns<Maintenance> = {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
   },
-
-  create(base?: DeepPartial<Maintenance>): Maintenance {
-    return Maintenance.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<Maintenance>): Maintenance {
-    const message = createBaseMaintenance();
-    message.mode = object.mode ?? "";
-    message.version = object.version ?? 0;
-    message.changeId = object.changeId ?? "";
-    message.reason = object.reason ?? "";
-    message.by = object.by ?? "";
-    message.sinceUnixMs = object.sinceUnixMs ?? 0;
-    message.resumeAtUnixMs = object.resumeAtUnixMs ?? 0;
-    message.isDraining = object.isDraining ?? false;
-    message.keysAtStart = object.keysAtStart ?? 0;
-    message.lock = (object.lock !== undefined && object.lock !== null)
-      ? MaintenanceLock.fromPartial(object.lock)
-      : undefined;
-    message.afterDrain = object.afterDrain ?? "";
-    return message;
-  },
 };
 
 function createBaseMaintenanceLock(): MaintenanceLock {
@@ -1142,18 +1038,6 @@ export const MaintenanceLock: MessageFns<MaintenanceLock> = {
     } finally {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
-  },
-
-  create(base?: DeepPartial<MaintenanceLock>): MaintenanceLock {
-    return MaintenanceLock.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<MaintenanceLock>): MaintenanceLock {
-    const message = createBaseMaintenanceLock();
-    message.holder = object.holder ?? "";
-    message.kind = object.kind ?? "";
-    message.returnsTo = object.returnsTo ?? "";
-    message.storeId = object.storeId ?? 0;
-    return message;
   },
 };
 
@@ -1299,25 +1183,6 @@ export const MaintenanceChange: MessageFns<MaintenanceChange> = {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
   },
-
-  create(base?: DeepPartial<MaintenanceChange>): MaintenanceChange {
-    return MaintenanceChange.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<MaintenanceChange>): MaintenanceChange {
-    const message = createBaseMaintenanceChange();
-    message.changeId = object.changeId ?? "";
-    message.expectVersion = object.expectVersion ?? undefined;
-    message.to = object.to ?? "";
-    message.reason = object.reason ?? "";
-    message.by = object.by ?? "";
-    message.resumeAtUnixMs = object.resumeAtUnixMs ?? 0;
-    message.holder = object.holder ?? "";
-    message.lock = (object.lock !== undefined && object.lock !== null)
-      ? MaintenanceLock.fromPartial(object.lock)
-      : undefined;
-    message.afterDrain = object.afterDrain ?? "";
-    return message;
-  },
 };
 
 function createBaseStoreReport(): StoreReport {
@@ -1462,31 +1327,6 @@ export const StoreReport: MessageFns<StoreReport> = {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
   },
-
-  create(base?: DeepPartial<StoreReport>): StoreReport {
-    return StoreReport.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<StoreReport>): StoreReport {
-    const message = createBaseStoreReport();
-    message.heartbeat = (object.heartbeat !== undefined && object.heartbeat !== null)
-      ? StoreHeartbeatRequest.fromPartial(object.heartbeat)
-      : undefined;
-    message.damagedPeers = object.damagedPeers?.map((e) => DamagedPeer.fromPartial(e)) || [];
-    message.redirects = (object.redirects !== undefined && object.redirects !== null)
-      ? RedirectedRegions.fromPartial(object.redirects)
-      : undefined;
-    message.process = (object.process !== undefined && object.process !== null)
-      ? ProcessReport.fromPartial(object.process)
-      : undefined;
-    message.storageError = (object.storageError !== undefined && object.storageError !== null)
-      ? StorageError.fromPartial(object.storageError)
-      : undefined;
-    message.engine = object.engine ?? "";
-    message.historyCutUnixMs = object.historyCutUnixMs ?? 0;
-    message.isClosed = object.isClosed ?? false;
-    message.isFull = object.isFull ?? undefined;
-    return message;
-  },
 };
 
 function createBaseStorageError(): StorageError {
@@ -1566,18 +1406,6 @@ export const StorageError: MessageFns<StorageError> = {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
   },
-
-  create(base?: DeepPartial<StorageError>): StorageError {
-    return StorageError.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<StorageError>): StorageError {
-    const message = createBaseStorageError();
-    message.reason = object.reason ?? "";
-    message.forMs = object.forMs ?? 0;
-    message.attempts = object.attempts ?? 0;
-    message.isDamage = object.isDamage ?? undefined;
-    return message;
-  },
 };
 
 function createBaseProcessReport(): ProcessReport {
@@ -1645,17 +1473,6 @@ export const ProcessReport: MessageFns<ProcessReport> = {
     } finally {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
-  },
-
-  create(base?: DeepPartial<ProcessReport>): ProcessReport {
-    return ProcessReport.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<ProcessReport>): ProcessReport {
-    const message = createBaseProcessReport();
-    message.unixMs = object.unixMs ?? 0;
-    message.featureLevel = object.featureLevel ?? 0;
-    message.version = object.version ?? "";
-    return message;
   },
 };
 
@@ -1805,29 +1622,6 @@ export const StoreReportReply: MessageFns<StoreReportReply> = {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
   },
-
-  create(base?: DeepPartial<StoreReportReply>): StoreReportReply {
-    return StoreReportReply.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<StoreReportReply>): StoreReportReply {
-    const message = createBaseStoreReportReply();
-    message.heartbeat = (object.heartbeat !== undefined && object.heartbeat !== null)
-      ? StoreHeartbeatResponse.fromPartial(object.heartbeat)
-      : undefined;
-    message.retireRedirects = object.retireRedirects?.map((e) => e) || [];
-    message.cluster = (object.cluster !== undefined && object.cluster !== null)
-      ? ClusterReport.fromPartial(object.cluster)
-      : undefined;
-    message.keepRedirects = (object.keepRedirects !== undefined && object.keepRedirects !== null)
-      ? RedirectedRegions.fromPartial(object.keepRedirects)
-      : undefined;
-    message.closeStorage = object.closeStorage ?? undefined;
-    message.fullStores = object.fullStores?.map((e) => e) || [];
-    message.collection = (object.collection !== undefined && object.collection !== null)
-      ? CollectionOrder.fromPartial(object.collection)
-      : undefined;
-    return message;
-  },
 };
 
 function createBaseCollectionOrder(): CollectionOrder {
@@ -1885,16 +1679,6 @@ export const CollectionOrder: MessageFns<CollectionOrder> = {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
   },
-
-  create(base?: DeepPartial<CollectionOrder>): CollectionOrder {
-    return CollectionOrder.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<CollectionOrder>): CollectionOrder {
-    const message = createBaseCollectionOrder();
-    message.safePoint = object.safePoint ?? "0";
-    message.outcomeSafePoint = object.outcomeSafePoint ?? "0";
-    return message;
-  },
 };
 
 function createBaseGetSafePointsRequest(): GetSafePointsRequest {
@@ -1940,17 +1724,6 @@ export const GetSafePointsRequest: MessageFns<GetSafePointsRequest> = {
     } finally {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
-  },
-
-  create(base?: DeepPartial<GetSafePointsRequest>): GetSafePointsRequest {
-    return GetSafePointsRequest.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<GetSafePointsRequest>): GetSafePointsRequest {
-    const message = createBaseGetSafePointsRequest();
-    message.header = (object.header !== undefined && object.header !== null)
-      ? RequestHeader.fromPartial(object.header)
-      : undefined;
-    return message;
   },
 };
 
@@ -2019,19 +1792,6 @@ export const GetSafePointsReply: MessageFns<GetSafePointsReply> = {
     } finally {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
-  },
-
-  create(base?: DeepPartial<GetSafePointsReply>): GetSafePointsReply {
-    return GetSafePointsReply.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<GetSafePointsReply>): GetSafePointsReply {
-    const message = createBaseGetSafePointsReply();
-    message.header = (object.header !== undefined && object.header !== null)
-      ? ResponseHeader.fromPartial(object.header)
-      : undefined;
-    message.safePoint = object.safePoint ?? "0";
-    message.outcomeSafePoint = object.outcomeSafePoint ?? "0";
-    return message;
   },
 };
 
@@ -2112,24 +1872,6 @@ export const FinishCollectionRequest: MessageFns<FinishCollectionRequest> = {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
   },
-
-  create(base?: DeepPartial<FinishCollectionRequest>): FinishCollectionRequest {
-    return FinishCollectionRequest.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<FinishCollectionRequest>): FinishCollectionRequest {
-    const message = createBaseFinishCollectionRequest();
-    message.header = (object.header !== undefined && object.header !== null)
-      ? RequestHeader.fromPartial(object.header)
-      : undefined;
-    message.safePoint = object.safePoint ?? "0";
-    message.skipped = (object.skipped !== undefined && object.skipped !== null)
-      ? SkippedRegion.fromPartial(object.skipped)
-      : undefined;
-    message.oldestLock = (object.oldestLock !== undefined && object.oldestLock !== null)
-      ? OldestLock.fromPartial(object.oldestLock)
-      : undefined;
-    return message;
-  },
 };
 
 function createBaseSkippedRegion(): SkippedRegion {
@@ -2187,16 +1929,6 @@ export const SkippedRegion: MessageFns<SkippedRegion> = {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
   },
-
-  create(base?: DeepPartial<SkippedRegion>): SkippedRegion {
-    return SkippedRegion.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<SkippedRegion>): SkippedRegion {
-    const message = createBaseSkippedRegion();
-    message.key = object.key ?? new Uint8Array(0);
-    message.reason = object.reason ?? "";
-    return message;
-  },
 };
 
 function createBaseOldestLock(): OldestLock {
@@ -2253,16 +1985,6 @@ export const OldestLock: MessageFns<OldestLock> = {
     } finally {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
-  },
-
-  create(base?: DeepPartial<OldestLock>): OldestLock {
-    return OldestLock.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<OldestLock>): OldestLock {
-    const message = createBaseOldestLock();
-    message.key = object.key ?? new Uint8Array(0);
-    message.startTs = object.startTs ?? "0";
-    return message;
   },
 };
 
@@ -2343,18 +2065,6 @@ export const LockWait: MessageFns<LockWait> = {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
   },
-
-  create(base?: DeepPartial<LockWait>): LockWait {
-    return LockWait.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<LockWait>): LockWait {
-    const message = createBaseLockWait();
-    message.waiter = object.waiter ?? "0";
-    message.holder = object.holder ?? "0";
-    message.key = object.key ?? new Uint8Array(0);
-    message.tag = object.tag ?? new Uint8Array(0);
-    return message;
-  },
 };
 
 function createBaseGetTimelineRequest(): GetTimelineRequest {
@@ -2400,17 +2110,6 @@ export const GetTimelineRequest: MessageFns<GetTimelineRequest> = {
     } finally {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
-  },
-
-  create(base?: DeepPartial<GetTimelineRequest>): GetTimelineRequest {
-    return GetTimelineRequest.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<GetTimelineRequest>): GetTimelineRequest {
-    const message = createBaseGetTimelineRequest();
-    message.header = (object.header !== undefined && object.header !== null)
-      ? RequestHeader.fromPartial(object.header)
-      : undefined;
-    return message;
   },
 };
 
@@ -2468,20 +2167,6 @@ export const GetTimelineReply: MessageFns<GetTimelineReply> = {
     } finally {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
-  },
-
-  create(base?: DeepPartial<GetTimelineReply>): GetTimelineReply {
-    return GetTimelineReply.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<GetTimelineReply>): GetTimelineReply {
-    const message = createBaseGetTimelineReply();
-    message.header = (object.header !== undefined && object.header !== null)
-      ? ResponseHeader.fromPartial(object.header)
-      : undefined;
-    message.timeline = (object.timeline !== undefined && object.timeline !== null)
-      ? Timeline.fromPartial(object.timeline)
-      : undefined;
-    return message;
   },
 };
 
@@ -2551,19 +2236,6 @@ export const ReportWaitRequest: MessageFns<ReportWaitRequest> = {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
   },
-
-  create(base?: DeepPartial<ReportWaitRequest>): ReportWaitRequest {
-    return ReportWaitRequest.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<ReportWaitRequest>): ReportWaitRequest {
-    const message = createBaseReportWaitRequest();
-    message.header = (object.header !== undefined && object.header !== null)
-      ? RequestHeader.fromPartial(object.header)
-      : undefined;
-    message.wait = (object.wait !== undefined && object.wait !== null) ? LockWait.fromPartial(object.wait) : undefined;
-    message.isOver = object.isOver ?? false;
-    return message;
-  },
 };
 
 function createBaseReportWaitReply(): ReportWaitReply {
@@ -2621,18 +2293,6 @@ export const ReportWaitReply: MessageFns<ReportWaitReply> = {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
   },
-
-  create(base?: DeepPartial<ReportWaitReply>): ReportWaitReply {
-    return ReportWaitReply.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<ReportWaitReply>): ReportWaitReply {
-    const message = createBaseReportWaitReply();
-    message.header = (object.header !== undefined && object.header !== null)
-      ? ResponseHeader.fromPartial(object.header)
-      : undefined;
-    message.cycle = object.cycle?.map((e) => LockWait.fromPartial(e)) || [];
-    return message;
-  },
 };
 
 function createBaseFinishCollectionReply(): FinishCollectionReply {
@@ -2678,17 +2338,6 @@ export const FinishCollectionReply: MessageFns<FinishCollectionReply> = {
     } finally {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
-  },
-
-  create(base?: DeepPartial<FinishCollectionReply>): FinishCollectionReply {
-    return FinishCollectionReply.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<FinishCollectionReply>): FinishCollectionReply {
-    const message = createBaseFinishCollectionReply();
-    message.header = (object.header !== undefined && object.header !== null)
-      ? ResponseHeader.fromPartial(object.header)
-      : undefined;
-    return message;
   },
 };
 
@@ -2772,26 +2421,6 @@ export const ClusterReport: MessageFns<ClusterReport> = {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
   },
-
-  create(base?: DeepPartial<ClusterReport>): ClusterReport {
-    return ClusterReport.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<ClusterReport>): ClusterReport {
-    const message = createBaseClusterReport();
-    message.unixMs = object.unixMs ?? 0;
-    message.featureLevel = object.featureLevel ?? 0;
-    message.streams = object.streams?.map((e) => StreamOrder.fromPartial(e)) || [];
-    message.crowdedStores = (() => {
-      const m = new Map();
-      (object.crowdedStores as Map<number, number> ?? new Map()).forEach((value, key) => {
-        if (value !== undefined) {
-          m.set(key, globalThis.Number(value));
-        }
-      });
-      return m;
-    })();
-    return message;
-  },
 };
 
 function createBaseClusterReport_CrowdedStoresEntry(): ClusterReport_CrowdedStoresEntry {
@@ -2848,16 +2477,6 @@ export const ClusterReport_CrowdedStoresEntry: MessageFns<ClusterReport_CrowdedS
     } finally {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
-  },
-
-  create(base?: DeepPartial<ClusterReport_CrowdedStoresEntry>): ClusterReport_CrowdedStoresEntry {
-    return ClusterReport_CrowdedStoresEntry.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<ClusterReport_CrowdedStoresEntry>): ClusterReport_CrowdedStoresEntry {
-    const message = createBaseClusterReport_CrowdedStoresEntry();
-    message.key = object.key ?? 0;
-    message.value = object.value ?? 0;
-    return message;
   },
 };
 
@@ -2938,18 +2557,6 @@ export const StreamOrder: MessageFns<StreamOrder> = {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
   },
-
-  create(base?: DeepPartial<StreamOrder>): StreamOrder {
-    return StreamOrder.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<StreamOrder>): StreamOrder {
-    const message = createBaseStreamOrder();
-    message.startKey = object.startKey ?? new Uint8Array(0);
-    message.endKey = object.endKey ?? new Uint8Array(0);
-    message.keepPrevious = object.keepPrevious ?? false;
-    message.keepMs = object.keepMs ?? 0;
-    return message;
-  },
 };
 
 function createBaseRedirectedRegions(): RedirectedRegions {
@@ -3009,15 +2616,6 @@ export const RedirectedRegions: MessageFns<RedirectedRegions> = {
     } finally {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
-  },
-
-  create(base?: DeepPartial<RedirectedRegions>): RedirectedRegions {
-    return RedirectedRegions.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<RedirectedRegions>): RedirectedRegions {
-    const message = createBaseRedirectedRegions();
-    message.regionIds = object.regionIds?.map((e) => e) || [];
-    return message;
   },
 };
 
@@ -3098,18 +2696,6 @@ export const DamagedPeer: MessageFns<DamagedPeer> = {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
   },
-
-  create(base?: DeepPartial<DamagedPeer>): DamagedPeer {
-    return DamagedPeer.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<DamagedPeer>): DamagedPeer {
-    const message = createBaseDamagedPeer();
-    message.regionId = object.regionId ?? 0;
-    message.peerId = object.peerId ?? 0;
-    message.index = object.index ?? 0;
-    message.unclear = object.unclear ?? false;
-    return message;
-  },
 };
 
 function createBaseConsistencyReport(): ConsistencyReport {
@@ -3177,17 +2763,6 @@ export const ConsistencyReport: MessageFns<ConsistencyReport> = {
     } finally {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
-  },
-
-  create(base?: DeepPartial<ConsistencyReport>): ConsistencyReport {
-    return ConsistencyReport.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<ConsistencyReport>): ConsistencyReport {
-    const message = createBaseConsistencyReport();
-    message.index = object.index ?? 0;
-    message.unixMs = object.unixMs ?? 0;
-    message.result = object.result ?? "";
-    return message;
   },
 };
 
@@ -3290,22 +2865,6 @@ export const StepRefusal: MessageFns<StepRefusal> = {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
   },
-
-  create(base?: DeepPartial<StepRefusal>): StepRefusal {
-    return StepRefusal.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<StepRefusal>): StepRefusal {
-    const message = createBaseStepRefusal();
-    message.step = object.step ?? "";
-    message.code = object.code ?? "";
-    message.message = object.message ?? "";
-    message.hint = object.hint ?? "";
-    message.lasting = object.lasting ?? false;
-    message.epoch = (object.epoch !== undefined && object.epoch !== null)
-      ? RegionEpoch.fromPartial(object.epoch)
-      : undefined;
-    return message;
-  },
 };
 
 export type PlacementDefinition = typeof PlacementDefinition;
@@ -3370,15 +2929,6 @@ export const PlacementDefinition = {
   },
 } as const;
 
-type Builtin = Date | Function | Uint8Array | string | number | boolean | undefined;
-
-export type DeepPartial<T> = T extends Builtin ? T
-  : T extends globalThis.Array<infer U> ? globalThis.Array<DeepPartial<U>>
-  : T extends ReadonlyArray<infer U> ? ReadonlyArray<DeepPartial<U>>
-  : T extends { $case: string; value: unknown } ? { $case: T["$case"]; value?: DeepPartial<T["value"]> }
-  : T extends {} ? { [K in keyof T]?: DeepPartial<T[K]> }
-  : Partial<T>;
-
 function longToNumber(int64: bigint | string): number {
   const num = globalThis.Number(int64);
   if (num > globalThis.Number.MAX_SAFE_INTEGER) {
@@ -3393,6 +2943,4 @@ function longToNumber(int64: bigint | string): number {
 export interface MessageFns<T> {
   encode(message: T, writer?: BinaryWriter): BinaryWriter;
   decode(input: BinaryReader | Uint8Array, length?: number): T;
-  create(base?: DeepPartial<T>): T;
-  fromPartial(object: DeepPartial<T>): T;
 }

@@ -123,14 +123,6 @@ export const GetSettingsRequest: MessageFns<GetSettingsRequest> = {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
   },
-
-  create(base?: DeepPartial<GetSettingsRequest>): GetSettingsRequest {
-    return GetSettingsRequest.fromPartial(base ?? {});
-  },
-  fromPartial(_: DeepPartial<GetSettingsRequest>): GetSettingsRequest {
-    const message = createBaseGetSettingsRequest();
-    return message;
-  },
 };
 
 function createBaseGetSettingsResponse(): GetSettingsResponse {
@@ -221,19 +213,6 @@ export const GetSettingsResponse: MessageFns<GetSettingsResponse> = {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
   },
-
-  create(base?: DeepPartial<GetSettingsResponse>): GetSettingsResponse {
-    return GetSettingsResponse.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<GetSettingsResponse>): GetSettingsResponse {
-    const message = createBaseGetSettingsResponse();
-    message.version = object.version ?? "";
-    message.role = object.role ?? "";
-    message.settings = object.settings?.map((e) => Setting.fromPartial(e)) || [];
-    message.certificateExpirySeconds = object.certificateExpirySeconds ?? 0;
-    message.caExpirySeconds = object.caExpirySeconds ?? 0;
-    return message;
-  },
 };
 
 function createBaseSetting(): Setting {
@@ -313,18 +292,6 @@ export const Setting: MessageFns<Setting> = {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
   },
-
-  create(base?: DeepPartial<Setting>): Setting {
-    return Setting.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<Setting>): Setting {
-    const message = createBaseSetting();
-    message.name = object.name ?? "";
-    message.value = object.value ?? "";
-    message.text = object.text ?? "";
-    message.origin = object.origin ?? "";
-    return message;
-  },
 };
 
 function createBaseGetInventoryRequest(): GetInventoryRequest {
@@ -359,14 +326,6 @@ export const GetInventoryRequest: MessageFns<GetInventoryRequest> = {
     } finally {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
-  },
-
-  create(base?: DeepPartial<GetInventoryRequest>): GetInventoryRequest {
-    return GetInventoryRequest.fromPartial(base ?? {});
-  },
-  fromPartial(_: DeepPartial<GetInventoryRequest>): GetInventoryRequest {
-    const message = createBaseGetInventoryRequest();
-    return message;
   },
 };
 
@@ -480,21 +439,6 @@ export const GetInventoryResponse: MessageFns<GetInventoryResponse> = {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
   },
-
-  create(base?: DeepPartial<GetInventoryResponse>): GetInventoryResponse {
-    return GetInventoryResponse.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<GetInventoryResponse>): GetInventoryResponse {
-    const message = createBaseGetInventoryResponse();
-    message.clusterId = object.clusterId ?? "0";
-    message.storeId = object.storeId ?? 0;
-    message.stores = object.stores?.map((e) => Store.fromPartial(e)) || [];
-    message.regions = object.regions?.map((e) => Region.fromPartial(e)) || [];
-    message.largestId = object.largestId ?? 0;
-    message.timeMs = object.timeMs ?? 0;
-    message.featureLevel = object.featureLevel ?? 0;
-    return message;
-  },
 };
 
 function createBaseGetLoadRequest(): GetLoadRequest {
@@ -529,14 +473,6 @@ export const GetLoadRequest: MessageFns<GetLoadRequest> = {
     } finally {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
-  },
-
-  create(base?: DeepPartial<GetLoadRequest>): GetLoadRequest {
-    return GetLoadRequest.fromPartial(base ?? {});
-  },
-  fromPartial(_: DeepPartial<GetLoadRequest>): GetLoadRequest {
-    const message = createBaseGetLoadRequest();
-    return message;
   },
 };
 
@@ -730,31 +666,6 @@ export const GetLoadResponse: MessageFns<GetLoadResponse> = {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
   },
-
-  create(base?: DeepPartial<GetLoadResponse>): GetLoadResponse {
-    return GetLoadResponse.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<GetLoadResponse>): GetLoadResponse {
-    const message = createBaseGetLoadResponse();
-    message.storeId = object.storeId ?? 0;
-    message.startUnixMs = object.startUnixMs ?? 0;
-    message.monotonicMs = object.monotonicMs ?? 0;
-    message.requests = (object.requests !== undefined && object.requests !== null)
-      ? Durations.fromPartial(object.requests)
-      : undefined;
-    message.errors = object.errors ?? 0;
-    message.commits = object.commits ?? 0;
-    message.conflicts = object.conflicts ?? 0;
-    message.cpuSeconds = object.cpuSeconds ?? 0;
-    message.memoryBytes = object.memoryBytes ?? 0;
-    message.eventLoopDelays = (object.eventLoopDelays !== undefined && object.eventLoopDelays !== null)
-      ? Durations.fromPartial(object.eventLoopDelays)
-      : undefined;
-    message.diskUsedBytes = object.diskUsedBytes ?? 0;
-    message.diskAvailableBytes = object.diskAvailableBytes ?? 0;
-    message.diskWrittenBytes = object.diskWrittenBytes ?? 0;
-    return message;
-  },
 };
 
 function createBaseDurations(): Durations {
@@ -840,16 +751,6 @@ export const Durations: MessageFns<Durations> = {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
   },
-
-  create(base?: DeepPartial<Durations>): Durations {
-    return Durations.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<Durations>): Durations {
-    const message = createBaseDurations();
-    message.boundsMs = object.boundsMs?.map((e) => e) || [];
-    message.counts = object.counts?.map((e) => e) || [];
-    return message;
-  },
 };
 
 export type ProcessDefinition = typeof ProcessDefinition;
@@ -887,15 +788,6 @@ export const ProcessDefinition = {
   },
 } as const;
 
-type Builtin = Date | Function | Uint8Array | string | number | boolean | undefined;
-
-export type DeepPartial<T> = T extends Builtin ? T
-  : T extends globalThis.Array<infer U> ? globalThis.Array<DeepPartial<U>>
-  : T extends ReadonlyArray<infer U> ? ReadonlyArray<DeepPartial<U>>
-  : T extends { $case: string; value: unknown } ? { $case: T["$case"]; value?: DeepPartial<T["value"]> }
-  : T extends {} ? { [K in keyof T]?: DeepPartial<T[K]> }
-  : Partial<T>;
-
 function longToNumber(int64: bigint | string): number {
   const num = globalThis.Number(int64);
   if (num > globalThis.Number.MAX_SAFE_INTEGER) {
@@ -910,6 +802,4 @@ function longToNumber(int64: bigint | string): number {
 export interface MessageFns<T> {
   encode(message: T, writer?: BinaryWriter): BinaryWriter;
   decode(input: BinaryReader | Uint8Array, length?: number): T;
-  create(base?: DeepPartial<T>): T;
-  fromPartial(object: DeepPartial<T>): T;
 }

@@ -106,18 +106,6 @@ export const TimestampJump: MessageFns<TimestampJump> = {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
   },
-
-  create(base?: DeepPartial<TimestampJump>): TimestampJump {
-    return TimestampJump.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<TimestampJump>): TimestampJump {
-    const message = createBaseTimestampJump();
-    message.sinceMs = object.sinceMs ?? 0;
-    message.fromMs = object.fromMs ?? 0;
-    message.timeMs = object.timeMs ?? 0;
-    message.untilMs = object.untilMs ?? 0;
-    return message;
-  },
 };
 
 function createBaseTimeline(): Timeline {
@@ -186,27 +174,7 @@ export const Timeline: MessageFns<Timeline> = {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
   },
-
-  create(base?: DeepPartial<Timeline>): Timeline {
-    return Timeline.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<Timeline>): Timeline {
-    const message = createBaseTimeline();
-    message.jumps = object.jumps?.map((e) => TimestampJump.fromPartial(e)) || [];
-    message.knownBeforeMs = object.knownBeforeMs ?? 0;
-    message.isComplete = object.isComplete ?? false;
-    return message;
-  },
 };
-
-type Builtin = Date | Function | Uint8Array | string | number | boolean | undefined;
-
-export type DeepPartial<T> = T extends Builtin ? T
-  : T extends globalThis.Array<infer U> ? globalThis.Array<DeepPartial<U>>
-  : T extends ReadonlyArray<infer U> ? ReadonlyArray<DeepPartial<U>>
-  : T extends { $case: string; value: unknown } ? { $case: T["$case"]; value?: DeepPartial<T["value"]> }
-  : T extends {} ? { [K in keyof T]?: DeepPartial<T[K]> }
-  : Partial<T>;
 
 function longToNumber(int64: bigint | string): number {
   const num = globalThis.Number(int64);
@@ -222,6 +190,4 @@ function longToNumber(int64: bigint | string): number {
 export interface MessageFns<T> {
   encode(message: T, writer?: BinaryWriter): BinaryWriter;
   decode(input: BinaryReader | Uint8Array, length?: number): T;
-  create(base?: DeepPartial<T>): T;
-  fromPartial(object: DeepPartial<T>): T;
 }

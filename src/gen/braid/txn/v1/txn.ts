@@ -245,18 +245,6 @@ export const Call: MessageFns<Call> = {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
   },
-
-  create(base?: DeepPartial<Call>): Call {
-    return Call.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<Call>): Call {
-    const message = createBaseCall();
-    message.context = (object.context !== undefined && object.context !== null)
-      ? Context.fromPartial(object.context)
-      : undefined;
-    message.request = object.request ?? new Uint8Array(0);
-    return message;
-  },
 };
 
 function createBaseReply(): Reply {
@@ -325,19 +313,6 @@ export const Reply: MessageFns<Reply> = {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
   },
-
-  create(base?: DeepPartial<Reply>): Reply {
-    return Reply.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<Reply>): Reply {
-    const message = createBaseReply();
-    message.regionError = (object.regionError !== undefined && object.regionError !== null)
-      ? Error.fromPartial(object.regionError)
-      : undefined;
-    message.error = object.error ?? "";
-    message.response = object.response ?? new Uint8Array(0);
-    return message;
-  },
 };
 
 function createBaseRange(): Range {
@@ -394,16 +369,6 @@ export const Range: MessageFns<Range> = {
     } finally {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
-  },
-
-  create(base?: DeepPartial<Range>): Range {
-    return Range.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<Range>): Range {
-    const message = createBaseRange();
-    message.start = object.start ?? new Uint8Array(0);
-    message.end = object.end ?? new Uint8Array(0);
-    return message;
   },
 };
 
@@ -524,21 +489,6 @@ export const Mutation: MessageFns<Mutation> = {
     } finally {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
-  },
-
-  create(base?: DeepPartial<Mutation>): Mutation {
-    return Mutation.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<Mutation>): Mutation {
-    const message = createBaseMutation();
-    message.op = object.op ?? 0;
-    message.key = object.key ?? new Uint8Array(0);
-    message.value = object.value ?? new Uint8Array(0);
-    message.ttlMs = object.ttlMs ?? 0;
-    message.assertion = object.assertion ?? 0;
-    message.guard = object.guard ?? 0;
-    message.forUpdateTs = object.forUpdateTs ?? "0";
-    return message;
   },
 };
 
@@ -824,33 +774,6 @@ export const Request: MessageFns<Request> = {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
   },
-
-  create(base?: DeepPartial<Request>): Request {
-    return Request.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<Request>): Request {
-    const message = createBaseRequest();
-    message.type = object.type ?? 0;
-    message.flags = object.flags ?? 0;
-    message.ts = object.ts ?? "0";
-    message.secondTs = object.secondTs ?? "0";
-    message.thirdTs = object.thirdTs ?? "0";
-    message.keys = object.keys?.map((e) => e) || [];
-    message.mutations = object.mutations?.map((e) => Mutation.fromPartial(e)) || [];
-    message.primary = object.primary ?? new Uint8Array(0);
-    message.ttlMs = object.ttlMs ?? 0;
-    message.limit = object.limit ?? 0;
-    message.lockWaitMs = object.lockWaitMs ?? 0;
-    message.ranges = object.ranges?.map((e) => Range.fromPartial(e)) || [];
-    message.maxBytes = object.maxBytes ?? 0;
-    message.secondaries = object.secondaries?.map((e) => e) || [];
-    message.isolation = object.isolation ?? 0;
-    message.resolvedLocks = object.resolvedLocks?.map((e) => e) || [];
-    message.committedLocks = object.committedLocks?.map((e) => e) || [];
-    message.forUpdateTs = object.forUpdateTs ?? "0";
-    message.commitBeforeMs = object.commitBeforeMs ?? 0;
-    return message;
-  },
 };
 
 function createBaseLock(): Lock {
@@ -1019,25 +942,6 @@ export const Lock: MessageFns<Lock> = {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
   },
-
-  create(base?: DeepPartial<Lock>): Lock {
-    return Lock.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<Lock>): Lock {
-    const message = createBaseLock();
-    message.type = object.type ?? 0;
-    message.key = object.key ?? new Uint8Array(0);
-    message.primary = object.primary ?? new Uint8Array(0);
-    message.startTs = object.startTs ?? "0";
-    message.minCommitTs = object.minCommitTs ?? "0";
-    message.ttlMs = object.ttlMs ?? 0;
-    message.txnSize = object.txnSize ?? 0;
-    message.isAsync = object.isAsync ?? false;
-    message.secondaries = object.secondaries?.map((e) => e) || [];
-    message.forUpdateTs = object.forUpdateTs ?? "0";
-    message.waiters = object.waiters ?? 0;
-    return message;
-  },
 };
 
 function createBaseAcquiredKey(): AcquiredKey {
@@ -1094,16 +998,6 @@ export const AcquiredKey: MessageFns<AcquiredKey> = {
     } finally {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
-  },
-
-  create(base?: DeepPartial<AcquiredKey>): AcquiredKey {
-    return AcquiredKey.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<AcquiredKey>): AcquiredKey {
-    const message = createBaseAcquiredKey();
-    message.value = object.value ?? undefined;
-    message.conflictTs = object.conflictTs ?? "0";
-    return message;
   },
 };
 
@@ -1217,21 +1111,6 @@ export const KeyError: MessageFns<KeyError> = {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
   },
-
-  create(base?: DeepPartial<KeyError>): KeyError {
-    return KeyError.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<KeyError>): KeyError {
-    const message = createBaseKeyError();
-    message.type = object.type ?? 0;
-    message.detail = object.detail ?? 0;
-    message.key = object.key ?? new Uint8Array(0);
-    message.ts = object.ts ?? "0";
-    message.secondTs = object.secondTs ?? "0";
-    message.lock = (object.lock !== undefined && object.lock !== null) ? Lock.fromPartial(object.lock) : undefined;
-    message.message = object.message ?? "";
-    return message;
-  },
 };
 
 function createBaseEntry(): Entry {
@@ -1339,22 +1218,6 @@ export const Entry: MessageFns<Entry> = {
     } finally {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
-  },
-
-  create(base?: DeepPartial<Entry>): Entry {
-    return Entry.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<Entry>): Entry {
-    const message = createBaseEntry();
-    message.key = object.key ?? new Uint8Array(0);
-    message.value = object.value ?? new Uint8Array(0);
-    message.expireAtMs = object.expireAtMs ?? 0;
-    message.revision = object.revision ?? "0";
-    message.commitTs = object.commitTs ?? "0";
-    message.error = (object.error !== undefined && object.error !== null)
-      ? KeyError.fromPartial(object.error)
-      : undefined;
-    return message;
   },
 };
 
@@ -1500,33 +1363,7 @@ export const Response: MessageFns<Response> = {
       (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
     }
   },
-
-  create(base?: DeepPartial<Response>): Response {
-    return Response.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<Response>): Response {
-    const message = createBaseResponse();
-    message.type = object.type ?? 0;
-    message.detail = object.detail ?? 0;
-    message.entries = object.entries?.map((e) => Entry.fromPartial(e)) || [];
-    message.ts = object.ts ?? "0";
-    message.secondTs = object.secondTs ?? "0";
-    message.locks = object.locks?.map((e) => Lock.fromPartial(e)) || [];
-    message.errors = object.errors?.map((e) => KeyError.fromPartial(e)) || [];
-    message.range = (object.range !== undefined && object.range !== null) ? Range.fromPartial(object.range) : undefined;
-    message.acquired = object.acquired?.map((e) => AcquiredKey.fromPartial(e)) || [];
-    return message;
-  },
 };
-
-type Builtin = Date | Function | Uint8Array | string | number | boolean | undefined;
-
-export type DeepPartial<T> = T extends Builtin ? T
-  : T extends globalThis.Array<infer U> ? globalThis.Array<DeepPartial<U>>
-  : T extends ReadonlyArray<infer U> ? ReadonlyArray<DeepPartial<U>>
-  : T extends { $case: string; value: unknown } ? { $case: T["$case"]; value?: DeepPartial<T["value"]> }
-  : T extends {} ? { [K in keyof T]?: DeepPartial<T[K]> }
-  : Partial<T>;
 
 function longToNumber(int64: bigint | string): number {
   const num = globalThis.Number(int64);
@@ -1542,6 +1379,4 @@ function longToNumber(int64: bigint | string): number {
 export interface MessageFns<T> {
   encode(message: T, writer?: BinaryWriter): BinaryWriter;
   decode(input: BinaryReader | Uint8Array, length?: number): T;
-  create(base?: DeepPartial<T>): T;
-  fromPartial(object: DeepPartial<T>): T;
 }

@@ -2,12 +2,13 @@
  * Test projects, named after the folder that they run. `npm test` and `npm run test:long` run them all;
  * `npx vitest run --project unit` runs one, and `npm run replay` a single case.
  */
-import { readdirSync, readFileSync } from 'node:fs';
+import { readdirSync } from 'node:fs';
 import { defineConfig, type Plugin, type ViteUserConfig } from 'vitest/config';
 import { bundledTests } from './scripts/bundled-tests.ts';
 import { plantedSource } from './scripts/planting.js';
 import type { Choice } from './scripts/replay-choice.js';
 import { findDefect } from './test/defects/sim-defects.js';
+import { isInLongSuite, isInQuickSuite, needsOwnWorker } from './test/support/suites.ts';
 
 type Project = NonNullable<ViteUserConfig['test']>;
 
@@ -23,11 +24,6 @@ function pluginsOf(name: string, { include = [], isolate }: Project): Plugin[] {
   // Only for whole runs: watch mode does not see into a bundle.
   return process.env['CI'] !== undefined && isolate === false ? [bundledTests(name, include)] : [];
 }
-
-/** The files with real processes that `npm test` runs. The long suite runs the others. */
-const QUICK_INTEGRATION = new Set(
-  ['readme', 'cli', 'sdk-cluster', 'merge-and-move', 'pd-failover', 'watch', 'backup', 'jepsen-smoke'].map(integration),
-);
 
 /** These files run one short program after another, which keeps one core busy, and none of them races a clock. */
 const PAIRED = new Set(
@@ -64,31 +60,20 @@ function integration(name: string): string {
   return `test/integration/${name}.test.ts`;
 }
 
-const sourceOf = (path: string): string => readFileSync(new URL(path, import.meta.url), 'utf8');
-
-/** A file that replaces globals or modules cannot share a worker with others. */
-const needsOwnWorker = (path: string): boolean =>
-  /\bvi\.(mock|doMock|spyOn|stub\w+|useFakeTimers)\b|process\.env\[.*\] =|process\.chdir/.test(sourceOf(path));
-
-/**
- * Whether the suite of the current depth runs a file. The long suite repeats a file of the quick one only if it then
- * does more. Without `TEST_DEPTH`, and in a replay, every file can be run by name.
- */
+/** Without `TEST_DEPTH`, and in a replay, every file can be run by name. */
 function isInSuite(path: string): boolean {
   const depth = process.env['TEST_DEPTH'];
   if (depth === undefined || process.env['TEST_REPLAY'] !== undefined) {
     return true;
   }
-  const isQuick = !path.startsWith('test/integration/') || QUICK_INTEGRATION.has(path);
-  const dependsOnDepth = /support\/(depth|scenario)\.ts'|\brunsOf\(/.test(sourceOf(path));
-  return depth === 'quick' ? isQuick : !isQuick || dependsOnDepth;
+  return depth === 'quick' ? isInQuickSuite(path) : isInLongSuite(path);
 }
 
 const filesIn = (...folders: string[]): string[] =>
   folders
     .flatMap((folder) =>
-      readdirSync(new URL(`test/${folder}`, import.meta.url), { recursive: true, encoding: 'utf8' }).map(
-        (name) => `test/${folder}/${name.replaceAll('\\', '/')}`,
+      readdirSync(new URL(folder, import.meta.url), { recursive: true, encoding: 'utf8' }).map(
+        (name) => `${folder}/${name.replaceAll('\\', '/')}`,
       ),
     )
     .filter((path) => path.endsWith('.test.ts') && isInSuite(path));
@@ -96,7 +81,7 @@ const filesIn = (...folders: string[]): string[] =>
 function project(name: string, limitMs: number, more: Project = {}): ViteUserConfig {
   const test = {
     name,
-    include: more.include ?? filesIn(name),
+    include: more.include ?? filesIn(`test/${name}`),
     testTimeout: limitMs,
     ...more,
     setupFiles: ['test/support/replay-line.ts', ...(more.setupFiles ?? [])],
@@ -104,8 +89,8 @@ function project(name: string, limitMs: number, more: Project = {}): ViteUserCon
   return { plugins: pluginsOf(name, test), test };
 }
 const properties = ['test/support/property-seed.ts'];
-const unitFiles = filesIn('unit', 'tidy');
-const integrationFiles = filesIn('integration');
+const unitFiles = filesIn('test/unit', 'test/tidy', 'bench/test');
+const integrationFiles = filesIn('test/integration');
 
 const config: ViteUserConfig = defineConfig({
   test: {

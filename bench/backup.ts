@@ -1,8 +1,8 @@
 /**
  * What a backup costs in time and memory:
  *
- *   npm run bench:backup                         1 GiB through a cluster: backup, verify, restore into another one
- *   npm run bench:backup -- --format 10GiB       writer and reader of the format alone, without a cluster
+ *   npm run bench -- backup                         1 GiB through a cluster: backup, verify, restore into another one
+ *   npm run bench -- backup --format 10GiB       writer and reader of the format alone, without a cluster
  *
  * Values of 1 KiB, half of them random bytes and half text. Files are made under `--dir` and removed.
  */
@@ -10,7 +10,7 @@ import { spawn } from 'node:child_process';
 import { mkdirSync, mkdtempSync, rmSync, statfsSync } from 'node:fs';
 import { join, resolve } from 'node:path';
 import { fileURLToPath } from 'node:url';
-import { Command, Option } from 'commander';
+import { type Command, Option } from 'commander';
 import { utf8 } from '../src/base/bytes.ts';
 import { FULL_RANGE } from '../src/base/key-range.ts';
 import { GIB, KIB, MIB, formatBytes } from '../src/base/units.ts';
@@ -23,8 +23,8 @@ import { Patience } from '../src/cli/backup/patience.ts';
 import { type ClusterReader, type StoredEntry, Taking } from '../src/cli/backup/take.ts';
 import { seededRandom } from '../src/cli/bench/workload.ts';
 import { count, sizeBytes } from '../src/cli/common-options.ts';
-import { formatTable } from '../src/cli/output/table.ts';
 import { startBraid } from './braid-cluster.ts';
+import { note, printTable } from './report.ts';
 
 const root: string = fileURLToPath(new URL('..', import.meta.url));
 const PROGRAM: string = join(root, 'dist/cli/main.js');
@@ -194,7 +194,7 @@ async function throughCluster(bytes: number, stores: number, dir: string): Promi
   const from = await startIn('from');
   try {
     await load(from.pd, bytes);
-    process.stderr.write('the data set is written\n');
+    note('the data set is written');
     steps.push(await program('backup', ['backup', path, '--pd', from.pd], bytes));
   } finally {
     await from.stop();
@@ -217,29 +217,21 @@ interface Flags {
   readonly dir: string;
 }
 
-const flags: Flags = new Command('bench:backup')
-  .addOption(new Option('--format <size>', 'writer and reader alone, with so much data').argParser(sizeBytes))
-  .addOption(new Option('--cluster <size>', 'data in the cluster').argParser(sizeBytes).default(GIB, '1GiB'))
-  .addOption(new Option('--stores <n>', 'of each cluster').argParser(count(1, 16)).default(3))
-  .addOption(new Option('--dir <directory>', 'where files are made').default(join(root, '.tmp')))
-  .parse()
-  .opts<Flags>();
-
-const parent = resolve(flags.dir);
-mkdirSync(parent, { recursive: true });
-const scratch = mkdtempSync(join(parent, 'bench-backup-'));
-try {
-  const needed = flags.format ?? flags.cluster * 16;
-  const { bavail, bsize } = statfsSync(scratch);
-  if (bavail * bsize < needed) {
-    throw new Error(`${parent} has ${formatBytes(bavail * bsize)} left, ${formatBytes(needed)} may be needed`);
-  }
-  const steps =
-    flags.format === undefined
-      ? await throughCluster(flags.cluster, flags.stores, scratch)
-      : await formatAlone(flags.format, scratch);
-  process.stdout.write(
-    formatTable<Step>(
+async function run(flags: Flags): Promise<void> {
+  const parent = resolve(flags.dir);
+  mkdirSync(parent, { recursive: true });
+  const scratch = mkdtempSync(join(parent, 'bench-backup-'));
+  try {
+    const needed = flags.format ?? flags.cluster * 16;
+    const { bavail, bsize } = statfsSync(scratch);
+    if (bavail * bsize < needed) {
+      throw new Error(`${parent} has ${formatBytes(bavail * bsize)} left, ${formatBytes(needed)} may be needed`);
+    }
+    const steps =
+      flags.format === undefined
+        ? await throughCluster(flags.cluster, flags.stores, scratch)
+        : await formatAlone(flags.format, scratch);
+    printTable<Step>(
       [
         { head: 'step', cell: ({ name }) => name },
         { head: 'data', cell: ({ bytes }) => formatBytes(bytes), align: 'right' },
@@ -248,9 +240,17 @@ try {
         { head: 'memory', cell: ({ peakBytes }) => formatBytes(peakBytes), align: 'right' },
       ],
       steps,
-      true,
-    ),
-  );
-} finally {
-  rmSync(scratch, { recursive: true, force: true });
+    );
+  } finally {
+    rmSync(scratch, { recursive: true, force: true });
+  }
+}
+
+export function define(command: Command): void {
+  command
+    .addOption(new Option('--format <size>', 'writer and reader alone, with so much data').argParser(sizeBytes))
+    .addOption(new Option('--cluster <size>', 'data in the cluster').argParser(sizeBytes).default(GIB, '1GiB'))
+    .addOption(new Option('--stores <n>', 'of each cluster').argParser(count(1, 16)).default(3))
+    .addOption(new Option('--dir <directory>', 'where files are made').default(join(root, '.tmp')))
+    .action(run);
 }

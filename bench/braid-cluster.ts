@@ -30,8 +30,6 @@ export interface BraidClusterOptions {
   readonly replicas?: number;
   /** The `main.js` of another build. */
   readonly program?: string;
-  /** Runs in place of `braid server`. */
-  readonly storeProgram?: string;
   /** Settings as `section.key=value` for every store. */
   readonly storeSettings?: readonly string[];
   readonly pdSettings?: readonly string[];
@@ -47,7 +45,7 @@ export async function startBraid(options: BraidClusterOptions): Promise<BraidClu
   }
   mkdirSync(options.directory, { recursive: true });
   const children: BenchChild[] = [];
-  const { stores = STORES_DEFAULT, replicas = REPLICAS_DEFAULT, program = PROGRAM, storeProgram = program } = options;
+  const { stores = STORES_DEFAULT, replicas = REPLICAS_DEFAULT, program = PROGRAM } = options;
   const stop = async (): Promise<void> => {
     const [pd, ...stores] = children;
     await stopAll(stores);
@@ -64,7 +62,7 @@ export async function startBraid(options: BraidClusterOptions): Promise<BraidClu
       [
         ...profiling,
         ...(options.nodeFlags ?? []),
-        name === 'pd' ? program : storeProgram,
+        program,
         ...args,
         '--log-file',
         join(options.directory, `${name}.log`),

@@ -2,8 +2,6 @@
 import { type ChildProcess, execFileSync, spawn } from 'node:child_process';
 import { readFileSync } from 'node:fs';
 import { createServer } from 'node:net';
-import { fileURLToPath } from 'node:url';
-import { bundle } from '../scripts/planting.js';
 import { isReadyMessage, type ReadyMessage } from '../src/cli/run/control.ts';
 
 const OUTPUT_CHARS_MAX = 4000;
@@ -83,14 +81,6 @@ export class BenchChild {
 
 export async function stopAll(children: readonly BenchChild[]): Promise<void> {
   await Promise.all(children.map((child) => child.stop()));
-}
-
-/** A program of this repository as one file, which runs as fast as the built command. @returns its path */
-export async function bundled(entry: string): Promise<string> {
-  // Two levels below package.json, where the command looks for it.
-  const path = fileURLToPath(new URL(`../.tmp/programs/${entry.replaceAll('/', '-')}.mjs`, import.meta.url));
-  await bundle(entry, path, undefined);
-  return path;
 }
 
 /** Of a program on the PATH; undefined when there is none. */

@@ -1,8 +1,9 @@
 /**
  * The hand-written codec of the batch stream beside the generated one, which uses the reader and the writer of the protobuf
- * runtime: CPU time of one command among 64 of a message. Run it with `npm run bench:codec`; figures are only comparable
+ * runtime: CPU time of one command among 64 of a message. Run it with `npm run bench -- codec`; figures are only comparable
  * on one machine in one state.
  */
+import type { Command } from 'commander';
 import {
   decodeBatchRequest,
   decodeBatchResponse,
@@ -11,6 +12,7 @@ import {
 } from '../src/codec/batch-commands.ts';
 import { NO_CONTEXT } from '../src/server/service/request-context.ts';
 import { BatchCommandsRequest, BatchCommandsResponse } from '../src/gen/tikvpb.ts';
+import { print } from './report.ts';
 
 const COMMANDS = 64;
 const WARM_UP = 3000;
@@ -67,6 +69,11 @@ const rows: readonly (readonly [what: string, byHand: () => unknown, generated: 
   ['read a value', () => decodeBatchResponse(reply), () => BatchCommandsResponse.decode(reply)],
   ['write a value', () => encodeBatchResponse(values), () => BatchCommandsResponse.encode(values).finish()],
 ];
-for (const [what, byHand, generated] of rows) {
-  process.stdout.write(`${what}: ${measure(byHand)} ns by hand, ${measure(generated)} ns generated\n`);
+
+export function define(command: Command): void {
+  command.action(() => {
+    for (const [what, byHand, generated] of rows) {
+      print(`${what}: ${measure(byHand)} ns by hand, ${measure(generated)} ns generated`);
+    }
+  });
 }

@@ -2,7 +2,7 @@
 import { InvalidArgumentError, Option } from 'commander';
 import { BraidTarget } from '../src/cli/bench/braid-target.ts';
 import type { TargetInfo } from '../src/cli/bench/report.ts';
-import { type BenchTarget, DataSet, WORKLOAD_NAMES, type WorkloadName } from '../src/cli/bench/workload.ts';
+import { type BenchTarget, type DataSet, WORKLOAD_NAMES, type WorkloadName } from '../src/cli/bench/workload.ts';
 import { words } from '../src/cli/common-options.ts';
 import { packageVersion } from '../src/cli/package-version.ts';
 import { connect } from '../src/client/real.ts';
@@ -13,6 +13,7 @@ import { EtcdTarget } from './etcd/etcd-target.ts';
 import { openLevel } from './level.ts';
 import { findNats, startNats } from './nats/nats-cluster.ts';
 import { cutIntoRegions } from './regions.ts';
+import { note } from './report.ts';
 import type { Target } from './target.ts';
 
 /** Connections to etcd's leader; its clients share them. */
@@ -24,9 +25,6 @@ export interface Setup {
   readonly replicas: number;
   /** Only braid has them. */
   readonly regions: number;
-  /** Further ones without keys. */
-  readonly idle?: number;
-  readonly storeSettings?: readonly string[];
 }
 
 export interface Contender {
@@ -59,10 +57,9 @@ export const BRAID: Contender = {
     setup: 'stores and a placement service on loopback, default settings',
   },
   workloads: WORKLOAD_NAMES,
-  async open(directory, { data, replicas, regions, idle = 0, storeSettings = [] }) {
-    const cluster = await startBraid({ directory, stores: replicas, replicas, storeSettings });
+  async open(directory, { data, replicas, regions }) {
+    const cluster = await startBraid({ directory, stores: replicas, replicas });
     try {
-      await cutIntoRegions(cluster.pd, new DataSet({ ...data.settings, keyPrefix: 'idle/', keys: idle + 1 }), idle + 1);
       await cutIntoRegions(cluster.pd, data, regions);
       return ending(await braidAt(cluster.pd), cluster);
     } catch (error) {
@@ -131,7 +128,7 @@ export const findPeers = (names: readonly string[]): Contender[] =>
     const peer = PEERS[name] as Peer;
     const version = peer.findVersion();
     if (version === undefined) {
-      process.stderr.write(`the server of ${name} is not on the PATH and is left out\n`);
+      note(`the server of ${name} is not on the PATH and is left out`);
       return [];
     }
     return [{ ...peer, info: { name, version, setup: peer.setup } }];

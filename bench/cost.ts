@@ -3,7 +3,7 @@
  * Linux only: the figures come from /proc.
  */
 import { setTimeout as pause } from 'node:timers/promises';
-import { Command } from 'commander';
+import type { Command } from 'commander';
 import { BraidTarget } from '../src/cli/bench/braid-target.ts';
 import { type PlanFlags, planFlags, planOf } from '../src/cli/bench/command.ts';
 import { runWorkload } from '../src/cli/bench/driver.ts';
@@ -11,7 +11,8 @@ import { DataSet, preload } from '../src/cli/bench/workload.ts';
 import { connect } from '../src/client/real.ts';
 import { type BraidCluster, startBraid } from './braid-cluster.ts';
 import { cutIntoRegions, regionsFlag } from './regions.ts';
-import { endAtUsage, interruption, scratchDirectory } from './scratch.ts';
+import { print } from './report.ts';
+import { interruption, scratchDirectory } from './scratch.ts';
 import { printCost } from './usage.ts';
 
 interface CostFlags extends PlanFlags {
@@ -32,7 +33,7 @@ async function measure(cluster: BraidCluster, names: string[], flags: CostFlags,
   if (flags.idle === true) {
     const rest = async (what: string): Promise<void> => {
       await pause(plan.warmupMs, undefined, { signal });
-      process.stdout.write(`${flags.regions} ${what}\n`);
+      print(`${flags.regions} ${what}`);
       await printCost(cluster, '% of a core', () => pause(plan.durationMs, (plan.durationMs * 1000) / 100, { signal }));
     };
     await rest('idle regions');
@@ -53,38 +54,38 @@ async function measure(cluster: BraidCluster, names: string[], flags: CostFlags,
       await run(plan.warmupMs);
       await printCost(cluster, 'µs an operation', async () => {
         const { operations, perSecond, latency } = await run(plan.durationMs);
-        process.stdout.write(`${workload}, ${clients} clients: ${Math.round(perSecond)}/s, p50 ${latency.p50Us} µs\n`);
+        print(`${workload}, ${clients} clients: ${Math.round(perSecond)}/s, p50 ${latency.p50Us} µs`);
         return operations;
       });
     }
   }
 }
 
-const program = new Command('bench:cost')
-  .description('Prints the CPU time of one operation in every process of a cluster.')
-  .argument('[workloads...]', 'put, get, scan, mixed; all of them without a name')
-  .addOption(regionsFlag())
-  .option('--idle', 'no requests: what the regions cost by themselves')
-  .option('--stream', 'with --idle: and what they cost once a stream records them all')
-  .option('--profiles <directory>', 'leave a CPU profile of every server there')
-  .option('--set <settings...>', 'of every store, as section.key=value')
-  .addHelpText(
-    'after',
-    `
+export function define(command: Command): void {
+  command
+    .argument('[workloads...]', 'put, get, scan, mixed; all of them without a name')
+    .addOption(regionsFlag())
+    .option('--idle', 'no requests: what the regions cost by themselves')
+    .option('--stream', 'with --idle: and what they cost once a stream records them all')
+    .option('--profiles <directory>', 'leave a CPU profile of every server there')
+    .option('--set <settings...>', 'of every store, as section.key=value')
+    .addHelpText(
+      'after',
+      `
 Examples:
-  npm run bench:cost -- put --clients 256 --regions 50
-  npm run bench:cost -- --idle --regions 10000 --warmup 30s --duration 60s`,
-  );
-for (const option of planFlags(1).filter(({ long }) => long !== '--rounds')) {
-  program.addOption(option);
-}
-program.action(async (names: string[], flags: CostFlags) => {
-  using directory = scratchDirectory();
-  await using cluster = await startBraid({
-    directory: directory.path,
-    profiles: flags.profiles,
-    storeSettings: flags.set ?? [],
+  npm run bench -- cost put --clients 256 --regions 50
+  npm run bench -- cost --idle --regions 10000 --warmup 30s --duration 60s`,
+    );
+  for (const option of planFlags(1).filter(({ long }) => long !== '--rounds')) {
+    command.addOption(option);
+  }
+  command.action(async (names: string[], flags: CostFlags) => {
+    using directory = scratchDirectory();
+    await using cluster = await startBraid({
+      directory: directory.path,
+      profiles: flags.profiles,
+      storeSettings: flags.set ?? [],
+    });
+    await measure(cluster, names, flags, interruption());
   });
-  await measure(cluster, names, flags, interruption());
-});
-await program.parseAsync().catch(endAtUsage);
+}

@@ -1,8 +1,8 @@
 /**
  * The peak anonymous resident memory of real stores in each phase of a mixed workload. It needs Linux.
  *
- *   npm run bench:memory                                   1,000,000 rows of 1 KiB, default settings
- *   npm run bench:memory -- --rows 100000 --budget 384MiB
+ *   npm run bench -- memory                                   1,000,000 rows of 1 KiB, default settings
+ *   npm run bench -- memory --rows 100000 --budget 384MiB
  *
  * Mapped files are not counted, because the kernel drops their pages when memory is short.
  */
@@ -10,13 +10,15 @@ import { randomBytes } from 'node:crypto';
 import { mkdtempSync, readFileSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { Command } from 'commander';
+import type { Command } from 'commander';
 import { utf8 } from '../src/base/bytes.ts';
 import { KIB, MIB } from '../src/base/units.ts';
+import { positive } from '../src/cli/common-options.ts';
 import { prefix } from '../src/client/kv/ranges.ts';
 import { connect, connectAdmin } from '../src/client/real.ts';
 import { startBraid } from './braid-cluster.ts';
 import { type BenchChild, waitFor } from './child-process.ts';
+import { print } from './report.ts';
 
 const CLIENTS = 256;
 const BATCH_ROWS = 16;
@@ -26,17 +28,14 @@ const WATCHERS = 3;
 /** A prime that shares no factor with the number of rows, so that its multiples visit them all out of order. */
 const STRIDE = 15_485_863;
 
-const flags = new Command()
-  .option('--rows <count>', 'rows of 1 KiB', '1000000')
-  .option('--budget <size>', 'the setting server.memory-budget', '0')
-  .option('--large <count>', 'values of 1 MiB in each of the last two phases', '256')
-  .parse()
-  .opts<{ rows: string; large: string; budget: string }>();
-const rows = Number(flags.rows);
-const largeValues = Number(flags.large);
+interface Flags {
+  readonly rows: number;
+  readonly large: number;
+  readonly budget: string;
+}
+
 const noise = randomBytes(2 * MIB);
 const valueOf = (i: number, bytes: number): Uint8Array => noise.subarray((i * 997) % MIB).subarray(0, bytes);
-const keyOf = (i: number): string => `row/${String((i * STRIDE) % rows).padStart(9, '0')}`;
 
 const anonymousMib = ({ process: { pid } }: BenchChild): number =>
   Number(/RssAnon:\s+(\d+)/.exec(readFileSync(`/proc/${pid}/status`, 'utf8'))?.[1]) / KIB;
@@ -51,8 +50,9 @@ async function inParallel(count: number, clients: number, work: (i: number) => P
   await Promise.all(Array.from({ length: clients }, run));
 }
 
-async function measure(directory: string): Promise<void> {
-  await using cluster = await startBraid({ directory, storeSettings: [`server.memory-budget=${flags.budget}`] });
+async function measure(directory: string, { rows, large: largeValues, budget }: Flags): Promise<void> {
+  const keyOf = (i: number): string => `row/${String((i * STRIDE) % rows).padStart(9, '0')}`;
+  await using cluster = await startBraid({ directory, storeSettings: [`server.memory-budget=${budget}`] });
   const options = { pd: [cluster.pd], timeoutMs: LIMIT_MS };
   await using db = await connect(options);
   await using admin = await connectAdmin(options);
@@ -67,7 +67,7 @@ async function measure(directory: string): Promise<void> {
     const timer = setInterval(sample, SAMPLE_MS);
     await work().finally(() => clearInterval(timer));
     const seconds = Math.round((performance.now() - startMs) / 1_000);
-    process.stdout.write(`${name.padEnd(40)} ${peaks.map(Math.round).join(', ')} MiB in ${seconds} s\n`);
+    print(`${name.padEnd(40)} ${peaks.map(Math.round).join(', ')} MiB in ${seconds} s`);
   };
   const putLarge = (name: string): Promise<void> =>
     inParallel(largeValues, 16, (i) => db.put(`${name}/${i}`, valueOf(i, MIB)));
@@ -116,5 +116,15 @@ async function measure(directory: string): Promise<void> {
   });
 }
 
-const directory = mkdtempSync(join(tmpdir(), 'braid-memory-'));
-await measure(directory).finally(() => rmSync(directory, { recursive: true, force: true }));
+async function run(flags: Flags): Promise<void> {
+  const directory = mkdtempSync(join(tmpdir(), 'braid-memory-'));
+  await measure(directory, flags).finally(() => rmSync(directory, { recursive: true, force: true }));
+}
+
+export function define(command: Command): void {
+  command
+    .option('--rows <count>', 'rows of 1 KiB', positive, 1_000_000)
+    .option('--budget <size>', 'the setting server.memory-budget', '0')
+    .option('--large <count>', 'values of 1 MiB in each of the last two phases', positive, 256)
+    .action(run);
+}

@@ -1,7 +1,7 @@
 /** Offers a cluster more puts than it can take, whatever it answers, and prints what becomes of them. Linux only. */
 import { monitorEventLoopDelay } from 'node:perf_hooks';
 import { setTimeout as pause } from 'node:timers/promises';
-import { Command } from 'commander';
+import type { Command } from 'commander';
 import { BraidTarget } from '../src/cli/bench/braid-target.ts';
 import { BENCH_PREFIX } from '../src/cli/bench/command.ts';
 import { runWorkload } from '../src/cli/bench/driver.ts';
@@ -13,6 +13,7 @@ import type { BraidError } from '../src/client/core/errors.ts';
 import { connect } from '../src/client/real.ts';
 import { startBraid } from './braid-cluster.ts';
 import { residentMib } from './child-process.ts';
+import { print } from './report.ts';
 import { interruption, scratchDirectory } from './scratch.ts';
 
 interface OverloadFlags {
@@ -61,9 +62,7 @@ async function overload(flags: OverloadFlags): Promise<void> {
   const patient = { workload: 'put', clients: 1024, warmupMs: 3000, durationMs: 4000 } as const;
   const { perSecond } = await runWorkload(target, data, patient, 1, signal, () => undefined);
   const perMs = (perSecond * flags.percent) / 100 / 1000;
-  process.stdout.write(
-    `clients that wait get ${formatCount(perSecond)} puts/s; offering ${formatCount(perMs * 1000)}/s\n`,
-  );
+  print(`clients that wait get ${formatCount(perSecond)} puts/s; offering ${formatCount(perMs * 1000)}/s`);
 
   const put = operationOf('put', target, data);
   const random = seededRandom(1);
@@ -89,18 +88,18 @@ async function overload(flags: OverloadFlags): Promise<void> {
     const memory = `client ${residentMib(process.pid).toFixed(0)} MiB, stores ${stores.join(' ')} MiB`;
     // No deadline is kept while this process is kept from its timers.
     const turn = `longest turn here ${formatCount(delays.max / 1e6)} ms`;
-    process.stdout.write(`${tally.describe((performance.now() - fromMs) / 1000)}, ${turn}; ${memory}\n`);
+    print(`${tally.describe((performance.now() - fromMs) / 1000)}, ${turn}; ${memory}`);
     delays.reset();
     tally = new Tally();
   }
 }
 
-await new Command('bench:overload')
-  .description('Prints throughput, refusals, latency and memory beyond the capacity of a cluster.')
-  .option('--percent <count>', 'of the capacity that is offered', count(1, 10_000), 200)
-  .option('--duration <duration>', 'of the overload', duration, 300_000)
-  .option('--deadline <duration>', 'of each put', duration, 2000)
-  .option('--value-size <size>', 'bytes per value', sizeBytes, 1024)
-  .addHelpText('after', '\nExample:\n  npm run bench:overload -- --percent 400 --duration 1m')
-  .action(overload)
-  .parseAsync();
+export function define(command: Command): void {
+  command
+    .option('--percent <count>', 'of the capacity that is offered', count(1, 10_000), 200)
+    .option('--duration <duration>', 'of the overload', duration, 300_000)
+    .option('--deadline <duration>', 'of each put', duration, 2000)
+    .option('--value-size <size>', 'bytes per value', sizeBytes, 1024)
+    .addHelpText('after', '\nExample:\n  npm run bench -- overload --percent 400 --duration 1m')
+    .action(overload);
+}

@@ -1,21 +1,21 @@
 /**
  * What the placement logic costs in a large cluster: 100 pretend stores, 100,000 regions, one process.
  *
- *   npm run bench:placement
- *   npm run bench:placement -- --regions 20000 --stores 20
+ *   npm run bench -- placement
+ *   npm run bench -- placement --regions 20000 --stores 20
  *
  * It prints the time to take in all regions, reports per second with and without the bytes of the wire, the time of
  * rounds of the patrol, of the schedulers and of the push loop, the heap per region, and then lets the cluster live: a
  * store dies, five empty ones join, and stores carry out what they are told on virtual time.
  */
-import { Command, Option } from 'commander';
+import { type Command, Option } from 'commander';
 import { MIB } from '../src/base/units.ts';
 import { fromWireReport, toRequestHeader, toWireReport } from '../src/codec/pd-wire.ts';
 import { count } from '../src/cli/common-options.ts';
-import { formatTable } from '../src/cli/output/table.ts';
 import { createRng, type Rng } from '../src/env/rng.ts';
 import { RegionReport } from '../src/gen/braid/placement/v1/placement.ts';
 import { type TrueRegion, World } from '../test/unit/pd/world.ts';
+import { note, printTable } from './report.ts';
 
 interface Flags {
   readonly regions: number;
@@ -200,7 +200,7 @@ function main(flags: Flags): void {
   for (let id = 1; id <= flags.stores; id++) {
     world.addStore(id, labelsOf(id));
   }
-  process.stderr.write('taking in all regions\n');
+  note('taking in all regions');
   const loadMs = timed(() => build(world, flags));
   world.take();
   lines.push({
@@ -276,24 +276,21 @@ function main(flags: Flags): void {
     value: milliseconds(push / ROUNDS),
   });
   world.settle(1000);
-  process.stderr.write('living\n');
+  note('living');
   live(world, flags, lines);
-  process.stdout.write(
-    formatTable(
-      [
-        { head: 'what', cell: (line: Line) => line.what },
-        { head: 'value', cell: (line) => line.value, align: 'right' },
-      ],
-      lines,
-      true,
-    ),
+  printTable(
+    [
+      { head: 'what', cell: (line: Line) => line.what },
+      { head: 'value', cell: (line) => line.value, align: 'right' },
+    ],
+    lines,
   );
 }
 
-const program = new Command('placement')
-  .description('Measures the placement logic with many pretend stores and regions.')
-  .addOption(new Option('--regions <count>', 'regions').default(100_000).argParser(count(100, 1_000_000)))
-  .addOption(new Option('--stores <count>', 'stores').default(100).argParser(count(10, 1000)))
-  .addOption(new Option('--minutes <count>', 'virtual minutes to live').default(10).argParser(count(1, 600)))
-  .action((_, command: Command) => main(command.opts<Flags>()));
-program.parse();
+export function define(command: Command): void {
+  command
+    .addOption(new Option('--regions <count>', 'regions').default(100_000).argParser(count(100, 1_000_000)))
+    .addOption(new Option('--stores <count>', 'stores').default(100).argParser(count(10, 1000)))
+    .addOption(new Option('--minutes <count>', 'virtual minutes to live').default(10).argParser(count(1, 600)))
+    .action(main);
+}

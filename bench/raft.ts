@@ -1,7 +1,8 @@
 /**
  * The consensus core alone, in memory: no disk, no network, no other room. Prints one JSON object. Run it with
- * `npm run bench:raft`, which passes `--expose-gc`; figures are only comparable on one machine in one state.
+ * `npm run bench -- raft`, which passes `--expose-gc`; figures are only comparable on one machine in one state.
  */
+import type { Command } from 'commander';
 import {
   type ConfState,
   LOCAL_APPEND_THREAD,
@@ -12,6 +13,7 @@ import {
   RawNode,
 } from '../src/raft/index.ts';
 import { createRng } from '../src/env/rng.ts';
+import { print } from './report.ts';
 
 const SILENT = {
   debugEnabled: false,
@@ -197,10 +199,14 @@ function idleGroups(count: number): { readonly ticksPerSecond: number; readonly 
   return { ticksPerSecond: Math.round(ticks / seconds), heapBytesPerGroup };
 }
 
-const result = {
-  node: process.version,
-  proposalsOneByOne: proposals(1),
-  proposalsBatchOf64: proposals(64),
-  idle: { groups: 10_000, ...idleGroups(10_000) },
-};
-process.stdout.write(`${JSON.stringify(result, null, 2)}\n`);
+export function define(command: Command): void {
+  command.action(() => {
+    const result = {
+      node: process.version,
+      proposalsOneByOne: proposals(1),
+      proposalsBatchOf64: proposals(64),
+      idle: { groups: 10_000, ...idleGroups(10_000) },
+    };
+    print(JSON.stringify(result, null, 2));
+  });
+}

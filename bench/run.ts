@@ -11,28 +11,21 @@
 import { mkdirSync, statfsSync } from 'node:fs';
 import { join, resolve } from 'node:path';
 import { fileURLToPath } from 'node:url';
-import { Command, Option } from 'commander';
+import { type Command, Option } from 'commander';
 import { prefix } from '../src/client/kv/ranges.ts';
 import { connect } from '../src/client/real.ts';
-import { BENCH_PREFIX, type PlanFlags, loadReport, planFlags, planOf, saveReport } from '../src/cli/bench/command.ts';
-import {
-  type BenchReport,
-  cellsOf,
-  differences,
-  newReport,
-  ratiosBetween,
-  ratiosWithin,
-} from '../src/cli/bench/report.ts';
+import { BENCH_PREFIX, type PlanFlags, planFlags, planOf, saveReport } from '../src/cli/bench/command.ts';
+import { type BenchReport, cellsOf, newReport, ratiosWithin } from '../src/cli/bench/report.ts';
 import { CELL_SHAPE, formatUs, ratioShape } from '../src/cli/bench/shapes.ts';
 import { type Plan, commitOf, machineInfo } from '../src/cli/bench/suite.ts';
 import type { OnError, RunResult } from '../src/cli/bench/driver.ts';
 import { DataSet } from '../src/cli/bench/workload.ts';
-import { formatTable } from '../src/cli/output/table.ts';
 import { formatCount } from '../src/cli/text-form.ts';
 import { BRAID, findPeers, peersFlag, runningBraid } from './contenders.ts';
 import { goalsOf } from './goals.ts';
 import { regionsFlag } from './regions.ts';
-import { endAtUsage, interruption } from './scratch.ts';
+import { note, printTable } from './report.ts';
+import { interruption } from './scratch.ts';
 import { watchSteal } from './steal.ts';
 import { measureInTurns, sideBySide } from './turns.ts';
 
@@ -48,10 +41,6 @@ interface RunFlags extends PlanFlags {
   readonly save?: string;
   readonly check?: true;
 }
-
-const note = (text: string): void => {
-  process.stderr.write(`${text}\n`);
-};
 
 const noteResult = ({ target, perSecond, latency, clientCpu }: RunResult): void =>
   note(
@@ -128,70 +117,56 @@ async function measure(plan: Plan, flags: RunFlags, signal: AbortSignal): Promis
 
 /** @returns whether every goal that was measured is met */
 function printReport(report: BenchReport): boolean {
-  process.stdout.write(formatTable(CELL_SHAPE.columns, cellsOf(report), true));
+  printTable(CELL_SHAPE.columns, cellsOf(report));
   for (const { name } of report.targets.slice(1)) {
     const ratios = ratiosWithin(report, 'braid', name);
     if (ratios.length > 0) {
-      process.stdout.write(`\n${formatTable(ratioShape(name, 'braid').columns, ratios, true)}`);
+      printTable(ratioShape(name, 'braid').columns, ratios);
     }
   }
   const goals = goalsOf(report);
   if (goals.length > 0) {
-    const table = formatTable<(typeof goals)[number]>(
+    printTable<(typeof goals)[number]>(
       [
         { head: 'goal', cell: ({ text }) => text },
         { head: 'reached', cell: ({ reached }) => `${reached.toFixed(2)}x`, align: 'right' },
         { head: 'met', cell: ({ isMet }) => (isMet ? 'yes' : 'no') },
       ],
       goals,
-      true,
     );
-    process.stdout.write(`\n${table}`);
   }
   return goals.every(({ isMet }) => isMet);
 }
 
-const program = new Command('bench').description('Measures braid beside its peers on this machine.');
-const run = program
-  .command('run [workloads...]', { isDefault: true })
-  .description('measure; workloads are put, get, scan, mixed, all of them without a name')
-  .addOption(new Option('--pd <endpoints>', 'measure this running cluster instead of starting one'))
-  .addOption(regionsFlag().conflicts('pd'))
-  .addOption(new Option('--no-peer', 'measure braid alone'))
-  .addOption(peersFlag())
-  .addOption(
-    new Option('--dir <directory>', 'where data directories are made; must be on a disk').default(
-      join(root, '.tmp'),
-      '.tmp',
-    ),
-  )
-  .addOption(new Option('--save <file>', 'write the whole result there'))
-  .addOption(new Option('--check', 'exit code 5 when a goal is missed'));
-for (const option of planFlags(ROUNDS_DEFAULT)) {
-  run.addOption(option);
-}
-run.action(async (names: string[], flags: RunFlags) => {
-  const report = await measure(planOf(names, flags), { ...flags, dir: resolve(flags.dir) }, interruption());
-  if (flags.save !== undefined) {
-    await saveReport(report, flags.save);
-    note(`saved as ${flags.save}`);
+export function define(command: Command): void {
+  command
+    .argument('[workloads...]', 'put, get, scan, mixed; by default all')
+    .addOption(new Option('--pd <endpoints>', 'measure this running cluster instead of starting one'))
+    .addOption(regionsFlag().conflicts('pd'))
+    .addOption(new Option('--no-peer', 'measure braid alone'))
+    .addOption(peersFlag())
+    .addOption(
+      new Option('--dir <directory>', 'where data directories are made; must be on a disk').default(
+        join(root, '.tmp'),
+        '.tmp',
+      ),
+    )
+    .addOption(new Option('--save <file>', 'write the whole result there'))
+    .addOption(new Option('--check', 'exit code 5 when a goal is missed'));
+  for (const option of planFlags(ROUNDS_DEFAULT)) {
+    command.addOption(option);
   }
-  const areGoalsMet = printReport(report);
-  if (cellsOf(report).some((cell) => cell.errors > 0)) {
-    process.exitCode = 2;
-  } else if (flags.check === true && !areGoalsMet) {
-    process.exitCode = 5;
-  }
-});
-program
-  .command('compare <before> <after>')
-  .description('compare two saved results')
-  .action(async (beforeFile: string, afterFile: string) => {
-    const before = await loadReport(beforeFile);
-    const after = await loadReport(afterFile);
-    for (const difference of differences(before, after)) {
-      note(`not the same in both: ${difference}`);
+  command.action(async (names: string[], flags: RunFlags) => {
+    const report = await measure(planOf(names, flags), { ...flags, dir: resolve(flags.dir) }, interruption());
+    if (flags.save !== undefined) {
+      await saveReport(report, flags.save);
+      note(`saved as ${flags.save}`);
     }
-    process.stdout.write(formatTable(ratioShape('before', 'after').columns, ratiosBetween(before, after), true));
+    const areGoalsMet = printReport(report);
+    if (cellsOf(report).some((cell) => cell.errors > 0)) {
+      process.exitCode = 2;
+    } else if (flags.check === true && !areGoalsMet) {
+      process.exitCode = 5;
+    }
   });
-await program.parseAsync().catch(endAtUsage);
+}

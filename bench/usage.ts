@@ -1,8 +1,8 @@
 /** CPU time and memory of every process of a cluster. Linux only: the figures come from /proc. */
 import { existsSync, readdirSync, readFileSync } from 'node:fs';
-import { formatTable } from '../src/cli/output/table.ts';
 import type { BraidCluster } from './braid-cluster.ts';
 import { residentMib } from './child-process.ts';
+import { print, printTable } from './report.ts';
 
 interface Usage {
   readonly name: string;
@@ -52,7 +52,7 @@ export async function printCost(cluster: BraidCluster, unit: string, work: () =>
     loopUs: (after.loopUs - (before[i] as Usage).loopUs) / divisor,
     othersUs: (after.othersUs - (before[i] as Usage).othersUs) / divisor,
   }));
-  const table = formatTable<Usage>(
+  printTable<Usage>(
     [
       { head: 'process', cell: (row) => row.name },
       { head: 'event-loop', cell: (row) => row.loopUs.toFixed(1), align: 'right' },
@@ -60,8 +60,7 @@ export async function printCost(cluster: BraidCluster, unit: string, work: () =>
       { head: 'resident-MiB', cell: (row) => row.residentMib.toFixed(0), align: 'right' },
     ],
     rows,
-    true,
   );
   const total = rows.reduce((sum, row) => sum + row.loopUs + row.othersUs, 0);
-  process.stdout.write(`${table}together ${total.toFixed(1)} ${unit}\n\n`);
+  print(`together ${total.toFixed(1)} ${unit}`);
 }

@@ -1,8 +1,8 @@
 /**
  * How long after the answer to a put those who watch its key see it, in braid and in etcd, and what idle watchers cost writers:
  *
- *   npm run bench:watch                          1 and 1000 watchers, then 10,000 idle ones
- *   npm run bench:watch -- --watchers 10 --puts 500 --idle-watchers 0
+ *   npm run bench -- watch                          1 and 1000 watchers, then 10,000 idle ones
+ *   npm run bench -- watch --watchers 10 --puts 500 --idle-watchers 0
  *
  * One client writes, one put after the other. All watchers follow the same prefix in this process: braid's in one client, where
  * they share pages, etcd's on streams of their own over a few connections. A delivery before the answer counts as zero,
@@ -11,17 +11,18 @@
 import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { Command } from 'commander';
+import type { Command } from 'commander';
 import { median } from '../src/cli/bench/report.ts';
 import { prefix } from '../src/client/kv/ranges.ts';
 import { connect } from '../src/client/real.ts';
 import { Histogram } from '../src/cli/bench/histogram.ts';
 import { formatUs } from '../src/cli/bench/shapes.ts';
-import { type Column, formatTable } from '../src/cli/output/table.ts';
+import type { Column } from '../src/cli/output/table.ts';
 import { startBraid } from './braid-cluster.ts';
 import { findEtcd, startEtcd } from './etcd/etcd-cluster.ts';
 import { EtcdTarget } from './etcd/etcd-target.ts';
 import { EtcdWatcher } from './etcd/etcd-watcher.ts';
+import { note, printTable } from './report.ts';
 import { measureWatchCost, type WatchCost } from './watch-cost.ts';
 
 const PREFIX = 'watched/';
@@ -142,19 +143,6 @@ async function measure(peers: readonly Peer[], watchers: number, puts: number): 
   return runs.map(({ latency }) => latency);
 }
 
-const flags = new Command()
-  .option('--watchers <counts>', 'how many watch at a time, separated by commas', '1,1000')
-  .option('--puts <count>', 'puts that are measured', '300')
-  .option(
-    '--idle-watchers <count>',
-    'watchers of disjoint prefixes whose cost to puts is measured; 0 skips this',
-    '10000',
-  )
-  .option('--rounds <count>', 'rounds of puts beside the idle watchers', '30')
-  .option('--repeats <count>', 'runs of those rounds, each with new clusters', '3')
-  .parse()
-  .opts<Flags>();
-
 async function inDirectory<T>(work: (directory: string) => Promise<T>): Promise<T> {
   const directory = mkdtempSync(join(tmpdir(), 'braid-watch-'));
   try {
@@ -164,37 +152,37 @@ async function inDirectory<T>(work: (directory: string) => Promise<T>): Promise<
   }
 }
 
-const hasEtcd = findEtcd() !== undefined;
-if (!hasEtcd) {
-  process.stderr.write('etcd is not installed: braid alone\n');
-}
-const rows: { peer: string; watchers: number; latency: Latency; etcd?: Latency | undefined }[] = [];
-for (const watchers of flags.watchers.split(',').map(Number)) {
-  const [latency, etcd] = (await inDirectory(async (directory) => {
-    const peers = [await openBraid(join(directory, 'braid'))];
-    try {
-      peers.push(...(hasEtcd ? [await openEtcd(join(directory, 'etcd'))] : []));
-      return await measure(peers, watchers, Number(flags.puts));
-    } finally {
-      await Promise.all(peers.map((peer) => peer.close()));
-    }
-  })) as [Latency, Latency?];
-  rows.push({ peer: 'braid', watchers, latency, etcd }, ...(etcd ? [{ peer: 'etcd', watchers, latency: etcd }] : []));
-}
-type Row = (typeof rows)[number];
-const quantile = (head: string, of: keyof Latency, share: number): Column<Row> => ({
-  head,
-  cell: ({ latency }) => formatUs(latency[of].quantile(share)),
-  align: 'right',
-});
-const ratio = (head: string, of: keyof Latency): Column<Row> => ({
-  head,
-  cell: ({ latency, etcd }) =>
-    etcd === undefined ? '' : (latency[of].quantile(0.5) / Math.max(1, etcd[of].quantile(0.5))).toFixed(2),
-  align: 'right',
-});
-process.stdout.write(
-  formatTable<Row>(
+async function run(flags: Flags): Promise<void> {
+  const hasEtcd = findEtcd() !== undefined;
+  if (!hasEtcd) {
+    note('etcd is not installed: braid alone');
+  }
+  const rows: { peer: string; watchers: number; latency: Latency; etcd?: Latency | undefined }[] = [];
+  for (const watchers of flags.watchers.split(',').map(Number)) {
+    const [latency, etcd] = (await inDirectory(async (directory) => {
+      const peers = [await openBraid(join(directory, 'braid'))];
+      try {
+        peers.push(...(hasEtcd ? [await openEtcd(join(directory, 'etcd'))] : []));
+        return await measure(peers, watchers, Number(flags.puts));
+      } finally {
+        await Promise.all(peers.map((peer) => peer.close()));
+      }
+    })) as [Latency, Latency?];
+    rows.push({ peer: 'braid', watchers, latency, etcd }, ...(etcd ? [{ peer: 'etcd', watchers, latency: etcd }] : []));
+  }
+  type Row = (typeof rows)[number];
+  const quantile = (head: string, of: keyof Latency, share: number): Column<Row> => ({
+    head,
+    cell: ({ latency }) => formatUs(latency[of].quantile(share)),
+    align: 'right',
+  });
+  const ratio = (head: string, of: keyof Latency): Column<Row> => ({
+    head,
+    cell: ({ latency, etcd }) =>
+      etcd === undefined ? '' : (latency[of].quantile(0.5) / Math.max(1, etcd[of].quantile(0.5))).toFixed(2),
+    align: 'right',
+  });
+  printTable<Row>(
     [
       { head: 'peer', cell: ({ peer }) => peer },
       { head: 'watchers', cell: ({ watchers }) => watchers, align: 'right' },
@@ -205,24 +193,35 @@ process.stdout.write(
       ratio('to etcd', 'afterStart'),
     ],
     rows,
-    true,
-  ),
-);
+  );
 
-if (Number(flags.idleWatchers) > 0) {
-  const costs = await inDirectory((directory) =>
-    measureWatchCost(directory, Number(flags.idleWatchers), Number(flags.rounds), Number(flags.repeats)),
-  );
-  const table = formatTable<WatchCost>(
-    [
-      { head: 'writing clients', cell: ({ clients }) => clients, align: 'right' },
-      { head: 'idle watchers', cell: ({ watchers }) => watchers, align: 'right' },
-      { head: 'puts/s', cell: ({ putsPerSecond }) => Math.round(putsPerSecond), align: 'right' },
-      { head: 'to no watcher', cell: ({ ratios }) => median(ratios).toFixed(2), align: 'right' },
-      { head: 'runs', cell: ({ ratios }) => ratios.map((ratio) => ratio.toFixed(2)).join(' ') },
-    ],
-    costs,
-    true,
-  );
-  process.stdout.write(`\n${table}`);
+  if (Number(flags.idleWatchers) > 0) {
+    const costs = await inDirectory((directory) =>
+      measureWatchCost(directory, Number(flags.idleWatchers), Number(flags.rounds), Number(flags.repeats)),
+    );
+    printTable<WatchCost>(
+      [
+        { head: 'writing clients', cell: ({ clients }) => clients, align: 'right' },
+        { head: 'idle watchers', cell: ({ watchers }) => watchers, align: 'right' },
+        { head: 'puts/s', cell: ({ putsPerSecond }) => Math.round(putsPerSecond), align: 'right' },
+        { head: 'to no watcher', cell: ({ ratios }) => median(ratios).toFixed(2), align: 'right' },
+        { head: 'runs', cell: ({ ratios }) => ratios.map((ratio) => ratio.toFixed(2)).join(' ') },
+      ],
+      costs,
+    );
+  }
+}
+
+export function define(command: Command): void {
+  command
+    .option('--watchers <counts>', 'how many watch at a time, separated by commas', '1,1000')
+    .option('--puts <count>', 'puts that are measured', '300')
+    .option(
+      '--idle-watchers <count>',
+      'watchers of disjoint prefixes whose cost to puts is measured; 0 skips this',
+      '10000',
+    )
+    .option('--rounds <count>', 'rounds of puts beside the idle watchers', '30')
+    .option('--repeats <count>', 'runs of those rounds, each with new clusters', '3')
+    .action(run);
 }

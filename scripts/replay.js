@@ -82,7 +82,7 @@ function fileOf(positionals) {
   }
   const path = resolve(ROOT, name);
   const file = relative(ROOT, path).replaceAll('\\', '/');
-  if (!/^test\/.*\.test\.ts$/.test(file)) {
+  if (!/^(bench\/)?test\/.*\.test\.ts$/.test(file)) {
     throw new Refusal(`${name} is no test: tests are test/…/NAME.test.ts`);
   }
   if (!existsSync(path)) {

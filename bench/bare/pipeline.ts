@@ -1,9 +1,10 @@
 /** The bare pipeline as a target: the ceiling for puts with these libraries on this machine. */
 import { join } from 'node:path';
+import { bundled } from '../../scripts/bundled-program.ts';
 import { MIB } from '../../src/base/units.ts';
 import type { BenchTarget } from '../../src/cli/bench/workload.ts';
 import { createGrpcNet } from '../../src/rpc/grpc/grpc-net.ts';
-import { BenchChild, bundled, stopAll } from '../child-process.ts';
+import { BenchChild, stopAll } from '../child-process.ts';
 import { encodePuts, type Put } from './frames.ts';
 import { linkTo } from './link.ts';
 

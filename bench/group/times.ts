@@ -1,9 +1,9 @@
 /** How long a group of three takes to give a fourth task its share, and to replace one that leaves or is killed. */
 import { availableParallelism, loadavg } from 'node:os';
-import { formatTable } from '../../src/cli/output/table.ts';
 import { DEFAULT_GROUP_SETTINGS } from '../../src/taskgroup/settings.ts';
 import { type Program, waitFor } from '../../test/integration/cluster.ts';
 import { type Tasks, shareOf } from '../../test/integration/group/tasks.ts';
+import { print, printTable } from '../report.ts';
 
 interface Row {
   readonly backend: string;
@@ -50,7 +50,7 @@ export async function measureTimes(groups: readonly Tasks[], partitions: number,
   for (const tasks of groups) {
     rows.push(...(await measure(tasks, partitions, rounds)));
   }
-  const table = formatTable<Row>(
+  printTable<Row>(
     [
       { head: 'backend', cell: ({ backend }) => backend },
       { head: 'what', cell: ({ what }) => what },
@@ -60,8 +60,7 @@ export async function measureTimes(groups: readonly Tasks[], partitions: number,
       { head: 'limit', cell: ({ limitMs }) => seconds(limitMs), align: 'right' },
     ],
     rows,
-    true,
   );
-  console.log(`${table}${partitions} partitions, ${availableParallelism()} cores, load ${loadavg()[1]?.toFixed(1)}`);
+  print(`${partitions} partitions, ${availableParallelism()} cores, load ${loadavg()[1]?.toFixed(1)}`);
   return rows.every(({ ms, limitMs = Infinity }) => Math.max(...ms) <= limitMs);
 }

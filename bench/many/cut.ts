@@ -7,6 +7,7 @@ import { DataSet, preload } from '../../src/cli/bench/workload.ts';
 import { connect, connectAdmin } from '../../src/client/real.ts';
 import { startBraid } from '../braid-cluster.ts';
 import { waitFor } from '../child-process.ts';
+import { print } from '../report.ts';
 import { printCost } from '../usage.ts';
 
 const SIZES_MIB: readonly number[] = [10, 41, 82];
@@ -45,9 +46,7 @@ export async function measureCuts(parent: string, signal: AbortSignal): Promise<
         const { regions, holes } = await admin.regions();
         return holes.length === 0 ? regions.length : undefined;
       });
-      process.stdout.write(
-        `${mib} MiB cut into ${made} regions in ${((performance.now() - beganMs) / 1000).toFixed(1)} s\n`,
-      );
+      print(`${mib} MiB cut into ${made} regions in ${((performance.now() - beganMs) / 1000).toFixed(1)} s`);
       return mib * 1000;
     });
   }

@@ -2,14 +2,16 @@
 import { once } from 'node:events';
 import { existsSync } from 'node:fs';
 import { setTimeout as pause } from 'node:timers/promises';
+import { bundled } from '../../scripts/bundled-program.ts';
 import { FULL_RANGE } from '../../src/base/key-range.ts';
 import { KIB } from '../../src/base/units.ts';
 import { BraidTarget } from '../../src/cli/bench/braid-target.ts';
 import { DataSet, preload } from '../../src/cli/bench/workload.ts';
 import { connect, connectAdmin } from '../../src/client/real.ts';
 import { type BraidCluster, startBraid } from '../braid-cluster.ts';
-import { type BenchChild, bundled, waitFor } from '../child-process.ts';
+import { type BenchChild, waitFor } from '../child-process.ts';
 import { cutIntoRegions } from '../regions.ts';
+import { print } from '../report.ts';
 import { scratchDirectory } from '../scratch.ts';
 import { printCost, usageOf } from '../usage.ts';
 
@@ -26,8 +28,6 @@ const SAMPLES = 100;
 const LIMIT_MS = 300_000;
 /** Regions as small as these would be merged, and one whose lead is being moved is not idle. */
 const LEFT_ALONE: readonly string[] = ['placement.split-merge-interval=24h', 'placement.leader-schedule-limit=0'];
-
-const say = (line: string): boolean => process.stdout.write(`${line}\n`);
 
 async function timed(work: Promise<unknown>): Promise<string> {
   const beganMs = performance.now();
@@ -86,7 +86,7 @@ export async function measureQuiet(
   const starting = startBraid({ directory, nodeFlags, pdSettings: LEFT_ALONE });
   const started = await timed(starting);
   await using cluster = await starting;
-  say(
+  print(
     `the whole cluster serves ${started} after its start, and all regions are led ${await timed(allLed(cluster))} later\n`,
   );
   await using db = await connect({ pd: cluster.pd, timeoutMs: LIMIT_MS });
@@ -94,9 +94,11 @@ export async function measureQuiet(
   const target = new BraidTarget(db);
   const rest = async (what: string): Promise<void> => {
     await pause(warmup, undefined, { signal });
-    say(`${regions} ${what}`);
+    print(`${regions} ${what}`);
     await printCost(cluster, '% of a core', () => pause(duration, (duration * 1000) / 100, { signal }));
-    say(`heap of a store: ${(((await liveHeapBytes(cluster)) - bareBytes) / regions / KIB).toFixed(2)} KiB a region\n`);
+    print(
+      `heap of a store: ${(((await liveHeapBytes(cluster)) - bareBytes) / regions / KIB).toFixed(2)} KiB a region\n`,
+    );
   };
   const writeSamples = (): Promise<unknown> =>
     Promise.all(
@@ -114,7 +116,7 @@ export async function measureQuiet(
     await using watch = db.watch(FULL_RANGE, { signal });
     await rest(`regions under a watch, ready in ${await timed(watch.ready)}`);
     const [delivery] = await Promise.all([timed(watch[Symbol.asyncIterator]().next()), writeSamples()]);
-    say(`the watch had the first of ${SAMPLES} puts after ${delivery}\n`);
+    print(`the watch had the first of ${SAMPLES} puts after ${delivery}\n`);
   }
   if (steps.includes('restart')) {
     await pause(warmup, undefined, { signal });
@@ -125,7 +127,7 @@ export async function measureQuiet(
       timed(restarted.then(writeSamples)),
       usage,
     ]);
-    say(`a killed store serves after ${ready}, with ${((loopUs + othersUs) / 1e6).toFixed(1)} s of CPU`);
-    say(`puts to ${SAMPLES} regions, sent then, are answered ${written} after the kill`);
+    print(`a killed store serves after ${ready}, with ${((loopUs + othersUs) / 1e6).toFixed(1)} s of CPU`);
+    print(`puts to ${SAMPLES} regions, sent then, are answered ${written} after the kill`);
   }
 }

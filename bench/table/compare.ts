@@ -4,9 +4,10 @@ import type { RunResult } from '../../src/cli/bench/driver.ts';
 import { median } from '../../src/cli/bench/report.ts';
 import { formatUs } from '../../src/cli/bench/shapes.ts';
 import { formatCount } from '../../src/cli/text-form.ts';
-import { popularPlace } from '../sweep/ycsb.ts';
+import { note } from '../report.ts';
+import { popularPlace } from './zipf.ts';
 import { measureInTurns } from '../turns.ts';
-import { type Context, note } from './context.ts';
+import { type Context } from './context.ts';
 import type { Goal, Row } from './rows.ts';
 
 export interface Side {

@@ -34,10 +34,6 @@ export type Part = (context: Context) => AsyncIterable<Row>;
 export const dataSet = (keys: number, valueBytes: number = KIB, keyPrefix: string = 'key/'): DataSet =>
   new DataSet({ keys, valueBytes, scanLimit: 100, keyPrefix, seed: 1 });
 
-export function note(text: string): void {
-  process.stderr.write(`${new Date().toTimeString().substring(0, 8)} ${text}\n`);
-}
-
 const QUIET_MS = 3_000;
 
 /** Waits for the end of compactions and of the work after a start, but no longer than `--settle`. */

@@ -1,8 +1,8 @@
 /** Writes every key of a data set once, in random or in key order. */
 import { type DataSet, seededRandom } from '../../src/cli/bench/workload.ts';
 import type { Put } from '../bare/frames.ts';
+import { note } from '../report.ts';
 import type { Target } from '../target.ts';
-import { note } from './context.ts';
 
 const CLIENTS = 256;
 /** etcd accepts no more operations in one transaction. */

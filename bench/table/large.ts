@@ -1,10 +1,11 @@
 /** Ten times the data against the main data set: throughput, memory and the time of a restart. */
 import { formatBytes } from '../../src/base/units.ts';
 import { findPeers } from '../contenders.ts';
+import { note } from '../report.ts';
 import { anonymousBytes } from '../usage.ts';
 import { type Cluster, mainSet, regionCount, storesOf } from './braid.ts';
 import { measure, ratioRow, textOf } from './compare.ts';
-import { type Context, dataSet, note, secondsOf, untilQuiet } from './context.ts';
+import { type Context, dataSet, secondsOf, untilQuiet } from './context.ts';
 import type { Row } from './rows.ts';
 import { openStored, peerSet, prepare, type StoredSet } from './stored.ts';
 

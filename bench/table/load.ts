@@ -1,10 +1,11 @@
 /** Loads the main data set again, and measures what the load costs: bytes written, and slower reads just afterwards. */
 import { rmSync } from 'node:fs';
 import { formatBytes } from '../../src/base/units.ts';
+import { note } from '../report.ts';
 import { writtenBytes } from '../usage.ts';
 import { mainSet, regionCount, storesOf } from './braid.ts';
 import { type Workload, measure, ratioRow } from './compare.ts';
-import { type Context, note, untilQuiet } from './context.ts';
+import { type Context, untilQuiet } from './context.ts';
 import type { Row } from './rows.ts';
 import { directoryOf, openStored } from './stored.ts';
 

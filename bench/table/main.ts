@@ -1,25 +1,26 @@
 /**
  * Measures braid with real amounts of data, and prints each goal as a ratio with its spread:
  *
- *   npm run bench:table                            all parts
- *   npm run bench:table -- peers ycsb --keys 100000
- *   npm run bench:table -- prepare etcd nats       only loads these data sets
+ *   npm run bench -- table                            all parts
+ *   npm run bench -- table peers ycsb --keys 100000
+ *   npm run bench -- table prepare etcd nats       only loads these data sets
  *
  * Every row is printed and saved as soon as it is measured. A part that fails does not stop the others.
  */
 import { mkdirSync, writeFileSync } from 'node:fs';
 import { join, resolve } from 'node:path';
-import { Argument, Command, Option } from 'commander';
+import { Argument, type Command, Option } from 'commander';
 import { commitOf, machineInfo } from '../../src/cli/bench/suite.ts';
 import { count, span } from '../../src/cli/common-options.ts';
 import { findPeers, peersFlag } from '../contenders.ts';
+import { note, print } from '../report.ts';
 import { interruption } from '../scratch.ts';
 import { watchSteal } from '../steal.ts';
 import type { Target } from '../target.ts';
 import { mainSet } from './braid.ts';
 import { bulkPart } from './bulk.ts';
 import { changesPart } from './changes.ts';
-import { type Context, type Part, type TableFlags, dataSet, note } from './context.ts';
+import { type Context, type Part, type TableFlags, dataSet } from './context.ts';
 import { deletePart } from './delete.ts';
 import { devPart, devSet } from './dev.ts';
 import { largeLevelPart, largePart, largeSet } from './large.ts';
@@ -69,7 +70,7 @@ async function runPart(context: Context, name: string, flags: TableFlags): Promi
   try {
     for (let left = REPEATED.has(name) ? (context.repeats ?? context.rounds) : 1; left > 0; left--) {
       for await (const row of (PARTS[name] as Part)(context)) {
-        process.stdout.write(formatRow(row));
+        print(formatRow(row));
         rows = withRow(rows, row);
         writeFileSync(file, `${JSON.stringify({ ...about, rows }, undefined, 2)}\n`);
       }
@@ -82,67 +83,71 @@ async function runPart(context: Context, name: string, flags: TableFlags): Promi
   return rows;
 }
 
-const program = new Command('bench:table').description('Measures braid with real amounts of data.');
-for (const option of [
-  new Option('--dir <directory>', 'where data sets and results are kept; must be on a disk').default('.tmp/table'),
-  new Option('--keys <count>', 'entries of 1 KiB in the main data set').default(1_000_000).argParser(count(1_000, 1e9)),
-  new Option('--large-keys <count>', 'entries in the large data set; by default ten times --keys').argParser(
-    count(1_000, 1e9),
-  ),
-  new Option('--regions <count>', 'regions in the part "regions"').default(1_400).argParser(count(2, 1e6)),
-  peersFlag(PEERS),
-  new Option('--rounds <count>', 'rounds of each workload').default(3).argParser(count(1, 100)),
-  new Option('--repeats <count>', `runs of ${[...REPEATED].join(', ')}; by default --rounds`).argParser(count(1, 100)),
-  new Option('--warmup <duration>', 'before the first round').default(5_000, '5s').argParser(span),
-  new Option('--duration <duration>', 'of one round on one system').default(4_000, '4s').argParser(span),
-  new Option(
-    '--settle <duration>',
-    'reads after the load until it counts as settled, and longest wait for a quiet machine',
-  )
-    .default(60_000, '1m')
-    .argParser(span),
-  new Option('--wait <duration>', 'longest wait for moves, merges and freed space')
-    .default(600_000, '10m')
-    .argParser(span),
-  new Option('--rate <count>', 'requests per second in the part "changes"').default(300).argParser(count(1, 1e6)),
-  new Option('--set <section.key=value>', 'a setting of stores or PD, except in "braid dev"; may be repeated')
-    .default([], 'none')
-    .argParser((setting: string, earlier: readonly string[]) => [...earlier, setting]),
-  new Option('--profiles <directory>', 'save a CPU profile of each braid process, which slows it down a little'),
-  new Option('--check', 'exit with 5 if a goal is missed'),
-]) {
-  program.addOption(option);
-}
-program
-  .command('run', { isDefault: true })
-  .description('measure')
-  .addArgument(new Argument('[parts...]', 'by default all').choices(Object.keys(PARTS)))
-  .action(async (names: readonly string[]) => {
-    const flags = program.opts<TableFlags & { check?: true }>();
-    const context = contextOf(flags);
-    const rows: Row[] = [];
-    for (const name of names.length > 0 ? names : Object.keys(PARTS)) {
-      if (!context.signal.aborted) {
-        rows.push(...(await runPart(context, name, flags)));
+export function define(command: Command): void {
+  for (const option of [
+    new Option('--dir <directory>', 'where data sets and results are kept; must be on a disk').default('.tmp/table'),
+    new Option('--keys <count>', 'entries of 1 KiB in the main data set')
+      .default(1_000_000)
+      .argParser(count(1_000, 1e9)),
+    new Option('--large-keys <count>', 'entries in the large data set; by default ten times --keys').argParser(
+      count(1_000, 1e9),
+    ),
+    new Option('--regions <count>', 'regions in the part "regions"').default(1_400).argParser(count(2, 1e6)),
+    peersFlag(PEERS),
+    new Option('--rounds <count>', 'rounds of each workload').default(3).argParser(count(1, 100)),
+    new Option('--repeats <count>', `runs of ${[...REPEATED].join(', ')}; by default --rounds`).argParser(
+      count(1, 100),
+    ),
+    new Option('--warmup <duration>', 'before the first round').default(5_000, '5s').argParser(span),
+    new Option('--duration <duration>', 'of one round on one system').default(4_000, '4s').argParser(span),
+    new Option(
+      '--settle <duration>',
+      'reads after the load until it counts as settled, and longest wait for a quiet machine',
+    )
+      .default(60_000, '1m')
+      .argParser(span),
+    new Option('--wait <duration>', 'longest wait for moves, merges and freed space')
+      .default(600_000, '10m')
+      .argParser(span),
+    new Option('--rate <count>', 'requests per second in the part "changes"').default(300).argParser(count(1, 1e6)),
+    new Option('--set <section.key=value>', 'a setting of stores or PD, except in "braid dev"; may be repeated')
+      .default([], 'none')
+      .argParser((setting: string, earlier: readonly string[]) => [...earlier, setting]),
+    new Option('--profiles <directory>', 'save a CPU profile of each braid process, which slows it down a little'),
+    new Option('--check', 'exit with 5 if a goal is missed'),
+  ]) {
+    command.addOption(option);
+  }
+  command
+    .command('run', { isDefault: true })
+    .description('measure')
+    .addArgument(new Argument('[parts...]', 'by default all').choices(Object.keys(PARTS)))
+    .action(async (names: readonly string[]) => {
+      const flags = command.opts<TableFlags & { check?: true }>();
+      const context = contextOf(flags);
+      const rows: Row[] = [];
+      for (const name of names.length > 0 ? names : Object.keys(PARTS)) {
+        if (!context.signal.aborted) {
+          rows.push(...(await runPart(context, name, flags)));
+        }
       }
-    }
-    process.stdout.write(`\nAll rows, with ${flags.keys} keys:\n\n${rows.map(formatRow).join('')}`);
-    if (rows.some(({ errors = 0 }) => errors > 0)) {
-      process.exitCode = 2;
-    } else if (flags.check === true && !rows.every(isMet)) {
-      process.exitCode ??= 5;
-    }
-  });
-program
-  .command('prepare')
-  .description('load data sets for later runs')
-  .addArgument(new Argument('<sets...>').choices(SETS))
-  .action(async (names: readonly string[]) => {
-    const context = contextOf(program.opts<TableFlags>());
-    const peers = findPeers(PEERS).map((peer) => peerSet(peer, context.data));
-    const sets: StoredSet<Target>[] = [mainSet(context), devSet(context), largeSet(context), ...ycsbSets(context)];
-    for (const set of [...sets, ...peers].filter(({ name }) => names.includes(name))) {
-      await prepare(context, set);
-    }
-  });
-await program.parseAsync();
+      print(`\nAll rows, with ${flags.keys} keys:\n\n${rows.map(formatRow).join('')}`);
+      if (rows.some(({ errors = 0 }) => errors > 0)) {
+        process.exitCode = 2;
+      } else if (flags.check === true && !rows.every(isMet)) {
+        process.exitCode ??= 5;
+      }
+    });
+  command
+    .command('prepare')
+    .description('load data sets for later runs')
+    .addArgument(new Argument('<sets...>').choices(SETS))
+    .action(async (names: readonly string[]) => {
+      const context = contextOf(command.opts<TableFlags>());
+      const peers = findPeers(PEERS).map((peer) => peerSet(peer, context.data));
+      const sets: StoredSet<Target>[] = [mainSet(context), devSet(context), largeSet(context), ...ycsbSets(context)];
+      for (const set of [...sets, ...peers].filter(({ name }) => names.includes(name))) {
+        await prepare(context, set);
+      }
+    });
+}

@@ -4,8 +4,8 @@
  */
 import { Histogram } from '../../src/cli/bench/histogram.ts';
 import { operationOf, seededRandom } from '../../src/cli/bench/workload.ts';
+import { note } from '../report.ts';
 import type { Side } from './compare.ts';
-import { note } from './context.ts';
 
 export interface Window {
   readonly latency: Histogram;

@@ -3,8 +3,9 @@ import { existsSync, mkdirSync, readFileSync, rmSync, writeFileSync } from 'node
 import { join } from 'node:path';
 import type { DataSet } from '../../src/cli/bench/workload.ts';
 import type { Contender } from '../contenders.ts';
+import { note } from '../report.ts';
 import type { Target } from '../target.ts';
-import { type Context, note, secondsOf } from './context.ts';
+import { type Context, secondsOf } from './context.ts';
 import { type FillOptions, fill } from './fill.ts';
 import { readIntoPageCache } from './page-cache.ts';
 

@@ -3,10 +3,11 @@ import { execFile, spawnSync } from 'node:child_process';
 import { median } from '../../src/cli/bench/report.ts';
 import { formatCount } from '../../src/cli/text-form.ts';
 import { findPeers } from '../contenders.ts';
+import { note } from '../report.ts';
 import type { Target } from '../target.ts';
 import { untilCalm } from '../turns.ts';
 import { mainSet } from './braid.ts';
-import { type Context, dataSet, note, untilQuiet } from './context.ts';
+import { type Context, dataSet, untilQuiet } from './context.ts';
 import type { Row } from './rows.ts';
 import { type StoredSet, openStored, peerSet } from './stored.ts';
 

@@ -4,9 +4,9 @@ import type { Subject } from '../../src/cli/bench/driver.ts';
 import type { Braid } from '../../src/client/kv/kv.ts';
 import { connect } from '../../src/client/real.ts';
 import { startBraid } from '../braid-cluster.ts';
+import { note } from '../report.ts';
 import { scratchDirectory } from '../scratch.ts';
 import type { Series } from '../table/compare.ts';
-import { note } from '../table/context.ts';
 import type { Row } from '../table/rows.ts';
 import { measureInTurns } from '../turns.ts';
 

@@ -1,7 +1,8 @@
 /** Measures transactions and what they cost plain calls. Systems that are compared run side by side and take turns. */
-import { Argument, Command } from 'commander';
+import { Argument, type Command } from 'commander';
 import { count, duration } from '../../src/cli/common-options.ts';
-import { endAtUsage, interruption } from '../scratch.ts';
+import { print } from '../report.ts';
+import { interruption } from '../scratch.ts';
 import { watchSteal } from '../steal.ts';
 import { formatRow, isMet } from '../table/rows.ts';
 import type { Flags, Part } from './context.ts';
@@ -20,28 +21,25 @@ async function run(names: readonly string[], flags: Flags): Promise<void> {
   let [rows, met] = [0, 0];
   for (const name of names.length === 0 ? Object.keys(QUICK_PARTS) : names) {
     for await (const row of (PARTS[name] as Part)(context)) {
-      process.stdout.write(formatRow(row));
+      print(formatRow(row));
       rows++;
       met += Number(isMet(row));
     }
   }
-  process.stdout.write(`${met} of ${rows} rows met their goals${steal()}\n`);
+  print(`${met} of ${rows} rows met their goals${steal()}`);
 }
 
-await new Command('bench:transactions')
-  .description(
-    'Measures transactions and locks beside etcd, increments, and plain calls with and without transactions.',
-  )
-  .addArgument(new Argument('[parts...]', 'all but sustained if none is named').choices(Object.keys(PARTS)))
-  .option('--previous <directory>', 'a built checkout of the version to compare plain calls with')
-  .option('--accounts <count>', 'for the part transfers', count(2, 10_000_000), 100_000)
-  .option('--minutes <count>', 'of load in the part sustained', count(10, 1_440), 23)
-  .option('--rounds <count>', 'how often each ratio is measured', count(1, 100), 3)
-  .option('--warmup <time>', 'of each system, before the first round', duration, 2_000)
-  .option('--duration <time>', 'of each system in each round', duration, 3_000)
-  .option('--dir <directory>', 'where the data is kept; must be on a disk', '.tmp')
-  .option('--profiles <directory>', 'leave CPU profiles of the servers there')
-  .addHelpText('after', '\nExample:\n  npm run bench:transactions -- transfers hot')
-  .action(run)
-  .parseAsync()
-  .catch(endAtUsage);
+export function define(command: Command): void {
+  command
+    .addArgument(new Argument('[parts...]', 'all but sustained if none is named').choices(Object.keys(PARTS)))
+    .option('--previous <directory>', 'a built checkout of the version to compare plain calls with')
+    .option('--accounts <count>', 'for the part transfers', count(2, 10_000_000), 100_000)
+    .option('--minutes <count>', 'of load in the part sustained', count(10, 1_440), 23)
+    .option('--rounds <count>', 'how often each ratio is measured', count(1, 100), 3)
+    .option('--warmup <time>', 'of each system, before the first round', duration, 2_000)
+    .option('--duration <time>', 'of each system in each round', duration, 3_000)
+    .option('--dir <directory>', 'where the data is kept; must be on a disk', '.tmp')
+    .option('--profiles <directory>', 'leave CPU profiles of the servers there')
+    .addHelpText('after', '\nExample:\n  npm run bench -- transactions transfers hot')
+    .action(run);
+}

@@ -2,11 +2,12 @@
 import { join } from 'node:path';
 import { BraidTarget } from '../../src/cli/bench/braid-target.ts';
 import { preload } from '../../src/cli/bench/workload.ts';
+import { note } from '../report.ts';
 import { type Series, ratioRow, textOf } from '../table/compare.ts';
-import { dataSet, note } from '../table/context.ts';
+import { dataSet } from '../table/context.ts';
 import { measureSides, type Part, startConnected } from './context.ts';
 
-/** The part `versioned` of `bench:table` measures the same with the main data set. */
+/** The part `versioned` of `npm run bench -- table` measures the same with the main data set. */
 const KEYS = 10_000;
 const CLIENTS = [64, 256];
 

@@ -4,9 +4,10 @@ import type { DataSet, Operation } from '../../src/cli/bench/workload.ts';
 import { findEtcd, startEtcd } from '../etcd/etcd-cluster.ts';
 import { GrpcSession } from '../etcd/grpc-session.ts';
 import { cutIntoRegions } from '../regions.ts';
+import { note } from '../report.ts';
 import { scratchDirectory } from '../scratch.ts';
 import { ratioRow, type Series } from '../table/compare.ts';
-import { dataSet, note } from '../table/context.ts';
+import { dataSet } from '../table/context.ts';
 import { type Bank, braidBank, etcdBank, openAccounts, verifyTotal } from './accounts.ts';
 import { measureSides, type Part, startConnected } from './context.ts';
 

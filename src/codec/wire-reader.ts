@@ -3,7 +3,7 @@
  * Every read is checked against the end of the input; malformed input throws a plain Error, which the callers in this
  * room turn into BadMessageError.
  *
- * The reader of the protobuf runtime is slower here (`npm run bench:codec`): it makes a bigint of every 64-bit number and
+ * The reader of the protobuf runtime is slower here (`npm run bench -- codec`): it makes a bigint of every 64-bit number and
  * decodes names that repeat from command to command each time. Nor does it notice a field that reaches beyond its message.
  */
 import { EMPTY_BYTES, fromUtf8 } from '../base/bytes.ts';

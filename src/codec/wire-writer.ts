@@ -3,7 +3,7 @@
  * written. Callers therefore write the last field first and repeated fields from the last element to the first.
  *
  * The writer of the protobuf runtime goes forward, keeps a stack of open messages and moves their content when a length
- * turns out longer than expected, which costs several times as much (`npm run bench:codec`).
+ * turns out longer than expected, which costs several times as much (`npm run bench -- codec`).
  */
 import { assert } from '../base/assert.ts';
 import { EMPTY_BYTES, utf8 } from '../base/bytes.ts';

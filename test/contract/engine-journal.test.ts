@@ -6,6 +6,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { createInterface } from 'node:readline';
 import { afterEach, beforeEach, describe, expect, test } from 'vitest';
+import { bundled } from '../../scripts/bundled-program.ts';
 import { fromHex, fromUtf8, keyAfter, toHex, utf8 } from '../../src/base/bytes.ts';
 import { logIndex, regionId } from '../../src/base/ids.ts';
 import { FULL_RANGE } from '../../src/base/key-range.ts';
@@ -19,7 +20,6 @@ import { CorruptionError, type Engine } from '../../src/env/engine.ts';
 import { createRng } from '../../src/env/rng.ts';
 import { buildLedger, cutPower, parseLedger } from '../support/sync-ledger.ts';
 import { applyStep, LAST_APPEND, LAST_OTHER, openBusyEngine, stepOf, writeStep } from '../support/journal-script.ts';
-import { bundled } from '../../bench/child-process.ts';
 
 const PATIENCE = { timeout: 30_000, interval: 10 };
 const KILLS = Number(process.env['JOURNAL_KILLS'] ?? 8);

@@ -627,7 +627,7 @@ const LIST = [
     name: 'expired-values-return',
     room: 'reads',
     profile: 'full',
-    test: 'test/unit/server/data-service.test.ts',
+    test: 'test/unit/server/data-service.isolated.test.ts',
     file: 'src/kv/stored-value.ts',
     find: 'expired.push({ key, expireAtMs });',
     replace: '',

@@ -131,7 +131,7 @@ const STALLS = foundBy('test/scenario/disk-stall.test.ts', 'stalled disks', [
   ['stalled-stores-campaign', 'src/store/leader-fitness.ts', 'barred = isStalled || ', 'barred = '],
 ]);
 
-const EXPIRY = foundBy('test/unit/server/data-service.test.ts', 'reads', [
+const EXPIRY = foundBy('test/unit/server/data-service.isolated.test.ts', 'reads', [
   [
     'scan-hides-expired-values',
     'src/kv/region-access.ts',

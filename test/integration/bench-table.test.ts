@@ -4,18 +4,21 @@ import { readdirSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { promisify } from 'node:util';
 import { expect, test } from 'vitest';
-import { scratchDirectory } from '../../bench/scratch.ts';
-import type { Row } from '../../bench/table/rows.ts';
-import { ensureBuilt } from './cluster.ts';
+import { ensureBuilt, TemporaryDirectory } from './cluster.ts';
+
+interface Row {
+  readonly text: string;
+  readonly errors?: number;
+}
 
 test('the table loads its data once, and prints and saves every row of its parts', async ({ signal }) => {
   ensureBuilt();
-  using directory = scratchDirectory();
+  using directory = new TemporaryDirectory();
   const flags = '--keys 1000 --peers level --rounds 1 --warmup 10ms --duration 200ms --settle 10ms'.split(' ');
   const table = (...args: string[]): Promise<{ stdout: string; stderr: string }> =>
     promisify(execFile)(
       process.execPath,
-      ['--import', 'tsx', 'bench/table/main.ts', ...args, ...flags, '--dir', directory.path],
+      ['--import', 'tsx', 'bench/main.ts', 'table', ...args, ...flags, '--dir', directory.path],
       {
         signal,
         killSignal: 'SIGINT',

@@ -3,6 +3,7 @@ import { spawnSync } from 'node:child_process';
 import { join } from 'node:path';
 import { describe, expect, test } from 'vitest';
 import { FAILPOINT_NAMES } from '../../src/env/failpoint-names.ts';
+import { isInLongSuite, needsOwnWorker } from '../support/suites.ts';
 import { findAll, isIn, listFiles, readSources, readText, ROOT } from './source-tree.ts';
 
 const sources = readSources('src');
@@ -79,7 +80,7 @@ describe('sources', () => {
     expect(all.map(({ path }) => path).filter((path) => drawers.test(path) && path !== 'src/raft/types.ts')).toEqual(
       [],
     );
-    const kebab = /^[a-z0-9]+(-[a-z0-9]+)*(\.(test|spec|bench|d|config))?\.(js|tsx?)$/;
+    const kebab = /^[a-z0-9]+(-[a-z0-9]+)*(\.(test|isolated\.test|spec|bench|d|config))?\.(js|tsx?)$/;
     expect(all.map(({ path }) => path).filter((path) => !kebab.test(path.split('/').at(-1) as string))).toEqual([]);
   });
 
@@ -106,6 +107,20 @@ describe('tests', () => {
       .map(({ path }) => path)
       .filter((path) => path.endsWith('.test.ts') && !TEST_FOLDERS.some((folder) => isIn(path, `test/${folder}`)));
     expect(strays).toEqual([]);
+  });
+
+  test('that depend on the depth are in the long suite, which test/support/suites.ts decides', () => {
+    const quickOnly = tests.filter(({ path }) => path.endsWith('.test.ts') && !isInLongSuite(path));
+    expect(places(/\b(longTest|byDepth|IS_LONG|runsOf)\b/, quickOnly)).toEqual([]);
+  });
+
+  test('that replace globals or modules are named *.isolated.test.ts', () => {
+    const sharing = tests.filter(
+      ({ path }) => isIn(path, 'test/unit') && path.endsWith('.test.ts') && !needsOwnWorker(path),
+    );
+    expect(
+      places(/\bvi\.(mock|doMock|spyOn|stub\w+|useFakeTimers)\b|process\.env\[.*\] =|process\.chdir/, sharing),
+    ).toEqual([]);
   });
 
   test('are all run, and once', () => {

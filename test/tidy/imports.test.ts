@@ -311,3 +311,10 @@ describe('third-party packages', () => {
     expect(bare).toEqual([]);
   });
 });
+
+test('benchmarks may use the fixtures of tests, so nothing else imports a benchmark', () => {
+  const importers = [...sources, ...others].filter(
+    ({ path, imports }) => !isIn(path, 'bench') && imports.some(({ target = '' }) => isIn(target, 'bench')),
+  );
+  expect(importers.map(({ path }) => path)).toEqual([]);
+});

@@ -1,10 +1,8 @@
 import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { BinaryReader, BinaryWriter } from '@bufbuild/protobuf/wire';
 import fc from 'fast-check';
 import { afterAll, beforeAll, describe, expect, test } from 'vitest';
-import { putRequest, rangeRequest, readRangeReply, readStatusReply } from '../../../bench/etcd/messages.ts';
 import { type RunResult, runWorkload } from '../../../src/cli/bench/driver.ts';
 import { Histogram } from '../../../src/cli/bench/histogram.ts';
 import {
@@ -305,59 +303,5 @@ describe('braid bench compare', () => {
     const outcome = await runAlone(['bench', 'compare', join(dir, 'c.json'), join(dir, 'b.json')]);
     expect(outcome.code).toBe(1);
     expect(outcome.stderr).toContain('is not a benchmark result');
-  });
-});
-
-describe('messages of the peer', () => {
-  const bytes = (text: string): Uint8Array => new Uint8Array(Buffer.from(text));
-
-  test('a read of one key leaves the range end out', () => {
-    expect([...rangeRequest(bytes('k'), undefined, 0)]).toEqual([0x0a, 1, 0x6b]);
-    const reader = new BinaryReader(rangeRequest(bytes('a'), bytes('b'), 5));
-    const fields: number[] = [];
-    while (reader.pos < reader.len) {
-      const [field, type] = reader.tag();
-      fields.push(field);
-      reader.skip(type);
-    }
-    expect(fields).toEqual([1, 2, 3]);
-  });
-
-  test('a put has key and value', () => {
-    expect([...putRequest(bytes('k'), bytes('vv'))]).toEqual([0x0a, 1, 0x6b, 0x12, 2, 0x76, 0x76]);
-  });
-
-  test('entries are counted and the first value is found', () => {
-    const entry = (value: string): Uint8Array =>
-      new BinaryWriter().uint32(10).bytes(bytes('k')).uint32(16).int64(7).uint32(42).bytes(bytes(value)).finish();
-    const reply = new BinaryWriter()
-      .uint32(10)
-      .bytes(new Uint8Array(3))
-      .uint32(18)
-      .bytes(entry('one'))
-      .uint32(18)
-      .bytes(entry('two'))
-      .uint32(32)
-      .int64(2)
-      .finish();
-    expect(readRangeReply(reply)).toMatchObject({ count: 2 });
-    expect(Buffer.from(readRangeReply(reply).value as Uint8Array).toString()).toBe('one');
-    expect(readRangeReply(new Uint8Array(0))).toEqual({ count: 0, value: undefined });
-  });
-
-  test('a member tells whether it leads', () => {
-    const id = 2n ** 63n + 5n;
-    const header = new BinaryWriter().uint32(8).uint64(1).uint32(16).uint64(id).finish();
-    const reply = new BinaryWriter()
-      .uint32(10)
-      .bytes(header)
-      .uint32(18)
-      .string('3.4.23')
-      .uint32(24)
-      .int64(9)
-      .uint32(32)
-      .uint64(id)
-      .finish();
-    expect(readStatusReply(reply)).toEqual({ version: '3.4.23', memberId: id, leaderId: id });
   });
 });

@@ -1,16 +1,16 @@
 /**
  * Runs the adversary of the consensus core over many seeds, or shows which seed finds each planted defect:
  *
- *   npx tsx bench/raft-adversary.ts [--from SEED] [--seeds COUNT] [--defect NAME | --defects]
+ *   npx tsx test/property/raft-adversary-search.ts [--from SEED] [--seeds COUNT] [--defect NAME | --defects]
  *
  * Without a defect every violation is printed with its seed, and the exit code tells whether there was one. With a
  * defect (or all of them) the search ends at the first seed that notices; not noticing is the failure then.
  */
 import { performance } from 'node:perf_hooks';
 import { parseArgs } from 'node:util';
-import { RAFT_DEFECTS } from '../test/defects/raft-defects.js';
-import { runSeed } from '../test/property/raft-adversary.ts';
-import { importPlanted } from '../test/support/planted.ts';
+import { RAFT_DEFECTS } from '../defects/raft-defects.js';
+import { runSeed } from './raft-adversary.ts';
+import { importPlanted } from '../support/planted.ts';
 
 const { values } = parseArgs({
   options: {
@@ -22,6 +22,8 @@ const { values } = parseArgs({
 });
 const from = Number(values.from);
 const count = Number(values.seeds);
+
+const print = (line: string): boolean => process.stdout.write(`${line}\n`);
 
 const secondsSince = (start: number): string => ((performance.now() - start) / 1000).toFixed(1);
 
@@ -36,10 +38,10 @@ function hunt(): number {
     }
     if (report.violation !== undefined) {
       violations++;
-      console.log(`seed ${seed} step ${report.steps}: ${report.violation}`);
+      print(`seed ${seed} step ${report.steps}: ${report.violation}`);
     }
   }
-  console.log(`${count} seeds in ${secondsSince(start)} s, ${violations} violations; ${JSON.stringify(sum)}`);
+  print(`${count} seeds in ${secondsSince(start)} s, ${violations} violations; ${JSON.stringify(sum)}`);
   return violations === 0 ? 0 : 1;
 }
 
@@ -49,11 +51,11 @@ async function search(defect: string): Promise<boolean> {
   for (let seed = from; seed < from + count; seed++) {
     const report = planted.runSeed(seed);
     if (report.rule !== undefined) {
-      console.log(`| ${defect} | ${report.rule} | ${seed - from + 1} | ${secondsSince(start)} |`);
+      print(`| ${defect} | ${report.rule} | ${seed - from + 1} | ${secondsSince(start)} |`);
       return true;
     }
   }
-  console.log(`| ${defect} | not noticed | ${count} | ${secondsSince(start)} |`);
+  print(`| ${defect} | not noticed | ${count} | ${secondsSince(start)} |`);
   return false;
 }
 
@@ -61,13 +63,13 @@ async function main(): Promise<number> {
   const names = RAFT_DEFECTS.map(({ name }) => name);
   const named = names.find((name) => name === values.defect);
   if (values.defect !== undefined && named === undefined) {
-    console.log(`unknown defect; there are ${names.join(', ')}`);
+    print(`unknown defect; there are ${names.join(', ')}`);
     return 2;
   }
   if (!values.defects && named === undefined) {
     return hunt();
   }
-  console.log('| planted defect | rule that noticed | seeds | seconds |\n|---|---|---|---|');
+  print('| planted defect | rule that noticed | seeds | seconds |\n|---|---|---|---|');
   let missed = 0;
   for (const defect of named === undefined ? names : [named]) {
     missed += (await search(defect)) ? 0 : 1;

@@ -1,18 +1,27 @@
-/** Groups read one stream while regions change, and tasks, stores and the placement leader are killed and frozen. */
+/**
+ * Groups read one stream while regions change, and tasks, stores and the PD leader are killed and frozen.
+ *
+ *   npx tsx test/integration/group/soak.ts --minutes 10
+ */
 import { cpSync, mkdtempSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { setTimeout } from 'node:timers/promises';
-import { type Rng, createRng } from '../../src/env/rng.ts';
-import { type AdminClient, type Braid, BraidError, type Submission } from '../../src/index.ts';
-import { type Program, type TestCluster } from '../../test/integration/cluster.ts';
-import { KEYS, type Tasks, Writer, keyOf } from '../../test/integration/group/tasks.ts';
+import { Command } from 'commander';
+import { positive } from '../../../src/cli/common-options.ts';
+import { type Rng, createRng } from '../../../src/env/rng.ts';
+import { type AdminClient, type Braid, BraidError, type Submission } from '../../../src/index.ts';
+import { type Program, type TestCluster } from '../cluster.ts';
+import { backendsFlag, REGIONS, withGroups } from './backends.ts';
+import { KEYS, type Tasks, Writer, keyOf } from './tasks.ts';
 
-export interface SoakFlags {
+interface SoakFlags {
   readonly minutes: number;
   readonly rate: number;
   readonly seed: number;
 }
+
+const print = (line: string): boolean => process.stdout.write(`${line}\n`);
 
 const TASKS = 3;
 /** On both sides of the session time-out. */
@@ -60,13 +69,13 @@ async function changeLayout(rng: Rng, cluster: TestCluster, admin: AdminClient, 
 async function report(tasks: Tasks, writer: Writer): Promise<boolean> {
   const { delivered, repeated, splits, merges, missing, disorder } = await tasks.verdict(writer, CATCH_UP_MS);
   const ended = tasks.all.filter(({ child }) => child.exitCode !== null).map(({ stderr }) => stderr.slice(-500));
-  console.log(
+  print(
     `${tasks.group}: ${delivered} delivered, ${repeated} repeated, through ${splits} splits and ${merges} merges; ` +
       `${missing.length} missing, ${disorder.length} out of order, ${ended.length} tasks ended by themselves`,
   );
   const problems = [ended, missing, disorder].flatMap((some) => some.slice(0, PROBLEMS_SHOWN));
   for (const problem of problems) {
-    console.log(`  ${problem}`);
+    print(`  ${problem}`);
   }
   return delivered > 0 && problems.length === 0;
 }
@@ -78,11 +87,11 @@ function keepEvidence(cluster: TestCluster, groups: readonly Tasks[]): void {
     cpSync(directory, join(kept, group), { recursive: true });
     writeFileSync(join(kept, `${group}.log`), all.map(({ stderr }) => stderr).join('\n'));
   }
-  console.log(`logs and output: ${kept}`);
+  print(`logs and output: ${kept}`);
 }
 
 /** @returns whether every group delivered everything in order */
-export async function soak(
+async function soak(
   cluster: TestCluster,
   db: Braid,
   groups: readonly Tasks[],
@@ -98,7 +107,7 @@ export async function soak(
   const counts = new Map<string, number>();
   const count = (what: string): void => {
     counts.set(what, (counts.get(what) ?? 0) + 1);
-    console.error(`${new Date().toISOString()} ${what}`);
+    print(`${new Date().toISOString()} ${what}`);
   };
   const again = async (name: string, everyMs: number, act: (rng: Rng) => Promise<string>): Promise<void> => {
     const rng = createRng(flags.seed).fork(name);
@@ -133,16 +142,29 @@ export async function soak(
     ),
   ]);
   await writer.stop();
-  console.log(
+  print(
     [...counts]
       .map(([what, times]) => `${what} × ${times}`)
       .toSorted()
       .join('\n'),
   );
-  console.log(`${writer.count} writes acknowledged, ${writer.failed} failed or unknown`);
+  print(`${writer.count} writes acknowledged, ${writer.failed} failed or unknown`);
   const isGood = (await Promise.all(groups.map((tasks) => report(tasks, writer)))).every(Boolean);
   if (!isGood) {
     keepEvidence(cluster, groups);
   }
   return isGood;
 }
+
+await new Command('soak')
+  .addOption(backendsFlag())
+  .option('--minutes <count>', 'of writes and faults', positive, 10)
+  .option('--rate <count>', 'writes per second', positive, 50)
+  .option('--seed <number>', 'chooses the faults', positive, 1)
+  .action(async (flags: SoakFlags & { readonly backends: readonly string[] }) => {
+    const isGood = await withGroups(flags.backends, { stores: 4, pdMembers: 3 }, (groups, cluster, db) =>
+      soak(cluster, db, groups, REGIONS, flags),
+    );
+    process.exitCode = isGood ? 0 : 1;
+  })
+  .parseAsync();

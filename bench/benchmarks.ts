@@ -1,0 +1,54 @@
+/** The benchmarks of `npm run bench -- NAME`. Each is loaded on demand, so that the others take none of its memory. */
+import type { Command } from 'commander';
+
+export interface Benchmark {
+  readonly summary: string;
+  /** `define` adds the benchmark's arguments, flags and action to the command. */
+  readonly load: () => Promise<{ define(command: Command): void }>;
+  readonly nodeFlags?: readonly string[];
+}
+
+export const BENCHMARKS: ReadonlyMap<string, Benchmark> = new Map(
+  Object.entries<Benchmark>({
+    run: { summary: 'the speed of plain calls, beside etcd and NATS', load: () => import('./run.ts') },
+    compare: { summary: 'the differences between two results that "run" saved', load: () => import('./compare.ts') },
+    table: {
+      summary: 'throughput and region changes with 1 GB and 10 GB of data',
+      load: () => import('./table/main.ts'),
+    },
+    transactions: {
+      summary: 'the speed of transactions, locks and increments',
+      load: () => import('./transactions/main.ts'),
+    },
+    watch: { summary: 'the latency of watches, and their cost to puts', load: () => import('./watch.ts') },
+    distance: { summary: 'the cost of merges and moves across slow links', load: () => import('./distance/main.ts') },
+    memory: { summary: 'the peak memory of stores', load: () => import('./memory.ts') },
+    cost: { summary: 'the CPU time of an operation in each process', load: () => import('./cost.ts') },
+    regions: {
+      summary: 'the cost of creating, keeping and restarting many regions',
+      load: () => import('./many/main.ts'),
+    },
+    overload: { summary: 'throughput, refusals and memory under overload', load: () => import('./overload.ts') },
+    history: {
+      summary: 'the cost of recording changes',
+      load: () => import('./history.ts'),
+      nodeFlags: ['--expose-gc'],
+    },
+    group: {
+      summary: 'how long a task group takes for a join, a stop and a crash',
+      load: () => import('./group/main.ts'),
+    },
+    backup: { summary: 'the time and memory of a backup and a restore', load: () => import('./backup.ts') },
+    placement: {
+      summary: 'the CPU time and memory of PD with many simulated stores',
+      load: () => import('./placement.ts'),
+      nodeFlags: ['--expose-gc', '--max-old-space-size=4096'],
+    },
+    raft: {
+      summary: 'the throughput and memory of the Raft core alone',
+      load: () => import('./raft.ts'),
+      nodeFlags: ['--expose-gc', '--max-semi-space-size=64'],
+    },
+    codec: { summary: 'the CPU time of the hand-written and the generated codec', load: () => import('./codec.ts') },
+  }),
+);

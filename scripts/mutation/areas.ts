@@ -30,6 +30,7 @@ export const AREAS: readonly Area[] = [
     stages: [['test/unit/cli/import-loader', 'test/unit/cli/import-duplicate', 'test/unit/cli/import.test.ts']],
   },
   { name: 'region-txn', sources: ['src/region/txn/'], near: /txn|transaction/ },
+  { name: 'storage', sources: ['src/storage/'], near: /kv|txn|history|offline|apply/ },
   { name: 'kv', sources: ['src/kv/'], near: /kv|txn|transaction|expiry/ },
   { name: 'client-txn', sources: ['src/client/txn/'], near: /txn|transaction/ },
   { name: 'coordination', sources: ['src/client/coordination/'], near: /coordination|locks/ },

@@ -4,7 +4,7 @@
  * in a scan.
  *
  * ```text
- * 'c' start key, opening time     one part of the history of a range (`region/changes/records.ts` says what follows)
+ * 'c' start key, opening time     one part of the history of a range (`storage/history.ts` says what follows)
  * 'd' region version             where the keys of a region of this version went; version 0: it was removed
  * 'i'                            store identity
  * 'k' user key                   key state: the timestamps of its newest change, and its lock
@@ -24,7 +24,7 @@
  * 'z' user key                   user data
  * ```
  *
- * This file only builds and takes apart keys; what the values mean is the business of `codec` and `raftstore`.
+ * This file only builds and takes apart keys; `src/storage` joins them with the codecs of their values.
  */
 import { assert } from '../base/assert.ts';
 import { EMPTY_BYTES } from '../base/bytes.ts';

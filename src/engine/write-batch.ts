@@ -2,7 +2,7 @@
 import { assert } from '../base/assert.ts';
 import type { KeyRange } from '../base/key-range.ts';
 import { NO_ITEMS, withItem } from '../base/short-list.ts';
-import type { WriteBatch } from '../env/engine.ts';
+import type { Emptied, WriteBatch } from '../env/engine.ts';
 import { ENGINE_PREFIX, isRaftKey } from './keyspace.ts';
 
 export class EngineWriteBatch implements WriteBatch {
@@ -10,7 +10,7 @@ export class EngineWriteBatch implements WriteBatch {
   readonly keys: Uint8Array[] = [];
   /** Values by position; undefined deletes the key. */
   readonly values: (Uint8Array | undefined)[] = [];
-  #emptied: readonly KeyRange[] = NO_ITEMS;
+  #emptied: readonly Emptied[] = NO_ITEMS;
   #bytes = 0;
   #raftKeys = 0;
   #deletes = false;
@@ -25,11 +25,11 @@ export class EngineWriteBatch implements WriteBatch {
     this.#deletes = true;
   }
 
-  noteEmptied(range: KeyRange): void {
-    this.#emptied = withItem(this.#emptied, range);
+  noteEmptied({ start, end }: KeyRange, keys: number): void {
+    this.#emptied = withItem(this.#emptied, { start, end, keys });
   }
 
-  get emptied(): readonly KeyRange[] {
+  get emptied(): readonly Emptied[] {
     return this.#emptied;
   }
 

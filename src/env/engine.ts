@@ -6,9 +6,14 @@
  * - every value carries a checksum bound to its key, verified on every read;
  * - after any write, sync or open error the engine is poisoned: all later calls reject and `onPoisoned` fires once.
  */
+import type { RegionId } from '../base/ids.ts';
 import type { KeyRange } from '../base/key-range.ts';
 import { AppError, type RetryKind } from '../base/app-error.ts';
 import type { LatencyHistogram } from '../base/histogram.ts';
+
+export interface Emptied extends KeyRange {
+  readonly keys: number;
+}
 
 export interface WriteBatch {
   /** The bytes are taken over, not copied: do not change them before the write resolved. */
@@ -17,9 +22,10 @@ export interface WriteBatch {
   /**
    * Promises that a range of user data holds no key after this batch, except for those that the batch puts. The engine may then
    * skip the range in scans, instead of stepping over every deleted key.
+   * @param keys how many keys the batch deletes there
    */
-  noteEmptied(range: KeyRange): void;
-  readonly emptied: readonly KeyRange[];
+  noteEmptied(range: KeyRange, keys: number): void;
+  readonly emptied: readonly Emptied[];
   /** Operations so far. */
   readonly count: number;
   /** Sum of key and value lengths so far. */
@@ -74,8 +80,17 @@ export interface ScanPage {
   readonly entries: readonly (readonly [Uint8Array, Uint8Array])[];
   /** Whether the page ended at `limit` or `maxBytes` with keys possibly left in the range. */
   readonly more: boolean;
-  /** With `lengthsOnly`: how many bytes of the values are stored outside the database, if any are. */
-  readonly bytesBeside?: number;
+  /** With `lengthsOnly`: the live bytes to report for these entries to {@link GarbageReports.measured}. */
+  readonly footprint?: number;
+}
+
+/** What a store knows about deleted and replaced records. The engine decides whether and when to free their space. */
+export interface GarbageReports {
+  /** An earlier process may have left garbage. */
+  storeStarted(): void;
+  measured(range: KeyRange, liveBytes: number): void;
+  /** The entries from `first` to `last` were deleted, which took so many bytes. */
+  logTruncated(region: RegionId, first: number, last: number, bytes: number): void;
 }
 
 export type EngineHealth = { readonly type: 'ok' } | { readonly type: 'poisoned'; readonly reason: string };
@@ -94,20 +109,15 @@ export interface Engine {
   /** One bounded page in key order, a consistent view of the moment of the call or of the snapshot. */
   scan(options: ScanOptions): Promise<ScanPage>;
   snapshot(): EngineSnapshot;
-  /** Estimated bytes on disk in a key range; recent writes may be missing. Files beside the database count only for the whole. */
-  approximateSize(range: KeyRange): Promise<number>;
-  /** Bytes of the values of a range that lie beside the database. Slow: it walks the range. */
-  bytesBeside?(range: KeyRange): Promise<number>;
-  /** Reads all such values against their checksums, and yields the bytes of each step. @throws CorruptionError */
-  verifyBeside?(): AsyncIterable<number>;
   /**
-   * Frees the disk of what was deleted or replaced in a key range. Writes are slower meanwhile: call it for small ranges.
-   * False, with nothing done, while a snapshot is open that may still need it.
-   * @param deletedBy a {@link lastWrite} by which the data was deleted, so that later snapshots do not count
+   * Estimated bytes on disk in a key range; recent writes may be missing. A quick estimate counts value files only for the whole
+   * key space, and a thorough one may walk the range.
    */
-  compact(range: KeyRange, deletedBy?: number): Promise<boolean>;
-  /** Space of deleted and replaced data is used again by itself: there is no need to measure it or to call `compact`. */
-  readonly reusesSpace: boolean;
+  approximateSize(range: KeyRange, effort?: 'quick' | 'thorough'): Promise<number>;
+  /** Checks the values in value files against their checksums, and yields the bytes of each step. @throws CorruptionError */
+  verifyBeside?(): AsyncIterable<number>;
+  /** Undefined if the engine reuses the space of deleted records automatically. */
+  readonly garbage?: GarbageReports;
   /** Undefined without a real disk. */
   space?(): Promise<EngineSpace>;
   /** Tells it how full its disk is. Near the reserve it works harder to free the space of deleted values. */

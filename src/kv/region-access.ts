@@ -13,15 +13,15 @@ import type { KeyRange } from '../base/key-range.ts';
 import type { WriteOp } from '../codec/command.ts';
 import type { DataValue } from '../codec/data-value.ts';
 import type { RegionError } from '../codec/region-error.ts';
-import { dataKey, dataRange, userKeyOf } from '../engine/keyspace.ts';
 import { CorruptionError, type Engine, type EngineSnapshot } from '../env/engine.ts';
 import type { Region } from '../meta/region.ts';
 import type { OpResult, RequestHeader } from '../region/messages.ts';
-import { ReadBatcher } from './read-batcher.ts';
+import { ReadBatcher } from '../storage/read-batcher.ts';
+import { readValuePage, readValues } from '../storage/values.ts';
+import { rangeAfter, rangeThrough } from '../storage/versions.ts';
 import { type ExpiredValue, fixedTime, liveValue, NotNowError, type ReadTime } from './stored-value.ts';
 import type { Clock } from '../env/clock.ts';
 import { hasLock, PlainReads } from './txn/plain-reads.ts';
-import { rangeAfter, rangeThrough } from './txn/rows.ts';
 import type { TxnStore } from './txn/txn-backend.ts';
 import { tsMs } from '../meta/timestamp.ts';
 
@@ -117,11 +117,11 @@ export class RegionAccess {
           const time = fixedTime(cluster);
           this.#versioned.get(header, keys).then((stored) => onStored(stored, time), failed);
         } else if (keys.length === 1) {
-          this.#batcher.add(dataKey(keys[0] as Uint8Array), (stored, failure) =>
+          this.#batcher.readValue(keys[0] as Uint8Array, (stored, failure) =>
             failure === undefined ? onStored([stored]) : failed(failure),
           );
         } else {
-          engine.getMany(keys.map(dataKey)).then(onStored, failed);
+          readValues(engine, keys).then(onStored, failed);
         }
       },
     });
@@ -171,21 +171,19 @@ export class RegionAccess {
     const { engine } = this.#options;
     const { range, reverse, maxBytes, isCacheable, snapshot, time } = request;
     const limit = Math.max(request.limit, Math.min(EXPIRED_PAGE_KEYS, (range.expired ?? 0) * EXPIRED_PAGE_GROWTH));
-    const atTs =
+    const page =
       typeof range.readsAt === 'bigint'
         ? await this.#versioned.page(headerOf(), range, { ...request, limit }, range.readsAt)
-        : undefined;
-    const page =
-      atTs ?? (await engine.scan({ range: dataRange(range), reverse, limit, maxBytes, isCacheable, snapshot }));
+        : await readValuePage(engine, { range, reverse, limit, maxBytes, isCacheable, snapshot });
     const entries: Entry[] = [];
     const expired: ExpiredValue[] = [];
     let bytes = 0;
     let last: Uint8Array | undefined;
-    for (const [storedKey, stored] of page.entries) {
+    for (const [key, stored] of page.entries) {
       if (entries.length === request.limit) {
         break;
       }
-      last = atTs === undefined ? userKeyOf(storedKey) : storedKey;
+      last = key;
       bytes += last.length + stored.length;
       const value = liveValue(last, stored, time, expired);
       if (value !== undefined) {
@@ -193,7 +191,7 @@ export class RegionAccess {
       }
     }
     if (entries.length + expired.length === page.entries.length) {
-      last = 'last' in page ? page.last : page.more ? last : undefined;
+      ({ last } = page);
     }
     if (request.isVersioned && range.readsAt === undefined) {
       // The first page checks everything that the scan will read, so that all of its pages show one moment.

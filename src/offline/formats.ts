@@ -3,7 +3,6 @@ export type { AdminCommand, AdminType, Expectation, RaftCommand, WriteOp } from 
 export { EXPIRY_MS_MAX, decodeDataValue, isExpired } from '../codec/data-value.ts';
 export { RecordError } from '../codec/record.ts';
 export { keysOfCommand } from '../codec/txn-command.ts';
-export { DATA_KEY_OVERHEAD_BYTES, dataRange, userKeyOf } from '../engine/keyspace.ts';
 export { tablesOf } from '../engine/level/tables/manifest.ts';
 export { damageOf } from '../engine/level/tables/verify.ts';
 export type { Engine } from '../env/engine.ts';

@@ -2,17 +2,17 @@
  * Writes rows into the replicas of one store, bypassing the Raft log. What is written depends only on the rows and on the replica,
  * so that two stores with the same state and the same source still agree afterwards.
  */
-import { equalBytes, keyAfter } from '../base/bytes.ts';
+import { equalBytes } from '../base/bytes.ts';
 import { KeyMap } from '../base/key-map.ts';
 import { intersectRanges, type KeyRange, rangeContains } from '../base/key-range.ts';
 import { MIB } from '../base/units.ts';
 import { decodeDataValue, encodeDataValue, isExpired } from '../codec/data-value.ts';
-import { encodeApplyState } from '../codec/raft-records.ts';
-import { applyStateKey, dataKey, dataRange } from '../engine/keyspace.ts';
 import { CorruptionError, type Engine, type WriteBatch } from '../env/engine.ts';
 import { nextCommitTs, tsMs } from '../meta/timestamp.ts';
 import type { Region } from '../meta/region.ts';
-import type { RegionFacts } from './store-content.ts';
+import { applyStates } from '../storage/region-records.ts';
+import type { RegionFacts } from '../storage/store-content.ts';
+import { clearValues, valueCursor, WriteBuffer } from '../storage/values.ts';
 
 export interface LoadRow {
   readonly key: Uint8Array;
@@ -109,8 +109,9 @@ export class StoreLoad {
       }
     }
     for (const target of this.targets) {
-      for await (const keys of this.#clearedKeys(target)) {
-        target.removed += keys.length;
+      for (const cursor = valueCursor(this.#engine, target.cleared); !cursor.isDone; ) {
+        this.#signal.throwIfAborted();
+        target.removed += (await cursor.next({ limit: BATCH_ROWS, keysOnly: true })).entries.length;
       }
     }
   }
@@ -118,11 +119,8 @@ export class StoreLoad {
   /** Performs the load. It is not atomic, so it must be run again after an interruption. */
   async write(): Promise<void> {
     for (const target of this.targets) {
-      for await (const keys of this.#clearedKeys(target)) {
-        const batch = this.#engine.createBatch();
-        keys.forEach((key) => batch.del(key));
-        await this.#engine.write(batch);
-      }
+      this.#signal.throwIfAborted();
+      await clearValues(this.#engine, target.cleared, this.#signal);
     }
     // Of several rows with one key the last one wins.
     let pending = new KeyMap<readonly [LoadTarget, LoadRow]>();
@@ -154,37 +152,26 @@ export class StoreLoad {
     return target.hasExpired(row) ? 'expired' : target;
   }
 
-  async *#clearedKeys({ cleared }: LoadTarget): AsyncGenerator<Uint8Array[], void, undefined> {
-    for (let range of cleared.map(dataRange)) {
-      for (let more = true; more; ) {
-        this.#signal.throwIfAborted();
-        const page = await this.#engine.scan({ range, limit: BATCH_ROWS, keysOnly: true });
-        const keys = page.entries.map(([key]) => key);
-        range = { start: keyAfter(keys.at(-1) ?? range.start), end: range.end };
-        more = page.more;
-        yield keys;
-      }
-    }
-  }
-
   async #writeRows(rows: Iterable<readonly [LoadTarget, LoadRow]>): Promise<void> {
     this.#signal.throwIfAborted();
     const batch = this.#engine.createBatch();
+    const writes = new WriteBuffer(this.#engine);
     for (const [target, row] of rows) {
-      if (!this.#has(row)) {
+      if (!this.#has(writes, row)) {
         if (target.written++ === 0) {
           noteRevision(batch, target);
         }
-        batch.put(dataKey(row.key), encodeDataValue(row.value, row.expireAtMs ?? 0, target.revision));
+        writes.put(row.key, encodeDataValue(row.value, row.expireAtMs ?? 0, target.revision));
       }
     }
+    writes.drainTo(batch);
     await this.#engine.write(batch);
   }
 
   /** Whether an identical row is already stored. Such a row keeps its revision, so that the load does not make the replicas differ. */
-  #has({ key, value, expireAtMs = 0 }: LoadRow): boolean {
+  #has(writes: WriteBuffer, { key, value, expireAtMs = 0 }: LoadRow): boolean {
     try {
-      const stored = this.#engine.getSync(dataKey(key));
+      const stored = writes.read(key);
       const found = stored && decodeDataValue(stored);
       return found?.expireAtMs === expireAtMs && equalBytes(found.value, value);
     } catch (error) {
@@ -199,6 +186,6 @@ export class StoreLoad {
 /** Later commits of the region must get higher revisions than the loaded rows. */
 function noteRevision(batch: WriteBatch, { facts: { id, apply }, revision }: LoadTarget): void {
   if (apply !== undefined) {
-    batch.put(applyStateKey(id), encodeApplyState({ ...apply, maxTs: revision }));
+    applyStates.put(batch, id, { ...apply, maxTs: revision });
   }
 }

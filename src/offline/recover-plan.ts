@@ -17,7 +17,7 @@ import { rangeCovers, rangesOverlap } from '../base/key-range.ts';
 import type { AdminType } from '../codec/command.ts';
 import type { StoreIdent } from '../codec/store-record.ts';
 import { findPeerOnStore, formatRegion, isVoterRole, type Peer, type Region } from '../meta/region.ts';
-import { isLive, lastPosition, type RegionFacts } from './store-content.ts';
+import { isLive, lastPosition, type RegionFacts } from '../storage/store-content.ts';
 import { isGivenUp, type PendingTakeover, type Surviving } from './takeover.ts';
 import { checkRegion } from './verify-store.ts';
 

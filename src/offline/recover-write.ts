@@ -1,15 +1,14 @@
 /** Executes a recovery plan. For each region it writes a durable backup of the records that it replaces, and then one synced batch. */
 import { open, readFile } from 'node:fs/promises';
 import { join } from 'node:path';
-import { toHex } from '../base/bytes.ts';
-import { encodeApplyState, encodeRaftLocalState, encodeRegionLocalState } from '../codec/raft-records.ts';
-import { applyStateKey, raftStateKey, regionStateKey } from '../engine/keyspace.ts';
 import type { Engine } from '../env/engine.ts';
 import { syncDirectory } from '../env/real/directories.ts';
 import { formatRegion } from '../meta/region.ts';
 import { initialRaftState } from '../region/log/storage.ts';
+import { raftStates } from '../storage/raft-log.ts';
+import { applyStates, putRegion } from '../storage/region-records.ts';
 import type { RegionPlan } from './recover-plan.ts';
-import { lastPosition } from './store-content.ts';
+import { dumpStates, lastPosition } from '../storage/store-content.ts';
 
 /** The backup file in the store's directory. It has one JSON line per changed region, with the region's previous records. */
 export const BACKUP_FILE = 'unsafe-recover.jsonl';
@@ -73,13 +72,13 @@ export async function carryOut(
   const raft = isOwn && facts.raft !== undefined ? facts.raft : initialRaftState(peer.id, facts.raft);
   const batch = engine.createBatch();
   if (action.type === 'recover') {
-    batch.put(regionStateKey(region.id), encodeRegionLocalState({ ...local, region: action.after }));
+    putRegion(batch, { ...local, region: action.after });
     const term = Math.max(raft.term, last.term) + TERMS_AHEAD;
-    batch.put(raftStateKey(region.id), encodeRaftLocalState({ ...raft, term, vote: 0 }));
+    raftStates.put(batch, region.id, { ...raft, term, vote: 0 });
   } else {
     const { index, term } = action.commitsTo ?? last;
-    batch.put(raftStateKey(region.id), encodeRaftLocalState({ ...raft, commit: index }));
-    batch.put(applyStateKey(region.id), encodeApplyState({ ...apply, commitIndex: index, commitTerm: term }));
+    raftStates.put(batch, region.id, { ...raft, commit: index });
+    applyStates.put(batch, region.id, { ...apply, commitIndex: index, commitTerm: term });
   }
   await writeBackup(chosen.directory, {
     at: at.toISOString(),
@@ -90,14 +89,7 @@ export async function carryOut(
     ...(action.type === 'recover'
       ? { after: formatRegion(action.after) }
       : { commits: (action.commitsTo ?? last).index }),
-    records: Object.fromEntries(
-      await Promise.all(
-        [regionStateKey(region.id), raftStateKey(region.id), applyStateKey(region.id)].map(async (key) => {
-          const value = await engine.get(key);
-          return [toHex(key), value === undefined ? null : toHex(value)] as const;
-        }),
-      ),
-    ),
+    records: await dumpStates(engine, region.id),
   });
   await engine.write(batch);
   return true;

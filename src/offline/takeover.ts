@@ -3,7 +3,7 @@
  * merge, because the target completes the source's log and absorbs its data. A source that was recovered on its own would keep the
  * target waiting forever, or serve the same keys on another store.
  */
-import { isLive, type RegionFacts } from './store-content.ts';
+import { isLive, type RegionFacts } from '../storage/store-content.ts';
 
 /** A CommitMerge after the applied index of a region. */
 export interface PendingTakeover {

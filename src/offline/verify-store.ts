@@ -24,8 +24,8 @@ import { CorruptionError, type Engine } from '../env/engine.ts';
 import { findPeerOnStore, formatRegion, type Region } from '../meta/region.ts';
 import { loadRegions } from '../store/load.ts';
 import { commandOf } from './entry-command.ts';
-import { walkRecords } from './record-walk.ts';
-import { INDEX_MAX, isLive, readEntries, type RegionFacts, type StoreFacts } from './store-content.ts';
+import { walkRecords } from '../storage/record-walk.ts';
+import { INDEX_MAX, isLive, readEntries, type RegionFacts, type StoreFacts } from '../storage/store-content.ts';
 import type { VersionedRange } from '../meta/versioning.ts';
 
 export type FindingCode =

@@ -15,6 +15,7 @@ import type { Rng } from '../env/rng.ts';
 import type { RegionHeartbeat, StoreHeartbeat } from '../meta/heartbeat.ts';
 import type { Peer, Region } from '../meta/region.ts';
 import type { Snapshot } from '../raft/types.ts';
+import type { ForgottenHistory } from '../storage/history.ts';
 import type { HistoryTail } from './changes/read.ts';
 import type { ClusterView } from './cluster-view.ts';
 import type { RaftstoreConfig } from './config.ts';
@@ -127,10 +128,6 @@ export interface Workers {
   checkSplit(region: Region, forced: boolean): void;
   /** Estimates what log entries of an earlier process take on disk; answers with `log-measured`. */
   measureLog(region: RegionId, peerId: number, first: number, last: number): void;
-  /** Log entries from `first` to `last` were deleted, which took so many bytes: their space comes back later. */
-  logCut(region: RegionId, first: number, last: number, bytes: number): void;
-  /** A range deletion has removed so many keys, which were all that a range of stored keys held. */
-  rangeEmptied(range: KeyRange, keys: number): void;
   /** Adds the durable note that `staged` is being installed for `region` to the batch that makes the region `applying`. */
   recordInstall(batch: WriteBatch, region: Region, staged: StagedSnapshot): void;
   /** Installs a staged snapshot (region state is `applying` on disk); answers with `snapshot-installed`. */
@@ -141,8 +138,8 @@ export interface Workers {
   discardStaged(stagingId: number): void;
   /** Deletes the old values and outcomes in a range of user keys that have become garbage. */
   collectVersions(range: KeyRange): void;
-  /** Deletes stored keys that nothing refers to any more. A crash leaves what was not deleted yet. */
-  deleteStored(range: KeyRange): void;
+  /** Deletes history that was forgotten. A crash leaves what was not deleted yet. */
+  deleteHistory(part: ForgottenHistory): void;
   /**
    * Adds a durable clean task for a range of user keys to `batch`; the deletion itself starts when the caller's batch
    * is durable (`startCleaning`), runs in bounded batches and resumes after a crash.

@@ -15,6 +15,7 @@ import type { MaintenanceChange } from '../meta/maintenance.ts';
 import type { Peer, Region, RegionEpoch } from '../meta/region.ts';
 import type { RefusedStep, StepRefusalCode } from '../meta/step-refusal.ts';
 import type { ConfChangeV2, Entry, Message, Snapshot } from '../raft/types.ts';
+import type { StoredPage } from '../storage/pages.ts';
 import type { Outdated } from './changes/outdated.ts';
 import type { MergeExecuted, MergeMsg, MergeTask } from './merge/messages.ts';
 import type { MeasuredPart } from './split/size.ts';
@@ -243,11 +244,7 @@ export type ApplyTask =
   /** The hash asked for by a compute-hash entry is ready. */
   | { readonly type: 'hash-computed'; readonly index: number; readonly hash: Uint8Array; readonly read: MeasuredPart }
   /** A page of keys the FSM asked for (delete-range). */
-  | {
-      readonly type: 'range-page';
-      readonly entries: readonly (readonly [Uint8Array, Uint8Array])[];
-      readonly more: boolean;
-    };
+  | { readonly type: 'range-page'; readonly page: StoredPage };
 
 // ---------------------------------------------------------------------------------------------------- peer side
 

@@ -13,13 +13,12 @@ import { AppError, type RetryKind } from '../base/app-error.ts';
 import { isSafeId, peerId, regionId, type StoreId } from '../base/ids.ts';
 import { rangesEqual, FULL_RANGE } from '../base/key-range.ts';
 import { REBUILD_PD_HINT } from '../client/core/errors.ts';
-import { decodeApplyState, decodeRegionLocalState } from '../codec/raft-records.ts';
 import { INIT_LOG_INDEX, type StoreIdent } from '../codec/store-record.ts';
-import { applyStateKey, regionStateRange } from '../engine/keyspace.ts';
 import { refuseForGood } from '../engine/level/suspect.ts';
 import type { Engine, EngineFactory } from '../env/engine.ts';
 import type { Logger } from '../env/log.ts';
 import { epochsEqual, INITIAL_EPOCH, type Region, type Store } from '../meta/region.ts';
+import { applyStates, onlyRegionState } from '../storage/region-records.ts';
 import {
   bootstrapStore,
   clearFirstRegion,
@@ -262,12 +261,11 @@ async function settlePrepared(
 
 /** A first region that was written here and has never served anything. */
 async function preparedRegion(engine: Engine, storeId: StoreId): Promise<Region | undefined> {
-  const { entries } = await engine.scan({ range: regionStateRange(), limit: 2 });
-  const [only, other] = entries;
-  if (only === undefined || other !== undefined) {
+  const only = await onlyRegionState(engine);
+  if (only === undefined) {
     return undefined;
   }
-  const { state, region } = decodeRegionLocalState(only[1]);
+  const { state, region } = only;
   const [peer] = region.peers;
   const isFirst =
     state === 'normal' &&
@@ -275,8 +273,8 @@ async function preparedRegion(engine: Engine, storeId: StoreId): Promise<Region 
     epochsEqual(region.epoch, INITIAL_EPOCH) &&
     region.peers.length === 1 &&
     peer?.storeId === storeId;
-  const applied = isFirst ? await engine.get(applyStateKey(region.id)) : undefined;
-  return applied !== undefined && decodeApplyState(applied).appliedIndex === INIT_LOG_INDEX ? region : undefined;
+  const applied = isFirst ? await applyStates.load(engine, region.id) : undefined;
+  return applied?.appliedIndex === INIT_LOG_INDEX ? region : undefined;
 }
 
 // ------------------------------------------------------------------------------------------------- space

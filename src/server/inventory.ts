@@ -1,9 +1,6 @@
 /** What one store knows about its cluster, for rebuilding PD. A running store and a stopped one give the same answer. */
-import { keyAfter } from '../base/bytes.ts';
 import { fromWireRegion, fromWireStore, toWireRegion, toWireStore } from '../codec/meta-wire.ts';
-import { decodeApplyState, decodeRegionLocalState } from '../codec/raft-records.ts';
 import type { StoreIdent } from '../codec/store-record.ts';
-import { applyStateKey, regionStateRange } from '../engine/keyspace.ts';
 import type { Engine } from '../env/engine.ts';
 import type { Net } from '../env/net.ts';
 import type { GetInventoryResponse } from '../gen/braid/process/v1/process.ts';
@@ -13,9 +10,8 @@ import type { Region } from '../meta/region.ts';
 import type { Inventory } from '../pd/replication/rebuild.ts';
 import { unaryCall } from '../rpc/call.ts';
 import { processMethods } from '../rpc/services/process.ts';
+import { applyStates, listRegionStates } from '../storage/region-records.ts';
 import type { SavedStores } from './known-stores.ts';
-
-const PAGE_RECORDS = 1024;
 
 /** @param nowMs cluster time, if the store runs and knows it */
 export async function readInventory(
@@ -27,21 +23,16 @@ export async function readInventory(
   const regions: Region[] = [];
   let largestId: number = ident.storeId;
   let timeMs = Math.floor(nowMs);
-  for (let range = regionStateRange(), more = true; more; ) {
-    const page = await engine.scan({ range, limit: PAGE_RECORDS });
-    const states = page.entries.map(([, value]) => decodeRegionLocalState(value));
+  for await (const states of listRegionStates(engine)) {
     for (const { state, region } of states) {
       largestId = Math.max(largestId, region.id, ...region.peers.flatMap(({ id, storeId }) => [id, storeId]));
       if (state !== 'tombstone') {
         regions.push(region);
       }
     }
-    for (const applied of await engine.getMany(states.map(({ region }) => applyStateKey(region.id)))) {
-      timeMs = Math.max(timeMs, applied === undefined ? 0 : tsMs(decodeApplyState(applied).maxTs));
+    for (const applied of await Promise.all(states.map(({ region }) => applyStates.load(engine, region.id)))) {
+      timeMs = Math.max(timeMs, tsMs(applied?.maxTs ?? 0n));
     }
-    const last = page.entries.at(-1);
-    more = page.more && last !== undefined;
-    range = { start: last === undefined ? range.start : keyAfter(last[0]), end: range.end };
   }
   const { stores = [], featureLevel = FIRST_FEATURE_LEVEL } = known ?? {};
   return { clusterId: ident.clusterId, storeId: ident.storeId, stores, regions, largestId, timeMs, featureLevel };

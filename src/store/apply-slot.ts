@@ -8,7 +8,7 @@ import type { ApplyState } from '../codec/store-record.ts';
 import { ApplyFsm, type ApplyRest, type ApplierState } from '../region/apply/apply-fsm.ts';
 import type { ApplyRegistration, StoreContext } from '../region/context.ts';
 import type { ApplyTask } from '../region/messages.ts';
-import type { WriteBuffer } from '../region/write/buffer.ts';
+import type { WriteBuffer } from '../storage/values.ts';
 
 export class ApplySlot {
   readonly #ctx: StoreContext;

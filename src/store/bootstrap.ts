@@ -6,45 +6,24 @@
 import { AppError } from '../base/app-error.ts';
 import { FULL_RANGE } from '../base/key-range.ts';
 import type { PeerId, RegionId, StoreId } from '../base/ids.ts';
-import {
-  decodeStarts,
-  decodeStoreIdent,
-  encodeApplyState,
-  encodeRaftLocalState,
-  encodeRegionLocalState,
-  encodeStarts,
-  encodeStoreIdent,
-} from '../codec/raft-records.ts';
-import { INIT_LOG_INDEX, INIT_LOG_TERM, type StoreIdent } from '../codec/store-record.ts';
+import type { StoreIdent } from '../codec/store-record.ts';
 import type { Engine } from '../env/engine.ts';
-import {
-  applyStateKey,
-  raftStateKey,
-  regionStateKey,
-  regionStateRange,
-  storeIdentKey,
-  storeStartsKey,
-} from '../engine/keyspace.ts';
 import { INITIAL_EPOCH, type Region } from '../meta/region.ts';
-import { initialApplyState } from '../region/log/storage.ts';
+import { initialApplyState, initialRaftState } from '../region/log/storage.ts';
+import { raftStates } from '../storage/raft-log.ts';
+import { applyStates, putNormal, regionStates, storeIdent, storeStarts } from '../storage/region-records.ts';
 
 /** Writes the identity of a new store. */
 export async function bootstrapStore(engine: Engine, ident: StoreIdent): Promise<void> {
   const batch = engine.createBatch();
-  batch.put(storeIdentKey(), encodeStoreIdent(ident));
+  storeIdent.put(batch, undefined, ident);
   await engine.write(batch);
 }
 
 /** Undefined for a directory in which no store was set up yet. */
-export async function readStoreIdent(engine: Engine): Promise<StoreIdent | undefined> {
-  const bytes = await engine.get(storeIdentKey());
-  return bytes === undefined ? undefined : decodeStoreIdent(bytes);
-}
+export const readStoreIdent = (engine: Engine): Promise<StoreIdent | undefined> => storeIdent.load(engine);
 
-export async function readStarts(engine: Engine): Promise<number> {
-  const stored = await engine.get(storeStartsKey());
-  return stored === undefined ? 0 : decodeStarts(stored);
-}
+export const readStarts = async (engine: Engine): Promise<number> => (await storeStarts.load(engine)) ?? 0;
 
 /**
  * Counts a start, durably and before any replica moves. The placement service remembers the largest count of each
@@ -55,7 +34,7 @@ export async function readStarts(engine: Engine): Promise<number> {
 export async function countStart(engine: Engine): Promise<number> {
   const starts = (await readStarts(engine)) + 1;
   const batch = engine.createBatch();
-  batch.put(storeStartsKey(), encodeStarts(starts));
+  storeStarts.put(batch, undefined, starts);
   await engine.write(batch);
   return starts;
 }
@@ -82,32 +61,17 @@ export const firstRegion = (region: RegionId, peer: PeerId, store: StoreId): Reg
 export async function prepareFirstRegion(engine: Engine, region: Region): Promise<void> {
   const [peer] = region.peers;
   const batch = engine.createBatch();
-  batch.put(regionStateKey(region.id), encodeRegionLocalState({ state: 'normal', region, mergeState: undefined }));
-  batch.put(applyStateKey(region.id), encodeApplyState(initialApplyState()));
-  batch.put(
-    raftStateKey(region.id),
-    encodeRaftLocalState({
-      peerId: peer?.id ?? 0,
-      term: INIT_LOG_TERM,
-      vote: 0,
-      commit: INIT_LOG_INDEX,
-      lastIndex: INIT_LOG_INDEX,
-    }),
-  );
+  putNormal(batch, region);
+  applyStates.put(batch, region.id, initialApplyState());
+  raftStates.put(batch, region.id, initialRaftState(peer?.id ?? 0, undefined));
   await engine.write(batch);
-}
-
-/** Ids of the regions recorded on this store. */
-export async function recordedRegions(engine: Engine): Promise<number> {
-  const page = await engine.scan({ range: regionStateRange(), limit: 2, keysOnly: true });
-  return page.entries.length;
 }
 
 /** Drops a prepared first region because another store bootstrapped the cluster. */
 export async function clearFirstRegion(engine: Engine, region: RegionId): Promise<void> {
   const batch = engine.createBatch();
-  batch.del(regionStateKey(region));
-  batch.del(applyStateKey(region));
-  batch.del(raftStateKey(region));
+  regionStates.delete(batch, region);
+  applyStates.delete(batch, region);
+  raftStates.delete(batch, region);
   await engine.write(batch);
 }

@@ -3,10 +3,9 @@
  * that contradicts its own apply state stops the store: acknowledged data has disappeared.
  */
 import { assert } from '../base/assert.ts';
-import { logIndex, type RegionId } from '../base/ids.ts';
+import type { RegionId } from '../base/ids.ts';
 import { KeyMap } from '../base/key-map.ts';
 import { Slab } from '../base/slab.ts';
-import { decodeApplyState, decodeEntry, decodeRaftLocalState, decodeRegionLocalState } from '../codec/raft-records.ts';
 import {
   INIT_LOG_INDEX,
   type ApplyState,
@@ -15,22 +14,10 @@ import {
   type RaftLocalState,
 } from '../codec/store-record.ts';
 import { CorruptionError, type Engine } from '../env/engine.ts';
-import {
-  applyStateKey,
-  raftLogKey,
-  raftLogRange,
-  raftStateKey,
-  regionIdOfStateKey,
-  regionLocalRange,
-  regionStateRange,
-} from '../engine/keyspace.ts';
 import { findPeerOnStore, type Peer, type Region } from '../meta/region.ts';
 import { initialRaftState } from '../region/log/storage.ts';
-
-/** Records read per page. */
-const PAGE_RECORDS = 512;
-/** Left-over log entries deleted per batch. */
-const DELETE_BATCH_MAX = 1024;
+import { finishTruncation, raftStates, readEntry } from '../storage/raft-log.ts';
+import { applyStates, listRegionStates, wipeReplica } from '../storage/region-records.ts';
 
 export interface LoadedPeer {
   readonly state: Exclude<PeerState, 'tombstone'>;
@@ -52,14 +39,11 @@ export async function loadRegions(engine: Engine, storeId: number): Promise<Load
   const merged = new Map<RegionId, RegionId>();
   const borders = new KeyMap<Uint8Array>();
   const slab = new Slab();
-  let range = regionStateRange();
-  for (;;) {
-    const page = await engine.scan({ range, limit: PAGE_RECORDS });
+  for await (const page of listRegionStates(engine)) {
     const first = peers.length;
     const tombstones: Region[] = [];
-    for (const [key, value] of page.entries) {
-      const id = regionIdOfStateKey(key);
-      const record = decodeRegionLocalState(value);
+    for (const record of page) {
+      const { id } = record.region;
       if (record.state === 'tombstone') {
         if (record.mergeState !== undefined) {
           merged.set(id, record.mergeState.target.id);
@@ -82,14 +66,10 @@ export async function loadRegions(engine: Engine, storeId: number): Promise<Load
     }
     await Promise.all([
       ...tombstones.map((region) => wipeLeftovers(engine, region)),
-      ...peers.slice(first).map((peer) => finishCut(engine, peer)),
+      ...peers.slice(first).map((peer) => finishTruncation(engine, peer.region.id, peer.applyState.truncatedIndex)),
     ]);
-    const last = page.entries[page.entries.length - 1];
-    if (!page.more || last === undefined) {
-      return { peers, merged };
-    }
-    range = { start: afterKey(last[0]), end: range.end };
   }
+  return { peers, merged };
 }
 
 /**
@@ -108,27 +88,12 @@ function shareBorders(range: { start: Uint8Array; end: Uint8Array }, known: KeyM
   }
 }
 
-/** What is cut off a log is deleted from its beginning: if a crash has left anything, then the entry at the cut. */
-async function finishCut(engine: Engine, { region, applyState: { truncatedIndex } }: LoadedPeer): Promise<void> {
-  if (engine.getSync(raftLogKey(region.id, logIndex(truncatedIndex))) !== undefined) {
-    await deleteRange(engine, raftLogRange(region.id, logIndex(0), logIndex(truncatedIndex + 1)));
-  }
-}
-
-function afterKey(key: Uint8Array): Uint8Array {
-  const out = new Uint8Array(key.length + 1);
-  out.set(key);
-  return out;
-}
-
 function loadLog(engine: Engine, region: RegionId, peer: Peer): { raftState: RaftLocalState; applyState: ApplyState } {
-  const applyBytes = engine.getSync(applyStateKey(region));
-  if (applyBytes === undefined) {
+  const applyState = applyStates.read(engine, region);
+  if (applyState === undefined) {
     throw new CorruptionError(`the apply state of region ${region} is missing`, { region });
   }
-  const applyState = decodeApplyState(applyBytes);
-  const raftBytes = engine.getSync(raftStateKey(region));
-  let raftState = raftBytes === undefined ? undefined : decodeRaftLocalState(raftBytes);
+  let raftState = raftStates.read(engine, region);
   if (raftState === undefined || raftState.lastIndex < INIT_LOG_INDEX || raftState.peerId !== peer.id) {
     // A split wrote the region; its first Raft state was not written before the crash.
     raftState = initialRaftState(peer.id, raftState);
@@ -142,9 +107,7 @@ function loadLog(engine: Engine, region: RegionId, peer: Peer): { raftState: Raf
     );
   }
   if (commitIndex > truncatedIndex || (commitIndex === truncatedIndex && commitTerm !== truncatedTerm)) {
-    const bytes =
-      commitIndex === truncatedIndex ? undefined : engine.getSync(raftLogKey(region, logIndex(commitIndex)));
-    if (bytes === undefined || decodeEntry(bytes).term !== commitTerm) {
+    if (commitIndex === truncatedIndex || readEntry(engine, region, commitIndex)?.term !== commitTerm) {
       throw new CorruptionError(
         `log entry ${commitIndex} of region ${region} is not the committed one of term ${commitTerm}`,
         {
@@ -163,28 +126,10 @@ function loadLog(engine: Engine, region: RegionId, peer: Peer): { raftState: Raf
  * newer replica of the region that has voted and waits for its first snapshot. Its promises must survive.
  */
 async function wipeLeftovers(engine: Engine, tombstone: Region): Promise<void> {
-  const bytes = await engine.get(raftStateKey(tombstone.id));
-  const state = bytes === undefined ? undefined : decodeRaftLocalState(bytes);
+  const state = await raftStates.load(engine, tombstone.id);
   const isOfNewer =
     state !== undefined && state.lastIndex === 0 && tombstone.peers.every((peer) => peer.id < state.peerId);
   if (!isOfNewer) {
-    await deleteRange(engine, regionLocalRange(tombstone.id));
-  }
-}
-
-async function deleteRange(engine: Engine, range: { start: Uint8Array; end: Uint8Array }): Promise<void> {
-  for (;;) {
-    const page = await engine.scan({ range, limit: DELETE_BATCH_MAX, keysOnly: true });
-    if (page.entries.length === 0) {
-      return;
-    }
-    const batch = engine.createBatch();
-    for (const [key] of page.entries) {
-      batch.del(key);
-    }
-    await engine.write(batch);
-    if (!page.more) {
-      return;
-    }
+    await wipeReplica(engine, tombstone.id);
   }
 }

@@ -5,9 +5,7 @@
 import { assert } from '../base/assert.ts';
 import type { RegionId, StoreId } from '../base/ids.ts';
 import type { PeerMessage, PeerMessageBody } from '../codec/peer-message.ts';
-import { decodeRaftLocalState, decodeRegionLocalState } from '../codec/raft-records.ts';
 import type { RaftLocalState } from '../codec/store-record.ts';
-import { raftStateKey, regionStateKey } from '../engine/keyspace.ts';
 import { findPeerOnStore, isEpochStale, type Peer, type Region } from '../meta/region.ts';
 import { MsgType } from '../raft/types.ts';
 import { isBiased } from '../region/bias.ts';
@@ -15,6 +13,8 @@ import type { StoreContext } from '../region/context.ts';
 import { EMPTY_APPLY_STATE } from '../region/log/storage.ts';
 import { Replica } from '../region/replica.ts';
 import { maybeDestroySource } from '../region/snapshot/accept.ts';
+import { raftStates } from '../storage/raft-log.ts';
+import { regionStates } from '../storage/region-records.ts';
 
 /** Only these may bring a peer into being: votes, and heartbeats to a peer without log. */
 function mayCreate(message: PeerMessage): boolean {
@@ -73,12 +73,11 @@ export function onMessageForUnknown(ctx: StoreContext, message: PeerMessage): vo
   if (isBiased(ctx.failpoints, 'bias::ignore-first-message', regionId)) {
     return;
   }
-  const bytes = ctx.engine.getSync(regionStateKey(regionId));
-  if (bytes === undefined) {
+  const record = regionStates.read(ctx.engine, regionId);
+  if (record === undefined) {
     maybeCreate(ctx, message);
     return;
   }
-  const record = decodeRegionLocalState(bytes);
   const { region } = record;
   if (record.state !== 'tombstone') {
     if (isFirstContact(message)) {
@@ -140,8 +139,7 @@ function maybeCreate(ctx: StoreContext, message: PeerMessage): void {
     return;
   }
   ctx.claims.forMessage(regionId, to.id);
-  const bytes = ctx.engine.getSync(raftStateKey(regionId));
-  const known = bytes === undefined ? undefined : decodeRaftLocalState(bytes);
+  const known = raftStates.read(ctx.engine, regionId);
   const raftState =
     known !== undefined && known.peerId === to.id && known.lastIndex === 0
       ? known

@@ -13,7 +13,7 @@ function write({ engine }: EngineBench, puts: readonly number[], emptied?: [numb
   const batch = engine.createBatch();
   if (emptied !== undefined) {
     span(...emptied).forEach((i) => batch.del(dataKey(Uint8Array.of(i))));
-    batch.noteEmptied(rangeOf(...emptied));
+    batch.noteEmptied(rangeOf(...emptied), 0);
   }
   puts.forEach((i) => batch.put(dataKey(Uint8Array.of(i)), Uint8Array.of(i)));
   return engine.write(batch);

@@ -286,7 +286,7 @@ describe('large values', () => {
     const range = { start: userKey(2), end: userKey(5) };
     const { entries } = await engine.scan({ range, limit: 9, lengthsOnly: true });
     expect(entries.map(([, value]) => value.length)).toEqual([5000, 5000, 5000]);
-    expect(await engine.bytesBeside?.(range)).toBe(3 * 5004);
+    expect((await engine.approximateSize(range, 'thorough')) - (await engine.approximateSize(range))).toBe(3 * 5004);
   });
 
   test('that are damaged or gone are errors of their keys alone', async () => {

@@ -79,8 +79,8 @@ describe('a page', () => {
     expect(await callsOf({})).toEqual(['scan', 'scan', 'read 000001.values']);
     expect(await callsOf({ lengthsOnly: true })).toEqual(['scan', 'scan']);
     expect(await callsOf({ keysOnly: true })).toEqual(['scan']);
-    expect(await bench.engine.bytesBeside?.(FULL_RANGE)).toBe(1001 * 101);
-    expect(await bench.engine.bytesBeside?.({ start: keyOf(1), end: keyOf(1000) })).toBe(999 * 101);
+    expect(await bench.engine.bytesInValueFiles(FULL_RANGE)).toBe(1001 * 101);
+    expect(await bench.engine.bytesInValueFiles({ start: keyOf(1), end: keyOf(1000) })).toBe(999 * 101);
   });
 });
 

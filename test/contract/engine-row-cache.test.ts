@@ -5,7 +5,7 @@ import { join } from 'node:path';
 import { expect, onTestFinished, test } from 'vitest';
 import { keyAfter, toHex, utf8 } from '../../src/base/bytes.ts';
 import { createLevelEngineFactory, dataKey } from '../../src/engine/index.ts';
-import { RowCache } from '../../src/engine/level/row-cache.ts';
+import { RowCache } from '../../src/engine/level/cache/row-cache.ts';
 import type { EngineSnapshot, ScanPage } from '../../src/env/engine.ts';
 import { createRng } from '../../src/env/rng.ts';
 

@@ -66,7 +66,7 @@ describe('writing', () => {
     const bench = await EngineBench.open({}, { format });
     await bench.write([[key, valueOf(1, bytes)]]);
     await bench.restart();
-    expect(await bench.engine.bytesBeside?.(FULL_RANGE)).toBe(beside);
+    expect(await bench.engine.bytesInValueFiles(FULL_RANGE)).toBe(beside);
     expect(bench.numbers('.values')).toHaveLength(Math.sign(beside));
     expect(await bench.engine.get(key)).toEqual(valueOf(1, bytes));
   });
@@ -194,7 +194,7 @@ describe('the garbage collection', () => {
     expect(bench.takeCalls(/^write|commit|^remove/)).toEqual([...moves, 'commit', 'remove 000001.values']);
     expect(await readOwnRecords(bench.database, ownKey('value-list', 1))).toEqual([]);
     await bench.restart();
-    expect([await contentOf(bench), await bench.engine.bytesBeside?.(FULL_RANGE)]).toEqual([[0, 3, 7], 300]);
+    expect([await contentOf(bench), await bench.engine.bytesInValueFiles(FULL_RANGE)]).toEqual([[0, 3, 7], 300]);
     expect(await stepsOf(bench.engine.verifyBeside?.())).toEqual([288]);
   });
 

@@ -6,7 +6,7 @@ import { Level } from 'level';
 import { afterEach, beforeEach, describe, expect, test } from 'vitest';
 import { concatBytes, equalBytes, fromUtf8, utf8 } from '../../src/base/bytes.ts';
 import { FULL_RANGE } from '../../src/base/key-range.ts';
-import { createLevelEngineFactory, createMemoryEngineFactory, MemoryDisk } from '../../src/engine/index.ts';
+import { createLevelEngineFactory } from '../../src/engine/index.ts';
 import { createLmdbEngineFactory } from '../../src/engine/lmdb/lmdb-engine.ts';
 import {
   CorruptionError,
@@ -18,6 +18,8 @@ import {
 } from '../../src/env/engine.ts';
 import { realClock } from '../../src/env/real/index.ts';
 import { createRng } from '../../src/env/rng.ts';
+import { MemoryDisk } from '../sim/memory/crash-model.ts';
+import { createMemoryEngineFactory } from '../sim/memory/memory-engine.ts';
 
 /** What the suite needs of an implementation besides the contract. */
 interface Bench {
@@ -402,23 +404,7 @@ describe.each([
     });
   });
 
-  describe('compaction', () => {
-    test('changes nothing that is read, and waits for snapshots', async () => {
-      await put(engine, { a: '1', b: '2', c: '3' });
-      const snapshot = engine.snapshot();
-      const batch = engine.createBatch();
-      batch.del(utf8('b'));
-      await engine.write(batch);
-      expect(await engine.compact(FULL_RANGE)).toBe(false);
-      expect(await engine.get(utf8('b'), snapshot)).toEqual(utf8('2'));
-      snapshot.close();
-      expect(await engine.compact(range('a', 'c'))).toBe(true);
-      expect(await engine.compact(range('b', 'a'))).toBe(true);
-      expect(keysOf(await engine.scan({ range: FULL_RANGE, limit: 10 }))).toEqual(['a', 'c']);
-      await reopen();
-      expect(keysOf(await engine.scan({ range: FULL_RANGE, limit: 10 }))).toEqual(['a', 'c']);
-    });
-
+  describe('statistics', () => {
     test('counts what was written', async () => {
       const before = engine.bytesWritten;
       await put(engine, { a: '1' });

@@ -8,18 +8,17 @@ import { utf8 } from '../../src/base/bytes.ts';
 import { logIndex, regionId } from '../../src/base/ids.ts';
 import { KIB, MIB } from '../../src/base/units.ts';
 import { createLevelEngineFactory, dataKey, dataRange, raftLogKey } from '../../src/engine/index.ts';
+import type { LevelEngine } from '../../src/engine/level/level-engine.ts';
 import type { Clock } from '../../src/env/clock.ts';
-import type { Engine, WriteBatch } from '../../src/env/engine.ts';
-import { SILENT_LOGGER } from '../../src/env/log.ts';
 import { realClock } from '../../src/env/real/index.ts';
-import { SpaceReclaimer } from '../../src/region/jobs/reclaim-space.ts';
+import { Compactor } from '../../src/engine/level/compaction.ts';
 
 const RECORDS = 6 * 1024;
 const REGION = dataRange({ start: utf8('a'), end: utf8('b') });
 
 let root: string;
-let engine: Engine;
-let space: SpaceReclaimer;
+let engine: LevelEngine;
+let space: Compactor;
 
 /** Rests are a hundredth as long. */
 function quickClock(): Clock {
@@ -35,12 +34,8 @@ function quickClock(): Clock {
 
 beforeEach(async () => {
   root = await mkdtemp(join(tmpdir(), 'braid-space-'));
-  engine = await createLevelEngineFactory().open({ path: join(root, 'db'), createIfMissing: true });
-  const abort = (reason: string, cause?: unknown): never => {
-    throw new Error(reason, { cause });
-  };
-  const write = (batch: WriteBatch, done: () => void): void => void engine.write(batch).then(done);
-  space = new SpaceReclaimer({ engine, write, clock: quickClock(), log: SILENT_LOGGER, abort });
+  engine = (await createLevelEngineFactory().open({ path: join(root, 'db'), createIfMissing: true })) as LevelEngine;
+  space = new Compactor(engine, quickClock(), (error) => expect.unreachable(String(error)));
 });
 
 afterEach(async () => {
@@ -72,7 +67,7 @@ async function bytesOnDisk(): Promise<number> {
   return (await Promise.all(sizes)).reduce((sum, size) => sum + size, 0);
 }
 
-const cut = (bytes: number): void => space.logCut(regionId(3), 1, RECORDS - 1, bytes);
+const cut = (bytes: number): void => space.logTruncated(regionId(3), 1, RECORDS - 1, bytes);
 
 const value = (): Uint8Array => randomBytes(4 * KIB);
 
@@ -91,7 +86,7 @@ describe('space of deleted records', () => {
     await each(userKey, RECORDS, value);
     await each(userKey, RECORDS, undefined);
     const middle = userKey(RECORDS / 2);
-    space.emptied({ start: REGION.start, end: middle }, 9_999);
+    space.emptied({ start: REGION.start, end: middle, keys: 9_999 });
     await space.idle();
     expect(await bytesOnDisk()).toBeGreaterThan(20 * MIB);
     const compact = engine.compact.bind(engine);
@@ -99,7 +94,7 @@ describe('space of deleted records', () => {
       const view = engine.snapshot();
       return compact(range, deletedBy).finally(() => view.close());
     };
-    space.emptied({ start: middle, end: REGION.end }, 1);
+    space.emptied({ start: middle, end: REGION.end, keys: 1 });
     await space.idle();
     expect(await bytesOnDisk()).toBeLessThan(4 * MIB);
   });
@@ -150,7 +145,7 @@ describe('space of deleted records', () => {
     await each((i) => logKey(8 * RECORDS - 1 - i), 4096, undefined);
     view.close();
     for (let i = 0; i < 8 * RECORDS; i += 2048) {
-      space.logCut(regionId(3), i, i + 2047, 8 * MIB);
+      space.logTruncated(regionId(3), i, i + 2047, 8 * MIB);
     }
     await space.idle();
     expect(await bytesOnDisk()).toBeLessThan(8 * MIB);
@@ -166,4 +161,17 @@ describe('space of deleted records', () => {
     await space.stop();
     view.close();
   });
+});
+
+test('a compaction changes nothing that is read, and waits for snapshots', async () => {
+  await each(userKey, 3, () => utf8('v'));
+  const snapshot = engine.snapshot();
+  await each(userKey, 1, undefined);
+  expect([await engine.compact(REGION), await engine.get(userKey(0), snapshot)]).toEqual([false, utf8('v')]);
+  snapshot.close();
+  expect([await engine.compact(REGION), await engine.compact({ start: REGION.end, end: REGION.start })]).toEqual([
+    true,
+    true,
+  ]);
+  expect((await engine.scan({ range: REGION, limit: 10 })).entries.map(([key]) => key)).toEqual([1, 2].map(userKey));
 });

@@ -11,14 +11,11 @@ import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { afterAll, beforeAll, describe, expect, test } from 'vitest';
 import { utf8 } from '../../src/base/bytes.ts';
-import {
-  createLevelEngineFactory,
-  createMemoryEngineFactory,
-  type CrashKind,
-  MemoryDisk,
-} from '../../src/engine/index.ts';
+import { createLevelEngineFactory } from '../../src/engine/index.ts';
 import { openNative } from '../../src/engine/level/native.ts';
 import { createRng } from '../../src/env/rng.ts';
+import { type CrashKind, MemoryDisk } from '../sim/memory/crash-model.ts';
+import { createMemoryEngineFactory } from '../sim/memory/memory-engine.ts';
 import { contentOf, markerOf, programOf, type ProgramSpec, writeBatch } from '../support/engine-program.ts';
 import { drainMicrotasks, ManualClock } from '../support/manual-clock.ts';
 import { lookAt, seedsOf } from '../support/replay.ts';

@@ -87,28 +87,28 @@ const LIST = [
   },
   {
     name: 'commit-shortened-in-the-middle',
-    file: 'src/region/changes/leftovers.ts',
-    find: 'tsRest(upToTs)),',
-    replace: 'tsRest(upToTs + 1n)),',
+    file: 'src/storage/history.ts',
+    find: 'keyAt(part, upToTs)',
+    replace: 'keyAt(part, upToTs + 1n)',
   },
   {
     name: 'reader-overlooks-what-is-not-on-disk',
     file: READ,
-    find: 'pageOf(freshIn(tail, keysAfter(part, after)), ',
+    find: 'pageOf(recordsAfter(tail.changes, part, after), ',
     replace: 'pageOf([], ',
   },
   {
     name: 'end-hidden-from-those-who-keep-up',
     test: APPLY_TEST,
     file: READ,
-    find: 'const isOpen = engine.getSync(historyKey(start, openTs, tsRest(LAST_TS))) === undefined;',
+    find: 'const isOpen = closings.read(engine, part) === undefined;',
     replace: 'const isOpen = true;',
   },
   {
     name: 'cleaning-leaves-the-history',
     file: 'src/region/ending/clean-range.ts',
-    find: 'for (const family of FAMILIES) {',
-    replace: 'for (const family of FAMILIES.slice(1)) {',
+    find: 'storedRanges(stretch)',
+    replace: 'storedRanges(stretch).slice(1)',
   },
   {
     name: 'ended-recording-begun-anew-ends-again',
@@ -165,9 +165,9 @@ const LIST = [
   },
   {
     name: 'size-of-a-part-forgotten-at-a-restart',
-    file: RECORDER,
-    find: 'const bytes = recordedBytes(',
-    replace: 'const bytes = 0 * recordedBytes(',
+    file: 'src/storage/history.ts',
+    find: 'this.#bytes = recordedBytes(',
+    replace: 'this.#bytes = 0 * recordedBytes(',
   },
   {
     name: 'deleted-range-wakes-no-reader',

@@ -20,13 +20,13 @@ export const JEPSEN_DEFECTS = [
     'applied-index-saved-alone',
     'src/region/apply/apply-batches.ts',
     'const open = this.#open;',
-    'const early = this.#ctx.engine.createBatch(); early.put(applyStateKey(this.#regionId), encodeApplyState(applyState)); this.#ctx.write(early, () => {}); const open = this.#open;',
+    'const early = this.#ctx.engine.createBatch(); applyStates.put(early, this.#regionId, applyState); this.#ctx.write(early, () => {}); const open = this.#open;',
   ),
   defect(
     'restart-forgets-revisions',
     'src/store/load.ts',
-    'decodeApplyState(applyBytes);',
-    '{ ...decodeApplyState(applyBytes), maxTs: 0n };',
+    'applyStates.read(engine, region);',
+    '{ ...applyStates.read(engine, region), maxTs: 0n };',
   ),
   defect('frames-unchecked', 'src/rpc/checksummed.ts', '  return bytes;', '  return body;'),
   defect(

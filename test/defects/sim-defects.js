@@ -190,8 +190,8 @@ const LIST = [
     room: 'snapshot',
     profile: 'move-storm',
     file: 'src/region/snapshot/install.ts',
-    find: '    await deleteStoredRange(ctx, range, ctx.config.cleanBatchKeys, queue);\n',
-    replace: '    void range;\n',
+    find: '  await deleteInJob(ctx, storedRanges(state.region.range), queue);\n',
+    replace: '',
   },
   {
     name: 'snapshot-loses-first-chunk',
@@ -250,8 +250,8 @@ const LIST = [
     room: 'life cycle',
     profile: 'move-storm',
     file: 'src/region/ending/clean-range.ts',
-    find: 'const last = keys.at(-1);',
-    replace: 'const last = family.needsCapture ? keys.at(-1) : undefined;',
+    find: 'storedRanges(stretch)',
+    replace: 'storedRanges(stretch, (family) => family.needsCapture)',
   },
   {
     name: 'tombstone-forgotten',
@@ -432,7 +432,7 @@ const LIST = [
     file: 'src/region/apply/apply-batches.ts',
     find: '    const open = this.#open;',
     replace:
-      '    { const early = this.#ctx.engine.createBatch(); early.put(applyStateKey(this.#regionId), encodeApplyState(applyState)); this.#ctx.write(early, () => {}); }\n    const open = undefined;',
+      '    { const early = this.#ctx.engine.createBatch(); applyStates.put(early, this.#regionId, applyState); this.#ctx.write(early, () => {}); }\n    const open = undefined;',
   },
   {
     name: 'new-terms-not-persisted',
@@ -481,7 +481,7 @@ const LIST = [
     file: 'src/region/snapshot/install.ts',
     find: "  ctx.failpoints.hit('install::before-wipe', region);",
     replace:
-      "  { const early = ctx.engine.createBatch(); early.put(regionStateKey(region), encodeRegionLocalState({ state: 'normal', region: state.region, mergeState: undefined })); await writeBatch(ctx, early); }\n  ctx.failpoints.hit('install::before-wipe', region);",
+      "  { const early = ctx.engine.createBatch(); putNormal(early, state.region); await writeBatch(ctx, early); }\n  ctx.failpoints.hit('install::before-wipe', region);",
   },
   {
     name: 'snapshot-index-too-high',
@@ -520,7 +520,7 @@ const LIST = [
     name: 'delete-range-misses-same-batch',
     room: 'apply',
     profile: 'lite',
-    file: 'src/region/write/buffer.ts',
+    file: 'src/storage/values.ts',
     find: '      if (rangeContains(range, this.#keys[i] as Uint8Array)) {',
     replace: '      if (i > 1e9 && rangeContains(range, this.#keys[i] as Uint8Array)) {',
   },
@@ -528,7 +528,7 @@ const LIST = [
     name: 'cas-misses-pipelined-writes',
     room: 'apply',
     profile: 'lite',
-    file: 'src/region/write/buffer.ts',
+    file: 'src/storage/values.ts',
     find: 'for (let i = below.length - 1; i >= 0; i--) {',
     replace: 'for (let i = -1; i >= 0; i--) {',
   },
@@ -670,8 +670,8 @@ const LIST = [
     room: 'split',
     profile: 'lite',
     file: 'src/region/split/execute.ts',
-    find: 'encodeApplyState(initialApplyState(commitTs))',
-    replace: 'encodeApplyState(initialApplyState(0n))',
+    find: 'initialApplyState(commitTs)',
+    replace: 'initialApplyState(0n)',
   },
   {
     name: 'snapshot-forgets-revisions',

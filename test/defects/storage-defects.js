@@ -82,7 +82,7 @@ const LIST = [
   },
   {
     name: 'point-cache-keeps-an-overtaken-read',
-    file: `${LEVEL}/point-cache.ts`,
+    file: `${LEVEL}/cache/point-cache.ts`,
     find: '(table.cells[bucket] as number) <= mark && ',
     replace: '',
   },
@@ -94,7 +94,7 @@ const LIST = [
   },
   {
     name: 'row-cache-shows-snapshots-the-future',
-    file: `${LEVEL}/row-cache.ts`,
+    file: `${LEVEL}/cache/row-cache.ts`,
     find: 'run === undefined || run.mark > mark',
     replace: 'run === undefined',
   },

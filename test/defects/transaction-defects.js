@@ -5,7 +5,7 @@
 
 const QUEUE = 'src/region/txn/queue.ts';
 const RELEASE = 'src/region/txn/release.ts';
-const RECORDS = 'src/region/txn/records.ts';
+const RECORDS = 'src/storage/versions.ts';
 const EXECUTE = 'src/region/txn/execute.ts';
 const COMMAND = 'src/region/txn/commands/command.ts';
 const PREWRITE = 'src/region/txn/commands/prewrite.ts';
@@ -13,7 +13,7 @@ const STATUS = 'src/region/txn/commands/status.ts';
 const PESSIMISTIC = 'src/region/txn/commands/pessimistic.ts';
 const LOCKS = 'src/kv/txn/locks.ts';
 const ACCESS = 'src/kv/txn/txn-access.ts';
-const ROWS = 'src/kv/txn/rows.ts';
+const ROWS = 'src/storage/versions.ts';
 const COMMIT = 'src/client/txn/commit.ts';
 
 const QUEUE_TEST = 'test/scenario/txn-queue.test.ts';
@@ -106,9 +106,9 @@ const ROWS_OF_DEFECTS = [
     'stored: later[i] }));',
     ROWS,
     '  return keys.map((key, i) => ({',
-    '  let later;\n  for (let i = 0; i < 20; i++) later = await batcher.addAll(keys.map(dataKey));\n  return keys.map((key, i) => ({',
+    '  let later;\n  for (let i = 0; i < 20; i++) later = await batcher.getMany(keys.map(dataKey));\n  return keys.map((key, i) => ({',
   ],
-  ['scan-ignores-key-states', REGIONS_TEST, ROWS, 'of states.entries) {', 'of []) {'],
+  ['scan-ignores-key-states', REGIONS_TEST, ROWS, 'of states.entries.map(keyedStateOf)) {', 'of []) {'],
 
   // The commands.
   ['no-conflict-check', COMMANDS_TEST, PREWRITE, 'state.touchedTs > startTs', 'false'],
@@ -199,8 +199,8 @@ const ROWS_OF_DEFECTS = [
     'cleaning-leaves-old-values',
     REGIONS_TEST,
     'src/region/ending/clean-range.ts',
-    'for (const family of FAMILIES) {',
-    'for (const family of FAMILIES.toSpliced(-2, 1)) {',
+    'storedRanges(stretch)',
+    'storedRanges(stretch).toSpliced(-2, 1)',
   ],
   [
     'child-of-a-split-is-not-versioned',

@@ -1,8 +1,8 @@
 /** Three placement members on the real network of this machine, in one process. */
 import { afterEach, beforeEach, describe, expect, test } from 'vitest';
 import { PdClient } from '../../src/client/core/pd-client.ts';
-import { createMemoryEngineFactory } from '../../src/engine/memory/memory-engine.ts';
-import { MemoryDisk } from '../../src/engine/memory/crash-model.ts';
+import { createMemoryEngineFactory } from '../sim/memory/memory-engine.ts';
+import { MemoryDisk } from '../sim/memory/crash-model.ts';
 import { sleep } from '../../src/env/clock.ts';
 import type { Env } from '../../src/env/env.ts';
 import { NO_FAILPOINTS } from '../../src/env/failpoints.ts';

@@ -7,11 +7,13 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import fc from 'fast-check';
 import { afterAll, beforeAll, describe, expect, test } from 'vitest';
-import { createLevelEngineFactory, createMemoryEngineFactory, MemoryDisk } from '../../src/engine/index.ts';
+import { createLevelEngineFactory } from '../../src/engine/index.ts';
 import { createLmdbEngineFactory } from '../../src/engine/lmdb/lmdb-engine.ts';
 import type { Engine, EngineSnapshot } from '../../src/env/engine.ts';
 import { realClock } from '../../src/env/real/index.ts';
 import { createRng } from '../../src/env/rng.ts';
+import { MemoryDisk } from '../sim/memory/crash-model.ts';
+import { createMemoryEngineFactory } from '../sim/memory/memory-engine.ts';
 import { runsOf } from '../support/replay.ts';
 
 const RUNS = runsOf(150, 'ENGINE_RUNS');

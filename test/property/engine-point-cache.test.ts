@@ -1,6 +1,6 @@
 import fc from 'fast-check';
 import { expect, test } from 'vitest';
-import { PointCache, UNKNOWN } from '../../src/engine/level/point-cache.ts';
+import { PointCache, UNKNOWN } from '../../src/engine/level/cache/point-cache.ts';
 
 const keyOf = (i: number) => new Uint8Array(1 + (i % 3)).fill(i >> 2);
 const step = fc.record({

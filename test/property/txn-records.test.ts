@@ -23,8 +23,8 @@ import {
   outcomeKey,
   tsOfTimedKey,
 } from '../../src/engine/keyspace.ts';
-import { scanRows } from '../../src/kv/txn/rows.ts';
 import { mergedVersioning, sinceTsAt, versioningOfPart } from '../../src/meta/versioning.ts';
+import { scanRows } from '../../src/storage/versions.ts';
 import { sketchRegion, StoreHarness } from '../support/store-harness.ts';
 import { checkStatus, commit, prewrite } from '../support/txn-requests.ts';
 

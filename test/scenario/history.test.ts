@@ -8,7 +8,7 @@ import type { Engine } from '../../src/env/engine.ts';
 import type { HistoryPart } from '../../src/meta/capture.ts';
 import type { Region } from '../../src/meta/region.ts';
 import { openPart } from '../../src/region/changes/boundary.ts';
-import { forgottenUpTo, listParts, readOpening } from '../../src/region/changes/parts.ts';
+import { forgottenUpTo, listParts, openings } from '../../src/storage/history.ts';
 import { readHistory } from '../../src/region/changes/read.ts';
 import { scenario, type Scenario } from './support/scenario.ts';
 
@@ -97,7 +97,7 @@ describe('the history of a region', () => {
     expect((await read(s, 4, part)).changes).toEqual(['b=kept']);
     await s.remove(left, 2);
     const { engine } = s.cluster.machine(2);
-    await s.cluster.until('the old replica has cleaned up', () => readOpening(engine as never, part) === undefined);
+    await s.cluster.until('the old replica has cleaned up', () => openings.read(engine as never, part) === undefined);
     expect(await s.cluster.run(listParts(engine as never, s.region(left).range))).toEqual([]);
   });
 
@@ -121,9 +121,9 @@ describe('the history of a region', () => {
     );
     expect((await s.cluster.run(s.cluster.writeOnce(ops, 'b'))).type).toBe('ok');
     const { engine } = s.cluster.machine(1);
-    await s.cluster.until('the commit is forgotten', () => forgottenUpTo(engine as never, part) !== undefined);
+    await s.cluster.until('the commit is forgotten', () => forgottenUpTo.read(engine as never, part) !== undefined);
     await s.cluster.advance(1_000);
-    const ts = forgottenUpTo(engine as never, part) as bigint;
+    const ts = forgottenUpTo.read(engine as never, part) as bigint;
     const tail = { changes: [], newestTs: LAST_TS };
     const behind = (number: number, of: bigint = ts) =>
       s.cluster.run(readHistory(engine as never, tail, part, { ts: of, number }));
@@ -210,7 +210,7 @@ scenario(
     const engineOf = (store: number) => cluster.machine(store).engine as Engine;
     const records = async (store: number): Promise<number> =>
       (await cluster.run(engineOf(store).scan({ range: historyRange(left.range), limit: 100 }))).entries.length;
-    await cluster.until('the parent is dropped', () => readOpening(engineOf(2), part) === undefined);
+    await cluster.until('the parent is dropped', () => openings.read(engineOf(2), part) === undefined);
     cluster.crash(2, 'power-loss');
     cluster.reboot(2);
     await cluster.advance(5_000);

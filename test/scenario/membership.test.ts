@@ -3,10 +3,11 @@ import { describe, expect } from 'vitest';
 import { utf8 } from '../../src/base/bytes.ts';
 import { logIndex, peerId, storeId } from '../../src/base/ids.ts';
 import type { WriteBatch } from '../../src/env/engine.ts';
-import { createMemoryEngineFactory, raftLogKey } from '../../src/engine/index.ts';
+import { raftLogKey } from '../../src/engine/index.ts';
 import { findPeerOnStore, isInJointState, type Peer } from '../../src/meta/region.ts';
 import type { PeerChange } from '../../src/meta/heartbeat.ts';
 import { MsgType } from '../../src/raft/types.ts';
+import { createMemoryEngineFactory } from '../sim/memory/memory-engine.ts';
 import { SimClock } from '../sim/scheduler.ts';
 import { EARLY_GC, scenario, type Scenario } from './support/scenario.ts';
 

@@ -9,10 +9,10 @@
 import { assert } from '../../src/base/assert.ts';
 import { compareBytes, fromUtf8, utf8 } from '../../src/base/bytes.ts';
 import { decodeRegionLocalState, decodeStoreIdent } from '../../src/codec/raft-records.ts';
-import type { CrashKind } from '../../src/engine/index.ts';
 import { regionStateRange, storeIdentKey } from '../../src/engine/keyspace.ts';
 import { drawFullCase, type FullConfig } from './full-case.ts';
 import { FullCluster, type Machine, PD_NODE } from './full-cluster.ts';
+import type { CrashKind } from './memory/crash-model.ts';
 
 const STORES = 3;
 const OUTCOMES: readonly CrashKind[] = ['keep-all', 'power-loss', 'lose-unsynced'];

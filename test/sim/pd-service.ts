@@ -4,7 +4,6 @@
  * member alone takes the same way.
  */
 import { AppError } from '../../src/base/app-error.ts';
-import { createMemoryEngineFactory, MemoryDisk } from '../../src/engine/index.ts';
 import type { Env } from '../../src/env/env.ts';
 import { NO_FAILPOINTS } from '../../src/env/failpoints.ts';
 import { SILENT_LOGGER } from '../../src/env/log.ts';
@@ -17,6 +16,8 @@ import { openDirectory, PdMember } from '../../src/pd/pd-member.ts';
 import type { PdNode, PdNodeConfig } from '../../src/pd/pd-node.ts';
 import { copyMessage } from '../../src/raft/message.ts';
 import type { Message } from '../../src/raft/types.ts';
+import { MemoryDisk } from './memory/crash-model.ts';
+import { createMemoryEngineFactory } from './memory/memory-engine.ts';
 import { type Scheduler, SimClock } from './scheduler.ts';
 import { FailStop } from './store-cluster.ts';
 

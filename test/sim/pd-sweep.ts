@@ -5,8 +5,8 @@
  * id and timestamp was given once and timestamps grew, a confirmed setting stayed, and all members hold the same state.
  */
 import { assert } from '../../src/base/assert.ts';
-import type { CrashKind } from '../../src/engine/index.ts';
 import { PdHistory } from '../support/pd-history.ts';
+import type { CrashKind } from './memory/crash-model.ts';
 
 const NAMES = ['pd1', 'pd2', 'pd3'] as const;
 const OUTCOMES: readonly CrashKind[] = ['keep-all', 'power-loss', 'lose-unsynced'];

@@ -21,15 +21,12 @@ import { type Logger, SILENT_LOGGER } from '../../src/env/log.ts';
 import { createRng, type Rng } from '../../src/env/rng.ts';
 import {
   applyStateKey,
-  createMemoryEngineFactory,
   dataKey,
   dataRange,
   isDamage,
-  MemoryDisk,
   raftStateKey,
   regionStateKey,
   userKeyOf,
-  type CrashKind,
 } from '../../src/engine/index.ts';
 import type { HistoryOrders } from '../../src/meta/capture.ts';
 import { FEATURE_LEVEL } from '../../src/meta/feature-level.ts';
@@ -58,6 +55,8 @@ import { bootstrapStore, countStart, prepareFirstRegion, StoreRolledBackError } 
 import { RaftStore } from '../../src/store/raft-store.ts';
 import { isBiasName } from '../../src/region/bias.ts';
 import { InvariantError, violated } from './invariants/observed.ts';
+import { type CrashKind, MemoryDisk } from './memory/crash-model.ts';
+import { createMemoryEngineFactory } from './memory/memory-engine.ts';
 import type { Bias } from './nemesis/bias.ts';
 import { LinkFaults } from './nemesis/links.ts';
 import { changesSince, OldMailbox } from './old-mail.ts';

@@ -9,9 +9,9 @@
  */
 import { assert } from '../../src/base/assert.ts';
 import { storeId } from '../../src/base/ids.ts';
-import type { CrashKind } from '../../src/engine/index.ts';
 import { isInJointState } from '../../src/meta/region.ts';
 import { Invariants } from './invariants.ts';
+import type { CrashKind } from './memory/crash-model.ts';
 import { type MessageFault, StoreCluster } from './store-cluster.ts';
 import { ROWS, type SweepScenario } from './sweep-scenarios.ts';
 

@@ -12,7 +12,7 @@ import { DEFAULT_LIMITS, type Limits } from '../../src/engine/level/limits.ts';
 import { type NativeChainedBatch, type NativeDatabase, openNative } from '../../src/engine/level/native.ts';
 import { recover } from '../../src/engine/level/recovery.ts';
 import type { TimerId } from '../../src/env/clock.ts';
-import type { Engine, WriteOrder } from '../../src/env/engine.ts';
+import type { WriteOrder } from '../../src/env/engine.ts';
 import type { FileSystem } from '../../src/env/files.ts';
 import { REAL_FILES } from '../../src/env/real/real-files.ts';
 import { drainMicrotasks, ManualClock } from './manual-clock.ts';
@@ -73,7 +73,7 @@ export class EngineBench {
   readonly calls: string[] = [];
   /** Names of the files, iterators and snapshots that are open. */
   readonly handles: Set<{ readonly name: string }> = new Set();
-  engine!: Engine;
+  engine!: LevelEngine;
   database!: NativeDatabase;
   readonly #limits: Limits;
   readonly #traps: { readonly pattern: RegExp; skip: number; readonly spring: () => Promise<void> }[] = [];

@@ -1,6 +1,6 @@
 /** A memory engine that answers in a microtask, for tests in which the disk takes no time. */
-import { MemoryDisk } from '../../src/engine/memory/crash-model.ts';
-import { createMemoryEngineFactory } from '../../src/engine/memory/memory-engine.ts';
+import { MemoryDisk } from '../sim/memory/crash-model.ts';
+import { createMemoryEngineFactory } from '../sim/memory/memory-engine.ts';
 import type { Clock } from '../../src/env/clock.ts';
 import type { Engine, WriteBatch } from '../../src/env/engine.ts';
 import { createRng } from '../../src/env/rng.ts';

@@ -4,8 +4,8 @@
  */
 import { assert } from '../../src/base/assert.ts';
 import { AppError } from '../../src/base/app-error.ts';
-import { createMemoryEngineFactory } from '../../src/engine/memory/memory-engine.ts';
-import { type CrashKind, MemoryDisk } from '../../src/engine/memory/crash-model.ts';
+import { createMemoryEngineFactory } from '../sim/memory/memory-engine.ts';
+import { type CrashKind, MemoryDisk } from '../sim/memory/crash-model.ts';
 import type { EngineFactory } from '../../src/env/engine.ts';
 import type { Env } from '../../src/env/env.ts';
 import { NO_FAILPOINTS } from '../../src/env/failpoints.ts';

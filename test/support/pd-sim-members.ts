@@ -4,8 +4,8 @@
  * what a nemesis needs, `addresses` what stores and clients need.
  */
 import { PdClient } from '../../src/client/core/pd-client.ts';
-import { createMemoryEngineFactory } from '../../src/engine/memory/memory-engine.ts';
-import { MemoryDisk } from '../../src/engine/memory/crash-model.ts';
+import { createMemoryEngineFactory } from '../sim/memory/memory-engine.ts';
+import { MemoryDisk } from '../sim/memory/crash-model.ts';
 import type { Env } from '../../src/env/env.ts';
 import { NO_FAILPOINTS } from '../../src/env/failpoints.ts';
 import { SILENT_LOGGER } from '../../src/env/log.ts';

@@ -18,8 +18,7 @@ import {
   encodeRegionLocalState,
 } from '../../src/codec/raft-records.ts';
 import type { ApplyState, RegionLocalState } from '../../src/codec/store-record.ts';
-import { createMemoryEngineFactory } from '../../src/engine/index.ts';
-import { MemoryDisk } from '../../src/engine/memory/crash-model.ts';
+import { MemoryDisk } from '../sim/memory/crash-model.ts';
 import { applyStateKey, dataKey, dataRange, regionStateKey, userKeyOf } from '../../src/engine/keyspace.ts';
 import type { Engine, WriteBatch } from '../../src/env/engine.ts';
 import type { FailpointAction, Failpoints } from '../../src/env/failpoints.ts';
@@ -43,6 +42,7 @@ import type {
 } from '../../src/region/messages.ts';
 import { StoreMeta } from '../../src/region/region-map.ts';
 import { createWorkers, type StoreWorkers } from '../../src/store/jobs/workers.ts';
+import { createMemoryEngineFactory } from '../sim/memory/memory-engine.ts';
 import { drainMicrotasks, ManualClock } from './manual-clock.ts';
 import { LockWaits } from '../../src/region/txn/lock-waits.ts';
 import { NO_TXN_SERVICES } from '../../src/region/txn/services.ts';
@@ -301,7 +301,6 @@ export class StoreHarness implements Router {
       }
     };
     return {
-      reusesSpace: engine.reusesSpace,
       createBatch: () => engine.createBatch(),
       write,
       getSync: (key) => engine.getSync(key),
@@ -310,7 +309,6 @@ export class StoreHarness implements Router {
       scan: (options) => engine.scan(options),
       snapshot: () => engine.snapshot(),
       approximateSize: (range) => engine.approximateSize(range),
-      compact: (range) => engine.compact(range),
       get bytesWritten() {
         return engine.bytesWritten;
       },

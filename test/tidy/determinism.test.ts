@@ -34,9 +34,7 @@ const SYNCHRONOUS = [
 /** Slow work of regions: bounded jobs beside the state machines, whose completions come back as messages. */
 const JOBS = [
   'src/region/jobs',
-  'src/region/changes/leftovers.ts',
   'src/region/changes/outdated.ts',
-  'src/region/changes/parts.ts',
   'src/region/changes/room.ts',
   'src/region/changes/read.ts',
   'src/region/consistency/hash.ts',

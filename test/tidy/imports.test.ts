@@ -17,14 +17,15 @@ const ALLOWED: Readonly<Record<string, readonly string[]>> = {
   engine: ['base', 'env'],
   codec: ['base', 'meta', 'gen', 'raft/types.ts'],
   rpc: ['base', 'env', 'gen', 'codec'],
-  region: ['base', 'meta', 'env', 'codec', 'raft', 'engine'],
-  store: ['base', 'meta', 'env', 'codec', 'raft', 'engine', 'region'],
-  kv: ['base', 'meta', 'env', 'codec', 'engine', 'region'],
+  storage: ['base', 'meta', 'env', 'codec', 'raft', 'engine'],
+  region: ['base', 'meta', 'env', 'codec', 'raft', 'engine', 'storage'],
+  store: ['base', 'meta', 'env', 'codec', 'raft', 'engine', 'storage', 'region'],
+  kv: ['base', 'meta', 'env', 'codec', 'engine', 'storage', 'region'],
   changestream: ['base', 'meta', 'env'],
   pd: ['base', 'meta', 'env', 'codec', 'raft', 'engine'],
   client: ['base', 'changestream', 'taskgroup', 'meta', 'env', 'codec', 'rpc'],
   taskgroup: ['base', 'meta', 'env', 'codec', 'changestream'],
-  offline: ['base', 'meta', 'env', 'codec', 'raft', 'engine', 'region', 'store', 'pd', 'server'],
+  offline: ['base', 'meta', 'env', 'codec', 'raft', 'engine', 'storage', 'region', 'store', 'pd', 'server'],
   cli: ['base', 'meta', 'offline', 'changestream', 'client', 'taskgroup', 'env/real/directories.ts'],
   server: [
     'base',
@@ -35,6 +36,7 @@ const ALLOWED: Readonly<Record<string, readonly string[]>> = {
     'rpc',
     'raft',
     'engine',
+    'storage',
     'region',
     'store',
     'kv',
@@ -67,6 +69,7 @@ const ALLOWED: Readonly<Record<string, readonly string[]>> = {
 const FOLDER_ALLOWED: readonly (readonly [folder: string, rooms: readonly string[]])[] = [
   ['src/engine/families.ts', ['codec/data-value.ts', 'codec/txn-records.ts', 'meta/versioning.ts']],
   ['src/cli/run', ['dashboard', 'server', 'env', 'engine', 'rpc']],
+  ['src/cli/offline', ['storage/record-walk.ts', 'storage/store-content.ts']],
   ['src/cli/cert', ['rpc/roles.ts', 'rpc/grpc/certificate-role.ts']],
 ];
 

@@ -37,8 +37,29 @@ test('only the table of families decides which stored keys a range owns', () => 
   const wholeRanges = ['snapshot', 'ending', 'consistency', 'split'].map((subject) => `src/region/${subject}`);
   const callers = filesWith(/\b(dataRange|historyRange)\b/);
   expect(
-    callers.filter((path) => isIn(path, ...wholeRanges, 'src/offline/verify-store.ts', 'src/offline/store-content.ts')),
+    callers.filter((path) => isIn(path, ...wholeRanges, 'src/offline/verify-store.ts', 'src/storage/store-content.ts')),
   ).toEqual([]);
+});
+
+test('only the engine and the storage layer know stored keys', () => {
+  const layout = new Set(readText('src/engine/keyspace.ts').match(/(?<=^export \w+ )\w+/gm));
+  const knowsKeys = sources.filter(({ imports }) =>
+    imports.some(
+      ({ target = '', names }) =>
+        target === 'src/engine/keyspace.ts' ||
+        (isIn(target, 'src/engine', 'src/storage') && names.some((name) => layout.has(name))),
+    ),
+  );
+  expect(knowsKeys.map(({ path }) => path).filter((path) => !isIn(path, 'src/engine', 'src/storage'))).toEqual([]);
+});
+
+test('only the storage layer and PD read from an engine', () => {
+  const reads = /engine(\(\))?\s*\.(scan|get|getSync|getMany)\(|new Cursor\(\S*engine/i;
+  expect(filesWith(reads, 'src/engine', 'src/storage', 'src/pd')).toEqual([]);
+});
+
+test('one function writes old values', () => {
+  expect(sources.flatMap(({ code }) => code.match(/(?<!function )\bencodeOldValue\(/g) ?? [])).toHaveLength(1);
 });
 
 test('the core of the client knows no particular call', () => {

@@ -3,7 +3,8 @@ import type { Command } from 'commander';
 import { utf8 } from '../../base/bytes.ts';
 import { intersectRanges, type KeyRange } from '../../base/key-range.ts';
 import { laterTs, tsMs } from '../../meta/timestamp.ts';
-import { dataRange, decodeDataValue, type Engine, isExpired, userKeyOf } from '../../offline/formats.ts';
+import { decodeDataValue, type Engine, isExpired } from '../../offline/formats.ts';
+import { countLocks, walkValues } from '../../storage/record-walk.ts';
 import { type App, addCommand } from '../command.ts';
 import { flag, positive } from '../common-options.ts';
 import { EXIT_DONE, EXIT_NO, EXIT_PARTLY, type ExitCode } from '../exit-code.ts';
@@ -13,10 +14,8 @@ import type { ListShape } from '../output/printer.ts';
 import type { Session } from '../session.ts';
 import { formatCount, formatKey, formatNumberOf, parseId, showValue } from '../text-form.ts';
 import { openStoreDirectory } from '../../offline/data-directory.ts';
-import { walkRecords } from '../../offline/record-walk.ts';
-import { commitOf, lastPosition, readStore, type RegionFacts } from '../../offline/store-content.ts';
+import { commitOf, lastPosition, readStore, type RegionFacts } from '../../storage/store-content.ts';
 import { liveInOrder } from '../../offline/verify-store.ts';
-import { countLocks } from '../../offline/locks.ts';
 
 interface DumpFlags {
   readonly region?: number;
@@ -152,7 +151,7 @@ async function* rowsOf(
 ): AsyncGenerator<readonly DumpRow[], void, undefined> {
   let left = limit ?? Infinity;
   for (const range of ranges) {
-    for await (const page of walkRecords(engine, dataRange(range))) {
+    for await (const page of walkValues(engine, range)) {
       session.signal.throwIfAborted();
       const rows: DumpRow[] = [];
       for (const record of page) {
@@ -160,7 +159,7 @@ async function* rowsOf(
         if (decoded === undefined) {
           counts.damaged++;
           if (counts.damaged <= DAMAGED_SHOWN_MAX) {
-            const shown = formatKey(userKeyOf(record.key), session.options.keyFormat);
+            const shown = formatKey(record.key, session.options.keyFormat);
             const reason = record.type === 'record' ? 'the bytes are not a valid stored value' : record.reason;
             await session.io.stderr.write(`the row ${shown} cannot be read: ${reason}\n`);
           }
@@ -168,7 +167,7 @@ async function* rowsOf(
           counts.expired++;
         } else if (left > 0) {
           left--;
-          rows.push({ key: userKeyOf(record.key), ...decoded });
+          rows.push({ key: record.key, ...decoded });
         }
       }
       yield rows;

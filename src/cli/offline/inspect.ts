@@ -2,14 +2,8 @@
 import { type Command, InvalidArgumentError } from 'commander';
 import { regionId } from '../../base/ids.ts';
 import { formatBytes } from '../../base/units.ts';
-import {
-  DATA_KEY_OVERHEAD_BYTES,
-  dataRange,
-  type Engine,
-  IDENT_FORMAT,
-  loadGroup,
-  loadGroupRegions,
-} from '../../offline/formats.ts';
+import { type Engine, IDENT_FORMAT, loadGroup, loadGroupRegions } from '../../offline/formats.ts';
+import { countLocks, walkValues } from '../../storage/record-walk.ts';
 import { type App, addCommand } from '../command.ts';
 import { flag } from '../common-options.ts';
 import { EXIT_DONE, EXIT_NO, type ExitCode } from '../exit-code.ts';
@@ -22,7 +16,6 @@ import { formatCount, formatEnd, formatStart, type KeyFormat, parseId } from '..
 import { type OpenDirectory, openDirectory } from '../../offline/data-directory.ts';
 import { epochText, type EntryView, viewEntry } from './entry-text.ts';
 import type { DatabaseFiles } from '../../offline/frozen-copy.ts';
-import { walkRecords } from '../../offline/record-walk.ts';
 import { factsObject, rangeObject, regionColumns, regionSingle } from './region-shapes.ts';
 import {
   INDEX_MAX,
@@ -32,8 +25,7 @@ import {
   readStore,
   type StagedFacts,
   type StoreFacts,
-} from '../../offline/store-content.ts';
-import { countLocks } from '../../offline/locks.ts';
+} from '../../storage/store-content.ts';
 
 interface IndexRange {
   readonly from: number;
@@ -127,11 +119,11 @@ async function inspectRegion(session: Session, engine: Engine, id: number): Prom
   if (isLive(facts)) {
     const { range, versioning } = facts.local.region;
     rows = { keys: 0, bytes: 0, ...(versioning && { locks: await countLocks(engine, [range]) }) };
-    for await (const page of walkRecords(engine, dataRange(range))) {
+    for await (const page of walkValues(engine, range)) {
       session.signal.throwIfAborted();
       for (const record of page) {
         rows.keys++;
-        rows.bytes += record.key.length - DATA_KEY_OVERHEAD_BYTES;
+        rows.bytes += record.key.length;
         rows.bytes += record.type === 'record' ? record.value.length : 0;
       }
     }

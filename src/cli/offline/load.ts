@@ -20,7 +20,7 @@ import { type OpenStore, openStoreDirectory, openStoreForWriting } from '../../o
 import { openLoadSource } from './load-source.ts';
 import { type LoadSource, LoadTarget, StoreLoad } from '../../offline/load-write.ts';
 import { rangeObject } from './region-shapes.ts';
-import { readStore } from '../../offline/store-content.ts';
+import { readStore } from '../../storage/store-content.ts';
 import { liveInOrder } from '../../offline/verify-store.ts';
 
 interface LoadFlags {

@@ -6,7 +6,7 @@ import { formatEpoch, formatRegion, type Peer, type Region } from '../../meta/re
 import type { Field, Single } from '../output/printer.ts';
 import type { Column } from '../output/table.ts';
 import { formatEnd, formatKey, formatStart, type KeyFormat } from '../text-form.ts';
-import { commitOf, lastPosition, type RegionFacts } from '../../offline/store-content.ts';
+import { commitOf, lastPosition, type RegionFacts } from '../../storage/store-content.ts';
 
 const ROLE_MARKS: Readonly<Record<Peer['role'], string>> = {
   voter: '',

@@ -27,7 +27,7 @@ import {
 import { BACKUP_FILE, carryOut, recoveredBefore } from '../../offline/recover-write.ts';
 import { rangeObject, regionObject } from './region-shapes.ts';
 import type { PendingTakeover } from '../../offline/takeover.ts';
-import { INDEX_MAX, isLive, lastPosition, readEntries, readStore } from '../../offline/store-content.ts';
+import { INDEX_MAX, isLive, lastPosition, readEntries, readStore } from '../../storage/store-content.ts';
 
 /** The largest `--epoch-ahead`; far more changes than any survivor can have missed. */
 const EPOCH_AHEAD_MAX = 1_000_000;

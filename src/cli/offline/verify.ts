@@ -14,8 +14,8 @@ import { formatCount, formatKey } from '../text-form.ts';
 import { directoryKind, type OpenDirectory, openDirectory } from '../../offline/data-directory.ts';
 import type { FrozenCopy } from '../../offline/frozen-copy.ts';
 import { filesObject } from './inspect.ts';
-import { walkRecords } from '../../offline/record-walk.ts';
-import { readStore } from '../../offline/store-content.ts';
+import { walkRecords } from '../../storage/record-walk.ts';
+import { readStore } from '../../storage/store-content.ts';
 import { type Finding, type RegionSum, type Verification, verifyStore } from '../../offline/verify-store.ts';
 
 const NOTHING_READ: Verification = { findings: [], regions: [], rows: 0, rowBytes: 0, cleaningRows: 0 };

@@ -31,7 +31,8 @@ import { EngineGate } from '../engine-gate.ts';
 import { SCAN_BYTES_DEFAULT, userScanRange } from '../scan-range.ts';
 import { EngineWriteBatch } from '../write-batch.ts';
 import { dataRange, regionLocalRoom } from '../keyspace.ts';
-import { CachedReads } from './cached-reads.ts';
+import { CachedReads } from './cache/cached-reads.ts';
+import { Compactor } from './compaction.ts';
 import { LevelWriter } from './level-writer.ts';
 import { type Limits, limitsForDisk, workingBytes } from './limits.ts';
 import { nativeErrorCode, nativeErrorMessage, type NativeDatabase, type NativeReadOptions } from './native.ts';
@@ -55,7 +56,7 @@ export interface LevelEngineConfig extends Partial<Limits> {
 }
 
 export class LevelEngine implements Engine {
-  readonly reusesSpace = false;
+  readonly garbage: Compactor;
   readonly #database: NativeDatabase;
   readonly #limits: Limits;
   readonly #gate = new EngineGate();
@@ -81,6 +82,9 @@ export class LevelEngine implements Engine {
     this.#limits = limits;
     this.#writer = new LevelWriter(opened, this.#gate, limits, this.#cached);
     this.#readers = this.#writer.values.readers;
+    this.garbage = new Compactor(this, opened.platform.clock, (error) =>
+      this.#gate.poison(`a compaction failed: ${nativeErrorMessage(error)}`, error),
+    );
   }
 
   createBatch(): WriteBatch {
@@ -89,6 +93,9 @@ export class LevelEngine implements Engine {
 
   write(batch: WriteBatch, order: WriteOrder = 'ordered'): Promise<void> {
     assert(batch instanceof EngineWriteBatch, 'a batch of another engine');
+    for (const emptied of batch.emptied) {
+      this.garbage.emptied(emptied);
+    }
     const refusal = this.#gate.refusal();
     return refusal === undefined ? this.#writer.write(batch, order) : Promise.reject(refusal);
   }
@@ -221,7 +228,7 @@ export class LevelEngine implements Engine {
     return snapshot;
   }
 
-  approximateSize(range: KeyRange): Promise<number> {
+  approximateSize(range: KeyRange, effort: 'quick' | 'thorough' = 'quick'): Promise<number> {
     return this.#read(async () => {
       const { start, end } = userScanRange(range);
       if (isEmptyRange({ start, end })) {
@@ -229,7 +236,8 @@ export class LevelEngine implements Engine {
       }
       const { journal, values } = this.#writer;
       const isWhole = rangeCovers(range, regionLocalRoom()) && rangeCovers(range, DATA_ROOM);
-      const beside = isWhole ? (journal?.fileBytes ?? 0) + values.bytes : 0;
+      const pointed = effort === 'thorough' && !isWhole ? await this.bytesInValueFiles(range) : 0;
+      const beside = isWhole ? (journal?.fileBytes ?? 0) + values.bytes : pointed;
       return beside + (await this.#database.approximateSize(start, end.length === 0 ? LAST_KEY : end));
     });
   }
@@ -247,7 +255,7 @@ export class LevelEngine implements Engine {
     this.#writer.noteFreeSpace(freeBytes, reserveBytes);
   }
 
-  bytesBeside(range: KeyRange): Promise<number> {
+  bytesInValueFiles(range: KeyRange): Promise<number> {
     return this.#read(async () => (this.#writer.values.lengths.size === 0 ? 0 : pointedBytes(this.#database, range)));
   }
 
@@ -312,7 +320,7 @@ export class LevelEngine implements Engine {
   }
 
   async #close(): Promise<void> {
-    await this.#writer.stop();
+    await Promise.all([this.garbage.stop(), this.#writer.stop()]);
     if (this.#running > 0) {
       await new Promise<void>((resolve) => {
         this.#onIdle = resolve;

@@ -7,7 +7,7 @@ import { familyOf } from '../families.ts';
 import { isRaftKey } from '../keyspace.ts';
 import type { EngineWriteBatch } from '../write-batch.ts';
 import { type WriteGroup, WriteQueue } from '../write-queue.ts';
-import type { CachedReads } from './cached-reads.ts';
+import type { CachedReads } from './cache/cached-reads.ts';
 import type { Directory } from './directory.ts';
 import { type Head, putHead } from './journal/head.ts';
 import { Journal } from './journal/journal.ts';

@@ -50,12 +50,11 @@ export async function readPage(iterator: NativeIterator, shape: PageShape, files
       more = entries.length >= limit || bytes >= maxBytes;
     }
   }
-  if (large.length === 0) {
-    return { entries, more };
+  if (large.length > 0) {
+    await fillIn(large, shape, files);
   }
-  await fillIn(large, shape, files);
-  const bytesBeside = shape.lengthsOnly ? large.reduce((sum, [, { length }]) => sum + length - POINTER_BYTES, 0) : 0;
-  return bytesBeside > 0 ? { entries, more, bytesBeside } : { entries, more };
+  const footprint = large.reduce((sum, [, { length }]) => sum - length + POINTER_BYTES, bytes);
+  return shape.lengthsOnly ? { entries, more, footprint } : { entries, more };
 }
 
 async function fillIn(

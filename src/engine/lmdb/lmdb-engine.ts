@@ -145,7 +145,6 @@ const plain = (bytes: Uint8Array): Uint8Array => new Uint8Array(bytes.buffer, by
 
 class LmdbEngine implements Engine {
   /** Deleted data leaves nothing behind that would have to be compacted. */
-  readonly reusesSpace = true;
   readonly #database: NativeDatabase;
   readonly #unlock: () => Promise<void>;
   readonly #gate = new EngineGate();
@@ -292,11 +291,6 @@ class LmdbEngine implements Engine {
       workingBytes: Math.min(WORKING_BYTES_MAX, WORKING_SHARE * usedBytes),
       reusableBytes: (stats.lastPageNumber + 1) * stats.pageSize - usedBytes,
     };
-  }
-
-  async compact(): Promise<boolean> {
-    this.#gate.check();
-    return this.#snapshots.size === 0;
   }
 
   get writes(): WriteFigures {

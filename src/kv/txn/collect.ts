@@ -2,10 +2,8 @@
  * The leader's part in one step of the garbage collection. Success promises that no lock below the safe point exists or can
  * come in the region's range. Everything else that the step does may be left to the next one.
  */
-import { keyAfter } from '../../base/bytes.ts';
 import type { TxnFailure } from '../../codec/txn-command.ts';
 import type { Collect, VersioningState } from '../../codec/txn-request.ts';
-import { outcomeRange, tsOfTimedKey } from '../../engine/keyspace.ts';
 import type { Region } from '../../meta/region.ts';
 import { type LockInfo, olderLock } from '../../meta/txn.ts';
 import { isForgettable, isWoundDown, type Versioning } from '../../meta/versioning.ts';
@@ -13,11 +11,11 @@ import type { RequestHeader } from '../../region/messages.ts';
 import { staleCommand } from '../../region/refusal.ts';
 import { failed } from '../../region/txn/commands/command.ts';
 import { byTransaction } from '../../region/txn/lock-waits.ts';
-import { lockInfoOf } from '../../region/txn/records.ts';
+import { type View, withSnapshot } from '../../storage/pages.ts';
+import { hasOutcomes, lockInfoOf, scanStates } from '../../storage/versions.ts';
 import { NotNowError } from '../stored-value.ts';
-import { whenPermitted, withSnapshot } from './permit.ts';
+import { whenPermitted } from './permit.ts';
 import { runCommand, stepVersioning } from './region-calls.ts';
-import { scanStates, type View } from './rows.ts';
 import type { TxnAccessOptions } from './txn-backend.ts';
 import { ageMsOf } from './expiry.ts';
 
@@ -25,7 +23,6 @@ import { ageMsOf } from './expiry.ts';
 const COMMAND_MS_MAX = 5_000;
 /** Keys can be long, and a command must fit into one log entry. */
 const KEYS_PER_COMMAND = 256;
-const OUTCOMES_PER_PAGE = 2048;
 /** A lock that nobody has met is resolved when it has been expired for this long. */
 const EXPIRED_MS_MIN = 30_000;
 
@@ -85,7 +82,7 @@ export class Collection {
       const mayEnd =
         sinceMs !== undefined &&
         backend.isUnusedSince(found.id, sinceMs) &&
-        !(await hasOutcomes(view, found, versioning));
+        !(await hasOutcomes(view, found.range, versioning.outcomeSafePoint));
       return { region: found, pass: done, unusedSinceMs: mayEnd ? Math.min(sinceMs, startedMs) : undefined };
     });
     const { oldestLock } = pass;
@@ -156,27 +153,4 @@ export class Collection {
     const { hasStates } = await this.#read(region, (...found) => this.#passOverStates(...found));
     return hasStates ? region : stepVersioning(backend, region, { type: 'stop' });
   }
-}
-
-/** Returns whether the region has an outcome that a lock elsewhere may still need. */
-async function hasOutcomes(
-  { engine, snapshot }: Required<View>,
-  region: Region,
-  versioning: Versioning,
-): Promise<boolean> {
-  const range = outcomeRange(region.range);
-  for (let start: Uint8Array | undefined = range.start; start !== undefined; ) {
-    const { entries, more } = await engine.scan({
-      range: { ...range, start },
-      limit: OUTCOMES_PER_PAGE,
-      keysOnly: true,
-      snapshot,
-    });
-    if (entries.some(([key]) => tsOfTimedKey(key) >= versioning.outcomeSafePoint)) {
-      return true;
-    }
-    const last: Uint8Array | undefined = more ? entries.at(-1)?.[0] : undefined;
-    start = last && keyAfter(last);
-  }
-  return false;
 }

@@ -1,14 +1,13 @@
 /** Expiry in transactions. Every store judges it at the cluster time of the transaction's timestamp, so all regions agree. */
 import { isExpired } from '../../codec/data-value.ts';
 import type { Commit, Resolve, TxnCommand, TxnResult } from '../../codec/txn-command.ts';
-import { decodeKeyState } from '../../codec/txn-records.ts';
 import type { EntryAt } from '../../codec/txn-request.ts';
-import { keyStateKey } from '../../engine/keyspace.ts';
 import { LATEST_TS } from '../../meta/txn.ts';
 import type { RequestHeader } from '../../region/messages.ts';
 import { serverIsBusy } from '../../region/refusal.ts';
 import { failed } from '../../region/txn/commands/command.ts';
 import { CLOCK_MARGIN_MS, readTsOf } from '../../region/txn/write-time.ts';
+import { readStates } from '../../storage/versions.ts';
 import { NotNowError, TIME_UNKNOWN } from '../stored-value.ts';
 import { whenPermitted } from './permit.ts';
 import { runCommand } from './region-calls.ts';
@@ -63,7 +62,7 @@ const commitsTtl = (
   { keys }: Commit | Resolve,
 ): Promise<boolean> =>
   whenPermitted(backend, { header, keys, isPointRead: true }, async () =>
-    (await engine.getMany(keys.map(keyStateKey))).some((state) => (decodeKeyState(state).lock?.valueTtlMs ?? 0) !== 0),
+    (await readStates(engine, keys)).some(({ lock }) => (lock?.valueTtlMs ?? 0) !== 0),
   );
 
 /**

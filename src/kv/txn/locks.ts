@@ -1,19 +1,17 @@
 /** Finds the locks of a region, and the timestamp up to which none of them can commit. */
 import { toLatin1 } from '../../base/bytes.ts';
 import { type KeyRange, rangeContains } from '../../base/key-range.ts';
-import { decodeKeyState } from '../../codec/txn-records.ts';
 import type { AskResolvedTs, Locks, Resolved, ScanLocks } from '../../codec/txn-request.ts';
-import { keyStateKey } from '../../engine/keyspace.ts';
 import { earlierTs } from '../../meta/timestamp.ts';
 import { changesValue, type LockInfo } from '../../meta/txn.ts';
 import type { RequestHeader } from '../../region/messages.ts';
 import { staleCommand } from '../../region/refusal.ts';
 import type { LockIndex } from '../../region/txn/lock-index.ts';
-import { lockInfoOf } from '../../region/txn/records.ts';
+import { type View, withSnapshot } from '../../storage/pages.ts';
+import { lockInfoOf, readStates, scanStates } from '../../storage/versions.ts';
 import { NotNowError } from '../stored-value.ts';
-import { whenPermitted, withSnapshot } from './permit.ts';
+import { whenPermitted } from './permit.ts';
 import { partInRegion } from './reads.ts';
-import { scanStates, type View } from './rows.ts';
 import type { TxnAccessOptions } from './txn-backend.ts';
 
 const KEYS_PER_READ = 256;
@@ -59,9 +57,9 @@ async function readIndexed(
   const all = index.keys.filter((key) => rangeContains(wanted.range, key));
   for (let at = 0; at < all.length; at += KEYS_PER_READ) {
     const keys = all.slice(at, at + KEYS_PER_READ);
-    const states = await view.engine.getMany(keys.map(keyStateKey), view.snapshot);
+    const states = await readStates(view.engine, keys, view.snapshot);
     for (const [i, key] of keys.entries()) {
-      const { lock } = decodeKeyState(states[i]);
+      const lock = states[i]?.lock;
       if (lock === undefined) {
         index.forget(toLatin1(key), notes);
       } else if (lock.startTs <= wanted.maxTs) {

@@ -1,5 +1,4 @@
 /** Asks a region for permission to read, and runs the read in the turn in which it is given. */
-import type { Engine, EngineSnapshot } from '../../env/engine.ts';
 import type { Region } from '../../meta/region.ts';
 import type { ReadRequest } from '../../region/messages.ts';
 import { NotNowError } from '../stored-value.ts';
@@ -25,15 +24,3 @@ export const whenPermitted = <T>(backend: Reader, permit: Permit, read: (region:
       },
     });
   });
-
-export async function withSnapshot<T>(
-  engine: Engine,
-  read: (view: { readonly engine: Engine; readonly snapshot: EngineSnapshot }) => Promise<T>,
-): Promise<T> {
-  const snapshot = engine.snapshot();
-  try {
-    return await read({ engine, snapshot });
-  } finally {
-    snapshot.close();
-  }
-}

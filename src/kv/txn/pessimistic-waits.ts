@@ -4,12 +4,12 @@
  */
 import { EMPTY_BYTES, toLatin1 } from '../../base/bytes.ts';
 import type { PessimisticLock, TxnFailure, TxnResult } from '../../codec/txn-command.ts';
-import { decodeKeyState, type KeyState } from '../../codec/txn-records.ts';
-import { keyStateKey } from '../../engine/keyspace.ts';
+import type { KeyState } from '../../codec/txn-records.ts';
 import { sleep } from '../../env/clock.ts';
 import { type LockInfo, type LockWait, WAIT_REPORT_MS } from '../../meta/txn.ts';
 import type { RequestHeader } from '../../region/messages.ts';
 import { conflict, failed } from '../../region/txn/commands/command.ts';
+import { readStates } from '../../storage/versions.ts';
 import { whenPermitted } from './permit.ts';
 import { ageMsOf, runTimed } from './expiry.ts';
 import type { TxnAccessOptions } from './txn-backend.ts';
@@ -92,8 +92,10 @@ export class PessimisticWaits {
 
   #stateOf(header: RequestHeader, key: Uint8Array): Promise<KeyState> {
     const { backend, engine } = this.#options;
-    return whenPermitted(backend, { header, keys: [key], isPointRead: true, hasWaited: true }, async () =>
-      decodeKeyState((await engine.getMany([keyStateKey(key)]))[0]),
+    return whenPermitted(
+      backend,
+      { header, keys: [key], isPointRead: true, hasWaited: true },
+      async () => (await readStates(engine, [key]))[0] as KeyState,
     );
   }
 }

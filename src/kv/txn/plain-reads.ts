@@ -4,19 +4,30 @@
  * for older transactions, so a stream of new ones cannot starve it.
  */
 import type { KeyRange } from '../../base/key-range.ts';
-import type { KeyState } from '../../codec/txn-records.ts';
+import type { KeyState, OldValue } from '../../codec/txn-records.ts';
 import type { Clock } from '../../env/clock.ts';
 import type { Engine } from '../../env/engine.ts';
 import type { Region } from '../../meta/region.ts';
+import { laterTs } from '../../meta/timestamp.ts';
 import { changesValue, LATEST_TS, type LockInfo } from '../../meta/txn.ts';
+import { sinceTsAt, type Versioning } from '../../meta/versioning.ts';
 import type { RequestHeader } from '../../region/messages.ts';
 import { serverIsBusy, staleCommand } from '../../region/refusal.ts';
 import { describeLock, holdUntilMs } from '../../region/txn/lock-waits.ts';
-import { lockInfoOf } from '../../region/txn/records.ts';
-import type { ReadBatcher } from '../read-batcher.ts';
+import { type View, withSnapshot } from '../../storage/pages.ts';
+import type { ValuePage } from '../../storage/values.ts';
+import {
+  lockInfoOf,
+  type PageShape,
+  readOldValue,
+  readRows,
+  type Row,
+  scanRows,
+  scanStates,
+} from '../../storage/versions.ts';
+import type { ReadBatcher } from '../../storage/read-batcher.ts';
 import { NotNowError } from '../stored-value.ts';
-import { type Permit, whenPermitted, withSnapshot } from './permit.ts';
-import { type PageShape, readRows, type Row, scanRows, scanStates, versionAt, type View } from './rows.ts';
+import { type Permit, whenPermitted } from './permit.ts';
 import type { TxnStore } from './txn-backend.ts';
 
 export interface PlainReadOptions {
@@ -30,6 +41,25 @@ type Stored = Uint8Array | undefined;
 /** Returns whether the lock's transaction may commit a change of the key at or before the timestamp. */
 export const mayCommitBy = ({ lock }: KeyState, ts: bigint): boolean =>
   lock !== undefined && changesValue(lock) && lock.startTs <= ts && lock.minCommitTs <= ts;
+
+/**
+ * Returns the data record that a key had at a timestamp. Writes from before the key was versioned are visible at every timestamp.
+ * Old values never change, so they may be read at a later moment than the row.
+ * @throws NotNowError if the value was collected, or the region has left this store, after the read was allowed
+ */
+export function versionAt(
+  view: View,
+  versioning: Versioning | undefined,
+  row: Row,
+  ts: bigint,
+): OldValue | Promise<OldValue> {
+  const { key, state, stored } = row;
+  const sinceTs = versioning === undefined ? 0n : sinceTsAt(versioning, key);
+  const atTs = laterTs(ts, sinceTs);
+  return state.changedTs <= atTs || sinceTs === 0n
+    ? { changedTs: state.changedTs, stored }
+    : readOldValue(view, key, atTs).then((old) => old ?? Promise.reject(new NotNowError(staleCommand())));
+}
 
 export async function hasLock(view: Required<View>, range: KeyRange): Promise<boolean> {
   for await (const page of scanStates(view, range)) {
@@ -62,15 +92,7 @@ export class PlainReads {
   }
 
   /** Returns one page of keys and data records at a timestamp. */
-  page(
-    header: RequestHeader,
-    range: KeyRange,
-    shape: PageShape,
-    ts: bigint,
-  ): Promise<{
-    readonly entries: readonly (readonly [Uint8Array, Uint8Array])[];
-    readonly last: Uint8Array | undefined;
-  }> {
+  page(header: RequestHeader, range: KeyRange, shape: PageShape, ts: bigint): Promise<ValuePage> {
     return this.#readAt({ header, keys: [] }, (region) =>
       withSnapshot(this.#options.engine, async (view) => {
         const page = await scanRows(view, range, shape);

@@ -4,9 +4,8 @@ import { intersectRanges, isEmptyRange, type KeyRange, rangeCovers } from '../..
 import { MIB } from '../../base/units.ts';
 import { decodeDataValue } from '../../codec/data-value.ts';
 import type { Done, TxnFailure } from '../../codec/txn-command.ts';
-import { decodeKeyState, type OldValue } from '../../codec/txn-records.ts';
+import type { OldValue } from '../../codec/txn-records.ts';
 import type { EntriesAt, EntryAt, GetAt, ScanAt, Validate } from '../../codec/txn-request.ts';
-import { keyStateKey } from '../../engine/keyspace.ts';
 import { CorruptionError, type Engine } from '../../env/engine.ts';
 import type { Region } from '../../meta/region.ts';
 import { laterTs } from '../../meta/timestamp.ts';
@@ -14,12 +13,20 @@ import { type KeyError, LATEST_TS } from '../../meta/txn.ts';
 import { keyNotInRegion } from '../../region/refusal.ts';
 import { aborted, DONE, failed } from '../../region/txn/commands/command.ts';
 import { errorOfRead } from '../../region/txn/commands/prewrite.ts';
-import { lockInfoOf } from '../../region/txn/records.ts';
-import type { ReadBatcher } from '../read-batcher.ts';
+import { type View, withSnapshot } from '../../storage/pages.ts';
+import {
+  type KeyedState,
+  lockInfoOf,
+  rangeAfter,
+  readRows,
+  readStates,
+  type Row,
+  scanRows,
+  scanStates,
+} from '../../storage/versions.ts';
+import type { ReadBatcher } from '../../storage/read-batcher.ts';
 import { NotNowError } from '../stored-value.ts';
-import { withSnapshot } from './permit.ts';
-import { mayCommitBy } from './plain-reads.ts';
-import { rangeAfter, readRows, type Row, scanRows, scanStates, versionAt, type View } from './rows.ts';
+import { mayCommitBy, versionAt } from './plain-reads.ts';
 import { type Clocks, liveAt, mayHaveExpired } from './expiry.ts';
 
 /** TiKV's protocol cannot say that a scan was cut short, so a larger reply is refused as a whole. */
@@ -142,7 +149,7 @@ export async function validate({ engine, batcher, region }: ReadInput, request: 
   }
   const locked: KeyError[] = [];
   let conflict: KeyError | undefined;
-  const check = ({ key, state }: Omit<Row, 'stored'>): void => {
+  const check = ({ key, state }: KeyedState): void => {
     const error = errorOfRead(key, state, startTs, commitTs);
     if (error?.type === 'locked') {
       locked.push(error);
@@ -161,10 +168,10 @@ export async function validate({ engine, batcher, region }: ReadInput, request: 
     }
   };
   const [states] = await Promise.all([
-    batcher.addAll(keys.map(keyStateKey)),
+    readStates(batcher, keys),
     ranges.length === 0 ? undefined : withSnapshot(engine, checkRanges),
   ]);
-  keys.forEach((key, i) => check({ key, state: decodeKeyState(states[i]) }));
+  states.forEach((state, i) => check({ key: keys[i] as Uint8Array, state }));
   if (conflict !== undefined) {
     return failed(conflict);
   }

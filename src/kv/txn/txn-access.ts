@@ -32,7 +32,7 @@ import { serverIsBusy, staleCommand } from '../../region/refusal.ts';
 import { aborted, DONE, failed, tooOld } from '../../region/txn/commands/command.ts';
 import { commandProblem } from '../../region/txn/gate.ts';
 import { byTransaction, DEADLINE_MARGIN_MS } from '../../region/txn/lock-waits.ts';
-import { ReadBatcher } from '../read-batcher.ts';
+import { ReadBatcher } from '../../storage/read-batcher.ts';
 import { readErrorOf } from '../region-access.ts';
 import { NotNowError, TIME_UNKNOWN } from '../stored-value.ts';
 import { Collection, stateOf } from './collect.ts';

@@ -3,12 +3,10 @@
  * writes region records into the apply batch and returns what the replica must know. A refused command leaves the batch untouched.
  * If continuing could corrupt data, the store stops (`ctx.abort`).
  */
-import { type PeerId, regionId } from '../../base/ids.ts';
+import type { PeerId } from '../../base/ids.ts';
 import type { Stamp } from '../../codec/command.ts';
-import { decodeRegionLocalState, encodeRegionLocalState } from '../../codec/raft-records.ts';
 import type { RegionError } from '../../codec/region-error.ts';
-import type { ApplyState, RegionLocalState } from '../../codec/store-record.ts';
-import { regionStateKey } from '../../engine/keyspace.ts';
+import type { ApplyState } from '../../codec/store-record.ts';
 import type { WriteBatch } from '../../env/engine.ts';
 import type { Region, RegionEpoch } from '../../meta/region.ts';
 import type { Entry } from '../../raft/types.ts';
@@ -86,15 +84,3 @@ export function applied(input: AdminInput, change: Partial<Applied>): Applied {
 export const committed = ({ applyState }: AdminInput, commitTs: bigint): { readonly applyState: ApplyState } => ({
   applyState: { ...applyState, maxTs: commitTs },
 });
-
-export function putRegion(batch: WriteBatch, state: RegionLocalState): void {
-  batch.put(regionStateKey(state.region.id), encodeRegionLocalState(state));
-}
-
-export const putNormal = (batch: WriteBatch, region: Region): void =>
-  putRegion(batch, { state: 'normal', region, mergeState: undefined });
-
-export function readRegionState(ctx: StoreContext, region: number): RegionLocalState | undefined {
-  const bytes = ctx.engine.getSync(regionStateKey(regionId(region)));
-  return bytes === undefined ? undefined : decodeRegionLocalState(bytes);
-}

@@ -5,13 +5,12 @@
 import type { RegionId } from '../../base/ids.ts';
 import { NO_ITEMS, withItem, withoutFirst } from '../../base/short-list.ts';
 import { MIB } from '../../base/units.ts';
-import { encodeApplyState } from '../../codec/raft-records.ts';
 import type { ApplyState } from '../../codec/store-record.ts';
-import { applyStateKey } from '../../engine/keyspace.ts';
 import type { WriteBatch } from '../../env/engine.ts';
+import { applyStates } from '../../storage/region-records.ts';
 import type { StoreContext } from '../context.ts';
 import type { EntryOutcome, ExecResult, PendingProposal } from '../messages.ts';
-import { type StoredChange, WriteBuffer } from '../write/buffer.ts';
+import { type StoredChange, WriteBuffer } from '../../storage/values.ts';
 
 /** The maximum number of batches of plain writes in flight. */
 const FLIGHTS_MAX = 8;
@@ -151,7 +150,7 @@ export class ApplyBatches {
       this.#open = undefined;
     }
     pending.writes.drainTo(batch);
-    batch.put(applyStateKey(this.#regionId), encodeApplyState(applyState));
+    applyStates.put(batch, this.#regionId, applyState);
   }
 
   /**
@@ -189,7 +188,7 @@ export class ApplyBatches {
       this.#pending = { ...this.#newPending(), writes: pending.writes };
     } else {
       pending.writes.drainTo(pending.batch);
-      pending.batch.put(applyStateKey(this.#regionId), encodeApplyState(applyState));
+      applyStates.put(pending.batch, this.#regionId, applyState);
       this.#pending = undefined;
     }
     const number = ++this.#number;

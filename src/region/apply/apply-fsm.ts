@@ -45,11 +45,10 @@ import { OwnHash } from '../consistency/own-hash.ts';
 import { advance, withCommit } from '../log/apply-state.ts';
 import type { AdminExecution, AdminInput } from './admin-execution.ts';
 import { checkEpochAtApply, execAdmin, execConfChange, failpointOf } from './admin-commands.ts';
-import type { WriteBuffer } from '../write/buffer.ts';
-import { RangeDeletion } from '../write/delete-range.ts';
+import type { WriteBuffer } from '../../storage/values.ts';
+import { LockSearch, RangeDeletion } from '../write/delete-range.ts';
 import type { WriteResult } from '../write/execute.ts';
 import { checkOpsInRegion, deletedRanges } from '../write/operations.ts';
-import { keepDeletedAt, LockSearch } from '../txn/delete-range.ts';
 import type { KeyRange } from '../../base/key-range.ts';
 import type { Versioning } from '../../meta/versioning.ts';
 
@@ -667,7 +666,7 @@ export class ApplyFsm {
       return this.#deleteVersioned(entry, command, ranges, versioning);
     }
     const written = this.#executeOps(command);
-    this.#askForPage(new RangeDeletion(ranges, written));
+    this.#askForPage(new RangeDeletion(this.#ctx.engine, ranges, written));
     return false;
   }
 
@@ -676,7 +675,7 @@ export class ApplyFsm {
     const search = this.#lockSearch;
     this.#lockSearch = undefined;
     if (search === undefined) {
-      this.#state = { type: 'wait-lock-page', search: new LockSearch(ranges[0] as KeyRange) };
+      this.#state = { type: 'wait-lock-page', search: new LockSearch(this.#ctx.engine, ranges[0] as KeyRange) };
       this.#state.search.askForPage(this.#ctx, this.regionId);
       return false;
     }
@@ -688,8 +687,8 @@ export class ApplyFsm {
       });
       return true;
     }
-    const keep = keepDeletedAt(this.#ctx.engine, versioning, command.stamp?.timestamps?.[0] as bigint);
-    this.#askForPage(new RangeDeletion(ranges, this.#executeOps(command), keep));
+    const fetchedTs = command.stamp?.timestamps?.[0] as bigint;
+    this.#askForPage(new RangeDeletion(this.#ctx.engine, ranges, this.#executeOps(command), { versioning, fetchedTs }));
     return false;
   }
 
@@ -710,7 +709,7 @@ export class ApplyFsm {
   #onRangePage(task: Task<'range-page'>): void {
     if (this.#state.type === 'wait-lock-page') {
       const { search } = this.#state;
-      if (search.takePage(task)) {
+      if (search.takePage(task.page)) {
         search.askForPage(this.#ctx, this.regionId);
       } else {
         this.#lockSearch = search;
@@ -720,7 +719,7 @@ export class ApplyFsm {
     }
     assert(this.#state.type === 'wait-range-page', 'unexpected page of keys', { region: this.regionId });
     const { deletion } = this.#state;
-    if (deletion.takePage(this.#ctx, task, this.#batches.pending)) {
+    if (deletion.takePage(this.#ctx.engine, task.page, this.#batches.pending)) {
       this.#submit(deletion);
       return;
     }

@@ -2,18 +2,11 @@
  * Where the layout changes, parts of the history end and others begin, in the batch that changes the layout: whoever reads
  * a part to its end learns which ones follow, and those name all that have to be read before them.
  */
-import { historyKey } from '../../engine/keyspace.ts';
 import type { WriteBatch } from '../../env/engine.ts';
-import {
-  type AddedRanges,
-  type Closing,
-  encodeClosing,
-  encodeOpening,
-  LAST_TS,
-  tsRest,
-} from '../../codec/change-record.ts';
+import type { AddedRanges } from '../../codec/change-record.ts';
 import { type CaptureWish, type HistoryPart, unionOf } from '../../meta/capture.ts';
 import type { Region } from '../../meta/region.ts';
+import { closings, openings } from '../../storage/history.ts';
 import { type CoverageSource, inheritedRanges, putRanges } from './recorded-ranges.ts';
 
 /** The admin command that changes the layout. */
@@ -29,15 +22,8 @@ export const openPart = ({ id, range, capture }: Region): HistoryPart | undefine
 export function putOpening(batch: WriteBatch, region: Region, parents: readonly HistoryPart[]): void {
   const part = openPart(region);
   if (part !== undefined) {
-    batch.put(
-      historyKey(part.start, part.openTs, tsRest(0n)),
-      encodeOpening({ end: part.end, regionId: region.id, parents }),
-    );
+    openings.put(batch, part, { end: part.end, regionId: region.id, parents });
   }
-}
-
-export function putClosing(batch: WriteBatch, { start, openTs }: HistoryPart, closing: Closing): void {
-  batch.put(historyKey(start, openTs, tsRest(LAST_TS)), encodeClosing(closing));
 }
 
 function recorded(region: Region, wish: CaptureWish, openTs: bigint, ranges: readonly AddedRanges[]): Region {
@@ -70,7 +56,7 @@ export function splitHistory(
       putOpening(batch, region, [before]);
       putRanges(batch, region, ranges[i] ?? []);
       if (i === 0) {
-        putClosing(batch, before, { endTs: commitTs, reason: 'split', children, parents: [before] });
+        closings.put(batch, before, { endTs: commitTs, reason: 'split', children, parents: [before] });
       }
     }
   }
@@ -95,7 +81,7 @@ export function mergeHistory(
   const parents = [target, source].flatMap((each) => openPart(each) ?? []);
   const child = openPart(region);
   for (const parent of parents) {
-    putClosing(batch, parent, {
+    closings.put(batch, parent, {
       endTs: commitTs,
       reason: 'merge',
       children: child === undefined ? [] : [child],

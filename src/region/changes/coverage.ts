@@ -3,12 +3,12 @@
  * writes to other keys of the region cost almost nothing. Ranges are added but never removed, until the recording ends.
  */
 import { EMPTY_BYTES, equalBytes, prefixEnd, toLatin1 } from '../../base/bytes.ts';
-import { isBeforeEnd, type KeyRange } from '../../base/key-range.ts';
-import { type AddedRanges, decodeAddedRanges, rangesRest } from '../../codec/change-record.ts';
+import { intersectRanges, isBeforeEnd, type KeyRange } from '../../base/key-range.ts';
+import type { AddedRanges } from '../../codec/change-record.ts';
 import type { PartName } from '../../codec/command.ts';
-import { historyKey } from '../../engine/keyspace.ts';
 import type { Engine } from '../../env/engine.ts';
 import { laterTs } from '../../meta/timestamp.ts';
+import { addedRanges, closings } from '../../storage/history.ts';
 import { Bounds } from './bounds.ts';
 
 /** A longer bound stands for all keys that begin with the same bytes. This limits the memory of a range. */
@@ -117,10 +117,10 @@ export class Coverages {
   of(engine: Engine, { start, openTs }: PartName, records: number = Infinity): Coverage {
     const name = `${openTs} ${toLatin1(start)}`;
     const coverage = this.#cached.get(name) ?? new Coverage();
-    const next = (): Uint8Array | undefined =>
-      coverage.records < records ? engine.getSync(historyKey(start, openTs, rangesRest(coverage.records))) : undefined;
-    for (let bytes = next(); bytes !== undefined; bytes = next()) {
-      coverage.add(decodeAddedRanges(bytes));
+    const next = (): AddedRanges | undefined =>
+      coverage.records < records ? addedRanges.read(engine, { start, openTs, number: coverage.records }) : undefined;
+    for (let added = next(); added !== undefined; added = next()) {
+      coverage.add(added);
     }
     if (coverage.records + coverage.ranges >= CACHED_SIZE_MIN) {
       this.#cached.delete(name);
@@ -131,4 +131,19 @@ export class Coverages {
     }
     return coverage;
   }
+}
+
+/**
+ * Returns the timestamp after which the part has recorded all changes of a range, or 0 if it did so from its opening. For
+ * keys that it never recorded, this is its end. It is undefined if the part is still open and does not record them.
+ */
+export function recordedSince(
+  engine: Engine,
+  coverages: Coverages,
+  part: PartName & KeyRange,
+  range: KeyRange,
+): bigint | undefined {
+  const keys = intersectRanges(part, range);
+  const sinceTs = keys === undefined ? 0n : coverages.of(engine, part).sinceTs(keys);
+  return sinceTs ?? closings.read(engine, part)?.endTs;
 }

@@ -1,14 +1,13 @@
 /** Executes SetCapture and DropHistory. */
 import { FULL_RANGE, rangesEqual } from '../../base/key-range.ts';
 import type { AdminCommand, PartName } from '../../codec/command.ts';
-import { tsRest } from '../../codec/change-record.ts';
-import { historyKey } from '../../engine/keyspace.ts';
 import { nextCommitTs } from '../../meta/timestamp.ts';
 import { isPartial, unionOf } from '../../meta/capture.ts';
 import type { Region } from '../../meta/region.ts';
-import { type AdminExecution, type AdminInput, applied, committed, putNormal } from '../apply/admin-execution.ts';
+import { putNormal } from '../../storage/region-records.ts';
+import { type AdminExecution, type AdminInput, applied, committed } from '../apply/admin-execution.ts';
 import { openPart, putOpening } from './boundary.ts';
-import { forgottenUpTo, isSamePart, readOpening } from './parts.ts';
+import { forgottenUpTo, isSamePart, openings } from '../../storage/history.ts';
 import { putRanges } from './recorded-ranges.ts';
 
 /** Begins to record, or records in another way. */
@@ -61,16 +60,13 @@ export function execDropHistory(
   if (ends) {
     putNormal(batch, region);
   }
-  for (const { start, openTs } of dropped) {
-    batch.del(historyKey(start, openTs, tsRest(0n)));
-  }
+  dropped.forEach((part) => openings.delete(batch, part));
   // Leaders differ a little in what time it is. What is deleted already stays forgotten.
   const shorter = shortened.filter(
-    (part) => readOpening(ctx.engine, part) !== undefined && part.upToTs > (forgottenUpTo(ctx.engine, part) ?? 0n),
+    (part) =>
+      openings.read(ctx.engine, part) !== undefined && part.upToTs > (forgottenUpTo.read(ctx.engine, part) ?? 0n),
   );
-  for (const { start, openTs, upToTs } of shorter) {
-    batch.put(historyKey(start, openTs, tsRest(1n)), tsRest(upToTs));
-  }
+  shorter.forEach((part) => forgottenUpTo.put(batch, part, part.upToTs));
   return applied(input, {
     region,
     result: { type: 'drop-history', region, dropped, shortened: shorter },
@@ -85,7 +81,7 @@ export function breakHistory(input: AdminInput): Pick<AdminInput, 'applyState'> 
     return { applyState };
   }
   const commitTs = applyState.maxTs + 1n;
-  batch.put(historyKey(part.start, part.openTs, tsRest(1n)), tsRest(commitTs));
+  forgottenUpTo.put(batch, part, commitTs);
   return committed(input, commitTs);
 }
 

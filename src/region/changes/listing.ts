@@ -3,7 +3,7 @@ import { type ListedPart, tokenOf } from '../../meta/capture.ts';
 import type { Region } from '../../meta/region.ts';
 import { stopOnReadFailure } from '../jobs/engine-failure.ts';
 import type { Replica } from '../replica.ts';
-import { listParts } from './parts.ts';
+import { listParts } from '../../storage/history.ts';
 import { historyOf } from './state.ts';
 
 /** Of a region with more parts a report names the newest. */

@@ -5,7 +5,7 @@ import type { Engine } from '../../env/engine.ts';
 import type { Capture, HistoryOrders, StreamOrder } from '../../meta/capture.ts';
 import { tsAt } from '../../meta/timestamp.ts';
 import type { Region } from '../../meta/region.ts';
-import { type KeptPart, keptBytes, lastKeptTs, listParts } from './parts.ts';
+import { type KeptPart, keptBytes, lastKeptTs, listParts } from '../../storage/history.ts';
 
 /** Parts that one entry drops, and that it shortens; the next look finds the rest. */
 const PARTS_MAX = 256;

@@ -2,27 +2,28 @@
  * Reads a part of the history, page by page. Any replica may: what it has applied is a prefix of the truth. What was executed
  * is shown at once, as its answer was given, although it may not be on this disk yet.
  */
-import { keyAfter } from '../../base/bytes.ts';
 import { FULL_RANGE, type KeyRange, rangeContains, rangesOverlap } from '../../base/key-range.ts';
-import { decodeBlock } from '../../codec/change-block.ts';
 import {
   type Change,
   changeBytes,
   type ChangePosition,
   type Closing,
-  decodeClosing,
   type FoundChange,
-  LAST_TS,
-  readRest,
-  SIZE_TS,
-  tsRest,
-  changeRest,
 } from '../../codec/change-record.ts';
 import type { PartName } from '../../codec/command.ts';
-import { historyKey, partsOfHistoryKey } from '../../engine/keyspace.ts';
 import type { Engine } from '../../env/engine.ts';
-import { forgottenUpTo, readOpening } from './parts.ts';
-import type { StoredChange } from '../write/buffer.ts';
+import {
+  changesIn,
+  closingIn,
+  closings,
+  follows,
+  forgottenUpTo,
+  openings,
+  readRecordsAfter,
+  recordsAfter,
+} from '../../storage/history.ts';
+import { withSnapshot } from '../../storage/pages.ts';
+import type { StoredChange } from '../../storage/values.ts';
 import { laterTs } from '../../meta/timestamp.ts';
 import { CHANGE_PAGE_BYTES } from '../../meta/capture.ts';
 
@@ -62,34 +63,12 @@ export type HistoryPage =
 const isBehind = ({ ts, number }: ChangePosition, commitTs: bigint): boolean =>
   ts === commitTs && number === NUMBER_MAX;
 
-/** Stored keys of what follows a position. */
-const keysAfter = ({ start, openTs }: PartName, after: ChangePosition): KeyRange => ({
-  start: keyAfter(historyKey(start, openTs, changeRest(laterTs(after.ts, SIZE_TS), after.number))),
-  end: keyAfter(historyKey(start, openTs, tsRest(LAST_TS))),
-});
-
-const freshIn = ({ changes }: HistoryTail, keys: KeyRange): readonly StoredChange[] =>
-  changes.filter(([key]) => rangeContains(keys, key));
-
 /** Returns the newest commit that a reader at this position has read completely. */
 export const wholeTs = ({ ts, number }: ChangePosition): bigint => (number === NUMBER_MAX ? ts : ts - 1n);
 
 /** Returns the position after a commit, unless the reader is further already. */
 export const passedTo = (after: ChangePosition, ts: bigint): ChangePosition =>
   ts >= after.ts ? { ts, number: NUMBER_MAX } : after;
-
-const follows = (after: ChangePosition, { ts, number }: ChangePosition): boolean =>
-  ts > after.ts || (ts === after.ts && number > after.number);
-
-/** Decodes the changes after a position. The first block may begin before it. */
-function* changesIn(records: readonly StoredChange[], after: ChangePosition): Generator<FoundChange, void, undefined> {
-  for (const [key, value] of records) {
-    const last = readRest(partsOfHistoryKey(key).rest);
-    if (last.ts > SIZE_TS && last.ts < LAST_TS) {
-      yield* decodeBlock(value, last).filter((found) => follows(after, found));
-    }
-  }
-}
 
 const touches = (range: KeyRange, change: Change): boolean =>
   change.type === 'delete-range' ? rangesOverlap(range, change) : rangeContains(range, change.key);
@@ -143,9 +122,8 @@ function pageOf(
   pageBytes?: number,
 ): ChangesPage {
   const page = filledPage(changesIn(entries, after), throughTs, range, pageBytes);
-  const [key, value] = entries.at(-1) ?? [];
-  const isClosed = key !== undefined && readRest(partsOfHistoryKey(key).rest).ts === LAST_TS;
-  return isClosed && page.next === undefined ? { ...page, closing: decodeClosing(value as Uint8Array) } : page;
+  const closing = closingIn(entries);
+  return closing !== undefined && page.next === undefined ? { ...page, closing } : page;
 }
 
 /** The page of somebody who keeps up, or has lost his place; undefined if it takes a scan of the disk. */
@@ -156,21 +134,20 @@ export function readRecent(
   after: ChangePosition,
   range: KeyRange,
 ): HistoryPage | undefined {
-  if (readOpening(engine, part) === undefined) {
+  if (openings.read(engine, part) === undefined) {
     // The reader may know of the part from a replica that has applied its split or merge before this one.
     return part.openTs > tail.newestTs
       ? pageOf([], after, tail.newestTs, range)
       : { type: 'forgotten', upToTs: undefined };
   }
-  const floor = forgottenUpTo(engine, part);
+  const floor = forgottenUpTo.read(engine, part);
   if (floor !== undefined && after.ts < floor) {
     return { type: 'forgotten', upToTs: floor };
   }
-  const { start, openTs } = part;
   // A watch may begin behind the end of a part that ended in this very moment: it still has to hear what follows.
-  const isOpen = engine.getSync(historyKey(start, openTs, tsRest(LAST_TS))) === undefined;
+  const isOpen = closings.read(engine, part) === undefined;
   const keepsUp = tail.durableTs !== undefined && (after.ts > tail.durableTs || isBehind(after, tail.durableTs));
-  return isOpen && keepsUp ? pageOf(freshIn(tail, keysAfter(part, after)), after, tail.newestTs, range) : undefined;
+  return isOpen && keepsUp ? pageOf(recordsAfter(tail.changes, part, after), after, tail.newestTs, range) : undefined;
 }
 
 /** The caller has made sure, in this very turn, that this store holds the region of the part's start key. */
@@ -186,18 +163,10 @@ export async function readHistory(
   if (recent !== undefined) {
     return recent;
   }
-  const keys = keysAfter(part, after);
+  const limit = Math.ceil((PAGE_CHANGES * pageBytes) / CHANGE_PAGE_BYTES);
   // Taken in one turn with `tail`: what left the tail is in the snapshot.
-  const snapshot = engine.snapshot();
-  try {
-    const limit = Math.ceil((PAGE_CHANGES * pageBytes) / CHANGE_PAGE_BYTES);
-    const { entries, more } = await engine.scan({ range: keys, limit, maxBytes: pageBytes, snapshot });
-    const last = entries.at(-1)?.[0];
-    const rest = last === undefined ? keys : { start: keyAfter(last), end: keys.end };
-    return more
-      ? pageOf(entries, after, undefined, range, pageBytes)
-      : pageOf([...entries, ...freshIn(tail, rest)], after, tail.newestTs, range, pageBytes);
-  } finally {
-    snapshot.close();
-  }
+  const { entries, more } = await withSnapshot(engine, ({ snapshot }) =>
+    readRecordsAfter(engine, tail.changes, part, after, { limit, maxBytes: pageBytes, snapshot }),
+  );
+  return pageOf(entries, after, more ? undefined : tail.newestTs, range, pageBytes);
 }

@@ -1,10 +1,10 @@
 /** Reads and writes the ranges that the open part of a region records. `coverage.ts` explains them. */
 import { intersectRanges, type KeyRange } from '../../base/key-range.ts';
-import { type AddedRanges, encodeAddedRanges, rangesRest } from '../../codec/change-record.ts';
-import { historyKey } from '../../engine/keyspace.ts';
+import type { AddedRanges } from '../../codec/change-record.ts';
 import type { Engine, WriteBatch } from '../../env/engine.ts';
 import { isPartial } from '../../meta/capture.ts';
 import type { Region } from '../../meta/region.ts';
+import { addedRanges } from '../../storage/history.ts';
 import type { Coverage, Coverages } from './coverage.ts';
 
 /** A record must fit into a chunk of a snapshot. All replicas must use the same number. */
@@ -30,7 +30,7 @@ export function records(ctx: CoverageSource, region: Region, range: KeyRange): b
 export function putRanges(batch: WriteBatch, { range, capture }: Region, added: readonly AddedRanges[]): void {
   const { openTs = 0n, rangeRecords = 0 } = capture ?? {};
   for (const [i, record] of added.entries()) {
-    batch.put(historyKey(range.start, openTs, rangesRest(rangeRecords - added.length + i)), encodeAddedRanges(record));
+    addedRanges.put(batch, { start: range.start, openTs, number: rangeRecords - added.length + i }, record);
   }
 }
 

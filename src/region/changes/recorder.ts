@@ -2,35 +2,21 @@
 import { assert } from '../../base/assert.ts';
 import type { KeyRange } from '../../base/key-range.ts';
 import { NO_ITEMS } from '../../base/short-list.ts';
-import { KIB } from '../../base/units.ts';
-import { encodeBlock } from '../../codec/change-block.ts';
-import {
-  type Change,
-  changeBytes,
-  changeRest,
-  encodeChange,
-  type FoundChange,
-  SIZE_TS,
-  tsRest,
-} from '../../codec/change-record.ts';
+import type { Change, FoundChange } from '../../codec/change-record.ts';
 import type { WriteCommand } from '../../codec/command.ts';
 import { decodeDataValue, hasExpiry, isExpired } from '../../codec/data-value.ts';
-import { historyKey } from '../../engine/keyspace.ts';
 import type { Capture } from '../../meta/capture.ts';
 import type { Region } from '../../meta/region.ts';
 import { tsMs } from '../../meta/timestamp.ts';
+import { PartWriter } from '../../storage/history.ts';
 import type { StoreContext } from '../context.ts';
-import type { WriteBuffer, WriteTarget } from '../write/buffer.ts';
+import type { WriteBuffer, WriteTarget } from '../../storage/values.ts';
 import { executeWrite, type WriteResult } from '../write/execute.ts';
 import type { Coverage } from './coverage.ts';
 import type { ExpiryQueue } from './expiry-queue.ts';
-import { recordedBytes } from './parts.ts';
 import { coverageOf } from './recorded-ranges.ts';
 import { executeVersioned } from '../txn/execute.ts';
-import { TxnRecords } from '../txn/records.ts';
-
-/** A block ends with the change that reaches this size, because a reader decodes a whole block for any change in it. */
-const BLOCK_BYTES: number = 64 * KIB;
+import { TxnRecords } from '../../storage/versions.ts';
 
 /** The apply FSM or the fast path. */
 export interface Executor {
@@ -80,8 +66,7 @@ function executeIn(
 /** What an applier carries from one recorded entry to the next. */
 export class Recording {
   readonly #ctx: StoreContext;
-  /** The open part, the key of its size, and the bytes of all changes ever recorded in it. */
-  #part: { readonly openTs: bigint; readonly sizeKey: Uint8Array; bytes: number } | undefined;
+  #writer: PartWriter | undefined;
   /** The part of the history for which the expiry queue was told to scan the region. */
   #scannedOpenTs: bigint | undefined;
   #unpublished: FoundChange[] | undefined;
@@ -116,29 +101,11 @@ export class Recording {
     if (changes.length === 0) {
       return;
     }
-    if (this.#part?.openTs !== openTs) {
-      const bytes = recordedBytes(this.#ctx.engine, { start, openTs });
-      this.#part = { openTs, sizeKey: historyKey(start, openTs, tsRest(SIZE_TS)), bytes };
+    if (this.#writer?.part.openTs !== openTs) {
+      this.#writer = new PartWriter(this.#ctx.engine, { start, openTs });
     }
-    const part = this.#part;
-    const unpublished = (this.#unpublished ??= []);
-    let first = 0;
-    let bytes = 0;
-    for (const [i, found] of changes.entries()) {
-      unpublished.push(found);
-      bytes += changeBytes(found.change);
-      if (!usesBlocks || bytes >= BLOCK_BYTES || i === changes.length - 1) {
-        const key = historyKey(start, openTs, changeRest(found.ts, found.number));
-        const block = usesBlocks
-          ? encodeBlock(changes.slice(first, i + 1), part.bytes)
-          : encodeChange(found.change, part.bytes);
-        writes.addHistory([key, block]);
-        part.bytes += key.length + block.length;
-        first = i + 1;
-        bytes = 0;
-      }
-    }
-    writes.addHistory([part.sizeKey, tsRest(BigInt(part.bytes))]);
+    this.#writer.append(writes, changes, usesBlocks === true);
+    changes.forEach((found) => (this.#unpublished ??= []).push(found));
   }
 
   /** Returns the changes that were added since the last call, for the readers that wait. */

@@ -10,10 +10,9 @@ import type { ReplicaMsg } from '../messages.ts';
 import type { Replica } from '../replica.ts';
 import { captureForStreams } from './capture.ts';
 import { isLookDue } from './due.ts';
-import { droppedKeys, shortenedKeys } from './leftovers.ts';
 import { keepListed, listedParts } from './listing.ts';
 import { crowdedCutMs, findOutdated, isUnwanted } from './outdated.ts';
-import { recordedBytes } from './parts.ts';
+import { recordedBytes } from '../../storage/history.ts';
 import { proposeUpkeep } from './propose.ts';
 import { historyOf } from './state.ts';
 
@@ -77,9 +76,9 @@ export function onHistoryDropped(
   ctx.meta.regions.set(replica.regionId, region);
   for (const part of dropped) {
     historyOf(replica).listing = undefined;
-    ctx.workers.deleteStored(droppedKeys(part));
+    ctx.workers.deleteHistory(part);
   }
   for (const part of shortened) {
-    ctx.workers.deleteStored(shortenedKeys(part, part.upToTs));
+    ctx.workers.deleteHistory(part);
   }
 }

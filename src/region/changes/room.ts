@@ -2,7 +2,7 @@
 import { FULL_RANGE } from '../../base/key-range.ts';
 import type { Engine } from '../../env/engine.ts';
 import { tsAt, tsMs } from '../../meta/timestamp.ts';
-import { type KeptPart, keptBytes, listParts, recordedBytes } from './parts.ts';
+import { type KeptPart, keptBytes, listParts, recordedBytes } from '../../storage/history.ts';
 
 /** Shares of the disk. */
 const TENTH = 0.1;

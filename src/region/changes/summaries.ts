@@ -10,15 +10,14 @@ import type { RegionId } from '../../base/ids.ts';
 import { type KeyRange, rangeCovers } from '../../base/key-range.ts';
 import type { AdminCommand } from '../../codec/command.ts';
 import { type ApplyState, INIT_LOG_INDEX } from '../../codec/store-record.ts';
-import { decodeSummary, encodeSummary } from '../../codec/summary-record.ts';
-import { summaryKey } from '../../engine/keyspace.ts';
 import type { Engine, WriteBatch } from '../../env/engine.ts';
 import { STORED_SUMMARY_LEVEL } from '../../meta/feature-level.ts';
 import type { Region } from '../../meta/region.ts';
 import { laterTs, tsAt } from '../../meta/timestamp.ts';
+import { summaryRecords } from '../../storage/history.ts';
 import type { ClusterView } from '../cluster-view.ts';
 import type { ExecResult } from '../messages.ts';
-import type { WriteTarget } from '../write/buffer.ts';
+import type { WriteTarget } from '../../storage/values.ts';
 import { ChangeSummary } from './summary.ts';
 
 /** The keys and runs of keys in all summaries of a store, and the bounds for each summary. */
@@ -106,12 +105,11 @@ export class Summaries {
 
   /** Loads the stored summary of a replica that starts, if there is one. */
   restore(engine: Engine, { region, applyState }: RegionState, replayLog: ReplayLog): void {
-    const bytes = engine.getSync(summaryKey(region.range.start));
-    if (bytes === undefined) {
+    const record = summaryRecords.read(engine, region.range.start);
+    if (record === undefined) {
       return;
     }
     this.#hasRestored = true;
-    const record = decodeSummary(bytes);
     const { maxTs, appliedIndex } = applyState;
     const summary = ChangeSummary.restored(region.range, record);
     const isOwn = record.regionId === region.id && record.version === region.epoch.version;
@@ -164,7 +162,7 @@ export class Summaries {
       }
     } else if (source !== undefined && command.type === 'commit-merge') {
       const other = this.#summaryAt(source, command.sourceMaxTs, maxTs);
-      [before, source].forEach(({ range }) => batch.del(summaryKey(range.start)));
+      [before, source].forEach(({ range }) => summaryRecords.delete(batch, range.start));
       keep(region, ChangeSummary.inherited(region.range, maxTs, [own, other]));
     } else {
       own.throughTs = maxTs;
@@ -197,10 +195,7 @@ export class Summaries {
 
   #store({ ctx, batch }: Destination, { id, range, epoch }: Region, index: number, summary: ChangeSummary): void {
     if (this.#hasRestored || ctx.cluster.featureLevel >= STORED_SUMMARY_LEVEL) {
-      batch.put(
-        summaryKey(range.start),
-        encodeSummary({ ...summary.content, regionId: id, version: epoch.version, index }),
-      );
+      summaryRecords.put(batch, range.start, { ...summary.content, regionId: id, version: epoch.version, index });
       this.#storedTs.set(summary, summary.throughTs);
     }
   }

@@ -1,14 +1,12 @@
 /** Brings a stored change summary up to date from the entries of the Raft log that were applied after it was stored. */
-import { logIndex } from '../../base/ids.ts';
 import type { WriteCommand, WriteOp } from '../../codec/command.ts';
-import { decodeEntry } from '../../codec/raft-records.ts';
-import { raftLogKey } from '../../engine/keyspace.ts';
 import type { Engine } from '../../env/engine.ts';
 import type { Region } from '../../meta/region.ts';
 import { nextCommitTs } from '../../meta/timestamp.ts';
+import { readEntry } from '../../storage/raft-log.ts';
 import { checkEpochAtApply } from '../apply/admin-commands.ts';
 import { decodePayload } from '../apply/apply-entry.ts';
-import type { WriteTarget } from '../write/buffer.ts';
+import type { WriteTarget } from '../../storage/values.ts';
 import { executeWrite } from '../write/execute.ts';
 import { checkOpsInRegion, keysOfOp } from '../write/operations.ts';
 import type { LogSpan } from './summaries.ts';
@@ -37,11 +35,11 @@ function withPlainWrites(command: WriteCommand): WriteCommand {
 export function replayLog(engine: Engine, region: Region, span: LogSpan, target: WriteTarget): void {
   let maxTs = span.throughTs;
   for (let index = span.index + 1; index <= span.lastIndex; index++) {
-    const bytes = engine.getSync(raftLogKey(region.id, logIndex(index)));
-    if (bytes === undefined) {
+    const entry = readEntry(engine, region.id, index);
+    if (entry === undefined) {
       return;
     }
-    const payload = decodePayload(decodeEntry(bytes));
+    const payload = decodePayload(entry);
     const command = payload.type === 'command' ? payload.command : undefined;
     if (command === undefined || checkEpochAtApply(command, region) !== undefined) {
       continue;

@@ -1,7 +1,6 @@
 /** Executes ComputeHash and VerifyHash. */
 import type { AdminCommand } from '../../codec/command.ts';
-import { encodeFence } from '../../codec/raft-records.ts';
-import { fenceKey } from '../../engine/keyspace.ts';
+import { fences } from '../../storage/region-records.ts';
 import { type AdminExecution, type AdminInput, applied } from '../apply/admin-execution.ts';
 import { isReloaded } from '../maintenance/gate.ts';
 
@@ -30,9 +29,9 @@ export function execVerifyHash(
   if (result?.type === 'verify-hash' && !result.matched) {
     // The fence is written together with the applied index, because a restart does not execute this entry again.
     const reason = result.isUnclear ? 'unclear' : 'divergent';
-    batch.put(fenceKey(region.id), encodeFence({ peerId, index, reason, wallMs: 0 }));
+    fences.put(batch, region.id, { peerId, index, reason, wallMs: 0 });
   } else if (result !== undefined && isReloaded(region)) {
-    batch.del(fenceKey(region.id));
+    fences.delete(batch, region.id);
   }
   return applied(input, { result });
 }

@@ -1,15 +1,13 @@
 /** The fence on disk. It goes with the data in the batch of a split or a merge: no crash leaves them without it. */
-import { decodeFence, encodeFence } from '../../codec/raft-records.ts';
 import type { Fence } from '../../codec/store-record.ts';
-import { fenceKey } from '../../engine/keyspace.ts';
 import type { Region } from '../../meta/region.ts';
+import { fences } from '../../storage/region-records.ts';
 import type { AdminInput } from '../apply/admin-execution.ts';
 import type { StoreContext } from '../context.ts';
 
 /** The fence of this very replica, not of one that was here before. */
 export function readFence({ engine }: StoreContext, region: Region, peerId: number | undefined): Fence | undefined {
-  const bytes = engine.getSync(fenceKey(region.id));
-  const found = bytes === undefined ? undefined : decodeFence(bytes);
+  const found = fences.read(engine, region.id);
   return found?.peerId === peerId ? found : undefined;
 }
 
@@ -18,6 +16,6 @@ export function handFenceOn({ ctx, batch }: AdminInput, from: Region, to: Region
   const [giver, peerId] = [from, to].map(({ peers }) => peers.find(({ storeId }) => storeId === ctx.storeId)?.id);
   const fence = readFence(ctx, from, giver);
   if (fence !== undefined && peerId !== undefined) {
-    batch.put(fenceKey(to.id), encodeFence({ ...fence, peerId }));
+    fences.put(batch, to.id, { ...fence, peerId });
   }
 }

@@ -5,9 +5,8 @@
  * is on disk before anybody relies on it and ends with the replica, or with a whole new copy of the data.
  */
 import type { Fence } from '../../codec/store-record.ts';
-import { encodeFence } from '../../codec/raft-records.ts';
 import type { RegionError } from '../../codec/region-error.ts';
-import { fenceKey } from '../../engine/keyspace.ts';
+import { fences } from '../../storage/region-records.ts';
 import { isReloaded } from '../maintenance/gate.ts';
 import { evacuate } from '../membership/transfer-leader.ts';
 import { messageOnly, notLeader } from '../refusal.ts';
@@ -27,7 +26,7 @@ export function fence(replica: Replica, index: number, reason: Fence['reason']):
   replica.log.error({ index, reason }, 'this replica is fenced: its data differs from the other replicas');
   const batch = ctx.engine.createBatch();
   // A crash before this is durable: the next check finds the same.
-  batch.put(fenceKey(replica.regionId), encodeFence(replica.fence as unknown as Fence));
+  fences.put(batch, replica.regionId, replica.fence as unknown as Fence);
   ctx.write(batch, () => {});
   leaveLead(replica);
 }
@@ -57,7 +56,7 @@ export function liftFence(replica: Replica): void {
   const { ctx } = replica;
   const batch = ctx.engine.createBatch();
   // A crash before this is durable leaves the fence: the replica is replaced although it need not be.
-  batch.del(fenceKey(replica.regionId));
+  fences.delete(batch, replica.regionId);
   ctx.write(batch, () => {});
   replica.log.info({}, 'the fence was lifted: the data is correct again');
 }

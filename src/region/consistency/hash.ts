@@ -2,12 +2,13 @@
  * Hash of a region's content at one log index: the stored pairs of its range and its region record, read page by page
  * from an engine snapshot. Replicas that applied the same log get the same hash.
  */
-import { equalBytes, keyAfter } from '../../base/bytes.ts';
+import { equalBytes } from '../../base/bytes.ts';
 import { Hash64 } from '../../base/hash.ts';
 import type { KeyRange } from '../../base/key-range.ts';
 import { KIB } from '../../base/units.ts';
 import { familiesOf, familyOf } from '../../engine/families.ts';
 import type { EngineSnapshot } from '../../env/engine.ts';
+import { familyCursor } from '../../storage/pages.ts';
 import type { StoreContext } from '../context.ts';
 import { sleep } from '../../env/clock.ts';
 import { stopOnReadFailure } from '../jobs/engine-failure.ts';
@@ -87,27 +88,19 @@ export class HashJob {
     const read = { sizeBytes: 0, keys: 0 };
     let toldMs = ctx.clock.monoMs();
     try {
-      let ranges = familiesOf({ versioning }).flatMap((family) => (family.isHashed ? [family.storedRange(range)] : []));
-      for (let current = ranges[0]; current !== undefined && !this.#isCancelled; current = ranges[0]) {
-        let { start } = current;
+      const families = familiesOf({ versioning }).filter(({ isHashed }) => isHashed);
+      for (const cursor = familyCursor(ctx.engine, families, range); !cursor.isDone && !this.#isCancelled; ) {
         const startedMs = ctx.clock.monoMs();
-        const page = await ctx.engine.scan({
-          range: current,
-          limit: PAGE_KEYS,
-          maxBytes: PAGE_BYTES,
-          snapshot: this.#snapshot,
-        });
-        const family = familyOf(current.start);
+        const page = await cursor.next({ limit: PAGE_KEYS, maxBytes: PAGE_BYTES, snapshot: this.#snapshot });
+        const family = familyOf(page.covered.start);
         for (const [key, value] of page.entries) {
           if (family?.isGarbage?.(key, versioning) !== true) {
             hash.update(key).update(value);
             read.sizeBytes += key.length + value.length;
             read.keys += Number(family?.isKey?.(value.length) === true);
           }
-          start = keyAfter(key);
         }
-        ranges = page.more ? ranges.with(0, { start, end: current.end }) : ranges.slice(1);
-        const more = ranges.length > 0;
+        const more = !cursor.isDone;
         const nowMs = ctx.clock.monoMs();
         if (more && nowMs - toldMs >= PROGRESS_MS && !this.#isCancelled) {
           toldMs = nowMs;

@@ -2,9 +2,9 @@
 import { EMPTY_BYTES } from '../../base/bytes.ts';
 import type { RegionId } from '../../base/ids.ts';
 import { NO_ITEMS } from '../../base/short-list.ts';
-import { decodeRegionLocalState, encodeRegionLocalState } from '../../codec/raft-records.ts';
-import { regionStateKey } from '../../engine/keyspace.ts';
+import { encodeRegionLocalState } from '../../codec/raft-records.ts';
 import type { Region } from '../../meta/region.ts';
+import { regionStates } from '../../storage/region-records.ts';
 import type { StoreContext } from '../context.ts';
 import { isReloaded } from '../maintenance/gate.ts';
 import type { ExecResult } from '../messages.ts';
@@ -37,8 +37,8 @@ export class OwnHash {
   /** Hashes the region as of exactly `index`, from an engine snapshot, while later entries go on. Everything before is durable. */
   start(index: number, region: Region): void {
     const { engine, router } = this.#ctx;
-    const bytes = engine.getSync(regionStateKey(this.#regionId));
-    if (bytes === undefined) {
+    const state = regionStates.read(engine, this.#regionId);
+    if (state === undefined) {
       this.#ctx.abort(`region ${this.#regionId} has no record of its own`);
     }
     this.stop();
@@ -48,7 +48,7 @@ export class OwnHash {
       range: region.range,
       versioning: region.versioning,
       // A reload is about the data alone: they stand still, so the same hash can be had at a later index.
-      regionState: isReloaded(region) ? EMPTY_BYTES : encodeRegionLocalState(decodeRegionLocalState(bytes)),
+      regionState: isReloaded(region) ? EMPTY_BYTES : encodeRegionLocalState(state),
       isUrgent: isReloaded(region),
       onProgress: () => void router.toReplica(this.#regionId, { type: 'hash-progress' }),
       done: (hash, read) => {

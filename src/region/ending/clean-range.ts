@@ -8,23 +8,20 @@
  * part that stays covered has a new owner, who wiped it before moving in.
  */
 import { assert } from '../../base/assert.ts';
-import { keyAfter } from '../../base/bytes.ts';
 import { compareEnds, isEmptyRange, rangesOverlap, type KeyRange } from '../../base/key-range.ts';
-import { decodeCleanTask, encodeCleanTask } from '../../codec/raft-records.ts';
 import { FAMILIES, storedRanges } from '../../engine/families.ts';
-import { pendingCleanKey, pendingCleanNumber, pendingCleanRange } from '../../engine/keyspace.ts';
 import type { WriteBatch } from '../../env/engine.ts';
+import { deleteRanges, familyCursor } from '../../storage/pages.ts';
+import { cleanTasks, listCleanTasks } from '../../storage/region-records.ts';
 import { isBiased } from '../bias.ts';
 import type { StoreContext } from '../context.ts';
 import { writeBatch } from '../jobs/engine-steps.ts';
 import { JobQueue } from '../jobs/job-queue.ts';
-import type { SpaceReclaimer } from '../jobs/reclaim-space.ts';
 
 /** Pause before a task starts and between looks at parts that are still covered. */
 const RETRY_MS = 50;
 /** Looks after which a covered part counts as owned by somebody else. */
 const TRIES_MAX = 100;
-const PAGE_TASKS = 256;
 
 type CleanContext = Pick<
   StoreContext,
@@ -42,15 +39,13 @@ interface Task {
 
 export class RangeCleaner {
   readonly #ctx: CleanContext;
-  readonly #space: SpaceReclaimer;
   readonly #queue: JobQueue;
   readonly #tasks = new Map<number, Task>();
   #nextId = 1;
   #isStopped = false;
 
-  constructor(ctx: CleanContext, space: SpaceReclaimer) {
+  constructor(ctx: CleanContext) {
     this.#ctx = ctx;
-    this.#space = space;
     this.#queue = new JobQueue(ctx, 'cleaning ranges');
   }
 
@@ -62,12 +57,12 @@ export class RangeCleaner {
   /** Notes a task in `batch`; it must be started once the batch is durable. */
   add(batch: WriteBatch, range: KeyRange): number {
     let id = this.#nextId;
-    while (this.#ctx.engine.getSync(pendingCleanKey(id)) !== undefined) {
+    while (cleanTasks.read(this.#ctx.engine, id) !== undefined) {
       // Tasks of an earlier process that are not taken up yet.
       id++;
     }
     this.#nextId = id + 1;
-    batch.put(pendingCleanKey(id), encodeCleanTask({ range }));
+    cleanTasks.put(batch, id, { range });
     this.#tasks.set(id, { id, range, remaining: [range], tries: 0, isStarted: false });
     return id;
   }
@@ -90,21 +85,14 @@ export class RangeCleaner {
 
   /** Takes up the tasks a crash interrupted, then looks for data in gaps between regions. Call it with the map complete. */
   async resume(): Promise<void> {
-    let { start } = pendingCleanRange();
-    const { end } = pendingCleanRange();
-    for (let more = true; more; ) {
-      const page = await this.#ctx.engine.scan({ range: { start, end }, limit: PAGE_TASKS });
-      for (const [key, value] of page.entries) {
-        const id = pendingCleanNumber(key);
+    for await (const page of listCleanTasks(this.#ctx.engine)) {
+      for (const [id, { range }] of page) {
         if (!this.#tasks.has(id)) {
-          const { range } = decodeCleanTask(value);
           this.#tasks.set(id, { id, range, remaining: [range], tries: 0, isStarted: true });
           this.#schedule(this.#tasks.get(id) as Task);
         }
         this.#nextId = Math.max(this.#nextId, id + 1);
-        start = keyAfter(key);
       }
-      ({ more } = page);
     }
     await this.#cleanGaps();
   }
@@ -151,8 +139,8 @@ export class RangeCleaner {
   }
 
   async #hasAny(gap: KeyRange): Promise<boolean> {
-    for (const range of storedRanges(gap)) {
-      if ((await this.#ctx.engine.scan({ range, limit: 1, keysOnly: true })).entries.length > 0) {
+    for (const cursor = familyCursor(this.#ctx.engine, FAMILIES, gap); !cursor.isDone; ) {
+      if ((await cursor.next({ limit: 1, keysOnly: true })).entries.length > 0) {
         return true;
       }
     }
@@ -184,11 +172,11 @@ export class RangeCleaner {
     }
     this.#ctx.failpoints.hit('clean::before-forget');
     const batch = this.#ctx.engine.createBatch();
-    batch.del(pendingCleanKey(task.id));
+    cleanTasks.delete(batch, task.id);
     await writeBatch(this.#ctx, batch);
     this.#tasks.delete(task.id);
     if (covered.length === 0) {
-      storedRanges(task.range, ({ isCounted }) => isCounted).forEach((range) => this.#space.measured(range, 0));
+      storedRanges(task.range).forEach((range) => this.#ctx.engine.garbage?.measured(range, 0));
     }
     this.#ctx.router.toStore({ type: 'range-cleaned', range: task.range });
   }
@@ -211,27 +199,6 @@ export class RangeCleaner {
     return { start, end: part.end };
   }
 
-  /**
-   * Returns one page of the stored keys of the first family that has any in the range.
-   * `resumeAt` is the user key from which records may remain, or undefined if these keys are the last ones.
-   */
-  async #nextKeys(range: KeyRange, limit: number): Promise<{ keys: Uint8Array[]; resumeAt: Uint8Array | undefined }> {
-    for (const family of FAMILIES) {
-      const { entries, more } = await this.#ctx.engine.scan({
-        range: family.storedRange(range),
-        limit,
-        keysOnly: true,
-      });
-      const keys = entries.map(([key]) => key);
-      const last = keys.at(-1);
-      if (last !== undefined) {
-        const isLastFamily = family === FAMILIES.at(-1);
-        return { keys, resumeAt: isLastFamily ? (more ? family.userKeyOf(last) : undefined) : range.start };
-      }
-    }
-    return { keys: [], resumeAt: undefined };
-  }
-
   /** Deletes the free stretches of a part; returns those that are covered by live regions. */
   async #cleanPart(task: Task, part: KeyRange): Promise<KeyRange[]> {
     const { engine, meta, config, failpoints } = this.#ctx;
@@ -244,24 +211,19 @@ export class RangeCleaner {
         break;
       }
       const limit = isBiased(failpoints, 'bias::small-clean-batch') ? 1 : config.cleanBatchKeys;
-      const { keys, resumeAt } = await this.#nextKeys(stretch, limit);
-      if (meta.overlapping(stretch).length > 0) {
-        // The map changed while the keys were read.
-        rest = { start: stretch.start, end: part.end };
-        continue;
-      }
-      const batch = engine.createBatch();
-      for (const key of keys) {
-        batch.del(key);
-      }
-      if (batch.count > 0) {
+      const isClean = await deleteRanges(engine, storedRanges(stretch), limit, async (batch) => {
+        this.#queue.checkpoint();
+        if (meta.overlapping(stretch).length > 0) {
+          // The map changed while the keys were read.
+          return false;
+        }
         failpoints.hit('clean::before-batch');
         await writeBatch(this.#ctx, batch);
         failpoints.hit('clean::after-batch');
-      }
-      const next = resumeAt ?? stretch.end;
-      const isLast = next.length === 0 || (part.end.length > 0 && isEmptyRange({ start: next, end: part.end }));
-      rest = resumeAt === undefined && isLast ? undefined : { start: next, end: part.end };
+        return true;
+      });
+      const isLast = isClean && compareEnds(stretch.end, part.end) >= 0;
+      rest = isLast ? undefined : { start: isClean ? stretch.end : stretch.start, end: part.end };
     }
     this.#ctx.log.debug({ task: task.id, covered: covered.length }, 'cleaned a part of a range');
     return covered;

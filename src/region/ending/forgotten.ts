@@ -9,12 +9,12 @@
  *                                        yes: go along with its snapshot ◄───────────┘
  * ```
  */
-import { logIndex } from '../../base/ids.ts';
 import { subtractRange, type KeyRange } from '../../base/key-range.ts';
-import { decodeApplyState, decodeEntry, decodeRaftCommand, decodeRaftLocalState } from '../../codec/raft-records.ts';
-import { applyStateKey, raftLogKey, raftStateKey } from '../../engine/keyspace.ts';
+import { decodeRaftCommand } from '../../codec/raft-records.ts';
 import type { Region } from '../../meta/region.ts';
 import { EntryType } from '../../raft/types.ts';
+import { raftStates, readEntry } from '../../storage/raft-log.ts';
+import { applyStates } from '../../storage/region-records.ts';
 import type { StoreContext } from '../context.ts';
 import { validateTarget } from '../merge/validate-target.ts';
 import type { Replica } from '../replica.ts';
@@ -45,15 +45,13 @@ function isAwaited({ engine, meta }: StoreContext, { id, range }: LastKnown): bo
     range.end.length === 0 ? undefined : meta.regionOfKey(range.end),
   ];
   return neighbours.some((neighbour) => {
-    const applied = neighbour && engine.getSync(applyStateKey(neighbour.id));
-    const raft = neighbour && engine.getSync(raftStateKey(neighbour.id));
+    const applied = neighbour && applyStates.read(engine, neighbour.id);
+    const raft = neighbour && raftStates.read(engine, neighbour.id);
     if (neighbour === undefined || applied === undefined || raft === undefined) {
       return false;
     }
-    const { lastIndex } = decodeRaftLocalState(raft);
-    for (let index = decodeApplyState(applied).appliedIndex + 1; index <= lastIndex; index++) {
-      const bytes = engine.getSync(raftLogKey(neighbour.id, logIndex(index)));
-      const entry = bytes === undefined ? undefined : decodeEntry(bytes);
+    for (let index = applied.appliedIndex + 1; index <= raft.lastIndex; index++) {
+      const entry = readEntry(engine, neighbour.id, index);
       if (entry?.type === EntryType.Normal && entry.data.length > 0) {
         const command = decodeRaftCommand(entry.data);
         if (command.type === 'admin' && command.command.type === 'commit-merge' && command.command.source.id === id) {

@@ -21,10 +21,9 @@
  * stay, because they are the target's.
  */
 import { assert } from '../../base/assert.ts';
-import { logIndex } from '../../base/ids.ts';
-import { encodeRegionLocalState } from '../../codec/raft-records.ts';
-import { applyStateKey, fenceKey, raftLogKey, raftStateKey, regionStateKey } from '../../engine/keyspace.ts';
 import { buriedRegion } from '../../meta/region.ts';
+import { deleteEntries, raftStates } from '../../storage/raft-log.ts';
+import { applyStates, fences, putRegion } from '../../storage/region-records.ts';
 import { epochNotMatch, regionNotFound } from '../refusal.ts';
 import { stopCheckingMerge } from '../merge/notices.ts';
 import { putRemoval } from '../redirect/records.ts';
@@ -118,20 +117,18 @@ export function continueDestroy(replica: Replica): void {
   const region = buriedRegion(replica.region, replica.peer);
   if (!life.keepData) {
     // Otherwise the batch that took the data in has left a tombstone that names the merge.
-    batch.put(regionStateKey(regionId), encodeRegionLocalState({ state: 'tombstone', region, mergeState: undefined }));
+    putRegion(batch, { state: 'tombstone', region, mergeState: undefined });
   }
-  batch.del(raftStateKey(regionId));
+  raftStates.delete(batch, regionId);
   if (replica.isInitialized && !life.keepData) {
     putRemoval(batch, replica.region, replica.leaderPeer());
     ctx.meta.redirects.removed(replica.region, replica.leaderPeer(), ctx.clock.monoMs());
   }
-  batch.del(applyStateKey(regionId));
-  batch.del(fenceKey(regionId));
+  applyStates.delete(batch, regionId);
+  fences.delete(batch, regionId);
   const { storage } = replica;
-  for (let i = Math.min(replica.progress.storedFrom, storage.firstIndex()); i <= storage.lastIndex(); i++) {
-    batch.del(raftLogKey(regionId, logIndex(i)));
-  }
-  ctx.workers.logCut(regionId, storage.firstIndex(), storage.lastIndex(), storage.logSize.bytes);
+  deleteEntries(batch, regionId, Math.min(replica.progress.storedFrom, storage.firstIndex()), storage.lastIndex());
+  ctx.engine.garbage?.logTruncated(regionId, storage.firstIndex(), storage.lastIndex(), storage.logSize.bytes);
   const cleanTask =
     life.keepData || !replica.isInitialized ? undefined : ctx.workers.addCleanTask(batch, replica.region.range);
   ending.life = { type: 'destroying', keepData: life.keepData };

@@ -1,12 +1,12 @@
 /** The fast path executes committed entries as the apply FSM would, and writes their effects together with the apply state. */
 import { withoutFirst } from '../../base/short-list.ts';
 import type { WriteCommand, WriteOp } from '../../codec/command.ts';
-import { decodeRaftCommand, encodeApplyState } from '../../codec/raft-records.ts';
+import { decodeRaftCommand } from '../../codec/raft-records.ts';
 import { RecordError } from '../../codec/record.ts';
-import { applyStateKey } from '../../engine/keyspace.ts';
 import type { WriteBatch } from '../../env/engine.ts';
 import type { Region } from '../../meta/region.ts';
 import { type Entry, EntryType } from '../../raft/types.ts';
+import { applyStates } from '../../storage/region-records.ts';
 import { checkEpochAtApply } from '../apply/admin-commands.ts';
 import { executeObserved } from '../changes/recorder.ts';
 import { advance, withCommit } from '../log/apply-state.ts';
@@ -95,7 +95,7 @@ function fill(path: FastPath, batch: WriteBatch): void {
     path.writing = waiting;
     path.waiting = undefined;
     waiting.writes.drainTo(batch);
-    batch.put(applyStateKey(path.regionId), encodeApplyState(waiting.applyState));
+    applyStates.put(batch, path.regionId, waiting.applyState);
   }
 }
 

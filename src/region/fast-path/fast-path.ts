@@ -27,19 +27,19 @@ import type { Peer, Region } from '../../meta/region.ts';
 import type { Lease } from '../../raft/lease.ts';
 import type { SteadyState } from '../../raft/steady.ts';
 import type { Entry, Message } from '../../raft/types.ts';
+import { putEntry, raftStates } from '../../storage/raft-log.ts';
 import type { ApplierState } from '../apply/apply-fsm.ts';
 import type { HistoryTail } from '../changes/read.ts';
 import type { Recording } from '../changes/recorder.ts';
 import type { StoreContext } from '../context.ts';
 import { growthBudget } from '../hibernation/periodic-work.ts';
 import type { HibernationView } from '../hibernation/state.ts';
-import { putEntry, putRaftState } from '../log/storage.ts';
 import type { ReadRequest, ReplicaMsg } from '../messages.ts';
 import type { QueuedProposal } from '../proposal-queue.ts';
 import type { Replica } from '../replica.ts';
 import { reportOverdueAtMs } from '../report/heartbeat.ts';
 import type { LoadWatch } from '../split/load-watch.ts';
-import { WriteBuffer } from '../write/buffer.ts';
+import { WriteBuffer } from '../../storage/values.ts';
 
 /** An entry that has not been executed yet. */
 export interface PendingEntry {
@@ -174,7 +174,7 @@ export class FastPath {
   }
 
   storeRaftState(batch: WriteBatch): void {
-    putRaftState(batch, this.regionId, this.raftState);
+    raftStates.put(batch, this.regionId, this.raftState);
   }
 
   send(to: Peer, message: Message): void {

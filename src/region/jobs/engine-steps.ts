@@ -1,7 +1,7 @@
 /** Bounded steps that background jobs are made of. */
-import { keyAfter } from '../../base/bytes.ts';
-import { isEmptyRange, type KeyRange } from '../../base/key-range.ts';
+import type { KeyRange } from '../../base/key-range.ts';
 import type { WriteBatch } from '../../env/engine.ts';
+import { deleteRanges } from '../../storage/pages.ts';
 import type { StoreContext } from '../context.ts';
 import type { JobQueue } from './job-queue.ts';
 
@@ -9,28 +9,13 @@ import type { JobQueue } from './job-queue.ts';
 export const writeBatch = (ctx: Pick<StoreContext, 'write'>, batch: WriteBatch): Promise<void> =>
   new Promise((resolve) => ctx.write(batch, resolve));
 
-/**
- * Deletes every stored key of a range in batches of at most `batchKeys`, each durable before the next. The caller knows
- * that nothing else writes to the range. A crash leaves a part; deleting again is harmless.
- */
-export async function deleteStoredRange(
-  ctx: Pick<StoreContext, 'engine' | 'write'>,
-  range: KeyRange,
-  batchKeys: number,
+/** Deletes ranges of stored keys as part of a job, which ends between two batches if the store stops. */
+export const deleteInJob = (
+  ctx: Pick<StoreContext, 'engine' | 'write' | 'config'>,
+  ranges: readonly KeyRange[],
   queue: JobQueue,
-): Promise<void> {
-  let { start } = range;
-  for (let more = true; more && !isEmptyRange({ start, end: range.end }); ) {
+): Promise<unknown> =>
+  deleteRanges(ctx.engine, ranges, ctx.config.cleanBatchKeys, (batch) => {
     queue.checkpoint();
-    const page = await ctx.engine.scan({ range: { start, end: range.end }, limit: batchKeys, keysOnly: true });
-    const batch = ctx.engine.createBatch();
-    for (const [key] of page.entries) {
-      batch.del(key);
-      start = keyAfter(key);
-    }
-    if (batch.count > 0) {
-      await writeBatch(ctx, batch);
-    }
-    ({ more } = page);
-  }
-}
+    return writeBatch(ctx, batch);
+  });

@@ -1,6 +1,5 @@
 /** Compaction of the Raft log: the leader proposes it, every replica deletes after applying it. */
-import { logIndex } from '../../base/ids.ts';
-import { raftLogKey } from '../../engine/keyspace.ts';
+import { deleteEntries } from '../../storage/raft-log.ts';
 import { isBiased } from '../bias.ts';
 import { checkAdmin, proposeAdmin } from '../admin-proposal.ts';
 import type { AdminRequest } from '../messages.ts';
@@ -78,13 +77,16 @@ export function onCompactLogApplied(replica: Replica, truncatedIndex: number): v
   const { ctx, regionId } = replica;
   replica.storage.cache.evictTo(truncatedIndex);
   const { progress } = replica;
-  ctx.workers.logCut(regionId, progress.storedFrom, truncatedIndex, replica.storage.logSize.cutTo(truncatedIndex));
+  ctx.engine.garbage?.logTruncated(
+    regionId,
+    progress.storedFrom,
+    truncatedIndex,
+    replica.storage.logSize.cutTo(truncatedIndex),
+  );
   while (progress.storedFrom <= truncatedIndex) {
     const batch = ctx.engine.createBatch();
     const end = Math.min(truncatedIndex, progress.storedFrom + DELETE_BATCH_MAX - 1);
-    for (let index = progress.storedFrom; index <= end; index++) {
-      batch.del(raftLogKey(regionId, logIndex(index)));
-    }
+    deleteEntries(batch, regionId, progress.storedFrom, end);
     progress.deletedTo(end);
     ctx.write(batch, () => {});
   }

@@ -7,8 +7,8 @@ import type { AdminCommand, WriteOp } from '../../codec/command.ts';
 import { EXPIRY_MS_MAX } from '../../codec/data-value.ts';
 import { decodeRaftCommand } from '../../codec/raft-records.ts';
 import { RecordError } from '../../codec/record.ts';
-import { regionStateKey } from '../../engine/keyspace.ts';
 import { POSITION_MAX } from '../../raft/message.ts';
+import { regionStates } from '../../storage/region-records.ts';
 import type { RaftstoreConfig } from '../config.ts';
 import type { StoreContext } from '../context.ts';
 import { commandProblem } from '../txn/gate.ts';
@@ -86,7 +86,7 @@ export function adminProblem(
       }
       // The keys of a region that exists already would belong to nobody.
       const known = regions.find(
-        (id) => ctx.meta.regions.has(regionId(id)) || ctx.engine.getSync(regionStateKey(regionId(id))) !== undefined,
+        (id) => ctx.meta.regions.has(regionId(id)) || regionStates.read(ctx.engine, regionId(id)) !== undefined,
       );
       return known === undefined
         ? command.children.map((child) => keyProblem(child.splitKey, ctx.config)).find((one) => one !== undefined)

@@ -6,11 +6,9 @@
  * still in the cache until they are durable, and nothing that promises them leaves before the batch is durable.
  */
 import { assert } from '../../base/assert.ts';
-import { logIndex, type RegionId } from '../../base/ids.ts';
-import { decodeEntry, encodeEntry, encodeRaftLocalState } from '../../codec/raft-records.ts';
+import type { RegionId } from '../../base/ids.ts';
 import { INIT_LOG_INDEX, INIT_LOG_TERM, type ApplyState, type RaftLocalState } from '../../codec/store-record.ts';
 import { CorruptionError, type Engine, type WriteBatch } from '../../env/engine.ts';
-import { raftLogKey, raftStateKey } from '../../engine/keyspace.ts';
 import type { Region } from '../../meta/region.ts';
 import {
   COMPACTED,
@@ -22,6 +20,7 @@ import {
   type LogStorage,
   type Snapshot,
 } from '../../raft/types.ts';
+import { deleteEntries, putEntry, raftStates, readEntry } from '../../storage/raft-log.ts';
 import { EntryCache } from './entry-cache.ts';
 import { LogSize } from './size.ts';
 
@@ -29,18 +28,6 @@ import { LogSize } from './size.ts';
 const ENTRY_OVERHEAD_BYTES = 16;
 
 export const entrySizeBytes = (entry: Entry): number => entry.data.length + ENTRY_OVERHEAD_BYTES;
-
-/** @returns the bytes that it takes */
-export function putEntry(batch: WriteBatch, region: RegionId, entry: Entry): number {
-  const key = raftLogKey(region, logIndex(entry.index));
-  const stored = encodeEntry(entry);
-  batch.put(key, stored);
-  return key.length + stored.length;
-}
-
-export function putRaftState(batch: WriteBatch, region: RegionId, state: RaftLocalState): void {
-  batch.put(raftStateKey(region), encodeRaftLocalState(state));
-}
 
 /** Membership of a region as the Raft core sees it. */
 export function confStateOf(region: Region): ConfState {
@@ -237,9 +224,7 @@ export class ReplicaStorage implements LogStorage {
       for (const entry of entries) {
         this.logSize.append(entry.index, putEntry(batch, this.regionId, entry));
       }
-      for (let stale = newLast.index + 1; stale <= lastIndex; stale++) {
-        batch.del(raftLogKey(this.regionId, logIndex(stale)));
-      }
+      deleteEntries(batch, this.regionId, newLast.index + 1, lastIndex);
       lastIndex = newLast.index;
       this.#lastTerm = newLast.term;
       this.cache.append(entries);
@@ -262,7 +247,7 @@ export class ReplicaStorage implements LogStorage {
   }
 
   putRaftState(batch: WriteBatch): void {
-    putRaftState(batch, this.regionId, this.raftState);
+    raftStates.put(batch, this.regionId, this.raftState);
   }
 
   /**
@@ -304,14 +289,13 @@ export class ReplicaStorage implements LogStorage {
   }
 
   #read(index: number): Entry {
-    const bytes = this.#engine.getSync(raftLogKey(this.regionId, logIndex(index)));
-    if (bytes === undefined) {
+    const entry = readEntry(this.#engine, this.regionId, index);
+    if (entry === undefined) {
       throw new CorruptionError(`log entry ${index} of region ${this.regionId} is missing`, {
         regionId: this.regionId,
         index,
       });
     }
-    const entry = decodeEntry(bytes);
     if (entry.index !== index) {
       throw new CorruptionError(`log entry ${index} of region ${this.regionId} holds index ${entry.index}`, {
         regionId: this.regionId,

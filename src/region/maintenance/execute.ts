@@ -1,7 +1,8 @@
 /** Executes SetMaintenance: the descriptor with its new mode, and the way for clients who know the version before. */
 import type { AdminCommand } from '../../codec/command.ts';
 import type { Region } from '../../meta/region.ts';
-import { type AdminExecution, type AdminInput, applied, putNormal } from '../apply/admin-execution.ts';
+import { putNormal } from '../../storage/region-records.ts';
+import { type AdminExecution, type AdminInput, applied } from '../apply/admin-execution.ts';
 import { breakHistory } from '../changes/execute.ts';
 import { putRedirect } from '../redirect/records.ts';
 import { isReloaded } from './gate.ts';

@@ -4,14 +4,8 @@ import { peerId } from '../../base/ids.ts';
 import type { AdminCommand } from '../../codec/command.ts';
 import { buriedRegion, findPeer } from '../../meta/region.ts';
 import type { ConfChangeV2 } from '../../raft/types.ts';
-import {
-  type AdminExecution,
-  type AdminInput,
-  applied,
-  putNormal,
-  putRegion,
-  refusedBy,
-} from '../apply/admin-execution.ts';
+import { putNormal, putRegion } from '../../storage/region-records.ts';
+import { type AdminExecution, type AdminInput, applied, refusedBy } from '../apply/admin-execution.ts';
 import { changePeers } from './change-peers.ts';
 
 /** A conf change entry: `command` came in its context. */

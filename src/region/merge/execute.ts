@@ -3,34 +3,16 @@
  * Every replica comes to the same result, from entry and disk alone.
  */
 import { assert } from '../../base/assert.ts';
-import { regionId } from '../../base/ids.ts';
 import type { AdminCommand } from '../../codec/command.ts';
-import { decodeApplyState } from '../../codec/raft-records.ts';
 import type { MergeState } from '../../codec/store-record.ts';
-import { applyStateKey } from '../../engine/keyspace.ts';
 import { laterTs, nextCommitTs } from '../../meta/timestamp.ts';
 import { regionsEqual } from '../../meta/region.ts';
-import {
-  type AdminExecution,
-  type AdminInput,
-  applied,
-  committed,
-  putNormal,
-  putRegion,
-  readRegionState,
-  refusedBy,
-} from '../apply/admin-execution.ts';
+import { applyStates, putNormal, putRegion, regionStates } from '../../storage/region-records.ts';
+import { type AdminExecution, type AdminInput, applied, committed, refusedBy } from '../apply/admin-execution.ts';
 import { mergeHistory } from '../changes/boundary.ts';
-import type { StoreContext } from '../context.ts';
 import { putRedirect } from '../redirect/records.ts';
 import { beforePrepare, extendByMerge, prepareMergeRegion, rollbackMergeRegion } from './descriptors.ts';
 import { handFenceOn } from '../consistency/fence-record.ts';
-
-/** Undefined if the region has no apply state here. */
-function readMaxTs(ctx: StoreContext, region: number): bigint | undefined {
-  const bytes = ctx.engine.getSync(applyStateKey(regionId(region)));
-  return bytes === undefined ? undefined : decodeApplyState(bytes).maxTs;
-}
 
 /** The source is frozen. */
 export function execPrepareMerge(
@@ -82,14 +64,14 @@ export function execCommitMerge(
   if (releasedBy !== source.id) {
     return ctx.abort(`region ${target.id} waits for source ${source.id}, but source ${releasedBy} released it`);
   }
-  const state = readRegionState(ctx, source.id);
+  const state = regionStates.read(ctx.engine, source.id);
   if (state?.state !== 'merging' || state.mergeState?.commit !== commit || !regionsEqual(state.region, source)) {
     return ctx.abort(
       `source ${source.id} of a merge into region ${target.id} is not in the state the merge was decided on`,
     );
   }
   // Nothing behind PrepareMerge moves the source's timestamps, so they are the same wherever the merge is applied.
-  const sourceMaxTs = readMaxTs(ctx, source.id);
+  const sourceMaxTs = applyStates.read(ctx.engine, source.id)?.maxTs;
   if (sourceMaxTs !== command.sourceMaxTs) {
     return ctx.abort(
       `source ${source.id} has committed up to ${sourceMaxTs}, but its merge into region ${target.id} was decided at ${command.sourceMaxTs}`,
@@ -125,7 +107,7 @@ export function execRollbackMerge(
   if (!input.isFlushed) {
     return { type: 'flush-first' };
   }
-  const state = readRegionState(ctx, input.region.id);
+  const state = regionStates.read(ctx.engine, input.region.id);
   if (state?.state !== 'merging' || state.mergeState?.commit !== command.commit || !input.isMerging) {
     return ctx.abort(`region ${input.region.id} rolls back the merge at ${command.commit} without being in it`);
   }

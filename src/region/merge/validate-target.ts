@@ -2,9 +2,8 @@
  * What a store can say about the target of a merge: go on, wait, or impossible for good. Only a permanent reason may lead to
  * a vote for rolling the merge back.
  */
-import { decodeRegionLocalState } from '../../codec/raft-records.ts';
-import { regionStateKey } from '../../engine/keyspace.ts';
 import { findPeerOnStore, isEpochStale, type Region } from '../../meta/region.ts';
+import { regionStates } from '../../storage/region-records.ts';
 import type { StoreContext } from '../context.ts';
 
 export type TargetVerdict =
@@ -27,11 +26,10 @@ export function validateTarget(ctx: StoreContext, expected: Region): TargetVerdi
     }
     return { type: 'go', local };
   }
-  const bytes = ctx.engine.getSync(regionStateKey(expected.id));
-  if (bytes === undefined) {
+  const record = regionStates.read(ctx.engine, expected.id);
+  if (record === undefined) {
     return wait(`target region ${expected.id} is not on this store yet`);
   }
-  const record = decodeRegionLocalState(bytes);
   const { region, state } = record;
   if (region.peers.length > 0 && isEpochStale(expected.epoch, region.epoch)) {
     return impossible(`target region ${expected.id} was destroyed here at a later epoch`);

@@ -11,14 +11,13 @@
  * its next maintenance, when it noticed the latest change of a region, by its wall clock; the age goes on from there
  * after a restart. A crash before that note lets the age begin anew, and so does a wall clock that was set back.
  */
-import { compareBytes, equalBytes, keyAfter } from '../../base/bytes.ts';
+import { compareBytes, equalBytes } from '../../base/bytes.ts';
 import type { RegionId } from '../../base/ids.ts';
 import { intersectRanges, type KeyRange, rangeContains, rangeCovers } from '../../base/key-range.ts';
-import { decodeRedirect, encodeRedirect } from '../../codec/raft-records.ts';
 import type { Redirect } from '../../codec/store-record.ts';
-import { redirectKey, redirectRange, regionIdOfRedirectKey } from '../../engine/keyspace.ts';
 import type { Engine, WriteBatch } from '../../env/engine.ts';
 import type { Peer, Region } from '../../meta/region.ts';
+import { listRedirects, type RedirectId, redirects } from '../../storage/region-records.ts';
 
 /** What a request touches. */
 export type RequestSpan =
@@ -65,15 +64,13 @@ export const RETIRE_ALONE_THRESHOLDS = 10;
 
 /** Adds the record of what `before` was to the batch that changes it. */
 export function putRedirect(batch: WriteBatch, before: Region, newRegionId: RegionId): void {
-  batch.put(
-    redirectKey(before.id, before.epoch.version),
-    encodeRedirect({ type: 'range', version: before.epoch.version, range: before.range, newRegionId }),
-  );
+  const { version } = before.epoch;
+  redirects.put(batch, [before.id, version], { type: 'range', version, range: before.range, newRegionId });
 }
 
 /** Adds what a removed replica knew to the batch that writes its tombstone. */
 export function putRemoval(batch: WriteBatch, region: Region, leader: Peer | undefined): void {
-  batch.put(redirectKey(region.id, 0), encodeRedirect({ type: 'removed', region, leader }));
+  redirects.put(batch, [region.id, 0], { type: 'removed', region, leader });
 }
 
 export class Redirects {
@@ -81,7 +78,7 @@ export class Redirects {
   /** Regions whose latest change has no note of its time on disk. */
   readonly #undated = new Set<RegionId>();
   /** Keys of what was forgotten to make room. */
-  #garbage: Uint8Array[] = [];
+  #garbage: RedirectId[] = [];
   /** Regions that are redirected for as long as a document says so; undefined until the placement service has spoken. */
   #kept: ReadonlySet<RegionId> | undefined;
   #loadedAtMs = 0;
@@ -90,20 +87,14 @@ export class Redirects {
   async load(engine: Engine, now: { readonly monoMs: number; readonly wallMs: number }): Promise<void> {
     this.#loadedAtMs = now.monoMs;
     const noticed = new Map<RegionId, number>();
-    let range = redirectRange();
-    for (let more = true; more; ) {
-      const page = await engine.scan({ range, limit: 512 });
-      for (const [key, value] of page.entries) {
-        const id = regionIdOfRedirectKey(key);
-        const redirect = decodeRedirect(value);
+    for await (const page of listRedirects(engine)) {
+      for (const [id, redirect] of page) {
         if (redirect.type === 'noticed') {
           noticed.set(id, redirect.wallMs);
         } else {
           this.#note(id, redirect, now.monoMs);
         }
-        range = { start: keyAfter(key), end: range.end };
       }
-      ({ more } = page);
     }
     for (const [id, wallMs] of noticed) {
       const trail = this.#trails.get(id);
@@ -119,11 +110,11 @@ export class Redirects {
     for (const id of this.#undated) {
       const sinceMs = this.#trails.get(id)?.sinceMs ?? now.monoMs;
       const wallMs = Math.max(0, Math.floor(now.wallMs - (now.monoMs - sinceMs)));
-      batch.put(redirectKey(id, NOTICED_VERSION), encodeRedirect({ type: 'noticed', wallMs }));
+      redirects.put(batch, [id, NOTICED_VERSION], { type: 'noticed', wallMs });
     }
     this.#undated.clear();
     for (const key of this.#garbage) {
-      batch.del(key);
+      redirects.delete(batch, key);
     }
     this.#garbage = [];
   }
@@ -161,7 +152,7 @@ export class Redirects {
         this.#trails.delete(id);
         this.#undated.delete(id);
         for (const key of keysOfTrail(id, trail)) {
-          batch.del(key);
+          redirects.delete(batch, key);
         }
       }
     }
@@ -223,13 +214,13 @@ export class Redirects {
     if (trail.ranges.size > VERSIONS_MAX) {
       const oldest = Math.min(...trail.ranges.keys());
       trail.ranges.delete(oldest);
-      this.#garbage.push(redirectKey(id, oldest));
+      this.#garbage.push([id, oldest]);
     }
   }
 }
 
-const keysOfTrail = (id: RegionId, { ranges }: Trail): Uint8Array[] =>
-  [0, ...ranges.keys(), NOTICED_VERSION].map((version) => redirectKey(id, version));
+const keysOfTrail = (id: RegionId, { ranges }: Trail): RedirectId[] =>
+  [0, ...ranges.keys(), NOTICED_VERSION].map((version) => [id, version]);
 
 /** Whether everything the request touches lies in `range`. */
 export function spanIsIn(span: RequestSpan, range: KeyRange): boolean {

@@ -13,19 +13,18 @@ import { RecordError } from '../../codec/record.ts';
 import {
   decodePairs,
   decodeSnapshotDescriptor,
-  encodeStagingRecord,
   isChunkIntact,
   TransferHash,
   type SnapshotChunk,
   type StoredPair,
 } from '../../codec/snapshot-record.ts';
 import { familyOf, storedRanges } from '../../engine/families.ts';
-import { stagedChunkKey, stagingRecordKey } from '../../engine/keyspace.ts';
 import { sleep } from '../../env/clock.ts';
-import type { WriteBatch } from '../../env/engine.ts';
 import type { Region } from '../../meta/region.ts';
+import { stagedChunks, stagingRecords } from '../../storage/region-records.ts';
 import { isBiased } from '../bias.ts';
 import type { StoreContext } from '../context.ts';
+import { writeBatch } from '../jobs/engine-steps.ts';
 import type { StagedSnapshot } from '../messages.ts';
 
 /** Encoding overhead a chunk may have over its pairs. */
@@ -91,14 +90,14 @@ export class SnapshotReceiver {
     this.#sequence++;
     if (chunk.type === 'data') {
       this.#hash.add(chunk.payload);
-      batch.put(stagedChunkKey(stagingId, chunk.sequence), chunk.payload);
+      stagedChunks.put(batch, [stagingId, chunk.sequence], chunk.payload);
     } else {
       const record = { region, chunks: chunk.sequence, keys: this.#keys, sizeBytes: this.#sizeBytes };
-      batch.put(stagingRecordKey(stagingId), encodeStagingRecord(record));
+      stagingRecords.put(batch, stagingId, record);
     }
     this.#state = 'writing';
     ctx.failpoints.hit('snapshot::before-stage', region.id);
-    await this.#write(batch);
+    await writeBatch(ctx, batch);
     ctx.failpoints.hit('snapshot::after-stage', region.id);
     const delayMs = chunk.type === 'data' ? this.#owner.limiter.delayMs(chunk.payload.length, ctx.clock.monoMs()) : 0;
     if (delayMs > 0) {
@@ -128,10 +127,6 @@ export class SnapshotReceiver {
 
   #isClosed(): boolean {
     return this.#state === 'closed';
-  }
-
-  #write(batch: WriteBatch): Promise<void> {
-    return new Promise((resolve) => this.#owner.ctx.write(batch, resolve));
   }
 
   /** Why the chunk cannot be accepted; counts its pairs if it can. */

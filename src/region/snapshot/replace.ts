@@ -1,15 +1,15 @@
 /** The log batch with which a snapshot takes the place of what a replica was. */
 import { assert } from '../../base/assert.ts';
 import { equalBytes } from '../../base/bytes.ts';
-import { logIndex, regionId } from '../../base/ids.ts';
+import { regionId } from '../../base/ids.ts';
 import { subtractRange } from '../../base/key-range.ts';
-import { decodeRegionLocalState, encodeApplyState, encodeRegionLocalState } from '../../codec/raft-records.ts';
 import { decodeSnapshotDescriptor } from '../../codec/snapshot-record.ts';
 import type { MergeState } from '../../codec/store-record.ts';
-import { applyStateKey, raftLogKey, raftStateKey, regionStateKey } from '../../engine/keyspace.ts';
 import type { WriteBatch } from '../../env/engine.ts';
 import type { Region } from '../../meta/region.ts';
 import type { Entry, HardState, Snapshot } from '../../raft/types.ts';
+import { deleteEntries, raftStates } from '../../storage/raft-log.ts';
+import { applyStates, putRegion, regionStates } from '../../storage/region-records.ts';
 import { putRedirect } from '../redirect/records.ts';
 import { beforePrepare } from '../merge/descriptors.ts';
 import type { Replica } from '../replica.ts';
@@ -52,19 +52,14 @@ export function replaceBySnapshot(
   );
   const oldRegion = replica.region;
   const old = replica.storage;
-  for (let i = old.firstIndex(); i <= old.lastIndex(); i++) {
-    batch.del(raftLogKey(replica.regionId, logIndex(i)));
-  }
+  deleteEntries(batch, replica.regionId, old.firstIndex(), old.lastIndex());
   const promises = hardState ?? { term: old.raftState.term, vote: old.raftState.vote, commit: index };
-  replica.ctx.workers.logCut(replica.regionId, old.firstIndex(), old.lastIndex(), old.logSize.bytes);
+  replica.ctx.engine.garbage?.logTruncated(replica.regionId, old.firstIndex(), old.lastIndex(), old.logSize.bytes);
   old.resetTo(region, { index, term, maxTs }, promises);
   replica.region = region;
   old.putRaftState(batch);
-  batch.put(applyStateKey(replica.regionId), encodeApplyState(old.applyState));
-  batch.put(
-    regionStateKey(replica.regionId),
-    encodeRegionLocalState({ state: 'applying', region, mergeState: undefined }),
-  );
+  applyStates.put(batch, replica.regionId, old.applyState);
+  putRegion(batch, { state: 'applying', region, mergeState: undefined });
   replica.ctx.workers.recordInstall(batch, region, staged);
   const cleanTasks = giveUpOutside(replica, oldRegion, region, batch);
   const former = formerSelves(replica, oldRegion, region);
@@ -75,12 +70,9 @@ export function replaceBySnapshot(
     const dead = replica.ctx.meta.regions.get(source);
     assert(dead !== undefined, 'a source of an atomic snapshot is gone', { source });
     const mergeState = mergeOf(replica, dead, region);
-    batch.put(
-      regionStateKey(regionId(source)),
-      encodeRegionLocalState({ state: 'tombstone', region: dead, mergeState }),
-    );
-    batch.del(raftStateKey(regionId(source)));
-    batch.del(applyStateKey(regionId(source)));
+    putRegion(batch, { state: 'tombstone', region: dead, mergeState });
+    raftStates.delete(batch, regionId(source));
+    applyStates.delete(batch, regionId(source));
   }
   // What was proposed here in the range the snapshot covers may or may not be part of it.
   for (const proposal of replica.proposals.takeUpTo(index, 0)) {
@@ -99,8 +91,7 @@ export function replaceBySnapshot(
  */
 function mergeOf({ ctx: { engine, meta } }: Replica, source: Region, target: Region): MergeState | undefined {
   const told = meta.heardMerges.of(source.id, target.id);
-  const bytes = engine.getSync(regionStateKey(source.id));
-  const own = bytes === undefined ? undefined : decodeRegionLocalState(bytes).mergeState;
+  const own = regionStates.read(engine, source.id)?.mergeState;
   const attempt = own?.target.id === target.id ? own : { minIndex: 0, commit: 0, maxTs: 0n };
   return told === undefined
     ? undefined
@@ -136,8 +127,7 @@ function formerSelves(replica: Replica, oldRegion: Region, region: Region): Regi
   for (const source of meta.arrivals.dyingWith(replica.regionId)) {
     const dead = meta.regions.get(source);
     assert(dead !== undefined, 'a source of an atomic snapshot is gone', { source });
-    const bytes = engine.getSync(regionStateKey(regionId(source)));
-    const isMerging = bytes !== undefined && decodeRegionLocalState(bytes).state === 'merging';
+    const isMerging = regionStates.read(engine, dead.id)?.state === 'merging';
     former.push(dead, ...(isMerging ? [beforePrepare(dead)] : []));
   }
   return former;

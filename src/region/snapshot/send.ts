@@ -3,11 +3,10 @@
  * no chunk is read before it is wanted.
  */
 import { assert } from '../../base/assert.ts';
-import { keyAfter } from '../../base/bytes.ts';
-import type { KeyRange } from '../../base/key-range.ts';
 import { dataChunk, TransferHash, type SnapshotChunk, type StoredPair } from '../../codec/snapshot-record.ts';
 import { familiesOf } from '../../engine/families.ts';
 import { CorruptionError, type Engine } from '../../env/engine.ts';
+import { type Cursor, familyCursor } from '../../storage/pages.ts';
 import type { SnapshotSource } from '../context.ts';
 
 const PAGE_KEYS = 4096;
@@ -24,10 +23,8 @@ export interface SnapshotSenderOptions {
 export class SnapshotSender implements AsyncIterable<SnapshotChunk> {
   readonly #options: SnapshotSenderOptions;
   readonly #hash: TransferHash = new TransferHash();
-  /** Stored keys still to be read. */
-  #ranges: readonly KeyRange[];
+  readonly #cursor: Cursor;
   #waiting: StoredPair[] = [];
-  #isExhausted = false;
   #isDone = false;
   #isReading = false;
   #sequence = 0;
@@ -38,7 +35,7 @@ export class SnapshotSender implements AsyncIterable<SnapshotChunk> {
     assert(options.chunkBytes > 0, 'snapshot chunks need a size');
     this.#options = options;
     const { region } = options.source;
-    this.#ranges = familiesOf(region).map((family) => family.storedRange(region.range));
+    this.#cursor = familyCursor(options.engine, familiesOf(region), region.range);
   }
 
   /**
@@ -53,7 +50,7 @@ export class SnapshotSender implements AsyncIterable<SnapshotChunk> {
     this.#isReading = true;
     try {
       // A page ends after the pair that overfills a chunk. That pair must not become a chunk of its own, because each costs two syncs.
-      while (this.#waitingBytes < this.#options.chunkBytes && !this.#isExhausted && !this.#isDone) {
+      while (this.#waitingBytes < this.#options.chunkBytes && !this.#cursor.isDone && !this.#isDone) {
         await this.#readPage();
       }
     } finally {
@@ -97,28 +94,16 @@ export class SnapshotSender implements AsyncIterable<SnapshotChunk> {
   }
 
   async #readPage(): Promise<void> {
-    const { engine, source, chunkBytes } = this.#options;
-    const [range, ...others] = this.#ranges;
-    assert(range !== undefined, 'a snapshot is read beyond its end');
-    const page = await engine
-      .scan({
-        range,
-        limit: PAGE_KEYS,
-        maxBytes: chunkBytes - this.#waitingBytes,
-        snapshot: source.snapshot,
-      })
+    const { source, chunkBytes } = this.#options;
+    const page = await this.#cursor
+      .next({ limit: PAGE_KEYS, maxBytes: chunkBytes - this.#waitingBytes, snapshot: source.snapshot })
       .catch((error: unknown) => {
         if (error instanceof CorruptionError) {
           source.onDamage?.(error);
         }
         throw error;
       });
-    const last = page.entries[page.entries.length - 1];
-    if (last !== undefined) {
-      this.#waiting.push(...page.entries);
-    }
-    this.#ranges = page.more && last !== undefined ? [{ start: keyAfter(last[0]), end: range.end }, ...others] : others;
-    this.#isExhausted = this.#ranges.length === 0;
+    this.#waiting.push(...page.entries);
   }
 
   /** Takes the pairs of one chunk out of those read. */

@@ -4,10 +4,10 @@
  */
 import { assert } from '../../base/assert.ts';
 import type { RegionId, StoreId } from '../../base/ids.ts';
-import { decodeApplyState, decodeRaftLocalState } from '../../codec/raft-records.ts';
 import type { RaftLocalState } from '../../codec/store-record.ts';
-import { applyStateKey, raftStateKey } from '../../engine/keyspace.ts';
 import { findPeerOnStore, type Region } from '../../meta/region.ts';
+import { raftStates } from '../../storage/raft-log.ts';
+import { applyStates } from '../../storage/region-records.ts';
 import { isBiased } from '../bias.ts';
 import { endReplaced } from '../ending/notices.ts';
 import type { StoreContext } from '../context.ts';
@@ -27,8 +27,7 @@ export interface Birth extends MeasuredPart {
 function takePromises({ router, engine }: StoreContext, child: RegionId): RaftLocalState | undefined {
   const waiting = router.replicaOf(child);
   if (waiting === undefined) {
-    const bytes = engine.getSync(raftStateKey(child));
-    return bytes === undefined ? undefined : decodeRaftLocalState(bytes);
+    return raftStates.read(engine, child);
   }
   assert(!waiting.isInitialized, 'a split child exists already', { region: child });
   const { raftState } = waiting.storage;
@@ -43,9 +42,8 @@ export function createChild(ctx: StoreContext, region: Region, birth: Birth): vo
   assert(self !== undefined, 'a split child has no peer on this store', { region: region.id });
   const promised = takePromises(ctx, region.id);
   failpoints.hit('split::before-create', region.id);
-  const applyBytes = engine.getSync(applyStateKey(region.id));
-  assert(applyBytes !== undefined, 'a split left no apply state of its child', { region: region.id });
-  const applyState = decodeApplyState(applyBytes);
+  const applyState = applyStates.read(engine, region.id);
+  assert(applyState !== undefined, 'a split left no apply state of its child', { region: region.id });
   const replica = new Replica({
     ctx,
     peer: self,

@@ -152,7 +152,7 @@ export async function measureRegion(
   region: Region,
   forced: boolean,
   queue: JobQueue,
-): Promise<(RegionMeasure & { readonly bytesBeside: number }) | undefined> {
+): Promise<RegionMeasure | undefined> {
   const scan = new SizeScan(engine, region);
   const parts = new PartFinder(config, region.range.start);
   const middle = new MiddleFinder();
@@ -178,7 +178,7 @@ export async function measureRegion(
       keys += record.keys;
     }
   }
-  const totals = { sizeBytes, keys, heavyKeys: heavy.count(), bytesBeside: scan.bytesBeside };
+  const totals = { sizeBytes, keys, heavyKeys: heavy.count() };
   const isTooLarge = sizeBytes > config.regionMaxSizeBytes || keys > config.regionMaxKeys;
   if (isTooLarge && !forced) {
     return { ...totals, ...parts.result() };

@@ -3,35 +3,19 @@
  * children that this store creates.
  */
 import { assert } from '../../base/assert.ts';
-import { regionId } from '../../base/ids.ts';
 import type { AdminCommand } from '../../codec/command.ts';
-import { decodeRaftLocalState, encodeApplyState } from '../../codec/raft-records.ts';
-import type { RaftLocalState } from '../../codec/store-record.ts';
-import { applyStateKey, raftStateKey } from '../../engine/keyspace.ts';
 import { isPartial } from '../../meta/capture.ts';
 import { nextCommitTs } from '../../meta/timestamp.ts';
 import type { Region } from '../../meta/region.ts';
-import {
-  type AdminExecution,
-  type AdminInput,
-  applied,
-  committed,
-  putNormal,
-  readRegionState,
-  refusedBy,
-} from '../apply/admin-execution.ts';
+import { raftStates } from '../../storage/raft-log.ts';
+import { applyStates, putNormal, regionStates } from '../../storage/region-records.ts';
+import { type AdminExecution, type AdminInput, applied, committed, refusedBy } from '../apply/admin-execution.ts';
 import { splitHistory } from '../changes/boundary.ts';
 import type { StoreContext } from '../context.ts';
 import { initialApplyState } from '../log/storage.ts';
 import { putRedirect } from '../redirect/records.ts';
 import { splitRegion } from './split-region.ts';
 import { handFenceOn } from '../consistency/fence-record.ts';
-
-/** What a replica without data promised here; it outlives the process, the replica in memory does not. */
-function readRaftState(ctx: StoreContext, region: number): RaftLocalState | undefined {
-  const bytes = ctx.engine.getSync(raftStateKey(regionId(region)));
-  return bytes === undefined ? undefined : decodeRaftLocalState(bytes);
-}
 
 /**
  * Decides which children this store creates. A child's peer may already exist here, created by a message of a
@@ -63,10 +47,10 @@ function claimChildren(ctx: StoreContext, parent: Region, myPeerId: number, chil
     if (skipped.has(child.id)) {
       continue;
     }
-    const existing = readRegionState(ctx, child.id);
+    const existing = regionStates.read(ctx.engine, child.id);
     if (existing === undefined) {
       const { id: childPeerId } = child.peers[position] as Region['peers'][number];
-      const promised = readRaftState(ctx, child.id)?.peerId ?? 0;
+      const promised = raftStates.read(ctx.engine, child.id)?.peerId ?? 0;
       if (promised > childPeerId) {
         // Removed here and added again, which this store learned before it died: the newer replica waits for its data.
         ctx.claims.release(child.id);
@@ -115,7 +99,7 @@ export function execSplit(input: AdminInput, command: Extract<AdminCommand, { ty
     }
     putNormal(batch, child);
     handFenceOn(input, input.region, child);
-    batch.put(applyStateKey(child.id), encodeApplyState(initialApplyState(commitTs)));
+    applyStates.put(batch, child.id, initialApplyState(commitTs));
   }
   return applied(input, {
     ...committed(input, commitTs),

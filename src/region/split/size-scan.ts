@@ -1,10 +1,14 @@
-/** Reads the sizes of all records that count towards the size of a range, in the order of their user keys. */
-import { compareBytes, keyAfter } from '../../base/bytes.ts';
+/**
+ * Reads the sizes of all records that count towards the size of a range, in the order of their user keys. It also tells the engine
+ * how much of each family is live.
+ */
+import { compareBytes } from '../../base/bytes.ts';
 import type { KeyRange } from '../../base/key-range.ts';
 import { KIB } from '../../base/units.ts';
 import { familiesOf, type Family } from '../../engine/families.ts';
 import type { Engine } from '../../env/engine.ts';
 import type { Region } from '../../meta/region.ts';
+import { type Cursor, familyCursor } from '../../storage/pages.ts';
 
 const PAGE_KEYS = 2048;
 const PAGE_BYTES: number = 512 * KIB;
@@ -17,65 +21,53 @@ export interface RecordSize {
   readonly keys: number;
 }
 
-interface Cursor {
+interface Source {
   readonly family: Family;
-  /** The stored keys that have not been read yet. */
-  rest: KeyRange | undefined;
+  readonly cursor: Cursor;
+  footprint: number;
   /** Records that were read and not returned yet. */
   buffer: RecordSize[];
 }
 
 export class SizeScan {
-  /** How many of the bytes read so far are stored outside the database. */
-  bytesBeside = 0;
   readonly #engine: Engine;
-  readonly #cursors: readonly Cursor[];
+  readonly #range: KeyRange;
+  readonly #sources: readonly Source[];
 
   constructor(engine: Engine, region: Pick<Region, 'range' | 'versioning'>) {
     this.#engine = engine;
-    this.#cursors = familiesOf(region)
+    this.#range = region.range;
+    this.#sources = familiesOf(region)
       .filter(({ isCounted }) => isCounted)
-      .map((family) => ({
-        family,
-        rest: family.storedRange(region.range),
-        buffer: [],
-      }));
+      .map((family) => ({ family, cursor: familyCursor(engine, [family], region.range), footprint: 0, buffer: [] }));
   }
 
   get isDone(): boolean {
-    return this.#cursors.every(({ rest, buffer }) => rest === undefined && buffer.length === 0);
+    return this.#sources.every(({ cursor, buffer }) => cursor.isDone && buffer.length === 0);
   }
 
   /** Returns the next records. It reads at most one page of each family. */
   async next(): Promise<readonly RecordSize[]> {
     /** No family has unread records before this key. */
     let horizon: Uint8Array | undefined;
-    for (const cursor of this.#cursors) {
-      if (cursor.buffer.length === 0 && cursor.rest !== undefined) {
-        const { rest: range, family } = cursor;
-        const {
-          entries,
-          more,
-          bytesBeside = 0,
-        } = await this.#engine.scan({
-          range,
-          limit: PAGE_KEYS,
-          maxBytes: PAGE_BYTES,
-          lengthsOnly: true,
-        });
-        this.bytesBeside += bytesBeside;
-        const last = entries.at(-1);
-        cursor.buffer = entries.map(([key, value]) => ({
+    for (const source of this.#sources) {
+      const { family, cursor } = source;
+      if (source.buffer.length === 0 && !cursor.isDone) {
+        const page = await cursor.next({ limit: PAGE_KEYS, maxBytes: PAGE_BYTES, lengthsOnly: true });
+        source.buffer = page.entries.map(([key, value]) => ({
           userKey: family.userKeyOf(key),
           bytes: key.length + value.length,
           keys: Number(family.isKey?.(value.length) === true),
         }));
-        cursor.rest = more && last !== undefined ? { start: keyAfter(last[0]), end: range.end } : undefined;
+        source.footprint += page.footprint ?? 0;
+        if (!page.more) {
+          this.#engine.garbage?.measured(family.storedRange(this.#range), source.footprint);
+        }
       }
-      const end = cursor.rest === undefined ? undefined : cursor.buffer.at(-1)?.userKey;
+      const end = cursor.isDone ? undefined : source.buffer.at(-1)?.userKey;
       horizon = end !== undefined && (horizon === undefined || compareBytes(end, horizon) < 0) ? end : horizon;
     }
-    const pages = this.#cursors.map(({ buffer }) =>
+    const pages = this.#sources.map(({ buffer }) =>
       buffer.splice(
         0,
         buffer.findLastIndex(({ userKey }) => horizon === undefined || compareBytes(userKey, horizon) <= 0) + 1,

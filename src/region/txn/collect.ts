@@ -2,18 +2,16 @@
  * Deletes the old values and outcomes that nobody may read any more. These records never change, and the safe points in the
  * descriptor already make them count as absent, so each replica deletes them by itself, outside the log.
  */
-import { keyAfter } from '../../base/bytes.ts';
 import type { RegionId } from '../../base/ids.ts';
 import { type KeyRange, rangeContains, rangeCovers } from '../../base/key-range.ts';
 import { FAMILIES, type Family } from '../../engine/families.ts';
 import type { Region } from '../../meta/region.ts';
-import { decodeRegionLocalState } from '../../codec/raft-records.ts';
-import { regionStateKey } from '../../engine/keyspace.ts';
 import { sleep } from '../../env/clock.ts';
+import { familyCursor } from '../../storage/pages.ts';
+import { regionStates } from '../../storage/region-records.ts';
 import type { StoreContext } from '../context.ts';
 import { writeBatch } from '../jobs/engine-steps.ts';
 import { JobQueue } from '../jobs/job-queue.ts';
-import type { SpaceReclaimer } from '../jobs/reclaim-space.ts';
 import { isTakenAway } from '../maintenance/gate.ts';
 
 const PAGE_KEYS = 1024;
@@ -22,13 +20,11 @@ type Context = Pick<StoreContext, 'engine' | 'meta' | 'clock' | 'abort' | 'write
 
 export class VersionCollector {
   readonly #ctx: Context;
-  readonly #space: SpaceReclaimer;
   readonly #queue: JobQueue;
   readonly #waiting: KeyRange[] = [];
 
-  constructor(ctx: Context, space: SpaceReclaimer) {
+  constructor(ctx: Context) {
     this.#ctx = ctx;
-    this.#space = space;
     this.#queue = new JobQueue(ctx, 'collecting old versions');
   }
 
@@ -39,7 +35,7 @@ export class VersionCollector {
       this.#queue.push(async () => {
         this.#waiting.shift();
         for (const family of FAMILIES.filter(({ isGarbage }) => isGarbage !== undefined)) {
-          await this.#collect(family, family.storedRange(range));
+          await this.#collect(family, range);
         }
       });
     }
@@ -51,13 +47,12 @@ export class VersionCollector {
 
   async #collect(family: Family, range: KeyRange): Promise<void> {
     const { engine, clock } = this.#ctx;
-    let { start } = range;
     let liveBytes = 0;
     const collected = new Map<RegionId, number>();
-    for (let more = true; more; ) {
+    for (const cursor = familyCursor(engine, [family], range); !cursor.isDone; ) {
       this.#queue.checkpoint();
       const startedMs = clock.monoMs();
-      const page = await engine.scan({ range: { start, end: range.end }, limit: PAGE_KEYS, lengthsOnly: true });
+      const page = await cursor.next({ limit: PAGE_KEYS, lengthsOnly: true });
       const batch = engine.createBatch();
       let owner: readonly Region[] = [];
       for (const [stored, value] of page.entries) {
@@ -75,13 +70,10 @@ export class VersionCollector {
           liveBytes += stored.length + value.length;
         }
       }
-      const last = page.entries.at(-1);
-      start = last === undefined ? start : keyAfter(last[0]);
-      ({ more } = page);
       const workedMs = clock.monoMs() - startedMs;
       if (batch.count > 0) {
         await writeBatch(this.#ctx, batch);
-      } else if (more) {
+      } else if (page.more) {
         await sleep(clock, workedMs, 'collect-versions');
       }
     }
@@ -89,7 +81,7 @@ export class VersionCollector {
       this.#ctx.router.toReplica(region, { type: 'split-check-tick', collectedBytes });
     }
     if (collected.size > 0) {
-      this.#space.measured(range, liveBytes);
+      engine.garbage?.measured(family.storedRange(range), liveBytes);
     }
   }
 
@@ -100,8 +92,7 @@ export class VersionCollector {
   #descriptorsOf(key: Uint8Array): readonly Region[] {
     const { meta, engine } = this.#ctx;
     const region = meta.regionOfKey(key);
-    const bytes = region && engine.getSync(regionStateKey(region.id));
-    const stored = bytes && decodeRegionLocalState(bytes);
+    const stored = region && regionStates.read(engine, region.id);
     const isServing = stored?.state === 'normal' || stored?.state === 'merging';
     return region !== undefined && isServing && !isTakenAway(region) ? [region, stored.region] : [];
   }

@@ -11,14 +11,14 @@ import { laterTs, nextCommitTs } from '../../meta/timestamp.ts';
 import type { LockInfo } from '../../meta/txn.ts';
 import { isForgettable } from '../../meta/versioning.ts';
 import type { OpResult } from '../messages.ts';
-import type { WriteTarget } from '../write/buffer.ts';
+import type { WriteTarget } from '../../storage/values.ts';
 import { executeRequest, type WriteResult } from '../write/execute.ts';
 import { type CommandInput, DONE } from './commands/command.ts';
 import { commit, resolve, rollback } from './commands/finish.ts';
 import { pessimisticLock, pessimisticRollback } from './commands/pessimistic.ts';
 import { prewrite } from './commands/prewrite.ts';
 import { checkSecondaries, checkStatus, cleanup, heartbeat } from './commands/status.ts';
-import { lockInfoOf, type TxnRecords } from './records.ts';
+import { lockInfoOf, type TxnRecords } from '../../storage/versions.ts';
 
 /** Keeps the old value of every key that a plain request changes. */
 class KeepingTarget implements WriteTarget {
@@ -49,7 +49,7 @@ class KeepingTarget implements WriteTarget {
     this.#records.data.delete(key, hasExpired);
   }
 
-  /** The applier has checked the range for locks, and keeps the old values page by page (`delete-range.ts`). */
+  /** The applier has checked the range for locks, and keeps the old values page by page (`write/delete-range.ts`). */
   deleteRange(range: KeyRange): void {
     this.#records.data.deleteRange(range);
   }

@@ -3,7 +3,8 @@ import type { AdminCommand, VersioningChange } from '../../codec/command.ts';
 import type { Region } from '../../meta/region.ts';
 import { laterTs } from '../../meta/timestamp.ts';
 import { type SafePoints, type Versioning, withFewestSegments } from '../../meta/versioning.ts';
-import { type AdminExecution, type AdminInput, applied, putNormal } from '../apply/admin-execution.ts';
+import { putNormal } from '../../storage/region-records.ts';
+import { type AdminExecution, type AdminInput, applied } from '../apply/admin-execution.ts';
 import { putRedirect } from '../redirect/records.ts';
 
 const advanced = (versioning: Versioning, { safePoint, outcomeSafePoint }: SafePoints): Versioning =>

@@ -4,7 +4,7 @@ import type { Adjustment } from '../../codec/command.ts';
 import { type DataValue, encodeDataValue } from '../../codec/data-value.ts';
 import { ADJUSTMENT_LEVEL, versionOfLevel } from '../../meta/feature-level.ts';
 import type { OpResult } from '../messages.ts';
-import type { WriteTarget } from './buffer.ts';
+import type { WriteTarget } from '../../storage/values.ts';
 
 export const NO_ADJUSTMENTS: string = `increment and touch need braid ${versionOfLevel(ADJUSTMENT_LEVEL)} or newer on every store and PD member; finish the upgrade`;
 

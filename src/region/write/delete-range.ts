@@ -1,96 +1,97 @@
 /**
  * An entry that deletes ranges: what else it does is computed, the keys in its ranges are being deleted page by page, in
  * batches of their own. A crash on the way repeats the entry, which deletes the rest.
+ *
+ * In a versioned region, the applier first searches the range for a lock, and does nothing if it finds one. Each page then keeps
+ * its old values in the batch that deletes them, so a crash in between loses none.
  */
-import { assert } from '../../base/assert.ts';
-import { keyAfter } from '../../base/bytes.ts';
 import type { RegionId } from '../../base/ids.ts';
 import type { KeyRange } from '../../base/key-range.ts';
 import { KIB } from '../../base/units.ts';
-import { dataRange, userKeyOf } from '../../engine/keyspace.ts';
-import type { WriteBatch } from '../../env/engine.ts';
+import type { Engine } from '../../env/engine.ts';
+import type { LockInfo } from '../../meta/txn.ts';
+import type { Versioning } from '../../meta/versioning.ts';
+import { type Cursor, deletePage, type StoredPage } from '../../storage/pages.ts';
+import { locksIn, stateCursor, TxnRecords } from '../../storage/versions.ts';
+import type { Pending } from '../apply/apply-batches.ts';
 import { isBiased } from '../bias.ts';
 import type { StoreContext } from '../context.ts';
 import { stopOnReadFailure } from '../jobs/engine-failure.ts';
-import type { ApplyTask } from '../messages.ts';
 import type { WriteResult } from './execute.ts';
-import type { KeepDeleted } from '../txn/delete-range.ts';
-import type { WriteBuffer } from './buffer.ts';
+import { valueCursor, valuesIn, WriteBuffer } from '../../storage/values.ts';
 
 /** Bytes of one page of keys to delete. */
 const PAGE_BYTES: number = 256 * KIB;
+const LOCK_PAGE_KEYS = 2048;
 
-export class RangeDeletion {
-  /** What the other operations of the entry came to. */
-  readonly written: WriteResult;
-  readonly #ranges: readonly KeyRange[];
-  readonly #keep: KeepDeleted | undefined;
-  #at = 0;
-  /** Next user key to look at. */
-  #from: Uint8Array;
-  #keysDeleted = 0;
+/** The applier receives the page as a `range-page` message. */
+function askForPage(ctx: StoreContext, region: RegionId, cursor: Cursor, limit: number, keysOnly: boolean): void {
+  cursor.next({ limit, maxBytes: PAGE_BYTES, keysOnly }).then(
+    (page) => ctx.router.toApply(region, { type: 'range-page', page }),
+    (cause: unknown) => stopOnReadFailure(ctx, `keys of region ${region}`, cause),
+  );
+}
 
-  /**
-   * @param ranges at least one
-   * @param keep is given in a versioned region
-   */
-  constructor(ranges: readonly KeyRange[], written: WriteResult, keep?: KeepDeleted) {
-    const [first] = ranges;
-    assert(first !== undefined, 'no range to delete');
-    this.#ranges = ranges;
-    this.#from = first.start;
-    this.written = written;
-    this.#keep = keep;
+export class LockSearch {
+  /** All locks of the first page that has any, so that they can be resolved together. */
+  found: readonly LockInfo[] = [];
+  readonly #cursor: Cursor;
+
+  constructor(engine: Engine, range: KeyRange) {
+    this.#cursor = stateCursor(engine, range);
   }
 
-  get keysDeleted(): number {
-    return this.#keysDeleted;
-  }
-
-  /** Answered with `range-page`. */
   askForPage(ctx: StoreContext, region: RegionId): void {
-    const range = this.#ranges[this.#at] as KeyRange;
-    const { engine, router, config, failpoints } = ctx;
-    engine
-      .scan({
-        range: dataRange({ start: this.#from, end: range.end }),
-        limit: isBiased(failpoints, 'bias::small-range-page', region) ? 1 : config.cleanBatchKeys,
-        maxBytes: PAGE_BYTES,
-        keysOnly: this.#keep === undefined,
-      })
-      .then(
-        (page) => router.toApply(region, { type: 'range-page', entries: page.entries, more: page.more }),
-        (cause: unknown) => stopOnReadFailure(ctx, `keys of region ${region}`, cause),
-      );
+    askForPage(ctx, region, this.#cursor, LOCK_PAGE_KEYS, false);
   }
 
-  /** Deletes the keys of a page; true if another one is to be asked for once that is durable. */
-  takePage(
-    ctx: StoreContext,
-    { entries, more }: Extract<ApplyTask, { type: 'range-page' }>,
-    { batch, writes }: { readonly batch: WriteBatch; readonly writes: WriteBuffer },
-  ): boolean {
-    const isLast = !more && this.#at === this.#ranges.length - 1;
-    for (const [key, stored] of entries) {
-      this.#keep?.(batch, userKeyOf(key), stored, isLast ? writes : undefined);
-      batch.del(key);
+  /** Returns whether another page must be read. */
+  takePage(page: StoredPage): boolean {
+    this.found = locksIn(page);
+    return page.more && this.found.length === 0;
+  }
+}
+
+interface Versioned {
+  readonly versioning: Versioning;
+  readonly fetchedTs: bigint;
+}
+
+/** All earlier entries must be durable, because the pages are read from the engine. */
+export class RangeDeletion {
+  /** The results of the other operations of the entry. */
+  readonly written: WriteResult;
+  keysDeleted = 0;
+  readonly #cursor: Cursor;
+  readonly #versioned: Versioned | undefined;
+
+  constructor(engine: Engine, ranges: readonly KeyRange[], written: WriteResult, versioned?: Versioned) {
+    this.#cursor = valueCursor(engine, ranges);
+    this.written = written;
+    this.#versioned = versioned;
+  }
+
+  askForPage(ctx: StoreContext, region: RegionId): void {
+    const limit = isBiased(ctx.failpoints, 'bias::small-range-page', region) ? 1 : ctx.config.cleanBatchKeys;
+    askForPage(ctx, region, this.#cursor, limit, this.#versioned === undefined);
+  }
+
+  /** Deletes the keys of a page. Returns whether another page must be read once the batch is durable. */
+  takePage(engine: Engine, page: StoredPage, { batch, writes }: Pick<Pending, 'batch' | 'writes'>): boolean {
+    const isLast = this.#cursor.isDone;
+    if (this.#versioned !== undefined) {
+      const { versioning, fetchedTs } = this.#versioned;
+      // Later entries may join the batch of the last page, and must then see its key states.
+      const buffer = isLast ? writes : new WriteBuffer(engine);
+      const records = new TxnRecords(versioning, buffer, buffer);
+      valuesIn(page).forEach(([key, stored]) => records.keepDeleted(key, stored, fetchedTs));
+      if (!isLast) {
+        buffer.drainTo(batch);
+      }
     }
-    this.#keysDeleted += entries.length;
-    const last = entries.at(-1);
-    assert(!more || last !== undefined, 'an empty page claims to have a successor');
-    const end = more && last !== undefined ? keyAfter(userKeyOf(last[0])) : (this.#ranges[this.#at] as KeyRange).end;
-    const emptied = dataRange({ start: this.#from, end });
-    batch.noteEmptied(emptied);
-    ctx.workers.rangeEmptied(emptied, entries.length);
-    if (more) {
-      this.#from = end;
-      return true;
-    }
-    this.#at++;
-    const next = this.#ranges[this.#at];
-    if (next !== undefined) {
-      this.#from = next.start;
-    }
-    return next !== undefined;
+    deletePage(batch, page);
+    batch.noteEmptied(page.covered, page.entries.length);
+    this.keysDeleted += page.entries.length;
+    return !isLast;
   }
 }

@@ -10,7 +10,7 @@ import { decodeDataValue, encodeDataValue, isExpired, type DataValue } from '../
 import { nextCommitTs } from '../../meta/timestamp.ts';
 import type { OpResult } from '../messages.ts';
 import { adjust } from './adjust.ts';
-import type { WriteTarget } from './buffer.ts';
+import type { WriteTarget } from '../../storage/values.ts';
 
 const DONE: OpResult = Object.freeze({ type: 'done' });
 

@@ -10,9 +10,9 @@ import { CHANGE_PAGE_BYTES, CHANGE_PAGE_BYTES_MAX } from '../../meta/capture.ts'
 import type { Region } from '../../meta/region.ts';
 import { earlierTs } from '../../meta/timestamp.ts';
 import { openPart } from '../../region/changes/boundary.ts';
-import type { Coverages } from '../../region/changes/coverage.ts';
+import { type Coverages, recordedSince } from '../../region/changes/coverage.ts';
 import type { EndWait, Interest, Wake, Wakeup } from '../../region/changes/feeds.ts';
-import { isSamePart, readOpening, recordedSince } from '../../region/changes/parts.ts';
+import { isSamePart, openings } from '../../storage/history.ts';
 import {
   type HistoryPage,
   type HistoryTail,
@@ -170,7 +170,7 @@ export class ChangeReads {
     if (keys !== undefined) {
       return coverageOf({ engine, meta: history }, region)?.sinceTs(keys);
     }
-    const end = readOpening(engine, part)?.end;
+    const end = openings.read(engine, part)?.end;
     return end === undefined ? 0n : recordedSince(engine, history.coverages, { ...part, end }, range);
   }
 

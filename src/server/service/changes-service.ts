@@ -12,7 +12,8 @@ import type {
 } from '../../gen/braid/changes/v1/changes.ts';
 import { laterTs, tsMs } from '../../meta/timestamp.ts';
 import type { Region } from '../../meta/region.ts';
-import { keptBytes, listParts, recordedSince } from '../../region/changes/parts.ts';
+import { recordedSince } from '../../region/changes/coverage.ts';
+import { keptBytes, listParts } from '../../storage/history.ts';
 import { openPart } from '../../region/changes/boundary.ts';
 import { records } from '../../region/changes/recorded-ranges.ts';
 import type { AdminOutcome } from '../../region/messages.ts';

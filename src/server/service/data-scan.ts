@@ -10,9 +10,7 @@ import { intersectRanges, isEmptyRange, type KeyRange } from '../../base/key-ran
 import type { RateLimiter } from '../../base/rate-limiter.ts';
 import { KIB } from '../../base/units.ts';
 import { toWireRegionError } from '../../codec/error-wire.ts';
-import { decodeApplyState } from '../../codec/raft-records.ts';
 import type { RegionError } from '../../codec/region-error.ts';
-import { applyStateKey } from '../../engine/keyspace.ts';
 import { sleep, type TimerId } from '../../env/clock.ts';
 import type { EngineSnapshot } from '../../env/engine.ts';
 import { RpcStatus, type RpcStatusCode, type ServerCall } from '../../env/net.ts';
@@ -21,6 +19,7 @@ import type { Page, PageRequest } from '../../kv/region-access.ts';
 import { fixedTime } from '../../kv/stored-value.ts';
 import { hasGrace, refusedRead } from '../../region/maintenance/gate.ts';
 import type { TypedStream } from '../../rpc/call.ts';
+import { applyStates } from '../../storage/region-records.ts';
 import { newBulkLimiter } from './bulk-reads.ts';
 import { entryOf } from './data-kv.ts';
 import { type Fail, type KvOptions, WireAccess } from './wire-access.ts';
@@ -275,8 +274,7 @@ class DataScan {
 
   /** As of the snapshot: data and apply state of a region are always written together. */
   async #newestRevision(region: RegionId, snapshot: EngineSnapshot): Promise<bigint> {
-    const applied = await this.#call.kv.engine.get(applyStateKey(region), snapshot);
-    return applied === undefined ? 0n : decodeApplyState(applied).maxTs;
+    return (await applyStates.load(this.#call.kv.engine, region, snapshot))?.maxTs ?? 0n;
   }
 
   /** Until the client has taken what was sent, or the scan is over. */

@@ -8,7 +8,6 @@ import type { RegionId } from '../../base/ids.ts';
 import type { KeyRange } from '../../base/key-range.ts';
 import { KIB } from '../../base/units.ts';
 import { decodeDataValue, isExpired } from '../../codec/data-value.ts';
-import { dataRange, userKeyOf } from '../../engine/keyspace.ts';
 import type { TimerId } from '../../env/clock.ts';
 import type { Engine } from '../../env/engine.ts';
 import type { Region } from '../../meta/region.ts';
@@ -16,6 +15,7 @@ import type { Expiry } from '../../region/changes/expiry-queue.ts';
 import type { StoreContext } from '../../region/context.ts';
 import { stopOnReadFailure } from '../../region/jobs/engine-failure.ts';
 import { refusedRead } from '../../region/maintenance/gate.ts';
+import { readValuePage } from '../../storage/values.ts';
 
 /** What the jobs that remove expired values need from their store. */
 export interface ExpiryHost {
@@ -53,18 +53,17 @@ interface ExpiryPage {
 
 /** Reads the first page of a range of user keys. */
 export async function readExpiries(engine: Engine, range: KeyRange, limit: number): Promise<ExpiryPage> {
-  const { entries, more } = await engine.scan({ range: dataRange(range), limit, maxBytes: PAGE_BYTES });
+  const { entries, last } = await readValuePage(engine, { range, limit, maxBytes: PAGE_BYTES });
   const expiries: Expiry[] = [];
   let bytes = 0;
-  for (const [stored, value] of entries) {
+  for (const [key, value] of entries) {
     const expireAtMs = decodeDataValue(value)?.expireAtMs ?? 0;
-    bytes += stored.length + value.length;
+    bytes += key.length + value.length;
     if (expireAtMs !== 0) {
-      expiries.push({ key: copyBytes(userKeyOf(stored)), expireAtMs });
+      expiries.push({ key: copyBytes(key), expireAtMs });
     }
   }
-  const last = more ? entries.at(-1) : undefined;
-  return { expiries, keys: entries.length, bytes, next: last && keyAfter(userKeyOf(last[0])) };
+  return { expiries, keys: entries.length, bytes, next: last && keyAfter(last) };
 }
 
 type SweepContext = Pick<StoreContext, 'engine' | 'clock' | 'cluster' | 'meta' | 'abort'>;

@@ -4,27 +4,27 @@
  * except by the documented last batch of an installation.
  */
 import { AppError } from '../../base/app-error.ts';
-import { logIndex, type RegionId } from '../../base/ids.ts';
+import type { RegionId } from '../../base/ids.ts';
 import { FULL_RANGE, type KeyRange } from '../../base/key-range.ts';
 import type { PeerMessage } from '../../codec/peer-message.ts';
-import { decodeStagingRecord } from '../../codec/snapshot-record.ts';
-import { dataRange, raftLogRange, stagingRange, stagingRecordKey } from '../../engine/keyspace.ts';
 import type { TimerId } from '../../env/clock.ts';
 import { EngineClosedError, type WriteBatch } from '../../env/engine.ts';
 import type { Region } from '../../meta/region.ts';
-import { leftovers } from '../../region/changes/leftovers.ts';
 import type { StoreContext, Workers } from '../../region/context.ts';
+import { deleteInJob } from '../../region/jobs/engine-steps.ts';
 import type { StagedSnapshot } from '../../region/messages.ts';
-import { installRegion, recordInstall, removeStaging, stagingAreas, stagingOf } from '../../region/snapshot/install.ts';
+import { installRegion, recordInstall, stagingOf } from '../../region/snapshot/install.ts';
 import { SnapshotInbox, type SnapshotReceiver } from '../../region/snapshot/receive.ts';
 import { PendingSnapshots } from '../../region/snapshot/registry.ts';
 import { RangeCleaner } from '../../region/ending/clean-range.ts';
 import { stopFromJob } from '../../region/jobs/engine-failure.ts';
-import { deleteStoredRange } from '../../region/jobs/engine-steps.ts';
 import { JobQueue } from '../../region/jobs/job-queue.ts';
-import { SpaceReclaimer } from '../../region/jobs/reclaim-space.ts';
 import { measureRegion } from '../../region/split/check.ts';
 import { VersionCollector } from '../../region/txn/collect.ts';
+import { discardHistory, type ForgottenHistory, leftovers } from '../../storage/history.ts';
+import type { Discard } from '../../storage/pages.ts';
+import { estimateLogBytes } from '../../storage/raft-log.ts';
+import { discardStagingArea, stagingAreas, stagingRecords } from '../../storage/region-records.ts';
 
 /** How often generated snapshots nobody took are aged, and the age at which they are closed. */
 const SNAPSHOT_SWEEP_MS = 30_000;
@@ -51,7 +51,6 @@ export class StoreWorkers implements Workers {
   readonly #installs: JobQueue;
   readonly #discards: JobQueue;
   readonly #cleaner: RangeCleaner;
-  readonly #space: SpaceReclaimer;
   readonly #versions: VersionCollector;
   readonly #inbox: SnapshotInbox;
   readonly #installing = new Set<RegionId>();
@@ -79,9 +78,8 @@ export class StoreWorkers implements Workers {
     this.#logSizes = new JobQueue(ctx, 'measuring logs');
     this.#installs = new JobQueue(ctx, 'installing snapshots');
     this.#discards = new JobQueue(ctx, 'discarding snapshots');
-    this.#space = new SpaceReclaimer(ctx);
-    this.#cleaner = new RangeCleaner(ctx, this.#space);
-    this.#versions = new VersionCollector(ctx, this.#space);
+    this.#cleaner = new RangeCleaner(ctx);
+    this.#versions = new VersionCollector(ctx);
     this.#inbox = new SnapshotInbox(ctx, (stagingId) => this.discardStaged(stagingId));
     this.snapshots = new PendingSnapshots({
       sourcesMax: SNAPSHOTS_PER_SEND * env.config.snapshotSendsMax,
@@ -103,7 +101,7 @@ export class StoreWorkers implements Workers {
     }
     this.#inbox.open((areas[areas.length - 1] ?? 0) + 1);
     await this.#cleaner.resume();
-    this.#space.start();
+    engine.garbage?.storeStarted();
     this.#versions.add(FULL_RANGE);
     this.#armSweep();
   }
@@ -115,15 +113,7 @@ export class StoreWorkers implements Workers {
       this.#ctx.clock.clearTimer(this.#sweepTimer);
     }
     this.#inbox.close();
-    const queues = [
-      this.#splitChecks,
-      this.#logSizes,
-      this.#installs,
-      this.#discards,
-      this.#cleaner,
-      this.#versions,
-      this.#space,
-    ];
+    const queues = [this.#splitChecks, this.#logSizes, this.#installs, this.#discards, this.#cleaner, this.#versions];
     await Promise.all(queues.map((queue) => queue.stop()));
     this.snapshots.close();
   }
@@ -140,11 +130,8 @@ export class StoreWorkers implements Workers {
     this.#splitChecks.push(async () => {
       const measure = await measureRegion(this.#ctx, region, forced, this.#splitChecks);
       // What is taken away has another epoch, so the replica takes no figure from this answer.
-      const { bytesBeside, ...found } = measure ?? { sizeBytes: 0, keys: 0, bytesBeside: 0, splitKeys: [], parts: [] };
+      const found = measure ?? { sizeBytes: 0, keys: 0, splitKeys: [], parts: [] };
       router.toReplica(region.id, { type: 'split-checked', epoch: region.epoch, forced, ...found });
-      if (measure !== undefined) {
-        this.#space.measured(dataRange(region.range), measure.sizeBytes - bytesBeside);
-      }
     });
   }
 
@@ -153,19 +140,10 @@ export class StoreWorkers implements Workers {
   }
 
   measureLog(region: RegionId, peerId: number, first: number, last: number): void {
-    const range = raftLogRange(region, logIndex(first), logIndex(last + 1));
     this.#logSizes.push(async () => {
-      const sizeBytes = await this.#ctx.engine.approximateSize(range);
+      const sizeBytes = await estimateLogBytes(this.#ctx.engine, region, first, last);
       this.#ctx.router.toReplica(region, { type: 'log-measured', peerId, sizeBytes });
     });
-  }
-
-  logCut(region: RegionId, first: number, last: number, bytes: number): void {
-    this.#space.logCut(region, first, last, bytes);
-  }
-
-  rangeEmptied(range: KeyRange, keys: number): void {
-    this.#space.emptied(range, keys);
   }
 
   recordInstall(batch: WriteBatch, region: Region, staged: StagedSnapshot): void {
@@ -199,18 +177,18 @@ export class StoreWorkers implements Workers {
   }
 
   discardStaged(stagingId: number): void {
-    this.#discards.push(async () => {
-      await removeStaging(this.#ctx, stagingId, this.#discards);
-      this.#space.measured(stagingRange(stagingId), 0);
-    });
+    discardStagingArea(stagingId, this.#discard);
   }
 
-  deleteStored(range: KeyRange): void {
-    this.#discards.push(async () => {
-      await deleteStoredRange(this.#ctx, range, this.#ctx.config.cleanBatchKeys, this.#discards);
-      this.#space.measured(range, 0);
-    });
+  deleteHistory(part: ForgottenHistory): void {
+    discardHistory(part, this.#discard);
   }
+
+  readonly #discard: Discard = (range) =>
+    this.#discards.push(async () => {
+      await deleteInJob(this.#ctx, [range], this.#discards);
+      this.#ctx.engine.garbage?.measured(range, 0);
+    });
 
   addCleanTask(batch: WriteBatch, range: KeyRange): number {
     return this.#cleaner.add(batch, range);
@@ -236,8 +214,8 @@ export class StoreWorkers implements Workers {
   }
 
   #isBeingInstalled(stagingId: number): boolean {
-    const bytes = this.#ctx.engine.getSync(stagingRecordKey(stagingId));
-    return bytes !== undefined && stagingOf(this.#ctx.engine, decodeStagingRecord(bytes).region.id) === stagingId;
+    const record = stagingRecords.read(this.#ctx.engine, stagingId);
+    return record !== undefined && stagingOf(this.#ctx.engine, record.region.id) === stagingId;
   }
 
   #sweepHistory(): void {
@@ -248,10 +226,10 @@ export class StoreWorkers implements Workers {
     };
     for (const range of this.#unswept.splice(0)) {
       this.#discards.push(async () => {
-        for await (const keys of leftovers(engine, range, isWhole)) {
+        for await (const part of leftovers(engine, range, isWhole)) {
           this.#discards.checkpoint();
-          if (keys !== undefined) {
-            this.deleteStored(keys);
+          if (part !== undefined) {
+            this.deleteHistory(part);
           }
         }
       });

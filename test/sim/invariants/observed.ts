@@ -1,5 +1,5 @@
 /** What all groups of invariants share: how a broken one is reported, and how the checker sees a machine. */
-import type { MemoryDatabase } from '../../../src/engine/memory/crash-model.ts';
+import type { MemoryDatabase } from '../memory/crash-model.ts';
 import { formatRegion, type Region } from '../../../src/meta/region.ts';
 import type { RaftStore } from '../../../src/store/raft-store.ts';
 

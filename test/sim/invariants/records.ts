@@ -14,7 +14,7 @@ import {
   regionIdOfStateKey,
   regionStateRange,
 } from '../../../src/engine/index.ts';
-import type { LogRecord, MemoryDatabase } from '../../../src/engine/memory/crash-model.ts';
+import type { LogRecord, MemoryDatabase } from '../memory/crash-model.ts';
 import { formatRegion, type Region } from '../../../src/meta/region.ts';
 import { applyStateOn, type DiskView, raftStateOn, regionStateOn } from './durable.ts';
 import { type Tally, violated } from './observed.ts';

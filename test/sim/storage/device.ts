@@ -1,7 +1,7 @@
 /** The disk below the simulated files and the simulated LevelDB, as one process sees it: delays and write faults. */
-import type { DelayRange, MemoryDisk, WriteFault } from '../../../src/engine/index.ts';
 import type { Clock } from '../../../src/env/clock.ts';
 import type { Rng } from '../../../src/env/rng.ts';
+import type { DelayRange, MemoryDisk, WriteFault } from '../memory/crash-model.ts';
 
 /** The Raft log, or the database with its value files. */
 export type Target = 'log' | 'database';

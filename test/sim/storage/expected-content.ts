@@ -8,7 +8,7 @@
 import { compareBytes, equalBytes, keyAfter, toHex } from '../../../src/base/bytes.ts';
 import { KeyMap } from '../../../src/base/key-map.ts';
 import { isBeforeEnd, type KeyRange, rangeContains } from '../../../src/base/key-range.ts';
-import type { MemoryDatabase } from '../../../src/engine/memory/crash-model.ts';
+import type { MemoryDatabase } from '../memory/crash-model.ts';
 import type { EngineWriteBatch } from '../../../src/engine/write-batch.ts';
 import type { ScanOptions, ScanPage, WriteOrder } from '../../../src/env/engine.ts';
 import { violated } from '../invariants/observed.ts';

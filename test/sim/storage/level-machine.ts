@@ -12,7 +12,7 @@
 import { assert } from '../../../src/base/assert.ts';
 import { KeyMap } from '../../../src/base/key-map.ts';
 import { FULL_RANGE } from '../../../src/base/key-range.ts';
-import { type CrashKind, isRaftKey, type MemoryDisk } from '../../../src/engine/index.ts';
+import { isRaftKey } from '../../../src/engine/index.ts';
 import { LevelEngine } from '../../../src/engine/level/level-engine.ts';
 import { DEFAULT_LIMITS, type Limits } from '../../../src/engine/level/limits.ts';
 import { recover } from '../../../src/engine/level/recovery.ts';
@@ -20,6 +20,7 @@ import { EngineWriteBatch } from '../../../src/engine/write-batch.ts';
 import type { Clock } from '../../../src/env/clock.ts';
 import { type Engine, type EngineFactory, EnginePoisonedError, type EngineSnapshot } from '../../../src/env/engine.ts';
 import type { Rng } from '../../../src/env/rng.ts';
+import type { CrashKind, MemoryDisk } from '../memory/crash-model.ts';
 import { Device, type ExtraDelays, isInjected, never } from './device.ts';
 import { ExpectedContent, type Moment } from './expected-content.ts';
 import { SimDirectory } from './sim-files.ts';

@@ -8,9 +8,9 @@
  */
 import { basename } from 'node:path';
 import { assert } from '../../../src/base/assert.ts';
-import type { CrashKind } from '../../../src/engine/index.ts';
 import type { FileSystem, ReadableFile, WritableFile } from '../../../src/env/files.ts';
 import type { Rng } from '../../../src/env/rng.ts';
+import type { CrashKind } from '../memory/crash-model.ts';
 import { type Device, systemError, type Target } from './device.ts';
 
 const SECTOR_BYTES = 512;

@@ -5,7 +5,6 @@
 import { assert } from '../../../src/base/assert.ts';
 import { compareBytes, EMPTY_BYTES } from '../../../src/base/bytes.ts';
 import { KeyMap } from '../../../src/base/key-map.ts';
-import type { CrashKind } from '../../../src/engine/index.ts';
 import type {
   NativeChainedBatch,
   NativeDatabase,
@@ -15,6 +14,7 @@ import type {
   NativeSnapshot,
 } from '../../../src/engine/level/native.ts';
 import type { Rng } from '../../../src/env/rng.ts';
+import type { CrashKind } from '../memory/crash-model.ts';
 import type { Device } from './device.ts';
 
 type Rows = KeyMap<Uint8Array>;

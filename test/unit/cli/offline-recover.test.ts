@@ -13,7 +13,7 @@ import {
   type Survivor,
 } from '../../../src/offline/recover-plan.ts';
 import { BACKUP_FILE, TERMS_AHEAD } from '../../../src/offline/recover-write.ts';
-import type { RegionFacts } from '../../../src/offline/store-content.ts';
+import type { RegionFacts } from '../../../src/storage/store-content.ts';
 import { LIST_MODES } from '../../../src/cli/output/mode.ts';
 import { connect } from '../../../src/client/real.ts';
 import type { AdminCommand } from '../../../src/codec/command.ts';

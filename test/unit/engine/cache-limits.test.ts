@@ -1,9 +1,9 @@
 /** The point cache, the row cache and read-ahead on both sides of their limits, and with keys that nearly match. */
 import { describe, expect, test } from 'vitest';
 import { keyAfter } from '../../../src/base/bytes.ts';
-import { PointCache, UNKNOWN } from '../../../src/engine/level/point-cache.ts';
-import { ReadAhead } from '../../../src/engine/level/read-ahead.ts';
-import { RowCache } from '../../../src/engine/level/row-cache.ts';
+import { PointCache, UNKNOWN } from '../../../src/engine/level/cache/point-cache.ts';
+import { ReadAhead } from '../../../src/engine/level/cache/read-ahead.ts';
+import { RowCache } from '../../../src/engine/level/cache/row-cache.ts';
 import type { ScanPage } from '../../../src/env/engine.ts';
 
 const SHAPE = { limit: 9999, maxBytes: 1e9, reverse: false, keysOnly: false, lengthsOnly: false };

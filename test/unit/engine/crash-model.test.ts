@@ -1,9 +1,10 @@
 import { describe, expect, test } from 'vitest';
 import { fromUtf8, utf8 } from '../../../src/base/bytes.ts';
 import { FULL_RANGE } from '../../../src/base/key-range.ts';
-import { createMemoryEngineFactory, MemoryDisk, type DiskBehavior } from '../../../src/engine/index.ts';
 import { EngineOpenError, EnginePoisonedError, type Engine } from '../../../src/env/engine.ts';
 import { createRng } from '../../../src/env/rng.ts';
+import { type DiskBehavior, MemoryDisk } from '../../sim/memory/crash-model.ts';
+import { createMemoryEngineFactory } from '../../sim/memory/memory-engine.ts';
 import { drainMicrotasks, ManualClock } from '../../support/manual-clock.ts';
 
 const PATH = '/virtual';

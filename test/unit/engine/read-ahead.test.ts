@@ -2,8 +2,8 @@ import { expect, test } from 'vitest';
 import { compareBytes, keyAfter } from '../../../src/base/bytes.ts';
 import { type KeyRange, rangeContains } from '../../../src/base/key-range.ts';
 import { dataKey } from '../../../src/engine/index.ts';
-import { CachedReads, type Source } from '../../../src/engine/level/cached-reads.ts';
-import { WALKED_ROWS_MIN } from '../../../src/engine/level/read-ahead.ts';
+import { CachedReads, type Source } from '../../../src/engine/level/cache/cached-reads.ts';
+import { WALKED_ROWS_MIN } from '../../../src/engine/level/cache/read-ahead.ts';
 
 const PAGE = 1024;
 const ROWS = 8 * PAGE;

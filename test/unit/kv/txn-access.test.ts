@@ -7,12 +7,11 @@ import type { EntriesAt, GetAt, ScanAt, TxnCallOptions, TxnRequest } from '../..
 import { dataKey } from '../../../src/engine/keyspace.ts';
 import { CorruptionError, type Engine } from '../../../src/env/engine.ts';
 import { firstPart } from '../../../src/kv/first-part.ts';
-import { READ_BATCH_KEYS_MAX, ReadBatcher } from '../../../src/kv/read-batcher.ts';
+import { READ_BATCH_KEYS_MAX, ReadBatcher } from '../../../src/storage/read-batcher.ts';
 import { type PageRequest, RegionAccess } from '../../../src/kv/region-access.ts';
 import { liveValue } from '../../../src/kv/stored-value.ts';
 import { ageMsOf, mayHaveExpired } from '../../../src/kv/txn/expiry.ts';
 import { stepVersioning } from '../../../src/kv/txn/region-calls.ts';
-import { rangeAfter } from '../../../src/kv/txn/rows.ts';
 import { TxnAccess } from '../../../src/kv/txn/txn-access.ts';
 import type { TxnStore } from '../../../src/kv/txn/txn-backend.ts';
 import {
@@ -29,8 +28,8 @@ import type { AdminRequest, ReadRequest, RequestHeader, WriteRequest } from '../
 import { executeVersioned } from '../../../src/region/txn/execute.ts';
 import { LockIndex } from '../../../src/region/txn/lock-index.ts';
 import { LockWaits } from '../../../src/region/txn/lock-waits.ts';
-import { TxnRecords } from '../../../src/region/txn/records.ts';
-import { WriteBuffer } from '../../../src/region/write/buffer.ts';
+import { rangeAfter, TxnRecords } from '../../../src/storage/versions.ts';
+import { WriteBuffer } from '../../../src/storage/values.ts';
 import { inBatch, instantEngine } from '../../support/instant-engine.ts';
 import { numbered, observed, patch, someRegion, span, stub } from '../../support/stubs.ts';
 import { commit, mutation, pessimisticLock, prewrite, rollback } from '../../support/txn-requests.ts';
@@ -696,11 +695,11 @@ describe('a plain read', () => {
 test('the reads of one turn share bounded engine calls, and their failure', async () => {
   const getMany = vi.fn(async (keys: Uint8Array[]) => keys);
   const batcher = new ReadBatcher(stub<Engine>({ getMany }));
-  expect(await batcher.addAll([])).toEqual([]);
-  await Promise.all(numbered(READ_BATCH_KEYS_MAX + 2, () => batcher.addAll([EMPTY_BYTES])));
+  expect(await batcher.getMany([])).toEqual([]);
+  await Promise.all(numbered(READ_BATCH_KEYS_MAX + 2, () => batcher.getMany([EMPTY_BYTES])));
   expect(getMany.mock.calls.map(([keys]) => keys.length)).toEqual([READ_BATCH_KEYS_MAX, 2]);
   getMany.mockRejectedValue('broken');
-  await expect(batcher.addAll([EMPTY_BYTES])).rejects.toEqual(new Error('broken'));
+  await expect(batcher.getMany([EMPTY_BYTES])).rejects.toEqual(new Error('broken'));
 });
 
 test('a step of a range deletion ends after its number of keys', async () => {

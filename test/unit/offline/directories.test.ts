@@ -11,7 +11,7 @@ import { directoryKind, openStoreForWriting, requireIdent } from '../../../src/o
 import { FrozenCopy } from '../../../src/offline/frozen-copy.ts';
 import type { RegionPlan } from '../../../src/offline/recover-plan.ts';
 import { BACKUP_FILE, carryOut, recoveredBefore } from '../../../src/offline/recover-write.ts';
-import { readRegion } from '../../../src/offline/store-content.ts';
+import { readRegion } from '../../../src/storage/store-content.ts';
 import { initialApplyState } from '../../../src/region/log/storage.ts';
 import { inBatch, instantEngine } from '../../support/instant-engine.ts';
 import { type Partly, patch, someRegion, stub } from '../../support/stubs.ts';

@@ -32,7 +32,7 @@ import { CorruptionError, type Engine } from '../../../src/env/engine.ts';
 import type { Region } from '../../../src/meta/region.ts';
 import { tsAt } from '../../../src/meta/timestamp.ts';
 import { type LoadRow, type LoadSource, LoadTarget, StoreLoad } from '../../../src/offline/load-write.ts';
-import { countLocks } from '../../../src/offline/locks.ts';
+import { countLocks } from '../../../src/storage/record-walk.ts';
 import {
   commitOf,
   lastPosition,
@@ -40,7 +40,7 @@ import {
   readRegion,
   readStore,
   type RegionFacts,
-} from '../../../src/offline/store-content.ts';
+} from '../../../src/storage/store-content.ts';
 import { checkOverlaps, checkRegion, verifyStore } from '../../../src/offline/verify-store.ts';
 import { type Entry, EntryType } from '../../../src/raft/types.ts';
 import { initialApplyState } from '../../../src/region/log/storage.ts';
@@ -139,7 +139,7 @@ describe('reading', () => {
       [regionStateKey(regionId(5)), described({}, 'tombstone')[1]],
     );
     corrupt(applyStateKey(regionId(4)), 'value');
-    patch(engine, { approximateSize: async () => 10, bytesBeside: async () => 1 });
+    patch(engine, { approximateSize: async (_, effort) => (effort === 'thorough' ? 11 : 10) });
     const { regions } = await facts();
     expect(regions.map(({ id, state, bad }) => `${id} ${state} ${bad.length}`)).toEqual([
       '1 uninitialized 0',

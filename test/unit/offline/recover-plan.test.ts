@@ -3,7 +3,7 @@ import { expect, test } from 'vitest';
 import { regionId } from '../../../src/base/ids.ts';
 import type { Peer } from '../../../src/meta/region.ts';
 import { lostMajority, planRecovery, soleVoterRegion, type Survivor } from '../../../src/offline/recover-plan.ts';
-import type { RegionFacts } from '../../../src/offline/store-content.ts';
+import type { RegionFacts } from '../../../src/storage/store-content.ts';
 import { isGivenUp, type PendingTakeover } from '../../../src/offline/takeover.ts';
 import { type Partly, patch, someRegion, span, stub } from '../../support/stubs.ts';
 

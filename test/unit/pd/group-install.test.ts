@@ -1,7 +1,7 @@
 /** A member that takes over the whole state of another one. */
 import { expect, test } from 'vitest';
-import { createMemoryEngineFactory } from '../../../src/engine/memory/memory-engine.ts';
-import { MemoryDisk } from '../../../src/engine/memory/crash-model.ts';
+import { createMemoryEngineFactory } from '../../sim/memory/memory-engine.ts';
+import { MemoryDisk } from '../../sim/memory/crash-model.ts';
 import { SILENT_LOGGER } from '../../../src/env/log.ts';
 import { createRng } from '../../../src/env/rng.ts';
 import { DEFAULT_GROUP_CONFIG } from '../../../src/pd/replication/config.ts';

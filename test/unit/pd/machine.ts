@@ -1,7 +1,7 @@
 /** A placement service of one member on a simulated disk and clock, which can be killed and started again. */
 import { expect } from 'vitest';
-import { createMemoryEngineFactory } from '../../../src/engine/memory/memory-engine.ts';
-import { MemoryDisk } from '../../../src/engine/memory/crash-model.ts';
+import { createMemoryEngineFactory } from '../../sim/memory/memory-engine.ts';
+import { MemoryDisk } from '../../sim/memory/crash-model.ts';
 import type { Env } from '../../../src/env/env.ts';
 import { NO_FAILPOINTS } from '../../../src/env/failpoints.ts';
 import { SILENT_LOGGER } from '../../../src/env/log.ts';

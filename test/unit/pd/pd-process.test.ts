@@ -1,8 +1,8 @@
 /** The placement process over real gRPC on loopback, with a simulated disk. */
 import { afterEach, beforeEach, describe, expect, test } from 'vitest';
 import { EMPTY_BYTES, utf8 } from '../../../src/base/bytes.ts';
-import { MemoryDisk } from '../../../src/engine/memory/crash-model.ts';
-import { createMemoryEngineFactory } from '../../../src/engine/memory/memory-engine.ts';
+import { MemoryDisk } from '../../sim/memory/crash-model.ts';
+import { createMemoryEngineFactory } from '../../sim/memory/memory-engine.ts';
 import type { Env } from '../../../src/env/env.ts';
 import { type Channel, RpcError, RpcStatus, type StreamEnd } from '../../../src/env/net.ts';
 import { NO_FAILPOINTS } from '../../../src/env/failpoints.ts';

@@ -10,8 +10,8 @@ import { LOG_KEYS, MEMBERS_KEY } from '../../../src/pd/replication/group-record.
 import { NO_TRANSPORT, PdGroup } from '../../../src/pd/replication/group-loop.ts';
 import { TermLog } from '../../../src/pd/replication/term-log.ts';
 import { openDirectory } from '../../../src/pd/pd-member.ts';
-import { createMemoryEngineFactory } from '../../../src/engine/memory/memory-engine.ts';
-import { MemoryDisk } from '../../../src/engine/memory/crash-model.ts';
+import { createMemoryEngineFactory } from '../../sim/memory/memory-engine.ts';
+import { MemoryDisk } from '../../sim/memory/crash-model.ts';
 import { type Engine, EngineOpenError } from '../../../src/env/engine.ts';
 import { formatRegion } from '../../../src/meta/region.ts';
 import { encodeRecord } from '../../../src/codec/record.ts';

@@ -5,7 +5,7 @@ import { peerId, regionId } from '../../../src/base/ids.ts';
 import { LAST_TS } from '../../../src/codec/change-record.ts';
 import type { AdminCommand, PartName } from '../../../src/codec/command.ts';
 import type { Entry } from '../../../src/raft/types.ts';
-import { forgottenUpTo, readOpening } from '../../../src/region/changes/parts.ts';
+import { forgottenUpTo, openings } from '../../../src/storage/history.ts';
 import { type HistoryTail, readHistory } from '../../../src/region/changes/read.ts';
 import { findOutdated, type ToldOrders } from '../../../src/region/changes/outdated.ts';
 import { HistoryRoom } from '../../../src/region/changes/room.ts';
@@ -48,7 +48,7 @@ describe('a recording', () => {
     s.apply(1, [capture(6, 50, 100), drop(7, 150, { ends: true, dropped: [partAt(50)] })]);
     await s.run();
     expect(s.stateOf(1)?.region.capture).toBeUndefined();
-    expect(readOpening(s.engine, partAt(50))).toBeUndefined();
+    expect(openings.read(s.engine, partAt(50))).toBeUndefined();
   });
 
   test('goes on if it was renewed since the leader looked', async () => {
@@ -56,7 +56,7 @@ describe('a recording', () => {
     s.apply(1, [capture(6, 50, 100), capture(7, 149, 1_000), drop(8, 150, { ends: true, dropped: [partAt(50)] })]);
     await s.run();
     expect(s.stateOf(1)?.region.capture).toMatchObject({ openTs: tsAt(50), untilMs: 1_000 });
-    expect(readOpening(s.engine, partAt(50))).toBeDefined();
+    expect(openings.read(s.engine, partAt(50))).toBeDefined();
   });
 
   test('goes on if it was begun anew since the leader looked, however short', async () => {
@@ -65,7 +65,7 @@ describe('a recording', () => {
     s.apply(1, [capture(6, 50, 100), drop(7, 150, ends), capture(8, 160, 170), drop(9, 180, ends)]);
     await s.run();
     expect(s.stateOf(1)?.region.capture).toMatchObject({ openTs: tsAt(160) });
-    expect(readOpening(s.engine, partAt(160))).toBeDefined();
+    expect(openings.read(s.engine, partAt(160))).toBeDefined();
   });
 
   test('is as all want it who ask at once', async () => {
@@ -112,7 +112,7 @@ test('what was forgotten stays forgotten under a leader whose time is a little e
   const upTo = (ms: number) => ({ shortened: [{ ...partAt(50), upToTs: tsAt(ms) }] });
   s.apply(1, [capture(6, 50, 0), drop(7, 100, upTo(90)), drop(8, 99, upTo(80))]);
   await s.run();
-  expect(forgottenUpTo(s.engine, partAt(50))).toBe(tsAt(90));
+  expect(forgottenUpTo.read(s.engine, partAt(50))).toBe(tsAt(90));
 });
 
 test('readers hear of changes also when something else waits for their batch', async () => {

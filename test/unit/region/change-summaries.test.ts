@@ -15,7 +15,7 @@ import { Summaries } from '../../../src/region/changes/summaries.ts';
 import { replayLog } from '../../../src/region/changes/summary-replay.ts';
 import { ChangeSummary } from '../../../src/region/changes/summary.ts';
 import { initialApplyState } from '../../../src/region/log/storage.ts';
-import type { WriteTarget } from '../../../src/region/write/buffer.ts';
+import type { WriteTarget } from '../../../src/storage/values.ts';
 import { inBatch, instantEngine } from '../../support/instant-engine.ts';
 import { numbered, someRegion, span, stub } from '../../support/stubs.ts';
 import { commit, rollback } from '../../support/txn-requests.ts';

@@ -24,10 +24,9 @@ import { hasHistoryWork, isLookDue, wishOfStreams } from '../../../src/region/ch
 import { breakHistory, execDropHistory } from '../../../src/region/changes/execute.ts';
 import { ExpiryQueue } from '../../../src/region/changes/expiry-queue.ts';
 import { concernsReaders } from '../../../src/region/changes/feeds.ts';
-import { droppedKeys, leftovers, shortenedKeys } from '../../../src/region/changes/leftovers.ts';
 import { listedParts } from '../../../src/region/changes/listing.ts';
 import { findOutdated, isUnwanted, type ToldOrders } from '../../../src/region/changes/outdated.ts';
-import { listParts } from '../../../src/region/changes/parts.ts';
+import { leftovers, listParts } from '../../../src/storage/history.ts';
 import { pageAfter, passedTo, readHistory, readRecent, wholeTs } from '../../../src/region/changes/read.ts';
 import { inheritedRanges } from '../../../src/region/changes/recorded-ranges.ts';
 import { attendHistory, onHistoryDropped, onHistoryListed } from '../../../src/region/changes/retention.ts';
@@ -251,8 +250,8 @@ describe('the upkeep', () => {
     onHistoryListed(replica, message);
     expect(proposed).toMatchObject([{ ends: false, dropped: [], shortened: [{ upToTs: tsAt(41_999) }] }]);
     onHistoryDropped(replica, REGION, [PART], [{ ...PART, upToTs: 9n }]);
-    expect([calls['deleteStored'], calls['set']?.length, history.listing, replica.region === REGION]).toEqual([
-      [[droppedKeys(PART)], [shortenedKeys(PART, 9n)]],
+    expect([calls['deleteHistory'], calls['set']?.length, history.listing, replica.region === REGION]).toEqual([
+      [[PART], [{ ...PART, upToTs: 9n }]],
       1,
       undefined,
       true,
@@ -298,7 +297,7 @@ test('what is forgotten cannot be read, and is found again for deletion', async 
   expect([await left(), await drop({}, { isFlushed: false })]).toEqual([undefined, { type: 'flush-first' }]);
   await inBatch(engine, (batch) => breakHistory({ ...input, batch }));
   expect([await left(), await read(tsAt(2_000) - 1n), await read(tsAt(2_000))]).toMatchObject([
-    shortenedKeys(PART, tsAt(2_000)),
+    { openTs: PART.openTs, upToTs: tsAt(2_000) },
     { type: 'forgotten' },
     { changes: [{ ts: tsAt(3_000) }] },
   ]);
@@ -321,7 +320,11 @@ test('what is forgotten cannot be read, and is found again for deletion', async 
     expect(await drop(ending, more)).toMatchObject({ result: undefined });
   }
   await drop(ending);
-  expect([await left(), await left(false), await listParts(engine, ALL)]).toEqual([droppedKeys(PART), undefined, []]);
+  expect([await left(), await left(false), await listParts(engine, ALL)]).toEqual([
+    { start: PART.start, openTs: PART.openTs },
+    undefined,
+    [],
+  ]);
   expect([(await read(0n, PART.openTs)).type, (await read(0n, PART.openTs - 1n)).type]).toEqual(['forgotten', 'page']);
 });
 

@@ -131,7 +131,7 @@ export function quietReplica(role: 'leader' | 'follower', changes: ReplicaChange
       router: noting('toReplica', 'wake'),
       transport: noting('send'),
       failpoints: noting('hit'),
-      workers: noting('deleteStored', 'collectVersions'),
+      workers: noting('deleteHistory', 'collectVersions'),
       meta: {
         regions: { ...noting('set'), size: 5 },
         feeds: { isAwaited: () => false },

@@ -1,8 +1,9 @@
 import { beforeEach, describe, expect, test } from 'vitest';
 import { utf8 } from '../../../src/base/bytes.ts';
 import { peerId, regionId, storeId } from '../../../src/base/ids.ts';
-import { createMemoryEngineFactory, MemoryDisk } from '../../../src/engine/index.ts';
 import type { Region } from '../../../src/meta/region.ts';
+import { MemoryDisk } from '../../sim/memory/crash-model.ts';
+import { createMemoryEngineFactory } from '../../sim/memory/memory-engine.ts';
 import { sketchRegion } from '../../support/store-harness.ts';
 import {
   clampSpan,

@@ -13,9 +13,9 @@ import { executeVersioned } from '../../../src/region/txn/execute.ts';
 import { commandProblem } from '../../../src/region/txn/gate.ts';
 import { LockIndex } from '../../../src/region/txn/lock-index.ts';
 import { holdUntilMs, LockWaits } from '../../../src/region/txn/lock-waits.ts';
-import { TxnRecords } from '../../../src/region/txn/records.ts';
+import { TxnRecords } from '../../../src/storage/versions.ts';
 import { dependsOnTime, earlyByMs, opsAt, readTsOf } from '../../../src/region/txn/write-time.ts';
-import { WriteBuffer } from '../../../src/region/write/buffer.ts';
+import { WriteBuffer } from '../../../src/storage/values.ts';
 import { numbered, observed, stub } from '../../support/stubs.ts';
 import {
   checkStatus,

@@ -10,8 +10,8 @@ import { tsAt } from '../../../src/meta/timestamp.ts';
 import { LATEST_TS } from '../../../src/meta/txn.ts';
 import { executeVersioned } from '../../../src/region/txn/execute.ts';
 import { commandProblem } from '../../../src/region/txn/gate.ts';
-import { TxnRecords } from '../../../src/region/txn/records.ts';
-import { WriteBuffer } from '../../../src/region/write/buffer.ts';
+import { TxnRecords } from '../../../src/storage/versions.ts';
+import { WriteBuffer } from '../../../src/storage/values.ts';
 import { cas, put } from '../../support/store-harness.ts';
 import {
   checkStatus,

@@ -4,16 +4,24 @@ import { EMPTY_BYTES, fromUtf8, utf8 } from '../../../src/base/bytes.ts';
 import { encodeRegionLocalState } from '../../../src/codec/raft-records.ts';
 import type { PeerState } from '../../../src/codec/store-record.ts';
 import { decodeKeyState, encodeKeyState, NO_STATE } from '../../../src/codec/txn-records.ts';
-import { keyStateKey, oldValueKey, outcomeKey, outcomeRange, regionStateKey } from '../../../src/engine/keyspace.ts';
+import {
+  dataKey,
+  keyStateKey,
+  oldValueKey,
+  outcomeKey,
+  outcomeRange,
+  regionStateKey,
+} from '../../../src/engine/keyspace.ts';
 import type { Engine, WriteBatch } from '../../../src/env/engine.ts';
 import type { Region } from '../../../src/meta/region.ts';
 import type { Versioning } from '../../../src/meta/versioning.ts';
-import { readRegionState } from '../../../src/region/apply/admin-execution.ts';
 import type { StoreContext } from '../../../src/region/context.ts';
 import { VersionCollector } from '../../../src/region/txn/collect.ts';
-import { keepDeletedAt, LockSearch } from '../../../src/region/txn/delete-range.ts';
 import { execSetSafePoints, execSetVersioning } from '../../../src/region/txn/versioning.ts';
-import { WriteBuffer } from '../../../src/region/write/buffer.ts';
+import { LockSearch, RangeDeletion } from '../../../src/region/write/delete-range.ts';
+import type { StoredPage } from '../../../src/storage/pages.ts';
+import { regionStates } from '../../../src/storage/region-records.ts';
+import { WriteBuffer } from '../../../src/storage/values.ts';
 import { inBatch, instantEngine } from '../../support/instant-engine.ts';
 import { drainMicrotasks } from '../../support/manual-clock.ts';
 import { numbered, someRegion, span, stub } from '../../support/stubs.ts';
@@ -52,9 +60,9 @@ describe('the collector', () => {
     });
     const [clock, measured, toReplica, regionOfKey] = [new VirtualClock(), vi.fn(), vi.fn(), vi.fn(() => inMemory)];
     const write = (batch: WriteBatch, done: () => void) => engine.write(batch).then(done);
+    Object.assign(engine, { garbage: { measured } });
     const collector = new VersionCollector(
       stub<StoreContext>({ engine, clock, write, meta: { regionOfKey }, router: { toReplica } }),
-      stub({ measured }),
     );
     collector.add(ALL);
     await drainMicrotasks();
@@ -110,18 +118,15 @@ describe('a range deletion', () => {
   } as const;
 
   test('searches page by page until it finds locks', () => {
-    const search = new LockSearch(ALL);
+    const search = new LockSearch(engine, ALL);
     const take = (key: string, more: boolean, state = NO_STATE) =>
-      search.takePage({ type: 'range-page', more, entries: [[keyStateKey(utf8(key)), encodeKeyState(state)]] });
+      search.takePage({ covered: ALL, more, entries: [[keyStateKey(utf8(key)), encodeKeyState(state)]] });
     expect([
       take('a', true),
       take('b', false),
       take('c', true, { ...NO_STATE, lock }),
       search.found.map(({ key }) => fromUtf8(key)),
     ]).toEqual([true, false, false, ['c']]);
-    const scan = vi.fn(() => new Promise(() => {}));
-    search.askForPage(stub({ engine: { scan } }), someRegion().id);
-    expect(scan.mock.lastCall).toMatchObject([{ range: { start: keyStateKey(utf8('c\0')) } }]);
   });
 
   test.each([
@@ -133,14 +138,18 @@ describe('a range deletion', () => {
     await inBatch(engine, (batch) =>
       batch.put(keyStateKey(key), encodeKeyState({ ...NO_STATE, changedTs: 15n, touchedTs: 20n })),
     );
-    await inBatch(engine, (batch) =>
-      keepDeletedAt(engine, versioningAt(0n, sinceTs), fetchedTs)(
-        batch,
-        key,
-        utf8('old'),
-        isShared ? buffer : undefined,
-      ),
-    );
+    await inBatch(engine, (batch) => batch.put(dataKey(key), utf8('old')));
+    const deletion = new RangeDeletion(engine, [ALL], stub({}), { versioning: versioningAt(0n, sinceTs), fetchedTs });
+    const { page } = await new Promise<{ page: StoredPage }>((resolve) => {
+      const router = { toApply: (_: number, task: { page: StoredPage }) => resolve(task) };
+      const config = { cleanBatchKeys: isShared ? 1000 : 1 };
+      deletion.askForPage(stub({ router, config, failpoints: { hit: () => undefined } }), someRegion().id);
+    });
+    await inBatch(engine, (batch) => {
+      if (!deletion.takePage(engine, page, { batch, writes: buffer })) {
+        buffer.drainTo(batch);
+      }
+    });
     expect([
       decodeKeyState(buffer.readRecord(keyStateKey(key))).changedTs,
       buffer.touches([key]),
@@ -160,7 +169,7 @@ test('a start keeps the timestamps that segments have, and safe points never go 
     },
   });
   const safePoints = { safePoint: 6n, outcomeSafePoint: 4n };
-  const stored = () => readRegionState(stub({ engine }), region.id)?.region;
+  const stored = () => regionStates.read(engine, region.id)?.region;
   await inBatch(engine, (batch) =>
     execSetSafePoints(stub({ region: someRegion(), batch }), { type: 'set-safe-points', safePoints }),
   );

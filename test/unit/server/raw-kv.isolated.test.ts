@@ -7,7 +7,7 @@ import type { KvPair, RawBatchScanResponse } from '../../../src/gen/kvrpcpb.ts';
 import type { WriteRequest } from '../../../src/region/messages.ts';
 import { Crc64 } from '../../../src/server/service/raw/crc64.ts';
 import { SCANS_RUNNING_MAX } from '../../../src/server/service/raw/scan-views.ts';
-import { READ_BATCH_KEYS_MAX } from '../../../src/kv/read-batcher.ts';
+import { READ_BATCH_KEYS_MAX } from '../../../src/storage/read-batcher.ts';
 import { CLUSTER, context, KvFixture, REGION, STORE } from './kv-fixture.ts';
 
 let store: KvFixture;

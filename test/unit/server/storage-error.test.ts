@@ -10,7 +10,7 @@ import type { AppError } from '../../../src/base/app-error.ts';
 import { utf8 } from '../../../src/base/bytes.ts';
 import type { Braid } from '../../../src/client/kv/kv.ts';
 import { connect } from '../../../src/client/real.ts';
-import { createMemoryEngineFactory, dataKey, MemoryDisk } from '../../../src/engine/index.ts';
+import { dataKey } from '../../../src/engine/index.ts';
 import type { Engine } from '../../../src/env/engine.ts';
 import type { Env } from '../../../src/env/env.ts';
 import { NO_FAILPOINTS } from '../../../src/env/failpoints.ts';
@@ -21,6 +21,8 @@ import { createGrpcNet, type GrpcNet } from '../../../src/rpc/grpc/grpc-net.ts';
 import { startPd, type PdProcess } from '../../../src/server/pd/pd-process.ts';
 import { DEFAULT_STORE_CONFIG, type StorageSettings } from '../../../src/server/settings.ts';
 import { startStore, type StoreProcess } from '../../../src/server/store-process.ts';
+import { MemoryDisk } from '../../sim/memory/crash-model.ts';
+import { createMemoryEngineFactory } from '../../sim/memory/memory-engine.ts';
 
 const WAIT = { timeout: 20_000, interval: 10 };
 vi.setConfig({ testTimeout: 60_000 });

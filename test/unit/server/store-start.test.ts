@@ -5,7 +5,9 @@ import { join } from 'node:path';
 import { afterEach, beforeEach, describe, expect, test, vi } from 'vitest';
 import { AppError } from '../../../src/base/app-error.ts';
 import { regionId, storeId, term } from '../../../src/base/ids.ts';
-import { createLevelEngineFactory, createMemoryEngineFactory, MemoryDisk } from '../../../src/engine/index.ts';
+import { createLevelEngineFactory } from '../../../src/engine/index.ts';
+import { regionStateRange } from '../../../src/engine/keyspace.ts';
+import type { Engine } from '../../../src/env/engine.ts';
 import type { Env } from '../../../src/env/env.ts';
 import { NO_FAILPOINTS } from '../../../src/env/failpoints.ts';
 import { SILENT_LOGGER } from '../../../src/env/log.ts';
@@ -15,12 +17,14 @@ import type { RegionHeartbeat, RegionHeartbeatReply, StoreHeartbeat } from '../.
 import type { Region, Store } from '../../../src/meta/region.ts';
 import { DEFAULT_STORE_CONFIG } from '../../../src/server/settings.ts';
 import { startStore } from '../../../src/server/store-process.ts';
-import { countStart, readStoreIdent, StoreRolledBackError, recordedRegions } from '../../../src/store/bootstrap.ts';
+import { countStart, readStoreIdent, StoreRolledBackError } from '../../../src/store/bootstrap.ts';
 import { type GrpcNet, createGrpcNet } from '../../../src/rpc/grpc/grpc-net.ts';
 import { joinCluster, openDataDir, reopenDataDir } from '../../../src/server/data-dir.ts';
 import { startPd, type PdProcess } from '../../../src/server/pd/pd-process.ts';
 import { PlacementRefusedError, StorePd, StoreRemovedError } from '../../../src/server/pd-client.ts';
 import { ServiceBuilder } from '../../../src/rpc/service-builder.ts';
+import { MemoryDisk } from '../../sim/memory/crash-model.ts';
+import { createMemoryEngineFactory } from '../../sim/memory/memory-engine.ts';
 
 const WAIT = { timeout: 5_000, interval: 2 };
 const clock = realClock();
@@ -401,3 +405,7 @@ describe('the placement service as seen by a store', () => {
     expect(isTold).toBe(true);
   });
 });
+
+async function recordedRegions(engine: Engine): Promise<number> {
+  return (await engine.scan({ range: regionStateRange(), limit: 2 })).entries.length;
+}

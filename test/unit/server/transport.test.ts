@@ -6,7 +6,6 @@ import { NO_FAILPOINTS } from '../../../src/env/failpoints.ts';
 import type { PeerMessage } from '../../../src/codec/peer-message.ts';
 import { encodeDataValue } from '../../../src/codec/data-value.ts';
 import { encodeSnapshotDescriptor } from '../../../src/codec/snapshot-record.ts';
-import { createMemoryEngineFactory, MemoryDisk } from '../../../src/engine/index.ts';
 import { dataKey } from '../../../src/engine/keyspace.ts';
 import type { Engine } from '../../../src/env/engine.ts';
 import { SILENT_LOGGER } from '../../../src/env/log.ts';
@@ -27,6 +26,8 @@ import { peerMethods } from '../../../src/rpc/services/peer.ts';
 import { callMetadata } from '../../../src/server/transport/identity.ts';
 import { QUEUE_MESSAGES_MAX } from '../../../src/server/transport/link.ts';
 import { addPeerService, type PeerTarget, StoreTransport } from '../../../src/server/transport/store-transport.ts';
+import { MemoryDisk } from '../../sim/memory/crash-model.ts';
+import { createMemoryEngineFactory } from '../../sim/memory/memory-engine.ts';
 
 const CLUSTER = '77';
 const clock = realClock();

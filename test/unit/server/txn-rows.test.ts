@@ -4,8 +4,8 @@ import { utf8 } from '../../../src/base/bytes.ts';
 import { encodeKeyState, NO_STATE } from '../../../src/codec/txn-records.ts';
 import { keyStateKey } from '../../../src/engine/keyspace.ts';
 import type { Engine } from '../../../src/env/engine.ts';
-import { ReadBatcher } from '../../../src/kv/read-batcher.ts';
-import { readRows } from '../../../src/kv/txn/rows.ts';
+import { ReadBatcher } from '../../../src/storage/read-batcher.ts';
+import { readRows } from '../../../src/storage/versions.ts';
 
 test('both records of a key come from one moment, although a commit follows every read of the engine', async () => {
   let commits = 0;

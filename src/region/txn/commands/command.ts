@@ -5,7 +5,7 @@ import type { Done, TxnFailure } from '../../../codec/txn-command.ts';
 import type { KeyState, StoredLock } from '../../../codec/txn-records.ts';
 import { tsMs } from '../../../meta/timestamp.ts';
 import type { AbortCode, ConflictReason, KeyError } from '../../../meta/txn.ts';
-import { ROLLED_BACK, type TxnRecords } from '../records.ts';
+import { ROLLED_BACK, type TxnRecords } from '../../../storage/versions.ts';
 
 export interface CommandInput {
   readonly records: TxnRecords;

@@ -1,6 +1,6 @@
 /** The commands that end a transaction on some keys. Each checks all of its keys before it changes one. */
 import type { Commit, Done, Resolve, Rollback, TxnFailure } from '../../../codec/txn-command.ts';
-import { ROLLED_BACK } from '../records.ts';
+import { ROLLED_BACK } from '../../../storage/versions.ts';
 import {
   aborted,
   alreadyCommitted,

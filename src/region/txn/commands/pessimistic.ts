@@ -11,7 +11,7 @@ import type {
 } from '../../../codec/txn-command.ts';
 import { laterTs, tsMs } from '../../../meta/timestamp.ts';
 import type { KeyError } from '../../../meta/txn.ts';
-import { lockInfoOf, ROLLED_BACK, type TxnRecords } from '../records.ts';
+import { lockInfoOf, ROLLED_BACK, type TxnRecords } from '../../../storage/versions.ts';
 import {
   aborted,
   alreadyCommitted,

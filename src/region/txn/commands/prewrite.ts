@@ -5,7 +5,7 @@ import type { Mutation, Prewrite, Prewritten, TxnFailure } from '../../../codec/
 import type { KeyState, StoredLock } from '../../../codec/txn-records.ts';
 import { laterTs, tsMs } from '../../../meta/timestamp.ts';
 import { changesValue, type KeyError, type LockType } from '../../../meta/txn.ts';
-import { lockInfoOf, ROLLED_BACK, type TxnRecords } from '../records.ts';
+import { lockInfoOf, ROLLED_BACK, type TxnRecords } from '../../../storage/versions.ts';
 import { type CommandInput, commitKey, conflict, failed, lockLost, otherLockType, tooOld } from './command.ts';
 
 const prewritten = (minCommitTs: bigint, onePhaseCommitTs: bigint): Prewritten => ({

@@ -13,7 +13,7 @@ import type {
 import type { StoredLock } from '../../../codec/txn-records.ts';
 import { laterTs } from '../../../meta/timestamp.ts';
 import { isLockExpired, LATEST_TS, type LockInfo } from '../../../meta/txn.ts';
-import { lockInfoOf, ROLLED_BACK, type TxnRecords } from '../records.ts';
+import { lockInfoOf, ROLLED_BACK, type TxnRecords } from '../../../storage/versions.ts';
 import { type CommandInput, failed, rollBackKey, tooOld } from './command.ts';
 
 const decided = (commitTs: bigint, action: StatusAction = 'none'): TxnStatus => ({

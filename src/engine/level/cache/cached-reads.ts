@@ -1,9 +1,9 @@
 /** Clients' reads of user data: from memory as far as it has them, else from the database, and then kept. */
-import type { KeyRange } from '../../base/key-range.ts';
-import type { ScanPage } from '../../env/engine.ts';
-import { familyOf } from '../families.ts';
+import type { KeyRange } from '../../../base/key-range.ts';
+import type { ScanPage } from '../../../env/engine.ts';
+import { familyOf } from '../../families.ts';
 import { EmptyRanges } from './empty-ranges.ts';
-import type { PageShape } from './page.ts';
+import type { PageShape } from '../page.ts';
 import { PointCache, UNKNOWN } from './point-cache.ts';
 import { ReadAhead } from './read-ahead.ts';
 import { RowCache } from './row-cache.ts';

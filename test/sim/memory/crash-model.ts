@@ -13,12 +13,12 @@
  *
  * All chance comes from the disk's own generator, so the same seed gives the same disk.
  */
-import { assert } from '../../base/assert.ts';
-import { copyBytes, equalBytes } from '../../base/bytes.ts';
-import { KeyMap } from '../../base/key-map.ts';
-import { EngineOpenError } from '../../env/engine.ts';
-import type { Rng } from '../../env/rng.ts';
-import type { EngineWriteBatch } from '../write-batch.ts';
+import { assert } from '../../../src/base/assert.ts';
+import { copyBytes, equalBytes } from '../../../src/base/bytes.ts';
+import { KeyMap } from '../../../src/base/key-map.ts';
+import { EngineOpenError } from '../../../src/env/engine.ts';
+import type { Rng } from '../../../src/env/rng.ts';
+import type { EngineWriteBatch } from '../../../src/engine/write-batch.ts';
 
 /**
  * `kill`: the process dies, the page cache survives. `power-loss`: whatever was not synced may be gone, or a part of it.

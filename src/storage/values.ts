@@ -1,12 +1,16 @@
 /**
+ * The newest value of each user key.
+ *
  * Writes are buffered on top of the engine until the apply batch is handed over, so that later operations of the same batch
  * read them, and those of later batches while it is on its way to the disk.
  */
-import { equalBytes, toLatin1 } from '../../base/bytes.ts';
-import { type KeyRange, rangeContains } from '../../base/key-range.ts';
-import { NO_ITEMS } from '../../base/short-list.ts';
-import { dataKey, keyStateKey } from '../../engine/keyspace.ts';
-import type { Engine, WriteBatch } from '../../env/engine.ts';
+import { equalBytes, toLatin1 } from '../base/bytes.ts';
+import { type KeyRange, rangeContains } from '../base/key-range.ts';
+import { NO_ITEMS } from '../base/short-list.ts';
+import type { StoredPair } from '../codec/snapshot-record.ts';
+import { dataKey, dataRange, keyStateKey, userKeyOf } from '../engine/keyspace.ts';
+import type { Engine, ScanOptions, ScanPage, WriteBatch } from '../env/engine.ts';
+import { Cursor, deleteRanges } from './pages.ts';
 
 /** Up to this number of comparisons, a search of all keys is faster than building the index. */
 const COMPARISONS_MAX = 16;
@@ -209,3 +213,33 @@ export class WriteBuffer implements WriteTarget {
     this.#history?.forEach(([key, value]) => batch.put(key, value));
   }
 }
+
+/** Reads the stored values of user keys as of this turn. */
+export const readValues = (engine: Engine, keys: readonly Uint8Array[]): Promise<(Uint8Array | undefined)[]> =>
+  engine.getMany(keys.map(dataKey));
+
+export interface ValuePage {
+  /** User keys with their stored values. */
+  readonly entries: readonly StoredPair[];
+  /** The user key after which the next page begins. It is undefined at the end of the range. */
+  readonly last: Uint8Array | undefined;
+}
+
+export const valuesIn = ({ entries }: ScanPage): StoredPair[] =>
+  entries.map((entry) => [userKeyOf(entry[0]), entry[1]]);
+
+/** Reads the first page of a range of user keys. */
+export async function readValuePage(engine: Engine, options: ScanOptions): Promise<ValuePage> {
+  const page = await engine.scan({ ...options, range: dataRange(options.range) });
+  const entries = valuesIn(page);
+  return { entries, last: page.more ? entries.at(-1)?.[0] : undefined };
+}
+
+export const valueCursor = (engine: Engine, ranges: readonly KeyRange[]): Cursor =>
+  new Cursor(engine, ranges.map(dataRange));
+
+/** Deletes values outside the Raft log, in a store that is not running. */
+export const clearValues = (engine: Engine, ranges: readonly KeyRange[], signal: AbortSignal): Promise<unknown> =>
+  deleteRanges(engine, ranges.map(dataRange), undefined, (batch) =>
+    engine.write(batch).then(() => signal.throwIfAborted()),
+  );

@@ -2,26 +2,17 @@
  * Reads the records of a store, region by region, with the store's own decoders. It never stops at a record that cannot be decoded,
  * because the remaining records may be all that the administrator has left. Checking the records is the job of `verify`.
  */
-import { equalBytes } from '../base/bytes.ts';
+import { equalBytes, toHex } from '../base/bytes.ts';
 import { logIndex, type RegionId, regionId } from '../base/ids.ts';
 import type { KeyRange } from '../base/key-range.ts';
-import {
-  decodeApplyState,
-  decodeCleanTask,
-  decodeEntry,
-  decodeFence,
-  decodeRaftLocalState,
-  decodeRedirect,
-  decodeRegionLocalState,
-  decodeStarts,
-} from '../codec/raft-records.ts';
+import { encodeRaftLocalState } from '../codec/put-records.ts';
+import { decodeCleanTask, decodeEntry, decodeRaftLocalState, decodeRedirect } from '../codec/raft-records.ts';
 import { RecordError } from '../codec/record.ts';
-import { decodeInstallRecord, decodeStagingRecord, type StagingRecord } from '../codec/snapshot-record.ts';
+import { decodeStagingRecord, type StagingRecord } from '../codec/snapshot-record.ts';
 import type { ApplyState, Fence, RaftLocalState, RegionLocalState } from '../codec/store-record.ts';
 import { storedRanges } from '../engine/families.ts';
 import {
   applyStateKey,
-  fenceKey,
   logIndexOfKey,
   pendingCleanRange,
   raftLogKey,
@@ -32,19 +23,22 @@ import {
   regionIdOfRedirectKey,
   regionIdOfStateKey,
   regionLocalRange,
+  regionLocalRoom,
   regionStateKey,
   regionStateRange,
-  snapshotInstallKey,
   snapshotRaftStateKey,
   stagingIdOfKey,
   stagingRangeFrom,
   stagingRecordKey,
-  storeStartsKey,
   wholeRaftLogRange,
 } from '../engine/keyspace.ts';
 import { CorruptionError, type Engine } from '../env/engine.ts';
 import type { Entry } from '../raft/types.ts';
+import { firstKeys } from './pages.ts';
+import { raftStates } from './raft-log.ts';
+import { recordKind, type RecordKind } from './record-kind.ts';
 import { reasonOf, walkRecords } from './record-walk.ts';
+import { applyStates, fences, installs, regionStates, storeStarts } from './region-records.ts';
 
 /** A record that is corrupt, or that this binary cannot decode. */
 export interface BadRecord {
@@ -112,6 +106,8 @@ export interface StoreFacts {
 export const INDEX_MAX: number = Number.MAX_SAFE_INTEGER;
 /** The maximum number of examples that are kept of each kind of problem. */
 const EXAMPLES_MAX = 16;
+
+const snapshotRaftStates = recordKind(snapshotRaftStateKey, encodeRaftLocalState, decodeRaftLocalState);
 
 /**
  * Runs `read`. A record that cannot be read becomes an entry of `bad`.
@@ -207,13 +203,10 @@ function tryEntry(value: Uint8Array, index: number, what: string, bad: BadRecord
 /** Reads all metadata of one region. Returns undefined if the store has no record of it. */
 export async function readRegion(engine: Engine, id: RegionId): Promise<RegionFacts | undefined> {
   const bad: BadRecord[] = [];
-  const record = async <T>(what: string, key: Uint8Array, decode: (bytes: Uint8Array) => T): Promise<T | undefined> =>
-    attempt(bad, `${what} of region ${id}`, async () => {
-      const bytes = await engine.get(key);
-      return bytes === undefined ? undefined : decode(bytes);
-    });
-  const local = await record('the state', regionStateKey(id), decodeRegionLocalState);
-  const raft = await record('the raft state', raftStateKey(id), decodeRaftLocalState);
+  const record = <T>(what: string, kind: RecordKind<RegionId, T>): Promise<T | undefined> =>
+    attempt(bad, `${what} of region ${id}`, () => kind.load(engine, id));
+  const local = await record('the state', regionStates);
+  const raft = await record('the raft state', raftStates);
   const isUnreadable = local === undefined && bad.length > 0;
   if (local === undefined && raft === undefined && bad.length === 0) {
     const rest = await engine.scan({ range: regionLocalRange(id), limit: 1, keysOnly: true });
@@ -228,7 +221,7 @@ export async function readRegion(engine: Engine, id: RegionId): Promise<RegionFa
   let approximateBytes = 0;
   if (local !== undefined && hasData(state)) {
     for (const range of storedRanges(local.region.range, ({ isCounted }) => isCounted)) {
-      approximateBytes += (await engine.approximateSize(range)) + ((await engine.bytesBeside?.(range)) ?? 0);
+      approximateBytes += await engine.approximateSize(range, 'thorough');
     }
   }
   return {
@@ -236,10 +229,10 @@ export async function readRegion(engine: Engine, id: RegionId): Promise<RegionFa
     state,
     local,
     raft,
-    apply: await record('the apply state', applyStateKey(id), decodeApplyState),
-    snapshotRaft: await record('the raft state of the snapshot', snapshotRaftStateKey(id), decodeRaftLocalState),
-    stagingId: (await record('the install record', snapshotInstallKey(id), decodeInstallRecord))?.stagingId,
-    fence: await record('the fence', fenceKey(id), decodeFence),
+    apply: await record('the apply state', applyStates),
+    snapshotRaft: await record('the raft state of the snapshot', snapshotRaftStates),
+    stagingId: (await record('the install record', installs))?.stagingId,
+    fence: await record('the fence', fences),
     log: await logFacts(engine, id, bad),
     redirects: await countRedirects(engine, redirectsOf(id), bad),
     bad,
@@ -259,17 +252,18 @@ export async function regionIds(engine: Engine): Promise<RegionId[]> {
     }
   }
   // A replica without a region state still has a vote. Only one key is read per region, and its other records are skipped.
-  const local = { start: regionLocalRange(regionId(0)).start, end: regionStateRange().start };
-  for (let { start } = local; ; ) {
-    const page = await engine.scan({ range: { start, end: local.end }, limit: 1, keysOnly: true });
-    const [first] = page.entries;
-    if (first === undefined) {
-      return [...ids].toSorted((a, b) => a - b);
-    }
-    const id = regionIdOfLocalKey(first[0]);
-    ids.add(id);
-    start = regionLocalRange(id).end;
+  const endOfRegion = (key: Uint8Array): Uint8Array => regionLocalRange(regionIdOfLocalKey(key)).end;
+  for await (const key of firstKeys({ engine }, regionLocalRoom(), endOfRegion)) {
+    ids.add(regionIdOfLocalKey(key));
   }
+  return [...ids].toSorted((a, b) => a - b);
+}
+
+/** Returns the stored keys and values of a region's state, Raft state and apply state in hexadecimal. */
+export async function dumpStates(engine: Engine, id: RegionId): Promise<Record<string, string | null>> {
+  const keys = [regionStateKey(id), raftStateKey(id), applyStateKey(id)];
+  const values = await engine.getMany(keys);
+  return Object.fromEntries(keys.map((key, i) => [toHex(key), values[i] === undefined ? null : toHex(values[i])]));
 }
 
 const redirectsOf = (id: RegionId): KeyRange => ({
@@ -351,10 +345,7 @@ export async function readStore(
       regions.push(facts);
     }
   }
-  const starts = await attempt(bad, 'the count of starts', async () => {
-    const bytes = await engine.get(storeStartsKey());
-    return bytes === undefined ? 0 : decodeStarts(bytes);
-  });
+  const starts = await attempt(bad, 'the count of starts', () => storeStarts.load(engine));
   return {
     starts: starts ?? 0,
     regions,

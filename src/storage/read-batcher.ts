@@ -4,6 +4,7 @@
  * changed, and every previously acknowledged write is visible.
  */
 import { assert } from '../base/assert.ts';
+import { dataKey } from '../engine/keyspace.ts';
 import type { Engine } from '../env/engine.ts';
 
 /** Called exactly once, with the stored bytes, with undefined for a missing key, or with the reason of a failure. */
@@ -22,15 +23,15 @@ export class ReadBatcher {
     this.#engine = engine;
   }
 
-  /** Reads `key` (a stored key) as of the current turn. */
-  add(key: Uint8Array, done: ReadDone): void {
-    this.#keys.push(key);
+  /** Reads the value of a user key as of the current turn. */
+  readValue(key: Uint8Array, done: ReadDone): void {
+    this.#keys.push(dataKey(key));
     this.#done.push(done);
     this.#flushSoon();
   }
 
   /** Reads several stored keys in the same engine call, and therefore as of one moment. */
-  addAll(keys: readonly Uint8Array[]): Promise<readonly (Uint8Array | undefined)[]> {
+  getMany(keys: readonly Uint8Array[]): Promise<readonly (Uint8Array | undefined)[]> {
     return new Promise((resolve, reject) => {
       const values: (Uint8Array | undefined)[] = [];
       const done: ReadDone = (stored, failure) => {

@@ -5,11 +5,11 @@
  * A run holds all rows of its range, and goes before a key of that range is written. Written keys are counted; the *mark* of a
  * view of the database is the count that it shows for certain.
  */
-import { compareBytes, copyBytes, keyAfter } from '../../base/bytes.ts';
-import { KeyMap } from '../../base/key-map.ts';
-import { type KeyRange, rangeContains } from '../../base/key-range.ts';
-import type { ScanPage } from '../../env/engine.ts';
-import type { PageShape } from './page.ts';
+import { compareBytes, copyBytes, keyAfter } from '../../../base/bytes.ts';
+import { KeyMap } from '../../../base/key-map.ts';
+import { type KeyRange, rangeContains } from '../../../base/key-range.ts';
+import type { ScanPage } from '../../../env/engine.ts';
+import type { PageShape } from '../page.ts';
 import { type Row, RowRun } from './row-run.ts';
 
 /** So many rows are lost by one write. */

@@ -3,11 +3,11 @@
  * instead of files. Every completion arrives through the clock, never within the call. Calls of an engine whose disk
  * crashed stay unsettled for ever: a dead process runs no error handlers.
  */
-import { assert } from '../../base/assert.ts';
-import { compareBytes, copyBytes, EMPTY_BYTES } from '../../base/bytes.ts';
-import type { KeyMap } from '../../base/key-map.ts';
-import { isBeforeEnd, isEmptyRange, type KeyRange } from '../../base/key-range.ts';
-import type { Clock } from '../../env/clock.ts';
+import { assert } from '../../../src/base/assert.ts';
+import { compareBytes, copyBytes, EMPTY_BYTES } from '../../../src/base/bytes.ts';
+import type { KeyMap } from '../../../src/base/key-map.ts';
+import { isBeforeEnd, isEmptyRange, type KeyRange } from '../../../src/base/key-range.ts';
+import type { Clock } from '../../../src/env/clock.ts';
 import {
   EngineClosedError,
   type Engine,
@@ -18,12 +18,12 @@ import {
   type ScanOptions,
   type ScanPage,
   type WriteBatch,
-} from '../../env/engine.ts';
-import { corruption } from '../checksum.ts';
-import { EngineGate } from '../engine-gate.ts';
-import { SCAN_BYTES_DEFAULT, userScanRange } from '../scan-range.ts';
-import { EngineWriteBatch } from '../write-batch.ts';
-import { WriteQueue, type WriteGroup } from '../write-queue.ts';
+} from '../../../src/env/engine.ts';
+import { corruption } from '../../../src/engine/checksum.ts';
+import { EngineGate } from '../../../src/engine/engine-gate.ts';
+import { SCAN_BYTES_DEFAULT, userScanRange } from '../../../src/engine/scan-range.ts';
+import { EngineWriteBatch } from '../../../src/engine/write-batch.ts';
+import { WriteQueue, type WriteGroup } from '../../../src/engine/write-queue.ts';
 import type { LogRecord, MemoryDatabase, MemoryDisk } from './crash-model.ts';
 
 /** Bytes an operation takes in the log besides key and value. */
@@ -75,7 +75,6 @@ class MemoryGroup implements WriteGroup {
 }
 
 class MemoryEngine implements Engine {
-  readonly reusesSpace = false;
   readonly #database: MemoryDatabase;
   readonly #disk: MemoryDisk;
   readonly #clock: Clock;
@@ -146,11 +145,6 @@ class MemoryEngine implements Engine {
       }
       return bytes;
     });
-  }
-
-  /** Nothing deleted takes space here. */
-  compact(_range: KeyRange): Promise<boolean> {
-    return this.#read(() => this.#snapshots.size === 0);
   }
 
   get bytesWritten(): number {

@@ -2,10 +2,10 @@
  * Notices readers that walk a long range page by page, and reads their next page while they are busy with the last one. It only
  * fills the row cache, which decides as ever what a reader may see.
  */
-import { compareBytes, copyBytes, equalBytes, keyAfter } from '../../base/bytes.ts';
-import type { KeyRange } from '../../base/key-range.ts';
-import type { ScanPage } from '../../env/engine.ts';
-import type { PageShape } from './page.ts';
+import { compareBytes, copyBytes, equalBytes, keyAfter } from '../../../base/bytes.ts';
+import type { KeyRange } from '../../../base/key-range.ts';
+import type { ScanPage } from '../../../env/engine.ts';
+import type { PageShape } from '../page.ts';
 
 /** Shorter pages are those of lookups. */
 const PAGE_ROWS_MIN = 256;

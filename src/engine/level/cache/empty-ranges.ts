@@ -3,9 +3,9 @@
  * them, so a scan begins after the empty ranges at its start. Forgetting a range only costs time. Marks are those of
  * `row-cache.ts`.
  */
-import { compareBytes } from '../../base/bytes.ts';
-import { KeyMap } from '../../base/key-map.ts';
-import { isEmptyRange, type KeyRange } from '../../base/key-range.ts';
+import { compareBytes } from '../../../base/bytes.ts';
+import { KeyMap } from '../../../base/key-map.ts';
+import { isEmptyRange, type KeyRange } from '../../../base/key-range.ts';
 
 const RANGES_MAX = 4096;
 

@@ -3,7 +3,7 @@ import { compareBytes, utf8 } from '../../../src/base/bytes.ts';
 import type { KeyRange } from '../../../src/base/key-range.ts';
 import { raftLogKey, regionLocalRoom } from '../../../src/engine/keyspace.ts';
 import { logIndex, regionId } from '../../../src/base/ids.ts';
-import { middleOf } from '../../../src/region/jobs/middle-key.ts';
+import { middleOf } from '../../../src/engine/level/middle-key.ts';
 
 /** Halves towards `key` until nothing is left to halve. */
 function narrow(range: KeyRange, key: Uint8Array): KeyRange {

@@ -1,6 +1,6 @@
 /** All rows of a range in one piece of memory, so that the collector has few objects to look at. */
-import { compareBytes } from '../../base/bytes.ts';
-import type { KeyRange } from '../../base/key-range.ts';
+import { compareBytes } from '../../../base/bytes.ts';
+import type { KeyRange } from '../../../base/key-range.ts';
 
 const OBJECTS_BYTES = 800;
 const OFFSET_BYTES = 8;

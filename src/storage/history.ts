@@ -1,0 +1,254 @@
+/** The stored change history: its parts, their changes, and the summaries of regions. `codec/change-record.ts` draws a part. */
+import { equalBytes, keyAfter } from '../base/bytes.ts';
+import { KIB } from '../base/units.ts';
+import { decodeBlock, encodeBlock, offsetOfBlock } from '../codec/change-block.ts';
+import {
+  type AddedRanges,
+  changeBytes,
+  type ChangePosition,
+  changeRest,
+  type Closing,
+  decodeAddedRanges,
+  decodeClosing,
+  decodeOpening,
+  encodeAddedRanges,
+  encodeChange,
+  encodeClosing,
+  encodeOpening,
+  FIRST_TS,
+  type FoundChange,
+  LAST_TS,
+  type Opening,
+  rangesRest,
+  readRest,
+  SIZE_TS,
+  tsRest,
+} from '../codec/change-record.ts';
+import type { PartName } from '../codec/command.ts';
+import { decodeSummary, encodeSummary, type SummaryRecord } from '../codec/summary-record.ts';
+import { historyKey, historyRange, partsOfHistoryKey, summaryKey } from '../engine/keyspace.ts';
+import type { Engine, ScanPage } from '../env/engine.ts';
+import type { HistoryPart } from '../meta/capture.ts';
+import { type KeyRange, rangeContains } from '../base/key-range.ts';
+import { laterTs } from '../meta/timestamp.ts';
+import { type Discard, firstKeys, type PageOptions, type View, withSnapshot } from './pages.ts';
+import { recordKind, type RecordKind } from './record-kind.ts';
+import type { StoredChange, WriteBuffer } from './values.ts';
+
+/** A block ends with the change that reaches this size, because a reader decodes a whole block for any change in it. */
+const BLOCK_BYTES: number = 64 * KIB;
+
+export interface KeptPart extends HistoryPart {
+  readonly parents: readonly HistoryPart[];
+  /** Undefined while the part is being written. */
+  readonly endTs: bigint | undefined;
+  /** See {@link forgottenUpTo}. */
+  readonly forgottenTs: bigint | undefined;
+}
+
+/** Whether both names mean the same part. */
+export const isSamePart = (a: PartName, b: PartName): boolean => a.openTs === b.openTs && equalBytes(a.start, b.start);
+
+const keyAt = ({ start, openTs }: PartName, ts: bigint): Uint8Array => historyKey(start, openTs, tsRest(ts));
+const changeKey = ({ start, openTs }: PartName, ts: bigint, number: number): Uint8Array =>
+  historyKey(start, openTs, changeRest(ts, number));
+const endOfPart = (part: PartName): Uint8Array => keyAfter(keyAt(part, LAST_TS));
+const positionOf = (key: Uint8Array): ChangePosition => readRest(partsOfHistoryKey(key).rest);
+
+/** A part without an opening was dropped, or never existed. */
+export const openings: RecordKind<PartName, Opening> = recordKind(
+  (part) => keyAt(part, 0n),
+  encodeOpening,
+  decodeOpening,
+);
+
+export const closings: RecordKind<PartName, Closing> = recordKind(
+  (part) => keyAt(part, LAST_TS),
+  encodeClosing,
+  decodeClosing,
+);
+
+/** The changes of a part up to this timestamp were forgotten. */
+export const forgottenUpTo: RecordKind<PartName, bigint> = recordKind(
+  (part) => keyAt(part, 1n),
+  tsRest,
+  (bytes) => readRest(bytes).ts,
+);
+
+export const addedRanges: RecordKind<PartName & { readonly number: number }, AddedRanges> = recordKind(
+  ({ start, openTs, number }) => historyKey(start, openTs, rangesRest(number)),
+  encodeAddedRanges,
+  decodeAddedRanges,
+);
+
+/** A summary is identified by the start key of its region. */
+export const summaryRecords: RecordKind<Uint8Array, SummaryRecord> = recordKind(
+  summaryKey,
+  encodeSummary,
+  decodeSummary,
+);
+
+/** Bytes of all changes ever recorded in the part. */
+export function recordedBytes(engine: Engine, part: PartName): number {
+  const bytes = engine.getSync(keyAt(part, SIZE_TS));
+  return bytes === undefined ? 0 : Number(readRest(bytes).ts);
+}
+
+/** Appends changes to an open part. */
+export class PartWriter {
+  readonly part: PartName;
+  readonly #sizeKey: Uint8Array;
+  #bytes: number;
+
+  constructor(engine: Engine, part: PartName) {
+    this.part = part;
+    this.#sizeKey = keyAt(part, SIZE_TS);
+    this.#bytes = recordedBytes(engine, part);
+  }
+
+  append(writes: WriteBuffer, changes: readonly FoundChange[], usesBlocks: boolean): void {
+    let first = 0;
+    let bytes = 0;
+    for (const [i, found] of changes.entries()) {
+      bytes += changeBytes(found.change);
+      if (!usesBlocks || bytes >= BLOCK_BYTES || i === changes.length - 1) {
+        const key = changeKey(this.part, found.ts, found.number);
+        const block = usesBlocks
+          ? encodeBlock(changes.slice(first, i + 1), this.#bytes)
+          : encodeChange(found.change, this.#bytes);
+        writes.addHistory([key, block]);
+        this.#bytes += key.length + block.length;
+        first = i + 1;
+        bytes = 0;
+      }
+    }
+    writes.addHistory([this.#sizeKey, tsRest(BigInt(this.#bytes))]);
+  }
+}
+
+const keysAfter = (part: PartName, after: ChangePosition): KeyRange => ({
+  start: keyAfter(changeKey(part, laterTs(after.ts, SIZE_TS), after.number)),
+  end: endOfPart(part),
+});
+
+const within = (records: readonly StoredChange[], keys: KeyRange): StoredChange[] =>
+  records.filter(([key]) => rangeContains(keys, key));
+
+/** Selects the records of a part that follow a position. */
+export const recordsAfter = (records: readonly StoredChange[], part: PartName, after: ChangePosition): StoredChange[] =>
+  within(records, keysAfter(part, after));
+
+/** Reads one page of the records after a position. The last page continues with the buffered records that the engine lacks. */
+export async function readRecordsAfter(
+  engine: Engine,
+  buffered: readonly StoredChange[],
+  part: PartName,
+  after: ChangePosition,
+  options: PageOptions,
+): Promise<ScanPage> {
+  const keys = keysAfter(part, after);
+  const { entries, more } = await engine.scan({ ...options, range: keys });
+  const last = entries.at(-1)?.[0];
+  const rest = last === undefined ? keys : { start: keyAfter(last), end: keys.end };
+  return { entries: more ? entries : [...entries, ...within(buffered, rest)], more };
+}
+
+export const follows = (after: ChangePosition, { ts, number }: ChangePosition): boolean =>
+  ts > after.ts || (ts === after.ts && number > after.number);
+
+/** Decodes the changes after a position. The first block may begin before it. */
+export function* changesIn(
+  records: readonly StoredChange[],
+  after: ChangePosition,
+): Generator<FoundChange, void, undefined> {
+  for (const [key, value] of records) {
+    const last = positionOf(key);
+    if (last.ts > SIZE_TS && last.ts < LAST_TS) {
+      yield* decodeBlock(value, last).filter((found) => follows(after, found));
+    }
+  }
+}
+
+/** Returns the closing of the part, if the records end with it. */
+export function closingIn(records: readonly StoredChange[]): Closing | undefined {
+  const last = records.at(-1);
+  return last !== undefined && positionOf(last[0]).ts === LAST_TS ? decodeClosing(last[1]) : undefined;
+}
+
+/** Keys of the changes that are kept from `fromTs` on and before `beforeTs`. */
+const keptRange = (part: KeptPart, fromTs: bigint, beforeTs: bigint): KeyRange => ({
+  start: keyAt(part, [FIRST_TS, (part.forgottenTs ?? 0n) + 1n, fromTs].reduce(laterTs)),
+  end: keyAt(part, beforeTs),
+});
+
+/** Bytes of the changes that are kept from a timestamp on. */
+export async function keptBytes(engine: Engine, part: KeptPart, fromTs: bigint = 0n): Promise<number> {
+  const [first] = (await engine.scan({ range: keptRange(part, fromTs, LAST_TS), limit: 1 })).entries;
+  return first === undefined ? 0 : Math.max(0, recordedBytes(engine, part) - offsetOfBlock(first[1]));
+}
+
+/** The newest commit before a timestamp that is not forgotten yet. */
+export async function lastKeptTs(engine: Engine, part: KeptPart, beforeTs: bigint): Promise<bigint | undefined> {
+  if (beforeTs <= (part.forgottenTs ?? part.openTs) + 1n) {
+    return undefined;
+  }
+  const range = keptRange(part, 0n, beforeTs);
+  const [last] = (await engine.scan({ range, limit: 1, keysOnly: true, reverse: true })).entries;
+  return last === undefined ? undefined : positionOf(last[0]).ts;
+}
+
+const firstKeysOfParts = (view: View, range: KeyRange): AsyncGenerator<Uint8Array> =>
+  firstKeys(view, historyRange(range), (key) => endOfPart(partsOfHistoryKey(key)));
+
+/** Returns all parts that begin in a range, as of this turn. */
+export const listParts = (engine: Engine, range: KeyRange): Promise<KeptPart[]> =>
+  withSnapshot(engine, async (view) => {
+    const parts: KeptPart[] = [];
+    for await (const key of firstKeysOfParts(view, range)) {
+      const { start, openTs } = partsOfHistoryKey(key);
+      const keys = [0n, 1n, LAST_TS].map((ts) => keyAt({ start, openTs }, ts));
+      const [opening, forgotten, closing] = await engine.getMany(keys, view.snapshot);
+      if (opening !== undefined) {
+        const [endTs, forgottenTs] = [closing && decodeClosing(closing).endTs, forgotten && readRest(forgotten).ts];
+        parts.push({ ...decodeOpening(opening), start, openTs, endTs, forgottenTs });
+      }
+    }
+    return parts;
+  });
+
+/** A whole part, or its changes up to a timestamp. */
+export type ForgottenHistory = PartName & { readonly upToTs?: bigint };
+
+/** The newest forgotten commit stays, because a reader may have read only some of its changes. */
+export function discardHistory(part: ForgottenHistory, discard: Discard): void {
+  const { upToTs } = part;
+  discard(
+    upToTs === undefined
+      ? { start: keyAt(part, 0n), end: endOfPart(part) }
+      : { start: keyAt(part, FIRST_TS), end: keyAt(part, upToTs) },
+  );
+}
+
+/**
+ * Yields what is forgotten of each part that begins in the range, if anything is. Forgotten history is deleted later, so a crash
+ * may leave it behind, and a snapshot may carry it to a store that never saw it being forgotten.
+ * @param isWhole whether a replica holds all of its data at this key; wiping and cleaning delete openings, too
+ */
+export async function* leftovers(
+  engine: Engine,
+  range: KeyRange,
+  isWhole: (key: Uint8Array) => boolean,
+): AsyncGenerator<ForgottenHistory | undefined, void> {
+  for await (const key of firstKeysOfParts({ engine }, range)) {
+    const { start, openTs } = partsOfHistoryKey(key);
+    yield isWhole(start) && engine.getSync(key) !== undefined ? unreadable(engine, { start, openTs }) : undefined;
+  }
+}
+
+function unreadable(engine: Engine, part: PartName): ForgottenHistory | undefined {
+  if (openings.read(engine, part) === undefined) {
+    return part;
+  }
+  const upToTs = forgottenUpTo.read(engine, part);
+  return upToTs === undefined ? undefined : { ...part, upToTs };
+}

@@ -1,0 +1,128 @@
+/**
+ * The records that describe a store and its replicas. Writes go into the caller's batch, so that a split, a merge or a snapshot
+ * stays atomic.
+ */
+import type { RegionId } from '../base/ids.ts';
+import {
+  decodeInstallRecord,
+  decodeStagingRecord,
+  encodeInstallRecord,
+  encodeStagingRecord,
+  type InstallRecord,
+  type StagingRecord,
+} from '../codec/snapshot-record.ts';
+import type { ApplyState, CleanTask, Fence, Redirect, RegionLocalState, StoreIdent } from '../codec/store-record.ts';
+import type { Engine, WriteBatch } from '../env/engine.ts';
+import type { Region } from '../meta/region.ts';
+import { Cursor, deleteRanges, type Discard, firstKeys } from './pages.ts';
+import { recordKind, type RecordKind } from './record-kind.ts';
+import * as codec from '../codec/raft-records.ts';
+import * as keys from '../engine/keyspace.ts';
+
+const PAGE_RECORDS = 512;
+
+export const storeIdent: RecordKind<void, StoreIdent> = recordKind(
+  keys.storeIdentKey,
+  codec.encodeStoreIdent,
+  codec.decodeStoreIdent,
+);
+
+export const storeStarts: RecordKind<void, number> = recordKind(
+  keys.storeStartsKey,
+  codec.encodeStarts,
+  codec.decodeStarts,
+);
+
+export const regionStates: RecordKind<RegionId, RegionLocalState> = recordKind(
+  keys.regionStateKey,
+  codec.encodeRegionLocalState,
+  codec.decodeRegionLocalState,
+);
+
+export const putRegion = (batch: WriteBatch, state: RegionLocalState): void =>
+  regionStates.put(batch, state.region.id, state);
+
+export const putNormal = (batch: WriteBatch, region: Region): void =>
+  putRegion(batch, { state: 'normal', region, mergeState: undefined });
+
+/** Yields the states of all regions, including tombstones, in the order of their ids. */
+export const listRegionStates = (engine: Engine): AsyncGenerator<RegionLocalState[]> =>
+  new Cursor(engine, [keys.regionStateRange()]).pages({ limit: PAGE_RECORDS }, ([, value]) =>
+    codec.decodeRegionLocalState(value),
+  );
+
+/** Returns the state of the store's region, if it has exactly one. */
+export async function onlyRegionState(engine: Engine): Promise<RegionLocalState | undefined> {
+  const [only, other] = (await engine.scan({ range: keys.regionStateRange(), limit: 2 })).entries;
+  return only === undefined || other !== undefined ? undefined : codec.decodeRegionLocalState(only[1]);
+}
+
+export const applyStates: RecordKind<RegionId, ApplyState> = recordKind(
+  keys.applyStateKey,
+  codec.encodeApplyState,
+  codec.decodeApplyState,
+);
+
+export const fences: RecordKind<RegionId, Fence> = recordKind(keys.fenceKey, codec.encodeFence, codec.decodeFence);
+
+/** Deletes the log and all records of a replica, except for its region state and its redirects. */
+export const wipeReplica = (engine: Engine, region: RegionId): Promise<unknown> =>
+  deleteRanges(engine, [keys.regionLocalRange(region)]);
+
+/** Names the staging area from which a region in state `applying` is being installed. */
+export const installs: RecordKind<RegionId, InstallRecord> = recordKind(
+  keys.snapshotInstallKey,
+  encodeInstallRecord,
+  decodeInstallRecord,
+);
+
+/** Describes a staging area once all of its chunks have arrived. */
+export const stagingRecords: RecordKind<number, StagingRecord> = recordKind(
+  keys.stagingRecordKey,
+  encodeStagingRecord,
+  decodeStagingRecord,
+);
+
+export const stagedChunks: RecordKind<readonly [stagingId: number, sequence: number], Uint8Array> = recordKind(
+  (id) => keys.stagedChunkKey(...id),
+  (payload) => payload,
+  (payload) => payload,
+);
+
+export const discardStagingArea = (stagingId: number, discard: Discard): void => discard(keys.stagingRange(stagingId));
+
+/** Returns the ids of all staging areas in ascending order. */
+export async function stagingAreas(engine: Engine): Promise<number[]> {
+  const found: number[] = [];
+  const endOfArea = (key: Uint8Array): Uint8Array => keys.stagingRange(keys.stagingIdOfKey(key)).end;
+  for await (const key of firstKeys({ engine }, keys.stagingRangeFrom(0), endOfArea)) {
+    found.push(keys.stagingIdOfKey(key));
+  }
+  return found;
+}
+
+export type RedirectId = readonly [region: RegionId, version: number];
+
+export const redirects: RecordKind<RedirectId, Redirect> = recordKind(
+  (id) => keys.redirectKey(...id),
+  codec.encodeRedirect,
+  codec.decodeRedirect,
+);
+
+export const listRedirects = (engine: Engine): AsyncGenerator<[RegionId, Redirect][]> =>
+  new Cursor(engine, [keys.redirectRange()]).pages({ limit: PAGE_RECORDS }, ([key, value]) => [
+    keys.regionIdOfRedirectKey(key),
+    codec.decodeRedirect(value),
+  ]);
+
+export const cleanTasks: RecordKind<number, CleanTask> = recordKind(
+  keys.pendingCleanKey,
+  codec.encodeCleanTask,
+  codec.decodeCleanTask,
+);
+
+export const listCleanTasks = (engine: Engine): AsyncGenerator<[number, CleanTask][]> =>
+  new Cursor(engine, [keys.pendingCleanRange()]).pages({ limit: PAGE_RECORDS }, ([key, value]) => [
+    keys.pendingCleanNumber(key),
+    codec.decodeCleanTask(value),
+  ]);

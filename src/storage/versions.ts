@@ -1,0 +1,262 @@
+/** The records of transactions: key states with their locks, outcomes and old values. The writer comes first, and then the readers. */
+import { compareBytes, keyAfter, toLatin1 } from '../base/bytes.ts';
+import { isEmptyRange, type KeyRange } from '../base/key-range.ts';
+import { MIB } from '../base/units.ts';
+import { type DataValue, decodeDataValue, isExpired } from '../codec/data-value.ts';
+import type { StoredPair } from '../codec/snapshot-record.ts';
+import {
+  decodeKeyState,
+  decodeOldValue,
+  decodeOutcome,
+  encodeKeyState,
+  encodeOldValue,
+  encodeOutcome,
+  type KeyState,
+  NO_STATE,
+  type OldValue,
+  type StoredLock,
+} from '../codec/txn-records.ts';
+import {
+  dataKey,
+  keyOfKeyState,
+  keyStateKey,
+  keyStateRange,
+  oldValueKey,
+  outcomeKey,
+  outcomeRange,
+  tsOfTimedKey,
+} from '../engine/keyspace.ts';
+import type { Engine, EngineSnapshot, ScanPage } from '../env/engine.ts';
+import { laterTs } from '../meta/timestamp.ts';
+import { LATEST_TS, type LockInfo } from '../meta/txn.ts';
+import { sinceTsAt, type Versioning } from '../meta/versioning.ts';
+import { Cursor, lastKeyOf, type View } from './pages.ts';
+import type { ReadBatcher } from './read-batcher.ts';
+import { readValuePage, type WriteBuffer, type WriteTarget } from './values.ts';
+
+const PAGE_KEYS = 1024;
+const PAGE_BYTES: number = MIB;
+
+export const ROLLED_BACK = 0n;
+
+/** Returns what clients are told about a lock. */
+export function lockInfoOf(key: Uint8Array, lock: StoredLock): LockInfo {
+  const { type, startTs, primary, ttlMs, minCommitTs, txnSize, isAsync, secondaries, forUpdateTs } = lock;
+  return {
+    key,
+    type,
+    startTs,
+    primary,
+    ttlMs,
+    minCommitTs,
+    txnSize,
+    isAsync,
+    secondaries,
+    ...(forUpdateTs !== undefined && { forUpdateTs }),
+  };
+}
+
+/** The records as the commands of one entry read and write them, on top of what earlier entries have buffered. */
+export class TxnRecords {
+  readonly versioning: Versioning;
+  /** Changes of the data go through here, so that the change history records them. */
+  readonly data: WriteTarget;
+  readonly #buffer: WriteBuffer;
+  readonly #states = new Map<string, KeyState>();
+
+  constructor(versioning: Versioning, data: WriteTarget, buffer: WriteBuffer) {
+    this.versioning = versioning;
+    this.data = data;
+    this.#buffer = buffer;
+  }
+
+  /** Whether changes of this key must be kept. Nobody can read or lock a key of a segment that has no timestamp. */
+  isKept(key: Uint8Array): boolean {
+    return sinceTsAt(this.versioning, key) !== 0n;
+  }
+
+  state(key: Uint8Array): KeyState {
+    const text = toLatin1(key);
+    let state = this.#states.get(text);
+    if (state === undefined) {
+      state = decodeKeyState(this.#buffer.readRecord(keyStateKey(key)));
+      this.#states.set(text, state);
+    }
+    return state;
+  }
+
+  setState(key: Uint8Array, state: KeyState): void {
+    this.#states.set(toLatin1(key), state);
+    const isEmpty = state.touchedTs === 0n && state.lock === undefined;
+    this.#buffer.setRecord(keyStateKey(key), isEmpty ? undefined : encodeKeyState(state));
+  }
+
+  /** Returns the lock that this transaction has on the key. */
+  ownLock(key: Uint8Array, startTs: bigint): StoredLock | undefined {
+    const { lock } = this.state(key);
+    return lock?.startTs === startTs ? lock : undefined;
+  }
+
+  /** Like {@link ownLock}, but without a pessimistic lock, which does not count towards a commit. */
+  prewrittenLock(key: Uint8Array, startTs: bigint): StoredLock | undefined {
+    const lock = this.ownLock(key, startTs);
+    return lock?.type === 'pessimistic' ? undefined : lock;
+  }
+
+  setLock(key: Uint8Array, lock: StoredLock | undefined): void {
+    this.setState(key, { ...this.state(key), lock });
+  }
+
+  /**
+   * Returns the commit timestamp, `ROLLED_BACK`, or undefined if the key has no outcome. Each replica deletes old outcomes
+   * at its own pace, so they must count as absent.
+   */
+  outcome(key: Uint8Array, startTs: bigint): bigint | undefined {
+    const isCollected = startTs < this.versioning.outcomeSafePoint;
+    const bytes = isCollected ? undefined : this.#buffer.readRecord(outcomeKey(key, startTs));
+    return bytes && decodeOutcome(bytes);
+  }
+
+  setOutcome(key: Uint8Array, startTs: bigint, commitTs: bigint): void {
+    this.#buffer.setRecord(outcomeKey(key, startTs), encodeOutcome(commitTs));
+  }
+
+  /** Returns the newest value, unless it has expired at this cluster time. */
+  liveValue(key: Uint8Array, timeMs: number): DataValue | undefined {
+    const stored = this.data.read(key);
+    const value = stored && decodeDataValue(stored);
+    return value === undefined || isExpired(value.expireAtMs, timeMs) ? undefined : value;
+  }
+
+  /** Call this before the data record changes. It keeps the present value, and removes the lock. */
+  keepOldValue(key: Uint8Array, stored: Uint8Array | undefined, commitTs: bigint, startTs: bigint): void {
+    const { changedTs } = this.state(key);
+    // A plain request may write one key twice. Only the value from before the request was ever visible.
+    if (changedTs !== commitTs) {
+      this.#buffer.addRecord(oldValueKey(key, commitTs), encodeOldValue({ changedTs, stored }));
+    }
+    this.setState(key, { changedTs: commitTs, touchedTs: commitTs, touchedBy: startTs, lock: undefined });
+  }
+
+  /** Keeps a value that a range deletion removes. Each key gets a timestamp after its own last commit. */
+  keepDeleted(key: Uint8Array, stored: Uint8Array, fetchedTs: bigint): void {
+    if (this.isKept(key)) {
+      this.keepOldValue(key, stored, laterTs(fetchedTs, this.state(key).touchedTs + 1n), 0n);
+    }
+  }
+}
+
+/** Both records of a key, as of one moment of the engine. */
+export interface Row {
+  readonly key: Uint8Array;
+  readonly state: KeyState;
+  readonly stored: Uint8Array | undefined;
+}
+
+export interface PageShape {
+  readonly reverse: boolean;
+  readonly limit: number;
+  readonly maxBytes: number;
+}
+
+/** Call this in the turn in which the region has allowed the read. */
+export async function readRows(batcher: ReadBatcher, keys: readonly Uint8Array[]): Promise<Row[]> {
+  const found = await batcher.getMany(keys.flatMap((key) => [keyStateKey(key), dataKey(key)]));
+  return keys.map((key, i) => ({ key, state: decodeKeyState(found[2 * i]), stored: found[2 * i + 1] }));
+}
+
+/** Returns the part of a range up to and including a key, in the direction of the scan. */
+export const rangeThrough = (range: KeyRange, key: Uint8Array, reverse: boolean): KeyRange =>
+  reverse ? { start: key, end: range.end } : { start: range.start, end: keyAfter(key) };
+
+/** Returns the part of a range that a scan reads after a key, or undefined if there is none. */
+export function rangeAfter(range: KeyRange, key: Uint8Array, reverse: boolean): KeyRange | undefined {
+  const rest = reverse ? { start: range.start, end: key } : { start: keyAfter(key), end: range.end };
+  // A reverse scan that has reached the empty key is complete, and an empty end would mean that there is no bound.
+  return isEmptyRange(rest) || (reverse && key.length === 0) ? undefined : rest;
+}
+
+/** Reads one bounded page. Deleted keys and keys that are only locked have a key state and no data record. */
+export async function scanRows(
+  view: Required<View>,
+  range: KeyRange,
+  { reverse, limit, maxBytes }: PageShape,
+): Promise<{ readonly rows: readonly Row[]; readonly rest: KeyRange | undefined }> {
+  const { engine, snapshot } = view;
+  const shape = { reverse, snapshot, limit: Math.min(limit, PAGE_KEYS), maxBytes: Math.min(maxBytes, PAGE_BYTES) };
+  const data = await readValuePage(engine, { ...shape, range });
+  const covered = data.last === undefined ? range : rangeThrough(range, data.last, reverse);
+  const states = await engine.scan({ ...shape, limit: PAGE_KEYS, maxBytes: PAGE_BYTES, range: keyStateRange(covered) });
+  const lastState = lastKeyOf(states);
+  const rows: Row[] = [];
+  let at = 0;
+  const takeDataBefore = (key: Uint8Array | undefined): Uint8Array | undefined => {
+    for (let next = data.entries[at]; next !== undefined; next = data.entries[at]) {
+      const order = key === undefined ? -1 : compareBytes(next[0], key) * (reverse ? -1 : 1);
+      if (order > 0) {
+        break;
+      }
+      at++;
+      if (order === 0) {
+        return next[1];
+      }
+      rows.push({ key: next[0], state: NO_STATE, stored: next[1] });
+    }
+    return undefined;
+  };
+  for (const { key, state } of states.entries.map(keyedStateOf)) {
+    const stored = takeDataBefore(key);
+    rows.push({ key, state, stored });
+  }
+  if (lastState === undefined) {
+    takeDataBefore(undefined);
+  }
+  const last = (lastState ?? data.last) && rows.at(-1)?.key;
+  return { rows, rest: last && rangeAfter(range, last, reverse) };
+}
+
+export type KeyedState = Omit<Row, 'stored'>;
+
+const keyedStateOf = ([key, bytes]: StoredPair): KeyedState => ({
+  key: keyOfKeyState(key),
+  state: decodeKeyState(bytes),
+});
+
+export const stateCursor = (engine: Engine, range: KeyRange): Cursor => new Cursor(engine, [keyStateRange(range)]);
+
+/** Returns the locks in a page of a {@link stateCursor}. */
+export const locksIn = ({ entries }: ScanPage): LockInfo[] =>
+  entries.map(keyedStateOf).flatMap(({ key, state: { lock } }) => (lock === undefined ? [] : [lockInfoOf(key, lock)]));
+
+/** Yields the key states of a range in key order, page by page. */
+export const scanStates = ({ engine, snapshot }: Required<View>, range: KeyRange): AsyncGenerator<KeyedState[]> =>
+  stateCursor(engine, range).pages({ limit: PAGE_KEYS, maxBytes: PAGE_BYTES, snapshot }, keyedStateOf);
+
+export const readStates = async (
+  source: Engine | ReadBatcher,
+  keys: readonly Uint8Array[],
+  snapshot?: EngineSnapshot,
+): Promise<KeyState[]> => (await source.getMany(keys.map(keyStateKey), snapshot)).map(decodeKeyState);
+
+/** Returns the value that was replaced by the first commit after a timestamp, or undefined if it is no longer stored. */
+export async function readOldValue(
+  { engine, ...snapshot }: View,
+  key: Uint8Array,
+  ts: bigint,
+): Promise<OldValue | undefined> {
+  const range = { start: oldValueKey(key, ts + 1n), end: oldValueKey(key, LATEST_TS) };
+  const [first] = (await engine.scan({ range, limit: 1, ...snapshot })).entries;
+  const old = first && decodeOldValue(first[1]);
+  return old === undefined || old.changedTs > ts ? undefined : old;
+}
+
+/** Returns whether the range has an outcome of a transaction that started at or after a timestamp. */
+export async function hasOutcomes({ engine, snapshot }: Required<View>, range: KeyRange, ts: bigint): Promise<boolean> {
+  const cursor = new Cursor(engine, [outcomeRange(range)]);
+  for await (const page of cursor.pages({ limit: PAGE_KEYS, keysOnly: true, snapshot }, ([key]) => tsOfTimedKey(key))) {
+    if (page.some((startTs) => startTs >= ts)) {
+      return true;
+    }
+  }
+  return false;
+}

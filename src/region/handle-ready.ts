@@ -19,6 +19,7 @@ import { onBecomeLeader, onStepDown } from './role.ts';
 import { onSplitCommitted } from './split/propose.ts';
 import { onReadState, serveReads } from './read/read.ts';
 import type { Replica } from './replica.ts';
+import { sendHashReport } from './consistency/compare.ts';
 
 /** Whether taking a ready must wait: the replica is on its way out, or a snapshot is in the middle of something. */
 export const mustWait = (replica: Replica): boolean => !replica.isActive || isSnapshotInTheWay(replica);
@@ -42,6 +43,7 @@ export function collectReady(replica: Replica, batch: WriteBatch): number | unde
     } else if (replica.role !== 'leader' && wasLeader) {
       onStepDown(replica);
     }
+    sendHashReport(replica);
     if (replica.lead === 0) {
       // It may be cut off: those who wait for changes here look for the next leader.
       replica.ctx.meta.feeds.wake(replica.regionId);

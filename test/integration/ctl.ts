@@ -10,6 +10,6 @@ export const tryCtl = (cluster: TestCluster, ...words: readonly string[]): Promi
 /** The answer of a command, which has to succeed. */
 export async function ctl(cluster: TestCluster, ...words: readonly string[]): Promise<string> {
   const { code, stdout, stderr } = await tryCtl(cluster, ...words);
-  expect(code, `${words.join(' ')}: ${stderr}\n${cluster.logs()}`).toBe(0);
+  expect(code, `${words.join(' ')}: ${stdout}${stderr}\n${cluster.logs()}`).toBe(0);
   return stdout;
 }

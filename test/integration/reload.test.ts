@@ -87,7 +87,13 @@ test('a second reload is refused meanwhile, and the first one outlives kill -9 o
     ]);
     expect(second).toMatchObject({ code: 3, stderr: expect.stringContaining('ReloadInProgress') as string });
     expect(status[0]).toMatchObject({ state: 'reloading', storeId: victim.id, done: 0, total: 4 });
-    await Promise.all([victim.restart(), other.restart()]);
+    // If the other store came back first, a majority would rightly finish without the victim. A paused leader finishes nothing.
+    await victim.restart();
+    await waitFor('the first region', async () => {
+      const { maintenance, leader } = await regionOf('a');
+      return maintenance?.mode === 'available' || leader?.storeId === other.id;
+    });
+    await other.restart();
     expect((await reload).map((row) => row['outcome'])).toEqual(Array(4).fill('reloaded'));
     expect(await itemsOf('status')).toEqual([]);
   }, true);

@@ -240,3 +240,18 @@ describe('a region that takes far longer to hash than a leader waits for news', 
     expect(replicaOn(cluster, 1)?.consistency.finished).toMatchObject({ result: 'consistent', silent: [3] });
   });
 });
+
+test('a replica that restarts during a reload is compared, although it has its hash before it knows the leader', async () => {
+  const cluster = await takenAway();
+  cluster.failpoints.set('3!apply::before-compute-hash', { type: 'pause' });
+  await reload(cluster);
+  await cluster.advance(500);
+  cluster.crash(3, 'kill');
+  cluster.failpoints.clear();
+  cluster.filters.add(({ to }) => to.storeId === 3);
+  await cluster.restart(3);
+  await cluster.advance(500);
+  cluster.filters.clear();
+  await cluster.until('the region serves', () => modeOn(cluster, 1) === 'available');
+  expect(replicaOn(cluster, 1)?.consistency.finished).toMatchObject({ result: 'consistent', silent: [] });
+});

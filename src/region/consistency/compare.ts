@@ -113,9 +113,17 @@ function report(replica: Replica, index: number, hash: Uint8Array, read?: Hashed
     onHashReport(replica, replica.peer.id, index, hash, read);
     return;
   }
+  consistencyOf(replica).unsent = { type: 'hash-report', index, hash, ...(read && { read }) };
+  sendHashReport(replica);
+}
+
+/** Call when a leader has become known. Without the report, a reload would say that this replica was not compared. */
+export function sendHashReport(replica: Replica): void {
+  const { unsent } = replica.consistency;
   const leader = replica.leaderPeer();
-  if (leader !== undefined) {
-    replica.send(leader, { type: 'hash-report', index, hash, ...(read && { read }) });
+  if (unsent !== undefined && leader !== undefined && !replica.isLeader) {
+    consistencyOf(replica).unsent = undefined;
+    replica.send(leader, unsent);
   }
 }
 

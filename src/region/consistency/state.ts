@@ -1,6 +1,9 @@
 /** What a replica knows of how its data compare with the others'. `compare.ts` says how the checks go. */
 import type { Fence } from '../../codec/store-record.ts';
 import type { FinishedCheck, RunningCheck } from './check.ts';
+import type { PeerMessage } from '../../codec/peer-message.ts';
+
+type HashReport = Extract<PeerMessage['body'], { type: 'hash-report' }>;
 
 /** What other subjects may see. */
 export interface ConsistencyView {
@@ -9,6 +12,8 @@ export interface ConsistencyView {
   readonly finished: FinishedCheck | undefined;
   /** Peers whose data differed from the majority's then. */
   readonly divergent: ReadonlySet<number>;
+  /** A hash that was computed while no leader was known, as after a restart. */
+  readonly unsent: HashReport | undefined;
   /** See `fence.ts`. */
   readonly fence: Fence | undefined;
 }
@@ -18,6 +23,7 @@ export class Consistency implements ConsistencyView {
   running: RunningCheck | undefined;
   finished: FinishedCheck | undefined;
   divergent: ReadonlySet<number> = new Set();
+  unsent: HashReport | undefined;
   fence: Fence | undefined;
 }
 

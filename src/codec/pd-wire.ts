@@ -99,6 +99,7 @@ export const toWireReport = (header: RequestHeader, heartbeat: RegionHeartbeat):
   consistency: heartbeat.consistency === undefined ? undefined : toWireConsistency(heartbeat.consistency),
   maintenance: heartbeat.region.maintenance === undefined ? undefined : toWireMaintenance(heartbeat.region.maintenance),
   isDrained: heartbeat.isDrained ?? false,
+  loadSplitObstacle: heartbeat.loadSplitObstacle,
   ...(heartbeat.region.versioning === undefined ? {} : { isVersioned: true }),
   history: heartbeat.parts === undefined ? undefined : { parts: heartbeat.parts.map(toWirePart) },
 });
@@ -164,6 +165,7 @@ export function fromWireReport(report: RegionReport): RegionHeartbeat {
     bytesRead: safeNumber(wire.bytesRead, 'bytes_read'),
     keysRead: safeNumber(wire.keysRead, 'keys_read'),
     merging: report.merging,
+    ...(report.loadSplitObstacle === undefined ? {} : { loadSplitObstacle: report.loadSplitObstacle }),
     ...(report.isDrained ? { isDrained: true } : {}),
     ...(report.isVersioned === true ? { isVersioned: true } : {}),
     ...(report.history === undefined ? {} : { parts: report.history.parts.map(fromWirePart) }),
@@ -230,6 +232,7 @@ export const toWireStoreReport = (header: RequestHeader, heartbeat: StoreHeartbe
       : { ...heartbeat.storageError, forMs: Math.max(0, Math.round(heartbeat.storageError.forMs)) },
   engine: heartbeat.engine ?? '',
   historyCutUnixMs: heartbeat.historyCutMs ?? 0,
+  storesWithoutPd: [...(heartbeat.storesWithoutPd ?? [])],
   ...(heartbeat.isFull === true ? { isFull: true } : {}),
   isClosed: heartbeat.isClosed ?? false,
 });
@@ -257,6 +260,7 @@ export const fromWireStoreReport = (report: StoreReport): StoreHeartbeat => ({
     : { storageError: { ...report.storageError, forMs: safeNumber(report.storageError.forMs, 'for_ms') } }),
   ...(report.engine === '' ? {} : { engine: report.engine }),
   ...(report.historyCutUnixMs === 0 ? {} : { historyCutMs: report.historyCutUnixMs }),
+  ...(report.storesWithoutPd.length > 0 && { storesWithoutPd: report.storesWithoutPd }),
   ...(report.isFull === true ? { isFull: true } : {}),
   ...(report.isClosed ? { isClosed: true } : {}),
 });

@@ -26,6 +26,8 @@ export interface RegionHeartbeat {
   readonly refusal?: StepRefusal;
   /** The region drains, and no key is left: that stays so. */
   readonly isDrained?: boolean;
+  /** Why the region is not split although its load is above the limits. */
+  readonly loadSplitObstacle?: string | undefined;
   /** Set on PD's side of the wire, which does not carry `region.versioning`. */
   readonly isVersioned?: boolean;
   /** The history that a recorded region holds; empty until this leader has read it. */
@@ -79,6 +81,8 @@ export interface StoreHeartbeat {
   readonly isClosed?: boolean;
   /** Less than its reserve is free on its file system. */
   readonly isFull?: boolean;
+  /** The stores that have just told this one that PD does not answer them. */
+  readonly storesWithoutPd?: readonly number[];
   /** What keeps its data, such as `level` or `lmdb`; undefined from older stores. */
   readonly engine?: string;
   /** Set while history takes too much of its disk: changes before this cluster time have to go. */

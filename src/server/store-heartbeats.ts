@@ -212,6 +212,7 @@ export class StoreHeartbeats {
       startTimeSeconds: startSeconds,
       isBusy: false,
       isStopping: this.isStopping,
+      storesWithoutPd: store.storesWithoutPd,
       damagedPeers: store.damagedPeers(),
       redirectedRegions: store.redirectedRegions(),
     };

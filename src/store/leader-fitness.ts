@@ -37,6 +37,8 @@ export class LeaderFitness {
   readonly #disk: DiskWatch;
   /** When each store has first and last said that it reaches PD. */
   readonly #answers = new Map<StoreId, { readonly firstMs: number; readonly lastMs: number }>();
+  /** When each store has last said that it does not reach PD. */
+  readonly #questions = new Map<StoreId, number>();
   #askedMs = -Infinity;
 
   constructor(ctx: StoreContext, leaders: Leaders) {
@@ -47,6 +49,12 @@ export class LeaderFitness {
 
   get diskStall(): DiskStall | undefined {
     return this.#disk.stall;
+  }
+
+  /** PD gets these with the heartbeats, so that it can say why they are silent. */
+  get storesWithoutPd(): StoreId[] {
+    const nowMs = this.#ctx.clock.monoMs();
+    return [...this.#questions].flatMap(([store, atMs]) => (nowMs - atMs < ANSWER_VALID_MS ? [store] : []));
   }
 
   tick(nowMs: number): void {
@@ -74,6 +82,7 @@ export class LeaderFitness {
       const nowMs = clock.monoMs();
       this.#answers.set(store, { firstMs: this.#reachesSinceMs(store, nowMs) ?? nowMs, lastMs: nowMs });
     } else if (this.#disk.stall === undefined) {
+      this.#questions.set(store, clock.monoMs());
       void pd.probe?.().then((isReached) => isReached && this.#tell([store], true));
     }
   }
@@ -82,8 +91,8 @@ export class LeaderFitness {
     if (nowMs - this.#askedMs >= ASK_MS) {
       this.#askedMs = nowMs;
       void this.#ctx.pd.probe?.();
-      const led = this.#leaders.replicas().filter(({ isLeader }) => isLeader);
-      this.#tell(new Set(led.flatMap(({ region }) => region.peers.map(({ storeId }) => storeId))), false);
+      const peers = this.#leaders.replicas().flatMap(({ region }) => region.peers);
+      this.#tell(new Set(peers.map(({ storeId }) => storeId)), false);
     }
     if (this.#answers.size > 0) {
       this.#leaders.transfer(({ region, txn }, store) => {

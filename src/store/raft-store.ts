@@ -548,6 +548,10 @@ export class RaftStore {
     return this.#isStopped ? undefined : this.#fitness.diskStall;
   }
 
+  get storesWithoutPd(): StoreId[] {
+    return this.#fitness.storesWithoutPd;
+  }
+
   get counters(): StoreCounters {
     return this.#ctx.meta.counters;
   }

@@ -4,6 +4,7 @@ import { utf8 } from '../../src/base/bytes.ts';
 import { RECOVERY_MS, STALL_MS } from '../../src/engine/disk-watch.ts';
 import type { Target } from '../sim/storage/device.ts';
 import { type Scenario, scenario, type ScenarioOptions } from './support/scenario.ts';
+import { FULL_RANGE } from '../../src/base/key-range.ts';
 
 const HANG_MS = 30_000;
 const LIMIT_MS = 10_000;
@@ -81,6 +82,19 @@ scenario(
     await s.cluster.until('a healthy store leads', () => (s.cluster.leaderStore(1) ?? 0) > 2, LIMIT_MS - 800);
   },
 );
+
+scenario('a store whose read hangs hands over its leadership, and can lead again afterwards', OPTIONS, async (s) => {
+  const { disk, engine } = s.cluster.machine(1);
+  disk.setBehavior({ readDelayMs: [HANG_MS, HANG_MS] });
+  const read = engine!.scan({ range: FULL_RANGE, limit: 1 });
+  await s.cluster.until('another store leads', () => (s.cluster.leaderStore(1) ?? 1) !== 1, HANG_MS - LIMIT_MS);
+  expect(s.cluster.store(1).diskStall?.reason).toContain('a read did not complete');
+  disk.setBehavior({ readDelayMs: [0, 0] });
+  await s.put('y', 'while stalled');
+  await s.cluster.until('the stall is over', () => !isStalled(s, 1), 2 * HANG_MS);
+  await s.cluster.run(read);
+  await s.cluster.mustTransferLeader(1, 1);
+});
 
 scenario('a slow write, or a process that was paused during one, is no stall', OPTIONS, async (s) => {
   await s.cluster.advance(1_000);

@@ -117,6 +117,10 @@ test.each([
     ).toBe(isAlone);
     await calm.sleep(8_000);
     expect(led()).toEqual(isAlone ? [] : before);
+    const { problems } = await calm.admin.status();
+    expect(problems.filter(({ message }) => message.includes('cannot reach PD')).map(({ storeId }) => storeId)).toEqual(
+      isAlone ? [machine.storeId] : [],
+    );
   }),
 );
 

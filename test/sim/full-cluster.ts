@@ -721,6 +721,7 @@ export class FullCluster {
             : { storageError: { reason: machine.storageError, forMs: 0, attempts: 0 } }),
           // Only a name here; the contract tests hold both engines to what the simulated one does.
           engine: id + 3 > this.machines.size ? 'lmdb' : 'level',
+          storesWithoutPd: store.storesWithoutPd,
           damagedPeers: store.damagedPeers(),
           redirectedRegions: store.redirectedRegions(),
         })

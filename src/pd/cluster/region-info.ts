@@ -32,6 +32,7 @@ export interface RegionInfo {
   readonly consistency: ConsistencyReport | undefined;
   /** It drains, and no key is left. */
   readonly isDrained: boolean;
+  readonly loadSplitObstacle?: string | undefined;
   /** Its leader has reported that transactions use it. */
   readonly isVersioned: boolean;
   /** The history that it holds, as a leader last listed it. */
@@ -76,6 +77,7 @@ export function regionInfoFromHeartbeat(
     merging: heartbeat.merging,
     consistency: heartbeat.consistency ?? previous?.consistency,
     isDrained: heartbeat.isDrained ?? false,
+    loadSplitObstacle: heartbeat.loadSplitObstacle,
     isVersioned: heartbeat.isVersioned ?? heartbeat.region.versioning !== undefined,
     parts: heartbeat.parts?.length === 0 ? previous?.parts : heartbeat.parts,
     bytesWrittenPerSecond: perSecond(heartbeat.bytesWritten, seconds),

@@ -6,6 +6,7 @@ import type { GroupProblem } from '../../meta/task-group.ts';
 import type { Cluster } from './cluster.ts';
 import { type RegionInfo, learnersOf, votersOf } from './region-info.ts';
 import { absentMs, type StoreInfo, isLowOnSpace, isPaused, livenessOf } from './store-info.ts';
+import { cutOffFromPd } from './cut-off.ts';
 
 export interface Problem {
   readonly code:
@@ -217,11 +218,12 @@ function regionProblems(cluster: Cluster): Problem[] {
 function storeProblems(cluster: Cluster, nowMs: number): Problem[] {
   const found: Problem[] = [];
   const usable = cluster.stores().filter((store) => cluster.isUsable(store.record.store.id, nowMs)).length;
+  const members = cluster.stores().filter(({ record }) => record.store.state === 'up');
   if (usable < cluster.config.maxReplicas) {
     found.push({
       code: 'TooFewStores',
       message: `${usable} usable stores cannot hold ${cluster.config.maxReplicas} replicas`,
-      hint: 'add stores',
+      hint: members.length < cluster.config.maxReplicas ? 'add stores' : 'bring the other stores back, or add stores',
     });
   }
   for (const store of cluster.stores()) {
@@ -258,14 +260,19 @@ function problemsOfStore(store: StoreInfo, cluster: Cluster, nowMs: number): Pro
     ];
   }
   const liveness = livenessOf(store, cluster.config, nowMs);
+  const code = liveness === 'down' ? 'StoreDown' : 'StoreDisconnected';
+  const cutOff = cutOffFromPd(cluster, storeId, nowMs);
+  if (cutOff !== undefined) {
+    return [{ code, message: cutOff.message, hint: cutOff.hint, storeId }];
+  }
   if (liveness !== 'up') {
     return [
       {
-        code: liveness === 'down' ? 'StoreDown' : 'StoreDisconnected',
+        code,
         message: `store ${storeId} at ${store.record.store.address} ${store.stats?.isClosed === true ? 'is unavailable: its database is closed' : `has been unreachable for ${Math.floor(silentMs / 1000)} s`}`,
         hint: isPaused(store)
           ? `it is paused; after it restarts, run: braid ctl maintenance resume --store ${storeId}`
-          : `check the process and the network of store ${storeId}, including its link to PD`,
+          : `check the process and the network of store ${storeId}`,
         storeId,
       },
     ];

@@ -23,6 +23,7 @@ import { SWITCHES, type SwitchName, type Switches } from './switches.ts';
 import { type Refusal, refuse } from './verdict.ts';
 import { describeProgress } from './operator/progress.ts';
 import { lowSpaceHint, repairHint } from './wait-reasons.ts';
+import { cutOffFromPd } from '../cluster/cut-off.ts';
 
 export interface Finding {
   /** Stable word such as `replica-checker` or `takes-replicas`. */
@@ -84,7 +85,11 @@ export function explainRegion(context: ExplainContext, info: RegionInfo): Findin
           detail: '',
           refusal: refuse('NoLeader', `region ${id} has no known leader`, 'check its stores', details),
         }
-      : fine('leader', `peer ${info.leader.id} on store ${info.leader.storeId}`),
+      : {
+          name: 'leader',
+          detail: `peer ${info.leader.id} on store ${info.leader.storeId}`,
+          refusal: cutOffFromPd(cluster, info.leader.storeId, context.nowMs),
+        },
     isHealthy(info)
       ? fine(
           'healthy',
@@ -160,11 +165,13 @@ function maintenanceFinding(info: RegionInfo): Finding {
     : { name: 'maintenance', detail: '', refusal };
 }
 
-/** The stores decide about splits by load, so PD can only name the load and the rule. */
+/** The leader decides about splits by load, and reports why it makes none. */
 function loadFindings({ config }: Cluster, info: RegionInfo): Finding[] {
   const load = `${info.keysPerSecond} keys and ${formatBytes(trafficOf(info))} per second`;
-  const rule =
-    'above the load-split limits it splits if a key divides the load, which none does for appends or one hot key';
+  if (info.loadSplitObstacle !== undefined) {
+    return [fine('load', `${load}; it is not split, because ${info.loadSplitObstacle}`)];
+  }
+  const rule = 'it splits if this stays above raftstore.load-split-qps or load-split-flow';
   return info.keysPerSecond > config.mergeQpsMax || trafficOf(info) > config.mergeFlowMaxBytes
     ? [fine('load', `${load}; ${rule}`)]
     : [];
@@ -223,7 +230,7 @@ export function explainStore(context: ExplainContext, id: StoreId, blockers: rea
   const info = cluster.store(id);
   const { leadersEvicted, leaderWeight, regionWeight, limitPerMinute } = settingsOf(info);
   const load = projectedLoads(cluster, controller).find((one) => one.storeId === id);
-  const usable = checkPeerTarget(cluster, id, nowMs);
+  const usable = checkPeerTarget(cluster, id, nowMs) ?? cutOffFromPd(cluster, id, nowMs);
   const lack = checkRoom(cluster, id);
   const room = lack?.code === 'StoreLowOnSpace' ? { ...lack, hint: lowSpaceHint(context, id, nowMs) } : lack;
   const leads = checkLeaderTarget(cluster, id, nowMs);

@@ -84,6 +84,7 @@ export function regionHeartbeat(replica: Replica): RegionHeartbeat {
     bytesRead: report.bytesRead,
     keysRead: report.keysRead,
     merging: replica.merge.pending !== undefined,
+    loadSplitObstacle: replica.load?.obstacle,
     ...(replica.upkeep.drainedVersion === region.epoch.version ? { isDrained: true } : {}),
     ...(region.capture === undefined ? {} : { parts: listedParts(replica) }),
     ...(report.refusal === undefined ? {} : { refusal: report.refusal }),

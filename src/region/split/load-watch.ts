@@ -5,7 +5,7 @@
  * counted down per key; everything else happens for a sampled key or once per look.
  */
 import { NO_ITEMS } from '../../base/short-list.ts';
-import { compareBytes, copyBytes, equalBytes } from '../../base/bytes.ts';
+import { compareBytes, copyBytes, equalBytes, escapeKey } from '../../base/bytes.ts';
 import { type KeyRange, rangeContains } from '../../base/key-range.ts';
 import type { Rng } from '../../env/rng.ts';
 
@@ -44,6 +44,8 @@ export interface ScannedRow {
 }
 
 export class LoadWatch {
+  /** Why the last search found no key. It is undefined unless the load is above the limits. */
+  obstacle: string | undefined;
   readonly #limits: LoadLimits;
   readonly #rng: Rng;
   #keys = 0;
@@ -133,6 +135,7 @@ export class LoadWatch {
   }
 
   #forget(): void {
+    this.obstacle = undefined;
     this.#hotSinceMs = undefined;
     this.#samples = NO_ITEMS;
     this.#drawn = 0;
@@ -161,8 +164,10 @@ export class LoadWatch {
     if (nowMs - this.#hotSinceMs < loadSplitDetectMs) {
       return undefined;
     }
-    const key = chooseKey(this.#samples, range);
+    const samples = this.#samples;
+    const key = chooseKey(samples, range);
     this.#forget();
+    this.obstacle = key === undefined ? obstacleIn(samples) : undefined;
     return key;
   }
 }
@@ -193,4 +198,19 @@ function chooseKey(samples: readonly Sample[], range: KeyRange): Uint8Array | un
     }
   }
   return best?.key;
+}
+
+/** Says why no key divides these samples. */
+function obstacleIn(samples: readonly Sample[]): string {
+  const middle = samples.toSorted((a, b) => compareBytes(a.key, b.key))[samples.length >> 1]?.key;
+  if (middle === undefined || samples.length < SAMPLES_MIN) {
+    return 'too few requests were sampled';
+  }
+  const isCommon = (holds: (sample: Sample) => boolean): boolean => samples.filter(holds).length > samples.length / 3;
+  if (isCommon(({ key, last = key }) => compareBytes(key, middle) <= 0 && compareBytes(middle, last) < 0)) {
+    return 'its scans overlap, so they would have to read both parts';
+  }
+  return isCommon(({ key }) => equalBytes(key, middle))
+    ? `the load is concentrated on the key ${escapeKey(middle)}`
+    : 'the load moves through its keys, as appends do, so one part would get all of it';
 }

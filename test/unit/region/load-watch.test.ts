@@ -141,3 +141,15 @@ describe('LoadWatch', () => {
     }
   });
 });
+
+test.each<[string, (load: LoadWatch, n: number) => void]>([
+  ['as appends do', (load, n) => load.noteKey(keyOf(n))],
+  ['on the key k500', (load, n) => load.noteKey(keyOf(n % 10 === 0 ? n : 500))],
+  ['its scans overlap', (load, n) => load.noteScan([{ key: keyOf(n % 5) }, { key: keyOf(900) }], 0)],
+])('a load that no key divides is explained while it lasts: %s', (reason, request) => {
+  const load = new LoadWatch(LIMITS, createRng(7));
+  load.look(0, FULL_RANGE);
+  Array.from({ length: 900 }, (_, n) => request(load, n));
+  expect([load.look(3_000, FULL_RANGE), load.obstacle]).toEqual([undefined, expect.stringContaining(reason)]);
+  expect([load.look(4_000, FULL_RANGE), load.obstacle]).toEqual([undefined, undefined]);
+});

@@ -6,6 +6,7 @@ import type { StoreId } from '../../../base/ids.ts';
 import type { Cluster } from '../../cluster/cluster.ts';
 import { isLowOnSpace, livenessOf, settingsOf, type StoreInfo } from '../../cluster/store-info.ts';
 import { type Refusal, refuse, storeNotFound } from '../verdict.ts';
+import { cutOffFromPd } from '../../cluster/cut-off.ts';
 
 /** Present, not on its way out, and heard from recently. Holds for everything a store is asked to do. */
 export function checkUsable(cluster: Cluster, id: StoreId, nowMs: number): Refusal | undefined {
@@ -34,12 +35,13 @@ export function checkUsable(cluster: Cluster, id: StoreId, nowMs: number): Refus
   const liveness = livenessOf(info, cluster.config, nowMs);
   return liveness === 'up'
     ? undefined
-    : refuse(
-        'StoreDisconnected',
-        info.stats?.storageError === undefined ? `store ${id} is ${liveness}` : `store ${id} cannot use its disk`,
-        `restart store ${id}, or choose another one`,
-        details,
-      );
+    : (cutOffFromPd(cluster, id, nowMs) ??
+        refuse(
+          'StoreDisconnected',
+          info.stats?.storageError === undefined ? `store ${id} is ${liveness}` : `store ${id} cannot use its disk`,
+          `restart store ${id}, or choose another one`,
+          details,
+        ));
 }
 
 /** Why nothing is begun on a store that people let rest. */

@@ -48,7 +48,11 @@ export interface RegionReport {
     | HeldParts
     | undefined;
   /** Transactions use the region. */
-  isVersioned?: boolean | undefined;
+  isVersioned?:
+    | boolean
+    | undefined;
+  /** Why the leader does not split the region although its load is above the limits. */
+  loadSplitObstacle?: string | undefined;
 }
 
 /** The parts of the history that a region holds; none until its leader has read them. */
@@ -165,7 +169,11 @@ export interface StoreReport {
   /** It has closed its database as it was told; the figures are from before. */
   isClosed: boolean;
   /** Less than its reserve is free on its file system. */
-  isFull?: boolean | undefined;
+  isFull?:
+    | boolean
+    | undefined;
+  /** The stores that have just told this one that PD does not answer them. */
+  storesWithoutPd: number[];
 }
 
 export interface StorageError {
@@ -369,6 +377,7 @@ function createBaseRegionReport(): RegionReport {
     isDrained: false,
     history: undefined,
     isVersioned: undefined,
+    loadSplitObstacle: undefined,
   };
 }
 
@@ -397,6 +406,9 @@ export const RegionReport: MessageFns<RegionReport> = {
     }
     if (message.isVersioned !== undefined) {
       writer.uint32(104).bool(message.isVersioned);
+    }
+    if (message.loadSplitObstacle !== undefined) {
+      writer.uint32(130).string(message.loadSplitObstacle);
     }
     return writer;
   },
@@ -476,6 +488,14 @@ export const RegionReport: MessageFns<RegionReport> = {
             }
 
             message.isVersioned = reader.bool();
+            continue;
+          }
+          case 16: {
+            if (tag !== 130) {
+              break;
+            }
+
+            message.loadSplitObstacle = reader.string();
             continue;
           }
         }
@@ -1196,6 +1216,7 @@ function createBaseStoreReport(): StoreReport {
     historyCutUnixMs: 0,
     isClosed: false,
     isFull: undefined,
+    storesWithoutPd: [],
   };
 }
 
@@ -1227,6 +1248,13 @@ export const StoreReport: MessageFns<StoreReport> = {
     }
     if (message.isFull !== undefined) {
       writer.uint32(120).bool(message.isFull);
+    }
+    if (message.storesWithoutPd.length !== 0) {
+      writer.uint32(130).fork();
+      for (const v of message.storesWithoutPd) {
+        writer.uint64(v);
+      }
+      writer.join();
     }
     return writer;
   },
@@ -1315,6 +1343,24 @@ export const StoreReport: MessageFns<StoreReport> = {
 
             message.isFull = reader.bool();
             continue;
+          }
+          case 16: {
+            if (tag === 128) {
+              message.storesWithoutPd.push(longToNumber(reader.uint64()));
+
+              continue;
+            }
+
+            if (tag === 130) {
+              const end2 = reader.uint32() + reader.pos;
+              while (reader.pos < end2) {
+                message.storesWithoutPd.push(longToNumber(reader.uint64()));
+              }
+
+              continue;
+            }
+
+            break;
           }
         }
         if ((tag & 7) === 4 || tag === 0) {

@@ -57,6 +57,9 @@ interface Unsent {
   readonly onDurable: (() => void) | undefined;
 }
 
+/** While a write hangs, each heartbeat adds an answer that waits for it. Further ones are dropped, as a network may drop them. */
+const HELD_MAX = 128;
+
 const isAcknowledgement = ({ type, reject }: Message): boolean =>
   type === MsgType.StorageAppendResp || (type === MsgType.AppResp && !reject);
 
@@ -65,6 +68,7 @@ export class Driver {
   readonly #node: RawNode;
   #unsent: readonly Unsent[] = NO_ITEMS;
   #number = 0;
+  #lastWrite = 0;
 
   constructor(id: number, node: RawNode) {
     this.#id = id;
@@ -117,6 +121,11 @@ export class Driver {
     }
     const needsDisk = append !== undefined && store(append, batch, owner, effects);
     const messages = held.length === 0 ? (append?.responses ?? held) : [...held, ...(append?.responses ?? [])];
+    if (needsDisk) {
+      this.#lastWrite = this.#number;
+    } else if (this.#isBackedUp() && messages.every(({ to }) => to !== this.#id)) {
+      return undefined;
+    }
     if (needsDisk || messages.length > 0) {
       const snapshot = append?.snapshot ?? null;
       this.#enqueue({ number: ++this.#number, needsDisk, messages, snapshot, onDurable: undefined });
@@ -154,6 +163,10 @@ export class Driver {
   /** Nothing is sent any more. */
   abandon(): void {
     this.#unsent = NO_ITEMS;
+  }
+
+  #isBackedUp(): boolean {
+    return Math.min(this.#unsent.length, this.#number - this.#lastWrite) > HELD_MAX;
   }
 
   #enqueue(unsent: Unsent): void {

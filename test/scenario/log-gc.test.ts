@@ -194,3 +194,17 @@ describe('log compaction', () => {
     expect(await cluster.keysOn(4)).toEqual(isInstalling ? ['a', 'z'] : ['z']);
   });
 });
+
+scenario(
+  'an idle log stops growing although a commit takes longer than the interval of truncations',
+  { config: EARLY_GC },
+  async (s) => {
+    s.cluster.travelMs = () => 150;
+    await s.fill('k', 8);
+    await s.cluster.advance(5_000);
+    const lastIndex = () => s.status(1, s.regionAt('a'))!.lastIndex;
+    const before = lastIndex();
+    await s.cluster.advance(3_000);
+    expect(lastIndex()).toBe(before);
+  },
+);

@@ -562,6 +562,8 @@ describe('merge: a store that was away', () => {
         ({ store, region, msg }) =>
           store === 3 && region === left.id && (msg.type === 'destroy' || msg.type === 'apply-destroyed'),
       );
+      // Entries that are still on a distant line would let the store carry out the merge.
+      await s.cluster.advance(300);
       heal();
       await s.gone(right, [3]);
       await s.cluster.until('the source is told to go', () => slow.caught > 0);

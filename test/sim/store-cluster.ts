@@ -230,6 +230,8 @@ export class StoreCluster {
   onStop: ((store: number, cause: unknown) => void) | undefined;
   /** Whether a store is right not to start: its disk was damaged. */
   mayRefuse: ((store: number, error: unknown) => boolean) | undefined;
+  /** Returns what a lasting distance adds to the way of so many bytes, in messages and snapshots. */
+  travelMs: (from: StoreId, to: StoreId, bytes: number) => number = () => 0;
   /** State of single links: clogs, limits. */
   readonly links: LinkFaults = new LinkFaults();
   /** Messages of these are late by so many milliseconds. */
@@ -778,7 +780,7 @@ export class StoreCluster {
             if (queued === undefined) {
               continue;
             }
-            let extra = late + queued;
+            let extra = late + queued + this.travelMs(id, message.to.storeId, bytes.length);
             for (const delayOf of this.delays) {
               extra += delayOf(message);
             }
@@ -835,7 +837,7 @@ export class StoreCluster {
       });
       const chunks = new SnapshotSender({ engine, source, chunkBytes: this.config.snapshotChunkBytes });
       for await (const chunk of chunks) {
-        await this.sleep(this.#delay());
+        await this.sleep(this.#delay() + this.travelMs(id, target.id, encodeSnapshotChunk(chunk).length));
         if (target.store !== store || sender.incarnation !== incarnation || sender.store === undefined) {
           // A broken connection: the receiving process, if it still runs, sees the stream end.
           receiver.abort();

@@ -67,8 +67,12 @@ export function maybeCompactLog(replica: Replica): void {
     return;
   }
   const term = replica.storage.term(target);
-  if (term > 0) {
-    proposeAdmin(replica, { type: 'compact-log', index: target, term }, () => {});
+  // If a commit takes longer than the interval of this check, the repeated commands would be the reason for the next ones.
+  const { progress } = replica;
+  const isInFlight = appliedIndex < progress.compactionIndex && progress.compactionIndex <= node.lastIndex;
+  if (term > 0 && !isInFlight) {
+    const proposal = proposeAdmin(replica, { type: 'compact-log', index: target, term }, () => {});
+    progress.compactionIndex = proposal.type === 'proposed' ? proposal.index : 0;
   }
 }
 

@@ -12,6 +12,8 @@ import { NO_ITEMS, withItem } from '../../base/short-list.ts';
 import type { Entry, Message } from '../../raft/types.ts';
 
 export class LogProgress {
+  /** The index of the last CompactLog that this replica has proposed. */
+  compactionIndex = 0;
   #committed = 0;
   #handedTo: number;
   #storedFrom: number;

@@ -8,6 +8,7 @@ import { Invariants, InvariantError, type ObservedMachine } from '../../sim/inva
 import { type ClusterObserver, type ClusterOptions, StoreCluster } from '../../sim/store-cluster.ts';
 import { Actors } from './actors.ts';
 import { Traffic } from './traffic.ts';
+import { Line, type LineShape } from '../../../jepsen-lite/network/line.ts';
 
 const CONFIG: Partial<RaftstoreConfig> = {
   pdHeartbeatMs: 500,
@@ -18,6 +19,10 @@ const CONFIG: Partial<RaftstoreConfig> = {
   logGcThreshold: 1_000_000,
   mergeCheckMs: 100,
 };
+
+/** From this seed on, one store is 300 ms away from the others, over a line of 200 kB/s. The seeds take the stores in turn. */
+const FIRST_DISTANT_SEED = 1_001;
+const DISTANT: LineShape = { delayMs: 150, bytesPerSecond: 200_000 };
 
 export interface StageOptions extends Partial<Omit<ClusterOptions, 'seed'>> {
   /** Fair actors and quick links in every seed: the script counts messages or needs exact moments. */
@@ -147,6 +152,9 @@ export class Stage {
     this.#running = { cluster, actors, invariants };
     await cluster.mustLeader(1);
     await cluster.mustTransferLeader(1, 1);
+    if (seed >= FIRST_DISTANT_SEED) {
+      moveAway(cluster, 1 + ((seed - FIRST_DISTANT_SEED) % cluster.machines.size));
+    }
     if (!isEmpty) {
       await this.put('a', '1');
       await this.put('z', '2');
@@ -183,6 +191,15 @@ export class Stage {
     this.clients.push(traffic);
     return traffic;
   }
+}
+
+function moveAway(cluster: StoreCluster, far: number): void {
+  const [inbound, outbound] = [new Line(), new Line()];
+  inbound.shape = outbound.shape = DISTANT;
+  cluster.travelMs = (from, to, bytes) => {
+    const { nowMs } = cluster.scheduler;
+    return from === far || to === far ? (to === far ? inbound : outbound).carry(bytes, nowMs) - nowMs : 0;
+  };
 }
 
 function invariantsOf(cluster: StoreCluster): Invariants {

@@ -41,7 +41,7 @@ export const SWARM_DEFECTS = [
     'replica.ctx.clock.monoMs() < replica.merge.keepsLogUntilMs',
     'false',
   ]),
-  scripted('watch-repeats-its-initial-scan', ['client/watch/initial-scan', 'revision > ts &&', 'false &&']),
+  scripted('watch-repeats-its-initial-scan', ['client/watch/initial-scan', '(revision > ts)', '(false)']),
   defect('probes-carry-the-backlog', ['raft/driver', 'maxProbeBytes: 4096,', '']),
   defect('log-is-truncated-under-a-snapshot', ['region/log/compaction', 'target = Math.min(target, needed);', '']),
   defect('leader-without-pd-stays', ['store/leader-fitness', 'this.#withoutPd(nowMs);', '']),

@@ -8,7 +8,7 @@ import type { RawWatch } from '../../changestream/watch.ts';
 import { sleep } from '../../env/clock.ts';
 import type { StoredEntry } from '../kv/records.ts';
 
-/** Each of these keys lengthens the position. The changes of further ones are delivered although the scan has shown them. */
+/** Each of these keys lengthens the position. After so many, the scan continues as of a later moment, which covers the others. */
 const NEWER_KEYS_MAX = 32;
 
 /** One region of the range as of one moment. */
@@ -31,8 +31,8 @@ export async function* initialPages(
 ): AsyncGenerator<readonly StoredEntry[], void, undefined> {
   const { ended, connection } = watch;
   const scanned: Scanned[] = [];
-  let newerKeys = 0;
-  for (let rest = range, failures = 0; !isEmptyRange(rest); failures++) {
+  scans: for (let rest = range, failures = 0; !isEmptyRange(rest); ) {
+    let newerKeys = 0;
     try {
       for await (const part of read(rest, ended)) {
         connection.onSuccess(read);
@@ -45,11 +45,17 @@ export async function* initialPages(
         };
         for await (const entries of part) {
           // A scan that has met the lock of a transaction reads at a later moment than its revision says.
-          for (const { key, revision = 0n } of entries) {
-            if (revision > ts && newerKeys++ < NEWER_KEYS_MAX) {
+          for (const [i, { key, revision = 0n }] of entries.entries()) {
+            if (revision > ts) {
               reach(copyBytes(key));
               start = keyAfter(key);
               at = scanned.push({ start: copyBytes(key), end: start, ts: revision });
+              newerKeys++;
+            }
+            if (newerKeys === NEWER_KEYS_MAX) {
+              yield entries.slice(0, i + 1);
+              rest = { start, end: range.end };
+              continue scans;
             }
           }
           const last = entries.at(-1);
@@ -62,7 +68,7 @@ export async function* initialPages(
       }
       break;
     } catch (cause) {
-      const delayMs = access.retryMs(cause, failures);
+      const delayMs = access.retryMs(cause, failures++);
       if (delayMs === undefined) {
         throw cause;
       }

@@ -6,6 +6,7 @@ import { createRng, type Rng } from '../../src/env/rng.ts';
 import { drawMessageLimits, type SimConfig } from './case.ts';
 import type { SwarmConfig } from './swarm/case.ts';
 import type { TxnConfig } from './transactions/case.ts';
+import type { StorageConfig } from './storage/level-machine.ts';
 
 export const FULL_PROFILES = ['full', 'full-maintenance', 'full-history'] as const;
 export type FullProfile = (typeof FULL_PROFILES)[number];
@@ -106,6 +107,8 @@ export interface FullConfig extends SimConfig {
   /** Default: 1. */
   readonly pdMembers?: 1 | 3;
   readonly swarm?: SwarmConfig;
+  /** Stores run the product's own storage layer instead of the engine in memory. */
+  readonly storage?: StorageConfig;
 }
 
 export interface FullCase {

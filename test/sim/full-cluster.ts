@@ -56,6 +56,7 @@ import { SimHost, SimNetwork } from './sim-net.ts';
 import { consoleLogger, FailStop } from './store-cluster.ts';
 import { watchGrants, watchReads } from './watch-reads.ts';
 import { type TxnInterceptor, watchedBackend } from './transactions/front.ts';
+import { LevelMachine, type StorageHost } from './storage/level-machine.ts';
 
 export const PD_ADDRESS = 'pd:2379';
 /** Number of the placement service among the machines of the trace. */
@@ -153,7 +154,8 @@ export class FullCluster {
   /** The member that was the last to become leader. Faults of PD strike this one. */
   pdLeader: PdMember;
   readonly #pdAddresses: string[];
-  /** Is told the stored key of each record that a scan of an engine returns. */
+  readonly #storages = new Map<MemoryDisk, LevelMachine>();
+  /** Is told the stored key of each record that a scan of an engine returns or steps over. */
   onScanned: ((key: Uint8Array) => void) | undefined;
   /** How often a store has closed its database because people made it unavailable. */
   closedDatabases = 0;
@@ -241,11 +243,21 @@ export class FullCluster {
   }
 
   #newDisk(id: number, number: number): MemoryDisk {
-    return new MemoryDisk(this.rng.fork(`disk-${id}-${number}`), {
+    const disk = new MemoryDisk(this.rng.fork(`disk-${id}-${number}`), {
       writeDelayMs: this.config.writeDelayMs,
       // Small segments: what a crash of the machine may leave half flushed is always some of the log.
       segmentBytes: 16 * 1024,
     });
+    const { storage } = this.config;
+    if (storage !== undefined) {
+      const host: StorageHost = {
+        count: () => {},
+        inside: (check) => this.invariants.inside(check),
+        onTombstone: (key) => this.onScanned?.(key),
+      };
+      this.#storages.set(disk, new LevelMachine(id, disk, storage, this.rng.fork(`storage-${id}-${number}`), host));
+    }
+    return disk;
   }
 
   machine(id: number): Machine {
@@ -279,7 +291,10 @@ export class FullCluster {
       clock: host.clock,
       rng: this.rng.fork(label),
       net: host.net,
-      engines: this.#countedEngines(createMemoryEngineFactory(disk, host.clock), host),
+      engines: this.#countedEngines(
+        this.#storages.get(disk)?.factory(host.clock) ?? createMemoryEngineFactory(disk, host.clock),
+        host,
+      ),
       failpoints: {
         hit: (name) => {
           this.hits.set(name, (this.hits.get(name) ?? 0) + 1);
@@ -490,6 +505,7 @@ export class FullCluster {
       machine.store = undefined;
       this.network.kill(host);
       machine.clock.kill();
+      this.#storages.get(machine.disk)?.crash(kind);
       machine.disk.crash(kind);
     }
   }

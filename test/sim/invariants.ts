@@ -169,19 +169,19 @@ export class Invariants {
   #observe(machine: ObservedMachine): void {
     this.#durable.observe(machine);
     if (machine.database !== undefined && machine.database.watch === undefined) {
-      watchRecords(machine.id, machine.database, this.#tally, (check) => this.#inside(check));
+      watchRecords(machine.id, machine.database, this.#tally, (check) => this.inside(check));
     }
   }
 
   onSend(message: PeerMessage, store: number): void {
-    this.#inside(() => {
+    this.inside(() => {
       this.#promises.onSend(message, store);
       this.#evidence.onSend(message, store);
     });
   }
 
   /** Runs a check in the middle of a store's work, which would take its exception for an error of its own. */
-  #inside(check: () => void): void {
+  inside(check: () => void): void {
     try {
       check();
     } catch (error) {
@@ -194,12 +194,12 @@ export class Invariants {
 
   /** A client is about to live by this cache. */
   watchCache(client: string, cache: RegionCache): void {
-    watchCache(client, cache, this.#tally, (check) => this.#inside(check));
+    watchCache(client, cache, this.#tally, (check) => this.inside(check));
   }
 
   /** TX11: a store needs timestamps only for regions that are or were versioned, or that a transactional request addressed. */
   onTimestampsAsked(store: number): void {
-    this.#inside(() => {
+    this.inside(() => {
       const replicas = this.#machine(store)?.store?.inspect().replicas.values();
       const needs = ({ region }: Replica): boolean =>
         region.versioning !== undefined || this.model.txn.wasAsked(region.range);
@@ -221,7 +221,7 @@ export class Invariants {
 
   learnCommits(id: number): void {
     const machine = this.#machine(id);
-    this.#inside(() => {
+    this.inside(() => {
       if (machine?.store !== undefined) {
         this.#replicas.learnCommits(machine.store);
       }

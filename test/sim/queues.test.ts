@@ -19,7 +19,6 @@ const SLOW_MS = 1_000;
 const BOUNDED: Readonly<Record<string, string>> = {
   'raft/memory-storage': "the truncation of PD's log",
   'client/core/outside-writes': 'NOTES_MAX',
-  'engine/memory/crash-model': 'It is the simulated disk.',
 };
 
 /** Returns the places in the product that made a collection too long, slowly, while the work ran. */

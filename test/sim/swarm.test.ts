@@ -3,11 +3,26 @@ import { expect, test } from 'vitest';
 import { Braid } from '../../src/client/kv/kv.ts';
 import { Reader } from '../../src/client/txn/reader.ts';
 import { Transaction } from '../../src/client/txn/transaction.ts';
-import { all, utf8 } from '../../src/index.ts';
+import { all, prefix, utf8 } from '../../src/index.ts';
 import { CalmCluster } from './calm-cluster.ts';
 import { CALLS } from './swarm/calls.ts';
 import { READS } from './swarm/reads.ts';
 import type { TxnConfig } from './transactions/case.ts';
+import type {
+  CompareAndSwapOptions,
+  DeleteRangeOptions,
+  LeaseOptions,
+  LockOptions,
+  PutOptions,
+  ScanOptions,
+  SnapshotOptions,
+  SwapByRevisionOptions,
+  TransactionOptions,
+  UpdateOptions,
+  WatchOptions,
+  WriteManyOptions,
+} from '../../src/index.ts';
+import type { OPTIONS } from './swarm/user.ts';
 
 const WITHOUT_DATA = [
   'constructor',
@@ -34,6 +49,22 @@ test.each([
   );
 });
 
+type Options = CompareAndSwapOptions<string> &
+  DeleteRangeOptions &
+  LeaseOptions &
+  LockOptions &
+  PutOptions &
+  ScanOptions<string> &
+  SnapshotOptions &
+  SwapByRevisionOptions<string> &
+  TransactionOptions &
+  UpdateOptions &
+  WatchOptions &
+  WriteManyOptions;
+type Covered = (typeof OPTIONS)[number] | 'expected' | 'value' | 'timeoutMs' | `on${Capitalize<string>}`;
+/** The type checker names each option that the workload lacks. */
+export const MISSING_OPTIONS: Record<Exclude<keyof Options, Covered>, never> = {};
+
 test('a transaction that only writes begins again if it is older than the versioning of its region', () =>
   CalmCluster.run(['m'], async (calm) => {
     await calm.db.put('a', '1');
@@ -41,23 +72,25 @@ test('a transaction that only writes begins again if it is older than the versio
     expect(startTs).toBeGreaterThan(calm.cluster.invariants.model.txn.ledger.of('a').changes[0]!.ts!);
   }));
 
-test('a watch does not repeat the commit that its initial scan has waited for', () =>
+test.each([1, 100])('a watch does not repeat the commit of %i keys that its initial scan has waited for', (count) =>
   CalmCluster.run(['m'], async (calm) => {
     const db = viewOf(calm);
+    const keys = Array.from({ length: count }, (_, n) => `a${100 + n}`);
     await db.transaction((tx) => tx.getMany(['a', 'x']));
     calm.cluster.interceptTxn = (request, _, serve) => calm.sleep(request.type === 'commit' ? 800 : 0).then(serve);
-    const committed = db.transaction((tx) => ['a', 'x'].forEach((key) => tx.put(key, '1')));
+    const committed = db.transaction((tx) => [...keys, 'x'].forEach((key) => tx.put(key, '1')));
     await calm.sleep(200);
-    const overwritten = committed.then(() => calm.sleep(500)).then(() => db.put('a', '2'));
+    const overwritten = committed.then(() => calm.sleep(1_500)).then(() => db.put('a', '2'));
     const seen: string[] = [];
-    for await (const change of db.watchKey('a', { initial: true })) {
-      if (change.type === 'put' && seen.push(change.value) === 2) {
+    for await (const change of db.watch(prefix('a'), { initial: true })) {
+      if (change.type === 'put' && seen.push(change.key) > count) {
         break;
       }
     }
     await overwritten;
-    expect(seen).toEqual(['1', '2']);
-  }));
+    expect(seen).toEqual([...keys, 'a']);
+  }),
+);
 
 test.each([false, true])('a scan that skips expired values keeps its limit and loses no row (reverse: %s)', (reverse) =>
   CalmCluster.run(['m'], async (calm) => {

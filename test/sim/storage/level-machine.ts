@@ -39,6 +39,7 @@ export interface StorageHost {
   readonly count: (what: string) => void;
   /** Runs a check in the middle of a store's work, which would take its exception for an error of the disk. */
   readonly inside: (check: () => void) => void;
+  readonly onTombstone?: (key: Uint8Array) => void;
 }
 
 export class LevelMachine {
@@ -63,6 +64,7 @@ export class LevelMachine {
     this.#config = config;
     this.#rng = rng;
     this.#host = host;
+    this.#level.onTombstone = host.onTombstone;
     this.#directory = new SimDirectory(host.count);
     this.#expected = new ExpectedContent(store, acknowledged);
     this.#openViews = acknowledged.openViews;

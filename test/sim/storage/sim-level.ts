@@ -19,6 +19,8 @@ import type { Device } from './device.ts';
 
 type Rows = KeyMap<Uint8Array>;
 type Operation = readonly [key: Uint8Array, value: Uint8Array | undefined];
+/** Notes that a scan has reached a row, or its end. */
+type SkipTo = (row: Uint8Array | undefined) => void;
 
 const copyOf = (bytes: Uint8Array): Uint8Array => Buffer.from(bytes);
 
@@ -38,6 +40,10 @@ class Snapshot implements NativeSnapshot {
 export class SimLevel {
   readonly #rows: Rows = new KeyMap();
   readonly #undecided = new Set<readonly Operation[]>();
+  /** As in LevelDB, a scan steps over each deleted key until its range is compacted. */
+  readonly #tombstones: Rows = new KeyMap();
+  /** Is told each tombstone in the way of a scan. */
+  onTombstone: ((key: Uint8Array) => void) | undefined;
 
   crash(kind: CrashKind, rng: Rng): void {
     for (const operations of this.#undecided) {
@@ -59,11 +65,32 @@ export class SimLevel {
       get: async (key, options) => (await getMany([key], options))[0],
       getSync: (key) => this.#get(key, undefined),
       getMany,
-      iterator: (options) => iterate(this.#rowsOf(options).clone(), options, device),
+      iterator: (options) => iterate(this.#rowsOf(options).clone(), options, device, this.#skipper(options)),
       snapshot: () => new Snapshot(this.#rows.clone()),
       approximateSize: (start, end) => device.read(() => this.#bytesIn(start, end)),
-      compactRange: () => device.read(() => {}),
+      compactRange: (start, end) =>
+        device.read(() => this.#tombstonesIn(start, end).forEach((key) => this.#tombstones.delete(key))),
       batch: () => this.#batch(device),
+    };
+  }
+
+  #tombstonesIn(start: Uint8Array, end: Uint8Array | undefined): Uint8Array[] {
+    const keys: Uint8Array[] = [];
+    for (const [key] of this.#tombstones.entriesFrom(start)) {
+      if (end !== undefined && compareBytes(key, end) >= 0) {
+        break;
+      }
+      keys.push(key);
+    }
+    return keys;
+  }
+
+  #skipper({ gte = EMPTY_BYTES, lt, reverse }: NativeIteratorOptions): SkipTo {
+    let ahead = this.onTombstone === undefined ? [] : this.#tombstonesIn(gte, lt);
+    return (row) => {
+      const isPassed = (key: Uint8Array): boolean => row === undefined || compareBytes(key, row) > 0 === reverse;
+      ahead.filter(isPassed).forEach((key) => this.onTombstone?.(key));
+      ahead = ahead.filter((key) => !isPassed(key));
     };
   }
 
@@ -93,7 +120,9 @@ export class SimLevel {
     for (const [key, value] of operations) {
       if (value === undefined) {
         this.#rows.delete(key);
+        this.#tombstones.set(key, EMPTY_BYTES);
       } else {
+        this.#tombstones.delete(key);
         this.#rows.set(key, value);
       }
     }
@@ -123,7 +152,7 @@ export class SimLevel {
   }
 }
 
-function iterate(rows: Rows, options: NativeIteratorOptions, device: Device): NativeIterator {
+function iterate(rows: Rows, options: NativeIteratorOptions, device: Device, skipTo: SkipTo): NativeIterator {
   const { gte = EMPTY_BYTES, lt, reverse, values, highWaterMarkBytes } = options;
   const cursor = reverse ? rows.entriesBelow(lt ?? EMPTY_BYTES) : rows.entriesFrom(gte);
   const isInside = (key: Uint8Array): boolean =>
@@ -140,6 +169,7 @@ function iterate(rows: Rows, options: NativeIteratorOptions, device: Device): Na
         bytes += key.length + (values ? value.length : 0);
       }
     }
+    skipTo(isOver ? undefined : page.at(-1)?.[0]);
     return page;
   };
   return { nextv: (size) => device.read(() => nextPage(size)), close: () => Promise.resolve() };

@@ -8,6 +8,7 @@ import type { Read, Step, Write } from './model.ts';
 import { anyRead, drawScan, READS, scanned } from './reads.ts';
 import { type Call, exists, holds, not, refuse, shows, textOf, type User } from './user.ts';
 import { WATCHES } from './watches.ts';
+import { prefix } from '../../../src/client/kv/ranges.ts';
 
 /** A lock has a record of its own format, so its key is outside the shared ones. The writes that it guards are not. */
 const LOCK_KEY = 'lock';
@@ -100,7 +101,12 @@ export const CALLS: Readonly<Record<string, Call>> = {
     const { keys, range, options } = drawScan(user);
     const resume = keys.length > 2 ? user.option('resume', keys[0]!) : {};
     const rows = await db
-      .scan(range, { ...options, ...resume, ...user.option('pageSize', 1 + user.rng.below(2)) })
+      .scan(range, {
+        ...options,
+        ...resume,
+        ...user.option('copy', false),
+        ...user.option('pageSize', 1 + user.rng.below(2)),
+      })
       .toArray();
     return scanned(keys.slice(Number('resume' in resume)), rows, options.limit);
   }),
@@ -242,7 +248,7 @@ export const CALLS: Readonly<Record<string, Call>> = {
 
   async snapshot(user: User): Promise<void> {
     const step = user.begin('snapshot');
-    await using snapshot = await user.settle(() => step, user.db.snapshot());
+    await using snapshot = await user.settle(() => step, user.db.snapshot(user.option('range', prefix('k'))));
     for (let n = 0; n < 3; n++) {
       await user.think();
       step.reads.push(...(await anyRead(user, snapshot)));

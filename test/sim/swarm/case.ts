@@ -7,6 +7,7 @@ import { CALLS } from './calls.ts';
 import { OPTIONS, type Habits } from './user.ts';
 import { LASTING_FAULTS, type LastingFault } from './progress.ts';
 import { WATCHES } from './watches.ts';
+import type { StorageConfig } from '../storage/level-machine.ts';
 
 export interface SwarmConfig {
   readonly users: readonly (Habits & { readonly calls: readonly string[] })[];
@@ -67,6 +68,11 @@ const ENDINGS = [...LASTING_FAULTS, 'cost'] as const;
 /** Reads are cheap, and a wrong state may last for only a few milliseconds, so some clients do nothing else. */
 const OBSERVERS = 2;
 const DURATION_MS = 3_000;
+const STORAGE: StorageConfig = {
+  limits: { segmentBytes: 64 * KIB, zerosAheadBytes: 4 * KIB },
+  cacheBytes: 200_000,
+  delays: { log: [0, 0], database: [0, 0] },
+};
 
 function drawUsers(rng: Rng, count: number, mayWatch: boolean): SwarmConfig['users'] {
   const share = rng.pick([0.15, 0.3, 0.6]);
@@ -117,6 +123,8 @@ export function drawSwarmCase(seed: number): FullCase {
     }),
     ...(ending === 'slow store' && { stores: 4, logGcCountLimit: rng.pick([20, 500]) }),
     ...(ending === 'distant store' && { mergeMaxLogGap: 2 }),
+    // Only the product's own storage layer has tombstones.
+    ...(ending === 'cost' && { storage: STORAGE }),
     durationMs: DURATION_MS,
     pdMembers: 3,
     keys,
@@ -135,8 +143,7 @@ export function drawSwarmCase(seed: number): FullCase {
       groups: [],
       styles: [],
       lullMs: [0, 0],
-      // A watch of all keys would add its history to the bytes that a slow store needs.
-      isWatched: rng.chance(0.15) && ending !== 'cost' && ending !== 'slow store',
+      isWatched: rng.chance(0.15) && ending !== 'cost',
       historyMs: rng.pick([700, 1_500]),
       // Timestamps jump by an hour after a recovery of PD.
       tsoWindowMs: rng.pick([500, 5_000, 5_000, 3_600_000]),

@@ -3,7 +3,7 @@
  *
  *   V1  Within `RECOVERY_MS`, writes succeed again, `STEADY_WRITES` in a row.
  *   V2  If all stores are connected, a requested merge or move finishes within `TASK_MS`, and every replica catches up.
- *   V3  The log and the queues of each replica stay bounded.
+ *   V3  The log and the queues of each replica stay bounded, and old values are still collected.
  *   V4  A store that joins is sent at most `BYTES_FACTOR` bytes for each byte that it needs.
  */
 import { type Line, LOOPBACK_SHAPE, type LineShape } from '../../../jepsen-lite/network/line.ts';
@@ -19,6 +19,9 @@ import { ledRegions } from '../full-nemesis.ts';
 import type { FullWorld } from '../full-world.ts';
 import { listsOf } from '../invariants/quiescence.ts';
 import { WorldError } from '../world-error.ts';
+import { EMPTY_BYTES, toHex } from '../../../src/base/bytes.ts';
+import { isRaftKey, oldValueRange } from '../../../src/engine/keyspace.ts';
+import { rangeContains } from '../../../src/base/key-range.ts';
 
 export const LASTING_FAULTS = ['distant store', 'slow store', 'store without PD', 'cut pair', 'lost server'] as const;
 export type LastingFault = (typeof LASTING_FAULTS)[number];
@@ -97,6 +100,7 @@ class Progress {
     await this.#steady();
     await this.#strike();
     await this.#steady();
+    await this.#collectGarbage();
     const logMax = cluster.config.logGcCountLimit + QUEUE_MAX;
     await this.#until('V3', 'the truncation of the log', TASK_MS, () =>
       this.#replicas().every(({ firstIndex, lastIndex }) => lastIndex - firstIndex <= logMax),
@@ -172,16 +176,42 @@ class Progress {
     lines.forEach((line) => line.carry(bytesPerSecond * (1 + this.#rng.float()), this.#world.cluster.scheduler.nowMs));
     const sentBytes = (): number => lines.reduce((sum, line) => sum + line.sentBytes, 0);
     const [bytesBefore, writesBefore] = [sentBytes(), this.#writes];
+    // The recorded history of a watched region moves with it.
+    const stored = [
+      ...this.#world.cluster.machineOfStore(fromStore)!.disk.database('db')!.view.entriesFrom(EMPTY_BYTES),
+    ];
+    const rows = stored.reduce(
+      (sum, [key, { length }]) => sum + (isRaftKey(key) ? 0 : Math.floor(length / LARGE_BYTES)),
+      0,
+    );
     await this.#request(
       'the move',
       () => this.#region().peers.every(({ storeId }) => storeId !== fromStore),
       () => this.#db.admin().moveRegion(id, { fromStore, toStore: far.storeId }),
     );
     await this.#catchUp();
-    const [sent, needed] = [sentBytes() - bytesBefore, (LARGE_ROWS + this.#writes - writesBefore) * LARGE_BYTES];
+    const [sent, needed] = [sentBytes() - bytesBefore, (rows + this.#writes - writesBefore) * LARGE_BYTES];
     if (sent > BYTES_FACTOR * needed) {
       throw new WorldError('V4', `a store that needed ${needed} bytes was sent ${sent}`);
     }
+  }
+
+  /** A replica that is cut off gets no writes either, so only the one that is furthest ahead counts. */
+  #collectGarbage(): Promise<void> {
+    const view = () =>
+      this.#replicas()
+        .toSorted((a, b) => b.appliedIndex - a.appliedIndex)[0]!
+        .machine.disk.database('db')!.view;
+    const range = oldValueRange({ start: toBytes(BOUNDARY), end: EMPTY_BYTES });
+    const oldValues = () =>
+      [...view().entriesFrom(range.start)].flatMap(([key]) => (rangeContains(range, key) ? [toHex(key)] : []));
+    const garbage = new Set(oldValues());
+    return this.#until(
+      'V3',
+      'the collection of old values',
+      TASK_MS,
+      () => !oldValues().some((key) => garbage.has(key)),
+    );
   }
 
   #catchUp(): Promise<void> {

@@ -28,6 +28,10 @@ export const OPTIONS = [
   'signal',
   'previous',
   'initial',
+  'resolved',
+  'from',
+  'range',
+  'copy',
 ] as const;
 type Option = (typeof OPTIONS)[number];
 

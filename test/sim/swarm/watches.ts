@@ -64,10 +64,11 @@ function watch(user: User, open: (options: object) => ReturnType<User['db']['wat
     ...briefly(user),
     ...user.option('read', 'follower'),
     ...user.option('previous', true),
-    ...user.option('initial', true),
+    ...user.option('resolved', true),
+    ...(user.uses('from') ? { from: user.rng.pick(['now', 'earliest']) } : user.option('initial', true)),
   };
   // An initial scan replaces the changes before it, and does not report the keys that it found absent.
-  return follow(user, open(options), options.initial === true ? new Promise(() => {}) : undefined);
+  return follow(user, open(options), 'initial' in options ? new Promise(() => {}) : undefined);
 }
 
 export const WATCHES: Readonly<Record<string, Call>> = {

@@ -3,6 +3,7 @@ import { describe, expect } from 'vitest';
 import { fromUtf8 } from '../../src/base/bytes.ts';
 import type { RaftstoreConfig } from '../../src/region/config.ts';
 import { scenario, type Scenario } from './support/scenario.ts';
+import { splitsOf } from '../../src/region/split/state.ts';
 
 const LIMITS: Partial<RaftstoreConfig> = { loadSplitQps: 40, loadSplitDetectMs: 1_000, splitCheckMs: 200 };
 const keyOf = (i: number): string => `k${String(i).padStart(2, '0')}`;
@@ -41,6 +42,16 @@ function isDivided({ cluster }: Scenario): boolean {
 }
 
 describe('split by load', () => {
+  scenario('a hot region is divided although its size is being measured', { config: LIMITS }, async (scene) => {
+    const replica = scene.cluster.store(1).inspect().replicas.get(scene.regionAt('a').id)!.fsm.replica;
+    const isDone = (): boolean => {
+      splitsOf(replica).isMeasuring = !isDivided(scene);
+      return isDivided(scene);
+    };
+    await press(scene, 20_000, (i) => keyOf((i * 37) % 100), isDone);
+    expect(splits(scene).load).toBeGreaterThan(0);
+  });
+
   scenario('L-01 a hot region is divided near the middle of its load', async (scene) => {
     const cluster = await scene.start({ config: LIMITS });
     await press(

@@ -394,7 +394,8 @@ export class FullWorld {
     let waiting: readonly string[] = [];
     do {
       await this.pump(this.sleep(LOOK_MS * 5), 60_000, 'a pause');
-      waiting = invariants.unrest();
+      // Periodic work may have proposed an entry during the pause, and the disks are compared next.
+      waiting = [...invariants.unrest(), ...[this.#unrest() ?? []].flat()];
     } while (waiting.length > 0 && scheduler.nowMs < endMs);
     if (waiting.length > 0) {
       throw new WorldError('M1', `at rest, and still there: ${waiting.join('; ')}\n${this.cluster.describe()}`);

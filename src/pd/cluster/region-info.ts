@@ -48,8 +48,12 @@ export interface RegionInfo {
 /** Flow figures at or above this are garbage from a counter that went backwards. */
 const FLOW_BYTES_MAX = 2 ** 50;
 
-function perSecond(bytes: number, seconds: number): number {
-  return bytes >= FLOW_BYTES_MAX || seconds <= 0 ? 0 : Math.round(bytes / seconds);
+/** A second report within one second says nothing about a rate, so the rate that is `known` stays. */
+function perSecond(bytes: number, seconds: number, known: number = 0): number {
+  if (seconds <= 0) {
+    return known;
+  }
+  return bytes >= FLOW_BYTES_MAX ? 0 : Math.round(bytes / seconds);
 }
 
 /** A descriptor that came with TiKV's protocol says nothing of maintenance, whatever its epoch. */
@@ -63,6 +67,7 @@ export function regionInfoFromHeartbeat(
   nowMs: number,
 ): RegionInfo {
   const seconds = heartbeat.intervalEndSeconds - heartbeat.intervalStartSeconds;
+  const same = previous?.region.epoch.version === heartbeat.region.epoch.version ? previous : undefined;
   return {
     // Unchanged descriptors are shared, so that a million reports of the same regions keep no bytes.
     region:
@@ -80,9 +85,9 @@ export function regionInfoFromHeartbeat(
     loadSplitObstacle: heartbeat.loadSplitObstacle,
     isVersioned: heartbeat.isVersioned ?? heartbeat.region.versioning !== undefined,
     parts: heartbeat.parts?.length === 0 ? previous?.parts : heartbeat.parts,
-    bytesWrittenPerSecond: perSecond(heartbeat.bytesWritten, seconds),
-    bytesReadPerSecond: perSecond(heartbeat.bytesRead, seconds),
-    keysPerSecond: perSecond(heartbeat.keysRead + heartbeat.keysWritten, seconds),
+    bytesWrittenPerSecond: perSecond(heartbeat.bytesWritten, seconds, same?.bytesWrittenPerSecond),
+    bytesReadPerSecond: perSecond(heartbeat.bytesRead, seconds, same?.bytesReadPerSecond),
+    keysPerSecond: perSecond(heartbeat.keysRead + heartbeat.keysWritten, seconds, same?.keysPerSecond),
     reportedAtMs: nowMs,
   };
 }

@@ -18,11 +18,7 @@ import { shareIfBlank, splitsOf, takeHalfSplits } from './state.ts';
 export function lookAtSize(replica: Replica): void {
   const { ctx, load, size, splits } = replica;
   const mayNotSplit =
-    !replica.isLeader ||
-    !replica.isActive ||
-    splits.isMeasuring ||
-    replica.merge.pending !== undefined ||
-    splits.pending !== undefined;
+    !replica.isLeader || !replica.isActive || replica.merge.pending !== undefined || splits.pending !== undefined;
   if (mayNotSplit) {
     load?.reset();
     lookAsFollower(replica);
@@ -30,7 +26,7 @@ export function lookAtSize(replica: Replica): void {
   }
   if (!isOwnMaster(replica.region)) {
     load?.reset();
-    if (mustCount(replica)) {
+    if (!splits.isMeasuring && mustCount(replica)) {
       measure(replica);
     }
     return;
@@ -40,7 +36,8 @@ export function lookAtSize(replica: Replica): void {
     startSplit(replica, [hotKey], [], 'load');
     return;
   }
-  if (continuePlan(replica)) {
+  // A region with many writes is measured most of the time, so that must not interrupt the observation of its load.
+  if (splits.isMeasuring || continuePlan(replica)) {
     return;
   }
   const isDue = size.isDue(bytesBetweenLooks(replica));

@@ -118,6 +118,11 @@ export function explainRegion(context: ExplainContext, info: RegionInfo): Findin
           ),
         },
   ];
+  if (info.isVersioned) {
+    findings.push(
+      fine('versioned', 'a transaction, snapshot or backup has used it, so its writes are slower and need PD'),
+    );
+  }
   findings.push(...loadFindings(cluster, info), ...ruleFindings(cluster, info));
   const merge = coordinator.mergeContext();
   const checker: CheckerContext = { cluster, factory: context.factory, nowMs: context.nowMs, merge };

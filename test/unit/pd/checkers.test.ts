@@ -368,6 +368,14 @@ describe('merge checker', () => {
     expect(world.placement.coordinator.blockedReason(R(2))?.code).toBe(code);
   });
 
+  test('does not merge a versioned region with a plain one', () => {
+    const world = small();
+    world.placement.onRegionHeartbeat({ ...world.heartbeatOf(2), isVersioned: true });
+    world.placement.tickPatrol();
+    expect(world.placement.controller.runningOn(R(2))).toBeUndefined();
+    expect(world.placement.coordinator.blockedReason(R(2))?.code).toBe('WouldSpreadVersioning');
+  });
+
   test('refuses soon after a start', () => {
     const world = small({ splitMergeIntervalMs: 2_000 });
     world.placement.tickPatrol();
@@ -381,6 +389,8 @@ describe('merge checker', () => {
     const world = small();
     for (const id of [1, 2, 3]) {
       world.placement.onRegionHeartbeat({ ...world.heartbeatOf(id), ...load });
+      // Two reports within one second do not make a region idle.
+      world.placement.onRegionHeartbeat({ ...world.heartbeatOf(id), intervalStartSeconds: 9, intervalEndSeconds: 9 });
     }
     world.placement.tickPatrol();
     expect(world.placement.controller.running()).toEqual([]);

@@ -63,6 +63,11 @@ export const PLACEMENT_CODES: readonly CodeEntry[] = entriesOf('placement servic
     'The stores would split the merged region again.',
     'No action is needed. The regions are large enough.',
   ],
+  [
+    'WouldSpreadVersioning',
+    'Only one of the regions is versioned, so a merge would slow down the writes to the other.',
+    'No action is needed. You can merge them manually.',
+  ],
   // People rest, drain, take away or reload the region.
   [
     'MaintenanceConflict',

@@ -97,6 +97,7 @@ function automaticChecks(context: MergeCheckContext, source: RegionInfo, target:
     { name: 'target-fully-replicated', refusal: checkReplicated(context, target) },
     { name: 'not-split-again', refusal: checkSplitAgain(context, source, target) },
     { name: 'not-busy', refusal: checkLoad(context, source, target) },
+    { name: 'same-versioning', refusal: checkVersioning(source, target) },
   ];
 }
 
@@ -336,6 +337,19 @@ function checkLoad({ cluster }: MergeCheckContext, source: RegionInfo, target: R
         'WouldSplitAgain',
         `regions ${source.region.id} and ${target.region.id} together serve ${keys} keys and ${formatBytes(bytes)} per second`,
         'nothing to do: they are merged when the load falls below merge-qps-max and merge-flow-max',
+        { source_id: source.region.id, target_id: target.region.id },
+      );
+}
+
+/** The merged region would be versioned, so the writes to the plain one would become slower and would need PD. */
+function checkVersioning(source: RegionInfo, target: RegionInfo): Refusal | undefined {
+  const [versioned, plain] = source.isVersioned ? [source, target] : [target, source];
+  return source.isVersioned === target.isVersioned
+    ? undefined
+    : refuse(
+        'WouldSpreadVersioning',
+        `region ${versioned.region.id} is versioned, and region ${plain.region.id} is not`,
+        'nothing to do, unless you want to merge them manually',
         { source_id: source.region.id, target_id: target.region.id },
       );
 }

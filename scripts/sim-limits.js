@@ -86,7 +86,7 @@ const BY_FILE = {
   'server/service/batch-stream': ['REPLIES_PER_MESSAGE_MAX'],
   'server/service/changes-read': ['BEFORE_WRITER_MAX', 'CATCHING_UP_MAX'],
   'server/service/data-scan': ['PAGE_KEYS'],
-  'server/service/lock/lock-service': ['REMEMBERED_MAX'],
+  'kv/lock/lock-service': ['REMEMBERED_MAX'],
   'server/service/raw/scan-views': ['SCANS_PER_TURN', 'SCAN_PAGE_PAIRS'],
   'server/transport/link': ['FRAME_BYTES_MAX'],
   'storage/pages': ['DELETE_BATCH_MAX'],

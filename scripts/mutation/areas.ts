@@ -36,7 +36,7 @@ export const AREAS: readonly Area[] = [
   { name: 'coordination', sources: ['src/client/coordination/'], near: /coordination|locks/ },
   {
     name: 'lock-service',
-    sources: ['src/server/service/lock/', 'src/codec/lock-record.ts'],
+    sources: ['src/kv/lock/', 'src/codec/lock-record.ts'],
     near: /coordination|lock/,
   },
   { name: 'fast-path', sources: ['src/region/fast-path/'], near: /fast-path|deputies/ },

@@ -48,6 +48,9 @@ const BY_TAG: readonly (Row | undefined)[] = Array.from(
 const rowOf = ($case: Command['$case'], last: Row | undefined): Row =>
   last !== undefined && last.$case === $case ? last : (BY_CASE.get($case) as Row);
 
+/** Returns about the bytes of the keys and values in a reply. */
+export const replyBytes = ({ $case, value }: Reply): number => rowOf($case, undefined).reply.sizeOf(value);
+
 // ------------------------------------------------------------------------------------------------------------ reading
 
 function readIds(r: WireReader, into: number[]): void {

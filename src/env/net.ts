@@ -150,6 +150,8 @@ export type PageHandler = (request: PageRequest) => Page;
 export interface ServiceTable {
   readonly unary: ReadonlyMap<string, UnaryHandler>;
   readonly stream: ReadonlyMap<string, StreamHandler>;
+  /** The roles that methods need, in addition to those in `rpc/roles.ts`. */
+  readonly roles?: ReadonlyMap<string, Exclude<CallerRole, 'none'>>;
   /** Default: a sentence that says what the port is for. */
   readonly pages?: PageHandler;
 }

@@ -2,7 +2,16 @@
 // source: tikvpb.proto
 
 import { BinaryReader, BinaryWriter } from "@bufbuild/protobuf/wire";
-import { AdjustReply, AdjustRequest, LockReply, LockRequest, WriteReply, WriteRequest } from "./braid/data/v1/data.ts";
+import {
+  AdjustReply,
+  AdjustRequest,
+  GetReply,
+  GetRequest as GetRequest1,
+  LockReply,
+  LockRequest,
+  WriteReply,
+  WriteRequest,
+} from "./braid/data/v1/data.ts";
 import { Call, Reply } from "./braid/txn/v1/txn.ts";
 import {
   BatchGetRequest,
@@ -108,10 +117,12 @@ export interface BatchCommandsRequest_Request {
     | { $case: "Empty"; value: BatchCommandsEmptyRequest }
     | //
     /** braid's own commands, far from the numbers that TiKV uses. */
-    { $case: "BraidTxn"; value: Call }
+    { $case: "RawCompareAndSwap"; value: RawCASRequest }
+    | { $case: "BraidTxn"; value: Call }
     | { $case: "BraidWrite"; value: WriteRequest }
     | { $case: "BraidAdjust"; value: AdjustRequest }
     | { $case: "BraidLock"; value: LockRequest }
+    | { $case: "BraidGet"; value: GetRequest1 }
     | //
     /** Transactional commands. */
     { $case: "Get"; value: GetRequest }
@@ -161,10 +172,12 @@ export interface BatchCommandsResponse_Response {
     | { $case: "RawCoprocessor"; value: RawCoprocessorResponse }
     | { $case: "GetHealthFeedback"; value: GetHealthFeedbackResponse }
     | { $case: "Empty"; value: BatchCommandsEmptyResponse }
+    | { $case: "RawCompareAndSwap"; value: RawCASResponse }
     | { $case: "BraidTxn"; value: Reply }
     | { $case: "BraidWrite"; value: WriteReply }
     | { $case: "BraidAdjust"; value: AdjustReply }
     | { $case: "BraidLock"; value: LockReply }
+    | { $case: "BraidGet"; value: GetReply }
     | { $case: "Get"; value: GetResponse }
     | { $case: "Scan"; value: ScanResponse }
     | { $case: "Prewrite"; value: PrewriteResponse }
@@ -408,6 +421,9 @@ export const BatchCommandsRequest_Request: MessageFns<BatchCommandsRequest_Reque
       case "Empty":
         BatchCommandsEmptyRequest.encode(message.cmd.value, writer.uint32(2042).fork()).join();
         break;
+      case "RawCompareAndSwap":
+        RawCASRequest.encode(message.cmd.value, writer.uint32(1994).fork()).join();
+        break;
       case "BraidTxn":
         Call.encode(message.cmd.value, writer.uint32(2002).fork()).join();
         break;
@@ -419,6 +435,9 @@ export const BatchCommandsRequest_Request: MessageFns<BatchCommandsRequest_Reque
         break;
       case "BraidLock":
         LockRequest.encode(message.cmd.value, writer.uint32(2026).fork()).join();
+        break;
+      case "BraidGet":
+        GetRequest1.encode(message.cmd.value, writer.uint32(2034).fork()).join();
         break;
       case "Get":
         GetRequest.encode(message.cmd.value, writer.uint32(10).fork()).join();
@@ -605,6 +624,14 @@ export const BatchCommandsRequest_Request: MessageFns<BatchCommandsRequest_Reque
             message.cmd = { $case: "Empty", value: BatchCommandsEmptyRequest.decode(reader, reader.uint32()) };
             continue;
           }
+          case 249: {
+            if (tag !== 1994) {
+              break;
+            }
+
+            message.cmd = { $case: "RawCompareAndSwap", value: RawCASRequest.decode(reader, reader.uint32()) };
+            continue;
+          }
           case 250: {
             if (tag !== 2002) {
               break;
@@ -635,6 +662,14 @@ export const BatchCommandsRequest_Request: MessageFns<BatchCommandsRequest_Reque
             }
 
             message.cmd = { $case: "BraidLock", value: LockRequest.decode(reader, reader.uint32()) };
+            continue;
+          }
+          case 254: {
+            if (tag !== 2034) {
+              break;
+            }
+
+            message.cmd = { $case: "BraidGet", value: GetRequest1.decode(reader, reader.uint32()) };
             continue;
           }
           case 1: {
@@ -976,6 +1011,9 @@ export const BatchCommandsResponse_Response: MessageFns<BatchCommandsResponse_Re
       case "Empty":
         BatchCommandsEmptyResponse.encode(message.cmd.value, writer.uint32(2042).fork()).join();
         break;
+      case "RawCompareAndSwap":
+        RawCASResponse.encode(message.cmd.value, writer.uint32(1994).fork()).join();
+        break;
       case "BraidTxn":
         Reply.encode(message.cmd.value, writer.uint32(2002).fork()).join();
         break;
@@ -987,6 +1025,9 @@ export const BatchCommandsResponse_Response: MessageFns<BatchCommandsResponse_Re
         break;
       case "BraidLock":
         LockReply.encode(message.cmd.value, writer.uint32(2026).fork()).join();
+        break;
+      case "BraidGet":
+        GetReply.encode(message.cmd.value, writer.uint32(2034).fork()).join();
         break;
       case "Get":
         GetResponse.encode(message.cmd.value, writer.uint32(10).fork()).join();
@@ -1173,6 +1214,14 @@ export const BatchCommandsResponse_Response: MessageFns<BatchCommandsResponse_Re
             message.cmd = { $case: "Empty", value: BatchCommandsEmptyResponse.decode(reader, reader.uint32()) };
             continue;
           }
+          case 249: {
+            if (tag !== 1994) {
+              break;
+            }
+
+            message.cmd = { $case: "RawCompareAndSwap", value: RawCASResponse.decode(reader, reader.uint32()) };
+            continue;
+          }
           case 250: {
             if (tag !== 2002) {
               break;
@@ -1203,6 +1252,14 @@ export const BatchCommandsResponse_Response: MessageFns<BatchCommandsResponse_Re
             }
 
             message.cmd = { $case: "BraidLock", value: LockReply.decode(reader, reader.uint32()) };
+            continue;
+          }
+          case 254: {
+            if (tag !== 2034) {
+              break;
+            }
+
+            message.cmd = { $case: "BraidGet", value: GetReply.decode(reader, reader.uint32()) };
             continue;
           }
           case 1: {

@@ -1,5 +1,8 @@
-/** Who may call what. A method that is not listed here needs `admin`, so a new one is closed until somebody opens it. */
-import type { CallerRole } from '../env/net.ts';
+/**
+ * The role that each method needs. A store's unary and batched calls have theirs in its table of calls. A method that is listed in
+ * neither place needs `admin`.
+ */
+import type { CallerRole, ServiceTable } from '../env/net.ts';
 
 /** What a certificate can be given; each includes those before it. */
 export const ROLES = ['read', 'write', 'admin'] as const;
@@ -8,15 +11,7 @@ export type Role = (typeof ROLES)[number];
 /** Names of methods, separated by white space. */
 const OPEN_METHODS: Readonly<Record<string, { readonly read: string; readonly write?: string }>> = {
   'grpc.health.v1.Health': { read: 'Check Watch' },
-  'tikvpb.Tikv': {
-    // Each command in the batch stream needs what the method of its name needs.
-    read: `BatchCommands RawGet RawBatchGet RawScan RawBatchScan RawGetKeyTTL RawChecksum GetHealthFeedback
-      KvGet KvBatchGet KvScan KvScanLock GetStoreSafeTS`,
-    write: `RawPut RawBatchPut RawDelete RawBatchDelete RawDeleteRange RawCompareAndSwap
-      KvPrewrite KvCommit KvBatchRollback KvCleanup KvCheckTxnStatus KvCheckSecondaryLocks KvTxnHeartBeat KvResolveLock
-      KvDeleteRange KvGC KvPessimisticLock KVPessimisticRollback KvFlush KvBufferBatchGet BroadcastTxnStatus
-      UnsafeDestroyRange`,
-  },
+  'tikvpb.Tikv': { read: 'BatchCommands' },
   // A snapshot only reads, but it holds the safe point back while it is open.
   'pdpb.PD': {
     read: `GetClusterInfo GetMembers Tso GetMinTS IsBootstrapped GetStore GetAllStores GetRegion GetPrevRegion
@@ -27,9 +22,8 @@ const OPEN_METHODS: Readonly<Record<string, { readonly read: string; readonly wr
   'etcdserverpb.KV': { read: 'Range' },
   'etcdserverpb.Cluster': { read: 'MemberList' },
   'meta_storagepb.MetaStorage': { read: 'Get Watch' },
-  'braid.data.v1.Data': { read: 'Get Scan Versions', write: 'Write Adjust DeleteRange' },
-  // Watching is reading, although it has regions record their changes for a while.
-  'braid.changes.v1.Changes': { read: 'Capture Read ReadMany ListParts CheckUnchanged' },
+  'braid.data.v1.Data': { read: 'Scan' },
+  'braid.changes.v1.Changes': { read: 'ReadMany' },
   // A task moves positions that others rely on.
   'braid.groups.v1.TaskGroups': {
     read: 'List Read ReadCheckpoints',
@@ -53,7 +47,8 @@ const NEEDED: ReadonlyMap<string, Role> = new Map(
 );
 
 /** @param path such as `/pdpb.PD/GetRegion` */
-export const roleNeededFor = (path: string): Role => NEEDED.get(path) ?? 'admin';
+export const roleNeededFor = (path: string, own?: ServiceTable['roles']): Role =>
+  own?.get(path) ?? NEEDED.get(path) ?? 'admin';
 
 export const allows = (role: CallerRole, needed: Role): boolean =>
   role !== 'none' && ROLES.indexOf(role) >= ROLES.indexOf(needed);
@@ -70,7 +65,9 @@ export function denialOf(role: CallerRole, needed: Role, what: string): string |
   return `${DENIED}${what} needs the role ${needed}, and the certificate has ${has}`;
 }
 
-export const denialOfMethod = (role: CallerRole, path: string): string | undefined =>
-  denialOf(role, roleNeededFor(path), path.substring(path.lastIndexOf('/') + 1));
+export const nameOfMethod = (path: string): string => path.substring(path.lastIndexOf('/') + 1);
+
+export const denialOfMethod = (role: CallerRole, path: string, own?: ServiceTable['roles']): string | undefined =>
+  denialOf(role, roleNeededFor(path, own), nameOfMethod(path));
 
 export const isDenial = (message: string): boolean => message.startsWith(DENIED);

@@ -11,7 +11,6 @@ import { LostLogError } from '../raft/index.ts';
 import type { ClusterView } from '../region/cluster-view.ts';
 import type { LivingStore } from '../store/life.ts';
 import { RaftStore } from '../store/raft-store.ts';
-import type { ServiceBuilder } from '../rpc/service-builder.ts';
 import type { DamageGuard } from './damage/damage-guard.ts';
 import { CatchUp } from './catch-up.ts';
 import { joinCluster } from './data-dir.ts';
@@ -19,13 +18,7 @@ import type { TransactionMetrics } from './figures/transaction-metrics.ts';
 import type { KnownStores } from './known-stores.ts';
 import type { StorePd } from './pd-client.ts';
 import { memoryShares } from './memory-budget.ts';
-import { ChangesService } from './service/changes-service.ts';
-import { DataService } from './service/data-service.ts';
-import type { RawCalls } from './service/raw/raw-call.ts';
-import { RawKv } from './service/raw/raw-kv.ts';
-import { RedirectingKv } from './service/raw/redirecting-kv.ts';
 import { Redirector } from './service/redirector.ts';
-import { TxnKv } from './service/txn/txn-kv.ts';
 import type { KvOptions } from './service/wire-access.ts';
 import type { StoreIdentity } from './service/request-context.ts';
 import type { RequestMetrics } from './service/request-metrics.ts';
@@ -34,6 +27,8 @@ import type { Announcer } from './store-announce.ts';
 import { StoreTransport } from './transport/store-transport.ts';
 import { TxnAccess } from '../kv/txn/txn-access.ts';
 import type { TxnServices } from '../region/txn/services.ts';
+import { CallRunner } from './service/call-runner.ts';
+import { StoreStreams } from './service/store-streams.ts';
 
 /** The results of consistency checks do not survive a restart, so the first check runs as soon as leaders are elected. */
 const FIRST_CHECK_MS = 7_000;
@@ -63,12 +58,9 @@ export class StorePart implements LivingStore {
   readonly engine: Engine;
   readonly transport: StoreTransport;
   readonly store: RaftStore;
-  readonly kv: RawCalls;
-  readonly txn: TxnAccess;
-  readonly txnKv: TxnKv;
-  readonly data: DataService;
+  readonly calls: CallRunner;
+  readonly streams: StoreStreams;
   readonly catchUp: CatchUp;
-  readonly #changes: ChangesService;
   readonly #redirector: Redirector;
   readonly #disk: Disk;
   /** Aborts when the database is closed. */
@@ -103,12 +95,14 @@ export class StorePart implements LivingStore {
       keySizeMaxBytes: config.raftstore.keySizeMaxBytes,
       onDamage: (error) => disk.failed(error.message, error),
     };
-    this.kv = new RedirectingKv(new RawKv(options), this.#redirector);
-    this.txn = new TxnAccess({ ...options, onAnswer: (request, response) => txnMetrics.count(request, response) });
-    this.txnKv = new TxnKv({ ...options, txn: this.txn, redirector: this.#redirector });
-    this.data = new DataService({ ...options, redirector: this.#redirector, metrics });
-    const { unreadChangesBytes } = memoryShares(config.server.memoryBudgetBytes);
-    this.#changes = new ChangesService({ ...options, metrics, history: store, unreadBytesMax: unreadChangesBytes });
+    const txn = new TxnAccess({ ...options, onAnswer: (request, response) => txnMetrics.count(request, response) });
+    const served = { ...options, txn, history: store, redirector: this.#redirector, metrics };
+    this.calls = new CallRunner(served);
+    this.streams = new StoreStreams(
+      served,
+      this.calls,
+      memoryShares(config.server.memoryBudgetBytes).unreadChangesBytes,
+    );
   }
 
   /** Loads every region; nothing moves before the store is started. Closes the engine if it fails. */
@@ -161,11 +155,6 @@ export class StorePart implements LivingStore {
     }
   }
 
-  addTo(services: ServiceBuilder): void {
-    this.data.addTo(services);
-    this.#changes.addTo(services);
-  }
-
   get failure(): string | undefined {
     return this.#disk.failure;
   }
@@ -174,13 +163,7 @@ export class StorePart implements LivingStore {
     // Jobs that meet the closed database have found no fault.
     this.#disk.failure ??= reason;
     this.store.abandon(reason);
-    this.endStreams();
-  }
-
-  /** Scans and reads of changes. */
-  endStreams(): void {
-    this.data.endScans();
-    this.#changes.endStreams();
+    this.streams.end();
   }
 
   release(): Promise<void> {

@@ -48,7 +48,7 @@ import { DeferredServices } from './service/deferred-services.ts';
 import { HealthService } from './service/health-service.ts';
 import type { StoreIdentity } from './service/request-context.ts';
 import { RequestMetrics } from './service/request-metrics.ts';
-import { TikvService } from './service/tikv-service.ts';
+import { CallService } from './service/call-service.ts';
 import { parseLabel, type StoreProcessConfig } from './settings.ts';
 import { StoreHeartbeats } from './store-heartbeats.ts';
 import { startStatusServer, type StatusRoutes } from './status-server.ts';
@@ -57,6 +57,7 @@ import { routesOf, statusRoutes } from './store-status.ts';
 import { Introductions } from './transport/introduce.ts';
 import { addPeerService } from './transport/store-transport.ts';
 import { connectTransactions } from './txn/connect.ts';
+import { METHOD_ROLES } from './service/calls.ts';
 
 /** Version told to clients; they only compare it with old releases of TiKV. */
 const PROTOCOL_VERSION = '8.5.0';
@@ -210,7 +211,11 @@ async function open(options: StoreOptions, { closers, pd, guard, startSeconds }:
   const table = deferred.table(methods);
   let listener: Listener;
   try {
-    listener = await env.net.listen(server.addr, { ...table, pages: () => storePage(server.statusAddr) });
+    listener = await env.net.listen(server.addr, {
+      ...table,
+      roles: METHOD_ROLES,
+      pages: () => storePage(server.statusAddr),
+    });
   } catch (cause) {
     throw new ListenError(server.addr, cause);
   }
@@ -298,30 +303,14 @@ async function open(options: StoreOptions, { closers, pd, guard, startSeconds }:
   pd.onStep = (step) => part().store.onStep(step);
   pd.onRemoved = () => options.onFatal(new StoreRemovedError(ident.storeId));
 
-  const tikv = new TikvService({
-    kv: { run: (name, request, call, respond) => part().kv.run(name, request, call, respond) },
-    clock,
-    metrics: requestMetrics,
-    ownAddresses: [address, listener.address],
-    txn: { run: (name, request, call, respond) => part().txnKv.run(name, request, call, respond) },
-    data: {
-      write: (request, call, respond) => part().data.kv.write(request, call, respond),
-      adjust: (request, call, respond) => part().data.kv.adjust(request, call, respond),
-      lock: (request, call, respond) => part().data.kv.lock(request, call, respond),
-    },
-    sdkTxn: {
-      backend: { run: (header, request, more) => part().txn.run(header, request, more) },
-      identity,
-      enableTtl: config.storage.enableTtl,
-    },
-  });
+  const tikv = new CallService({ calls: () => part().calls, clock, ownAddresses: [address, listener.address] });
   const health = new HealthService();
   health.announce(table);
   /** Streams of clients and other stores outlive a part; whatever else asks for data gets the part that serves now. */
   const serve = (served: StorePart): void => {
     const services = new ServiceBuilder();
     tikv.addTo(services);
-    served.addTo(services);
+    served.streams.addTo(services);
     health.addTo(services);
     addProcessService(
       services,
@@ -422,7 +411,7 @@ async function open(options: StoreOptions, { closers, pd, guard, startSeconds }:
     // Requests still waiting are answered before their streams end.
     await part().store.stop();
     tikv.endStreams();
-    part().endStreams();
+    part().streams.end();
     health.endWatches();
     await closers.closeAll();
     log.info({ tookMs: Math.round(clock.monoMs() - startMs) }, 'the store has stopped');

@@ -9,7 +9,7 @@ import type { Metrics } from './metrics.ts';
 import type { StorePd } from './pd-client.ts';
 import type { HealthService } from './service/health-service.ts';
 import type { StoreIdentity } from './service/request-context.ts';
-import type { TikvService } from './service/tikv-service.ts';
+import type { CallService } from './service/call-service.ts';
 import { SETTINGS, settingName, type StoreProcessConfig } from './settings.ts';
 import { jsonPage, type StatusRoutes } from './status-server.ts';
 import type { StorePart } from './store-part.ts';
@@ -21,9 +21,9 @@ export interface StatusSource {
   readonly identity: StoreIdentity;
   readonly self: Store;
   /** The store that serves, or served last. */
-  readonly part: () => Pick<StorePart, 'store' | 'transport' | 'data' | 'failure' | 'catchUp'>;
+  readonly part: () => Pick<StorePart, 'store' | 'transport' | 'streams' | 'failure' | 'catchUp'>;
   readonly fault: () => StorageFault | undefined;
-  readonly tikv: TikvService;
+  readonly tikv: CallService;
   readonly health: HealthService;
   readonly metrics: Metrics;
   readonly pd: StorePd;

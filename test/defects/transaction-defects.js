@@ -249,8 +249,8 @@ export const LOCK_DEFECTS = [
     'false',
   ],
   ['signal-aborts-after-the-ttl', 'client/coordination/tenure.ts', 'TRUSTED_SHARE = 0.8', 'TRUSTED_SHARE = 2'],
-  ['live-claims-are-dropped', 'server/service/lock/claims.ts', 'isAlive(claim, nowMs)', 'isAlive(claim, nowMs + 900)'],
-  ['dead-holder-is-noticed-late', 'server/service/lock/served-lock.ts', 'CHECK_MS = 250', 'CHECK_MS = 4_000'],
+  ['live-claims-are-dropped', 'kv/lock/claims.ts', 'isAlive(claim, nowMs)', 'isAlive(claim, nowMs + 900)'],
+  ['dead-holder-is-noticed-late', 'kv/lock/served-lock.ts', 'CHECK_MS = 250', 'CHECK_MS = 4_000'],
 ].map(([name, file, find, replace]) => ({
   name,
   room: 'client',

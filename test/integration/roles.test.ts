@@ -16,8 +16,8 @@ import { type Role, roleNeededFor } from '../../src/rpc/roles.ts';
 import { changesMethods } from '../../src/rpc/services/changes.ts';
 import { pdMethods } from '../../src/rpc/services/pd.ts';
 import { tikvMethods } from '../../src/rpc/services/tikv.ts';
-import { methodOf } from '../../src/server/service/raw/raw-call.ts';
 import { braid, freePortBase, Program, TemporaryDirectory, waitFor } from './cluster.ts';
+import { CALLS, METHOD_ROLES } from '../../src/server/service/calls.ts';
 
 const CALL_MS = 60_000;
 const NOTHING = new Uint8Array();
@@ -93,7 +93,7 @@ test("the transaction port has PD's certificate, and announces itself with https
 test('below admin only these methods have a name that does not say that they look', () => {
   const looks = /\/(Raw|Kv)?(Batch)?(Get|List|Scan|Explain|Describe|Watch|Query|Read|Is|Check)(?![a-z])\w*$/;
   const others = (role: Role): string =>
-    METHODS.filter((path) => roleNeededFor(path) === role && !looks.test(path))
+    METHODS.filter((path) => roleNeededFor(path, METHOD_ROLES) === role && !looks.test(path))
       .map((path) => path.replace(/.*\//, ''))
       .toSorted()
       .join(' ');
@@ -131,7 +131,7 @@ test.each<[string, readonly Role[]]>([
     if (path.endsWith('/RaftStream')) {
       expect(await Promise.all(ports.map((port) => statusOf(port, path, true)))).toEqual(statuses);
     }
-    if (granted.includes(roleNeededFor(path))) {
+    if (granted.includes(roleNeededFor(path, METHOD_ROLES))) {
       expect(statuses, path).not.toContain(RpcStatus.PERMISSION_DENIED);
       expect(statuses, path).not.toContain(RpcStatus.UNAVAILABLE);
     } else {
@@ -169,7 +169,7 @@ function inBatch(
 ): Promise<string> {
   const pair = { key: utf8('kept'), value: utf8(text) };
   const keys = { ...pair, pairs: [pair], keys: [pair.key], startKey: pair.key, endKey: utf8('l') };
-  const value = { ...methodOf($case).request.decode(NOTHING), ...keys, context };
+  const value = { ...CALLS[$case].method!.request.decode(NOTHING), ...keys, context };
   return new Promise((resolve) => {
     const stream = openStream(channel, tikvMethods.batchCommands);
     stream.onMessage = ({ responses }) => {

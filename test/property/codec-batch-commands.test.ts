@@ -18,11 +18,10 @@ import {
   BatchCommandsResponse,
   type BatchCommandsResponse_Response,
 } from '../../src/gen/tikvpb.ts';
-import { aborted } from '../../src/server/service/txn/key-errors.ts';
-import { TXN_CALLS } from '../../src/server/service/txn/txn-calls.ts';
 import { runsOf } from '../support/replay.ts';
 import { wireMessage } from '../support/wire-message.ts';
 import { bytes, longBytes, regionError, safeInt, uint64 } from './codec-arbitraries.ts';
+import { CALLS } from '../../src/server/service/calls.ts';
 
 type Command = NonNullable<BatchCommandsRequest_Request['cmd']>;
 type Reply = NonNullable<BatchCommandsResponse_Response['cmd']>;
@@ -65,8 +64,8 @@ const pairs = fc.array(pair, { maxLength: 4 });
 const cmd = <C extends string, V>($case: C, value: fc.Arbitrary<V>): fc.Arbitrary<{ $case: C; value: V }> =>
   value.map((v) => ({ $case, value: v }));
 
-const emptyRequest = ($case: TransactionalCase) => TXN_CALLS[$case].method.request.decode(new Uint8Array(0));
-const refusalOf = ($case: TransactionalCase) => TXN_CALLS[$case].failed(undefined, [aborted('refused')]);
+const emptyRequest = ($case: TransactionalCase) => CALLS[$case].method!.request.decode(new Uint8Array(0));
+const refusalOf = ($case: TransactionalCase) => CALLS[$case].failed(undefined, 'refused', emptyRequest($case) as never);
 
 const command: fc.Arbitrary<Command> = fc.oneof(
   cmd('RawGet', fc.record({ context, key: bytes, cf })),

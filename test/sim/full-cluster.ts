@@ -31,14 +31,10 @@ import type { PdNode } from '../../src/pd/pd-node.ts';
 import { type PdProcess, startPd } from '../../src/server/pd/pd-process.ts';
 import { StorePd } from '../../src/server/pd-client.ts';
 import { HealthService } from '../../src/server/service/health-service.ts';
-import { ChangesService } from '../../src/server/service/changes-service.ts';
-import { DataService } from '../../src/server/service/data-service.ts';
-import { RawKv } from '../../src/server/service/raw/raw-kv.ts';
-import { RedirectingKv } from '../../src/server/service/raw/redirecting-kv.ts';
 import { Redirector } from '../../src/server/service/redirector.ts';
 import type { KvOptions } from '../../src/server/service/wire-access.ts';
 import { RequestMetrics } from '../../src/server/service/request-metrics.ts';
-import { TikvService } from '../../src/server/service/tikv-service.ts';
+import { CallService } from '../../src/server/service/call-service.ts';
 import { addPeerService, StoreTransport } from '../../src/server/transport/store-transport.ts';
 import { connectTransactions } from '../../src/server/txn/connect.ts';
 import { TxnAccess } from '../../src/kv/txn/txn-access.ts';
@@ -57,6 +53,8 @@ import { consoleLogger, FailStop } from './store-cluster.ts';
 import { watchGrants, watchReads } from './watch-reads.ts';
 import { type TxnInterceptor, watchedBackend } from './transactions/front.ts';
 import { LevelMachine, type StorageHost } from './storage/level-machine.ts';
+import { CallRunner } from '../../src/server/service/call-runner.ts';
+import { StoreStreams } from '../../src/server/service/store-streams.ts';
 
 export const PD_ADDRESS = 'pd:2379';
 /** Number of the placement service among the machines of the trace. */
@@ -658,16 +656,14 @@ export class FullCluster {
       keySizeMaxBytes: this.#raftstore.keySizeMaxBytes,
       onDamage: (error) => env.abort('storage', error.message, error),
     };
-    const kv = new RedirectingKv(new RawKv(kvOptions), redirector);
     const metrics = new RequestMetrics(new Metrics());
     const backend = watchedBackend(new TxnAccess(kvOptions), this.invariants, () => this.interceptTxn);
-    const sdkTxn = { backend, identity, enableTtl: true };
-    const data = new DataService({ ...kvOptions, redirector, metrics });
-    const tikv = new TikvService({ kv, data: data.kv, clock, metrics, ownAddresses: [address], sdkTxn });
+    const served = { ...kvOptions, txn: backend, history: store, redirector, metrics };
+    const calls = new CallRunner(served);
+    const tikv = new CallService({ calls: () => calls, clock, ownAddresses: [address] });
     const services = new ServiceBuilder();
     tikv.addTo(services);
-    data.addTo(services);
-    new ChangesService({ ...kvOptions, metrics, history: store, unreadBytesMax: 16 * 2 ** 20 }).addTo(services);
+    new StoreStreams(served, calls, 16 * 2 ** 20).addTo(services);
     const health = new HealthService();
     health.addTo(services);
     addPeerService(services, {

@@ -19,11 +19,13 @@ import type { Peer, Region } from '../../src/meta/region.ts';
 import { unaryCall } from '../../src/rpc/call.ts';
 import { changesMethods } from '../../src/rpc/services/changes.ts';
 import { ServiceBuilder } from '../../src/rpc/service-builder.ts';
-import { ChangesService } from '../../src/server/service/changes-service.ts';
-import type { RequestMetrics } from '../../src/server/service/request-metrics.ts';
 import type { RaftStore } from '../../src/store/raft-store.ts';
 import { SimClock } from './sim-clock.ts';
 import type { StoreCluster } from './store-cluster.ts';
+import { CallRunner } from '../../src/server/service/call-runner.ts';
+import { StoreStreams } from '../../src/server/service/store-streams.ts';
+import { CallService } from '../../src/server/service/call-service.ts';
+import { callOptions } from '../support/call-options.ts';
 
 /** A lost answer is given up after so long. */
 const ANSWER_MS = 2_500;
@@ -167,8 +169,7 @@ export class WatchCore {
       throw new UnavailableError('the store is starting');
     }
     const builder = new ServiceBuilder();
-    new ChangesService({
-      unreadBytesMax: 16 * 2 ** 20,
+    const options = callOptions({
       identity: { clusterId: CLUSTER_ID, storeId: storeId(id) },
       clock,
       engine,
@@ -177,9 +178,11 @@ export class WatchCore {
       enableTtl: true,
       keySizeMaxBytes: KEY_MAX_BYTES,
       onDamage: (error) => cluster.stopDamaged(id, error),
-      metrics: { done: () => {} } as unknown as RequestMetrics,
       history: store,
-    }).addTo(builder);
+    });
+    const calls = new CallRunner(options);
+    new CallService({ calls: () => calls, clock, ownAddresses: [] }).addTo(builder);
+    new StoreStreams(options, calls, 16 * 2 ** 20).addTo(builder);
     const table = builder.build();
     this.#services.set(store, table);
     return table;

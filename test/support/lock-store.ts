@@ -1,40 +1,54 @@
 /** The real lock service over a map with conditional writes and expiry. Each read or write takes one millisecond. */
 import { fromUtf8, utf8 } from '../../src/base/bytes.ts';
-import { isExpired } from '../../src/codec/data-value.ts';
+import { type DataValue, isExpired } from '../../src/codec/data-value.ts';
 import { type Claim, decodeLock } from '../../src/codec/lock-record.ts';
 import type { Clock } from '../../src/env/clock.ts';
-import type { Entry, GetReply, LockReply, LockRequest, WriteOp, WriteReply } from '../../src/gen/braid/data/v1/data.ts';
-import { LockService } from '../../src/server/service/lock/lock-service.ts';
-import type { LockHost } from '../../src/server/service/lock/served-lock.ts';
+import type { Entry, LockReply, LockRequest } from '../../src/gen/braid/data/v1/data.ts';
+import { LockService } from '../../src/kv/lock/lock-service.ts';
+import type { LockHost } from '../../src/kv/lock/served-lock.ts';
 import { NO_CONTEXT } from '../../src/server/service/request-context.ts';
-import type { KvOptions } from '../../src/server/service/wire-access.ts';
+import { type KvOptions, WireAccess } from '../../src/server/service/wire-access.ts';
 import { stub } from './stubs.ts';
+import { CALLS } from '../../src/server/service/calls.ts';
+import type { CallStore } from '../../src/server/service/call.ts';
+import type { WriteOp } from '../../src/codec/command.ts';
+import type { RegionError } from '../../src/codec/region-error.ts';
+import type { WriteOutcome, WriteRequest } from '../../src/region/messages.ts';
 
 export class LockStore {
   readonly entries: Map<string, Entry> = new Map();
   readonly log: string[] = [];
   /** Reads and writes fail with this. */
-  failure: Partial<Pick<GetReply, 'error' | 'regionError'>> | undefined;
+  failure: RegionError | undefined;
   /** The cluster time minus the monotonic time, or undefined while the cluster time is unknown. */
   offsetMs: number | undefined = 0;
   readonly #clock: Clock;
-  readonly #service: LockService;
+  readonly #store: CallStore;
   #revision = 0;
 
   constructor(clock: Clock) {
-    const later = <Reply>(kind: string, respond: (reply: Reply) => void, reply: () => Partial<Reply>): void => {
+    const later = (kind: string, refused: (error: RegionError) => void, run: () => void): void => {
       this.log.push(kind);
-      clock.setTimer(1, () => respond({ error: '', ...(this.failure ?? reply()) } as Reply), 'test');
+      clock.setTimer(1, () => (this.failure === undefined ? run() : refused(this.failure)), 'test');
     };
-    const kv: LockHost['kv'] = {
-      get: ({ keys }, _, respond) =>
-        later('get', respond, () => ({ entries: keys.flatMap((key) => this.get(key) ?? []) })),
-      write: ({ ops }, _, respond) => later('write', respond, () => this.#write(ops[0]!)),
+    const regions: LockHost['regions'] = {
+      get: (_header, _replicaRead, keys, refused, found) =>
+        later('get', refused, () => found(keys.map((key) => this.#valueOf(key)))),
     };
-    const identity = { storeId: 1, clusterId: '7' };
-    const cluster = { nowMs: () => this.nowMs };
+    const write = ({ ops, respond }: WriteRequest): void =>
+      later(
+        'write',
+        (error) => respond({ type: 'refused', error }),
+        () => respond(this.#write(ops)),
+      );
+    const cluster = { nowMs: () => this.nowMs, awaitsTime: () => false };
+    const options = stub<KvOptions>({ clock, cluster, backend: { write }, keySizeMaxBytes: 16, enableTtl: true });
     this.#clock = clock;
-    this.#service = new LockService(stub<KvOptions>({ clock, cluster, identity, keySizeMaxBytes: 16 }), kv);
+    this.#store = stub<CallStore>({
+      clock,
+      access: new WireAccess(options),
+      locks: new LockService({ ...options, regions }),
+    });
   }
 
   get nowMs(): number | undefined {
@@ -75,13 +89,22 @@ export class LockStore {
       revision: '0',
     };
     const call = { nowMs: this.#clock.monoMs(), timeoutMs: undefined };
-    return new Promise((resolve) => this.#service.serve({ ...request, ...given }, call, resolve));
+    const { run, failed } = CALLS.BraidLock;
+    return new Promise((resolve) =>
+      run(this.#store, { ...request, ...given }, call, resolve, (...errors) => resolve(failed(...errors, request))),
+    );
   }
 
-  #write(op: WriteOp): Partial<WriteReply> {
-    const entry = this.get(op.key);
-    return op.condition?.is?.value === (entry?.revision ?? true)
-      ? { written: true, revision: this.set(fromUtf8(op.key), op.delete ? undefined : op.value, op.expireAtMs) }
-      : { written: false, previous: [{ entry, exists: entry !== undefined }] };
+  #valueOf(key: Uint8Array): DataValue | undefined {
+    const entry = this.get(key);
+    return entry && stub<DataValue>({ ...entry, revision: BigInt(entry.revision) });
+  }
+
+  #write(ops: readonly WriteOp[]): WriteOutcome {
+    const [{ key, expects }, { value, expireAtMs }] = ops as [Extract<WriteOp, { type: 'check' }>, Partial<Entry>];
+    const previous = this.#valueOf(key);
+    const holds = previous?.revision === (expects.type === 'revision' ? expects.revision : undefined);
+    const commitTs = holds ? BigInt(this.set(fromUtf8(key), value, expireAtMs)) : 0n;
+    return stub<WriteOutcome>({ type: 'ok', results: [{ type: 'checked', holds, previous }], commitTs });
   }
 }

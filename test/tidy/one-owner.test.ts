@@ -62,6 +62,15 @@ test('one function writes old values', () => {
   expect(sources.flatMap(({ code }) => code.match(/(?<!function )\bencodeOldValue\(/g) ?? [])).toHaveLength(1);
 });
 
+test('one table knows the calls of a store, and each limit of a request has one check', () => {
+  const inService = (pattern: RegExp) => filesWith(pattern).filter((path) => isIn(path, 'src/server/service'));
+  expect(inService(/\bRawPut\b|\bBraidWrite\b|Methods\.(raw|kv|write|capture)/)).toEqual([
+    'src/server/service/calls.ts',
+  ]);
+  expect(inService(/\bdenialOf\w*\(|\bredirector\.run\(/)).toEqual(['src/server/service/call-runner.ts']);
+  expect(filesWith(/![\w.#]*enableTtl|> [\w.#]*keySizeMaxBytes/)).toEqual(['src/region/log/limits.ts']);
+});
+
 test('the core of the client knows no particular call', () => {
   const core = sources.filter(({ path }) => isIn(path, 'src/client/core'));
   const targets = core.flatMap(({ imports }) => imports.map(({ target }) => target ?? ''));

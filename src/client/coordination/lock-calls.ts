@@ -1,11 +1,10 @@
 /** The calls with which a connection changes its claims on a lock, and waits for their turn. */
 import { keyText } from '../core/call.ts';
-import { answered, type CallKind } from '../core/call-kind.ts';
+import type { CallKind } from '../core/call-kind.ts';
 import { InvalidArgumentError } from '../core/errors.ts';
-import { refusal } from '../core/wire.ts';
+import { batched } from '../core/wire.ts';
 import type { LockReply, LockRequest } from '../../rpc/services/data.ts';
 import { byKey } from '../kv/call-routes.ts';
-import { otherReply } from '../kv/data-calls.ts';
 
 export type LockArgs = Omit<LockRequest, 'context'>;
 
@@ -14,14 +13,12 @@ export const CHANGE_CLAIMS: CallKind<LockArgs, LockReply> = {
   method: '/braid.data.v1/lock',
   isWrite: true,
   unsupportedHint: 'upgrade every store to braid 0.9.0 or newer',
-  transport: {
-    type: 'batch',
-    encode: (args, context) => ({ $case: 'BraidLock', value: { ...args, context } }),
-    decode: (reply) =>
-      reply.$case === 'BraidLock'
-        ? (refusal(reply.value.regionError, reply.value.error) ?? answered(reply.value))
-        : otherReply(reply),
-  },
+  ...batched(
+    'BraidLock',
+    undefined,
+    (args: LockArgs, context) => ({ ...args, context }),
+    (reply) => reply,
+  ),
 };
 
 export const AWAIT_TURN: CallKind<LockArgs, LockReply> = { ...CHANGE_CLAIMS, isWrite: false, isLongPoll: true };

@@ -1,6 +1,6 @@
 /**
  * Acts for all contenders that one connection has for one lock; the file to read first. A loop compares the connection's claims with
- * what its contenders need, and asks the store to change them (`server/service/lock`).
+ * what its contenders need, and asks the store to change them (`kv/lock`).
  *
  * ```text
  * our claims ─► does the first hold the lock? ─► grant it, with the record's revision as the fencing token

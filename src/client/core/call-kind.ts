@@ -56,6 +56,8 @@ export interface CallKind<Args = unknown, Answer = unknown> {
   /** The store holds the answer back until something changes, so the call does not count as load. */
   readonly isLongPoll?: boolean;
   readonly transport: Transport<Args, Answer>;
+  /** The transport for an older store that does not know the call's command in the batch stream. */
+  readonly fallback?: Transport<Args, Answer>;
   /** The key that selects the region. */
   routingKey(args: Args): Uint8Array;
   /** If true, the call goes to the region that ends at or contains the keys just before the routing key. */

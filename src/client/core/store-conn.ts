@@ -113,6 +113,8 @@ export class StoreConn {
   #distrust: { readonly cause: unknown } | undefined;
   /** The objects that calls have created for the current channel, keyed by the function that created each. */
   readonly #shared = new Map<unknown, unknown>();
+  /** The transports for the kinds of calls whose commands this store does not know. An upgrade ends the connection, and clears them. */
+  readonly #fallbacks = new Map<CallKind, CallKind['transport']>();
   readonly #queue: BoundedQueue<Call>;
   #inFlight = new Map<number, Call>();
   #sentSinceCopy = 0;
@@ -343,6 +345,7 @@ export class StoreConn {
     this.#channel?.close();
     this.#channel = undefined;
     this.#shared.clear();
+    this.#fallbacks.clear();
     if (this.#stallTimer !== undefined) {
       this.#env.clock.clearTimer(this.#stallTimer);
       this.#stallTimer = undefined;
@@ -455,7 +458,8 @@ export class StoreConn {
           this.#longPolls.add(call.requestId);
         }
         this.#keepYoung();
-        const { transport } = call.kind;
+        const transport = this.#fallbacks.get(call.kind) ?? call.kind.transport;
+        call.transport = transport;
         if (transport.type === 'unary') {
           void this.#sendUnary(state.channel, call, transport);
         } else {
@@ -530,7 +534,13 @@ export class StoreConn {
     this.#isClusterConfirmed ||= reply.type === 'answer';
     this.#forget(call.requestId);
     call.conn = undefined;
-    this.#owner.onReply(call, reply);
+    const { kind } = call;
+    if (reply.type === 'unsupported' && kind.fallback !== undefined && call.transport !== kind.fallback) {
+      this.#fallbacks.set(kind, kind.fallback);
+      this.enqueue(call);
+    } else {
+      this.#owner.onReply(call, reply);
+    }
   };
 
   #targetOf(channel: Channel, call: Call, timeoutMs: number): Target {

@@ -8,10 +8,20 @@ import { fromWireRegionError } from '../../codec/error-wire.ts';
 import { parseMaintenanceError } from '../../codec/maintenance-error.ts';
 import { toWirePeer } from '../../codec/meta-wire.ts';
 import { unaryCall } from '../../rpc/call.ts';
-import type { ReplyOf } from '../../rpc/method.ts';
+import type { ReplyOf, UnaryMethod } from '../../rpc/method.ts';
 import { healthMethods } from '../../rpc/services/health.ts';
 import { tikvMethods } from '../../rpc/services/tikv.ts';
-import type { BatchRequest, Failure, Reply, Target, Transport, WireContext } from './call-kind.ts';
+import {
+  answered,
+  type BatchReply,
+  type BatchRequest,
+  type CallKind,
+  type Failure,
+  type Reply,
+  type Target,
+  type Transport,
+  type WireContext,
+} from './call-kind.ts';
 import type { Call } from './call.ts';
 
 export const BATCH_METHOD: string = tikvMethods.batchCommands.path;
@@ -51,10 +61,7 @@ export function encodeCalls(calls: readonly Call[], clusterId: string, nowMs: nu
   const requests: { cmd: BatchRequest }[] = [];
   const requestIds: number[] = [];
   for (const call of calls) {
-    const {
-      kind: { transport },
-      entry,
-    } = call;
+    const { transport, entry } = call;
     assert(transport.type === 'batch' && entry !== undefined, 'only routed calls of the batch stream are encoded');
     requests.push({ cmd: transport.encode(call.args, contextOf(call, clusterId, nowMs), entry.region.range) });
     requestIds.push(call.requestId);
@@ -82,8 +89,8 @@ export function decodeReplies(
   for (let i = 0; i < responses.length; i++) {
     const call = inFlight(requestIds[i] as number);
     const cmd = responses[i]?.cmd;
-    if (call?.kind.transport.type === 'batch') {
-      onReply(call, cmd === undefined ? NOT_SUPPORTED : call.kind.transport.decode(cmd, message.length));
+    if (call?.transport.type === 'batch') {
+      onReply(call, cmd === undefined ? NOT_SUPPORTED : call.transport.decode(cmd, message.length));
     }
   }
 }
@@ -140,6 +147,40 @@ export async function probeHealth(channel: Channel, timeoutMs: number): Promise<
     throw error;
   }
 }
+
+type Command<Case> = Extract<BatchRequest, { $case: Case }>['value'];
+type CommandReply<Case> = Extract<BatchReply, { $case: Case }>['value'] & {
+  readonly regionError?: WireError | undefined;
+  readonly error: string;
+};
+
+/** Returns the transports of a call that travels in the batch stream. Older stores get the same request through `method`. */
+export function batched<Case extends BatchRequest['$case'], Args, Answer>(
+  name: Case,
+  method: UnaryMethod<Command<Case>, CommandReply<Case>> | undefined,
+  requestOf: (args: Args, context: WireContext) => Command<Case>,
+  answerOf: (reply: CommandReply<Case>) => Answer,
+): Pick<CallKind<Args, Answer>, 'transport' | 'fallback'> {
+  const decode = (reply: CommandReply<Case>): Reply<Answer> =>
+    refusal(reply.regionError, reply.error) ?? answered(answerOf(reply));
+  return {
+    transport: {
+      type: 'batch',
+      encode: (args, context) => ({ $case: name, value: requestOf(args, context) }) as BatchRequest,
+      decode: ({ $case, value }) => ($case === name ? decode(value as CommandReply<Case>) : unexpected({ $case })),
+    },
+    ...(method && {
+      fallback: ownRpc(async (args: Args, { channel, context, timeoutMs }) =>
+        decode(await unaryCall(channel, method, requestOf(args, context), { timeoutMs })),
+      ),
+    }),
+  };
+}
+
+export const unexpected = ({ $case }: Pick<BatchReply, '$case'>): Failure => ({
+  type: 'failed',
+  message: `the store answered with an unexpected ${$case}`,
+});
 
 /** The transport of a call to one of braid's own services. */
 export const ownRpc = <Args, Answer>(

@@ -2,6 +2,7 @@
 import type { KeyRange } from '../../base/key-range.ts';
 import { keyText } from '../core/call.ts';
 import type { CallKind } from '../core/call-kind.ts';
+import type { DataWrite } from './records.ts';
 
 export interface OneKey {
   readonly key: Uint8Array;
@@ -40,7 +41,10 @@ export const byKeys = (describe: (args: Keys) => string): Route<Keys> => ({
   describe,
 });
 
-type Write = OneKey & { readonly value: Uint8Array | undefined };
+type Write = Pick<DataWrite, 'key' | 'value' | 'condition'>;
+
+const bytesOf = ({ key, value, condition }: Write): number =>
+  key.length + (value?.length ?? 0) + (condition?.type === 'value' ? condition.value.length : 0);
 
 /** The writes are in the ascending order of their keys, without duplicates. */
 export const byWrites = <Args>(
@@ -49,7 +53,7 @@ export const byWrites = <Args>(
 ): Route<Args> => ({
   routingKey: (args) => (writesOf(args)[0] as Write).key,
   lastKey: (args) => (writesOf(args).at(-1) as Write).key,
-  payloadBytes: (args) => writesOf(args).reduce((sum, { key, value }) => sum + key.length + (value?.length ?? 0), 0),
+  payloadBytes: (args) => writesOf(args).reduce((sum, write) => sum + bytesOf(write), 0),
   describe,
 });
 

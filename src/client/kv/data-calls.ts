@@ -5,11 +5,22 @@ import { unaryCall } from '../../rpc/call.ts';
 import type { ReplyOf, RequestOf } from '../../rpc/method.ts';
 import { dataMethods } from '../../rpc/services/data.ts';
 import { keyText } from '../core/call.ts';
-import { answered, type CallKind, type Reply, type Target } from '../core/call-kind.ts';
-import { owned, ownRpc, partInRegion, refusal } from '../core/wire.ts';
-import { BY_SCAN, byKey, byKeys, byRange, byWrites, type Keys, type Range, type ScanArgs } from './call-routes.ts';
+import { answered, type CallKind, type Target, type WireContext } from '../core/call-kind.ts';
+import { batched, owned, ownRpc, partInRegion, refusal } from '../core/wire.ts';
+import {
+  BY_SCAN,
+  byKey,
+  byKeys,
+  byRange,
+  byWrites,
+  type Keys,
+  type OneKey,
+  type Range,
+  type ScanArgs,
+} from './call-routes.ts';
 import { EntryStream, type ScanPage, storedEntryOf } from './entry-stream.ts';
 import type { DataWrite, StoredEntry, WriteCondition } from './records.ts';
+import { SCAN_OF_KEY } from './raw-calls.ts';
 
 type WriteOp = RequestOf<typeof dataMethods.write>['ops'][number];
 type Condition = NonNullable<WriteOp['condition']>;
@@ -36,12 +47,29 @@ export const DATA_GET: CallKind<Keys, Records> = {
   ),
   method: dataMethods.get.path,
   isWrite: false,
-  transport: ownRpc(async ({ keys }, { channel, context, timeoutMs }) => {
-    const reply = await unaryCall(channel, dataMethods.get, { context, keys: [...keys] }, { timeoutMs });
-    const entries = reply.entries.map((entry) => storedEntryOf(entry, copy));
-    return refusal(reply.regionError, reply.error) ?? answered({ entries, nowMs: known(reply.nowMs) });
-  }),
+  ...batched('BraidGet', dataMethods.get, ({ keys }: Keys, context) => ({ context, keys: [...keys] }), recordsOf),
 };
+
+const withoutValue = ({ key }: OneKey, context: WireContext) => ({ context, keys: [key], keysOnly: true });
+
+export const GET_EXPIRY: CallKind<OneKey, Records> = {
+  ...byKey('ttl'),
+  method: dataMethods.get.path,
+  isWrite: false,
+  ...batched('BraidGet', dataMethods.get, withoutValue, recordsOf),
+};
+
+export const HAS: CallKind<OneKey, boolean> = {
+  ...byKey('has'),
+  method: dataMethods.get.path,
+  isWrite: false,
+  ...batched('BraidGet', undefined, withoutValue, ({ entries }) => entries.length > 0),
+  fallback: SCAN_OF_KEY,
+};
+
+function recordsOf({ entries, nowMs }: ReplyOf<typeof dataMethods.get>): Records {
+  return { entries: entries.map((entry) => storedEntryOf(entry, copy)), nowMs: known(nowMs) };
+}
 
 /** Either all of the writes happen, or none does. */
 export const DATA_WRITE: CallKind<readonly DataWrite[], Written> = {
@@ -51,20 +79,19 @@ export const DATA_WRITE: CallKind<readonly DataWrite[], Written> = {
   ),
   method: dataMethods.write.path,
   isWrite: true,
-  transport: ownRpc(async (ops, { channel, context, timeoutMs }) =>
-    writtenOf(await unaryCall(channel, dataMethods.write, { context, ops: ops.map(toWire) }, { timeoutMs })),
+  ...batched(
+    'BraidWrite',
+    dataMethods.write,
+    (ops: readonly DataWrite[], context) => ({ context, ops: ops.map(toWire) }),
+    (reply) => ({
+      written: reply.written,
+      revision: revisionOf(reply),
+      previous: reply.previous.map(({ exists, entry }) =>
+        exists && entry !== undefined ? storedEntryOf(entry, copy) : undefined,
+      ),
+    }),
   ),
 };
-
-const writtenOf = (reply: ReplyOf<typeof dataMethods.write>): Reply<Written> =>
-  refusal(reply.regionError, reply.error) ??
-  answered({
-    written: reply.written,
-    revision: revisionOf(reply),
-    previous: reply.previous.map(({ exists, entry }) =>
-      exists && entry !== undefined ? storedEntryOf(entry, copy) : undefined,
-    ),
-  });
 
 type AdjustArgs = Omit<RequestOf<typeof dataMethods.adjust>, 'context'>;
 type Adjusted = ReplyOf<typeof dataMethods.adjust>;
@@ -76,20 +103,13 @@ export const ADJUST: CallKind<AdjustArgs, Adjusted> = {
   method: dataMethods.adjust.path,
   isWrite: true,
   unsupportedHint: UPGRADE_HINT,
-  transport: {
-    type: 'batch',
-    encode: ({ key, by, ttlMs }, context) => ({ $case: 'BraidAdjust', value: { context, key, by, ttlMs } }),
-    decode: (reply) =>
-      reply.$case === 'BraidAdjust'
-        ? (refusal(reply.value.regionError, reply.value.error) ?? answered(reply.value))
-        : otherReply(reply),
-  },
+  ...batched(
+    'BraidAdjust',
+    undefined,
+    ({ key, by, ttlMs }: AdjustArgs, context) => ({ context, key, by, ttlMs }),
+    (reply) => reply,
+  ),
 };
-
-export const otherReply = ({ $case }: { readonly $case: string }): Reply<never> => ({
-  type: 'failed',
-  message: `the store answered with ${$case}`,
-});
 
 export interface DeletionStep {
   readonly revision: bigint | undefined;

@@ -2,10 +2,9 @@
  * Times to live with millisecond precision. The raw calls support only whole seconds, and the data service supports milliseconds. If a
  * store lacks the data service, the time is rounded up to whole seconds.
  */
-import { keyAfter } from '../../base/bytes.ts';
 import { argumentText } from '../core/argument-text.ts';
 import type { CallLimits } from '../core/call.ts';
-import { DATA_SCAN, DATA_WRITE } from './data-calls.ts';
+import { DATA_WRITE, GET_EXPIRY } from './data-calls.ts';
 import { BATCH_PUT, GET_TTL } from './raw-calls.ts';
 import type { PutEntry, StoredEntry } from './records.ts';
 import type { ClientCore } from '../core/client-core.ts';
@@ -60,10 +59,9 @@ export function putEntries(
 
 /** Returns the remaining time to live in milliseconds, Infinity if the entry never expires, or undefined if the key has no value. */
 export function remainingTtl(core: ClientCore, key: Uint8Array, limits: CallLimits): Promise<number | undefined> {
-  const range = { start: key, end: keyAfter(key) };
   return orRaw(
     () =>
-      core.run(DATA_SCAN, { range, limit: 1, keysOnly: true, reverse: false }, limits, ({ entries: [entry], nowMs }) =>
+      core.run(GET_EXPIRY, { key }, limits, ({ entries: [entry], nowMs }) =>
         entry === undefined ? undefined : remainingMs(entry, nowMs),
       ),
     () => core.run(GET_TTL, { key }, limits, (seconds) => (seconds === 0 ? Infinity : seconds && seconds * 1000)),

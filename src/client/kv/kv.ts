@@ -24,8 +24,9 @@ import { type BatchWrite, type WriteResult, getMany, writeMany } from './batch.t
 import { argumentText } from '../core/argument-text.ts';
 import { type CallLimits, type ReadMode, keyText } from '../core/call.ts';
 import { type Codec, type KeyCodec, bytesCodec, encodeKey } from './codecs.ts';
+import { HAS } from './data-calls.ts';
 import { deleteRange } from './delete-range.ts';
-import { DELETE, GET, PUT, SCAN } from './raw-calls.ts';
+import { DELETE, GET, PUT } from './raw-calls.ts';
 import type { StoredEntry } from './records.ts';
 import { readOne, reportedRevision, swapByValue, updateEntry, writeIf } from './compare.ts';
 import { type ClientCore, requireNotAborted } from '../core/client-core.ts';
@@ -224,16 +225,9 @@ export class Braid<K = Uint8Array, V = Uint8Array> implements AsyncDisposable {
 
   /** Returns whether a key has a value, without transferring the value. */
   has(key: Input<K>, options?: ReadOptions): Promise<boolean> {
-    return this.#attempt('has', () => {
-      const start = entryKey(this.#view, key);
-      const range = { start, end: keyAfter(start) };
-      return this.#core.run(
-        SCAN,
-        { range, limit: 1, keysOnly: true, reverse: false },
-        this.#limits(options, 'has', READ_OPTIONS),
-        (entries) => entries.length > 0,
-      );
-    });
+    return this.#attempt('has', () =>
+      this.#core.run(HAS, { key: entryKey(this.#view, key) }, this.#limits(options, 'has', READ_OPTIONS), (has) => has),
+    );
   }
 
   /** Returns the remaining time to live in milliseconds, Infinity if the entry never expires, or undefined if the key has no value. */
@@ -996,7 +990,7 @@ function revisionOf(call: string, options: object | undefined): bigint | undefin
     return undefined;
   }
   const { ifRevision, expected } = options as { readonly ifRevision: unknown; readonly expected?: unknown };
-  if (typeof ifRevision !== 'bigint' || ifRevision <= 0n) {
+  if (typeof ifRevision !== 'bigint' || ifRevision <= 0n || ifRevision >= 2n ** 63n) {
     // An undefined revision must not turn into "no condition".
     throw new InvalidArgumentError(
       `${call}: ifRevision must be the revision of a value, got ${argumentText(ifRevision)}`,

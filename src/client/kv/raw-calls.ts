@@ -1,19 +1,17 @@
 /** The calls of TiKV's raw API. Answers own their bytes, except those of a scan, which are views of the message. */
-import { EMPTY_BYTES } from '../../base/bytes.ts';
+import { EMPTY_BYTES, keyAfter } from '../../base/bytes.ts';
 import type { KeyRange } from '../../base/key-range.ts';
 import { unaryCall } from '../../rpc/call.ts';
 import { tikvMethods } from '../../rpc/services/tikv.ts';
 import {
   answered,
-  type BatchReply,
   type BatchRequest,
   type CallKind,
-  type Failure,
   type Reply,
   type Transport,
   type WireContext,
 } from '../core/call-kind.ts';
-import { owned, partInRegion, refusal } from '../core/wire.ts';
+import { batched, owned, partInRegion, refusal, unexpected } from '../core/wire.ts';
 import {
   BY_SCAN,
   byKey,
@@ -30,11 +28,6 @@ import type { Entry, PutEntry } from './records.ts';
 /** The default column family. The others belong to transactions. */
 const cf = '';
 const DONE: Reply<undefined> = Object.freeze(answered(undefined));
-
-const unexpected = ({ $case }: BatchReply): Failure => ({
-  type: 'failed',
-  message: `the store answered with an unexpected ${$case}`,
-});
 
 /** The transport of a write whose answer contains nothing but errors. */
 const plainWrite = <Args>(
@@ -123,6 +116,19 @@ export const SCAN: CallKind<ScanArgs, readonly Entry[]> = {
   },
 };
 
+/** Finds out whether a key has a value, on a store that cannot get a key without its value. */
+export const SCAN_OF_KEY: Transport<OneKey, boolean> = {
+  type: 'batch',
+  encode: ({ key }, context) => ({
+    $case: 'RawScan',
+    value: { context, startKey: key, endKey: keyAfter(key), limit: 1, keyOnly: true, cf, reverse: false },
+  }),
+  decode: (reply) =>
+    reply.$case === 'RawScan'
+      ? (refusal(reply.value.regionError, '') ?? answered(reply.value.kvs.length > 0))
+      : unexpected(reply),
+};
+
 /** The answer is in seconds. It is 0 for a value that never expires, and undefined for an absent key. */
 export const GET_TTL: CallKind<OneKey, number | undefined> = {
   ...byKey('ttl'),
@@ -205,22 +211,22 @@ export const COMPARE_AND_SWAP: CallKind<
   payloadBytes: ({ key, value, expected }) => key.length + (value?.length ?? 0) + (expected?.length ?? 0),
   method: tikvMethods.rawCompareAndSwap.path,
   isWrite: true,
-  transport: {
-    type: 'unary',
-    send: async ({ key, expected, value, ttlSeconds }, { channel, context, timeoutMs }) => {
-      const request = {
-        context,
-        key,
-        value: value ?? EMPTY_BYTES,
-        previousNotExist: expected === undefined,
-        previousValue: expected ?? EMPTY_BYTES,
-        cf,
-        ttl: ttlSeconds,
-        delete: value === undefined,
-      };
-      const reply = await unaryCall(channel, tikvMethods.rawCompareAndSwap, request, { timeoutMs });
-      const previous = reply.previousNotExist ? undefined : owned(reply.previousValue, 0);
-      return refusal(reply.regionError, reply.error) ?? answered({ swapped: reply.succeed, previous });
-    },
-  },
+  ...batched(
+    'RawCompareAndSwap',
+    tikvMethods.rawCompareAndSwap,
+    ({ key, expected, value, ttlSeconds }: Swap, context) => ({
+      context,
+      key,
+      value: value ?? EMPTY_BYTES,
+      previousNotExist: expected === undefined,
+      previousValue: expected ?? EMPTY_BYTES,
+      cf,
+      ttl: ttlSeconds,
+      delete: value === undefined,
+    }),
+    (reply) => ({
+      swapped: reply.succeed,
+      previous: reply.previousNotExist ? undefined : owned(reply.previousValue, Infinity),
+    }),
+  ),
 };

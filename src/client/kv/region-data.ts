@@ -204,6 +204,10 @@ export class RegionData {
     refuseStrayFields('the options of write', options, { ...WRITE_CONDITIONS, fields: ['when'] });
     for (const entry of entries) {
       refuseStrayFields('an entry', entry, ENTRY);
+      const expireAtMs = entry.expireAtMs ?? 0;
+      if (!Number.isSafeInteger(expireAtMs) || expireAtMs < 0) {
+        throw new InvalidArgumentError(`expireAtMs must be a whole number of Unix milliseconds, got ${expireAtMs}`);
+      }
     }
     const outcomes = new Array<EntryOutcome>(entries.length).fill(WRITTEN);
     const settle = (items: readonly Item<EntryToWrite>[], outcome: EntryOutcome): void => {

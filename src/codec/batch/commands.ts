@@ -3,6 +3,8 @@ import {
   GetHealthFeedbackRequest,
   GetHealthFeedbackResponse,
   RawBatchScanRequest,
+  RawCASRequest,
+  RawCASResponse,
   RawCoprocessorRequest,
   RawCoprocessorResponse,
 } from '../../gen/kvrpcpb.ts';
@@ -15,6 +17,8 @@ import {
 import {
   AdjustReply,
   AdjustRequest,
+  GetReply,
+  GetRequest,
   LockReply,
   LockRequest,
   WriteReply,
@@ -59,10 +63,12 @@ export const COMMANDS: Commands = {
     request: generated(GetHealthFeedbackRequest),
     reply: generated(GetHealthFeedbackResponse),
   },
+  RawCompareAndSwap: row(249, RawCASRequest, RawCASResponse),
   BraidTxn: { field: 250, request: braidTxnCall, reply: braidTxnReply },
   BraidWrite: row(251, WriteRequest, WriteReply),
   BraidAdjust: row(252, AdjustRequest, AdjustReply),
   BraidLock: row(253, LockRequest, LockReply),
+  BraidGet: row(254, GetRequest, GetReply),
   Empty: {
     field: 255,
     request: generated(BatchCommandsEmptyRequest),

@@ -1,6 +1,5 @@
 /** The transactional commands of the batch stream. They go through the generated code. */
 import * as kv from '../../gen/kvrpcpb.ts';
-import type { Error as WireRegionError } from '../../gen/errorpb.ts';
 import type { BatchCommandsRequest_Request, BatchCommandsResponse_Response } from '../../gen/tikvpb.ts';
 import { limitedInput } from '../request-limits.ts';
 import { type CommandRow, type GeneratedMessage, generated } from './part-codec.ts';
@@ -13,18 +12,6 @@ export type TransactionalCase = Exclude<
   `Raw${string}` | 'GetHealthFeedback' | 'Empty' | `Braid${string}`
 >;
 
-export type TransactionalRequests = {
-  readonly [Case in TransactionalCase]: Extract<Command, { $case: Case }>['value'] & {
-    readonly context?: kv.Context | undefined;
-  };
-};
-
-export type TransactionalReplies = {
-  readonly [Case in TransactionalCase]: Extract<Reply, { $case: Case }>['value'] & {
-    readonly regionError?: WireRegionError | undefined;
-  };
-};
-
 interface GeneratedRequest<T> extends GeneratedMessage<T> {
   decode(input: ReturnType<typeof limitedInput>): T;
 }
@@ -32,6 +19,16 @@ interface GeneratedRequest<T> extends GeneratedMessage<T> {
 /** Returns the number of list elements in a request. */
 const elementsOf = (request: object): number =>
   Object.values(request).reduce((sum: number, field) => sum + (Array.isArray(field) ? field.length : 0), 0);
+
+/** Returns the length of all byte fields in a message. */
+function bytesIn(part: unknown): number {
+  if (typeof part !== 'object' || part === null) {
+    return 0;
+  }
+  return part instanceof Uint8Array
+    ? part.length
+    : Object.values(part).reduce((sum: number, field) => sum + bytesIn(field), 0);
+}
 
 /** Returns the row of a command that goes through the generated code, with the limits of a request. */
 export const row = <Request extends object, Response>(
@@ -48,11 +45,14 @@ export const row = <Request extends object, Response>(
       return message;
     },
   },
-  reply: generated(reply),
+  reply: { ...generated(reply), sizeOf: bytesIn },
 });
 
 export const TRANSACTIONAL_COMMANDS: {
-  readonly [Case in TransactionalCase]: CommandRow<TransactionalRequests[Case], TransactionalReplies[Case]>;
+  readonly [Case in TransactionalCase]: CommandRow<
+    Extract<Command, { $case: Case }>['value'],
+    Extract<Reply, { $case: Case }>['value']
+  >;
 } = {
   Get: row(1, kv.GetRequest, kv.GetResponse),
   Scan: row(2, kv.ScanRequest, kv.ScanResponse),

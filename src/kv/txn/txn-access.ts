@@ -43,6 +43,7 @@ import { getAt, type ReadInput, scanAt, validate } from './reads.ts';
 import { stepVersioning } from './region-calls.ts';
 import type { RegionRefusal, TxnAccessOptions, TxnBackend } from './txn-backend.ts';
 import { runTimed } from './expiry.ts';
+import { ttlProblem } from '../../region/log/limits.ts';
 
 const KEYS_PER_COMMAND = 256;
 
@@ -173,15 +174,12 @@ export class TxnAccess implements TxnBackend {
         `${feature} need braid ${versionOfLevel(level)} or newer on every store and PD member; finish the upgrade`,
       );
     }
-    if (request.type === 'prewrite' && request.mutations.some(({ ttlMs }) => ttlMs !== 0)) {
-      if (!enableTtl) {
-        return aborted('invalid', 'ttl is not enabled, but a write has a time to live');
-      }
-      if (cluster.nowMs() === undefined) {
-        throw new NotNowError(serverIsBusy(TIME_UNKNOWN));
-      }
+    const hasTtl = request.type === 'prewrite' && request.mutations.some(({ ttlMs }) => ttlMs !== 0);
+    const problem =
+      ttlProblem(hasTtl, enableTtl) ?? (isCommand(request) ? commandProblem(request, keySizeMaxBytes) : undefined);
+    if (problem === undefined && hasTtl && cluster.nowMs() === undefined) {
+      throw new NotNowError(serverIsBusy(TIME_UNKNOWN));
     }
-    const problem = isCommand(request) ? commandProblem(request, keySizeMaxBytes) : undefined;
     return problem === undefined ? undefined : aborted('invalid', problem);
   }
 

@@ -14,6 +14,7 @@ import type { StoreContext } from '../context.ts';
 import { commandProblem } from '../txn/gate.ts';
 import { ADJUSTMENT_LEVEL, STAMPED_LEVEL } from '../../meta/feature-level.ts';
 import { NO_ADJUSTMENTS } from '../write/adjust.ts';
+import { keyProblem } from './limits.ts';
 
 type KeyLimit = Pick<RaftstoreConfig, 'keySizeMaxBytes'>;
 
@@ -21,20 +22,18 @@ const isMoment = (ms: number): boolean => Number.isSafeInteger(ms) && ms >= 0 &&
 
 const isId = (id: number): boolean => Number.isSafeInteger(id) && id > 0 && id < POSITION_MAX;
 
-/** A key that is to stay: in the data, or as the border of regions, whose descriptors travel with many messages. */
-export const keyProblem = (key: Uint8Array, { keySizeMaxBytes }: KeyLimit): string | undefined =>
-  key.length > keySizeMaxBytes ? `a key of ${key.length} bytes; the limit is ${keySizeMaxBytes}` : undefined;
-
 /** Why an operation may not enter the log. Longer keys than may be written now can still be removed. */
 export function opProblem(op: WriteOp, config: KeyLimit, featureLevel: number): string | undefined {
   switch (op.type) {
     case 'put':
-      return isMoment(op.expireAtMs) ? keyProblem(op.key, config) : `a value cannot expire at ${op.expireAtMs} ms`;
+      return isMoment(op.expireAtMs)
+        ? keyProblem(op.key, config.keySizeMaxBytes)
+        : `a value cannot expire at ${op.expireAtMs} ms`;
     case 'compare-and-swap':
       if (!isMoment(op.expireAtMs) || !isMoment(op.nowMs)) {
         return `a value cannot expire at ${op.expireAtMs} ms, as seen from ${op.nowMs} ms`;
       }
-      return op.deletes ? undefined : keyProblem(op.key, config);
+      return op.deletes ? undefined : keyProblem(op.key, config.keySizeMaxBytes);
     case 'expire':
       return isMoment(op.expireAtMs) ? undefined : `no value expires at ${op.expireAtMs} ms`;
     case 'check':
@@ -50,7 +49,7 @@ export function opProblem(op: WriteOp, config: KeyLimit, featureLevel: number): 
         return NO_ADJUSTMENTS;
       }
       return isMoment(op.expireAtMs) && isMoment(op.nowMs) && (op.type === 'touch' || Number.isSafeInteger(op.by))
-        ? keyProblem(op.key, config)
+        ? keyProblem(op.key, config.keySizeMaxBytes)
         : `the amount or the time to live of this ${op.type} is too large`;
     case 'txn':
       return commandProblem(op.command, config.keySizeMaxBytes);
@@ -89,7 +88,9 @@ export function adminProblem(
         (id) => ctx.meta.regions.has(regionId(id)) || regionStates.read(ctx.engine, regionId(id)) !== undefined,
       );
       return known === undefined
-        ? command.children.map((child) => keyProblem(child.splitKey, ctx.config)).find((one) => one !== undefined)
+        ? command.children
+            .map((child) => keyProblem(child.splitKey, ctx.config.keySizeMaxBytes))
+            .find((one) => one !== undefined)
         : `region ${known} already exists`;
     }
     case 'change-peer':

@@ -17,7 +17,7 @@ import type { RegionError } from '../../codec/region-error.ts';
 import type { AdminRefusal, AdminRequest, SplitIdsResult } from '../messages.ts';
 import { type Region, SPLIT_KEYS_MAX } from '../../meta/region.ts';
 import type { StepRefusalCode } from '../../meta/step-refusal.ts';
-import { keyProblem } from '../log/gate.ts';
+import { keyProblem } from '../log/limits.ts';
 import { answerAdmin, checkAdmin, proposeAdmin } from '../admin-proposal.ts';
 import { askForReport } from '../report/heartbeat.ts';
 import type { Replica } from '../replica.ts';
@@ -33,9 +33,9 @@ function checkKeys(replica: Replica, keys: readonly Uint8Array[]): AdminRefusal 
   }
   let previous = range.start;
   for (const key of keys) {
-    const problem = keyProblem(key, replica.ctx.config);
+    const problem = keyProblem(key, replica.ctx.config.keySizeMaxBytes);
     if (problem !== undefined) {
-      return { code: 'BadSplitKeys', message: `region ${replica.regionId} cannot be split at ${problem}` };
+      return { code: 'BadSplitKeys', message: `region ${replica.regionId} cannot be split at this key: ${problem}` };
     }
     if (compareBytes(key, previous) <= 0 || !isBeforeEnd(key, range.end)) {
       return {

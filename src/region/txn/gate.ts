@@ -3,6 +3,7 @@ import { toLatin1 } from '../../base/bytes.ts';
 import { EXPIRY_MS_MAX } from '../../codec/data-value.ts';
 import type { Prewrite, TxnCommand } from '../../codec/txn-command.ts';
 import { LATEST_TS } from '../../meta/txn.ts';
+import { keyProblem } from '../log/limits.ts';
 
 /** Stores add to timestamps, so those that they keep must leave room. */
 const STORED_TS_END: bigint = 1n << 63n;
@@ -65,9 +66,6 @@ export function commandProblem(command: TxnCommand, keySizeMaxBytes: number): st
     return undefined;
   }
   const locked = command.type === 'prewrite' ? command.mutations.map(({ key }) => key) : command.keys;
-  const longest = locked.reduce((bytes, key) => Math.max(bytes, key.length), command.primary.length);
-  if (longest > keySizeMaxBytes) {
-    return `max key size exceeded, size: ${longest}, limit: ${keySizeMaxBytes}`;
-  }
-  return command.type === 'prewrite' ? mutationsProblem(command) : undefined;
+  const longest = locked.reduce((a, b) => (b.length > a.length ? b : a), command.primary);
+  return keyProblem(longest, keySizeMaxBytes) ?? (command.type === 'prewrite' ? mutationsProblem(command) : undefined);
 }

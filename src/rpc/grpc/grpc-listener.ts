@@ -147,7 +147,7 @@ export async function listenGrpc(
     onDirect: (socket, role, isOverLimit) => {
       const handlerOf = (path: string): StreamHandler | undefined => {
         const handler = services.stream.get(path);
-        return handler && cancelsAtError(guarded(role, path, handler), options);
+        return handler && cancelsAtError(guarded(services, role, path, handler), options);
       };
       serveDirect(socket, role, handlerOf, options, isOverLimit);
     },
@@ -176,8 +176,13 @@ interface RoleServer {
   readonly connections: ConnectionInjector;
 }
 
-function guarded<Handler>(role: CallerRole, path: string, handler: Handler): Handler | (() => never) {
-  const denial = denialOfMethod(role, path);
+function guarded<Handler>(
+  { roles }: ServiceTable,
+  role: CallerRole,
+  path: string,
+  handler: Handler,
+): Handler | (() => never) {
+  const denial = denialOfMethod(role, path, roles);
   return denial === undefined
     ? handler
     : () => {
@@ -188,10 +193,22 @@ function guarded<Handler>(role: CallerRole, path: string, handler: Handler): Han
 function serverFor(role: CallerRole, services: ServiceTable, options: ResolvedGrpcNetOptions): RoleServer {
   const server = new Server(serverSettings(options));
   for (const [path, handler] of services.unary) {
-    server.register(path, serveUnary(guarded(role, path, handler), role, options), toBuffer, fromBuffer, 'unary');
+    server.register(
+      path,
+      serveUnary(guarded(services, role, path, handler), role, options),
+      toBuffer,
+      fromBuffer,
+      'unary',
+    );
   }
   for (const [path, handler] of services.stream) {
-    server.register(path, serveStream(guarded(role, path, handler), role, options), toBuffer, fromBuffer, 'bidi');
+    server.register(
+      path,
+      serveStream(guarded(services, role, path, handler), role, options),
+      toBuffer,
+      fromBuffer,
+      'bidi',
+    );
   }
   const connections = server.createConnectionInjector(ServerCredentials.createInsecure());
   widenWindows(server, options.receiveWindowBytes);

@@ -26,7 +26,7 @@ export function addStoreMetrics(source: StoreMetricsSource): void {
   );
   metrics.gauge('braid_engine_size_bytes', 'Estimated size of the database.', () => only(lastReport()?.usedBytes));
   metrics.gauge('braid_grpc_batch_streams', 'Open batch streams of clients.', () => only(tikv.streamCount));
-  metrics.gauge('braid_grpc_data_scans', 'Open scan streams to clients.', () => only(part().data.scanCount));
+  metrics.gauge('braid_grpc_data_scans', 'Open scan streams to clients.', () => only(part().streams.scanCount));
   metrics.gauge('braid_changes_history_cut', '1 while change history is deleted early for lack of space.', () =>
     only(Number((lastReport()?.historyCutMs ?? 0) > 0)),
   );

@@ -3,24 +3,20 @@
  * one turn of the event loop leaves together.
  */
 import { KIB, MIB } from '../../base/units.ts';
-import { decodeBatchRequest, encodeBatchResponse } from '../../codec/batch-commands.ts';
-import type { TransactionalCase, TransactionalRequests } from '../../codec/batch/transactional.ts';
+import { decodeBatchRequest, encodeBatchResponse, replyBytes } from '../../codec/batch-commands.ts';
 import type { Clock } from '../../env/clock.ts';
-import { type ByteStream, RpcStatus } from '../../env/net.ts';
-import type { Context, HealthFeedback, KvPair } from '../../gen/kvrpcpb.ts';
+import { type ByteStream, type CallerRole, RpcStatus } from '../../env/net.ts';
+import type { Context, HealthFeedback } from '../../gen/kvrpcpb.ts';
 import type {
   BatchCommandsRequest,
   BatchCommandsRequest_Request,
   BatchCommandsResponse_Response,
 } from '../../gen/tikvpb.ts';
-import type { BatchedData } from './data-kv.ts';
-import type { RawCallName, RawCalls, RawRequests } from './raw/raw-call.ts';
-import { RAW_CALLS } from './raw/raw-calls.ts';
 import type { CallInfo } from './wire-access.ts';
-import type { RequestMetrics, RequestType } from './request-metrics.ts';
-import type { ServeSdkTxn } from './txn/sdk-calls.ts';
-import { isUndetermined, type TxnCalls } from './txn/txn-call.ts';
-import { TXN_CALLS } from './txn/txn-calls.ts';
+import type { Reply } from '../../codec/batch/commands.ts';
+import type { Requests } from './call.ts';
+import type { CallRunner } from './call-runner.ts';
+import { CALLS } from './calls.ts';
 
 /** Commands per reply message, as TiKV does. */
 export const REPLIES_PER_MESSAGE_MAX = 128;
@@ -30,62 +26,16 @@ const MESSAGE_BYTES_TARGET: number = 96 * KIB;
 const UNANSWERED_MAX = 131_072;
 /** A client that does not read its replies is cut off at this many waiting bytes. */
 const UNREAD_BYTES_MAX: number = 256 * MIB;
-/** Longest wait an `Empty` command may ask for. */
-const EMPTY_DELAY_MS_MAX = 60_000;
-/** TiKV answers shorter waits at once. */
-const EMPTY_DELAY_MS_MIN = 10;
-
-type Command = NonNullable<BatchCommandsRequest_Request['cmd']>;
-type Reply = NonNullable<BatchCommandsResponse_Response['cmd']>;
-type RawCommandName = Extract<Command['$case'], RawCallName>;
-type RawCommand<Name extends RawCommandName> = {
-  readonly [N in Name]: { readonly $case: N; readonly value: RawRequests[N] };
-}[Name];
-
-type TxnCommand<Name extends TransactionalCase> = {
-  readonly [N in Name]: { readonly $case: N; readonly value: TransactionalRequests[N] };
-}[Name];
-
-const isRaw = (command: Command): command is Extract<Command, { $case: RawCommandName }> => command.$case in RAW_CALLS;
-
+/** About the memory that a reply takes, apart from its keys and values. */
 const SMALL_BYTES = 64;
 
-const sizeOfPairs = (pairs: readonly KvPair[]): number =>
-  pairs.reduce((sum, { key, value }) => sum + SMALL_BYTES + key.length + value.length, 0);
-
-/** About the memory that a reply takes. */
-function sizeOf(reply: Reply | undefined): number {
-  switch (reply?.$case) {
-    case 'RawGet':
-    case 'Get':
-      return SMALL_BYTES + reply.value.value.length;
-    case 'BraidTxn':
-      return SMALL_BYTES + reply.value.response.length;
-    case 'BraidWrite':
-      return reply.value.previous.reduce((sum, { entry }) => sum + (entry?.value.length ?? 0), SMALL_BYTES);
-    case 'PessimisticLock':
-      return reply.value.values.reduce((sum, value) => sum + value.length, SMALL_BYTES);
-    case 'RawBatchGet':
-    case 'BatchGet':
-    case 'Scan':
-      return sizeOfPairs(reply.value.pairs);
-    case 'RawScan':
-    case 'RawBatchScan':
-      return sizeOfPairs(reply.value.kvs);
-    default:
-      return SMALL_BYTES;
-  }
-}
+const sizeOf = (reply: Reply | undefined): number => SMALL_BYTES + (reply === undefined ? 0 : replyBytes(reply));
 
 export interface BatchStreamOptions {
-  readonly kv: RawCalls;
-  /** Without it, the SDK's transactional calls are answered like unknown commands. */
-  readonly sdkTxn?: ServeSdkTxn | undefined;
-  /** The same holds for those of TiKV's clients. */
-  readonly txn?: TxnCalls | undefined;
-  readonly data?: BatchedData | undefined;
+  /** Returns the runner of the database that is open now. */
+  readonly calls: () => CallRunner;
   readonly clock: Clock;
-  readonly metrics: RequestMetrics;
+  readonly role: CallerRole | undefined;
 }
 
 export class BatchCommandsStream {
@@ -150,35 +100,16 @@ export class BatchCommandsStream {
       this.#stream.cancel(RpcStatus.RESOURCE_EXHAUSTED, `${this.#unanswered} commands of this stream are in flight`);
       return;
     }
-    const call: CallInfo = { nowMs: this.#options.clock.monoMs(), timeoutMs: undefined };
+    const { clock, role } = this.#options;
+    const call: CallInfo = { nowMs: clock.monoMs(), timeoutMs: undefined, role };
     for (let i = 0; i < requests.length; i++) {
-      this.#dispatch(requestIds[i] as number, (requests[i] as BatchCommandsRequest_Request).cmd, call);
-    }
-  }
-
-  #dispatch(id: number, command: Command | undefined, call: CallInfo): void {
-    if (command === undefined) {
-      // A command of another program's version: it must be answered, and this is TiKV's way to do it.
-      this.#reply(id, undefined);
-      return;
-    }
-    if (isRaw(command)) {
-      this.#inheritCluster(command.value.context);
-      this.#run(id, command, call);
-    } else if (command.$case === 'BraidTxn') {
-      this.#runSdkTxn(id, command.value, call);
-    } else if (command.$case === 'BraidWrite' || command.$case === 'BraidAdjust' || command.$case === 'BraidLock') {
-      this.#runData(id, command, call);
-    } else if (command.$case === 'Empty') {
-      const { testId, delayTime } = command.value;
-      const answer = (): void => this.#done(id, 'other', { $case: 'Empty', value: { testId } }, call, false);
-      if (delayTime < EMPTY_DELAY_MS_MIN) {
-        answer();
+      const { cmd } = requests[i] as BatchCommandsRequest_Request;
+      if (cmd === undefined) {
+        // Like TiKV, a store answers a command that it does not know with an empty reply.
+        this.#reply(requestIds[i] as number, undefined);
       } else {
-        this.#options.clock.setTimer(Math.min(delayTime, EMPTY_DELAY_MS_MAX), answer, 'empty-command');
+        this.#run(requestIds[i] as number, cmd.$case, cmd.value, call);
       }
-    } else {
-      this.#runTransactional(id, command, call);
     }
   }
 
@@ -191,74 +122,19 @@ export class BatchCommandsStream {
     }
   }
 
-  #run<Name extends RawCommandName>(id: number, { $case, value }: RawCommand<Name>, call: CallInfo): void {
-    this.#options.kv.run($case, value, call, (reply) => {
-      const isFailed = reply.regionError !== undefined;
-      this.#done(id, RAW_CALLS[$case].metric, { $case, value: reply } as Reply, call, isFailed);
-    });
-  }
-
-  #runData(
-    id: number,
-    command: Extract<Command, { $case: 'BraidWrite' | 'BraidAdjust' | 'BraidLock' }>,
-    call: CallInfo,
-  ): void {
-    const { data } = this.#options;
-    const type = command.$case === 'BraidLock' && command.value.waitMs > 0 ? 'lock_wait' : 'data_write';
-    const respond = (value: { readonly regionError?: unknown }): void =>
-      this.#done(id, type, { $case: command.$case, value } as Reply, call, value.regionError !== undefined);
-    this.#inheritCluster(command.value.context);
-    if (data === undefined) {
-      this.#reply(id, undefined);
-    } else if (command.$case === 'BraidWrite') {
-      data.write(command.value, call, respond);
-    } else if (command.$case === 'BraidLock') {
-      data.lock(command.value, call, respond);
-    } else {
-      data.adjust(command.value, call, respond);
-    }
-  }
-
-  #runSdkTxn(id: number, message: Parameters<ServeSdkTxn>[0], call: CallInfo): void {
-    const { sdkTxn } = this.#options;
-    if (sdkTxn === undefined) {
-      this.#reply(id, undefined);
-      return;
-    }
-    this.#inheritCluster(message.context);
-    sdkTxn(message, call, (value, type) =>
-      this.#done(id, type, { $case: 'BraidTxn', value }, call, value.regionError !== undefined),
+  #run<Name extends Reply['$case']>(id: number, $case: Name, request: Requests[Name], call: CallInfo): void {
+    this.#inheritCluster(request.context);
+    this.#options.calls().run($case, request, call, (value) =>
+      // client-go treats an empty reply as a failed call, while the rest of the stream continues.
+      this.#reply(id, CALLS[$case].isWithheld?.(value) === true ? undefined : ({ $case, value } as Reply)),
     );
-  }
-
-  #runTransactional<Name extends TransactionalCase>(
-    id: number,
-    { $case, value }: TxnCommand<Name>,
-    call: CallInfo,
-  ): void {
-    const { txn } = this.#options;
-    if (txn === undefined) {
-      this.#reply(id, undefined);
-      return;
-    }
-    txn.run($case, value, call, (reply) => {
-      // client-go treats a reply without a command as a failed call, while the rest of the stream continues.
-      const cmd = isUndetermined(reply) ? undefined : ({ $case, value: reply } as Reply);
-      this.#done(id, TXN_CALLS[$case].metric, cmd, call, reply.regionError !== undefined);
-    });
-  }
-
-  #done(id: number, type: RequestType, reply: Reply | undefined, call: CallInfo, isFailed: boolean): void {
-    const { clock, metrics } = this.#options;
-    metrics.done(type, clock.monoMs() - call.nowMs, isFailed);
-    this.#reply(id, reply);
   }
 
   #reply(id: number, cmd: Reply | undefined): void {
     if (this.#isOver) {
       return;
     }
-    if (cmd?.$case === 'GetHealthFeedback') {
+    if (cmd !== undefined && 'healthFeedback' in cmd.value) {
       this.#feedback = cmd.value.healthFeedback;
     }
     this.#ids.push(id);

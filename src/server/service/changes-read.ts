@@ -136,9 +136,7 @@ export class ChangeReads {
         queueMicrotask(look);
       }
     };
-    if (!this.#access.refuse(context, '', fail)) {
-      look();
-    }
+    look();
   }
 
   #soon(serve: () => void): void {

@@ -21,7 +21,7 @@ import { hasGrace, refusedRead } from '../../region/maintenance/gate.ts';
 import type { TypedStream } from '../../rpc/call.ts';
 import { applyStates } from '../../storage/region-records.ts';
 import { newBulkLimiter } from './bulk-reads.ts';
-import { entryOf } from './data-kv.ts';
+import { entryOf } from './data-calls.ts';
 import { type Fail, type KvOptions, WireAccess } from './wire-access.ts';
 import type { Region } from '../../meta/region.ts';
 
@@ -309,8 +309,6 @@ class DataScan {
       maxBytes: PAGE_BYTES,
       isCacheable: limit !== 0,
     };
-    return access.readPage(context, call, request, (key, value) =>
-      entryOf(key, keysOnly ? { ...value, value: EMPTY_BYTES } : value),
-    );
+    return access.readPage(context, call, request, (key, value) => entryOf(key, value, keysOnly));
   }
 }

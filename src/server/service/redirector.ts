@@ -22,7 +22,7 @@ import { unaryCall } from '../../rpc/call.ts';
 import { checkedCalls } from '../../rpc/checksummed.ts';
 import type { UnaryMethod } from '../../rpc/method.ts';
 import type { CallInfo, Respond } from './wire-access.ts';
-import { headerOf } from './request-context.ts';
+import { headerOf, NO_CONTEXT } from './request-context.ts';
 
 /** Metadata of a request that another store passed on. */
 export const FORWARDED = 'braid-forwarded';
@@ -66,21 +66,15 @@ export interface Route<Request> {
   readonly isWrite: boolean;
   readonly span: (request: Request) => RequestSpan;
   /** What is left of the request within the region that its client has in mind. */
-  readonly cut: (request: Request, within: KeyRange) => Request;
+  readonly cut?: (request: Request, within: KeyRange) => Request;
 }
 
-/** The reply that says why there is no result: an obstacle of the region, or a refusal for good in words. */
-export type FailedReply<Reply> = (
-  regionError: WireRegionError | undefined,
-  error: string,
-  context: Context | undefined,
-) => Reply;
-
-/** One kind of request: where it belongs, and how it is carried out here and elsewhere. */
-export interface Plan<Request extends WithContext, Reply extends WithRegionError> extends Route<Request> {
+/** One kind of request: where it belongs, and how it is executed here and on another store. */
+export interface Plan<Request extends WithContext, Reply extends WithRegionError> {
+  readonly route: Route<Request>;
   readonly method: UnaryMethod<Request, Reply>;
-  readonly run: (request: Request, call: CallInfo, respond: Respond<Reply>) => void;
-  readonly failed: FailedReply<Reply>;
+  readonly run: (request: Request, respond: Respond<Reply>) => void;
+  readonly failed: (regionError: WireRegionError, error: string, request: Request) => Reply;
 }
 
 /**
@@ -99,9 +93,6 @@ function isMisrouted(error: WireRegionError): boolean {
   );
 }
 
-export const uncut = <Request>(request: Request): Request => request;
-export const keysOf = (keys: readonly Uint8Array[]): RequestSpan => ({ type: 'keys', keys });
-
 export class Redirector {
   readonly #options: RedirectorOptions;
   readonly #channels = new Map<number, Channel>();
@@ -117,6 +108,11 @@ export class Redirector {
     this.#channels.clear();
   }
 
+  /** Whether a client's requests are redirected at all. */
+  serves({ replicaRead, requestSource }: Context = NO_CONTEXT): boolean {
+    return !replicaRead && (requestSource !== SELF_ROUTING_SOURCE || this.#options.servesSelfRouting === true);
+  }
+
   /** Runs the plan here and, if the region refuses because the client is out of date, where the keys are now. */
   run<Request extends WithContext, Reply extends WithRegionError>(
     plan: Plan<Request, Reply>,
@@ -124,16 +120,8 @@ export class Redirector {
     call: CallInfo,
     respond: Respond<Reply>,
   ): void {
-    const { context } = request;
-    if (
-      context === undefined ||
-      context.replicaRead ||
-      (context.requestSource === SELF_ROUTING_SOURCE && this.#options.servesSelfRouting !== true)
-    ) {
-      plan.run(request, call, respond);
-      return;
-    }
-    plan.run(request, call, (reply) => {
+    const { context = NO_CONTEXT } = request;
+    plan.run(request, (reply) => {
       const { regionError } = reply;
       if (regionError === undefined || !isMisrouted(regionError)) {
         respond(reply);
@@ -152,7 +140,7 @@ export class Redirector {
     const { request, context, call, respond } = work;
     const { redirects, clock, holdMs } = this.#options;
     const header = headerOf(context, call.nowMs, call.timeoutMs);
-    const decision = redirects.redirect(header, plan.span(request));
+    const decision = redirects.redirect(header, plan.route.span(request));
     const { redirects: counts } = redirects.counters;
     const nowMs = clock.monoMs();
     if (++work.steps > STEPS_MAX + holdMs / LOOK_AGAIN_MS || nowMs >= header.deadlineMonoMs) {
@@ -179,7 +167,7 @@ export class Redirector {
         return;
       case 'local': {
         counts.redirected++;
-        plan.run(rewritten(plan, work, decision), call, (reply) => this.#onReply(plan, work, reply));
+        plan.run(rewritten(plan, work, decision), (reply) => this.#onReply(plan, work, reply));
         return;
       }
       case 'forward':
@@ -233,7 +221,7 @@ export class Redirector {
     this.#options.log.debug({ reason: text }, 'a forwarded request was not answered');
     const neverSent = cause instanceof UnresolvedError || (cause instanceof RpcError && !cause.sent);
     const isLate = this.#options.clock.monoMs() - work.call.nowMs >= this.#options.holdMs;
-    if (plan.isWrite && !neverSent) {
+    if (plan.route.isWrite && !neverSent) {
       work.respond(
         plan.failed(
           toWireRegionError({
@@ -241,7 +229,7 @@ export class Redirector {
             message: `the region moved to another store, which did not answer: ${text}`,
           }),
           '',
-          work.context,
+          work.request,
         ),
       );
     } else if (isLate || (cause instanceof RpcError && cause.status === RpcStatus.DEADLINE_EXCEEDED)) {
@@ -287,7 +275,7 @@ function rewritten<Request extends WithContext, Reply extends WithRegionError>(
   { region, peer, within }: Extract<RedirectDecision, { type: 'local' | 'forward' }>,
 ): Request {
   return {
-    ...(within === undefined ? request : plan.cut(request, within)),
+    ...((within && plan.route.cut?.(request, within)) ?? request),
     context: {
       ...context,
       regionId: region.id,

@@ -4,9 +4,9 @@
  */
 import { isEmptyRange, type KeyRange } from '../../base/key-range.ts';
 import type { WriteOp } from '../../codec/command.ts';
-import type { DataValue } from '../../codec/data-value.ts';
+import { type DataValue, EXPIRY_MS_MAX } from '../../codec/data-value.ts';
 import { toWireRegionError } from '../../codec/error-wire.ts';
-import { formatRegionError } from '../../codec/region-error.ts';
+import { formatRegionError, type RegionError } from '../../codec/region-error.ts';
 import type { Clock } from '../../env/clock.ts';
 import type { Error as WireRegionError } from '../../gen/errorpb.ts';
 import type { Context } from '../../gen/kvrpcpb.ts';
@@ -22,6 +22,9 @@ import type { Region } from '../../meta/region.ts';
 import type { ClusterView } from '../../region/cluster-view.ts';
 import type { RequestHeader, WriteOutcome } from '../../region/messages.ts';
 import { headerOf, NO_CONTEXT, refuseContext, refuseMode, type StoreIdentity } from './request-context.ts';
+import type { CallerRole } from '../../env/net.ts';
+import { STAMPED_LEVEL } from '../../meta/feature-level.ts';
+import { keyProblem, ttlProblem } from '../../region/log/limits.ts';
 
 export interface KvOptions extends RegionAccessOptions {
   readonly identity: StoreIdentity;
@@ -32,7 +35,7 @@ export interface KvOptions extends RegionAccessOptions {
   readonly keySizeMaxBytes: number;
 }
 
-/** What a caller knows about its own deadline. */
+/** What the transport knows about a request. */
 export interface CallInfo {
   /** The arrival time of the request on the monotonic clock. */
   readonly nowMs: number;
@@ -40,6 +43,8 @@ export interface CallInfo {
   readonly timeoutMs: number | undefined;
   /** Whether another store forwarded the request. Such a request is not forwarded again. */
   readonly isForwarded?: boolean;
+  /** The role of the caller's certificate. Without one, every call is allowed. */
+  readonly role?: CallerRole | undefined;
 }
 
 export type Respond<T> = (response: T) => void;
@@ -61,19 +66,29 @@ export interface RangeRead {
 export interface TimeNeeds {
   readonly hasTtl: boolean;
   readonly hasCondition?: boolean;
+  /** A condition names a revision. Its client got that from a store which has heard from PD more recently. */
+  readonly hasRevision?: boolean;
 }
 
 export type Written = Extract<WriteOutcome, { type: 'ok' }>;
 
 type WriteAnswer = (regionError: WireRegionError | undefined, error: string, written?: Written) => void;
 
+const NO_REVISIONS = 'this store has not yet learned that the cluster supports revisions';
+
+/** Reports a region's refusal. Draining may last for days, and a region error would make every client retry all that time. */
+export const failWith = (error: RegionError, fail: Fail): void =>
+  error.type === 'maintenance' && error.code === 'MaintenanceDraining'
+    ? fail(undefined, formatRegionError(error))
+    : fail(toWireRegionError(error), '');
+
 export class WireAccess {
   readonly #options: KvOptions;
-  readonly #regions: RegionAccess;
+  readonly regions: RegionAccess;
 
   constructor(options: KvOptions) {
     this.#options = options;
-    this.#regions = new RegionAccess(options);
+    this.regions = new RegionAccess(options);
   }
 
   get storeId(): number {
@@ -127,16 +142,7 @@ export class WireAccess {
     this.#options.backend.write({
       header: headerOf(context ?? NO_CONTEXT, call.nowMs, call.timeoutMs),
       ops,
-      respond: (outcome) => {
-        if (outcome.type === 'ok') {
-          answer(undefined, '', outcome);
-        } else if (outcome.error.type === 'maintenance' && outcome.error.code === 'MaintenanceDraining') {
-          // Draining may last for days, and a region error would make every client retry all that time.
-          answer(undefined, formatRegionError(outcome.error));
-        } else {
-          answer(toWireRegionError(outcome.error), '');
-        }
-      },
+      respond: (outcome) => (outcome.type === 'ok' ? answer(undefined, '', outcome) : failWith(outcome.error, answer)),
     });
   }
 
@@ -157,13 +163,7 @@ export class WireAccess {
     found: (values: Values) => void,
   ): void {
     const header = headerOf(context ?? NO_CONTEXT, call.nowMs, call.timeoutMs);
-    this.#regions.get(
-      header,
-      context?.replicaRead ?? false,
-      keys,
-      (error) => fail(toWireRegionError(error), ''),
-      found,
-    );
+    this.regions.get(header, context?.replicaRead ?? false, keys, (error) => fail(toWireRegionError(error), ''), found);
   }
 
   /** See {@link RegionAccess.readPage}. A scan may run for a long time, so each page has a deadline of its own. */
@@ -174,11 +174,11 @@ export class WireAccess {
     entryOf: (key: Uint8Array, value: DataValue) => Entry,
   ): Promise<Page<Entry>> {
     const header = (): RequestHeader => headerOf(context ?? NO_CONTEXT, this.#options.clock.monoMs(), timeoutMs);
-    return this.#regions.readPage(request, header, entryOf);
+    return this.regions.readPage(request, header, entryOf);
   }
 
   readFailure(failure: unknown): WireRegionError {
-    return toWireRegionError(this.#regions.errorOf(failure));
+    return toWireRegionError(this.regions.errorOf(failure));
   }
 
   /**
@@ -186,11 +186,12 @@ export class WireAccess {
    * @param hasCondition whether the write has a condition; the value that it compares with may have expired while this store was
    * down
    */
-  refuseUntimed({ hasTtl, hasCondition }: TimeNeeds, fail: Fail): boolean {
+  refuseUntimed({ hasTtl, hasCondition, hasRevision }: TimeNeeds, fail: Fail): boolean {
     const { cluster, enableTtl } = this.#options;
     const isNeeded =
       (hasTtl && cluster.nowMs() === undefined) || (hasCondition === true && enableTtl && cluster.awaitsTime());
-    return this.refuseForNow(isNeeded ? TIME_UNKNOWN : undefined, fail);
+    const lacksRevisions = hasRevision === true && cluster.featureLevel < STAMPED_LEVEL;
+    return this.refuseForNow(isNeeded ? TIME_UNKNOWN : lacksRevisions ? NO_REVISIONS : undefined, fail);
   }
 
   /** Refuses a request with a retryable error if `reason` is given. Returns true if it refused the request. */
@@ -203,9 +204,23 @@ export class WireAccess {
   }
 
   keyProblem(key: Uint8Array): string | undefined {
-    const { keySizeMaxBytes } = this.#options;
-    return key.length > keySizeMaxBytes
-      ? `max key size exceeded, size: ${key.length}, limit: ${keySizeMaxBytes}`
-      : undefined;
+    return keyProblem(key, this.#options.keySizeMaxBytes);
+  }
+
+  /** Returns the cluster time, or 0 while it is unknown. */
+  nowMs(): number {
+    return this.#options.cluster.nowMs() ?? 0;
+  }
+
+  /** Returns the end of a TTL that begins now. For both, 0 means that the value never expires. */
+  expiryOf(ttlMs: number): number {
+    return ttlMs === 0 ? 0 : this.nowMs() + ttlMs;
+  }
+
+  expiryProblem(expireAtMs: number): string | undefined {
+    return (
+      ttlProblem(expireAtMs !== 0, this.#options.enableTtl) ??
+      (expireAtMs > EXPIRY_MS_MAX ? 'the time to live is too large: a value must expire by the year 10889' : undefined)
+    );
   }
 }

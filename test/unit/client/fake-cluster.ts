@@ -441,7 +441,9 @@ export class FakeCluster {
         if (cmd === undefined || breaks) {
           return;
         }
-        if (cmd.$case === 'BraidTxn' && !this.hasTransactions) {
+        // Like an older store, this one has these calls only as unary methods.
+        const isUnary = ['BraidGet', 'BraidWrite', 'RawCompareAndSwap'].includes(cmd.$case);
+        if (isUnary || (cmd.$case === 'BraidTxn' && !this.hasTransactions)) {
           responses.push({ cmd: undefined });
           ids.push(requestIds[i] as number);
           return;

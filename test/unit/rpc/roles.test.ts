@@ -8,10 +8,13 @@ import { encodeTxnRequest } from '../../../src/codec/txn-wire/request.ts';
 import type { TxnBackend } from '../../../src/kv/txn/txn-backend.ts';
 import { roleIn, roleOf } from '../../../src/rpc/grpc/certificate-role.ts';
 import { allows, denialOfMethod, isDenial, type Role, roleNeededFor, ROLES } from '../../../src/rpc/roles.ts';
-import { sdkTxnCalls } from '../../../src/server/service/txn/sdk-calls.ts';
 import { span, stub } from '../../support/stubs.ts';
 import { checkStatus, commit, pessimisticLock, prewrite, rollback } from '../../support/txn-requests.ts';
 import { CLUSTER, context, STORE } from '../server/kv-fixture.ts';
+import { METHOD_ROLES } from '../../../src/server/service/calls.ts';
+import { CallRunner } from '../../../src/server/service/call-runner.ts';
+import { callOptions } from '../../support/call-options.ts';
+import { ManualClock } from '../../support/manual-clock.ts';
 
 const OPEN: readonly (readonly [service: string, role: Role, methods: string])[] = [
   ['grpc.health.v1.Health', 'read', 'Check Watch'],
@@ -73,7 +76,7 @@ test('exactly the listed methods are open to readers and writers', () => {
     names.split(/\s+/).forEach((name) => expected.set(`/${service}/${name}`, role)),
   );
   expect(declared).toContain('/pdpb.PD/Bootstrap');
-  expect([...expected.keys()].map((path) => [path, roleNeededFor(path)])).toEqual([...expected]);
+  expect([...expected.keys()].map((path) => [path, roleNeededFor(path, METHOD_ROLES)])).toEqual([...expected]);
 });
 
 test.each([
@@ -87,7 +90,7 @@ test.each([
 
 test('a denial names the method and both roles', () => {
   const [none, read, write] = (['none', 'read', 'write'] as const).map((role) =>
-    denialOfMethod(role, '/tikvpb.Tikv/RawPut'),
+    denialOfMethod(role, '/tikvpb.Tikv/RawPut', METHOD_ROLES),
   );
   expect(read).toBe('permission denied: RawPut needs the role write, and the certificate has the role read');
   expect(none).toContain('none of read, write, admin');
@@ -139,8 +142,17 @@ test.each(Object.entries(TRANSACTIONAL))(
     const admitted: string[] = [];
     for (const role of ['none', ...ROLES] as const) {
       const backend = stub<TxnBackend>({ run: () => new Promise(() => void admitted.push(role)) });
-      const serve = sdkTxnCalls({ backend, identity: { clusterId: CLUSTER, storeId: STORE }, enableTtl: true }, role);
-      serve({ context: context(), request }, { nowMs: 0, timeoutMs: undefined }, () => {});
+      const options = callOptions({
+        txn: backend,
+        identity: { clusterId: CLUSTER, storeId: STORE },
+        clock: new ManualClock(),
+      });
+      new CallRunner(options).run(
+        'BraidTxn',
+        { context: context(), request },
+        { nowMs: 0, timeoutMs: undefined, role },
+        () => {},
+      );
     }
     expect(admitted).toEqual(ROLES.slice(ROLES.indexOf(needed)));
   },

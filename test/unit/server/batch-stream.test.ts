@@ -12,28 +12,25 @@ import { tikvMethods } from '../../../src/rpc/services/tikv.ts';
 import { Metrics } from '../../../src/server/metrics.ts';
 import { REPLIES_PER_MESSAGE_MAX } from '../../../src/server/service/batch-stream.ts';
 import { RequestMetrics } from '../../../src/server/service/request-metrics.ts';
-import { TikvService } from '../../../src/server/service/tikv-service.ts';
+import { CallService } from '../../../src/server/service/call-service.ts';
 import { drainMicrotasks } from '../../support/manual-clock.ts';
 import { FakeStream } from './fake-stream.ts';
 import { context, KvFixture } from './kv-fixture.ts';
+import { CallRunner } from '../../../src/server/service/call-runner.ts';
+import { callOptions } from '../../support/call-options.ts';
 
 const CALL: ServerCall = { peer: 'test', metadata: {}, timeoutMs: undefined };
 
 let store: KvFixture;
 let metrics: Metrics;
-let service: TikvService;
+let service: CallService;
 let stream: FakeStream<BatchCommandsResponse>;
 
 beforeEach(async () => {
   store = await KvFixture.open();
   metrics = new Metrics();
-  service = new TikvService({
-    kv: store.kv,
-    txn: { run: () => expect.unreachable('no transactional call is sent') },
-    clock: store.clock,
-    metrics: new RequestMetrics(metrics),
-    ownAddresses: ['me:1'],
-  });
+  const calls = new CallRunner(callOptions({ ...store.options, metrics: new RequestMetrics(metrics) }));
+  service = new CallService({ calls: () => calls, clock: store.clock, ownAddresses: ['me:1'] });
   stream = new FakeStream(BatchCommandsResponse.decode);
   open(stream);
 });

@@ -13,22 +13,23 @@ import type { RedirectDecision } from '../../../src/region/redirect/records.ts';
 import { openStream, unaryCall } from '../../../src/rpc/call.ts';
 import { ServiceBuilder } from '../../../src/rpc/service-builder.ts';
 import { dataMethods } from '../../../src/rpc/services/data.ts';
-import { Metrics } from '../../../src/server/metrics.ts';
 import { DATA_SCANS_MAX, SCAN_STALL_MS_MAX } from '../../../src/server/service/data-scan.ts';
-import { DataService } from '../../../src/server/service/data-service.ts';
 import { Redirector } from '../../../src/server/service/redirector.ts';
 import type { KvOptions } from '../../../src/server/service/wire-access.ts';
-import { RequestMetrics } from '../../../src/server/service/request-metrics.ts';
 import { FakeNet } from '../client/fake-net.ts';
 import { CLUSTER, context, KvFixture, REGION, STORE } from './kv-fixture.ts';
 import { NO_MAINTENANCE } from '../../../src/meta/maintenance.ts';
+import { CallRunner } from '../../../src/server/service/call-runner.ts';
+import { callOptions } from '../../support/call-options.ts';
+import { StoreStreams } from '../../../src/server/service/store-streams.ts';
+import { CallService } from '../../../src/server/service/call-service.ts';
 
 const ADDRESS = 'store-4:1';
 const KIB = 1024;
 
 let store: KvFixture;
 let net: FakeNet;
-let service: DataService;
+let service: StoreStreams;
 let snapshotsOpen = 0;
 let decision: RedirectDecision;
 /** The store's end of the newest scan. */
@@ -64,8 +65,11 @@ beforeEach(async () => {
   const redirects = { redirect: () => decision, counters: new StoreCounters() };
   const resolve = (): Promise<string> => Promise.reject(new Error('unknown'));
   const redirector = new Redirector({ clock, redirects, net, log: SILENT_LOGGER, resolve, holdMs: 100 });
-  service = new DataService({ ...options, redirector, metrics: new RequestMetrics(new Metrics()) });
+  const served = callOptions({ ...options, redirector });
+  const calls = new CallRunner(served);
+  service = new StoreStreams(served, calls, 0);
   const builder = new ServiceBuilder();
+  new CallService({ calls: () => calls, clock, ownAddresses: [] }).addTo(builder);
   service.addTo(builder);
   const services = builder.build();
   const path = dataMethods.scan.path;
@@ -354,7 +358,7 @@ describe('Scan', () => {
     if (how === 'the client leaves') {
       cut.cancel();
     } else if (how === 'the store stops') {
-      service.endScans();
+      service.end();
     } else {
       await store.clock.settle(new Promise<void>((resolve) => store.clock.setTimer(SCAN_STALL_MS_MAX, resolve, 't')));
     }

@@ -17,8 +17,7 @@ import { WriteBuffer } from '../../../src/storage/values.ts';
 import { executeWrite } from '../../../src/region/write/execute.ts';
 import { ClusterView } from '../../../src/region/cluster-view.ts';
 import type { AdminOutcome, AdminRequest, ReadRequest, WriteRequest } from '../../../src/region/messages.ts';
-import type { RawCallName, RawReplies, RawRequests } from '../../../src/server/service/raw/raw-call.ts';
-import { RawKv } from '../../../src/server/service/raw/raw-kv.ts';
+import type { CallName, Replies, Requests } from '../../../src/server/service/call.ts';
 import type { KvBackend } from '../../../src/kv/region-access.ts';
 import { MemoryDisk } from '../../sim/memory/crash-model.ts';
 import { createMemoryEngineFactory } from '../../sim/memory/memory-engine.ts';
@@ -26,6 +25,8 @@ import { ManualClock } from '../../support/manual-clock.ts';
 import { LockWaits } from '../../../src/region/txn/lock-waits.ts';
 import { NO_TXN_SERVICES, type TxnServices } from '../../../src/region/txn/services.ts';
 import type { KvOptions } from '../../../src/server/service/wire-access.ts';
+import { CallRunner } from '../../../src/server/service/call-runner.ts';
+import { callOptions } from '../../support/call-options.ts';
 
 export const CLUSTER = '77';
 export const STORE = 4;
@@ -61,7 +62,7 @@ export class KvFixture implements KvBackend {
   /** Its time is that of the clock. */
   readonly cluster: ClusterView;
   readonly options: KvOptions;
-  readonly kv: RawKv;
+  readonly kv: CallRunner;
   readonly writes: WriteRequest[] = [];
   readonly reads: ReadRequest[] = [];
   readonly admins: AdminRequest[] = [];
@@ -95,7 +96,7 @@ export class KvFixture implements KvBackend {
       keySizeMaxBytes: 16,
       onDamage: (error) => this.damage.push(error),
     };
-    this.kv = new RawKv(this.options);
+    this.kv = new CallRunner(callOptions(this.options));
   }
 
   regionById(): Region {
@@ -122,8 +123,8 @@ export class KvFixture implements KvBackend {
   }
 
   /** Sends one request and lets everything happen. */
-  async ask<Name extends RawCallName>(name: Name, request: RawRequests[Name]): Promise<RawReplies[Name]> {
-    const reply = new Promise<RawReplies[Name]>((resolve) => {
+  async ask<Name extends CallName>(name: Name, request: Requests[Name]): Promise<Replies[Name]> {
+    const reply = new Promise<Replies[Name]>((resolve) => {
       this.kv.run(name, request, { nowMs: this.clock.monoMs(), timeoutMs: undefined }, resolve);
     });
     return this.clock.settle(reply);

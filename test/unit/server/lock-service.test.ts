@@ -3,8 +3,7 @@ import { beforeEach, describe, expect, test } from 'vitest';
 import { utf8 } from '../../../src/base/bytes.ts';
 import { CLAIMS_MAX, encodeClaims } from '../../../src/codec/lock-record.ts';
 import type { LockRequest, NewClaim } from '../../../src/gen/braid/data/v1/data.ts';
-import { changesClaims, claimsAfter } from '../../../src/server/service/lock/claims.ts';
-import { NO_CONTEXT } from '../../../src/server/service/request-context.ts';
+import { changesClaims, claimsAfter } from '../../../src/kv/lock/claims.ts';
 import { LockStore } from '../../support/lock-store.ts';
 import { numbered, observed } from '../../support/stubs.ts';
 import { VirtualClock } from '../client/virtual-clock.ts';
@@ -77,9 +76,7 @@ test('the limits themselves are accepted', async () => {
   expect((await ask({ added })).ids).toHaveLength(2);
 });
 
-test('a request for another store, or without the cluster time, gets a region error', async () => {
-  const context = { ...NO_CONTEXT, peer: { id: 12, storeId: 2, role: 0 as const, isWitness: false } };
-  expect((await ask({ context })).regionError).toBeDefined();
+test('a request without the cluster time gets a region error', async () => {
   store.offsetMs = undefined;
   expect((await ask(joining('a'))).regionError?.serverIsBusy).toBeDefined();
   expect(store.log).toEqual([]);
@@ -132,12 +129,12 @@ test('other data is never overwritten', async () => {
   expect(store.entries.get('l')?.revision).toBe('1');
 });
 
-describe.each([{ error: 'refused' }, { regionError: { message: 'not the leader' } }])('the failure %j', (failure) => {
+describe('a refusal by the region', () => {
   test.each([{}, { renewed: ['a'] }])('reaches the caller of %j, and ends all waits', async (request) => {
     await ask(joining('a'));
     const waiter = observed(store.serve({ owner: 'b', waitMs: 5_000 }));
-    store.failure = failure;
-    expect(await ask(request)).toMatchObject({ ...failure, holds: false });
+    store.failure = { type: 'message', message: 'not the leader' };
+    expect(await ask(request)).toMatchObject({ regionError: { message: 'not the leader' }, holds: false });
     expect(waiter.value).toMatchObject({ error: '', holds: false, revision: '0' });
   });
 });

@@ -11,13 +11,13 @@ import { StoreCounters } from '../../../src/region/counters.ts';
 import type { RedirectDecision, RequestSpan } from '../../../src/region/redirect/records.ts';
 import { ServiceBuilder } from '../../../src/rpc/service-builder.ts';
 import { tikvMethods } from '../../../src/rpc/services/tikv.ts';
-import type { RawCallName, RawReplies, RawRequests } from '../../../src/server/service/raw/raw-call.ts';
-import { RawKv } from '../../../src/server/service/raw/raw-kv.ts';
-import { RedirectingKv } from '../../../src/server/service/raw/redirecting-kv.ts';
+import type { CallName, Replies, Requests } from '../../../src/server/service/call.ts';
 import { Redirector, SELF_ROUTING_SOURCE } from '../../../src/server/service/redirector.ts';
 import type { CallInfo } from '../../../src/server/service/wire-access.ts';
 import { FakeNet } from '../client/fake-net.ts';
 import { CLUSTER, KvFixture, REGION, STORE, context } from './kv-fixture.ts';
+import { CallRunner } from '../../../src/server/service/call-runner.ts';
+import { callOptions } from '../../support/call-options.ts';
 
 const OLD = 1;
 const HOLD_MS = 500;
@@ -38,7 +38,7 @@ class Bench {
   readonly fixture: KvFixture;
   readonly net: FakeNet;
   readonly counters: StoreCounters = new StoreCounters();
-  readonly kv: RedirectingKv;
+  readonly kv: CallRunner;
   readonly redirector: Redirector;
   /** Answered one after the other; the last one stays. */
   decisions: RedirectDecision[] = [];
@@ -80,7 +80,7 @@ class Bench {
         }
       };
     };
-    const here = new RawKv({
+    const here = callOptions({
       identity: { clusterId: CLUSTER, storeId: STORE },
       clock: fixture.clock,
       engine: fixture.engine,
@@ -114,7 +114,7 @@ class Bench {
         this.addressKnown && id === OTHER_STORE ? Promise.resolve('store-5:1') : Promise.reject(new Error('unknown')),
       holdMs: HOLD_MS,
     });
-    this.kv = new RedirectingKv(here, this.redirector);
+    this.kv = new CallRunner({ ...here, redirector: this.redirector });
   }
 
   #note(given: Context | undefined, key: Uint8Array): void {
@@ -126,13 +126,13 @@ class Bench {
     return refusal === undefined ? undefined : { message: refusal, notLeader: { regionId: REGION.id } };
   }
 
-  async ask<Name extends RawCallName>(
+  async ask<Name extends CallName>(
     name: Name,
-    request: RawRequests[Name],
+    request: Requests[Name],
     call: Partial<CallInfo> = {},
-  ): Promise<RawReplies[Name]> {
+  ): Promise<Replies[Name]> {
     const { clock } = this.fixture;
-    const reply = new Promise<RawReplies[Name]>((resolve) => {
+    const reply = new Promise<Replies[Name]>((resolve) => {
       this.kv.run(name, request, { nowMs: clock.monoMs(), timeoutMs: undefined, ...call }, resolve);
     });
     return clock.settle(reply);

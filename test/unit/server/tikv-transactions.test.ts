@@ -24,14 +24,13 @@ import type { RegionRefusal, TxnBackend } from '../../../src/kv/txn/txn-backend.
 import { LATEST_TS } from '../../../src/meta/txn.ts';
 import { ServiceBuilder } from '../../../src/rpc/service-builder.ts';
 import { tikvMethods } from '../../../src/rpc/services/tikv.ts';
-import { Metrics } from '../../../src/server/metrics.ts';
-import { RequestMetrics } from '../../../src/server/service/request-metrics.ts';
-import { TikvService } from '../../../src/server/service/tikv-service.ts';
-import { TxnKv } from '../../../src/server/service/txn/txn-kv.ts';
+import { CallService } from '../../../src/server/service/call-service.ts';
 import { drainMicrotasks } from '../../support/manual-clock.ts';
 import { wireMessage } from '../../support/wire-message.ts';
 import { FakeStream } from './fake-stream.ts';
 import { context, KvFixture, REGION } from './kv-fixture.ts';
+import { CallRunner } from '../../../src/server/service/call-runner.ts';
+import { callOptions } from '../../support/call-options.ts';
 
 type Command = NonNullable<BatchCommandsRequest_Request['cmd']>;
 
@@ -47,14 +46,9 @@ beforeEach(async () => {
     asked.push(request);
     return answer;
   };
-  const txn = new TxnKv({
-    ...store.options,
-    txn: { run } as TxnBackend,
-    redirector: { run: (plan, request, call, respond) => plan.run(request, call, respond) },
-  });
+  const calls = new CallRunner(callOptions({ ...store.options, txn: { run } as TxnBackend }));
   const builder = new ServiceBuilder();
-  const metrics = new RequestMetrics(new Metrics());
-  new TikvService({ kv: store.kv, txn, clock: store.clock, metrics, ownAddresses: [] }).addTo(builder);
+  new CallService({ calls: () => calls, clock: store.clock, ownAddresses: [] }).addTo(builder);
   table = builder.build();
 });
 

@@ -2,45 +2,20 @@
 import { beforeEach, describe, expect, test } from 'vitest';
 import { fromUtf8, utf8 } from '../../../src/base/bytes.ts';
 import { sleep } from '../../../src/env/clock.ts';
-import { SILENT_LOGGER } from '../../../src/env/log.ts';
 import type { WriteReply } from '../../../src/gen/braid/data/v1/data.ts';
 import type { Error as RegionError } from '../../../src/gen/errorpb.ts';
 import type { KvPair } from '../../../src/gen/kvrpcpb.ts';
-import { StoreCounters } from '../../../src/region/counters.ts';
-import { DataKv } from '../../../src/server/service/data-kv.ts';
-import { Redirector } from '../../../src/server/service/redirector.ts';
-import { FakeNet } from '../client/fake-net.ts';
-import { CLUSTER, context, KvFixture, STORE } from './kv-fixture.ts';
+import { context, KvFixture } from './kv-fixture.ts';
 
 interface Answer {
   readonly regionError?: RegionError | undefined;
 }
 
 let store: KvFixture;
-let data: DataKv;
 
 beforeEach(async () => {
   store = await KvFixture.open({ isTold: false });
-  const { clock, engine, cluster } = store;
-  const redirector = new Redirector({
-    clock,
-    redirects: { redirect: () => ({ type: 'none' }), counters: new StoreCounters() },
-    net: new FakeNet(clock),
-    log: SILENT_LOGGER,
-    resolve: () => Promise.reject(new Error('unknown')),
-    holdMs: 100,
-  });
-  const options = {
-    identity: { clusterId: CLUSTER, storeId: STORE },
-    clock,
-    engine,
-    backend: store,
-    cluster,
-    enableTtl: true,
-    keySizeMaxBytes: 16,
-    onDamage: () => undefined,
-  };
-  data = new DataKv(options, redirector);
+  const { clock } = store;
   await store.put('ended', 'v', clock.wallMs() - 5_000);
   await store.put('lives', 'v', clock.wallMs() + 60_000);
   await store.put('stays', 'v');
@@ -54,14 +29,14 @@ const getRaw = (key: Uint8Array) => store.ask('RawGet', { ...head, key });
 const getData = (...keys: Uint8Array[]) =>
   store.clock.settle(
     new Promise<{ readonly entries: readonly Pick<KvPair, 'key'>[] } & Answer>((resolve) =>
-      data.get({ context: context(), keys }, call, resolve),
+      store.kv.run('BraidGet', { context: context(), keys }, call, resolve),
     ),
   );
 const putIfAbsent = (key: Uint8Array) => {
   const condition = { is: { $case: 'absent' as const, value: true } };
   const op = { key, value: utf8('new'), delete: false, ttlMs: 0, expireAtMs: 0, condition };
   return store.clock.settle(
-    new Promise<WriteReply>((resolve) => data.write({ context: context(), ops: [op] }, call, resolve)),
+    new Promise<WriteReply>((resolve) => store.kv.run('BraidWrite', { context: context(), ops: [op] }, call, resolve)),
   );
 };
 const swap = (key: Uint8Array) =>

@@ -2,7 +2,7 @@
 import { intersectRanges, isEmptyRange } from '../../../base/key-range.ts';
 import { briefOf } from '../../../client/core/errors.ts';
 import { NO_CONTEXT } from '../request-context.ts';
-import type { Handler } from './raw-call.ts';
+import type { Handler } from '../call.ts';
 
 export const destroyRange: Handler<'UnsafeDestroyRange'> = ({ access, backend }, request, _call, respond, fail) => {
   const range = { start: request.startKey, end: request.endKey };

@@ -7,8 +7,8 @@ import { ChecksumAlgorithm, type KvPair } from '../../../gen/kvrpcpb.ts';
 import type { Region } from '../../../meta/region.ts';
 import type { Fail } from '../wire-access.ts';
 import { Crc64 } from './crc64.ts';
-import type { Handler } from './raw-call.ts';
-import { endedRanges } from './raw-route.ts';
+import type { Handler } from '../call.ts';
+import { endedRanges } from '../routes.ts';
 import { RequestRefused, type ScanView } from './scan-views.ts';
 
 /** A scan may not be cut short, so a larger result is refused as a whole. */
@@ -26,9 +26,6 @@ const bytesOf = (pairs: readonly { key: Uint8Array; value: Uint8Array }[]): numb
 
 export const scan: Handler<'RawScan'> = ({ access, backend, views }, request, call, respond, fail) => {
   const { context, startKey, endKey, limit, reverse, keyOnly } = request;
-  if (access.refuse(context, request.cf, fail)) {
-    return;
-  }
   // The upper bound of a reverse scan may be the region's end, which no key check lets pass.
   const keys = reverse ? [] : [startKey];
   access.read(context, call, { keys }, fail, (region) => {
@@ -52,9 +49,6 @@ export const scan: Handler<'RawScan'> = ({ access, backend, views }, request, ca
 
 export const scanRanges: Handler<'RawBatchScan'> = ({ access, backend, views }, request, call, respond, fail) => {
   const { context, ranges, eachLimit, keyOnly, reverse } = request;
-  if (access.refuse(context, request.cf, fail)) {
-    return;
-  }
   const keys = reverse ? [] : ranges.map((range) => range.startKey);
   access.read(context, call, { keys }, fail, (region) => {
     const works: ScanWork[] = [];
@@ -86,9 +80,6 @@ export const scanRanges: Handler<'RawBatchScan'> = ({ access, backend, views }, 
 
 export const checksum: Handler<'RawChecksum'> = ({ access, views }, request, call, respond, fail) => {
   const { context, ranges, algorithm } = request;
-  if (access.refuse(context, '', fail)) {
-    return;
-  }
   if (algorithm !== ChecksumAlgorithm.Crc64_Xor) {
     fail(undefined, `unknown checksum algorithm ${String(algorithm)}, only Crc64_Xor is supported`);
     return;

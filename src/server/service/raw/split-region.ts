@@ -4,13 +4,10 @@ import { encodeErrorBoundaries, withEncodedBoundaries } from '../../../codec/enc
 import { toWireRegionError } from '../../../codec/error-wire.ts';
 import { toWireRegion } from '../../../codec/meta-wire.ts';
 import { headerOf, NO_CONTEXT } from '../request-context.ts';
-import type { Handler } from './raw-call.ts';
+import type { Handler } from '../call.ts';
 
 export const splitRegion: Handler<'SplitRegion'> = ({ access, backend }, request, _call, respond, fail) => {
   const { context } = request;
-  if (access.refuse(context, '', fail)) {
-    return;
-  }
   const given = request.splitKeys.length > 0 ? request.splitKeys : [request.splitKey];
   const keys = [...given]
     .sort(compareBytes)

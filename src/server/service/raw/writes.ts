@@ -1,26 +1,23 @@
 /** Raw writes. Each becomes one request to the raftstore, which carries it out as a whole or not at all. */
 import { EMPTY_BYTES } from '../../../base/bytes.ts';
 import type { WriteOp } from '../../../codec/command.ts';
-import type { Handler } from './raw-call.ts';
+import type { Handler } from '../call.ts';
 
 // A reply to a write says only what went wrong, so `answer` takes success as well: no obstacle and no text.
 
-export const put: Handler<'RawPut'> = ({ access, times }, request, call, _respond, answer) => {
+export const put: Handler<'RawPut'> = ({ access }, request, call, _respond, answer) => {
   const { context, key, value, ttl } = request;
+  const expireAtMs = access.expiryOf(ttl * 1000);
   if (
-    !access.refuse(context, request.cf, answer) &&
-    !access.refuseText(access.keyProblem(key) ?? times.problemOf(ttl), answer) &&
+    !access.refuseText(access.keyProblem(key) ?? access.expiryProblem(expireAtMs), answer) &&
     !access.refuseUntimed({ hasTtl: ttl !== 0 }, answer)
   ) {
-    access.write(context, call, [{ type: 'put', key, value, expireAtMs: times.expiryOf(ttl) }], answer);
+    access.write(context, call, [{ type: 'put', key, value, expireAtMs }], answer);
   }
 };
 
-export const putPairs: Handler<'RawBatchPut'> = ({ access, times }, request, call, _respond, answer) => {
+export const putPairs: Handler<'RawBatchPut'> = ({ access }, request, call, _respond, answer) => {
   const { context, pairs, ttls } = request;
-  if (access.refuse(context, request.cf, answer)) {
-    return;
-  }
   let problem: string | undefined;
   if (pairs.length === 0) {
     problem = 'the batch has no pairs';
@@ -30,8 +27,9 @@ export const putPairs: Handler<'RawBatchPut'> = ({ access, times }, request, cal
   const ops: WriteOp[] = [];
   for (const [i, { key, value }] of pairs.entries()) {
     const ttl = ttls[ttls.length === 1 ? 0 : i] ?? 0;
-    problem ??= access.keyProblem(key) ?? times.problemOf(ttl);
-    ops.push({ type: 'put', key, value, expireAtMs: times.expiryOf(ttl) });
+    const expireAtMs = access.expiryOf(ttl * 1000);
+    problem ??= access.keyProblem(key) ?? access.expiryProblem(expireAtMs);
+    ops.push({ type: 'put', key, value, expireAtMs });
   }
   const hasTtl = ttls.some((ttl) => ttl !== 0);
   if (!access.refuseText(problem, answer) && !access.refuseUntimed({ hasTtl }, answer)) {
@@ -39,16 +37,13 @@ export const putPairs: Handler<'RawBatchPut'> = ({ access, times }, request, cal
   }
 };
 
-export const deleteKey: Handler<'RawDelete'> = ({ access }, { context, key, cf }, call, _respond, answer) => {
-  if (!access.refuse(context, cf, answer) && !access.refuseText(access.keyProblem(key), answer)) {
+export const deleteKey: Handler<'RawDelete'> = ({ access }, { context, key }, call, _respond, answer) => {
+  if (!access.refuseText(access.keyProblem(key), answer)) {
     access.write(context, call, [{ type: 'delete', key }], answer);
   }
 };
 
-export const deleteKeys: Handler<'RawBatchDelete'> = ({ access }, { context, keys, cf }, call, _respond, answer) => {
-  if (access.refuse(context, cf, answer)) {
-    return;
-  }
+export const deleteKeys: Handler<'RawBatchDelete'> = ({ access }, { context, keys }, call, _respond, answer) => {
   let problem = keys.length === 0 ? 'the batch has no keys' : undefined;
   const ops: WriteOp[] = [];
   for (const key of keys) {
@@ -61,17 +56,15 @@ export const deleteKeys: Handler<'RawBatchDelete'> = ({ access }, { context, key
 };
 
 export const deleteRange: Handler<'RawDeleteRange'> = ({ access }, request, call, _respond, answer) => {
-  const { context, startKey, endKey, cf } = request;
-  if (!access.refuse(context, cf, answer)) {
-    access.deleteRange(context, call, { start: startKey, end: endKey }, answer);
-  }
+  const { context, startKey, endKey } = request;
+  access.deleteRange(context, call, { start: startKey, end: endKey }, answer);
 };
 
-export const compareAndSwap: Handler<'RawCompareAndSwap'> = ({ access, times }, request, call, respond, fail) => {
+export const compareAndSwap: Handler<'RawCompareAndSwap'> = ({ access }, request, call, respond, fail) => {
   const { context, key, value, ttl } = request;
+  const expireAtMs = access.expiryOf(ttl * 1000);
   if (
-    access.refuse(context, request.cf, fail) ||
-    access.refuseText(access.keyProblem(key) ?? times.problemOf(ttl), fail) ||
+    access.refuseText(access.keyProblem(key) ?? access.expiryProblem(expireAtMs), fail) ||
     access.refuseUntimed({ hasTtl: ttl !== 0, hasCondition: true }, fail)
   ) {
     return;
@@ -81,9 +74,9 @@ export const compareAndSwap: Handler<'RawCompareAndSwap'> = ({ access, times }, 
     key,
     expected: request.previousNotExist ? undefined : request.previousValue,
     value: request.delete ? EMPTY_BYTES : value,
-    expireAtMs: request.delete ? 0 : times.expiryOf(ttl),
+    expireAtMs: request.delete ? 0 : expireAtMs,
     deletes: request.delete,
-    nowMs: times.nowMs(),
+    nowMs: access.nowMs(),
   };
   access.write(context, call, [op], (regionError, error, written) => {
     const [result] = written?.results ?? [];

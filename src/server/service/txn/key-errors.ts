@@ -38,6 +38,8 @@ const NO_TEXT = { retryable: '', abort: '' } as const;
 
 export const aborted = (reason: string): WireKeyError => ({ retryable: '', abort: reason });
 
+export const abortsOf = (reason: string): WireKeyError[] => (reason === '' ? [] : [aborted(reason)]);
+
 export const toWireLock = (lock: LockInfo): WireLockInfo => ({
   primaryLock: lock.primary,
   lockVersion: String(lock.startTs),

@@ -11,7 +11,7 @@ import {
   WakeUpMode,
 } from '../../../gen/kvrpcpb.ts';
 import { amountOf, NO_SHARED_LOCKS } from './commands.ts';
-import type { Handler, TxnCall } from './txn-call.ts';
+import type { Handler, TxnFailed } from './txn-call.ts';
 
 /** As in TiKV. After this time the client checks whether the holder is alive, and asks again. */
 const WAIT_MS_MAX = 1_000;
@@ -45,12 +45,12 @@ function replyOf(request: PessimisticLockRequest, keys: readonly AcquiredKey[]):
   };
 }
 
-export const failedLock: TxnCall<'PessimisticLock'>['failed'] = (regionError, errors, request) => ({
+export const failedLock: TxnFailed<'PessimisticLock'> = (regionError, errors, request) => ({
   regionError,
   errors,
   values: [],
   notFounds: [],
-  results: request !== undefined && isForced(request) && errors.length > 0 ? request.mutations.map(() => FAILED) : [],
+  results: isForced(request) && errors.length > 0 ? request.mutations.map(() => FAILED) : [],
 });
 
 export const pessimisticLock: Handler<'PessimisticLock'> = (request, exchange) => {

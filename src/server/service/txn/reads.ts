@@ -2,7 +2,13 @@
 import { EMPTY_BYTES } from '../../../base/bytes.ts';
 import { isEmptyRange } from '../../../base/key-range.ts';
 import type { EntryAt, GetAt, ReadOptions, ScanAt } from '../../../codec/txn-request.ts';
-import { IsolationLevel, type ReadContext, type VersionedPair } from '../../../gen/kvrpcpb.ts';
+import {
+  IsolationLevel,
+  type KeyError,
+  type ReadContext,
+  type ScanResponse,
+  type VersionedPair,
+} from '../../../gen/kvrpcpb.ts';
 import { toWireKeyError, toWireLock } from './key-errors.ts';
 import type { Handler } from './txn-call.ts';
 
@@ -29,6 +35,13 @@ const pairOf = ({ key, found, error }: EntryAt, request: GetAt | ScanAt, needCom
   key,
   value: found?.value ?? EMPTY_BYTES,
   commitTs: needCommitTs && found !== undefined ? String(found.commitTs) : '0',
+});
+
+/** Some clients look for the error in the reply, and some in its pairs. */
+export const failedPairs = (regionError: ScanResponse['regionError'], [error]: KeyError[]): ScanResponse => ({
+  regionError,
+  error,
+  pairs: error === undefined ? [] : [{ error, key: EMPTY_BYTES, value: EMPTY_BYTES, commitTs: '0' }],
 });
 
 export const get: Handler<'Get'> = (wire, exchange) => {

@@ -1,16 +1,13 @@
-/** What a transactional call of TiKV's protocol consists of. The calls are listed in `txn-calls.ts`. */
-import type {
-  TransactionalCase,
-  TransactionalReplies,
-  TransactionalRequests,
-} from '../../../codec/batch/transactional.ts';
-import type { TxnCallOptions, TxnRequest, TxnResults } from '../../../codec/txn-request.ts';
+/** What the transactional calls of TiKV's clients share: key errors, encoded region boundaries and unknown outcomes. */
+import type { TxnCallOptions, TxnRequest, TxnResponse, TxnResults } from '../../../codec/txn-request.ts';
 import type { Error as WireRegionError } from '../../../gen/errorpb.ts';
 import type { KeyError } from '../../../gen/kvrpcpb.ts';
-import type { UnaryMethod } from '../../../rpc/method.ts';
-import type { Route } from '../redirector.ts';
-import type { RequestType } from '../request-metrics.ts';
-import type { CallInfo, Respond, WireAccess } from '../wire-access.ts';
+import { type CallInfo, failWith, type WireAccess } from '../wire-access.ts';
+import { encodeErrorBoundaries } from '../../../codec/encoded-key.ts';
+import type { RegionRefusal } from '../../../kv/txn/txn-backend.ts';
+import type { Call, CallName, Replies, Requests } from '../call.ts';
+import { headerOf, NO_CONTEXT } from '../request-context.ts';
+import { abortsOf, toWireKeyError } from './key-errors.ts';
 
 /** One call in progress. Its handler must answer exactly once, through `ask`, `respond`, `refuse` or `fail`. */
 export interface Exchange<Reply> {
@@ -29,41 +26,49 @@ export interface Exchange<Reply> {
   fail(regionError: WireRegionError | undefined, error: string): void;
 }
 
-export type Handler<Name extends TransactionalCase> = (
-  request: TransactionalRequests[Name],
-  exchange: Exchange<TransactionalReplies[Name]>,
-) => void;
+export type Handler<Name extends CallName> = (request: Requests[Name], exchange: Exchange<Replies[Name]>) => void;
 
-export interface TxnCall<Name extends TransactionalCase> {
-  /** The unary form. Its name also decides which role the command needs in the batch stream. */
-  readonly method: UnaryMethod<TransactionalRequests[Name], TransactionalReplies[Name]>;
-  readonly metric: RequestType;
-  /** Where the request belongs if its client's region is out of date. Calls without a route are never redirected. */
-  readonly route?: Route<TransactionalRequests[Name]>;
-  readonly failed: (
-    regionError: WireRegionError | undefined,
-    errors: KeyError[],
-    request?: TransactionalRequests[Name],
-  ) => TransactionalReplies[Name];
-  readonly run: Handler<Name>;
-}
+export type TxnFailed<Name extends CallName> = (
+  regionError: WireRegionError | undefined,
+  errors: KeyError[],
+  request: Requests[Name],
+) => Replies[Name];
 
-export type TxnCallTable = { readonly [Name in TransactionalCase]: TxnCall<Name> };
-
-/** Executes transactional calls. Every call is answered exactly once, possibly before `run` returns. */
-export interface TxnCalls {
-  run<Name extends TransactionalCase>(
-    name: Name,
-    request: TransactionalRequests[Name],
-    call: CallInfo,
-    respond: Respond<TransactionalReplies[Name]>,
-  ): void;
-}
+/** Returns the columns of a transactional call's row. */
+export const txnCall = <Name extends CallName>(
+  handler: Handler<Name>,
+  failed: TxnFailed<NoInfer<Name>>,
+): Pick<Call<Name>, 'failed' | 'isWithheld' | 'run'> => ({
+  failed: (regionError, error, wire) =>
+    failed(regionError && encodeErrorBoundaries(regionError), abortsOf(error), wire),
+  isWithheld: isUndetermined,
+  run: ({ access, txn }, wire, call, respond, fail) =>
+    handler(wire, {
+      access,
+      call,
+      respond,
+      fail,
+      refuse: (reason) => fail(undefined, reason),
+      ask: (request, replyOf, options) => {
+        const header = headerOf(wire.context ?? NO_CONTEXT, call.nowMs, call.timeoutMs);
+        void txn.run(header, request, options).then((response: TxnResponse | RegionRefusal) => {
+          if (response.type === 'failed') {
+            const errors = response.errors.map((error) => toWireKeyError(error, request));
+            respond(failed(undefined, errors, wire));
+          } else if (response.type === 'refused') {
+            failWith(response.error, fail);
+          } else {
+            respond(replyOf(response as Parameters<typeof replyOf>[0]));
+          }
+        });
+      },
+    }),
+});
 
 /**
  * Whether a reply says that the command may or may not have been applied. Most clients take every region error for "not applied",
  * and could then report a committed transaction as failed. Such a call must fail like a lost connection instead: the client
  * repeats the command, which is safe, and remembers that its outcome is unknown if the repetition fails too.
  */
-export const isUndetermined = (reply: { readonly regionError?: WireRegionError | undefined }): boolean =>
+const isUndetermined = (reply: { readonly regionError?: WireRegionError | undefined }): boolean =>
   reply.regionError?.undeterminedResult !== undefined;

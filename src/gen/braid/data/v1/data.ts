@@ -44,6 +44,8 @@ export interface Entry {
 export interface GetRequest {
   context?: Context | undefined;
   keys: Uint8Array[];
+  /** Values stay empty. Stores before 0.10.0 ignore it. */
+  keysOnly?: boolean | undefined;
 }
 
 export interface GetReply {
@@ -429,7 +431,7 @@ export const Entry: MessageFns<Entry> = {
 };
 
 function createBaseGetRequest(): GetRequest {
-  return { context: undefined, keys: [] };
+  return { context: undefined, keys: [], keysOnly: undefined };
 }
 
 export const GetRequest: MessageFns<GetRequest> = {
@@ -439,6 +441,9 @@ export const GetRequest: MessageFns<GetRequest> = {
     }
     for (const v of message.keys) {
       writer.uint32(18).bytes(v!);
+    }
+    if (message.keysOnly !== undefined) {
+      writer.uint32(24).bool(message.keysOnly);
     }
     return writer;
   },
@@ -470,6 +475,14 @@ export const GetRequest: MessageFns<GetRequest> = {
             }
 
             message.keys.push(reader.bytes());
+            continue;
+          }
+          case 3: {
+            if (tag !== 24) {
+              break;
+            }
+
+            message.keysOnly = reader.bool();
             continue;
           }
         }

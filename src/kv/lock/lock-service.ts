@@ -1,10 +1,7 @@
 /** Passes the requests of `db.lock` and `db.election` to the lock of their key. */
-import { copyBytes, toLatin1 } from '../../../base/bytes.ts';
-import { FREE_LOCK, type LockRecord } from '../../../codec/lock-record.ts';
-import type { LockReply, LockRequest } from '../../../gen/braid/data/v1/data.ts';
-import { type CallInfo, type Fail, type KvOptions, type Respond, WireAccess } from '../wire-access.ts';
-import { requestProblem } from './claims.ts';
-import { failedLock, type LockHost, ServedLock } from './served-lock.ts';
+import { copyBytes, toLatin1 } from '../../base/bytes.ts';
+import { FREE_LOCK, type LockRecord } from '../../codec/lock-record.ts';
+import { type LockHost, type LockOutcome, type LockRequest, ServedLock } from './served-lock.ts';
 
 /** The records of this many held locks are remembered, which saves their release a read. */
 const REMEMBERED_MAX = 1_024;
@@ -12,26 +9,17 @@ const REMEMBERED_CHARS_MAX = 4_096;
 
 export class LockService {
   readonly #host: LockHost;
-  readonly #access: WireAccess;
   readonly #served = new Map<string, ServedLock>();
   /** Oldest first. */
   readonly #remembered = new Map<string, LockRecord>();
 
-  constructor(options: KvOptions, kv: LockHost['kv']) {
-    this.#host = { clock: options.clock, cluster: options.cluster, kv };
-    this.#access = new WireAccess(options);
+  constructor(host: LockHost) {
+    this.#host = host;
   }
 
-  serve(request: LockRequest, call: CallInfo, respond: Respond<LockReply>): void {
-    const access = this.#access;
-    const fail: Fail = (regionError, error) => respond(failedLock(regionError, error));
-    if (
-      !access.refuse(request.context, '', fail) &&
-      !access.refuseText(access.keyProblem(request.key) ?? requestProblem(request), fail) &&
-      !access.refuseUntimed({ hasTtl: true }, fail)
-    ) {
-      this.#lockOf(request.key).serve(request, call, respond);
-    }
+  /** The request must have passed `requestProblem`. */
+  serve(request: LockRequest, respond: (outcome: LockOutcome) => void): void {
+    this.#lockOf(request.key).serve(request, respond);
   }
 
   #lockOf(key: Uint8Array): ServedLock {

@@ -6,10 +6,18 @@ import {
   CLAIM_VALUE_BYTES_MAX,
   CLAIMS_MAX,
   isAlive,
-} from '../../../codec/lock-record.ts';
-import type { LockRequest, NewClaim } from '../../../gen/braid/data/v1/data.ts';
+} from '../../codec/lock-record.ts';
 
-export type ClaimChange = Pick<LockRequest, 'added' | 'renewed' | 'removed'>;
+export interface NewClaim extends Omit<Claim, 'expiresAt'> {
+  /** If false, the claim is added only to a free lock. */
+  readonly waits: boolean;
+}
+
+export interface ClaimChange {
+  readonly added: readonly NewClaim[];
+  readonly renewed: readonly string[];
+  readonly removed: readonly string[];
+}
 
 export const changesClaims = ({ added, renewed, removed }: ClaimChange): boolean =>
   added.length + renewed.length + removed.length > 0;
@@ -29,7 +37,7 @@ function claimProblem({ id, ttlMs, value = '' }: NewClaim, owner: string): strin
 }
 
 /** Returns why a request is invalid. It must be refused before it is combined with others, whose write it could make fail. */
-export function requestProblem({ owner, added }: LockRequest): string | undefined {
+export function requestProblem({ owner, added }: ClaimChange & { readonly owner: string }): string | undefined {
   if (![owner, ...added.map(({ id }) => id)].every((id) => ID.test(id))) {
     return 'the owner and the ids of claims must have 1 to 128 printable ASCII characters, without quotes or backslashes';
   }

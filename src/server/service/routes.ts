@@ -2,31 +2,28 @@
  * Which keys a request means, and how it is cut at the borders of the region that its client had in mind: the region
  * that carries it out now may reach further, and a scan would return what the client looks for in the next one as well.
  */
-import { compareBytes } from '../../../base/bytes.ts';
-import { isBeforeEnd, type KeyRange } from '../../../base/key-range.ts';
-import type { KeyRange as WireKeyRange } from '../../../gen/kvrpcpb.ts';
-import { keysOf, type Route, uncut } from '../redirector.ts';
-import type { RawRequests } from './raw-call.ts';
+import { compareBytes } from '../../base/bytes.ts';
+import { isBeforeEnd, type KeyRange } from '../../base/key-range.ts';
+import type { KeyRange as WireKeyRange } from '../../gen/kvrpcpb.ts';
+import type { Route } from './redirector.ts';
+import type { Requests } from './call.ts';
 
 type KeysIn<Request> = (request: Request) => readonly Uint8Array[];
 
-export const readsKeys = <Request>(keysIn: KeysIn<Request>): Route<Request> => ({
+export const readsKeys = <Request>(keysIn: KeysIn<NoInfer<Request>>): Route<Request> => ({
   isWrite: false,
-  span: (request) => keysOf(keysIn(request)),
-  cut: uncut,
+  span: (request) => ({ type: 'keys', keys: keysIn(request) }),
 });
 
-export const writesKeys = <Request>(keysIn: KeysIn<Request>): Route<Request> => ({
+export const writesKeys = <Request>(keysIn: KeysIn<NoInfer<Request>>): Route<Request> => ({
   isWrite: true,
-  span: (request) => keysOf(keysIn(request)),
-  cut: uncut,
+  span: (request) => ({ type: 'keys', keys: keysIn(request) }),
 });
 
 /** A range is deleted as a whole or not at all. */
 export const writesRange = <Request extends WireKeyRange>(): Route<Request> => ({
   isWrite: true,
   span: ({ startKey, endKey }) => ({ type: 'ranges', ranges: [{ start: startKey, end: endKey }] }),
-  cut: uncut,
 });
 
 export const scansRange = <Request extends WireKeyRange & { readonly reverse: boolean }>(): Route<Request> => ({
@@ -39,7 +36,7 @@ export const scansRange = <Request extends WireKeyRange & { readonly reverse: bo
   cut: (request, within) => ({ ...request, endKey: cutScan(request.endKey, request.reverse, within) }),
 });
 
-export const scansRanges: Route<RawRequests['RawBatchScan']> = {
+export const scansRanges: Route<Requests['RawBatchScan']> = {
   isWrite: false,
   span: ({ ranges, reverse }) => ({
     type: 'scans',
@@ -55,7 +52,7 @@ export const scansRanges: Route<RawRequests['RawBatchScan']> = {
   }),
 };
 
-export const sumsRanges: Route<RawRequests['RawChecksum']> = {
+export const sumsRanges: Route<Requests['RawChecksum']> = {
   isWrite: false,
   span: ({ ranges }) => ({
     type: 'scans',

@@ -1,0 +1,198 @@
+/** The handlers of braid's own reads and writes. They have revisions and expiry to the millisecond, which the raw API lacks. */
+import { EMPTY_BYTES, toLatin1 } from '../../base/bytes.ts';
+import type { Expectation, WriteOp } from '../../codec/command.ts';
+import type { DataValue } from '../../codec/data-value.ts';
+import type { Condition, DeletedPart, Entry, Previous, WriteOp as WireOp } from '../../gen/braid/data/v1/data.ts';
+import { firstPart } from '../../kv/first-part.ts';
+import { ADJUSTMENT_LEVEL, STAMPED_LEVEL } from '../../meta/feature-level.ts';
+import { NO_ADJUSTMENTS } from '../../region/write/adjust.ts';
+import type { WireAccess } from './wire-access.ts';
+import { FULL_RANGE } from '../../base/key-range.ts';
+import type { Handler } from './call.ts';
+
+const NO_REVISION = '0';
+
+export const entryOf = (key: Uint8Array, { value, expireAtMs, revision }: DataValue, keysOnly = false): Entry => ({
+  key,
+  value: keysOnly ? EMPTY_BYTES : value,
+  expireAtMs,
+  revision: String(revision),
+});
+
+export const get: Handler<'BraidGet'> = ({ access }, { context, keys, keysOnly }, call, respond, fail) =>
+  access.get(context, call, keys, fail, (values) => {
+    const entries: Entry[] = [];
+    values.forEach((value, i) => value && entries.push(entryOf(keys[i] as Uint8Array, value, keysOnly)));
+    respond({ error: '', entries, nowMs: access.nowMs() });
+  });
+
+export const versions: Handler<'BraidVersions'> = ({ access, backend }, { storeId, regionIds }, _call, respond) => {
+  const regions = storeId === access.storeId ? (backend.regionsIn?.(FULL_RANGE) ?? []) : [];
+  const known = new Map<number, number>([...regions].map(({ id, epoch }) => [id, epoch.version]));
+  respond({ versions: regionIds.map((id) => known.get(id) ?? 0) });
+};
+
+export const write: Handler<'BraidWrite'> = ({ access, cluster }, { context, ops }, call, respond, fail) => {
+  const isStamped = cluster.featureLevel >= STAMPED_LEVEL;
+  const hasTtl = ops.some((op) => !op.delete && op.ttlMs !== 0);
+  const hasCondition = ops.some(({ condition }) => condition !== undefined);
+  const hasRevision = ops.some(({ condition }) => condition?.is?.$case === 'revision');
+  if (
+    access.refuseText(writeProblem(access, ops, isStamped), fail) ||
+    access.refuseUntimed({ hasTtl, hasCondition, hasRevision }, fail)
+  ) {
+    return;
+  }
+  const nowMs = access.nowMs();
+  const commands = isStamped ? toStamped(ops, nowMs) : ops.map((op) => toCommand(op, nowMs));
+  access.write(context, call, commands, (regionError, error, done) => {
+    if (done === undefined) {
+      fail(regionError, error);
+      return;
+    }
+    let written = true;
+    const previous: Previous[] = [];
+    for (const [i, result] of done.results.entries()) {
+      if (result.type === 'checked' || result.type === 'compared') {
+        written &&= result.type === 'checked' ? result.holds : result.swapped;
+        const { key } = commands[i] as Extract<WriteOp, { type: 'check' | 'compare-and-swap' }>;
+        previous.push(
+          result.previous === undefined ? { exists: false } : { exists: true, entry: entryOf(key, result.previous) },
+        );
+      }
+    }
+    respond({ error: '', written, revision: written ? String(done.commitTs) : NO_REVISION, previous });
+  });
+};
+
+export const adjust: Handler<'BraidAdjust'> = (
+  { access, cluster },
+  { context, key, by, ttlMs },
+  call,
+  respond,
+  fail,
+) => {
+  const nowMs = access.nowMs();
+  const expireAtMs = endOf({ ttlMs, expireAtMs: 0 }, nowMs);
+  const op: WriteOp =
+    by === undefined ? { type: 'touch', key, expireAtMs, nowMs } : { type: 'increment', key, expireAtMs, nowMs, by };
+  if (
+    access.refuseUntimed({ hasTtl: ttlMs !== 0, hasCondition: true }, fail) ||
+    access.refuseText(cluster.featureLevel < ADJUSTMENT_LEVEL ? NO_ADJUSTMENTS : undefined, fail) ||
+    access.refuseText(access.keyProblem(key) ?? access.expiryProblem(expireAtMs), fail)
+  ) {
+    return;
+  }
+  access.write(context, call, [op], (regionError, error, done) => {
+    const result = done?.results[0];
+    if (result?.type === 'adjusted') {
+      respond({ error: '', unchanged: '', count: result.count, revision: String(done?.commitTs) });
+    } else if (result?.type === 'not-adjusted') {
+      respond({ error: '', unchanged: result.reason, count: 0, revision: NO_REVISION });
+    } else {
+      fail(regionError, error);
+    }
+  });
+};
+
+export const deleteRange: Handler<'BraidDeleteRange'> = ({ access, engine }, request, call, respond, fail) => {
+  const { context, startKey, endKey, keysMax } = request;
+  const remove = (end: Uint8Array, deleted: DeletedPart | undefined): void =>
+    access.deleteRange(context, call, { start: startKey, end }, (regionError, error, done) =>
+      done === undefined
+        ? fail(regionError, error)
+        : respond({ error: '', written: true, revision: String(done.commitTs), previous: [], deleted }),
+    );
+  if (keysMax === 0) {
+    remove(endKey, undefined);
+    return;
+  }
+  access.read(context, call, { keys: [] }, fail, () => {
+    firstPart(engine, { start: startKey, end: endKey }, keysMax).then(
+      ({ resumeKey, keys }) => remove(resumeKey ?? endKey, { resumeKey: resumeKey ?? EMPTY_BYTES, keys }),
+      (failure: unknown) => fail(access.readFailure(failure), ''),
+    );
+  });
+};
+
+function writeProblem(access: WireAccess, ops: readonly WireOp[], isStamped: boolean): string | undefined {
+  if (ops.length > 1 && new Set(ops.map(({ key }) => toLatin1(key))).size < ops.length) {
+    return 'two operations of the request have the same key';
+  }
+  let problem = ops.length === 0 ? 'the request has no operations' : undefined;
+  for (const op of ops) {
+    problem ??= access.keyProblem(op.key) ?? conditionProblem(op.condition, isStamped || ops.length === 1);
+    if (!op.delete) {
+      problem ??=
+        op.ttlMs !== 0 && op.expireAtMs !== 0
+          ? 'an operation has both a time to live and an expiry time'
+          : access.expiryProblem(endOf(op, access.nowMs()));
+    }
+  }
+  return problem;
+}
+
+/** @param isDecidable false if entries can say one condition only, and the request has several operations */
+function conditionProblem(condition: Condition | undefined, isDecidable: boolean): string | undefined {
+  if (condition === undefined) {
+    return undefined;
+  }
+  const { is } = condition;
+  if (is === undefined || (is.$case === 'absent' && !is.value)) {
+    return 'a condition is empty';
+  }
+  if (is.$case === 'revision' && is.value === NO_REVISION) {
+    return 'a condition has the revision 0, which means that the value has no revision: compare the value instead';
+  }
+  return isDecidable
+    ? undefined
+    : 'a conditional request is limited to one operation until every process of the cluster has been upgraded';
+}
+
+const endOf = ({ ttlMs, expireAtMs }: Pick<WireOp, 'ttlMs' | 'expireAtMs'>, nowMs: number): number =>
+  ttlMs === 0 ? expireAtMs : nowMs + ttlMs;
+
+function expectationOf({ is }: Condition): Expectation {
+  switch (is?.$case) {
+    case 'value':
+      return { type: 'value', value: is.value };
+    case 'revision':
+      return { type: 'revision', revision: BigInt(is.value) };
+    default:
+      return { type: 'absent' };
+  }
+}
+
+/** All conditions, then all operations. */
+function toStamped(ops: readonly WireOp[], nowMs: number): WriteOp[] {
+  const checks = ops.flatMap(({ key, condition }): WriteOp[] =>
+    condition === undefined ? [] : [{ type: 'check', key, expects: expectationOf(condition), nowMs }],
+  );
+  return [
+    ...checks,
+    ...ops.map(
+      (op): WriteOp =>
+        op.delete
+          ? { type: 'delete', key: op.key }
+          : { type: 'put', key: op.key, value: op.value, expireAtMs: endOf(op, nowMs) },
+    ),
+  ];
+}
+
+/** For entries that every release reads. A value has no revision as long as those are written. */
+function toCommand(op: WireOp, nowMs: number): WriteOp {
+  const { key, value, condition } = op;
+  const expireAtMs = op.delete ? 0 : endOf(op, nowMs);
+  if (condition === undefined) {
+    return op.delete ? { type: 'delete', key } : { type: 'put', key, value, expireAtMs };
+  }
+  return {
+    type: 'compare-and-swap',
+    key,
+    expected: condition.is?.$case === 'value' ? condition.is.value : undefined,
+    value: op.delete ? EMPTY_BYTES : value,
+    expireAtMs,
+    deletes: op.delete,
+    nowMs,
+  };
+}

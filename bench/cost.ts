@@ -14,9 +14,11 @@ import { cutIntoRegions, regionsFlag } from './regions.ts';
 import { print } from './report.ts';
 import { interruption, scratchDirectory } from './scratch.ts';
 import { printCost } from './usage.ts';
+import { printPointCalls } from './point-calls.ts';
 
 interface CostFlags extends PlanFlags {
   readonly regions: number;
+  readonly calls?: true;
   readonly idle?: true;
   readonly stream?: true;
   readonly profiles?: string;
@@ -30,6 +32,12 @@ async function measure(cluster: BraidCluster, names: string[], flags: CostFlags,
   const target = new BraidTarget(db);
   await cutIntoRegions(cluster.pd, data, flags.regions);
   await preload(target, data, signal);
+  if (flags.calls === true) {
+    for (const callers of plan.clients) {
+      await printPointCalls(cluster, db, { callers, durationMs: plan.durationMs, signal });
+    }
+    return;
+  }
   if (flags.idle === true) {
     const rest = async (what: string): Promise<void> => {
       await pause(plan.warmupMs, undefined, { signal });
@@ -65,6 +73,7 @@ export function define(command: Command): void {
   command
     .argument('[workloads...]', 'put, get, scan, mixed; all of them without a name')
     .addOption(regionsFlag())
+    .option('--calls', 'compare each point call and option with the plain call; try --clients 64 --duration 1s')
     .option('--idle', 'no requests: what the regions cost by themselves')
     .option('--stream', 'with --idle: and what they cost once a stream records them all')
     .option('--profiles <directory>', 'leave a CPU profile of every server there')

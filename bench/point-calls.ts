@@ -19,8 +19,8 @@ function pointCalls(db: Braid, signal: AbortSignal): readonly PointCall[] {
     db.delete(key, { ifRevision: (await db.put(key, VALUE, { details })).revision ?? 1n });
   let fresh = 0;
   return [
-    ['put', 'put', (key) => db.put(key, VALUE)],
     ['put, signal and timeoutMs', 'put', (key) => db.put(key, VALUE, { signal, timeoutMs: 9_000 })],
+    ['put', 'put', (key) => db.put(key, VALUE)],
     ['put, ttlMs', 'put', (key) => db.put(key, VALUE, { ttlMs: 3_600_500 })],
     ['put, details', 'put', (key) => db.put(key, VALUE, { details })],
     ['put, ifAbsent', 'put', (key) => db.put(`${key}/${fresh++}`, VALUE, { ifAbsent: true })],

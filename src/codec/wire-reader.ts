@@ -80,6 +80,11 @@ export class WireReader {
     return tag;
   }
 
+  /** Reads the next tag only if it is this one, which must fit into one byte. */
+  skipTag(tag: number): boolean {
+    return this.#buf[this.#pos] === tag && this.tag() === tag;
+  }
+
   /** The low 32 bits of a varint, unsigned. */
   uint32(): number {
     const first = this.#buf[this.#pos];
@@ -145,7 +150,11 @@ export class WireReader {
 
   /** A view of the input. */
   bytes(): Uint8Array {
-    const end = this.sectionEnd();
+    return this.bytesBefore(this.sectionEnd());
+  }
+
+  /** Returns a view of the rest of the message that ends at `end`. It throws if a field has reached beyond that. */
+  bytesBefore(end: number): Uint8Array {
     const start = this.#pos;
     this.#pos = end;
     // Half the cost of subarray, which for Buffers runs through a subclass.

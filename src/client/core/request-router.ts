@@ -266,7 +266,9 @@ export class RequestRouter implements StoreConnOwner {
     const followers = entry.region.peers.filter(
       (peer) => peer !== entry.leader && isVoterRole(peer.role) && this.#poolOf(call).isAvailable(peer.storeId),
     );
-    return followers.length === 0 ? undefined : this.#env.rng.pick(followers);
+    // The reads of one message share a read index, so the reads of one turn go to the same follower.
+    const shared = followers.find(({ storeId }) => this.#poolOf(call).conn(storeId).isAboutToSend);
+    return shared ?? (followers.length === 0 ? undefined : this.#env.rng.pick(followers));
   }
 
   /** Returns a TLS error if the stores of all voters failed with one, because waiting does not fix that. */

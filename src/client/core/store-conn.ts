@@ -49,7 +49,8 @@ const RELEASED_MAX = 256;
 
 /**
  * When this many reads are queued for an idle store, they are sent before the event loop turn ends. Otherwise the client and the
- * store would never work in parallel. Writes stay together, because each message of writes costs a sync on every replica.
+ * store would never work in parallel. Writes stay together, because each message of writes costs a sync on every replica. So do
+ * follower reads, of which each message costs a read index.
  */
 const READS_AHEAD = 32;
 
@@ -150,6 +151,11 @@ export class StoreConn {
     return this.#state.type === 'open';
   }
 
+  /** Whether a message will leave in this turn of the event loop, which further calls can share. */
+  get isAboutToSend(): boolean {
+    return this.#queue.length > 0 && this.#flushScheduled && this.#hasRoom;
+  }
+
   get address(): string | undefined {
     return this.#address;
   }
@@ -171,7 +177,7 @@ export class StoreConn {
     this.#queue.forcePush(call);
     if (this.#state.type === 'open') {
       this.#scheduleFlush();
-      this.#readsInRow = call.isWrite ? 0 : this.#readsInRow + 1;
+      this.#readsInRow = call.isWrite || call.read === 'follower' ? 0 : this.#readsInRow + 1;
       if (this.#readsInRow >= READS_AHEAD && this.#busy === 0) {
         this.#flush();
       }

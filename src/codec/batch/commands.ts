@@ -25,7 +25,8 @@ import {
   WriteRequest,
 } from '../../gen/braid/data/v1/data.ts';
 import { braidTxnCall, braidTxnReply } from './braid-txn.ts';
-import { type CommandRow, generated } from './part-codec.ts';
+import { generated, pointRow } from './generated.ts';
+import type { CommandRow } from './part-codec.ts';
 import { kvsReply, pairsReply, rawGetReply, writeReply } from './replies.ts';
 import {
   rawBatchDeleteRequest,
@@ -37,7 +38,7 @@ import {
   rawPutRequest,
   rawScanRequest,
 } from './requests.ts';
-import { row, TRANSACTIONAL_COMMANDS } from './transactional.ts';
+import { TRANSACTIONAL_COMMANDS } from './transactional.ts';
 
 export type Command = NonNullable<BatchCommandsRequest_Request['cmd']>;
 export type Reply = NonNullable<BatchCommandsResponse_Response['cmd']>;
@@ -63,12 +64,12 @@ export const COMMANDS: Commands = {
     request: generated(GetHealthFeedbackRequest),
     reply: generated(GetHealthFeedbackResponse),
   },
-  RawCompareAndSwap: row(249, RawCASRequest, RawCASResponse),
+  RawCompareAndSwap: pointRow(249, RawCASRequest, RawCASResponse),
   BraidTxn: { field: 250, request: braidTxnCall, reply: braidTxnReply },
-  BraidWrite: row(251, WriteRequest, WriteReply),
-  BraidAdjust: row(252, AdjustRequest, AdjustReply),
-  BraidLock: row(253, LockRequest, LockReply),
-  BraidGet: row(254, GetRequest, GetReply),
+  BraidWrite: pointRow(251, WriteRequest, WriteReply),
+  BraidAdjust: pointRow(252, AdjustRequest, AdjustReply),
+  BraidLock: pointRow(253, LockRequest, LockReply),
+  BraidGet: pointRow(254, GetRequest, GetReply),
   Empty: {
     field: 255,
     request: generated(BatchCommandsEmptyRequest),

@@ -20,16 +20,4 @@ export interface CommandRow<Request, Reply> {
   readonly reply: PartCodec<Reply>;
 }
 
-export interface GeneratedMessage<T> {
-  // Method syntax on purpose: the generated writers and readers are narrower types of the same shape.
-  encode(message: T): { finish(): Uint8Array };
-  decode(input: Uint8Array): T;
-}
-
 export const unsized = (): number => 0;
-
-export const generated = <T>(message: GeneratedMessage<T>): PartCodec<T> => ({
-  read: (r) => message.decode(r.bytes()),
-  write: (w, value) => w.raw(message.encode(value).finish()),
-  sizeOf: unsized,
-});

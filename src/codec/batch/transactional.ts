@@ -1,8 +1,8 @@
 /** The transactional commands of the batch stream. They go through the generated code. */
 import * as kv from '../../gen/kvrpcpb.ts';
 import type { BatchCommandsRequest_Request, BatchCommandsResponse_Response } from '../../gen/tikvpb.ts';
-import { limitedInput } from '../request-limits.ts';
-import { type CommandRow, type GeneratedMessage, generated } from './part-codec.ts';
+import type { CommandRow } from './part-codec.ts';
+import { row } from './generated.ts';
 
 type Command = NonNullable<BatchCommandsRequest_Request['cmd']>;
 type Reply = NonNullable<BatchCommandsResponse_Response['cmd']>;
@@ -11,42 +11,6 @@ export type TransactionalCase = Exclude<
   Command['$case'],
   `Raw${string}` | 'GetHealthFeedback' | 'Empty' | `Braid${string}`
 >;
-
-interface GeneratedRequest<T> extends GeneratedMessage<T> {
-  decode(input: ReturnType<typeof limitedInput>): T;
-}
-
-/** Returns the number of list elements in a request. */
-const elementsOf = (request: object): number =>
-  Object.values(request).reduce((sum: number, field) => sum + (Array.isArray(field) ? field.length : 0), 0);
-
-/** Returns the length of all byte fields in a message. */
-function bytesIn(part: unknown): number {
-  if (typeof part !== 'object' || part === null) {
-    return 0;
-  }
-  return part instanceof Uint8Array
-    ? part.length
-    : Object.values(part).reduce((sum: number, field) => sum + bytesIn(field), 0);
-}
-
-/** Returns the row of a command that goes through the generated code, with the limits of a request. */
-export const row = <Request extends object, Response>(
-  field: number,
-  request: GeneratedRequest<Request>,
-  reply: GeneratedMessage<Response>,
-): CommandRow<Request, Response> => ({
-  field,
-  request: {
-    ...generated(request),
-    read: (r) => {
-      const message: Request & { readonly context?: object } = request.decode(limitedInput(r.bytes()));
-      r.countFields(elementsOf(message) + elementsOf(message.context ?? {}));
-      return message;
-    },
-  },
-  reply: { ...generated(reply), sizeOf: bytesIn },
-});
 
 export const TRANSACTIONAL_COMMANDS: {
   readonly [Case in TransactionalCase]: CommandRow<

@@ -288,7 +288,7 @@ export const CALLS: { readonly [Name in CallName]: Call<Name> } = {
   },
   // The cluster collects old values without being asked.
   GC: { method: m.kvGC, role: 'write', ...IGNORED },
-  BroadcastTxnStatus: { method: m.broadcastTxnStatus, role: 'write', ...IGNORED },
+  BroadcastTxnStatus: { method: m.broadcastTxnStatus, role: 'write', ...IGNORED, failed: () => ({}) },
   // The empty reply says that followers cannot serve stale reads at any timestamp.
   GetStoreSafeTS: { method: m.getStoreSafeTS, role: 'read', ...IGNORED },
   Flush: { method: m.kvFlush, ...PIPELINED },

@@ -546,10 +546,21 @@ describe('deadlines', () => {
     await put;
   });
 
+  test('an older store is offered each batched call once, and then gets its unary form', async () => {
+    const cluster = new FakeCluster();
+    const db = await open(cluster);
+    for (const key of ['a', 'b', 'c']) {
+      expect(await cluster.clock.drive(db.put(key, '1', { ifAbsent: true }))).toEqual({ written: true });
+      await cluster.clock.drive(db.update(key, () => '2'));
+    }
+    expect(cluster.batchSizes).toEqual([1, 1, 1]);
+    expect(cluster.received).toHaveLength(9);
+  });
+
   test('a store that answers a conditional write late is used again', async () => {
     const cluster = new FakeCluster();
     const db = await open(cluster);
-    await cluster.clock.drive(db.put('k', '1'));
+    await cluster.clock.drive(db.put('k', '1', { ifAbsent: true }));
     cluster.net.setReach('store1:1', 'frozen');
     const late = settle(cluster, db.put('x', 'y', { ifAbsent: true }));
     // Silent for a second, and for another one to a probe: from then on the store is avoided.

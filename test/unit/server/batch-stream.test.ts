@@ -272,7 +272,9 @@ describe('unary twins', () => {
       error: expect.stringContaining('not before its end') as string,
     });
     // Every method of the contract has a handler.
-    expect([...unary.keys(), tikvMethods.batchCommands.path].sort()).toEqual(
+    expect(
+      [...unary.keys(), tikvMethods.batchCommands.path].filter((path) => path.startsWith('/tikvpb.')).sort(),
+    ).toEqual(
       Object.values(tikvMethods)
         .map(({ path }) => path)
         .sort(),

@@ -10,6 +10,7 @@ import {
   type PrewriteRequest,
 } from '../../../gen/kvrpcpb.ts';
 import type { Assertion } from '../../../meta/txn.ts';
+import type { WireAccess } from '../wire-access.ts';
 import { toWireLock } from './key-errors.ts';
 import type { Handler } from './txn-call.ts';
 
@@ -46,7 +47,7 @@ const ACTIONS: Readonly<Record<StatusAction, Action>> = {
 export const amountOf = (text: string): number => Math.min(Number(text), Number.MAX_SAFE_INTEGER);
 
 /** Returns the mutations, or a sentence that says what is wrong with them. */
-function mutationsOf(request: PrewriteRequest): Mutation[] | string {
+function mutationsOf(request: PrewriteRequest, access: WireAccess): Mutation[] | string {
   const actions = request.forUpdateTs === '0' ? [] : request.pessimisticActions;
   if (request.forUpdateTs !== '0' && actions.length < request.mutations.length) {
     return 'a pessimistic prewrite needs one of pessimistic_actions for each mutation';
@@ -61,6 +62,10 @@ function mutationsOf(request: PrewriteRequest): Mutation[] | string {
     }
     if (op === undefined) {
       return `braid does not support operation ${wireOp} in a prewrite: use Put, Del, Lock, Insert or CheckNotExists`;
+    }
+    const problem = access.keyProblem(key);
+    if (problem !== undefined) {
+      return problem;
     }
     if (seen.size === seen.add(toLatin1(key)).size) {
       return `the key ${escapeKey(key)} occurs twice in the prewrite`;
@@ -79,7 +84,7 @@ function mutationsOf(request: PrewriteRequest): Mutation[] | string {
 }
 
 export const prewrite: Handler<'Prewrite'> = (request, exchange) => {
-  const mutations = mutationsOf(request);
+  const mutations = mutationsOf(request, exchange.access);
   if (typeof mutations === 'string') {
     exchange.refuse(mutations);
     return;

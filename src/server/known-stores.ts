@@ -6,6 +6,7 @@
  */
 import { readFile } from 'node:fs/promises';
 import { join } from 'node:path';
+import { Mutex } from 'async-mutex';
 import { isSafeId, storeId } from '../base/ids.ts';
 import type { StoreIdent } from '../codec/store-record.ts';
 import { type Clock, sleep } from '../env/clock.ts';
@@ -64,7 +65,7 @@ export class KnownStores {
   readonly #stores: Map<number, Store>;
   readonly #starts: Record<string, number>;
   #refreshing: Promise<void> | undefined;
-  #saving: Promise<void> = Promise.resolve();
+  readonly #saving = new Mutex();
   #savedText = '';
   readonly #closed = new AbortController();
 
@@ -132,12 +133,12 @@ export class KnownStores {
   /** Resolves when the file is no longer being written. */
   close(): Promise<void> {
     this.#closed.abort();
-    return this.#saving;
+    return this.#saving.waitForUnlock();
   }
 
   #save(): Promise<void> {
     const { dataDir, ident, featureLevel, maySave, log } = this.#options;
-    this.#saving = this.#saving.then(async () => {
+    return this.#saving.runExclusive(async () => {
       const saved: SavedStores = { featureLevel: featureLevel(), stores: this.all, starts: this.#starts };
       const text = JSON.stringify({
         format: FORMAT,
@@ -154,6 +155,5 @@ export class KnownStores {
         }
       }
     });
-    return this.#saving;
   }
 }

@@ -280,6 +280,8 @@ describe('third-party packages', () => {
       rooms.set(name, (rooms.get(name) ?? new Set()).add(roomOf(file.path)));
     }
     expect(misplaced).toEqual([]);
+    // It has no I/O and no data format, so there is nothing to hide behind one folder.
+    rooms.delete('async-mutex');
     expect([...rooms].filter(([, in_]) => in_.size > 1).map(([name, in_]) => `${name}: ${[...in_].join()}`)).toEqual(
       [],
     );

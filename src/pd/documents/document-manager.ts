@@ -2,6 +2,7 @@
  * Serializes changes of documents, placement rules and settings during one PD leadership. Each change is planned on the result of
  * all earlier ones, written, and then applied. Also runs the reconciler and wakes watchers.
  */
+import { Mutex } from 'async-mutex';
 import { assert } from '../../base/assert.ts';
 import type { Clock } from '../../env/clock.ts';
 import type { Auditor } from '../auditor.ts';
@@ -43,8 +44,8 @@ export class DocumentManager {
   readonly #placement: Placement;
   readonly #log: DocumentManagerOptions['log'];
   readonly #watchers = new Set<() => void>();
-  /** The chain of changes. Each change is planned on the result of the previous one. */
-  #changes: Promise<unknown> = Promise.resolve();
+  /** Each change is planned on the result of the previous one. */
+  readonly #changes = new Mutex();
   #isReconciling = false;
   #stopped = false;
 
@@ -64,15 +65,12 @@ export class DocumentManager {
 
   /** Resolves when all changes started so far have been written or have failed. */
   get settled(): Promise<unknown> {
-    return this.#changes;
+    return this.#changes.runExclusive(() => undefined);
   }
 
   /** Runs a change after all earlier ones. Other components also use it for changes to state that documents depend on. */
   inTurn<T>(run: () => Promise<T>): Promise<T> {
-    const done = this.#changes.then(run);
-    // The chain continues after a failure; the caller receives the error.
-    this.#changes = done.catch(() => undefined);
-    return done;
+    return this.#changes.runExclusive(run);
   }
 
   /**

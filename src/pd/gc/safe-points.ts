@@ -9,6 +9,7 @@
  *
  * A safe point is durable before anyone is told of it, so a region that becomes versioned later starts at or above it.
  */
+import { Mutex } from 'async-mutex';
 import { TRANSACTION_LEVEL } from '../../meta/feature-level.ts';
 import { earlierTs } from '../../meta/timestamp.ts';
 import type { LeaderContext } from '../leader-context.ts';
@@ -19,7 +20,7 @@ export class SafePoints {
   readonly #ctx: LeaderContext;
   readonly #timestamps: TimestampService;
   /** Changes run one at a time, so that the safe point cannot pass a service safe point that is being written. */
-  #lastChange: Promise<unknown> = Promise.resolve();
+  readonly #changes = new Mutex();
 
   constructor(ctx: LeaderContext, timestamps: TimestampService) {
     this.#ctx = ctx;
@@ -48,7 +49,7 @@ export class SafePoints {
 
   /** Raises the safe point, but not beyond the present or a service safe point. Returns the safe point that is then in effect. */
   advanceGcSafePoint(wanted: bigint): Promise<bigint> {
-    return this.#inTurn(async () => {
+    return this.#changes.runExclusive(async () => {
       await this.#dropExpired();
       const limit = earlierTs(this.#timestamps.latest, this.services[0]?.safePoint ?? wanted);
       const safePoint = earlierTs(wanted, limit);
@@ -78,7 +79,7 @@ export class SafePoints {
     ttlSeconds: number,
     safePoint: bigint,
   ): Promise<ServiceSafePoint | undefined> {
-    return this.#inTurn(async () => {
+    return this.#changes.runExclusive(async () => {
       const { log } = this.#ctx;
       await this.#dropExpired();
       if (ttlSeconds > 0 && safePoint >= this.gcSafePoint) {
@@ -89,12 +90,6 @@ export class SafePoints {
       }
       return this.services[0];
     });
-  }
-
-  #inTurn<T>(change: () => Promise<T>): Promise<T> {
-    const result = this.#lastChange.then(change);
-    this.#lastChange = result.catch(() => undefined);
-    return result;
   }
 
   /** Clients that die never drop their service safe points. */

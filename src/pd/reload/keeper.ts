@@ -1,4 +1,5 @@
 /** Runs the one reload of the cluster for one leadership: admits it, writes each step before it is taken, gives up on regions. */
+import { Mutex } from 'async-mutex';
 import { formatNumberOf } from '../../base/units.ts';
 import type { Clock } from '../../env/clock.ts';
 import type { KeyRange } from '../../base/key-range.ts';
@@ -27,7 +28,7 @@ export interface ReloadKeeperOptions {
 export class ReloadKeeper {
   readonly #options: ReloadKeeperOptions;
   /** Each change is planned on what the one before left. */
-  #changes: Promise<unknown> = Promise.resolve();
+  readonly #changes = new Mutex();
   #isAttending = false;
   #writtenMs: number;
 
@@ -61,7 +62,7 @@ export class ReloadKeeper {
 
   /** @param total regions that have the keys now */
   start(order: ReloadOrder, left: readonly KeyRange[], total: number): Promise<Result<ReloadJob>> {
-    return this.#inTurn(async () => {
+    return this.#changes.runExclusive(async () => {
       const busy = this.busy();
       if (busy !== undefined) {
         return refused(busy);
@@ -91,7 +92,7 @@ export class ReloadKeeper {
 
   /** No other region is taken away; the one whose turn it is comes back by itself. */
   cancel(author: Author): Promise<void> {
-    return this.#inTurn(async () => {
+    return this.#changes.runExclusive(async () => {
       const job = this.#running;
       if (job !== undefined) {
         const event = told(job, `was canceled after ${job.done} of ${job.total} regions`, author);
@@ -106,17 +107,19 @@ export class ReloadKeeper {
       return undefined;
     }
     this.#isAttending = true;
-    return this.#inTurn(async () => {
-      for (let job = this.#running; job !== undefined; job = this.#running) {
-        const next = this.#step(job);
-        if (next === undefined) {
-          return;
+    return this.#changes
+      .runExclusive(async () => {
+        for (let job = this.#running; job !== undefined; job = this.#running) {
+          const next = this.#step(job);
+          if (next === undefined) {
+            return;
+          }
+          await this.#write(next, eventsOf(job, next));
         }
-        await this.#write(next, eventsOf(job, next));
-      }
-    }).finally(() => {
-      this.#isAttending = false;
-    });
+      })
+      .finally(() => {
+        this.#isAttending = false;
+      });
   }
 
   /** What is to be written; undefined while the job waits. */
@@ -148,12 +151,6 @@ export class ReloadKeeper {
   async #write(job: ReloadJob, events: readonly EventInput[]): Promise<void> {
     await this.#options.auditor.change({ type: 'put-reload', job }, events);
     this.#writtenMs = this.#options.clock.monoMs();
-  }
-
-  #inTurn<T>(run: () => Promise<T>): Promise<T> {
-    const done = this.#changes.then(run);
-    this.#changes = done.catch(() => undefined);
-    return done;
   }
 }
 

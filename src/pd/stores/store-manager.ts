@@ -1,4 +1,5 @@
 /** Changes stores during one PD leadership: plans each change on the result of all earlier ones, writes it, then applies it. */
+import { Mutex } from 'async-mutex';
 import { assert } from '../../base/assert.ts';
 import type { StoreId } from '../../base/ids.ts';
 import type { Clock } from '../../env/clock.ts';
@@ -38,8 +39,8 @@ export class StoreManager {
   readonly #clock: StoreManagerOptions['clock'];
   readonly #auditor: Auditor;
   readonly #placement: Placement;
-  /** The chain of changes. They run in sequence, and each is planned on the result of the previous one. */
-  #changes: Promise<unknown> = Promise.resolve();
+  /** Changes run in sequence, and each is planned on the result of the previous one. */
+  readonly #changes = new Mutex();
 
   constructor(options: StoreManagerOptions) {
     this.#clock = options.clock;
@@ -49,7 +50,7 @@ export class StoreManager {
 
   /** Resolves when all changes so far have succeeded or failed. */
   async flush(): Promise<void> {
-    await this.#changes;
+    await this.#changes.runExclusive(() => undefined);
   }
 
   /** Registers a store that announces itself. `starts` is the number of its starts, including this one. */
@@ -188,9 +189,6 @@ export class StoreManager {
       this.#placement.cluster.applyStoreRecord(record, this.#clock.monoMs());
       return planned;
     };
-    const done = this.#changes.then(run);
-    // The chain continues after a failure; the caller receives the error.
-    this.#changes = done.catch(() => undefined);
-    return done;
+    return this.#changes.runExclusive(run);
   }
 }

@@ -1,4 +1,5 @@
 /** pdpb.PD/Tso and GetMinTS: timestamps in the order they were asked for, per stream. */
+import { Mutex } from 'async-mutex';
 import { RpcError, RpcStatus, type ServerCall } from '../../env/net.ts';
 import type { TsoRequest, TsoResponse } from '../../gen/pdpb.ts';
 import { LOGICAL_MAX } from '../../pd/tso/timestamp-oracle.ts';
@@ -25,7 +26,7 @@ function serve(context: ServiceContext, stream: TypedStream<TsoResponse, TsoRequ
   let halfClosed = false;
   let broken = false;
   // Answers leave in the order of the requests: each one starts when the one before is sent.
-  let last: Promise<void> = Promise.resolve();
+  const answers = new Mutex();
   const fail = (cause: unknown): void => {
     if (!broken) {
       broken = true;
@@ -39,19 +40,16 @@ function serve(context: ServiceContext, stream: TypedStream<TsoResponse, TsoRequ
       fail(new RpcError(RpcStatus.RESOURCE_EXHAUSTED, 'too many unanswered timestamp requests on one stream'));
       return;
     }
-    last = last
-      .then(async () => {
-        if (!broken) {
-          stream.send(await answer(context, request, call));
-        }
-      })
-      .catch(fail)
-      .then(() => {
-        waiting--;
-        if (halfClosed && waiting === 0 && !broken) {
-          stream.end();
-        }
-      });
+    void answers.runExclusive(async () => {
+      if (!broken) {
+        await answer(context, request, call)
+          .then((reply) => stream.send(reply))
+          .catch(fail);
+      }
+      if (--waiting === 0 && halfClosed && !broken) {
+        stream.end();
+      }
+    });
   };
   stream.onHalfClose = () => {
     halfClosed = true;

@@ -2,7 +2,7 @@
  * Sending and receiving region snapshots, each on a call and a connection of its own so that a large copy never delays
  * heartbeats. The sender keeps a window of chunks in flight; the receiver answers each one when it is durable.
  */
-import { BoundedQueue } from '../../base/bounded-queue.ts';
+import { Semaphore } from 'async-mutex';
 import type { PeerMessage } from '../../codec/peer-message.ts';
 import type { SnapshotPart } from '../../codec/peer-wire.ts';
 import type { SnapshotChunk } from '../../codec/snapshot-record.ts';
@@ -50,75 +50,58 @@ export interface SnapshotSendsOptions {
   readonly featureLevel: () => number;
 }
 
-interface Transfer {
-  readonly message: PeerMessage;
-  readonly source: SnapshotSource;
-  readonly done: (ok: boolean) => void;
-}
-
 export class SnapshotSends {
   readonly #options: SnapshotSendsOptions;
-  readonly #waiting = new BoundedQueue<Transfer>(TRANSFERS_WAITING_MAX);
-  readonly #running = new Set<Promise<void>>();
+  readonly #slots: Semaphore;
+  /** The transfers that run or wait for a slot. */
+  readonly #transfers = new Set<Promise<void>>();
   readonly #cancels = new Set<() => void>();
   #isClosed = false;
 
   constructor(options: SnapshotSendsOptions) {
     this.#options = options;
+    this.#slots = new Semaphore(options.sendsMax);
   }
 
   get running(): number {
-    return this.#running.size;
+    return this.#options.sendsMax - this.#slots.getValue();
   }
 
   /** Takes the source over. `done` is called exactly once, never before this returns. */
   send(message: PeerMessage, source: SnapshotSource, done: (ok: boolean) => void): void {
-    const transfer = { message, source, done };
-    if (this.#isClosed || !this.#waiting.push(transfer)) {
+    if (this.#isClosed || this.#transfers.size - this.running >= TRANSFERS_WAITING_MAX) {
       source.close();
       this.#options.env.clock.defer(() => done(false), 'snapshot-not-sent');
       return;
     }
-    this.#startNext();
+    const transfer = this.#slots
+      .runExclusive(() => this.#run(message, source))
+      .then((problem) => {
+        this.#transfers.delete(transfer);
+        if (problem?.startsWith(REFUSED) === true && !this.#isClosed) {
+          this.#options.env.clock.setTimer(REFUSAL_PAUSE_MS, () => done(false), 'snapshot-refused');
+        } else {
+          done(problem === undefined);
+        }
+      });
+    this.#transfers.add(transfer);
   }
 
   /** Breaks every transfer and waits until their sources are closed. */
   async close(): Promise<void> {
     this.#isClosed = true;
-    for (const { source, done } of this.#waiting.drain()) {
-      source.close();
-      done(false);
-    }
     for (const cancel of [...this.#cancels]) {
       cancel();
     }
-    await Promise.all([...this.#running]);
-  }
-
-  #startNext(): void {
-    if (this.#running.size >= this.#options.sendsMax) {
-      return;
-    }
-    const transfer = this.#waiting.shift();
-    if (transfer === undefined) {
-      return;
-    }
-    const run = this.#run(transfer).then((problem) => {
-      this.#running.delete(run);
-      if (problem?.startsWith(REFUSED) === true && !this.#isClosed) {
-        this.#options.env.clock.setTimer(REFUSAL_PAUSE_MS, () => transfer.done(false), 'snapshot-refused');
-      } else {
-        transfer.done(problem === undefined);
-      }
-      if (!this.#isClosed) {
-        this.#startNext();
-      }
-    });
-    this.#running.add(run);
+    await Promise.all([...this.#transfers]);
   }
 
   /** Returns what went wrong, if anything. It never rejects. */
-  async #run({ message, source }: Transfer): Promise<string | undefined> {
+  async #run(message: PeerMessage, source: SnapshotSource): Promise<string | undefined> {
+    if (this.#isClosed) {
+      source.close();
+      return 'the store is stopping';
+    }
     const { env, engine, chunkBytes } = this.#options;
     const toStore = message.to.storeId;
     const fields = { region: message.regionId, toStore, index: source.index };
@@ -165,7 +148,7 @@ export class SnapshotSends {
     const window = new TransferWindow();
     let grantedBytes = hasGrants ? undefined : 0;
     const hasRoom = (): boolean =>
-      grantedBytes !== undefined && window.hasRoom(Math.min(grantedBytes, STORE_WINDOW_BYTES / this.#running.size));
+      grantedBytes !== undefined && window.hasRoom(Math.min(grantedBytes, STORE_WINDOW_BYTES / this.running));
     stream.onMessage = ({ reply, windowBytes = 0 }) => {
       if (reply?.$case === 'staged') {
         grantedBytes = windowBytes;

@@ -1,4 +1,5 @@
 /** Reads the files of large values, and removes one when nobody can hold a pointer into it any more. */
+import { Mutex } from 'async-mutex';
 import type { ReadableFile } from '../../../env/files.ts';
 import type { Directory } from '../directory.ts';
 import type { Pointer } from './pointer.ts';
@@ -43,7 +44,7 @@ export class ValueReaders {
   /** Earlier generations that are still in use. */
   readonly #earlier = new Set<Generation>();
   #generation: Generation;
-  #removal: Promise<void> = Promise.resolve();
+  readonly #removals = new Mutex();
 
   constructor(directory: Directory, newestFile: number, openFilesMax: number) {
     this.#directory = directory;
@@ -141,7 +142,7 @@ export class ValueReaders {
     for (const file of this.#open.keys()) {
       this.#forget(file);
     }
-    return this.#removal;
+    return this.#removals.waitForUnlock();
   }
 
   #opened(file: number): OpenFile {
@@ -173,8 +174,8 @@ export class ValueReaders {
       if (generations.every(({ users }) => users === 0)) {
         this.#ended.delete(file);
         this.#forget(file);
-        this.#removal = this.#removal
-          .then(() => this.#directory.remove(valueFileName(file)))
+        this.#removals
+          .runExclusive(() => this.#directory.remove(valueFileName(file)))
           .catch(() => {
             // The next start removes it.
           });

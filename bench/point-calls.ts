@@ -3,7 +3,7 @@ import type { Braid } from '../src/client/kv/kv.ts';
 import type { BraidCluster } from './braid-cluster.ts';
 import { usageOf } from './usage.ts';
 
-const KEYS_PER_CALLER = 50;
+const KEYS_PER_CALLER = 10;
 const ROUNDS = 3;
 const VALUE = 'v'.repeat(100);
 const details = true;

@@ -32,6 +32,7 @@ export { LostLogError, RaftInvariantError } from './errors.ts';
 export { MemoryStorage, type StorageResult } from './memory-storage.ts';
 export { isLocalMessage, isResponseMessage, messageProblem, newMessage, POSITION_MAX } from './message.ts';
 export type { ProgressState } from './progress.ts';
+export { majorityOf } from './quorum.ts';
 export { RawNode } from './raw-node.ts';
 export type { DropReason, ProgressView, ProposeResult, RaftStatus, Ready, StepResult } from './ready.ts';
 export * from './types.ts';

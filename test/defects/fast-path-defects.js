@@ -32,8 +32,8 @@ const LIST = [
     name: 'deputy-reads-past-its-late-log',
     test: 'test/scenario/read-order.test.ts',
     file: READS,
-    find: 'lastUnexecuted(path, request), ',
-    replace: '',
+    find: 'return index;',
+    replace: 'return 0;',
   },
   {
     name: 'deputy-reads-without-lease',

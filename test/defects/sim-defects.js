@@ -232,8 +232,8 @@ const LIST = [
     room: 'merge',
     profile: 'merge-storm',
     file: 'src/region/merge/rollback.ts',
-    find: 'half.filter((p) => votes.has(p.id)).length * 2 > half.length',
-    replace: 'half.filter((p) => votes.has(p.id)).length > 0',
+    find: '({ id }) => rollbackVotes.includes(id)',
+    replace: '() => replica.region.peers.some((p) => p.role !== "learner" && rollbackVotes.includes(p.id))',
   },
   {
     name: 'merge-in-flight-serves-reads',
@@ -505,8 +505,8 @@ const LIST = [
     room: 'reads',
     profile: 'lite',
     file: 'src/region/read/read.ts',
-    find: 'return isPointRead === true ? ctx.router.applyConflict(regionId, keys) : answered;',
-    replace: 'return 0;',
+    find: 'ctx.router.applyConflict(regionId, keys)',
+    replace: '0',
   },
   {
     name: 'lease-from-apply-time',

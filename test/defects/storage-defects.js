@@ -14,13 +14,13 @@ const ONLY_AFTER_FOLLOWER_READS = [
   },
   {
     file: 'src/region/read/read.ts',
-    find: 'if (progress.announcedCommit >',
-    replace: 'if (replica.askedInTerm === replica.node.term && progress.announcedCommit >',
+    find: 'return progress.announcedCommit >',
+    replace: 'return replica.askedInTerm === replica.node.term && progress.announcedCommit >',
   },
   {
     file: 'src/region/fast-path/reads.ts',
-    find: 'lastUnexecuted(path, request), ',
-    replace: 'path.replica.askedInTerm === path.raft.term ? lastUnexecuted(path, request) : 0, ',
+    find: 'return index;',
+    replace: 'return path.replica.askedInTerm === path.raft.term ? index : 0;',
   },
 ];
 

@@ -5,6 +5,7 @@ const STEADY = 'src/raft/steady.ts';
 const QUORUM = 'quorumValue(this.#voters, matchOf)';
 const SLEEP = 'src/region/hibernation/hibernation.ts';
 const STORE_LEASE = 'src/region/hibernation/lease.ts';
+const VOTER_QUORUM = 'src/region/voter-quorum.ts';
 const LIVENESS = 'src/region/hibernation/liveness.ts';
 const PROMISES = 'src/region/hibernation/promises.ts';
 const LEASE = 'src/taskgroup/run/lease.ts';
@@ -43,8 +44,8 @@ const FAST_PATH = foundBy('test/scenario/timing.test.ts', 'deputies', [
   [
     'deputy-awaits-the-older-batch',
     'src/region/fast-path/reads.ts',
-    'isInTheWay(waiting, request) ? waiting : isInTheWay(writing, request) ? writing :',
-    'isInTheWay(writing, request) ? writing : isInTheWay(waiting, request) ? waiting :',
+    'isInTheWay(waiting, keys) ? waiting : isInTheWay(writing, keys) ? writing :',
+    'isInTheWay(writing, keys) ? writing : isInTheWay(waiting, keys) ? waiting :',
   ],
   ['deputy-begins-in-a-transfer', STEADY, 'r.leadTransferee === 0 &&', ''],
   [
@@ -77,8 +78,8 @@ const HIBERNATION = foundBy('test/scenario/timing.test.ts', 'hibernation', [
 const STORE_LEASES = foundBy('test/scenario/store-lease.test.ts', 'hibernation', [
   ['store-lease-never-expires', 'src/raft/lease.ts', ' && nowMs < sentAtMs + this.#lengthMs', ''],
   ['store-lease-survives-a-transfer', 'src/raft/lease.ts', 'return this.#counts(sentAtMs, term) && ', 'return '],
-  ['store-lease-at-a-tie', STORE_LEASE, 'surplus > 0', 'surplus >= 0'],
-  ['store-lease-counts-learners', STORE_LEASE, "role === 'voter'", 'true'],
+  ['store-lease-at-a-tie', VOTER_QUORUM, 'majorityOf(voters)', 'voters / 2'],
+  ['store-lease-counts-learners', VOTER_QUORUM, "peer.role === 'voter'", 'true'],
   ['store-lease-while-awake', STORE_LEASE, '!hibernation.isHibernating', 'false'],
   ['promise-not-withdrawn', SLEEP, 'liveness.givenTo(leaderStore).set(replica.regionId, 0);', ''],
   ['withdrawn-promise-ends-immediately', SLEEP, 'node.restartElectionTimer();', ''],

@@ -33,6 +33,14 @@ test('the peer FSM and the fast path are the callers of admission', () => {
   ]);
 });
 
+test('both paths share the rule for when a read waits, and hibernation counts no majority of its own', () => {
+  expect(filesWith(/\bindexToAwait\(/)).toEqual(['src/region/fast-path/reads.ts', 'src/region/read/read.ts']);
+  expect(filesWith(/\bisPointRead\b/).filter((path) => isIn(path, 'src/region/fast-path'))).toEqual([]);
+  expect(filesWith(/\bmajorityOf\(/).filter((path) => isIn(path, 'src/region'))).toEqual([
+    'src/region/voter-quorum.ts',
+  ]);
+});
+
 test('only the table of families decides which stored keys a range owns', () => {
   const wholeRanges = ['snapshot', 'ending', 'consistency', 'split'].map((subject) => `src/region/${subject}`);
   const callers = filesWith(/\b(dataRange|historyRange)\b/);

@@ -3,6 +3,7 @@ import { equalBytes } from '../../base/bytes.ts';
 import { withItem, withoutFirst } from '../../base/short-list.ts';
 import { hasStoreLease } from '../hibernation/lease.ts';
 import type { ReadRequest } from '../messages.ts';
+import { type Backlog, indexToAwait } from '../read/read.ts';
 import type { FastPath, PendingEntry, Unwritten } from './fast-path.ts';
 
 const WAITING_READS_MAX = 1024;
@@ -16,41 +17,37 @@ export function canServeRead(path: FastPath, leaseNowMs: number): boolean {
   );
 }
 
-const isInTheWay = (unwritten: Unwritten | undefined, { isPointRead, keys }: ReadRequest): unwritten is Unwritten =>
-  unwritten !== undefined && (isPointRead !== true || unwritten.writes.touches(keys));
+const isInTheWay = (unwritten: Unwritten | undefined, keys?: readonly Uint8Array[]): unwritten is Unwritten =>
+  unwritten !== undefined && (keys === undefined || unwritten.writes.touches(keys));
 
 const writesAnyOf = ({ command }: PendingEntry, keys: readonly Uint8Array[]): boolean =>
   command?.ops.some(
     (op) => op.type === 'delete-range' || op.type === 'txn' || keys.some((key) => equalBytes(key, op.key)),
   ) ?? true;
 
-/**
- * The last entry that the read must see and that is committed but not executed, because this leader's log is late; 0 if there is
- * none. Followers may have shown it: see `indexToAwait` in `../read/read.ts`.
- */
-function lastUnexecuted({ pending, raft }: FastPath, { isPointRead, keys }: ReadRequest): number {
-  let index = 0;
-  for (const next of pending) {
-    if (next.entry.index > raft.committed) {
-      break;
+const BACKLOG: Backlog<FastPath> = {
+  lastUnexecuted(path, keys) {
+    let index = 0;
+    for (const next of path.pending) {
+      if (next.entry.index > path.raft.committed) {
+        break;
+      }
+      if (keys === undefined || keys.length > KEYS_COMPARED_MAX || writesAnyOf(next, keys)) {
+        index = next.entry.index;
+      }
     }
-    if (isPointRead !== true || keys.length > KEYS_COMPARED_MAX || writesAnyOf(next, keys)) {
-      index = next.entry.index;
-    }
-  }
-  return index;
-}
+    return index;
+  },
+  lastUnwritten({ waiting, writing }, keys) {
+    const unwritten = isInTheWay(waiting, keys) ? waiting : isInTheWay(writing, keys) ? writing : undefined;
+    return unwritten?.applyState.appliedIndex ?? 0;
+  },
+};
 
 export function addRead(path: FastPath, request: ReadRequest): void {
-  const { ctx, waiting, writing } = path;
+  const { ctx } = path;
   ctx.failpoints.hit('lease::before-serve', path.regionId);
-  if (request.isHistory === true) {
-    // A reader of the history is also given what is not on the disk yet, and does not count as load.
-    request.respond({ type: 'ok', region: path.region });
-    return;
-  }
-  const unwritten = isInTheWay(waiting, request) ? waiting : isInTheWay(writing, request) ? writing : undefined;
-  const index = Math.max(lastUnexecuted(path, request), unwritten?.applyState.appliedIndex ?? 0);
+  const index = indexToAwait(BACKLOG, path, request);
   if (index === 0) {
     serve(path, request);
   } else {
@@ -72,9 +69,12 @@ export function serveReads(path: FastPath): void {
 }
 
 function serve(path: FastPath, request: ReadRequest): void {
-  path.keysRead += request.keys.length;
-  for (const key of request.keys) {
-    path.load?.noteKey(key);
+  // A reader of the history does not count as load.
+  if (request.isHistory !== true) {
+    path.keysRead += request.keys.length;
+    for (const key of request.keys) {
+      path.load?.noteKey(key);
+    }
   }
   request.respond({ type: 'ok', region: path.region });
 }

@@ -29,6 +29,7 @@ import type { StoreContext } from '../context.ts';
 import type { ReplicaMsg } from '../messages.ts';
 import type { Replica } from '../replica.ts';
 import { makeUpForReport } from '../report/heartbeat.ts';
+import { hasVoterQuorum } from '../voter-quorum.ts';
 import { type HibernationView, hibernationOf } from './state.ts';
 import { announceTimeout, idleTimeout, replicateTimeout } from './timeouts.ts';
 import { hasOpenItems } from '../txn/use.ts';
@@ -333,17 +334,11 @@ function haveFollowersReached(replica: Replica, position: 'match' | 'committed')
 /** Returns whether a majority is live, and no store has returned or restarted since `StoreLiveness.changes` had this value. */
 function areStoresSteady(replica: Replica, changes: number): boolean {
   const { liveness } = replica.ctx;
-  let surplus = 0;
-  for (const { id, storeId, role } of replica.region.peers) {
-    const isSteady = id === replica.peer.id || liveness.isSteady(storeId, changes);
-    if (!isSteady && liveness.incarnationOf(storeId) !== 0) {
-      return false;
-    }
-    if (role === 'voter') {
-      surplus += isSteady ? 1 : -1;
-    }
-  }
-  return surplus > 0;
+  const isSteady = ({ id, storeId }: Peer): boolean => id === replica.peer.id || liveness.isSteady(storeId, changes);
+  return (
+    replica.region.peers.every((peer) => isSteady(peer) || liveness.incarnationOf(peer.storeId) === 0) &&
+    hasVoterQuorum(replica.region, isSteady)
+  );
 }
 
 function needFollowers({ ctx, peer, region }: Member): void {

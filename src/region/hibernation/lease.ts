@@ -4,6 +4,7 @@
  * So the rules of `raft/lease.ts` apply unchanged, including those for a leadership transfer and a merge.
  */
 import type { Replica } from '../replica.ts';
+import { hasVoterQuorum } from '../voter-quorum.ts';
 
 /** Returns whether the promises of a majority cover this moment. */
 export function hasStoreLease({ hibernation, ctx, lease, node, region, peer }: Replica, leaseNowMs: number): boolean {
@@ -12,12 +13,8 @@ export function hasStoreLease({ hibernation, ctx, lease, node, region, peer }: R
     return false;
   }
   const { term } = node;
-  let surplus = 0;
-  for (const { id, storeId, role } of region.peers) {
-    if (role === 'voter') {
-      const fromMs = id === peer.id ? leaseNowMs : ctx.liveness.receivedFrom(storeId)?.confirmedAtMs(region.id, term);
-      surplus += fromMs !== undefined && lease.wouldCover(fromMs, term, leaseNowMs) ? 1 : -1;
-    }
-  }
-  return surplus > 0;
+  return hasVoterQuorum(region, ({ id, storeId }) => {
+    const fromMs = id === peer.id ? leaseNowMs : ctx.liveness.receivedFrom(storeId)?.confirmedAtMs(region.id, term);
+    return fromMs !== undefined && lease.wouldCover(fromMs, term, leaseNowMs);
+  });
 }

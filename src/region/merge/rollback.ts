@@ -12,6 +12,7 @@ import { isVoterRole, type Region } from '../../meta/region.ts';
 import { checkAdmin, proposeAdmin } from '../admin-proposal.ts';
 import { askForReport } from '../report/heartbeat.ts';
 import type { Replica } from '../replica.ts';
+import { hasVoterQuorum } from '../voter-quorum.ts';
 import { beforePrepare } from './descriptors.ts';
 import { stopCheckingMerge } from './notices.ts';
 import { mergeOf } from './state.ts';
@@ -50,18 +51,9 @@ function countVote(replica: Replica, voter: number): void {
   maybeRollback(replica);
 }
 
-/** Majority of the voters, in both halves of a joint configuration. */
-export function hasVoterQuorum(region: Region, votes: ReadonlySet<number>): boolean {
-  const incoming = region.peers.filter((p) => p.role === 'voter' || p.role === 'incoming-voter');
-  const outgoing = region.peers.filter((p) => p.role === 'voter' || p.role === 'demoting-voter');
-  const wins = (half: readonly { readonly id: number }[]): boolean =>
-    half.filter((p) => votes.has(p.id)).length * 2 > half.length;
-  return wins(incoming) && wins(outgoing);
-}
-
 function maybeRollback(replica: Replica): void {
   const { pending, rollbackVotes } = replica.merge;
-  if (pending === undefined || !hasVoterQuorum(replica.region, new Set(rollbackVotes))) {
+  if (pending === undefined || !hasVoterQuorum(replica.region, ({ id }) => rollbackVotes.includes(id))) {
     return;
   }
   if (checkAdmin(replica, 'rollback-merge') !== undefined) {

@@ -65,7 +65,7 @@ export function addRead(replica: Replica, request: ReadRequest, wasHeld: boolean
   const leaseNowMs = replica.ctx.leaseClock.nowMs();
   if (mayUseLease(replica, leaseNowMs) && !isBiased(replica.ctx.failpoints, 'bias::skip-lease', replica.regionId)) {
     replica.ctx.failpoints.hit('lease::before-serve', replica.regionId);
-    const waitFor = indexToAwait(replica, request);
+    const waitFor = indexToAwait(APPLY_BACKLOG, replica, request);
     if (waitFor > replica.appliedIndex) {
       // What must be seen was answered or may have been shown already; the engine shows it in a moment.
       serveOnceApplied(replica, request, waitFor);
@@ -92,18 +92,30 @@ export function addRead(replica: Replica, request: ReadRequest, wasHeld: boolean
  * this leader still waits for its own disk, and show it: to a follower read, to a watcher, or to a read that the previous
  * leader has allowed and that has waited since.
  */
-function indexToAwait(replica: Replica, { keys, isHistory, isPointRead }: ReadRequest): number {
-  if (isHistory === true) {
+export function indexToAwait<Path>(backlog: Backlog<Path>, path: Path, request: ReadRequest): number {
+  if (request.isHistory === true) {
     // A reader of the history is given what is not on disk yet, and keeps its own position.
     return 0;
   }
-  const { ctx, regionId, progress, appliedIndex } = replica;
-  const answered = ctx.router.applyConflict(regionId, undefined);
-  if (progress.announcedCommit > Math.max(answered, appliedIndex)) {
-    return progress.announcedCommit;
-  }
-  return isPointRead === true ? ctx.router.applyConflict(regionId, keys) : answered;
+  const keys = request.isPointRead === true ? request.keys : undefined;
+  return Math.max(backlog.lastUnexecuted(path, keys), backlog.lastUnwritten(path, keys));
 }
+
+/** Finds the last committed entry that may write one of the keys, or any key if none are given. It is 0 if there is none. */
+export interface Backlog<Path> {
+  lastUnexecuted(path: Path, keys: readonly Uint8Array[] | undefined): number;
+  /** Searches the entries that were executed and answered, but whose effects are not in the database yet. */
+  lastUnwritten(path: Path, keys: readonly Uint8Array[] | undefined): number;
+}
+
+const APPLY_BACKLOG: Backlog<Replica> = {
+  lastUnexecuted(replica) {
+    const { ctx, regionId, progress, appliedIndex } = replica;
+    const answered = ctx.router.applyConflict(regionId, undefined);
+    return progress.announcedCommit > Math.max(answered, appliedIndex) ? progress.announcedCommit : 0;
+  },
+  lastUnwritten: ({ ctx, regionId }, keys) => ctx.router.applyConflict(regionId, keys),
+};
 
 /** For a read that the lease has allowed. */
 export function serveOnceApplied(replica: Replica, request: ReadRequest, index: number): void {

@@ -34,7 +34,7 @@ function netFor(tls: TlsOptions | undefined): GrpcNet {
   return createGrpcNet({ tls: credentialsOf(tls), renewedTls });
 }
 
-const realClientEnv = ({ tls, tracer }: ConnectOptions): ClientEnv => ({
+export const realClientEnv = ({ tls, tracer }: ConnectOptions): ClientEnv => ({
   clock: realClock(),
   rng: realRng(),
   net: netFor(tls),

@@ -65,6 +65,8 @@ export interface DataDirOptions {
   readonly engines: EngineFactory;
   readonly pd: Pick<StorePd, 'clusterId' | 'allocIds'>;
   readonly log: Logger;
+  /** The id of a new store, if the caller has already taken one from PD. */
+  readonly reservedId?: number | undefined;
 }
 
 /**
@@ -138,7 +140,7 @@ async function openAs(
       }
       return { engine, ident: stored, isNew: false };
     }
-    const ident = stored ?? (await createIdent(engine, pd));
+    const ident = stored ?? (await createIdent(engine, options));
     await writeIdentFile(path, ident);
     log.info({ path, storeId: ident.storeId, clusterId: String(ident.clusterId) }, 'a new store was created');
     return { engine, ident, isNew: true };
@@ -148,8 +150,8 @@ async function openAs(
   }
 }
 
-async function createIdent(engine: Engine, pd: Pick<StorePd, 'clusterId' | 'allocIds'>): Promise<StoreIdent> {
-  const [storeId] = await pd.allocIds(1);
+async function createIdent(engine: Engine, { pd, reservedId }: DataDirOptions): Promise<StoreIdent> {
+  const storeId = reservedId ?? (await pd.allocIds(1))[0];
   if (storeId === undefined) {
     throw new DataDirError('PD did not return a store id', 'start the store again');
   }

@@ -79,6 +79,8 @@ export interface StoreOptions {
   readonly version?: string;
   /** Those of the process, to which the store adds its own. */
   readonly metrics?: Metrics;
+  /** The id of a new store, if the caller has already taken one from PD. */
+  readonly reservedId?: number | undefined;
   /** Gives up waiting for the placement service. */
   readonly signal?: AbortSignal;
   /** The store cannot go on although its data is sound; the owner of the process stops it. */
@@ -191,7 +193,7 @@ async function open(options: StoreOptions, { closers, pd, guard, startSeconds }:
   const { saved, isPdDown } = await connectIfPossible(pd, options);
 
   const directory = { path: server.dataDir, engines: guard, pd, log: env.log };
-  const { engine, ident } = await openDataDir(directory);
+  const { engine, ident } = await openDataDir({ ...directory, reservedId: options.reservedId });
   // Undefined until the first part serves: a disk that fails before ends the process.
   const living: { life?: StoreLife<StorePart> } = {};
   closers.add(() => (living.life?.store ?? { release: () => engine.close() }).release());

@@ -9,7 +9,7 @@ import { finish } from '../../src/cli/demo/reshape.ts';
 import type { AdminClient } from '../../src/client/admin/admin.ts';
 import type { Finding } from '../../src/client/admin/admin-wire.ts';
 import type { LoadPoint } from '../../src/dashboard/model.ts';
-import { type Braid, connect, prefix } from '../../src/index.ts';
+import { type Braid, connect, prefix, json } from '../../src/index.ts';
 import { CHROMIUM, inspect, launch, open, show } from './browser.ts';
 import { freePort, freePortBase, Program, TemporaryDirectory, TestCluster, waitFor } from './cluster.ts';
 import { ctl } from './ctl.ts';
@@ -60,6 +60,25 @@ describe('braid dev --demo', () => {
     const before = await carts();
     expect(before).toHaveLength(1_000);
     await waitFor('a changed cart', async () => (await carts()).some((cart, i) => cart !== before[i]));
+  });
+
+  test('numbers its stores like their names', () => {
+    const stores = [...dev.stdout.matchAll(/^store (\w+) .* id (\d+),/gm)].map(([, name, id]) => `${name} ${id}`);
+    expect(stores).toEqual(['pod1 1', 'pod2 2', 'pod3 3', 'pod4 4']);
+  });
+
+  test('reports the keys of a region that is only read', async () => {
+    const key = Buffer.from('demo/product/0001');
+    await waitFor('the size of the products', async () => (await db.admin().region({ key })).region.keys === 1_000);
+  });
+
+  test('moves stock in transactions', async () => {
+    const stock = db.withCodec({ value: json<{ left: number }>() });
+    const read = async (): Promise<number[]> =>
+      (await stock.transaction((tx) => tx.scan(prefix('demo/stock/')).toArray())).map(({ value }) => value.left);
+    const before = await read();
+    await waitFor('moved stock', async () => (await read()).some((left, i) => left !== before[i]));
+    expect((await read()).reduce((sum, left) => sum + left)).toBe(124_500);
   });
 
   // Needs a browser.

@@ -10,7 +10,7 @@ import { connect } from '../../client/real.ts';
 import { declare, fill } from './fill.ts';
 import { GROUP, openStream, PACKERS, pack } from './packers.ts';
 import { reshape } from './reshape.ts';
-import { keyOf, prefixOf, ROWS, write } from './shop.ts';
+import { keyOf, moveStock, prefixOf, ROWS, write } from './shop.ts';
 
 const BEAT_MS = 200;
 const RESHAPE_MS = 4_000;
@@ -31,7 +31,8 @@ const VISITORS: Readonly<Record<string, (db: Braid, beat: number) => Promise<unk
       'order',
       [0, 1].map((i) => ROWS.order + (2 * beat + i) * ORDER_STRIDE),
     ),
-  'write carts and stock': (db, beat) => write(db, beat % 4 === 0 ? 'stock' : 'cart', [below(100_000)]),
+  'write carts': (db) => write(db, 'cart', [below(100_000)]),
+  'move stock': (db) => moveStock(db, below(ROWS.stock), below(ROWS.stock)),
   read: (db, beat) =>
     db.getMany([
       keyOf('customer', below(ROWS.customer)),

@@ -21,8 +21,10 @@ const BORDERS = [
   STOCK_END,
 ];
 
-async function cut(admin: AdminClient): Promise<void> {
-  const keys = BORDERS.toSorted().map(utf8);
+async function cut(admin: AdminClient, lastKey: string): Promise<void> {
+  const keys = BORDERS.filter((key) => key <= lastKey)
+    .toSorted()
+    .map(utf8);
   for (const { id, range } of (await admin.regions()).regions) {
     const inside = keys.filter((key) => rangeContains(range, key) && !equalBytes(range.start, key));
     if (inside.length > 0) {
@@ -35,8 +37,7 @@ export async function fill(db: Braid, admin: AdminClient): Promise<void> {
   if (await db.has(FILLED)) {
     return;
   }
-  await cut(admin);
-  for (const kind of KINDS) {
+  for (const [at, kind] of KINDS.entries()) {
     for (let from = 0; from < ROWS[kind]; from += BATCH) {
       await write(
         db,
@@ -44,6 +45,9 @@ export async function fill(db: Braid, admin: AdminClient): Promise<void> {
         Array.from({ length: BATCH }, (_, i) => from + i),
       );
     }
+    // A split measures its regions. So few rows would not cause another measurement if they came after it.
+    const next = KINDS[at + 1];
+    await cut(admin, next === undefined ? STOCK_END : prefixOf(next));
   }
   await db.put(FILLED, 'delete this key to make the next start write the demo rows again');
 }

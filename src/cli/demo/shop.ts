@@ -1,4 +1,5 @@
 /** The rows of the demo: a made-up shop, the same every time, all under one prefix so that no other key is touched. */
+import { json } from '../../client/kv/json-codec.ts';
 import type { Braid } from '../../client/kv/kv.ts';
 
 export const DEMO_PREFIX = 'demo/';
@@ -41,4 +42,16 @@ export async function write(db: Braid, kind: Kind, numbers: readonly number[]): 
       throw result.error;
     }
   }
+}
+
+/** Moves one item between two rows of the stock in a transaction, so that their sum stays the same. */
+export function moveStock(db: Braid, from: number, to: number): Promise<void> {
+  const [source, target] = [keyOf('stock', from), keyOf('stock', to)];
+  return db.withCodec({ value: json<{ left: number }>() }).transaction(async (tx) => {
+    const [giving, taking] = await tx.getMany([source, target]);
+    if (source !== target && giving !== undefined && taking !== undefined && giving.left > 0) {
+      tx.put(source, { ...giving, left: giving.left - 1 });
+      tx.put(target, { ...taking, left: taking.left + 1 });
+    }
+  });
 }

@@ -61,6 +61,7 @@ const PD_MEMBERS_MAX = 5;
 /** The transaction ports of the PD members follow their main ports. */
 const TXN_PORT_DISTANCE: number = PD_PORT_DISTANCE + PD_MEMBERS_MAX;
 const READY_LIMIT_MS = 60_000;
+const RESERVE_LIMIT_MS = 20_000;
 const STOP_LIMIT_MS = 15_000;
 
 interface DevFlags {
@@ -190,7 +191,7 @@ function checkPodNames(names: readonly string[]): void {
   }
 }
 
-function startStoreMember(app: App, dataDir: string, record: DevRecord, n: number): Member {
+function startStoreMember(app: App, dataDir: string, record: DevRecord, n: number, reservedId?: number): Member {
   const { portBase, podNames } = record;
   const name = `store ${podName(podNames, n)}`;
   return new Member({
@@ -205,6 +206,7 @@ function startStoreMember(app: App, dataDir: string, record: DevRecord, n: numbe
       ...['--config', join(dataDir, 'store.toml')],
       ...memberTlsFlags(dataDir, record),
       ...['--log-file', join(dataDir, 'log', `store-${n}.log`)],
+      ...(reservedId === undefined ? [] : ['--reserved-id', String(reservedId)]),
     ],
     onErrorLine: (line) => void app.io.stderr.write(`${name}: ${line}\n`),
   });
@@ -373,8 +375,16 @@ async function runCluster(app: App, flags: DevFlags): Promise<ExitCode> {
         pds.push(startPdMember(app, dataDir, now, n, { dashboard, txn: txnPorts[n - 1] as string }));
       }
       await Promise.all(pds.map((pd) => waitReady(pd, dataDir)));
+      const { reserveStoreIds } = await import('./dev-store-ids.ts');
+      const ids =
+        present.length > 0
+          ? []
+          : await reserveStoreIds({ pd: pdAddresses(now), ...devTls(dataDir, now) }, numbers.length, RESERVE_LIMIT_MS);
+      if (isStopping) {
+        return [];
+      }
       const startStore = async (n: number): Promise<RunningStore> => {
-        const member = startStoreMember(app, dataDir, now, n);
+        const member = startStoreMember(app, dataDir, now, n, ids[n - 1]);
         stores.push(member);
         const id = await waitReady(member, dataDir);
         if (id === undefined) {

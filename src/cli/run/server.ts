@@ -1,12 +1,12 @@
 /** `braid server`: one store process. */
 import { totalmem } from 'node:os';
-import type { Command } from 'commander';
+import { type Command, Option } from 'commander';
 import { loadStoreConfig } from '../../server/config.ts';
 import { memoryShares, withMemoryBudget } from '../../server/memory-budget.ts';
 import type { StoreProcess } from '../../server/store-process.ts';
 import type { AppError } from '../../base/app-error.ts';
 import type { App } from '../command.ts';
-import { flag } from '../common-options.ts';
+import { flag, count } from '../common-options.ts';
 import { packageVersion } from '../package-version.ts';
 import { type ExitCode, EXIT_DONE, EXIT_FAILURE } from '../exit-code.ts';
 import { announceReady, announceRemoved, StopRequests } from './control.ts';
@@ -24,6 +24,7 @@ interface ServerFlags {
   readonly tlsCa?: string;
   readonly tlsCert?: string;
   readonly tlsKey?: string;
+  readonly reservedId?: number;
   readonly logLevel?: string;
   readonly logFile?: string;
   readonly set: readonly string[];
@@ -44,7 +45,12 @@ export function registerServer(program: Command, app: App): void {
       flag('--status-addr <address>', 'listen address of the HTTP status pages (127.0.0.1:20180); empty disables them'),
     )
     .addOption(flag('--data-dir <directory>', 'data directory of this store (braid-store)'))
-    .addOption(flag('--labels <list>', 'labels of the store, for example zone=a,host=h1'));
+    .addOption(flag('--labels <list>', 'labels of the store, for example zone=a,host=h1'))
+    .addOption(
+      new Option('--reserved-id <id>', 'id that "braid dev" has reserved for a new store')
+        .argParser(count(1, Number.MAX_SAFE_INTEGER))
+        .hideHelp(),
+    );
   for (const option of [...TLS_FLAGS(), ...LOG_FLAGS()]) {
     command.addOption(option);
   }
@@ -116,6 +122,7 @@ async function runServer(app: App, flags: ServerFlags): Promise<ExitCode> {
       metrics: real.metrics,
       config,
       origins,
+      reservedId: flags.reservedId,
       version: packageVersion(),
       signal: giveUp.signal,
       onFatal: (error) => {

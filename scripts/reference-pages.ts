@@ -1,11 +1,12 @@
 /** Generates the reference pages for commands, settings and error codes from the source. Run `npm run gen:docs`. */
-import { writeFileSync } from 'node:fs';
+import { readFileSync, writeFileSync } from 'node:fs';
 import { fileURLToPath } from 'node:url';
 import type { Command } from 'commander';
 import type { App } from '../src/cli/command.ts';
 import { COMMAND_GROUPS } from '../src/cli/command-groups.ts';
-import { ALL_CODES } from '../src/cli/ctl/codes/index.ts';
+import { ALL_CODES, type CodeEntry } from '../src/cli/ctl/codes/index.ts';
 import { buildProgram } from '../src/cli/program.ts';
+import { MAINTENANCE_CODES } from '../src/codec/region-error.ts';
 import { formatSetting } from '../src/server/config-sample.ts';
 import { type Role, type Setting, SETTINGS } from '../src/server/settings.ts';
 
@@ -33,11 +34,16 @@ function descendants(command: Command): Command[] {
   return command.commands.filter((one) => visible.includes(one)).flatMap((one) => [one, ...descendants(one)]);
 }
 
+/** The page states once how the variable of a flag is named, so a row mentions only an exception. */
 function flagRows(command: Command): Row[] {
   const help = command.createHelp();
   return command.options
     .filter(({ hidden }) => !hidden)
-    .map((option) => [code(option.flags), prose(help.optionDescription(option))]);
+    .map((option) => {
+      const usual = `env: BRAID_${option.name().toUpperCase().replaceAll('-', '_')})`;
+      const text = help.optionDescription(option).replace(` (${usual}`, '').replace(`, ${usual}`, ')');
+      return [code(option.flags), prose(option.envVar === undefined ? `${text} (no variable)` : text)];
+    });
 }
 
 /** Commander does not expose the text that follows the flags, so the examples are taken from the printed help. */
@@ -58,30 +64,43 @@ async function commandsPage(): Promise<string> {
     uses.set(row.join('\n'), (uses.get(row.join('\n')) ?? 0) + 1);
   }
   const isCommon = (row: Row): boolean => (uses.get(row.join('\n')) ?? 0) >= COMMON_FLAG_USES;
-  const link = (command: Command): string => `[${code(fullName(command))}](#${fullName(command).replaceAll(' ', '-')})`;
-  const summaries = (parent: Command): string =>
-    table(
-      ['Command', 'Purpose'],
-      commands.filter((one) => one.parent === parent).map((one) => [link(one), prose(one.summary())]),
-    );
+  const anchorOf = (command: Command): string => `#${fullName(command).replaceAll(' ', '-')}`;
+  const link = (command: Command): string => `[${code(command.name())}](${anchorOf(command)})`;
+  const childrenOf = (parent: Command): Command[] => commands.filter((one) => one.parent === parent);
+  const described = new Map<string, Command>();
+  /** Describes a flag at the first command that has it. Later commands refer to that one. */
+  const argumentsAndFlags = (command: Command): string[] => {
+    const rows: Row[] = command.registeredArguments.map((one) => [code(one.name()), prose(one.description)]);
+    const shared = new Map<Command, string[]>();
+    for (const row of flagRows(command).filter((one) => !isCommon(one))) {
+      const first = described.get(row.join('\n'));
+      if (first === undefined) {
+        described.set(row.join('\n'), command);
+        rows.push(row);
+      } else {
+        shared.set(first, [...(shared.get(first) ?? []), code(/--[\w-]+/.exec(row.join())?.[0] ?? '')]);
+      }
+    }
+    const links = [...shared].map(([first, flags]) => `[${flags.join(', ')}](${anchorOf(first)})`);
+    return [table(['Argument', 'Meaning'], rows), links.length === 0 ? '' : `Shared flags: ${links.join(', ')}.`];
+  };
   return page('Command reference', [
     '`braid COMMAND --help` prints the same information. [Command line](cli.md) explains output formats, contexts and exit codes.',
-    summaries(program),
+    'A flag that several commands share is described once, and the other commands link to it. ' +
+      'Unless its row says otherwise, a flag has an environment variable, such as `BRAID_DATA_DIR` for `--data-dir`.',
+    table(
+      ['Command', 'Purpose'],
+      childrenOf(program).map((one) => [link(one), prose(one.summary())]),
+    ),
     '## Common flags',
     'Most commands that connect to a cluster accept these flags.',
     table(['Flag', 'Meaning'], [...uses.keys()].map((text) => text.split('\n')).filter(isCommon)),
     ...commands.flatMap((command) => [
       `${command.parent === program ? '##' : '###'} ${fullName(command)}`,
-      code(`${fullName(command)} ${command.usage()}`),
+      command.registeredArguments.length === 0 ? '' : code(`${fullName(command)} ${command.usage()}`),
       prose(command.description()),
-      summaries(command),
-      table(
-        ['Argument or flag', 'Meaning'],
-        [
-          ...command.registeredArguments.map((one) => [code(one.name()), prose(one.description)]),
-          ...flagRows(command).filter((row) => !isCommon(row)),
-        ],
-      ),
+      childrenOf(command).length === 0 ? '' : `Commands: ${childrenOf(command).map(link).join(', ')}.`,
+      ...argumentsAndFlags(command),
       examplesOf(command),
     ]),
   ]);
@@ -111,23 +130,45 @@ const settingsPage = (): string =>
     ...settingsOf('pd'),
   ]);
 
-const codesPage = (): string =>
-  page('Error code reference', [
-    'The codes are grouped by the component that reports them. `braid ctl explain code CODE` prints the same information. ' +
-      'The column "Change" says whether a requested change was made.',
-    ...[...new Set(ALL_CODES.map(({ source }) => source))].flatMap((source) => [
+/** Returns the entries for the codes that the SDK's error classes declare. */
+function sdkEntries(): CodeEntry[] {
+  const source = readFileSync(new URL('../src/client/core/errors.ts', import.meta.url), 'utf8');
+  const declared = source.match(/(?<=declare readonly code: ')\w+/g) ?? [];
+  return [...declared, ...MAINTENANCE_CODES, 'TransactionRestart', 'Internal']
+    .toSorted()
+    .flatMap((name) => ALL_CODES.find((entry) => entry.code === name) ?? []);
+}
+
+/** An outcome other than "not made" is rare, so it follows the meaning instead of having a column. */
+const OUTCOMES: Readonly<Record<CodeEntry['outcome'], string>> = {
+  'not made': '',
+  'none asked for': '',
+  unknown: ' **The change may have been made.**',
+  'see the message': ' **The outcome varies.**',
+};
+
+const codesTable = (entries: readonly CodeEntry[]): string =>
+  table(
+    ['Code', 'Meaning', 'What to do'],
+    entries.map((entry) => [code(entry.code), prose(entry.meaning) + OUTCOMES[entry.outcome], prose(entry.next)]),
+  );
+
+function codesPage(): string {
+  const ofSdk = sdkEntries();
+  const others = ALL_CODES.filter((entry) => !ofSdk.includes(entry));
+  return page('Error code reference', [
+    '`braid ctl explain code CODE` prints the same information. A request that is refused with one of these codes has changed nothing, unless the row says otherwise. ' +
+      'Where the outcome varies, the message and `error.outcome` state it.',
+    '## Errors of the SDK',
+    'An application sees these codes as [`error.code`](../developing/sdk.md#errors), and commands print them too. ' +
+      'The remaining sections are for administrators, and group the other codes by the component that reports them.',
+    codesTable(ofSdk),
+    ...[...new Set(others.map(({ source }) => source))].flatMap((source) => [
       `## Source: ${source}`,
-      table(
-        ['Code', 'Meaning', 'Change', 'What to do'],
-        ALL_CODES.filter((entry) => entry.source === source).map((entry) => [
-          code(entry.code),
-          prose(entry.meaning),
-          entry.outcome === 'none asked for' ? '' : entry.outcome,
-          prose(entry.next),
-        ]),
-      ),
+      codesTable(others.filter((entry) => entry.source === source)),
     ]),
   ]);
+}
 
 /** The path of each generated page, and the function that returns its text. */
 export const REFERENCE_PAGES: ReadonlyMap<string, () => string | Promise<string>> = new Map<

@@ -134,7 +134,7 @@ describe.runIf(missing.length === 0)('Prometheus', () => {
       .replace(/targets: .*/, `targets: ${JSON.stringify(targets)}`);
     writeFileSync(directory.join('observability/prometheus.yml'), config);
     address = `127.0.0.1:${await freePort()}`;
-    const shown = /^prometheus (.+)$/m.exec(readText('docs/operating/metrics.md'))?.[1]?.split(' ') ?? [];
+    const shown = /^prometheus (.+)$/m.exec(readText('docs/reference/metrics.md'))?.[1]?.split(' ') ?? [];
     const flags = [...shown, '--storage.tsdb.path=tsdb', `--web.listen-address=${address}`];
     const child = spawn('prometheus', flags, { cwd: directory.path, stdio: 'ignore' });
     const ended = once(child, 'exit');

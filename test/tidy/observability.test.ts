@@ -10,8 +10,8 @@ const inSource = metricsIn(
     .join(),
 );
 
-test('docs/operating/metrics.md has every metric and no other', () => {
-  expect(metricsIn(readText('docs/operating/metrics.md'))).toEqual(inSource);
+test('docs/reference/metrics.md has every metric and no other', () => {
+  expect(metricsIn(readText('docs/reference/metrics.md'))).toEqual(inSource);
 });
 
 test.each(['alerts.yml', 'grafana.json'])('%s names only metrics that exist', (name) => {

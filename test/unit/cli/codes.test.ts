@@ -3,6 +3,7 @@ import { readFileSync, readdirSync } from 'node:fs';
 import { describe, expect, test } from 'vitest';
 import { EXIT_CODE_BUG, EXIT_CODE_STORAGE } from '../../../src/base/assert.ts';
 import { ALL_CODES, explanationsOf } from '../../../src/cli/ctl/codes/index.ts';
+import { MAINTENANCE_CODES } from '../../../src/codec/region-error.ts';
 import { CONDITION_TYPES } from '../../../src/pd/documents/resource.ts';
 import { END_REASON_CODES } from '../../../src/pd/schedule/operator/status.ts';
 import { REFUSAL_CODES } from '../../../src/pd/schedule/verdict.ts';
@@ -20,7 +21,7 @@ const UNIONS = [
   /\breadonly code:((?:\s*\|?\s*(?:'\w+'|`[^`]+`|\w+\['code'\]))+);/g,
 ];
 /** Words of errors that are thrown, and codes where they are given. */
-const PLACES = [/\bsuper\('([A-Z]\w+)',/g, /\bcode: '([A-Z]\w+)'/g, /\bcode = '([A-Z]\w+)'/g];
+const PLACES = [/\bsuper\(\s*'([A-Z]\w+)',/g, /\bcode: '([A-Z]\w+)'/g, /\bcode = '([A-Z]\w+)'/g];
 
 const wordsIn = (text: string): readonly string[] =>
   [...text.matchAll(/'([\w-]+)'/g)].map(([, word]) => word as string);
@@ -54,7 +55,7 @@ describe('the explained codes', () => {
 
   test('are all there', () => {
     const known = new Set(ALL_CODES.map((entry) => entry.code));
-    expect([...found].filter((code) => !known.has(code))).toEqual([]);
+    expect([...found, ...MAINTENANCE_CODES].filter((code) => !known.has(code))).toEqual([]);
   });
 
   test.each<[string, readonly string[]]>([

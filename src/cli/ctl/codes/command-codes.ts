@@ -52,6 +52,21 @@ export const COMMAND_CODES: readonly CodeEntry[] = entriesOf('command', 'not mad
     'Stop the work that depends on it, and acquire it again. If short outages cause this, use a longer TTL.',
   ],
   [
+    'Conflict',
+    'A transaction has used up its attemptsMax, because other clients kept changing its keys.',
+    'Run it again, or allow more attempts. details.key names the last contested key.',
+  ],
+  [
+    'TransactionRestart',
+    "A read was the first to use a region in a transaction. Only the transaction's function sees this error.",
+    'Let the error pass. The SDK runs the function again, even if you catch it.',
+  ],
+  [
+    'MaintenanceDraining',
+    'The region is draining, so it refuses puts. Reads and deletes still work.',
+    'Write to other keys, or end the drain: braid ctl maintenance resume ID.',
+  ],
+  [
     'TooOld',
     'A transaction, snapshot or consistent backup is older than the history that the cluster keeps.',
     "Run it again. If it needs more time, raise PD's setting transactions.history.",

@@ -150,7 +150,7 @@ describe('braid dev --demo', () => {
         tx.put('contended', 'second');
       });
       const points = (await (await fetch(url)).json()) as LoadPoint[];
-      return points.find(({ commits = 0, conflicts = 0 }) => commits > 0 && conflicts > 0);
+      return points.findLast(({ commits = 0, conflicts = 0 }) => commits > 0 && conflicts > 0);
     });
     for (const measure of [
       'requests',

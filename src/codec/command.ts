@@ -7,6 +7,7 @@ import type { PeerChange } from '../meta/heartbeat.ts';
 import type { CaptureWish, HistoryPart } from '../meta/capture.ts';
 import type { Maintenance } from '../meta/maintenance.ts';
 import type { Region, RegionEpoch } from '../meta/region.ts';
+import type { Revision } from '../meta/revision.ts';
 import type { Entry } from '../raft/types.ts';
 import type { SafePoints } from '../meta/versioning.ts';
 import type { TxnCommand } from './txn-command.ts';
@@ -18,7 +19,7 @@ export type ExpireAtMs = number;
 export type Expectation =
   | { readonly type: 'absent' }
   | { readonly type: 'value'; readonly value: Uint8Array }
-  | { readonly type: 'revision'; readonly revision: bigint };
+  | { readonly type: 'revision'; readonly revision: Revision };
 
 /** Changes the present value without the client having read it. Values that have expired by `nowMs` count as absent. */
 export type Adjustment = {
@@ -92,8 +93,8 @@ export type AdminCommand =
       readonly commit: number;
       /** Source entries that some source replica may lack, ending at `commit`; may be empty. */
       readonly entries: readonly Entry[];
-      /** The source's newest commit timestamp, that of its PrepareMerge; 0 if it has none. */
-      readonly sourceMaxTs: bigint;
+      /** The source's newest revision, that of its PrepareMerge; 0 if it has none. */
+      readonly sourceMaxRevision: Revision;
     }
   | { readonly type: 'rollback-merge'; readonly commit: number }
   | { readonly type: 'compact-log'; readonly index: number; readonly term: number }

@@ -12,6 +12,7 @@
  */
 import { assert } from '../base/assert.ts';
 import { Slab } from '../base/slab.ts';
+import { NO_REVISION, type Revision, asRevision, revisionBits } from '../meta/revision.ts';
 
 const EXPIRES = 1;
 const REVISED = 2;
@@ -34,7 +35,7 @@ export interface DataValue {
   /** Unix milliseconds of cluster time; 0 means never. */
   readonly expireAtMs: number;
   /** Commit timestamp of whatever wrote the value; 0 for one of format 1. */
-  readonly revision: bigint;
+  readonly revision: Revision;
 }
 
 /**
@@ -45,8 +46,8 @@ export const toExpirySeconds = (expireAtMs: number): number =>
   expireAtMs > Number.MAX_SAFE_INTEGER ? Math.round(expireAtMs / 1000) : Math.ceil(expireAtMs / 1000);
 
 /** @param revision without one the value is of format 1 */
-export function encodeDataValue(value: Uint8Array, expireAtMs: number, revision: bigint = 0n): Uint8Array {
-  const isRevised = revision !== 0n;
+export function encodeDataValue(value: Uint8Array, expireAtMs: number, revision: Revision = NO_REVISION): Uint8Array {
+  const isRevised = revision !== NO_REVISION;
   const expiryAt = 1;
   const revisionAt = expiryAt + (expireAtMs === 0 ? 0 : EXPIRY_BYTES);
   const valueAt = revisionAt + (isRevised ? REVISION_BYTES : 0);
@@ -65,7 +66,7 @@ export function encodeDataValue(value: Uint8Array, expireAtMs: number, revision:
     }
   }
   if (isRevised) {
-    revisionView.setBigUint64(0, revision);
+    revisionView.setBigUint64(0, revisionBits(revision));
     for (let i = 0; i < REVISION_BYTES; i++) {
       out[revisionAt + i] = revisionView.getUint8(i);
     }
@@ -78,7 +79,7 @@ export function encodeDataValue(value: Uint8Array, expireAtMs: number, revision:
 export function decodeDataValue(stored: Uint8Array): DataValue | undefined {
   const flags = stored[0];
   if (flags === 0) {
-    return { value: stored.subarray(1), expireAtMs: 0, revision: 0n };
+    return { value: stored.subarray(1), expireAtMs: 0, revision: NO_REVISION };
   }
   if (flags === undefined || (flags & ~KNOWN) !== 0) {
     return undefined;
@@ -106,7 +107,7 @@ export function decodeDataValue(stored: Uint8Array): DataValue | undefined {
   if ((flags & NOTED) !== 0) {
     at += 1 + (stored[at] ?? 0);
   }
-  return at <= stored.length ? { value: stored.subarray(at), expireAtMs, revision } : undefined;
+  return at <= stored.length ? { value: stored.subarray(at), expireAtMs, revision: asRevision(revision) } : undefined;
 }
 
 /** Tells without decoding it whether a stored value has an expiry time. */

@@ -3,13 +3,14 @@
  * `record.ts`, whose general packer takes a tenth of a store's time; `test/property/codec-put-records.test.ts` holds the two
  * against each other.
  */
+import { NO_REVISION, revisionBits } from '../meta/revision.ts';
 import type { Entry } from '../raft/types.ts';
 import type { WriteCommand, WriteOp } from './command.ts';
 import { FIELD_BYTES_MAX, PackReader, PackWriter } from './pack.ts';
 import type { ApplyState, RaftLocalState } from './store-record.ts';
 
 export const VERSION = 1;
-/** Of records that know commit timestamps; those without any are written as before, for programs that know none. */
+/** Of records that know revisions; those without any are written as before, for programs that know none. */
 export const VERSION_TS = 2;
 export const KIND_WRITE = 0;
 export const OP_PUT = 0;
@@ -38,13 +39,13 @@ export function encodeRaftLocalState({ peerId, term, vote, commit, lastIndex }: 
 }
 
 export function encodeApplyState(state: ApplyState): Uint8Array {
-  const hasTs = state.maxTs !== 0n;
+  const hasTs = state.maxRevision !== NO_REVISION;
   const w = writer.begin(NUMBERS_BYTES);
   w.list(hasTs ? 8 : 7).number(hasTs ? VERSION_TS : VERSION);
   w.number(state.appliedIndex).number(state.appliedTerm);
   w.number(state.commitIndex).number(state.commitTerm);
   w.number(state.truncatedIndex).number(state.truncatedTerm);
-  return (hasTs ? w.bigint(state.maxTs) : w).end();
+  return (hasTs ? w.bigint(revisionBits(state.maxRevision)) : w).end();
 }
 
 /** Undefined for any other write. */

@@ -5,6 +5,7 @@ import type { PeerChange } from '../meta/heartbeat.ts';
 import type { Capture, CaptureWish, HistoryPart } from '../meta/capture.ts';
 import { afterDrainOf, type Maintenance, type MaintenanceLock, type MaintenanceMode } from '../meta/maintenance.ts';
 import type { Peer, PeerRole, Region, RegionEpoch } from '../meta/region.ts';
+import { asRevision, NO_REVISION } from '../meta/revision.ts';
 import type { Entry, EntryType } from '../raft/types.ts';
 import { packRange, unpackRange } from './change-record.ts';
 import type { AdminCommand, Expectation, RaftCommand, SplitChild, WriteOp, WriteStamp } from './command.ts';
@@ -221,9 +222,9 @@ export function decodeRegion(bytes: Uint8Array): Region {
 
 // ------------------------------------------------------------------------------------------------ local records
 
-function packMergeState({ minIndex, target, commit, maxTs }: MergeState): unknown[] {
+function packMergeState({ minIndex, target, commit, maxRevision }: MergeState): unknown[] {
   const fields = [minIndex, packRegion(target), commit];
-  return maxTs === 0n ? fields : [...fields, maxTs];
+  return maxRevision === NO_REVISION ? fields : [...fields, maxRevision];
 }
 
 function unpackMergeState(value: unknown): MergeState {
@@ -232,14 +233,14 @@ function unpackMergeState(value: unknown): MergeState {
     minIndex: fieldInt(f[0], 'min index'),
     target: unpackRegion(f[1]),
     commit: fieldInt(f[2], 'commit'),
-    maxTs: fieldTs(f[3], 'commit timestamp'),
+    maxRevision: asRevision(fieldTs(f[3], 'commit timestamp')),
   };
 }
 
 /** Deterministic: replicas with equal state write equal bytes (the consistency check hashes them). */
 export function encodeRegionLocalState(state: RegionLocalState): Uint8Array {
   const { mergeState } = state;
-  const version = mergeState === undefined || mergeState.maxTs === 0n ? VERSION : VERSION_TS;
+  const version = mergeState === undefined || mergeState.maxRevision === NO_REVISION ? VERSION : VERSION_TS;
   return encodeRecord(versionOf(state.region, version), [
     PEER_STATES.indexOf(state.state),
     packRegion(state.region),
@@ -265,7 +266,7 @@ export function decodeApplyState(bytes: Uint8Array): ApplyState {
     commitTerm: fieldInt(f[3], 'commit term'),
     truncatedIndex: fieldInt(f[4], 'truncated index'),
     truncatedTerm: fieldInt(f[5], 'truncated term'),
-    maxTs: fieldTs(f[6], 'commit timestamp'),
+    maxRevision: asRevision(fieldTs(f[6], 'commit timestamp')),
   };
 }
 
@@ -448,7 +449,7 @@ function unpackExpectation(type: unknown, value: unknown): Expectation {
     case EXPECTS_VALUE:
       return { type: 'value', value: fieldBytes(value, 'expected value') };
     case EXPECTS_REVISION:
-      return { type: 'revision', revision: fieldTs(value, 'expected revision') };
+      return { type: 'revision', revision: asRevision(fieldTs(value, 'expected revision')) };
     default:
       throw new RecordError(`unknown condition ${String(type)}`);
   }
@@ -546,9 +547,9 @@ function packAdmin(command: AdminCommand): unknown[] {
     case 'prepare-merge':
       return [ADMIN_PREPARE_MERGE, command.minIndex, packRegion(command.target)];
     case 'commit-merge': {
-      const { source, commit, entries, sourceMaxTs } = command;
+      const { source, commit, entries, sourceMaxRevision } = command;
       const fields = [ADMIN_COMMIT_MERGE, packRegion(source), commit, entries.map(packEntry)];
-      return sourceMaxTs === 0n ? fields : [...fields, sourceMaxTs];
+      return sourceMaxRevision === NO_REVISION ? fields : [...fields, sourceMaxRevision];
     }
     case 'rollback-merge':
       return [ADMIN_ROLLBACK_MERGE, command.commit];
@@ -599,7 +600,7 @@ function unpackAdmin(value: unknown): AdminCommand {
         source: unpackRegion(f[1]),
         commit: fieldInt(f[2], 'commit'),
         entries: fieldArray(f[3], 'entries').map(unpackEntry),
-        sourceMaxTs: fieldTs(f[4], 'commit timestamp'),
+        sourceMaxRevision: asRevision(fieldTs(f[4], 'commit timestamp')),
       };
     case ADMIN_ROLLBACK_MERGE:
       return { type: 'rollback-merge', commit: fieldInt(f[1], 'commit') };
@@ -675,7 +676,8 @@ export function encodeRaftCommand(command: RaftCommand): Uint8Array {
 }
 
 /** Whether the command cannot be said in format 1. */
-const needsStamp = (command: AdminCommand): boolean => command.type === 'commit-merge' && command.sourceMaxTs !== 0n;
+const needsStamp = (command: AdminCommand): boolean =>
+  command.type === 'commit-merge' && command.sourceMaxRevision !== NO_REVISION;
 
 /** Most entries under little load hold one request. */
 const packRequests = ({ requests }: WriteStamp): readonly number[] | null => (requests.length === 1 ? null : requests);

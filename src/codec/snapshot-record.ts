@@ -5,24 +5,27 @@
 import { Hash64, hash64, HASH64_BYTES } from '../base/hash.ts';
 import { equalBytes } from '../base/bytes.ts';
 import type { Region } from '../meta/region.ts';
+import { type Revision, asRevision, NO_REVISION } from '../meta/revision.ts';
 import { decodeRegion, encodeRegion } from './raft-records.ts';
 import { RecordError, decodeRecord, encodeRecord, fieldArray, fieldBytes, fieldInt, fieldTs } from './record.ts';
 
 const VERSION = 1;
-/** Of descriptors with a commit timestamp. */
+/** Of descriptors with a revision. */
 const VERSION_TS = 2;
 
 /** What `Snapshot.data` says: the descriptor at the snapshot's index, and the sender's handle for the frozen data. */
 export interface SnapshotDescriptor {
   readonly snapshotId: number;
   readonly region: Region;
-  /** The region's newest commit timestamp at that index; 0 if it has none. */
-  readonly maxTs: bigint;
+  /** The region's newest revision at that index; 0 if it has none. */
+  readonly maxRevision: Revision;
 }
 
-export function encodeSnapshotDescriptor({ snapshotId, region, maxTs }: SnapshotDescriptor): Uint8Array {
+export function encodeSnapshotDescriptor({ snapshotId, region, maxRevision }: SnapshotDescriptor): Uint8Array {
   const fields = [snapshotId, encodeRegion(region)];
-  return maxTs === 0n ? encodeRecord(VERSION, fields) : encodeRecord(VERSION_TS, [...fields, maxTs]);
+  return maxRevision === NO_REVISION
+    ? encodeRecord(VERSION, fields)
+    : encodeRecord(VERSION_TS, [...fields, maxRevision]);
 }
 
 export function decodeSnapshotDescriptor(bytes: Uint8Array): SnapshotDescriptor {
@@ -30,7 +33,7 @@ export function decodeSnapshotDescriptor(bytes: Uint8Array): SnapshotDescriptor 
   return {
     snapshotId: fieldInt(f[0], 'snapshot id'),
     region: decodeRegion(fieldBytes(f[1], 'region')),
-    maxTs: fieldTs(f[2], 'commit timestamp'),
+    maxRevision: asRevision(fieldTs(f[2], 'commit timestamp')),
   };
 }
 

@@ -2,6 +2,7 @@
 import type { KeyRange } from '../base/key-range.ts';
 import type { RegionId } from '../base/ids.ts';
 import type { Peer, Region } from '../meta/region.ts';
+import type { Revision } from '../meta/revision.ts';
 
 /** `applying`: a snapshot was accepted and is being installed. `tombstone`: the replica is gone from this store. */
 export type PeerState = 'normal' | 'applying' | 'merging' | 'tombstone';
@@ -14,8 +15,8 @@ export interface MergeState {
   readonly target: Region;
   /** Log index of the PrepareMerge entry: the identity of the attempt. */
   readonly commit: number;
-  /** Commit timestamp of the PrepareMerge: nothing behind it moves the source's. 0 if the source has none. */
-  readonly maxTs: bigint;
+  /** The revision of the PrepareMerge: nothing behind it moves the source's. 0 if the source has none. */
+  readonly maxRevision: Revision;
 }
 
 /** Written with every change of descriptor. In a tombstone `mergeState` means "merged into that target". */
@@ -36,10 +37,10 @@ export interface ApplyState {
   readonly truncatedIndex: number;
   readonly truncatedTerm: number;
   /**
-   * The newest commit timestamp of the region; whatever is committed later gets a larger one. 0 until the first stamped
+   * The newest revision of the region; whatever is committed later gets a larger one. 0 until the first stamped
    * entry: such a region writes values of format 1.
    */
-  readonly maxTs: bigint;
+  readonly maxRevision: Revision;
 }
 
 /** For clients whose idea of a region is out of date; see region/redirect/records.ts. */

@@ -3,6 +3,7 @@
  * and only its leader answers. The calls of the SDK and those of TiKV's clients are both converted to these types.
  */
 import type { KeyRange } from '../base/key-range.ts';
+import type { Revision } from '../meta/revision.ts';
 import type { KeyError, LockInfo } from '../meta/txn.ts';
 import type { CommandResults, Done, ForgetKeys, TxnCommand, TxnFailure } from './txn-command.ts';
 
@@ -96,7 +97,7 @@ export interface ValueAt {
   /** Unix milliseconds of cluster time, or 0 if the value never expires. */
   readonly expireAtMs: number;
   /** The revision, as plain reads report it. It is 0 for a value that was taken from a lock. */
-  readonly revision: bigint;
+  readonly revision: Revision;
   /** The timestamp of the change. It is the safe point if the change is older than that. */
   readonly commitTs: bigint;
 }

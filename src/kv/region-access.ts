@@ -15,6 +15,7 @@ import type { DataValue } from '../codec/data-value.ts';
 import type { RegionError } from '../codec/region-error.ts';
 import { CorruptionError, type Engine, type EngineSnapshot } from '../env/engine.ts';
 import type { Region } from '../meta/region.ts';
+import { revisionMs } from '../meta/revision.ts';
 import type { OpResult, RequestHeader } from '../region/messages.ts';
 import { ReadBatcher } from '../storage/read-batcher.ts';
 import { readValuePage, readValues } from '../storage/values.ts';
@@ -23,7 +24,6 @@ import { type ExpiredValue, fixedTime, liveValue, NotNowError, type ReadTime } f
 import type { Clock } from '../env/clock.ts';
 import { hasLock, PlainReads } from './txn/plain-reads.ts';
 import type { TxnStore } from './txn/txn-backend.ts';
-import { tsMs } from '../meta/timestamp.ts';
 
 /** The part of the store that reads and writes need. */
 export interface KvBackend extends TxnStore {
@@ -223,7 +223,7 @@ export class RegionAccess {
   #commitExpiry(header: RequestHeader, values: readonly ExpiredValue[], renewalMs: number): Promise<void> {
     const ops = values.map(({ key, expireAtMs }): WriteOp => ({ type: 'expire', key, expireAtMs }));
     const wasRenewed = (result: OpResult, i: number): boolean =>
-      result.type === 'kept' && tsMs(result.revision) < (values[i] as ExpiredValue).expireAtMs + renewalMs;
+      result.type === 'kept' && revisionMs(result.revision) < (values[i] as ExpiredValue).expireAtMs + renewalMs;
     return new Promise((resolve, reject) => {
       this.#options.backend.write({
         header,

@@ -8,7 +8,7 @@ import { intersectRanges, type KeyRange, rangeContains } from '../base/key-range
 import { MIB } from '../base/units.ts';
 import { decodeDataValue, encodeDataValue, isExpired } from '../codec/data-value.ts';
 import { CorruptionError, type Engine, type WriteBatch } from '../env/engine.ts';
-import { nextCommitTs, tsMs } from '../meta/timestamp.ts';
+import { nextRevision, type Revision, NO_REVISION, revisionMs } from '../meta/revision.ts';
 import type { Region } from '../meta/region.ts';
 import { applyStates } from '../storage/region-records.ts';
 import type { RegionFacts } from '../storage/store-content.ts';
@@ -56,13 +56,13 @@ export class LoadTarget {
    * The revision of loaded rows. It is later than every revision that a client has seen in the region, so a condition on an old one
    * fails.
    */
-  get revision(): bigint {
-    return nextCommitTs(this.facts.apply?.maxTs ?? 0n, undefined);
+  get revision(): Revision {
+    return nextRevision(this.facts.apply?.maxRevision ?? NO_REVISION, undefined);
   }
 
   /** Whether the row had expired by the time of the region's last commit. */
   hasExpired({ expireAtMs = 0 }: LoadRow): boolean {
-    return isExpired(expireAtMs, tsMs(this.revision));
+    return isExpired(expireAtMs, revisionMs(this.revision));
   }
 }
 
@@ -186,6 +186,6 @@ export class StoreLoad {
 /** Later commits of the region must get higher revisions than the loaded rows. */
 function noteRevision(batch: WriteBatch, { facts: { id, apply }, revision }: LoadTarget): void {
   if (apply !== undefined) {
-    applyStates.put(batch, id, { ...apply, maxTs: revision });
+    applyStates.put(batch, id, { ...apply, maxRevision: revision });
   }
 }

@@ -13,6 +13,7 @@ import type { PeerChange } from '../meta/heartbeat.ts';
 import type { CaptureWish } from '../meta/capture.ts';
 import type { MaintenanceChange } from '../meta/maintenance.ts';
 import type { Peer, Region, RegionEpoch } from '../meta/region.ts';
+import type { Revision } from '../meta/revision.ts';
 import type { RefusedStep, StepRefusalCode } from '../meta/step-refusal.ts';
 import type { ConfChangeV2, Entry, Message, Snapshot } from '../raft/types.ts';
 import type { StoredPage } from '../storage/pages.ts';
@@ -43,7 +44,7 @@ export type OpResult =
   | { readonly type: 'compared'; readonly swapped: boolean; readonly previous: DataValue | undefined }
   | { readonly type: 'checked'; readonly holds: boolean; readonly previous: DataValue | undefined }
   /** An expiry removed nothing, because the key has a newer value. */
-  | { readonly type: 'kept'; readonly revision: bigint }
+  | { readonly type: 'kept'; readonly revision: Revision }
   /** `count` is the new value after an increment. */
   | { readonly type: 'adjusted'; readonly count: number }
   | { readonly type: 'not-adjusted'; readonly reason: 'absent' | 'not-a-counter' | 'overflow' }
@@ -55,8 +56,8 @@ export type WriteOutcome =
   | {
       readonly type: 'ok';
       readonly results: readonly OpResult[];
-      /** Commit timestamp of the request; 0 if the cluster does not write them yet. */
-      readonly commitTs: bigint;
+      /** The revision of the request; 0 if the cluster does not write them yet. */
+      readonly revision: Revision;
     }
   | { readonly type: 'refused'; readonly error: RegionError };
 
@@ -157,8 +158,8 @@ export type EntryOutcome =
   | {
       readonly type: 'write-applied';
       readonly results: readonly OpResult[];
-      /** Commit timestamp of the entry's first request, those of the others follow one by one; 0 if it has none. */
-      readonly firstTs: bigint;
+      /** The revision of the entry's first request, those of the others follow one by one; 0 if it has none. */
+      readonly firstRevision: Revision;
     }
   | { readonly type: 'admin-applied'; readonly regions: readonly Region[] }
   /** The entry had no effect, on all replicas alike. */

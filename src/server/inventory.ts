@@ -4,7 +4,7 @@ import type { StoreIdent } from '../codec/store-record.ts';
 import type { Engine } from '../env/engine.ts';
 import type { Net } from '../env/net.ts';
 import type { GetInventoryResponse } from '../gen/braid/process/v1/process.ts';
-import { tsMs } from '../meta/timestamp.ts';
+import { NO_REVISION, revisionMs } from '../meta/revision.ts';
 import { FIRST_FEATURE_LEVEL } from '../meta/feature-level.ts';
 import type { Region } from '../meta/region.ts';
 import type { Inventory } from '../pd/replication/rebuild.ts';
@@ -31,7 +31,7 @@ export async function readInventory(
       }
     }
     for (const applied of await Promise.all(states.map(({ region }) => applyStates.load(engine, region.id)))) {
-      timeMs = Math.max(timeMs, tsMs(applied?.maxTs ?? 0n));
+      timeMs = Math.max(timeMs, revisionMs(applied?.maxRevision ?? NO_REVISION));
     }
   }
   const { stores = [], featureLevel = FIRST_FEATURE_LEVEL } = known ?? {};

@@ -10,6 +10,7 @@ import { NO_ITEMS } from '../base/short-list.ts';
 import type { StoredPair } from '../codec/snapshot-record.ts';
 import { dataKey, dataRange, keyStateKey, userKeyOf } from '../engine/keyspace.ts';
 import type { Engine, ScanOptions, ScanPage, WriteBatch } from '../env/engine.ts';
+import type { Revision } from '../meta/revision.ts';
 import { Cursor, deleteRanges } from './pages.ts';
 
 /** Up to this number of comparisons, a search of all keys is faster than building the index. */
@@ -23,7 +24,7 @@ type StoredRecord = readonly [Uint8Array, Uint8Array | undefined];
 /** What operations are executed on. */
 export interface WriteTarget {
   /** What follows belongs to this commit. */
-  beginCommit?(commitTs: bigint): void;
+  beginCommit?(revision: Revision): void;
   /** In a versioned region, the changes that follow also have this timestamp from PD. */
   setCommitTs?(ts: bigint): void;
   /** The stored form of a key as the next operation must see it. */

@@ -29,7 +29,7 @@ const LIST = [
   {
     name: 'children-open-with-the-parent',
     file: BOUNDARY,
-    find: 'recorded(region, capture, commitTs,',
+    find: 'recorded(region, capture, revision,',
     replace: 'recorded(region, capture, capture.openTs,',
   },
   {
@@ -60,9 +60,9 @@ const LIST = [
       },
       {
         file: 'src/region/write/execute.ts',
-        find: '      buffer.put(op.key, encodeDataValue(op.value, op.expireAtMs, commitTs));\n    }\n',
+        find: '      buffer.put(op.key, encodeDataValue(op.value, op.expireAtMs, revision));\n    }\n',
         replace:
-          '      (buffer.unrecorded ?? buffer).put(op.key, encodeDataValue(op.value, op.expireAtMs, commitTs));\n    }\n',
+          '      (buffer.unrecorded ?? buffer).put(op.key, encodeDataValue(op.value, op.expireAtMs, revision));\n    }\n',
       },
     ],
   },
@@ -76,7 +76,7 @@ const LIST = [
     name: 'old-format-recorded-at-no-time',
     test: APPLY_TEST,
     file: 'src/region/write/execute.ts',
-    find: '      buffer.beginCommit?.(commitTs);\n      results',
+    find: '      buffer.beginCommit?.(revision);\n      results',
     replace: '      results',
   },
   {
@@ -211,7 +211,7 @@ const LIST = [
   {
     name: 'added-range-counts-from-the-opening',
     file: EXECUTE,
-    find: 'capture === undefined ? 0n : commitTs',
+    find: 'capture === undefined ? 0n : revisionBits(revision)',
     replace: '0n',
   },
   {

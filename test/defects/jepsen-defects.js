@@ -26,7 +26,7 @@ export const JEPSEN_DEFECTS = [
     'restart-forgets-revisions',
     'src/store/load.ts',
     'applyStates.read(engine, region);',
-    '{ ...applyStates.read(engine, region), maxTs: 0n };',
+    '{ ...applyStates.read(engine, region), maxRevision: 0n };',
   ),
   defect('frames-unchecked', 'src/rpc/checksummed.ts', '  return bytes;', '  return body;'),
   defect(

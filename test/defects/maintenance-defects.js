@@ -74,8 +74,8 @@ const LIST = [
   {
     name: 'snapshot-forgets-the-pause',
     file: 'src/region/snapshot/generate.ts',
-    find: 'encodeSnapshotDescriptor({ snapshotId, region, maxTs })',
-    replace: 'encodeSnapshotDescriptor({ snapshotId, region: { ...region, maintenance: undefined }, maxTs })',
+    find: 'encodeSnapshotDescriptor({ snapshotId, region, maxRevision })',
+    replace: 'encodeSnapshotDescriptor({ snapshotId, region: { ...region, maintenance: undefined }, maxRevision })',
   },
   {
     name: 'restart-forgets-the-pause',

@@ -15,6 +15,7 @@ import {
   MAINTENANCE_MODES,
 } from '../../src/meta/maintenance.ts';
 import type { Peer, Region, RegionEpoch, Store } from '../../src/meta/region.ts';
+import { asRevision } from '../../src/meta/revision.ts';
 import type { Entry, EntryType, Message, MsgType, Snapshot } from '../../src/raft/types.ts';
 
 /** Small numbers, numbers around the bounds of the encodings, and any safe integer. */
@@ -289,7 +290,7 @@ const writeOpsOf = (unitMs: number): fc.Arbitrary<WriteOp>[] => {
 const expectation: fc.Arbitrary<Expectation> = fc.oneof(
   fc.record({ type: fc.constant('absent' as const) }),
   fc.record({ type: fc.constant('value' as const), value: bytes }),
-  fc.record({ type: fc.constant('revision' as const), revision: commitTs }),
+  fc.record({ type: fc.constant('revision' as const), revision: commitTs.map(asRevision) }),
 );
 
 const stampedOp: fc.Arbitrary<WriteOp> = fc.oneof(
@@ -305,7 +306,7 @@ const stampedOp: fc.Arbitrary<WriteOp> = fc.oneof(
   }),
 );
 
-const adminCommandOf = (sourceMaxTs: fc.Arbitrary<bigint>): fc.Arbitrary<AdminCommand> =>
+const adminCommandOf = (sourceMaxRevision: fc.Arbitrary<bigint>): fc.Arbitrary<AdminCommand> =>
   fc.oneof(
     fc.record({
       type: fc.constant('batch-split' as const),
@@ -317,7 +318,7 @@ const adminCommandOf = (sourceMaxTs: fc.Arbitrary<bigint>): fc.Arbitrary<AdminCo
       source: region,
       commit: safeInt,
       entries: fc.array(entry, { maxLength: 3 }),
-      sourceMaxTs,
+      sourceMaxRevision: sourceMaxRevision.map(asRevision),
     }),
     fc.record({ type: fc.constant('rollback-merge' as const), commit: safeInt }),
     fc.record({ type: fc.constant('compact-log' as const), index: safeInt, term: safeInt }),
@@ -358,7 +359,10 @@ export const raftCommand: fc.Arbitrary<RaftCommand> = fc.oneof(
 export const regionLocalState: fc.Arbitrary<RegionLocalState> = fc.record({
   state: fc.constantFrom('normal', 'applying', 'merging', 'tombstone'),
   region,
-  mergeState: fc.option(fc.record({ minIndex: safeInt, target: region, commit: safeInt, maxTs: commitTs }), {
-    nil: undefined,
-  }),
+  mergeState: fc.option(
+    fc.record({ minIndex: safeInt, target: region, commit: safeInt, maxRevision: commitTs.map(asRevision) }),
+    {
+      nil: undefined,
+    },
+  ),
 });

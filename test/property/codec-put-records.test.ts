@@ -12,6 +12,7 @@ import {
 } from '../../src/codec/put-records.ts';
 import { decodeRaftCommand, encodeRaftCommand } from '../../src/codec/raft-records.ts';
 import { encodeRecord } from '../../src/codec/record.ts';
+import { asRevision } from '../../src/meta/revision.ts';
 
 const EDGES = [0, 15, 16, 127, 128, 255, 256, 65_535, 65_536];
 const number = fc.oneof(fc.constantFrom(...EDGES, 2 ** 31, 2 ** 32 - 1, 2 ** 32), fc.maxSafeNat());
@@ -53,13 +54,18 @@ test('entries and states have the same bytes', () => {
   const ts = fc.oneof(fc.constant(0n), fc.bigInt(0n, 2n ** 64n - 1n));
   const numbers = fc.tuple(number, number, number, number, number, number);
   fc.assert(
-    fc.property(numbers, anyBytes, ts, (all, data, maxTs) => {
+    fc.property(numbers, anyBytes, ts, (all, data, maxRevision) => {
       const [a, b, c, d, e, f] = all;
       expectRecord(encodeEntry({ type: 2, term: a, index: b, data }), 1, [2, a, b, data]);
       expectRecord(encodeRaftLocalState({ peerId: a, term: b, vote: c, commit: d, lastIndex: e }), 1, [a, b, c, d, e]);
       const applied = { appliedIndex: a, appliedTerm: b, commitIndex: c, commitTerm: d };
-      const state = encodeApplyState({ ...applied, truncatedIndex: e, truncatedTerm: f, maxTs });
-      expectRecord(state, maxTs === 0n ? 1 : 2, maxTs === 0n ? all : [...all, maxTs]);
+      const state = encodeApplyState({
+        ...applied,
+        truncatedIndex: e,
+        truncatedTerm: f,
+        maxRevision: asRevision(maxRevision),
+      });
+      expectRecord(state, maxRevision === 0n ? 1 : 2, maxRevision === 0n ? all : [...all, maxRevision]);
     }),
   );
 });

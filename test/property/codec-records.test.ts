@@ -18,6 +18,7 @@ import {
 } from '../../src/codec/raft-records.ts';
 import { decodeDataValue, encodeDataValue, EXPIRY_MS_MAX } from '../../src/codec/data-value.ts';
 import { RecordError } from '../../src/codec/record.ts';
+import { asRevision } from '../../src/meta/revision.ts';
 import { runsOf } from '../support/replay.ts';
 import { commitTs, entry, knownRegion, raftCommand, regionLocalState, safeInt, uint64 } from './codec-arbitraries.ts';
 
@@ -54,7 +55,7 @@ const forms: readonly Form[] = [
       commitTerm: safeInt,
       truncatedIndex: safeInt,
       truncatedTerm: safeInt,
-      maxTs: commitTs,
+      maxRevision: commitTs,
     }),
     encode: encodeApplyState,
     decode: decodeApplyState,
@@ -126,7 +127,7 @@ describe.each(forms)('record of a $name', ({ values, encode, decode }) => {
 test('a stored value of either format gives back its bytes, and an expiry that is never earlier', () => {
   fc.assert(
     fc.property(fc.uint8Array(), fc.nat(EXPIRY_MS_MAX), commitTs, (value, expireAtMs, revision) => {
-      const decoded = decodeDataValue(encodeDataValue(value, expireAtMs, revision));
+      const decoded = decodeDataValue(encodeDataValue(value, expireAtMs, asRevision(revision)));
       expect(plain(decoded?.value)).toEqual([...value]);
       expect(decoded?.revision).toBe(revision);
       const grainMs = revision === 0n ? 999 : 0;

@@ -6,6 +6,7 @@ import type { TxnRequest, TxnResponse } from '../../src/codec/txn-request.ts';
 import { decodeTxnRequest, encodeTxnRequest } from '../../src/codec/txn-wire/request.ts';
 import { decodeTxnResponse, encodeTxnResponse } from '../../src/codec/txn-wire/response.ts';
 import { Request, Response } from '../../src/gen/braid/txn/v1/txn.ts';
+import { asRevision } from '../../src/meta/revision.ts';
 import type { KeyError } from '../../src/meta/txn.ts';
 import { runsOf } from '../support/replay.ts';
 import { bytes as key, longBytes as value, range, safeInt, uint64 as ts } from './codec-arbitraries.ts';
@@ -126,7 +127,7 @@ const error: fc.Arbitrary<KeyError> = fc.oneof(
 );
 const entry = fc.oneof(
   fc.record({ key, error }),
-  fc.record({ key, found: fc.record({ value, expireAtMs: safeInt, revision: ts, commitTs: ts }) }),
+  fc.record({ key, found: fc.record({ value, expireAtMs: safeInt, revision: ts.map(asRevision), commitTs: ts }) }),
 );
 const response: fc.Arbitrary<TxnResponse> = fc.oneof(
   of('done', {}),

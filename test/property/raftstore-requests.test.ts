@@ -10,6 +10,7 @@ import type { WriteOp } from '../../src/codec/command.ts';
 import { EXPIRY_MS_MAX } from '../../src/codec/data-value.ts';
 import type { PeerChange } from '../../src/meta/heartbeat.ts';
 import type { Peer, Region } from '../../src/meta/region.ts';
+import { asRevision } from '../../src/meta/revision.ts';
 import type { AdminRequestBody, RequestHeader } from '../../src/region/messages.ts';
 import { StoreCluster } from '../sim/store-cluster.ts';
 import { runsOf } from '../support/replay.ts';
@@ -73,7 +74,10 @@ const op: fc.Arbitrary<WriteOp> = fc.oneof(
     expects: fc.oneof(
       fc.record({ type: fc.constant('absent' as const) }),
       fc.record({ type: fc.constant('value' as const), value }),
-      fc.record({ type: fc.constant('revision' as const), revision: fc.bigInt({ min: -(2n ** 65n), max: 2n ** 65n }) }),
+      fc.record({
+        type: fc.constant('revision' as const),
+        revision: fc.bigInt({ min: -(2n ** 65n), max: 2n ** 65n }).map(asRevision),
+      }),
     ),
     nowMs: moment,
   }),

@@ -5,6 +5,7 @@ import { peerId, regionId, storeId } from '../../src/base/ids.ts';
 import { encodeApplyState, encodeRaftLocalState, encodeRegionLocalState } from '../../src/codec/raft-records.ts';
 import type { ApplyState, RaftLocalState, RegionLocalState } from '../../src/codec/store-record.ts';
 import { applyStateKey, raftStateKey, regionStateKey } from '../../src/engine/index.ts';
+import { NO_REVISION } from '../../src/meta/revision.ts';
 import { type MemoryDatabase, MemoryDisk } from './memory/crash-model.ts';
 import { EngineWriteBatch } from '../../src/engine/write-batch.ts';
 import type { Region } from '../../src/meta/region.ts';
@@ -29,7 +30,7 @@ const applied = (appliedIndex: number, truncatedIndex = 5): ApplyState => ({
   commitIndex: appliedIndex,
   commitTerm: 5,
   truncatedIndex,
-  maxTs: 0n,
+  maxRevision: NO_REVISION,
   truncatedTerm: 5,
 });
 const region = (id: number, start: string, end: string, version = 1, peer = 70): Region => ({

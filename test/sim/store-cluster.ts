@@ -39,6 +39,7 @@ import {
   type PeerRole,
   type Region,
 } from '../../src/meta/region.ts';
+import { NO_REVISION } from '../../src/meta/revision.ts';
 import { type RegionInfo, regionInfoFromHeartbeat, unreportedRegion } from '../../src/pd/cluster/region-info.ts';
 import { RegionTree } from '../../src/pd/cluster/region-tree.ts';
 import { DEFAULT_RAFTSTORE_CONFIG, type RaftstoreConfig } from '../../src/region/config.ts';
@@ -511,7 +512,7 @@ export class StoreCluster {
           commitTerm: term,
           truncatedIndex: at,
           truncatedTerm: term,
-          maxTs: 0n,
+          maxRevision: NO_REVISION,
         }),
       );
     }

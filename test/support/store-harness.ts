@@ -2,6 +2,7 @@
  * A store without peers, network or Raft: apply FSMs, workers and the region map over the memory engine, with every
  * message to the outside recorded. Tests decide when rounds happen and at which write the machine dies.
  */
+import { NO_REVISION } from '../../src/meta/revision.ts';
 import { raftSettingsOf } from '../../src/region/log/settings.ts';
 import { StoreLiveness } from '../../src/region/hibernation/liveness.ts';
 import { Claims } from '../../src/region/split/claims.ts';
@@ -85,7 +86,7 @@ export const FRESH: ApplyState = {
   commitTerm: 5,
   truncatedIndex: 5,
   truncatedTerm: 5,
-  maxTs: 0n,
+  maxRevision: NO_REVISION,
 };
 
 export const put = (key: string, value: string, expireAtMs = 0): WriteOp => ({

@@ -2,6 +2,7 @@
 import type { Command } from 'commander';
 import { utf8 } from '../../base/bytes.ts';
 import { intersectRanges, type KeyRange } from '../../base/key-range.ts';
+import { NO_REVISION, revisionBits } from '../../meta/revision.ts';
 import { laterTs, tsMs } from '../../meta/timestamp.ts';
 import { decodeDataValue, type Engine, isExpired } from '../../offline/formats.ts';
 import { countLocks, walkValues } from '../../storage/record-walk.ts';
@@ -120,7 +121,7 @@ async function dump(session: Session, dir: string, flags: DumpFlags): Promise<Ex
  * leave rows out that live; it is asked only if the store was never told the time.
  */
 function lastKnownMs(regions: readonly RegionFacts[]): number {
-  const newest = regions.reduce((ts, { apply }) => laterTs(ts, apply?.maxTs ?? 0n), 0n);
+  const newest = regions.reduce((ts, { apply }) => laterTs(ts, revisionBits(apply?.maxRevision ?? NO_REVISION)), 0n);
   return newest === 0n ? Date.now() : tsMs(newest);
 }
 

@@ -1,7 +1,7 @@
 /** How replicas of an offline store look: as rows of a list, and one of them with everything. */
 import type { KeyRange } from '../../base/key-range.ts';
 import { formatBytes, formatNumberOf } from '../../base/units.ts';
-import { tsMs } from '../../meta/timestamp.ts';
+import { revisionMs, NO_REVISION } from '../../meta/revision.ts';
 import { formatEpoch, formatRegion, type Peer, type Region } from '../../meta/region.ts';
 import type { Field, Single } from '../output/printer.ts';
 import type { Column } from '../output/table.ts';
@@ -44,7 +44,7 @@ export function factsObject(facts: RegionFacts, format: KeyFormat): Readonly<Rec
     lastTerm: lastPosition(facts).term,
     truncatedIndex: apply?.truncatedIndex,
     truncatedTerm: apply?.truncatedTerm,
-    maxRevision: String(apply?.maxTs ?? 0n),
+    maxRevision: String(apply?.maxRevision ?? 0n),
     hardState:
       raft === undefined ? null : { peerId: raft.peerId, term: raft.term, vote: raft.vote, commit: raft.commit },
     log: { entries: log.count, sizeBytes: log.bytes, firstIndex: log.firstIndex, lastIndex: log.lastIndex },
@@ -123,9 +123,14 @@ export function regionSingle(
       : [
           { name: 'applied', value: `${apply.appliedIndex} (term ${apply.appliedTerm})` },
           { name: 'truncated', value: `${apply.truncatedIndex} (term ${apply.truncatedTerm})` },
-          ...(apply.maxTs === 0n
+          ...(apply.maxRevision === NO_REVISION
             ? []
-            : [{ name: 'revision', value: `${apply.maxTs} (${new Date(tsMs(apply.maxTs)).toISOString()})` }]),
+            : [
+                {
+                  name: 'revision',
+                  value: `${apply.maxRevision} (${new Date(revisionMs(apply.maxRevision)).toISOString()})`,
+                },
+              ]),
         ]),
     { name: 'commit', value: commitOf(facts) },
     { name: 'last', value: `${last.index} (term ${last.term})` },

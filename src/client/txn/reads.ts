@@ -2,6 +2,7 @@
 import { compareBytes, copyBytes, equalBytes, keyAfter } from '../../base/bytes.ts';
 import type { KeyRange } from '../../base/key-range.ts';
 import type { EntriesAt, EntryAt, GetAt, ScanAt, TxnResponse, ValueAt } from '../../codec/txn-request.ts';
+import { NO_REVISION, revisionBits } from '../../meta/revision.ts';
 import type { KeyError } from '../../meta/txn.ts';
 import { type CallLimits, keyText } from '../core/call.ts';
 import type { ClientCore } from '../core/client-core.ts';
@@ -194,7 +195,7 @@ const stored = (key: Uint8Array, { value, expireAtMs, revision }: ValueAt): Stor
   key,
   value: copyBytes(value),
   expireAtMs: expireAtMs === 0 ? undefined : expireAtMs,
-  revision: revision === 0n ? undefined : revision,
+  revision: revision === NO_REVISION ? undefined : revisionBits(revision),
 });
 
 const partBefore = (range: KeyRange, region: KeyRange): KeyRange | undefined =>

@@ -1,6 +1,7 @@
 /** braid.txn.v1.Response, written by hand because every read and commit of a transaction passes here. */
 import { EMPTY_BYTES } from '../../base/bytes.ts';
 import type { KeyRange } from '../../base/key-range.ts';
+import { revisionBits, asRevision, NO_REVISION } from '../../meta/revision.ts';
 import { type AbortCode, type ConflictReason, type KeyError, LOCK_TYPES, type LockInfo } from '../../meta/txn.ts';
 import { BadMessageError } from '../bad-message-error.ts';
 import type { AcquiredKey, StatusAction } from '../txn-command.ts';
@@ -169,7 +170,7 @@ function writeEntry(w: WireWriter, { key, found, error }: EntryAt): void {
     writeEach(w, ENTRY_ERROR, [error], writeError);
   } else {
     w.optionalFixed64(ENTRY_COMMIT_TS, found.commitTs);
-    w.optionalFixed64(ENTRY_REVISION, found.revision);
+    w.optionalFixed64(ENTRY_REVISION, revisionBits(found.revision));
     w.optionalNumber(ENTRY_EXPIRE_AT_MS, found.expireAtMs);
     w.optionalBytes(ENTRY_VALUE, found.value);
   }
@@ -344,7 +345,7 @@ function readAcquired(r: WireReader): AcquiredKey {
 function readEntry(r: WireReader): EntryAt {
   let key = EMPTY_BYTES;
   let error: KeyError | undefined;
-  const found = { value: EMPTY_BYTES, expireAtMs: 0, revision: 0n, commitTs: 0n };
+  const found = { value: EMPTY_BYTES, expireAtMs: 0, revision: NO_REVISION, commitTs: 0n };
   for (const end = r.sectionEnd(); r.isBefore(end); ) {
     const tag = r.tag();
     switch (tag) {
@@ -358,7 +359,7 @@ function readEntry(r: WireReader): EntryAt {
         found.expireAtMs = r.uint64();
         break;
       case ENTRY_REVISION:
-        found.revision = r.fixed64();
+        found.revision = asRevision(r.fixed64());
         break;
       case ENTRY_COMMIT_TS:
         found.commitTs = r.fixed64();

@@ -8,6 +8,7 @@ import type { OldValue } from '../../codec/txn-records.ts';
 import type { EntriesAt, EntryAt, GetAt, ScanAt, Validate } from '../../codec/txn-request.ts';
 import { CorruptionError, type Engine } from '../../env/engine.ts';
 import type { Region } from '../../meta/region.ts';
+import { NO_REVISION } from '../../meta/revision.ts';
 import { laterTs } from '../../meta/timestamp.ts';
 import { type KeyError, LATEST_TS } from '../../meta/txn.ts';
 import { keyNotInRegion } from '../../region/refusal.ts';
@@ -59,7 +60,7 @@ function meet({ key, state }: Row, read: Read): Found | 'pass' {
   }
   // The expiry of a locked value depends on its commit timestamp, which the reader does not send.
   if (read.committedLocks?.includes(lock.startTs) === true && lock.valueTtlMs === 0) {
-    const found = { value: lock.value, expireAtMs: 0, revision: 0n, commitTs: 0n };
+    const found = { value: lock.value, expireAtMs: 0, revision: NO_REVISION, commitTs: 0n };
     return lock.type === 'put' ? { key, found } : undefined;
   }
   // While the primary is locked, a transaction that is not an async commit has not committed.

@@ -9,6 +9,7 @@ import type { RegionError } from '../../codec/region-error.ts';
 import type { ApplyState } from '../../codec/store-record.ts';
 import type { WriteBatch } from '../../env/engine.ts';
 import type { Region, RegionEpoch } from '../../meta/region.ts';
+import type { Revision } from '../../meta/revision.ts';
 import type { Entry } from '../../raft/types.ts';
 import type { OwnHash } from '../consistency/own-hash.ts';
 import type { StoreContext } from '../context.ts';
@@ -81,6 +82,6 @@ export function applied(input: AdminInput, change: Partial<Applied>): Applied {
 }
 
 /** Returns the apply state for a command that counts as a commit, which is one that changes where keys are written from now on. */
-export const committed = ({ applyState }: AdminInput, commitTs: bigint): { readonly applyState: ApplyState } => ({
-  applyState: { ...applyState, maxTs: commitTs },
+export const committed = ({ applyState }: AdminInput, revision: Revision): { readonly applyState: ApplyState } => ({
+  applyState: { ...applyState, maxRevision: revision },
 });

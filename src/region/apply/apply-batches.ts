@@ -7,6 +7,7 @@ import { NO_ITEMS, withItem, withoutFirst } from '../../base/short-list.ts';
 import { MIB } from '../../base/units.ts';
 import type { ApplyState } from '../../codec/store-record.ts';
 import type { WriteBatch } from '../../env/engine.ts';
+import type { Revision } from '../../meta/revision.ts';
 import { applyStates } from '../../storage/region-records.ts';
 import type { StoreContext } from '../context.ts';
 import type { EntryOutcome, ExecResult, PendingProposal } from '../messages.ts';
@@ -172,9 +173,9 @@ export class ApplyBatches {
     return this.#flights.flatMap((flight) => flight.pending.writes.history);
   }
 
-  /** The newest commit timestamp whose entry is executed and answered, or undefined if that entry is already on disk. */
-  get newestTs(): bigint | undefined {
-    return this.#flights.at(-1)?.applyState.maxTs;
+  /** The newest revision whose entry is executed and answered, or undefined if that entry is already on disk. */
+  get newestRevision(): Revision | undefined {
+    return this.#flights.at(-1)?.applyState.maxRevision;
   }
 
   /**

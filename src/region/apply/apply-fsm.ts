@@ -27,7 +27,7 @@ import type { ApplyState } from '../../codec/store-record.ts';
 import type { FailpointName } from '../../env/failpoint-names.ts';
 import { isPartial } from '../../meta/capture.ts';
 import { STAMPED_LEVEL, TRANSACTION_LEVEL } from '../../meta/feature-level.ts';
-import { tsMs } from '../../meta/timestamp.ts';
+import { type Revision, revisionMs, NO_REVISION, revisionBits } from '../../meta/revision.ts';
 import { findPeer, type Region } from '../../meta/region.ts';
 import type { ConfChangeV2, Entry, Snapshot } from '../../raft/types.ts';
 import { concernsReaders } from '../changes/feeds.ts';
@@ -78,7 +78,7 @@ type RunState =
   | { readonly type: 'wait-lock-page'; readonly search: LockSearch }
   | { readonly type: 'stopped' };
 
-const NOTHING_WRITTEN: EntryOutcome = Object.freeze({ type: 'write-applied', results: [], firstTs: 0n });
+const NOTHING_WRITTEN: EntryOutcome = Object.freeze({ type: 'write-applied', results: [], firstRevision: NO_REVISION });
 const RUNNING: RunState = Object.freeze({ type: 'running' });
 
 /** The state that is kept of an idle applier. */
@@ -152,8 +152,8 @@ export class ApplyFsm {
       // A versioned region proves the feature level, even to a store that has not heard from PD yet.
       ctx.cluster.observe({ timeMs: undefined, featureLevel: TRANSACTION_LEVEL });
     }
-    if (applyState.maxTs !== 0n) {
-      this.#noteStamp(tsMs(applyState.maxTs));
+    if (applyState.maxRevision !== NO_REVISION) {
+      this.#noteStamp(revisionMs(applyState.maxRevision));
     }
   }
 
@@ -292,11 +292,11 @@ export class ApplyFsm {
 
   /** Returns the part of the change history that readers may see but that is not on disk yet. */
   historyTail(): HistoryTail {
-    const { maxTs: durableTs } = this.#durable;
+    const { maxRevision } = this.#durable;
     return {
       changes: this.#batches.changesOnTheWay(),
-      newestTs: this.#batches.newestTs ?? durableTs,
-      durableTs,
+      newestTs: revisionBits(this.#batches.newestRevision ?? maxRevision),
+      durableTs: revisionBits(maxRevision),
     };
   }
 
@@ -308,10 +308,14 @@ export class ApplyFsm {
       this.#submit(undefined);
       return;
     }
-    const sinceTs = this.#batches.newestTs ?? this.#durable.maxTs;
+    const sinceTs = revisionBits(this.#batches.newestRevision ?? this.#durable.maxRevision);
     const changes = this.#recording.takeUnpublished();
     this.#batches.sendPlain(this.#applyState);
-    this.#ctx.meta.feeds.publish(this.regionId, { sinceTs, throughTs: this.#applyState.maxTs, changes });
+    this.#ctx.meta.feeds.publish(this.regionId, {
+      sinceTs,
+      throughTs: revisionBits(this.#applyState.maxRevision),
+      changes,
+    });
     if (this.#batches.isFull) {
       this.#drain();
     } else if (this.#applyState.appliedTerm > this.#durable.appliedTerm) {
@@ -360,7 +364,7 @@ export class ApplyFsm {
     }
     const { pending, applyState } = flight;
     assert(applyState !== undefined, 'an apply batch without its state', { region: this.regionId });
-    const sinceTs = this.#durable.maxTs;
+    const sinceTs = revisionBits(this.#durable.maxRevision);
     this.#durable = applyState;
     this.#recording.noteDurable(this.#region);
     const changes = this.#recording.takeUnpublished();
@@ -371,7 +375,11 @@ export class ApplyFsm {
     if (pending.results.some(concernsReaders)) {
       this.#ctx.meta.feeds.wake(this.regionId);
     } else {
-      this.#ctx.meta.feeds.publish(this.regionId, { sinceTs, throughTs: applyState.maxTs, changes });
+      this.#ctx.meta.feeds.publish(this.regionId, {
+        sinceTs,
+        throughTs: revisionBits(applyState.maxRevision),
+        changes,
+      });
     }
     for (const task of pending.cleanTasks) {
       this.#ctx.workers.startCleaning(task);
@@ -627,9 +635,9 @@ export class ApplyFsm {
     }
   }
 
-  /** @param maxTs the region's newest commit timestamp after this entry, if the entry advanced it */
-  #finishEntry(entry: Entry, outcome: EntryOutcome, maxTs: bigint = this.#applyState.maxTs): void {
-    this.#applyState = advance(this.#applyState, entry.index, entry.term, maxTs);
+  /** @param maxRevision the region's newest revision after this entry, if the entry advanced it */
+  #finishEntry(entry: Entry, outcome: EntryOutcome, maxRevision: Revision = this.#applyState.maxRevision): void {
+    this.#applyState = advance(this.#applyState, entry.index, entry.term, maxRevision);
     this.#payload = undefined;
     this.#next++;
     this.#batches.pending.entries++;
@@ -683,7 +691,7 @@ export class ApplyFsm {
       this.#finishEntry(entry, {
         type: 'write-applied',
         results: [{ type: 'locked', locks: search.found }],
-        firstTs: 0n,
+        firstRevision: NO_REVISION,
       });
       return true;
     }
@@ -694,11 +702,11 @@ export class ApplyFsm {
 
   #executeOps(command: WriteCommand): WriteResult {
     const executor = { ctx: this.#ctx, region: this.#region, recording: this.#recording };
-    return executeObserved(executor, command, this.#batches.pending.writes, this.#applyState.maxTs);
+    return executeObserved(executor, command, this.#batches.pending.writes, this.#applyState.maxRevision);
   }
 
-  #finishWrite(entry: Entry, { results, firstTs, maxTs }: WriteResult): void {
-    this.#finishEntry(entry, { type: 'write-applied', results, firstTs }, maxTs);
+  #finishWrite(entry: Entry, { results, firstRevision, maxRevision }: WriteResult): void {
+    this.#finishEntry(entry, { type: 'write-applied', results, firstRevision }, maxRevision);
   }
 
   #askForPage(deletion: RangeDeletion): void {

@@ -40,7 +40,7 @@ export function splitHistory(
   { ctx, batch }: Change,
   parent: Region,
   regions: readonly Region[],
-  commitTs: bigint,
+  revision: bigint,
   isHere: (region: Region) => boolean,
 ): readonly Region[] {
   const { capture } = parent;
@@ -49,14 +49,14 @@ export function splitHistory(
     return regions;
   }
   const ranges = regions.map(({ range }) => inheritedRanges(ctx, range, [parent]));
-  const parts = regions.map((region, i) => recorded(region, capture, commitTs, ranges[i] ?? []));
+  const parts = regions.map((region, i) => recorded(region, capture, revision, ranges[i] ?? []));
   const children = parts.flatMap((region) => openPart(region) ?? []);
   for (const [i, region] of parts.entries()) {
     if (isHere(region)) {
       putOpening(batch, region, [before]);
       putRanges(batch, region, ranges[i] ?? []);
       if (i === 0) {
-        closings.put(batch, before, { endTs: commitTs, reason: 'split', children, parents: [before] });
+        closings.put(batch, before, { endTs: revision, reason: 'split', children, parents: [before] });
       }
     }
   }
@@ -69,7 +69,7 @@ export function mergeHistory(
   target: Region,
   source: Region,
   merged: Region,
-  commitTs: bigint,
+  revision: bigint,
 ): Region {
   const captures = [target.capture, source.capture].flatMap((capture) => capture ?? []);
   const [first, second] = captures;
@@ -77,12 +77,12 @@ export function mergeHistory(
     return merged;
   }
   const ranges = inheritedRanges(ctx, merged.range, [target, source]);
-  const region = recorded(merged, second === undefined ? first : unionOf(first, second), commitTs, ranges);
+  const region = recorded(merged, second === undefined ? first : unionOf(first, second), revision, ranges);
   const parents = [target, source].flatMap((each) => openPart(each) ?? []);
   const child = openPart(region);
   for (const parent of parents) {
     closings.put(batch, parent, {
-      endTs: commitTs,
+      endTs: revision,
       reason: 'merge',
       children: child === undefined ? [] : [child],
       parents,

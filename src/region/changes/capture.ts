@@ -25,7 +25,7 @@ import {
   MAINTENANCE_LEVEL,
   RECORDED_RANGES_LEVEL,
 } from '../../meta/feature-level.ts';
-import { tsMs } from '../../meta/timestamp.ts';
+import { revisionMs } from '../../meta/revision.ts';
 import type { Region } from '../../meta/region.ts';
 import { answerAdmin, checkAdmin, proposeAdmin } from '../admin-proposal.ts';
 import type { AdminRequest } from '../messages.ts';
@@ -85,7 +85,7 @@ export function ensureCapture(
   const { capture } = region;
   const wanted = capture === undefined ? wish : unionOf(capture, wish);
   const nowMs = ctx.cluster.nowMs() ?? 0;
-  const quietMs = nowMs - tsMs(replica.storage.applyState.maxTs);
+  const quietMs = nowMs - revisionMs(replica.storage.applyState.maxRevision);
   const isRecent = capture !== undefined && quietMs < WORTH_RENEWING * capture.retentionMs;
   if (
     isRecent &&

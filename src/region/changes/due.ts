@@ -1,6 +1,7 @@
 /** When a leader has something to do about the history of its region. */
 import type { KeyRange } from '../../base/key-range.ts';
 import { type Capture, type CaptureWish, lacksCommitTs, STREAM_GRACE_MS } from '../../meta/capture.ts';
+import { revisionBits } from '../../meta/revision.ts';
 import type { Replica } from '../replica.ts';
 import { isListed } from './listing.ts';
 import { crowdedCutMs, isUnwanted, keepsMsOf, streamsOver, type ToldOrders } from './outdated.ts';
@@ -32,7 +33,10 @@ export function wishOfStreams(
 export function isLookDue(replica: Replica, orders: ToldOrders, capture: Capture): boolean {
   const { ctx, region } = replica;
   const history = historyOf(replica);
-  if (history.bareTs === replica.storage.applyState.maxTs && !isUnwanted(orders, region.range, capture)) {
+  if (
+    history.bareTs === revisionBits(replica.storage.applyState.maxRevision) &&
+    !isUnwanted(orders, region.range, capture)
+  ) {
     return false;
   }
   const keepsMs = keepsMsOf(orders, region.range, capture);

@@ -1,9 +1,9 @@
 /** Executes SetCapture and DropHistory. */
 import { FULL_RANGE, rangesEqual } from '../../base/key-range.ts';
 import type { AdminCommand, PartName } from '../../codec/command.ts';
-import { nextCommitTs } from '../../meta/timestamp.ts';
 import { isPartial, unionOf } from '../../meta/capture.ts';
 import type { Region } from '../../meta/region.ts';
+import { nextRevision, revisionBits } from '../../meta/revision.ts';
 import { putNormal } from '../../storage/region-records.ts';
 import { type AdminExecution, type AdminInput, applied, committed } from '../apply/admin-execution.ts';
 import { openPart, putOpening } from './boundary.ts';
@@ -16,7 +16,7 @@ export function execSetCapture(
   { wish, range }: Extract<AdminCommand, { type: 'set-capture' }>,
 ): AdminExecution {
   const { region: before, batch, applyState, stamp } = input;
-  const commitTs = nextCommitTs(applyState.maxTs, stamp?.nowMs);
+  const revision = nextRevision(applyState.maxRevision, stamp?.nowMs);
   const { capture } = before;
   const addsRange =
     range !== undefined && (capture === undefined ? !rangesEqual(range, FULL_RANGE) : isPartial(capture));
@@ -26,7 +26,7 @@ export function execSetCapture(
     ...before,
     capture: {
       ...(capture === undefined ? wish : unionOf(capture, wish)),
-      openTs: capture?.openTs ?? commitTs,
+      openTs: capture?.openTs ?? revisionBits(revision),
       ...(rangeRecords !== undefined && { rangeRecords }),
     },
   };
@@ -35,9 +35,9 @@ export function execSetCapture(
     putOpening(batch, region, []);
   }
   if (addsRange) {
-    putRanges(batch, region, [{ sinceTs: capture === undefined ? 0n : commitTs, ranges: [range] }]);
+    putRanges(batch, region, [{ sinceTs: capture === undefined ? 0n : revisionBits(revision), ranges: [range] }]);
   }
-  return applied(input, { ...committed(input, commitTs), region, result: { type: 'set-capture', region } });
+  return applied(input, { ...committed(input, revision), region, result: { type: 'set-capture', region } });
 }
 
 /**
@@ -80,9 +80,9 @@ export function breakHistory(input: AdminInput): Pick<AdminInput, 'applyState'> 
   if (part === undefined) {
     return { applyState };
   }
-  const commitTs = applyState.maxTs + 1n;
-  forgottenUpTo.put(batch, part, commitTs);
-  return committed(input, commitTs);
+  const revision = nextRevision(applyState.maxRevision, 0);
+  forgottenUpTo.put(batch, part, revisionBits(revision));
+  return committed(input, revision);
 }
 
 /** Whether nobody wants the recording any more. It may have been renewed, or begun anew, since the leader looked. */

@@ -7,6 +7,7 @@ import type { WriteCommand } from '../../codec/command.ts';
 import { decodeDataValue, hasExpiry, isExpired } from '../../codec/data-value.ts';
 import type { Capture } from '../../meta/capture.ts';
 import type { Region } from '../../meta/region.ts';
+import { type Revision, revisionBits } from '../../meta/revision.ts';
 import { tsMs } from '../../meta/timestamp.ts';
 import { PartWriter } from '../../storage/history.ts';
 import type { StoreContext } from '../context.ts';
@@ -28,21 +29,21 @@ export interface Executor {
 
 /**
  * Executes an entry, and notes its changes in the history and in the summary of the region, if the region has those.
- * @param maxTs the newest commit before the entry
+ * @param maxRevision the newest commit before the entry
  */
 export function executeObserved(
   { ctx, region, recording }: Executor,
   command: WriteCommand,
   writes: WriteBuffer,
-  maxTs: bigint,
+  maxRevision: Revision,
 ): WriteResult {
-  const target = ctx.meta.summaries.observe(region, maxTs, writes);
+  const target = ctx.meta.summaries.observe(region, maxRevision, writes);
   const { capture } = region;
   if (capture === undefined) {
-    return executeIn(region, command, target, writes, maxTs);
+    return executeIn(region, command, target, writes, maxRevision);
   }
   const recorder = new Recorder(target, capture, (recording as Recording).coverageOf(region), ctx.meta.expiries);
-  const result = executeIn(region, command, recorder, writes, maxTs);
+  const result = executeIn(region, command, recorder, writes, maxRevision);
   (recording as Recording).add(region.range.start, capture, recorder.changes, writes);
   return result;
 }
@@ -52,15 +53,15 @@ function executeIn(
   command: WriteCommand,
   target: WriteTarget,
   writes: WriteBuffer,
-  maxTs: bigint,
+  maxRevision: Revision,
 ): WriteResult {
   if (versioning === undefined) {
-    return executeWrite(command, target, maxTs);
+    return executeWrite(command, target, maxRevision);
   }
   assert(command.stamp?.timestamps !== undefined, 'a write without timestamps is in a versioned region', {
     region: id,
   });
-  return executeVersioned(command, new TxnRecords(versioning, target, writes), maxTs);
+  return executeVersioned(command, new TxnRecords(versioning, target, writes), maxRevision);
 }
 
 /** What an applier carries from one recorded entry to the next. */
@@ -135,9 +136,9 @@ class Recorder implements WriteTarget {
   }
 
   /** What follows belongs to this commit. */
-  beginCommit(revision: bigint): void {
+  beginCommit(revision: Revision): void {
     this.#buffer.beginCommit?.(revision);
-    this.#revision = revision;
+    this.#revision = revisionBits(revision);
     this.#number = 0;
   }
 

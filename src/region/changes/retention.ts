@@ -5,6 +5,7 @@
  */
 import type { PartName } from '../../codec/command.ts';
 import type { Region } from '../../meta/region.ts';
+import { revisionBits } from '../../meta/revision.ts';
 import { stopOnReadFailure } from '../jobs/engine-failure.ts';
 import type { ReplicaMsg } from '../messages.ts';
 import type { Replica } from '../replica.ts';
@@ -30,11 +31,11 @@ export function attendHistory(replica: Replica): void {
     return;
   }
   const history = historyOf(replica);
-  const { maxTs } = replica.storage.applyState;
+  const { maxRevision } = replica.storage.applyState;
   const [only, other] = listedParts(replica);
   const isUnwritten = only !== undefined && other === undefined && recordedBytes(ctx.engine, only) === 0;
   if (isUnwritten && !isUnwanted(orders, region.range, capture)) {
-    history.bareTs = maxTs;
+    history.bareTs = revisionBits(maxRevision);
     return;
   }
   const cutMs = crowdedCutMs(orders, region);
@@ -43,7 +44,7 @@ export function attendHistory(replica: Replica): void {
   findOutdated(ctx.engine, region, capture, orders).then(
     ({ command, isBare }) => {
       history.isLooking = false;
-      history.bareTs = isBare ? maxTs : undefined;
+      history.bareTs = isBare ? revisionBits(maxRevision) : undefined;
       if (command.dropped.length + command.shortened.length === 0) {
         history.crowdedCutMs = cutMs;
       } else {

@@ -13,6 +13,7 @@ import { type ApplyState, INIT_LOG_INDEX } from '../../codec/store-record.ts';
 import type { Engine, WriteBatch } from '../../env/engine.ts';
 import { STORED_SUMMARY_LEVEL } from '../../meta/feature-level.ts';
 import type { Region } from '../../meta/region.ts';
+import { NO_REVISION, type Revision, revisionBits } from '../../meta/revision.ts';
 import { laterTs, tsAt } from '../../meta/timestamp.ts';
 import { summaryRecords } from '../../storage/history.ts';
 import type { ClusterView } from '../cluster-view.ts';
@@ -63,8 +64,8 @@ class SummarizingTarget implements WriteTarget {
     this.#keysMax = keysMax;
   }
 
-  beginCommit(commitTs: bigint): void {
-    this.#summary.throughTs = commitTs;
+  beginCommit(revision: Revision): void {
+    this.#summary.throughTs = revisionBits(revision);
   }
 
   read(key: Uint8Array): Uint8Array | undefined {
@@ -91,9 +92,17 @@ class SummarizingTarget implements WriteTarget {
  * Without a summary, any commit may have changed any key. So may a reload, which replaces data without a commit. A region
  * without commits may belong to a cluster that has replaced the reader's, so nothing is known before its next commit.
  */
-function unknownPast({ range, maintenance }: Region, maxTs: bigint, nextTs: bigint = maxTs): ChangeSummary {
+function unknownPast(
+  { range, maintenance }: Region,
+  maxRevision: Revision,
+  next: Revision = maxRevision,
+): ChangeSummary {
   const reloadTs = maintenance === undefined ? 0n : tsAt(maintenance.sinceMs + RELOAD_MARGIN_MS);
-  return ChangeSummary.startingAt(range, maxTs, laterTs(maxTs === 0n ? nextTs : maxTs, reloadTs));
+  return ChangeSummary.startingAt(
+    range,
+    revisionBits(maxRevision),
+    laterTs(revisionBits(maxRevision === NO_REVISION ? next : maxRevision), reloadTs),
+  );
 }
 
 export class Summaries {
@@ -110,28 +119,34 @@ export class Summaries {
       return;
     }
     this.#hasRestored = true;
-    const { maxTs, appliedIndex } = applyState;
+    const { maxRevision, appliedIndex } = applyState;
     const summary = ChangeSummary.restored(region.range, record);
     const isOwn = record.regionId === region.id && record.version === region.epoch.version;
-    if (isOwn && record.throughTs !== maxTs && record.index >= applyState.truncatedIndex) {
+    if (isOwn && record.throughTs !== revisionBits(maxRevision) && record.index >= applyState.truncatedIndex) {
       const target = new SummarizingTarget(NOWHERE, summary, this.#keysMax);
       replayLog(engine, region, { ...record, lastIndex: appliedIndex }, target);
     }
-    this.#summaries.set(region.id, isOwn && summary.throughTs === maxTs ? summary : unknownPast(region, maxTs));
+    this.#summaries.set(
+      region.id,
+      isOwn && summary.throughTs === revisionBits(maxRevision) ? summary : unknownPast(region, maxRevision),
+    );
   }
 
   /** Adds the summary to the batch if it has changed since it was stored. Call this before a snapshot is taken. */
   storeIfChanged(destination: Destination, { region, applyState }: RegionState): void {
     const summary = this.#summaries.get(region.id);
-    if (summary?.throughTs === applyState.maxTs && this.#storedTs.get(summary) !== summary.throughTs) {
+    if (
+      summary?.throughTs === revisionBits(applyState.maxRevision) &&
+      this.#storedTs.get(summary) !== summary.throughTs
+    ) {
       this.#store(destination, region, applyState.appliedIndex, summary);
     }
   }
 
-  /** Returns where an entry must write to. @param maxTs the newest commit before the entry */
-  observe(region: Region, maxTs: bigint, target: WriteTarget): WriteTarget {
+  /** Returns where an entry must write to. @param maxRevision the newest commit before the entry */
+  observe(region: Region, maxRevision: Revision, target: WriteTarget): WriteTarget {
     return this.#isWanted(region)
-      ? new SummarizingTarget(target, this.#summaryAt(region, maxTs), this.#keysMax)
+      ? new SummarizingTarget(target, this.#summaryAt(region, maxRevision), this.#keysMax)
       : target;
   }
 
@@ -139,7 +154,7 @@ export class Summaries {
   noteAdmin(
     input: RegionState & Destination & { readonly entry: { readonly index: number } },
     command: AdminCommand,
-    { region, result, applyState: { maxTs } }: RegionState & { readonly result: ExecResult | undefined },
+    { region, result, applyState: { maxRevision } }: RegionState & { readonly result: ExecResult | undefined },
   ): void {
     const { region: before, applyState, batch, entry } = input;
     const source = result?.type === 'commit-merge' ? result.source : undefined;
@@ -152,20 +167,20 @@ export class Summaries {
       this.#store(input, owner, owner.id === region.id ? entry.index : INIT_LOG_INDEX, summary);
     };
     if (result?.type === 'set-maintenance' && region.maintenance?.lock?.kind === 'reload') {
-      keep(region, unknownPast(region, maxTs));
+      keep(region, unknownPast(region, maxRevision));
       return;
     }
-    const own = this.#summaryAt(before, applyState.maxTs, maxTs);
+    const own = this.#summaryAt(before, applyState.maxRevision, maxRevision);
     if (result?.type === 'split') {
       for (const child of result.regions.filter(({ id }) => !result.skipped.has(id))) {
-        keep(child, ChangeSummary.inherited(child.range, maxTs, [own]));
+        keep(child, ChangeSummary.inherited(child.range, revisionBits(maxRevision), [own]));
       }
     } else if (source !== undefined && command.type === 'commit-merge') {
-      const other = this.#summaryAt(source, command.sourceMaxTs, maxTs);
+      const other = this.#summaryAt(source, command.sourceMaxRevision, maxRevision);
       [before, source].forEach(({ range }) => summaryRecords.delete(batch, range.start));
-      keep(region, ChangeSummary.inherited(region.range, maxTs, [own, other]));
+      keep(region, ChangeSummary.inherited(region.range, revisionBits(maxRevision), [own, other]));
     } else {
-      own.throughTs = maxTs;
+      own.throughTs = revisionBits(maxRevision);
       // Each newly watched range is such a command, and storing the summary would be most of its cost.
       if (command.type !== 'set-capture' || !this.#storedTs.has(own)) {
         keep(region, own);
@@ -204,9 +219,9 @@ export class Summaries {
     return capture !== undefined || this.#summaries.has(id);
   }
 
-  #summaryAt(region: Region, maxTs: bigint, nextTs?: bigint): ChangeSummary {
+  #summaryAt(region: Region, maxRevision: Revision, next?: Revision): ChangeSummary {
     const known = this.#summaries.get(region.id);
-    const summary = known?.throughTs === maxTs ? known : unknownPast(region, maxTs, nextTs);
+    const summary = known?.throughTs === revisionBits(maxRevision) ? known : unknownPast(region, maxRevision, next);
     if (summary !== known) {
       this.#summaries.set(region.id, summary);
     }

@@ -2,7 +2,7 @@
 import type { WriteCommand, WriteOp } from '../../codec/command.ts';
 import type { Engine } from '../../env/engine.ts';
 import type { Region } from '../../meta/region.ts';
-import { nextCommitTs } from '../../meta/timestamp.ts';
+import { asRevision, nextRevision } from '../../meta/revision.ts';
 import { readEntry } from '../../storage/raft-log.ts';
 import { checkEpochAtApply } from '../apply/admin-commands.ts';
 import { decodePayload } from '../apply/apply-entry.ts';
@@ -29,11 +29,11 @@ function withPlainWrites(command: WriteCommand): WriteCommand {
 }
 
 /**
- * Passes the keys of the writes to `target`, with their commit timestamps. Admin commands in this span were refused, changed
+ * Passes the keys of the writes to `target`, with their revisions. Admin commands in this span were refused, changed
  * only the members or were SetCapture, because any other would have stored the summary.
  */
 export function replayLog(engine: Engine, region: Region, span: LogSpan, target: WriteTarget): void {
-  let maxTs = span.throughTs;
+  let maxRevision = asRevision(span.throughTs);
   for (let index = span.index + 1; index <= span.lastIndex; index++) {
     const entry = readEntry(engine, region.id, index);
     if (entry === undefined) {
@@ -45,10 +45,10 @@ export function replayLog(engine: Engine, region: Region, span: LogSpan, target:
       continue;
     }
     if (command.type === 'write' && checkOpsInRegion(command.ops, region) === undefined) {
-      ({ maxTs } = executeWrite(withPlainWrites(command), target, maxTs));
+      ({ maxRevision } = executeWrite(withPlainWrites(command), target, maxRevision));
     } else if (command.type === 'admin' && command.command.type === 'set-capture') {
-      maxTs = nextCommitTs(maxTs, command.stamp?.nowMs);
-      target.beginCommit?.(maxTs);
+      maxRevision = nextRevision(maxRevision, command.stamp?.nowMs);
+      target.beginCommit?.(maxRevision);
     }
   }
 }

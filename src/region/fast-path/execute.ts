@@ -5,6 +5,7 @@ import { decodeRaftCommand } from '../../codec/raft-records.ts';
 import { RecordError } from '../../codec/record.ts';
 import type { WriteBatch } from '../../env/engine.ts';
 import type { Region } from '../../meta/region.ts';
+import { revisionBits } from '../../meta/revision.ts';
 import { type Entry, EntryType } from '../../raft/types.ts';
 import { applyStates } from '../../storage/region-records.ts';
 import { checkEpochAtApply } from '../apply/admin-commands.ts';
@@ -59,9 +60,9 @@ function execute(path: FastPath, { entry, proposal }: PendingEntry, command: Wri
   const { index, term } = entry;
   ctx.cluster.notePassed(command.stamp?.nowMs ?? 0);
   const writes = waiting?.writes ?? path.newBuffer();
-  const { results, firstTs, maxTs } = executeObserved(path, command, writes, before.maxTs);
+  const { results, firstRevision, maxRevision } = executeObserved(path, command, writes, before.maxRevision);
   const changes = path.recording?.takeUnpublished();
-  const applyState = advance(withCommit(before, index, term), index, term, maxTs);
+  const applyState = advance(withCommit(before, index, term), index, term, maxRevision);
   if (waiting === undefined) {
     path.waiting = { writes, applyState };
     writeSoon(path);
@@ -73,9 +74,13 @@ function execute(path: FastPath, { entry, proposal }: PendingEntry, command: Wri
     ctx.hurryWrites();
   }
   ctx.failpoints.hit('deputy::after-execute', path.regionId);
-  proposal?.complete({ type: 'write-applied', results, firstTs });
+  proposal?.complete({ type: 'write-applied', results, firstRevision });
   if (changes !== undefined) {
-    ctx.meta.feeds.publish(path.regionId, { sinceTs: before.maxTs, throughTs: maxTs, changes });
+    ctx.meta.feeds.publish(path.regionId, {
+      sinceTs: revisionBits(before.maxRevision),
+      throughTs: revisionBits(maxRevision),
+      changes,
+    });
   }
 }
 

@@ -24,6 +24,7 @@ import type { WriteCommand } from '../../codec/command.ts';
 import type { ApplyState, RaftLocalState } from '../../codec/store-record.ts';
 import type { WriteBatch } from '../../env/engine.ts';
 import type { Peer, Region } from '../../meta/region.ts';
+import { revisionBits } from '../../meta/revision.ts';
 import type { Lease } from '../../raft/lease.ts';
 import type { SteadyState } from '../../raft/steady.ts';
 import type { Entry, Message } from '../../raft/types.ts';
@@ -151,7 +152,11 @@ export class FastPath {
   /** Returns the part of the change history that readers may see but that is not on disk yet. */
   historyTail(): HistoryTail {
     const changes = [this.writing, this.waiting].flatMap((each) => each?.writes.history ?? NO_ITEMS);
-    return { changes, newestTs: this.applyState.maxTs, durableTs: this.durable.maxTs };
+    return {
+      changes,
+      newestTs: revisionBits(this.applyState.maxRevision),
+      durableTs: revisionBits(this.durable.maxRevision),
+    };
   }
 
   /** The newest apply state, whether it is durable or not. */

@@ -1,9 +1,10 @@
 /** Arithmetic on the record that says how far a region's log is applied. Values are immutable. */
 import { assert, InvariantError } from '../../base/assert.ts';
 import type { ApplyState } from '../../codec/store-record.ts';
+import type { Revision } from '../../meta/revision.ts';
 
 /** After executing the entry at (`index`, `term`), which must follow the last one without a gap. */
-export function advance(state: ApplyState, index: number, term: number, maxTs: bigint): ApplyState {
+export function advance(state: ApplyState, index: number, term: number, maxRevision: Revision): ApplyState {
   if (index !== state.appliedIndex + 1 || term < state.appliedTerm) {
     // Once per entry: the details are built only when they are needed.
     throw new InvariantError('applied entries must follow each other', {
@@ -20,7 +21,7 @@ export function advance(state: ApplyState, index: number, term: number, maxTs: b
     commitTerm: state.commitTerm,
     truncatedIndex: state.truncatedIndex,
     truncatedTerm: state.truncatedTerm,
-    maxTs,
+    maxRevision,
   };
 }
 
@@ -30,9 +31,9 @@ export function advance(state: ApplyState, index: number, term: number, maxTs: b
  */
 export function withCommit(state: ApplyState, index: number, term: number): ApplyState {
   // No spread: its copies have shapes of their own, which slows down everybody who reads them.
-  const { appliedIndex, appliedTerm, truncatedIndex, truncatedTerm, maxTs } = state;
+  const { appliedIndex, appliedTerm, truncatedIndex, truncatedTerm, maxRevision } = state;
   return index > state.commitIndex
-    ? { appliedIndex, appliedTerm, commitIndex: index, commitTerm: term, truncatedIndex, truncatedTerm, maxTs }
+    ? { appliedIndex, appliedTerm, commitIndex: index, commitTerm: term, truncatedIndex, truncatedTerm, maxRevision }
     : state;
 }
 

@@ -7,6 +7,7 @@ import type { AdminCommand, WriteOp } from '../../codec/command.ts';
 import { EXPIRY_MS_MAX } from '../../codec/data-value.ts';
 import { decodeRaftCommand } from '../../codec/raft-records.ts';
 import { RecordError } from '../../codec/record.ts';
+import { revisionBits } from '../../meta/revision.ts';
 import { POSITION_MAX } from '../../raft/message.ts';
 import { regionStates } from '../../storage/region-records.ts';
 import type { RaftstoreConfig } from '../config.ts';
@@ -40,7 +41,7 @@ export function opProblem(op: WriteOp, config: KeyLimit, featureLevel: number): 
       if (featureLevel < STAMPED_LEVEL) {
         return 'conditions need every process of the cluster to be upgraded';
       }
-      return isMoment(op.nowMs) && (op.expects.type !== 'revision' || isTs(op.expects.revision))
+      return isMoment(op.nowMs) && (op.expects.type !== 'revision' || isTs(revisionBits(op.expects.revision)))
         ? undefined
         : 'a condition has an invalid time';
     case 'increment':

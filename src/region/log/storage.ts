@@ -10,6 +10,7 @@ import type { RegionId } from '../../base/ids.ts';
 import { INIT_LOG_INDEX, INIT_LOG_TERM, type ApplyState, type RaftLocalState } from '../../codec/store-record.ts';
 import { CorruptionError, type Engine, type WriteBatch } from '../../env/engine.ts';
 import type { Region } from '../../meta/region.ts';
+import { NO_REVISION, type Revision } from '../../meta/revision.ts';
 import {
   COMPACTED,
   UNAVAILABLE,
@@ -80,14 +81,14 @@ export function initialRaftState(peer: number, previous: RaftLocalState | undefi
 }
 
 /** What an initialized region without entries starts from: nothing applied but a first entry that never was. */
-export const initialApplyState = (maxTs: bigint = 0n): ApplyState => ({
+export const initialApplyState = (maxRevision: Revision = NO_REVISION): ApplyState => ({
   appliedIndex: INIT_LOG_INDEX,
   appliedTerm: INIT_LOG_TERM,
   commitIndex: INIT_LOG_INDEX,
   commitTerm: INIT_LOG_TERM,
   truncatedIndex: INIT_LOG_INDEX,
   truncatedTerm: INIT_LOG_TERM,
-  maxTs,
+  maxRevision,
 });
 
 /** Apply state of a peer that has received nothing yet. */
@@ -98,14 +99,14 @@ export const EMPTY_APPLY_STATE: ApplyState = Object.freeze({
   commitTerm: 0,
   truncatedIndex: 0,
   truncatedTerm: 0,
-  maxTs: 0n,
+  maxRevision: NO_REVISION,
 });
 
 /** Where a replica stands that was brought by a snapshot. */
 export interface SnapshotPosition {
   readonly index: number;
   readonly term: number;
-  readonly maxTs: bigint;
+  readonly maxRevision: Revision;
 }
 
 export interface SnapshotMaker {
@@ -265,7 +266,7 @@ export class ReplicaStorage implements LogStorage {
   }
 
   /** Replaces everything by an accepted snapshot; the caller deletes the old log entries. */
-  resetTo(region: Region, { index, term, maxTs }: SnapshotPosition, hardState: HardState): void {
+  resetTo(region: Region, { index, term, maxRevision }: SnapshotPosition, hardState: HardState): void {
     this.region = region;
     this.cache.clear();
     this.logSize = new LogSize(index + 1, index);
@@ -277,7 +278,7 @@ export class ReplicaStorage implements LogStorage {
       commitTerm: term,
       truncatedIndex: index,
       truncatedTerm: term,
-      maxTs,
+      maxRevision,
     };
     this.raftState = {
       peerId: this.raftState.peerId,

@@ -5,7 +5,7 @@
 import { assert } from '../../base/assert.ts';
 import type { AdminCommand } from '../../codec/command.ts';
 import type { MergeState } from '../../codec/store-record.ts';
-import { laterTs, nextCommitTs } from '../../meta/timestamp.ts';
+import { laterRevision, nextRevision, revisionBits } from '../../meta/revision.ts';
 import { regionsEqual } from '../../meta/region.ts';
 import { applyStates, putNormal, putRegion, regionStates } from '../../storage/region-records.ts';
 import { type AdminExecution, type AdminInput, applied, committed, refusedBy } from '../apply/admin-execution.ts';
@@ -28,16 +28,16 @@ export function execPrepareMerge(
   }
   assert(!input.isMerging, 'PrepareMerge passed its epoch check while merging', { region: input.region.id });
   const region = prepareMergeRegion(input.region);
-  const commitTs = nextCommitTs(applyState.maxTs, input.stamp?.nowMs);
+  const revision = nextRevision(applyState.maxRevision, input.stamp?.nowMs);
   const state: MergeState = {
     minIndex: command.minIndex,
     target: command.target,
     commit: entry.index,
-    maxTs: commitTs,
+    maxRevision: revision,
   };
   putRegion(batch, { state: 'merging', region, mergeState: state });
   return applied(input, {
-    ...committed(input, commitTs),
+    ...committed(input, revision),
     region,
     isMerging: true,
     result: { type: 'prepare-merge', region, state },
@@ -71,17 +71,17 @@ export function execCommitMerge(
     );
   }
   // Nothing behind PrepareMerge moves the source's timestamps, so they are the same wherever the merge is applied.
-  const sourceMaxTs = applyStates.read(ctx.engine, source.id)?.maxTs;
-  if (sourceMaxTs !== command.sourceMaxTs) {
+  const sourceMaxRevision = applyStates.read(ctx.engine, source.id)?.maxRevision;
+  if (sourceMaxRevision !== command.sourceMaxRevision) {
     return ctx.abort(
-      `source ${source.id} has committed up to ${sourceMaxTs}, but its merge into region ${target.id} was decided at ${command.sourceMaxTs}`,
+      `source ${source.id} has committed up to ${sourceMaxRevision}, but its merge into region ${target.id} was decided at ${command.sourceMaxRevision}`,
     );
   }
   // One batch: the target owns the source's keys exactly when the source is gone. The tombstone names the target as it
   // was before: whoever asks later what became of the source compares epochs with that.
-  const commitTs = nextCommitTs(laterTs(input.applyState.maxTs, sourceMaxTs), input.stamp?.nowMs);
+  const revision = nextRevision(laterRevision(input.applyState.maxRevision, sourceMaxRevision), input.stamp?.nowMs);
   handFenceOn(input, source, target);
-  const region = mergeHistory(input, target, source, extended.region, commitTs);
+  const region = mergeHistory(input, target, source, extended.region, revisionBits(revision));
   putNormal(batch, region);
   for (const before of [target, source, beforePrepare(source)]) {
     putRedirect(batch, before, target.id);
@@ -92,7 +92,7 @@ export function execCommitMerge(
     mergeState: { ...state.mergeState, target },
   });
   return applied(input, {
-    ...committed(input, commitTs),
+    ...committed(input, revision),
     region,
     result: { type: 'commit-merge', index: input.entry.index, region, source },
   });
@@ -117,7 +117,7 @@ export function execRollbackMerge(
     putRedirect(batch, before, region.id);
   }
   return applied(input, {
-    ...committed(input, nextCommitTs(input.applyState.maxTs, input.stamp?.nowMs)),
+    ...committed(input, nextRevision(input.applyState.maxRevision, input.stamp?.nowMs)),
     region,
     isMerging: false,
     result: { type: 'rollback-merge', region, commit: command.commit },

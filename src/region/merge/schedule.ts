@@ -87,7 +87,7 @@ function handToTarget(replica: Replica, target: Region): void {
       source: replica.region,
       commit: pending.commit,
       entries,
-      sourceMaxTs: pending.maxTs,
+      sourceMaxRevision: pending.maxRevision,
     },
   });
 }

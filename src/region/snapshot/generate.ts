@@ -16,7 +16,7 @@ export function freezeRegion(
   region: Region,
   applied: ApplyState,
 ): Snapshot {
-  const { appliedIndex: index, appliedTerm: term, maxTs } = applied;
+  const { appliedIndex: index, appliedTerm: term, maxRevision } = applied;
   const snapshot = ctx.engine.snapshot();
   const snapshotId = ctx.snapshots.register({
     region,
@@ -28,7 +28,7 @@ export function freezeRegion(
     close: () => snapshot.close(),
   });
   return {
-    data: encodeSnapshotDescriptor({ snapshotId, region, maxTs }),
+    data: encodeSnapshotDescriptor({ snapshotId, region, maxRevision }),
     metadata: { index, term, confState: confStateOf(region) },
   };
 }

@@ -7,6 +7,7 @@ import { decodeSnapshotDescriptor } from '../../codec/snapshot-record.ts';
 import type { MergeState } from '../../codec/store-record.ts';
 import type { WriteBatch } from '../../env/engine.ts';
 import type { Region } from '../../meta/region.ts';
+import { NO_REVISION } from '../../meta/revision.ts';
 import type { Entry, HardState, Snapshot } from '../../raft/types.ts';
 import { deleteEntries, raftStates } from '../../storage/raft-log.ts';
 import { applyStates, putRegion, regionStates } from '../../storage/region-records.ts';
@@ -45,7 +46,7 @@ export function replaceBySnapshot(
   assert(installing.type === 'accepted', 'a snapshot that was not accepted reached persistence');
   const { region, staged } = installing;
   const { index, term } = snapshot.metadata;
-  const { region: described, maxTs } = decodeSnapshotDescriptor(snapshot.data);
+  const { region: described, maxRevision } = decodeSnapshotDescriptor(snapshot.data);
   assert(
     described.id === region.id && equalBytes(described.range.start, region.range.start),
     'the accepted snapshot is not the one Raft took',
@@ -55,7 +56,7 @@ export function replaceBySnapshot(
   deleteEntries(batch, replica.regionId, old.firstIndex(), old.lastIndex());
   const promises = hardState ?? { term: old.raftState.term, vote: old.raftState.vote, commit: index };
   replica.ctx.engine.garbage?.logTruncated(replica.regionId, old.firstIndex(), old.lastIndex(), old.logSize.bytes);
-  old.resetTo(region, { index, term, maxTs }, promises);
+  old.resetTo(region, { index, term, maxRevision }, promises);
   replica.region = region;
   old.putRaftState(batch);
   applyStates.put(batch, replica.regionId, old.applyState);
@@ -92,7 +93,7 @@ export function replaceBySnapshot(
 function mergeOf({ ctx: { engine, meta } }: Replica, source: Region, target: Region): MergeState | undefined {
   const told = meta.heardMerges.of(source.id, target.id);
   const own = regionStates.read(engine, source.id)?.mergeState;
-  const attempt = own?.target.id === target.id ? own : { minIndex: 0, commit: 0, maxTs: 0n };
+  const attempt = own?.target.id === target.id ? own : { minIndex: 0, commit: 0, maxRevision: NO_REVISION };
   return told === undefined
     ? undefined
     : { ...attempt, target: { id: target.id, range: target.range, epoch: told.epoch, peers: told.peers } };

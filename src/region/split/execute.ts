@@ -5,8 +5,8 @@
 import { assert } from '../../base/assert.ts';
 import type { AdminCommand } from '../../codec/command.ts';
 import { isPartial } from '../../meta/capture.ts';
-import { nextCommitTs } from '../../meta/timestamp.ts';
 import type { Region } from '../../meta/region.ts';
+import { nextRevision, revisionBits } from '../../meta/revision.ts';
 import { raftStates } from '../../storage/raft-log.ts';
 import { applyStates, putNormal, regionStates } from '../../storage/region-records.ts';
 import { type AdminExecution, type AdminInput, applied, committed, refusedBy } from '../apply/admin-execution.ts';
@@ -84,8 +84,14 @@ export function execSplit(input: AdminInput, command: Extract<AdminCommand, { ty
   }
   const sketched = split.regions.filter((region) => region.id !== input.region.id);
   const skipped = claimChildren(ctx, input.region, input.peerId, sketched);
-  const commitTs = nextCommitTs(input.applyState.maxTs, input.stamp?.nowMs);
-  const regions = splitHistory(input, input.region, split.regions, commitTs, ({ id }) => !skipped.has(id));
+  const revision = nextRevision(input.applyState.maxRevision, input.stamp?.nowMs);
+  const regions = splitHistory(
+    input,
+    input.region,
+    split.regions,
+    revisionBits(revision),
+    ({ id }) => !skipped.has(id),
+  );
   const derived = regions.at(-1) as Region;
   const children = regions.slice(0, -1);
   // One batch: a crash before it repeats the whole command, one after it finds all parts.
@@ -99,10 +105,10 @@ export function execSplit(input: AdminInput, command: Extract<AdminCommand, { ty
     }
     putNormal(batch, child);
     handFenceOn(input, input.region, child);
-    applyStates.put(batch, child.id, initialApplyState(commitTs));
+    applyStates.put(batch, child.id, initialApplyState(revision));
   }
   return applied(input, {
-    ...committed(input, commitTs),
+    ...committed(input, revision),
     region: derived,
     regions,
     cleanTasks,

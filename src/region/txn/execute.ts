@@ -7,7 +7,8 @@ import type { KeyRange } from '../../base/key-range.ts';
 import type { WriteCommand, WriteOp, WriteStamp } from '../../codec/command.ts';
 import type { ForgetKeys, TxnCommand, TxnResult } from '../../codec/txn-command.ts';
 import { NO_STATE } from '../../codec/txn-records.ts';
-import { laterTs, nextCommitTs } from '../../meta/timestamp.ts';
+import { nextRevision, type Revision, revisionAfter } from '../../meta/revision.ts';
+import { laterTs } from '../../meta/timestamp.ts';
 import type { LockInfo } from '../../meta/txn.ts';
 import { isForgettable } from '../../meta/versioning.ts';
 import type { OpResult } from '../messages.ts';
@@ -116,11 +117,16 @@ function executeCommand(input: CommandInput, command: TxnCommand): TxnResult {
 }
 
 /** Every request takes the region's next revision, as in a region that is not versioned. */
-export function executeVersioned({ ops, stamp }: WriteCommand, records: TxnRecords, maxTs: bigint): WriteResult {
+export function executeVersioned(
+  { ops, stamp }: WriteCommand,
+  records: TxnRecords,
+  maxRevision: Revision,
+): WriteResult {
   const { nowMs, requests, timestamps } = stamp as Required<WriteStamp>;
-  const firstTs = nextCommitTs(maxTs, nowMs);
+  const firstRevision = nextRevision(maxRevision, nowMs);
   const results: OpResult[] = [];
-  let revision = firstTs;
+  let revision = firstRevision;
+  let newest = maxRevision;
   for (const [i, count] of requests.entries()) {
     const own = ops.slice(results.length, results.length + count);
     const [first] = own;
@@ -132,7 +138,8 @@ export function executeVersioned({ ops, stamp }: WriteCommand, records: TxnRecor
     } else {
       executePlain(input, own, results);
     }
-    revision++;
+    newest = revision;
+    revision = revisionAfter(revision);
   }
-  return { results, firstTs, maxTs: requests.length === 0 ? maxTs : revision - 1n };
+  return { results, firstRevision, maxRevision: newest };
 }

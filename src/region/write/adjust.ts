@@ -3,6 +3,7 @@ import { toLatin1, utf8 } from '../../base/bytes.ts';
 import type { Adjustment } from '../../codec/command.ts';
 import { type DataValue, encodeDataValue } from '../../codec/data-value.ts';
 import { ADJUSTMENT_LEVEL, versionOfLevel } from '../../meta/feature-level.ts';
+import type { Revision } from '../../meta/revision.ts';
 import type { OpResult } from '../messages.ts';
 import type { WriteTarget } from '../../storage/values.ts';
 
@@ -20,7 +21,7 @@ export function adjust(
   op: Adjustment,
   current: DataValue | undefined,
   target: WriteTarget,
-  revision: bigint,
+  revision: Revision,
 ): OpResult {
   if (op.type === 'touch') {
     if (current === undefined) {

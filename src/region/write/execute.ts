@@ -7,7 +7,7 @@ import { copyBytes, equalBytes } from '../../base/bytes.ts';
 import { isEmptyRange } from '../../base/key-range.ts';
 import type { Expectation, WriteCommand, WriteOp } from '../../codec/command.ts';
 import { decodeDataValue, encodeDataValue, isExpired, type DataValue } from '../../codec/data-value.ts';
-import { nextCommitTs } from '../../meta/timestamp.ts';
+import { nextRevision, type Revision, revisionAfter, NO_REVISION } from '../../meta/revision.ts';
 import type { OpResult } from '../messages.ts';
 import { adjust } from './adjust.ts';
 import type { WriteTarget } from '../../storage/values.ts';
@@ -45,7 +45,7 @@ function liveValue(buffer: WriteTarget, key: Uint8Array, nowMs: number, isStampe
 function compareAndSwap(
   buffer: WriteTarget,
   op: Extract<WriteOp, { type: 'compare-and-swap' }>,
-  commitTs: bigint,
+  revision: Revision,
   isStamped: boolean,
 ): OpResult {
   const previous = liveValue(buffer, op.key, op.nowMs, isStamped);
@@ -57,7 +57,7 @@ function compareAndSwap(
     if (op.deletes) {
       buffer.delete(op.key);
     } else {
-      buffer.put(op.key, encodeDataValue(op.value, op.expireAtMs, commitTs));
+      buffer.put(op.key, encodeDataValue(op.value, op.expireAtMs, revision));
     }
   }
   return { type: 'compared', swapped, previous };
@@ -71,14 +71,14 @@ function holds(expects: Expectation, current: DataValue | undefined): boolean {
       return current !== undefined && equalBytes(current.value, expects.value);
     case 'revision':
       // A value of format 1 has none: it may have been written anew since somebody read it.
-      return current !== undefined && current.revision !== 0n && current.revision === expects.revision;
+      return current !== undefined && current.revision !== NO_REVISION && current.revision === expects.revision;
   }
 }
 
-function execute(op: WriteOp, buffer: WriteTarget, commitTs: bigint, isStamped: boolean): OpResult {
+function execute(op: WriteOp, buffer: WriteTarget, revision: Revision, isStamped: boolean): OpResult {
   switch (op.type) {
     case 'put':
-      buffer.put(op.key, encodeDataValue(op.value, op.expireAtMs, commitTs));
+      buffer.put(op.key, encodeDataValue(op.value, op.expireAtMs, revision));
       return DONE;
     case 'delete':
       buffer.delete(op.key);
@@ -89,7 +89,7 @@ function execute(op: WriteOp, buffer: WriteTarget, commitTs: bigint, isStamped: 
       }
       return DONE;
     case 'compare-and-swap':
-      return compareAndSwap(buffer, op, commitTs, isStamped);
+      return compareAndSwap(buffer, op, revision, isStamped);
     case 'expire': {
       const found = readValue(buffer, op.key);
       if (found !== undefined && op.expireAtMs !== 0 && found.expireAtMs === op.expireAtMs) {
@@ -104,7 +104,7 @@ function execute(op: WriteOp, buffer: WriteTarget, commitTs: bigint, isStamped: 
     }
     case 'increment':
     case 'touch':
-      return adjust(op, liveValue(buffer, op.key, op.nowMs, isStamped), buffer, commitTs);
+      return adjust(op, liveValue(buffer, op.key, op.nowMs, isStamped), buffer, revision);
     case 'txn':
       throw new Error('a transactional command is in the log of a region that is not versioned');
   }
@@ -114,7 +114,7 @@ function execute(op: WriteOp, buffer: WriteTarget, commitTs: bigint, isStamped: 
 export function executeRequest(
   ops: readonly WriteOp[],
   buffer: WriteTarget,
-  commitTs: bigint,
+  revision: Revision,
   results: OpResult[],
   from: number = 0,
   end: number = ops.length,
@@ -122,7 +122,7 @@ export function executeRequest(
   let isAllowed = true;
   for (let at = from; at < end; at++) {
     const op = ops[at] as WriteOp;
-    const result: OpResult = isAllowed || op.type === 'check' ? execute(op, buffer, commitTs, true) : DONE;
+    const result: OpResult = isAllowed || op.type === 'check' ? execute(op, buffer, revision, true) : DONE;
     isAllowed &&= result.type !== 'checked' || result.holds;
     results.push(result);
   }
@@ -131,33 +131,36 @@ export function executeRequest(
 export interface WriteResult {
   /** One for each operation. */
   readonly results: readonly OpResult[];
-  /** Commit timestamp of the first request of a stamped entry, those of the others follow one by one; 0 for others. */
-  readonly firstTs: bigint;
-  /** The region's newest commit timestamp from here on. */
-  readonly maxTs: bigint;
+  /** The revision of the first request of a stamped entry, those of the others follow one by one; 0 for others. */
+  readonly firstRevision: Revision;
+  /** The region's newest revision from here on. */
+  readonly maxRevision: Revision;
 }
 
 /** Executes the operations of an entry in order. */
-export function executeWrite({ ops, stamp }: WriteCommand, buffer: WriteTarget, maxTs: bigint): WriteResult {
-  const first = nextCommitTs(maxTs, stamp?.nowMs);
-  let commitTs = first;
+export function executeWrite({ ops, stamp }: WriteCommand, buffer: WriteTarget, maxRevision: Revision): WriteResult {
+  const first = nextRevision(maxRevision, stamp?.nowMs);
+  let revision = first;
+  let newest = maxRevision;
   if (stamp === undefined) {
     // Where its requests begin the entry does not say. Two of them may write the same key: each operation counts.
     const results: OpResult[] = [];
     for (const op of ops) {
-      buffer.beginCommit?.(commitTs);
-      results.push(execute(op, buffer, commitTs, false));
-      commitTs += first === 0n ? 0n : 1n;
+      buffer.beginCommit?.(revision);
+      results.push(execute(op, buffer, revision, false));
+      newest = revision;
+      revision = revisionAfter(revision);
     }
-    return { results, firstTs: 0n, maxTs: first === 0n || ops.length === 0 ? maxTs : commitTs - 1n };
+    return { results, firstRevision: NO_REVISION, maxRevision: newest };
   }
   const results: OpResult[] = [];
   let at = 0;
   for (const count of stamp.requests) {
-    buffer.beginCommit?.(commitTs);
-    executeRequest(ops, buffer, commitTs, results, at, at + count);
+    buffer.beginCommit?.(revision);
+    executeRequest(ops, buffer, revision, results, at, at + count);
     at += count;
-    commitTs++;
+    newest = revision;
+    revision = revisionAfter(revision);
   }
-  return { results, firstTs: first, maxTs: stamp.requests.length === 0 ? maxTs : commitTs - 1n };
+  return { results, firstRevision: first, maxRevision: newest };
 }

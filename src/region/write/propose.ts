@@ -25,6 +25,7 @@ import type { Stamp, WriteCommand, WriteOp } from '../../codec/command.ts';
 import { encodeRaftCommand } from '../../codec/raft-records.ts';
 import type { RegionError } from '../../codec/region-error.ts';
 import type { RegionEpoch } from '../../meta/region.ts';
+import { type Revision, revisionAfter } from '../../meta/revision.ts';
 import { isBiased } from '../bias.ts';
 import type { EntryOutcome, OpResult, WriteOutcome, WriteRequest } from '../messages.ts';
 import { epochNotMatchOf, messageOnly, staleCommand, undetermined } from '../refusal.ts';
@@ -108,14 +109,14 @@ export function collectWrite(replica: Replica, request: WriteRequest): void {
 }
 
 /** @param all the results of all operations of their entry */
-function answerApplied(requests: readonly WriteRequest[], all: readonly OpResult[], firstTs: bigint): void {
+function answerApplied(requests: readonly WriteRequest[], all: readonly OpResult[], firstRevision: Revision): void {
   let at = 0;
-  let commitTs = firstTs;
+  let revision = firstRevision;
   for (const request of requests) {
     const results = requests.length === 1 ? all : all.slice(at, at + request.ops.length);
     at += request.ops.length;
-    request.respond({ type: 'ok', results, commitTs });
-    commitTs += commitTs === 0n ? 0n : 1n;
+    request.respond({ type: 'ok', results, revision });
+    revision = revisionAfter(revision);
   }
 }
 
@@ -123,7 +124,7 @@ function answerApplied(requests: readonly WriteRequest[], all: readonly OpResult
 export function answerWrites(replica: Replica, requests: readonly WriteRequest[], outcome: EntryOutcome): void {
   switch (outcome.type) {
     case 'write-applied':
-      answerApplied(requests, outcome.results, outcome.firstTs);
+      answerApplied(requests, outcome.results, outcome.firstRevision);
       return;
     case 'refused':
       answerAll(requests, { type: 'refused', error: outcome.error });

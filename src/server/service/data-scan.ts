@@ -17,6 +17,7 @@ import { RpcStatus, type RpcStatusCode, type ServerCall } from '../../env/net.ts
 import type { Entry, ScanPage, ScanRequest } from '../../gen/braid/data/v1/data.ts';
 import type { Page, PageRequest } from '../../kv/region-access.ts';
 import { fixedTime } from '../../kv/stored-value.ts';
+import { NO_REVISION, revisionBits } from '../../meta/revision.ts';
 import { hasGrace, refusedRead } from '../../region/maintenance/gate.ts';
 import type { TypedStream } from '../../rpc/call.ts';
 import { applyStates } from '../../storage/region-records.ts';
@@ -274,7 +275,7 @@ class DataScan {
 
   /** As of the snapshot: data and apply state of a region are always written together. */
   async #newestRevision(region: RegionId, snapshot: EngineSnapshot): Promise<bigint> {
-    return (await applyStates.load(this.#call.kv.engine, region, snapshot))?.maxTs ?? 0n;
+    return revisionBits((await applyStates.load(this.#call.kv.engine, region, snapshot))?.maxRevision ?? NO_REVISION);
   }
 
   /** Until the client has taken what was sent, or the scan is over. */

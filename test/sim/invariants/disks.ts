@@ -21,6 +21,7 @@ import {
   userKeyOf,
 } from '../../../src/engine/index.ts';
 import type { Region } from '../../../src/meta/region.ts';
+import { asRevision } from '../../../src/meta/revision.ts';
 import { EntryType } from '../../../src/raft/types.ts';
 import type { CommittedLog } from './committed-log.ts';
 import { applyStateOn, type DiskView, raftStateOn } from './durable.ts';
@@ -231,10 +232,10 @@ export class DiskChecks {
       }
       const where = `region ${region.id} on store ${store} at index ${index}`;
       this.#tally.add('records of transactions', checkRecords(this.#model.txn.ledger, view, region, expected, where));
-      if (applied?.maxTs !== expected.maxTs) {
+      if (applied?.maxRevision !== asRevision(expected.maxRevision)) {
         violated(
           'T1',
-          `region ${region.id} on store ${store} has committed up to ${applied?.maxTs} at index ${index}; the log makes it ${expected.maxTs}`,
+          `region ${region.id} on store ${store} has committed up to ${applied?.maxRevision} at index ${index}; the log makes it ${expected.maxRevision}`,
         );
       }
     }

@@ -113,9 +113,12 @@ export function watchRecords(
 function checkRecords(where: string, store: number, old: RegionRecords, now: RegionRecords): void {
   checkPromises(where, old, now);
   if (old.apply !== undefined && now.apply !== undefined) {
-    const { appliedIndex, truncatedIndex, maxTs } = now.apply;
-    if (maxTs < old.apply.maxTs) {
-      violated('T1', `the newest commit of ${where} went back on its disk from ${old.apply.maxTs} to ${maxTs}`);
+    const { appliedIndex, truncatedIndex, maxRevision } = now.apply;
+    if (maxRevision < old.apply.maxRevision) {
+      violated(
+        'T1',
+        `the newest commit of ${where} went back on its disk from ${old.apply.maxRevision} to ${maxRevision}`,
+      );
     }
     if (appliedIndex < old.apply.appliedIndex || truncatedIndex < old.apply.truncatedIndex) {
       violated(

@@ -12,6 +12,7 @@ import { decodeRaftCommand } from '../../../src/codec/raft-records.ts';
 import { INIT_LOG_INDEX } from '../../../src/codec/store-record.ts';
 import { dataKey } from '../../../src/engine/index.ts';
 import { formatRegion, regionsEqual, type Region } from '../../../src/meta/region.ts';
+import { asRevision, revisionBits } from '../../../src/meta/revision.ts';
 import { decodeConfChangeV2 } from '../../../src/raft/conf-change.ts';
 import { EntryType, type Entry } from '../../../src/raft/types.ts';
 import { describeRegion, halvesOf, hasQuorum, RowDigest, type Tally, textOf, violated } from './observed.ts';
@@ -51,7 +52,7 @@ export interface RangeRemoval {
 interface Expected extends ExpectedRecords {
   readonly descriptor: string;
   readonly digest: string;
-  readonly maxTs: bigint;
+  readonly maxRevision: bigint;
 }
 
 export interface ModelRegion {
@@ -71,7 +72,7 @@ export interface ModelRegion {
   /** Where it went. */
   mergedInto: { readonly target: number; readonly commit: number } | undefined;
   /** Its newest commit timestamp; 0 before its first stamped entry. */
-  maxTs: bigint;
+  maxRevision: bigint;
   versioning: ModelVersioning | undefined;
   readonly digest: RowDigest;
   readonly expected: Map<number, Expected>;
@@ -131,7 +132,7 @@ export class RegionModel {
     return this.regions.get(id)?.halves.findLast(({ from }) => from <= index);
   }
 
-  #create(descriptor: Region, index: number, maxTs: bigint): ModelRegion {
+  #create(descriptor: Region, index: number, maxRevision: bigint): ModelRegion {
     const region: ModelRegion = {
       id: descriptor.id,
       descriptor,
@@ -140,7 +141,7 @@ export class RegionModel {
       splitAt: 0,
       halves: [{ from: index, ...halvesOf(descriptor) }],
       mergedInto: undefined,
-      maxTs,
+      maxRevision,
       versioning: undefined,
       digest: new RowDigest(),
       expected: new Map(),
@@ -153,8 +154,14 @@ export class RegionModel {
 
   #record(region: ModelRegion): void {
     const descriptor = describeRegion(region.descriptor);
-    const { index, digest, maxTs, versioning } = region;
-    region.expected.set(index, { descriptor, digest: digest.text, maxTs, versioning, step: this.txn.ledger.step });
+    const { index, digest, maxRevision, versioning } = region;
+    region.expected.set(index, {
+      descriptor,
+      digest: digest.text,
+      maxRevision,
+      versioning,
+      step: this.txn.ledger.step,
+    });
     const { id, epoch } = region.descriptor;
     const key = `${id}@${epoch.version}:${epoch.confVer}`;
     const known = this.#descriptors.get(key);
@@ -226,7 +233,7 @@ export class RegionModel {
         return;
       case 'set-capture':
         this.#mustBeFree(region, 'SetCapture');
-        region.maxTs = nextTs(region.maxTs, command.stamp);
+        region.maxRevision = nextTs(region.maxRevision, command.stamp);
         return;
       case 'set-versioning': {
         this.#mustBeFree(region, 'SetVersioning');
@@ -242,14 +249,14 @@ export class RegionModel {
       case 'rollback-merge':
         this.txn.noteLocks(region, 'rollbacks of merges with locks');
         this.#rollback(region, admin.commit);
-        region.maxTs = nextTs(region.maxTs, command.stamp);
+        region.maxRevision = nextTs(region.maxRevision, command.stamp);
         return;
       case 'batch-split':
-        this.#split(region, admin, nextTs(region.maxTs, command.stamp));
+        this.#split(region, admin, nextTs(region.maxRevision, command.stamp));
         return;
       case 'prepare-merge':
         this.#prepare(region, admin);
-        region.maxTs = nextTs(region.maxTs, command.stamp);
+        region.maxRevision = nextTs(region.maxRevision, command.stamp);
         return;
       case 'commit-merge':
         this.#join(region, admin, command.stamp);
@@ -302,7 +309,7 @@ export class RegionModel {
     // Where the requests of an entry of format 1 begin it does not say: each operation is a commit.
     let at = 0;
     for (const [n, count] of (stamp?.requests ?? ops.map(() => 1)).entries()) {
-      region.maxTs = at === 0 ? nextTs(region.maxTs, stamp) : nextTs(region.maxTs, undefined);
+      region.maxRevision = at === 0 ? nextTs(region.maxRevision, stamp) : nextTs(region.maxRevision, undefined);
       this.#request(region, ops.slice(at, at + count), stamp?.timestamps?.[n] ?? 0n, stamp?.nowMs ?? 0);
       this.#time = undefined;
       at += count;
@@ -434,7 +441,7 @@ export class RegionModel {
       region,
       userKey,
       value,
-      value === undefined ? undefined : encodeDataValue(value, expireAtMs, region.maxTs),
+      value === undefined ? undefined : encodeDataValue(value, expireAtMs, asRevision(region.maxRevision)),
     );
   }
 
@@ -468,7 +475,7 @@ export class RegionModel {
       key,
       region: region.id,
       index: region.index,
-      ts: region.maxTs,
+      ts: region.maxRevision,
       value: value === undefined ? undefined : fromUtf8(value),
       stored,
     };
@@ -477,14 +484,17 @@ export class RegionModel {
   }
 
   /** T1: whatever happens to its region, a key is never written at the time of an earlier write or before. */
-  #checkRevision({ id, index, maxTs }: ModelRegion, key: string): void {
+  #checkRevision({ id, index, maxRevision }: ModelRegion, key: string): void {
     const before = this.#revisions.get(key) ?? 0n;
-    if (maxTs < before || (maxTs === before && maxTs !== 0n && this.#written !== `${id}/${index}/${maxTs}`)) {
-      violated('T1', `entry ${index} of region ${id} writes ${key} at ${maxTs}; it was written at ${before}`);
+    if (
+      maxRevision < before ||
+      (maxRevision === before && maxRevision !== 0n && this.#written !== `${id}/${index}/${maxRevision}`)
+    ) {
+      violated('T1', `entry ${index} of region ${id} writes ${key} at ${maxRevision}; it was written at ${before}`);
     }
-    this.#revisions.set(key, maxTs);
-    this.#written = `${id}/${index}/${maxTs}`;
-    this.#tally.add(maxTs === 0n ? 'writes without revision' : 'revisions');
+    this.#revisions.set(key, maxRevision);
+    this.#written = `${id}/${index}/${maxRevision}`;
+    this.#tally.add(maxRevision === 0n ? 'writes without revision' : 'revisions');
   }
 
   // ------------------------------------------------------------------------------------------ regions
@@ -499,7 +509,7 @@ export class RegionModel {
     this.txn.noteLocks(region, 'splits with locks');
     this.#tally.add('children', parts.length - 1);
     region.splitAt = region.index;
-    region.maxTs = commitTs;
+    region.maxRevision = commitTs;
     for (const part of parts) {
       if (part.id === region.id) {
         region.descriptor = part;
@@ -578,14 +588,17 @@ export class RegionModel {
         `region ${target.id} takes in ${formatRegion(command.source)}; the source is ${formatRegion(source.descriptor)} and merges into region ${source.merging.target.id}`,
       );
     }
-    if (source.maxTs !== command.sourceMaxTs) {
+    if (source.maxRevision !== revisionBits(command.sourceMaxRevision)) {
       violated(
         'T1',
-        `region ${target.id} takes in region ${source.id} as of ${command.sourceMaxTs}, which has committed up to ${source.maxTs}`,
+        `region ${target.id} takes in region ${source.id} as of ${command.sourceMaxRevision}, which has committed up to ${source.maxRevision}`,
       );
     }
     this.upkeep.onJoin(target.descriptor, source.descriptor, source.digest.rows);
-    target.maxTs = nextTs(source.maxTs > target.maxTs ? source.maxTs : target.maxTs, stamp);
+    target.maxRevision = nextTs(
+      source.maxRevision > target.maxRevision ? source.maxRevision : target.maxRevision,
+      stamp,
+    );
     source.attempts.set(command.commit, 'committed');
     source.merging = undefined;
     source.mergedInto = { target: target.id, commit: command.commit };
@@ -653,12 +666,12 @@ export class RegionModel {
 }
 
 /** By the definition of commit timestamps alone: 18 bits of a counter under the milliseconds that the entry brings. */
-function nextTs(maxTs: bigint, stamp: Stamp | undefined): bigint {
+function nextTs(maxRevision: bigint, stamp: Stamp | undefined): bigint {
   if (stamp === undefined) {
-    return maxTs === 0n ? 0n : maxTs + 1n;
+    return maxRevision === 0n ? 0n : maxRevision + 1n;
   }
   const time = BigInt(stamp.nowMs) * 262_144n;
-  return time > maxTs ? time : maxTs + 1n;
+  return time > maxRevision ? time : maxRevision + 1n;
 }
 
 /** Undefined for a leader's empty entry. */

@@ -96,7 +96,7 @@ test('adds and replaces rows with a new revision, skips expired ones, and names 
   expect([after.get('c'), after.get('l')?.expireAtMs]).toEqual([before.get('c'), Date.parse(later)]);
   expect([...before.values()].filter(({ revision }) => revision >= after.get('a1')!.revision)).toEqual([]);
   const apply = await readRecords(dir, (engine) => engine.get(applyStateKey(regionId(left))));
-  expect(decodeApplyState(apply!).maxTs).toBe(after.get('a1')?.revision);
+  expect(decodeApplyState(apply!).maxRevision).toBe(after.get('a1')?.revision);
   expect(await offline(['verify', dir])).toMatchObject({ code: 0 });
 
   expect((await load(dir, fileOf(rows))).summary).toMatchObject({ written: 0 });

@@ -5,6 +5,7 @@ import { afterAll, beforeAll, describe, expect, test, vi } from 'vitest';
 import { parse } from 'yaml';
 import { utf8 } from '../../../src/base/bytes.ts';
 import { logIndex, peerId, regionId, storeId } from '../../../src/base/ids.ts';
+import { NO_REVISION, nextRevision } from '../../../src/meta/revision.ts';
 import {
   lostMajority,
   planRecovery,
@@ -73,7 +74,7 @@ function replica(region: Region, onStore: number, shape: Shape = {}): RegionFact
     local: {
       state,
       region,
-      mergeState: target === undefined ? undefined : { minIndex: 11, commit: 15, target, maxTs: 0n },
+      mergeState: target === undefined ? undefined : { minIndex: 11, commit: 15, target, maxRevision: NO_REVISION },
     },
     raft: { peerId: 100 + onStore, term, vote: 0, commit: applied, lastIndex: last },
     apply: {
@@ -83,7 +84,7 @@ function replica(region: Region, onStore: number, shape: Shape = {}): RegionFact
       commitTerm: term,
       truncatedIndex: 10,
       truncatedTerm: 6,
-      maxTs: 0n,
+      maxRevision: NO_REVISION,
     },
     snapshotRaft: undefined,
     stagingId: undefined,
@@ -507,14 +508,14 @@ describe('braid offline unsafe-recover', () => {
       const index = raft.lastIndex + 1;
       const command: AdminCommand = { type: 'prepare-merge', minIndex: index, target: into };
       const data = encodeRaftCommand({ type: 'admin', epoch: region.epoch, command });
-      const { maxTs } = decodeApplyState((await engine.get(applyStateKey(regionId(source)))) as Uint8Array);
+      const { maxRevision } = decodeApplyState((await engine.get(applyStateKey(regionId(source)))) as Uint8Array);
       const { confVer, version } = region.epoch;
       await appendEntry(batch, engine, target, {
         type: 'commit-merge',
         source: { ...region, epoch: { confVer: confVer + 1, version: version + 1 } },
         commit: index,
         entries: [{ type: EntryType.Normal, term: raft.term, index, data }],
-        sourceMaxTs: maxTs + 1n,
+        sourceMaxRevision: nextRevision(maxRevision, 0),
       });
     });
     const first = await recover(directory, '--i-understand-data-loss', '--yes', '-o', 'json');

@@ -9,6 +9,7 @@ import { afterAll, beforeAll, describe, expect, test, vi } from 'vitest';
 import { parse } from 'yaml';
 import { fromUtf8, utf8 } from '../../../src/base/bytes.ts';
 import { logIndex, regionId } from '../../../src/base/ids.ts';
+import { NO_REVISION } from '../../../src/meta/revision.ts';
 import { FrozenCopy } from '../../../src/offline/frozen-copy.ts';
 import { COMMON_MODES, DATA_MODES, LIST_MODES } from '../../../src/cli/output/mode.ts';
 import {
@@ -280,7 +281,7 @@ describe('braid offline inspect', () => {
       putState(batch, {
         ...source,
         state: 'merging',
-        mergeState: { minIndex: 7, commit: 9, target: target.region, maxTs: 0n },
+        mergeState: { minIndex: 7, commit: 9, target: target.region, maxRevision: NO_REVISION },
       });
     });
     const { stdout } = await offline(['inspect', directory, String(left), '-o', 'yaml']);

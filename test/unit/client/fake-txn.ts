@@ -4,6 +4,7 @@ import type { KeyMap } from '../../../src/base/key-map.ts';
 import { type KeyRange, rangeContains } from '../../../src/base/key-range.ts';
 import type { CheckStatus, Mutation, Prewrite, TxnFailure } from '../../../src/codec/txn-command.ts';
 import type { EntryAt, TxnRequest, TxnResponse } from '../../../src/codec/txn-request.ts';
+import { asRevision } from '../../../src/meta/revision.ts';
 import { laterTs, tsAt, tsMs } from '../../../src/meta/timestamp.ts';
 import { isLockExpired, type KeyError, type LockInfo } from '../../../src/meta/txn.ts';
 import type { Stored } from './fake-data.ts';
@@ -115,7 +116,7 @@ export class FakeTransactions {
     const later = this.#changes.get(toLatin1(key))?.find((change) => change.ts > ts);
     const stored = later === undefined ? this.#data.get(key) : later.old;
     const isAlive = stored !== undefined && (stored.expireAtMs === 0 || stored.expireAtMs > tsMs(ts));
-    return isAlive ? [{ key, found: { ...stored, commitTs: 0n } }] : [];
+    return isAlive ? [{ key, found: { ...stored, revision: asRevision(stored.revision), commitTs: 0n } }] : [];
   }
 
   #own(key: Uint8Array, startTs: bigint) {

@@ -23,6 +23,7 @@ import { TransactionRun, writeAtomically } from '../../../src/client/txn/run.ts'
 import { SnapshotSource } from '../../../src/client/txn/snapshot.ts';
 import type { TxnCallOptions, TxnRequest } from '../../../src/codec/txn-request.ts';
 import { sleep } from '../../../src/env/clock.ts';
+import { asRevision } from '../../../src/meta/revision.ts';
 import { tsAt } from '../../../src/meta/timestamp.ts';
 import { type KeyError, type LockInfo, TRANSACTION_BYTES_MAX } from '../../../src/meta/txn.ts';
 import { json } from '../../../src/index.ts';
@@ -211,7 +212,10 @@ test('the reads check their options, and report details and bad entries', async 
 });
 
 describe('a read', () => {
-  const found = { key: utf8('c'), found: { value: EMPTY_BYTES, expireAtMs: 0, revision: 0n, commitTs: 1n } };
+  const found = {
+    key: utf8('c'),
+    found: { value: EMPTY_BYTES, expireAtMs: 0, revision: asRevision(0n), commitTs: 1n },
+  };
   const blocked = { key: utf8('d'), error: locked('d') };
 
   test.each([

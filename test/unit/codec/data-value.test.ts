@@ -2,6 +2,7 @@
 import { describe, expect, test } from 'vitest';
 import { fromHex, toHex, utf8 } from '../../../src/base/bytes.ts';
 import { decodeDataValue, encodeDataValue, EXPIRY_MS_MAX, isExpired } from '../../../src/codec/data-value.ts';
+import { asRevision } from '../../../src/meta/revision.ts';
 
 const REVISION = (1_700_000_000_123n << 18n) + 5n;
 
@@ -12,7 +13,7 @@ describe('a stored value', () => {
     ['format 2', 0, REVISION, '02062f3f95a1ec00057879'],
     ['format 2 that ends', 1_700_000_000_123, REVISION, '03018bcfe5687b062f3f95a1ec00057879'],
   ])('of %s keeps its bytes', (_name, expireAtMs, revision, hex) => {
-    expect(toHex(encodeDataValue(utf8('xy'), expireAtMs, revision))).toBe(hex);
+    expect(toHex(encodeDataValue(utf8('xy'), expireAtMs, asRevision(revision)))).toBe(hex);
     const decoded = decodeDataValue(fromHex(hex) as Uint8Array);
     expect(decoded).toMatchObject({ expireAtMs, revision });
     expect(toHex(decoded?.value ?? new Uint8Array(0))).toBe('7879');
@@ -28,7 +29,9 @@ describe('a stored value', () => {
     const { expireAtMs } = decodeDataValue(fromHex(stored) as Uint8Array) as { expireAtMs: number };
     expect(expireAtMs).toBe(EXPIRY_MS_MAX);
     expect(toHex(encodeDataValue(utf8('x'), (2 ** 48 - 1) * 1000))).toBe(stored);
-    expect(decodeDataValue(encodeDataValue(utf8('x'), (2 ** 48 - 1) * 1000, 1n))?.expireAtMs).toBe(EXPIRY_MS_MAX);
+    expect(decodeDataValue(encodeDataValue(utf8('x'), (2 ** 48 - 1) * 1000, asRevision(1n)))?.expireAtMs).toBe(
+      EXPIRY_MS_MAX,
+    );
   });
 
   test('may carry notes that this program does not know', () => {

@@ -29,6 +29,7 @@ import {
   fieldInt,
 } from '../../../src/codec/record.ts';
 import type { Peer, Region } from '../../../src/meta/region.ts';
+import { asRevision, NO_REVISION } from '../../../src/meta/revision.ts';
 
 const peer = (id: number, store: number, role: Peer['role'] = 'voter'): Peer => ({
   id: peerId(id),
@@ -65,7 +66,7 @@ const golden: readonly (readonly [string, unknown, (v: never) => Uint8Array, (b:
   ],
   [
     'region state with merge',
-    { state: 'merging', region: target, mergeState: { minIndex: 5, target, commit: 9, maxTs: 0n } },
+    { state: 'merging', region: target, mergeState: { minIndex: 5, target, commit: 9, maxRevision: NO_REVISION } },
     encodeRegionLocalState,
     decodeRegionLocalState,
     '9401029608c4016dc40001029193cb4270000000000000010093059608c4016dc40001029193cb4270000000000000010009',
@@ -79,7 +80,7 @@ const golden: readonly (readonly [string, unknown, (v: never) => Uint8Array, (b:
       commitTerm: 4,
       truncatedIndex: 70_000,
       truncatedTerm: 6,
-      maxTs: 0n,
+      maxRevision: NO_REVISION,
     },
     encodeApplyState,
     decodeApplyState,
@@ -148,7 +149,7 @@ const golden: readonly (readonly [string, unknown, (v: never) => Uint8Array, (b:
   ],
   [
     'commit-merge',
-    admin({ type: 'commit-merge', source: target, commit: 12, entries: [entry], sourceMaxTs: 0n }),
+    admin({ type: 'commit-merge', source: target, commit: 12, entries: [entry], sourceMaxRevision: NO_REVISION }),
     encodeRaftCommand,
     decodeRaftCommand,
     '950101010294039608c4016dc40001029193cb427000000000000001000c91940006cb4200000000000000c4027879',
@@ -197,14 +198,22 @@ const TS = 1_700_000_000_123n << 18n;
 const goldenTs: typeof golden = [
   [
     'region state with merge',
-    { state: 'merging', region: target, mergeState: { minIndex: 5, target, commit: 9, maxTs: TS } },
+    { state: 'merging', region: target, mergeState: { minIndex: 5, target, commit: 9, maxRevision: TS } },
     encodeRegionLocalState,
     decodeRegionLocalState,
     '9402029608c4016dc40001029193cb4270000000000000010094059608c4016dc40001029193cb4270000000000000010009d3062f3f95a1ec0000',
   ],
   [
     'apply state',
-    { appliedIndex: 1, appliedTerm: 2, commitIndex: 3, commitTerm: 4, truncatedIndex: 5, truncatedTerm: 6, maxTs: TS },
+    {
+      appliedIndex: 1,
+      appliedTerm: 2,
+      commitIndex: 3,
+      commitTerm: 4,
+      truncatedIndex: 5,
+      truncatedTerm: 6,
+      maxRevision: TS,
+    },
     encodeApplyState,
     decodeApplyState,
     '9802010203040506d3062f3f95a1ec0000',
@@ -214,7 +223,7 @@ const goldenTs: typeof golden = [
     {
       ...write(
         { type: 'put', key: utf8('k'), value: utf8('v'), expireAtMs: 1_700_000_000_123 },
-        { type: 'check', key: utf8('k'), expects: { type: 'revision', revision: TS }, nowMs: 7 },
+        { type: 'check', key: utf8('k'), expects: { type: 'revision', revision: asRevision(TS) }, nowMs: 7 },
         { type: 'check', key: utf8('l'), expects: { type: 'value', value: utf8('v') }, nowMs: 7 },
         { type: 'check', key: utf8('m'), expects: { type: 'absent' }, nowMs: 7 },
         { type: 'delete', key: utf8('k') },
@@ -249,7 +258,13 @@ const goldenTs: typeof golden = [
   [
     'commit-merge',
     {
-      ...admin({ type: 'commit-merge', source: target, commit: 12, entries: [entry], sourceMaxTs: TS }),
+      ...admin({
+        type: 'commit-merge',
+        source: target,
+        commit: 12,
+        entries: [entry],
+        sourceMaxRevision: asRevision(TS),
+      }),
       stamp: { nowMs: 1_700_000_000_100 },
     },
     encodeRaftCommand,

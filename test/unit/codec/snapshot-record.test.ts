@@ -16,15 +16,16 @@ import {
   encodeStagingRecord,
   isChunkIntact,
 } from '../../../src/codec/snapshot-record.ts';
+import { NO_REVISION, asRevision } from '../../../src/meta/revision.ts';
 import { plain, sketchRegion } from '../../support/store-harness.ts';
 
 const region = sketchRegion({ id: 4, start: 'b', end: 'y', epoch: { confVer: 3, version: 8 } });
 
 describe('records around snapshots', () => {
   it('are read back as they were written', () => {
-    const descriptor = { snapshotId: 77, region, maxTs: 0n };
+    const descriptor = { snapshotId: 77, region, maxRevision: NO_REVISION };
     expect(plain(decodeSnapshotDescriptor(encodeSnapshotDescriptor(descriptor)))).toEqual(descriptor);
-    const revised = { ...descriptor, maxTs: 2n ** 60n + 1n };
+    const revised = { ...descriptor, maxRevision: asRevision(2n ** 60n + 1n) };
     expect(plain(decodeSnapshotDescriptor(encodeSnapshotDescriptor(revised)))).toEqual(revised);
     const staging = { region, chunks: 3, keys: 12, sizeBytes: 2 ** 40 };
     expect(plain(decodeStagingRecord(encodeStagingRecord(staging)))).toEqual(staging);
@@ -36,7 +37,7 @@ describe('records around snapshots', () => {
   });
 
   it('keep their bytes', () => {
-    expect(toHex(encodeSnapshotDescriptor({ snapshotId: 1, region, maxTs: 0n }))).toMatchInlineSnapshot(
+    expect(toHex(encodeSnapshotDescriptor({ snapshotId: 1, region, maxRevision: NO_REVISION }))).toMatchInlineSnapshot(
       `"930101c418970104c40162c4017903089393290100932a0200932b0300"`,
     );
     expect(toHex(encodeStagingRecord({ region, chunks: 1, keys: 2, sizeBytes: 3 }))).toMatchInlineSnapshot(

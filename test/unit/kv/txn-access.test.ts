@@ -7,6 +7,7 @@ import type { EntriesAt, GetAt, ScanAt, TxnCallOptions, TxnRequest } from '../..
 import { dataKey } from '../../../src/engine/keyspace.ts';
 import { CorruptionError, type Engine } from '../../../src/env/engine.ts';
 import { firstPart } from '../../../src/kv/first-part.ts';
+import { NO_REVISION } from '../../../src/meta/revision.ts';
 import { READ_BATCH_KEYS_MAX, ReadBatcher } from '../../../src/storage/read-batcher.ts';
 import { type PageRequest, RegionAccess } from '../../../src/kv/region-access.ts';
 import { liveValue } from '../../../src/kv/stored-value.ts';
@@ -63,7 +64,7 @@ async function open() {
       const { results } = executeVersioned(
         { type: 'write', epoch: header.epoch, ops, stamp },
         new TxnRecords(state.versioning!, buffer, buffer),
-        0n,
+        NO_REVISION,
       );
       buffer.drainTo(batch);
       return results;
@@ -88,7 +89,7 @@ async function open() {
       if (op?.type === 'txn' && results[0]?.type === 'txn') {
         locks.noteApplied(op.command, results[0].result);
       }
-      request.respond({ type: 'ok', results, commitTs: 0n });
+      request.respond({ type: 'ok', results, revision: NO_REVISION });
     },
     admin({ body, respond }: AdminRequest) {
       const { step } = body as Extract<typeof body, { type: 'versioning' }>;
@@ -660,7 +661,7 @@ describe('a plain read', () => {
     await put(10n, 'ab', '1', 500);
     const results = [{ type: 'done' }, { type: 'kept', revision: tsAt(writtenMs) }];
     patch(w.backend, {
-      write: ({ respond }: WriteRequest) => respond({ type: 'ok', results: results as never, commitTs: 0n }),
+      write: ({ respond }: WriteRequest) => respond({ type: 'ok', results: results as never, revision: NO_REVISION }),
     });
     expect([
       await plainGet(),

@@ -7,6 +7,7 @@ import { utf8 } from '../../../src/base/bytes.ts';
 import { encodeStoreIdent } from '../../../src/codec/raft-records.ts';
 import { storeIdentKey } from '../../../src/engine/keyspace.ts';
 import { createLevelEngineFactory } from '../../../src/engine/level/level-engine.ts';
+import { NO_REVISION } from '../../../src/meta/revision.ts';
 import { directoryKind, openStoreForWriting, requireIdent } from '../../../src/offline/data-directory.ts';
 import { FrozenCopy } from '../../../src/offline/frozen-copy.ts';
 import type { RegionPlan } from '../../../src/offline/recover-plan.ts';
@@ -62,7 +63,7 @@ describe('a recovery', () => {
     const [engine, region] = [await instantEngine(), someRegion()];
     const facts = {
       local: { state: 'normal', region },
-      apply: initialApplyState(0n),
+      apply: initialApplyState(NO_REVISION),
       raft: { peerId: 11, term: 8, vote: 12, commit: 6, lastIndex: 20 },
       log: { lastIndex: 20, lastTerm: 7 },
     } as const;

@@ -30,6 +30,7 @@ import {
 } from '../../../src/engine/keyspace.ts';
 import { CorruptionError, type Engine } from '../../../src/env/engine.ts';
 import type { Region } from '../../../src/meta/region.ts';
+import { asRevision, NO_REVISION } from '../../../src/meta/revision.ts';
 import { tsAt } from '../../../src/meta/timestamp.ts';
 import { type LoadRow, type LoadSource, LoadTarget, StoreLoad } from '../../../src/offline/load-write.ts';
 import { countLocks } from '../../../src/storage/record-walk.ts';
@@ -81,7 +82,7 @@ function corrupt(key: Uint8Array, what: 'value' | 'table', error: Error = new Co
 
 beforeEach(async () => {
   engine = await instantEngine();
-  await store(described(), [applyStateKey(ID), encodeApplyState(initialApplyState(tsAt(900)))]);
+  await store(described(), [applyStateKey(ID), encodeApplyState(initialApplyState(asRevision(tsAt(900))))]);
 });
 
 describe('reading', () => {
@@ -239,7 +240,7 @@ describe('verifying', () => {
       apply: { truncatedIndex: 10, truncatedTerm: 4, appliedIndex: 20, commitIndex: 15 },
       log: { count: 1, firstIndex: 11, lastIndex: 20, lastTerm: 6, gaps: [], termDrops: [] },
     });
-  const fresh = { apply: initialApplyState(0n), log: { count: 0 } };
+  const fresh = { apply: initialApplyState(NO_REVISION), log: { count: 0 } };
 
   test.each<[Partly<RegionFacts>, ...string[]]>([
     [{}],
@@ -416,7 +417,7 @@ describe('loading', () => {
       { revision, expireAtMs: 901 },
       { revision, expireAtMs: 0 },
     ]);
-    expect((await readRegion(engine, ID))?.apply?.maxTs).toBe(revision);
+    expect((await readRegion(engine, ID))?.apply?.maxRevision).toBe(revision);
   });
 
   test('deletes and writes in bounded batches, one at a time', async () => {

@@ -3,6 +3,7 @@ import { regionId } from '../../../src/base/ids.ts';
 import type { AdminCommand } from '../../../src/codec/command.ts';
 import type { MergeState } from '../../../src/codec/store-record.ts';
 import type { Region, RegionEpoch } from '../../../src/meta/region.ts';
+import { NO_REVISION } from '../../../src/meta/revision.ts';
 import { EntryType, type Entry } from '../../../src/raft/types.ts';
 import type { CatchUpLogs } from '../../../src/region/merge/messages.ts';
 import {
@@ -32,7 +33,14 @@ const commitMerge = (
   more: Partial<Extract<AdminCommand, { type: 'commit-merge' }>> = {},
   epoch: RegionEpoch = target.epoch,
 ): Entry =>
-  adminEntry(index, epoch, { type: 'commit-merge', source: merging, commit: 6, entries: [], sourceMaxTs: 0n, ...more });
+  adminEntry(index, epoch, {
+    type: 'commit-merge',
+    source: merging,
+    commit: 6,
+    entries: [],
+    sourceMaxRevision: NO_REVISION,
+    ...more,
+  });
 const compact = (at: number, index: number): Entry => adminEntry(at, EPOCH, { type: 'compact-log', index, term: 6 });
 
 async function store(): Promise<StoreHarness> {
@@ -64,7 +72,7 @@ const catchUpOf = (s: StoreHarness): CatchUpLogs => {
 describe('PrepareMerge', () => {
   it('freezes the source: merging on disk, both counters up, nothing behind it has an effect', async () => {
     const s = await store();
-    const state: MergeState = { minIndex: 6, target, commit: 7, maxTs: 0n };
+    const state: MergeState = { minIndex: 6, target, commit: 7, maxRevision: NO_REVISION };
     const outcomes = s.apply(2, [
       writeEntry(6, EPOCH, [put('n', '1')]),
       prepare(7),
@@ -195,7 +203,7 @@ describe('CommitMerge', () => {
     expect(s.stateOf(2)).toEqual({
       state: 'tombstone',
       region: merging,
-      mergeState: { minIndex: 6, target, commit: 6, maxTs: 0n },
+      mergeState: { minIndex: 6, target, commit: 6, maxRevision: NO_REVISION },
     });
     expect(plain(s.execResults(1, 'commit-merge'))).toEqual([
       { type: 'commit-merge', index: 7, region: extended, source: merging },
@@ -219,7 +227,11 @@ describe('CommitMerge', () => {
     const s = await StoreHarness.open();
     const left = sketchRegion({ id: 2, start: 'a', end: 'b', epoch: { confVer: 2, version: 9 } });
     await s.seed(left, {
-      state: { state: 'merging', region: left, mergeState: { minIndex: 6, target, commit: 5, maxTs: 0n } },
+      state: {
+        state: 'merging',
+        region: left,
+        mergeState: { minIndex: 6, target, commit: 5, maxRevision: NO_REVISION },
+      },
     });
     await s.seed(target);
     s.start(2);
@@ -308,7 +320,11 @@ describe('CommitMerge', () => {
     const s = await prepared();
     const left = sketchRegion({ id: 3, start: 'a', end: 'b', epoch: { confVer: 2, version: 2 } });
     await s.seed(left, {
-      state: { state: 'merging', region: left, mergeState: { minIndex: 6, target, commit: 5, maxTs: 0n } },
+      state: {
+        state: 'merging',
+        region: left,
+        mergeState: { minIndex: 6, target, commit: 5, maxRevision: NO_REVISION },
+      },
     });
     s.start(3);
     s.apply(1, [commitMerge(6)]);

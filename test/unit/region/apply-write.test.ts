@@ -3,6 +3,7 @@ import { toHex, utf8 } from '../../../src/base/bytes.ts';
 import { regionId } from '../../../src/base/ids.ts';
 import type { WriteOp } from '../../../src/codec/command.ts';
 import { dataKey } from '../../../src/engine/keyspace.ts';
+import { NO_REVISION } from '../../../src/meta/revision.ts';
 import { EntryType, type Entry } from '../../../src/raft/types.ts';
 import type { EntryOutcome } from '../../../src/region/messages.ts';
 import {
@@ -44,8 +45,8 @@ describe('applying writes', () => {
     const outcomes = s.apply(1, [write(6, put('c', '1')), write(7, put('d', '2'))], { index: 9, term: 6 });
     s.round();
     expect(outcomes).toEqual([
-      { type: 'write-applied', results: [DONE], firstTs: 0n },
-      { type: 'write-applied', results: [DONE], firstTs: 0n },
+      { type: 'write-applied', results: [DONE], firstRevision: NO_REVISION },
+      { type: 'write-applied', results: [DONE], firstRevision: NO_REVISION },
     ]);
     expect(s.results(1)).toEqual([]);
     expect(s.applyConflict(regionId(1), [utf8('c')])).toBe(7);
@@ -61,7 +62,7 @@ describe('applying writes', () => {
       commitTerm: 6,
       truncatedIndex: 5,
       truncatedTerm: 5,
-      maxTs: 0n,
+      maxRevision: NO_REVISION,
     };
     expect(s.results(1)).toEqual([
       { peerId: 11, applyState: expected, results: [], keysWritten: 2, bytesWritten: 6, keysDeleted: 0 },

@@ -9,6 +9,7 @@ import { raftLogKey, summaryKey } from '../../../src/engine/keyspace.ts';
 import type { Engine } from '../../../src/env/engine.ts';
 import { STORED_SUMMARY_LEVEL } from '../../../src/meta/feature-level.ts';
 import type { Region } from '../../../src/meta/region.ts';
+import { asRevision } from '../../../src/meta/revision.ts';
 import { tsAt, tsMs } from '../../../src/meta/timestamp.ts';
 import { type Entry, EntryType } from '../../../src/raft/types.ts';
 import { Summaries } from '../../../src/region/changes/summaries.ts';
@@ -87,18 +88,18 @@ describe('the summaries of a store', () => {
   const region = someRegion({ range: span('a', 'm'), capture: stub({}) });
   const NOWHERE = stub<WriteTarget>({ put: () => {} });
   const ctx = { cluster: { featureLevel: STORED_SUMMARY_LEVEL } };
-  const at = (maxTs: bigint, more: Partial<Region> = {}, log: object = {}) => ({
+  const at = (maxRevision: bigint, more: Partial<Region> = {}, log: object = {}) => ({
     region: { ...region, ...more },
-    applyState: { ...initialApplyState(maxTs), appliedIndex: 10, ...log },
+    applyState: { ...initialApplyState(asRevision(maxRevision)), appliedIndex: 10, ...log },
   });
   let engine: Engine;
   let summaries: Summaries;
 
   const quiet = (key: string, afterTs = 10n, id = 2) =>
     summaries.unchangedThrough(regionId(id), 20n, span(key, `${key}z`), afterTs);
-  const stores = (maxTs: bigint, featureLevel = STORED_SUMMARY_LEVEL) =>
+  const stores = (maxRevision: bigint, featureLevel = STORED_SUMMARY_LEVEL) =>
     inBatch(engine, (batch) => {
-      summaries.storeIfChanged({ ctx: { cluster: { featureLevel } }, batch }, at(maxTs));
+      summaries.storeIfChanged({ ctx: { cluster: { featureLevel } }, batch }, at(maxRevision));
       return batch.count;
     });
   const admin = (before: ReturnType<typeof at>, command: object, after: ReturnType<typeof at>, result?: object) =>
@@ -116,8 +117,8 @@ describe('the summaries of a store', () => {
   /** Nothing is known up to 10, and `b` was written at 20. */
   beforeEach(async () => {
     [engine, summaries] = [await instantEngine(), new Summaries()];
-    const target = summaries.observe(region, 10n, NOWHERE);
-    target.beginCommit?.(20n);
+    const target = summaries.observe(region, asRevision(10n), NOWHERE);
+    target.beginCommit?.(asRevision(20n));
     target.put(utf8('b'), EMPTY_BYTES);
   });
 
@@ -129,10 +130,10 @@ describe('the summaries of a store', () => {
       quiet('x'),
       summaries.unchangedThrough(region.id, 21n, region.range, 10n),
     ]).toEqual([19n, 20n, 9n, undefined, undefined]);
-    summaries.observe(someRegion(), 30n, NOWHERE);
+    summaries.observe(someRegion(), asRevision(30n), NOWHERE);
     expect(quiet('c')).toBe(10n);
     summaries.forget(region.id);
-    expect(summaries.observe(someRegion(), 30n, NOWHERE)).toBe(NOWHERE);
+    expect(summaries.observe(someRegion(), asRevision(30n), NOWHERE)).toBe(NOWHERE);
   });
 
   test('are stored once, when current, and when the cluster is known to support that', async () => {
@@ -214,7 +215,7 @@ describe('the summaries of a store', () => {
     expect(stored('c')).toBeUndefined();
     await admin(
       target,
-      { type: 'commit-merge', sourceMaxTs: 21n },
+      { type: 'commit-merge', sourceMaxRevision: 21n },
       { ...at(22n), region: { ...middle!, range: span('c', 'm') } },
       { type: 'commit-merge', source: right },
     );

@@ -7,6 +7,7 @@ import { decodeDataValue } from '../../../src/codec/data-value.ts';
 import { decodeSnapshotDescriptor } from '../../../src/codec/snapshot-record.ts';
 import { dataKey } from '../../../src/engine/keyspace.ts';
 import type { Region } from '../../../src/meta/region.ts';
+import { asRevision, NO_REVISION, revisionBits, type Revision } from '../../../src/meta/revision.ts';
 import type { EntryOutcome } from '../../../src/region/messages.ts';
 import {
   Aborted,
@@ -26,20 +27,20 @@ const region: Region = sketchRegion({ id: 1, start: 'b', end: 'm', epoch: EPOCH 
 const MS = 1_700_000_000_000;
 const at = (ms: number, count = 0): bigint => (BigInt(ms) << 18n) + BigInt(count);
 
-async function store(maxTs = 0n): Promise<StoreHarness> {
+async function store(maxRevision = 0n): Promise<StoreHarness> {
   const s = await StoreHarness.open();
-  await s.seed(region, { applyState: { ...FRESH, maxTs } });
+  await s.seed(region, { applyState: { ...FRESH, maxRevision: asRevision(maxRevision) } });
   s.start(1);
   return s;
 }
 
-const revisionOf = (s: StoreHarness, key: string): bigint | undefined => {
+const revisionOf = (s: StoreHarness, key: string): Revision | undefined => {
   const stored = s.engine.getSync(dataKey(utf8(key)));
   return stored === undefined ? undefined : decodeDataValue(stored)?.revision;
 };
-const maxTsOf = (s: StoreHarness, id = 1): bigint | undefined => s.applyStateOf(id)?.maxTs;
+const maxRevisionOf = (s: StoreHarness, id = 1): Revision | undefined => s.applyStateOf(id)?.maxRevision;
 const firstTsOf = (outcome: EntryOutcome | undefined): unknown =>
-  outcome?.type === 'write-applied' ? outcome.firstTs : outcome;
+  outcome?.type === 'write-applied' ? outcome.firstRevision : outcome;
 
 describe('a stamped write', () => {
   it('gives every request a time of its own, which its operations share', async () => {
@@ -62,7 +63,7 @@ describe('a stamped write', () => {
       at(MS + 1),
     ]);
     expect(outcomes.map(firstTsOf)).toEqual([at(MS), at(MS, 4), at(MS, 5), at(MS, 6), at(MS + 1)]);
-    expect(maxTsOf(s)).toBe(at(MS + 1));
+    expect(maxRevisionOf(s)).toBe(at(MS + 1));
     expect(s.ctx.cluster.featureLevel).toBe(2);
   });
 
@@ -85,7 +86,7 @@ describe('a stamped write', () => {
     ]);
     expect(['c', 'd', 'e'].map((key) => revisionOf(s, key))).toEqual([0n, at(MS), at(MS, 2)]);
     expect(firstTsOf(outcomes[4])).toBe(0n);
-    expect(maxTsOf(s)).toBe(at(MS, 2));
+    expect(maxRevisionOf(s)).toBe(at(MS, 2));
   });
 
   it('comes to the same times after a crash, with ranges to delete as well', async () => {
@@ -111,7 +112,7 @@ describe('a stamped write', () => {
     );
     await after.run();
     expect(['c', 'd', 'e'].map((key) => revisionOf(after, key))).toEqual([undefined, at(MS, 1), at(MS, 3)]);
-    expect(maxTsOf(after)).toBe(at(MS, 3));
+    expect(maxRevisionOf(after)).toBe(at(MS, 3));
   });
 });
 
@@ -124,7 +125,7 @@ describe('checks', () => {
   });
   const absent: Expectation = { type: 'absent' };
   const value = (text: string): Expectation => ({ type: 'value', value: utf8(text) });
-  const revision = (ts: bigint): Expectation => ({ type: 'revision', revision: ts });
+  const revision = (ts: bigint): Expectation => ({ type: 'revision', revision: asRevision(ts) });
 
   it('of a request decide together before anything changes, and say what was there', async () => {
     const s = await store();
@@ -195,14 +196,14 @@ describe('a region', () => {
     const s = await store(at(MS));
     s.apply(1, [adminEntry(6, EPOCH, split, 6, MS - 1)]);
     await s.run();
-    expect([maxTsOf(s, 1), maxTsOf(s, 9)]).toEqual([at(MS, 1), at(MS, 1)]);
+    expect([maxRevisionOf(s, 1), maxRevisionOf(s, 9)]).toEqual([at(MS, 1), at(MS, 1)]);
   });
 
   it('without any stays so through a split of format 1', async () => {
     const s = await store();
     s.apply(1, [adminEntry(6, EPOCH, split)]);
     await s.run();
-    expect([maxTsOf(s, 1), maxTsOf(s, 9)]).toEqual([0n, 0n]);
+    expect([maxRevisionOf(s, 1), maxRevisionOf(s, 9)]).toEqual([0n, 0n]);
   });
 
   it('does not move it by housekeeping', async () => {
@@ -212,7 +213,7 @@ describe('a region', () => {
       adminEntry(7, EPOCH, { type: 'verify-hash', index: 3, hash: utf8('x') }, 6, MS + 7),
     ]);
     await s.run();
-    expect(maxTsOf(s)).toBe(at(MS));
+    expect(maxRevisionOf(s)).toBe(at(MS));
   });
 
   it('takes it along in a snapshot', async () => {
@@ -221,7 +222,7 @@ describe('a region', () => {
     s.toApply(regionId(1), { type: 'gen-snapshot', requestId: 1, toPeer: 12 });
     await s.run();
     const [message] = s.messages(1, 'snapshot-generated');
-    expect(decodeSnapshotDescriptor(message?.snapshot?.data ?? new Uint8Array(0)).maxTs).toBe(at(MS));
+    expect(decodeSnapshotDescriptor(message?.snapshot?.data ?? new Uint8Array(0)).maxRevision).toBe(at(MS));
   });
 });
 
@@ -231,15 +232,21 @@ describe('a merge', () => {
 
   async function prepared(sourceTs: bigint, targetTs: bigint): Promise<StoreHarness> {
     const s = await store(sourceTs);
-    await s.seed(target, { applyState: { ...FRESH, maxTs: targetTs } });
+    await s.seed(target, { applyState: { ...FRESH, maxRevision: asRevision(targetTs) } });
     s.start(2);
     s.apply(1, [adminEntry(6, EPOCH, { type: 'prepare-merge', minIndex: 6, target }, 6, MS)]);
     await s.run();
     return s;
   }
 
-  async function commit(s: StoreHarness, sourceMaxTs: bigint, nowMs: number): Promise<void> {
-    const command: AdminCommand = { type: 'commit-merge', source: merging, commit: 6, entries: [], sourceMaxTs };
+  async function commit(s: StoreHarness, sourceMaxRevision: bigint, nowMs: number): Promise<void> {
+    const command: AdminCommand = {
+      type: 'commit-merge',
+      source: merging,
+      commit: 6,
+      entries: [],
+      sourceMaxRevision: asRevision(sourceMaxRevision),
+    };
     s.apply(2, [adminEntry(6, EPOCH, command, 6, nowMs)]);
     await s.run();
     const [request] = s.messages(1, 'catch-up-logs');
@@ -252,11 +259,11 @@ describe('a merge', () => {
     ['target', 0n, at(MS + 50, 3), at(MS + 50, 4)],
   ])('goes on behind both regions when the %s is ahead', async (_who, sourceTs, targetTs, expected) => {
     const s = await prepared(sourceTs, targetTs);
-    const frozen = s.stateOf(1)?.mergeState?.maxTs;
+    const frozen = s.stateOf(1)?.mergeState?.maxRevision;
     expect(frozen).toBe(sourceTs === 0n ? at(MS) : sourceTs + 1n);
-    expect(maxTsOf(s, 1)).toBe(frozen);
-    await commit(s, frozen ?? 0n, MS + 1);
-    expect(maxTsOf(s, 2)).toBe(expected);
+    expect(maxRevisionOf(s, 1)).toBe(frozen);
+    await commit(s, revisionBits(frozen ?? NO_REVISION), MS + 1);
+    expect(maxRevisionOf(s, 2)).toBe(expected);
   });
 
   it('stops the store whose source has other times than the merge was decided on', async () => {

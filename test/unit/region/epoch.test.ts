@@ -2,6 +2,7 @@ import { describe, expect, it } from 'vitest';
 import { utf8 } from '../../../src/base/bytes.ts';
 import type { AdminCommand, AdminType } from '../../../src/codec/command.ts';
 import { NO_MAINTENANCE } from '../../../src/meta/maintenance.ts';
+import { NO_REVISION } from '../../../src/meta/revision.ts';
 import { assertEpochMoved, checkEpochAtApply, epochChecks } from '../../../src/region/apply/admin-commands.ts';
 import { sketchRegion } from '../../support/store-harness.ts';
 
@@ -11,7 +12,7 @@ describe('the epoch table', () => {
   const commands: Readonly<Record<AdminType, AdminCommand>> = {
     'batch-split': { type: 'batch-split', children: [] },
     'prepare-merge': { type: 'prepare-merge', minIndex: 1, target },
-    'commit-merge': { type: 'commit-merge', source: target, commit: 1, entries: [], sourceMaxTs: 0n },
+    'commit-merge': { type: 'commit-merge', source: target, commit: 1, entries: [], sourceMaxRevision: NO_REVISION },
     'rollback-merge': { type: 'rollback-merge', commit: 1 },
     'compact-log': { type: 'compact-log', index: 1, term: 1 },
     'compute-hash': { type: 'compute-hash' },

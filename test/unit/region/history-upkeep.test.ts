@@ -89,7 +89,7 @@ function leader(changes: ReplicaChange = {}) {
   const quiet = quietReplica('leader', {
     region: { capture: { ...CAPTURE } },
     node: { propose },
-    storage: { applyState: { maxTs: tsAt(48_001) } },
+    storage: { applyState: { maxRevision: tsAt(48_001) } },
     ctx: { engine, cluster: { history: ordersOf() } },
   });
   return { ...quiet, proposed, history: historyOf(patch(quiet.replica, changes)) };
@@ -116,7 +116,7 @@ describe('a request to record', () => {
     [{ untilMs: 0 }, {}, 'entry'],
     [{ keepsPrevious: true }, {}, 'entry'],
     [{ retentionMs: 8_001 }, {}, 'entry'],
-    [{}, { storage: { applyState: { maxTs: tsAt(48_000) } } }, 'entry'],
+    [{}, { storage: { applyState: { maxRevision: tsAt(48_000) } } }, 'entry'],
     [{}, { region: { capture: { keepsCommitTs: undefined } } }, 'entry'],
     [{}, { mayPropose: false }, 'refused'],
     [{}, { ctx: { cluster: { featureLevel: MAINTENANCE_LEVEL - 1 } } }, 'refused'],
@@ -282,7 +282,7 @@ test('what is forgotten cannot be read, and is found again for deletion', async 
     region: REGION,
     isFlushed: true,
     stamp: { nowMs: 80_000 },
-    applyState: { maxTs: tsAt(2_000) - 1n },
+    applyState: { maxRevision: tsAt(2_000) - 1n },
   });
   const drop = (command: object, more: object = {}) =>
     inBatch(engine, (batch) =>

@@ -1,6 +1,7 @@
 /** A replica at rest with ten applied entries, for tests that break one condition at a time. Its leader is the peer 11. */
 import { FEATURE_LEVEL } from '../../../src/meta/feature-level.ts';
 import type { Peer } from '../../../src/meta/region.ts';
+import { asRevision } from '../../../src/meta/revision.ts';
 import { Coverages } from '../../../src/region/changes/coverage.ts';
 import { History } from '../../../src/region/changes/state.ts';
 import { DEFAULT_RAFTSTORE_CONFIG } from '../../../src/region/config.ts';
@@ -101,7 +102,7 @@ export function quietReplica(role: 'leader' | 'follower', changes: ReplicaChange
       lastIndex: () => 10,
       firstIndex: () => 6,
       logSize: { bytes: 0 },
-      applyState: { ...initialApplyState(1n), appliedIndex: 10, commitIndex: 10 },
+      applyState: { ...initialApplyState(asRevision(1n)), appliedIndex: 10, commitIndex: 10 },
     },
     node: {
       ...noting('fold', 'advanceTicks', 'restartElectionTimer', 'syncWith', 'whenApplied'),

@@ -3,6 +3,7 @@ import { beforeEach, describe, expect, test } from 'vitest';
 import { utf8 } from '../../../src/base/bytes.ts';
 import { logIndex, regionId } from '../../../src/base/ids.ts';
 import type { Region } from '../../../src/meta/region.ts';
+import { NO_REVISION } from '../../../src/meta/revision.ts';
 import { decideRedirect, type RedirectPeer } from '../../../src/region/redirect/decision.ts';
 import type { RedirectDecision, RequestSpan } from '../../../src/region/redirect/records.ts';
 import { StoreMeta } from '../../../src/region/region-map.ts';
@@ -108,7 +109,7 @@ describe('a region that was merged into another one', () => {
     expect(store.says(S3, keys('b'))).toBe('wait');
     for (const over of [
       { isActive: false },
-      { merge: { pending: { minIndex: logIndex(5), target: merged, commit: logIndex(7), maxTs: 0n } } },
+      { merge: { pending: { minIndex: logIndex(5), target: merged, commit: logIndex(7), maxRevision: NO_REVISION } } },
     ]) {
       store = new Store();
       store.meta.redirects.changed(source, merged.id, store.nowMs);
@@ -153,7 +154,7 @@ describe('a region that is still here', () => {
   test('is waited for while it merges: at the version of the merge and at the one before', () => {
     store.host(region, 1, {
       merge: {
-        pending: { minIndex: logIndex(5), target: R(2, 'm', 'z', 1), commit: logIndex(7), maxTs: 0n },
+        pending: { minIndex: logIndex(5), target: R(2, 'm', 'z', 1), commit: logIndex(7), maxRevision: NO_REVISION },
       },
     });
     expect(store.says({ id: 1, version: 3 }, keys('b'))).toBe('wait');

@@ -22,6 +22,7 @@ import {
 } from '../../../src/engine/keyspace.ts';
 import { CorruptionError } from '../../../src/env/engine.ts';
 import type { Region } from '../../../src/meta/region.ts';
+import { NO_REVISION } from '../../../src/meta/revision.ts';
 import { newMessage } from '../../../src/raft/message.ts';
 import { MsgType } from '../../../src/raft/types.ts';
 import type { SnapshotSource } from '../../../src/region/context.ts';
@@ -85,7 +86,7 @@ const envelope = (of: Region, to = of.peers[0]): PeerMessage => ({
     message: {
       ...newMessage(MsgType.Snap, 11, 12, 6),
       snapshot: {
-        data: encodeSnapshotDescriptor({ snapshotId: 1, region: of, maxTs: 0n }),
+        data: encodeSnapshotDescriptor({ snapshotId: 1, region: of, maxRevision: NO_REVISION }),
         metadata: {
           index: 9,
           term: 6,
@@ -122,7 +123,7 @@ describe('a region that is damaged on disk', () => {
       commitTerm: 6,
       truncatedIndex: 5,
       truncatedTerm: 5,
-      maxTs: 0n,
+      maxRevision: NO_REVISION,
     });
     expect(from.disk.database(from.disk.paths[0] as string)?.damageValue(dataKey(utf8('k07')))).toBe(true);
     const source = from.workers.snapshots.take(decodeSnapshotDescriptor(frozen.data).snapshotId) as SnapshotSource;
@@ -629,7 +630,7 @@ describe('generated snapshots that wait to be sent', () => {
       term: 1,
       confState: { voters: [], votersOutgoing: [], learners: [], learnersNext: [], autoLeave: false },
     };
-    const snapshot = { data: encodeSnapshotDescriptor({ snapshotId, region, maxTs: 0n }), metadata };
+    const snapshot = { data: encodeSnapshotDescriptor({ snapshotId, region, maxRevision: NO_REVISION }), metadata };
     pending.dropOf(snapshot);
     pending.dropOf(snapshot);
     expect(closed).toEqual(['a']);

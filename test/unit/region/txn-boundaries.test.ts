@@ -5,6 +5,7 @@ import type { WriteOp } from '../../../src/codec/command.ts';
 import { EXPIRY_MS_MAX } from '../../../src/codec/data-value.ts';
 import type { CheckStatus, Mutation, PessimisticLock, Prewrite, TxnCommand } from '../../../src/codec/txn-command.ts';
 import type { Engine } from '../../../src/env/engine.ts';
+import { NO_REVISION } from '../../../src/meta/revision.ts';
 import { tsAt } from '../../../src/meta/timestamp.ts';
 import { LATEST_TS, type LockInfo } from '../../../src/meta/txn.ts';
 import type { StoreContext } from '../../../src/region/context.ts';
@@ -46,8 +47,11 @@ describe('the commands', () => {
 
   function execute(op: WriteOp, ts: bigint) {
     const stamp = { nowMs: 1_000, requests: [1], timestamps: [ts] };
-    return executeVersioned({ type: 'write', epoch: { confVer: 1, version: 1 }, ops: [op], stamp }, records(), 0n)
-      .results[0];
+    return executeVersioned(
+      { type: 'write', epoch: { confVer: 1, version: 1 }, ops: [op], stamp },
+      records(),
+      NO_REVISION,
+    ).results[0];
   }
 
   function run(command: TxnCommand, timeMs?: number): Record<string, unknown> {

@@ -6,6 +6,7 @@ import { decodeDataValue } from '../../../src/codec/data-value.ts';
 import { decodeRaftCommand, encodeRaftCommand } from '../../../src/codec/raft-records.ts';
 import type { TxnCommand } from '../../../src/codec/txn-command.ts';
 import type { Engine } from '../../../src/env/engine.ts';
+import { NO_REVISION } from '../../../src/meta/revision.ts';
 import { tsAt } from '../../../src/meta/timestamp.ts';
 import { LATEST_TS } from '../../../src/meta/txn.ts';
 import { executeVersioned } from '../../../src/region/txn/execute.ts';
@@ -42,7 +43,7 @@ function execute(ops: WriteOp[], fetchedTs: bigint) {
   const command = decodeRaftCommand(
     encodeRaftCommand({ type: 'write', epoch: { confVer: 1, version: 1 }, ops, stamp }),
   );
-  return command.type === 'write' ? executeVersioned(command, records(), 0n).results : [];
+  return command.type === 'write' ? executeVersioned(command, records(), NO_REVISION).results : [];
 }
 
 function run(command: TxnCommand, fetchedTs = 0n) {

@@ -14,6 +14,7 @@ import {
 } from '../../../src/engine/keyspace.ts';
 import type { Engine, WriteBatch } from '../../../src/env/engine.ts';
 import type { Region } from '../../../src/meta/region.ts';
+import { NO_REVISION } from '../../../src/meta/revision.ts';
 import type { Versioning } from '../../../src/meta/versioning.ts';
 import type { StoreContext } from '../../../src/region/context.ts';
 import { VersionCollector } from '../../../src/region/txn/collect.ts';
@@ -52,7 +53,8 @@ describe('the collector', () => {
         encodeRegionLocalState({
           state,
           region,
-          mergeState: state === 'merging' ? { minIndex: 1, target: region, commit: 2, maxTs: 0n } : undefined,
+          mergeState:
+            state === 'merging' ? { minIndex: 1, target: region, commit: 2, maxRevision: NO_REVISION } : undefined,
         }),
       );
       numbered(count, (i) => batch.put(outcomeKey(utf8('a'), BigInt(10 + i)), VALUE));

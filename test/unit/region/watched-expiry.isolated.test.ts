@@ -4,6 +4,7 @@ import { encodeDataValue } from '../../../src/codec/data-value.ts';
 import { dataKey, userKeyOf } from '../../../src/engine/keyspace.ts';
 import { NO_MAINTENANCE } from '../../../src/meta/maintenance.ts';
 import type { Region } from '../../../src/meta/region.ts';
+import { asRevision } from '../../../src/meta/revision.ts';
 import { ExpiryQueue } from '../../../src/region/changes/expiry-queue.ts';
 import { WatchedExpiry } from '../../../src/store/jobs/watched-expiry.ts';
 import { sketchRegion, StoreHarness } from '../../support/store-harness.ts';
@@ -19,7 +20,7 @@ async function start(ttls: Record<string, number>, { bytesMax = 1e6, commits = (
   s.ctx.cluster.observe({ timeMs: START_MS, featureLevel: 2 });
   const batch = s.engine.createBatch();
   for (const [key, ttlMs] of Object.entries(ttls)) {
-    batch.put(dataKey(utf8(key)), encodeDataValue(utf8('v'), START_MS + ttlMs, 1n));
+    batch.put(dataKey(utf8(key)), encodeDataValue(utf8('v'), START_MS + ttlMs, asRevision(1n)));
   }
   await s.wait(s.engine.write(batch));
   const queue = new ExpiryQueue((key) => s.meta.regionOfKey(key), bytesMax);

@@ -12,6 +12,7 @@ import { createRng } from '../../../src/env/rng.ts';
 import type { Context } from '../../../src/gen/kvrpcpb.ts';
 import { STAMPED_LEVEL } from '../../../src/meta/feature-level.ts';
 import type { Region } from '../../../src/meta/region.ts';
+import { asRevision, revisionBits } from '../../../src/meta/revision.ts';
 import { initialApplyState } from '../../../src/region/log/storage.ts';
 import { WriteBuffer } from '../../../src/storage/values.ts';
 import { executeWrite } from '../../../src/region/write/execute.ts';
@@ -76,7 +77,7 @@ export class KvFixture implements KvBackend {
   isHolding = false;
   adminOutcome: AdminOutcome = { type: 'ok', regions: [REGION] };
   #held: (() => void)[] = [];
-  #maxTs = 0n;
+  #maxRevision = 0n;
 
   private constructor(clock: ManualClock, engine: Engine, enableTtl: boolean, isTold: boolean) {
     this.clock = clock;
@@ -210,8 +211,12 @@ export class KvFixture implements KvBackend {
       encodeRaftCommand({ type: 'write', epoch: this.region.epoch, ops, ...(isStamped ? { stamp } : {}) }),
     );
     const buffer = new WriteBuffer(this.engine);
-    const { results, firstTs, maxTs } = executeWrite(command as WriteCommand, buffer, this.#maxTs);
-    this.#maxTs = maxTs;
+    const { results, firstRevision, maxRevision } = executeWrite(
+      command as WriteCommand,
+      buffer,
+      asRevision(this.#maxRevision),
+    );
+    this.#maxRevision = revisionBits(maxRevision);
     const batch = this.engine.createBatch();
     for (const op of ops) {
       if (op.type === 'delete-range') {
@@ -222,8 +227,8 @@ export class KvFixture implements KvBackend {
       }
     }
     buffer.drainTo(batch);
-    batch.put(applyStateKey(this.region.id), encodeApplyState(initialApplyState(maxTs)));
+    batch.put(applyStateKey(this.region.id), encodeApplyState(initialApplyState(maxRevision)));
     await this.engine.write(batch);
-    respond({ type: 'ok', results, commitTs: firstTs });
+    respond({ type: 'ok', results, revision: firstRevision });
   }
 }

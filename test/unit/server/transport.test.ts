@@ -13,6 +13,7 @@ import { type Listener, RpcStatus } from '../../../src/env/net.ts';
 import { realClock } from '../../../src/env/real/index.ts';
 import { createRng } from '../../../src/env/rng.ts';
 import type { Region } from '../../../src/meta/region.ts';
+import { NO_REVISION } from '../../../src/meta/revision.ts';
 import { newMessage } from '../../../src/raft/message.ts';
 import { EntryType, MsgType } from '../../../src/raft/types.ts';
 import { DEFAULT_RAFTSTORE_CONFIG } from '../../../src/region/config.ts';
@@ -283,7 +284,7 @@ describe('snapshots', () => {
     let isClosed = false;
     const raft = Object.assign(newMessage(MsgType.Snap, TO.id, FROM.id, 5), {
       snapshot: {
-        data: encodeSnapshotDescriptor({ snapshotId: 1, region: REGION, maxTs: 0n }),
+        data: encodeSnapshotDescriptor({ snapshotId: 1, region: REGION, maxRevision: NO_REVISION }),
         metadata: {
           index: 9,
           term: 5,

@@ -3,6 +3,7 @@ import { escapeKey } from '../../../base/bytes.ts';
 import { encodeDataValue } from '../../../codec/data-value.ts';
 import type { Done, TxnFailure } from '../../../codec/txn-command.ts';
 import type { KeyState, StoredLock } from '../../../codec/txn-records.ts';
+import type { Revision } from '../../../meta/revision.ts';
 import { tsMs } from '../../../meta/timestamp.ts';
 import type { AbortCode, ConflictReason, KeyError } from '../../../meta/txn.ts';
 import { ROLLED_BACK, type TxnRecords } from '../../../storage/versions.ts';
@@ -12,7 +13,7 @@ export interface CommandInput {
   /** The timestamp that the leader fetched from PD for this request, or 0 if it needs none. */
   readonly fetchedTs: bigint;
   /** The revision of the values that this request writes. */
-  readonly revision: bigint;
+  readonly revision: Revision;
   /** The cluster time in the entry, or 0 if the leader did not know it. */
   readonly nowMs: number;
   /** The cluster time of the timestamp at which the command reads or commits. Entries have it from feature level 8 on, if it matters. */

@@ -6,6 +6,7 @@ import type { Clock } from '../../src/env/clock.ts';
 import type { Entry, LockReply, LockRequest } from '../../src/gen/braid/data/v1/data.ts';
 import { LockService } from '../../src/kv/lock/lock-service.ts';
 import type { LockHost } from '../../src/kv/lock/served-lock.ts';
+import { asRevision } from '../../src/meta/revision.ts';
 import { NO_CONTEXT } from '../../src/server/service/request-context.ts';
 import { type KvOptions, WireAccess } from '../../src/server/service/wire-access.ts';
 import { stub } from './stubs.ts';
@@ -104,7 +105,11 @@ export class LockStore {
     const [{ key, expects }, { value, expireAtMs }] = ops as [Extract<WriteOp, { type: 'check' }>, Partial<Entry>];
     const previous = this.#valueOf(key);
     const holds = previous?.revision === (expects.type === 'revision' ? expects.revision : undefined);
-    const commitTs = holds ? BigInt(this.set(fromUtf8(key), value, expireAtMs)) : 0n;
-    return stub<WriteOutcome>({ type: 'ok', results: [{ type: 'checked', holds, previous }], commitTs });
+    const revision = holds ? BigInt(this.set(fromUtf8(key), value, expireAtMs)) : 0n;
+    return stub<WriteOutcome>({
+      type: 'ok',
+      results: [{ type: 'checked', holds, previous }],
+      revision: asRevision(revision),
+    });
   }
 }

@@ -8,6 +8,7 @@ import type { Expectation, WriteOp } from '../../codec/command.ts';
 import type { DataValue } from '../../codec/data-value.ts';
 import type { RegionError } from '../../codec/region-error.ts';
 import type { TimerId } from '../../env/clock.ts';
+import { asRevision, revisionBits } from '../../meta/revision.ts';
 import type { RequestHeader } from '../../region/messages.ts';
 import type { RegionAccess, RegionAccessOptions } from '../region-access.ts';
 import { type ClaimChange, changesClaims, claimsAfter } from './claims.ts';
@@ -115,7 +116,8 @@ export class ServedLock {
   #write(header: RequestHeader, claims: readonly Claim[], nowMs: number): void {
     const key = this.#key;
     const { claims: before, revision } = this.#record;
-    const expects: Expectation = before.length === 0 ? { type: 'absent' } : { type: 'revision', revision };
+    const expects: Expectation =
+      before.length === 0 ? { type: 'absent' } : { type: 'revision', revision: asRevision(revision) };
     // The key disappears if all contenders die.
     const expireAtMs = claims.reduce((latest, { expiresAt }) => Math.max(latest, expiresAt), 0);
     const op: WriteOp =
@@ -129,14 +131,14 @@ export class ServedLock {
         } else if (outcome.results[0]?.type === 'checked' && !outcome.results[0].holds) {
           this.#adopt(outcome.results[0].previous);
         } else {
-          this.#finish({ claims, revision: outcome.commitTs });
+          this.#finish({ claims, revision: revisionBits(outcome.revision) });
         }
       },
     });
   }
 
   #adopt(found: DataValue | undefined): void {
-    const record = decodeLock(found);
+    const record = decodeLock(found && { value: found.value, revision: revisionBits(found.revision) });
     if (record === undefined) {
       this.#fail({ type: 'other-data' });
     } else {

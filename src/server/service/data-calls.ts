@@ -5,6 +5,7 @@ import type { DataValue } from '../../codec/data-value.ts';
 import type { Condition, DeletedPart, Entry, Previous, WriteOp as WireOp } from '../../gen/braid/data/v1/data.ts';
 import { firstPart } from '../../kv/first-part.ts';
 import { ADJUSTMENT_LEVEL, STAMPED_LEVEL } from '../../meta/feature-level.ts';
+import { asRevision } from '../../meta/revision.ts';
 import { NO_ADJUSTMENTS } from '../../region/write/adjust.ts';
 import type { WireAccess } from './wire-access.ts';
 import { FULL_RANGE } from '../../base/key-range.ts';
@@ -61,7 +62,7 @@ export const write: Handler<'BraidWrite'> = ({ access, cluster }, { context, ops
         );
       }
     }
-    respond({ error: '', written, revision: written ? String(done.commitTs) : NO_REVISION, previous });
+    respond({ error: '', written, revision: written ? String(done.revision) : NO_REVISION, previous });
   });
 };
 
@@ -86,7 +87,7 @@ export const adjust: Handler<'BraidAdjust'> = (
   access.write(context, call, [op], (regionError, error, done) => {
     const result = done?.results[0];
     if (result?.type === 'adjusted') {
-      respond({ error: '', unchanged: '', count: result.count, revision: String(done?.commitTs) });
+      respond({ error: '', unchanged: '', count: result.count, revision: String(done?.revision) });
     } else if (result?.type === 'not-adjusted') {
       respond({ error: '', unchanged: result.reason, count: 0, revision: NO_REVISION });
     } else {
@@ -101,7 +102,7 @@ export const deleteRange: Handler<'BraidDeleteRange'> = ({ access, engine }, req
     access.deleteRange(context, call, { start: startKey, end }, (regionError, error, done) =>
       done === undefined
         ? fail(regionError, error)
-        : respond({ error: '', written: true, revision: String(done.commitTs), previous: [], deleted }),
+        : respond({ error: '', written: true, revision: String(done.revision), previous: [], deleted }),
     );
   if (keysMax === 0) {
     remove(endKey, undefined);
@@ -157,7 +158,7 @@ function expectationOf({ is }: Condition): Expectation {
     case 'value':
       return { type: 'value', value: is.value };
     case 'revision':
-      return { type: 'revision', revision: BigInt(is.value) };
+      return { type: 'revision', revision: asRevision(BigInt(is.value)) };
     default:
       return { type: 'absent' };
   }

@@ -24,7 +24,6 @@ import { APPLY_POINTS, PEER_POINTS, STORE_POINTS } from './crash-points.ts';
 import { type Appended, FastPaths } from './fast-paths.ts';
 import type { Mailboxes, ReplicaSlot } from './mailboxes.ts';
 import { type FirstTurns, PeriodicWork } from './periodic-work.ts';
-import { prefetchFastPaths } from './prefetch.ts';
 import { Ticks } from './ticks.ts';
 import type { StoreWriter } from './writer.ts';
 
@@ -68,8 +67,6 @@ export class StoreLoop {
   #isRunning = false;
   #isRoundScheduled = false;
   #timer: TimerId | undefined;
-  /** See {@link prefetchFastPaths}. */
-  prefetched = 0;
 
   constructor(options: StoreLoopOptions) {
     this.#options = options;
@@ -164,7 +161,6 @@ export class StoreLoop {
     }
     const batch = engine.createBatch();
     const slots = mailboxes.takeReplicas();
-    this.prefetched = prefetchFastPaths(slots, mailboxes.replicas.size);
     const { rest: replicas, appended } = this.#fastPaths.serve(slots, batch);
     for (const slot of replicas) {
       this.#handleMail(slot);

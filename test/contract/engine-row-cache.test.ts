@@ -77,7 +77,7 @@ test('a long scan stays within the limit, and leaves rows that are in use', () =
   }
 });
 
-test('a snapshot may be closed while its scan waits for a page that is read ahead', async () => {
+test('a snapshot may be closed while its scan is running', async () => {
   const path = await mkdtemp(join(tmpdir(), 'braid-rows-'));
   const engine = await createLevelEngineFactory().open({ path, createIfMissing: true });
   onTestFinished(() => engine.close().then(() => rm(path, { recursive: true })));
@@ -93,7 +93,6 @@ test('a snapshot may be closed while its scan waits for a page that is read ahea
     return page;
   };
   await scan(keyOf(0), 4096);
-  // More than was read ahead, so the database has to be asked after all.
   const { entries } = await scan(keyAfter(keyOf(4095)), 5000);
   expect(entries).toHaveLength(9000 - 4096);
 });

@@ -71,13 +71,7 @@ export class LevelEngine implements Engine {
   #closing: Promise<void> | undefined;
 
   constructor(opened: OpenedDatabase, limits: Limits, blockCacheBytes: number) {
-    this.#cached = new CachedReads(
-      {
-        values: (keys) => this.#values(keys, undefined),
-        page: (range, shape) => this.#read(() => this.#page(range, shape, undefined)),
-      },
-      blockCacheBytes,
-    );
+    this.#cached = new CachedReads((keys) => this.#values(keys, undefined), blockCacheBytes);
     this.#database = opened.database;
     this.#limits = limits;
     this.#writer = new LevelWriter(opened, this.#gate, limits, this.#cached);
@@ -182,11 +176,8 @@ export class LevelEngine implements Engine {
       if (options.isCacheable !== true || keysOnly || lengthsOnly || !rangeCovers(DATA_ROOM, range)) {
         return this.#page(range, shape, view);
       }
-      if (!(snapshot instanceof LevelSnapshot)) {
-        return this.#cached.page(range, shape, undefined);
-      }
-      const page = (): Promise<ScanPage> => this.#page(range, shape, view);
-      return snapshot.hold(() => this.#cached.page(range, shape, { mark, page }));
+      const load = (): Promise<ScanPage> => this.#cached.page(range, shape, mark, () => this.#page(range, shape, view));
+      return snapshot instanceof LevelSnapshot ? snapshot.hold(load) : load();
     }, options.snapshot);
   }
 

@@ -1,8 +1,7 @@
-/** The point cache, the row cache and read-ahead on both sides of their limits, and with keys that nearly match. */
+/** The point cache and the row cache on both sides of their limits, and with keys that nearly match. */
 import { describe, expect, test } from 'vitest';
 import { keyAfter } from '../../../src/base/bytes.ts';
 import { PointCache, UNKNOWN } from '../../../src/engine/level/cache/point-cache.ts';
-import { ReadAhead } from '../../../src/engine/level/cache/read-ahead.ts';
 import { RowCache } from '../../../src/engine/level/cache/row-cache.ts';
 import type { ScanPage } from '../../../src/env/engine.ts';
 
@@ -184,48 +183,5 @@ describe('the row cache', () => {
     keep(roomy);
     expect(roomy.bytes).toBe(2004 + 4 + 5 * 8 + 800);
     expect([keep(new RowCache(roomy.bytes)), keep(new RowCache(roomy.bytes - 1))]).toEqual([true, false]);
-  });
-});
-
-describe('read-ahead', () => {
-  function setUp() {
-    const fetched: unknown[] = [];
-    const ahead = new ReadAhead((range) => void fetched.push(range));
-    const read = (from: number, rows: number, end = 60_000, more = true): void => {
-      const range = { start: keyAfter(keyOf(from - 1)), end: keyOf(end) };
-      ahead.noteRead(range, SHAPE, pageOf(from, from + rows, more), 0, ahead.take(range, false));
-    };
-    return { fetched, ahead, read };
-  }
-
-  test.each([
-    [[4095], 0],
-    [[4096], 1],
-    [[3840, 256], 1],
-    [[3841, 255], 0],
-  ])('after pages of %j rows fetches %i', (pages, fetches) => {
-    const { fetched, read } = setUp();
-    pages.reduce((from, rows) => (read(from, rows), from + rows), 1);
-    expect(fetched).toEqual(fetches === 0 ? [] : [{ start: keyAfter(keyOf(4096)), end: keyOf(60_000) }]);
-  });
-
-  test('fetches nothing after the last page', () => {
-    const { fetched, ahead, read } = setUp();
-    read(1, 4096, 60_000, false);
-    ahead.noteRead({ start: keyOf(0), end: keyAfter(keyOf(4095)) }, SHAPE, pageOf(0, 4096, true), 0, undefined);
-    expect(fetched).toEqual([]);
-  });
-
-  test('remembers eight walks, each for one page in its own direction', () => {
-    const { ahead, read } = setUp();
-    const starts = Array.from({ length: 9 }, (_, i) => 1 + 1000 * i);
-    starts.forEach((from) => read(from, 256));
-    const continues = (from: number, reverse = false): boolean => {
-      const edge = keyAfter(keyOf(from + 255));
-      return ahead.take({ start: edge, end: edge }, reverse) !== undefined;
-    };
-    expect(starts.filter((from) => continues(from, true))).toEqual([]);
-    expect(starts.filter((from) => continues(from))).toEqual(starts.slice(1));
-    expect(starts.filter((from) => continues(from))).toEqual([]);
   });
 });

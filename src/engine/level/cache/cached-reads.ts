@@ -5,7 +5,6 @@ import { familyOf } from '../../families.ts';
 import { EmptyRanges } from './empty-ranges.ts';
 import type { PageShape } from '../page.ts';
 import { PointCache, UNKNOWN } from './point-cache.ts';
-import { ReadAhead } from './read-ahead.ts';
 import { RowCache } from './row-cache.ts';
 
 /** Of the cache of blocks, on top of it. */
@@ -14,26 +13,14 @@ const POINT_CACHE_SHARE = 1 / 8;
 
 type Values = (Uint8Array | undefined)[];
 
-/** Both show the database as of the moment of the call. */
-export interface Source {
-  readonly values: (keys: readonly Uint8Array[]) => Promise<Values>;
-  readonly page: (range: KeyRange, shape: PageShape) => Promise<ScanPage>;
-}
-
-/** The database as it was earlier. */
-export interface View {
-  readonly mark: number;
-  readonly page: Source['page'];
-}
+/** Reads the database as of the moment of the call. */
+type Source = (keys: readonly Uint8Array[]) => Promise<Values>;
 
 export class CachedReads {
   readonly empty: EmptyRanges = new EmptyRanges();
   readonly #source: Source;
   readonly #rows: RowCache;
   readonly #points: PointCache;
-  readonly #ahead = new ReadAhead((range, shape, mark) =>
-    this.#rows.firstRun(range, shape.reverse, mark) === undefined ? this.#fetch(range, shape, mark) : undefined,
-  );
 
   constructor(source: Source, blockCacheBytes: number) {
     this.#source = source;
@@ -62,7 +49,7 @@ export class CachedReads {
     const values = keys.map((key) => this.#points.read(key));
     if (values.includes(UNKNOWN)) {
       const { mark } = this;
-      const found = await this.#source.values(keys.filter((_, i) => values[i] === UNKNOWN));
+      const found = await this.#source(keys.filter((_, i) => values[i] === UNKNOWN));
       for (let i = 0, next = 0; i < keys.length; i++) {
         if (values[i] === UNKNOWN) {
           const key = keys[i] as Uint8Array;
@@ -77,26 +64,13 @@ export class CachedReads {
     return values as Values;
   }
 
-  /** @param range of user data, with an end @param view undefined for the moment of the call */
-  async page(range: KeyRange, shape: PageShape, view: View | undefined): Promise<ScanPage> {
-    const walk = this.#ahead.take(range, shape.reverse);
-    if (walk?.ahead !== undefined && view !== undefined) {
-      await walk.ahead;
-    }
-    const { mark } = view ?? this;
+  /** @param range of user data, with an end @param read reads the page from the view that has this mark */
+  async page(range: KeyRange, shape: PageShape, mark: number, read: () => Promise<ScanPage>): Promise<ScanPage> {
     let page = this.#rows.read(range, shape, mark);
-    let isKept = true;
     if (page === undefined) {
-      page = await (view ?? this.#source).page(range, shape);
-      isKept = this.#rows.keep(range, page, shape.reverse, mark);
-    }
-    if (isKept) {
-      this.#ahead.noteRead(range, shape, page, mark, walk);
+      page = await read();
+      this.#rows.keep(range, page, shape.reverse, mark);
     }
     return page;
-  }
-
-  async #fetch(range: KeyRange, shape: PageShape, mark: number): Promise<void> {
-    this.#rows.keep(range, await this.#source.page(range, shape), shape.reverse, mark);
   }
 }

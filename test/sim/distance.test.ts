@@ -143,3 +143,12 @@ test('a learner of an idle region is promoted only after it has installed its sn
     },
     { ...DEFAULTS, stores: 4 },
   ));
+
+test('a client connects although the first answer of PD takes three seconds', () =>
+  CalmCluster.run(['m'], async ({ cluster }) => {
+    const line = cluster.network.line('pd', 'client-2');
+    line.shape = { delayMs: 3_000, bytesPerSecond: Infinity };
+    const { braid } = await cluster.connect('client-2', { connectTimeoutMs: 30_000 });
+    line.shape = { ...line.shape, delayMs: 0 };
+    expect(await braid.get('a')).toBeUndefined();
+  }));

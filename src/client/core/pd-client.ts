@@ -65,6 +65,7 @@ const NOT_BOOTSTRAPPED = 2;
 
 /** How long discovery waits for other endpoints if the first response names no leader, or one that recently failed. */
 const DISCOVERY_GRACE_MS = 100;
+const CONNECT_TRY_MAX_MS = 10_000;
 
 /** How long `connect` waits for slow endpoints when it compares the cluster ids of all endpoints. */
 const IDENTITY_GRACE_MS = 200;
@@ -150,8 +151,9 @@ export class PdClient {
     if (failFast && this.#endpoints.every((endpoint) => this.#refusing.has(endpoint))) {
       throw this.unavailableError('connect') as UnavailableError;
     }
-    await this.#retrying('connect', deadlineMs, undefined, async () => {
-      await this.#findLeader();
+    await this.#retrying('connect', deadlineMs, undefined, async (leftMs) => {
+      // Each attempt opens new connections. With a fixed timeout, a client whose handshakes take longer would never connect.
+      await this.#findLeader(Math.max(PD_TRY_TIMEOUT_MS, Math.min(timeoutMs - leftMs, leftMs, CONNECT_TRY_MAX_MS)));
     });
   }
 
@@ -442,8 +444,8 @@ export class PdClient {
   }
 
   /** Finds the leader. Concurrent callers share one discovery. */
-  #findLeader(): Promise<string> {
-    this.#discovery ??= this.#discover().finally(() => {
+  #findLeader(timeoutMs: number = PD_TRY_TIMEOUT_MS): Promise<string> {
+    this.#discovery ??= this.#discover(timeoutMs).finally(() => {
       this.#discovery = undefined;
     });
     return this.#discovery;
@@ -454,7 +456,7 @@ export class PdClient {
    * member that did fail is accepted if no endpoint names another one soon: it may have recovered, or its followers may not have
    * noticed the failure yet.
    */
-  async #discover(): Promise<string> {
+  async #discover(timeoutMs: number): Promise<string> {
     let last: unknown = new RpcError(RpcStatus.UNAVAILABLE, 'no PD member reports a leader');
     let doubtful: { readonly members: Members; readonly leader: string } | undefined;
     const endpoints = this.#endpoints;
@@ -487,7 +489,7 @@ export class PdClient {
           );
         };
         for (const endpoint of endpoints) {
-          this.#members(endpoint, PD_TRY_TIMEOUT_MS)
+          this.#members(endpoint, timeoutMs)
             .then(
               (members) => {
                 if (members.leader !== undefined) {

@@ -234,7 +234,13 @@ function serveUnary(handler: UnaryHandler, role: CallerRole, options: ResolvedGr
 function serveStream(handler: StreamHandler, role: CallerRole, options: ResolvedGrpcNetOptions) {
   return (call: DuplexCall): void => {
     let outcome: StreamEnd | undefined;
+    let isBroken = false;
     const breakCall = (status: RpcStatusCode, message: string): void => {
+      // A handler may refuse each of the messages that have already arrived.
+      if (isBroken) {
+        return;
+      }
+      isBroken = true;
       outcome ??= { status, message };
       call.emit('error', { code: status, details: message });
       resetWhenStuck(call, stream, options.cancelFlushMs);

@@ -132,6 +132,10 @@ export function decodeKeyState(bytes: Uint8Array | undefined): KeyState {
   };
 }
 
+/** Returns the `changedTs` of a stored key state without decoding it, or undefined if it has a lock. */
+export const changedTsIfUnlocked = (bytes: Uint8Array): bigint | undefined =>
+  bytes.length === UNLOCKED_STATE_BYTES ? readTs(bytes, 1) : undefined;
+
 export const encodeOutcome = (commitTs: bigint): Uint8Array => begin(ONE_TS_BYTES, commitTs, undefined);
 
 /** @throws RecordError */

@@ -2,7 +2,7 @@
 import { assert } from '../base/assert.ts';
 import type { KeyRange } from '../base/key-range.ts';
 import { NO_ITEMS, withItem } from '../base/short-list.ts';
-import type { Emptied, WriteBatch } from '../env/engine.ts';
+import type { Emptied, WriteBatch, WriteObserver } from '../env/engine.ts';
 import { ENGINE_PREFIX, isRaftKey } from './keyspace.ts';
 
 export class EngineWriteBatch implements WriteBatch {
@@ -48,6 +48,14 @@ export class EngineWriteBatch implements WriteBatch {
 
   get isAppend(): boolean {
     return this.#raftKeys > 0 && this.#raftKeys === this.keys.length && !this.#deletes;
+  }
+
+  /** Call this in the turn in which the engine accepts the batch. Returns `written`. */
+  announce(observers: readonly WriteObserver[], written: Promise<void>): Promise<void> {
+    if (!this.isAppend) {
+      observers.forEach((observer) => observer.onWrite(this.keys, this.values, written));
+    }
+    return written;
   }
 
   assertUnwritten(): void {

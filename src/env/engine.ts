@@ -93,9 +93,18 @@ export interface GarbageReports {
   logTruncated(region: RegionId, first: number, last: number, bytes: number): void;
 }
 
+/** Keeps something in memory that is derived from the writes. */
+export interface WriteObserver {
+  /** Is called before any read can see the batch. An undefined value deletes its key. */
+  onWrite(keys: readonly Uint8Array[], values: readonly (Uint8Array | undefined)[], written: Promise<void>): void;
+  onSnapshot?(snapshot: EngineSnapshot): void;
+}
+
 export type EngineHealth = { readonly type: 'ok' } | { readonly type: 'poisoned'; readonly reason: string };
 
 export interface Engine {
+  /** Add an observer only while no write is in flight. */
+  readonly observers: WriteObserver[];
   createBatch(): WriteBatch;
   /** Enqueues a batch behind all earlier ones; resolves when it is durable. An empty batch resolves in order, too. */
   write(batch: WriteBatch, order?: WriteOrder): Promise<void>;

@@ -29,10 +29,6 @@ export async function withSnapshot<T>(engine: Engine, read: (view: Required<View
   }
 }
 
-/** Returns the key after which the next page begins, or undefined if this page is the last one. */
-export const lastKeyOf = ({ entries, more }: ScanPage): Uint8Array | undefined =>
-  more ? entries.at(-1)?.[0] : undefined;
-
 /** Walks ranges one after the other. A page never spans two of them, and a failed read does not move the cursor. */
 export class Cursor {
   readonly #engine: Engine;
@@ -51,7 +47,7 @@ export class Cursor {
     const [range, ...others] = this.#rest;
     assert(range !== undefined, 'a cursor is read beyond its end');
     const page = await this.#engine.scan({ ...options, range });
-    const last = lastKeyOf(page);
+    const last = page.more ? page.entries.at(-1)?.[0] : undefined;
     const end = last === undefined ? range.end : keyAfter(last);
     this.#rest = last === undefined ? others : [{ start: end, end: range.end }, ...others];
     return { ...page, covered: { start: range.start, end } };

@@ -30,11 +30,15 @@ import type { Engine, EngineSnapshot, ScanPage } from '../env/engine.ts';
 import { laterTs } from '../meta/timestamp.ts';
 import { LATEST_TS, type LockInfo } from '../meta/txn.ts';
 import { sinceTsAt, type Versioning } from '../meta/versioning.ts';
-import { Cursor, lastKeyOf, type View } from './pages.ts';
+import { Cursor, type View } from './pages.ts';
 import type { ReadBatcher } from './read-batcher.ts';
-import { readValuePage, type WriteBuffer, type WriteTarget } from './values.ts';
+import { StateIndex } from './state-index.ts';
+import { readValuePage, type ValuePage, type WriteBuffer, type WriteTarget } from './values.ts';
 
 const PAGE_KEYS = 1024;
+const KEYS_PER_READ = 256;
+/** The states of more rows than this are cheaper to scan than to read one by one. */
+const POINT_READS_MAX = 32;
 const PAGE_BYTES: number = MIB;
 
 export const ROLLED_BACK = 0n;
@@ -176,18 +180,61 @@ export function rangeAfter(range: KeyRange, key: Uint8Array, reverse: boolean): 
   return isEmptyRange(rest) || (reverse && key.length === 0) ? undefined : rest;
 }
 
-/** Reads one bounded page. Deleted keys and keys that are only locked have a key state and no data record. */
+const bytesOf = (key: string): Uint8Array => Buffer.from(key, 'latin1');
+
+async function keyedStates({ engine, snapshot }: View, keys: readonly Uint8Array[]): Promise<KeyedState[]> {
+  return (await readStates(engine, keys, snapshot)).map((state, i) => ({ key: keys[i] as Uint8Array, state }));
+}
+
+/** Reads one page of the states that a reader at a timestamp needs with the values of a range. */
+async function statesFor(
+  view: Required<View>,
+  range: KeyRange,
+  values: ValuePage['entries'],
+  reverse: boolean,
+  ts: bigint,
+): Promise<{ readonly states: readonly KeyedState[]; readonly more: boolean }> {
+  const { engine, snapshot } = view;
+  const needed = StateIndex.of(engine)?.unsettled(snapshot, range, ts);
+  let scanned = range;
+  if (needed !== undefined) {
+    const isFew = needed.size + values.length <= POINT_READS_MAX;
+    values.forEach(([key], i) => (isFew || i === 0 || i === values.length - 1) && needed.add(toLatin1(key)));
+    if (isFew) {
+      const keys = [...needed].sort().map(bytesOf);
+      return { states: await keyedStates(view, reverse ? keys.toReversed() : keys), more: false };
+    }
+    const keys = [...needed];
+    scanned = {
+      start: bytesOf(keys.reduce((a, b) => (a < b ? a : b))),
+      end: keyAfter(bytesOf(keys.reduce((a, b) => (a > b ? a : b)))),
+    };
+  }
+  const { entries, more } = await engine.scan({
+    range: keyStateRange(scanned),
+    limit: PAGE_KEYS,
+    maxBytes: PAGE_BYTES,
+    reverse,
+    snapshot,
+  });
+  return { states: entries.map(keyedStateOf), more };
+}
+
+/**
+ * Reads one bounded page for a reader at a timestamp. Keys that are only locked, and deleted keys, have a key state and no data
+ * record. Those that were deleted by the timestamp may be left out.
+ */
 export async function scanRows(
   view: Required<View>,
   range: KeyRange,
   { reverse, limit, maxBytes }: PageShape,
+  ts: bigint,
 ): Promise<{ readonly rows: readonly Row[]; readonly rest: KeyRange | undefined }> {
   const { engine, snapshot } = view;
   const shape = { reverse, snapshot, limit: Math.min(limit, PAGE_KEYS), maxBytes: Math.min(maxBytes, PAGE_BYTES) };
   const data = await readValuePage(engine, { ...shape, range });
   const covered = data.last === undefined ? range : rangeThrough(range, data.last, reverse);
-  const states = await engine.scan({ ...shape, limit: PAGE_KEYS, maxBytes: PAGE_BYTES, range: keyStateRange(covered) });
-  const lastState = lastKeyOf(states);
+  const { states, more } = await statesFor(view, covered, data.entries, reverse, ts);
   const rows: Row[] = [];
   let at = 0;
   const takeDataBefore = (key: Uint8Array | undefined): Uint8Array | undefined => {
@@ -204,14 +251,14 @@ export async function scanRows(
     }
     return undefined;
   };
-  for (const { key, state } of states.entries.map(keyedStateOf)) {
+  for (const { key, state } of states) {
     const stored = takeDataBefore(key);
     rows.push({ key, state, stored });
   }
-  if (lastState === undefined) {
+  if (!more) {
     takeDataBefore(undefined);
   }
-  const last = (lastState ?? data.last) && rows.at(-1)?.key;
+  const last = more ? rows.at(-1)?.key : data.last;
   return { rows, rest: last && rangeAfter(range, last, reverse) };
 }
 
@@ -231,6 +278,23 @@ export const locksIn = ({ entries }: ScanPage): LockInfo[] =>
 /** Yields the key states of a range in key order, page by page. */
 export const scanStates = ({ engine, snapshot }: Required<View>, range: KeyRange): AsyncGenerator<KeyedState[]> =>
   stateCursor(engine, range).pages({ limit: PAGE_KEYS, maxBytes: PAGE_BYTES, snapshot }, keyedStateOf);
+
+/** Like {@link scanStates}, but it may leave out the states that have no lock and no change after the timestamp. */
+export async function* unsettledStates(
+  view: Required<View>,
+  range: KeyRange,
+  ts: bigint = LATEST_TS,
+): AsyncGenerator<KeyedState[]> {
+  const found = StateIndex.of(view.engine)?.unsettled(view.snapshot, range, ts);
+  if (found === undefined) {
+    yield* scanStates(view, range);
+    return;
+  }
+  const keys = [...found].sort();
+  for (let at = 0; at < keys.length; at += KEYS_PER_READ) {
+    yield await keyedStates(view, keys.slice(at, at + KEYS_PER_READ).map(bytesOf));
+  }
+}
 
 export const readStates = async (
   source: Engine | ReadBatcher,

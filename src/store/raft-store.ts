@@ -63,8 +63,6 @@ import { JOURNAL_LEVEL } from '../meta/feature-level.ts';
 import { StoreWriter } from './writer.ts';
 import { StoreMeta } from '../region/region-map.ts';
 import { Claims } from '../region/split/claims.ts';
-import type { LockIndex } from '../region/txn/lock-index.ts';
-import { lockIndexOf } from '../region/txn/queue.ts';
 import { LockWaits } from '../region/txn/lock-waits.ts';
 import { NO_TXN_SERVICES, type TxnServices } from '../region/txn/services.ts';
 import { isUnusedSince } from '../region/txn/use.ts';
@@ -176,6 +174,7 @@ export class RaftStore {
       onTick: (nowMs) => this.#fitness.tick(nowMs),
       onMaintenance: (nowMs) => {
         this.#maintainRedirects(nowMs);
+        this.#workers.completeIndex();
         this.locks.resolveAbandoned();
         if (this.#ctx.cluster.featureLevel >= JOURNAL_LEVEL) {
           this.#writer.raiseFormat();
@@ -379,11 +378,6 @@ export class RaftStore {
   isUnusedSince(region: RegionId, monoMs: number): boolean {
     const replica = this.mailboxes.replicaOf(region);
     return replica !== undefined && isUnusedSince(replica, monoMs);
-  }
-
-  lockIndexOf(region: RegionId): LockIndex | undefined {
-    const replica = this.mailboxes.replicaOf(region);
-    return replica?.region.versioning && lockIndexOf(replica);
   }
 
   regionsIn(range: KeyRange): Iterable<Region> {

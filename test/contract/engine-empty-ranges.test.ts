@@ -9,11 +9,18 @@ const KEYS = 24;
 const rangeOf = (from: number, to: number) => dataRange({ start: Uint8Array.of(from), end: Uint8Array.of(to) });
 const span = (from: number, to: number): number[] => Array.from({ length: to - from }, (_, i) => from + i);
 
-function write({ engine }: EngineBench, puts: readonly number[], emptied?: [number, number]): Promise<void> {
+function write(
+  { engine }: EngineBench,
+  puts: readonly number[],
+  emptied?: [number, number],
+  isNamed = true,
+): Promise<void> {
   const batch = engine.createBatch();
   if (emptied !== undefined) {
     span(...emptied).forEach((i) => batch.del(dataKey(Uint8Array.of(i))));
-    batch.noteEmptied(rangeOf(...emptied), 0);
+    if (isNamed) {
+      batch.noteEmptied(rangeOf(...emptied), emptied[1] - emptied[0]);
+    }
   }
   puts.forEach((i) => batch.put(dataKey(Uint8Array.of(i)), Uint8Array.of(i)));
   return engine.write(batch);
@@ -42,7 +49,7 @@ test('a scan of adjacent emptied ranges does not ask the database', async () => 
   ]);
 });
 
-test.each([1, 2])('every view shows exactly its keys (seed %i)', async (seed) => {
+test.each([1, 2, 3, 4])('every view shows exactly its keys (seed %i)', async (seed) => {
   const rng = createRng(seed);
   const bench = await EngineBench.open();
   const bounds = (): [number, number] => {
@@ -57,9 +64,9 @@ test.each([1, 2])('every view shows exactly its keys (seed %i)', async (seed) =>
       const puts = span(0, rng.below(4)).map(() => rng.below(KEYS));
       span(...(emptied ?? [0, 0])).forEach((i) => present.delete(i));
       puts.forEach((i) => present.add(i));
-      return write(bench, puts, emptied);
+      return write(bench, puts, emptied, rng.below(seed ** 2) === 0);
     });
-    await Promise.all(writes);
+    await Promise.all([...writes, keysOf(bench, 0, KEYS), keysOf(bench, 0, KEYS, true)]);
     if (views.push({ snapshot: bench.engine.snapshot(), keys: new Set(present) }) > 3) {
       views.shift()?.snapshot.close();
     }
@@ -70,4 +77,30 @@ test.each([1, 2])('every view shows exactly its keys (seed %i)', async (seed) =>
       expect(await keysOf(bench, from, to, true, snapshot)).toEqual(expected.toReversed());
     }
   }
+});
+
+test.each([false, true])('scans learn to skip keys that were deleted one by one (reverse: %s)', async (reverse) => {
+  const bench = await EngineBench.open();
+  await write(bench, span(0, 250));
+  for (const part of reverse ? [125, 10] : [10, 125]) {
+    await write(bench, [], [part, part + 115], false);
+    await keysOf(bench, 10, 240, reverse);
+    await keysOf(bench, 10, 240, reverse);
+  }
+  bench.takeCalls();
+  expect([await keysOf(bench, 10, 240, reverse), bench.takeCalls()]).toEqual([[], []]);
+  await write(bench, [230]);
+  bench.takeCalls();
+  expect([await keysOf(bench, 10, 230), [...bench.takeCalls()], await keysOf(bench, 10, 240)]).toEqual([[], [], [230]]);
+});
+
+test('an old view does not confirm a range that was written since', async () => {
+  const bench = await EngineBench.open();
+  await write(bench, [], [0, 200], false);
+  const old = bench.engine.snapshot();
+  await write(bench, [100]);
+  for (const _ of span(0, 3)) {
+    expect(await keysOf(bench, 0, 200, false, old)).toEqual([]);
+  }
+  expect(await keysOf(bench, 0, 200)).toEqual([100]);
 });

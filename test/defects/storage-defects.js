@@ -88,8 +88,8 @@ const LIST = [
   },
   {
     name: 'emptied-range-hides-a-later-put',
-    file: `${LEVEL}/level-writer.ts`,
-    find: 'this.#cached.empty.notePut(key);',
+    file: `${LEVEL}/cache/cached-reads.ts`,
+    find: 'this.empty.notePut(key);',
     replace: '',
   },
   {

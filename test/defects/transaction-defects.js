@@ -18,6 +18,8 @@ const COMMIT = 'src/client/txn/commit.ts';
 
 const QUEUE_TEST = 'test/scenario/txn-queue.test.ts';
 const REGIONS_TEST = 'test/scenario/txn-regions.test.ts';
+const INDEX = 'src/storage/state-index.ts';
+const INDEX_TEST = 'test/unit/kv/state-index.test.ts';
 const LOCKS_TEST = 'test/scenario/txn-locks.test.ts';
 const COMMANDS_TEST = 'test/unit/region/txn-commands.test.ts';
 const SDK_TEST = 'test/unit/client/transactions.test.ts';
@@ -108,7 +110,7 @@ const ROWS_OF_DEFECTS = [
     '  return keys.map((key, i) => ({',
     '  let later;\n  for (let i = 0; i < 20; i++) later = await batcher.getMany(keys.map(dataKey));\n  return keys.map((key, i) => ({',
   ],
-  ['scan-ignores-key-states', REGIONS_TEST, ROWS, 'of states.entries.map(keyedStateOf)) {', 'of []) {'],
+  ['scan-ignores-key-states', REGIONS_TEST, ROWS, 'of states) {', 'of []) {'],
 
   // The commands.
   ['no-conflict-check', COMMANDS_TEST, PREWRITE, 'state.touchedTs > startTs', 'false'],
@@ -145,8 +147,9 @@ const ROWS_OF_DEFECTS = [
 
   // Resolved timestamps.
   ['resolved-timestamp-passes-locks', HISTORIES, LOCKS, '.filter(changesValue)', '.filter(() => false)'],
-  ['lock-index-misses-new-locks', LOCKS_TEST, QUEUE, 'txn.lockIndex?.note(keys ?? []);', ''],
-  ['lock-index-survives-a-merge', LOCKS_TEST, QUEUE, ' ${replica.region.epoch.version}', ''],
+  ['lock-index-misses-new-locks', LOCKS_TEST, INDEX, 'this.#addLock(key);', ''],
+  ['lock-index-misses-stored-locks', INDEX_TEST, INDEX, "this.#status !== 'complete' || ", ''],
+  ['lock-index-is-ahead-of-a-snapshot', INDEX_TEST, INDEX, 'at >= firstUnseen || ', ''],
   ['resolved-before-delivery', RESOLVING_TEST, 'src/changestream/resolving.ts', '!watch.hasPassed(mark)', 'false'],
 
   // The SDK.

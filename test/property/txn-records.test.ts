@@ -166,7 +166,7 @@ test.each([false, true])(
       let rest: KeyRange | undefined = FULL_RANGE;
       for (let pages = 0; rest !== undefined && pages < 1_000; pages++) {
         const page: Awaited<ReturnType<typeof scanRows>> = await s.wait(
-          scanRows(view, rest, { reverse, limit, maxBytes: Infinity }),
+          scanRows(view, rest, { reverse, limit, maxBytes: Infinity }, 0n),
         );
         found.push(
           ...page.rows.map((row) => ({

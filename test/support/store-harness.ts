@@ -302,6 +302,7 @@ export class StoreHarness implements Router {
       }
     };
     return {
+      observers: engine.observers,
       createBatch: () => engine.createBatch(),
       write,
       getSync: (key) => engine.getSync(key),

@@ -13,17 +13,18 @@ import { AppError } from '../../base/app-error.ts';
 import { assert } from '../../base/assert.ts';
 import { FULL_RANGE, isEmptyRange, type KeyRange, rangeCovers } from '../../base/key-range.ts';
 import {
-  EngineReadError,
   type Engine,
   type EngineFactory,
   type EngineHealth,
   type EngineOptions,
+  EngineReadError,
   type EngineSnapshot,
   type EngineSpace,
   type ScanOptions,
   type ScanPage,
   type WriteBatch,
   type WriteFigures,
+  type WriteObserver,
   type WriteOrder,
 } from '../../env/engine.ts';
 import { corruption, keyForNativeCall, unseal } from '../checksum.ts';
@@ -46,6 +47,7 @@ import { verifyValues } from './values/verify.ts';
 import { BLOCK_CACHE_BYTES_DEFAULT, BLOCK_CACHE_BYTES_MAX } from '../settings.ts';
 
 const DATA_ROOM: KeyRange = dataRange(FULL_RANGE);
+const ONE_KEY = { limit: 1, maxBytes: 1, keysOnly: true, lengthsOnly: false };
 const PAGE_BYTES_MAX = 1024 * 1024;
 /** Above every key: keys of users are compared with it only for size estimates. */
 const LAST_KEY: Uint8Array = new Uint8Array(64).fill(0xff);
@@ -56,6 +58,7 @@ export interface LevelEngineConfig extends Partial<Limits> {
 }
 
 export class LevelEngine implements Engine {
+  readonly observers: WriteObserver[] = [];
   readonly garbage: Compactor;
   readonly #database: NativeDatabase;
   readonly #limits: Limits;
@@ -71,7 +74,12 @@ export class LevelEngine implements Engine {
   #closing: Promise<void> | undefined;
 
   constructor(opened: OpenedDatabase, limits: Limits, blockCacheBytes: number) {
-    this.#cached = new CachedReads((keys) => this.#values(keys, undefined), blockCacheBytes);
+    this.#cached = new CachedReads(
+      (keys) => this.#values(keys, undefined),
+      (range, reverse) =>
+        this.#read(async () => (await this.#page(range, { ...ONE_KEY, reverse }, undefined)).entries[0]?.[0]),
+      blockCacheBytes,
+    );
     this.#database = opened.database;
     this.#limits = limits;
     this.#writer = new LevelWriter(opened, this.#gate, limits, this.#cached);
@@ -91,7 +99,9 @@ export class LevelEngine implements Engine {
       this.garbage.emptied(emptied);
     }
     const refusal = this.#gate.refusal();
-    return refusal === undefined ? this.#writer.write(batch, order) : Promise.reject(refusal);
+    return refusal === undefined
+      ? batch.announce(this.observers, this.#writer.write(batch, order))
+      : Promise.reject(refusal);
   }
 
   raiseFormat(): Promise<void> {
@@ -173,18 +183,22 @@ export class LevelEngine implements Engine {
       }
       const shape = { limit, maxBytes, keysOnly, lengthsOnly, reverse };
       const view = readOptions(snapshot);
-      if (options.isCacheable !== true || keysOnly || lengthsOnly || !rangeCovers(DATA_ROOM, range)) {
-        return this.#page(range, shape, view);
+      const read = (): Promise<ScanPage> => this.#page(range, shape, view);
+      if (!rangeCovers(DATA_ROOM, range)) {
+        return read();
       }
-      const load = (): Promise<ScanPage> => this.#cached.page(range, shape, mark, () => this.#page(range, shape, view));
-      return snapshot instanceof LevelSnapshot ? snapshot.hold(load) : load();
+      const isCacheable = options.isCacheable === true && !keysOnly && !lengthsOnly;
+      const load = isCacheable ? (): Promise<ScanPage> => this.#cached.page(range, shape, mark, read) : read;
+      const page = await (snapshot instanceof LevelSnapshot ? snapshot.hold(load) : load());
+      this.#cached.noteScan(range, reverse, page, mark);
+      return page;
     }, options.snapshot);
   }
 
   async #page(range: KeyRange, shape: PageShape, view: NativeReadOptions | undefined): Promise<ScanPage> {
     const iterator = this.#database.iterator({
       gte: range.start,
-      ...(range.end.length === 0 ? {} : { lt: range.end }),
+      ...(range.end.length === 0 ? {} : upperBound(range.end)),
       reverse: shape.reverse,
       values: !shape.keysOnly,
       highWaterMarkBytes: Math.min(shape.maxBytes, PAGE_BYTES_MAX),
@@ -216,6 +230,7 @@ export class LevelEngine implements Engine {
       },
     );
     this.#snapshots.add(snapshot);
+    this.observers.forEach((observer) => observer.onSnapshot?.(snapshot));
     return snapshot;
   }
 
@@ -341,6 +356,10 @@ export class LevelEngine implements Engine {
     }
   }
 }
+
+/** A reverse scan seeks the first live key at or after its bound, so an inclusive bound saves it the deleted keys that follow. */
+const upperBound = (end: Uint8Array): { lt: Uint8Array } | { lte: Uint8Array } =>
+  end.at(-1) === 0 ? { lte: end.subarray(0, -1) } : { lt: end };
 
 /** Read faults do not poison the engine: only the replica that owns the key has to stop. */
 function readError(key: Uint8Array, error: unknown): unknown {

@@ -159,7 +159,7 @@ export class LevelWriter {
     const largeBytes = journal === undefined ? Infinity : this.#limits.largeValueBytes;
     let hasData = false;
     for (const { emptied } of batches) {
-      emptied.forEach((range) => this.#cached.empty.add(range));
+      emptied.forEach((range) => this.#cached.noteEmptied(range));
     }
     for (const { keys, values } of batches) {
       for (let i = 0; i < keys.length; i++) {
@@ -168,10 +168,7 @@ export class LevelWriter {
         const family = familyOf(key);
         if (family?.isCached === true) {
           hasData = true;
-          this.#cached.noteWrite(key);
-          if (value !== undefined) {
-            this.#cached.empty.notePut(key);
-          }
+          this.#cached.noteWrite(key, value === undefined);
         }
         if (value !== undefined && value.length >= largeBytes && family?.usesValueFiles === true) {
           this.values.add(this.#batch, key, value);

@@ -30,6 +30,7 @@ export interface NativeReadOptions {
 export interface NativeIteratorOptions extends NativeReadOptions {
   readonly gte?: Uint8Array;
   readonly lt?: Uint8Array;
+  readonly lte?: Uint8Array;
   readonly reverse: boolean;
   readonly values: boolean;
   /** A page of `nextv` ends after the entry that exceeds it; default 16 KiB. */

@@ -10,16 +10,17 @@ import { assert } from '../../base/assert.ts';
 import { compareBytes, concatBytes, EMPTY_BYTES } from '../../base/bytes.ts';
 import { compareEnds, isEmptyRange, type KeyRange } from '../../base/key-range.ts';
 import {
-  EngineReadError,
   type Engine,
   type EngineFactory,
   type EngineHealth,
+  EngineReadError,
   type EngineSnapshot,
   type EngineSpace,
   type ScanOptions,
   type ScanPage,
   type WriteBatch,
   type WriteFigures,
+  type WriteObserver,
 } from '../../env/engine.ts';
 import { corruption, seal, unseal } from '../checksum.ts';
 import { EngineGate } from '../engine-gate.ts';
@@ -144,6 +145,7 @@ function readBucket(database: NativeDatabase, head: Uint8Array, options: { trans
 const plain = (bytes: Uint8Array): Uint8Array => new Uint8Array(bytes.buffer, bytes.byteOffset, bytes.length);
 
 class LmdbEngine implements Engine {
+  readonly observers: WriteObserver[] = [];
   /** Deleted data leaves nothing behind that would have to be compacted. */
   readonly #database: NativeDatabase;
   readonly #unlock: () => Promise<void>;
@@ -168,7 +170,7 @@ class LmdbEngine implements Engine {
 
   write(batch: WriteBatch): Promise<void> {
     assert(batch instanceof EngineWriteBatch, 'a batch of another engine');
-    return this.#queue.write(batch);
+    return batch.announce(this.observers, this.#queue.write(batch));
   }
 
   getSync(key: Uint8Array): Uint8Array | undefined {
@@ -257,6 +259,7 @@ class LmdbEngine implements Engine {
     this.#gate.check();
     const snapshot = new LmdbSnapshot(this.#database.useReadTransaction(), (closed) => this.#snapshots.delete(closed));
     this.#snapshots.add(snapshot);
+    this.observers.forEach((observer) => observer.onSnapshot?.(snapshot));
     return snapshot;
   }
 

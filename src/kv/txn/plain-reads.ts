@@ -23,7 +23,7 @@ import {
   readRows,
   type Row,
   scanRows,
-  scanStates,
+  unsettledStates,
 } from '../../storage/versions.ts';
 import type { ReadBatcher } from '../../storage/read-batcher.ts';
 import { NotNowError } from '../stored-value.ts';
@@ -62,7 +62,7 @@ export function versionAt(
 }
 
 export async function hasLock(view: Required<View>, range: KeyRange): Promise<boolean> {
-  for await (const page of scanStates(view, range)) {
+  for await (const page of unsettledStates(view, range)) {
     if (page.some(({ state }) => mayCommitBy(state, LATEST_TS))) {
       return true;
     }
@@ -95,7 +95,7 @@ export class PlainReads {
   page(header: RequestHeader, range: KeyRange, shape: PageShape, ts: bigint): Promise<ValuePage> {
     return this.#readAt({ header, keys: [] }, (region) =>
       withSnapshot(this.#options.engine, async (view) => {
-        const page = await scanRows(view, range, shape);
+        const page = await scanRows(view, range, shape, ts);
         const rows = page.rows.slice(0, shape.limit);
         const versions = await this.#versionsOf(view, region, rows, ts);
         const isCut = page.rest !== undefined || rows.length < page.rows.length;

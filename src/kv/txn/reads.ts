@@ -23,7 +23,7 @@ import {
   readStates,
   type Row,
   scanRows,
-  scanStates,
+  unsettledStates,
 } from '../../storage/versions.ts';
 import type { ReadBatcher } from '../../storage/read-batcher.ts';
 import { NotNowError } from '../stored-value.ts';
@@ -124,7 +124,7 @@ export const scanAt = (input: ReadInput, read: ScanAt): Promise<EntriesAt | TxnF
     let bytes = 0;
     let rest = partInRegion(read.range, input.region);
     while (rest !== undefined && entries.length < limit) {
-      const page = await scanRows(view, rest, { reverse, limit: limit - entries.length, maxBytes });
+      const page = await scanRows(view, rest, { reverse, limit: limit - entries.length, maxBytes }, read.ts);
       for (const entry of await entriesOf(input, view, page.rows, read)) {
         entries.push(entry);
         bytes += entry.key.length + (entry.found?.value.length ?? 0);
@@ -160,7 +160,7 @@ export async function validate({ engine, batcher, region }: ReadInput, request: 
   };
   const checkRanges = async (view: Required<View>): Promise<void> => {
     for (const range of ranges) {
-      for await (const page of scanStates(view, range)) {
+      for await (const page of unsettledStates(view, range, startTs)) {
         page.forEach(check);
         if (conflict !== undefined) {
           return;

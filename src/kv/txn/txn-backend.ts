@@ -7,7 +7,6 @@ import type { CorruptionError, Engine } from '../../env/engine.ts';
 import type { Region } from '../../meta/region.ts';
 import type { ClusterView } from '../../region/cluster-view.ts';
 import type { AdminRequest, ReadRequest, RequestHeader, WriteRequest } from '../../region/messages.ts';
-import type { LockIndex } from '../../region/txn/lock-index.ts';
 import type { LockWaits } from '../../region/txn/lock-waits.ts';
 import type { TxnServices } from '../../region/txn/services.ts';
 import type { ScannedRow } from '../../region/split/load-watch.ts';
@@ -37,8 +36,6 @@ export interface TxnStore {
   regionById(region: RegionId): Region | undefined;
   /** Returns whether no transaction has used the region since this monotonic time. */
   isUnusedSince(region: RegionId, monoMs: number): boolean;
-  /** Returns undefined unless the region is here and is versioned. */
-  lockIndexOf?(region: RegionId): LockIndex | undefined;
   /** `newestTs` is the revision of the region's last write. */
   historyTail?(region: RegionId): { readonly newestTs: bigint } | undefined;
   /** Adds the result of a read to the statistics of its region. */

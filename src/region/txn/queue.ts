@@ -20,7 +20,6 @@ import type { ReadRequest, WriteOutcome, WriteRequest } from '../messages.ts';
 import { serverIsBusy } from '../refusal.ts';
 import type { Replica } from '../replica.ts';
 import { keysOfOp } from '../write/operations.ts';
-import { LockIndex } from './lock-index.ts';
 import { describeLock, holdUntilMs } from './lock-waits.ts';
 import { type Queued, txnOf } from './state.ts';
 import { hasOpenItems, noteUse } from './use.ts';
@@ -61,24 +60,6 @@ export function enqueueWrite(replica: Replica, request: WriteRequest): void {
   }
   const keys = ops.some((op) => op.type === 'delete-range') ? undefined : ops.flatMap(keysOfOp).map(toLatin1);
   enqueue(replica, { type: 'write', request }, keys, needsTimestamp(first) ? undefined : 0n);
-  const txn = txnOf(replica);
-  if (first?.type === 'txn' && (first.command.type === 'prewrite' || first.command.type === 'pessimistic-lock')) {
-    txn.lockIndex?.note(keys ?? []);
-    if (txn.lockIndex?.isWorthKeeping(replica.ctx.clock.monoMs()) === false) {
-      txn.lockIndex = undefined;
-    }
-  }
-}
-
-/** Returns the index of the region's locks. It is a new one if the last one may have missed a lock. */
-export function lockIndexOf(replica: Replica): LockIndex {
-  const txn = txnOf(replica);
-  const scope = `${replica.node.term} ${replica.region.epoch.version}`;
-  if (txn.lockIndex?.scope !== scope) {
-    txn.lockIndex = new LockIndex(scope);
-  }
-  txn.lockIndex.usedAtMs = replica.ctx.clock.monoMs();
-  return txn.lockIndex;
 }
 
 /** Call this when an item is applied or refused. Reads that have nothing more to wait for are admitted again. */

@@ -1,7 +1,6 @@
 /** What the leader of a region with transactions keeps in memory. A new leader needs none of it. */
 import type { SafePoints } from '../../meta/versioning.ts';
 import type { AdminRequest, ReadRequest, WriteRequest } from '../messages.ts';
-import type { LockIndex } from './lock-index.ts';
 import type { Message } from '../../raft/types.ts';
 
 /** A write, or the start of versioning, from its arrival until it is applied or refused. */
@@ -39,7 +38,6 @@ export class TxnState {
   readonly newestByKey: Map<string, Queued> = new Map();
   newestOfAnyKey: Queued | undefined;
   fetch: Fetch | undefined;
-  lockIndex: LockIndex | undefined;
   count = 0;
   /** The monotonic time of the last transactional request, or of the last event after which this leader cannot know it. */
   usedAtMs: number;

@@ -25,6 +25,7 @@ import { discardHistory, type ForgottenHistory, leftovers } from '../../storage/
 import type { Discard } from '../../storage/pages.ts';
 import { estimateLogBytes } from '../../storage/raft-log.ts';
 import { discardStagingArea, stagingAreas, stagingRecords } from '../../storage/region-records.ts';
+import { StateIndex } from '../../storage/state-index.ts';
 
 /** How often generated snapshots nobody took are aged, and the age at which they are closed. */
 const SNAPSHOT_SWEEP_MS = 30_000;
@@ -52,6 +53,8 @@ export class StoreWorkers implements Workers {
   readonly #discards: JobQueue;
   readonly #cleaner: RangeCleaner;
   readonly #versions: VersionCollector;
+  readonly #states: StateIndex;
+  readonly #indexLoads: JobQueue;
   readonly #inbox: SnapshotInbox;
   readonly #installing = new Set<RegionId>();
   /** Where forgotten history may lie that no job knows of. */
@@ -80,6 +83,8 @@ export class StoreWorkers implements Workers {
     this.#discards = new JobQueue(ctx, 'discarding snapshots');
     this.#cleaner = new RangeCleaner(ctx);
     this.#versions = new VersionCollector(ctx);
+    this.#states = new StateIndex(env.engine);
+    this.#indexLoads = new JobQueue(ctx, 'indexing locks');
     this.#inbox = new SnapshotInbox(ctx, (stagingId) => this.discardStaged(stagingId));
     this.snapshots = new PendingSnapshots({
       sourcesMax: SNAPSHOTS_PER_SEND * env.config.snapshotSendsMax,
@@ -103,6 +108,7 @@ export class StoreWorkers implements Workers {
     await this.#cleaner.resume();
     engine.garbage?.storeStarted();
     this.#versions.add(FULL_RANGE);
+    this.completeIndex();
     this.#armSweep();
   }
 
@@ -113,9 +119,24 @@ export class StoreWorkers implements Workers {
       this.#ctx.clock.clearTimer(this.#sweepTimer);
     }
     this.#inbox.close();
-    const queues = [this.#splitChecks, this.#logSizes, this.#installs, this.#discards, this.#cleaner, this.#versions];
+    const queues = [
+      this.#splitChecks,
+      this.#logSizes,
+      this.#indexLoads,
+      this.#installs,
+      this.#discards,
+      this.#cleaner,
+      this.#versions,
+    ];
     await Promise.all(queues.map((queue) => queue.stop()));
     this.snapshots.close();
+  }
+
+  /** Call this regularly. */
+  completeIndex(): void {
+    if (this.#states.needsLoad && this.#indexLoads.length === 0) {
+      this.#indexLoads.push(() => this.#states.load(() => this.#indexLoads.checkpoint()));
+    }
   }
 
   /** Figures for heartbeats. */

@@ -9,8 +9,8 @@ import type { KeyMap } from '../../../src/base/key-map.ts';
 import { isBeforeEnd, isEmptyRange, type KeyRange } from '../../../src/base/key-range.ts';
 import type { Clock } from '../../../src/env/clock.ts';
 import {
-  EngineClosedError,
   type Engine,
+  EngineClosedError,
   type EngineFactory,
   type EngineHealth,
   type EngineOptions,
@@ -18,6 +18,7 @@ import {
   type ScanOptions,
   type ScanPage,
   type WriteBatch,
+  type WriteObserver,
 } from '../../../src/env/engine.ts';
 import { corruption } from '../../../src/engine/checksum.ts';
 import { EngineGate } from '../../../src/engine/engine-gate.ts';
@@ -75,6 +76,7 @@ class MemoryGroup implements WriteGroup {
 }
 
 class MemoryEngine implements Engine {
+  readonly observers: WriteObserver[] = [];
   readonly #database: MemoryDatabase;
   readonly #disk: MemoryDisk;
   readonly #clock: Clock;
@@ -100,7 +102,7 @@ class MemoryEngine implements Engine {
   write(batch: WriteBatch): Promise<void> {
     assert(batch instanceof EngineWriteBatch, 'a batch of another engine');
     const isSilent = !this.#isAlive && this.#gate.refusal() === undefined;
-    return isSilent ? never() : this.#queue.write(batch);
+    return isSilent ? never() : batch.announce(this.observers, this.#queue.write(batch));
   }
 
   getSync(key: Uint8Array): Uint8Array | undefined {
@@ -130,6 +132,7 @@ class MemoryEngine implements Engine {
     this.#gate.check();
     const snapshot = new MemorySnapshot(this.#database, (closed) => this.#snapshots.delete(closed));
     this.#snapshots.add(snapshot);
+    this.observers.forEach((observer) => observer.onSnapshot?.(snapshot));
     return snapshot;
   }
 

@@ -3,7 +3,7 @@
  * is durable. One that is in flight at a crash, or whose write failed, may or may not be there at the next start.
  */
 import { assert } from '../../../src/base/assert.ts';
-import { compareBytes, EMPTY_BYTES } from '../../../src/base/bytes.ts';
+import { compareBytes, EMPTY_BYTES, keyAfter } from '../../../src/base/bytes.ts';
 import { KeyMap } from '../../../src/base/key-map.ts';
 import type {
   NativeChainedBatch,
@@ -85,7 +85,7 @@ export class SimLevel {
     return keys;
   }
 
-  #skipper({ gte = EMPTY_BYTES, lt, reverse }: NativeIteratorOptions): SkipTo {
+  #skipper({ gte = EMPTY_BYTES, lte, lt = lte && keyAfter(lte), reverse }: NativeIteratorOptions): SkipTo {
     let ahead = this.onTombstone === undefined ? [] : this.#tombstonesIn(gte, lt);
     return (row) => {
       const isPassed = (key: Uint8Array): boolean => row === undefined || compareBytes(key, row) > 0 === reverse;
@@ -153,7 +153,7 @@ export class SimLevel {
 }
 
 function iterate(rows: Rows, options: NativeIteratorOptions, device: Device, skipTo: SkipTo): NativeIterator {
-  const { gte = EMPTY_BYTES, lt, reverse, values, highWaterMarkBytes } = options;
+  const { gte = EMPTY_BYTES, lte, lt = lte && keyAfter(lte), reverse, values, highWaterMarkBytes } = options;
   const cursor = reverse ? rows.entriesBelow(lt ?? EMPTY_BYTES) : rows.entriesFrom(gte);
   const isInside = (key: Uint8Array): boolean =>
     compareBytes(key, gte) >= 0 && (lt === undefined || compareBytes(key, lt) < 0);

@@ -14,7 +14,7 @@ import { WorldError } from '../world-error.ts';
 import { insist } from './progress.ts';
 
 /** The product does not meet these budgets yet. `SIM_COSTS=name,name` checks them anyway. */
-type OpenCost = 'deleted-rows' | 'deleted-versions' | 'snapshot-holds';
+type OpenCost = 'snapshot-holds';
 const isChecked = (name: OpenCost): boolean => (process.env['SIM_COSTS'] ?? '').split(',').includes(name);
 
 const PREFIX = 'row/';
@@ -107,9 +107,7 @@ export async function checkCosts(world: FullWorld): Promise<void> {
   await reads('scans of one row', first);
   await reads('gets', (n) => db.get(keyOf(n), { read: n % 2 === 0 ? 'leader' : 'follower' }));
   await db.deleteRange(range(keyOf(from), keyOf(to)));
-  if (isChecked('deleted-rows')) {
-    await reads('scans of the row after the tombstones of a range', first);
-  }
+  await reads('scans of the row after the tombstones of a range', first);
   await fill({});
   await db.transaction((tx) => tx.get(PREFIX));
   await reads('transactions that scan one row', () =>
@@ -119,9 +117,7 @@ export async function checkCosts(world: FullWorld): Promise<void> {
     await reads('snapshots', async () => (await db.snapshot({ range: prefix(PREFIX) })).close());
   }
   await db.deleteRange(range(keyOf(from), keyOf(to)));
-  if (isChecked('deleted-versions')) {
-    await reads('scans of the row after a deleted range', first);
-  }
+  await reads('scans of the row after a deleted range', first);
   await abandonWrites(world, db);
   client.kill();
 }

@@ -27,8 +27,8 @@ import { LATEST_TS, type LockInfo, type LockWait } from '../../../src/meta/txn.t
 import type { Versioning } from '../../../src/meta/versioning.ts';
 import type { AdminRequest, ReadRequest, RequestHeader, WriteRequest } from '../../../src/region/messages.ts';
 import { executeVersioned } from '../../../src/region/txn/execute.ts';
-import { LockIndex } from '../../../src/region/txn/lock-index.ts';
 import { LockWaits } from '../../../src/region/txn/lock-waits.ts';
+import { StateIndex } from '../../../src/storage/state-index.ts';
 import { rangeAfter, TxnRecords } from '../../../src/storage/versions.ts';
 import { WriteBuffer } from '../../../src/storage/values.ts';
 import { inBatch, instantEngine } from '../../support/instant-engine.ts';
@@ -450,19 +450,16 @@ describe('admission', () => {
 });
 
 describe('the locks of a region', () => {
-  test('are listed alike by a scan and by the index that it builds', async () => {
-    const index = new LockIndex('');
-    patch(w.backend, { lockIndexOf: () => index });
+  test.each([false, true])('are listed by range and timestamp (index: %s)', async (isIndexed) => {
     await run(prewrite(20n, { a: '', b: '' }));
+    await (isIndexed ? new StateIndex(w.engine).load(() => {}) : undefined);
     await run(prewrite(21n, { c: '' }));
-    expect([await lockedKeys({ limit: 2 }), index.keys]).toEqual([['a', 'b'], []]);
-    const some = { range: span('b', ''), maxTs: 20n };
-    expect([await lockedKeys(some), index.isComplete, await lockedKeys(some)]).toEqual([['b'], true, ['b']]);
-    await run(rollback(20n, 'b'));
-    expect([await lockedKeys(), index.keys.map(fromUtf8)]).toEqual([
-      ['a', 'c'],
-      ['a', 'c'],
+    expect([await lockedKeys({ limit: 2 }), await lockedKeys({ range: span('b', ''), maxTs: 20n })]).toEqual([
+      ['a', 'b'],
+      ['b'],
     ]);
+    await run(rollback(20n, 'b'));
+    expect(await lockedKeys()).toEqual(['a', 'c']);
   });
 
   test('are resolved by transaction, in commands of bounded size', async () => {

@@ -1,6 +1,6 @@
 /** Both sides of each comparison and guard in the transactional commands, their gate, and the waits for locks. */
 import { beforeEach, describe, expect, test, vi } from 'vitest';
-import { EMPTY_BYTES, fromUtf8, utf8 } from '../../../src/base/bytes.ts';
+import { EMPTY_BYTES, utf8 } from '../../../src/base/bytes.ts';
 import type { WriteOp } from '../../../src/codec/command.ts';
 import { EXPIRY_MS_MAX } from '../../../src/codec/data-value.ts';
 import type { CheckStatus, Mutation, PessimisticLock, Prewrite, TxnCommand } from '../../../src/codec/txn-command.ts';
@@ -12,7 +12,6 @@ import type { StoreContext } from '../../../src/region/context.ts';
 import type { RequestHeader, WriteRequest } from '../../../src/region/messages.ts';
 import { executeVersioned } from '../../../src/region/txn/execute.ts';
 import { commandProblem } from '../../../src/region/txn/gate.ts';
-import { LockIndex } from '../../../src/region/txn/lock-index.ts';
 import { holdUntilMs, LockWaits } from '../../../src/region/txn/lock-waits.ts';
 import { TxnRecords } from '../../../src/storage/versions.ts';
 import { dependsOnTime, earlyByMs, opsAt, readTsOf } from '../../../src/region/txn/write-time.ts';
@@ -416,18 +415,4 @@ describe('the waits for locks', () => {
       1_000,
     ]);
   });
-});
-
-test('the index of locks keeps a key that was noted during a read, and is bounded', () => {
-  const index = new LockIndex('');
-  index.note(['a', 'c']);
-  const { notes } = index;
-  index.note(['c', 'b']);
-  ['a', 'c'].forEach((key) => index.forget(key, notes));
-  expect([index.keys.map(fromUtf8), index.isComplete]).toEqual([['b', 'c'], false]);
-  index.note(numbered(49_998, String));
-  index.usedAtMs = 5;
-  expect([index.isWorthKeeping(30_005), index.isWorthKeeping(30_006)]).toEqual([true, false]);
-  index.note(['a']);
-  expect(index.isWorthKeeping(5)).toBe(false);
 });

@@ -1,6 +1,6 @@
 /** The queue of a versioned region on its leader: what waits for what, and each reason for a refusal. */
 import { expect, test } from 'vitest';
-import { EMPTY_BYTES, fromUtf8, utf8 } from '../../../src/base/bytes.ts';
+import { EMPTY_BYTES, utf8 } from '../../../src/base/bytes.ts';
 import type { WriteOp } from '../../../src/codec/command.ts';
 import type { TxnCommand } from '../../../src/codec/txn-command.ts';
 import { TRANSACTION_LEVEL } from '../../../src/meta/feature-level.ts';
@@ -9,7 +9,6 @@ import type { AdminRequest, ReadRequest, VersioningStep, WriteRequest } from '..
 import {
   enqueueWrite,
   holdsReadIndex,
-  lockIndexOf,
   refuseQueued,
   settle,
   usesQueue,
@@ -110,33 +109,18 @@ test("a follower's read index waits for the newest item, and a key for its newes
   expect(calls['toReplica']).toHaveLength(2);
 });
 
-test.each<[WriteOp, bigint | undefined, boolean, string[]]>([
-  [put('a'), undefined, true, []],
-  [txnOp(prewrite(5n, { a: '' })), 0n, false, ['a']],
-  [txnOp(prewrite(5n, { a: '' }, { isAsync: true })), undefined, false, ['a']],
-  [txnOp(pessimisticLock(5n, 'a')), 0n, false, ['a']],
-  [txnOp(rollback(5n, 'a')), 0n, false, []],
-  [txnOp({ type: 'forget-keys', keys: [] }), 0n, true, []],
-])('a write may need a timestamp, count as use, and be indexed (%#)', (op, ...expected) => {
+test.each<[WriteOp, bigint | undefined, boolean]>([
+  [put('a'), undefined, true],
+  [txnOp(prewrite(5n, { a: '' })), 0n, false],
+  [txnOp(prewrite(5n, { a: '' }, { isAsync: true })), undefined, false],
+  [txnOp(pessimisticLock(5n, 'a')), 0n, false],
+  [txnOp(rollback(5n, 'a')), 0n, false],
+  [txnOp({ type: 'forget-keys', keys: [] }), 0n, true],
+])('a write may need a timestamp and count as use (%#)', (op, ...expected) => {
   const { replica, txn, write, pass } = open();
   pass(300);
-  lockIndexOf(replica);
   write([op]);
-  expect([txn.open[0]?.ts, isUnusedSince(replica, 40_000), lockIndexOf(replica).keys.map(fromUtf8)]).toEqual(expected);
-});
-
-test('the index of locks ends with its term, its epoch and its use', () => {
-  const { replica, txn, write, pass } = open();
-  expect(
-    new Set(
-      [{}, {}, { node: { term: 7 } }, { region: { epoch: { version: 6 } } }].map((changes) =>
-        lockIndexOf(patch(replica, changes)),
-      ),
-    ).size,
-  ).toBe(3);
-  pass(301);
-  write([txnOp(pessimisticLock(5n, 'a'))]);
-  expect(txn.lockIndex).toBeUndefined();
+  expect([txn.open[0]?.ts, isUnusedSince(replica, 40_000)]).toEqual(expected);
 });
 
 test('the queue is bounded, and answers everything once when it ends', () => {

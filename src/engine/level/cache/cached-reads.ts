@@ -1,8 +1,9 @@
 /** Clients' reads of user data: from memory as far as it has them, else from the database, and then kept. */
-import type { KeyRange } from '../../../base/key-range.ts';
-import type { ScanPage } from '../../../env/engine.ts';
+import { FULL_RANGE, type KeyRange } from '../../../base/key-range.ts';
+import type { Emptied, ScanPage } from '../../../env/engine.ts';
 import { familyOf } from '../../families.ts';
-import { EmptyRanges } from './empty-ranges.ts';
+import { dataRange } from '../../keyspace.ts';
+import { EmptyRanges, type FirstKey } from './empty-ranges.ts';
 import type { PageShape } from '../page.ts';
 import { PointCache, UNKNOWN } from './point-cache.ts';
 import { RowCache } from './row-cache.ts';
@@ -19,11 +20,14 @@ type Source = (keys: readonly Uint8Array[]) => Promise<Values>;
 export class CachedReads {
   readonly empty: EmptyRanges = new EmptyRanges();
   readonly #source: Source;
+  readonly #firstKey: FirstKey;
   readonly #rows: RowCache;
   readonly #points: PointCache;
+  #written = 0;
 
-  constructor(source: Source, blockCacheBytes: number) {
+  constructor(source: Source, firstKey: FirstKey, blockCacheBytes: number) {
     this.#source = source;
+    this.#firstKey = firstKey;
     this.#rows = new RowCache(blockCacheBytes * ROW_CACHE_SHARE);
     this.#points = new PointCache(blockCacheBytes * POINT_CACHE_SHARE);
   }
@@ -33,9 +37,30 @@ export class CachedReads {
     return this.#rows.mark;
   }
 
+  /** Call this before any write of the same group of batches is noted. */
+  noteEmptied({ start, end, keys }: Emptied): void {
+    this.empty.add({ start, end });
+    if (keys > 0) {
+      const all = dataRange(FULL_RANGE);
+      void this.empty.probe({ start: all.start, end: start }, true, this.mark, this.#firstKey);
+      void this.empty.probe({ start: end, end: all.end }, false, this.mark, this.#firstKey);
+    }
+  }
+
   /** Before the database may show the change. */
-  noteWrite(key: Uint8Array): void {
-    this.#points.noteWrite(key, this.#rows.noteWrite(key));
+  noteWrite(key: Uint8Array, isDelete: boolean): void {
+    this.#written = this.#rows.noteWrite(key);
+    this.#points.noteWrite(key, this.#written);
+    if (isDelete) {
+      this.empty.noteDelete(key);
+    } else {
+      this.empty.notePut(key);
+    }
+  }
+
+  /** @param range of user data, with an end */
+  noteScan(range: KeyRange, reverse: boolean, { entries }: ScanPage, mark: number): void {
+    this.empty.noteScan(range, reverse, entries[0]?.[0], mark, this.#written);
   }
 
   /** The database shows all that was noted. */

@@ -1,0 +1,170 @@
+/**
+ * The keys of a store that are locked or have changed recently. A deleted key keeps its key state until the safe point passes it,
+ * so a range can have many more states than values. With this index, a reader skips the states that cannot concern it.
+ *
+ * The index observes the engine, so it also covers snapshots, merges and followers. It may name too many keys, but never too few:
+ * if it has forgotten something that a reader needs, it gives no answer, and the reader scans. Apply never uses it.
+ */
+import { toLatin1 } from '../base/bytes.ts';
+import { FULL_RANGE, type KeyRange } from '../base/key-range.ts';
+import { KIB } from '../base/units.ts';
+import { changedTsIfUnlocked } from '../codec/txn-records.ts';
+import { keyOfKeyState, keyStateRange } from '../engine/keyspace.ts';
+import type { Engine, EngineSnapshot, WriteObserver } from '../env/engine.ts';
+import { laterTs } from '../meta/timestamp.ts';
+import { Cursor } from './pages.ts';
+
+/** The memory for changes and for locks. Each key takes about `ENTRY_BYTES` more than its length. */
+const CHANGES_KIB_MAX = 8192;
+const LOCKS_KIB_MAX = 32_768;
+const ENTRY_BYTES = 128;
+const PAGE_KEYS = 1024;
+
+const ALL_STATES = keyStateRange(FULL_RANGE);
+
+/** A write of a key state without a lock, or its deletion. Keys are in Latin-1, which sorts like their bytes. */
+interface StateChange {
+  readonly key: string;
+  readonly ts: bigint;
+  /** The highest timestamp of this change and all earlier ones. */
+  readonly highestTs: bigint;
+}
+
+export class StateIndex implements WriteObserver {
+  readonly #engine: Engine;
+  /** Oldest first. The first one has the number `#dropped`. */
+  readonly #changes: StateChange[] = [];
+  #changeBytes = 0;
+  #dropped = 0;
+  /** No change that is missing from the list has a higher timestamp. */
+  #floorTs = 0n;
+  /** How many changes the engine shows for certain, and how many each snapshot does. */
+  #visible = 0;
+  readonly #visibleIn = new WeakMap<EngineSnapshot, number>();
+  readonly #locked = new Map<string, object>();
+  #lockBytes = 0;
+  #lastWrite: Promise<unknown> | undefined;
+  #status: 'incomplete' | 'loading' | 'complete' = 'incomplete';
+
+  constructor(engine: Engine) {
+    this.#engine = engine;
+    engine.observers.push(this);
+  }
+
+  static of(engine: Engine): StateIndex | undefined {
+    return engine.observers.find((observer) => observer instanceof StateIndex);
+  }
+
+  /** The keys that are known to be locked, in Latin-1. The value is a new object after each write of the lock. */
+  get locked(): ReadonlyMap<string, object> {
+    return this.#locked;
+  }
+
+  onWrite(keys: readonly Uint8Array[], values: readonly (Uint8Array | undefined)[], written: Promise<void>): void {
+    let hasStates = false;
+    const family = ALL_STATES.start[0];
+    for (let i = 0; i < keys.length; i++) {
+      const stored = keys[i] as Uint8Array;
+      if (stored[0] === family) {
+        hasStates = true;
+        this.#note(toLatin1(keyOfKeyState(stored)), values[i]);
+      }
+    }
+    const count = this.#dropped + this.#changes.length;
+    if (hasStates) {
+      // The writer handles a failure.
+      this.#lastWrite = written.then(
+        () => (this.#visible = Math.max(this.#visible, count)),
+        () => {},
+      );
+    }
+  }
+
+  onSnapshot(snapshot: EngineSnapshot): void {
+    this.#visibleIn.set(snapshot, this.#visible);
+  }
+
+  /**
+   * Returns the keys of a range that may be locked in a snapshot, or may have changed there after a timestamp. They are in Latin-1
+   * and in no order. Returns undefined if the index cannot tell.
+   */
+  unsettled(snapshot: EngineSnapshot, range: KeyRange, ts: bigint): Set<string> | undefined {
+    const firstUnseen = (this.#visibleIn.get(snapshot) ?? -1) - this.#dropped;
+    if (this.#status !== 'complete' || firstUnseen < 0 || ts < this.#floorTs) {
+      return undefined;
+    }
+    const [start, end] = [toLatin1(range.start), toLatin1(range.end)];
+    const found = new Set<string>();
+    const add = (key: string): unknown => key >= start && (end === '' || key < end) && found.add(key);
+    this.#locked.forEach((_, key) => add(key));
+    for (let at = this.#changes.length - 1; at >= 0; at--) {
+      const change = this.#changes[at] as StateChange;
+      // A change that the snapshot does not show may have removed a lock that it does show.
+      if (at >= firstUnseen || change.ts > ts) {
+        add(change.key);
+      } else if (change.highestTs <= ts) {
+        break;
+      }
+    }
+    return found;
+  }
+
+  /** Whether the index lacks stored states, and has the memory for them. It lacks them after a start, and after too many locks. */
+  get needsLoad(): boolean {
+    return this.#status === 'incomplete' && this.#lockBytes <= (LOCKS_KIB_MAX * KIB) / 2;
+  }
+
+  /** Only one load may run at a time. @param checkpoint is called for each page, and may throw */
+  async load(checkpoint: () => void): Promise<void> {
+    this.#status = 'loading';
+    // A lock that did not fit may still be in flight.
+    await this.#lastWrite;
+    for (const cursor = new Cursor(this.#engine, [ALL_STATES]); !cursor.isDone && this.#status === 'loading'; ) {
+      checkpoint();
+      const visible = this.#visible;
+      const { entries } = await cursor.next({ limit: PAGE_KEYS });
+      const unlocked = new Set(this.#changes.slice(Math.max(0, visible - this.#dropped)).map(({ key }) => key));
+      for (const [stored, value] of entries) {
+        const ts = changedTsIfUnlocked(value);
+        if (ts !== undefined) {
+          this.#floorTs = laterTs(this.#floorTs, ts);
+        } else if (!unlocked.has(toLatin1(keyOfKeyState(stored)))) {
+          this.#addLock(toLatin1(keyOfKeyState(stored)));
+        }
+      }
+    }
+    this.#status = this.#status === 'loading' ? 'complete' : 'incomplete';
+  }
+
+  #note(key: string, value: Uint8Array | undefined): void {
+    const ts = value === undefined ? 0n : changedTsIfUnlocked(value);
+    if (ts === undefined) {
+      this.#addLock(key);
+      return;
+    }
+    this.#removeLock(key);
+    this.#changes.push({ key, ts, highestTs: laterTs(ts, this.#changes.at(-1)?.highestTs ?? 0n) });
+    this.#changeBytes += ENTRY_BYTES + key.length;
+    if (this.#changeBytes > CHANGES_KIB_MAX * KIB) {
+      for (const old of this.#changes.splice(0, Math.ceil(this.#changes.length / 8))) {
+        this.#dropped++;
+        this.#changeBytes -= ENTRY_BYTES + old.key.length;
+        this.#floorTs = laterTs(this.#floorTs, old.ts);
+      }
+    }
+  }
+
+  #addLock(key: string): void {
+    this.#removeLock(key);
+    if (this.#lockBytes < LOCKS_KIB_MAX * KIB) {
+      this.#locked.set(key, {});
+      this.#lockBytes += ENTRY_BYTES + key.length;
+    } else {
+      this.#status = 'incomplete';
+    }
+  }
+
+  #removeLock(key: string): void {
+    this.#lockBytes -= this.#locked.delete(key) ? ENTRY_BYTES + key.length : 0;
+  }
+}

@@ -3,17 +3,20 @@
  * safe point remains, and PD makes it the outcome safe point. A region that does not answer holds back only that mark.
  */
 import { compareBytes, EMPTY_BYTES, escapeKey } from '../../base/bytes.ts';
+import { compareEnds, type KeyRange } from '../../base/key-range.ts';
 import type { Collect, TxnResponse } from '../../codec/txn-request.ts';
 import type { Logger } from '../../env/log.ts';
 import type { CollectionOrder } from '../../meta/heartbeat.ts';
 import { type LockInfo, olderLock, type WalkReport } from '../../meta/txn.ts';
 
-/** Both calls have deadlines, and reject if they get no answer. */
+/** All calls have deadlines, and reject if they get no answer. */
 export interface WalkedRegions {
   /** Sends the request to the leader of the region that has the key. */
   collect(key: Uint8Array, request: Collect): Promise<TxnResponse<Collect>>;
   /** Returns the end of the region that is believed to have the key. */
   endOf(key: Uint8Array): Promise<Uint8Array>;
+  /** Returns the store that is believed to lead that region. */
+  leaderOf(key: Uint8Array): Promise<number | undefined>;
 }
 
 export interface CollectorOptions {
@@ -52,17 +55,40 @@ export class Collector {
     const request: Collect = { type: 'collect', ...order };
     this.#oldestLock = undefined;
     let skipped: WalkReport['skipped'];
-    let key = EMPTY_BYTES;
-    do {
-      if (this.#isStopped) {
-        return;
+    /** Returns the end of the last answer. After a merge, the previous one may have `reached` the end of this range already. */
+    const cover = async ({ start, end }: KeyRange, reached: Uint8Array | undefined): Promise<Uint8Array> => {
+      if (reached !== undefined && compareEnds(reached, end) >= 0) {
+        return reached;
       }
-      const step = await this.#collect(key, request);
-      if (typeof step === 'string') {
-        skipped ??= { key, reason: step };
+      let key = start;
+      while (!this.#isStopped) {
+        const step = await this.#collect(key, request);
+        if (typeof step === 'string') {
+          skipped ??= { key, reason: step };
+        }
+        key = typeof step === 'string' ? await regions.endOf(key).catch(() => end) : step;
+        if (compareEnds(key, end) >= 0) {
+          break;
+        }
       }
-      key = typeof step === 'string' ? await regions.endOf(key) : step;
-    } while (key.length > 0);
+      return key;
+    };
+    // Each store collects one region at a time, and all stores work simultaneously.
+    const byStore = new Map<number | undefined, Promise<Uint8Array>>();
+    try {
+      let start = EMPTY_BYTES;
+      do {
+        const range = { start, end: await regions.endOf(start) };
+        const store = await regions.leaderOf(start);
+        byStore.set(
+          store,
+          Promise.resolve(byStore.get(store)).then((reached) => cover(range, reached)),
+        );
+        start = range.end;
+      } while (start.length > 0 && !this.#isStopped);
+    } finally {
+      await Promise.all(byStore.values());
+    }
     if (this.#isStopped) {
       return;
     }

@@ -33,6 +33,7 @@ export function connectTransactions(
     pd,
     regions: {
       collect: (at, request) => calls.send(request, limits(), { at }),
+      leaderOf: async (key) => (await core.locate(key, limits())).leader?.storeId,
       endOf: async (key) => (await core.locate(key, limits())).region.range.end,
     },
   });

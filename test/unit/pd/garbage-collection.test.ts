@@ -113,6 +113,7 @@ describe('a walk', () => {
           }
           return { type: 'versioning-state', range: { start: key(range[0]), end: key(range[1]) }, isVersioned: true };
         },
+        leaderOf: async () => 1,
         endOf: async (at) => (fromUtf8(at) < 't' ? key('t') : EMPTY_BYTES),
       },
     }).walk({ safePoint: 7n, outcomeSafePoint: 3n });
@@ -124,6 +125,21 @@ describe('a walk', () => {
       asked: ['', 'f', 'm'],
       finished: [7n],
     });
+  });
+
+  test('asks one region of each store at a time', async () => {
+    const asked: number[] = [];
+    void new Collector({
+      log: SILENT_LOGGER,
+      pd: { finishCollection: async () => {} },
+      regions: {
+        collect: ([at = 0]) => new Promise(() => void asked.push(at)),
+        endOf: async ([at = 0]) => (at < 5 ? Uint8Array.of(at + 1) : EMPTY_BYTES),
+        leaderOf: async ([at = 0]) => at >> 1,
+      },
+    }).walk({ safePoint: 7n, outcomeSafePoint: 3n });
+    await new Promise((resolve) => setImmediate(resolve));
+    expect(asked).toEqual([0, 2, 4]);
   });
 
   test('passes a region that does not answer for its key, and is then not reported as complete', async () => {

@@ -22,6 +22,8 @@ const INTERRUPTION_MS = 60_000;
 export class ClusterView {
   /** Stores whose disks are nearly full, as the placement service said last. */
   fullStores: readonly StoreId[] = [];
+  /** How many bytes of old values deletions may still write on this store. */
+  copyBudgetBytes: number = Infinity;
   readonly #clock: Pick<Clock, 'monoMs'>;
   readonly #startedMs: number;
   #isNeverTold = false;

@@ -44,7 +44,7 @@ interface ServingPart {
 
 export interface FreeSpaceOptions {
   readonly env: Pick<Env, 'clock' | 'log'>;
-  readonly cluster: Pick<ClusterView, 'fullStores'>;
+  readonly cluster: Pick<ClusterView, 'fullStores' | 'copyBudgetBytes'>;
   /** The setting; 0 for the default. */
   readonly reserveBytes: () => number;
   readonly measureDisk: () => Promise<DiskSpace>;
@@ -88,6 +88,7 @@ export class FreeSpaceWatch {
     const spareBytes =
       disk.availableBytes - Math.max(reserveBytes - reusableBytes, REALLY_FREE_SHARE_MIN * reserveBytes);
     const isFull = spareBytes < 0;
+    this.#options.cluster.copyBudgetBytes = spareBytes + Math.min(reserveBytes, marginOf(disk.capacityBytes)) / 2;
     engine.noteFreeSpace?.(disk.availableBytes, reserveBytes);
     if (isFull !== this.#isFull) {
       this.#isFull = isFull;

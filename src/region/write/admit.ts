@@ -7,7 +7,7 @@ import type { Obstacle } from '../admission.ts';
 import { DATA_CHECKS } from '../epoch.ts';
 import { opProblem } from '../log/gate.ts';
 import { refusedWrite } from '../maintenance/gate.ts';
-import { refusedForRoom } from '../maintenance/room.ts';
+import { refusedCopy, refusedForRoom } from '../maintenance/room.ts';
 import { entryTooLarge, mergingMode, messageOnly, serverIsBusy, staleCommand } from '../refusal.ts';
 import type { Replica } from '../replica.ts';
 import { checkOpsInRegion, opsBytes, singleValueBytes } from './operations.ts';
@@ -54,6 +54,9 @@ function contentObstacle({ ctx, region }: Replica, ops: readonly WriteOp[]): Obs
     : undefined;
 }
 
+const deletes = (op: WriteOp): boolean =>
+  op.type === 'delete' || op.type === 'delete-range' || (op.type === 'txn' && op.command.type === 'prewrite');
+
 /** Checks whether the region accepts these operations at the moment. */
 function stateObstacle(replica: Replica, ops: readonly WriteOp[]): Obstacle | undefined {
   const { ctx, region } = replica;
@@ -61,7 +64,12 @@ function stateObstacle(replica: Replica, ops: readonly WriteOp[]): Obstacle | un
     // An entry without a timestamp would be below watermarks that readers have already received.
     return { error: serverIsBusy('this store does not know the cluster time yet') };
   }
-  const error = refusedWrite(region, ops) ?? refusedForRoom(region, ops, ctx.cluster.fullStores);
+  const error =
+    refusedWrite(region, ops) ??
+    refusedForRoom(region, ops, ctx.cluster.fullStores) ??
+    (region.versioning !== undefined && ops.some(deletes)
+      ? refusedCopy(region, 0, ctx.cluster, ctx.storeId)
+      : undefined);
   if (error !== undefined) {
     const isTemporary = error.type === 'maintenance' && error.code !== 'MaintenanceDraining';
     return isTemporary ? { error, waitsFor: 'resting' } : { error };

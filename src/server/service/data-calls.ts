@@ -4,6 +4,7 @@ import type { Expectation, WriteOp } from '../../codec/command.ts';
 import type { DataValue } from '../../codec/data-value.ts';
 import type { Condition, DeletedPart, Entry, Previous, WriteOp as WireOp } from '../../gen/braid/data/v1/data.ts';
 import { firstPart } from '../../kv/first-part.ts';
+import { keepsOldValues } from '../../region/maintenance/room.ts';
 import { ADJUSTMENT_LEVEL, STAMPED_LEVEL } from '../../meta/feature-level.ts';
 import { asRevision } from '../../meta/revision.ts';
 import { NO_ADJUSTMENTS } from '../../region/write/adjust.ts';
@@ -108,8 +109,8 @@ export const deleteRange: Handler<'BraidDeleteRange'> = ({ access, engine }, req
     remove(endKey, undefined);
     return;
   }
-  access.read(context, call, { keys: [] }, fail, () => {
-    firstPart(engine, { start: startKey, end: endKey }, keysMax).then(
+  access.read(context, call, { keys: [] }, fail, (region) => {
+    firstPart(engine, { start: startKey, end: endKey }, keysMax, keepsOldValues(region)).then(
       ({ resumeKey, keys }) => remove(resumeKey ?? endKey, { resumeKey: resumeKey ?? EMPTY_BYTES, keys }),
       (failure: unknown) => fail(access.readFailure(failure), ''),
     );

@@ -18,7 +18,7 @@ function setUp(capacityBytes = 128 * MIB) {
     reports: 0,
     noted: [] as number[],
   };
-  const cluster = { fullStores: [] as readonly StoreId[] };
+  const cluster = { fullStores: [] as readonly StoreId[], copyBudgetBytes: 0 };
   const engine = {
     bytesWritten: 0,
     space: async () => state,

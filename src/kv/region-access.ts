@@ -11,18 +11,22 @@
  */
 import type { KeyRange } from '../base/key-range.ts';
 import type { WriteOp } from '../codec/command.ts';
-import type { DataValue } from '../codec/data-value.ts';
+import { type DataValue, decodeDataValue, isExpired } from '../codec/data-value.ts';
 import type { RegionError } from '../codec/region-error.ts';
 import { CorruptionError, type Engine, type EngineSnapshot } from '../env/engine.ts';
 import type { Region } from '../meta/region.ts';
 import { revisionMs } from '../meta/revision.ts';
 import type { OpResult, RequestHeader } from '../region/messages.ts';
+import { isRefusedWithoutPd } from '../region/txn/release.ts';
+import { CLOCK_MARGIN_MS } from '../region/txn/write-time.ts';
 import { ReadBatcher } from '../storage/read-batcher.ts';
 import { readValuePage, readValues } from '../storage/values.ts';
-import { rangeAfter, rangeThrough } from '../storage/versions.ts';
+import { rangeAfter, rangeThrough, readRows } from '../storage/versions.ts';
 import { type ExpiredValue, fixedTime, liveValue, NotNowError, type ReadTime } from './stored-value.ts';
 import type { Clock } from '../env/clock.ts';
+import { whenPermitted } from './txn/permit.ts';
 import { hasLock, PlainReads } from './txn/plain-reads.ts';
+import { runCommand } from './txn/region-calls.ts';
 import type { TxnStore } from './txn/txn-backend.ts';
 
 /** The part of the store that reads and writes need. */
@@ -233,6 +237,8 @@ export class RegionAccess {
             reject(new NotNowError({ type: 'stale-command' }));
           } else if (outcome.type === 'ok') {
             resolve();
+          } else if (isRefusedWithoutPd(outcome.error)) {
+            this.#confirmExpiry(header, values, outcome.error).then(resolve, reject);
           } else {
             // An unknown outcome does not matter to a read, which can simply be repeated.
             reject(
@@ -242,6 +248,34 @@ export class RegionAccess {
         },
       });
     });
+  }
+
+  /**
+   * Without PD, a versioned region cannot remove values. They may still be reported as absent once they have been expired for longer
+   * than the clocks of stores differ. A command that needs no timestamp passes the queue after any renewal, and leaves the time in
+   * the log for a store that restarts.
+   */
+  async #confirmExpiry(header: RequestHeader, values: readonly ExpiredValue[], refusal: RegionError): Promise<void> {
+    const { backend, cluster } = this.#options;
+    if (!values.every(({ expireAtMs }) => isExpired(expireAtMs + CLOCK_MARGIN_MS, cluster.passedMs()))) {
+      throw new NotNowError(refusal);
+    }
+    const keys = values.map(({ key }) => key);
+    // An unknown outcome does not matter to a read.
+    await runCommand(backend, header, { type: 'forget-keys', keys: [] }).catch(() =>
+      Promise.reject(new NotNowError(refusal)),
+    );
+    const rows = await whenPermitted(backend, { header, keys, isPointRead: true, hasWaited: true }, () =>
+      readRows(this.#batcher, keys),
+    );
+    if (
+      rows.some(
+        ({ state, stored }, i) =>
+          state.lock !== undefined || (stored && decodeDataValue(stored)?.expireAtMs) !== values[i]?.expireAtMs,
+      )
+    ) {
+      throw new NotNowError(refusal);
+    }
   }
 
   errorOf(failure: unknown): RegionError {

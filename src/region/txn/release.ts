@@ -1,4 +1,5 @@
 /** Fetches the timestamps of the queue, and lets its items enter the log in their order. */
+import type { RegionError } from '../../codec/region-error.ts';
 import { headerObstacle } from '../admission.ts';
 import type { ReplicaMsg, WriteRequest } from '../messages.ts';
 import { waitOrRefuse } from '../obstacles.ts';
@@ -15,6 +16,11 @@ import { CLOCK_MARGIN_MS, dependsOnTime, earlyByMs, opsAt } from './write-time.t
 
 /** Reads wait for queued writes, so a write must not wait long for a placement service that does not answer. */
 const FETCH_MS_MAX = 1_000;
+
+const NEEDS_PD = 'its writes need a timestamp from PD';
+
+export const isRefusedWithoutPd = (error: RegionError): boolean =>
+  error.type === 'server-is-busy' && error.reason.includes(NEEDS_PD);
 
 /** Call this at the end of a round, before the collected writes are proposed. */
 export function advanceQueue(replica: Replica): void {
@@ -104,9 +110,7 @@ export function onTimestamps({ txn }: Replica, msg: Extract<ReplicaMsg, { type: 
 }
 
 function refuseWithoutTimestamp(replica: Replica, items: readonly Queued[], reason: string): void {
-  const error = serverIsBusy(
-    `region ${replica.regionId} has transactions, so its writes need a timestamp from PD: ${reason}`,
-  );
+  const error = serverIsBusy(`region ${replica.regionId} has transactions, so ${NEEDS_PD}: ${reason}`);
   items.forEach((item) => item.isSettled || refuseItem(replica, item, error));
 }
 

@@ -78,7 +78,7 @@ const BY_FILE = {
   'region/split/plan': ['KEYS_PER_COMMAND'],
   'region/split/size-scan': ['PAGE_KEYS'],
   'region/txn/collect': ['PAGE_KEYS'],
-  'region/txn/lock-waits': ['SWEPT_TRANSACTIONS_MAX', 'TRACKED_KEYS_MAX'],
+  'region/txn/lock-waits': ['TRACKED_KEYS_MAX'],
   'region/write/delete-range': ['LOCK_PAGE_KEYS'],
   'server/pd/admin-service': ['EVENTS_PER_ANSWER_MAX', 'REGIONS_PER_ANSWER_MAX'],
   'server/service/batch-stream': ['REPLIES_PER_MESSAGE_MAX'],
@@ -93,6 +93,7 @@ const BY_FILE = {
   'storage/state-index': ['CHANGES_KIB_MAX', 'LOCKS_KIB_MAX', 'PAGE_KEYS'],
   'storage/values': ['COMPARISONS_MAX'],
   'storage/versions': ['KEYS_PER_READ', 'PAGE_KEYS', 'POINT_READS_MAX'],
+  'store/jobs/abandoned-locks': ['KEYS_PER_READ', 'KEYS_PER_RESOLUTION', 'TRANSACTIONS_MAX'],
   'store/jobs/watched-expiry': ['ENTRIES_PER_TICK', 'SCAN_PAGE_KEYS', 'WATCHED_PAGES_MAX'],
   'store/raft-store': ['HANDOVERS_MAX'],
 };

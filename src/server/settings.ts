@@ -390,7 +390,7 @@ const RAFTSTORE: readonly Setting[] = sectionOf('raftstore', DEFAULT_RAFTSTORE_C
   storeHeartbeatMs: 'Interval of store heartbeats to PD.',
   splitCheckMs: 'Interval between checks for regions that have grown too large.',
   expiryCheckMs:
-    'Interval between scans that reclaim the space of expired entries. Reads never return expired entries.',
+    'Interval between scans that reclaim the space of expired entries. A region in which much has expired is scanned sooner. Reads never return expired entries.',
   regionMaxSizeBytes: 'Split a region that is larger than this.',
   regionMaxKeys: 'Split a region that has more keys than this.',
   regionSplitSizeBytes: 'Target size of the regions that a split creates.',

@@ -4,9 +4,10 @@
  * Writes are buffered on top of the engine until the apply batch is handed over, so that later operations of the same batch
  * read them, and those of later batches while it is on its way to the disk.
  */
-import { equalBytes, toLatin1 } from '../base/bytes.ts';
+import { EMPTY_BYTES, equalBytes, toLatin1 } from '../base/bytes.ts';
 import { type KeyRange, rangeContains } from '../base/key-range.ts';
 import { NO_ITEMS } from '../base/short-list.ts';
+import { decodeDataValue, hasExpiry } from '../codec/data-value.ts';
 import type { StoredPair } from '../codec/snapshot-record.ts';
 import { dataKey, dataRange, keyStateKey, userKeyOf } from '../engine/keyspace.ts';
 import type { Engine, ScanOptions, ScanPage, WriteBatch } from '../env/engine.ts';
@@ -244,3 +245,28 @@ export const clearValues = (engine: Engine, ranges: readonly KeyRange[], signal:
   deleteRanges(engine, ranges.map(dataRange), undefined, (batch) =>
     engine.write(batch).then(() => signal.throwIfAborted()),
   );
+
+/** Reports one value for every `sampleBytes` of values with a TTL that are written to the engine. */
+export function sampleExpiries(
+  engine: Engine,
+  sampleBytes: number,
+  onSample: (key: Uint8Array, expireAtMs: number) => void,
+): void {
+  const family = dataKey(EMPTY_BYTES)[0];
+  let bytes = 0;
+  engine.observers.push({
+    onWrite(keys, values) {
+      for (let i = 0; i < keys.length; i++) {
+        const key = keys[i] as Uint8Array;
+        const value = values[i];
+        if (key[0] === family && value !== undefined && hasExpiry(value)) {
+          bytes += key.length + value.length;
+          if (bytes >= sampleBytes) {
+            bytes %= sampleBytes;
+            onSample(userKeyOf(key), decodeDataValue(value)?.expireAtMs ?? 0);
+          }
+        }
+      }
+    },
+  });
+}

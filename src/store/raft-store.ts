@@ -5,6 +5,7 @@
 import type { Coverages } from '../region/changes/coverage.ts';
 import type { EndWait, Interest, Wake } from '../region/changes/feeds.ts';
 import type { Summaries } from '../region/changes/summaries.ts';
+import { refusedCopy } from '../region/maintenance/room.ts';
 import { countBytesRead, countKeysRead } from '../region/report/heartbeat.ts';
 import { LeaseClock } from '../raft/lease.ts';
 import type { RegionId, StoreId } from '../base/ids.ts';
@@ -38,6 +39,8 @@ import { failEverything } from '../region/ending/fail-everything.ts';
 import type { Replica } from '../region/replica.ts';
 import { refusalOf, regionNotFound, storageError } from '../region/refusal.ts';
 import type { SnapshotReceiver } from '../region/snapshot/receive.ts';
+import { AbandonedLocks } from './jobs/abandoned-locks.ts';
+import { ExpiryBacklog } from './jobs/expiry-backlog.ts';
 import { type ExpiryHost, TTL_SWEEP_DEFAULTS, TtlSweeper } from './jobs/ttl-sweep.ts';
 import { WatchedExpiry } from './jobs/watched-expiry.ts';
 import { createWorkers, type StoreWorkers } from './jobs/workers.ts';
@@ -110,6 +113,8 @@ export class RaftStore {
   readonly #writer: StoreWriter;
   readonly #workers: StoreWorkers;
   readonly #fitness: LeaderFitness;
+  readonly #backlog: ExpiryBacklog;
+  readonly #abandoned: AbandonedLocks;
   readonly #sweepers: readonly (TtlSweeper | WatchedExpiry)[];
   #isStopped = false;
   /** Why the store can use its disk no more. */
@@ -175,7 +180,9 @@ export class RaftStore {
       onMaintenance: (nowMs) => {
         this.#maintainRedirects(nowMs);
         this.#workers.completeIndex();
-        this.locks.resolveAbandoned();
+        this.locks.forgetOld();
+        this.#abandoned.tick();
+        this.#backlog.tick();
         if (this.#ctx.cluster.featureLevel >= JOURNAL_LEVEL) {
           this.#writer.raiseFormat();
         }
@@ -229,15 +236,25 @@ export class RaftStore {
       isLeader: (region) => this.mailboxes.replicaOf(region)?.isLeader === true,
       onExpired: (region, keys, done) => {
         const request = removalOf(keys, region, storeId, env.clock.monoMs(), ({ type }) => done?.(type === 'ok'));
-        if (request === undefined) {
+        if (request === undefined || refusedCopy(region, 0, this.cluster, storeId) !== undefined) {
           done?.(false);
         } else {
           this.write(request);
         }
       },
     };
+    this.#backlog = new ExpiryBacklog(this.#ctx, {
+      ...host,
+      bytesOf: (region) => this.mailboxes.replicaOf(region)?.size.bytes ?? 0,
+    });
+    this.#abandoned = new AbandonedLocks(this.#ctx, host.isLeader);
     this.#sweepers = [
-      new TtlSweeper(this.#ctx, { ...TTL_SWEEP_DEFAULTS, passIntervalMs: options.config.expiryCheckMs, ...host }),
+      new TtlSweeper(this.#ctx, {
+        ...TTL_SWEEP_DEFAULTS,
+        passIntervalMs: options.config.expiryCheckMs,
+        onBacklog: (region) => this.#backlog.add(region),
+        ...host,
+      }),
       new WatchedExpiry(this.#ctx, host),
     ];
   }
@@ -313,6 +330,8 @@ export class RaftStore {
 
   #answerAll(errorOf: (region: RegionId) => RegionError): void {
     this.locks.stop();
+    this.#abandoned.stop();
+    this.#backlog.stop();
     for (const slot of this.mailboxes.appliers.values()) {
       slot.fsm.abandon(slot.takeTasks());
     }

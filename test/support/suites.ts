@@ -35,6 +35,7 @@ const QUICK_ONLY = files(
   'scenario/task-failures',
   'scenario/task-group',
   'scenario/task-lease',
+  'sim/backlogs',
   'sim/clock',
   'sim/coordination',
   'sim/each-profile',

@@ -1,9 +1,15 @@
 /**
  * The requests that wait for a lock on this store, and the locks that its leaders have placed. All of this is only a hint: a
- * waiter always looks at the key again, and the garbage collection finds the locks that were placed under another leader.
+ * waiter always looks at the key again.
  */
-import { copyBytes, escapeKey, toLatin1 } from '../../base/bytes.ts';
-import { isPessimistic, keysOfCommand, type TxnCommand, type TxnResult } from '../../codec/txn-command.ts';
+import { escapeKey, toLatin1 } from '../../base/bytes.ts';
+import {
+  isPessimistic,
+  keysOfCommand,
+  type Prewrite,
+  type TxnCommand,
+  type TxnResult,
+} from '../../codec/txn-command.ts';
 import type { Clock } from '../../env/clock.ts';
 import type { LockInfo } from '../../meta/txn.ts';
 import type { RequestHeader } from '../messages.ts';
@@ -18,14 +24,10 @@ const PAUSE_MS_MAX = 200;
 const HOLD_MS_MAX = 1_000;
 /** The refusal must reach the client before its deadline, or the client cannot know that nothing was written. */
 export const DEADLINE_MARGIN_MS = 50;
-/** Locks that nobody waits for are resolved between these ages. */
-const ABANDONED_MS_MIN = 3_000;
-const ABANDONED_MS_MAX = 120_000;
-const SWEPT_TRANSACTIONS_MAX = 64;
+const TRACKED_MS_MAX = 120_000;
 const TRACKED_KEYS_MAX = 50_000;
 
 interface Placed {
-  readonly lock: Omit<LockInfo, 'key'>;
   readonly keys: Set<string>;
   readonly atMs: number;
 }
@@ -71,7 +73,7 @@ export class LockWaits {
   /** Call this on the leader for every command that was applied. */
   noteApplied(command: TxnCommand, result: TxnResult): void {
     if (command.type === 'prewrite' && result.type === 'prewritten' && result.onePhaseCommitTs === 0n) {
-      this.#track(command, result.minCommitTs);
+      this.#track(command);
     } else if (command.type !== 'forget-keys' && endsLocks(command, result)) {
       this.#release(command.startTs, keysOfCommand(command).map(toLatin1));
     }
@@ -81,26 +83,11 @@ export class LockWaits {
     return this.#waiters.get(toLatin1(key))?.size ?? 0;
   }
 
-  #track(command: Extract<TxnCommand, { type: 'prewrite' }>, minCommitTs: bigint): void {
-    const { startTs, mutations, lockTtlMs: ttlMs, txnSize } = command;
+  #track({ startTs, mutations }: Prewrite): void {
     if (this.#trackedKeys + mutations.length > TRACKED_KEYS_MAX) {
       return;
     }
-    const primary = copyBytes(command.primary);
-    const placed = this.#placed.get(startTs) ?? {
-      lock: {
-        type: 'put',
-        startTs,
-        primary,
-        ttlMs,
-        minCommitTs,
-        txnSize,
-        isAsync: minCommitTs !== 0n,
-        secondaries: [],
-      },
-      keys: new Set<string>(),
-      atMs: this.#clock.monoMs(),
-    };
+    const placed = this.#placed.get(startTs) ?? { keys: new Set<string>(), atMs: this.#clock.monoMs() };
     this.#placed.set(startTs, placed);
     this.#trackedKeys -= placed.keys.size;
     mutations.forEach(({ key }) => placed.keys.add(toLatin1(key)));
@@ -181,18 +168,13 @@ export class LockWaits {
     });
   }
 
-  /** Call this regularly. A watcher sees the secondaries of a dead client's commit only after they are resolved. */
-  resolveAbandoned(): void {
-    const nowMs = this.#clock.monoMs();
-    for (const [startTs, { lock, keys, atMs }] of this.#placed) {
-      if (nowMs - atMs < ABANDONED_MS_MIN || this.#resolving.size >= SWEPT_TRANSACTIONS_MAX) {
+  /** Call this regularly. The end of a lock is not seen if another leader applies it. */
+  forgetOld(): void {
+    for (const [startTs, { keys, atMs }] of this.#placed) {
+      if (this.#clock.monoMs() - atMs <= TRACKED_MS_MAX) {
         return;
       }
-      if (nowMs - atMs > ABANDONED_MS_MAX) {
-        this.#release(startTs, [...keys]);
-      } else {
-        this.#resolve(Array.from(keys, (key) => ({ ...lock, key: Buffer.from(key, 'latin1') })));
-      }
+      this.#release(startTs, [...keys]);
     }
   }
 

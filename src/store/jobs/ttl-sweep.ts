@@ -41,6 +41,8 @@ export const TTL_SWEEP_DEFAULTS: SweepPace = Object.freeze({
 
 const PAGE_BYTES: number = 256 * KIB;
 const PAGE_SHARE_MIN = 0.1;
+/** A region is swept at full speed when about this share of it has expired. */
+export const BACKLOG_SHARE: number = 1 / 4;
 
 interface ExpiryPage {
   /** The values of the page that have a TTL. */
@@ -66,18 +68,23 @@ export async function readExpiries(engine: Engine, range: KeyRange, limit: numbe
   return { expiries, keys: entries.length, bytes, next: last && keyAfter(last) };
 }
 
-type SweepContext = Pick<StoreContext, 'engine' | 'clock' | 'cluster' | 'meta' | 'abort'>;
+export type SweepContext = Pick<StoreContext, 'engine' | 'clock' | 'cluster' | 'meta' | 'abort'>;
+
+interface SweepOptions extends SweepPace, ExpiryHost {
+  /** Takes over the rest of a region in which much has expired. */
+  readonly onBacklog?: (region: RegionId) => void;
+}
 
 export class TtlSweeper {
   readonly #ctx: SweepContext;
-  readonly #options: SweepPace & ExpiryHost;
+  readonly #options: SweepOptions;
   #timer: TimerId | undefined;
   #isStopped = false;
   /** User key where the pass continues. */
   #from: Uint8Array = new Uint8Array(0);
   #reading: Promise<void> | undefined;
 
-  constructor(ctx: SweepContext, options: SweepPace & ExpiryHost) {
+  constructor(ctx: SweepContext, options: SweepOptions) {
     this.#ctx = ctx;
     this.#options = options;
   }
@@ -155,6 +162,11 @@ export class TtlSweeper {
     const expired = page.expiries.filter(({ expireAtMs }) => isExpired(expireAtMs, nowMs));
     this.#from = page.next ?? region.range.end;
     if (expired.length > 0 && !this.#isStopped) {
+      const { onBacklog } = this.#options;
+      if (onBacklog !== undefined && page.next !== undefined && expired.length >= page.keys * BACKLOG_SHARE) {
+        onBacklog(region.id);
+        this.#from = region.range.end;
+      }
       this.#options.onExpired(region, expired);
     }
     return page.next === undefined ? Math.max(PAGE_SHARE_MIN, page.keys / pageKeys) : 1;

@@ -374,33 +374,17 @@ describe('the waits for locks', () => {
   });
 
   test.each([
-    [false, [0, 1, 2, 2]],
-    [true, [0, 1, 1, 1]],
-  ])('an abandoned lock is resolved from three seconds to two minutes (success: %s)', async (isGone, expected) => {
-    const { clock, resolve, waits } = open();
-    resolve.mockResolvedValue(isGone);
-    waits.noteApplied(prewrite(5n, { b: '' }), PLACED);
-    const counts = [];
-    for (const ms of [2_999, 1, 117_000, 1]) {
-      await clock.advance(ms);
-      waits.resolveAbandoned();
-      counts.push(resolve.mock.calls.length);
-    }
-    expect([counts, resolve.mock.calls[0]?.[0]]).toMatchObject([expected, [{ isAsync: false }, { startTs: 5n }]]);
-  });
-
-  test('the tracked keys and the simultaneous resolutions are bounded', async () => {
-    const { clock, resolve, waits } = open();
-    const repeated = (startTs: bigint, count: number) =>
-      writing(startTs, {}, { mutations: new Array<Mutation>(count).fill(mutation('a', '')) });
-    waits.noteApplied(prewrite(5n, { b: '', c: '' }), PLACED);
-    waits.noteApplied(rollback(5n, 'c', 'd', 'e'), { type: 'done' });
-    waits.noteApplied(repeated(6n, 49_999), PLACED);
-    waits.noteApplied(repeated(7n, 49_998), PLACED);
-    numbered(70, (i) => waits.noteApplied(writing(BigInt(10 + i), {}), PLACED));
-    await clock.advance(3_000);
-    waits.resolveAbandoned();
-    expect([resolve.mock.calls.length, resolve.mock.calls[1]?.[0][0]?.startTs]).toEqual([64, 7n]);
+    [49_999, 120_000, 200],
+    [50_000, 0, 1],
+    [1, 120_001, 1],
+  ])('a prewrite of %i keys is tracked within bounds (%i ms later)', async (count, ageMs, pauseMs) => {
+    const { clock, waits } = open();
+    waits.noteApplied(writing(6n, {}, { mutations: new Array<Mutation>(count).fill(mutation('a', '')) }), PLACED);
+    await clock.advance(ageMs);
+    waits.forgetOld();
+    const sinceMs = clock.monoMs();
+    await clock.drive(waits.wait([{ ...lock, startTs: 6n }], sinceMs, Infinity));
+    expect(clock.monoMs() - sinceMs).toBe(pauseMs);
   });
 
   test('a wait ends before its deadline, and when the store stops', async () => {

@@ -14,6 +14,7 @@ import type { Command } from 'commander';
 import { utf8 } from '../src/base/bytes.ts';
 import { KIB, MIB } from '../src/base/units.ts';
 import { positive } from '../src/cli/common-options.ts';
+import { UndeterminedResultError } from '../src/client/core/errors.ts';
 import { prefix } from '../src/client/kv/ranges.ts';
 import { connect, connectAdmin } from '../src/client/real.ts';
 import { startBraid } from './braid-cluster.ts';
@@ -70,7 +71,14 @@ async function measure(directory: string, { rows, large: largeValues, budget }: 
     print(`${name.padEnd(40)} ${peaks.map(Math.round).join(', ')} MiB in ${seconds} s`);
   };
   const putLarge = (name: string): Promise<void> =>
-    inParallel(largeValues, 16, (i) => db.put(`${name}/${i}`, valueOf(i, MIB)));
+    inParallel(largeValues, 16, (i) =>
+      db.put(`${name}/${i}`, valueOf(i, MIB)).catch((error: unknown) => {
+        // A put that was sent to the hanging store gets no answer.
+        if (name !== 'missed' || !(error instanceof UndeterminedResultError)) {
+          throw error;
+        }
+      }),
+    );
 
   await phase('load', () =>
     inParallel(rows / BATCH_ROWS, CLIENTS / 4, (batch) =>

@@ -106,6 +106,8 @@ export type CallerRole = 'none' | 'read' | 'write' | 'admin';
 export interface ServerCall {
   /** The network has checked it against the method. Default: `admin`. */
   readonly role?: CallerRole;
+  /** The SHA-256 fingerprint of the caller's certificate. It is undefined without TLS, and on a direct connection. */
+  readonly fingerprint?: string | undefined;
   /** Address of the caller, for logs. */
   readonly peer: string;
   readonly metadata: Readonly<Record<string, string>>;

@@ -90,6 +90,29 @@ test("the transaction port has PD's certificate, and announces itself with https
   expect(leader?.clientUrls).toEqual([`https://${txnPd}`]);
 });
 
+test('service safe points have limits, and a reader changes only short ones of its own', async () => {
+  createCertificate(certs, { name: 'other', role: 'read', hosts: [] }, { validMs: 3_600_000, replaces: false });
+  const status = () => root.admin().transactions.status();
+  const safePoint = String((await status()).nowTs);
+  const update = (name: string, id: string, TTL: number) =>
+    unaryCall(
+      dial(name, pd),
+      pdMethods.updateServiceGCSafePoint,
+      { serviceId: utf8(id), TTL: String(TTL), safePoint },
+      { timeoutMs: CALL_MS },
+    );
+  const ids = async () => (await status()).services.map(({ id }) => id).toSorted();
+  await expect(update('admin', 'n'.repeat(257), 1)).rejects.toThrow('the limit is 256');
+  await expect(update('read', 'job', 601)).rejects.toThrow('needs the role write');
+  await expect(update('write', 'job', 604_801)).rejects.toThrow('needs the role admin');
+  await Promise.all([update('write', 'job', 604_800), update('read', 'job', 600)]);
+  await Promise.all((await ids()).map((id) => update('other', id, 0)));
+  expect(await ids()).toEqual(['job', expect.stringMatching(/^job@[0-9A-F]{32}$/)]);
+  await update('read', 'job', 0);
+  expect(await ids()).toEqual(['job']);
+  await update('write', 'job', 0);
+});
+
 test('below admin only these methods have a name that does not say that they look', () => {
   const looks = /\/(Raw|Kv)?(Batch)?(Get|List|Scan|Explain|Describe|Watch|Query|Read|Is|Check)(?![a-z])\w*$/;
   const others = (role: Role): string =>

@@ -5,7 +5,7 @@ import { type KeyReader, STEP_KEYS } from '../reads.ts';
 
 export type ReadEach<Result> = (reader: KeyReader, keys: readonly Uint8Array[]) => Promise<Result[]>;
 
-/** A read-only transaction costs only a timestamp. A snapshot costs durable writes in PD, but gives each step its own timeout. */
+/** A read-only transaction costs only a timestamp. A snapshot costs a call to each region, but gives each step its own timeout. */
 export async function readAtomically<Result>(
   view: Braid,
   keys: readonly Uint8Array[],

@@ -525,7 +525,7 @@ export class Braid<K = Uint8Array, V = Uint8Array> implements AsyncDisposable {
       const range = options?.range ?? FULL_RANGE;
       requireNonEmptyRange(range, 'snapshot');
       return new Snapshot(
-        await SnapshotSource.open(this.#core, [rawRange(this.#view, range)], limits),
+        await SnapshotSource.open(this.#core, [rawRange(this.#view, range)], limits, true),
         this.#view,
         this.#codecsOf,
       );

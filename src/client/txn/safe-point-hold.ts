@@ -1,16 +1,26 @@
-/** Holds PD's safe point back, so that old values are kept and no region is switched off, until the hold is closed. */
+/**
+ * Holds PD's safe point back, so that old values are kept and no region is switched off. All snapshots of a client share one service
+ * safe point, at the oldest of them. The cluster's history covers a snapshot at first, so a short one writes nothing to PD.
+ */
 import { onAbort } from '../../base/abort.ts';
 import { utf8 } from '../../base/bytes.ts';
-import { sleep } from '../../env/clock.ts';
+import type { TimerId } from '../../env/clock.ts';
 import { pdMethods } from '../../rpc/services/pd.ts';
 import type { CallLimits } from '../core/call.ts';
 import type { ClientCore } from '../core/client-core.ts';
 import { PD_TRY_TIMEOUT_MS } from '../core/defaults.ts';
 import { briefOf, ServerRefusedError } from '../core/errors.ts';
+import { adminMethods } from '../../rpc/services/admin.ts';
 
 /** If its client dies, a hold keeps garbage collection back for this long. */
 const HOLD_SECONDS = 60;
 const RENEWAL_MS = 15_000;
+const RETRY_MS = 1_000;
+/** A snapshot is registered at this age, or earlier if the history is short. */
+const UNREGISTERED_MS_MAX = 2_000;
+const UNREGISTERED_SHARE_OF_HISTORY = 1 / 8;
+/** PD may restart with another history. */
+const HISTORY_KNOWN_MS = 60_000;
 
 /** Returns the timestamp below which the cluster no longer keeps the history of transactions. */
 export async function safePointOf(
@@ -25,19 +35,94 @@ export async function safePointOf(
   return BigInt(reply.safePoint);
 }
 
-/** A service safe point that is renewed until it is closed. */
+interface ClientHolds {
+  registration?: Registration;
+  delay?: { readonly ms: Promise<number>; readonly untilMs: number };
+}
+
+const CLIENTS = new WeakMap<ClientCore, ClientHolds>();
+
+/** Returns for how long a snapshot needs no service safe point. It is 0 if PD does not tell its history. */
+function delayOf({ pd, env }: ClientCore, client: ClientHolds, timeoutMs: number): Promise<number> {
+  const nowMs = env.clock.monoMs();
+  if (client.delay === undefined || nowMs >= client.delay.untilMs) {
+    const ms = pd.call(adminMethods.getTransactions, {}, { timeoutMs: Math.min(timeoutMs, PD_TRY_TIMEOUT_MS) }).then(
+      ({ historyMs }) => Math.min(UNREGISTERED_MS_MAX, historyMs * UNREGISTERED_SHARE_OF_HISTORY),
+      () => {
+        delete client.delay;
+        return 0;
+      },
+    );
+    client.delay = { ms, untilMs: nowMs + HISTORY_KNOWN_MS };
+  }
+  return client.delay.ms;
+}
+
+/** What one snapshot or backup needs to be kept. */
 export class SafePointHold {
-  readonly #core: ClientCore;
   /** The safe point stays at or below this timestamp. */
   readonly ts: bigint;
-  readonly #closed = new AbortController();
-  readonly #forgetCore: () => void;
+  readonly #registration: Registration;
   #closing: Promise<void> | undefined;
 
-  private constructor(core: ClientCore, ts: bigint) {
-    this.#core = core;
+  private constructor(registration: Registration, ts: bigint) {
+    this.#registration = registration;
     this.ts = ts;
-    this.#forgetCore = onAbort(core.destroyed, () => this.#closed.abort());
+  }
+
+  get isClosed(): boolean {
+    return this.#closing !== undefined || this.#registration.isClosed;
+  }
+
+  /** @param mayBeShort whether the registration may wait. Otherwise it is durable when the promise resolves. */
+  static async open(core: ClientCore, limits: CallLimits, mayBeShort: boolean = false): Promise<SafePointHold> {
+    core.requireOpen('snapshot', limits.signal);
+    const client = CLIENTS.get(core) ?? {};
+    CLIENTS.set(core, client);
+    const [ts, delayMs] = await Promise.all([
+      core.timestamps.take(limits),
+      mayBeShort ? delayOf(core, client, limits.timeoutMs) : 0,
+    ]);
+    if (client.registration?.isClosed !== false) {
+      client.registration = new Registration(core, ts);
+    }
+    const hold = new SafePointHold(client.registration, ts);
+    try {
+      await client.registration.add(hold, delayMs, limits);
+    } catch (error) {
+      // The request may have arrived. The caller need not wait for its removal.
+      void hold.close();
+      throw error;
+    }
+    return hold;
+  }
+
+  close(): Promise<void> {
+    this.#closing ??= this.#registration.remove(this);
+    return this.#closing;
+  }
+}
+
+/** The service safe point of a client, from its first hold until none is left. The next one has another name, which a late removal cannot hit. */
+class Registration {
+  readonly #core: ClientCore;
+  readonly #name: string;
+  /** Each hold, with the monotonic time from which it must be registered. */
+  readonly #holds = new Map<SafePointHold, number>();
+  readonly #forgetCore: () => void;
+  #timer: TimerId | undefined;
+  #writing: Promise<void> | undefined;
+  /** It exists from the first request on, and stops a request that could otherwise be repeated after the removal. */
+  #sending: AbortController | undefined;
+  /** The timestamp that PD has confirmed. */
+  #heldTs: bigint | undefined;
+  #closing: Promise<void> | undefined;
+
+  constructor(core: ClientCore, firstTs: bigint) {
+    this.#core = core;
+    // PD gives out each timestamp once, so it makes the name unique.
+    this.#name = `braid-snapshot-${firstTs}`;
+    this.#forgetCore = onAbort(core.destroyed, () => void this.close());
     core.holds.add(this);
   }
 
@@ -45,18 +130,20 @@ export class SafePointHold {
     return this.#closing !== undefined;
   }
 
-  static async open(core: ClientCore, limits: CallLimits): Promise<SafePointHold> {
-    core.requireOpen('snapshot', limits.signal);
-    const hold = new SafePointHold(core, await core.timestamps.take(limits));
-    try {
-      await hold.#update(HOLD_SECONDS, limits.timeoutMs, limits.signal);
-    } catch (error) {
-      // The request may have arrived. The caller need not wait for its removal.
-      void hold.close();
-      throw error;
+  async add(hold: SafePointHold, delayMs: number, { timeoutMs }: CallLimits): Promise<void> {
+    this.#holds.set(hold, this.#core.env.clock.monoMs() + delayMs);
+    if (this.#holds.size === 1) {
+      this.#renewAfter(delayMs || RENEWAL_MS);
     }
-    void hold.#renew();
-    return hold;
+    // A hold that had to wait for PD's history may be older than the registered one.
+    while (this.#holds.has(hold) && (this.#heldTs === undefined ? delayMs === 0 : this.#heldTs > hold.ts)) {
+      await this.#register(timeoutMs, false);
+    }
+  }
+
+  remove(hold: SafePointHold): Promise<void> {
+    this.#holds.delete(hold);
+    return this.#holds.size === 0 ? this.close() : Promise.resolve();
   }
 
   close(): Promise<void> {
@@ -64,52 +151,82 @@ export class SafePointHold {
     return this.#closing;
   }
 
-  async #renew(): Promise<void> {
+  #renewAfter(delayMs: number | undefined): void {
+    const { env, destroyed } = this.#core;
+    if (this.#timer !== undefined) {
+      env.clock.clearTimer(this.#timer);
+    }
+    const isOver = delayMs === undefined || this.isClosed || destroyed.aborted;
+    this.#timer = isOver ? undefined : env.clock.setTimer(Math.ceil(delayMs), () => this.#renew(), 'client-snapshot');
+  }
+
+  #renew(): void {
     const { clock, log } = this.#core.env;
-    const { signal } = this.#closed;
-    while (!signal.aborted) {
-      try {
-        await sleep(clock, RENEWAL_MS, 'client-snapshot', signal);
-        await this.#update(HOLD_SECONDS, RENEWAL_MS, signal, true);
-      } catch (cause) {
-        if (!signal.aborted) {
+    const [dueMs = 0] = this.#holds.values();
+    const leftMs = dueMs - clock.monoMs();
+    if (this.#sending === undefined && leftMs > 0) {
+      this.#renewAfter(leftMs);
+      return;
+    }
+    this.#register(RENEWAL_MS, true).then(
+      () => this.#renewAfter(RENEWAL_MS),
+      (cause: unknown) => {
+        if (!this.isClosed) {
           log.warn({ cause: briefOf(cause) }, 'the safe point of a snapshot could not be renewed');
         }
+        this.#renewAfter(this.#heldTs === undefined ? RETRY_MS : RENEWAL_MS);
+      },
+    );
+  }
+
+  /** Simultaneous callers share one request. */
+  #register(timeoutMs: number, isKeepAlive: boolean): Promise<void> {
+    this.#writing ??= this.#writeOldest(timeoutMs, isKeepAlive).finally(() => (this.#writing = undefined));
+    return this.#writing;
+  }
+
+  async #writeOldest(timeoutMs: number, isKeepAlive: boolean): Promise<void> {
+    while (this.#holds.size > 0) {
+      const oldest = [...this.#holds.keys()].reduce((a, b) => (b.ts < a.ts ? b : a));
+      this.#sending ??= new AbortController();
+      if ((await this.#update(oldest.ts, HOLD_SECONDS, timeoutMs, isKeepAlive)) <= oldest.ts) {
+        this.#heldTs = oldest.ts;
+        return;
       }
+      // The safe point has passed that hold, so PD has ignored it. The younger ones must not be lost with it.
+      this.#holds.delete(oldest);
     }
   }
 
   async #release(): Promise<void> {
-    this.#closed.abort();
+    this.#holds.clear();
+    this.#renewAfter(undefined);
     this.#forgetCore();
-    if (!this.#core.destroyed.aborted) {
+    this.#sending?.abort();
+    if (this.#sending !== undefined && !this.#core.destroyed.aborted) {
       // If PD cannot be reached, the safe point expires.
-      await this.#update(0, PD_TRY_TIMEOUT_MS, undefined).catch(() => {});
+      await this.#update(0n, 0, PD_TRY_TIMEOUT_MS, false).catch(() => {});
     }
     this.#core.holds.delete(this);
   }
 
-  async #update(
-    ttlSeconds: number,
-    timeoutMs: number,
-    signal: AbortSignal | undefined,
-    isKeepAlive: boolean = false,
-  ): Promise<void> {
+  /** Returns the lowest timestamp that PD now keeps for any service. */
+  async #update(ts: bigint, ttlSeconds: number, timeoutMs: number, isKeepAlive: boolean): Promise<bigint> {
     const { pd } = this.#core;
-    // PD gives out each timestamp once, so it makes the name unique.
     const request = {
       header: pd.header(),
-      serviceId: utf8(`braid-snapshot-${this.ts}`),
+      serviceId: utf8(this.#name),
       TTL: String(ttlSeconds),
-      safePoint: String(this.ts),
+      safePoint: String(ts),
     };
-    const { header } = await pd.call(pdMethods.updateServiceGCSafePoint, request, {
+    const { header, minSafePoint } = await pd.call(pdMethods.updateServiceGCSafePoint, request, {
       timeoutMs,
       isKeepAlive,
-      ...(signal === undefined ? {} : { signal }),
+      ...(ttlSeconds > 0 && this.#sending && { signal: this.#sending.signal }),
     });
     if (header?.error !== undefined && header.error.type !== 0) {
       throw new ServerRefusedError(`PD refused the safe point of a snapshot: ${header.error.message}`);
     }
+    return BigInt(minSafePoint);
   }
 }

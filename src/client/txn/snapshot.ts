@@ -43,8 +43,13 @@ export class SnapshotSource implements Source {
   }
 
   /** The safe point is held from before the regions are switched on, so none of them counts as unused and is switched off again. */
-  static async open(core: ClientCore, ranges: readonly KeyRange[], limits: () => CallLimits): Promise<SnapshotSource> {
-    const hold = await SafePointHold.open(core, limits());
+  static async open(
+    core: ClientCore,
+    ranges: readonly KeyRange[],
+    limits: () => CallLimits,
+    mayBeShort: boolean = false,
+  ): Promise<SnapshotSource> {
+    const hold = await SafePointHold.open(core, limits(), mayBeShort);
     try {
       for (const range of ranges) {
         await switchOn(core, range, limits);

@@ -21,6 +21,7 @@ export class SafePoints {
   readonly #timestamps: TimestampService;
   /** Changes run one at a time, so that the safe point cannot pass a service safe point that is being written. */
   readonly #changes = new Mutex();
+  #waiting = 0;
 
   constructor(ctx: LeaderContext, timestamps: TimestampService) {
     this.#ctx = ctx;
@@ -42,9 +43,19 @@ export class SafePoints {
 
   /** The service safe points that have not expired, lowest first. */
   get services(): readonly ServiceSafePoint[] {
+    const { nowSeconds } = this;
     return [...this.#ctx.log.state.serviceSafePoints.values()]
-      .filter(({ expiresAtSeconds }) => expiresAtSeconds > this.nowSeconds)
+      .filter(({ expiresAtSeconds }) => expiresAtSeconds > nowSeconds)
       .sort((a, b) => Number(a.safePoint - b.safePoint));
+  }
+
+  /** The number of changes of service safe points that wait for their turn. */
+  get waiting(): number {
+    return this.#waiting;
+  }
+
+  has(serviceId: string): boolean {
+    return this.#ctx.log.state.serviceSafePoints.has(serviceId);
   }
 
   /** Raises the safe point, but not beyond the present or a service safe point. Returns the safe point that is then in effect. */
@@ -73,16 +84,21 @@ export class SafePoints {
   /**
    * Registers or moves the safe point of a service, or drops it if `ttlSeconds` is not positive. A value below the safe point is
    * ignored. Returns the lowest service safe point that has not expired.
+   * @param admit gets the number of service safe points just before a registration is written, and may throw to refuse it
    */
   updateServiceSafePoint(
     serviceId: string,
     ttlSeconds: number,
     safePoint: bigint,
+    admit?: (count: number) => void,
   ): Promise<ServiceSafePoint | undefined> {
+    this.#waiting++;
     return this.#changes.runExclusive(async () => {
+      this.#waiting--;
       const { log } = this.#ctx;
       await this.#dropExpired();
       if (ttlSeconds > 0 && safePoint >= this.gcSafePoint) {
+        admit?.(log.state.serviceSafePoints.size);
         const expiresAtSeconds = Math.min(Number.MAX_SAFE_INTEGER, this.nowSeconds + 1 + ttlSeconds);
         await log.propose({ type: 'put-service-safe-point', point: { serviceId, safePoint, expiresAtSeconds } });
       } else if (ttlSeconds <= 0 && log.state.serviceSafePoints.has(serviceId)) {
@@ -95,7 +111,8 @@ export class SafePoints {
   /** Clients that die never drop their service safe points. */
   async #dropExpired(): Promise<void> {
     const { log } = this.#ctx;
-    const expired = [...log.state.serviceSafePoints.values()].filter((one) => one.expiresAtSeconds <= this.nowSeconds);
+    const { nowSeconds } = this;
+    const expired = [...log.state.serviceSafePoints.values()].filter((one) => one.expiresAtSeconds <= nowSeconds);
     await Promise.all(expired.map(({ serviceId }) => log.propose({ type: 'drop-service-safe-point', serviceId })));
   }
 }

@@ -5,7 +5,6 @@
 import { constants, type Http2Server } from 'node:http2';
 import {
   type ConnectionInjector,
-  type Metadata,
   Server,
   ServerCredentials,
   type ServerDuplexStream,
@@ -41,14 +40,15 @@ type DuplexCall = ServerDuplexStream<Uint8Array, Uint8Array>;
 /** Reads metadata and deadline only when asked: most calls never look at them. */
 class GrpcServerCall implements ServerCall {
   readonly role: CallerRole;
-  readonly #call: { readonly metadata: Metadata; getPeer(): string; getDeadline(): Date | number };
+  readonly #call: UnaryCall | DuplexCall;
 
-  constructor(
-    call: { readonly metadata: Metadata; getPeer(): string; getDeadline(): Date | number },
-    role: CallerRole,
-  ) {
+  constructor(call: UnaryCall | DuplexCall, role: CallerRole) {
     this.role = role;
     this.#call = call;
+  }
+
+  get fingerprint(): string | undefined {
+    return this.#call.getAuthContext().sslPeerCertificate?.fingerprint256;
   }
 
   get peer(): string {

@@ -5,6 +5,7 @@ import type { ServiceBuilder } from '../../rpc/service-builder.ts';
 import { pdMethods } from '../../rpc/services/pd.ts';
 import { placementMethods } from '../../rpc/services/placement.ts';
 import type { ServiceContext } from './context.ts';
+import { updateService } from './service-safe-points.ts';
 
 export function addSafePointCalls(builder: ServiceBuilder, context: ServiceContext): void {
   const { safePoints } = context.node;
@@ -20,11 +21,11 @@ export function addSafePointCalls(builder: ServiceBuilder, context: ServiceConte
     })
     .unary(pdMethods.updateServiceGCSafePoint, async (request, call) => {
       context.check(request.header, call);
-      const lowest = await safePoints.updateServiceSafePoint(
-        fromUtf8(request.serviceId),
-        Number(request.TTL),
-        BigInt(request.safePoint),
-      );
+      const lowest = await updateService(context, call, {
+        name: fromUtf8(request.serviceId),
+        ttlSeconds: Number(request.TTL),
+        ts: BigInt(request.safePoint),
+      });
       // A caller learns that it came too late from a minimum that is above its own value.
       return {
         header: context.header(),

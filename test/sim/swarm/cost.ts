@@ -13,10 +13,6 @@ import type { FullWorld } from '../full-world.ts';
 import { WorldError } from '../world-error.ts';
 import { insist } from './progress.ts';
 
-/** The product does not meet these budgets yet. `SIM_COSTS=name,name` checks them anyway. */
-type OpenCost = 'snapshot-holds';
-const isChecked = (name: OpenCost): boolean => (process.env['SIM_COSTS'] ?? '').split(',').includes(name);
-
 const PREFIX = 'row/';
 /** Old values are left out, because mostly the collection scans them. */
 const COUNTED = [dataKey, keyStateKey].map((keyIn) => toText(keyIn(toBytes(PREFIX))));
@@ -113,9 +109,7 @@ export async function checkCosts(world: FullWorld): Promise<void> {
   await reads('transactions that scan one row', () =>
     db.transaction((tx) => tx.scan(prefix(PREFIX), options).toArray()),
   );
-  if (isChecked('snapshot-holds')) {
-    await reads('snapshots', async () => (await db.snapshot({ range: prefix(PREFIX) })).close());
-  }
+  await reads('snapshots', async () => (await db.snapshot({ range: prefix(PREFIX) })).close());
   await db.deleteRange(range(keyOf(from), keyOf(to)));
   await reads('scans of the row after a deleted range', first);
   await abandonWrites(world, db);

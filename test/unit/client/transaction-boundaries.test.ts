@@ -614,7 +614,7 @@ describe('the hold of a safe point', () => {
           options: { isKeepAlive: boolean; signal?: AbortSignal },
         ) => Promise<object>
       >()
-      .mockResolvedValue({ header: { error: { type: 0 } } });
+      .mockResolvedValue({ header: { error: { type: 0 } }, minSafePoint: '5' });
     core.timestamps.take = async () => 5n;
     Object.assign(core.pd, { call });
     const source = await open({ ...limits, signal });
@@ -631,7 +631,7 @@ describe('the hold of a safe point', () => {
       '60 false',
       '0 false',
     ]);
-    expect(call.mock.calls[0]?.[2].signal).toBe(signal);
+    expect(call.mock.calls[0]?.[2].signal?.aborted).toBe(true);
   });
 
   test('ends with its client, and so do the reads', async () => {

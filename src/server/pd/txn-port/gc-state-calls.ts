@@ -12,6 +12,7 @@ import type {
 import type { ServiceBuilder } from '../../../rpc/service-builder.ts';
 import { pdMethods } from '../../../rpc/services/pd.ts';
 import type { ServiceContext } from '../context.ts';
+import { storedName, updateService } from '../service-safe-points.ts';
 
 const NO_KEYSPACE = 0xffff_ffff;
 
@@ -62,7 +63,7 @@ export function addGcStateCalls(builder: ServiceBuilder, context: ServiceContext
       if (barrierId === '' || Number(ttlSeconds) <= 0) {
         throw new RpcError(RpcStatus.INVALID_ARGUMENT, 'a barrier needs an id and a positive time to live');
       }
-      await safePoints.updateServiceSafePoint(barrierId, Number(ttlSeconds), BigInt(barrierTs));
+      await updateService(context, call, { name: barrierId, ttlSeconds: Number(ttlSeconds), ts: BigInt(barrierTs) });
       if (BigInt(barrierTs) < safePoints.gcSafePoint) {
         throw new RpcError(
           RpcStatus.FAILED_PRECONDITION,
@@ -73,8 +74,9 @@ export function addGcStateCalls(builder: ServiceBuilder, context: ServiceContext
     })
     .unary(pdMethods.deleteGCBarrier, async (request, call) => {
       check(request, call);
-      const barrier = barriers().find(({ barrierId }) => barrierId === request.barrierId);
-      await safePoints.updateServiceSafePoint(request.barrierId, 0, 0n);
+      const id = storedName(request.barrierId, call);
+      const barrier = barriers().find(({ barrierId }) => barrierId === id);
+      await updateService(context, call, { name: request.barrierId, ttlSeconds: 0, ts: 0n });
       return { header: context.header(), barrier };
     });
 }

@@ -1,0 +1,62 @@
+/** What a caller may do with service safe points, which newer TiKV clients call barriers. */
+import { RpcError, RpcStatus, type ServerCall } from '../../env/net.ts';
+import type { ServiceSafePoint } from '../../pd/state/pd-state.ts';
+import { denialOf } from '../../rpc/roles.ts';
+import type { ServiceContext } from './context.ts';
+
+const NAME_BYTES_MAX = 256;
+const READ_SECONDS_MAX = 600;
+const WRITE_SECONDS_MAX: number = 7 * 86_400;
+/** Callers with the role `read` get only half of both limits, so that they cannot lock out a backup. */
+const SERVICES_MAX = 8_192;
+const WAITING_MAX = 8_192;
+
+/** The role `read` has names of its own for each certificate, so it cannot move or drop the safe point of another caller. */
+export const storedName = (name: string, call: ServerCall): string =>
+  call.role === 'read' ? `${name}@${call.fingerprint?.replaceAll(':', '').substring(0, 32) ?? 'read'}` : name;
+
+/** Registers a service safe point, or drops it if `ttlSeconds` is not positive. Returns the lowest one. */
+export function updateService(
+  { node: { safePoints }, clock }: ServiceContext,
+  call: ServerCall,
+  { name, ttlSeconds, ts }: { readonly name: string; readonly ttlSeconds: number; readonly ts: bigint },
+): Promise<ServiceSafePoint | undefined> {
+  const { role = 'admin', timeoutMs = Infinity } = call;
+  const nameBytes = Buffer.byteLength(name);
+  if (nameBytes > NAME_BYTES_MAX && (ttlSeconds > 0 || !safePoints.has(name))) {
+    throw new RpcError(
+      RpcStatus.INVALID_ARGUMENT,
+      `the name of a service safe point has ${nameBytes} bytes, but the limit is ${NAME_BYTES_MAX}`,
+    );
+  }
+  const [needed, secondsMax] =
+    ttlSeconds > WRITE_SECONDS_MAX ? (['admin', WRITE_SECONDS_MAX] as const) : (['write', READ_SECONDS_MAX] as const);
+  const denial =
+    ttlSeconds > secondsMax ? denialOf(role, needed, `a service safe point for more than ${secondsMax} s`) : undefined;
+  if (denial !== undefined) {
+    throw new RpcError(RpcStatus.PERMISSION_DENIED, denial);
+  }
+  const share = role === 'read' ? 1 / 2 : 1;
+  if (safePoints.waiting >= share * WAITING_MAX) {
+    throw new RpcError(
+      RpcStatus.RESOURCE_EXHAUSTED,
+      `${safePoints.waiting} changes of service safe points are waiting: try again later`,
+    );
+  }
+  const id = storedName(name, call);
+  const dueMs = clock.monoMs() + timeoutMs;
+  return safePoints.updateServiceSafePoint(id, ttlSeconds, ts, (count) => {
+    if (clock.monoMs() >= dueMs) {
+      throw new RpcError(
+        RpcStatus.DEADLINE_EXCEEDED,
+        'the deadline passed while other service safe points were written',
+      );
+    }
+    if (count >= share * SERVICES_MAX && !safePoints.has(id)) {
+      throw new RpcError(
+        RpcStatus.RESOURCE_EXHAUSTED,
+        `PD has ${count} service safe points, which is its limit: close snapshots, or run "braid ctl txn release"`,
+      );
+    }
+  });
+}

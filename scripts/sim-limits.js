@@ -83,6 +83,7 @@ const BY_FILE = {
   'server/pd/admin-service': ['EVENTS_PER_ANSWER_MAX', 'REGIONS_PER_ANSWER_MAX'],
   'server/service/batch-stream': ['REPLIES_PER_MESSAGE_MAX'],
   'server/service/changes-read': ['BEFORE_WRITER_MAX', 'CATCHING_UP_MAX'],
+  'server/service/count-call': ['PAGE_KEYS'],
   'server/service/data-scan': ['PAGE_KEYS'],
   'kv/lock/lock-service': ['REMEMBERED_MAX'],
   'server/service/raw/scan-views': ['SCANS_PER_TURN', 'SCAN_PAGE_PAIRS'],

@@ -7,6 +7,7 @@ export type {
   BadEntry,
   CompareAndSwapOptions,
   CompareAndSwapResult,
+  CountResult,
   DeleteByRevisionOptions,
   DeleteByRevisionResult,
   DeleteRangeOptions,

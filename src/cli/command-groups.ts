@@ -35,6 +35,7 @@ export const COMMAND_GROUPS: readonly CommandGroup[] = [
       },
       { usage: 'txn [options] [file]', summary: 'Check conditions and apply writes to any keys atomically' },
       { usage: 'scan [options] [start] [end]', summary: 'Print the entries of a range in key order' },
+      { usage: 'count [options] [start] [end]', summary: 'Count the keys and bytes of a range' },
       { usage: 'watch [options] [prefix]', summary: 'Print changes as they happen' },
       { usage: 'ttl [options] <key>', summary: 'Print the remaining time to live of a key' },
       { usage: 'touch [options] <key>', summary: 'Set the time to live of a key without changing its value' },

@@ -18,6 +18,7 @@ const COMMANDS: ReadonlySet<string | undefined> = new Set([
   'cas',
   'txn',
   'scan',
+  'count',
   'ttl',
   'touch',
   'incr',

@@ -5,6 +5,8 @@ import { BinaryReader, BinaryWriter } from "@bufbuild/protobuf/wire";
 import {
   AdjustReply,
   AdjustRequest,
+  CountReply,
+  CountRequest,
   GetReply,
   GetRequest as GetRequest1,
   LockReply,
@@ -117,7 +119,8 @@ export interface BatchCommandsRequest_Request {
     | { $case: "Empty"; value: BatchCommandsEmptyRequest }
     | //
     /** braid's own commands, far from the numbers that TiKV uses. */
-    { $case: "RawCompareAndSwap"; value: RawCASRequest }
+    { $case: "BraidCount"; value: CountRequest }
+    | { $case: "RawCompareAndSwap"; value: RawCASRequest }
     | { $case: "BraidTxn"; value: Call }
     | { $case: "BraidWrite"; value: WriteRequest }
     | { $case: "BraidAdjust"; value: AdjustRequest }
@@ -172,6 +175,7 @@ export interface BatchCommandsResponse_Response {
     | { $case: "RawCoprocessor"; value: RawCoprocessorResponse }
     | { $case: "GetHealthFeedback"; value: GetHealthFeedbackResponse }
     | { $case: "Empty"; value: BatchCommandsEmptyResponse }
+    | { $case: "BraidCount"; value: CountReply }
     | { $case: "RawCompareAndSwap"; value: RawCASResponse }
     | { $case: "BraidTxn"; value: Reply }
     | { $case: "BraidWrite"; value: WriteReply }
@@ -421,6 +425,9 @@ export const BatchCommandsRequest_Request: MessageFns<BatchCommandsRequest_Reque
       case "Empty":
         BatchCommandsEmptyRequest.encode(message.cmd.value, writer.uint32(2042).fork()).join();
         break;
+      case "BraidCount":
+        CountRequest.encode(message.cmd.value, writer.uint32(1986).fork()).join();
+        break;
       case "RawCompareAndSwap":
         RawCASRequest.encode(message.cmd.value, writer.uint32(1994).fork()).join();
         break;
@@ -622,6 +629,14 @@ export const BatchCommandsRequest_Request: MessageFns<BatchCommandsRequest_Reque
             }
 
             message.cmd = { $case: "Empty", value: BatchCommandsEmptyRequest.decode(reader, reader.uint32()) };
+            continue;
+          }
+          case 248: {
+            if (tag !== 1986) {
+              break;
+            }
+
+            message.cmd = { $case: "BraidCount", value: CountRequest.decode(reader, reader.uint32()) };
             continue;
           }
           case 249: {
@@ -1011,6 +1026,9 @@ export const BatchCommandsResponse_Response: MessageFns<BatchCommandsResponse_Re
       case "Empty":
         BatchCommandsEmptyResponse.encode(message.cmd.value, writer.uint32(2042).fork()).join();
         break;
+      case "BraidCount":
+        CountReply.encode(message.cmd.value, writer.uint32(1986).fork()).join();
+        break;
       case "RawCompareAndSwap":
         RawCASResponse.encode(message.cmd.value, writer.uint32(1994).fork()).join();
         break;
@@ -1212,6 +1230,14 @@ export const BatchCommandsResponse_Response: MessageFns<BatchCommandsResponse_Re
             }
 
             message.cmd = { $case: "Empty", value: BatchCommandsEmptyResponse.decode(reader, reader.uint32()) };
+            continue;
+          }
+          case 248: {
+            if (tag !== 1986) {
+              break;
+            }
+
+            message.cmd = { $case: "BraidCount", value: CountReply.decode(reader, reader.uint32()) };
             continue;
           }
           case 249: {

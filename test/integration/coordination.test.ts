@@ -85,6 +85,7 @@ describe('increment and touch', () => {
         code: 0,
         stdout: expect.stringContaining('-37'),
       });
+      expect((await cli(['count', `cli-${mode}`, `cli-${mode}!`, '-o', mode])).stdout).toMatch(/(^|keys\W+)1\b/);
     }
     for (const mode of COMMON_MODES) {
       expect((await cli(['touch', `cli-${mode}`, '--ttl', '1h', '-o', mode])).code).toBe(0);

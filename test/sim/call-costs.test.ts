@@ -1,6 +1,6 @@
 /** What snapshots, counts and contended transactions cost, counted in the whole stack on virtual time. */
 import { expect, test } from 'vitest';
-import { utf8 } from '../../src/index.ts';
+import { all, range, utf8 } from '../../src/index.ts';
 import { numbered } from '../support/stubs.ts';
 import { CalmCluster } from './calm-cluster.ts';
 import type { TxnConfig } from './transactions/case.ts';
@@ -28,3 +28,34 @@ test('short snapshots register nothing, and long ones share a safe point that fo
     },
     { transactions: { historyMs: 6_000 } as TxnConfig },
   ));
+
+test('a count has the live entries of all regions, and in a transaction its own writes and range deletions', () =>
+  CalmCluster.run(['c', 'e'], async (calm) => {
+    const db = viewOf(calm);
+    await db.writeMany(['a', 'b', 'c', 'd', 'e', 'f'].map((key) => ({ type: 'put', key, value: 'v' })));
+    await db.put('expired', 'v', { ttlMs: 100 });
+    await calm.sleep(300);
+    await calm.carryOut(
+      calm.admin.mergeRegions({ source: (await calm.region('a')).id, target: (await calm.region('c')).id }),
+    );
+    expect([await db.count(all()), await db.sub('f').count(all())]).toEqual([
+      { keys: 6, bytes: 12 },
+      { keys: 1, bytes: 2 },
+    ]);
+    await using snapshot = await db.snapshot();
+    const seen: unknown[] = [];
+    await db.transaction(async (tx) => {
+      ['a', 'bb'].forEach((key) => tx.put(key, 'new'));
+      tx.deleteRange(range('b', 'f'));
+      tx.put('d', 'again');
+      seen.push([await tx.count(all()), await tx.has('c'), (await tx.scan(all()).toArray()).length]);
+      await (seen.length === 1 ? db.put('cc', 'phantom') : undefined);
+    });
+    expect(seen).toEqual(numbered(2, () => [{ keys: 3, bytes: 12 }, false, 3]));
+    expect((await db.scan(all()).toArray()).map(({ key, value }) => `${key}=${value}`)).toEqual([
+      'a=new',
+      'd=again',
+      'f=v',
+    ]);
+    expect(await snapshot.count(range('b', 'z'))).toEqual({ keys: 5, bytes: 10 });
+  }));

@@ -19,6 +19,7 @@ import { lockCommand } from './lock-command.ts';
 import { scanCommand } from './scan-command.ts';
 import { watchCommand } from './watch-command.ts';
 import { txnCommand } from '../txn/command.ts';
+import { countCommand } from './count-command.ts';
 
 const HELP_GROUP = 'Data:';
 
@@ -30,6 +31,7 @@ export function registerKvCommands(program: Command, app: App): void {
     casCommand,
     txnCommand,
     scanCommand,
+    countCommand,
     watchCommand,
     ttlCommand,
     touchCommand,

@@ -158,7 +158,7 @@ type CommandReply<Case> = Extract<BatchReply, { $case: Case }>['value'] & {
 export function batched<Case extends BatchRequest['$case'], Args, Answer>(
   name: Case,
   method: UnaryMethod<Command<Case>, CommandReply<Case>> | undefined,
-  requestOf: (args: Args, context: WireContext) => Command<Case>,
+  requestOf: (args: Args, context: WireContext, regionRange: KeyRange) => Command<Case>,
   answerOf: (reply: CommandReply<Case>) => Answer,
 ): Pick<CallKind<Args, Answer>, 'transport' | 'fallback'> {
   const decode = (reply: CommandReply<Case>): Reply<Answer> =>
@@ -166,12 +166,13 @@ export function batched<Case extends BatchRequest['$case'], Args, Answer>(
   return {
     transport: {
       type: 'batch',
-      encode: (args, context) => ({ $case: name, value: requestOf(args, context) }) as BatchRequest,
+      encode: (args, context, regionRange) =>
+        ({ $case: name, value: requestOf(args, context, regionRange) }) as BatchRequest,
       decode: ({ $case, value }) => ($case === name ? decode(value as CommandReply<Case>) : unexpected({ $case })),
     },
     ...(method && {
-      fallback: ownRpc(async (args: Args, { channel, context, timeoutMs }) =>
-        decode(await unaryCall(channel, method, requestOf(args, context), { timeoutMs })),
+      fallback: ownRpc(async (args: Args, { channel, context, regionRange, timeoutMs }) =>
+        decode(await unaryCall(channel, method, requestOf(args, context, regionRange), { timeoutMs })),
       ),
     }),
   };

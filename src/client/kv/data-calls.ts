@@ -3,7 +3,7 @@ import { EMPTY_BYTES } from '../../base/bytes.ts';
 import { ADJUSTMENT_LEVEL, versionOfLevel } from '../../meta/feature-level.ts';
 import { unaryCall } from '../../rpc/call.ts';
 import type { ReplyOf, RequestOf } from '../../rpc/method.ts';
-import { dataMethods } from '../../rpc/services/data.ts';
+import { type CountedPage, dataMethods } from '../../rpc/services/data.ts';
 import { keyText } from '../core/call.ts';
 import { answered, type CallKind, type Target, type WireContext } from '../core/call-kind.ts';
 import { batched, owned, ownRpc, partInRegion, refusal } from '../core/wire.ts';
@@ -108,6 +108,23 @@ export const ADJUST: CallKind<AdjustArgs, Adjusted> = {
     undefined,
     ({ key, by, ttlMs }: AdjustArgs, context) => ({ context, key, by, ttlMs }),
     (reply) => reply,
+  ),
+};
+
+type CountArgs = Range & { readonly ts: bigint };
+
+export const COUNT: CallKind<CountArgs, CountedPage | undefined> = {
+  ...byRange('count'),
+  method: '/braid.data.v1/count',
+  isWrite: false,
+  ...batched(
+    'BraidCount',
+    undefined,
+    ({ range, ts }: CountArgs, context, regionRange) => {
+      const { start, end } = partInRegion(range, regionRange);
+      return { context, startKey: start, endKey: end, ts: String(ts) };
+    },
+    ({ page }) => page,
   ),
 };
 

@@ -187,3 +187,10 @@ export interface PeerInfo {
   readonly storeId: StoreId;
   readonly role: PeerRole;
 }
+
+/** The live entries of a range. */
+export interface CountResult {
+  readonly keys: number;
+  /** The length of their encoded keys and values. A key includes the prefix of its view. */
+  readonly bytes: number;
+}

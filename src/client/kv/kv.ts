@@ -24,6 +24,7 @@ import { type BatchWrite, type WriteResult, getMany, writeMany } from './batch.t
 import { argumentText } from '../core/argument-text.ts';
 import { type CallLimits, type ReadMode, keyText } from '../core/call.ts';
 import { type Codec, type KeyCodec, bytesCodec, encodeKey } from './codecs.ts';
+import { count } from './count.ts';
 import { HAS } from './data-calls.ts';
 import { deleteRange } from './delete-range.ts';
 import { DELETE, GET, PUT } from './raw-calls.ts';
@@ -45,6 +46,7 @@ import {
 import type {
   CompareAndSwapOptions,
   CompareAndSwapResult,
+  CountResult,
   DeleteByRevisionOptions,
   DeleteByRevisionResult,
   DeleteRangeOptions,
@@ -151,6 +153,7 @@ export class Braid<K = Uint8Array, V = Uint8Array> implements AsyncDisposable {
         'getMany',
         'has',
         'ttl',
+        'count',
         'put',
         'delete',
         'compareAndSwap',
@@ -611,6 +614,19 @@ export class Braid<K = Uint8Array, V = Uint8Array> implements AsyncDisposable {
         onProgress: options?.onProgress,
       });
       return needsRevision ? result : { regionsDone: result.regionsDone };
+    });
+  }
+
+  /**
+   * Counts the live entries of a range at the stores. Like a scan, it is not a snapshot, and the timeout applies to each page.
+   * @example
+   * await db.put('cart/1', 'tea');
+   * console.log(await db.count(prefix('cart/'))); // → { keys: 1, bytes: 9 }
+   */
+  count(range: KeyRange, options?: ReadOptions): Promise<CountResult> {
+    return this.#inSteps('count', () => {
+      requireNonEmptyRange(range, 'count');
+      return count(this.#core, rawRange(this.#view, range), () => this.#limits(options, 'count', READ_OPTIONS));
     });
   }
 

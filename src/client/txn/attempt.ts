@@ -4,7 +4,7 @@
  */
 import { compareBytes, copyBytes, EMPTY_BYTES, keyAfter } from '../../base/bytes.ts';
 import { KeyMap } from '../../base/key-map.ts';
-import { isBeforeEnd, type KeyRange, rangeContains, rangesOverlap } from '../../base/key-range.ts';
+import { isBeforeEnd, type KeyRange, rangeContains, rangesOverlap, subtractRange } from '../../base/key-range.ts';
 import type { Mutation } from '../../codec/txn-command.ts';
 import { TRANSACTION_BYTES_MAX } from '../../meta/txn.ts';
 import type { CallLimits } from '../core/call.ts';
@@ -17,6 +17,9 @@ import { Lifetime } from './lifetime.ts';
 import { TRANSACTION_KEYS_MAX } from './limits.ts';
 import type { Cursor, Source } from './reader.ts';
 import { type Page, type PageRequest, ReadsAt, switchOn } from './reads.ts';
+import { SCAN_ASK_MAX } from '../core/defaults.ts';
+import { countRanges, tallyOf } from '../kv/count.ts';
+import type { CountResult } from '../kv/kv-types.ts';
 
 /** How far a scan has been read. */
 interface ScanProgress {
@@ -31,6 +34,8 @@ export class Attempt implements Source {
   readonly #limits: CallLimits;
   readonly #hasRestarted: boolean;
   readonly #writes = new KeyMap<Mutation>();
+  /** The keys of these ranges are deleted, unless `#writes` has them. Open scans keep an earlier array. */
+  #deleted: readonly KeyRange[] = [];
   #writtenBytes = 0;
   readonly #readKeys = new KeyMap<Uint8Array>();
   readonly #scans: ScanProgress[] = [];
@@ -66,6 +71,10 @@ export class Attempt implements Source {
   /** An undefined `value` deletes the key. */
   write(key: Uint8Array, value: Uint8Array | undefined, ttlMs: number): void {
     this.lifetime.use();
+    this.#buffer(key, value, ttlMs);
+  }
+
+  #buffer(key: Uint8Array, value: Uint8Array | undefined, ttlMs: number): void {
     const replaced = this.#writes.get(key);
     const sizeBytes =
       this.#writtenBytes + (value?.length ?? 0) + (replaced === undefined ? key.length : -replaced.value.length);
@@ -92,9 +101,71 @@ export class Attempt implements Source {
     });
   }
 
+  deleteRange({ start, end }: KeyRange): void {
+    this.lifetime.use();
+    const range = { start: copyBytes(start), end: copyBytes(end) };
+    writesIn(this.#writes, range).forEach(({ key }) => this.#buffer(key, undefined, 0));
+    this.#deleted = [...this.#deleted, range];
+    this.#noteRangeRead(range);
+  }
+
+  get deletesRanges(): boolean {
+    return this.#deleted.length > 0;
+  }
+
+  /** Turns the deleted ranges into deletes of their keys. Call this after the function has ended. */
+  async findDeletedKeys(): Promise<void> {
+    const reads = await this.begin();
+    try {
+      for (const whole of this.#deleted) {
+        for (let range: KeyRange | undefined = whole; range !== undefined; ) {
+          const page: Page = await reads.page(
+            { range, limit: SCAN_ASK_MAX, reverse: false, keysOnly: true },
+            this.#limits,
+          );
+          page.entries
+            .filter(({ key }) => !this.#writes.has(key))
+            .forEach(({ key }) => this.#buffer(key, undefined, 0));
+          range = page.rest;
+        }
+      }
+    } catch (error) {
+      await this.#failRanges(error, this.#deleted);
+    }
+  }
+
+  #buffered(key: Uint8Array): Mutation | undefined {
+    return (
+      this.#writes.get(key) ??
+      (isInAny(this.#deleted, key) ? { op: 'delete', key, value: EMPTY_BYTES, ttlMs: 0, assertion: 'none' } : undefined)
+    );
+  }
+
+  /** The stores count what was there at the start. The buffered writes then replace the entries of their keys. */
+  async count(range: KeyRange): Promise<CountResult> {
+    this.lifetime.use();
+    const parts = this.#deleted.reduce((left, gone) => left.flatMap((part) => subtractRange(part, gone)), [range]);
+    const writes = writesIn(this.#writes, range);
+    const writtenKeys = writes.map(({ key }) => key).filter((key) => isInAny(parts, key));
+    this.#noteRangeRead(range);
+    this.lifetime.beginRead();
+    try {
+      const reads = await this.begin();
+      const stored = await countRanges(parts, (rest) => reads.count(rest, this.#limits));
+      const replaced = tallyOf((await reads.get(writtenKeys, this.#limits)).filter((entry) => entry !== undefined));
+      const added = tallyOf(writes.filter(({ op }) => op === 'put'));
+      this.firstExpiryMs = Math.min(this.firstExpiryMs, stored.firstExpiryMs);
+      return { keys: stored.keys - replaced.keys + added.keys, bytes: stored.bytes - replaced.bytes + added.bytes };
+    } catch (error) {
+      return await this.#failRanges(error, parts);
+    } finally {
+      this.lifetime.endRead();
+    }
+  }
+
   async get(keys: readonly Uint8Array[]): Promise<readonly (StoredEntry | undefined)[]> {
     this.lifetime.use();
-    const buffered = keys.map((key) => this.#writes.get(key));
+    const buffered = keys.map((key) => this.#buffered(key));
     const unwritten = keys.filter((_, i) => buffered[i] === undefined);
     let found: readonly (StoredEntry | undefined)[] = [];
     if (unwritten.length > 0) {
@@ -114,7 +185,7 @@ export class Attempt implements Source {
 
   async has(range: KeyRange): Promise<boolean> {
     this.lifetime.use();
-    const write = this.#writes.get(range.start);
+    const write = this.#buffered(range.start);
     if (write !== undefined) {
       return write.op === 'put';
     }
@@ -137,10 +208,11 @@ export class Attempt implements Source {
   open({ range, reverse, limit }: PageRequest): Cursor {
     this.lifetime.use();
     const writes = this.#writes.clone();
+    const deleted = this.#deleted;
     const progress: ScanProgress = { range, reverse, lastKey: undefined, isFinished: false };
     this.#scans.push(progress);
     return {
-      page: async (request) => withWrites(await this.#page(request, limit), request, writes),
+      page: async (request) => withWrites(await this.#page(request, limit), request, writes, deleted),
       handOut: (entry) => {
         this.lifetime.continueRead();
         if (this.lifetime.isRunning) {
@@ -161,11 +233,8 @@ export class Attempt implements Source {
     try {
       return await (await this.begin()).page(request, this.#limits);
     } catch (error) {
-      // Without this, the transaction would begin again once for every region. A scan with a limit may never leave its first one.
-      if (error instanceof TooEarlyError && (scanLimit === Infinity || this.#hasRestarted)) {
-        await switchOn(this.#core, request.range, () => this.#limits).catch((cause: unknown) => this.#failRead(cause));
-      }
-      return await this.#failRead(error);
+      // A scan with a limit may never leave its first region.
+      return await this.#failRanges(error, scanLimit === Infinity || this.#hasRestarted ? [request.range] : []);
     } finally {
       this.lifetime.endRead();
     }
@@ -218,6 +287,18 @@ export class Attempt implements Source {
     this.#noteExpiry(found);
   }
 
+  #noteRangeRead(range: KeyRange): void {
+    this.#scans.push({ range, reverse: false, lastKey: undefined, isFinished: true });
+  }
+
+  /** Switches on all regions of the ranges if one was plain. Otherwise the transaction would begin again once for each of them. */
+  async #failRanges(error: unknown, ranges: readonly KeyRange[]): Promise<never> {
+    for (const range of error instanceof TooEarlyError ? ranges : []) {
+      await switchOn(this.#core, range, () => this.#limits).catch((cause: unknown) => this.#failRead(cause));
+    }
+    return this.#failRead(error);
+  }
+
   #noteExpiry(found: StoredEntry | undefined): void {
     this.firstExpiryMs = Math.min(this.firstExpiryMs, found?.expireAtMs ?? Infinity);
   }
@@ -228,6 +309,20 @@ export class Attempt implements Source {
   }
 }
 
+const isInAny = (ranges: readonly KeyRange[], key: Uint8Array): boolean =>
+  ranges.some((range) => rangeContains(range, key));
+
+function writesIn(writes: KeyMap<Mutation>, { start, end }: KeyRange): Mutation[] {
+  const found: Mutation[] = [];
+  for (const [key, write] of writes.entriesFrom(start)) {
+    if (!isBeforeEnd(key, end)) {
+      break;
+    }
+    found.push(write);
+  }
+  return found;
+}
+
 /** A buffered value has no revision and no expiry before it is committed. */
 const entryOf = ({ op, key, value }: Mutation): StoredEntry | undefined =>
   op === 'delete'
@@ -235,18 +330,20 @@ const entryOf = ({ op, key, value }: Mutation): StoredEntry | undefined =>
     : { key: copyBytes(key), value: copyBytes(value), expireAtMs: undefined, revision: undefined };
 
 /** Applies the buffered writes to the part of the range that a page covers. */
-function withWrites(page: Page, { range, reverse }: PageRequest, writes: KeyMap<Mutation>): Page {
-  if (writes.size === 0) {
+function withWrites(
+  page: Page,
+  { range, reverse }: PageRequest,
+  writes: KeyMap<Mutation>,
+  deleted: readonly KeyRange[],
+): Page {
+  if (writes.size === 0 && deleted.length === 0) {
     return page;
   }
   const { rest } = page;
   const start = reverse && rest !== undefined ? rest.end : range.start;
   const end = !reverse && rest !== undefined ? rest.start : range.end;
-  const entries = page.entries.filter(({ key }) => !writes.has(key));
-  for (const [key, write] of writes.entriesFrom(start)) {
-    if (!isBeforeEnd(key, end)) {
-      break;
-    }
+  const entries = page.entries.filter(({ key }) => !writes.has(key) && !isInAny(deleted, key));
+  for (const write of writesIn(writes, { start, end })) {
     const entry = entryOf(write);
     if (entry !== undefined) {
       entries.push(entry);

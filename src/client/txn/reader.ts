@@ -7,7 +7,7 @@ import { requireCount, requireKnownOptions } from '../core/options.ts';
 import { requireFlag } from '../core/stray-fields.ts';
 import { refuseStrayFunctions } from '../core/stray-functions.ts';
 import { badEntryHandler, decodeEntry, decodeKey, decodeValue, detailed, type EntryCodecs } from '../kv/entry-codec.ts';
-import type { BadEntry, DetailedEntry, Input, KeyValue, WithDetails } from '../kv/kv-types.ts';
+import type { BadEntry, CountResult, DetailedEntry, Input, KeyValue, WithDetails } from '../kv/kv-types.ts';
 import { refusePromise, unconvertible } from '../kv/promises.ts';
 import { requireNonEmptyRange } from '../kv/ranges.ts';
 import type { StoredEntry } from '../kv/records.ts';
@@ -40,6 +40,7 @@ export interface Source {
   get(keys: readonly Uint8Array[]): Promise<readonly (StoredEntry | undefined)[]>;
   /** `range` holds one key. */
   has(range: KeyRange): Promise<boolean>;
+  count(range: KeyRange): Promise<CountResult>;
   open(scan: PageRequest): Cursor;
 }
 
@@ -114,7 +115,7 @@ export class ScanAt<T> implements AsyncIterable<T> {
 /** The reads of a transaction or a snapshot. They all see the data as of one moment. */
 export class Reader<K, V> {
   static {
-    refuseStrayFunctions(this.prototype, { awaited: ['get', 'getMany', 'has'], iterated: ['scan'] });
+    refuseStrayFunctions(this.prototype, { awaited: ['get', 'getMany', 'has', 'count'], iterated: ['scan'] });
   }
 
   readonly #source: Source;
@@ -165,6 +166,17 @@ export class Reader<K, V> {
   async #has(key: Input<K>): Promise<boolean> {
     const start = entryKey(this.#view, key);
     return this.#source.has({ start, end: keyAfter(start) });
+  }
+
+  /** Counts the entries of a range, without transferring them. */
+  count(range: KeyRange): Promise<CountResult> {
+    return guarded(this.#count(range));
+  }
+
+  async #count(range: KeyRange): Promise<CountResult> {
+    requireNonEmptyRange(range, 'count');
+    const { keys, bytes } = await this.#source.count(rawRange(this.#view, range));
+    return { keys, bytes };
   }
 
   /** Returns the entries of a range in key order. With `details`, each entry includes its revision and expiry. */

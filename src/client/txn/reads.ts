@@ -6,13 +6,14 @@ import { NO_REVISION, revisionBits } from '../../meta/revision.ts';
 import type { KeyError } from '../../meta/txn.ts';
 import { type CallLimits, keyText } from '../core/call.ts';
 import type { ClientCore } from '../core/client-core.ts';
-import { SCAN_PAGE_BYTES_TARGET } from '../core/defaults.ts';
+import { SCAN_PAGE_BYTES_TARGET, SCAN_PAGE_DEFAULT } from '../core/defaults.ts';
 import { DeadlineExceededError, EntryTooLargeError } from '../core/errors.ts';
 import type { StoredEntry } from '../kv/records.ts';
 import { ABOVE_ALL_KEYS } from '../kv/scan.ts';
 import { partAfter, type SendOptions, TxnCalls } from './calls.ts';
 import { errorOf } from './failures.ts';
 import { READ_LOCK_WAIT_MS } from './limits.ts';
+import { countAtStore, type CountStep, tallyOf } from '../kv/count.ts';
 
 export interface PageRequest {
   readonly range: KeyRange;
@@ -136,6 +137,19 @@ export class ReadsAt {
       }
       this.#requireWorthWaiting(obstacle, limits);
     }
+  }
+
+  /** Counts the first entries of a range. */
+  async count(range: KeyRange, limits: CallLimits): Promise<CountStep> {
+    const counted = await countAtStore(this.#core, range, this.ts, limits);
+    if (counted !== undefined) {
+      return counted;
+    }
+    const { entries, rest } = await this.page(
+      { range, limit: SCAN_PAGE_DEFAULT, reverse: false, keysOnly: false },
+      limits,
+    );
+    return { ...tallyOf(entries), rest };
   }
 
   #obstacleIn(response: TxnResponse<GetAt | ScanAt>): KeyError | undefined {

@@ -136,6 +136,9 @@ export class TransactionRun<R> {
     try {
       value = await this.#inTime(outsideWrites.call(run, () => this.#body(attempt)));
       await lifetime.settle(this.#core);
+      if (attempt.deletesRanges) {
+        await attempt.findDeletedKeys();
+      }
     } catch (error) {
       if (!attempt.mustRestart) {
         throw error;

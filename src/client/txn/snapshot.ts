@@ -12,6 +12,7 @@ import { type Cursor, Reader, type Source } from './reader.ts';
 import { type Page, type PageRequest, ReadsAt, switchOn } from './reads.ts';
 import type { ViewCodecs } from './transaction.ts';
 import { SafePointHold } from './safe-point-hold.ts';
+import { countRanges, type Tally } from '../kv/count.ts';
 
 export interface SnapshotOptions extends CallOptions {
   /** The keys that the snapshot can read. All of their regions become versioned. Default: all keys of the view. */
@@ -84,10 +85,20 @@ export class SnapshotSource implements Source {
   }
 
   page(request: PageRequest): Promise<Page> {
-    if (!this.#ranges.some((range) => rangeCovers(range, request.range))) {
-      throw this.#outside(`the range ${formatRange(request.range)}`);
-    }
+    this.#requireCovered(request.range);
     return this.#read('scan', (limits) => this.#reads.page(request, limits));
+  }
+
+  count(range: KeyRange): Promise<Tally> {
+    this.#requireCovered(range);
+    this.#core.requireOpen('count of a snapshot', undefined);
+    return countRanges([range], (rest) => this.#read('count', (limits) => this.#reads.count(rest, limits)));
+  }
+
+  #requireCovered(wanted: KeyRange): void {
+    if (!this.#ranges.some((range) => rangeCovers(range, wanted))) {
+      throw this.#outside(`the range ${formatRange(wanted)}`);
+    }
   }
 
   close(): Promise<void> {

@@ -7,9 +7,11 @@ import type { EntryCodecs } from '../kv/entry-codec.ts';
 import { ttlMsOf } from '../kv/exact-ttl.ts';
 import type { Input } from '../kv/kv-types.ts';
 import type { Braid } from '../kv/kv.ts';
-import { entryKey, rawValue } from '../kv/view.ts';
+import { entryKey, rawRange, rawValue } from '../kv/view.ts';
 import type { Attempt } from './attempt.ts';
 import { Reader } from './reader.ts';
+import type { KeyRange } from '../../base/key-range.ts';
+import { requireNonEmptyRange } from '../kv/ranges.ts';
 
 export interface TransactionOptions extends CallOptions {
   /** The timeout of all attempts together, in ms. Default: that of the view. */
@@ -62,6 +64,12 @@ export class Transaction<K = Uint8Array, V = Uint8Array> extends Reader<K, V> {
       });
     }
     this.#attempt.write(entryKey(this.#view, key), undefined, 0);
+  }
+
+  /** Buffers the deletion of a range until the commit. Each of its keys then counts towards the limits of the transaction. */
+  deleteRange(range: KeyRange): void {
+    requireNonEmptyRange(range, 'deleteRange');
+    this.#attempt.deleteRange(rawRange(this.#view, range));
   }
 
   /** Returns the same transaction with the prefix and codecs of another view of this connection. */

@@ -17,6 +17,8 @@ import {
 import {
   AdjustReply,
   AdjustRequest,
+  CountReply,
+  CountRequest,
   GetReply,
   GetRequest,
   LockReply,
@@ -64,6 +66,7 @@ export const COMMANDS: Commands = {
     request: generated(GetHealthFeedbackRequest),
     reply: generated(GetHealthFeedbackResponse),
   },
+  BraidCount: pointRow(248, CountRequest, CountReply),
   RawCompareAndSwap: pointRow(249, RawCASRequest, RawCASResponse),
   BraidTxn: { field: 250, request: braidTxnCall, reply: braidTxnReply },
   BraidWrite: pointRow(251, WriteRequest, WriteReply),

@@ -10,6 +10,7 @@ import { tikvMethods as m } from '../../rpc/services/tikv.ts';
 import type { Call, CallName } from './call.ts';
 import { capture, checkUnchanged, isLasting, partsOf } from './changes-calls.ts';
 import { NO_PAGE } from './changes-wire.ts';
+import { count } from './count-call.ts';
 import * as data from './data-calls.ts';
 import { abortOnly, NO_LOCK, textOnly, withErrorPair, withKeyError, withText } from './failures.ts';
 import { serveLock } from './lock-call.ts';
@@ -342,6 +343,7 @@ export const CALLS: { readonly [Name in CallName]: Call<Name> } = {
     failed: notWritten,
     run: data.deleteRange,
   },
+  BraidCount: { role: 'read', metric: 'data_scan', failed: textOnly, run: count },
   BraidVersions: {
     method: dataMethods.versions,
     role: 'read',

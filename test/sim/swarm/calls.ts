@@ -62,6 +62,12 @@ async function transaction(user: User, guard: TransactionOptions = {}): Promise<
     const ttl = user.ttl();
     const writes = rng.chance(0.2) ? [] : someWrites(user, ttl.ttlMs);
     attempt.writes.push(...writes);
+    if (writes.length > 0 && options.isolation !== 'snapshot' && rng.chance(0.15)) {
+      const { keys, range } = user.span();
+      const others = keys.filter((key) => writes.every((write) => write.key !== key));
+      tx.deleteRange(range);
+      attempt.writes.push(...others.map((key): Write => ({ key, type: 'delete' })));
+    }
     // Snapshot isolation checks only for writes, so a value that was read may have expired by the commit.
     attempt.reads.push(...(options.isolation === 'snapshot' ? [] : reads));
     for (const write of writes) {
@@ -109,6 +115,14 @@ export const CALLS: Readonly<Record<string, Call>> = {
       })
       .toArray();
     return scanned(keys.slice(Number('resume' in resume)), rows, options.limit);
+  }),
+  count: plainRead('count', async (user, db) => {
+    const { keys, range } = user.span();
+    const counted = (await db.count(range)).keys;
+    if (counted > keys.length) {
+      throw new WorldError('W3', `the count of ${keys.join()} was ${counted}`);
+    }
+    return counted % keys.length === 0 ? keys.map((key) => exists(key, counted > 0)) : [];
   }),
   ttl: plainRead('ttl', async (user, db) => {
     const { model } = user;

@@ -49,6 +49,16 @@ export const READS = {
     const key = user.key();
     return [exists(key, await source.has(key))];
   },
+  /** The model checks single keys, so a count is compared with a read of its keys at the same timestamp. */
+  async count(user: User, source: Source): Promise<Read[]> {
+    const { keys, range } = user.span();
+    const [counted, values] = await Promise.all([source.count(range), source.getMany(keys)]);
+    const entries = values.flatMap((value, i) => (value === undefined ? [] : [keys[i]! + value]));
+    if (counted.keys !== entries.length || counted.bytes !== entries.join('').length) {
+      throw new WorldError('W3', `the count of ${entries.join()} was ${JSON.stringify(counted)}`);
+    }
+    return keys.map((key, i) => holds(key, values[i]));
+  },
   async scan(user: User, source: Source): Promise<Read[]> {
     const { keys, range, options } = drawScan(user);
     return scanned(keys, await source.scan(range, options).toArray(), options.limit);

@@ -214,6 +214,7 @@ const TABLE: Readonly<Record<string, Row>> = {
 /** What only a process of its own can show, and the test that starts it. */
 const ELSEWHERE: Readonly<Record<string, readonly [file: string, proof: RegExp]>> = {
   __complete: ['test/unit/cli/ctl.test.ts', /'__complete'/],
+  count: ['test/integration/coordination.test.ts', /of DATA_MODES[\s\S]*'count'/],
   incr: ['test/integration/coordination.test.ts', /of DATA_MODES[\s\S]*'incr'/],
   touch: ['test/integration/coordination.test.ts', /of COMMON_MODES[\s\S]*'touch'/],
   lock: ['test/integration/coordination.test.ts', /describe\('braid lock'/],

@@ -24,7 +24,7 @@ export class RequestRefused extends Error {}
 
 export interface ScanView {
   /** Reads one bounded step of a range of user keys. Expired values are omitted. */
-  page(range: KeyRange, reverse: boolean, pairsMax: number): Promise<Page<KvPair>>;
+  page(range: KeyRange, reverse: boolean, pairsMax: number, mayCache?: boolean): Promise<Page<KvPair>>;
 }
 
 const pairOf = (key: Uint8Array, { value }: DataValue): KvPair => ({ key, value });
@@ -75,10 +75,10 @@ export class ScanViews {
     };
     const time = fixedTime(this.#options.cluster);
     const isVersioned = region.versioning !== undefined;
-    const page: ScanView['page'] = (range, reverse, pairsMax) => {
+    const page: ScanView['page'] = (range, reverse, pairsMax, mayCache = true) => {
       const limit = Math.min(SCAN_PAGE_PAIRS, pairsMax);
       // An existence check does not use the cache. Neither does a checksum, which must describe what is on the disk.
-      const isCacheable = pairsMax > 1 && Number.isFinite(pairsMax);
+      const isCacheable = mayCache && pairsMax > 1 && Number.isFinite(pairsMax);
       return access.readPage(
         context,
         call,

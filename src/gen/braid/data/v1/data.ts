@@ -171,6 +171,34 @@ export interface LockReply {
   isOtherData: boolean;
 }
 
+/** Counts the first page of a range that is in one region. It travels only in the batch stream, as `BraidCount`. */
+export interface CountRequest {
+  context?: Context | undefined;
+  startKey: Uint8Array;
+  endKey: Uint8Array;
+  /** The timestamp of a transaction or snapshot. With 0, the newest values are counted. */
+  ts: string;
+}
+
+export interface CountReply {
+  regionError?: Error | undefined;
+  error: string;
+  /** Absent if the read at `ts` has met a lock or another obstacle, which a scan reports. */
+  page?: CountedPage | undefined;
+}
+
+export interface CountedPage {
+  keys: number;
+  /** The lengths of the keys and their values. */
+  bytes: number;
+  /** Where the rest of the range begins. Empty if all of it was counted. */
+  resumeKey: Uint8Array;
+  /** When the first of the values expires, in Unix milliseconds; 0 = never. */
+  firstExpiryMs: number;
+  /** As in the reply to a transactional scan. */
+  checksCommitTime: boolean;
+}
+
 export interface DeletedPart {
   /** Where the rest of the range begins. Empty if all of it was deleted. */
   resumeKey: Uint8Array;
@@ -1458,6 +1486,243 @@ export const LockReply: MessageFns<LockReply> = {
             }
 
             message.isOtherData = reader.bool();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+};
+
+function createBaseCountRequest(): CountRequest {
+  return { context: undefined, startKey: new Uint8Array(0), endKey: new Uint8Array(0), ts: "0" };
+}
+
+export const CountRequest: MessageFns<CountRequest> = {
+  encode(message: CountRequest, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.context !== undefined) {
+      Context.encode(message.context, writer.uint32(10).fork()).join();
+    }
+    if (message.startKey.length !== 0) {
+      writer.uint32(18).bytes(message.startKey);
+    }
+    if (message.endKey.length !== 0) {
+      writer.uint32(26).bytes(message.endKey);
+    }
+    if (message.ts !== "0") {
+      writer.uint32(32).uint64(message.ts);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): CountRequest {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseCountRequest();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.context = Context.decode(reader, reader.uint32());
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.startKey = reader.bytes();
+            continue;
+          }
+          case 3: {
+            if (tag !== 26) {
+              break;
+            }
+
+            message.endKey = reader.bytes();
+            continue;
+          }
+          case 4: {
+            if (tag !== 32) {
+              break;
+            }
+
+            message.ts = reader.uint64().toString();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+};
+
+function createBaseCountReply(): CountReply {
+  return { regionError: undefined, error: "", page: undefined };
+}
+
+export const CountReply: MessageFns<CountReply> = {
+  encode(message: CountReply, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.regionError !== undefined) {
+      Error.encode(message.regionError, writer.uint32(10).fork()).join();
+    }
+    if (message.error !== "") {
+      writer.uint32(18).string(message.error);
+    }
+    if (message.page !== undefined) {
+      CountedPage.encode(message.page, writer.uint32(26).fork()).join();
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): CountReply {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseCountReply();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.regionError = Error.decode(reader, reader.uint32());
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.error = reader.string();
+            continue;
+          }
+          case 3: {
+            if (tag !== 26) {
+              break;
+            }
+
+            message.page = CountedPage.decode(reader, reader.uint32());
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+};
+
+function createBaseCountedPage(): CountedPage {
+  return { keys: 0, bytes: 0, resumeKey: new Uint8Array(0), firstExpiryMs: 0, checksCommitTime: false };
+}
+
+export const CountedPage: MessageFns<CountedPage> = {
+  encode(message: CountedPage, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.keys !== 0) {
+      writer.uint32(8).uint64(message.keys);
+    }
+    if (message.bytes !== 0) {
+      writer.uint32(16).uint64(message.bytes);
+    }
+    if (message.resumeKey.length !== 0) {
+      writer.uint32(26).bytes(message.resumeKey);
+    }
+    if (message.firstExpiryMs !== 0) {
+      writer.uint32(32).uint64(message.firstExpiryMs);
+    }
+    if (message.checksCommitTime !== false) {
+      writer.uint32(40).bool(message.checksCommitTime);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): CountedPage {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseCountedPage();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 8) {
+              break;
+            }
+
+            message.keys = longToNumber(reader.uint64());
+            continue;
+          }
+          case 2: {
+            if (tag !== 16) {
+              break;
+            }
+
+            message.bytes = longToNumber(reader.uint64());
+            continue;
+          }
+          case 3: {
+            if (tag !== 26) {
+              break;
+            }
+
+            message.resumeKey = reader.bytes();
+            continue;
+          }
+          case 4: {
+            if (tag !== 32) {
+              break;
+            }
+
+            message.firstExpiryMs = longToNumber(reader.uint64());
+            continue;
+          }
+          case 5: {
+            if (tag !== 40) {
+              break;
+            }
+
+            message.checksCommitTime = reader.bool();
             continue;
           }
         }

@@ -1,0 +1,90 @@
+/** Counts a range page by page. Each page begins where the last one ended, so splits and merges neither repeat nor skip a key. */
+import { copyBytes, keyAfter } from '../../base/bytes.ts';
+import { isEmptyRange, type KeyRange } from '../../base/key-range.ts';
+import type { CallLimits } from '../core/call.ts';
+import type { ClientCore } from '../core/client-core.ts';
+import { SCAN_PAGE_DEFAULT } from '../core/defaults.ts';
+import { partAfter } from '../txn/calls.ts';
+import { COUNT } from './data-calls.ts';
+import { orRaw } from './exact-ttl.ts';
+import type { CountResult } from './kv-types.ts';
+import { SCAN } from './raw-calls.ts';
+import type { StoredEntry } from './records.ts';
+
+export interface Tally extends CountResult {
+  /** When the first of the counted values expires, or Infinity. */
+  readonly firstExpiryMs: number;
+}
+
+export interface CountStep extends Tally {
+  readonly rest: KeyRange | undefined;
+}
+
+export const tallyOf = (entries: readonly (Pick<StoredEntry, 'key' | 'value'> & Partial<StoredEntry>)[]): Tally => ({
+  keys: entries.length,
+  bytes: entries.reduce((sum, { key, value }) => sum + key.length + value.length, 0),
+  firstExpiryMs: entries.reduce((first, { expireAtMs = Infinity }) => Math.min(first, expireAtMs), Infinity),
+});
+
+export async function countRanges(
+  ranges: readonly KeyRange[],
+  step: (rest: KeyRange) => Promise<CountStep>,
+): Promise<Tally> {
+  const sum = { ...tallyOf([]) };
+  for (const range of ranges) {
+    for (let rest: KeyRange | undefined = range; rest !== undefined && !isEmptyRange(rest); ) {
+      const page: CountStep = await step(rest);
+      sum.keys += page.keys;
+      sum.bytes += page.bytes;
+      sum.firstExpiryMs = Math.min(sum.firstExpiryMs, page.firstExpiryMs);
+      ({ rest } = page);
+    }
+  }
+  return sum;
+}
+
+/** Returns undefined if the page must be scanned instead, because the store is older or has met an obstacle. A `ts` of 0 means now. */
+export const countAtStore = (
+  core: ClientCore,
+  range: KeyRange,
+  ts: bigint,
+  limits: CallLimits,
+): Promise<CountStep | undefined> =>
+  orRaw(
+    () =>
+      core.run(COUNT, { range, ts }, limits, (page, { region }) => {
+        core.timestamps.areConvertedByStores ||= page?.checksCommitTime === true;
+        return (
+          page && {
+            ...page,
+            firstExpiryMs: page.firstExpiryMs || Infinity,
+            rest:
+              page.resumeKey.length === 0
+                ? partAfter(range, region.range)
+                : { start: copyBytes(page.resumeKey), end: range.end },
+          }
+        );
+      }),
+    () => Promise.resolve(undefined),
+  );
+
+const countByScan = (core: ClientCore, range: KeyRange, limits: CallLimits): Promise<CountStep> =>
+  core.run(
+    SCAN,
+    { range, limit: SCAN_PAGE_DEFAULT, keysOnly: false, reverse: false },
+    limits,
+    (entries, { region }) => {
+      const last = entries[SCAN_PAGE_DEFAULT - 1];
+      const rest = last === undefined ? partAfter(range, region.range) : { start: keyAfter(last[0]), end: range.end };
+      return { ...tallyOf(entries.map(([key, value]) => ({ key, value }))), rest };
+    },
+  );
+
+/** @param limits returns the limits of one page */
+export async function count(core: ClientCore, range: KeyRange, limits: () => CallLimits): Promise<CountResult> {
+  const { keys, bytes } = await countRanges(
+    [range],
+    async (rest) => (await countAtStore(core, rest, 0n, limits())) ?? countByScan(core, rest, limits()),
+  );
+  return { keys, bytes };
+}

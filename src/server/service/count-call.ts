@@ -1,0 +1,81 @@
+/** Counts one page of a range. It reads exactly what a scan would return, but sends only the sums. */
+import { EMPTY_BYTES } from '../../base/bytes.ts';
+import { intersectRanges, isEmptyRange, type KeyRange } from '../../base/key-range.ts';
+import { MIB } from '../../base/units.ts';
+import type { ScanAt } from '../../codec/txn-request.ts';
+import type { CountedPage } from '../../gen/braid/data/v1/data.ts';
+import type { Handler } from './call.ts';
+import { headerOf, NO_CONTEXT } from './request-context.ts';
+import type { ScanView } from './raw/scan-views.ts';
+import { failWith } from './wire-access.ts';
+
+const PAGE_KEYS = 4096;
+const PAGE_BYTES: number = 2 * MIB;
+
+const emptyPage = (): CountedPage => ({
+  keys: 0,
+  bytes: 0,
+  resumeKey: EMPTY_BYTES,
+  firstExpiryMs: 0,
+  checksCommitTime: false,
+});
+
+function add(page: CountedPage, key: Uint8Array, value: Uint8Array): void {
+  page.keys++;
+  page.bytes += key.length + value.length;
+}
+
+async function countNewest(view: ScanView, range: KeyRange | undefined): Promise<CountedPage> {
+  const page = emptyPage();
+  let rest = range;
+  for (let readBytes = 0; rest !== undefined && page.keys < PAGE_KEYS && readBytes < PAGE_BYTES; ) {
+    const read = await view.page(rest, false, PAGE_KEYS - page.keys, false);
+    read.entries.forEach(({ key, value }) => add(page, key, value));
+    readBytes += read.bytes;
+    ({ rest } = read);
+  }
+  return { ...page, resumeKey: rest?.start ?? EMPTY_BYTES };
+}
+
+export const count: Handler<'BraidCount'> = ({ access, views, txn }, request, call, respond, fail) => {
+  const { context = NO_CONTEXT, ts } = request;
+  const range = { start: request.startKey, end: request.endKey };
+  const answer = (page: CountedPage | undefined): void => respond({ error: '', page });
+  if (isEmptyRange(range)) {
+    return answer(emptyPage());
+  }
+  if (ts === '0') {
+    return access.read(context, call, { keys: [range.start] }, fail, (region) =>
+      views.use(context, call, region, fail, (view) => countNewest(view, intersectRanges(range, region.range)), answer),
+    );
+  }
+  const scan: ScanAt = {
+    type: 'scan',
+    ts: BigInt(ts),
+    range,
+    reverse: false,
+    limit: PAGE_KEYS,
+    maxBytes: PAGE_BYTES,
+    keysOnly: false,
+  };
+  void txn.run(headerOf(context, call.nowMs, call.timeoutMs), scan, { isStrict: true }).then((response) => {
+    if (response.type !== 'entries') {
+      return response.type === 'refused' ? failWith(response.error, fail) : answer(undefined);
+    }
+    const page = {
+      ...emptyPage(),
+      resumeKey: response.rest?.start ?? EMPTY_BYTES,
+      checksCommitTime: response.checksCommitTime === true,
+    };
+    for (const { key, found } of response.entries) {
+      if (found === undefined) {
+        return answer(page.keys === 0 ? undefined : { ...page, resumeKey: key });
+      }
+      add(page, key, found.value);
+      if (found.expireAtMs !== 0) {
+        page.firstExpiryMs = Math.min(page.firstExpiryMs || Infinity, found.expireAtMs);
+      }
+    }
+    return answer(page);
+  });
+};

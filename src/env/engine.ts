@@ -100,6 +100,19 @@ export interface WriteObserver {
   onSnapshot?(snapshot: EngineSnapshot): void;
 }
 
+/** Gets the total size of a read's values whenever the engine learns of more. It may throw {@link ReadRefusedError} to end the read. */
+export type AdmitRead = (bytes: number) => void;
+
+export class ReadRefusedError extends Error {
+  /** The size of the read, if it will never be accepted. */
+  readonly excessiveBytes: number | undefined;
+
+  constructor(excessiveBytes?: number) {
+    super('other reads are using the memory for replies (server.memory-budget)');
+    this.excessiveBytes = excessiveBytes;
+  }
+}
+
 export type EngineHealth = { readonly type: 'ok' } | { readonly type: 'poisoned'; readonly reason: string };
 
 export interface Engine {
@@ -114,7 +127,11 @@ export interface Engine {
   getSync(key: Uint8Array): Uint8Array | undefined;
   get(key: Uint8Array, snapshot?: EngineSnapshot): Promise<Uint8Array | undefined>;
   /** Reads as of the moment of the call; results in the order of `keys`. Without a snapshot user data may come from memory. */
-  getMany(keys: readonly Uint8Array[], snapshot?: EngineSnapshot): Promise<(Uint8Array | undefined)[]>;
+  getMany(
+    keys: readonly Uint8Array[],
+    snapshot?: EngineSnapshot,
+    admit?: AdmitRead,
+  ): Promise<(Uint8Array | undefined)[]>;
   /** One bounded page in key order, a consistent view of the moment of the call or of the snapshot. */
   scan(options: ScanOptions): Promise<ScanPage>;
   snapshot(): EngineSnapshot;

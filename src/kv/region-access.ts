@@ -13,14 +13,14 @@ import type { KeyRange } from '../base/key-range.ts';
 import type { WriteOp } from '../codec/command.ts';
 import { type DataValue, decodeDataValue, isExpired } from '../codec/data-value.ts';
 import type { RegionError } from '../codec/region-error.ts';
-import { CorruptionError, type Engine, type EngineSnapshot } from '../env/engine.ts';
+import { CorruptionError, type Engine, type EngineSnapshot, ReadRefusedError } from '../env/engine.ts';
 import type { Region } from '../meta/region.ts';
 import { revisionMs } from '../meta/revision.ts';
 import type { OpResult, RequestHeader } from '../region/messages.ts';
 import { isRefusedWithoutPd } from '../region/txn/release.ts';
 import { CLOCK_MARGIN_MS } from '../region/txn/write-time.ts';
 import { ReadBatcher } from '../storage/read-batcher.ts';
-import { readValuePage, readValues } from '../storage/values.ts';
+import { readValuePage } from '../storage/values.ts';
 import { rangeAfter, rangeThrough, readRows } from '../storage/versions.ts';
 import { type ExpiredValue, fixedTime, liveValue, NotNowError, type ReadTime } from './stored-value.ts';
 import type { Clock } from '../env/clock.ts';
@@ -28,6 +28,8 @@ import { whenPermitted } from './txn/permit.ts';
 import { hasLock, PlainReads } from './txn/plain-reads.ts';
 import { runCommand } from './txn/region-calls.ts';
 import type { TxnStore } from './txn/txn-backend.ts';
+import { regionId } from '../base/ids.ts';
+import type { ReadBudget } from '../storage/read-budget.ts';
 
 /** The part of the store that reads and writes need. */
 export interface KvBackend extends TxnStore {
@@ -40,6 +42,8 @@ export interface RegionAccessOptions {
   readonly engine: Engine;
   readonly clock: Clock;
   readonly backend: KvBackend;
+  /** Without it, reads may take any amount of memory. */
+  readonly readBudget?: ReadBudget | undefined;
   readonly cluster: ReadTime;
   /** Called when the disk has returned corrupt data. The store must stop serving it. */
   readonly onDamage: (error: CorruptionError) => void;
@@ -93,7 +97,7 @@ export class RegionAccess {
 
   constructor(options: RegionAccessOptions) {
     this.#options = options;
-    this.#batcher = new ReadBatcher(options.engine);
+    this.#batcher = new ReadBatcher(options.engine, options.readBudget);
     this.#versioned = new PlainReads(options, this.#batcher);
   }
 
@@ -105,7 +109,7 @@ export class RegionAccess {
     refused: (error: RegionError) => void,
     found: (values: Values) => void,
   ): void {
-    const { backend, engine, cluster } = this.#options;
+    const { backend, cluster } = this.#options;
     const failed = (failure: unknown): void => refused(this.errorOf(failure));
     const onStored = (stored: Stored, time = cluster): void =>
       this.#answerGet(header, keys, stored, time, failed, found);
@@ -125,7 +129,7 @@ export class RegionAccess {
             failure === undefined ? onStored([stored]) : failed(failure),
           );
         } else {
-          readValues(engine, keys).then(onStored, failed);
+          this.#batcher.readValues(keys).then(onStored, failed);
         }
       },
     });
@@ -290,6 +294,12 @@ export function readErrorOf(
 ): RegionError {
   if (failure instanceof NotNowError) {
     return failure.regionError;
+  }
+  if (failure instanceof ReadRefusedError) {
+    const { excessiveBytes, message } = failure;
+    return excessiveBytes === undefined
+      ? { type: 'server-is-busy', reason: message, backoffMs: 0 }
+      : { type: 'raft-entry-too-large', regionId: regionId(0), entrySizeBytes: excessiveBytes };
   }
   if (failure instanceof CorruptionError) {
     onDamage(failure);

@@ -16,6 +16,8 @@ export interface SystemMemory {
   readonly totalBytes: number;
   /** The limit of the container or service. Without one it is undefined, 0 or larger than the machine. */
   readonly limitBytes: number | undefined;
+  /** The number of processes that share the limit equally. Default: 1. */
+  readonly processes?: number | undefined;
 }
 
 export interface MemoryShares {
@@ -29,6 +31,8 @@ export interface MemoryShares {
   readonly expiryQueueBytes: number;
   /** Pages of changes that one client has not read yet. */
   readonly unreadChangesBytes: number;
+  /** Values that were read for clients and are not sent yet. */
+  readonly readBytes: number;
 }
 
 /** The queues gain nothing beyond their upper limits, so a larger budget goes to the caches and to the page cache. */
@@ -41,15 +45,16 @@ export function memoryShares(budgetBytes: number): MemoryShares {
     entryCacheBytes: share(16, 64 * MIB),
     replicationBytes: share(16, 64 * MIB),
     expiryQueueBytes: share(16, 32 * MIB),
+    readBytes: share(16, Infinity),
     unreadChangesBytes: share(32, 16 * MIB),
   };
 }
 
-function defaultBudget({ totalBytes, limitBytes = 0 }: SystemMemory): number {
+function defaultBudget({ totalBytes, limitBytes = 0, processes = 1 }: SystemMemory): number {
   const isLimited = limitBytes > 0 && limitBytes < totalBytes;
   return Math.max(
     MEMORY_BUDGET_BYTES_MIN,
-    isLimited ? limitBytes : Math.min(UNLIMITED_BUDGET_BYTES, Math.floor(totalBytes / 2)),
+    isLimited ? Math.floor(limitBytes / processes) : Math.min(UNLIMITED_BUDGET_BYTES, Math.floor(totalBytes / 2)),
   );
 }
 

@@ -29,6 +29,7 @@ import { TxnAccess } from '../kv/txn/txn-access.ts';
 import type { TxnServices } from '../region/txn/services.ts';
 import { CallRunner } from './service/call-runner.ts';
 import { StoreStreams } from './service/store-streams.ts';
+import { ReadBudget } from '../storage/read-budget.ts';
 
 /** The results of consistency checks do not survive a restart, so the first check runs as soon as leaders are elected. */
 const FIRST_CHECK_MS = 7_000;
@@ -91,6 +92,7 @@ export class StorePart implements LivingStore {
       engine,
       backend: store,
       cluster: store.cluster,
+      readBudget: new ReadBudget(memoryShares(config.server.memoryBudgetBytes).readBytes),
       enableTtl: config.storage.enableTtl,
       keySizeMaxBytes: config.raftstore.keySizeMaxBytes,
       onDamage: (error) => disk.failed(error.message, error),

@@ -5,7 +5,8 @@
  */
 import { assert } from '../base/assert.ts';
 import { dataKey } from '../engine/keyspace.ts';
-import type { Engine } from '../env/engine.ts';
+import { type Engine, ReadRefusedError } from '../env/engine.ts';
+import { ReadBudget } from './read-budget.ts';
 
 /** Called exactly once, with the stored bytes, with undefined for a missing key, or with the reason of a failure. */
 export type ReadDone = (stored: Uint8Array | undefined, failure: Error | undefined) => void;
@@ -13,13 +14,20 @@ export type ReadDone = (stored: Uint8Array | undefined, failure: Error | undefin
 /** The maximum number of keys per engine call. Larger batches are split so that one call does not occupy a thread for long. */
 export const READ_BATCH_KEYS_MAX = 256;
 
+/** After the budget has refused a batch, this many requests are read one by one, so that each is judged by its own size. */
+const SEPARATE_REQUESTS = 4096;
+
 export class ReadBatcher {
   readonly #engine: Engine;
+  readonly #budget: ReadBudget;
   #keys: Uint8Array[] = [];
   #done: ReadDone[] = [];
   #scheduled = false;
+  #requests = 0;
+  #separateLeft = 0;
 
-  constructor(engine: Engine) {
+  constructor(engine: Engine, budget: ReadBudget = new ReadBudget()) {
+    this.#budget = budget;
     this.#engine = engine;
   }
 
@@ -28,6 +36,11 @@ export class ReadBatcher {
     this.#keys.push(dataKey(key));
     this.#done.push(done);
     this.#flushSoon();
+  }
+
+  /** Reads the values of user keys as of the current turn, in an engine call of their own. */
+  readValues(keys: readonly Uint8Array[]): Promise<(Uint8Array | undefined)[]> {
+    return this.#budget.getMany(this.#engine, keys.map(dataKey), false);
   }
 
   /** Reads several stored keys in the same engine call, and therefore as of one moment. */
@@ -53,7 +66,9 @@ export class ReadBatcher {
   }
 
   #flushSoon(): void {
-    if (this.#keys.length >= READ_BATCH_KEYS_MAX) {
+    this.#requests++;
+    this.#separateLeft = Math.max(0, this.#separateLeft - 1);
+    if (this.#keys.length >= READ_BATCH_KEYS_MAX || this.#separateLeft > 0) {
       this.#flush();
     } else if (!this.#scheduled) {
       this.#scheduled = true;
@@ -65,6 +80,8 @@ export class ReadBatcher {
   }
 
   #flush(): void {
+    const isCombined = this.#requests > 1;
+    this.#requests = 0;
     if (this.#keys.length === 0) {
       return;
     }
@@ -72,7 +89,7 @@ export class ReadBatcher {
     const done = this.#done;
     this.#keys = [];
     this.#done = [];
-    this.#engine.getMany(keys).then(
+    this.#budget.getMany(this.#engine, keys, isCombined).then(
       (values) => {
         assert(values.length === done.length, 'the engine answers every key', {
           keys: done.length,
@@ -84,6 +101,9 @@ export class ReadBatcher {
       },
       (cause: unknown) => {
         const failure = cause instanceof Error ? cause : new Error(String(cause));
+        if (failure instanceof ReadRefusedError) {
+          this.#separateLeft = SEPARATE_REQUESTS;
+        }
         for (const each of done) {
           each(undefined, failure);
         }

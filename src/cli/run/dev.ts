@@ -191,7 +191,7 @@ function checkPodNames(names: readonly string[]): void {
   }
 }
 
-function startStoreMember(app: App, dataDir: string, record: DevRecord, n: number, reservedId?: number): Member {
+function startStoreMember(app: App, dataDir: string, record: DevRecord, n: number, stores: number, reservedId?: number): Member {
   const { portBase, podNames } = record;
   const name = `store ${podName(podNames, n)}`;
   return new Member({
@@ -204,6 +204,8 @@ function startStoreMember(app: App, dataDir: string, record: DevRecord, n: numbe
       ...['--data-dir', join(dataDir, `store-${n}`)],
       ...['--labels', `name=${podName(podNames, n)}`],
       ...['--config', join(dataDir, 'store.toml')],
+      // One share is left to PD and this process.
+      ...['--memory-shares', String(stores + 1)],
       ...memberTlsFlags(dataDir, record),
       ...['--log-file', join(dataDir, 'log', `store-${n}.log`)],
       ...(reservedId === undefined ? [] : ['--reserved-id', String(reservedId)]),
@@ -384,7 +386,7 @@ async function runCluster(app: App, flags: DevFlags): Promise<ExitCode> {
         return [];
       }
       const startStore = async (n: number): Promise<RunningStore> => {
-        const member = startStoreMember(app, dataDir, now, n, ids[n - 1]);
+        const member = startStoreMember(app, dataDir, now, n, numbers.length, ids[n - 1]);
         stores.push(member);
         const id = await waitReady(member, dataDir);
         if (id === undefined) {
@@ -527,7 +529,7 @@ async function addStore(app: App, flags: DevFlags): Promise<ExitCode> {
   }
   await requireFree(storeAddress(portBase, n), portBase);
   await requireFree(statusAddress(portBase, n), portBase);
-  const member = startStoreMember(app, dataDir, record, n);
+  const member = startStoreMember(app, dataDir, record, n, n);
   const stops = new StopRequests(app.io.signal, () => member.hangUp());
   const stop = stops.next();
   try {

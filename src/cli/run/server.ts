@@ -6,7 +6,7 @@ import { memoryShares, withMemoryBudget } from '../../server/memory-budget.ts';
 import type { StoreProcess } from '../../server/store-process.ts';
 import type { AppError } from '../../base/app-error.ts';
 import type { App } from '../command.ts';
-import { flag, count } from '../common-options.ts';
+import { count, flag, positive } from '../common-options.ts';
 import { packageVersion } from '../package-version.ts';
 import { type ExitCode, EXIT_DONE, EXIT_FAILURE } from '../exit-code.ts';
 import { announceReady, announceRemoved, StopRequests } from './control.ts';
@@ -27,6 +27,7 @@ interface ServerFlags {
   readonly reservedId?: number;
   readonly logLevel?: string;
   readonly logFile?: string;
+  readonly memoryShares?: number;
   readonly set: readonly string[];
 }
 
@@ -49,7 +50,10 @@ export function registerServer(program: Command, app: App): void {
     .addOption(
       new Option('--reserved-id <id>', 'id that "braid dev" has reserved for a new store')
         .argParser(count(1, Number.MAX_SAFE_INTEGER))
-        .hideHelp(),
+        .hideHelp(),).addOption(
+      flag('--memory-shares <count>', 'number of processes that share the memory limit of the container (1)').argParser(
+        positive,
+      ),
     );
   for (const option of [...TLS_FLAGS(), ...LOG_FLAGS()]) {
     command.addOption(option);
@@ -83,7 +87,11 @@ async function runServer(app: App, flags: ServerFlags): Promise<ExitCode> {
     },
   });
   const { origins } = loaded;
-  const config = withMemoryBudget(loaded, { totalBytes: totalmem(), limitBytes: process.constrainedMemory() });
+  const config = withMemoryBudget(loaded, {
+    totalBytes: totalmem(),
+    limitBytes: process.constrainedMemory(),
+    processes: flags.memoryShares,
+  });
   const { createRealProcess, credentialsOf } = await import('./real-process.ts');
   credentialsOf(config.tls);
   // Only now: a mistake in the configuration is reported by the process the user started.

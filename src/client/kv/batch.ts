@@ -22,6 +22,8 @@ export interface BatchWrite {
   readonly ttlMs: number;
 }
 
+const PARTS_OF_LARGE_READ = 16;
+
 type Put = BatchWrite & { readonly value: Uint8Array };
 
 /** One key of a batch. `at` lists the positions in the caller's array that have this key. */
@@ -110,20 +112,32 @@ export async function getMany(
 ): Promise<(Uint8Array | undefined)[]> {
   const values = new Array<Uint8Array | undefined>(keys.length).fill(undefined);
   let failure: { readonly error: unknown } | undefined;
+  const send = (items: readonly Item<Uint8Array>[]): Promise<void> =>
+    core
+      .run(BATCH_GET, { keys: items.map((item) => item.key) }, limits, (entries) => {
+        for (const [item, value] of matchEntries(items, entries)) {
+          item.at.forEach((position, n) => {
+            // The caller owns the returned bytes, so two positions never share a buffer.
+            values[position] = n === 0 ? value : new Uint8Array(value);
+          });
+        }
+      })
+      .catch(async (error: unknown) => {
+        if (!(error instanceof EntryTooLargeError) || items.length === 1) {
+          throw error;
+        }
+        // The store has no memory for this many values in one reply.
+        const size = Math.ceil(items.length / PARTS_OF_LARGE_READ);
+        for (let at = 0; at < items.length; at += size) {
+          await send(items.slice(at, at + size));
+        }
+      });
   await runGroups(
     {
       core,
       limits,
       fit: (items) => Math.min(items.length, BATCH_KEYS_MAX),
-      send: (items) =>
-        core.run(BATCH_GET, { keys: items.map((item) => item.key) }, limits, (entries) => {
-          for (const [item, value] of matchEntries(items, entries)) {
-            item.at.forEach((position, n) => {
-              // The caller owns the returned bytes, so two positions never share a buffer.
-              values[position] = n === 0 ? value : new Uint8Array(value);
-            });
-          }
-        }),
+      send,
       onError: (_, error) => {
         failure ??= { error };
       },

@@ -16,6 +16,7 @@ import { RegroupSignal } from '../core/request-router.ts';
 import { refusal } from '../core/wire.ts';
 import { TRANSACTION_LEVEL, versionOfLevel } from '../../meta/feature-level.ts';
 import { isLockExpired, type LockInfo } from '../../meta/txn.ts';
+import { KeyWindow } from './key-window.ts';
 
 export const UPGRADE_HINT: string = `transactions need braid ${versionOfLevel(TRANSACTION_LEVEL)} or later: upgrade all stores and PD`;
 
@@ -237,6 +238,7 @@ export class TxnCalls {
       failure ??= { error };
     };
     const inFlightMax = grouping.isInOrder === true ? 1 : BATCH_GROUPS_MAX;
+    const window = items.length > BATCH_KEYS_MAX ? new KeyWindow(core.env.clock) : undefined;
     try {
       for (let from = 0; from < items.length && !(failure !== undefined && grouping.isInOrder === true); ) {
         const first = keyOf(items[from] as Item);
@@ -251,14 +253,13 @@ export class TxnCalls {
         }
         const group = to - from === items.length ? items : items.slice(from, to);
         from = to;
-        running.push(
-          grouping
-            .send(group)
-            .catch((error: unknown) =>
-              error instanceof RegroupSignal ? this.inGroups(group, grouping, limits).catch(fail) : fail(error),
-            ),
-        );
-        if (running.length >= inFlightMax) {
+        const sent = grouping
+          .send(group)
+          .catch((error: unknown) =>
+            error instanceof RegroupSignal ? this.inGroups(group, grouping, limits).catch(fail) : fail(error),
+          );
+        running.push(window?.track(group.length, sent) ?? sent);
+        while (running.length >= inFlightMax || window?.isFull === true) {
           await running.shift();
         }
       }

@@ -26,6 +26,8 @@ import {
   type WriteFigures,
   type WriteObserver,
   type WriteOrder,
+  type AdmitRead,
+  ReadRefusedError,
 } from '../../env/engine.ts';
 import { corruption, keyForNativeCall, unseal } from '../checksum.ts';
 import { EngineGate } from '../engine-gate.ts';
@@ -75,7 +77,7 @@ export class LevelEngine implements Engine {
 
   constructor(opened: OpenedDatabase, limits: Limits, blockCacheBytes: number) {
     this.#cached = new CachedReads(
-      (keys) => this.#values(keys, undefined),
+      (keys, admit) => this.#values(keys, undefined, admit),
       (range, reverse) =>
         this.#read(async () => (await this.#page(range, { ...ONE_KEY, reverse }, undefined)).entries[0]?.[0]),
       blockCacheBytes,
@@ -123,14 +125,19 @@ export class LevelEngine implements Engine {
     return (await this.#lookUp([key], snapshot, false))[0];
   }
 
-  getMany(keys: readonly Uint8Array[], snapshot?: EngineSnapshot): Promise<(Uint8Array | undefined)[]> {
-    return this.#lookUp(keys, snapshot, snapshot === undefined);
+  getMany(
+    keys: readonly Uint8Array[],
+    snapshot?: EngineSnapshot,
+    admit?: AdmitRead,
+  ): Promise<(Uint8Array | undefined)[]> {
+    return this.#lookUp(keys, snapshot, snapshot === undefined, admit);
   }
 
   #lookUp(
     keys: readonly Uint8Array[],
     snapshot: EngineSnapshot | undefined,
     isCacheable: boolean,
+    admit?: AdmitRead,
   ): Promise<(Uint8Array | undefined)[]> {
     return this.#read(async () => {
       if (keys.length === 0) {
@@ -138,9 +145,9 @@ export class LevelEngine implements Engine {
       }
       const options = readOptions(snapshot);
       try {
-        return await (isCacheable ? this.#cached.values(keys) : this.#values(keys, options));
+        return await (isCacheable ? this.#cached.values(keys, admit) : this.#values(keys, options, admit));
       } catch (error) {
-        throw readError(keys[0] as Uint8Array, error);
+        throw error instanceof ReadRefusedError ? error : readError(keys[0] as Uint8Array, error);
       }
     }, snapshot);
   }
@@ -148,6 +155,7 @@ export class LevelEngine implements Engine {
   async #values(
     keys: readonly Uint8Array[],
     options: NativeReadOptions | undefined,
+    admit?: AdmitRead,
   ): Promise<(Uint8Array | undefined)[]> {
     const { journal } = this.#writer;
     const newer = keys.map((key) => journal?.read(key));
@@ -164,6 +172,7 @@ export class LevelEngine implements Engine {
       }
     });
     if (pointers.length > 0) {
+      admit?.(pointers.reduce((sum, { length }) => sum + length, 0));
       (await this.#watched(this.#readers.readMany(pointers))).forEach(
         (bytes, i) => (sealed[places[i] as number] = bytes),
       );

@@ -21,6 +21,7 @@ import {
   type WriteBatch,
   type WriteFigures,
   type WriteObserver,
+  type AdmitRead,
 } from '../../env/engine.ts';
 import { corruption, seal, unseal } from '../checksum.ts';
 import { EngineGate } from '../engine-gate.ts';
@@ -183,10 +184,20 @@ class LmdbEngine implements Engine {
     return this.#find(key, readOptions(snapshot));
   }
 
-  async getMany(keys: readonly Uint8Array[], snapshot?: EngineSnapshot): Promise<(Uint8Array | undefined)[]> {
+  async getMany(
+    keys: readonly Uint8Array[],
+    snapshot?: EngineSnapshot,
+    admit?: AdmitRead,
+  ): Promise<(Uint8Array | undefined)[]> {
     this.#gate.check();
     const options = readOptions(snapshot);
-    return keys.map((key) => this.#find(key, options));
+    let bytes = 0;
+    return keys.map((key) => {
+      const value = this.#find(key, options);
+      bytes += value?.length ?? 0;
+      admit?.(bytes);
+      return value;
+    });
   }
 
   #find(key: Uint8Array, options: { transaction?: NativeView }): Uint8Array | undefined {

@@ -90,7 +90,7 @@ export class TxnAccess implements TxnBackend {
 
   constructor(options: TxnAccessOptions) {
     this.#options = options;
-    this.#batcher = new ReadBatcher(options.engine);
+    this.#batcher = new ReadBatcher(options.engine, options.readBudget);
     this.#pessimistic = new PessimisticWaits(options);
   }
 

@@ -10,6 +10,7 @@ import type { AdminRequest, ReadRequest, RequestHeader, WriteRequest } from '../
 import type { LockWaits } from '../../region/txn/lock-waits.ts';
 import type { TxnServices } from '../../region/txn/services.ts';
 import type { ScannedRow } from '../../region/split/load-watch.ts';
+import type { ReadBudget } from '../../storage/read-budget.ts';
 
 export type { LockResolver } from '../../region/txn/services.ts';
 
@@ -51,6 +52,8 @@ export interface TxnAccessOptions {
   readonly clock: Clock;
   readonly backend: TxnStore;
   readonly cluster: Pick<ClusterView, 'nowMs' | 'passedMs' | 'awaitsTime' | 'featureLevel'>;
+  /** Without it, reads may take any amount of memory. */
+  readonly readBudget?: ReadBudget | undefined;
   readonly enableTtl: boolean;
   readonly keySizeMaxBytes: number;
   /** Called for every request that is not refused with a region error, so that its outcome can be counted. */

@@ -4,7 +4,7 @@
  */
 import { KIB, MIB } from '../../base/units.ts';
 import { decodeBatchRequest, encodeBatchResponse, replyBytes } from '../../codec/batch-commands.ts';
-import type { Clock } from '../../env/clock.ts';
+import type { Clock, TimerId } from '../../env/clock.ts';
 import { type ByteStream, type CallerRole, RpcStatus } from '../../env/net.ts';
 import type { Context, HealthFeedback } from '../../gen/kvrpcpb.ts';
 import type {
@@ -17,6 +17,7 @@ import type { Reply } from '../../codec/batch/commands.ts';
 import type { Requests } from './call.ts';
 import type { CallRunner } from './call-runner.ts';
 import { CALLS } from './calls.ts';
+import type { ReadBudget, Share } from '../../storage/read-budget.ts';
 
 /** Commands per reply message, as TiKV does. */
 export const REPLIES_PER_MESSAGE_MAX = 128;
@@ -26,6 +27,8 @@ const MESSAGE_BYTES_TARGET: number = 96 * KIB;
 const UNANSWERED_MAX = 131_072;
 /** A client that does not read its replies is cut off at this many waiting bytes. */
 const UNREAD_BYTES_MAX: number = 256 * MIB;
+/** The replies of a client that reads nothing for this long stop counting, so that it cannot block the large reads of others. */
+const STUCK_MS = 3_000;
 /** About the memory that a reply takes, apart from its keys and values. */
 const SMALL_BYTES = 64;
 
@@ -51,6 +54,9 @@ export class BatchCommandsStream {
   /** Replies counted in `#waitingBytes`, which grows only while the client does not read. */
   #counted = 0;
   #waitingBytes = 0;
+  readonly #unsent: Share = { bytes: 0 };
+  /** The budget towards which the unsent replies count, and the timer that ends this. */
+  #blocked: { readonly timer: TimerId; readonly budget: ReadBudget } | undefined;
   #isOver = false;
   /** The cluster that the commands of this stream are for, or `0` while none has named one. */
   #clusterId = '0';
@@ -64,11 +70,13 @@ export class BatchCommandsStream {
     stream.onMessage = (message) => this.#onMessage(message);
     stream.onDrain = () => {
       this.#isBlocked = false;
+      this.#releaseBudget();
       this.#flush();
     };
     stream.onHalfClose = () => this.end();
     stream.onEnd = () => {
       this.#isOver = true;
+      this.#releaseBudget();
       this.#ids = [];
       this.#replies = [];
       this.#onEnd(this);
@@ -154,11 +162,7 @@ export class BatchCommandsStream {
       return;
     }
     if (this.#isBlocked) {
-      // What waits here counts: the stream below takes nothing more, so its own buffer stays small.
-      for (; this.#counted < this.#replies.length; this.#counted++) {
-        this.#waitingBytes += sizeOf((this.#replies[this.#counted] as BatchCommandsResponse_Response).cmd);
-      }
-      if (this.#waitingBytes + this.#stream.bufferedBytes > UNREAD_BYTES_MAX) {
+      if (this.#countUnsent() > UNREAD_BYTES_MAX) {
         this.#stream.cancel(RpcStatus.RESOURCE_EXHAUSTED, 'the client does not read its replies');
       }
       return;
@@ -183,7 +187,33 @@ export class BatchCommandsStream {
     this.#unanswered -= at;
     this.#ids = at === length ? [] : this.#ids.slice(at);
     this.#replies = at === length ? [] : this.#replies.slice(at);
+    const budget = this.#isBlocked && !this.#isOver ? this.#options.calls().readBudget : undefined;
+    if (budget !== undefined) {
+      this.#blocked = {
+        budget,
+        timer: this.#options.clock.setTimer(STUCK_MS, () => this.#releaseBudget(), 'stream-stuck'),
+      };
+      this.#countUnsent();
+    }
     this.#endIfDone();
+  }
+
+  /** The replies that wait here count too, because the stream below takes nothing more while it is blocked. */
+  #countUnsent(): number {
+    for (; this.#counted < this.#replies.length; this.#counted++) {
+      this.#waitingBytes += sizeOf((this.#replies[this.#counted] as BatchCommandsResponse_Response).cmd);
+    }
+    const bytes = this.#waitingBytes + this.#stream.bufferedBytes;
+    this.#blocked?.budget.resize(this.#unsent, bytes);
+    return bytes;
+  }
+
+  #releaseBudget(): void {
+    if (this.#blocked !== undefined) {
+      this.#options.clock.clearTimer(this.#blocked.timer);
+      this.#blocked.budget.resize(this.#unsent, 0);
+      this.#blocked = undefined;
+    }
   }
 
   #endOfMessage(from: number): number {

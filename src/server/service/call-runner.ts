@@ -38,6 +38,10 @@ export class CallRunner {
     };
   }
 
+  get readBudget(): KvOptions['readBudget'] {
+    return this.#store.readBudget;
+  }
+
   /**
    * Answers exactly once, possibly before it returns.
    * @param deny reports that the caller lacks a role, for a transport that has a status. Otherwise the reply says so.

@@ -1,6 +1,6 @@
 /** Clients' reads of user data: from memory as far as it has them, else from the database, and then kept. */
 import { FULL_RANGE, type KeyRange } from '../../../base/key-range.ts';
-import type { Emptied, ScanPage } from '../../../env/engine.ts';
+import type { AdmitRead, Emptied, ScanPage } from '../../../env/engine.ts';
 import { familyOf } from '../../families.ts';
 import { dataRange } from '../../keyspace.ts';
 import { EmptyRanges, type FirstKey } from './empty-ranges.ts';
@@ -15,7 +15,7 @@ const POINT_CACHE_SHARE = 1 / 8;
 type Values = (Uint8Array | undefined)[];
 
 /** Reads the database as of the moment of the call. */
-type Source = (keys: readonly Uint8Array[]) => Promise<Values>;
+type Source = (keys: readonly Uint8Array[], admit?: AdmitRead) => Promise<Values>;
 
 export class CachedReads {
   readonly empty: EmptyRanges = new EmptyRanges();
@@ -70,11 +70,11 @@ export class CachedReads {
   }
 
   /** As of the moment of the call. What memory has was not written since, so it fits whatever the database shows now. */
-  async values(keys: readonly Uint8Array[]): Promise<Values> {
+  async values(keys: readonly Uint8Array[], admit?: AdmitRead): Promise<Values> {
     const values = keys.map((key) => this.#points.read(key));
     if (values.includes(UNKNOWN)) {
       const { mark } = this;
-      const found = await this.#source(keys.filter((_, i) => values[i] === UNKNOWN));
+      const found = await this.#source(keys.filter((_, i) => values[i] === UNKNOWN), admit);
       for (let i = 0, next = 0; i < keys.length; i++) {
         if (values[i] === UNKNOWN) {
           const key = keys[i] as Uint8Array;

@@ -112,6 +112,7 @@ async function pairsOf(works: readonly ScanWork[], view: ScanView): Promise<KvPa
         pairs.push(keyOnly ? { key: pair.key, value: EMPTY_BYTES } : pair);
         bytes += pair.key.length + (keyOnly ? 0 : pair.value.length);
       }
+      view.claim(bytes);
       if (bytes > SCAN_REPLY_BYTES_MAX) {
         throw new RequestRefused(`the scan has more than ${SCAN_REPLY_BYTES_MAX} bytes of pairs; use a smaller limit`);
       }

@@ -10,6 +10,7 @@ import type { Page } from '../../../kv/region-access.ts';
 import type { CallInfo, Fail, WireAccess } from '../wire-access.ts';
 import type { Region } from '../../../meta/region.ts';
 import { fixedTime, type ReadTime } from '../../../kv/stored-value.ts';
+import type { ReadBudget } from '../../../storage/read-budget.ts';
 
 /** Scans, checksums and batch scans that read at a time; each holds a view of the engine. */
 export const SCANS_RUNNING_MAX = 512;
@@ -18,11 +19,15 @@ const SCANS_PER_TURN = 8;
 /** Pairs and bytes of one engine page; bounds the work between two turns of the event loop. */
 const SCAN_PAGE_PAIRS = 1024;
 const SCAN_PAGE_BYTES: number = 1 * MIB;
+/** The usual pages of the SDK are smaller. Refusing one would only waste what has been read. */
+const SMALL_REPLY_BYTES: number = 4 * MIB;
 
 /** A request that is refused whatever region it meets; the text goes to `error`. */
 export class RequestRefused extends Error {}
 
 export interface ScanView {
+  /** Reports the size of the reply so far. It throws if the store has no memory for it now. */
+  claim(bytes: number): void;
   /** Reads one bounded step of a range of user keys. Expired values are omitted. */
   page(range: KeyRange, reverse: boolean, pairsMax: number, mayCache?: boolean): Promise<Page<KvPair>>;
 }
@@ -34,6 +39,7 @@ export interface ScanViewsOptions {
   readonly engine: Engine;
   readonly access: WireAccess;
   readonly cluster: ReadTime;
+  readonly readBudget?: ReadBudget | undefined;
 }
 
 export class ScanViews {
@@ -55,7 +61,7 @@ export class ScanViews {
     work: (view: ScanView) => Promise<T>,
     done: (result: T) => void,
   ): void {
-    const { engine, access } = this.#options;
+    const { engine, access, readBudget } = this.#options;
     if (this.#scansRunning >= SCANS_RUNNING_MAX) {
       const reason = `${SCANS_RUNNING_MAX} scans are running`;
       fail(toWireRegionError({ type: 'server-is-busy', reason, backoffMs: 0 }), '');
@@ -69,7 +75,10 @@ export class ScanViews {
       return;
     }
     this.#scansRunning++;
+    const share = { bytes: 0 };
+    const claim = (bytes: number): void => (bytes > SMALL_REPLY_BYTES ? readBudget?.claim(share, bytes) : undefined);
     const release = (): void => {
+      readBudget?.resize(share, 0);
       this.#scansRunning--;
       snapshot.close();
     };
@@ -98,7 +107,7 @@ export class ScanViews {
     };
     this.#inTurn(
       () =>
-        void work({ page }).then(
+        void work({ page, claim }).then(
           (result) => {
             release();
             done(result);

@@ -1,0 +1,52 @@
+/**
+ * Limits the bytes of the values that a store has read for its clients and not yet sent. A large read is refused while the others
+ * use up the budget, and its client tries again. So nothing queues here, and a small read is never refused.
+ */
+import { KIB } from '../base/units.ts';
+import { type Engine, ReadRefusedError } from '../env/engine.ts';
+
+const SMALL_READ_BYTES: number = 64 * KIB;
+/** One read of several keys may take this many budgets. */
+const BUDGETS_PER_READ = 4;
+
+/** The part of the budget that one read or one stream uses. Its owner must resize it to 0 in the end. */
+export interface Share {
+  bytes: number;
+}
+
+export class ReadBudget {
+  readonly #bytesMax: number;
+  #usedBytes = 0;
+
+  constructor(bytesMax: number = Infinity) {
+    this.#bytesMax = bytesMax;
+  }
+
+  resize(share: Share, bytes: number): void {
+    this.#usedBytes += bytes - share.bytes;
+    share.bytes = bytes;
+  }
+
+  /** Only the other shares count, so a large read has the same chance as a smaller one. @throws ReadRefusedError */
+  claim(share: Share, bytes: number): void {
+    if (bytes > SMALL_READ_BYTES && this.#usedBytes - share.bytes >= this.#bytesMax) {
+      throw new ReadRefusedError();
+    }
+    this.resize(share, bytes);
+  }
+
+  /** Reads stored keys as of this turn. @param isCombined whether they belong to several requests, which can also be read one by one */
+  async getMany(engine: Engine, keys: readonly Uint8Array[], isCombined: boolean): Promise<(Uint8Array | undefined)[]> {
+    const share = { bytes: 0 };
+    try {
+      return await engine.getMany(keys, undefined, (bytes) => {
+        if (bytes > this.#bytesMax * (isCombined ? 1 : BUDGETS_PER_READ)) {
+          throw new ReadRefusedError(isCombined ? undefined : bytes);
+        }
+        this.claim(share, bytes);
+      });
+    } finally {
+      this.resize(share, 0);
+    }
+  }
+}

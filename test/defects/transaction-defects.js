@@ -186,8 +186,8 @@ const ROWS_OF_DEFECTS = [
     'absent-keys-are-not-noted',
     SDK_TEST,
     'src/client/txn/attempt.ts',
-    'this.#readKeys.set(key, key);',
-    'if (found !== undefined) this.#readKeys.set(key, key);',
+    'this.#readKeys.set(key, revisionOf(found));',
+    'if (found !== undefined) this.#readKeys.set(key, revisionOf(found));',
   ],
 
   // Regions.

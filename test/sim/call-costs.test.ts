@@ -59,3 +59,21 @@ test('a count has the live entries of all regions, and in a transaction its own 
     ]);
     expect(await snapshot.count(range('b', 'z'))).toEqual({ keys: 5, bytes: 10 });
   }));
+
+test('gets in plain regions restart a transaction only if something that it has read has changed', () => {
+  const keys = ['b', 'c', 'd', 'e', 'f', 'g', 'h'];
+  return CalmCluster.run(keys, async (calm) => {
+    const db = viewOf(calm);
+    let runs = 0;
+    const seen = await db.transaction(async (tx) => {
+      runs++;
+      const values = await Promise.all([tx.get('a'), tx.has('b')]);
+      await (runs === 1 ? db.writeMany(['a', 'c'].map((key) => ({ type: 'put', key, value: '1' }))) : undefined);
+      for (const key of keys.slice(1)) {
+        values.push(await tx.get(key));
+      }
+      return values.slice(0, 3);
+    });
+    expect([runs, seen]).toEqual([2, ['1', false, '1']]);
+  });
+});

@@ -21,6 +21,11 @@ import { SCAN_ASK_MAX } from '../core/defaults.ts';
 import { countRanges, tallyOf } from '../kv/count.ts';
 import type { CountResult } from '../kv/kv-types.ts';
 
+type Found = readonly (StoredEntry | undefined)[];
+
+/** Returns 0 for a value that has no revision, and -1 for an absent key. */
+const revisionOf = (found: StoredEntry | undefined): bigint => (found === undefined ? -1n : (found.revision ?? 0n));
+
 /** How far a scan has been read. */
 interface ScanProgress {
   readonly range: KeyRange;
@@ -37,7 +42,8 @@ export class Attempt implements Source {
   /** The keys of these ranges are deleted, unless `#writes` has them. Open scans keep an earlier array. */
   #deleted: readonly KeyRange[] = [];
   #writtenBytes = 0;
-  readonly #readKeys = new KeyMap<Uint8Array>();
+  /** The revision that each key had. */
+  readonly #readKeys = new KeyMap<bigint>();
   readonly #scans: ScanProgress[] = [];
   #reads: Promise<ReadsAt> | undefined;
   readonly lifetime: Lifetime = new Lifetime();
@@ -163,21 +169,13 @@ export class Attempt implements Source {
     }
   }
 
-  async get(keys: readonly Uint8Array[]): Promise<readonly (StoredEntry | undefined)[]> {
+  async get(keys: readonly Uint8Array[]): Promise<Found> {
     this.lifetime.use();
     const buffered = keys.map((key) => this.#buffered(key));
     const unwritten = keys.filter((_, i) => buffered[i] === undefined);
-    let found: readonly (StoredEntry | undefined)[] = [];
+    let found: Found = [];
     if (unwritten.length > 0) {
-      this.lifetime.beginRead();
-      try {
-        found = await (await this.begin()).get(unwritten, this.#limits);
-      } catch (error) {
-        return await this.#failRead(error);
-      } finally {
-        this.lifetime.endRead();
-      }
-      unwritten.forEach((key, i) => this.#noteRead(key, found[i]));
+      found = await this.#readKeysWith(unwritten, (reads) => reads.get(unwritten, this.#limits));
     }
     let next = 0;
     return buffered.map((write) => (write === undefined ? found[next++] : entryOf(write)));
@@ -189,19 +187,63 @@ export class Attempt implements Source {
     if (write !== undefined) {
       return write.op === 'put';
     }
+    const request = { range, limit: 1, reverse: false, keysOnly: true };
+    return (
+      (await this.#readKeysWith([range.start], async (reads) => (await reads.page(request, this.#limits)).entries))
+        .length > 0
+    );
+  }
+
+  /** A read counts only if the start timestamp has not moved while it was in flight. */
+  async #readKeysWith(keys: readonly Uint8Array[], read: (reads: ReadsAt) => Promise<Found>): Promise<Found> {
     this.lifetime.beginRead();
     try {
-      const { entries } = await (await this.begin()).page(
-        { range, limit: 1, reverse: false, keysOnly: true },
-        this.#limits,
-      );
-      this.#noteRead(range.start, entries[0]);
-      return entries.length > 0;
-    } catch (error) {
-      return await this.#failRead(error);
+      for (;;) {
+        const begun = this.begin();
+        try {
+          const found = await read(await begun);
+          if (begun === this.#reads) {
+            keys.forEach((key, i) => this.#noteRead(key, found[i]));
+            return found;
+          }
+        } catch (error) {
+          if (!(error instanceof TooEarlyError) || !this.#mayMoveStart()) {
+            return await this.#failRead(error);
+          }
+          this.#reads = begun === this.#reads ? this.#moveStart(begun) : this.#reads;
+        }
+      }
     } finally {
       this.lifetime.endRead();
     }
+  }
+
+  #mayMoveStart(): boolean {
+    return this.lifetime.isRunning && !this.mustRestart && this.#scans.length === 0;
+  }
+
+  /**
+   * A region that has just become versioned can be read only at a later timestamp. If every key read so far is the same there, the
+   * attempt might as well have begun then, and continues. Otherwise it keeps its timestamp and must restart.
+   */
+  async #moveStart(before: Promise<ReadsAt>): Promise<ReadsAt> {
+    const startedMs = this.#core.env.clock.monoMs();
+    const seen = [...this.#readKeys.entries()];
+    try {
+      const reads = new ReadsAt(this.#core, await this.#core.timestamps.take(this.#limits));
+      const found = await reads.get(
+        seen.map(([key]) => key),
+        this.#limits,
+      );
+      if (seen.every(([, revision], i) => revision === revisionOf(found[i]))) {
+        this.startedMs = startedMs;
+        return reads;
+      }
+    } catch {
+      // The next attempt reports the failure if it lasts.
+    }
+    this.mustRestart = true;
+    return before;
   }
 
   /** The scan sees the writes that were buffered before it began, so a loop that writes into its own range ends. */
@@ -243,7 +285,7 @@ export class Attempt implements Source {
   /** Whether the commit would fail if another writer made this write now. */
   conflictsWith({ key, end }: Write, isSerializable: boolean): boolean {
     const range = { start: key, end: end ?? keyAfter(key) };
-    const isIn = (keys: KeyMap<Mutation> | KeyMap<Uint8Array>): boolean => {
+    const isIn = (keys: KeyMap<Mutation> | KeyMap<bigint>): boolean => {
       const [first] = keys.entriesFrom(key);
       return first !== undefined && rangeContains(range, first[0]);
     };
@@ -264,7 +306,7 @@ export class Attempt implements Source {
 
   /** Returns the keys that were read and not written, in key order. The prewrite checks the others. */
   keysOnlyRead(): Uint8Array[] {
-    return [...this.#readKeys.values()].filter((key) => !this.#writes.has(key));
+    return [...this.#readKeys.entries()].map(([key]) => key).filter((key) => !this.#writes.has(key));
   }
 
   /** Returns what each scan has shown: its range up to the last key that it handed out, or all of it if it ended. */
@@ -283,7 +325,7 @@ export class Attempt implements Source {
       // The function has returned without this value, so its writes do not depend on it.
       return;
     }
-    this.#readKeys.set(key, key);
+    this.#readKeys.set(key, revisionOf(found));
     this.#noteExpiry(found);
   }
 

@@ -77,3 +77,40 @@ test('gets in plain regions restart a transaction only if something that it has 
     expect([runs, seen]).toEqual([2, ['1', false, '1']]);
   });
 });
+
+test.each([
+  ['a', 'b'],
+  ['a', 'x'],
+  ['x', 'a'],
+])('a slow transaction that copies the hot key %s to %s commits after a few conflicts', (hot, copy) =>
+  CalmCluster.run(['m'], async (calm) => {
+    const db = viewOf(calm);
+    const done = new AbortController();
+    const writer = calm.until(() => db.increment(hot).then(() => done.signal.aborted));
+    const { attempts, value } = await db.transaction(
+      async (tx) => {
+        const seen = await tx.get(hot);
+        await calm.sleep(300);
+        tx.put(copy, seen ?? '');
+        return [seen, await db.get(hot)];
+      },
+      { details: true, timeoutMs: 20_000 },
+    );
+    done.abort();
+    await writer;
+    expect([attempts, value[1], await db.get(copy)]).toEqual([4, value[0], value[0]]);
+  }),
+);
+
+test('a transaction gives up its locks if its function waits for a write to their keys', () =>
+  CalmCluster.run(['m'], async ({ db }) => {
+    const lost = db.transaction(
+      async (tx) => {
+        await tx.get('a');
+        await db.put('a', 'outside');
+        tx.put('a', 'inside');
+      },
+      { attemptsMax: 9, timeoutMs: 20_000 },
+    );
+    await expect(lost).rejects.toMatchObject({ code: 'Conflict', details: { key: 'a' } });
+  }));

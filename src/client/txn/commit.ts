@@ -45,6 +45,8 @@ export interface CommitPlan {
   readonly firstExpiryMs: number;
   /** An earlier attempt had a conflict. */
   readonly isContended: boolean;
+  /** For a transaction with pessimistic locks: the timestamp of its reads. */
+  readonly forUpdateTs?: bigint;
   /**
    * Throws if the transaction must not commit. It runs when the keys are locked and C is taken, so whatever happens after a
    * successful check is ordered after the transaction.
@@ -344,6 +346,7 @@ export class Commit {
       secondaries: NO_KEYS,
       maxCommitTs: isOnePhase ? this.#maxCommitTs : 0n,
       reads,
+      ...(this.#plan.forUpdateTs !== undefined && { forUpdateTs: this.#plan.forUpdateTs }),
     };
   }
 
@@ -419,6 +422,9 @@ function outcomeOf({ errors }: TxnFailure): CommitOutcome {
     case 'too-early':
       return { type: 'too-early' };
     default:
+      if (error.type === 'abort' && error.code === 'lock-lost') {
+        return ROLLED_BACK;
+      }
       throw errorOf(error);
   }
 }

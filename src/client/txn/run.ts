@@ -18,10 +18,11 @@ import {
 } from '../core/errors.ts';
 import type { Turn } from '../core/key-set-turns.ts';
 import type { Footprint, FunctionRun, Origin, Suspicion } from '../core/outside-writes.ts';
-import type { BatchWrite, WriteResult } from '../kv/batch.ts';
+import { type BatchWrite, itemsOf, type WriteResult } from '../kv/batch.ts';
 import { Attempt } from './attempt.ts';
 import { Commit, type CommitOutcome, type Conflict } from './commit.ts';
 import { safePointOf } from './safe-point-hold.ts';
+import { Reservation } from './reservation.ts';
 
 export interface RunOptions {
   readonly limits: CallLimits;
@@ -36,7 +37,7 @@ export interface TransactionResult<R> {
   readonly value: R;
   /** 1 plus the number of conflicts. */
   readonly attempts: number;
-  /** The timestamp as of which the transaction read. It is undefined if the transaction neither read nor wrote. */
+  /** The timestamp at which the last attempt began. It is undefined if the transaction neither read nor wrote. */
   readonly startTs: bigint | undefined;
   /** The timestamp of its writes, or undefined if it wrote nothing. Timestamps must not be compared with revisions. */
   readonly commitTs: bigint | undefined;
@@ -54,6 +55,16 @@ const TURN_KEYS_MAX = 64;
 const FUNCTION_GRACE_MS = 100;
 /** An attempt that took less is not compared with the safe point, which saves a call to PD at the first use of a region. */
 const LONG_ATTEMPT_MS = 5000;
+
+/** A transaction reserves its keys once conflicts have cost it this many attempts and this much time, or a share of its timeout. */
+const RESERVE_AFTER = { conflicts: 3, ms: 250, share: 1 / 4 } as const;
+/** A transaction with more keys reserves only those of its conflicts. */
+const RESERVED_KEYS_MAX = 4096;
+/** Reserved keys are held for twice the shortest run of the function, and this much longer. */
+const HOLD_MARGIN_MS = 250;
+const HOLD_MS_MAX = 10_000;
+/** A function that outlasts this many reservations gets no more. */
+const OVERRUNS_MAX = 2;
 
 const PAUSE_BASE_MS = 8;
 const PAUSE_MS_MAX = 500;
@@ -82,6 +93,11 @@ export class TransactionRun<R> {
   #hasRestarted = false;
   #lastConflict: Conflict | undefined;
   #turn: Turn | undefined;
+  readonly #contested: Uint8Array[] = [];
+  #firstLossMs = Infinity;
+  #shortestRunMs = Infinity;
+  #reservation: Reservation | undefined;
+  #overruns = 0;
 
   constructor(core: ClientCore, options: RunOptions, body: (attempt: Attempt) => R | Promise<R>) {
     this.#core = core;
@@ -120,11 +136,15 @@ export class TransactionRun<R> {
           }
         } finally {
           core.outsideWrites.end(run);
+          this.#overruns += Number(this.#reservation?.isReleased === true);
+          this.#reservation?.release();
+          this.#reservation = undefined;
         }
         await result.wait();
         this.#requireTime();
       }
     } finally {
+      this.#reservation?.release();
       this.#turn?.leave();
     }
   }
@@ -132,6 +152,8 @@ export class TransactionRun<R> {
   async #try(attempt: Attempt, run: FunctionRun): Promise<TransactionResult<R> | Retry> {
     const { outsideWrites } = this.#core;
     const { lifetime } = attempt;
+    const { clock } = this.#core.env;
+    const calledMs = clock.monoMs();
     let value: R | undefined;
     try {
       value = await this.#inTime(outsideWrites.call(run, () => this.#body(attempt)));
@@ -167,11 +189,15 @@ export class TransactionRun<R> {
       this.#noteConflict({ type: 'conflict', reason: 'locked', key: wanted });
       return { wait: () => this.#takeTurn(mutations, wanted) };
     }
-    const { ts: startTs } = await attempt.begin();
+    const { ts: readTs } = await attempt.begin();
+    const reservation = this.#reservation?.isReleased === false ? this.#reservation : undefined;
+    const startTs = reservation?.startTs ?? readTs;
+    this.#shortestRunMs = Math.min(this.#shortestRunMs, clock.monoMs() - calledMs);
     lifetime.requireNoLateUse(false);
-    const outcome = await this.#commit(attempt, startTs, mutations);
+    const outcome = await this.#commit(attempt, readTs, mutations, reservation);
     lifetime.requireNoLateUse(outcome.type === 'committed');
     if (outcome.type === 'committed') {
+      this.#reservation = undefined;
       outsideWrites.note(this.#origin, mutations);
       return { value: value as R, attempts: this.#attempts, startTs, commitTs: outcome.commitTs };
     }
@@ -179,7 +205,33 @@ export class TransactionRun<R> {
       return { wait: () => this.#restartAfter(attempt) };
     }
     this.#noteConflict(outcome);
-    return { wait: () => this.#pause().then(() => this.#takeTurn(mutations, outcome.key)) };
+    this.#firstLossMs = Math.min(this.#firstLossMs, calledMs);
+    return { wait: () => this.#afterConflict(attempt, mutations, outcome.key) };
+  }
+
+  async #afterConflict(attempt: Attempt, mutations: readonly Mutation[], key: Uint8Array | undefined): Promise<void> {
+    const conflicts = key === undefined ? 0 : this.#contested.push(key);
+    await this.#pause();
+    const lostMs = this.#core.env.clock.monoMs() - this.#firstLossMs;
+    await this.#takeTurn(mutations, key);
+    const isStarving =
+      (conflicts >= RESERVE_AFTER.conflicts && lostMs >= RESERVE_AFTER.ms) ||
+      (conflicts > 0 && lostMs >= RESERVE_AFTER.share * this.#limits.timeoutMs);
+    const holdMs = Math.ceil(2 * this.#shortestRunMs) + HOLD_MARGIN_MS;
+    if (isStarving && holdMs <= HOLD_MS_MAX && this.#overruns < OVERRUNS_MAX) {
+      this.#requireTime();
+      const used = [
+        ...mutations.map((write) => write.key),
+        ...(this.#options.isSerializable ? attempt.keysOnlyRead() : []),
+      ];
+      const keys = itemsOf([...this.#contested, ...(used.length <= RESERVED_KEYS_MAX ? used : [])], (one) => one);
+      this.#reservation = await Reservation.take(
+        this.#core,
+        keys.map((item) => item.key),
+        holdMs,
+        this.#limits,
+      );
+    }
   }
 
   /** The function may wait for anything, so the deadline, the signal and the end of the client stop the wait for it. */
@@ -228,7 +280,12 @@ export class TransactionRun<R> {
     }
   }
 
-  async #commit(attempt: Attempt, startTs: bigint, mutations: readonly Mutation[]): Promise<CommitOutcome> {
+  async #commit(
+    attempt: Attempt,
+    startTs: bigint,
+    mutations: readonly Mutation[],
+    reservation: Reservation | undefined,
+  ): Promise<CommitOutcome> {
     const { isSerializable, guard } = this.#options;
     const plan = {
       startTs,
@@ -246,7 +303,15 @@ export class TransactionRun<R> {
       firstExpiryMs: attempt.firstExpiryMs,
       isContended: this.#lastConflict !== undefined || this.#options.attemptsMax === 1,
     };
-    return new Commit(this.#core, plan, this.#limits).run();
+    const reserved = reservation && {
+      ...plan,
+      startTs: reservation.startTs,
+      startedMs: reservation.startedMs,
+      forUpdateTs: startTs,
+      mutations: reservation.guard(mutations),
+      readKeys: plan.readKeys.filter((key) => !reservation.has(key)),
+    };
+    return new Commit(this.#core, reserved ?? plan, this.#limits).run();
   }
 
   /** A newcomer must not overtake the transactions that wait for their turn, or they could starve. It joins them instead. */

@@ -79,6 +79,22 @@ describe('on a cluster with three members', () => {
     expect(boundaries(plain.region)).toBe('6d-');
   });
 
+  test('every member serves a timestamp stream that is meant for the leader', async () => {
+    for (const address of cluster.txnPd) {
+      const channel = net.dial(address);
+      const stream = openStream(channel, pdMethods.tso, { metadata: { 'pd-forwarded-host': `http://${leader()}` } });
+      const counts: number[] = [];
+      await new Promise((resolve) => {
+        stream.onMessage = ({ count }) => void counts.push(count);
+        stream.onEnd = resolve;
+        [1, 2].forEach((count) => stream.send({ count, dcLocation: '' }));
+        stream.end();
+      });
+      channel.close();
+      expect(counts).toEqual([1, 2]);
+    }
+  });
+
   test('a client on the wrong port is told the right one', async () => {
     const main = cluster.pd[leaderIndex()] as string;
     await expect(ask(leader(), pdMethods.getRegion, { regionKey: utf8('m') })).rejects.toThrow(`must use ${main}`);

@@ -11,7 +11,7 @@ import { type KeyFormat, PLAIN_KEYS } from './key-format.ts';
 import type { Refusal, RefusalCode } from '../../pd/schedule/verdict.ts';
 
 /** Metadata key with which clients ask for a call to be answered by a certain member. */
-const FORWARDED_HOST = 'pd-forwarded-host';
+export const FORWARDED_HOST = 'pd-forwarded-host';
 
 /** Characters of the reason for a change. */
 const REASON_CHARS_MAX = 512;

@@ -34,12 +34,13 @@ import { callOptions } from '../../support/call-options.ts';
 
 type Command = NonNullable<BatchCommandsRequest_Request['cmd']>;
 
+let store: KvFixture;
 let table: ServiceTable;
 let asked: TxnRequest[];
 let answer: TxnResponse | RegionRefusal;
 
 beforeEach(async () => {
-  const store = await KvFixture.open();
+  store = await KvFixture.open();
   asked = [];
   answer = { type: 'entries', entries: [], rest: undefined };
   const run = async (_: unknown, request: TxnRequest) => {
@@ -181,4 +182,18 @@ describe('encoded keys', () => {
     '616263000000000001',
     '6162630000000000fa6162630000000000fa',
   ])('%s is none', (hex) => expect(decodeKey(Buffer.from(hex, 'hex'))).toBeUndefined());
+});
+
+test('a scan below the safe point is refused only after client-go has read the safe point again', async () => {
+  answer = { type: 'failed', errors: [{ type: 'abort', code: 'too-old', message: 'too old' }] };
+  const { path, request, reply } = tikvMethods.kvScan;
+  const scan = request.encode({ ...request.decode(utf8('')), context: wireMessage(ReadContext, context()), limit: 1 });
+  const sentMs = store.clock.monoMs();
+  const answered = table.unary.get(path)!(scan, { peer: '', metadata: {}, timeoutMs: undefined }).then((bytes) => [
+    reply.decode(bytes).error?.abort,
+    store.clock.monoMs() - sentMs,
+  ]);
+  await drainMicrotasks();
+  store.clock.advance(11_000);
+  expect(await store.clock.settle(answered)).toEqual(['too old', 11_000]);
 });

@@ -29,6 +29,7 @@ import { addTimestampCalls } from '../tso-stream.ts';
 import { addEtcdCalls, refuseEtcdCalls } from './etcd-calls.ts';
 import { addGcStateCalls } from './gc-state-calls.ts';
 import { MemberPorts } from './member-ports.ts';
+import { withTsoProxy } from '../tso-proxy.ts';
 
 /** What braid's SDK, command line and stores call themselves in their requests. */
 const BRAID_COMPONENT = 'braidkv';
@@ -113,8 +114,11 @@ export class TxnPort {
   }
 
   async #listen(address: string, { advertiseAddress }: TxnPortConfig): Promise<void> {
-    const { env, config, pages, mainAddress } = this.#options;
-    const table = this.#front.table(this.#alwaysServed());
+    const { env, config, pages, mainAddress, view, member } = this.#options;
+    const table = withTsoProxy(this.#front.table(this.#alwaysServed()), env.net, () => {
+      const { leader } = view();
+      return leader?.id === member()?.id ? undefined : leader?.address;
+    });
     this.#health.announce(table);
     this.#health.isServing = true;
     try {

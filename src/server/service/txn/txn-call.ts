@@ -9,6 +9,12 @@ import type { Call, CallName, Replies, Requests } from '../call.ts';
 import { headerOf, NO_CONTEXT } from '../request-context.ts';
 import { abortsOf, toWireKeyError } from './key-errors.ts';
 
+/**
+ * client-go reads the safe point every ten seconds, and compares a scan with it before it looks at the reply. A refusal that arrives
+ * after that becomes its `ErrGCTooEarly`, on which programs such as JuiceFS continue at a new timestamp.
+ */
+const TOO_OLD_SCAN_DELAY_MS = 11_000;
+
 /** One call in progress. Its handler must answer exactly once, through `ask`, `respond`, `refuse` or `fail`. */
 export interface Exchange<Reply> {
   readonly access: WireAccess;
@@ -42,7 +48,7 @@ export const txnCall = <Name extends CallName>(
   failed: (regionError, error, wire) =>
     failed(regionError && encodeErrorBoundaries(regionError), abortsOf(error), wire),
   isWithheld: isUndetermined,
-  run: ({ access, txn }, wire, call, respond, fail) =>
+  run: ({ access, txn, clock }, wire, call, respond, fail) =>
     handler(wire, {
       access,
       call,
@@ -54,7 +60,16 @@ export const txnCall = <Name extends CallName>(
         void txn.run(header, request, options).then((response: TxnResponse | RegionRefusal) => {
           if (response.type === 'failed') {
             const errors = response.errors.map((error) => toWireKeyError(error, request));
-            respond(failed(undefined, errors, wire));
+            const answer = (): void => respond(failed(undefined, errors, wire));
+            if (
+              request.type === 'scan' &&
+              response.errors.some((error) => error.type === 'abort' && error.code === 'too-old')
+            ) {
+              const leftMs = header.deadlineMonoMs - clock.monoMs();
+              clock.setTimer(Math.max(0, Math.min(TOO_OLD_SCAN_DELAY_MS, 0.75 * leftMs)), answer, 'too-old-scan');
+            } else {
+              answer();
+            }
           } else if (response.type === 'refused') {
             failWith(response.error, fail);
           } else {

@@ -5,7 +5,6 @@
 import { EMPTY_BYTES, toLatin1 } from '../../base/bytes.ts';
 import type { PessimisticLock, TxnFailure, TxnResult } from '../../codec/txn-command.ts';
 import type { KeyState } from '../../codec/txn-records.ts';
-import { sleep } from '../../env/clock.ts';
 import { type LockInfo, type LockWait, WAIT_REPORT_MS } from '../../meta/txn.ts';
 import type { RequestHeader } from '../../region/messages.ts';
 import { conflict, failed } from '../../region/txn/commands/command.ts';
@@ -13,16 +12,23 @@ import { readStates } from '../../storage/versions.ts';
 import { whenPermitted } from './permit.ts';
 import { ageMsOf, runTimed } from './expiry.ts';
 import type { TxnAccessOptions } from './txn-backend.ts';
+import { lockInfoOf } from '../../storage/versions.ts';
 
 /** Most waits are shorter than this, and are never reported. */
 const FIRST_REPORT_MS = 20;
-/** The oldest transaction gets this much time to take a released key before the others try. */
+/** The oldest transaction gets this much time to take a released key before the next one tries. */
 const HEAD_START_MS = 20;
+
+interface Waiter {
+  readonly startTs: bigint;
+  /** Makes it read the key again. */
+  wake?: (mayContinue: true) => void;
+}
 
 export class PessimisticWaits {
   readonly #options: TxnAccessOptions;
-  /** The waits for each key. */
-  readonly #waits = new Map<string, Set<LockWait>>();
+  /** The waiters of each key, oldest transaction first. A release wakes only the first, so the others cost no read and no log entry. */
+  readonly #lines = new Map<string, Waiter[]>();
 
   constructor(options: TxnAccessOptions) {
     this.#options = options;
@@ -54,26 +60,38 @@ export class PessimisticWaits {
     }
   }
 
-  /** Returns the state of the key once the lock is gone. */
-  async #wait(header: RequestHeader, wait: LockWait, lock: LockInfo, untilMs: number): Promise<KeyState | TxnFailure> {
+  /** Returns the state of the key once it is free and this transaction has its turn. Until then, the wait follows each new holder. */
+  async #wait(header: RequestHeader, wait: LockWait, met: LockInfo, untilMs: number): Promise<KeyState | TxnFailure> {
     const { backend, clock } = this.#options;
     const name = toLatin1(wait.key);
-    const rivals = (this.#waits.get(name) ?? new Set<LockWait>()).add(wait);
-    const reports = new WaitReports(backend.txn, wait);
-    this.#waits.set(name, rivals);
+    const line = this.#lines.get(name) ?? [];
+    const self: Waiter = { startTs: wait.waiter };
+    line.splice(line.findLastIndex(({ startTs }) => startTs <= self.startTs) + 1, 0, self);
+    this.#lines.set(name, line);
+    let lock = met;
+    let reports = new WaitReports(backend.txn, wait);
+    const onRelease = (): boolean => {
+      reports.end();
+      return line[0] === self;
+    };
     try {
       for (let round = 0; clock.monoMs() < untilMs; round++) {
-        const isOldest = [...rivals].every(({ waiter }) => waiter >= wait.waiter);
         const pauseMs = Math.min(round === 0 ? FIRST_REPORT_MS : WAIT_REPORT_MS, untilMs - clock.monoMs());
         // The wait begins before the key is read, so that no release falls between the two.
-        const woken = backend.locks.awaitRelease(wait.key, Math.max(0, pauseMs));
+        const woken = new Promise<boolean>((resolve) => {
+          self.wake = resolve;
+          void backend.locks.awaitRelease(wait.key, Math.max(0, pauseMs), onRelease).then(resolve);
+        });
         const state = await this.#stateOf(header, wait.key);
-        if (state.lock?.startTs !== wait.holder) {
-          reports.end();
-          await (isOldest ? undefined : sleep(clock, HEAD_START_MS, 'lock-wait'));
+        if (state.lock === undefined ? line[0] === self : state.lock.startTs === self.startTs) {
           return state;
         }
-        if (round > 0) {
+        if (state.lock?.startTs !== lock.startTs) {
+          reports.end();
+          lock = state.lock === undefined ? lock : lockInfoOf(wait.key, state.lock);
+          reports = new WaitReports(backend.txn, { ...wait, holder: lock.startTs });
+        }
+        if (round > 0 && state.lock !== undefined) {
           reports.send();
         }
         const outcome = await Promise.race([reports.cycle, woken]);
@@ -84,8 +102,13 @@ export class PessimisticWaits {
       return failed({ type: 'locked', lock });
     } finally {
       reports.end();
-      if (rivals.delete(wait) && rivals.size === 0) {
-        this.#waits.delete(name);
+      const next = line[0] === self ? line[1] : undefined;
+      line.splice(line.indexOf(self), 1);
+      if (line.length === 0) {
+        this.#lines.delete(name);
+      } else if (next !== undefined) {
+        // If this transaction does not take the key, no release will follow.
+        clock.setTimer(HEAD_START_MS, () => next.wake?.(true), 'lock-wait');
       }
     }
   }

@@ -132,22 +132,26 @@ export class LockWaits {
     return this.awaitRelease(first.key, Math.min(pauseMs, untilMs - nowMs));
   }
 
-  /** Waits until the lock of a key may be gone, or the pause is over. Returns false if the store stops. */
-  awaitRelease(lockedKey: Uint8Array, pauseMs: number): Promise<boolean> {
+  /**
+   * Waits until the lock of a key may be gone, or the pause is over. Returns false if the store stops.
+   * @param onRelease returns false if the wait continues despite a release
+   */
+  awaitRelease(lockedKey: Uint8Array, pauseMs: number, onRelease?: () => boolean): Promise<boolean> {
     const clock = this.#clock;
     const key = toLatin1(lockedKey);
     return new Promise((resolve) => {
       const waiters = this.#waiters.get(key) ?? new Set();
       const wake = (): void => {
         clock.clearTimer(timer);
-        waiters.delete(wake);
+        waiters.delete(released);
         if (waiters.size === 0) {
           this.#waiters.delete(key);
         }
         resolve(!this.#isStopped);
       };
+      const released = (): void => (this.#isStopped || onRelease?.() !== false ? wake() : undefined);
       const timer = clock.setTimer(Math.ceil(pauseMs), wake, 'lock-wait');
-      this.#waiters.set(key, waiters.add(wake));
+      this.#waiters.set(key, waiters.add(released));
     });
   }
 

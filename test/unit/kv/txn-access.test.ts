@@ -523,6 +523,19 @@ describe('a pessimistic waiter', () => {
     expect([young.isDone, old.value?.type]).toEqual([false, type]);
   });
 
+  test('costs a few reads and log entries, however many others wait', async () => {
+    const order: bigint[] = [];
+    const timestamps = Array.from({ length: 50 }, (_, i) => BigInt(20 + i));
+    const all = timestamps.toReversed().map(async (startTs) => {
+      await wait(startTs, true);
+      order.push(startTs);
+      await start(rollback(startTs, 'a'));
+    });
+    await w.clock.advance(5);
+    await w.clock.drive(Promise.all([...all, start(rollback(10n, 'a'))]));
+    expect([order, w.writes.length, w.reads.length]).toEqual([timestamps, 2 + 3 * 50, 2 * 50]);
+  });
+
   test('ends when the store stops', async () => {
     const waiter = observed(wait(20n));
     await w.clock.advance(5);

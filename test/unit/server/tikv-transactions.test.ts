@@ -193,7 +193,5 @@ test('a scan below the safe point is refused only after client-go has read the s
     reply.decode(bytes).error?.abort,
     store.clock.monoMs() - sentMs,
   ]);
-  await drainMicrotasks();
-  store.clock.advance(11_000);
   expect(await store.clock.settle(answered)).toEqual(['too old', 11_000]);
 });

@@ -191,7 +191,14 @@ function checkPodNames(names: readonly string[]): void {
   }
 }
 
-function startStoreMember(app: App, dataDir: string, record: DevRecord, n: number, stores: number, reservedId?: number): Member {
+function startStoreMember(
+  app: App,
+  dataDir: string,
+  record: DevRecord,
+  n: number,
+  stores: number,
+  reservedId?: number,
+): Member {
   const { portBase, podNames } = record;
   const name = `store ${podName(podNames, n)}`;
   return new Member({

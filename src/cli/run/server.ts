@@ -50,7 +50,9 @@ export function registerServer(program: Command, app: App): void {
     .addOption(
       new Option('--reserved-id <id>', 'id that "braid dev" has reserved for a new store')
         .argParser(count(1, Number.MAX_SAFE_INTEGER))
-        .hideHelp(),).addOption(
+        .hideHelp(),
+    )
+    .addOption(
       flag('--memory-shares <count>', 'number of processes that share the memory limit of the container (1)').argParser(
         positive,
       ),

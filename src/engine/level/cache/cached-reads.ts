@@ -74,7 +74,10 @@ export class CachedReads {
     const values = keys.map((key) => this.#points.read(key));
     if (values.includes(UNKNOWN)) {
       const { mark } = this;
-      const found = await this.#source(keys.filter((_, i) => values[i] === UNKNOWN), admit);
+      const found = await this.#source(
+        keys.filter((_, i) => values[i] === UNKNOWN),
+        admit,
+      );
       for (let i = 0, next = 0; i < keys.length; i++) {
         if (values[i] === UNKNOWN) {
           const key = keys[i] as Uint8Array;

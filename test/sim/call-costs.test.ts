@@ -103,11 +103,12 @@ test.each([
 );
 
 test('a transaction gives up its locks if its function waits for a write to their keys', () =>
-  CalmCluster.run(['m'], async ({ db }) => {
+  CalmCluster.run(['m'], async (calm) => {
+    const { db } = calm;
     const lost = db.transaction(
       async (tx) => {
         await tx.get('a');
-        await db.put('a', 'outside');
+        await Promise.all([db.put('a', 'outside'), calm.sleep(300)]);
         tx.put('a', 'inside');
       },
       { attemptsMax: 9, timeoutMs: 20_000 },

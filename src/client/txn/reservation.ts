@@ -62,7 +62,7 @@ export class Reservation {
     }
   }
 
-  async #lock(keys: readonly Uint8Array[], holdMs: number, limits: CallLimits): Promise<void> {
+  async #lock(keys: readonly Uint8Array[], holdMs: number, limits: CallLimits, lastHolder?: bigint): Promise<void> {
     const { startTs } = this;
     const response = await new TxnCalls(this.#core).send(
       {
@@ -72,7 +72,7 @@ export class Reservation {
         primary: this.#keys[0] as Uint8Array,
         keys,
         absentKeys: [],
-        lockTtlMs: LOCK_TTL_MS + holdMs,
+        lockTtlMs: Math.ceil(this.#core.env.clock.monoMs() - this.startedMs) + LOCK_TTL_MS + holdMs,
         minCommitTs: 0n,
         returnsValues: false,
         skipsAbsent: false,
@@ -82,6 +82,11 @@ export class Reservation {
       { lockWaitMs: READ_LOCK_WAIT_MS },
     );
     if (response.type === 'failed') {
+      const [error] = response.errors;
+      // While the holders change, the line moves, and the same timestamp keeps its place. A holder that stays may have died.
+      if (error?.type === 'locked' && error.lock.startTs !== lastHolder) {
+        return this.#lock(keys, holdMs, limits, error.lock.startTs);
+      }
       throw new Error('the keys could not be locked');
     }
     response.keys.forEach(({ conflictTs }, i) => this.#locks.set(keys[i] as Uint8Array, laterTs(startTs, conflictTs)));

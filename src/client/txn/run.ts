@@ -23,6 +23,7 @@ import { Attempt } from './attempt.ts';
 import { Commit, type CommitOutcome, type Conflict } from './commit.ts';
 import { safePointOf } from './safe-point-hold.ts';
 import { Reservation } from './reservation.ts';
+import { IN_ORDER_KEYS_MAX } from './limits.ts';
 
 export interface RunOptions {
   readonly limits: CallLimits;
@@ -58,6 +59,9 @@ const LONG_ATTEMPT_MS = 5000;
 
 /** A transaction reserves its keys once conflicts have cost it this many attempts and this much time, or a share of its timeout. */
 const RESERVE_AFTER = { conflicts: 3, ms: 250, share: 1 / 4 } as const;
+/** A function is slow if it takes this long, and as long as this many commits. */
+const SLOW_RUN_MS = 50;
+const SLOW_RUN_COMMITS = 4;
 /** A transaction with more keys reserves only those of its conflicts. */
 const RESERVED_KEYS_MAX = 4096;
 /** Reserved keys are held for twice the shortest run of the function, and this much longer. */
@@ -94,6 +98,7 @@ export class TransactionRun<R> {
   #lastConflict: Conflict | undefined;
   #turn: Turn | undefined;
   readonly #contested: Uint8Array[] = [];
+  /** When the first lost attempt began that would gain from locks. */
   #firstLossMs = Infinity;
   #shortestRunMs = Infinity;
   #reservation: Reservation | undefined;
@@ -189,10 +194,12 @@ export class TransactionRun<R> {
       this.#noteConflict({ type: 'conflict', reason: 'locked', key: wanted });
       return { wait: () => this.#takeTurn(mutations, wanted) };
     }
+    const isBlind = !attempt.hasBegun;
+    const returnedMs = clock.monoMs();
     const { ts: readTs } = await attempt.begin();
     const reservation = this.#reservation?.isReleased === false ? this.#reservation : undefined;
     const startTs = reservation?.startTs ?? readTs;
-    this.#shortestRunMs = Math.min(this.#shortestRunMs, clock.monoMs() - calledMs);
+    this.#shortestRunMs = Math.min(this.#shortestRunMs, returnedMs - calledMs);
     lifetime.requireNoLateUse(false);
     const outcome = await this.#commit(attempt, readTs, mutations, reservation);
     lifetime.requireNoLateUse(outcome.type === 'committed');
@@ -205,7 +212,13 @@ export class TransactionRun<R> {
       return { wait: () => this.#restartAfter(attempt) };
     }
     this.#noteConflict(outcome);
-    this.#firstLossMs = Math.min(this.#firstLossMs, calledMs);
+    // Short updates of a few keys have equal chances against each other, and together they are faster without locks.
+    const isSlow =
+      this.#contested.length > 0 &&
+      this.#shortestRunMs >= Math.max(SLOW_RUN_MS, SLOW_RUN_COMMITS * (clock.monoMs() - returnedMs));
+    if (isBlind || isSlow || mutations.length + attempt.keysOnlyRead().length > IN_ORDER_KEYS_MAX) {
+      this.#firstLossMs = Math.min(this.#firstLossMs, calledMs);
+    }
     return { wait: () => this.#afterConflict(attempt, mutations, outcome.key) };
   }
 

@@ -52,6 +52,8 @@ export class ClientCore {
   readonly queues: Set<{ drain(drainMs: number): Promise<void> }> = new Set();
   /** The safe points of snapshots, which are released after the last read. Each removes itself from the set. */
   readonly holds: Set<{ close(): Promise<void> }> = new Set();
+  /** What the snapshots of this connection share. Only `txn/safe-point-hold.ts` knows its fields. */
+  readonly sharedHold: object = {};
   /** What acts for this connection's contenders for each lock, by the lock's key in Latin-1. */
   readonly lockQueues: Map<string, object> = new Map();
   readonly #destroyed = new AbortController();

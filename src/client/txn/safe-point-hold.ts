@@ -40,8 +40,6 @@ interface ClientHolds {
   delay?: { readonly ms: Promise<number>; readonly untilMs: number };
 }
 
-const CLIENTS = new WeakMap<ClientCore, ClientHolds>();
-
 /** Returns for how long a snapshot needs no service safe point. It is 0 if PD does not tell its history. */
 function delayOf({ pd, env }: ClientCore, client: ClientHolds, timeoutMs: number): Promise<number> {
   const nowMs = env.clock.monoMs();
@@ -77,8 +75,7 @@ export class SafePointHold {
   /** @param mayBeShort whether the registration may wait. Otherwise it is durable when the promise resolves. */
   static async open(core: ClientCore, limits: CallLimits, mayBeShort: boolean = false): Promise<SafePointHold> {
     core.requireOpen('snapshot', limits.signal);
-    const client = CLIENTS.get(core) ?? {};
-    CLIENTS.set(core, client);
+    const client = core.sharedHold as ClientHolds;
     const [ts, delayMs] = await Promise.all([
       core.timestamps.take(limits),
       mayBeShort ? delayOf(core, client, limits.timeoutMs) : 0,

@@ -216,6 +216,10 @@ export class WriteBuffer implements WriteTarget {
   }
 }
 
+/** Reads the stored values of user keys as of this turn. */
+export const readValues = (engine: Engine, keys: readonly Uint8Array[]): Promise<(Uint8Array | undefined)[]> =>
+  engine.getMany(keys.map(dataKey));
+
 export interface ValuePage {
   /** User keys with their stored values. */
   readonly entries: readonly StoredPair[];

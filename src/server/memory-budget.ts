@@ -45,7 +45,7 @@ export function memoryShares(budgetBytes: number): MemoryShares {
     entryCacheBytes: share(16, 64 * MIB),
     replicationBytes: share(16, 64 * MIB),
     expiryQueueBytes: share(16, 32 * MIB),
-    readBytes: share(16, Infinity),
+    readBytes: share(32, Infinity),
     unreadChangesBytes: share(32, 16 * MIB),
   };
 }

@@ -7,7 +7,7 @@ import { type Engine, ReadRefusedError } from '../env/engine.ts';
 
 const SMALL_READ_BYTES: number = 64 * KIB;
 /** One read of several keys may take this many budgets. */
-const BUDGETS_PER_READ = 4;
+const BUDGETS_PER_READ = 8;
 
 /** The part of the budget that one read or one stream uses. Its owner must resize it to 0 in the end. */
 export interface Share {

@@ -25,7 +25,7 @@ test('large reads are refused while others use the budget, and a refused batch i
     );
   expect(await read(2, 2)).toEqual(['ok', 'ok']);
   expect(await read(3, 16, 1, 0)).toEqual(['busy', 'busy', 'busy', 'busy']);
-  expect(await read(3, 16, 1, 0, 17)).toEqual(['ok', 'ok', 'busy', 'ok', 17 * MIB]);
+  expect(await read(3, 16, 1, 0, 33)).toEqual(['ok', 'ok', 'busy', 'ok', 33 * MIB]);
   const unsent = { bytes: 0 };
   budget.resize(unsent, 4 * MIB);
   expect(await read(1)).toEqual(['busy']);

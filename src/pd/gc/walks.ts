@@ -27,6 +27,8 @@ export class Walks {
   #last: CollectionStatus['lastWalk'];
   /** When the first walk after the last complete one was ordered. */
   #incompleteSinceMs: number | undefined;
+  /** The stores that were ordered to walk since then. */
+  readonly #walkers = new Set<number>();
 
   constructor(ctx: LeaderContext, config: TransactionsConfig, safePoints: SafePoints, timestamps: TimestampService) {
     this.#ctx = ctx;
@@ -45,6 +47,7 @@ export class Walks {
     }
     this.#dueMs = nowMs + this.#intervalMs;
     this.#incompleteSinceMs ??= nowMs;
+    this.#walkers.add(store.storeId);
     const { jumps } = this.#timestamps.timeline;
     const wanted = tsOfTime(jumps, timeOfTs(jumps, this.#timestamps.latest) - this.#historyMs);
     const safePoint = await this.#safePoints.advanceGcSafePoint(wanted);
@@ -55,6 +58,7 @@ export class Walks {
     this.#last = { ...report, atTs: this.#timestamps.latest };
     if (report.skipped === undefined) {
       this.#incompleteSinceMs = undefined;
+      this.#walkers.clear();
       await this.#safePoints.advanceOutcomeSafePoint(report.safePoint);
     }
   }
@@ -76,13 +80,17 @@ export class Walks {
     };
   }
 
-  /** The leader of the first region walks. If it misses its turn, any store does, so that one region cannot stop the collection. */
+  /**
+   * The leader of the first region walks. After an incomplete walk, another store does, because it may reach leaders that the first
+   * one cannot. If that turn is missed, any store walks, so that one region cannot stop the collection.
+   */
   #mayWalk(store: StoreHeartbeat, nowMs: number): boolean {
     if (store.isStopping || store.isClosed === true || store.storageError !== undefined) {
       return false;
     }
     const first = this.#ctx.placement.cluster.tree.find(EMPTY_BYTES);
-    return first?.leader?.storeId === store.storeId || nowMs >= this.#dueMs + this.#intervalMs;
+    const isNext = this.#walkers.size === 0 ? first?.leader?.storeId === store.storeId : !this.#walkers.has(store.storeId);
+    return isNext || nowMs >= this.#dueMs + this.#intervalMs;
   }
 
   /** Counts them, and forgets the last walk if there are none. */
@@ -94,6 +102,7 @@ export class Walks {
     if (count === 0) {
       this.#last = undefined;
       this.#incompleteSinceMs = undefined;
+      this.#walkers.clear();
     }
     return count;
   }

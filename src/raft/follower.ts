@@ -104,7 +104,11 @@ export function forgetLeader(r: Raft): void {
 export function handleAppend(r: Raft, m: Message): void {
   const { log } = r;
   if (m.index < log.committed) {
-    r.sendAfterAppend(r.appResp(m.from, log.committed));
+    // A short probe may have committed the first of these entries. If the others were ignored, all appends after them would be rejected.
+    const known = log.committed - m.index;
+    const term = r.config.maxProbeBytes === undefined ? undefined : m.entries[known - 1]?.term;
+    const end = term === undefined ? -1 : log.maybeAppend(log.committed, term, m.entries.slice(known), m.commit);
+    r.sendAfterAppend(r.appResp(m.from, Math.max(end, log.committed)));
     return;
   }
   const last = log.maybeAppend(m.index, m.logTerm, m.entries, m.commit);

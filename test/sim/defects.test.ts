@@ -55,7 +55,7 @@ describe('planted defects', () => {
     ['second-reload-begins', 'full-maintenance', 1, 'U11'],
     ['row-cache-shows-snapshots-the-future', 'storage', 12, 'D1'],
     ['database-ahead-of-the-log', 'storage', 1, 'D2'],
-    ['deleted-entries-return-from-the-log', 'storage', 1, 'D3'],
+    ['deleted-entries-return-from-the-log', 'storage', 2, 'D3'],
   ])('%s is found by its own checker', async (name, profile, seed, checker) => {
     const history = ['--profile', profile, '--first-seed', String(seed), '--seeds', '1'];
     const { code, output } = await runFrontEnd([...history, '--defect', name]);
@@ -68,7 +68,7 @@ describe('planted defects', () => {
     ['guard-trusts-the-clock', 5, 'TX5', 'locks'],
     ['timestamp-is-taken-for-a-time', 2, 'TX3|W3'],
     ['each-region-starts-its-own-ttl', 2, 'W2'],
-    ['read-misses-a-renewal', 9, 'W3'],
+    ['read-misses-a-renewal', 5, 'W3'],
     ['follower-read-passes-the-queue', 3, 'W3'],
     ['merge-waits-for-a-quiet-moment', 6, 'V2'],
     ['probes-carry-the-backlog', 1, 'V2|V4'],

@@ -103,6 +103,11 @@ function drawUsers(rng: Rng, count: number, mayWatch: boolean): SwarmConfig['use
     distanceMs: 0,
     chasing: 0.8,
   };
+  // Like a cache, one client may do nothing but write and renew values with a very short TTL.
+  if (calls.includes('touch')) {
+    const renewing = { calls: ['put', 'touch', 'touch', 'touch'], ttlMs: 100, thinkMs: 2, distanceMs: 0 };
+    users[1] = { ...users[1]!, ...renewing, options: [...options, 'ttlMs'] };
+  }
   return [...users, ...Array.from({ length: OBSERVERS }, () => observer)];
 }
 

@@ -36,7 +36,11 @@ async function withinBudget(
   work: () => Promise<unknown>,
 ): Promise<void> {
   const { cluster } = world;
-  const { log } = cluster.pdLeader.watched!;
+  // A transfer of PD's leadership that was requested during the faults may come late.
+  while (cluster.pdLeader.watched === undefined) {
+    await world.sleep(DEADLINE_MS);
+  }
+  const { log } = cluster.pdLeader.watched;
   const entries = (): number =>
     [...cluster.invariants.model.regions.values()].reduce((sum, { index }) => sum + index, 0);
   const cost = { records: 0, entries: -entries(), 'PD writes': 0 };

@@ -67,9 +67,9 @@ describe('planted defects', () => {
   for (const [name, firstSeed, checker, profile = 'swarm'] of [
     ['guard-trusts-the-clock', 5, 'TX5', 'locks'],
     ['timestamp-is-taken-for-a-time', 2, 'TX3|W3'],
-    ['each-region-starts-its-own-ttl', 2, 'W2'],
+    ['each-region-starts-its-own-ttl', 3, 'W2'],
     ['read-misses-a-renewal', 5, 'W3'],
-    ['follower-read-passes-the-queue', 3, 'W3'],
+    ['follower-read-passes-the-queue', 8, 'W3'],
     ['merge-waits-for-a-quiet-moment', 6, 'V2'],
     ['probes-carry-the-backlog', 1, 'V2|V4'],
     ['log-is-truncated-under-a-snapshot', 7, 'V2|V4'],

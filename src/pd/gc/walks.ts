@@ -89,7 +89,8 @@ export class Walks {
       return false;
     }
     const first = this.#ctx.placement.cluster.tree.find(EMPTY_BYTES);
-    const isNext = this.#walkers.size === 0 ? first?.leader?.storeId === store.storeId : !this.#walkers.has(store.storeId);
+    const isNext =
+      this.#walkers.size === 0 ? first?.leader?.storeId === store.storeId : !this.#walkers.has(store.storeId);
     return isNext || nowMs >= this.#dueMs + this.#intervalMs;
   }
 

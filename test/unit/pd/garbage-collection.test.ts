@@ -62,6 +62,16 @@ describe("PD's safe points", () => {
     expect((await orderFor(2))?.safePoint).toBeGreaterThan(first?.safePoint ?? 0n);
   });
 
+  test('another store walks after an incomplete walk', async () => {
+    const machine = new Machine();
+    const node = await machine.bootstrapped();
+    const walks = async (id: number) => (await machine.settle(node.walks.orderFor(beatOf(id)))) !== undefined;
+    reportRegion(node, true);
+    expect(await walks(1)).toBe(true);
+    await machine.settle(sleep(machine.clock, historyMs / 4 + 1, 'test'));
+    expect([await walks(1), await walks(2)]).toEqual([false, true]);
+  });
+
   test('the safe point passes neither the present nor a service, until the service expires', async () => {
     const machine = new Machine();
     const { safePoints, timestamps } = await machine.bootstrapped();

@@ -110,6 +110,7 @@ export function configOf(id: number, storage: RaftConfig['storage'], options: No
     stepDownOnRemoval: options.stepDownOnRemoval ?? false,
     maxSizePerMsg: options.maxSizePerMsg ?? UNLIMITED,
     maxInflightMsgs: options.maxInflightMsgs ?? 256,
+    ...(options.maxProbeBytes !== undefined && { maxProbeBytes: options.maxProbeBytes }),
     maxInflightBytes: options.maxInflightBytes ?? 0,
     maxUncommittedBytes: options.maxUncommittedBytes ?? 0,
     maxCommittedSizePerReady: options.maxCommittedSizePerReady ?? 0,

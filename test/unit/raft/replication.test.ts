@@ -492,6 +492,15 @@ describe('a follower', () => {
     expect(answers.map((m) => m.index)).toEqual([3, 1]);
   });
 
+  test('takes the new entries of an append whose beginning a short probe has committed', () => {
+    const node = new LabNode(1, { voters: [1, 2], maxProbeBytes: 1 });
+    for (const terms of [[1], [1, 1, 1], [1, 1]]) {
+      node.step(MsgType.App, { from: 2, term: 1, commit: 9, entries: entriesOfTerms(terms) });
+    }
+    expect([node.raw.lastIndex, node.raw.committed]).toEqual([3, 3]);
+    expect(ofType(node.take(), MsgType.AppResp).map((m) => m.index)).toEqual([1, 3, 3]);
+  });
+
   test('stops for good when it is told to commit what it does not have', () => {
     const node = new LabNode(1, { voters: [1, 2], terms: [1] });
     expect(() => node.step(MsgType.Heartbeat, { from: 2, term: 1, commit: 5 })).toThrow(RaftInvariantError);

@@ -1,6 +1,6 @@
 /** Locks, elections and leases of the SDK against whole clusters on virtual time. */
 import { once } from 'node:events';
-import { describe, expect, test, vi } from 'vitest';
+import { describe, expect, type MockInstance, test, vi } from 'vitest';
 import { utf8 } from '../../src/base/bytes.ts';
 import { CHANGE_CLAIMS } from '../../src/client/coordination/lock-calls.ts';
 import type { ConnectOptions } from '../../src/client/core/options.ts';
@@ -148,8 +148,18 @@ test('renewals do not wait in the queue of ordinary calls', () =>
 test('locks and leases survive a stall of the connections for ordinary calls', () =>
   play(
     async ({ calm, db, owner: { core } }) => {
-      const dial = vi.spyOn(core.env.net, 'dial');
+      const { net } = core.env;
+      const connect = net.dial.bind(net);
+      const opened: MockInstance<Channel['stream']>[] = [];
+      const dial = vi.spyOn(net, 'dial').mockImplementation((...args) => {
+        const channel = connect(...args);
+        opened.push(vi.spyOn(channel, 'stream'));
+        return channel;
+      });
       await db.put('a', '0');
+      for (const { value: stream } of opened.flatMap(({ mock }) => mock.results)) {
+        vi.spyOn(stream as ReturnType<Channel['stream']>, 'send').mockReturnValue(true);
+      }
       for (const { value: channel } of dial.mock.results) {
         vi.spyOn(channel as Channel, 'unary').mockReturnValue(new Promise(() => {}));
       }

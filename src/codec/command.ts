@@ -9,7 +9,7 @@ import type { Maintenance } from '../meta/maintenance.ts';
 import type { Region, RegionEpoch } from '../meta/region.ts';
 import type { Revision } from '../meta/revision.ts';
 import type { Entry } from '../raft/types.ts';
-import type { SafePoints } from '../meta/versioning.ts';
+import type { SafePoints, VersionReader } from '../meta/versioning.ts';
 import type { TxnCommand } from './txn-command.ts';
 
 /** Unix milliseconds of cluster time; 0 means the value never ends. Entries of format 1 hold whole seconds. */
@@ -70,7 +70,12 @@ export type WriteOp =
 
 /** `region/txn/switching.ts` has the states that these changes lead through. */
 export type VersioningChange =
-  | { readonly type: 'start'; readonly sinceTs: bigint; readonly safePoints: SafePoints }
+  | {
+      readonly type: 'start';
+      readonly sinceTs: bigint;
+      readonly safePoints: SafePoints;
+      readonly onlyFor?: VersionReader | undefined;
+    }
   | { readonly type: 'wind-down' | 'stop' };
 
 export interface SplitChild {
@@ -151,4 +156,6 @@ export interface WriteStamp extends Stamp {
   readonly requests: readonly number[];
   /** Only in a versioned region, in format 3: PD's timestamp for each request, or 0 if it needs none. */
   readonly timestamps?: readonly bigint[];
+  /** No reader needs the values that the plain requests replace. */
+  readonly dropsOldValues?: boolean;
 }

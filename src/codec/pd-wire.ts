@@ -58,6 +58,7 @@ import {
   toWireRegion,
 } from './meta-wire.ts';
 import { fromWirePart, toWirePart } from './listed-part-wire.ts';
+import { parseReason, reasonOf } from '../meta/versioning.ts';
 
 // ------------------------------------------------------------------------------------------------------------ headers
 
@@ -100,7 +101,9 @@ export const toWireReport = (header: RequestHeader, heartbeat: RegionHeartbeat):
   maintenance: heartbeat.region.maintenance === undefined ? undefined : toWireMaintenance(heartbeat.region.maintenance),
   isDrained: heartbeat.isDrained ?? false,
   loadSplitObstacle: heartbeat.loadSplitObstacle,
-  ...(heartbeat.region.versioning === undefined ? {} : { isVersioned: true }),
+  ...(heartbeat.region.versioning === undefined
+    ? {}
+    : { isVersioned: true, versionedFor: reasonOf(heartbeat.region.versioning) }),
   history: heartbeat.parts === undefined ? undefined : { parts: heartbeat.parts.map(toWirePart) },
 });
 
@@ -167,7 +170,7 @@ export function fromWireReport(report: RegionReport): RegionHeartbeat {
     merging: report.merging,
     ...(report.loadSplitObstacle === undefined ? {} : { loadSplitObstacle: report.loadSplitObstacle }),
     ...(report.isDrained ? { isDrained: true } : {}),
-    ...(report.isVersioned === true ? { isVersioned: true } : {}),
+    ...(report.isVersioned === true ? { versionedFor: parseReason(report.versionedFor) } : {}),
     ...(report.history === undefined ? {} : { parts: report.history.parts.map(fromWirePart) }),
     ...(refusal === undefined ? {} : { refusal }),
     ...(report.consistency === undefined ? {} : { consistency: fromWireConsistency(report.consistency) }),

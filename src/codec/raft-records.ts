@@ -35,6 +35,8 @@ import type {
 import {
   fieldOneOf as oneOf,
   packTxnCommand,
+  packReader,
+  unpackReader,
   packVersioning,
   unpackTxnCommand,
   unpackVersioning,
@@ -565,7 +567,10 @@ function packAdmin(command: AdminCommand): unknown[] {
       return [ADMIN_SET_MAINTENANCE, packMaintenance(command.maintenance)];
     case 'set-versioning': {
       const { change } = command;
-      const fields = change.type === 'start' ? [change.sinceTs, ...packSafePoints(change.safePoints)] : [];
+      const fields =
+        change.type === 'start'
+          ? [change.sinceTs, ...packSafePoints(change.safePoints), ...packReader(change.onlyFor)]
+          : [];
       return [ADMIN_SET_VERSIONING, VERSIONING_CHANGES.indexOf(change.type), ...fields];
     }
     case 'set-safe-points':
@@ -620,7 +625,12 @@ function unpackAdmin(value: unknown): AdminCommand {
         type: 'set-versioning',
         change:
           type === 'start'
-            ? { type, sinceTs: fieldTs(f[2], 'timestamp'), safePoints: unpackSafePoints(f[3], f[4]) }
+            ? {
+                type,
+                sinceTs: fieldTs(f[2], 'timestamp'),
+                safePoints: unpackSafePoints(f[3], f[4]),
+                ...unpackReader(f[5]),
+              }
             : { type },
       };
     }
@@ -666,8 +676,9 @@ export function encodeRaftCommand(command: RaftCommand): Uint8Array {
   const unit = stamp === undefined ? SECONDS : MILLISECONDS;
   const fields = [KIND_WRITE, epoch.confVer, epoch.version, command.ops.map((op) => packOp(op, unit))];
   if (command.stamp?.timestamps !== undefined) {
-    const { nowMs, timestamps } = command.stamp;
-    return encodeRecord(VERSION_VERSIONED_WRITE, [...fields, nowMs, packRequests(command.stamp), timestamps]);
+    const { nowMs, timestamps, dropsOldValues } = command.stamp;
+    const flags = dropsOldValues === true ? [true] : [];
+    return encodeRecord(VERSION_VERSIONED_WRITE, [...fields, nowMs, packRequests(command.stamp), timestamps, ...flags]);
   }
   return encodeRecord(
     version,
@@ -702,7 +713,7 @@ function unpackStamp(version: number, f: readonly unknown[], ops: number): Write
   if (timestamps.length !== stamp.requests.length) {
     throw new RecordError(`a command has ${stamp.requests.length} requests and ${timestamps.length} timestamps`);
   }
-  return { ...stamp, timestamps };
+  return { ...stamp, timestamps, ...(f[7] === true && { dropsOldValues: true }) };
 }
 
 /**

@@ -1,6 +1,6 @@
 /** The form of transactional commands in the Raft log, and of a region's versioning state in its descriptor. */
 import type { Assertion } from '../meta/txn.ts';
-import type { Versioning } from '../meta/versioning.ts';
+import type { Versioning, VersionReader } from '../meta/versioning.ts';
 import { fieldArray, fieldBytes, fieldInt, fieldTs, RecordError } from './record.ts';
 import { GUARD_TYPES, type Mutation, type MutationOp, type TxnCommand } from './txn-command.ts';
 
@@ -181,10 +181,24 @@ export function unpackTxnCommand(value: unknown): TxnCommand {
   }
 }
 
-export const packVersioning = ({ segments, safePoint, outcomeSafePoint }: Versioning): unknown[] => [
+/** The reader is an optional last field. */
+export const packReader = (reader: VersionReader | undefined): unknown[] =>
+  reader === undefined ? [] : [[reader.type === 'backup', reader.id]];
+
+/** @throws RecordError */
+export function unpackReader(value: unknown): Pick<Versioning, 'onlyFor'> {
+  if (value === undefined) {
+    return {};
+  }
+  const [isBackup, id] = fieldArray(value, 'reader');
+  return { onlyFor: { type: isBackup === true ? 'backup' : 'snapshot', id: fieldTs(id, 'reader') } };
+}
+
+export const packVersioning = ({ segments, safePoint, outcomeSafePoint, onlyFor }: Versioning): unknown[] => [
   segments.map(({ start, sinceTs }) => [start, sinceTs]),
   safePoint,
   outcomeSafePoint,
+  ...packReader(onlyFor),
 ];
 
 /** @throws RecordError */
@@ -197,5 +211,6 @@ export function unpackVersioning(value: unknown): Versioning {
     }),
     safePoint: fieldTs(f[1], 'safe point'),
     outcomeSafePoint: fieldTs(f[2], 'outcome safe point'),
+    ...unpackReader(f[3]),
   };
 }

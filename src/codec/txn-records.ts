@@ -136,6 +136,8 @@ export function decodeKeyState(bytes: Uint8Array | undefined): KeyState {
 export const changedTsIfUnlocked = (bytes: Uint8Array): bigint | undefined =>
   bytes.length === UNLOCKED_STATE_BYTES ? readTs(bytes, 1) : undefined;
 
+export const touchedTsOf = (bytes: Uint8Array): bigint => readTs(bytes, 1 + TS_BYTES);
+
 export const encodeOutcome = (commitTs: bigint): Uint8Array => begin(ONE_TS_BYTES, commitTs, undefined);
 
 /** @throws RecordError */

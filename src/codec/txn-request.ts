@@ -6,6 +6,7 @@ import type { KeyRange } from '../base/key-range.ts';
 import type { Revision } from '../meta/revision.ts';
 import type { KeyError, LockInfo } from '../meta/txn.ts';
 import type { CommandResults, Done, ForgetKeys, TxnCommand, TxnFailure } from './txn-command.ts';
+import type { VersionReader } from '../meta/versioning.ts';
 
 /** How a read treats the locks that it meets. */
 export interface ReadOptions {
@@ -69,6 +70,8 @@ export interface ResolveRegion {
 export interface AskVersioning {
   readonly type: 'versioning';
   readonly enables: boolean;
+  /** Who asks, unless it is a transaction. Without `enables`, a backup ends the versioning that only it has used. */
+  readonly reader?: VersionReader | undefined;
 }
 
 /**
@@ -79,6 +82,8 @@ export interface Collect {
   readonly type: 'collect';
   readonly safePoint: bigint;
   readonly outcomeSafePoint: bigint;
+  /** A region that stays versioned keeps its old key states. */
+  readonly isQuick?: boolean;
 }
 
 export type TxnRequest =
@@ -127,6 +132,8 @@ export interface VersioningState {
   readonly type: 'versioning-state';
   readonly range: KeyRange;
   readonly isVersioned: boolean;
+  /** The region is versioned, but no transaction has written to it since the safe point. */
+  readonly isOnlyRead?: boolean;
   /** The oldest lock that a step of the garbage collection has left. */
   readonly oldestLock?: LockInfo;
 }

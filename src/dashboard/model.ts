@@ -39,6 +39,8 @@ export interface RegionRow extends Span, Traffic {
   /** Words for what is unusual, such as `merging` or `paused`. */
   readonly marks: readonly string[];
   readonly partition: string | undefined;
+  /** Why the region is versioned, if it is. */
+  readonly versionedFor?: string | undefined;
 }
 
 export type ChangeKind = 'split' | 'merge' | 'move' | 'leader' | 'state';

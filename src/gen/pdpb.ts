@@ -152,13 +152,31 @@ export interface TsoRequest {
   header?: RequestHeader | undefined;
   count: number;
   dcLocation: string;
+  /** Only in braid. A client that omits it may read at its timestamps for the whole history. */
+  claim?: ReaderClaim | undefined;
+}
+
+/** What the open transactions and snapshots of one client need. It replaces that client's earlier claims. */
+export interface ReaderClaim {
+  /** A random number, or 0 for a client that has had no reader. */
+  client: number;
+  sequence: number;
+  /** How long ago the oldest reader began. */
+  ageMs: number;
+  /** For how long the readers may continue. */
+  leftMs: number;
+  needsOldValues: boolean;
 }
 
 export interface TsoResponse {
   header?: ResponseHeader | undefined;
   count: number;
   /** The last of `count` consecutive time stamps. */
-  timestamp?: Timestamp | undefined;
+  timestamp?:
+    | Timestamp
+    | undefined;
+  /** Only in braid. No reader needs the values that plain writes with these timestamps replace. */
+  dropsOldValues?: boolean | undefined;
 }
 
 export interface GetMinTSRequest {
@@ -1300,7 +1318,7 @@ export const Timestamp: MessageFns<Timestamp> = {
 };
 
 function createBaseTsoRequest(): TsoRequest {
-  return { header: undefined, count: 0, dcLocation: "" };
+  return { header: undefined, count: 0, dcLocation: "", claim: undefined };
 }
 
 export const TsoRequest: MessageFns<TsoRequest> = {
@@ -1313,6 +1331,9 @@ export const TsoRequest: MessageFns<TsoRequest> = {
     }
     if (message.dcLocation !== "") {
       writer.uint32(26).string(message.dcLocation);
+    }
+    if (message.claim !== undefined) {
+      ReaderClaim.encode(message.claim, writer.uint32(8002).fork()).join();
     }
     return writer;
   },
@@ -1354,6 +1375,104 @@ export const TsoRequest: MessageFns<TsoRequest> = {
             message.dcLocation = reader.string();
             continue;
           }
+          case 1000: {
+            if (tag !== 8002) {
+              break;
+            }
+
+            message.claim = ReaderClaim.decode(reader, reader.uint32());
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+};
+
+function createBaseReaderClaim(): ReaderClaim {
+  return { client: 0, sequence: 0, ageMs: 0, leftMs: 0, needsOldValues: false };
+}
+
+export const ReaderClaim: MessageFns<ReaderClaim> = {
+  encode(message: ReaderClaim, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.client !== 0) {
+      writer.uint32(8).uint64(message.client);
+    }
+    if (message.sequence !== 0) {
+      writer.uint32(16).uint64(message.sequence);
+    }
+    if (message.ageMs !== 0) {
+      writer.uint32(24).uint32(message.ageMs);
+    }
+    if (message.leftMs !== 0) {
+      writer.uint32(32).uint32(message.leftMs);
+    }
+    if (message.needsOldValues !== false) {
+      writer.uint32(40).bool(message.needsOldValues);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): ReaderClaim {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseReaderClaim();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 8) {
+              break;
+            }
+
+            message.client = longToNumber(reader.uint64());
+            continue;
+          }
+          case 2: {
+            if (tag !== 16) {
+              break;
+            }
+
+            message.sequence = longToNumber(reader.uint64());
+            continue;
+          }
+          case 3: {
+            if (tag !== 24) {
+              break;
+            }
+
+            message.ageMs = reader.uint32();
+            continue;
+          }
+          case 4: {
+            if (tag !== 32) {
+              break;
+            }
+
+            message.leftMs = reader.uint32();
+            continue;
+          }
+          case 5: {
+            if (tag !== 40) {
+              break;
+            }
+
+            message.needsOldValues = reader.bool();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -1368,7 +1487,7 @@ export const TsoRequest: MessageFns<TsoRequest> = {
 };
 
 function createBaseTsoResponse(): TsoResponse {
-  return { header: undefined, count: 0, timestamp: undefined };
+  return { header: undefined, count: 0, timestamp: undefined, dropsOldValues: undefined };
 }
 
 export const TsoResponse: MessageFns<TsoResponse> = {
@@ -1381,6 +1500,9 @@ export const TsoResponse: MessageFns<TsoResponse> = {
     }
     if (message.timestamp !== undefined) {
       Timestamp.encode(message.timestamp, writer.uint32(26).fork()).join();
+    }
+    if (message.dropsOldValues !== undefined) {
+      writer.uint32(8000).bool(message.dropsOldValues);
     }
     return writer;
   },
@@ -1420,6 +1542,14 @@ export const TsoResponse: MessageFns<TsoResponse> = {
             }
 
             message.timestamp = Timestamp.decode(reader, reader.uint32());
+            continue;
+          }
+          case 1000: {
+            if (tag !== 8000) {
+              break;
+            }
+
+            message.dropsOldValues = reader.bool();
             continue;
           }
         }

@@ -46,6 +46,8 @@ export const COMMIT_TS_LEVEL = 7;
 export const TIMELINE_LEVEL = 8;
 /** The receiver of a snapshot answers before the first chunk, and says how many bytes may be in flight. */
 export const SNAPSHOT_WINDOW_LEVEL = 8;
+/** Old values are kept only for the readers that PD knows of, and a descriptor says which reader made its region versioned. */
+export const READER_CLAIM_LEVEL = 8;
 
 /** The first version of the program with each level, beginning with level 1. */
 const SINCE: readonly string[] = ['0.1.0', '0.2.0', '0.3.0', '0.4.0', '0.7.0', '0.8.0', '0.9.0', '0.10.0'];

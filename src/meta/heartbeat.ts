@@ -4,6 +4,7 @@ import type { MaintenanceChange } from './maintenance.ts';
 import type { Peer, Region, RegionEpoch } from './region.ts';
 import type { StepRefusal } from './step-refusal.ts';
 import type { HistoryOrders, ListedPart } from './capture.ts';
+import type { VersioningReason } from './versioning.ts';
 
 /** Report about one region by its leader; sent periodically and at once after every change. */
 export interface RegionHeartbeat {
@@ -29,7 +30,7 @@ export interface RegionHeartbeat {
   /** Why the region is not split although its load is above the limits. */
   readonly loadSplitObstacle?: string | undefined;
   /** Set on PD's side of the wire, which does not carry `region.versioning`. */
-  readonly isVersioned?: boolean;
+  readonly versionedFor?: VersioningReason;
   /** The history that a recorded region holds; empty until this leader has read it. */
   readonly parts?: readonly ListedPart[];
   /** Undefined until this leader has finished a check. */
@@ -123,6 +124,8 @@ export interface ClusterReport {
 export interface CollectionOrder {
   readonly safePoint: bigint;
   readonly outcomeSafePoint: bigint;
+  /** Regions that stay versioned keep their old key states. */
+  readonly isQuick?: boolean;
 }
 
 export interface PeerChange {

@@ -123,3 +123,14 @@ export type KeyError =
   /** The keys have kept their old values only since `sinceTs`. The caller must begin again with a later timestamp. */
   | { readonly type: 'too-early'; readonly sinceTs: bigint }
   | { readonly type: 'abort'; readonly code: AbortCode; readonly message: string };
+
+/** What the open transactions and snapshots of one client need. It replaces that client's claims with a lower sequence number. */
+export interface ReaderClaim {
+  readonly client: number;
+  readonly sequence: number;
+  /** How long ago the oldest reader began, and for how long the last one may continue. */
+  readonly ageMs: number;
+  readonly leftMs: number;
+  /** Whether plain writes must keep the values that they replace. */
+  readonly needsOldValues: boolean;
+}

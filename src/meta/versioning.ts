@@ -1,6 +1,6 @@
 /**
  * The part of a region's descriptor that exists while the region is used by transactions. Such a region is *versioned*: every
- * write gets a timestamp from PD, respects locks, and keeps the value that it replaces.
+ * write gets a timestamp from PD, respects locks, and keeps the value that it replaces if a reader may need it.
  */
 import { compareBytes } from '../base/bytes.ts';
 import { type KeyRange, rangesOverlap } from '../base/key-range.ts';
@@ -23,7 +23,16 @@ export interface SafePoints {
   readonly outcomeSafePoint: bigint;
 }
 
+/** A snapshot or backup that a region is versioned for. */
+export interface VersionReader {
+  readonly type: 'snapshot' | 'backup';
+  /** The backup that may end the versioning, or 0. */
+  readonly id: bigint;
+}
+
 export interface Versioning extends SafePoints {
+  /** It is set while no transaction may lock or write keys, and no TiKV client may read them. */
+  readonly onlyFor?: VersionReader | undefined;
   /** There is one segment unless regions were merged. A merge must not invalidate the snapshots that read one of its sides. */
   readonly segments: readonly VersionedSegment[];
 }
@@ -39,6 +48,33 @@ export const isFullyVersioned = (versioning: Versioning | undefined): versioning
 
 /** Whether the region has stopped keeping old values. It stays versioned until its key states are removed. */
 export const isWoundDown = ({ segments }: Versioning): boolean => segments.every(({ sinceTs }) => sinceTs === 0n);
+
+/** Returns what a region is versioned for if it serves both users. Undefined stands for transactions. */
+export function jointReader(a: VersionReader | undefined, b: VersionReader | undefined): VersionReader | undefined {
+  return a && b && { type: a.type === b.type ? a.type : 'snapshot', id: a.id === b.id ? a.id : 0n };
+}
+
+/** Whether the region can serve a reader, or else a transaction, without a change of its descriptor. */
+export function isVersionedFor(versioning: Versioning | undefined, reader?: VersionReader): boolean {
+  const onlyFor = versioning?.onlyFor;
+  const joint = jointReader(onlyFor, reader);
+  return isFullyVersioned(versioning) && joint?.type === onlyFor?.type && joint?.id === onlyFor?.id;
+}
+
+export const VERSIONING_REASONS = {
+  transaction: 'a transaction has used it recently',
+  snapshot: 'a snapshot reads it, or has done so recently',
+  backup: 'a consistent backup reads it',
+  ending: 'it is still removing the records of its last use',
+} as const;
+
+export type VersioningReason = keyof typeof VERSIONING_REASONS;
+
+export const reasonOf = (versioning: Versioning): VersioningReason =>
+  isWoundDown(versioning) ? 'ending' : (versioning.onlyFor?.type ?? 'transaction');
+
+export const parseReason = (text: string = ''): VersioningReason =>
+  Object.hasOwn(VERSIONING_REASONS, text) ? (text as VersioningReason) : 'transaction';
 
 export function sinceTsAt({ segments }: Versioning, key: Uint8Array): bigint {
   let at = segments.length - 1;
@@ -101,7 +137,9 @@ export function mergedVersioning(a: VersionedRange, b: VersionedRange): Versioni
     return undefined;
   }
   const sides = compareBytes(a.range.start, b.range.start) < 0 ? [a, b] : [b, a];
+  const onlyFor = jointReader((a.versioning ?? b.versioning)?.onlyFor, (b.versioning ?? a.versioning)?.onlyFor);
   return withFewestSegments({
+    ...(onlyFor && { onlyFor }),
     segments: sides.flatMap(({ range, versioning }) => versioning?.segments ?? [{ start: range.start, sinceTs: 0n }]),
     safePoint: laterTs(a.versioning?.safePoint ?? 0n, b.versioning?.safePoint ?? 0n),
     outcomeSafePoint: laterTs(a.versioning?.outcomeSafePoint ?? 0n, b.versioning?.outcomeSafePoint ?? 0n),

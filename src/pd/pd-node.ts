@@ -136,10 +136,11 @@ export class PdNode implements LeaderContext {
       isLeading: () => this.isLeading,
     });
     this.processes = new ProcessManager({ clock, log, logger: env.log, placement, members });
-    this.timestamps = new TimestampService(this, config.allocation, this.processes);
+    const transactions = config.transactions ?? DEFAULT_TRANSACTIONS_CONFIG;
+    this.timestamps = new TimestampService(this, config.allocation, this.processes, transactions.historyMs);
     this.safePoints = new SafePoints(this, this.timestamps);
     this.waitGraph = new WaitGraph(this.env.clock);
-    this.walks = new Walks(this, config.transactions ?? DEFAULT_TRANSACTIONS_CONFIG, this.safePoints, this.timestamps);
+    this.walks = new Walks(this, transactions, this.safePoints, this.timestamps);
     this.stores = new StoreRequests(this, this.processes);
     this.splits = new SplitRequests(this, this.ids);
     this.pauses = new PauseManager({ clock, log, auditor, act });

@@ -22,7 +22,7 @@ import type { MergeExecuted, MergeMsg, MergeTask } from './merge/messages.ts';
 import type { MeasuredPart } from './split/size.ts';
 import type { TxnResult } from '../codec/txn-command.ts';
 import type { LockInfo } from '../meta/txn.ts';
-import type { SafePoints } from '../meta/versioning.ts';
+import type { SafePoints, VersionReader } from '../meta/versioning.ts';
 
 // ---------------------------------------------------------------------------------------------------- requests
 
@@ -100,7 +100,8 @@ export interface ReadRequest {
 }
 
 export type VersioningStep =
-  | { readonly type: 'start' | 'stop' }
+  | { readonly type: 'start'; readonly reader?: VersionReader | undefined }
+  | { readonly type: 'stop' }
   | { readonly type: 'advance'; readonly safePoints: SafePoints }
   /** It is refused if a transaction may have used the region since this monotonic time. */
   | { readonly type: 'wind-down'; readonly unusedSinceMs: number };

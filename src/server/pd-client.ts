@@ -311,6 +311,14 @@ export class StorePd implements PdClient {
     return this.#watched(this.#timestamps.take({ dueMs, signal: undefined }, count));
   }
 
+  get dropsOldValues(): boolean {
+    return this.#timestamps.dropsOldValues;
+  }
+
+  claimOldValues(forMs: number): void {
+    this.#timestamps.readers.open(this.#options.env.clock.monoMs() + forMs).needOldValues();
+  }
+
   probe(): Promise<boolean> {
     return this.timestamps(1).then(
       () => true,
@@ -371,8 +379,8 @@ export class StorePd implements PdClient {
       );
       this.#followLeader();
       if (reply.collection !== undefined) {
-        const { safePoint, outcomeSafePoint } = reply.collection;
-        this.onCollection({ safePoint: BigInt(safePoint), outcomeSafePoint: BigInt(outcomeSafePoint) });
+        const { safePoint, outcomeSafePoint, isQuick = false } = reply.collection;
+        this.onCollection({ safePoint: BigInt(safePoint), outcomeSafePoint: BigInt(outcomeSafePoint), isQuick });
       }
       return {
         closeStorage: reply.closeStorage ?? false,

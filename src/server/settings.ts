@@ -512,7 +512,7 @@ const ALLOCATION: readonly Setting[] = sectionOf('allocation', DEFAULT_ALLOCATIO
 
 const TRANSACTIONS: readonly Setting[] = sectionOf('transactions', DEFAULT_TRANSACTIONS_CONFIG, {
   historyMs:
-    'How long old values stay readable in regions that transactions use. A transaction that takes longer fails. Keep it equal on all members.',
+    'The longest time for which a transaction can read old values. A transaction that takes longer fails. Keep it equal on all members.',
 });
 
 const GROUP: readonly Setting[] = sectionOf('group', DEFAULT_GROUP_CONFIG, {

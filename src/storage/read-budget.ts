@@ -2,10 +2,12 @@
  * Limits the bytes of the values that a store has read for its clients and not yet sent. A large read is refused while the others
  * use up the budget, and its client tries again. So nothing queues here, and a small read is never refused.
  */
-import { KIB } from '../base/units.ts';
+import { KIB, MIB } from '../base/units.ts';
 import { type Engine, ReadRefusedError } from '../env/engine.ts';
 
 const SMALL_READ_BYTES: number = 64 * KIB;
+/** The usual pages of the SDK are smaller. Refusing one would only waste what has been read. */
+const SMALL_REPLY_BYTES: number = 4 * MIB;
 /** One read of several keys may take this many budgets. */
 const BUDGETS_PER_READ = 8;
 
@@ -33,6 +35,13 @@ export class ReadBudget {
       throw new ReadRefusedError();
     }
     this.resize(share, bytes);
+  }
+
+  /** @param bytes the size of the reply so far @throws ReadRefusedError */
+  claimForScan(share: Share, bytes: number): void {
+    if (bytes > SMALL_REPLY_BYTES) {
+      this.claim(share, bytes);
+    }
   }
 
   /** Reads stored keys as of this turn. @param isCombined whether they belong to several requests, which can also be read one by one */

@@ -3,12 +3,13 @@
  * so a range can have many more states than values. With this index, a reader skips the states that cannot concern it.
  *
  * The index observes the engine, so it also covers snapshots, merges and followers. It may name too many keys, but never too few:
- * if it has forgotten something that a reader needs, it gives no answer, and the reader scans. Apply never uses it.
+ * if it has forgotten something that a reader needs, it gives no answer, and the reader scans. Apply uses it only to skip reads
+ * whose result it proves, so replicas agree whatever their indexes know.
  */
 import { toLatin1 } from '../base/bytes.ts';
 import { FULL_RANGE, type KeyRange } from '../base/key-range.ts';
 import { KIB } from '../base/units.ts';
-import { changedTsIfUnlocked } from '../codec/txn-records.ts';
+import { changedTsIfUnlocked, touchedTsOf } from '../codec/txn-records.ts';
 import { keyOfKeyState, keyStateRange } from '../engine/keyspace.ts';
 import type { Engine, EngineSnapshot, WriteObserver } from '../env/engine.ts';
 import { laterTs } from '../meta/timestamp.ts';
@@ -19,8 +20,19 @@ const CHANGES_KIB_MAX = 8192;
 const LOCKS_KIB_MAX = 32_768;
 const ENTRY_BYTES = 128;
 const PAGE_KEYS = 1024;
+/** Keys share these slots by their hash. A collision only costs a read. */
+const COMMIT_SLOTS = 16_384;
 
 const ALL_STATES = keyStateRange(FULL_RANGE);
+
+/** FNV-1a. */
+function slotOf(key: Uint8Array): number {
+  let hash = 0x81_1c_9d_c5;
+  for (let i = 0; i < key.length; i++) {
+    hash = Math.imul(hash ^ (key[i] as number), 0x01_00_01_93);
+  }
+  return ((hash ^ (hash >>> 16)) >>> 0) % COMMIT_SLOTS;
+}
 
 /** A write of a key state without a lock, or its deletion. Keys are in Latin-1, which sorts like their bytes. */
 interface StateChange {
@@ -43,6 +55,8 @@ export class StateIndex implements WriteObserver {
   readonly #visibleIn = new WeakMap<EngineSnapshot, number>();
   readonly #locked = new Map<string, object>();
   #lockBytes = 0;
+  /** The highest `touchedTs` of the keys of each slot. */
+  #commits: BigUint64Array | undefined;
   #lastWrite: Promise<unknown> | undefined;
   #status: 'incomplete' | 'loading' | 'complete' = 'incomplete';
 
@@ -67,6 +81,7 @@ export class StateIndex implements WriteObserver {
       const stored = keys[i] as Uint8Array;
       if (stored[0] === family) {
         hasStates = true;
+        this.#noteCommit(stored, values[i]);
         this.#note(toLatin1(keyOfKeyState(stored)), values[i]);
       }
     }
@@ -109,6 +124,15 @@ export class StateIndex implements WriteObserver {
     return found;
   }
 
+  /** Whether the newest state that was written under this stored key is known to have no lock, and no commit at or after a timestamp. */
+  isQuietBefore(stored: Uint8Array, ts: bigint): boolean {
+    return (
+      this.#status === 'complete' &&
+      (this.#commits?.[slotOf(stored)] ?? 0n) < ts &&
+      (this.#locked.size === 0 || !this.#locked.has(toLatin1(keyOfKeyState(stored))))
+    );
+  }
+
   /** Whether the index lacks stored states, and has the memory for them. It lacks them after a start, and after too many locks. */
   get needsLoad(): boolean {
     return this.#status === 'incomplete' && this.#lockBytes <= (LOCKS_KIB_MAX * KIB) / 2;
@@ -125,6 +149,7 @@ export class StateIndex implements WriteObserver {
       const { entries } = await cursor.next({ limit: PAGE_KEYS });
       const unlocked = new Set(this.#changes.slice(Math.max(0, visible - this.#dropped)).map(({ key }) => key));
       for (const [stored, value] of entries) {
+        this.#noteCommit(stored, value);
         const ts = changedTsIfUnlocked(value);
         if (ts !== undefined) {
           this.#floorTs = laterTs(this.#floorTs, ts);
@@ -134,6 +159,14 @@ export class StateIndex implements WriteObserver {
       }
     }
     this.#status = this.#status === 'loading' ? 'complete' : 'incomplete';
+  }
+
+  #noteCommit(stored: Uint8Array, value: Uint8Array | undefined): void {
+    if (value !== undefined) {
+      const commits = (this.#commits ??= new BigUint64Array(COMMIT_SLOTS));
+      const slot = slotOf(stored);
+      commits[slot] = laterTs(commits[slot] as bigint, touchedTsOf(value));
+    }
   }
 
   #note(key: string, value: Uint8Array | undefined): void {

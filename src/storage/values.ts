@@ -64,6 +64,10 @@ export class WriteBuffer implements WriteTarget {
     this.#below = below;
   }
 
+  get engine(): Engine {
+    return this.#engine;
+  }
+
   get count(): number {
     return this.#keys.length;
   }
@@ -89,13 +93,19 @@ export class WriteBuffer implements WriteTarget {
 
   /** Reads a key state or an outcome as the next operation must see it. */
   readRecord(storedKey: Uint8Array): Uint8Array | undefined {
+    const found = this.bufferedRecord(storedKey);
+    return found === undefined ? this.#engine.getSync(storedKey) : found[1];
+  }
+
+  /** Returns the newest write of a record that may not be in the engine yet. */
+  bufferedRecord(storedKey: Uint8Array): StoredRecord | undefined {
     const text = toLatin1(storedKey);
     let found = this.#records?.get(text);
     const below = found === undefined ? this.#below() : NO_ITEMS;
     for (let i = below.length - 1; i >= 0 && found === undefined; i--) {
       found = (below[i] as WriteBuffer).#records?.get(text);
     }
-    return found === undefined ? this.#engine.getSync(storedKey) : found[1];
+    return found;
   }
 
   setRecord(storedKey: Uint8Array, value: Uint8Array | undefined): void {

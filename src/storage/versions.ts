@@ -67,8 +67,10 @@ export class TxnRecords {
   readonly data: WriteTarget;
   readonly #buffer: WriteBuffer;
   readonly #states = new Map<string, KeyState>();
+  readonly #dropsOldValues: boolean;
 
-  constructor(versioning: Versioning, data: WriteTarget, buffer: WriteBuffer) {
+  constructor(versioning: Versioning, data: WriteTarget, buffer: WriteBuffer, dropsOldValues: boolean = false) {
+    this.#dropsOldValues = dropsOldValues;
     this.versioning = versioning;
     this.data = data;
     this.#buffer = buffer;
@@ -87,6 +89,15 @@ export class TxnRecords {
       this.#states.set(text, state);
     }
     return state;
+  }
+
+  /** Whether the key is known, without a read, to have no lock and no commit at or after a timestamp. */
+  isQuietBefore(key: Uint8Array, ts: bigint): boolean {
+    const stored = keyStateKey(key);
+    return (
+      this.#buffer.bufferedRecord(stored) === undefined &&
+      StateIndex.of(this.#buffer.engine)?.isQuietBefore(stored, ts) === true
+    );
   }
 
   setState(key: Uint8Array, state: KeyState): void {
@@ -142,10 +153,24 @@ export class TxnRecords {
     this.setState(key, { changedTs: commitTs, touchedTs: commitTs, touchedBy: startTs, lock: undefined });
   }
 
+  /**
+   * Call this before a plain write changes the data record. A reader notices a dropped value, because the next one that is kept
+   * began after its timestamp.
+   * @param stored the present value, if the caller has read it
+   */
+  notePlainChange(key: Uint8Array, ts: bigint, stored?: Uint8Array): void {
+    if (this.#dropsOldValues) {
+      this.setState(key, { changedTs: ts, touchedTs: ts, touchedBy: 0n, lock: undefined });
+    } else {
+      this.keepOldValue(key, stored ?? this.data.read(key), ts, 0n);
+    }
+  }
+
   /** Keeps a value that a range deletion removes. Each key gets a timestamp after its own last commit. */
   keepDeleted(key: Uint8Array, stored: Uint8Array, fetchedTs: bigint): void {
     if (this.isKept(key)) {
-      this.keepOldValue(key, stored, laterTs(fetchedTs, this.state(key).touchedTs + 1n), 0n);
+      const ts = this.isQuietBefore(key, fetchedTs) ? fetchedTs : laterTs(fetchedTs, this.state(key).touchedTs + 1n);
+      this.notePlainChange(key, ts, stored);
     }
   }
 }
@@ -302,7 +327,7 @@ export const readStates = async (
   snapshot?: EngineSnapshot,
 ): Promise<KeyState[]> => (await source.getMany(keys.map(keyStateKey), snapshot)).map(decodeKeyState);
 
-/** Returns the value that was replaced by the first commit after a timestamp, or undefined if it is no longer stored. */
+/** Returns the value that was replaced by the first commit after a timestamp, or undefined if it is not stored. */
 export async function readOldValue(
   { engine, ...snapshot }: View,
   key: Uint8Array,

@@ -198,6 +198,10 @@ async function writeBackup(run: BackupRun): Promise<Manifest> {
   } catch (error) {
     if (dir !== '-' && !(error instanceof AppError && error.code === 'Output')) {
       const next = output.origin.consistentAt === undefined ? 'resume' : 'start it again';
+      if (next === 'resume') {
+        // The next run must be able to tell that no transaction has used the keys meanwhile.
+        admin.regionData(limits).leaveHistory();
+      }
       await session.printer.note(`${dir} is not finished; run the same command to ${next}`);
     }
     throw error;

@@ -20,6 +20,7 @@ import { section } from '../output/printer.ts';
 import { isPlainState, modeOf, stateObject, stateText } from './maintenance/state-text.ts';
 import { type KeyFormat, formatAge, formatCount, formatEnd, formatKey, formatStart } from '../text-form.ts';
 import { storeName } from './store-name.ts';
+import { VERSIONING_REASONS } from '../../meta/versioning.ts';
 
 export const timeText = (unixMs: number | undefined): string | undefined =>
   unixMs === undefined ? undefined : new Date(unixMs).toISOString();
@@ -353,6 +354,7 @@ export function regionShape(format: KeyFormat): ListShape<RegionDetails> {
         align: 'right',
         isWide: true,
       },
+      { head: 'versioned', cell: (region) => region.versionedFor ?? 'no', isWide: true },
     ],
     toObject: (region) => regionObject(region, format),
     name: (region) => String(region.id),
@@ -433,6 +435,10 @@ export function regionSingle({ region, previous, next }: RegionView, format: Key
         value: region.partition === undefined ? (region.pinned ? 'yes' : 'no') : `by Partition ${region.partition}`,
       },
       { name: 'paused', value: pauseText(region) },
+      {
+        name: 'versioned',
+        value: region.versionedFor === undefined ? 'no' : `yes: ${VERSIONING_REASONS[region.versionedFor]}`,
+      },
       { name: 'maintenance', value: stateText(region) },
       { name: 'consistency', value: consistencyText(region) },
       { name: 'reported', value: ageText(region.lastReportAgeMs) },

@@ -60,7 +60,7 @@ async function showSafePoints(session: Session): Promise<ExitCode> {
     await session.printer.note(
       versionedRegions === 0
         ? 'no region is versioned, so there is nothing to collect'
-        : `nothing holds back the garbage collection: old values are kept for ${formatAge(historyMs)} in ${formatNumberOf(versionedRegions, 'region')}`,
+        : `nothing holds back the garbage collection: old values are kept for at most ${formatAge(historyMs)} in ${formatNumberOf(versionedRegions, 'region')}`,
     );
   }
   return EXIT_DONE;

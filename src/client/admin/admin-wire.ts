@@ -9,6 +9,7 @@ import type { adminMethods } from '../../rpc/services/admin.ts';
 import type { processMethods } from '../../rpc/services/process.ts';
 import { type AfterDrain, afterDrainOf, type MaintenanceMode } from '../../meta/maintenance.ts';
 import type { PeerRole, RegionEpoch } from '../../meta/region.ts';
+import { parseReason, type VersioningReason } from '../../meta/versioning.ts';
 
 type ReplyOf<M> = M extends Method<infer _Request, infer R> ? R : never;
 type Admin = typeof adminMethods;
@@ -291,6 +292,8 @@ export interface RegionDetails {
   readonly pendingPeers: readonly AdminPeer[];
   /** The id of the region's running operator, if there is one. */
   readonly operatorId: number | undefined;
+  /** Why the region is versioned. It is absent for a plain region. */
+  readonly versionedFor?: VersioningReason;
   /** Whether a merge of this region has been prepared. */
   readonly merging: boolean;
   readonly bytesWrittenPerSecond: number;
@@ -741,6 +744,7 @@ export const regionDetailsFromWire = (region: WireRegion): RegionDetails => ({
   pendingPeers: region.pendingPeers.map(peerFromWire),
   operatorId: given(region.operatorId),
   merging: region.merging,
+  ...(region.versionedFor !== undefined && { versionedFor: parseReason(region.versionedFor) }),
   bytesWrittenPerSecond: region.bytesWrittenPerSecond,
   bytesReadPerSecond: region.bytesReadPerSecond,
   lastReportAgeMs: region.reportSeen ? region.lastReportAgeMs : undefined,

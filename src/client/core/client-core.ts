@@ -233,6 +233,9 @@ export class ClientCore {
     if (this.holds.size > 0) {
       await Promise.all([...this.holds].map((hold) => hold.close()));
     }
+    if (this.timestamps.readers.isClaimed) {
+      await this.timestamps.readers.withdraw();
+    }
     this.#cancelAll();
   }
 }

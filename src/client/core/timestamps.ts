@@ -16,10 +16,13 @@ import { AbortError, ClientClosedError, DeadlineExceededError, UnavailableError 
 import type { PdClient } from './pd-client.ts';
 import type { ClientEnv } from './store-conn.ts';
 import { TimerWheel, type WheelItem } from './timer-wheel.ts';
+import type { ReaderClaim } from '../../meta/txn.ts';
+import { OpenReaders } from './open-readers.ts';
 
 /** The most timestamps that one request asks for. PD can give out four times as many in one of its milliseconds. */
 export const TIMESTAMPS_MAX: number = 2 ** (LOGICAL_BITS - 2);
 
+const CLAIM_TIMEOUT_MS = 1_000;
 const WHAT = 'the request for a timestamp';
 
 type TsoStream = TypedStream<RequestOf<typeof pdMethods.tso>, ReplyOf<typeof pdMethods.tso>>;
@@ -33,6 +36,7 @@ interface Waiter extends WheelItem {
 }
 
 interface InFlight {
+  readonly claim: ReaderClaim;
   readonly count: number;
   readonly timer: TimerId;
   readonly resolve: (first: bigint) => void;
@@ -42,6 +46,9 @@ interface InFlight {
 export class Timestamps {
   /** Whether the stores are known to convert a commit timestamp to cluster time. Older ones leave the comparison to the client. */
   areConvertedByStores = false;
+  /** Whether PD's last answer said that no reader needs old values. */
+  dropsOldValues = false;
+  readonly readers: OpenReaders;
   readonly #env: ClientEnv;
   readonly #pd: PdClient;
   readonly #deadlines: TimerWheel<Waiter>;
@@ -55,6 +62,10 @@ export class Timestamps {
   constructor(env: ClientEnv, pd: PdClient) {
     this.#env = env;
     this.#pd = pd;
+    // A claim that does not arrive is repeated, or it expires.
+    this.readers = new OpenReaders(env, () =>
+      this.take({ dueMs: env.clock.monoMs() + CLAIM_TIMEOUT_MS, signal: undefined }).catch(() => {}),
+    );
     this.#deadlines = new TimerWheel(env.clock, 'client-timestamp-deadline', (waiter) =>
       this.#fail(
         waiter,
@@ -94,6 +105,7 @@ export class Timestamps {
 
   close(): void {
     this.#isClosed = true;
+    this.readers.stop();
     this.#waiting = [];
     this.#deadlines.drain().forEach((waiter) => this.#fail(waiter, closedError()));
     this.#abandonStream(closedError());
@@ -144,8 +156,9 @@ export class Timestamps {
       const giveUp = (): void =>
         this.#abandonStream(new RpcError(RpcStatus.DEADLINE_EXCEEDED, `no timestamp within ${PD_TRY_TIMEOUT_MS} ms`));
       const timer = this.#env.clock.setTimer(PD_TRY_TIMEOUT_MS, giveUp, 'client-timestamp-stall');
-      this.#inFlight = { count, timer, resolve, reject };
-      stream.send({ header: this.#pd.header(), count, dcLocation: '' });
+      const claim = this.readers.claim();
+      this.#inFlight = { claim, count, timer, resolve, reject };
+      stream.send({ header: this.#pd.header(), count, dcLocation: '', claim });
     });
   }
 
@@ -156,7 +169,7 @@ export class Timestamps {
     this.#abandonStream(undefined);
     const stream = openStream(channel, pdMethods.tso, { isDirect: true });
     this.#open = { channel, stream };
-    stream.onMessage = ({ count, timestamp }) => {
+    stream.onMessage = ({ count, timestamp, dropsOldValues = false }) => {
       if (this.#open?.stream !== stream) {
         return;
       }
@@ -164,6 +177,8 @@ export class Timestamps {
         this.#abandonStream(new RpcError(RpcStatus.UNAVAILABLE, 'PD sent timestamps that were not requested'));
         return;
       }
+      this.dropsOldValues = dropsOldValues;
+      this.readers.confirm(this.#inFlight.claim);
       // PD names the last timestamp.
       this.#takeInFlight()?.resolve(tsAt(timestamp.physical) + BigInt(timestamp.logical - count + 1));
     };

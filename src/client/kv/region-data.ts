@@ -14,9 +14,10 @@ import { BATCH_KEYS_MAX, BATCH_WRITE_BYTES_TARGET, SCAN_PAGE_MAX } from '../core
 import { type EntryStream, type ScanPage, storedEntryOf } from './entry-stream.ts';
 import { BraidError, InvalidArgumentError, ServerRefusedError, UnavailableError, briefOf } from '../core/errors.ts';
 import { refuseStrayFields } from '../core/stray-fields.ts';
-import { isAnyVersioned, type Page } from '../txn/reads.ts';
+import { askVersioning, type Page } from '../txn/reads.ts';
 import { SafePointHold, safePointOf } from '../txn/safe-point-hold.ts';
 import { SnapshotSource } from '../txn/snapshot.ts';
+import { limitsOf } from '../txn/calls.ts';
 
 export interface RegionDataLimits {
   /** The timeout for each request, and for each wait for a page of a region. */
@@ -50,6 +51,8 @@ export interface RegionPart extends AsyncIterable<readonly StoredEntry[]> {
   /** Releases the snapshot on the store. Call it for a part that is not read to its end. Leaving the loop has the same effect. */
   close(): void;
 }
+
+const SWITCH_OFF_MS = 5_000;
 
 /** While it is open, the safe point does not pass `ts`, so a region that is used by a transaction stays versioned. */
 export interface HistoryHold {
@@ -155,7 +158,7 @@ export class RegionData {
 
   /** Returns whether any region of the range is used by transactions. Regions that are read one by one may then show half of one. */
   isVersioned(range: KeyRange): Promise<boolean> {
-    return isAnyVersioned(this.#core, range, () => this.#callLimits());
+    return askVersioning(this.#core, range, () => this.#callLimits(), { enables: false });
   }
 
   /** Returns the timestamp below which the cluster no longer keeps the history of transactions. */
@@ -168,12 +171,29 @@ export class RegionData {
     return SafePointHold.open(this.#core, this.#callLimits());
   }
 
-  /** Switches on all regions of the ranges, and opens them as of one timestamp. */
+  /** Lets the open holds of this client outlast it, for at most `transactions.history`. Call it only when the client has no other work. */
+  leaveHistory(): void {
+    this.#core.timestamps.readers.abandon();
+  }
+
+  /** Switches on all regions of the ranges, and opens them as of one timestamp. Closing it switches off those that nobody else has used. */
   async snapshot(ranges: readonly KeyRange[]): Promise<RangesSnapshot> {
-    const source = await SnapshotSource.open(this.#core, ranges, () => this.#callLimits());
+    const core = this.#core;
+    const reader = { type: 'backup', id: await core.timestamps.take(this.#callLimits()) } as const;
+    const switchOff = async (): Promise<void> => {
+      for (const range of ranges) {
+        await askVersioning(core, range, () => limitsOf(core, SWITCH_OFF_MS), { enables: false, reader });
+      }
+    };
+    const source = await SnapshotSource.open(core, ranges, () => this.#callLimits(), false, reader);
     return {
       ts: source.ts,
-      close: () => source.close(),
+      // The garbage collection switches off the regions that do not answer.
+      close: () =>
+        source
+          .close()
+          .then(switchOff)
+          .catch(() => {}),
       async *pages(whole) {
         for (let range: KeyRange | undefined = whole; range !== undefined; ) {
           const { entries, rest }: Page = await source.page({

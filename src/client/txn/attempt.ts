@@ -20,6 +20,7 @@ import { type Page, type PageRequest, ReadsAt, switchOn } from './reads.ts';
 import { SCAN_ASK_MAX } from '../core/defaults.ts';
 import { countRanges, tallyOf } from '../kv/count.ts';
 import type { CountResult } from '../kv/kv-types.ts';
+import type { OpenReader } from '../core/open-readers.ts';
 
 type Found = readonly (StoredEntry | undefined)[];
 
@@ -38,6 +39,7 @@ export class Attempt implements Source {
   readonly #core: ClientCore;
   readonly #limits: CallLimits;
   readonly #hasRestarted: boolean;
+  readonly #reader: OpenReader | undefined;
   readonly #writes = new KeyMap<Mutation>();
   /** The keys of these ranges are deleted, unless `#writes` has them. Open scans keep an earlier array. */
   #deleted: readonly KeyRange[] = [];
@@ -55,7 +57,8 @@ export class Attempt implements Source {
   mustRestart = false;
 
   /** @param hasRestarted an earlier attempt was too early for one of its regions */
-  constructor(core: ClientCore, limits: CallLimits, hasRestarted: boolean) {
+  constructor(core: ClientCore, limits: CallLimits, hasRestarted: boolean, reader?: OpenReader) {
+    this.#reader = reader;
     this.#core = core;
     this.#limits = limits;
     this.#hasRestarted = hasRestarted;
@@ -223,11 +226,12 @@ export class Attempt implements Source {
   }
 
   /**
-   * A region that has just become versioned can be read only at a later timestamp. If every key read so far is the same there, the
-   * attempt might as well have begun then, and continues. Otherwise it keeps its timestamp and must restart.
+   * A region that has just become versioned, or has dropped an old value, can be read only at a later timestamp. If every key read
+   * so far is the same there, the attempt might as well have begun then, and continues. Otherwise it must restart.
    */
   async #moveStart(before: Promise<ReadsAt>): Promise<ReadsAt> {
     const startedMs = this.#core.env.clock.monoMs();
+    this.#reader?.needOldValues();
     const seen = [...this.#readKeys.entries()];
     try {
       const reads = new ReadsAt(this.#core, await this.#core.timestamps.take(this.#limits));

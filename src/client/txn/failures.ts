@@ -14,14 +14,14 @@ import {
 } from '../core/errors.ts';
 
 /**
- * A region was not yet versioned at the timestamp of a read. A transaction then begins again. The error passes through the
+ * A region kept no old values at the timestamp of a read. A transaction then begins again. The error passes through the
  * application's function, and catching it there does not prevent the restart.
  */
 export class TooEarlyError extends BraidError {
   constructor() {
     super(
       'TransactionRestart',
-      'the transaction begins again, because one of its regions has only just been switched on',
+      'the transaction begins again, because one of its regions kept no old values when it began',
     );
   }
 }

@@ -1,7 +1,15 @@
 /** Reads at a timestamp. A read that meets a lock waits at the store, which resolves the lock if its owner is gone. */
 import { compareBytes, copyBytes, equalBytes, keyAfter } from '../../base/bytes.ts';
 import type { KeyRange } from '../../base/key-range.ts';
-import type { EntriesAt, EntryAt, GetAt, ScanAt, TxnResponse, ValueAt } from '../../codec/txn-request.ts';
+import type {
+  AskVersioning,
+  EntriesAt,
+  EntryAt,
+  GetAt,
+  ScanAt,
+  TxnResponse,
+  ValueAt,
+} from '../../codec/txn-request.ts';
 import { NO_REVISION, revisionBits } from '../../meta/revision.ts';
 import type { KeyError } from '../../meta/txn.ts';
 import { type CallLimits, keyText } from '../core/call.ts';
@@ -14,6 +22,7 @@ import { partAfter, type SendOptions, TxnCalls } from './calls.ts';
 import { errorOf } from './failures.ts';
 import { READ_LOCK_WAIT_MS } from './limits.ts';
 import { countAtStore, type CountStep, tallyOf } from '../kv/count.ts';
+import type { VersionReader } from '../../meta/versioning.ts';
 
 export interface PageRequest {
   readonly range: KeyRange;
@@ -182,25 +191,28 @@ export class ReadsAt {
 }
 
 /** Switches on every region of a range, so that it can be read at all later timestamps. */
-export async function switchOn(core: ClientCore, range: KeyRange, limits: () => CallLimits): Promise<void> {
-  await askVersioning(core, range, limits, true);
-}
-
-export const isAnyVersioned = (core: ClientCore, range: KeyRange, limits: () => CallLimits): Promise<boolean> =>
-  askVersioning(core, range, limits, false);
-
-async function askVersioning(
+export async function switchOn(
   core: ClientCore,
   range: KeyRange,
   limits: () => CallLimits,
-  enables: boolean,
+  reader?: VersionReader,
+): Promise<void> {
+  await askVersioning(core, range, limits, { enables: true, reader });
+}
+
+/** Returns whether transactions may be writing to any region of the range. */
+export async function askVersioning(
+  core: ClientCore,
+  range: KeyRange,
+  limits: () => CallLimits,
+  request: Omit<AskVersioning, 'type'>,
 ): Promise<boolean> {
   let isAny = false;
-  await new TxnCalls(core).toEachRegion(range, { type: 'versioning', enables }, limits, (response) => {
+  await new TxnCalls(core).toEachRegion(range, { type: 'versioning', ...request }, limits, (response) => {
     if (response.type === 'failed') {
       throw errorOf(response.errors[0] as KeyError);
     }
-    isAny ||= response.isVersioned;
+    isAny ||= response.isVersioned && response.isOnlyRead !== true;
   });
   return isAny;
 }

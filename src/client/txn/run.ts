@@ -120,9 +120,14 @@ export class TransactionRun<R> {
   async #repeat(): Promise<TransactionResult<R>> {
     const core = this.#core;
     core.requireOpen('transaction', this.#limits.signal);
+    const reader = core.timestamps.readers.open(this.#limits.dueMs);
     try {
       for (;;) {
-        const attempt = new Attempt(core, this.#limits, this.#hasRestarted);
+        // A serializable transaction that writes has no use for an old value, because it would conflict.
+        if (this.#hasRestarted || !this.#options.isSerializable) {
+          reader.needOldValues();
+        }
+        const attempt = new Attempt(core, this.#limits, this.#hasRestarted, reader);
         const footprint: Footprint = {
           hasBegun: () => attempt.hasBegun,
           conflictsWith: (write) => attempt.conflictsWith(write, this.#options.isSerializable),
@@ -151,6 +156,7 @@ export class TransactionRun<R> {
     } finally {
       this.#reservation?.release();
       this.#turn?.leave();
+      reader.close();
     }
   }
 

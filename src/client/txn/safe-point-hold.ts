@@ -1,6 +1,6 @@
 /**
  * Holds PD's safe point back, so that old values are kept and no region is switched off. All snapshots of a client share one service
- * safe point, at the oldest of them. The cluster's history covers a snapshot at first, so a short one writes nothing to PD.
+ * safe point, at the oldest of them. The client's claim covers a snapshot at first, so a short one writes nothing to PD.
  */
 import { onAbort } from '../../base/abort.ts';
 import { utf8 } from '../../base/bytes.ts';
@@ -11,6 +11,7 @@ import type { ClientCore } from '../core/client-core.ts';
 import { PD_TRY_TIMEOUT_MS } from '../core/defaults.ts';
 import { briefOf, ServerRefusedError } from '../core/errors.ts';
 import { adminMethods } from '../../rpc/services/admin.ts';
+import type { OpenReader } from '../core/open-readers.ts';
 
 /** If its client dies, a hold keeps garbage collection back for this long. */
 const HOLD_SECONDS = 60;
@@ -60,10 +61,12 @@ function delayOf({ pd, env }: ClientCore, client: ClientHolds, timeoutMs: number
 export class SafePointHold {
   /** The safe point stays at or below this timestamp. */
   readonly ts: bigint;
+  readonly reader: OpenReader;
   readonly #registration: Registration;
   #closing: Promise<void> | undefined;
 
-  private constructor(registration: Registration, ts: bigint) {
+  private constructor(registration: Registration, ts: bigint, reader: OpenReader) {
+    this.reader = reader;
     this.#registration = registration;
     this.ts = ts;
   }
@@ -76,14 +79,18 @@ export class SafePointHold {
   static async open(core: ClientCore, limits: CallLimits, mayBeShort: boolean = false): Promise<SafePointHold> {
     core.requireOpen('snapshot', limits.signal);
     const client = core.sharedHold as ClientHolds;
+    const reader = core.timestamps.readers.open(Infinity);
     const [ts, delayMs] = await Promise.all([
       core.timestamps.take(limits),
       mayBeShort ? delayOf(core, client, limits.timeoutMs) : 0,
-    ]);
+    ]).catch((error: unknown) => {
+      reader.close();
+      throw error;
+    });
     if (client.registration?.isClosed !== false) {
       client.registration = new Registration(core, ts);
     }
-    const hold = new SafePointHold(client.registration, ts);
+    const hold = new SafePointHold(client.registration, ts, reader);
     try {
       await client.registration.add(hold, delayMs, limits);
     } catch (error) {
@@ -95,6 +102,7 @@ export class SafePointHold {
   }
 
   close(): Promise<void> {
+    this.reader.close();
     this.#closing ??= this.#registration.remove(this);
     return this.#closing;
   }

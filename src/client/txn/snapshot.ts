@@ -13,6 +13,7 @@ import { type Page, type PageRequest, ReadsAt, switchOn } from './reads.ts';
 import type { ViewCodecs } from './transaction.ts';
 import { SafePointHold } from './safe-point-hold.ts';
 import { countRanges, type Tally } from '../kv/count.ts';
+import type { VersionReader } from '../../meta/versioning.ts';
 
 export interface SnapshotOptions extends CallOptions {
   /** The keys that the snapshot can read. All of their regions become versioned. Default: all keys of the view. */
@@ -49,12 +50,14 @@ export class SnapshotSource implements Source {
     ranges: readonly KeyRange[],
     limits: () => CallLimits,
     mayBeShort: boolean = false,
+    reader: VersionReader = { type: 'snapshot', id: 0n },
   ): Promise<SnapshotSource> {
     const hold = await SafePointHold.open(core, limits(), mayBeShort);
     try {
       for (const range of ranges) {
-        await switchOn(core, range, limits);
+        await switchOn(core, range, limits, reader);
       }
+      hold.reader.needOldValues();
       return new SnapshotSource(core, hold, await core.timestamps.take(limits()), ranges, limits);
     } catch (error) {
       await hold.close();

@@ -184,10 +184,15 @@ function writeFields(w: WireWriter, request: TxnRequest): number {
       }
       return 0;
     case 'versioning':
-      return flag(request.enables, FIRST);
+      writeTimestamps(w, request.reader?.id ?? 0n);
+      return (
+        flag(request.enables, FIRST) |
+        flag(request.reader?.type === 'snapshot', SECOND) |
+        flag(request.reader?.type === 'backup', THIRD)
+      );
     case 'collect':
       writeTimestamps(w, request.safePoint, request.outcomeSafePoint);
-      return 0;
+      return flag(request.isQuick === true, FIRST);
   }
 }
 
@@ -458,8 +463,13 @@ function requestOf(m: Fields): TxnRequest {
         })),
       };
     case 'versioning':
-      return { type, enables: m.has(FIRST) };
+      return {
+        type,
+        enables: m.has(FIRST),
+        ...(m.has(SECOND) && { reader: { type: 'snapshot', id: 0n } }),
+        ...(m.has(THIRD) && { reader: { type: 'backup', id: ts } }),
+      };
     case 'collect':
-      return { type, safePoint: ts, outcomeSafePoint: m.secondTs };
+      return { type, safePoint: ts, outcomeSafePoint: m.secondTs, ...(m.has(FIRST) && { isQuick: true }) };
   }
 }

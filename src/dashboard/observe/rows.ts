@@ -41,6 +41,7 @@ export function regionRow(region: RegionDetails): RegionRow {
       region.pinned && region.partition === undefined && 'pinned',
     ].filter((mark) => mark !== false),
     partition: region.partition,
+    versionedFor: region.versionedFor,
   };
 }
 

@@ -6,13 +6,13 @@ import type { TxnFailure } from '../../codec/txn-command.ts';
 import type { Collect, VersioningState } from '../../codec/txn-request.ts';
 import type { Region } from '../../meta/region.ts';
 import { type LockInfo, olderLock } from '../../meta/txn.ts';
-import { isForgettable, isWoundDown, type Versioning } from '../../meta/versioning.ts';
+import { isForgettable, isWoundDown, reasonOf, type Versioning, type VersionReader } from '../../meta/versioning.ts';
 import type { RequestHeader } from '../../region/messages.ts';
 import { staleCommand } from '../../region/refusal.ts';
 import { failed } from '../../region/txn/commands/command.ts';
 import { byTransaction } from '../../region/txn/lock-waits.ts';
 import { type View, withSnapshot } from '../../storage/pages.ts';
-import { hasOutcomes, lockInfoOf, scanStates } from '../../storage/versions.ts';
+import { hasOutcomes, lockInfoOf, scanStates, unsettledStates } from '../../storage/versions.ts';
 import { NotNowError } from '../stored-value.ts';
 import { whenPermitted } from './permit.ts';
 import { runCommand, stepVersioning } from './region-calls.ts';
@@ -23,6 +23,7 @@ import { ageMsOf } from './expiry.ts';
 const COMMAND_MS_MAX = 5_000;
 /** Keys can be long, and a command must fit into one log entry. */
 const KEYS_PER_COMMAND = 256;
+const SHORT_KEY_BYTES = 256;
 /** A lock that nobody has met is resolved when it has been expired for this long. */
 const EXPIRED_MS_MIN = 30_000;
 
@@ -38,6 +39,7 @@ export const stateOf = ({ range, versioning }: Region): VersioningState => ({
   type: 'versioning-state',
   range,
   isVersioned: versioning !== undefined,
+  ...(versioning !== undefined && reasonOf(versioning) !== 'transaction' && { isOnlyRead: true }),
 });
 
 /** Returns undefined if the region refuses the work. */
@@ -58,11 +60,9 @@ export class Collection {
     this.#header = header;
   }
 
-  async run({ safePoint, outcomeSafePoint }: Collect): Promise<VersioningState | TxnFailure> {
+  async run({ safePoint, outcomeSafePoint, isQuick }: Collect): Promise<VersioningState | TxnFailure> {
     const { backend, clock } = this.#options;
-    const before = await whenPermitted(backend, { header: this.#header, keys: [] }, (region) =>
-      Promise.resolve(region),
-    );
+    const before = await this.#region();
     if (before.versioning === undefined) {
       return stateOf(before);
     }
@@ -77,7 +77,7 @@ export class Collection {
       if (versioning.safePoint < safePoint) {
         throw new NotNowError(staleCommand());
       }
-      const done = await this.#passOverStates(view, found, versioning);
+      const done = await this.#passOverStates(view, found, versioning, isQuick);
       const sinceMs = isMoving && !done.hasLocks ? this.#monoMsOf(versioning.outcomeSafePoint) : undefined;
       const mayEnd =
         sinceMs !== undefined &&
@@ -93,6 +93,18 @@ export class Collection {
     }
     const isEnding = unusedSinceMs !== undefined || isWoundDown(region.versioning as Versioning);
     return stateOf((isEnding ? await unlessRefused(this.#end(region, unusedSinceMs)) : undefined) ?? region);
+  }
+
+  /** Ends the versioning if only this backup has used it. Any other use changes the epoch first, so the step is then refused. */
+  async endFor({ id }: VersionReader): Promise<VersioningState> {
+    const region = await this.#region();
+    return stateOf(id !== 0n && region.versioning?.onlyFor?.id === id ? await this.#end(region, Infinity) : region);
+  }
+
+  #region(): Promise<Region> {
+    return whenPermitted(this.#options.backend, { header: this.#header, keys: [] }, (region) =>
+      Promise.resolve(region),
+    );
   }
 
   /** Returns the monotonic time at which the cluster time passed a timestamp. */
@@ -116,12 +128,17 @@ export class Collection {
     );
   }
 
-  async #passOverStates(view: Required<View>, region: Region, versioning: Versioning): Promise<Pass> {
+  async #passOverStates(
+    view: Required<View>,
+    region: Region,
+    versioning: Versioning,
+    onlyLocks: boolean = false,
+  ): Promise<Pass> {
     const { backend } = this.#options;
     const pass: Pass = { oldestLock: undefined, hasLocks: false, hasStates: false };
     const isAbandoned = ({ startTs, ttlMs }: LockInfo): boolean =>
       (ageMsOf(this.#options, startTs) ?? 0) > ttlMs + EXPIRED_MS_MIN;
-    for await (const page of scanStates(view, region.range)) {
+    for await (const page of (onlyLocks ? unsettledStates : scanStates)(view, region.range)) {
       const locks = page.flatMap(({ key, state }) => (state.lock === undefined ? [] : [lockInfoOf(key, state.lock)]));
       for (const group of byTransaction(locks)) {
         const lock = group[0] as LockInfo;
@@ -132,8 +149,9 @@ export class Collection {
       const keys = page.filter(({ key, state }) => isForgettable(versioning, key, state)).map(({ key }) => key);
       pass.hasLocks ||= locks.length > 0;
       pass.hasStates ||= keys.length < page.length;
-      for (let at = 0; at < keys.length; at += KEYS_PER_COMMAND) {
-        const command = { type: 'forget-keys', keys: keys.slice(at, at + KEYS_PER_COMMAND) } as const;
+      const count = keys.every(({ length }) => length <= SHORT_KEY_BYTES) ? 4 * KEYS_PER_COMMAND : KEYS_PER_COMMAND;
+      for (let at = 0; at < keys.length; at += count) {
+        const command = { type: 'forget-keys', keys: keys.slice(at, at + count) } as const;
         if ((await unlessRefused(runCommand(backend, this.#headerOf(region), command))) === undefined) {
           pass.hasStates = true;
           break;

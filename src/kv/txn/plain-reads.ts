@@ -38,6 +38,19 @@ export interface PlainReadOptions {
 
 type Stored = Uint8Array | undefined;
 
+/** Old values are kept for this long after a read has missed one. A scan may need them for longer than a get. */
+const CLAIM_MS = { get: 2_000, scan: 30_000 } as const;
+
+/** The value was dropped or collected, or the region has left this store after the read was allowed. */
+export class MissingValueError extends NotNowError {
+  readonly readableTs: bigint;
+
+  constructor(readableTs: bigint) {
+    super(staleCommand());
+    this.readableTs = readableTs;
+  }
+}
+
 /** Returns whether the lock's transaction may commit a change of the key at or before the timestamp. */
 export const mayCommitBy = ({ lock }: KeyState, ts: bigint): boolean =>
   lock !== undefined && changesValue(lock) && lock.startTs <= ts && lock.minCommitTs <= ts;
@@ -45,7 +58,7 @@ export const mayCommitBy = ({ lock }: KeyState, ts: bigint): boolean =>
 /**
  * Returns the data record that a key had at a timestamp. Writes from before the key was versioned are visible at every timestamp.
  * Old values never change, so they may be read at a later moment than the row.
- * @throws NotNowError if the value was collected, or the region has left this store, after the read was allowed
+ * @throws MissingValueError
  */
 export function versionAt(
   view: View,
@@ -58,7 +71,7 @@ export function versionAt(
   const atTs = laterTs(ts, sinceTs);
   return state.changedTs <= atTs || sinceTs === 0n
     ? { changedTs: state.changedTs, stored }
-    : readOldValue(view, key, atTs).then((old) => old ?? Promise.reject(new NotNowError(staleCommand())));
+    : readOldValue(view, key, atTs).then((old) => old ?? Promise.reject(new MissingValueError(state.changedTs)));
 }
 
 export async function hasLock(view: Required<View>, range: KeyRange): Promise<boolean> {
@@ -120,7 +133,7 @@ export class PlainReads {
 
   async #versionsOf(view: View, { versioning }: Region, rows: readonly Row[], ts: bigint): Promise<Stored[] | Blocked> {
     if (versioning !== undefined && ts < versioning.safePoint) {
-      throw new NotNowError(staleCommand());
+      throw new MissingValueError(versioning.safePoint);
     }
     const locks = rows.flatMap(({ key, state }) =>
       state.lock !== undefined && mayCommitBy(state, ts) ? [lockInfoOf(key, state.lock)] : [],
@@ -134,7 +147,13 @@ export class PlainReads {
     const { backend, clock } = this.#options;
     const sinceMs = clock.monoMs();
     for (;;) {
-      const result = await whenPermitted(backend, permit, read);
+      const result = await whenPermitted(backend, permit, read).catch((error: unknown) => {
+        if (error instanceof MissingValueError) {
+          // The client repeats the read, which must not meet the same fate.
+          backend.txn.claimOldValues(permit.isPointRead === true ? CLAIM_MS.get : CLAIM_MS.scan);
+        }
+        throw error;
+      });
       if (!('locks' in result)) {
         return result;
       }

@@ -29,6 +29,7 @@ import type { ReadBatcher } from '../../storage/read-batcher.ts';
 import { NotNowError } from '../stored-value.ts';
 import { mayCommitBy, versionAt } from './plain-reads.ts';
 import { type Clocks, liveAt, mayHaveExpired } from './expiry.ts';
+import type { ReadBudget, Share } from '../../storage/read-budget.ts';
 
 /** TiKV's protocol cannot say that a scan was cut short, so a larger reply is refused as a whole. */
 const SCAN_REPLY_BYTES_MAX: number = 256 * MIB;
@@ -36,6 +37,7 @@ const SCAN_REPLY_BYTES_MAX: number = 256 * MIB;
 export interface ReadInput {
   readonly engine: Engine;
   readonly batcher: ReadBatcher;
+  readonly budget?: ReadBudget | undefined;
   readonly clocks: Clocks;
   readonly region: Region;
 }
@@ -117,7 +119,12 @@ export function partInRegion(range: KeyRange, region: Region): KeyRange | undefi
   return part;
 }
 
-export const scanAt = (input: ReadInput, read: ScanAt): Promise<EntriesAt | TxnFailure> =>
+export function scanAt(input: ReadInput, read: ScanAt): Promise<EntriesAt | TxnFailure> {
+  const share = { bytes: 0 };
+  return scanPages(input, read, share).finally(() => input.budget?.resize(share, 0));
+}
+
+const scanPages = (input: ReadInput, read: ScanAt, share: Share): Promise<EntriesAt | TxnFailure> =>
   withSnapshot(input.engine, async (view) => {
     const { reverse, limit, maxBytes } = read;
     const entries: EntryAt[] = [];
@@ -135,6 +142,7 @@ export const scanAt = (input: ReadInput, read: ScanAt): Promise<EntriesAt | TxnF
       if (bytes > SCAN_REPLY_BYTES_MAX) {
         return aborted('invalid', `the scan has more than ${SCAN_REPLY_BYTES_MAX} bytes of pairs; use a smaller limit`);
       }
+      input.budget?.claimForScan(share, bytes);
       ({ rest } = page);
     }
     return { type: 'entries', entries, rest };

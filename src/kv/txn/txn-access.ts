@@ -26,7 +26,14 @@ import {
 import type { Region } from '../../meta/region.ts';
 import { laterTs } from '../../meta/timestamp.ts';
 import { LATEST_TS, type LockInfo } from '../../meta/txn.ts';
-import { isFullyVersioned, sinceTsAt, sinceTsOf, type Versioning } from '../../meta/versioning.ts';
+import {
+  isFullyVersioned,
+  isVersionedFor,
+  sinceTsAt,
+  sinceTsOf,
+  type Versioning,
+  type VersionReader,
+} from '../../meta/versioning.ts';
 import type { RequestHeader } from '../../region/messages.ts';
 import { serverIsBusy, staleCommand } from '../../region/refusal.ts';
 import { aborted, DONE, failed, tooOld } from '../../region/txn/commands/command.ts';
@@ -44,6 +51,7 @@ import { stepVersioning } from './region-calls.ts';
 import type { RegionRefusal, TxnAccessOptions, TxnBackend } from './txn-backend.ts';
 import { runTimed } from './expiry.ts';
 import { ttlProblem } from '../../region/log/limits.ts';
+import { MissingValueError } from './plain-reads.ts';
 
 const KEYS_PER_COMMAND = 256;
 
@@ -73,6 +81,15 @@ function tooEarly(
   ].reduce(laterTs, 0n);
   return ts < sinceTs ? failed({ type: 'too-early', sinceTs }) : undefined;
 }
+
+const readerOf = (request: TxnRequest): VersionReader | undefined =>
+  request.type === 'versioning' ? request.reader : undefined;
+
+/** A strict read notices if the versioning has ended, so the descriptor need not record it. */
+const canServe = (versioning: Versioning | undefined, request: TxnRequest, isStrict: boolean = false): boolean =>
+  isStrict && (request.type === 'get' || request.type === 'scan' || request.type === 'validate')
+    ? isFullyVersioned(versioning)
+    : isVersionedFor(versioning, readerOf(request));
 
 function featureOf(request: TxnRequest): readonly [name: string, level: number] {
   if (isCommand(request) && isPessimistic(request)) {
@@ -132,6 +149,9 @@ export class TxnAccess implements TxnBackend {
         }
         break;
       case 'versioning':
+        if (!request.enables && request.reader !== undefined) {
+          return new Collection(this.#options, asked).endFor(request.reader);
+        }
         if (!request.enables) {
           return whenPermitted(backend, { header: asked, keys: [] }, (region) => Promise.resolve(stateOf(region)));
         }
@@ -143,9 +163,10 @@ export class TxnAccess implements TxnBackend {
       return refusal;
     }
     const known = backend.regionById(asked.regionId);
-    const isPlain = known?.epoch.version === asked.epoch.version && !isFullyVersioned(known.versioning);
+    const isPlain =
+      known?.epoch.version === asked.epoch.version && !canServe(known.versioning, request, options.isStrict);
     const header = isPlain
-      ? { ...asked, epoch: (await stepVersioning(backend, known, { type: 'start' })).epoch }
+      ? { ...asked, epoch: (await stepVersioning(backend, known, { type: 'start', reader: readerOf(request) })).epoch }
       : asked;
     const sinceMs = clock.monoMs();
     const untilMs = Math.min(sinceMs + (options.lockWaitMs ?? 0), header.deadlineMonoMs - DEADLINE_MARGIN_MS);
@@ -184,7 +205,8 @@ export class TxnAccess implements TxnBackend {
   }
 
   #input(region: Region): ReadInput {
-    return { engine: this.#options.engine, clocks: this.#options, batcher: this.#batcher, region };
+    const { engine, readBudget: budget } = this.#options;
+    return { engine, budget, clocks: this.#options, batcher: this.#batcher, region };
   }
 
   #attempt(
@@ -204,7 +226,9 @@ export class TxnAccess implements TxnBackend {
       return this.#read(header, request, isStrict, hasWaited);
     }
     return whenPermitted(backend, { header, keys: [], isTransactional: true }, (region) =>
-      Promise.resolve(stateOf(region)),
+      canServe(region.versioning, request)
+        ? Promise.resolve(stateOf(region))
+        : Promise.reject(new NotNowError(staleCommand())),
     );
   }
 
@@ -230,7 +254,7 @@ export class TxnAccess implements TxnBackend {
     const permit = { header, keys, isPointRead: ranges.length === 0, isTransactional: true, hasWaited };
     return whenPermitted<TxnResponse>(backend, permit, async (region) => {
       const { versioning } = region;
-      if (!isFullyVersioned(versioning)) {
+      if (versioning === undefined || !canServe(versioning, request, isStrict)) {
         throw new NotNowError(staleCommand());
       }
       const early = isStrict ? tooEarly(versioning, ts, keys, ranges) : undefined;
@@ -241,7 +265,9 @@ export class TxnAccess implements TxnBackend {
       if (request.type === 'validate') {
         return validate(input, request);
       }
-      const response = await (request.type === 'get' ? getAt(input, request) : scanAt(input, request));
+      const response = await (request.type === 'get' ? getAt(input, request) : scanAt(input, request)).catch(
+        (error: unknown) => this.#afterFailedRead(header, ts, error),
+      );
       if (response.type === 'entries') {
         const bytes = response.entries.reduce(
           (sum, { key, found }) => sum + key.length + (found?.value.length ?? 0),
@@ -257,6 +283,18 @@ export class TxnAccess implements TxnBackend {
       }
       return response;
     });
+  }
+
+  /** If the region is still here and has not collected a missing value, then no reader had claimed it when it was replaced. */
+  #afterFailedRead(header: RequestHeader, ts: bigint, error: unknown): Promise<TxnFailure> {
+    if (!(error instanceof MissingValueError)) {
+      throw error;
+    }
+    return whenPermitted(this.#options.backend, { header, keys: [], hasWaited: true }, ({ versioning }) =>
+      versioning === undefined || ts < versioning.safePoint
+        ? Promise.reject(error)
+        : Promise.resolve(failed({ type: 'too-early', sinceTs: error.readableTs })),
+    );
   }
 
   /** Sends a command for the keys that each transaction has locked in the region, unless `commandFor` returns none. */

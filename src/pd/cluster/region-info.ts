@@ -7,6 +7,7 @@ import type { ListedPart } from '../../meta/capture.ts';
 import type { ConsistencyReport, RegionHeartbeat } from '../../meta/heartbeat.ts';
 import { maintenanceOf } from '../../meta/maintenance.ts';
 import { type Peer, type Region, findPeer, findPeerOnStore, isInJointState, regionsEqual } from '../../meta/region.ts';
+import { reasonOf, type VersioningReason } from '../../meta/versioning.ts';
 
 export interface DownPeer {
   readonly peer: Peer;
@@ -34,7 +35,7 @@ export interface RegionInfo {
   readonly isDrained: boolean;
   readonly loadSplitObstacle?: string | undefined;
   /** Its leader has reported that transactions use it. */
-  readonly isVersioned: boolean;
+  readonly versionedFor: VersioningReason | undefined;
   /** The history that it holds, as a leader last listed it. */
   readonly parts: readonly ListedPart[] | undefined;
   readonly bytesWrittenPerSecond: number;
@@ -83,7 +84,7 @@ export function regionInfoFromHeartbeat(
     consistency: heartbeat.consistency ?? previous?.consistency,
     isDrained: heartbeat.isDrained ?? false,
     loadSplitObstacle: heartbeat.loadSplitObstacle,
-    isVersioned: heartbeat.isVersioned ?? heartbeat.region.versioning !== undefined,
+    versionedFor: heartbeat.versionedFor ?? (heartbeat.region.versioning && reasonOf(heartbeat.region.versioning)),
     parts: heartbeat.parts?.length === 0 ? previous?.parts : heartbeat.parts,
     bytesWrittenPerSecond: perSecond(heartbeat.bytesWritten, seconds, same?.bytesWrittenPerSecond),
     bytesReadPerSecond: perSecond(heartbeat.bytesRead, seconds, same?.bytesReadPerSecond),
@@ -106,7 +107,7 @@ export function unreportedRegion(region: Region): RegionInfo {
     merging: false,
     consistency: undefined,
     isDrained: false,
-    isVersioned: false,
+    versionedFor: undefined,
     parts: undefined,
     bytesWrittenPerSecond: 0,
     bytesReadPerSecond: 0,

@@ -49,6 +49,11 @@ export class SafePoints {
       .sort((a, b) => Number(a.safePoint - b.safePoint));
   }
 
+  /** Whether plain writes must keep the values that they replace. The next walk drops the service safe points that have expired. */
+  get needOldValues(): boolean {
+    return this.#ctx.log.state.serviceSafePoints.size > 0 || this.#timestamps.readers.needOldValues;
+  }
+
   /** The number of changes of service safe points that wait for their turn. */
   get waiting(): number {
     return this.#waiting;

@@ -1,16 +1,21 @@
 /**
  * Decides when a store walks the key space to collect the old records of transactions. The order travels in the reply to a store
  * heartbeat. While no region is versioned, nothing is ordered and nothing is written.
+ *
+ * While no reader needs the whole history, quick walks run in between. They move the safe points up to the oldest reader, which
+ * frees old values and lets unused regions become plain.
  */
 import { EMPTY_BYTES } from '../../base/bytes.ts';
 import type { CollectionOrder, StoreHeartbeat } from '../../meta/heartbeat.ts';
-import { timeOfTs, tsOfTime } from '../../meta/timeline.ts';
+import { elapsedMs, timeOfTs, tsOfTime } from '../../meta/timeline.ts';
 import type { WalkReport } from '../../meta/txn.ts';
 import type { TransactionsConfig } from '../defaults.ts';
 import type { LeaderContext } from '../leader-context.ts';
 import type { TimestampService } from '../tso/timestamp-service.ts';
 import type { SafePoints } from './safe-points.ts';
 import type { CollectionStatus } from './status.ts';
+import { READER_CLAIM_LEVEL } from '../../meta/feature-level.ts';
+import { earlierTs } from '../../meta/timestamp.ts';
 
 const WALKS_PER_HISTORY = 4;
 /** With a long history, the walks still run this often, so that each one has little to do. */
@@ -24,6 +29,9 @@ export class Walks {
   readonly #intervalMs: number;
   /** The monotonic time at which the next walk is due. */
   #dueMs: number;
+  /** When the last walk of any kind was ordered, and whether it has yet to report. */
+  #orderedMs = -Infinity;
+  #isWalking = false;
   #last: CollectionStatus['lastWalk'];
   /** When the first walk after the last complete one was ordered. */
   #incompleteSinceMs: number | undefined;
@@ -42,19 +50,38 @@ export class Walks {
   /** Returns the order for the store that sent this heartbeat, if it is to start a walk now. */
   async orderFor(store: StoreHeartbeat): Promise<CollectionOrder | undefined> {
     const nowMs = this.#ctx.env.clock.monoMs();
-    if (nowMs < this.#dueMs || !this.#mayWalk(store, nowMs) || this.#versionedRegions() === 0) {
+    const isQuick = nowMs < this.#dueMs;
+    const pauseMs = this.#isWalking ? this.#intervalMs : this.#timestamps.readers.marginMs / 2;
+    if (nowMs < this.#orderedMs + pauseMs || !this.#mayWalk(store, nowMs)) {
       return undefined;
     }
-    this.#dueMs = nowMs + this.#intervalMs;
+    const { timeline, latest, readers } = this.#timestamps;
+    const reachMs = this.#ctx.log.state.featureLevel >= READER_CLAIM_LEVEL ? readers.reachMs() : this.#historyMs;
+    const wanted = tsOfTime(timeline.jumps, timeOfTs(timeline.jumps, latest) - reachMs);
+    if ((isQuick && (reachMs >= this.#historyMs || !this.#isWorthWalking(wanted))) || this.#versionedRegions() === 0) {
+      return undefined;
+    }
+    this.#dueMs = isQuick ? this.#dueMs : nowMs + this.#intervalMs;
+    this.#orderedMs = nowMs;
+    this.#isWalking = true;
     this.#incompleteSinceMs ??= nowMs;
     this.#walkers.add(store.storeId);
-    const { jumps } = this.#timestamps.timeline;
-    const wanted = tsOfTime(jumps, timeOfTs(jumps, this.#timestamps.latest) - this.#historyMs);
     const safePoint = await this.#safePoints.advanceGcSafePoint(wanted);
-    return { safePoint, outcomeSafePoint: this.#safePoints.outcomeSafePoint };
+    return { safePoint, outcomeSafePoint: this.#safePoints.outcomeSafePoint, ...(isQuick && { isQuick }) };
+  }
+
+  /** Whether the safe point would move noticeably. */
+  #isWorthWalking(wanted: bigint): boolean {
+    const { services, gcSafePoint } = this.#safePoints;
+    const { timeline, readers } = this.#timestamps;
+    return (
+      elapsedMs(timeline.jumps, gcSafePoint, earlierTs(wanted, services[0]?.safePoint ?? wanted)) >=
+      readers.marginMs / 2
+    );
   }
 
   async finish(report: WalkReport): Promise<void> {
+    this.#isWalking = false;
     this.#last = { ...report, atTs: this.#timestamps.latest };
     if (report.skipped === undefined) {
       this.#incompleteSinceMs = undefined;
@@ -98,10 +125,11 @@ export class Walks {
   #versionedRegions(): number {
     let count = 0;
     for (const info of this.#ctx.placement.cluster.tree.values()) {
-      count += Number(info.isVersioned);
+      count += Number(info.versionedFor !== undefined);
     }
     if (count === 0) {
       this.#last = undefined;
+      this.#isWalking = false;
       this.#incompleteSinceMs = undefined;
       this.#walkers.clear();
     }

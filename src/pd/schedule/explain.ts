@@ -24,6 +24,7 @@ import { type Refusal, refuse } from './verdict.ts';
 import { describeProgress } from './operator/progress.ts';
 import { lowSpaceHint, repairHint } from './wait-reasons.ts';
 import { cutOffFromPd } from '../cluster/cut-off.ts';
+import { VERSIONING_REASONS } from '../../meta/versioning.ts';
 
 export interface Finding {
   /** Stable word such as `replica-checker` or `takes-replicas`. */
@@ -118,10 +119,8 @@ export function explainRegion(context: ExplainContext, info: RegionInfo): Findin
           ),
         },
   ];
-  if (info.isVersioned) {
-    findings.push(
-      fine('versioned', 'a transaction, snapshot or backup has used it, so its writes are slower and need PD'),
-    );
+  if (info.versionedFor !== undefined) {
+    findings.push(fine('versioned', `${VERSIONING_REASONS[info.versionedFor]}, so its writes are slower and need PD`));
   }
   findings.push(...loadFindings(cluster, info), ...ruleFindings(cluster, info));
   const merge = coordinator.mergeContext();

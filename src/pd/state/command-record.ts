@@ -64,7 +64,7 @@ function fieldsOf(command: PdCommand): unknown[] {
     case 'extend-ids':
       return [command.expected, command.limit];
     case 'extend-tso':
-      return [command.savedMs];
+      return command.readersMs === undefined ? [command.savedMs] : [command.savedMs, command.readersMs];
     case 'set-timeline':
       return [encodeJumps(command.jumps)];
     case 'set-switch':
@@ -238,7 +238,7 @@ function decodePlain(f: readonly unknown[]): PlainCommand {
     case KIND['extend-ids']:
       return { type: 'extend-ids', expected: int(f[1]), limit: int(f[2]) };
     case KIND['extend-tso']:
-      return { type: 'extend-tso', savedMs: int(f[1]) };
+      return { type: 'extend-tso', savedMs: int(f[1]), ...(f[2] !== undefined && { readersMs: int(f[2]) }) };
     case KIND['set-timeline']:
       return { type: 'set-timeline', jumps: decodeJumps(fieldBytes(f[1], 'timeline')) };
     case KIND['set-switch']:

@@ -59,8 +59,8 @@ export type PlainCommand =
   | { readonly type: 'set-max-replicas'; readonly maxReplicas: number }
   /** Refused unless the limit is still `expected`: a member that lost its lead must not extend the window. */
   | { readonly type: 'extend-ids'; readonly expected: number; readonly limit: number }
-  /** Refused unless it grows. */
-  | { readonly type: 'extend-tso'; readonly savedMs: number }
+  /** Refused unless it grows. `readersMs` is for how long the readers that the leader knows of may continue. */
+  | { readonly type: 'extend-tso'; readonly savedMs: number; readonly readersMs?: number | undefined }
   | { readonly type: 'set-timeline'; readonly jumps: readonly Jump[] }
   /** Refused unless the switch was set `expectVersion` times before, if that is given. */
   | ({ readonly type: 'set-switch'; readonly name: string; readonly expectVersion?: number } & SwitchSetting)
@@ -157,6 +157,7 @@ export class PdState {
   readonly #stores = new Map<StoreId, StoreRecord>();
   #idLimit = 0;
   #tsoSavedMs = 0;
+  #readersMs: number | undefined;
   #jumps: readonly Jump[] = [];
   readonly #switches = new Map<string, SwitchSetting>();
   readonly #switchVersions = new Map<string, number>();
@@ -191,6 +192,10 @@ export class PdState {
 
   get tsoSavedMs(): number {
     return this.#tsoSavedMs;
+  }
+
+  get readersMs(): number | undefined {
+    return this.#readersMs;
   }
 
   get jumps(): readonly Jump[] {
@@ -328,6 +333,7 @@ export class PdState {
           return { type: 'refused', reason: 'not-current' };
         }
         this.#tsoSavedMs = command.savedMs;
+        this.#readersMs = command.readersMs;
         touched.push({ type: 'tso' });
         return DONE;
       case 'set-timeline':
@@ -555,6 +561,7 @@ export class PdState {
     }
     this.#idLimit = saved.idLimit;
     this.#tsoSavedMs = saved.tsoSavedMs;
+    this.#readersMs = saved.readersMs;
     this.#jumps = saved.jumps ?? [];
     for (const [name, setting] of saved.switches) {
       this.#switches.set(name, setting);
@@ -596,6 +603,7 @@ export interface SavedState {
   readonly stores: readonly StoreRecord[];
   readonly idLimit: number;
   readonly tsoSavedMs: number;
+  readonly readersMs?: number | undefined;
   readonly jumps?: readonly Jump[] | undefined;
   readonly switches: readonly (readonly [string, SwitchSetting])[];
   readonly switchVersions: readonly (readonly [string, number])[];

@@ -210,6 +210,18 @@ export const encodeLimit = (limit: number): Uint8Array => encodeRecord(VERSION, 
 export const decodeLimit = (bytes: Uint8Array, what: string): number =>
   fieldInt(decodeRecord(bytes, what, VERSION, 1).fields[0], what);
 
+export const encodeTso = (savedMs: number, readersMs: number | undefined): Uint8Array =>
+  encodeRecord(VERSION, readersMs === undefined ? [savedMs] : [savedMs, readersMs]);
+
+export function decodeTso(bytes: Uint8Array): { tsoSavedMs: number; readersMs: number | undefined } {
+  const what = 'timestamp reservation';
+  const [savedMs, readersMs] = decodeRecord(bytes, what, VERSION, 1).fields;
+  return {
+    tsoSavedMs: fieldInt(savedMs, what),
+    readersMs: readersMs === undefined ? undefined : fieldInt(readersMs, what),
+  };
+}
+
 const byName = ([a]: readonly [string, unknown], [b]: readonly [string, unknown]): number => (a < b ? -1 : 1);
 
 export const encodeSwitches = (

@@ -37,7 +37,9 @@ import {
   decodeSwitches,
   documentKey,
   encodeGc,
+  decodeTso,
   encodeLimit,
+  encodeTso,
   encodeMeta,
   encodePauses,
   encodePins,
@@ -101,7 +103,7 @@ export function writeRecord(state: PdState, key: PdRecordKey, batch: WriteBatch)
       batch.put(IDS_KEY, encodeLimit(state.idLimit));
       return;
     case 'tso':
-      batch.put(TSO_KEY, encodeLimit(state.tsoSavedMs));
+      batch.put(TSO_KEY, encodeTso(state.tsoSavedMs, state.readersMs));
       return;
     case 'timeline':
       batch.put(TIMELINE_KEY, encodeJumps(state.jumps));
@@ -214,7 +216,7 @@ export async function loadState(engine: Engine): Promise<LoadedState> {
     meta: meta === undefined ? undefined : decodeMeta(meta),
     stores: (await readAll(engine, STORE_KEYS)).map(decodeStore),
     idLimit: ids === undefined ? 0 : decodeLimit(ids, 'id limit'),
-    tsoSavedMs: tso === undefined ? 0 : decodeLimit(tso, 'timestamp reservation'),
+    ...(tso === undefined ? { tsoSavedMs: 0 } : decodeTso(tso)),
     jumps: timeline && decodeJumps(timeline),
     switches: savedSwitches.switches,
     switchVersions: savedSwitches.versions,

@@ -7,6 +7,9 @@ import type { LeaderContext } from '../leader-context.ts';
 import type { ProcessManager } from '../time/process-manager.ts';
 import { LOGICAL_MAX, type Timestamp, TimestampOracle, composeTimestamp } from './timestamp-oracle.ts';
 import { TimelineManager } from './timeline-manager.ts';
+import { READER_CLAIM_LEVEL } from '../../meta/feature-level.ts';
+import { Readers } from '../gc/readers.ts';
+import type { PdCommand } from '../state/pd-state.ts';
 
 /** The service cannot give timestamps at the moment. */
 export class TimestampUnavailableError extends AppError {
@@ -16,6 +19,7 @@ export class TimestampUnavailableError extends AppError {
 }
 
 export class TimestampService {
+  readonly readers: Readers;
   readonly #ctx: LeaderContext;
   readonly #config: AllocationConfig;
   readonly #processes: ProcessManager;
@@ -23,7 +27,8 @@ export class TimestampService {
   #extendingTso: Promise<void> | undefined;
   #timeline: TimelineManager | undefined;
 
-  constructor(ctx: LeaderContext, config: AllocationConfig, processes: ProcessManager) {
+  constructor(ctx: LeaderContext, config: AllocationConfig, processes: ProcessManager, historyMs: number) {
+    this.readers = new Readers(ctx.env.clock, historyMs);
     this.#ctx = ctx;
     this.#config = config;
     this.#processes = processes;
@@ -33,11 +38,23 @@ export class TimestampService {
   /** Reserves the first window of this leadership. */
   async start(): Promise<void> {
     const { env, log } = this.#ctx;
+    if (log.state.tsoSavedMs !== 0) {
+      this.readers.takeOver(log.state.readersMs);
+    }
     // The clock of this process may be hours off, and a timestamp is never taken back. Only a new cluster has nothing else.
     const planned = this.#oracle.plan(this.#processes.nowMs() ?? (log.state.tsoSavedMs === 0 ? env.clock.wallMs() : 0));
     this.#timeline = new TimelineManager(this.#ctx, this.#processes, planned.physical);
-    await Promise.all([log.propose({ type: 'extend-tso', savedMs: planned.save }), this.#timeline.start()]);
+    await Promise.all([log.propose(this.#extension(planned.save)), this.#timeline.start()]);
     this.#oracle.start(planned);
+  }
+
+  #extension(savedMs: number): PdCommand {
+    const readersMs = this.readers.leftMs();
+    return {
+      type: 'extend-tso',
+      savedMs,
+      ...(this.#ctx.log.state.featureLevel >= READER_CLAIM_LEVEL && { readersMs }),
+    };
   }
 
   get timeline(): TimelineManager {
@@ -77,7 +94,7 @@ export class TimestampService {
     const save = this.#oracle.tick(physicalMs);
     if (save !== undefined && this.#extendingTso === undefined) {
       this.#extendingTso = this.#ctx.log
-        .propose({ type: 'extend-tso', savedMs: save })
+        .propose(this.#extension(save))
         .then((result) => {
           if (result.type === 'done') {
             this.#oracle.extend(save);

@@ -696,7 +696,8 @@ export class ApplyFsm {
       return true;
     }
     const fetchedTs = command.stamp?.timestamps?.[0] as bigint;
-    this.#askForPage(new RangeDeletion(this.#ctx.engine, ranges, this.#executeOps(command), { versioning, fetchedTs }));
+    const versioned = { versioning, fetchedTs, dropsOldValues: command.stamp?.dropsOldValues };
+    this.#askForPage(new RangeDeletion(this.#ctx.engine, ranges, this.#executeOps(command), versioned));
     return false;
   }
 

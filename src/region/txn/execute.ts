@@ -1,6 +1,6 @@
 /**
  * Executes an entry of a versioned region. A plain request is a small transaction there: it does nothing if one of its keys is
- * locked, and otherwise keeps the values that it replaces. As everywhere in apply, the result depends only on the entry and
+ * locked, and otherwise records its timestamp. As everywhere in apply, the result depends only on the entry and
  * on the region's records.
  */
 import type { KeyRange } from '../../base/key-range.ts';
@@ -9,7 +9,7 @@ import type { ForgetKeys, TxnCommand, TxnResult } from '../../codec/txn-command.
 import { NO_STATE } from '../../codec/txn-records.ts';
 import { nextRevision, type Revision, revisionAfter } from '../../meta/revision.ts';
 import { laterTs } from '../../meta/timestamp.ts';
-import type { LockInfo } from '../../meta/txn.ts';
+import { LATEST_TS, type LockInfo } from '../../meta/txn.ts';
 import { isForgettable } from '../../meta/versioning.ts';
 import type { OpResult } from '../messages.ts';
 import type { WriteTarget } from '../../storage/values.ts';
@@ -21,7 +21,7 @@ import { prewrite } from './commands/prewrite.ts';
 import { checkSecondaries, checkStatus, cleanup, heartbeat } from './commands/status.ts';
 import { lockInfoOf, type TxnRecords } from '../../storage/versions.ts';
 
-/** Keeps the old value of every key that a plain request changes. */
+/** Records the change of every key that a plain request writes. */
 class KeepingTarget implements WriteTarget {
   readonly #records: TxnRecords;
   readonly #ts: bigint;
@@ -37,7 +37,7 @@ class KeepingTarget implements WriteTarget {
 
   put(key: Uint8Array, stored: Uint8Array): void {
     if (this.#records.isKept(key)) {
-      this.#records.keepOldValue(key, this.read(key), this.#ts, 0n);
+      this.#records.notePlainChange(key, this.#ts);
     }
     this.#records.data.put(key, stored);
   }
@@ -45,7 +45,7 @@ class KeepingTarget implements WriteTarget {
   delete(key: Uint8Array, hasExpired?: boolean): void {
     const old = this.#records.isKept(key) ? this.read(key) : undefined;
     if (old !== undefined) {
-      this.#records.keepOldValue(key, old, this.#ts, 0n);
+      this.#records.notePlainChange(key, this.#ts, old);
     }
     this.#records.data.delete(key, hasExpired);
   }
@@ -64,7 +64,7 @@ function executePlain(
   const locks: LockInfo[] = [];
   let ts = fetchedTs;
   for (const op of ops) {
-    if (op.type !== 'delete-range' && op.type !== 'txn') {
+    if (op.type !== 'delete-range' && op.type !== 'txn' && !records.isQuietBefore(op.key, fetchedTs)) {
       const { lock, touchedTs } = records.state(op.key);
       if (lock !== undefined) {
         locks.push(lockInfoOf(op.key, lock));
@@ -82,7 +82,8 @@ function executePlain(
 
 function forgetKeys({ records }: CommandInput, { keys }: ForgetKeys): TxnResult {
   for (const key of keys) {
-    if (isForgettable(records.versioning, key, records.state(key))) {
+    const untilTs = records.isKept(key) ? records.versioning.safePoint : LATEST_TS;
+    if (records.isQuietBefore(key, untilTs) || isForgettable(records.versioning, key, records.state(key))) {
       records.setState(key, NO_STATE);
     }
   }

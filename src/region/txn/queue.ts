@@ -21,7 +21,7 @@ import { serverIsBusy } from '../refusal.ts';
 import type { Replica } from '../replica.ts';
 import { keysOfOp } from '../write/operations.ts';
 import { describeLock, holdUntilMs } from './lock-waits.ts';
-import { type Queued, txnOf } from './state.ts';
+import { type Queued, txnOf, type TxnState } from './state.ts';
 import { hasOpenItems, noteUse } from './use.ts';
 import { type Message, MsgType } from '../../raft/types.ts';
 
@@ -39,6 +39,11 @@ export function enqueue(replica: Replica, work: Queued['work'], keys: Queued['ke
   const { term } = replica.node;
   const item: Queued = { number: ++txn.count, term, work, keys, ts, isSettled: false, reads: undefined };
   txn.waiting.push(item);
+  addOpen(txn, item);
+}
+
+function addOpen(txn: TxnState, item: Queued): void {
+  const { keys } = item;
   txn.open.push(item);
   if (keys === undefined) {
     txn.newestOfAnyKey = item;
@@ -81,6 +86,23 @@ export function settle(replica: Replica, item: Queued): void {
     }
     for (const message of oldest.readIndexes ?? []) {
       replica.ctx.router.toReplica(replica.regionId, { type: 'read-index', message });
+    }
+  }
+}
+
+/** Removes the settled items that follow an unsettled one. Otherwise every retry of a refused write would lengthen the queue. */
+export function dropSettled(replica: Replica): void {
+  const txn = txnOf(replica);
+  txn.waiting = txn.waiting.filter(({ isSettled }) => !isSettled);
+  txn.newestByKey.clear();
+  txn.newestOfAnyKey = undefined;
+  for (const item of txn.open.splice(0)) {
+    const earlier = txn.open.at(-1);
+    if (item.isSettled && earlier !== undefined) {
+      item.reads?.forEach((read) => (earlier.reads ??= []).push(read));
+      item.readIndexes?.forEach((message) => (earlier.readIndexes ??= []).push(message));
+    } else {
+      addOpen(txn, item);
     }
   }
 }

@@ -8,7 +8,7 @@ import type { Replica } from '../replica.ts';
 import { writeObstacle } from '../write/admit.ts';
 import { collectWrite } from '../write/propose.ts';
 import { holdUntilMs } from './lock-waits.ts';
-import { answerQueued, refuseItem, settle } from './queue.ts';
+import { answerQueued, dropSettled, refuseItem, settle } from './queue.ts';
 import { askPd } from './services.ts';
 import type { Fetch, Queued, TxnState } from './state.ts';
 import { proposeStart } from './switching.ts';
@@ -45,7 +45,7 @@ function release(replica: Replica, item: Queued): void {
     // Another leader may have served reads above the timestamp. A change of the epoch is caught by admission.
     refuseItem(replica, item, staleCommand());
   } else if (work.type === 'start') {
-    proposeStart(replica, item, work.requests);
+    proposeStart(replica, item, work);
   } else {
     releaseWrite(replica, item, work.request);
   }
@@ -112,6 +112,7 @@ export function onTimestamps({ txn }: Replica, msg: Extract<ReplicaMsg, { type: 
 function refuseWithoutTimestamp(replica: Replica, items: readonly Queued[], reason: string): void {
   const error = serverIsBusy(`region ${replica.regionId} has transactions, so ${NEEDS_PD}: ${reason}`);
   items.forEach((item) => item.isSettled || refuseItem(replica, item, error));
+  dropSettled(replica);
 }
 
 export function onFetchFailed(replica: Replica, fetch: object, reason: string): void {

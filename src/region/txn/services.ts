@@ -30,6 +30,10 @@ export interface TimestampTimes {
 export interface TxnServices {
   /** Returns the first of `count` consecutive timestamps. PD must be asked after the call has begun. */
   timestamps(count: number): Promise<bigint>;
+  /** Whether PD has said with the last timestamps that no reader needs old values. A later reader has a higher timestamp. */
+  dropsOldValues(): boolean;
+  /** Keeps old values for the reads at the timestamps that this store takes from now on. */
+  claimOldValues(forMs: number): void;
   /** Returns PD's present safe points. */
   safePoints(): Promise<SafePoints>;
   readonly times: TimestampTimes;
@@ -57,6 +61,8 @@ const unavailable = (): Promise<never> => Promise.reject(new Error('this store h
 /** A store with these services cannot start to version a region. */
 export const NO_TXN_SERVICES: TxnServices = Object.freeze({
   timestamps: unavailable,
+  dropsOldValues: () => false,
+  claimOldValues: () => {},
   safePoints: unavailable,
   times: { isSupported: false, known: tsMs, learn: (ts: bigint) => Promise.resolve(tsMs(ts)) },
   reportWait: unavailable,

@@ -1,5 +1,5 @@
 /** What the leader of a region with transactions keeps in memory. A new leader needs none of it. */
-import type { SafePoints } from '../../meta/versioning.ts';
+import type { SafePoints, VersionReader } from '../../meta/versioning.ts';
 import type { AdminRequest, ReadRequest, WriteRequest } from '../messages.ts';
 import type { Message } from '../../raft/types.ts';
 
@@ -10,7 +10,7 @@ export interface Queued {
   readonly term: number;
   readonly work:
     | { readonly type: 'write'; readonly request: WriteRequest }
-    | { readonly type: 'start'; readonly requests: AdminRequest[] };
+    | { readonly type: 'start'; readonly requests: AdminRequest[]; readonly reader?: VersionReader | undefined };
   /** Its keys in Latin-1. It is undefined if any key may be affected. */
   readonly keys: readonly string[] | undefined;
   /** It is undefined until PD has answered, and 0 for a command that needs no timestamp. */

@@ -7,9 +7,15 @@
  * ```
  */
 import type { AdminCommand } from '../../codec/command.ts';
-import { TRANSACTION_LEVEL } from '../../meta/feature-level.ts';
+import { READER_CLAIM_LEVEL, TRANSACTION_LEVEL } from '../../meta/feature-level.ts';
 import type { Region } from '../../meta/region.ts';
-import { isFullyVersioned, isWoundDown, type SafePoints } from '../../meta/versioning.ts';
+import {
+  isFullyVersioned,
+  isVersionedFor,
+  isWoundDown,
+  type SafePoints,
+  type VersionReader,
+} from '../../meta/versioning.ts';
 import { answerAdmin, checkAdmin, proposeAdmin } from '../admin-proposal.ts';
 import { refusedRead } from '../maintenance/gate.ts';
 import type { AdminOutcome, AdminRequest, VersioningStep } from '../messages.ts';
@@ -38,7 +44,7 @@ export function changeVersioning(replica: Replica, request: AdminRequest, step: 
   if (error !== undefined) {
     request.respond({ type: 'refused', error });
   } else if (step.type === 'start') {
-    requestStart(replica, request);
+    requestStart(replica, request, step.reader);
   } else if (replica.ctx.clock.monoMs() < replica.merge.keepsLogUntilMs) {
     // A merge waits until every replica has applied each such command, so frequent ones would keep it waiting for a distant replica.
     request.respond({ type: 'refused', error: serverIsBusy(`region ${region.id} is about to merge`) });
@@ -54,23 +60,27 @@ export function changeVersioning(replica: Replica, request: AdminRequest, step: 
 }
 
 /** The command goes through the queue, so every write without a timestamp was accepted before its timestamp was fetched. */
-function requestStart(replica: Replica, request: AdminRequest): void {
+function requestStart(replica: Replica, request: AdminRequest, reader: VersionReader | undefined): void {
   const { region, ctx } = replica;
   noteUse(replica);
   const started = txnOf(replica).open.find(({ work, isSettled }) => work.type === 'start' && !isSettled)?.work;
-  if (isFullyVersioned(region.versioning)) {
+  if (isVersionedFor(region.versioning, reader)) {
     request.respond({ type: 'ok', regions: [region] });
   } else if (ctx.cluster.featureLevel < TRANSACTION_LEVEL) {
     request.respond({ type: 'refused', error: serverIsBusy('the cluster does not support transactions yet') });
   } else if (started?.type === 'start') {
     started.requests.push(request);
   } else {
-    enqueue(replica, { type: 'start', requests: [{ ...request, epoch: region.epoch }] }, undefined, undefined);
+    enqueue(replica, { type: 'start', requests: [{ ...request, epoch: region.epoch }], reader }, undefined, undefined);
   }
 }
 
 /** The item is first in the queue, and has its timestamp. */
-export function proposeStart(replica: Replica, item: Queued, requests: readonly AdminRequest[]): void {
+export function proposeStart(
+  replica: Replica,
+  item: Queued,
+  { requests, reader }: Extract<Queued['work'], { type: 'start' }>,
+): void {
   const first = requests[0] as AdminRequest;
   const respond = (outcome: AdminOutcome): void => {
     settle(replica, item);
@@ -81,7 +91,13 @@ export function proposeStart(replica: Replica, item: Queued, requests: readonly 
     respond({ type: 'refused', error: epochNotMatchOf(replica) });
     return;
   }
-  const change = { type: 'start', sinceTs: item.ts as bigint, safePoints: item.safePoints as SafePoints } as const;
+  const onlyFor = replica.ctx.cluster.featureLevel >= READER_CLAIM_LEVEL ? reader : undefined;
+  const change = {
+    type: 'start',
+    sinceTs: item.ts as bigint,
+    safePoints: item.safePoints as SafePoints,
+    onlyFor,
+  } as const;
   propose(replica, { ...first, respond }, { type: 'set-versioning', change });
 }
 

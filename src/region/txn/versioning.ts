@@ -2,14 +2,20 @@
 import type { AdminCommand, VersioningChange } from '../../codec/command.ts';
 import type { Region } from '../../meta/region.ts';
 import { laterTs } from '../../meta/timestamp.ts';
-import { type SafePoints, type Versioning, withFewestSegments } from '../../meta/versioning.ts';
+import {
+  isWoundDown,
+  jointReader,
+  type SafePoints,
+  type Versioning,
+  withFewestSegments,
+} from '../../meta/versioning.ts';
 import { putNormal } from '../../storage/region-records.ts';
 import { type AdminExecution, type AdminInput, applied } from '../apply/admin-execution.ts';
 import { putRedirect } from '../redirect/records.ts';
 
 const advanced = (versioning: Versioning, { safePoint, outcomeSafePoint }: SafePoints): Versioning =>
   withFewestSegments({
-    segments: versioning.segments,
+    ...versioning,
     safePoint: laterTs(versioning.safePoint, safePoint),
     outcomeSafePoint: laterTs(versioning.outcomeSafePoint, outcomeSafePoint),
   });
@@ -22,7 +28,9 @@ function changed({ range, versioning }: Region, change: VersioningChange): Versi
       const segments = before.segments.map((each) =>
         each.sinceTs === 0n ? { ...each, sinceTs: change.sinceTs } : each,
       );
-      return advanced({ ...before, segments }, change.safePoints);
+      const { onlyFor: earlier, ...rest } = before;
+      const onlyFor = isWoundDown(before) ? change.onlyFor : jointReader(earlier, change.onlyFor);
+      return advanced({ ...rest, segments, ...(onlyFor && { onlyFor }) }, change.safePoints);
     }
     case 'wind-down':
       return { ...before, segments: unkept };

@@ -11,7 +11,7 @@ import { refusedCopy, refusedForRoom } from '../maintenance/room.ts';
 import { entryTooLarge, mergingMode, messageOnly, serverIsBusy, staleCommand } from '../refusal.ts';
 import type { Replica } from '../replica.ts';
 import { checkOpsInRegion, opsBytes, singleValueBytes } from './operations.ts';
-import { isFullyVersioned } from '../../meta/versioning.ts';
+import { isVersionedFor } from '../../meta/versioning.ts';
 import { holdsWrites } from '../merge/close-gap.ts';
 
 /** Call this after `headerObstacle` has found nothing. */
@@ -44,7 +44,7 @@ function contentObstacle({ ctx, region }: Replica, ops: readonly WriteOp[]): Obs
   }
   if (
     first?.type === 'txn' &&
-    !(first.command.type === 'forget-keys' ? region.versioning : isFullyVersioned(region.versioning))
+    !(first.command.type === 'forget-keys' ? region.versioning : isVersionedFor(region.versioning))
   ) {
     return { error: staleCommand() };
   }

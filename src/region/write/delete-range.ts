@@ -55,6 +55,7 @@ export class LockSearch {
 interface Versioned {
   readonly versioning: Versioning;
   readonly fetchedTs: bigint;
+  readonly dropsOldValues?: boolean | undefined;
 }
 
 /** All earlier entries must be durable, because the pages are read from the engine. */
@@ -73,17 +74,23 @@ export class RangeDeletion {
 
   askForPage(ctx: StoreContext, region: RegionId): void {
     const limit = isBiased(ctx.failpoints, 'bias::small-range-page', region) ? 1 : ctx.config.cleanBatchKeys;
-    askForPage(ctx, region, this.#cursor, limit, this.#versioned === undefined);
+    askForPage(
+      ctx,
+      region,
+      this.#cursor,
+      limit,
+      this.#versioned === undefined || this.#versioned.dropsOldValues === true,
+    );
   }
 
   /** Deletes the keys of a page. Returns whether another page must be read once the batch is durable. */
   takePage(engine: Engine, page: StoredPage, { batch, writes }: Pick<Pending, 'batch' | 'writes'>): boolean {
     const isLast = this.#cursor.isDone;
     if (this.#versioned !== undefined) {
-      const { versioning, fetchedTs } = this.#versioned;
+      const { versioning, fetchedTs, dropsOldValues } = this.#versioned;
       // Later entries may join the batch of the last page, and must then see its key states.
       const buffer = isLast ? writes : new WriteBuffer(engine);
-      const records = new TxnRecords(versioning, buffer, buffer);
+      const records = new TxnRecords(versioning, buffer, buffer, dropsOldValues);
       valuesIn(page).forEach(([key, stored]) => records.keepDeleted(key, stored, fetchedTs));
       if (!isLast) {
         buffer.drainTo(batch);

@@ -38,6 +38,7 @@ import { writeObstacle } from './admit.ts';
 import { keysOfOp, opBytes, opsBytes } from './operations.ts';
 import { takeCollected, writesOf } from './state.ts';
 import { enqueueWrite, usesQueue } from '../txn/queue.ts';
+import { READER_CLAIM_LEVEL } from '../../meta/feature-level.ts';
 
 /** Reports admitted operations to the statistics that decide about load-based splits. */
 export function noteLoad(load: LoadWatch | undefined, ops: readonly WriteOp[]): void {
@@ -166,6 +167,7 @@ export function commandOf(
   requests: readonly WriteRequest[],
   epoch: RegionEpoch,
   stamp: Stamp | undefined,
+  dropsOldValues: boolean = false,
 ): WriteCommand {
   let ops: readonly WriteOp[] = NO_ITEMS;
   for (const request of requests) {
@@ -176,7 +178,12 @@ export function commandOf(
   const counts = requests.map((r) => r.ops.length);
   if (requests[0]?.ts !== undefined) {
     const timestamps = requests.map(({ ts }) => ts as bigint);
-    return { type: 'write', epoch, ops, stamp: { nowMs: stamp?.nowMs ?? 0, requests: counts, timestamps } };
+    return {
+      type: 'write',
+      epoch,
+      ops,
+      stamp: { nowMs: stamp?.nowMs ?? 0, requests: counts, timestamps, dropsOldValues },
+    };
   }
   return stamp === undefined
     ? { type: 'write', epoch, ops }
@@ -196,7 +203,9 @@ export function proposeBatch(replica: Replica): void {
     answerAll(requests, { type: 'refused', error: epochNotMatchOf(replica) });
     return;
   }
-  const data = encodeRaftCommand(commandOf(requests, replica.region.epoch, stampOf(replica)));
+  const { txn, cluster } = replica.ctx;
+  const dropsOldValues = cluster.featureLevel >= READER_CLAIM_LEVEL && txn.dropsOldValues();
+  const data = encodeRaftCommand(commandOf(requests, replica.region.epoch, stampOf(replica), dropsOldValues));
   const result = propose(replica, data, (outcome) => answerWrites(replica, requests, outcome), true);
   if (result.type !== 'proposed') {
     answerAll(requests, { type: 'refused', error: droppedError(replica, result) });

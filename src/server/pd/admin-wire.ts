@@ -104,6 +104,7 @@ export function regionToWire(info: RegionInfo, placement: Placement, nowMs: numb
     pendingPeers: info.pendingPeers.map(peerToWire),
     operatorId: placement.controller.runningOn(region.id)?.id ?? 0,
     merging: info.merging,
+    versionedFor: info.versionedFor,
     bytesWrittenPerSecond: info.bytesWrittenPerSecond,
     bytesReadPerSecond: info.bytesReadPerSecond,
     lastReportAgeMs: info.reportedAtMs === undefined ? 0 : wallMs(nowMs - info.reportedAtMs),

@@ -134,7 +134,11 @@ function addStoreCalls(builder: ServiceBuilder, context: ServiceContext): void {
       node.requireLead();
       return {
         heartbeat,
-        collection: walk && { safePoint: String(walk.safePoint), outcomeSafePoint: String(walk.outcomeSafePoint) },
+        collection: walk && {
+          ...walk,
+          safePoint: String(walk.safePoint),
+          outcomeSafePoint: String(walk.outcomeSafePoint),
+        },
         retireRedirects: [...node.placement.redirects.toRetireOn(stats.storeId)],
         keepRedirects: { regionIds: [...node.placement.redirects.toKeepOn(stats.storeId)] },
         cluster: toWireCluster({ ...cluster, history: node.streams.ordersFor(stats) }),

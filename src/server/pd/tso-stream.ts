@@ -16,6 +16,7 @@ export function addTimestampCalls(builder: ServiceBuilder, context: ServiceConte
   builder.stream(pdMethods.tso, (stream, call) => serve(context, stream, call));
   builder.unary(pdMethods.getMinTS, async (request, call) => {
     context.checkCaller(request.header, call);
+    context.node.timestamps.readers.note(undefined);
     const { physical, logical } = await context.node.timestamps.allocate(1);
     return { header: context.header(), timestamp: { physical, logical, suffixBits: 0 } };
   });
@@ -70,6 +71,13 @@ async function answer(context: ServiceContext, request: TsoRequest, call: Server
   if (request.dcLocation !== '' && request.dcLocation !== 'global') {
     throw new RpcError(RpcStatus.INVALID_ARGUMENT, `there is no timestamp service for ${request.dcLocation}`);
   }
-  const { physical, logical } = await context.node.timestamps.allocate(request.count);
-  return { header: context.header(), count: request.count, timestamp: { physical, logical, suffixBits: 0 } };
+  const { timestamps, safePoints } = context.node;
+  timestamps.readers.note(request.claim);
+  const { physical, logical } = await timestamps.allocate(request.count);
+  return {
+    header: context.header(),
+    count: request.count,
+    timestamp: { physical, logical, suffixBits: 0 },
+    dropsOldValues: safePoints.needOldValues ? undefined : true,
+  };
 }

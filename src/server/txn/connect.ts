@@ -40,6 +40,8 @@ export function connectTransactions(
   pd.onCollection = (order) => void collector.walk(order);
   return {
     timestamps: (count) => pd.timestamps(count),
+    dropsOldValues: () => pd.dropsOldValues,
+    claimOldValues: (forMs) => pd.claimOldValues(forMs),
     safePoints: () => pd.safePoints(),
     times,
     resolver,

@@ -391,6 +391,8 @@ const rowsOf = (entries: readonly EntryAt[]): Row[] =>
   entries.flatMap(({ key, found }): Row[] => (found === undefined ? [] : [[toText(key), toText(found.value)]]));
 
 export function tikvTransactor(core: ClientCore, rng: Rng, onOutcome: OnOutcome, isPessimistic = false): Transactor {
+  // TiKV's clients make no claims.
+  Object.assign(core.timestamps.readers, { claim: () => undefined, confirm: () => {} });
   const transact = async <T>(work: (tx: TextTransaction & TextReader) => Promise<T>): Promise<T> => {
     for (let attempts = 1; ; attempts++) {
       let isCommitting = false;

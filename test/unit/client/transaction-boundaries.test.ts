@@ -18,7 +18,7 @@ import { checkOf, limitsOf, TxnCalls } from '../../../src/client/txn/calls.ts';
 import { Commit, type CommitPlan } from '../../../src/client/txn/commit.ts';
 import { withOutcome } from '../../../src/client/txn/failures.ts';
 import { IN_ORDER_KEYS_MAX, ONE_PHASE_BYTES_MAX, ONE_PHASE_KEYS_MAX } from '../../../src/client/txn/limits.ts';
-import { isAnyVersioned, ReadsAt } from '../../../src/client/txn/reads.ts';
+import { askVersioning, ReadsAt } from '../../../src/client/txn/reads.ts';
 import { TransactionRun, writeAtomically } from '../../../src/client/txn/run.ts';
 import { SnapshotSource } from '../../../src/client/txn/snapshot.ts';
 import type { TxnCallOptions, TxnRequest } from '../../../src/codec/txn-request.ts';
@@ -264,7 +264,7 @@ describe('a read', () => {
       range: ALL,
       isVersioned: cluster.txn.log.length === which,
     });
-    expect([await drive(isAnyVersioned(core, ALL, () => limits)), sent[0]?.request]).toMatchObject([
+    expect([await drive(askVersioning(core, ALL, () => limits, { enables: false })), sent[0]?.request]).toMatchObject([
       which > 0,
       { enables: false },
     ]);

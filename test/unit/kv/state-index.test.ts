@@ -87,3 +87,17 @@ test.each([1, 100])('a page of %i jobs does not read the states of finished jobs
   );
   expect(rows.map(({ key }) => fromUtf8(key))).toEqual(keys.slice(2799, 2800 + limit));
 });
+
+test('calls a key quiet only if it has no lock and no commit from the timestamp on, also after a restart', async () => {
+  const { engine, index } = await open();
+  await inBatch(engine, (batch) => batch.put(keyStateKey(utf8('a')), encodeKeyState({ ...NO_STATE, touchedTs: 8n })));
+  const quiet = (one: StateIndex) =>
+    [8n, 9n].map((ts) => ['a', 'locked', 'new'].filter((key) => one.isQuietBefore(keyStateKey(utf8(key)), ts)).join());
+  const restarted = new StateIndex(engine);
+  expect([quiet(index), quiet(restarted)]).toEqual([
+    ['new', 'a,new'],
+    ['', ''],
+  ]);
+  await restarted.load(() => {});
+  expect(quiet(restarted)).toEqual(quiet(index));
+});

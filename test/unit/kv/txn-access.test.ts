@@ -76,6 +76,7 @@ async function open() {
     noteBytesRead: (_: number, bytes: number) => (state.bytesRead = bytes),
     txn: {
       reportWait,
+      claimOldValues: () => {},
       timestamps: async () => 100n,
       times: { isSupported: true, known: tsMs, learn: async (ts: bigint) => tsMs(ts) },
     },
@@ -576,7 +577,7 @@ describe('a step of the garbage collection', () => {
       { isVersioned: false },
       { isVersioned: false },
     ]);
-    expect([w.steps.join(' '), w.writes.length]).toEqual(['advance advance advance advance wind-down stop', 4]);
+    expect([w.steps.join(' '), w.writes.length]).toEqual(['advance advance advance advance wind-down stop', 3]);
   });
 
   test.each(['lock', 'refusal'])('does not stop while a %s leaves a key state', async (why) => {

@@ -370,7 +370,7 @@ describe('merge checker', () => {
 
   test('does not merge a versioned region with a plain one', () => {
     const world = small();
-    world.placement.onRegionHeartbeat({ ...world.heartbeatOf(2), isVersioned: true });
+    world.placement.onRegionHeartbeat({ ...world.heartbeatOf(2), versionedFor: 'transaction' });
     world.placement.tickPatrol();
     expect(world.placement.controller.runningOn(R(2))).toBeUndefined();
     expect(world.placement.coordinator.blockedReason(R(2))?.code).toBe('WouldSpreadVersioning');

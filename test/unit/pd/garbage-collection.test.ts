@@ -40,7 +40,7 @@ function reportRegion(node: PdNode, isVersioned: boolean): void {
     merging: false,
     intervalStartSeconds: 0,
     intervalEndSeconds: 1,
-    isVersioned,
+    ...(isVersioned && { versionedFor: 'transaction' }),
   });
 }
 

@@ -67,7 +67,7 @@ describe('the commands', () => {
 
   /** The key `a` was written at 20, and expires at 5,000 ms. */
   beforeEach(() => {
-    buffer = new WriteBuffer(stub<Engine>({ getSync: () => undefined }));
+    buffer = new WriteBuffer(stub<Engine>({ observers: [], getSync: () => undefined }));
     safePoint = 0n;
     execute({ type: 'put', key: primary, value: utf8('1'), expireAtMs: 5_000 }, 20n);
   });

@@ -30,7 +30,7 @@ let buffer: WriteBuffer;
 let safePoints: { safePoint: bigint; outcomeSafePoint: bigint };
 
 beforeEach(() => {
-  buffer = new WriteBuffer({ getSync: () => undefined } as unknown as Engine);
+  buffer = new WriteBuffer({ observers: [], getSync: () => undefined } as unknown as Engine);
   safePoints = { safePoint: 0n, outcomeSafePoint: 0n };
 });
 

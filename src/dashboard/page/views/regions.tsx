@@ -36,6 +36,7 @@ export const REGION_COLUMNS: readonly Column<RegionRow>[] = [
     value: ({ partition = '' }) => partition,
     cell: ({ partition }) => partition && <Link view="partition" id={partition} />,
   },
+  { head: 'versioned', value: ({ versionedFor }) => versionedFor ?? '' },
   {
     head: 'state',
     value: ({ marks }) => marks.join(', '),

@@ -343,8 +343,8 @@ function checkLoad({ cluster }: MergeCheckContext, source: RegionInfo, target: R
 
 /** The merged region would be versioned, so the writes to the plain one would become slower and would need PD. */
 function checkVersioning(source: RegionInfo, target: RegionInfo): Refusal | undefined {
-  const [versioned, plain] = source.isVersioned ? [source, target] : [target, source];
-  return source.isVersioned === target.isVersioned
+  const [versioned, plain] = source.versionedFor !== undefined ? [source, target] : [target, source];
+  return versioned.versionedFor === undefined || plain.versionedFor !== undefined
     ? undefined
     : refuse(
         'WouldSpreadVersioning',

@@ -19,8 +19,6 @@ const SCANS_PER_TURN = 8;
 /** Pairs and bytes of one engine page; bounds the work between two turns of the event loop. */
 const SCAN_PAGE_PAIRS = 1024;
 const SCAN_PAGE_BYTES: number = 1 * MIB;
-/** The usual pages of the SDK are smaller. Refusing one would only waste what has been read. */
-const SMALL_REPLY_BYTES: number = 4 * MIB;
 
 /** A request that is refused whatever region it meets; the text goes to `error`. */
 export class RequestRefused extends Error {}
@@ -76,7 +74,7 @@ export class ScanViews {
     }
     this.#scansRunning++;
     const share = { bytes: 0 };
-    const claim = (bytes: number): void => (bytes > SMALL_REPLY_BYTES ? readBudget?.claim(share, bytes) : undefined);
+    const claim = (bytes: number): void => readBudget?.claimForScan(share, bytes);
     const release = (): void => {
       readBudget?.resize(share, 0);
       this.#scansRunning--;

@@ -129,7 +129,10 @@ export function toWireKeyError(error: KeyError, request: TxnRequest): WireKeyErr
     case 'primary-mismatch':
       return { ...NO_TEXT, primaryMismatch: { lockInfo: toWireLock(error.lock) } };
     case 'too-early':
-      return { retryable: `the keys are versioned only since ${error.sinceTs}: run the transaction again`, abort: '' };
+      return {
+        retryable: `the old values of the keys are kept only since ${error.sinceTs}: run the transaction again`,
+        abort: '',
+      };
     case 'abort':
       return aborted(error.message);
     default:

@@ -89,7 +89,8 @@ function expectedIn(ledger: Ledger, range: KeyRange, { step, versioning }: Expec
       (one, ts) => one.step <= step && add({ family: 'outcome', key, ts }, () => encodeOutcome(one.commitTs)),
     );
     oldValues.forEach(
-      (one, ts) => one.step <= step && add({ family: 'old value', key, ts }, () => encodeOldValue(one)),
+      (one, ts) =>
+        one.step <= step && !one.isDropped && add({ family: 'old value', key, ts }, () => encodeOldValue(one)),
     );
   }
   return records;

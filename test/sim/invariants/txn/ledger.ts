@@ -23,7 +23,7 @@ export class KeyHistory {
   readonly bytes: Uint8Array;
   readonly states: { readonly step: number; readonly state: KeyState }[] = [];
   readonly outcomes: Map<bigint, { readonly step: number; readonly commitTs: bigint }> = new Map();
-  readonly oldValues: Map<bigint, OldValue & { readonly step: number }> = new Map();
+  readonly oldValues: Map<bigint, OldValue & { readonly step: number; readonly isDropped: boolean }> = new Map();
   readonly changes: Change[] = [];
   /** The highest safe point that the key had in an earlier period of versioning. */
   safePoint = 0n;
@@ -48,6 +48,8 @@ export class Ledger {
   readonly outcomes: Map<bigint, bigint> = new Map();
   /** Counts the changes of records. */
   step = 0;
+  /** What the entry that is being executed says. */
+  dropsOldValues = false;
   /** The highest timestamp that PD has given out. */
   issuedTs = 0n;
   /** Returns the cluster time of a timestamp by PD's newest timeline. */
@@ -125,7 +127,9 @@ export class Ledger {
       violated('TX4', `transaction ${by} writes ${key} at ${ts} over a change at ${previousTs}`);
     }
     if (!isSameRequest) {
-      history.oldValues.set(ts, { step: ++this.step, changedTs: state.changedTs, stored });
+      const isDropped = by === 0n && this.dropsOldValues;
+      this.#tally.add('old values dropped', Number(isDropped));
+      history.oldValues.set(ts, { step: ++this.step, changedTs: state.changedTs, stored, isDropped });
     }
     this.setState(history, { changedTs: ts, touchedTs: ts, touchedBy: by, lock: undefined });
   }

@@ -548,6 +548,10 @@ export interface Region {
   reportSeen: boolean;
   /** Neither split nor merged automatically, because of a Partition or of PinRegion. */
   pinned: boolean;
+  /** Why the region is versioned: "transaction", "snapshot", "backup" or "ending". It is absent for a plain region. */
+  versionedFor?:
+    | string
+    | undefined;
   /** Of the Partition that has this range; empty for none. */
   partition: string;
   /** The latest comparison of the replicas; absent until one was finished. */
@@ -4613,6 +4617,7 @@ function createBaseRegion(): Region {
     lastReportAgeMs: 0,
     reportSeen: false,
     pinned: false,
+    versionedFor: undefined,
     partition: "",
     consistency: undefined,
     damagedPeerIds: [],
@@ -4677,6 +4682,9 @@ export const Region: MessageFns<Region> = {
     }
     if (message.pinned !== false) {
       writer.uint32(144).bool(message.pinned);
+    }
+    if (message.versionedFor !== undefined) {
+      writer.uint32(322).string(message.versionedFor);
     }
     if (message.partition !== "") {
       writer.uint32(154).string(message.partition);
@@ -4858,6 +4866,14 @@ export const Region: MessageFns<Region> = {
             }
 
             message.pinned = reader.bool();
+            continue;
+          }
+          case 40: {
+            if (tag !== 322) {
+              break;
+            }
+
+            message.versionedFor = reader.string();
             continue;
           }
           case 19: {

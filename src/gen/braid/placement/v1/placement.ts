@@ -51,6 +51,10 @@ export interface RegionReport {
   isVersioned?:
     | boolean
     | undefined;
+  /** "transaction", "snapshot", "backup" or "ending". Older stores give no reason. */
+  versionedFor?:
+    | string
+    | undefined;
   /** Why the leader does not split the region although its load is above the limits. */
   loadSplitObstacle?: string | undefined;
 }
@@ -228,6 +232,8 @@ export interface CollectionOrder {
   safePoint: string;
   /** No lock with a lower start timestamp exists or can come. */
   outcomeSafePoint: string;
+  /** Regions that stay versioned keep their old key states. */
+  isQuick?: boolean | undefined;
 }
 
 export interface GetSafePointsRequest {
@@ -377,6 +383,7 @@ function createBaseRegionReport(): RegionReport {
     isDrained: false,
     history: undefined,
     isVersioned: undefined,
+    versionedFor: undefined,
     loadSplitObstacle: undefined,
   };
 }
@@ -406,6 +413,9 @@ export const RegionReport: MessageFns<RegionReport> = {
     }
     if (message.isVersioned !== undefined) {
       writer.uint32(104).bool(message.isVersioned);
+    }
+    if (message.versionedFor !== undefined) {
+      writer.uint32(138).string(message.versionedFor);
     }
     if (message.loadSplitObstacle !== undefined) {
       writer.uint32(130).string(message.loadSplitObstacle);
@@ -488,6 +498,14 @@ export const RegionReport: MessageFns<RegionReport> = {
             }
 
             message.isVersioned = reader.bool();
+            continue;
+          }
+          case 17: {
+            if (tag !== 138) {
+              break;
+            }
+
+            message.versionedFor = reader.string();
             continue;
           }
           case 16: {
@@ -1671,7 +1689,7 @@ export const StoreReportReply: MessageFns<StoreReportReply> = {
 };
 
 function createBaseCollectionOrder(): CollectionOrder {
-  return { safePoint: "0", outcomeSafePoint: "0" };
+  return { safePoint: "0", outcomeSafePoint: "0", isQuick: undefined };
 }
 
 export const CollectionOrder: MessageFns<CollectionOrder> = {
@@ -1681,6 +1699,9 @@ export const CollectionOrder: MessageFns<CollectionOrder> = {
     }
     if (message.outcomeSafePoint !== "0") {
       writer.uint32(16).uint64(message.outcomeSafePoint);
+    }
+    if (message.isQuick !== undefined) {
+      writer.uint32(24).bool(message.isQuick);
     }
     return writer;
   },
@@ -1712,6 +1733,14 @@ export const CollectionOrder: MessageFns<CollectionOrder> = {
             }
 
             message.outcomeSafePoint = reader.uint64().toString();
+            continue;
+          }
+          case 3: {
+            if (tag !== 24) {
+              break;
+            }
+
+            message.isQuick = reader.bool();
             continue;
           }
         }

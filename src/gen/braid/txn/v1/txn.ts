@@ -76,8 +76,8 @@ export interface Mutation {
  * | 11 validate | ts, second_ts (commit), keys, ranges | |
  * | 12 scan locks | ts (maximum), one range, limit | |
  * | 13 resolve region | resolved_locks (start timestamps), committed_locks (their commit timestamps, or 0) | |
- * | 14 versioning | | switch on |
- * | 15 collect | ts (safe point), second_ts (outcome safe point) | |
+ * | 14 versioning | ts (id of the backup) | switch on, for a snapshot, for a backup (switches off without the first) |
+ * | 15 collect | ts (safe point), second_ts (outcome safe point) | quick |
  * | 16 pessimistic lock | ts, for_update_ts, primary, keys, secondaries (keys that must be absent), ttl_ms, second_ts (minimum commit) | return values, skip absent keys, force |
  * | 17 pessimistic rollback | ts, for_update_ts, keys | |
  * | 18 resolved timestamp | ts (now), one range | |
@@ -174,7 +174,7 @@ export interface Entry {
  * | 5 status | ts (commit), at most one lock, detail (0 no action, 1 rolled back as expired, 2 rolled back as absent, 3 pushed, 4 unlocked as expired, 5 absent and ignored) |
  * | 6 secondaries | ts (commit), locks |
  * | 7 locks | locks |
- * | 8 versioning state | range, detail (1 if versioned), at most one lock (the oldest) |
+ * | 8 versioning state | range, detail (1 if versioned, 2 if only for readers), at most one lock (the oldest) |
  * | 9 acquired | acquired |
  * | 10 resolved | ts, second_ts (revision), detail (1 if versioned) |
  */

@@ -1,0 +1,102 @@
+/** Old values are kept, and regions are versioned, only while somebody needs that. The history has its default of ten minutes. */
+import { expect, test } from 'vitest';
+import { FULL_RANGE, rangeContains } from '../../src/base/key-range.ts';
+import { oldValueRange } from '../../src/engine/keyspace.ts';
+import { all, range, utf8 } from '../../src/index.ts';
+import { CalmCluster } from './calm-cluster.ts';
+import { tikvTransactor } from './transactions/tikv-client.ts';
+
+const viewOf = ({ db }: CalmCluster) => db.withCodec({ key: utf8, value: utf8 });
+
+async function reasons(calm: CalmCluster) {
+  await calm.sleep(500);
+  return (await calm.admin.regions()).regions.map(({ versionedFor }) => versionedFor ?? 'plain').join();
+}
+
+async function oldValues(calm: CalmCluster) {
+  await calm.sleep(500);
+  const stored = oldValueRange(FULL_RANGE);
+  const { view } = calm.machineOf((await calm.region('')).leader).disk.database('db')!;
+  return [...view.entriesFrom(stored.start)].filter(([key]) => rangeContains(stored, key)).length;
+}
+
+test('plain writes keep old values only while a snapshot is open, and the regions become plain soon after it', () =>
+  CalmCluster.run(['m'], async (calm) => {
+    const db = viewOf(calm);
+    await db.transaction((tx) => tx.get('a'), { timeoutMs: 600_000 });
+    await calm.sleep(2_500);
+    await db.put('a', '1');
+    await db.put('b', '1');
+    await db.deleteRange(range('b', 'c'));
+    expect([await reasons(calm), await oldValues(calm)]).toEqual(['transaction,plain', 0]);
+    const snapshot = await db.snapshot();
+    await db.put('a', '2');
+    await db.transaction((tx) => tx.put('c', '1'));
+    await calm.sleep(20_000);
+    expect([await reasons(calm), await oldValues(calm), await snapshot.get('a')]).toEqual([
+      'transaction,snapshot',
+      2,
+      '1',
+    ]);
+    await snapshot.close();
+    await calm.sleep(20_000);
+    expect([await reasons(calm), await oldValues(calm)]).toEqual(['plain,plain', 0]);
+  }));
+
+test.each([
+  ['serializable', 2, '1'],
+  ['snapshot', 1, '0'],
+] as const)(
+  'with %s isolation, a reader whose keys are always overwritten runs %i times',
+  (isolation, expectedRuns, value) =>
+    CalmCluster.run(['m'], async (calm) => {
+      const db = viewOf(calm);
+      const other = (await calm.cluster.connect('client-2')).braid;
+      let runs = 0;
+      const overwrite = () => Promise.all(['a', 'x'].map((key) => other.put(key, String(runs))));
+      await overwrite();
+      await db.transaction((tx) => tx.count(all()));
+      await calm.sleep(2_500);
+      const seen = await db.transaction(
+        async (tx) => {
+          const first = await tx.get('a');
+          runs++;
+          await overwrite();
+          await calm.sleep(15_000);
+          return [first, await tx.get('x')];
+        },
+        { isolation, timeoutMs: 60_000 },
+      );
+      expect([runs, seen]).toEqual([expectedRuns, [value, value]]);
+    }),
+);
+
+test('a TiKV client reads old values in a region that it had not used, also after a restart of PD', () =>
+  CalmCluster.run(['m'], async (calm) => {
+    const db = viewOf(calm);
+    await db.transaction((tx) => tx.put('x', 'old'));
+    const { core } = await calm.cluster.connect('client-2');
+    const seen = await tikvTransactor(core, calm.cluster.rng, () => {}).transact(async (tx) => {
+      await calm.sleep(6_000);
+      calm.cluster.crashPd('kill');
+      await calm.sleep(25_000);
+      await db.put('x', 'new');
+      return tx.getMany(['x']);
+    });
+    expect(seen).toEqual(['old']);
+  }));
+
+test('a backup ends the versioning that nobody else has used', () =>
+  CalmCluster.run(['g', 'm'], async (calm) => {
+    const db = viewOf(calm);
+    const data = calm.admin.regionData();
+    const backup = await data.snapshot([FULL_RANGE]);
+    await db.put('x', '1');
+    expect([await reasons(calm), await data.isVersioned(FULL_RANGE)]).toEqual(['backup,backup,backup', false]);
+    await db.transaction((tx) => tx.put('a', '1'));
+    await using snapshot = await db.snapshot({ range: range('g', 'm') });
+    await db.put('h', '1');
+    await backup.close();
+    expect([await reasons(calm), await data.isVersioned(FULL_RANGE)]).toEqual(['transaction,snapshot,plain', true]);
+    expect(await snapshot.get('h')).toBeUndefined();
+  }));

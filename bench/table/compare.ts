@@ -14,6 +14,8 @@ export interface Side {
   readonly label: string;
   readonly target: BenchTarget;
   readonly data: DataSet;
+  /** It replaces the operation of the workload. */
+  readonly operation?: Operation;
 }
 
 export interface Workload {
@@ -55,7 +57,7 @@ export async function measure(context: Context, load: Workload, sides: readonly 
     const subjects = sides.map((side) => ({
       ...side,
       ...load,
-      operation: operationFor(load, side),
+      operation: side.operation ?? operationFor(load, side),
       round: Math.floor(performance.now()),
     }));
     const times = { warmupMs: round === 1 ? context.warmup : 0, durationMs: context.duration };

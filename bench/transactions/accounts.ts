@@ -101,35 +101,43 @@ function addOp(writer: BinaryWriter, list: number, op: number, request: Uint8Arr
 const entriesOf = (reply: Uint8Array): Uint8Array[] =>
   fieldsOf(reply, RESPONSES).flatMap((response) => fieldsOf(response, OP_RANGE).flatMap((one) => fieldsOf(one, KVS)));
 
-/** One call reads both accounts. A failed comparison returns the new balances, so a retry takes only one more call. */
+/** One call reads both keys. A failed comparison returns the new values, so a retry takes only one more call. */
+export async function updateInEtcd(
+  session: GrpcSession,
+  keys: readonly Uint8Array[],
+  update: (values: Uint8Array[]) => Uint8Array[],
+): Promise<void> {
+  const readBoth = (writer: BinaryWriter, list: number): Uint8Array => {
+    keys.forEach((key) => addOp(writer, list, OP_RANGE, rangeRequest(key, undefined, 0)));
+    return writer.finish();
+  };
+  let reply = await session.call(TXN, readBoth(new BinaryWriter(), SUCCESS));
+  do {
+    const writer = new BinaryWriter();
+    const entries = entriesOf(reply);
+    const values = update(entries.map((entry) => fieldsOf(entry, VALUE)[0] as Uint8Array));
+    for (const [n, entry] of entries.entries()) {
+      const key = keys[n] as Uint8Array;
+      writer
+        .uint32(lengthDelimited(COMPARE))
+        .fork()
+        .uint32(COMPARE_TARGET << 3)
+        .int32(TARGET_MOD);
+      writer.uint32(lengthDelimited(COMPARE_KEY)).bytes(key);
+      writer
+        .uint32(COMPARE_MOD_REVISION << 3)
+        .int64(numberOf(entry, MOD_REVISION))
+        .join();
+      addOp(writer, SUCCESS, OP_PUT, putRequest(key, values[n] as Uint8Array));
+    }
+    reply = await session.call(TXN, readBoth(writer, FAILURE));
+  } while (numberOf(reply, SUCCEEDED) === 0n);
+}
+
 export const etcdBank = (session: GrpcSession): Bank => ({
   putMany: (puts) => session.call(TXN, putManyRequest(puts)),
-  transfer: async (from, to) => {
-    const keys = [from, to];
-    const readBoth = (writer: BinaryWriter, list: number): Uint8Array => {
-      keys.forEach((key) => addOp(writer, list, OP_RANGE, rangeRequest(key, undefined, 0)));
-      return writer.finish();
-    };
-    let reply = await session.call(TXN, readBoth(new BinaryWriter(), SUCCESS));
-    do {
-      const writer = new BinaryWriter();
-      for (const [n, entry] of entriesOf(reply).entries()) {
-        const key = keys[n] as Uint8Array;
-        writer
-          .uint32(lengthDelimited(COMPARE))
-          .fork()
-          .uint32(COMPARE_TARGET << 3)
-          .int32(TARGET_MOD);
-        writer.uint32(lengthDelimited(COMPARE_KEY)).bytes(key);
-        writer
-          .uint32(COMPARE_MOD_REVISION << 3)
-          .int64(numberOf(entry, MOD_REVISION))
-          .join();
-        addOp(writer, SUCCESS, OP_PUT, putRequest(key, changed(fieldsOf(entry, VALUE)[0], n === 0 ? -1 : 1)));
-      }
-      reply = await session.call(TXN, readBoth(writer, FAILURE));
-    } while (numberOf(reply, SUCCEEDED) === 0n);
-  },
+  transfer: (from, to) =>
+    updateInEtcd(session, [from, to], ([source, target]) => [changed(source, -1), changed(target, 1)]),
   balances: async (data) =>
     fieldsOf(await session.call(RANGE, rangeRequest(data.key(0), data.end(), 0)), KVS).map((entry) =>
       balanceOf(fieldsOf(entry, VALUE)[0]),

@@ -33,6 +33,7 @@ export interface Connected extends AsyncDisposable {
   readonly pd: string;
   readonly directory: string;
   readonly db: Braid;
+  readonly pids: readonly (number | undefined)[];
 }
 
 /** Starts a cluster of three stores. @param checkout a built checkout of another version, which then runs the servers */
@@ -48,6 +49,7 @@ export async function startConnected({ dir, profiles }: Context, checkout?: stri
     pd: cluster.pd,
     directory: directory.path,
     db,
+    pids: cluster.children.map(({ process }) => process.pid),
     [Symbol.asyncDispose]: async () => {
       await db.close();
       await cluster.stop();

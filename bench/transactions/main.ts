@@ -34,7 +34,7 @@ export function define(command: Command): void {
     .addArgument(new Argument('[parts...]', 'all but sustained if none is named').choices(Object.keys(PARTS)))
     .option('--previous <directory>', 'a built checkout of the version to compare plain calls with')
     .option('--accounts <count>', 'for the part transfers', count(2, 10_000_000), 100_000)
-    .option('--minutes <count>', 'of load in the part sustained', count(10, 1_440), 23)
+    .option('--minutes <count>', 'of load in the part sustained', count(15, 1_440), 30)
     .option('--rounds <count>', 'how often each ratio is measured', count(1, 100), 3)
     .option('--warmup <time>', 'of each system, before the first round', duration, 2_000)
     .option('--duration <time>', 'of each system in each round', duration, 3_000)

@@ -6,6 +6,7 @@ import { note } from '../report.ts';
 import { type Series, ratioRow, textOf } from '../table/compare.ts';
 import { dataSet } from '../table/context.ts';
 import { measureSides, type Part, startConnected } from './context.ts';
+import { ongoingTransactions } from './ongoing.ts';
 
 /** The part `versioned` of `npm run bench -- table` measures the same with the main data set. */
 const KEYS = 10_000;
@@ -31,8 +32,7 @@ export const plain: Part = async function* (context) {
   }
   for (const workload of ['put', 'get'] as const) {
     for (const clients of CLIENTS) {
-      // A region stays versioned for minutes after its last transaction.
-      await versioned.db.transaction((tx) => tx.get(data.key(0)));
+      using _ = ongoingTransactions(versioned.db, data);
       const load = { workload, clients };
       const all = await measureSides(
         context,

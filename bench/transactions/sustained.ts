@@ -1,96 +1,101 @@
-/** Transfers at a fixed rate for longer than the default history: disk use and latency, and when the regions become plain again. */
+/** A queue, a cache and a session store at fixed rates: whether CPU time, memory and disk use stop growing. */
+import { randomBytes, randomInt } from 'node:crypto';
 import { readdirSync, statSync } from 'node:fs';
 import { join } from 'node:path';
 import { setTimeout as wait } from 'node:timers/promises';
-import { formatBytes } from '../../src/base/units.ts';
-import { cutIntoRegions } from '../regions.ts';
+import { KIB, MIB } from '../../src/base/units.ts';
+import { type Braid, prefix } from '../../src/index.ts';
 import { note } from '../report.ts';
-import { dataSet, secondsOf } from '../table/context.ts';
-import { braidBank, openAccounts, verifyTotal } from './accounts.ts';
-import { type Part, startConnected } from './context.ts';
-import { transferIn } from './transfers.ts';
+import { usageOf } from '../usage.ts';
+import { type Connected, type Part, startConnected } from './context.ts';
 
-const MINUTE_MS = 60_000;
-const BEAT_MS = 100;
-const TRANSFERS_PER_BEAT = 15;
-/** The garbage collection repeats twice in this time. */
+const BEAT_MS = 250;
+const BEATS_PER_MINUTE = 60_000 / BEAT_MS;
+/** Each beat has this many jobs, cache fills and session visits. */
+const PER_BEAT = 20;
+const CACHE = { keys: 100_000, ttlMs: 30_000 } as const;
+const SESSIONS = { keys: 20_000, ttlMs: 120_000 } as const;
+/** The full garbage collection repeats twice in this time. */
 const WINDOW_MINUTES = 5;
-const PLAIN_AFTER_MINUTES_MAX = 30;
-const POLL_MS = 5_000;
+const FIGURES = ['CPU ms for each beat', 'MiB of memory', 'MiB on disk'] as const;
 
-interface Minute {
-  readonly p50: number;
-  readonly p99: number;
-  readonly bytes: number;
-  readonly errors: number;
-}
+const total = (values: readonly number[]): number => values.reduce((sum, value) => sum + value, 0);
 
 const bytesIn = (directory: string): number =>
-  readdirSync(directory, { recursive: true, encoding: 'utf8' }).reduce(
-    (sum, path) => sum + (statSync(join(directory, path), { throwIfNoEntry: false })?.size ?? 0),
-    0,
+  total(
+    readdirSync(directory, { recursive: true, encoding: 'utf8' }).map(
+      (path) => statSync(join(directory, path), { throwIfNoEntry: false })?.size ?? 0,
+    ),
   );
 
-/** Latency counts from the time at which a transfer was due. */
-async function runMinute(transfer: () => Promise<unknown>, signal: AbortSignal): Promise<Omit<Minute, 'bytes'>> {
-  const startMs = performance.now();
-  const running: Promise<number>[] = [];
-  for (let dueMs = startMs; dueMs < startMs + MINUTE_MS; dueMs += BEAT_MS) {
-    await wait(Math.max(0, dueMs - performance.now()), undefined, { signal });
-    const timed = (): Promise<number> =>
-      transfer().then(
-        () => performance.now() - dueMs,
-        () => Infinity,
-      );
-    running.push(...Array.from({ length: TRANSFERS_PER_BEAT }, timed));
+async function work(db: Braid, beat: number): Promise<void> {
+  const keyOf = (n: number): string => `queue/${String(beat * PER_BEAT + n).padStart(12, '0')}`;
+  await Promise.all(Array.from({ length: PER_BEAT }, (_, n) => db.put(keyOf(n), randomBytes(200))));
+  await db.transaction(async (tx) => {
+    for await (const { key } of tx.scan(prefix('queue/'), { limit: 2 * PER_BEAT })) {
+      tx.delete(key);
+    }
+  });
+}
+
+async function fillCache(db: Braid): Promise<unknown> {
+  const key = `cache/${randomInt(CACHE.keys)}`;
+  return (await db.get(key)) ?? db.put(key, randomBytes(KIB), { ttlMs: CACHE.ttlMs });
+}
+
+async function visit(db: Braid): Promise<unknown> {
+  const key = `session/${randomInt(SESSIONS.keys)}`;
+  return db.put(key, (await db.get(key)) ?? randomBytes(300), { ttlMs: SESSIONS.ttlMs });
+}
+
+/** Returns the {@link FIGURES} of all servers together. */
+async function runMinute(
+  { db, pids, directory }: Connected,
+  minute: number,
+  signal: AbortSignal,
+  onError: (error: unknown) => void,
+): Promise<number[]> {
+  const cpuMs = (): number =>
+    total(pids.map((pid) => usageOf('', pid)).map(({ loopUs, othersUs }) => loopUs + othersUs)) / 1000;
+  const [startMs, cpuBeforeMs] = [performance.now(), cpuMs()];
+  for (let beat = 0; beat < BEATS_PER_MINUTE; beat++) {
+    const calls = Array.from({ length: PER_BEAT }, () => [fillCache(db), visit(db)]).flat();
+    await Promise.all([work(db, minute * BEATS_PER_MINUTE + beat), ...calls].map((call) => call.catch(onError)));
+    await wait(Math.max(0, startMs + (beat + 1) * BEAT_MS - performance.now()), undefined, { signal });
   }
-  const sorted = Float64Array.from(await Promise.all(running)).sort();
-  const at = (share: number): number => sorted[Math.floor(share * sorted.length)] as number;
-  return { p50: at(0.5), p99: at(0.99), errors: sorted.filter((ms) => ms === Infinity).length };
+  return [
+    (cpuMs() - cpuBeforeMs) / BEATS_PER_MINUTE,
+    total(pids.map((pid) => usageOf('', pid).residentMib)),
+    bytesIn(directory) / MIB,
+  ];
 }
 
 export const sustained: Part = async function* (context) {
-  const data = dataSet(context.accounts, 0, 'account/');
   await using cluster = await startConnected(context);
-  const bank = braidBank(cluster.db);
-  await cutIntoRegions(cluster.pd, data, 2);
-  await openAccounts(bank, data);
-  const transfer = transferIn(bank, data);
-  const minutes: Minute[] = [];
+  const minutes: number[][] = [];
+  let errors = 0;
   while (minutes.length < context.minutes) {
-    const { p50, p99, errors } = await runMinute(() => transfer(Math.random), context.signal);
-    const bytes = bytesIn(cluster.directory);
-    minutes.push({ p50, p99, errors, bytes });
-    note(
-      `minute ${minutes.length}: p50 ${p50.toFixed(1)} ms, p99 ${p99.toFixed(1)} ms, ${formatBytes(bytes)} on all disks, ${errors} failed`,
+    const figures = await runMinute(
+      cluster,
+      minutes.length,
+      context.signal,
+      (error) => errors++ === 0 && note(String(error)),
     );
+    minutes.push(figures);
+    note(`minute ${minutes.length}: ${FIGURES.map((name, i) => `${figures[i]?.toFixed(1)} ${name}`).join(', ')}`);
   }
-  for (const field of ['bytes', 'p50', 'p99'] as const) {
-    const [before, last] = [minutes.slice(-2 * WINDOW_MINUTES, -WINDOW_MINUTES), minutes.slice(-WINDOW_MINUTES)].map(
-      (window) => window.reduce((sum, minute) => sum + minute[field], 0) / window.length,
-    ) as [number, number];
+  for (const [i, name] of FIGURES.entries()) {
+    const [before, last] = [
+      minutes.slice(-3 * WINDOW_MINUTES, -2 * WINDOW_MINUTES),
+      minutes.slice(-WINDOW_MINUTES),
+    ].map((window) => total(window.map((figures) => figures[i] as number)) / WINDOW_MINUTES) as [number, number];
     yield {
-      text: `${field} in the last ${WINDOW_MINUTES} minutes, against the ${WINDOW_MINUTES} before`,
+      text: `${name} in the last ${WINDOW_MINUTES} minutes, against ${2 * WINDOW_MINUTES} minutes earlier`,
       values: [last / before],
       unit: 'x',
       goal: { atMost: 1.2 },
       detail: `${last.toFixed(1)} against ${before.toFixed(1)}`,
-      errors: minutes.reduce((sum, { errors }) => sum + errors, 0),
+      errors,
     };
   }
-  const { transactions } = cluster.db.admin();
-  const endMs = performance.now() + PLAIN_AFTER_MINUTES_MAX * MINUTE_MS;
-  const seconds = await secondsOf(async () => {
-    while ((await transactions.status()).versionedRegions > 0 && performance.now() < endMs) {
-      await wait(POLL_MS, undefined, { signal: context.signal });
-    }
-  });
-  await verifyTotal(bank, data);
-  const values = [performance.now() < endMs ? seconds : Infinity];
-  yield {
-    text: 'from the end of the load until no region is versioned',
-    values,
-    unit: 's',
-    detail: `${formatBytes(bytesIn(cluster.directory))} on all disks`,
-  };
 };

@@ -1,0 +1,25 @@
+import type { Braid } from '../../src/client/kv/kv.ts';
+import type { DataSet } from '../../src/cli/bench/workload.ts';
+import { note } from '../report.ts';
+
+const INTERVAL_MS = 20;
+
+export const twoKeys = (data: DataSet, random: () => number): readonly [Uint8Array, Uint8Array] => {
+  const { keys } = data.settings;
+  const first = Math.floor(random() * keys);
+  return [data.key(first), data.key((first + 1 + Math.floor(random() * (keys - 1))) % keys)];
+};
+
+export const swap = (db: Braid, keys: readonly [Uint8Array, Uint8Array]): Promise<void> =>
+  db.transaction(async (tx) => {
+    const values = await tx.getMany(keys);
+    keys.forEach((key, i) => tx.put(key, values[1 - i] as Uint8Array));
+  });
+
+/** Swaps random values at a fixed rate, which keeps all regions of the data versioned. */
+export function ongoingTransactions(db: Braid, data: DataSet): Disposable {
+  const run = (): void =>
+    void swap(db, twoKeys(data, Math.random)).catch((error: unknown) => note(`a transaction failed: ${String(error)}`));
+  const timer = setInterval(run, INTERVAL_MS);
+  return { [Symbol.dispose]: () => clearInterval(timer) };
+}

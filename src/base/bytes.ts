@@ -133,3 +133,7 @@ export function unescapeKey(text: string): Uint8Array | undefined {
   }
   return copyBytes(bytes.subarray(0, length));
 }
+
+/** Returns the shortest start of `key` that sorts after the smaller key `previous`. As a region boundary, it reveals the least of `key`. */
+export const shortestSeparator = (previous: Uint8Array, key: Uint8Array): Uint8Array =>
+  key.subarray(0, commonPrefixLength(previous, key) + 1);

@@ -1,5 +1,5 @@
 /** A bounded sample of the keys of a file, from which the boundaries of its regions are chosen before it is stored. */
-import { EMPTY_BYTES, compareBytes, copyBytes, equalBytes } from '../../base/bytes.ts';
+import { EMPTY_BYTES, compareBytes, copyBytes, equalBytes, shortestSeparator } from '../../base/bytes.ts';
 import { type KeyRange, rangeContains } from '../../base/key-range.ts';
 import { seededRandom } from '../bench/workload.ts';
 import type { RegionLimits } from '../split-ahead.ts';
@@ -66,12 +66,14 @@ export class KeySample {
     const part = total / Math.max(2, Math.round(total / FILL));
     const borders: Uint8Array[] = [];
     let [before, nextAt] = [0, part];
+    let previous = range.start;
     for (const sample of inside.sort((a, b) => compareBytes(a.key, b.key))) {
-      if (before >= nextAt && !equalBytes(sample.key, borders.at(-1) ?? range.start)) {
-        borders.push(sample.key);
+      if (before >= nextAt && !equalBytes(sample.key, previous)) {
+        borders.push(shortestSeparator(previous, sample.key));
         nextAt = (Math.floor(before / part + 0.5) + 1) * part;
       }
       before += share(sample);
+      previous = sample.key;
     }
     return borders;
   }

@@ -3,7 +3,7 @@
  * the store; what it finds is a proposal, the split itself checks keys again. Method: TiKV
  * `components/raftstore/src/coprocessor/split_check` (size, keys and half checkers).
  */
-import { compareBytes, equalBytes } from '../../base/bytes.ts';
+import { compareBytes, equalBytes, EMPTY_BYTES, shortestSeparator } from '../../base/bytes.ts';
 import type { Region } from '../../meta/region.ts';
 import type { RaftstoreConfig } from '../config.ts';
 import type { MeasuredPart } from './size.ts';
@@ -24,7 +24,7 @@ export interface RegionMeasure {
   readonly sizeBytes: number;
   readonly keys: number;
   readonly heavyKeys: number;
-  /** Strictly increasing user keys inside the region; empty if it need not (or cannot) be split. */
+  /** Strictly increasing boundaries inside the region; empty if it need not (or cannot) be split. */
   readonly splitKeys: readonly Uint8Array[];
   /** What lies before, between and behind the split keys. */
   readonly parts: readonly MeasuredPart[];
@@ -43,11 +43,11 @@ class MiddleFinder {
   #step = 1;
   #nextAt = 0;
 
-  add(key: Uint8Array, before: number, keysBefore: number): void {
+  add(previous: Uint8Array, key: Uint8Array, before: number, keysBefore: number): void {
     if (before < this.#nextAt) {
       return;
     }
-    this.#samples.push({ key, before, keysBefore });
+    this.#samples.push({ key: shortestSeparator(previous, key), before, keysBefore });
     if (this.#samples.length >= SAMPLES_MAX) {
       this.#samples = this.#samples.filter((_, i) => i % 2 === 0);
       this.#step *= 2;
@@ -84,12 +84,12 @@ class PartFinder {
   }
 
   /** @param isNewKey false for a further record of the previous key, before which the region cannot be split */
-  add({ userKey: key, bytes, keys }: RecordSize, isNewKey: boolean): void {
+  add(previous: Uint8Array, { userKey: key, bytes, keys }: RecordSize, isNewKey: boolean): void {
     const { regionSplitSizeBytes, regionSplitKeys, keySizeMaxBytes } = this.#config;
     const isFull = this.#partBytes + bytes > regionSplitSizeBytes || this.#partKeys >= regionSplitKeys;
     if (isNewKey && this.#partBytes > 0 && isFull && this.#keys.length < FOUND_KEYS_MAX) {
       // Keys may be longer than borders may be, from a time with another limit; the beginning of one does as well.
-      const border = key.subarray(0, keySizeMaxBytes);
+      const border = shortestSeparator(previous, key).subarray(0, keySizeMaxBytes);
       if (compareBytes(border, this.#border) > 0) {
         this.#border = border;
         this.#keys.push(border);
@@ -168,11 +168,11 @@ export async function measureRegion(
     for (const record of await scan.next()) {
       const isNewKey =
         region.versioning === undefined || previous === undefined || !equalBytes(previous, record.userKey);
-      previous = record.userKey;
       if (isNewKey) {
-        middle.add(record.userKey, sizeBytes, keys);
+        middle.add(previous ?? EMPTY_BYTES, record.userKey, sizeBytes, keys);
       }
-      parts.add(record, isNewKey);
+      parts.add(previous ?? EMPTY_BYTES, record, isNewKey);
+      previous = record.userKey;
       heavy.add(record.bytes);
       sizeBytes += record.bytes;
       keys += record.keys;

@@ -5,7 +5,7 @@
  * counted down per key; everything else happens for a sampled key or once per look.
  */
 import { NO_ITEMS } from '../../base/short-list.ts';
-import { compareBytes, copyBytes, equalBytes, escapeKey } from '../../base/bytes.ts';
+import { compareBytes, copyBytes, equalBytes, escapeKey, shortestSeparator } from '../../base/bytes.ts';
 import { type KeyRange, rangeContains } from '../../base/key-range.ts';
 import type { Rng } from '../../env/rng.ts';
 
@@ -197,7 +197,15 @@ function chooseKey(samples: readonly Sample[], range: KeyRange): Uint8Array | un
       best = { key, score: balance + contained };
     }
   }
-  return best?.key;
+  return best && boundaryBefore(best.key, samples, range);
+}
+
+/** Returns the shortest boundary that divides the samples as `key` does. */
+function boundaryBefore(key: Uint8Array, samples: readonly Sample[], { start }: KeyRange): Uint8Array {
+  const previous = samples
+    .flatMap((one) => [one.key, one.last ?? one.key])
+    .reduce((found, one) => (compareBytes(found, one) < 0 && compareBytes(one, key) < 0 ? one : found), start);
+  return shortestSeparator(previous, key);
 }
 
 /** Says why no key divides these samples. */

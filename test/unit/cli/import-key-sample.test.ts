@@ -23,7 +23,7 @@ describe('the boundaries that an import creates ahead', () => {
     ['alternating', (line: number) => (line % 2) * (ROWS / 2) + Math.floor(line / 2)],
   ])('cut %s rows into regions that are neither split nor merged again', (_, order) => {
     const borders = sampleOf(order).bordersFor(FULL_RANGE, LIMITS);
-    const edges = [0, ...borders.map((key) => Number(fromUtf8(key))), ROWS];
+    const edges = [0, ...borders.map((key) => Number(fromUtf8(key).padEnd(5, '0'))), ROWS];
     const sizes = edges.slice(1).map((edge, i) => 100 * (edge - (edges[i] as number)));
     expect(sizes).toHaveLength(10);
     expect(Math.min(...sizes)).toBeGreaterThan(LIMITS.bytes / 3);
@@ -38,7 +38,7 @@ describe('the boundaries that an import creates ahead', () => {
     expect(sampleOf((line) => line).bordersFor({ start: keyOf(4_000), end: keyOf(8_000) }, LIMITS)).toEqual([]);
   });
 
-  test('name a key that is repeated only once', () => {
-    expect(sampleOf(() => 7).bordersFor(FULL_RANGE, LIMITS)).toEqual([keyOf(7)]);
+  test('do not divide the rows of one key', () => {
+    expect(sampleOf(() => 7).bordersFor(FULL_RANGE, LIMITS)).toEqual([]);
   });
 });

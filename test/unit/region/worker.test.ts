@@ -61,24 +61,24 @@ describe('measuring a region', () => {
   });
 
   it('splits a large one into parts of about the wanted size', async () => {
-    expect((await measure(limits, keys(30))).splitKeys).toEqual([key(10), key(20)]);
-    expect((await measure(limits, keys(35))).splitKeys).toEqual([key(10), key(20), key(30)]);
+    expect((await measure(limits, keys(30))).splitKeys).toEqual(['k001', 'k002']);
+    expect((await measure(limits, keys(35))).splitKeys).toEqual(['k001', 'k002', 'k003']);
   });
 
   it('leaves a small rest with its neighbour', async () => {
-    expect((await measure(limits, keys(32))).splitKeys).toEqual([key(10), key(20)]);
+    expect((await measure(limits, keys(32))).splitKeys).toEqual(['k001', 'k002']);
   });
 
   it('splits by the number of keys', async () => {
     const byKeys = { regionMaxKeys: 30, regionSplitKeys: 20 };
     expect((await measure(byKeys, keys(30))).splitKeys).toEqual([]);
-    expect((await measure(byKeys, keys(31))).splitKeys).toEqual([key(20)]);
-    expect((await measure(byKeys, keys(65))).splitKeys).toEqual([key(20), key(40)]);
+    expect((await measure(byKeys, keys(31))).splitKeys).toEqual(['k002']);
+    expect((await measure(byKeys, keys(65))).splitKeys).toEqual(['k002', 'k004']);
   });
 
   it('names all keys in one look, up to a bound', async () => {
     const { splitKeys } = await measure({ ...limits, regionMaxSizeBytes: 1010 }, keys(300));
-    expect(splitKeys).toEqual(Array.from({ length: 29 }, (_, i) => key((i + 1) * 10)));
+    expect(splitKeys).toEqual(Array.from({ length: 29 }, (_, i) => key((i + 1) * 10).replace(/0+$/, '')));
     const tiny = { ...limits, regionMaxSizeBytes: 102, regionSplitSizeBytes: 101 };
     expect((await measure(tiny, keys(FOUND_KEYS_MAX + 10))).splitKeys).toHaveLength(FOUND_KEYS_MAX);
   });
@@ -94,10 +94,15 @@ describe('measuring a region', () => {
   });
 
   it('names the middle of any region with two keys when it is told to', async () => {
-    expect((await measure({}, keys(100), true)).splitKeys).toEqual([key(50)]);
+    expect((await measure({}, keys(100), true)).splitKeys).toEqual(['k005']);
     expect((await measure({}, keys(2), true)).splitKeys).toEqual([key(1)]);
     expect((await measure({}, keys(1), true)).splitKeys).toEqual([]);
     expect((await measure({}, [], true)).splitKeys).toEqual([]);
+  });
+
+  it('reveals only as much of a key as separates it from the previous one', async () => {
+    expect((await measure({}, ['k/3f9a-secret', 'k/3fc1-secret'], true)).splitKeys).toEqual(['k/3fc']);
+    expect((await measure({}, ['k/3', 'k/3fc1-secret'], true)).splitKeys).toEqual(['k/3f']);
   });
 
   it('finds about the middle of many keys', async () => {

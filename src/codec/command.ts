@@ -110,8 +110,8 @@ export type AdminCommand =
   /** The leader has worked out what the change makes of the region; the epoch proves that it is still so. */
   | { readonly type: 'set-maintenance'; readonly maintenance: Maintenance }
   | { readonly type: 'set-versioning'; readonly change: VersioningChange }
-  /** Raises the safe points of a versioned region. */
-  | { readonly type: 'set-safe-points'; readonly safePoints: SafePoints }
+  /** Raises the safe points of a versioned region. With `isQuick`, the replicas leave the garbage for a later, larger pass. */
+  | { readonly type: 'set-safe-points'; readonly safePoints: SafePoints; readonly isQuick?: boolean | undefined }
   /** The changes of the region are recorded from here on. */
   /** `range` is added to the recorded keys. A recording that begins without one records all keys. */
   | { readonly type: 'set-capture'; readonly wish: CaptureWish; readonly range?: KeyRange }

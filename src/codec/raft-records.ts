@@ -574,7 +574,11 @@ function packAdmin(command: AdminCommand): unknown[] {
       return [ADMIN_SET_VERSIONING, VERSIONING_CHANGES.indexOf(change.type), ...fields];
     }
     case 'set-safe-points':
-      return [ADMIN_SET_SAFE_POINTS, ...packSafePoints(command.safePoints)];
+      return [
+        ADMIN_SET_SAFE_POINTS,
+        ...packSafePoints(command.safePoints),
+        ...(command.isQuick === true ? [true] : []),
+      ];
     case 'set-capture':
       return [ADMIN_SET_CAPTURE, ...packWish(command.wish, command.range && packRange(command.range))];
     case 'drop-history':
@@ -635,7 +639,11 @@ function unpackAdmin(value: unknown): AdminCommand {
       };
     }
     case ADMIN_SET_SAFE_POINTS:
-      return { type: 'set-safe-points', safePoints: unpackSafePoints(f[1], f[2]) };
+      return {
+        type: 'set-safe-points',
+        safePoints: unpackSafePoints(f[1], f[2]),
+        ...(f[3] === true && { isQuick: true }),
+      };
     case ADMIN_SET_CAPTURE:
       return {
         type: 'set-capture',

@@ -82,7 +82,7 @@ export interface Collect {
   readonly type: 'collect';
   readonly safePoint: bigint;
   readonly outcomeSafePoint: bigint;
-  /** A region that stays versioned keeps its old key states. */
+  /** A region that stays versioned deletes nothing. */
   readonly isQuick?: boolean;
 }
 

@@ -124,7 +124,7 @@ export interface ClusterReport {
 export interface CollectionOrder {
   readonly safePoint: bigint;
   readonly outcomeSafePoint: bigint;
-  /** Regions that stay versioned keep their old key states. */
+  /** Regions that stay versioned delete nothing. */
   readonly isQuick?: boolean;
 }
 

@@ -89,7 +89,7 @@ function onExecResult(replica: Replica, exec: ExecResult, firstIndex: number): v
       onMaintenanceApplied(replica, exec.region);
       return;
     case 'set-versioning':
-      onVersioningApplied(replica, exec.region);
+      onVersioningApplied(replica, exec.region, exec.isQuick);
       return;
     case 'set-capture':
       onCaptureApplied(replica, exec.region);

@@ -102,7 +102,7 @@ export interface ReadRequest {
 export type VersioningStep =
   | { readonly type: 'start'; readonly reader?: VersionReader | undefined }
   | { readonly type: 'stop' }
-  | { readonly type: 'advance'; readonly safePoints: SafePoints }
+  | { readonly type: 'advance'; readonly safePoints: SafePoints; readonly isQuick?: boolean | undefined }
   /** It is refused if a transaction may have used the region since this monotonic time. */
   | { readonly type: 'wind-down'; readonly unusedSinceMs: number };
 
@@ -204,7 +204,7 @@ export type ExecResult =
   | MergeExecuted
   | { readonly type: 'compact-log'; readonly truncatedIndex: number; readonly truncatedTerm: number }
   | { readonly type: 'set-maintenance'; readonly region: Region }
-  | { readonly type: 'set-versioning'; readonly region: Region }
+  | { readonly type: 'set-versioning'; readonly region: Region; readonly isQuick?: boolean | undefined }
   | { readonly type: 'set-capture'; readonly region: Region }
   | {
       readonly type: 'drop-history';

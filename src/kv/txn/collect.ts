@@ -69,7 +69,7 @@ export class Collection {
     // A safe point that stands still is held by a snapshot, which may still read the region.
     const isMoving = safePoint > before.versioning.safePoint;
     if (isMoving || outcomeSafePoint > before.versioning.outcomeSafePoint) {
-      await stepVersioning(backend, before, { type: 'advance', safePoints: { safePoint, outcomeSafePoint } });
+      await stepVersioning(backend, before, { type: 'advance', safePoints: { safePoint, outcomeSafePoint }, isQuick });
     }
     await backend.txn.times.learn(safePoint);
     const startedMs = clock.monoMs();

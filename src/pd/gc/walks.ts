@@ -3,7 +3,7 @@
  * heartbeat. While no region is versioned, nothing is ordered and nothing is written.
  *
  * While no reader needs the whole history, quick walks run in between. They move the safe points up to the oldest reader, which
- * frees old values and lets unused regions become plain.
+ * lets unused regions become plain.
  */
 import { EMPTY_BYTES } from '../../base/bytes.ts';
 import type { CollectionOrder, StoreHeartbeat } from '../../meta/heartbeat.ts';

@@ -51,7 +51,7 @@ export function changeVersioning(replica: Replica, request: AdminRequest, step: 
   } else if (region.versioning === undefined) {
     request.respond({ type: 'ok', regions: [region] });
   } else if (step.type === 'advance') {
-    propose(replica, request, { type: 'set-safe-points', safePoints: step.safePoints });
+    propose(replica, request, { ...step, type: 'set-safe-points' });
   } else if (step.type === 'wind-down' ? isUnusedSince(replica, step.unusedSinceMs) : isWoundDown(region.versioning)) {
     propose(replica, request, { type: 'set-versioning', change: { type: step.type } });
   } else {
@@ -102,7 +102,7 @@ export function proposeStart(
 }
 
 /** SetVersioning or SetSafePoints is applied and durable here. */
-export function onVersioningApplied(replica: Replica, region: Region): void {
+export function onVersioningApplied(replica: Replica, region: Region, isQuick: boolean = false): void {
   const { ctx } = replica;
   const isSwitched = region.epoch.version !== replica.region.epoch.version;
   if (isSwitched) {
@@ -110,7 +110,9 @@ export function onVersioningApplied(replica: Replica, region: Region): void {
   }
   replica.region = region;
   ctx.meta.regions.set(replica.regionId, region);
-  ctx.workers.collectVersions(region.range);
+  if (!isQuick) {
+    ctx.workers.collectVersions(region.range);
+  }
   if (isSwitched) {
     askForReport(replica);
     retryHeld(replica);

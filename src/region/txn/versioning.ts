@@ -56,7 +56,7 @@ export function execSetVersioning(
 
 export function execSetSafePoints(
   input: AdminInput,
-  { safePoints }: Extract<AdminCommand, { type: 'set-safe-points' }>,
+  { safePoints, isQuick }: Extract<AdminCommand, { type: 'set-safe-points' }>,
 ): AdminExecution {
   const { versioning } = input.region;
   if (versioning === undefined) {
@@ -64,5 +64,5 @@ export function execSetSafePoints(
   }
   const region = { ...input.region, versioning: advanced(versioning, safePoints) };
   putNormal(input.batch, region);
-  return applied(input, { region, result: { type: 'set-versioning', region } });
+  return applied(input, { region, result: { type: 'set-versioning', region, isQuick } });
 }

@@ -232,7 +232,7 @@ export interface CollectionOrder {
   safePoint: string;
   /** No lock with a lower start timestamp exists or can come. */
   outcomeSafePoint: string;
-  /** Regions that stay versioned keep their old key states. */
+  /** Regions that stay versioned delete nothing. */
   isQuick?: boolean | undefined;
 }
 

@@ -1,6 +1,6 @@
 # One image for stores, placement members, tasks and commands. From the root of the sources:
 #   docker build --file deploy/Dockerfile --tag braid:0.10.0 .
-ARG NODE_IMAGE=node:20-bookworm-slim
+ARG NODE_IMAGE=node:24-bookworm-slim
 
 FROM ${NODE_IMAGE} AS build
 WORKDIR /opt/braid

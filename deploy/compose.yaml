@@ -49,31 +49,32 @@ services:
   pd1:
     <<: *pd
     command: pd --name pd1 --advertise-addr pd1:2379
-    volumes: ["pd1:/var/lib/braid"]
+    volumes: ["pd1:/var/lib/braid", /tmp]
     ports: ["127.0.0.1:2390:2390"]
   pd2:
     <<: *pd
     command: pd --name pd2 --advertise-addr pd2:2379
-    volumes: ["pd2:/var/lib/braid"]
+    volumes: ["pd2:/var/lib/braid", /tmp]
   pd3:
     <<: *pd
     command: pd --name pd3 --advertise-addr pd3:2379
-    volumes: ["pd3:/var/lib/braid"]
+    volumes: ["pd3:/var/lib/braid", /tmp]
   store1:
     <<: *store
     command: server --labels name=store1 --advertise-addr store1:20160
-    volumes: ["store1:/var/lib/braid"]
+    volumes: ["store1:/var/lib/braid", /tmp]
   store2:
     <<: *store
     command: server --labels name=store2 --advertise-addr store2:20160
-    volumes: ["store2:/var/lib/braid"]
+    volumes: ["store2:/var/lib/braid", /tmp]
   store3:
     <<: *store
     command: server --labels name=store3 --advertise-addr store3:20160
-    volumes: ["store3:/var/lib/braid"]
+    volumes: ["store3:/var/lib/braid", /tmp]
   cli:
     <<: *container
     profiles: [cli]
+    volumes: ["cli:/var/lib/braid", /tmp]
     build:
       context: ..
       dockerfile: deploy/Dockerfile
@@ -91,3 +92,4 @@ volumes:
   store1:
   store2:
   store3:
+  cli:

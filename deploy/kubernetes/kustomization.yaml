@@ -6,7 +6,7 @@ images:
   # Where you have pushed the image of ../Dockerfile.
   - { name: braid, newName: registry.invalid/braid, newTag: 0.10.0 }
 configMapGenerator:
-  # Settings of both roles, as "braid config default" names their variables. A change restarts the pods one by one.
+  # Settings of both roles, as "braid config default" names their variables. Run ../restart.sh after you apply a change.
   - name: braid-settings
     literals:
       - BRAID_LOG__LEVEL=info

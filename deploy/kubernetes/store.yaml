@@ -27,10 +27,10 @@ metadata:
 spec:
   serviceName: braid-store
   replicas: 3
-  # A majority has to start together; updates still go one by one.
+  # A majority has to start together.
   podManagementPolicy: Parallel
-  # Time for name caches to learn the new address, and for the process to catch up.
-  minReadySeconds: 60
+  # A rollout ignores disruption budgets and other StatefulSets, so ../restart.sh restarts the pods instead.
+  updateStrategy: { type: OnDelete }
   selector:
     matchLabels: { app: braid-store }
   template:
@@ -87,8 +87,10 @@ spec:
             capabilities: { drop: [ALL] }
           volumeMounts:
             - { name: data, mountPath: /var/lib/braid }
+            - { name: tmp, mountPath: /tmp }
             - { name: tls, mountPath: /etc/braid/tls, readOnly: true }
       volumes:
+        - { name: tmp, emptyDir: {} }
         - { name: tls, secret: { secretName: braid-tls, optional: true } }
   volumeClaimTemplates:
     - metadata: { name: data }

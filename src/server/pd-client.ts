@@ -355,9 +355,13 @@ export class StorePd implements PdClient {
     );
   }
 
-  async storeHeartbeat(
-    heartbeat: StoreHeartbeat,
-  ): Promise<RedirectOrders & { readonly closeStorage: boolean; readonly fullStores: readonly StoreId[] }> {
+  async storeHeartbeat(heartbeat: StoreHeartbeat): Promise<
+    RedirectOrders & {
+      readonly closeStorage: boolean;
+      readonly awaitedReplicas: number;
+      readonly fullStores: readonly StoreId[];
+    }
+  > {
     const { clock } = this.#options.env;
     this.#forgetOldReports();
     try {
@@ -383,6 +387,7 @@ export class StorePd implements PdClient {
         this.onCollection({ safePoint: BigInt(safePoint), outcomeSafePoint: BigInt(outcomeSafePoint), isQuick });
       }
       return {
+        awaitedReplicas: reply.awaitedReplicas ?? 0,
         closeStorage: reply.closeStorage ?? false,
         fullStores: reply.fullStores.map(toStoreId),
         retire: reply.retireRedirects.map(toRegionId),

@@ -47,6 +47,8 @@ export interface HeartbeatSource {
 export class StoreHeartbeats {
   readonly #options: HeartbeatSource;
   isStopping = false;
+  /** How many replicas of a lost store at this address PD has yet to rebuild. */
+  awaitedReplicas = 0;
   /** Whether the service said of itself that it keeps a cluster time; undefined before it answered. */
   #keepsTime: boolean | undefined;
   #timer: TimerId | undefined;
@@ -142,6 +144,7 @@ export class StoreHeartbeats {
     try {
       const orders = await pd.storeHeartbeat(await this.#collect());
       this.#freeSpace.noteFullStores(orders.fullStores);
+      this.awaitedReplicas = orders.awaitedReplicas;
       life()?.setAway(orders.closeStorage);
       if (life()?.isServing === false) {
         return;

@@ -4,7 +4,7 @@
  * ```text
  * start: placement service reachable, or the other stores known ─► data directory, identity ─► port bound (calls answered UNAVAILABLE)
  *        ─► first region settled ─► regions loaded ─► address announced ─► regions move, reports flow ─► SERVING
- * stop:  NOT_SERVING, placement service told ─► leaders move away (bounded) ─► regions stop ─► streams end
+ * stop:  NOT_SERVING, placement service told ─► leaders and clients move away ─► regions stop ─► streams end
  *        ─► port closed ─► links and reports closed ─► database closed
  * ```
  *
@@ -15,7 +15,6 @@ import { InvariantError } from '../base/assert.ts';
 import { storeId as brandStoreId } from '../base/ids.ts';
 import { isDamage } from '../engine/index.ts';
 import { unlessDiskHangs } from '../engine/disk-watch.ts';
-import { sleep } from '../env/clock.ts';
 import { type Engine, EngineOpenError } from '../env/engine.ts';
 import type { Env } from '../env/env.ts';
 import { type Listener, type Page, textPage } from '../env/net.ts';
@@ -23,7 +22,6 @@ import type { Store } from '../meta/region.ts';
 import { ClusterView } from '../region/cluster-view.ts';
 import { StoreRolledBackError } from '../store/bootstrap.ts';
 import { type StorageFault, StoreLife } from '../store/life.ts';
-import type { RaftStore } from '../store/raft-store.ts';
 import { ServiceBuilder } from '../rpc/service-builder.ts';
 import { changesMethods } from '../rpc/services/changes.ts';
 import { dataMethods } from '../rpc/services/data.ts';
@@ -39,6 +37,7 @@ import { storeLoad } from './figures/store-load.ts';
 import { TransactionMetrics } from './figures/transaction-metrics.ts';
 import { addStoreMetrics } from './figures/store-metrics.ts';
 import { addMaintenanceMetrics } from './figures/maintenance-metrics.ts';
+import { handOver } from './hand-over.ts';
 import { Metrics } from './metrics.ts';
 import { readInventory, toWireInventory } from './inventory.ts';
 import { KnownStores, readSavedStores, type SavedStores } from './known-stores.ts';
@@ -61,10 +60,6 @@ import { METHOD_ROLES } from './service/calls.ts';
 
 /** Version told to clients; they only compare it with old releases of TiKV. */
 const PROTOCOL_VERSION = '8.5.0';
-/** Interval of looks at leaders that are still to be moved. */
-const EVACUATION_ROUND_MS = 50;
-/** A stopping store does not wait for leaders whose number has not gone down for so long. */
-const EVACUATION_STUCK_MS = 2_000;
 /** A store that knows the other stores waits only this long for the placement service, then starts without it. */
 const PD_WAIT_MS = 3_000;
 /** How long running unary calls may take when the port is closed. */
@@ -392,7 +387,7 @@ async function open(options: StoreOptions, { closers, pd, guard, startSeconds }:
   heartbeats.start();
   stores.start(clock, config.raftstore.storeHeartbeatMs);
   const { origins } = options;
-  const source = { clock, config, origins, identity, self, part, fault, tikv, health, metrics, pd };
+  const source = { clock, config, origins, identity, self, part, fault, tikv, health, heartbeats, metrics, pd };
   addStoreMetrics({ ...source, lastReport: () => heartbeats.last });
   addMaintenanceMetrics(metrics, () => part().store, living.life.counts);
   pages.routes = routesOf(source);
@@ -406,7 +401,7 @@ async function open(options: StoreOptions, { closers, pd, guard, startSeconds }:
     heartbeats.isStopping = true;
     if (graceful && server.gracefulStopMs > 0) {
       await heartbeats.send();
-      await moveLeadersAway(storeEnv, part().store, server.gracefulStopMs, stopping.signal);
+      await handOver(storeEnv, part().store, requestMetrics, server.gracefulStopMs, stopping.signal);
     }
     heartbeats.stop();
     await living.life?.stop();
@@ -453,27 +448,5 @@ function endWith(error: unknown, { env, onFatal }: StoreOptions): void {
     onFatal(error);
   } else {
     env.abort(error instanceof InvariantError ? 'bug' : 'storage', String(error), error);
-  }
-}
-
-/** Hands leaders over until none is left that could go, nothing moves any more, or the time is up. */
-async function moveLeadersAway(env: Env, store: RaftStore, limitMs: number, signal: AbortSignal): Promise<void> {
-  const { clock, log } = env;
-  const deadlineMs = clock.monoMs() + limitMs;
-  let fewest = store.movableLeaderCount();
-  let progressMs = clock.monoMs();
-  log.info({ leaders: fewest }, 'moving leaders to other stores');
-  for (let left = fewest; left > 0; left = store.movableLeaderCount()) {
-    const nowMs = clock.monoMs();
-    if (left < fewest) {
-      fewest = left;
-      progressMs = nowMs;
-    }
-    if (signal.aborted || nowMs >= deadlineMs || nowMs - progressMs >= EVACUATION_STUCK_MS) {
-      log.warn({ leaders: left }, 'stopping with leaders that could not be transferred');
-      return;
-    }
-    store.transferAllLeaders();
-    await sleep(clock, EVACUATION_ROUND_MS, 'evacuation');
   }
 }

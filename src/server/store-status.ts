@@ -23,6 +23,7 @@ export interface StatusSource {
   /** The store that serves, or served last. */
   readonly part: () => Pick<StorePart, 'store' | 'transport' | 'streams' | 'failure' | 'catchUp'>;
   readonly fault: () => StorageFault | undefined;
+  readonly heartbeats: { readonly awaitedReplicas: number };
   readonly tikv: CallService;
   readonly health: HealthService;
   readonly metrics: Metrics;
@@ -136,6 +137,10 @@ export function routesOf(source: StatusSource): StatusRoutes {
       }
       if (part().store.diskStall !== undefined) {
         return jsonPage({ ready: false, reason: 'disk stalled' }, 503);
+      }
+      const { awaitedReplicas } = source.heartbeats;
+      if (awaitedReplicas > 0) {
+        return jsonPage({ ready: false, reason: 'replacing a lost store', awaitedReplicas }, 503);
       }
       const { laggingReplicas } = catchUp;
       return laggingReplicas === 0

@@ -1,12 +1,12 @@
 /** All stores are restarted, one after the other, with the commands of the manual; clients notice nothing of it. */
 import { expect, test } from 'vitest';
 import { CheckedLoad, KEYS } from './checked-load.ts';
-import { TestCluster } from './cluster.ts';
+import { TestCluster, waitFor } from './cluster.ts';
 import { ctl } from './ctl.ts';
 
 const CLIENTS = 6;
 
-test('three commands a store restart a cluster without one failed request', async () => {
+test('no request fails when the stores restart, with a pause or with SIGTERM alone', async () => {
   await using cluster = await TestCluster.start({ stores: 3 });
   const clients = await Promise.all(Array.from({ length: CLIENTS }, () => cluster.client()));
   for (const key of KEYS.slice(1)) {
@@ -25,6 +25,11 @@ test('three commands a store restart a cluster without one failed request', asyn
       await load.during('stop', () => (store === cluster.stores.at(-1) ? store.kill() : store.stop()));
       await load.during('start', () => store.start());
       await load.during('resume', () => ctl(cluster, 'maintenance', 'resume', '--store', id));
+    }
+    for (const store of cluster.stores) {
+      await load.during('plain stop', () => store.stop());
+      await store.start();
+      await waitFor('readiness', async () => (await store.page<{ ready: boolean }>('/readyz')).ready);
     }
   } finally {
     await load.stop();

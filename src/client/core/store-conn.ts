@@ -494,7 +494,10 @@ export class StoreConn {
     }
     const stream = channel.stream(BATCH_METHOD, { isDirect: true });
     this.#stream = stream;
+    // A store that stops sends an empty message after its last reply.
+    let isComplete = false;
     stream.onMessage = (message) => {
+      isComplete = message.length === 0;
       if (this.#stream === stream) {
         this.#onMessage(message);
       }
@@ -509,10 +512,24 @@ export class StoreConn {
     stream.onEnd = (end) => {
       if (this.#stream === stream) {
         this.#stream = undefined;
+        if (isComplete) {
+          this.#takeBackUnanswered();
+        }
         this.#goDown(endCause(end), 0);
       }
     };
     return stream;
+  }
+
+  /** The store has not run the commands of the stream that it has not answered, so they count as unsent. */
+  #takeBackUnanswered(): void {
+    const unanswered = [...this.#inFlight.values()].filter((call) => call.transport?.type !== 'unary');
+    const queued = this.#queue.drain().filter((call) => this.#isHeld(call));
+    for (const call of unanswered) {
+      this.#forget(call.requestId);
+      call.phase = 'queued';
+    }
+    [...unanswered, ...queued].forEach((call) => this.#queue.forcePush(call));
   }
 
   #onMessage(message: Uint8Array): void {

@@ -133,7 +133,7 @@ function quorumRefusal(cluster: Cluster, id: StoreId, nowMs: number): Refusal | 
     const isSound = (peer: Peer): boolean => answers(peer) && !isPending(info, peer);
     const holds = (isThere: (peer: Peer) => boolean): boolean =>
       sidesOf(info.region.peers).every((side) => side.filter(isThere).length * 2 > side.length);
-    if (holds(isSound) && !holds((peer) => peer.storeId !== id && isSound(peer))) {
+    if (holds(answers) && !holds((peer) => peer.storeId !== id && isSound(peer))) {
       atRisk.push(info);
       isPassing &&= holds((peer) => peer.storeId !== id && answers(peer));
       info.region.peers

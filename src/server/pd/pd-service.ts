@@ -24,6 +24,7 @@ import type { ServiceContext } from './context.ts';
 import { addRoutingCalls } from './routing-calls.ts';
 import { scatterRegions, splitRegions } from './split-calls.ts';
 import { regionOf, statsOf, storeOf, storeReportOf, storeToWire } from './wire.ts';
+import { awaitedReplicas } from '../../pd/stores/replacement.ts';
 import { isToBeClosed } from '../../pd/stores/store-pause.ts';
 
 const SPLIT_CAUSES: ReadonlyMap<SplitReason, SplitCause> = new Map([
@@ -145,6 +146,7 @@ function addStoreCalls(builder: ServiceBuilder, context: ServiceContext): void {
         fullStores: node.placement.cluster
           .stores()
           .flatMap((one) => (one.stats?.isFull === true ? [one.record.store.id] : [])),
+        awaitedReplicas: awaitedReplicas(node.placement.cluster, stats.storeId) || undefined,
         closeStorage: isToBeClosed(node.placement.cluster, stats.storeId),
       };
     });

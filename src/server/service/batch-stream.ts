@@ -2,6 +2,7 @@
  * tikvpb.Tikv/BatchCommands: many independent commands a message, answered in any order. Everything that completes in
  * one turn of the event loop leaves together.
  */
+import { EMPTY_BYTES } from '../../base/bytes.ts';
 import { KIB, MIB } from '../../base/units.ts';
 import { decodeBatchRequest, encodeBatchResponse, replyBytes } from '../../codec/batch-commands.ts';
 import type { Clock, TimerId } from '../../env/clock.ts';
@@ -51,6 +52,7 @@ export class BatchCommandsStream {
   #flushScheduled = false;
   #isBlocked = false;
   #isEnding = false;
+  #isStopping = false;
   /** Replies counted in `#waitingBytes`, which grows only while the client does not read. */
   #counted = 0;
   #waitingBytes = 0;
@@ -73,7 +75,7 @@ export class BatchCommandsStream {
       this.#releaseBudget();
       this.#flush();
     };
-    stream.onHalfClose = () => this.end();
+    stream.onHalfClose = () => this.#end();
     stream.onEnd = () => {
       this.#isOver = true;
       this.#releaseBudget();
@@ -83,13 +85,25 @@ export class BatchCommandsStream {
     };
   }
 
-  /** Ends the stream when everything received so far is answered. */
+  /**
+   * Ends the stream because the store stops. An empty message follows the last reply, and no command runs after it. The SDK
+   * therefore knows that it can send the unanswered writes to another store.
+   */
   end(): void {
+    this.#isStopping = true;
+    this.#end();
+  }
+
+  /** Ends the stream when everything received so far is answered. */
+  #end(): void {
     this.#isEnding = true;
     this.#endIfDone();
   }
 
   #onMessage(message: Uint8Array): void {
+    if (this.#isOver) {
+      return;
+    }
     let request: BatchCommandsRequest;
     try {
       request = decodeBatchRequest(message);
@@ -227,6 +241,10 @@ export class BatchCommandsStream {
 
   #endIfDone(): void {
     if (this.#isEnding && !this.#isOver && this.#unanswered === 0) {
+      this.#isOver = true;
+      if (this.#isStopping) {
+        this.#stream.send(EMPTY_BYTES);
+      }
       this.#stream.end();
     }
   }

@@ -39,6 +39,8 @@ const REQUEST_TYPES = [
 export type RequestType = (typeof REQUEST_TYPES)[number];
 
 export class RequestMetrics {
+  /** The number of answered requests of all types. */
+  answered = 0;
   readonly #durations: Readonly<Record<RequestType, LatencyHistogram>>;
   readonly #failures: Readonly<Record<RequestType, Counter>>;
 
@@ -58,6 +60,7 @@ export class RequestMetrics {
   }
 
   done(type: RequestType, durationMs: number, isFailed: boolean): void {
+    this.answered++;
     this.#durations[type].observe(durationMs);
     if (isFailed) {
       this.#failures[type].add();

@@ -1,13 +1,17 @@
 /** `deploy/` without its engines: each file passes its linter, and the processes that it describes form a cluster on loopback. */
 import { spawnSync } from 'node:child_process';
-import { mkdirSync, readdirSync, writeFileSync } from 'node:fs';
+import { readdirSync, rmSync } from 'node:fs';
+import { join } from 'node:path';
 import { validate } from 'dockerfile-utils';
 import { expect, onTestFinished, test } from 'vitest';
-import { freePorts } from '../../support/free-ports.ts';
+import { connect } from '../../../src/index.ts';
 import { skippedLines } from '../../support/manual-page.ts';
 import { listFiles, ROOT, readText } from '../../tidy/source-tree.ts';
-import { braid, Program, TemporaryDirectory, waitFor } from '../cluster.ts';
+import { CheckedLoad } from '../checked-load.ts';
+import { waitFor } from '../cluster.ts';
+import { type Container, startContainers } from './containers.ts';
 import { byCompose, byKubernetes, bySystemd, type Described, manifestsOf, ROLES } from './described.ts';
+import { runRestartScript } from './restart-script.ts';
 
 const run = (line: string) => spawnSync(line, { shell: true, cwd: ROOT, encoding: 'utf8', timeout: 120_000 });
 
@@ -47,69 +51,107 @@ test('images have the version of the package', () => {
 test.each(ROLES)('service and disruption budget of %s select its pods', (role) => {
   const { StatefulSet, Service, PodDisruptionBudget } = manifestsOf(role);
   const { labels } = StatefulSet.spec.template.metadata;
-  expect(StatefulSet.spec).toMatchObject({ selector: { matchLabels: labels } });
+  expect(StatefulSet.spec).toMatchObject({ selector: { matchLabels: labels }, updateStrategy: { type: 'OnDelete' } });
   expect(Service).toMatchObject({ metadata: { name: StatefulSet.spec.serviceName }, spec: { selector: labels } });
   expect(PodDisruptionBudget).toMatchObject({ spec: { selector: { matchLabels: labels } } });
 });
-
-/** Gives each port of each host a free one on loopback. A name that no process has is a mistake. */
-async function loopbackFor(all: readonly Described[]): Promise<(own: Described, text: string) => string> {
-  const free = await freePorts(4 * all.length);
-  const ports = new Map<string, number | undefined>();
-  return (own, text) =>
-    text.replaceAll(/([\w.-]+):(\d+)/g, (_, name: string, port: string) => {
-      const host = name === '0.0.0.0' ? own.host : name;
-      expect(all.map((one) => one.host)).toContain(host);
-      const key = `${host}:${port}`;
-      ports.set(key, ports.get(key) ?? free.pop());
-      return `127.0.0.1:${ports.get(key)}`;
-    });
-}
 
 /** The `braid` commands that the manual runs inside containers. */
 const SHOWN_COMMANDS = skippedLines(readText('docs/operating/deploy.md')).flatMap(
   (line) => /(?:run --rm cli|-- braid) (.+)/.exec(line)?.[1] ?? [],
 );
 
-test.each([
-  ['compose', byCompose],
-  ['Kubernetes', byKubernetes],
-  ['systemd', bySystemd],
-])('the processes of %s form a cluster, answer their probes and stop in order', async (_, described) => {
-  const directory = new TemporaryDirectory();
-  onTestFinished(() => directory[Symbol.dispose]());
-  const all = described();
-  const onLoopback = await loopbackFor(all);
-  const started = all.map((one, i) => {
-    const cwd = directory.join(String(i));
-    mkdirSync(cwd);
-    const local = (text: string): string => {
-      expect(text.replaceAll(one.volume, '')).not.toContain('/var/');
-      return onLoopback(one, text).replaceAll(one.volume, 'volume');
-    };
-    writeFileSync(`${cwd}.toml`, local(one.config ?? ''));
-    const env = Object.fromEntries(Object.entries(one.env).map(([name, value]) => [name, local(value)]));
-    const program = new Program([...one.args.map(local), '--config', `${cwd}.toml`], {
-      cwd,
-      env: { ...env, TMPDIR: cwd, HOME: cwd },
-    });
-    onTestFinished(async () => void (await program.kill()));
-    return { program, cwd, probes: one.probes.map((probe) => local(`http://${one.host}:${probe}`)) };
-  });
-  const lines = await Promise.all(
-    started.map(({ program }) => program.line(/^ready: .* at (\S+), cluster (\d+)/m, 120_000)),
-  );
+/** Resuming a store waits for its next heartbeat. */
+const withShortHeartbeats = (one: Described): Described =>
+  one.args[0] === 'pd' ? one : { ...one, config: '[raftstore]\nstore-heartbeat = "1s"' };
+
+/** An import copies standard input of this size to a temporary file. */
+const LARGE_ROW = `${JSON.stringify({ key: 'large', value: 'x'.repeat(1_100_000) })}\n`;
+
+interface Deployed {
+  readonly containers: readonly Container[];
+  readonly store: Container;
+  readonly pd: readonly string[];
+}
+
+/** Starts the processes, and runs the manual's commands and one that needs a temporary file. */
+async function deploy(all: readonly Described[]): Promise<Deployed> {
+  const containers = await startContainers(all);
+  const lines = await Promise.all(containers.map(({ program }) => program.line(/^ready: .* at (\S+), cluster (\d+)/m)));
   expect(new Set(lines.map(([, , cluster]) => cluster)).size).toBe(1);
-  for (const probe of started.flatMap(({ probes }) => probes)) {
-    await waitFor(probe, async () => (await fetch(probe)).ok);
-  }
+  const pd = lines.filter((_, i) => all[i]?.args[0] === 'pd').map(([, address]) => String(address));
+  const store = containers.at(-1) as Container;
   expect(SHOWN_COMMANDS).toHaveLength(2);
-  for (const command of SHOWN_COMMANDS) {
-    const args = [...command.split(' '), '--pd', String(lines[0]?.[1]), '--timeout', '30s'];
-    expect(await braid(args)).toMatchObject({ code: 0 });
+  for (const command of [...SHOWN_COMMANDS, 'import - --format jsonl --key-column key']) {
+    const ended = await store.braid(`${command} --pd ${pd.join()} --timeout 30s`, LARGE_ROW);
+    expect(ended.code, ended.stderr).toBe(0);
   }
-  for (const { program, cwd } of started.filter((_one, i) => i === 0 || i === all.length - 1).toReversed()) {
+  return { containers, store, pd };
+}
+
+async function restartUnderLoad(platform: string, { containers, store, pd }: Deployed): Promise<void> {
+  const clients = await Promise.all([1, 2].map(() => connect({ pd, timeoutMs: 30_000 })));
+  onTestFinished(async () => void (await Promise.all(clients.map((client) => client.close()))));
+  await waitFor('three voters', async () => {
+    const { stdout } = await store.braid('ctl region locate a -o json');
+    return (
+      (JSON.parse(stdout) as { peers: { role: string }[] }).peers.filter(({ role }) => role === 'voter').length === 3
+    );
+  });
+  // From now on, every write needs PD.
+  await clients[0]?.transaction(async (tx) => tx.put('x', (await tx.get('hello')) ?? ''));
+  const load = new CheckedLoad(clients);
+  onTestFinished(() => load.stop());
+  const outcome = await runRestartScript(platform, containers, 120);
+  await load.stop();
+  expect(outcome).toEqual({ failure: undefined, restarted: containers.map(({ name }) => name) });
+  load.expectRight();
+}
+
+function expectNoOtherFiles({ containers }: Deployed): void {
+  for (const { cwd } of containers) {
+    expect([...readdirSync(cwd), ...readdirSync(join(cwd, 'tmp'))]).toEqual(['tmp', 'volume']);
+  }
+}
+
+test('the processes of systemd form a cluster and stop in order', async () => {
+  const deployed = await deploy(bySystemd());
+  for (const { program } of deployed.containers.toReversed()) {
     expect(await program.kill('SIGTERM')).toMatchObject({ code: 0 });
-    expect(readdirSync(cwd)).toEqual(['volume']);
   }
+  expectNoOtherFiles(deployed);
 });
+
+test('the containers of Compose restart without a failed request', async () => {
+  const deployed = await deploy(byCompose().map(withShortHeartbeats));
+  await restartUnderLoad('compose', deployed);
+  expectNoOtherFiles(deployed);
+}, 300_000);
+
+test('pods restart without a failed request, but not while one is down or replaces a lost store', async () => {
+  const deployed = await deploy(byKubernetes().map(withShortHeartbeats));
+  await restartUnderLoad('kubernetes', deployed);
+  const { containers, store } = deployed;
+  const ctl = async (line: string): Promise<void> => {
+    const ended = await store.braid(`ctl ${line}`);
+    expect(ended.code, ended.stderr).toBe(0);
+  };
+  const expectRefusal = async (reason: RegExp): Promise<void> =>
+    expect(await runRestartScript('kubernetes', containers, 0)).toEqual({
+      failure: expect.stringMatching(reason),
+      restarted: [],
+    });
+
+  await store.program.kill();
+  await expectRefusal(/braid-store-2 is not ready: .*ECONNREFUSED/);
+
+  await ctl('switch off replica-checker');
+  await ctl(`store drain ${store.name} --destroyed --yes`);
+  rmSync(join(store.cwd, 'volume/store'), { recursive: true });
+  await store.start().line(/^ready: /m);
+  await expectRefusal(/braid-store-2 is not ready: .*replacing a lost store/s);
+  await ctl('switch on replica-checker');
+  await store.waitReady();
+  expect(await (await store.get('20180/status')).json()).toMatchObject({ regions: 1 });
+  expectNoOtherFiles(deployed);
+}, 300_000);

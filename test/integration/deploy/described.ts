@@ -8,8 +8,10 @@ export interface Described {
   readonly host: string;
   readonly args: readonly string[];
   readonly env: Readonly<Record<string, string>>;
-  /** The one directory that it may write to. */
+  /** The directory for its data. */
   readonly volume: string;
+  /** Whether it may also write to `/tmp`. */
+  readonly hasTmp: boolean;
   /** The text of the file behind `--config`. */
   readonly config?: string;
   /** Pages that have to answer, as `port/path`. */
@@ -20,7 +22,7 @@ interface ComposeService {
   readonly profiles?: readonly string[];
   readonly command: string;
   readonly environment: Record<string, string>;
-  readonly volumes: readonly [string];
+  readonly volumes: readonly [string, ...string[]];
   readonly ports?: readonly string[];
   readonly healthcheck: { readonly test: readonly string[] };
 }
@@ -35,6 +37,7 @@ export function byCompose(): readonly Described[] {
       host,
       args: command.split(' '),
       env: environment,
+      hasTmp: volumes.includes('/tmp'),
       volume: volumes[0].replace(`${host}:`, ''),
       probes: [
         String(/\d+\/\w+/.exec(healthcheck.test.join(' '))),
@@ -88,6 +91,7 @@ function podOf({ metadata, spec }: StatefulSet, ordinal: number): Described {
     host: `${name}.${spec.serviceName}.shop.svc`,
     args: container.args.map(expand),
     env: Object.fromEntries(Object.entries(env).filter(([variable]) => variable.startsWith('BRAID_'))),
+    hasTmp: container.volumeMounts.some(({ mountPath }) => mountPath === '/tmp'),
     volume: String(container.volumeMounts.find((mount) => mount.name === 'data')?.mountPath),
     probes: [container.startupProbe, container.livenessProbe, container.readinessProbe].map(
       ({ httpGet }) => `${container.ports.find((port) => port.name === httpGet.port)?.containerPort}${httpGet.path}`,
@@ -110,6 +114,7 @@ export const bySystemd = (): readonly Described[] =>
       host: '127.0.0.1',
       args: command.split(' '),
       env: {},
+      hasTmp: unit.includes('\nPrivateTmp=yes'),
       volume: `/var/lib/${/^StateDirectory=(.+)$/m.exec(unit)?.[1]}`,
       config: readText(`deploy/systemd/${basename(file)}`).replaceAll(/^#.*$/gm, ''),
       probes: [],

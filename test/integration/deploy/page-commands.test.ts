@@ -74,6 +74,11 @@ const CHECKS: readonly Check[] = [
     },
   },
   {
+    // deploy.test.ts runs the script.
+    pattern: /^(deploy\/restart\.sh) (\w+)$/,
+    check: (_, path, platform) => expect(readText(path)).toContain(`\n  ${platform})\n`),
+  },
+  {
     pattern: /^kubectl create namespace/,
     needs: KUBECTL,
     check: async (line) => {

@@ -77,6 +77,8 @@ export class FakeCluster {
   readonly txn: FakeTransactions = new FakeTransactions(this.data, () => Math.floor(this.clock.wallMs()));
   /** False: the stores answer transactional calls as unknown commands. */
   hasTransactions = true;
+  /** The next command of this kind reaches a store that has just stopped in order. */
+  stopsAt: string | undefined;
   readonly stores: Map<number, Store> = new Map<number, Store>();
   readonly received: Received[] = [];
   /** How often each value was written, for tests with distinct values. */
@@ -450,6 +452,12 @@ export class FakeCluster {
         }
         const kind = cmd.$case === 'BraidTxn' ? `txn-${decodeTxnRequest(cmd.value.request).request.type}` : cmd.$case;
         const what = this.#judge(store, kind, contextOf(cmd), keyOf(cmd));
+        if (this.stopsAt === kind) {
+          this.stopsAt = undefined;
+          stream.send(new Uint8Array());
+          breaks = true;
+          return;
+        }
         if (what === 'break' || what === 'ignore') {
           breaks = breaks || what === 'break';
           return;

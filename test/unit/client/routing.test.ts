@@ -382,6 +382,14 @@ describe('broken connections', () => {
     expect(cluster.receivedKinds('RawPut')).toHaveLength(1);
   });
 
+  test('a write that a stopping store has not run is sent again', async () => {
+    const cluster = new FakeCluster();
+    const db = await open(cluster);
+    cluster.stopsAt = 'RawPut';
+    await cluster.clock.drive(db.put('k', 'v'));
+    expect([cluster.get('k'), cluster.stopsAt]).toEqual(['v', undefined]);
+  });
+
   test('a write that was done before the connection broke is undetermined as well', async () => {
     const cluster = new FakeCluster();
     const db = await open(cluster);

@@ -184,6 +184,17 @@ describe('a pause is refused', () => {
     ],
     ['another store stops', (world) => world.beat(1, { isStopping: true }), undefined],
     [
+      'one store stops and the other lags',
+      (world) => {
+        world.beat(2, { isStopping: true });
+        for (const id of [1, 2, 3, 4]) {
+          world.truth(id).pending.add(1);
+          world.report(id);
+        }
+      },
+      undefined,
+    ],
+    [
       'a replica elsewhere is behind, which passes',
       (world) => {
         for (const id of [1, 2, 3, 4]) {

@@ -227,7 +227,11 @@ describe('the batch stream', () => {
     expect(stream.ended).toBe(false);
     store.release();
     await store.clock.runAll();
-    expect(ids()).toEqual([[1]]);
+    // The empty message says that nothing more is run.
+    store.isHolding = false;
+    stream.onMessage(message([get('late')]));
+    await store.clock.runAll();
+    expect(ids()).toEqual([[1], []]);
     expect(stream.ended).toBe(true);
     stream.onEnd();
     expect(service.streamCount).toBe(0);

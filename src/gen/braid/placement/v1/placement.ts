@@ -224,7 +224,11 @@ export interface StoreReportReply {
   /** Stores that report `is_full`. */
   fullStores: number[];
   /** The store is to walk the key space and collect the old records of transactions. Absent while no region is versioned. */
-  collection?: CollectionOrder | undefined;
+  collection?:
+    | CollectionOrder
+    | undefined;
+  /** The replicas that are still assigned to a lost store whose address this store has taken over. */
+  awaitedReplicas?: number | undefined;
 }
 
 export interface CollectionOrder {
@@ -1549,6 +1553,7 @@ function createBaseStoreReportReply(): StoreReportReply {
     closeStorage: undefined,
     fullStores: [],
     collection: undefined,
+    awaitedReplicas: undefined,
   };
 }
 
@@ -1582,6 +1587,9 @@ export const StoreReportReply: MessageFns<StoreReportReply> = {
     }
     if (message.collection !== undefined) {
       CollectionOrder.encode(message.collection, writer.uint32(130).fork()).join();
+    }
+    if (message.awaitedReplicas !== undefined) {
+      writer.uint32(192).uint64(message.awaitedReplicas);
     }
     return writer;
   },
@@ -1673,6 +1681,14 @@ export const StoreReportReply: MessageFns<StoreReportReply> = {
             }
 
             message.collection = CollectionOrder.decode(reader, reader.uint32());
+            continue;
+          }
+          case 24: {
+            if (tag !== 192) {
+              break;
+            }
+
+            message.awaitedReplicas = longToNumber(reader.uint64());
             continue;
           }
         }

@@ -7,7 +7,8 @@ import * as sdk from '../../../src/index.ts';
 import { skippedLines, stepsOf } from '../../support/manual-page.ts';
 import { ROOT, readText } from '../../tidy/source-tree.ts';
 import { ensureBuilt, freePortBase, Program, TemporaryDirectory } from '../cluster.ts';
-import { copySources, outputOf, userEnvironment } from './installation.ts';
+import { PageRunner } from '../page-runner.ts';
+import { copySources, installNode, outputOf, userEnvironment } from './installation.ts';
 
 vi.setConfig({ testTimeout: 600_000, hookTimeout: 600_000 });
 
@@ -116,6 +117,26 @@ afterAll(() => directory[Symbol.dispose]());
 
 test('from a tarball', async () => {
   await firstSteps(fromTarball, localCommand(fromTarball));
+});
+
+test.for([22, 24])('on Node %i, the package installs and runs the tour of the README', async (major, { skip }) => {
+  const bin = installNode(major, directory.join(`node-${major}`));
+  if (bin === undefined) {
+    process.stderr.write(`Node ${major} is not tested, because micromamba could not install it from conda-forge\n`);
+    skip();
+  }
+  const withNode = { ...env, PATH: `${bin}:${process.env['PATH']}` };
+  const cwd = project(`on-${major}`, 'true');
+  expect(outputOf('node --version', cwd, withNode)).toMatch(`v${major}.`);
+  outputOf(`npm install --engine-strict ${TARBALL}`, cwd, withNode);
+  await using runner = await PageRunner.open(cwd, withNode);
+  await runner.run(stepsOf(readText('README.md').replace('npm ci && npm start', 'npx braid dev'), false));
+});
+
+test('the lock file is complete, and no package in it refuses this Node', () => {
+  run('node scripts/complete-lock.js --check', ROOT);
+  const cwd = project('locked', 'cp "$SOURCES"/package*.json .');
+  expect(run('npm ci --dry-run --ignore-scripts 2>&1', cwd)).not.toContain('EBADENGINE');
 });
 
 test('the package unpacks to at most 17 MB', () => {

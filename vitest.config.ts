@@ -16,13 +16,12 @@ const SECOND_MS = 1_000;
 const choice = JSON.parse(process.env['TEST_REPLAY'] ?? '{}') as Choice;
 const defect = choice.defect === undefined ? undefined : findDefect(choice.defect);
 
-/** Files that share their workers are also bundled. */
-function pluginsOf(name: string, { include = [], isolate }: Project): Plugin[] {
+function pluginsOf(name: string, { include = [] }: Project): Plugin[] {
   if (defect !== undefined) {
     return [{ name: 'planted-defect', enforce: 'pre', transform: (_code, id) => plantedSource(defect, id) }];
   }
   // Only for whole runs: watch mode does not see into a bundle.
-  return process.env['CI'] !== undefined && isolate === false ? [bundledTests(name, include)] : [];
+  return process.env['CI'] !== undefined ? [bundledTests(name, include)] : [];
 }
 
 /** These files run one short program after another, which keeps one core busy, and none of them races a clock. */

@@ -3,6 +3,7 @@
  * through a getter, which slows simulated clusters down considerably. The files share their common modules, so a worker that runs
  * several of them loads and optimizes the product only once.
  */
+import { readFileSync } from 'node:fs';
 import { readFile, rm } from 'node:fs/promises';
 import { join, relative, resolve } from 'node:path';
 import { fileURLToPath, pathToFileURL } from 'node:url';
@@ -34,7 +35,7 @@ const keepApart = (paths: string[]): EsbuildPlugin => ({
 const keepLocations: EsbuildPlugin = {
   name: 'keep-locations',
   setup(context) {
-    context.onLoad({ filter: /\.ts$/, namespace: 'file' }, async ({ path }) => ({
+    context.onLoad({ filter: /\.[jt]s$/, namespace: 'file' }, async ({ path }) => ({
       contents: (await readFile(path, 'utf8')).replaceAll('import.meta.url', JSON.stringify(pathToFileURL(path).href)),
       loader: 'ts',
     }));
@@ -64,6 +65,10 @@ async function bundle(files: readonly string[], outdir: string): Promise<string[
   return paths;
 }
 
+/** A test that replaces or resolves modules needs Vitest's loader. */
+const canBundle = (path: string): boolean =>
+  !/\bvi\.(mock|doMock|resetModules)\b|import\.meta\.(?!url)/.test(readFileSync(resolve(ROOT, path), 'utf8'));
+
 /** @param files the test files of the project, relative to the root */
 export function bundledTests(project: string, files: readonly string[]): Plugin {
   const outdir = join(CACHE, project);
@@ -72,10 +77,10 @@ export function bundledTests(project: string, files: readonly string[]): Plugin 
     name: 'bundled-tests',
     enforce: 'pre',
     async load(id) {
-      if (!id.endsWith('.test.ts')) {
+      if (!id.endsWith('.test.ts') || !canBundle(id)) {
         return undefined;
       }
-      bundled ??= bundle(files, outdir);
+      bundled ??= bundle(files.filter(canBundle), outdir);
       const imports = (await bundled).map((path) => `await import(${JSON.stringify(path)})`);
       const outfile = join(outdir, relative(ROOT, id).replace(/\.ts$/, '.mjs'));
       return `globalThis.modulesApart = [${imports.join(', ')}];\nawait import(${JSON.stringify(outfile)});`;

@@ -4,13 +4,13 @@ import { mkdir, mkdtemp, rm, writeFile } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { createInterface } from 'node:readline';
-import { fileURLToPath } from 'node:url';
 import { afterEach, beforeEach, describe, expect, test } from 'vitest';
+import { bundled } from '../../scripts/bundled-program.ts';
 import { fromUtf8, utf8 } from '../../src/base/bytes.ts';
 import { createLevelEngineFactory } from '../../src/engine/index.ts';
 import { createLmdbEngineFactory } from '../../src/engine/lmdb/lmdb-engine.ts';
 
-const WRITER = fileURLToPath(new URL('../support/engine-writer.ts', import.meta.url));
+const WRITER = await bundled('test/support/engine-writer.ts');
 /** Blocks of 1 KiB that a file of the writer may have, as `ulimit -f` counts. */
 const FILE_LIMIT_KIB = 600;
 
@@ -78,7 +78,7 @@ describe.each([
   }
 
   test.each([1, 40, 300])('keeps everything acknowledged before a kill after %i batches', async (killAfter) => {
-    const run = await runWriter(process.execPath, ['--import', 'tsx', WRITER, path, name], killAfter);
+    const run = await runWriter(process.execPath, [WRITER, path, name], killAfter);
     expect(run.other).toEqual(['open']);
     expect(run.acknowledged.length).toBeGreaterThanOrEqual(killAfter);
     expect(run.acknowledged).toEqual(run.acknowledged.map((_each, i) => i));
@@ -87,7 +87,7 @@ describe.each([
 
   test('opens and writes on after several kills in a row', async () => {
     for (let round = 0; round < 3; round++) {
-      const run = await runWriter(process.execPath, ['--import', 'tsx', WRITER, path, name], 20);
+      const run = await runWriter(process.execPath, [WRITER, path, name], 20);
       expect(run.other).toEqual(['open']);
     }
     const engine = await createFactory().open({ path, createIfMissing: false });
@@ -97,7 +97,7 @@ describe.each([
 
   test('stops for good at the first failed write, and nothing acknowledged is lost', async () => {
     const shell = `ulimit -f ${FILE_LIMIT_KIB}; exec "$0" "$@"`;
-    const run = await runWriter('bash', ['-c', shell, process.execPath, '--import', 'tsx', WRITER, path, name], 1e9);
+    const run = await runWriter('bash', ['-c', shell, process.execPath, WRITER, path, name], 1e9);
     const fault = run.other.find((line) => line.startsWith('fault '));
     expect(run.other.filter((line) => line !== fault)).toEqual(['open']);
     const outcomes = JSON.parse((fault as string).slice('fault '.length)) as Record<string, unknown>;

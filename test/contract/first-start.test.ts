@@ -7,13 +7,13 @@ import { spawnSync } from 'node:child_process';
 import { mkdirSync, mkdtempSync, readFileSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { fileURLToPath } from 'node:url';
 import { afterAll, describe, expect, test } from 'vitest';
+import { bundled } from '../../scripts/bundled-program.ts';
 import { createRng } from '../../src/env/rng.ts';
 import { forFaults } from '../support/replay.ts';
 import { buildLedger, cutPower, parseLedger } from '../support/sync-ledger.ts';
 
-const STARTER = fileURLToPath(new URL('../support/first-starter.ts', import.meta.url));
+const STARTER = await bundled('test/support/first-starter.ts');
 const STRIDE = 17;
 /** For every point, with room for a busy machine. */
 const LIMIT_MS = 1_200_000;
@@ -41,7 +41,7 @@ function newHome(): Home {
 
 /** Starts the store; undefined if it died at the line of the ledger it was to die at. */
 function start({ data, pd, ledger }: Home, dieAt?: number): Outcome | undefined {
-  const { signal, status, stdout, stderr } = spawnSync(process.execPath, ['--import', 'tsx', STARTER, data, pd], {
+  const { signal, status, stdout, stderr } = spawnSync(process.execPath, [STARTER, data, pd], {
     env: {
       ...process.env,
       ...(library === undefined ? {} : { LD_PRELOAD: library }),

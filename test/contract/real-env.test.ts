@@ -4,11 +4,11 @@ import { once } from 'node:events';
 import { mkdtemp, readFile, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { fileURLToPath } from 'node:url';
 import { afterEach, beforeEach, describe, expect, test } from 'vitest';
+import { bundled } from '../../scripts/bundled-program.ts';
 import { EXIT_CODE_BUG, EXIT_CODE_STORAGE } from '../../src/base/assert.ts';
 
-const CHILD = fileURLToPath(new URL('../support/env-child.ts', import.meta.url));
+const CHILD = await bundled('test/support/env-child.ts');
 const AS_PROCESS_ONE = ['--user', '--map-root-user', '--pid', '--fork', '--kill-child', '--mount-proc'];
 const hasNamespaces = spawnSync('unshare', [...AS_PROCESS_ONE, 'true']).status === 0;
 
@@ -23,7 +23,7 @@ describe('realEnv', () => {
 
   async function run(way: string) {
     const logFile = join(root, 'logs', 'env.log');
-    const child = spawn(process.execPath, ['--import', 'tsx', CHILD, way, logFile], {
+    const child = spawn(process.execPath, [CHILD, way, logFile], {
       stdio: ['ignore', 'pipe', 'inherit'],
     });
     let output = '';
@@ -61,7 +61,7 @@ describe('realEnv', () => {
   test('ends although a thread hangs on a disk, and tells its parent the code', async () => {
     const pipe = join(root, 'pipe');
     expect(spawnSync('mkfifo', [pipe]).status).toBe(0);
-    const child = spawn(process.execPath, ['--import', 'tsx', CHILD, 'stuck', join(root, 'env.log'), pipe], {
+    const child = spawn(process.execPath, [CHILD, 'stuck', join(root, 'env.log'), pipe], {
       stdio: ['ignore', 'ignore', 'inherit', 'ipc'],
     });
     const told: unknown[] = [];
@@ -79,7 +79,7 @@ describe('realEnv', () => {
     async () => {
       const pipe = join(root, 'pipe');
       expect(spawnSync('mkfifo', [pipe]).status).toBe(0);
-      const command = [process.execPath, '--import', 'tsx', CHILD, 'stuck', join(root, 'env.log'), pipe];
+      const command = [process.execPath, CHILD, 'stuck', join(root, 'env.log'), pipe];
       const options = { stdio: 'ignore', timeout: 25_000, killSignal: 'SIGKILL' } as const;
       const [code] = await once(spawn('unshare', [...AS_PROCESS_ONE, ...command], options), 'exit');
       expect(code).toBe(EXIT_CODE_STORAGE);

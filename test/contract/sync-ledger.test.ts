@@ -8,8 +8,8 @@ import { execFileSync, spawnSync } from 'node:child_process';
 import { existsSync, mkdirSync, mkdtempSync, readFileSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { fileURLToPath } from 'node:url';
 import { afterAll, beforeAll, describe, expect, test } from 'vitest';
+import { bundled } from '../../scripts/bundled-program.ts';
 import { utf8 } from '../../src/base/bytes.ts';
 import { createLevelEngineFactory } from '../../src/engine/index.ts';
 import { openNative } from '../../src/engine/level/native.ts';
@@ -21,7 +21,7 @@ import { drainMicrotasks, ManualClock } from '../support/manual-clock.ts';
 import { lookAt, seedsOf } from '../support/replay.ts';
 import { buildLedger, cutPower, durableAtAck, type LedgerEvent, locate, parseLedger } from '../support/sync-ledger.ts';
 
-const WRITER = fileURLToPath(new URL('../support/ledger-writer.ts', import.meta.url));
+const WRITER = await bundled('test/support/ledger-writer.ts');
 const SEEDS = seedsOf(3, { countVariable: 'LEDGER_ROUNDS' });
 const FOREVER = 1e9;
 
@@ -43,7 +43,7 @@ function live(mode: 'engine' | 'native', spec: ProgramSpec, lifetime: number, fa
   const home = join(root, String(runs++));
   const [path, grave, ledger] = [join(home, 'db'), join(home, 'grave'), join(home, 'ledger')];
   mkdirSync(grave, { recursive: true });
-  const args = ['--import', 'tsx', WRITER, path, mode, JSON.stringify(spec), String(lifetime)];
+  const args = [WRITER, path, mode, JSON.stringify(spec), String(lifetime)];
   const { signal, status, stderr } = spawnSync(process.execPath, args, {
     env: {
       ...process.env,

@@ -13,7 +13,7 @@ const LIMIT_MS = 300_000;
 const FIRST_PD = '127.0.0.1:2379';
 const SECOND_PD = '127.0.0.1:12379';
 /** These commands keep running, so each gets its own terminal. */
-const SERVER = /^(npm ci && npm start|(npx )?braid dev\b)/;
+const SERVER = /^((npm ci && )?npm start|(npx )?braid dev\b)/;
 /** `braid dev` prints its "ready" line some lines before the last one. A task is ready when it has its partitions. */
 const DEV_READY = /^Ctrl-C stops.*\n/m;
 const READY = /^ready\b|generation \d+, reads/m;

@@ -1,14 +1,14 @@
 /**
- * Runs the examples of the README on a fresh copy of the sources and compares their output. npm installs the packages,
- * so this test needs what `npm ci` needs.
+ * Runs the examples of the README on a fresh copy of the sources and compares their output. The long suite installs and builds
+ * there, so it needs what `npm ci` needs. The quick suite uses the packages and the build of the checkout.
  */
-import { rmSync } from 'node:fs';
+import { cpSync, rmSync, symlinkSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterAll, beforeAll, expect, test, vi } from 'vitest';
 import { IS_LONG, longTest } from '../support/depth.ts';
 import { stepsOf } from '../support/manual-page.ts';
-import { readText } from '../tidy/source-tree.ts';
-import { TemporaryDirectory } from './cluster.ts';
+import { ROOT, readText } from '../tidy/source-tree.ts';
+import { ensureBuilt, TemporaryDirectory } from './cluster.ts';
 import { copySources, outputOf, userEnvironment } from './packages/installation.ts';
 import { PageRunner } from './page-runner.ts';
 
@@ -18,11 +18,19 @@ const directory = new TemporaryDirectory();
 const copy = directory.join('braid');
 const env = userEnvironment(directory.join('global'));
 
-beforeAll(() => copySources(copy));
+beforeAll(() => {
+  copySources(copy);
+  if (!IS_LONG) {
+    ensureBuilt();
+    cpSync(join(ROOT, 'dist'), join(copy, 'dist'), { recursive: true });
+    symlinkSync(join(ROOT, 'node_modules'), join(copy, 'node_modules'), 'junction');
+  }
+});
 afterAll(() => directory[Symbol.dispose]());
 
 test('every command of README works in its order and prints what is shown', async () => {
-  const steps = stepsOf(readText('README.md'), IS_LONG);
+  const page = readText('README.md');
+  const steps = stepsOf(IS_LONG ? page : page.replaceAll('npm ci && ', ''), IS_LONG);
   expect(steps.filter((step) => step.type === 'commands' && step.output !== undefined).length).toBeGreaterThan(3);
   await using runner = await PageRunner.open(copy, env);
   await runner.run(steps);

@@ -4,13 +4,25 @@ const files = (...names: string[]): ReadonlySet<string> => new Set(names.map((na
 /** The files with real processes that `npm test` runs. The long suite runs the others. */
 const QUICK_INTEGRATION = files(
   'integration/backup',
-  'integration/cli',
   'integration/jepsen-smoke',
   'integration/merge-and-move',
   'integration/pd-failover',
   'integration/readme',
   'integration/sdk-cluster',
   'integration/watch',
+);
+
+/** Slow files of other kinds, which only the long suite runs. */
+const LONG_ONLY = files(
+  'contract/engine-cold-data',
+  'contract/engine-journal',
+  'contract/reclaim-space',
+  'sim/coordination',
+  'sim/distance',
+  'sim/maintenance-matrix',
+  'sim/maintenance-operations',
+  'sim/profiles',
+  'sim/reload-job',
 );
 
 /** The long suite runs the files in these folders again, with more seeds. */
@@ -36,31 +48,23 @@ const QUICK_ONLY = files(
   'scenario/task-group',
   'scenario/task-lease',
   'sim/backlogs',
+  'sim/call-costs',
   'sim/clock',
-  'sim/coordination',
   'sim/each-profile',
   'sim/expiry',
-  'sim/maintenance-matrix',
-  'sim/maintenance-operations',
   'sim/nemesis',
   'sim/network',
   'sim/records',
-  'sim/reload-job',
   'sim/smoke',
   'sim/stream-catalogue',
   'sim/swarm',
 );
 
 /** The files in other folders that do more in the long suite than in `npm test`. */
-const ALSO_LONG = files(
-  'contract/engine-cold-data',
-  'integration/readme',
-  'unit/cli/txn',
-  'unit/region/admission.isolated',
-);
+const ALSO_LONG = files('integration/readme', 'unit/cli/txn', 'unit/region/admission.isolated');
 
 export const isInQuickSuite = (path: string): boolean =>
-  !path.startsWith('test/integration/') || QUICK_INTEGRATION.has(path);
+  path.startsWith('test/integration/') ? QUICK_INTEGRATION.has(path) : !LONG_ONLY.has(path);
 
 export const isInLongSuite = (path: string): boolean =>
   SEEDED_FOLDERS.some((folder) => path.startsWith(folder))

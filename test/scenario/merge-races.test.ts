@@ -1,5 +1,5 @@
 /**
- * Lines of the race table (`docs/internals/merge.md`) that concern a merge only from the side: snapshots, membership, the end of
+ * Lines of the race table (`src/region/merge/races.md`) that concern a merge only from the side: snapshots, membership, the end of
  * replicas, votes after a restart.
  */
 import { describe, expect } from 'vitest';

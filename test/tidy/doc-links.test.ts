@@ -16,19 +16,24 @@ const anchorsOf = (path: string): readonly string[] =>
       .replaceAll(' ', '-'),
   );
 
-test.each(['README.md', 'CHANGELOG.md', 'CONTRIBUTING.md', 'observability/runbook.md', ...DOCS])(
-  'links of %s lead somewhere',
-  (path) => {
-    for (const [, target] of readText(path).matchAll(/\]\((?!https?:)([^)\s]+)\)/g)) {
-      const [file, anchor] = (target as string).split('#') as [string, string | undefined];
-      const page = file === '' ? path : join(dirname(path), file);
-      expect(existsSync(join(ROOT, page)), `${path}: ${target}`).toBe(true);
-      if (anchor !== undefined) {
-        expect(anchorsOf(page), `${path}: ${target}`).toContain(anchor);
-      }
+test.each([
+  'README.md',
+  'CHANGELOG.md',
+  'CONTRIBUTING.md',
+  'observability/runbook.md',
+  'src/region/merge/races.md',
+  'test/sim/README.md',
+  ...DOCS,
+])('links of %s lead somewhere', (path) => {
+  for (const [, target] of readText(path).matchAll(/\]\((?!https?:)([^)\s]+)\)/g)) {
+    const [file, anchor] = (target as string).split('#') as [string, string | undefined];
+    const page = file === '' ? path : join(dirname(path), file);
+    expect(existsSync(join(ROOT, page)), `${path}: ${target}`).toBe(true);
+    if (anchor !== undefined) {
+      expect(anchorsOf(page), `${path}: ${target}`).toContain(anchor);
     }
-  },
-);
+  }
+});
 
 test('the index lists every page', () => {
   const index = readText(INDEX);

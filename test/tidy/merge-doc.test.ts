@@ -3,6 +3,7 @@ import { describe, expect, test } from 'vitest';
 import { listFiles, readText } from './source-tree.ts';
 
 const DOC = 'docs/internals/merge.md';
+const RACES = 'src/region/merge/races.md';
 const INDEX = 'test/scenario/merge-index.md';
 
 /** Titles of all tests, as patterns: parts that a template fills in match anything. */
@@ -47,7 +48,7 @@ describe('the document about merges', () => {
   const isTitle = (name: string): boolean => known.some((title) => title.test(name));
 
   test('has every race once, every crash point, and the cases of a store that missed a merge', () => {
-    const numbers = idsIn(DOC, /^R\d+$/).map((id) => Number(id.slice(1)));
+    const numbers = idsIn(RACES, /^R\d+$/).map((id) => Number(id.slice(1)));
     expect(numbers).toEqual([...new Set(numbers)].toSorted((x, y) => x - y));
     expect(numbers.length).toBeGreaterThanOrEqual(50);
     expect(new Set(idsIn(DOC, /^C\d+$/)).size).toBe(11);
@@ -56,7 +57,7 @@ describe('the document about merges', () => {
 
   test('has a script that exists for every check, crash point, missed merge and race', () => {
     const anyId = /^[PCFR]\d+$/;
-    expect(idsIn(INDEX, anyId)).toEqual(idsIn(DOC, anyId));
+    expect(idsIn(INDEX, anyId)).toEqual([DOC, RACES].flatMap((path) => idsIn(path, anyId)));
     for (const [id, covered = ''] of rows(INDEX, anyId)) {
       const names = namesIn(covered);
       expect(

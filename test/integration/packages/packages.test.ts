@@ -125,7 +125,8 @@ test.for([22, 24])('on Node %i, the package installs and runs the tour of the RE
     process.stderr.write(`Node ${major} is not tested, because micromamba could not install it from conda-forge\n`);
     skip();
   }
-  const withNode = { ...env, PATH: `${bin}:${process.env['PATH']}` };
+  // Another npm may warn about the user's configuration, in the middle of the tour's output.
+  const withNode = { ...env, npm_config_loglevel: 'error', PATH: `${bin}:${process.env['PATH']}` };
   const cwd = project(`on-${major}`, 'true');
   expect(outputOf('node --version', cwd, withNode)).toMatch(`v${major}.`);
   outputOf(`npm install --engine-strict ${TARBALL}`, cwd, withNode);

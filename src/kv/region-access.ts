@@ -117,6 +117,7 @@ export class RegionAccess {
       header,
       keys,
       isPointRead: true,
+      acceptsUnwritten: true,
       replicaRead,
       respond: (outcome) => {
         if (outcome.type !== 'ok') {
@@ -124,6 +125,8 @@ export class RegionAccess {
         } else if (outcome.region.versioning !== undefined) {
           const time = fixedTime(cluster);
           this.#versioned.get(header, keys).then((stored) => onStored(stored, time), failed);
+        } else if (outcome.unwritten !== undefined) {
+          this.#batcher.readThrough(outcome.unwritten, keys).then(onStored, failed);
         } else if (keys.length === 1) {
           this.#batcher.readValue(keys[0] as Uint8Array, (stored, failure) =>
             failure === undefined ? onStored([stored]) : failed(failure),

@@ -30,6 +30,7 @@ import type { EndingView } from './ending/state.ts';
 import type { ReplicaStorage } from './log/storage.ts';
 import type { LockWaits } from './txn/lock-waits.ts';
 import type { TxnServices } from './txn/services.ts';
+import type { WriteBuffer } from '../storage/values.ts';
 
 /** A replica, as far as whoever takes its place has to know it. */
 export interface LocalReplica {
@@ -61,6 +62,8 @@ export interface Router {
   hasApply(region: RegionId): boolean;
   /** See {@link ApplyFsm.conflictIndex}; 0 without an apply FSM. */
   applyConflict(region: RegionId, keys: readonly Uint8Array[] | undefined): number;
+  /** Returns the answered writes of the region's applier that may not be in the engine yet, oldest first. */
+  unwritten(region: RegionId): readonly WriteBuffer[];
   /** See {@link ApplyFsm.historyTail}; undefined without an apply FSM. */
   historyTail(region: RegionId): HistoryTail | undefined;
   /** Creates the apply FSM of a region, replacing one that is there. */

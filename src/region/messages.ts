@@ -23,6 +23,7 @@ import type { MeasuredPart } from './split/size.ts';
 import type { TxnResult } from '../codec/txn-command.ts';
 import type { LockInfo } from '../meta/txn.ts';
 import type { SafePoints, VersionReader } from '../meta/versioning.ts';
+import type { WriteBuffer } from '../storage/values.ts';
 
 // ---------------------------------------------------------------------------------------------------- requests
 
@@ -75,7 +76,13 @@ export interface WriteRequest {
 
 export type ReadOutcome =
   /** The engine may be read now, in the same synchronous turn: getMany, scan or snapshot taken here is linearizable. */
-  { readonly type: 'ok'; readonly region: Region } | { readonly type: 'refused'; readonly error: RegionError };
+  | {
+      readonly type: 'ok';
+      readonly region: Region;
+      /** Applied writes that the engine may not show yet, oldest first. See {@link ReadRequest.acceptsUnwritten}. */
+      readonly unwritten?: readonly WriteBuffer[];
+    }
+  | { readonly type: 'refused'; readonly error: RegionError };
 
 export interface ReadRequest {
   readonly header: RequestHeader;
@@ -85,6 +92,8 @@ export interface ReadRequest {
   readonly replicaRead: boolean;
   /** Nothing but `keys` is read. Default false: anything of the region may be. */
   readonly isPointRead?: boolean;
+  /** The point read looks into the outcome's `unwritten` before the engine, so it need not wait for the database. */
+  readonly acceptsUnwritten?: boolean;
   /** Only the history is read, which a paused region still shows. */
   readonly isHistory?: boolean;
   /** The reader waits for what follows, and so is content with what a sleeper has: that need not wake for it. */

@@ -7,6 +7,7 @@ import { assert } from '../base/assert.ts';
 import { dataKey } from '../engine/keyspace.ts';
 import { type Engine, ReadRefusedError } from '../env/engine.ts';
 import { ReadBudget } from './read-budget.ts';
+import { WriteBuffer } from './values.ts';
 
 /** Called exactly once, with the stored bytes, with undefined for a missing key, or with the reason of a failure. */
 export type ReadDone = (stored: Uint8Array | undefined, failure: Error | undefined) => void;
@@ -41,6 +42,17 @@ export class ReadBatcher {
   /** Reads the values of user keys as of the current turn, in an engine call of their own. */
   readValues(keys: readonly Uint8Array[]): Promise<(Uint8Array | undefined)[]> {
     return this.#budget.getMany(this.#engine, keys.map(dataKey), false);
+  }
+
+  /** Like {@link readValues}, but the writes in the buffers take precedence over the engine. */
+  readThrough(buffers: readonly WriteBuffer[], keys: readonly Uint8Array[]): Promise<(Uint8Array | undefined)[]> {
+    const fresh = keys.map((key) => WriteBuffer.newestIn(buffers, key));
+    const getMany: Engine['getMany'] = async (others, snapshot, admit) => {
+      const stored = await this.#engine.getMany(others, snapshot, admit);
+      let next = 0;
+      return fresh.map((write) => (write === undefined ? stored[next++] : write.value));
+    };
+    return this.#budget.getMany({ getMany }, keys.filter((_, i) => fresh[i] === undefined).map(dataKey), false);
   }
 
   /** Reads several stored keys in the same engine call, and therefore as of one moment. */

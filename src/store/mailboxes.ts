@@ -22,6 +22,7 @@ import type { Replica } from '../region/replica.ts';
 import { answerLost } from './answer-lost.ts';
 import { ApplySlot } from './apply-slot.ts';
 import type { Booked } from './tick-wheel.ts';
+import type { WriteBuffer } from '../storage/values.ts';
 
 export interface ReplicaSlot extends Booked {
   /** In the order in which they were made. */
@@ -104,8 +105,7 @@ export class Mailboxes implements Router {
     }
     slot.fastPath = undefined;
     dismiss(fastPath);
-    const { durable, applyState, writing, waiting } = fastPath;
-    const unwritten = [writing, waiting].flatMap((each) => (each === undefined ? [] : [each.writes]));
+    const { durable, applyState, unwritten } = fastPath;
     this.#appliers.get(fastPath.regionId)?.resume(durable, applyState, unwritten);
   }
 
@@ -219,6 +219,10 @@ export class Mailboxes implements Router {
 
   applyConflict(region: RegionId, keys: readonly Uint8Array[] | undefined): number {
     return this.#appliers.get(region)?.busy?.conflictIndex(keys) ?? 0;
+  }
+
+  unwritten(region: RegionId): readonly WriteBuffer[] {
+    return this.#appliers.get(region)?.busy?.writesInFlight ?? [];
   }
 
   historyTail(region: RegionId): HistoryTail | undefined {

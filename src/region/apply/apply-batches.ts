@@ -160,7 +160,12 @@ export class ApplyBatches {
    */
   get unwritten(): readonly WriteBuffer[] | undefined {
     const isNewsDue = (this.#flights[0]?.number ?? Infinity) <= this.#reported;
-    return isNewsDue ? undefined : this.#flights.map(({ pending }) => pending.writes);
+    return isNewsDue ? undefined : this.writesInFlight;
+  }
+
+  /** The buffers of the plain batches in flight, oldest first. */
+  get writesInFlight(): readonly WriteBuffer[] {
+    return this.#flights.map(({ pending }) => pending.writes);
   }
 
   /** Called when the fast path takes over the unwritten buffers. This object then neither writes nor reports them. */

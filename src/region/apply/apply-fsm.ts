@@ -290,6 +290,10 @@ export class ApplyFsm {
     return this.#batches.conflictIndex(keys);
   }
 
+  get writesInFlight(): readonly WriteBuffer[] {
+    return this.#batches.writesInFlight;
+  }
+
   /** Returns the part of the change history that readers may see but that is not on disk yet. */
   historyTail(): HistoryTail {
     const { maxRevision } = this.#durable;

@@ -159,6 +159,11 @@ export class FastPath {
     };
   }
 
+  /** The effects that are not durable yet, oldest first. */
+  get unwritten(): readonly WriteBuffer[] {
+    return [this.writing, this.waiting].filter((each) => each !== undefined).map(({ writes }) => writes);
+  }
+
   /** The newest apply state, whether it is durable or not. */
   get applyState(): ApplyState {
     return (this.waiting ?? this.writing)?.applyState ?? this.durable;

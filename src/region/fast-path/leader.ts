@@ -12,7 +12,7 @@ import { answerWrites, commandOf, noteLoad } from '../write/propose.ts';
 import { executeCommitted, isSimple } from './execute.ts';
 import type { FastPath } from './fast-path.ts';
 import { bytesAvailable } from './limits.ts';
-import { addRead, canServeRead } from './reads.ts';
+import { addRead, canServeRead, serveReads } from './reads.ts';
 
 /** The clocks, which are read once in a round, before any fast path sends a message. */
 export interface RoundTime {
@@ -130,8 +130,5 @@ export function commit(path: FastPath): void {
     }
   }
   executeCommitted(path);
-  if (path.reads.length > 0 && path.writing === undefined) {
-    // These reads wait for the entries that were just executed.
-    path.ctx.flushWrites();
-  }
+  serveReads(path);
 }

@@ -1,9 +1,9 @@
-/** Lease reads on the fast path. A read is answered immediately, or when the committed writes that it must see are on the disk. */
+/** Lease reads on the fast path. A read is answered immediately, or when the committed writes that it must see are readable. */
 import { equalBytes } from '../../base/bytes.ts';
 import { withItem, withoutFirst } from '../../base/short-list.ts';
 import { hasStoreLease } from '../hibernation/lease.ts';
 import type { ReadRequest } from '../messages.ts';
-import { type Backlog, indexToAwait } from '../read/read.ts';
+import { type Backlog, indexToAwait, permitOf, readsUnwritten } from '../read/read.ts';
 import type { FastPath, PendingEntry, Unwritten } from './fast-path.ts';
 
 const WAITING_READS_MAX = 1024;
@@ -42,6 +42,7 @@ const BACKLOG: Backlog<FastPath> = {
     const unwritten = isInTheWay(waiting, keys) ? waiting : isInTheWay(writing, keys) ? writing : undefined;
     return unwritten?.applyState.appliedIndex ?? 0;
   },
+  unwritten: (path) => path.unwritten,
 };
 
 export function addRead(path: FastPath, request: ReadRequest): void {
@@ -52,15 +53,20 @@ export function addRead(path: FastPath, request: ReadRequest): void {
     serve(path, request);
   } else {
     path.reads = withItem(path.reads, { request, index });
-    ctx.flushWrites();
+    if (!readsUnwritten(path, request)) {
+      ctx.flushWrites();
+    }
   }
 }
 
-/** Call this when more effects have become durable. */
+/** Call this when more entries have been executed, or more effects have become durable. */
 export function serveReads(path: FastPath): void {
   for (let first = path.reads[0]; first !== undefined && !path.isOver; first = path.reads[0]) {
-    if (first.index > path.durable.appliedIndex) {
-      path.ctx.flushWrites();
+    const needsEngine = !readsUnwritten(path, first.request);
+    if (first.index > (needsEngine ? path.durable : path.applyState).appliedIndex) {
+      if (needsEngine && path.writing === undefined) {
+        path.ctx.flushWrites();
+      }
       return;
     }
     path.reads = withoutFirst(path.reads);
@@ -76,5 +82,5 @@ function serve(path: FastPath, request: ReadRequest): void {
       path.load?.noteKey(key);
     }
   }
-  request.respond({ type: 'ok', region: path.region });
+  request.respond(permitOf(BACKLOG, path, request));
 }

@@ -1,10 +1,10 @@
 /**
  * Linearizable reads; the file to read first. A read is answered in a synchronous turn in which the engine may be read: it
- * then shows every write that anybody may have seen before.
+ * then shows every write that anybody may have seen before. A plain get is also given the applied writes that are still in memory.
  *
  * ```text
  * 'read' ─► addRead ─┬─ a leader whose lease is valid ─► answer at once; or, if a write that the read must see (`indexToAwait`)
- *                    │                                   is not on disk yet, as soon as it is
+ *                    │                                   is not readable yet, as soon as it is
  *                    └─ else collected; end of the round: sendReadIndex, one question for all
  *                         a leader asks its followers whether it still leads, a follower asks the leader for its commit index
  *                         ─► onReadState: the index ─► applied here as far as that ─► serveReads: answer
@@ -15,7 +15,7 @@
 import { NO_ITEMS, withItem } from '../../base/short-list.ts';
 import type { RegionError } from '../../codec/region-error.ts';
 import { isBiased } from '../bias.ts';
-import type { ReadRequest } from '../messages.ts';
+import type { ReadOutcome, ReadRequest } from '../messages.ts';
 import { epochNotMatchOf, notLeader, readIndexNotReady, staleCommand } from '../refusal.ts';
 import { fencedError } from '../consistency/fence.ts';
 import { hasStoreLease } from '../hibernation/lease.ts';
@@ -27,6 +27,7 @@ import { maintenanceError, readObstacle } from './admit.ts';
 import { type PendingRead, readsOf } from './state.ts';
 import { waitsForQueue } from '../txn/queue.ts';
 import { noteUse } from '../txn/use.ts';
+import type { WriteBuffer } from '../../storage/values.ts';
 
 /** Reads of one region waiting for a read index. */
 const PENDING_READS_MAX = 20_000;
@@ -72,7 +73,7 @@ export function addRead(replica: Replica, request: ReadRequest, wasHeld: boolean
       return;
     }
     noteRead(replica, request);
-    request.respond({ type: 'ok', region: replica.region });
+    request.respond(permitOf(APPLY_BACKLOG, replica, request));
     if (!replica.hibernation.isHibernating) {
       maybeRenew(replica, leaseNowMs);
     }
@@ -92,13 +93,29 @@ export function addRead(replica: Replica, request: ReadRequest, wasHeld: boolean
  * this leader still waits for its own disk, and show it: to a follower read, to a watcher, or to a read that the previous
  * leader has allowed and that has waited since.
  */
-export function indexToAwait<Path>(backlog: Backlog<Path>, path: Path, request: ReadRequest): number {
+export function indexToAwait<Path extends InRegion>(backlog: Backlog<Path>, path: Path, request: ReadRequest): number {
   if (request.isHistory === true) {
     // A reader of the history is given what is not on disk yet, and keeps its own position.
     return 0;
   }
   const keys = request.isPointRead === true ? request.keys : undefined;
+  if (readsUnwritten(path, request)) {
+    return backlog.lastUnexecuted(path, keys);
+  }
   return Math.max(backlog.lastUnexecuted(path, keys), backlog.lastUnwritten(path, keys));
+}
+
+type InRegion = Pick<Replica, 'region'>;
+
+/** A read of a versioned region also needs locks and old values, which it finds only in the engine. */
+export const readsUnwritten = ({ region }: InRegion, request: ReadRequest): boolean =>
+  request.acceptsUnwritten === true && region.versioning === undefined;
+
+/** The answer to a lease read that has nothing more to wait for. */
+export function permitOf<Path extends InRegion>(backlog: Backlog<Path>, path: Path, request: ReadRequest): ReadOutcome {
+  return readsUnwritten(path, request) && backlog.lastUnwritten(path, request.keys) > 0
+    ? { type: 'ok', region: path.region, unwritten: backlog.unwritten(path) }
+    : { type: 'ok', region: path.region };
 }
 
 /** Finds the last committed entry that may write one of the keys, or any key if none are given. It is 0 if there is none. */
@@ -106,6 +123,8 @@ export interface Backlog<Path> {
   lastUnexecuted(path: Path, keys: readonly Uint8Array[] | undefined): number;
   /** Searches the entries that were executed and answered, but whose effects are not in the database yet. */
   lastUnwritten(path: Path, keys: readonly Uint8Array[] | undefined): number;
+  /** Returns the effects of those entries, oldest first. */
+  unwritten(path: Path): readonly WriteBuffer[];
 }
 
 const APPLY_BACKLOG: Backlog<Replica> = {
@@ -115,6 +134,7 @@ const APPLY_BACKLOG: Backlog<Replica> = {
     return progress.announcedCommit > Math.max(answered, appliedIndex) ? progress.announcedCommit : 0;
   },
   lastUnwritten: ({ ctx, regionId }, keys) => ctx.router.applyConflict(regionId, keys),
+  unwritten: ({ ctx, regionId }) => ctx.router.unwritten(regionId),
 };
 
 /** For a read that the lease has allowed. */

@@ -23,6 +23,8 @@ export interface SystemMemory {
 export interface MemoryShares {
   /** The row and value caches take another three eighths of this. */
   readonly blockCacheBytes: number;
+  /** There are up to two memtables. A start replays their logs, so the upper limit bounds its duration. */
+  readonly memtableBytes: number;
   /** Garbage, mostly buffers, that may build up between two full collections. */
   readonly heapHeadroomBytes: number;
   readonly entryCacheBytes: number;
@@ -41,6 +43,7 @@ export function memoryShares(budgetBytes: number): MemoryShares {
     Math.min(maxBytes, Math.floor((budgetBytes || UNLIMITED_BUDGET_BYTES) / divisor));
   return {
     blockCacheBytes: share(8, BLOCK_CACHE_BYTES_MAX),
+    memtableBytes: share(16, 128 * MIB),
     heapHeadroomBytes: share(8, 96 * MIB),
     entryCacheBytes: share(16, 64 * MIB),
     replicationBytes: share(16, 64 * MIB),

@@ -103,6 +103,7 @@ async function runServer(app: App, flags: ServerFlags): Promise<ExitCode> {
   }
   const { startStore } = await import('../../server/store-process.ts');
   const { StoreRemovedError } = await import('../../server/pd-client.ts');
+  const shares = memoryShares(config.server.memoryBudgetBytes);
   const real = createRealProcess({
     log: config.log,
     fields: { role: 'store' },
@@ -112,12 +113,12 @@ async function runServer(app: App, flags: ServerFlags): Promise<ExitCode> {
       config.raftstore.maxSizePerMsgBytes,
     ),
     tls: config.tls,
-    engine: { engine: config.storage.engine, blockCacheBytes: config.storage.blockCacheBytes },
+    engine: { engine: config.storage.engine, blockCacheBytes: config.storage.blockCacheBytes, memtableBytesMax: shares.memtableBytes },
   });
   const { keepHeapHeadroom } = await import('../../env/real/heap-headroom.ts');
   const { tuneYoungCollections } = await import('../../env/real/young-collections.ts');
   tuneYoungCollections();
-  const endHeadroom = keepHeapHeadroom(memoryShares(config.server.memoryBudgetBytes).heapHeadroomBytes);
+  const endHeadroom = keepHeapHeadroom(shares.heapHeadroomBytes);
   const stops = new StopRequests(app.io.signal, () => real.log.reopen());
   let fatal: AppError | undefined;
   let onFatal: () => void = () => undefined;

@@ -57,6 +57,8 @@ const LAST_KEY: Uint8Array = new Uint8Array(64).fill(0xff);
 export interface LevelEngineConfig extends Partial<Limits> {
   /** Bytes of cached table blocks per database. Default {@link BLOCK_CACHE_BYTES_DEFAULT}. */
   readonly blockCacheBytes?: number;
+  /** The size of a memtable, unless the disk is too small for it. */
+  readonly memtableBytesMax?: number;
 }
 
 export class LevelEngine implements Engine {
@@ -398,7 +400,7 @@ export function createLevelEngineFactory(config: LevelEngineConfig = {}): Engine
   });
   return {
     async open(options: EngineOptions): Promise<Engine> {
-      const limits = { ...limitsForDisk(await capacityAt(options.path)), ...config };
+      const limits = { ...limitsForDisk(await capacityAt(options.path), config.memtableBytesMax), ...config };
       return new LevelEngine(await openChecked(options, limits, blockCacheBytes), limits, blockCacheBytes);
     },
   };

@@ -51,7 +51,7 @@ export class LevelWriter {
     this.#limits = limits;
     this.#gate = gate;
     this.#cached = cached;
-    this.#batch = new NumberedWrites(database, lastNumber);
+    this.#batch = new NumberedWrites(database, lastNumber, limits.memtableBytes);
     this.#toDatabase = new WriteQueue(gate, () => this.#databaseGroup(), nowMs, syncs);
     this.#toJournal = new WriteQueue(gate, () => this.#journalGroup(), nowMs, syncs, 'at-once');
     this.#lanes = new Lanes({

@@ -3,7 +3,7 @@ import { GIB, KIB, MIB } from '../../base/units.ts';
 import { WRITE_BUFFER_BYTES } from './ring.ts';
 
 export interface Limits {
-  /** The size of LevelDB's memtable. The ring of batch numbers is too short for more than the default. */
+  /** The size of LevelDB's memtable. Reads make LevelDB merge each one into all levels, so a larger one saves compactions. */
   readonly memtableBytes: number;
   readonly tableFileBytes: number;
   readonly segmentBytes: number;
@@ -59,12 +59,15 @@ const SCALE_MIN = 1 / 32;
 /** LevelDB makes no smaller ones. */
 const TABLE_FILE_BYTES_MIN: number = MIB;
 
-export function limitsForDisk(capacityBytes: number): Limits {
+/** A memtable takes at most this share of the disk, because the reserve must hold two of them. */
+const MEMTABLE_DISK_SHARE = 1 / 256;
+
+export function limitsForDisk(capacityBytes: number, memtableBytesMax: number = WRITE_BUFFER_BYTES): Limits {
   const scale = Math.min(1, Math.max(SCALE_MIN, capacityBytes / FULL_SIZE_FROM_BYTES));
   const scaled = (name: keyof Limits): number => Math.floor(DEFAULT_LIMITS[name] * scale);
   return {
     ...DEFAULT_LIMITS,
-    memtableBytes: scaled('memtableBytes'),
+    memtableBytes: Math.min(memtableBytesMax, Math.max(scaled('memtableBytes'), Math.floor(capacityBytes * MEMTABLE_DISK_SHARE))),
     tableFileBytes: Math.max(TABLE_FILE_BYTES_MIN, scaled('tableFileBytes')),
     segmentBytes: scaled('segmentBytes'),
     leadBytesMax: scaled('leadBytesMax'),

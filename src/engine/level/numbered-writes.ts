@@ -2,7 +2,7 @@
 import type { CopyingBatch } from '../checksum.ts';
 import { GROUP_BYTES_MAX } from '../write-queue.ts';
 import { type NativeDatabase, type ReusableBatch, reusableBatch } from './native.ts';
-import { ringRecord } from './ring.ts';
+import { ringFiller, ringRecord, WRITE_BUFFER_BYTES } from './ring.ts';
 
 /** An emptied batch keeps its memory. */
 const KEPT_BYTES_MAX: number = 5 * GROUP_BYTES_MAX;
@@ -17,13 +17,15 @@ export type Exclusively = (work: (batch: DatabaseBatch) => Promise<void>) => Pro
 
 export class NumberedWrites implements DatabaseBatch {
   readonly #database: NativeDatabase;
+  readonly #memtableBytes: number;
   /** Used again and again: the `level` package frees one only at a full garbage collection, which knows nothing of its size. */
   #batch: ReusableBatch;
   #acknowledged: number;
   #operations = 0;
   #bytes = 0;
 
-  constructor(database: NativeDatabase, lastNumber: number) {
+  constructor(database: NativeDatabase, lastNumber: number, memtableBytes: number = WRITE_BUFFER_BYTES) {
+    this.#memtableBytes = memtableBytes;
     this.#database = database;
     this.#batch = reusableBatch(database);
     this.#acknowledged = lastNumber;
@@ -46,7 +48,12 @@ export class NumberedWrites implements DatabaseBatch {
   }
 
   async commit(): Promise<void> {
-    this.#batch.put(...ringRecord(this.#acknowledged + 1, this.#operations, this.#bytes));
+    const [key, record] = ringRecord(this.#acknowledged + 1, this.#operations, this.#bytes);
+    const filler = ringFiller(this.#memtableBytes, this.#operations, this.#bytes);
+    if (filler !== undefined) {
+      this.#batch.put(key, filler);
+    }
+    this.#batch.put(key, record);
     await this.#batch.write({ sync: true });
     this.#acknowledged++;
     if (this.#bytes <= KEPT_BYTES_MAX) {

@@ -14,7 +14,7 @@ import { ENGINE_PREFIX } from '../keyspace.ts';
 import { type NativeDatabase, walk } from './native.ts';
 import { SuspectDatabaseError } from './suspect.ts';
 
-/** Size of a memtable; LevelDB keeps at most two, each with its own log. */
+/** The memtable size for which ring records are padded. LevelDB keeps at most two memtables, each with its own log. */
 export const WRITE_BUFFER_BYTES: number = 8 * 1024 * 1024;
 /** R: how many of the last batch numbers stay on record. */
 export const RING_SLOTS: number = 128 * 1024;
@@ -46,6 +46,16 @@ export function ringRecord(n: number, operations: number, bytes: number): readon
   new DataView(payload.buffer).setFloat64(0, n);
   const key = ringKey(n);
   return [key, seal(key, payload)];
+}
+
+/**
+ * Returns the further padding that a small batch needs with a larger memtable. Put it under the ring key before the ring record,
+ * which replaces it, so that a start need not read it from the tables.
+ */
+export function ringFiller(memtableBytes: number, operations: number, bytes: number): Uint8Array | undefined {
+  const needed = Math.ceil((BATCH_MEMORY_BYTES_MIN * memtableBytes) / WRITE_BUFFER_BYTES);
+  const missing = needed - Math.max(BATCH_MEMORY_BYTES_MIN, operations * OPERATION_MEMORY_BYTES + bytes);
+  return missing > 0 ? new Uint8Array(missing) : undefined;
 }
 
 /**

@@ -48,7 +48,9 @@ export class ReadBatcher {
   readThrough(buffers: readonly WriteBuffer[], keys: readonly Uint8Array[]): Promise<(Uint8Array | undefined)[]> {
     const fresh = keys.map((key) => WriteBuffer.newestIn(buffers, key));
     const getMany: Engine['getMany'] = async (others, snapshot, admit) => {
-      const stored = await this.#engine.getMany(others, snapshot, admit);
+      const freshBytes = fresh.reduce((sum, write) => sum + (write?.value?.length ?? 0), 0);
+      admit?.(freshBytes);
+      const stored = await this.#engine.getMany(others, snapshot, (bytes) => admit?.(freshBytes + bytes));
       let next = 0;
       return fresh.map((write) => (write === undefined ? stored[next++] : write.value));
     };

@@ -348,6 +348,10 @@ export class StoreHarness implements Router {
     return this.applies.get(region)?.fsm.conflictIndex(keys) ?? 0;
   }
 
+  unwritten(region: RegionId): ApplyFsm['writesInFlight'] {
+    return this.applies.get(region)?.fsm.writesInFlight ?? [];
+  }
+
   historyTail(region: RegionId): ReturnType<ApplyFsm['historyTail']> | undefined {
     return this.applies.get(region)?.fsm.historyTail();
   }

@@ -67,10 +67,17 @@ export async function connectTo(address: string, stop: () => Promise<void>): Pro
   };
 }
 
-export async function openBraid({ set, profiles }: Context, directory: string, onStop?: () => void): Promise<Cluster> {
+export async function openBraid(
+  { set, profiles, program }: Context,
+  directory: string,
+  onStop?: () => void,
+  stores: number = 3,
+): Promise<Cluster> {
   const isOfPd = (setting: string): boolean => setting.startsWith('placement.');
   const cluster = await startBraid({
     directory,
+    stores,
+    ...(program !== undefined && { program }),
     profiles: profiles && resolve(profiles, basename(directory)),
     pdSettings: set.filter(isOfPd),
     storeSettings: set.filter((setting) => !isOfPd(setting)),

@@ -18,6 +18,9 @@ export interface TableFlags {
   readonly wait: number;
   readonly rate: number;
   readonly set: readonly string[];
+  readonly program?: string;
+  readonly workloads: string;
+  readonly puts: number;
   readonly profiles?: string;
 }
 

@@ -31,6 +31,9 @@ import { type Row, formatRow, isMet, withRow } from './rows.ts';
 import { type StoredSet, peerSet, prepare } from './stored.ts';
 import { versionedPart } from './versioned.ts';
 import { ycsbPart, ycsbSets } from './ycsb.ts';
+import { freshPart, mixedPart } from './mixed.ts';
+import { scaleOutPart } from './scale-out.ts';
+import { smallSets, writtenPart } from './written.ts';
 
 const PARTS: Readonly<Record<string, Part>> = {
   load: loadPart,
@@ -39,6 +42,10 @@ const PARTS: Readonly<Record<string, Part>> = {
   peers: peersPart,
   cache: cachePart,
   ycsb: ycsbPart,
+  mixed: mixedPart,
+  fresh: freshPart,
+  written: writtenPart,
+  'scale-out': scaleOutPart,
   dev: devPart,
   changes: changesPart,
   bulk: bulkPart,
@@ -50,7 +57,7 @@ const PARTS: Readonly<Record<string, Part>> = {
 /** These parts measure an event that happens once, so their spread comes from running them again. */
 const REPEATED: ReadonlySet<string> = new Set(['load', 'changes', 'bulk', 'delete']);
 const PEERS: readonly string[] = ['etcd', 'nats', 'level'];
-const SETS: readonly string[] = ['braid', 'dev', 'large', 'ycsb-braid', 'ycsb-etcd', ...PEERS];
+const SETS: readonly string[] = ['braid', 'dev', 'large', 'small', 'ycsb-braid', 'ycsb-etcd', ...PEERS];
 
 const contextOf = (flags: TableFlags): Context => ({
   ...flags,
@@ -114,6 +121,11 @@ export function define(command: Command): void {
       .default([], 'none')
       .argParser((setting: string, earlier: readonly string[]) => [...earlier, setting]),
     new Option('--profiles <directory>', 'save a CPU profile of each braid process, which slows it down a little'),
+    new Option('--program <file>', 'the dist/cli/main.js of another build, except in "braid dev"'),
+    new Option('--workloads <letters>', 'workloads in the part "ycsb"').default('ABCDEF'),
+    new Option('--puts <count>', 'puts of one round in the part "written"')
+      .default(1_000_000)
+      .argParser(count(1_000, 1e9)),
     new Option('--check', 'exit with 5 if a goal is missed'),
   ]) {
     command.addOption(option);
@@ -145,7 +157,13 @@ export function define(command: Command): void {
     .action(async (names: readonly string[]) => {
       const context = contextOf(command.opts<TableFlags>());
       const peers = findPeers(PEERS).map((peer) => peerSet(peer, context.data));
-      const sets: StoredSet<Target>[] = [mainSet(context), devSet(context), largeSet(context), ...ycsbSets(context)];
+      const sets: StoredSet<Target>[] = [
+        mainSet(context),
+        devSet(context),
+        largeSet(context),
+        ...ycsbSets(context),
+        ...smallSets(context),
+      ];
       for (const set of [...sets, ...peers].filter(({ name }) => names.includes(name))) {
         await prepare(context, set);
       }

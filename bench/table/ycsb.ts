@@ -127,7 +127,9 @@ export async function* ycsbPart(context: Context): AsyncIterable<Row> {
   const tikv = { 'tikv.pd': braid.target.address ?? '', 'tikv.type': 'raw', 'tikv.conncount': 1 };
   // A new Node.js process needs several seconds of load before its code is optimized.
   await run({ ...context, duration: 3 * context.warmup }, 'tikv', { ...WORKLOADS['A'], ...tikv });
-  for (const [name, workload] of Object.entries(WORKLOADS)) {
+  for (const [name, workload] of Object.entries(WORKLOADS).filter(([letter]) =>
+    context.workloads.toUpperCase().includes(letter),
+  )) {
     await untilQuiet(context);
     const [ours, theirs]: [Calls[], Calls[]] = [[], []];
     for (let round = 0; round < context.rounds; round++) {
@@ -139,7 +141,7 @@ export async function* ycsbPart(context: Context): AsyncIterable<Row> {
       text: `go-ycsb ${name}, ${THREADS} threads, against etcd`,
       values: ours.map(({ perSecond }, i) => perSecond / (theirs[i] as Calls).perSecond),
       unit: 'x',
-      goal: { atLeast: 1 },
+      goal: { atLeast: name === 'A' ? 1.5 : 2 },
       detail: `braid ${rate(ours)} calls/s, etcd ${rate(theirs)} calls/s`,
       errors: [...ours, ...theirs].reduce((sum, { errors }) => sum + errors, 0),
     };

@@ -24,7 +24,7 @@ test('the table loads its data once, and prints and saves every row of its parts
         killSignal: 'SIGINT',
       },
     );
-  const { stdout, stderr } = await table('load', 'cache');
+  const { stdout, stderr } = await table('load', 'cache', 'mixed', 'fresh');
   expect(stderr).toMatch(/loading .*braid-1000x1024/);
   expect((await table('prepare', 'braid')).stderr).not.toContain('loading');
   const results = join(directory.path, 'results');

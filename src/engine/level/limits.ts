@@ -15,7 +15,7 @@ export interface Limits {
   readonly placesMax: number;
   /** Retired segments that are kept for reuse. */
   readonly sparesMax: number;
-  /** Without a new segment for so long, all but the last one are retired. */
+  /** After so long with few writes, all segments but the last one are retired. */
   readonly quietMs: number;
   /** The last one is retired too if more keys are live: thousands of regions would each keep one in memory. */
   readonly quietPlacesMax: number;
@@ -67,7 +67,10 @@ export function limitsForDisk(capacityBytes: number, memtableBytesMax: number = 
   const scaled = (name: keyof Limits): number => Math.floor(DEFAULT_LIMITS[name] * scale);
   return {
     ...DEFAULT_LIMITS,
-    memtableBytes: Math.min(memtableBytesMax, Math.max(scaled('memtableBytes'), Math.floor(capacityBytes * MEMTABLE_DISK_SHARE))),
+    memtableBytes: Math.min(
+      memtableBytesMax,
+      Math.max(scaled('memtableBytes'), Math.floor(capacityBytes * MEMTABLE_DISK_SHARE)),
+    ),
     tableFileBytes: Math.max(TABLE_FILE_BYTES_MIN, scaled('tableFileBytes')),
     segmentBytes: scaled('segmentBytes'),
     leadBytesMax: scaled('leadBytesMax'),

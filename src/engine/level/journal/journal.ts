@@ -27,6 +27,8 @@ import { type Segment, Segments } from './segments.ts';
 
 /** A segment of which no more counts goes at once. */
 const LIVE_SHARE_MAX = 1 / 32;
+/** A log that grows by this share of a segment in `quietMs` is in use. Its entries will be deleted soon, so copies would only fill the memtable. */
+const IN_USE_SHARE = 1 / 16;
 const STEP_BYTES: number = 2 * MIB;
 
 export interface JournalOptions {
@@ -53,6 +55,8 @@ export class Journal {
   #first: number;
   #last: number;
   #isQuiet = false;
+  /** The bytes appended since the quiet timer was set. */
+  #recentBytes = 0;
   #tidying: Promise<void> | undefined;
 
   constructor(options: JournalOptions) {
@@ -95,6 +99,7 @@ export class Journal {
     this.#places.add(segment, segment.end, items);
     segment.fileBytes = Math.max(segment.fileBytes, segment.end + out.length);
     segment.end += bytes;
+    this.#recentBytes += bytes;
     this.#last = number;
   }
 
@@ -132,14 +137,15 @@ export class Journal {
   }
 
   #setQuietTimer(): TimerId {
+    this.#recentBytes = 0;
     return this.#options.clock.setTimer(this.#options.limits.quietMs, () => this.#onQuiet(), 'journal-quiet');
   }
 
   #onQuiet(): void {
+    this.#isQuiet = this.#recentBytes < this.#options.limits.segmentBytes * IN_USE_SHARE;
     this.#quietTimer = this.#setQuietTimer();
-    this.#isQuiet = true;
     this.#tidy();
-    if (this.#places.count > this.#options.limits.quietPlacesMax) {
+    if (this.#isQuiet && this.#places.count > this.#options.limits.quietPlacesMax) {
       this.#options.betweenAppends(() => this.#endSegment()).catch(this.#options.onFailure);
     }
   }

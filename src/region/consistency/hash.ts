@@ -14,18 +14,21 @@ import { sleep } from '../../env/clock.ts';
 import { stopOnReadFailure } from '../jobs/engine-failure.ts';
 import type { MeasuredPart } from '../split/size.ts';
 import type { Versioning } from '../../meta/versioning.ts';
+import { watchLoad } from '../jobs/yielding.ts';
 
 /** One page is hashed in one turn of the event loop: about a millisecond. */
 const PAGE_KEYS = 512;
 const PAGE_BYTES: number = 128 * KIB;
 /** Rest after a page, in times that its page took: hashing takes at most a tenth of the process. */
 const REST_FACTOR = 9;
+/** The same on a busy store, which may be hashing one region for every store that it shares regions with. */
+const BUSY_REST_FACTOR = 59;
 const REST_MS_MAX = 1_000;
 /** A job that gets on says so at most this often. */
 const PROGRESS_MS = 1_000;
 
 export interface HashJobOptions {
-  readonly ctx: Pick<StoreContext, 'engine' | 'abort' | 'clock'>;
+  readonly ctx: Pick<StoreContext, 'engine' | 'abort' | 'clock' | 'meta'>;
   /** Log index of the command; everything before it is durable and visible in the engine. */
   readonly index: number;
   readonly range: KeyRange;
@@ -87,6 +90,7 @@ export class HashJob {
     const hash = new Hash64();
     const read = { sizeBytes: 0, keys: 0 };
     let toldMs = ctx.clock.monoMs();
+    const wasBusy = watchLoad(ctx);
     try {
       const families = familiesOf({ versioning }).filter(({ isHashed }) => isHashed);
       for (const cursor = familyCursor(ctx.engine, families, range); !cursor.isDone && !this.#isCancelled; ) {
@@ -107,7 +111,8 @@ export class HashJob {
           onProgress();
         }
         if (more) {
-          const restMs = isUrgent ? 0 : Math.min((nowMs - startedMs) * REST_FACTOR, REST_MS_MAX);
+          const factor = wasBusy() ? BUSY_REST_FACTOR : REST_FACTOR;
+          const restMs = isUrgent ? 0 : Math.min((nowMs - startedMs) * factor, REST_MS_MAX);
           await sleep(ctx.clock, restMs, 'consistency-rest');
         }
       }

@@ -152,6 +152,7 @@ export async function measureRegion(
   region: Region,
   forced: boolean,
   queue: JobQueue,
+  betweenPages: () => Promise<void>,
 ): Promise<RegionMeasure | undefined> {
   const scan = new SizeScan(engine, region);
   const parts = new PartFinder(config, region.range.start);
@@ -176,6 +177,9 @@ export async function measureRegion(
       heavy.add(record.bytes);
       sizeBytes += record.bytes;
       keys += record.keys;
+    }
+    if (!scan.isDone) {
+      await betweenPages();
     }
   }
   const totals = { sizeBytes, keys, heavyKeys: heavy.count() };

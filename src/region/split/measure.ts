@@ -42,7 +42,7 @@ export function lookAtSize(replica: Replica): void {
   }
   const isDue = size.isDue(bytesBetweenLooks(replica));
   if (isDue || size.bytes === 0 || size.isDueOnSuspicion()) {
-    measure(replica);
+    measure(replica, () => !isDue && size.written < splitLimits(ctx).partBytes / 2);
   }
 }
 
@@ -74,10 +74,11 @@ function lookAsFollower(replica: Replica): void {
   }
 }
 
-function measure(replica: Replica): void {
+/** @param canWait whether the scan may still yield to requests, as after a start or a change of the leader */
+function measure(replica: Replica, canWait?: () => boolean): void {
   splitsOf(replica).isMeasuring = true;
   replica.size.measure();
-  replica.ctx.workers.checkSplit(replica.region, false);
+  replica.ctx.workers.checkSplit(replica.region, false, canWait);
 }
 
 /** Splits at the middle of the data, which has to be found first. */

@@ -26,6 +26,7 @@ import type { Discard } from '../../storage/pages.ts';
 import { estimateLogBytes } from '../../storage/raft-log.ts';
 import { discardStagingArea, stagingAreas, stagingRecords } from '../../storage/region-records.ts';
 import { StateIndex } from '../../storage/state-index.ts';
+import { yielding } from '../../region/jobs/yielding.ts';
 
 /** How often generated snapshots nobody took are aged, and the age at which they are closed. */
 const SNAPSHOT_SWEEP_MS = 30_000;
@@ -48,6 +49,8 @@ export type WorkersEnv = Pick<
 export class StoreWorkers implements Workers {
   readonly #ctx: WorkersEnv & Pick<StoreContext, 'write'>;
   readonly #splitChecks: JobQueue;
+  /** One item for each job in that queue. */
+  readonly #checksCanWait: (() => boolean)[] = [];
   readonly #logSizes: JobQueue;
   readonly #installs: JobQueue;
   readonly #discards: JobQueue;
@@ -146,10 +149,13 @@ export class StoreWorkers implements Workers {
 
   // -------------------------------------------------------------------------------------------------- Workers
 
-  checkSplit(region: Region, forced: boolean): void {
+  checkSplit(region: Region, forced: boolean, canWait: () => boolean = () => false): void {
     const { router } = this.#ctx;
+    this.#checksCanWait.push(canWait);
     this.#splitChecks.push(async () => {
-      const measure = await measureRegion(this.#ctx, region, forced, this.#splitChecks);
+      const pause = yielding(this.#ctx, () => this.#checksCanWait.every((each) => each()));
+      const measure = await measureRegion(this.#ctx, region, forced, this.#splitChecks, pause);
+      this.#checksCanWait.shift();
       // What is taken away has another epoch, so the replica takes no figure from this answer.
       const found = measure ?? { sizeBytes: 0, keys: 0, splitKeys: [], parts: [] };
       router.toReplica(region.id, { type: 'split-checked', epoch: region.epoch, forced, ...found });

@@ -125,6 +125,8 @@ export interface Engine {
   raiseFormat?(): Promise<void>;
   /** Blocking read of one small record; about 6 µs when cached. Not for user-facing bulk reads. */
   getSync(key: Uint8Array): Uint8Array | undefined;
+  /** Whether `getSync` has recently waited for the disk. It does not wait for a key that `get` has just read. */
+  isCold?(): boolean;
   get(key: Uint8Array, snapshot?: EngineSnapshot): Promise<Uint8Array | undefined>;
   /** Reads as of the moment of the call; results in the order of `keys`. Without a snapshot user data may come from memory. */
   getMany(

@@ -248,7 +248,7 @@ export type ApplyTask =
   /** Die. Answered with `apply-destroyed`. */
   | { readonly type: 'destroy'; readonly mergeFromSnapshot: boolean }
   | MergeTask
-  /** Try the step again that a failpoint held back. */
+  /** Try the step again that a failpoint held back, or whose keys have been read ahead. */
   | { readonly type: 'retry' }
   /** A batch of this FSM is durable. */
   | { readonly type: 'batch-written'; readonly batchNumber: number }

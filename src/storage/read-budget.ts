@@ -45,7 +45,11 @@ export class ReadBudget {
   }
 
   /** Reads stored keys as of this turn. @param isCombined whether they belong to several requests, which can also be read one by one */
-  async getMany(engine: Pick<Engine, 'getMany'>, keys: readonly Uint8Array[], isCombined: boolean): Promise<(Uint8Array | undefined)[]> {
+  async getMany(
+    engine: Pick<Engine, 'getMany'>,
+    keys: readonly Uint8Array[],
+    isCombined: boolean,
+  ): Promise<(Uint8Array | undefined)[]> {
     const share = { bytes: 0 };
     try {
       return await engine.getMany(keys, undefined, (bytes) => {

@@ -165,7 +165,10 @@ export class WriteBuffer implements WriteTarget {
   }
 
   /** Returns the newest write of a key in buffers that are ordered from old to new. Its value is undefined for a deletion. */
-  static newestIn(buffers: readonly WriteBuffer[], key: Uint8Array): { readonly value: Uint8Array | undefined } | undefined {
+  static newestIn(
+    buffers: readonly WriteBuffer[],
+    key: Uint8Array,
+  ): { readonly value: Uint8Array | undefined } | undefined {
     const text = toLatin1(key);
     const buffer = buffers.findLast((each) => each.#index().has(text));
     return buffer && buffer.#newestOf(text);

@@ -113,7 +113,11 @@ async function runServer(app: App, flags: ServerFlags): Promise<ExitCode> {
       config.raftstore.maxSizePerMsgBytes,
     ),
     tls: config.tls,
-    engine: { engine: config.storage.engine, blockCacheBytes: config.storage.blockCacheBytes, memtableBytesMax: shares.memtableBytes },
+    engine: {
+      engine: config.storage.engine,
+      blockCacheBytes: config.storage.blockCacheBytes,
+      memtableBytesMax: shares.memtableBytes,
+    },
   });
   const { keepHeapHeadroom } = await import('../../env/real/heap-headroom.ts');
   const { tuneYoungCollections } = await import('../../env/real/young-collections.ts');

@@ -47,9 +47,12 @@ import { decodePointer, pointedBytes, type Pointer } from './values/pointer.ts';
 import type { ValueReaders } from './values/readers.ts';
 import { verifyValues } from './values/verify.ts';
 import { BLOCK_CACHE_BYTES_DEFAULT, BLOCK_CACHE_BYTES_MAX } from '../settings.ts';
+import type { Platform } from './platform.ts';
+import { ColdReads } from './cold-reads.ts';
 
 const DATA_ROOM: KeyRange = dataRange(FULL_RANGE);
 const ONE_KEY = { limit: 1, maxBytes: 1, keysOnly: true, lengthsOnly: false };
+const BLOCKING_KEYS_MAX = 8;
 const PAGE_BYTES_MAX = 1024 * 1024;
 /** Above every key: keys of users are compared with it only for size estimates. */
 const LAST_KEY: Uint8Array = new Uint8Array(64).fill(0xff);
@@ -73,19 +76,22 @@ export class LevelEngine implements Engine {
   readonly #snapshots = new Set<LevelSnapshot>();
   /** The gets and scans that wait for the disk, oldest first. */
   readonly #diskReads = new Set<object>();
+  readonly #platform: Platform;
+  readonly #coldReads = new ColdReads();
   #running = 0;
   #onIdle: (() => void) | undefined;
   #closing: Promise<void> | undefined;
 
   constructor(opened: OpenedDatabase, limits: Limits, blockCacheBytes: number) {
     this.#cached = new CachedReads(
-      (keys, admit) => this.#values(keys, undefined, admit),
+      (keys, admit) => this.#values(keys, undefined, admit, this.#tryBlocking(keys)),
       (range, reverse) =>
         this.#read(async () => (await this.#page(range, { ...ONE_KEY, reverse }, undefined)).entries[0]?.[0]),
       blockCacheBytes,
     );
     this.#database = opened.database;
     this.#limits = limits;
+    this.#platform = opened.platform;
     this.#writer = new LevelWriter(opened, this.#gate, limits, this.#cached);
     this.#readers = this.#writer.values.readers;
     this.garbage = new Compactor(this, opened.platform.clock, (error) =>
@@ -112,7 +118,18 @@ export class LevelEngine implements Engine {
     return this.#writer.raiseFormat();
   }
 
+  isCold(): boolean {
+    return this.#coldReads.isCold(this.#platform.clock.monoMs());
+  }
+
   getSync(key: Uint8Array): Uint8Array | undefined {
+    const startMs = this.#platform.clock.monoMs();
+    const value = this.#readSync(key);
+    this.#coldReads.note(startMs, this.#platform.clock.monoMs(), value?.length ?? 0);
+    return value;
+  }
+
+  #readSync(key: Uint8Array): Uint8Array | undefined {
     this.#gate.check();
     try {
       const stored = this.#writer.journal?.read(key) ?? this.#database.getSync(keyForNativeCall(key));
@@ -154,14 +171,29 @@ export class LevelEngine implements Engine {
     }, snapshot);
   }
 
+  /** Reads a few keys on the event loop, while that costs less than a trip to the thread pool. */
+  #tryBlocking(keys: readonly Uint8Array[]): (Uint8Array | undefined)[] | undefined {
+    const { blockingGets, clock } = this.#platform;
+    // The keys must be read as of one moment, and a batch in flight could appear between two of them.
+    const keysMax = this.#writer.isChangingDatabase ? 1 : BLOCKING_KEYS_MAX;
+    if (keys.length > keysMax || blockingGets?.mayBlock() !== true) {
+      return undefined;
+    }
+    const startMs = clock.monoMs();
+    const sealed = keys.map((key) => this.#database.getSync(keyForNativeCall(key)));
+    blockingGets.noteBlocked(clock.monoMs() - startMs, keys.length);
+    return sealed;
+  }
+
   async #values(
     keys: readonly Uint8Array[],
     options: NativeReadOptions | undefined,
     admit?: AdmitRead,
+    known?: (Uint8Array | undefined)[],
   ): Promise<(Uint8Array | undefined)[]> {
     const { journal } = this.#writer;
     const newer = keys.map((key) => journal?.read(key));
-    const sealed = await this.#watched(this.#database.getMany(keys, options));
+    const sealed = known ?? (await this.#watched(this.#database.getMany(keys, options)));
     const places: number[] = [];
     const pointers: Pointer[] = [];
     keys.forEach((key, i) => {

@@ -82,6 +82,10 @@ export class LevelWriter {
     };
   }
 
+  get isChangingDatabase(): boolean {
+    return this.#batch.isInFlight;
+  }
+
   get bytesWritten(): number {
     return this.#toDatabase.bytesWritten + this.#toJournal.bytesWritten;
   }

@@ -23,6 +23,7 @@ export class NumberedWrites implements DatabaseBatch {
   #acknowledged: number;
   #operations = 0;
   #bytes = 0;
+  #isInFlight = false;
 
   constructor(database: NativeDatabase, lastNumber: number, memtableBytes: number = WRITE_BUFFER_BYTES) {
     this.#memtableBytes = memtableBytes;
@@ -33,6 +34,10 @@ export class NumberedWrites implements DatabaseBatch {
 
   get acknowledged(): number {
     return this.#acknowledged;
+  }
+
+  get isInFlight(): boolean {
+    return this.#isInFlight;
   }
 
   put(key: Uint8Array, sealed: Uint8Array): void {
@@ -54,7 +59,9 @@ export class NumberedWrites implements DatabaseBatch {
       this.#batch.put(key, filler);
     }
     this.#batch.put(key, record);
+    this.#isInFlight = true;
     await this.#batch.write({ sync: true });
+    this.#isInFlight = false;
     this.#acknowledged++;
     if (this.#bytes <= KEPT_BYTES_MAX) {
       this.#batch.clear();

@@ -7,10 +7,13 @@ import type { FileSystem } from '../../env/files.ts';
 import { backgroundClock } from '../../env/real/real-clock.ts';
 import { REAL_FILES } from '../../env/real/real-files.ts';
 import { randomSeed } from '../../env/real/real-rng.ts';
+import { BlockingReads } from '../../env/real/blocking-reads.ts';
 
 export interface Platform {
   readonly files: FileSystem;
   readonly clock: Clock;
+  /** Without it, every get goes to the thread pool. */
+  readonly blockingGets?: BlockingReads;
   /** 32 bits that a client cannot guess. */
   readonly newSalt: () => number;
 }
@@ -18,5 +21,6 @@ export interface Platform {
 export const realPlatform = (): Platform => ({
   files: REAL_FILES,
   clock: backgroundClock(),
+  blockingGets: new BlockingReads(),
   newSalt: () => randomSeed() % 2 ** 32,
 });

@@ -25,8 +25,8 @@ export class BlockingReads {
     return true;
   }
 
-  noteBlocked(ms: number): void {
-    this.#excessMs = Math.max(0, this.#excessMs + Math.min(ms, COUNTED_MS_MAX) - POOL_TRIP_MS);
+  noteBlocked(ms: number, reads: number = 1): void {
+    this.#excessMs = Math.max(0, this.#excessMs + Math.min(ms, COUNTED_MS_MAX) - reads * POOL_TRIP_MS);
     if (this.#excessMs > EXCESS_MS_MAX) {
       this.#excessMs = EXCESS_MS_MAX - COUNTED_MS_MAX;
       this.#pooledLeft = POOLED_READS;

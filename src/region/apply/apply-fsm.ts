@@ -51,6 +51,8 @@ import type { WriteResult } from '../write/execute.ts';
 import { checkOpsInRegion, deletedRanges } from '../write/operations.ts';
 import type { KeyRange } from '../../base/key-range.ts';
 import type { Versioning } from '../../meta/versioning.ts';
+import { areCold, readAhead } from '../../storage/read-ahead.ts';
+import { keysRead } from './keys-read.ts';
 
 /** A batch this large is written although more entries are waiting. */
 const BATCH_BYTES_MAX: number = 4 * MIB;
@@ -66,7 +68,7 @@ type RunState =
   | { readonly type: 'running' }
   /** The next step needs every pipelined batch to be durable, or there are too many of them. */
   | { readonly type: 'draining' }
-  /** A failpoint holds the next step back. */
+  /** A failpoint holds the next step back, or its keys are being read ahead. */
   | { readonly type: 'paused' }
   /** A batch is in flight. `deletion` is the range deletion to continue when the batch is durable, if there is one. */
   | { readonly type: 'writing'; readonly flight: Flight; readonly deletion: RangeDeletion | undefined }
@@ -125,6 +127,8 @@ export class ApplyFsm {
   readonly #hash: OwnHash;
   /** The finished search for locks of the range deletion that is about to run its second pass. */
   #lockSearch: LockSearch | undefined;
+  /** The last entry whose keys were read ahead. */
+  #readAheadIndex = 0;
 
   constructor(ctx: StoreContext, registration: ApplyRest) {
     const { region, peerId, applyState, isMerging, hash, recording } = registration;
@@ -663,6 +667,9 @@ export class ApplyFsm {
     if (isPartial(this.#region.capture) && this.#batches.pending.results.length > 0 && !this.#flushed()) {
       return false;
     }
+    if (this.#waitsForKeys(entry, command)) {
+      return false;
+    }
     const ranges = deletedRanges(command.ops);
     if (ranges.length === 0) {
       this.#finishWrite(entry, this.#executeOps(command));
@@ -680,6 +687,28 @@ export class ApplyFsm {
     const written = this.#executeOps(command);
     this.#askForPage(new RangeDeletion(this.#ctx.engine, ranges, written));
     return false;
+  }
+
+  /** Reads cold keys in the thread pool first, because many reads from the disk could block the store beyond an election timeout. */
+  #waitsForKeys({ index }: Entry, command: WriteCommand): boolean {
+    if (index === this.#readAheadIndex) {
+      return false;
+    }
+    const { engine, router } = this.#ctx;
+    const keys = keysRead({ ctx: this.#ctx, region: this.#region, recording: this.#recording }, command);
+    if (!areCold(engine, keys)) {
+      return false;
+    }
+    // The earlier entries are answered now. If their batch must be awaited, this entry is tried again afterwards.
+    this.endRound();
+    if (this.#state.type === 'running') {
+      this.#readAheadIndex = index;
+      this.#state = { type: 'paused' };
+      void readAhead(engine, keys, this.#region.versioning !== undefined).then(() =>
+        router.toApply(this.regionId, { type: 'retry' }),
+      );
+    }
+    return true;
   }
 
   /** In a versioned region, a range deletion is the only operation of its entry. */

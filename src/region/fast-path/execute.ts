@@ -14,6 +14,8 @@ import { advance, withCommit } from '../log/apply-state.ts';
 import { checkOpsInRegion } from '../write/operations.ts';
 import type { FastPath, PendingEntry } from './fast-path.ts';
 import { serveReads } from './reads.ts';
+import { areCold } from '../../storage/read-ahead.ts';
+import { keysRead } from '../apply/keys-read.ts';
 
 /** Puts, deletes and their conditions. The buffer lets a condition see the writes that are not durable yet. */
 export const isSimple = (op: WriteOp): boolean => op.type === 'put' || op.type === 'delete' || op.type === 'check';
@@ -37,7 +39,7 @@ export function simpleWriteOf({ type, data }: Entry, region: Region): WriteComma
   }
 }
 
-/** Executes the entries that are committed and durable here. Any entry that is not a simple write causes a hand-over. */
+/** Executes the entries that are committed and durable here. Any entry that is not a simple write, or that would wait for the disk, causes a hand-over. */
 export function executeCommitted(path: FastPath): void {
   const { ctx, regionId } = path;
   for (let next = path.pending[0]; next !== undefined && !path.isOver; next = path.pending[0]) {
@@ -45,7 +47,11 @@ export function executeCommitted(path: FastPath): void {
       return;
     }
     const command = next.command ?? simpleWriteOf(next.entry, path.region);
-    if (command === undefined || ctx.failpoints.hit('apply::before-write', regionId)?.type === 'pause') {
+    if (
+      command === undefined ||
+      ctx.failpoints.hit('apply::before-write', regionId)?.type === 'pause' ||
+      areCold(ctx.engine, keysRead(path, command))
+    ) {
       path.isStuck = true;
       ctx.router.wake(regionId);
       return;

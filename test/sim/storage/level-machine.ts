@@ -94,6 +94,8 @@ export class LevelMachine {
       throw isInjected(error) ? new EnginePoisonedError('the recovery could not write', error) : error;
     });
     const engine = new LevelEngine(opened, { ...DEFAULT_LIMITS, ...limits }, cacheBytes);
+    // Blocking reads take no virtual time, so the engine would never ask for read-ahead.
+    engine.isCold = () => clock.monoMs() % 3000 < 1000;
     const found = new KeyMap<Uint8Array>();
     for (const [key, value] of (await engine.scan({ range: FULL_RANGE, limit: Infinity, maxBytes: Infinity }))
       .entries) {

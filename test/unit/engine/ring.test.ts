@@ -1,7 +1,7 @@
 import { describe, expect, test } from 'vitest';
 import { EngineOpenError } from '../../../src/env/engine.ts';
 import type { NativeDatabase } from '../../../src/engine/level/native.ts';
-import { checkRing, RING_SLOTS, ringRecord, WRITE_BUFFER_BYTES } from '../../../src/engine/level/ring.ts';
+import { checkRing, RING_SLOTS, ringFiller, ringRecord, WRITE_BUFFER_BYTES } from '../../../src/engine/level/ring.ts';
 
 /** A database that holds the ring records of these batches, later ones over earlier ones. */
 function databaseAfter(numbers: Iterable<number>): NativeDatabase {
@@ -70,6 +70,10 @@ describe('ring of batch numbers', () => {
       [5, 500],
     ] as const) {
       expect(memoryOf(operations, bytes) * RING_SLOTS).toBeGreaterThan(2 * WRITE_BUFFER_BYTES);
+      for (const memtableBytes of [1.5, 4, 16].map((factor) => factor * WRITE_BUFFER_BYTES)) {
+        const filler = ringFiller(memtableBytes, operations, bytes)?.length ?? 0;
+        expect((memoryOf(operations, bytes) + filler) * RING_SLOTS).toBeGreaterThan(2 * memtableBytes);
+      }
     }
     const [, padded] = ringRecord(1, 1, 1);
     const [, plain] = ringRecord(1, 5, 500);

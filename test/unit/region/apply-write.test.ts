@@ -1,4 +1,4 @@
-import { describe, expect, it } from 'vitest';
+import { describe, expect, it, vi } from 'vitest';
 import { toHex, utf8 } from '../../../src/base/bytes.ts';
 import { regionId } from '../../../src/base/ids.ts';
 import type { WriteOp } from '../../../src/codec/command.ts';
@@ -39,6 +39,19 @@ const resultsOf = (outcome: EntryOutcome | undefined): readonly unknown[] =>
   outcome?.type === 'write-applied' ? outcome.results : [outcome];
 
 describe('applying writes', () => {
+  it('reads cold keys ahead, and answers the earlier entries meanwhile', async () => {
+    const s = await store();
+    Object.assign(s.engine, { isCold: () => true });
+    const [get, getSync] = [vi.spyOn(s.engine, 'get'), vi.spyOn(s.engine, 'getSync')];
+    const outcomes = s.apply(1, [write(6, put('c', '1')), write(7, cas('c', '1', '2'), cas('d', '1', '2'))]);
+    s.round();
+    expect(resultsOf(outcomes[0])).toEqual([DONE]);
+    expect(get.mock.calls.map(([key]) => key)).toEqual([dataKey(utf8('d')), dataKey(utf8('c'))]);
+    expect(getSync).not.toHaveBeenCalled();
+    await s.run();
+    expect(resultsOf(outcomes[1])).toEqual([compared(true, '1'), compared(false)]);
+  });
+
   it('answers plain writes when they are executed and reports when data and apply state are durable', async () => {
     const s = await store();
     const before = s.writes;

@@ -19,6 +19,7 @@ import type { ReadRequest, ReplicaMsg } from '../../../src/region/messages.ts';
 import { opsBytes } from '../../../src/region/write/operations.ts';
 import { numbered, type Partly, patch, someRegion, span, stub } from '../../support/stubs.ts';
 import { BUSY_STATES, quietReplica, type ReplicaChange } from './quiet-replica.ts';
+import { WriteBuffer } from '../../../src/storage/values.ts';
 
 const { epoch } = someRegion();
 const NOW = { monoMs: 10_000, leaseMs: 40, stamp: { nowMs: 50_000 } };
@@ -300,6 +301,24 @@ describe('a read', () => {
       3,
     ]);
     expect(request.respond).toHaveBeenCalledTimes(index === undefined ? 1 : 0);
+  });
+
+  test('that accepts unwritten data gets the newest write, and forces no batch', () => {
+    const { path, calls, replicate, beginBatch } = open();
+    replicate(true, put('a'));
+    beginBatch();
+    replicate(true, put('a'));
+    const [executed, committed] = [read({ acceptsUnwritten: true }), read({ acceptsUnwritten: true })];
+    addRead(path, executed);
+    expect(executed.respond).toHaveBeenCalledWith({ type: 'ok', region: path.region, unwritten: path.unwritten });
+    replicate(false, { type: 'delete', key: utf8('a') });
+    addRead(path, committed);
+    expect(committed.respond).not.toHaveBeenCalled();
+    path.raft.onStored(path.raft.last);
+    commit(path);
+    expect(committed.respond).toHaveBeenCalledOnce();
+    expect(WriteBuffer.newestIn(path.unwritten, utf8('a'))).toEqual({ value: undefined });
+    expect(calls['flushWrites']).toBeUndefined();
   });
 
   test('hurries each batch that it waits for, and only one is written at a time', () => {

@@ -32,7 +32,9 @@ test('a derived limit fits the settings that it is compared with', () => {
 test.each([256 * MIB, 512 * MIB, 64 * GIB])(
   'the shares of %d bytes leave room for the engine and Node.js',
   (budget) => {
-    const shares = memoryShares(budget);
+    const { memtableBytes, ...shares } = memoryShares(budget);
+    // Two memtables take at most half of the engine's quarter.
+    expect(2 * memtableBytes).toBeLessThanOrEqual(budget / 8);
     const total = Object.values<number>({ ...shares }).reduce(
       (sum, bytes) => sum + bytes,
       (3 / 8) * shares.blockCacheBytes,

@@ -1,0 +1,29 @@
+/** Notices when blocking reads wait for the disk. Node cannot ask whether data is in the page cache, so their duration decides. */
+import { MIB } from '../../base/units.ts';
+
+/** A read from memory takes much less than this, and a read from most disks takes more. */
+const ALLOWED_MS = 0.1;
+const ALLOWED_MS_PER_BYTE: number = 4 / MIB;
+/** A longer read counts as this long, because the process may only have been descheduled. */
+const COUNTED_MS_MAX = 2;
+const EXCESS_MS_MAX: number = 5 * COUNTED_MS_MAX;
+/** Callers read ahead meanwhile, so their blocking reads say nothing about the disk. */
+const COLD_MS = 1_000;
+
+export class ColdReads {
+  #excessMs = 0;
+  #untilMs = -Infinity;
+
+  isCold(nowMs: number): boolean {
+    return nowMs < this.#untilMs;
+  }
+
+  note(startMs: number, endMs: number, bytes: number): void {
+    const ms = Math.min(COUNTED_MS_MAX, Math.max(0, endMs - startMs - bytes * ALLOWED_MS_PER_BYTE));
+    this.#excessMs = Math.max(0, this.#excessMs + ms - ALLOWED_MS);
+    if (this.#excessMs > EXCESS_MS_MAX) {
+      this.#excessMs = 0;
+      this.#untilMs = endMs + COLD_MS;
+    }
+  }
+}

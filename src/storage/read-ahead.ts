@@ -1,0 +1,32 @@
+/**
+ * Brings the records of user keys into the caches, so that apply does not wait for the disk on the event loop. The values are
+ * discarded and apply reads them again, so nothing here can change the result of an entry.
+ */
+import { dataKey, keyStateKey } from '../engine/keyspace.ts';
+import type { Engine } from '../env/engine.ts';
+
+/** One key in so many is read as a sample, because a single large entry can block for long while the engine still seems warm. */
+const SAMPLE_STEP = 64;
+/** The writes of the Raft log share the thread pool with these reads. */
+const READS_IN_FLIGHT = 4;
+
+export function areCold(engine: Engine, keys: readonly Uint8Array[]): boolean {
+  if (keys.length === 0 || engine.isCold === undefined) {
+    return false;
+  }
+  for (let i = SAMPLE_STEP; i < keys.length && !engine.isCold(); i += SAMPLE_STEP) {
+    engine.getSync(dataKey(keys[i] as Uint8Array));
+  }
+  return engine.isCold();
+}
+
+/** It never rejects. Apply meets the same failure if it needs the record. */
+export async function readAhead(engine: Engine, keys: readonly Uint8Array[], isVersioned: boolean): Promise<void> {
+  const left = [...keys.map(dataKey), ...(isVersioned ? keys.map(keyStateKey) : [])];
+  const readRest = async (): Promise<void> => {
+    for (let key = left.pop(); key !== undefined; key = left.pop()) {
+      await engine.get(key);
+    }
+  };
+  await Promise.allSettled(Array.from({ length: READS_IN_FLIGHT }, readRest));
+}

@@ -1,0 +1,17 @@
+import { expect, test } from 'vitest';
+import { MIB } from '../../../src/base/units.ts';
+import { ColdReads } from '../../../src/engine/level/cold-reads.ts';
+
+test.each([
+  ['reads from memory', 10_000, 0.02, 100, false],
+  ['one pause of the process', 1, 500, 100, false],
+  ['large values from memory', 100, 2, MIB, false],
+  ['a fast disk', 60, 0.3, 100, true],
+  ['a slow disk', 6, 8, 100, true],
+])('the engine judges %s, for a second', (_, count, ms, bytes, isCold) => {
+  const reads = new ColdReads();
+  for (let i = 0; i < count; i++) {
+    reads.note(i * ms, (i + 1) * ms, bytes);
+  }
+  expect([reads.isCold(count * ms), reads.isCold(count * ms + 1000)]).toEqual([isCold, false]);
+});

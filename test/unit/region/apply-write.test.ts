@@ -41,8 +41,8 @@ const resultsOf = (outcome: EntryOutcome | undefined): readonly unknown[] =>
 describe('applying writes', () => {
   it('reads cold keys ahead, and answers the earlier entries meanwhile', async () => {
     const s = await store();
-    Object.assign(s.engine, { isCold: () => true });
-    const [get, getSync] = [vi.spyOn(s.engine, 'get'), vi.spyOn(s.engine, 'getSync')];
+    const [get, getSync] = [vi.fn(s.engine.get.bind(s.engine)), vi.fn(s.engine.getSync.bind(s.engine))];
+    Object.assign(s.engine, { get, getSync, isCold: () => true });
     const outcomes = s.apply(1, [write(6, put('c', '1')), write(7, cas('c', '1', '2'), cas('d', '1', '2'))]);
     s.round();
     expect(resultsOf(outcomes[0])).toEqual([DONE]);

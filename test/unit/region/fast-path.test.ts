@@ -314,7 +314,7 @@ describe('a read', () => {
     replicate(false, { type: 'delete', key: utf8('a') });
     addRead(path, committed);
     expect(committed.respond).not.toHaveBeenCalled();
-    path.raft.onStored(path.raft.last);
+    Object.assign(path.raft, { stored: path.raft.last });
     commit(path);
     expect(committed.respond).toHaveBeenCalledOnce();
     expect(WriteBuffer.newestIn(path.unwritten, utf8('a'))).toEqual({ value: undefined });

@@ -336,6 +336,9 @@ describe('a deletion in the database', () => {
     await append(bench, entry(4), [keyOf(4)], entry(5), entry(6), [keyOf(5)]);
     expect([bench.numbers('.raft'), await noteCount(bench)]).toEqual([[5], 1]);
     await append(bench, entry(7));
+    // The log was still in use during the first period.
+    await becomeQuiet(bench);
+    expect(await noteCount(bench)).toBe(1);
     await becomeQuiet(bench);
     expect(await noteCount(bench)).toBe(0);
     await expectLog(bench, [3, 6, 7]);

@@ -8,3 +8,5 @@ export const THREAD_POOL_SIZE_RECOMMENDED = 16;
 export const BLOCK_CACHE_BYTES_DEFAULT: number = 64 * 1024 * 1024;
 /** The `level` package takes the size as a 32-bit number and would wrap a larger one. */
 export const BLOCK_CACHE_BYTES_MAX: number = 4095 * 1024 * 1024;
+/** LevelDB maps this many tables into memory. Further open tables take heap memory and a file descriptor. */
+export const OPEN_TABLES_DEFAULT = 1000;

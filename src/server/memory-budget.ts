@@ -3,7 +3,7 @@
  * internal buffers, and about a fifth to Node.js, the state of the regions and the chunks of snapshots in transfer.
  */
 import { MIB } from '../base/units.ts';
-import { BLOCK_CACHE_BYTES_MAX } from '../engine/settings.ts';
+import { BLOCK_CACHE_BYTES_MAX, OPEN_TABLES_DEFAULT } from '../engine/settings.ts';
 import type { LoadedConfig } from './config.ts';
 import type { StoreProcessConfig } from './settings.ts';
 
@@ -52,6 +52,10 @@ export function memoryShares(budgetBytes: number): MemoryShares {
     unreadChangesBytes: share(32, 16 * MIB),
   };
 }
+
+/** An open table takes up to about 256 KiB. A large budget has room for that, because the queues stop growing with it. */
+export const openTablesFor = (budgetBytes: number): number =>
+  Math.max(OPEN_TABLES_DEFAULT, Math.floor(budgetBytes / MIB));
 
 function defaultBudget({ totalBytes, limitBytes = 0, processes = 1 }: SystemMemory): number {
   const isLimited = limitBytes > 0 && limitBytes < totalBytes;

@@ -2,7 +2,7 @@
 import { totalmem } from 'node:os';
 import { type Command, Option } from 'commander';
 import { loadStoreConfig } from '../../server/config.ts';
-import { memoryShares, withMemoryBudget } from '../../server/memory-budget.ts';
+import { memoryShares, openTablesFor, withMemoryBudget } from '../../server/memory-budget.ts';
 import type { StoreProcess } from '../../server/store-process.ts';
 import type { AppError } from '../../base/app-error.ts';
 import type { App } from '../command.ts';
@@ -117,6 +117,7 @@ async function runServer(app: App, flags: ServerFlags): Promise<ExitCode> {
       engine: config.storage.engine,
       blockCacheBytes: config.storage.blockCacheBytes,
       memtableBytesMax: shares.memtableBytes,
+      openTablesMax: openTablesFor(config.server.memoryBudgetBytes),
     },
   });
   const { keepHeapHeadroom } = await import('../../env/real/heap-headroom.ts');

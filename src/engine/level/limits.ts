@@ -1,11 +1,14 @@
 /** The inner limits of the engine. Tests and the simulator make them small, so that they are crossed often. */
 import { GIB, KIB, MIB } from '../../base/units.ts';
 import { WRITE_BUFFER_BYTES } from './ring.ts';
+import { OPEN_TABLES_DEFAULT } from '../settings.ts';
 
 export interface Limits {
   /** The size of LevelDB's memtable. Reads make LevelDB merge each one into all levels, so a larger one saves compactions. */
   readonly memtableBytes: number;
   readonly tableFileBytes: number;
+  /** LevelDB keeps the index and the filter of so many tables in memory. */
+  readonly openTablesMax: number;
   readonly segmentBytes: number;
   /** A segment is filled with so many zeros ahead of its records. */
   readonly zerosAheadBytes: number;
@@ -37,6 +40,7 @@ export interface Limits {
 export const DEFAULT_LIMITS: Limits = {
   memtableBytes: WRITE_BUFFER_BYTES,
   tableFileBytes: 8 * MIB,
+  openTablesMax: OPEN_TABLES_DEFAULT,
   segmentBytes: 8 * MIB,
   zerosAheadBytes: 256 * KIB,
   segmentsMax: 16,

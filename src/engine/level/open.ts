@@ -22,8 +22,6 @@ import { makeDirectories, syncDirectory } from '../../env/real/directories.ts';
 const FORMATS = [1, 2] as const;
 const FORMAT_KIND = 0x00;
 const FORMAT_MAGIC = 'braid-engine';
-/** LevelDB keeps this many table files open. */
-const OPEN_FILES_MAX = 1000;
 const LOG_LINES_IN_ERROR_MAX = 3;
 
 type DirectoryState =
@@ -295,7 +293,7 @@ const nativeOptions = (limits: Limits, cacheBytes: number): NativeOptions => ({
   writeBufferSize: limits.memtableBytes,
   cacheSize: cacheBytes,
   maxFileSize: limits.tableFileBytes,
-  maxOpenFiles: OPEN_FILES_MAX,
+  maxOpenFiles: limits.openTablesMax,
 });
 
 /** @throws EngineOpenError in every case of failure; nothing is left open then. */

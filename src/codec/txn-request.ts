@@ -171,6 +171,8 @@ export interface TxnCallOptions {
   readonly tag?: Uint8Array | undefined;
   /** Fail with `too-early` if the keys were not yet versioned at the timestamp of the request. */
   readonly isStrict?: boolean;
+  /** Limits a request for all locks of a region to these keys. The store sets it for a user, and it is never sent. */
+  readonly mayWrite?: (key: Uint8Array) => boolean;
   /** A commit or a one-phase prewrite commits only if the cluster time of its commit timestamp is earlier. */
   readonly commitBeforeMs?: number | undefined;
 }

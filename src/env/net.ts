@@ -3,6 +3,7 @@
  * simulator with virtual links. Messages are always encoded bytes, so that two "machines" never share objects.
  */
 import { AppError } from '../base/app-error.ts';
+import type { KeyRange } from '../base/key-range.ts';
 
 /** gRPC status codes in use. */
 export const RpcStatus = {
@@ -101,13 +102,41 @@ export interface Channel {
 }
 
 /** What a caller's certificate lets it do; see `rpc/roles.ts`. */
-export type CallerRole = 'none' | 'read' | 'write' | 'admin';
+export type CallerRole = 'none' | 'user' | 'read' | 'write' | 'admin';
+
+/** What an accepted certificate says. Fingerprints are SHA-256 hashes in hexadecimal. */
+export interface Identity {
+  readonly role: CallerRole;
+  readonly name: string;
+  readonly fingerprint: string;
+  readonly keyFingerprint: string;
+}
+
+/** The ranges of each list neither overlap nor touch. `read` includes `write`. */
+export type KeyRights = Readonly<Record<'read' | 'write', readonly KeyRange[]>>;
+
+/** The other end of one TLS connection. */
+export interface Caller extends Identity {
+  /** The present rights of the role `user`. Other roles apply to all keys. */
+  readonly rights: KeyRights | undefined;
+  noteDenial(message: string): void;
+}
+
+export interface Connection {
+  destroy(): void;
+  once(event: 'close', listener: () => void): void;
+}
+
+/** Decides who may connect, and destroys a connection when its caller loses a right. */
+export interface Gate {
+  admit(identity: Identity, connection: Connection): Caller | 'revoked' | 'unknown-user' | 'starting';
+}
 
 export interface ServerCall {
   /** The network has checked it against the method. Default: `admin`. */
   readonly role?: CallerRole;
-  /** The SHA-256 fingerprint of the caller's certificate. It is undefined without TLS, and on a direct connection. */
-  readonly fingerprint?: string | undefined;
+  /** It is undefined without TLS. */
+  readonly caller?: Caller | undefined;
   /** Address of the caller, for logs. */
   readonly peer: string;
   readonly metadata: Readonly<Record<string, string>>;
@@ -153,7 +182,9 @@ export interface ServiceTable {
   readonly unary: ReadonlyMap<string, UnaryHandler>;
   readonly stream: ReadonlyMap<string, StreamHandler>;
   /** The roles that methods need, in addition to those in `rpc/roles.ts`. */
-  readonly roles?: ReadonlyMap<string, Exclude<CallerRole, 'none'>>;
+  readonly roles?: ReadonlyMap<string, Exclude<CallerRole, 'none' | 'user'>>;
+  /** Without a gate, users may call nothing. */
+  readonly gate?: Gate | undefined;
   /** Default: a sentence that says what the port is for. */
   readonly pages?: PageHandler;
 }

@@ -11,7 +11,7 @@
  * | 5 | hibernating leaders hold a lease; the change history is written in blocks and only for watched ranges, and its summaries are stored |
  * | 6 | transactions; increments and touches |
  * | 7 | pessimistic locks; the change history has commit timestamps |
- * | 8 | PD stores the timeline of its timestamps; transactional commands carry the cluster time of theirs; the receiver of a snapshot grants its window |
+ * | 8 | PD stores the timeline of its timestamps; transactional commands carry the cluster time of theirs; the receiver of a snapshot grants its window; users and revocations |
  */
 export const FIRST_FEATURE_LEVEL = 1;
 /** What this program understands. */
@@ -46,6 +46,8 @@ export const COMMIT_TS_LEVEL = 7;
 export const TIMELINE_LEVEL = 8;
 /** The receiver of a snapshot answers before the first chunk, and says how many bytes may be in flight. */
 export const SNAPSHOT_WINDOW_LEVEL = 8;
+/** PD stores users and revoked certificates, and every process enforces them. */
+export const USER_LEVEL = 8;
 /** Old values are kept only for the readers that PD knows of, and a descriptor says which reader made its region versioned. */
 export const READER_CLAIM_LEVEL = 8;
 

@@ -46,20 +46,43 @@ const NEEDED: ReadonlyMap<string, Role> = new Map(
   ),
 );
 
+/**
+ * What users may call of the methods above: what a client needs to find its keys and to run transactions. The streams of a store check
+ * the keys of each request. Task groups and pins have no owner, so they are not listed.
+ */
+const USER_METHODS: ReadonlySet<string> = new Set(
+  Object.entries({
+    'grpc.health.v1.Health': 'Check Watch',
+    'tikvpb.Tikv': 'BatchCommands',
+    'pdpb.PD': `GetClusterInfo GetMembers Tso GetMinTS IsBootstrapped GetStore GetAllStores GetRegion GetPrevRegion GetRegionByID
+      QueryRegion ScanRegions BatchScanRegions GetGCSafePoint UpdateServiceGCSafePoint GetGCState SetGCBarrier DeleteGCBarrier`,
+    'keyspacepb.Keyspace': 'LoadKeyspace',
+    'etcdserverpb.KV': 'Range',
+    'etcdserverpb.Cluster': 'MemberList',
+    'meta_storagepb.MetaStorage': 'Get Watch',
+    'braid.data.v1.Data': 'Scan',
+    'braid.changes.v1.Changes': 'ReadMany',
+    'braid.admin.v1.Admin': 'GetTransactions',
+  }).flatMap(([service, names]) => names.split(/\s+/).map((name) => `/${service}/${name}`)),
+);
+
 /** @param path such as `/pdpb.PD/GetRegion` */
 export const roleNeededFor = (path: string, own?: ServiceTable['roles']): Role =>
   own?.get(path) ?? NEEDED.get(path) ?? 'admin';
 
 export const allows = (role: CallerRole, needed: Role): boolean =>
-  role !== 'none' && ROLES.indexOf(role) >= ROLES.indexOf(needed);
+  role !== 'none' && role !== 'user' && ROLES.indexOf(role) >= ROLES.indexOf(needed);
 
 /** Replies in the batch stream have no status, so clients know a denial by these words. */
-const DENIED = 'permission denied: ';
+export const DENIED = 'permission denied: ';
 
 /** What a caller is told who may not do `what`; undefined if it may. */
-export function denialOf(role: CallerRole, needed: Role, what: string): string | undefined {
+export function denialOf(role: CallerRole, needed: Role, what: string, user: string = ''): string | undefined {
   if (allows(role, needed)) {
     return undefined;
+  }
+  if (role === 'user') {
+    return `${DENIED}${what} needs the role ${needed}, and the user ${user} has only rights to keys`;
   }
   const has = role === 'none' ? `a role that is none of ${ROLES.join(', ')}` : `the role ${role}`;
   return `${DENIED}${what} needs the role ${needed}, and the certificate has ${has}`;
@@ -67,7 +90,14 @@ export function denialOf(role: CallerRole, needed: Role, what: string): string |
 
 export const nameOfMethod = (path: string): string => path.substring(path.lastIndexOf('/') + 1);
 
-export const denialOfMethod = (role: CallerRole, path: string, own?: ServiceTable['roles']): string | undefined =>
-  denialOf(role, roleNeededFor(path, own), nameOfMethod(path));
+export function denialOfMethod(
+  role: CallerRole,
+  path: string,
+  own?: ServiceTable['roles'],
+  user?: string,
+): string | undefined {
+  const isForUsers = USER_METHODS.has(path) || (own?.get(path) ?? 'admin') !== 'admin';
+  return role === 'user' && isForUsers ? undefined : denialOf(role, roleNeededFor(path, own), nameOfMethod(path), user);
+}
 
 export const isDenial = (message: string): boolean => message.startsWith(DENIED);

@@ -40,6 +40,7 @@ export async function readInventory(
 
 export const toWireInventory = (inventory: Inventory): GetInventoryResponse => ({
   ...inventory,
+  access: [...(inventory.access ?? [])],
   clusterId: String(inventory.clusterId),
   stores: inventory.stores.map(toWireStore),
   regions: inventory.regions.map(toWireRegion),

@@ -32,7 +32,7 @@ import type { Clock, TimerId } from '../env/clock.ts';
 import type { Logger } from '../env/log.ts';
 import { type Channel, type Net, RpcError, RpcStatus } from '../env/net.ts';
 import type { Rng } from '../env/rng.ts';
-import type { RegionOrder, RegionReport, StoreReport } from '../gen/braid/placement/v1/placement.ts';
+import type { RegionOrder, RegionReport, StoreReport, AccessReport } from '../gen/braid/placement/v1/placement.ts';
 import { ErrorType, type RequestHeader, SplitReason } from '../gen/pdpb.ts';
 import { FEATURE_LEVEL } from '../meta/feature-level.ts';
 import type {
@@ -54,6 +54,7 @@ import type { UnaryMethod } from '../rpc/method.ts';
 import { pdMethods } from '../rpc/services/pd.ts';
 import { placementMethods } from '../rpc/services/placement.ts';
 import type { Timeline } from '../meta/timeline.ts';
+import type { AccessEntry } from '../meta/access.ts';
 
 /** The public protocol has one word for too many bytes and too many keys. */
 const SPLIT_REASONS: Readonly<Record<SplitCause, SplitReason>> = {
@@ -398,6 +399,18 @@ export class StorePd implements PdClient {
         this.onRemoved();
       }
       throw cause;
+    }
+  }
+
+  /** Returns PD's users and revocations, unless the store has the same ones or PD's version has none. */
+  async reportAccess(report: Omit<AccessReport, 'header'>): Promise<readonly AccessEntry[] | undefined> {
+    try {
+      return (await this.#ask(placementMethods.reportAccess, { ...report, header: this.#header() })).table?.entries;
+    } catch (error) {
+      if (error instanceof Error && error.cause instanceof RpcError && error.cause.status === RpcStatus.UNIMPLEMENTED) {
+        return undefined;
+      }
+      throw error;
     }
   }
 

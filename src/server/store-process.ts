@@ -57,6 +57,9 @@ import { Introductions } from './transport/introduce.ts';
 import { addPeerService } from './transport/store-transport.ts';
 import { connectTransactions } from './txn/connect.ts';
 import { METHOD_ROLES } from './service/calls.ts';
+import { readSavedAccess, StoreAccess } from './access/store-access.ts';
+import type { AccessTable } from '../meta/access.ts';
+import { USER_LEVEL } from '../meta/feature-level.ts';
 
 /** Version told to clients; they only compare it with old releases of TiKV. */
 const PROTOCOL_VERSION = '8.5.0';
@@ -161,23 +164,30 @@ interface Start {
 /** A store needs the placement service to join its cluster, but not to restart. */
 async function connectIfPossible(
   pd: StorePd,
-  { config: { server }, signal }: StoreOptions,
-): Promise<{ readonly saved: SavedStores | undefined; readonly isPdDown: boolean }> {
+  { config: { server, tls }, signal }: StoreOptions,
+): Promise<{
+  readonly saved: SavedStores | undefined;
+  readonly access: AccessTable | undefined;
+  readonly isPdDown: boolean;
+}> {
   // `openDataDir` reports a directory that cannot be used.
   const ident = await readIdentFile(server.dataDir).catch(() => undefined);
   const saved = ident && (await readSavedStores(server.dataDir, ident));
+  const access = ident && (await readSavedAccess(server.dataDir, ident.clusterId));
+  // Without its list of revoked certificates, the store would accept them.
+  const needsPd = saved === undefined || (tls.cert !== '' && saved.featureLevel >= USER_LEVEL && access === undefined);
   try {
-    await pd.connect(saved === undefined ? server.startTimeoutMs : Math.min(server.startTimeoutMs, PD_WAIT_MS), signal);
-    return { saved, isPdDown: false };
+    await pd.connect(needsPd ? server.startTimeoutMs : Math.min(server.startTimeoutMs, PD_WAIT_MS), signal);
+    return { saved, access, isPdDown: false };
   } catch (cause) {
-    if (ident === undefined || saved === undefined || !isUnreachable(cause) || signal?.aborted === true) {
+    if (ident === undefined || needsPd || !isUnreachable(cause) || signal?.aborted === true) {
       throw cause;
     }
     // Members without a leader have already told their cluster, and `openDataDir` compares it.
     if (pd.clusterId === 0n) {
       pd.assumeCluster(ident.clusterId);
     }
-    return { saved, isPdDown: true };
+    return { saved, access, isPdDown: true };
   }
 }
 
@@ -185,7 +195,7 @@ async function open(options: StoreOptions, { closers, pd, guard, startSeconds }:
   const { env, config } = options;
   const { server } = config;
   const { clock } = env;
-  const { saved, isPdDown } = await connectIfPossible(pd, options);
+  const { saved, access: savedAccess, isPdDown } = await connectIfPossible(pd, options);
 
   const directory = { path: server.dataDir, engines: guard, pd, log: env.log };
   const { engine, ident } = await openDataDir({ ...directory, reservedId: options.reservedId });
@@ -195,6 +205,23 @@ async function open(options: StoreOptions, { closers, pd, guard, startSeconds }:
   const identity: StoreIdentity = { clusterId: String(ident.clusterId), storeId: ident.storeId };
   const log = env.log.child({ store: ident.storeId });
   const storeEnv: Env = { ...env, log };
+
+  const access = new StoreAccess({
+    env: storeEnv,
+    pd,
+    dataDir: server.dataDir,
+    storeId: ident.storeId,
+    saved: savedAccess,
+  });
+  closers.add(() => access.close());
+  const hasTls = config.tls.cert !== '';
+  if (hasTls && !isPdDown) {
+    await access.report().catch((cause: unknown) => {
+      if (savedAccess === undefined) {
+        throw cause;
+      }
+    });
+  }
 
   const deferred = new DeferredServices(`store ${ident.storeId} is starting`);
   const methods = [
@@ -211,6 +238,7 @@ async function open(options: StoreOptions, { closers, pd, guard, startSeconds }:
     listener = await env.net.listen(server.addr, {
       ...table,
       roles: METHOD_ROLES,
+      gate: access.gate,
       pages: () => storePage(server.statusAddr),
     });
   } catch (cause) {
@@ -316,7 +344,10 @@ async function open(options: StoreOptions, { closers, pd, guard, startSeconds }:
     );
     services.unary(processMethods.getInventory, async () => {
       const known = { stores: stores.all, featureLevel: cluster.featureLevel };
-      return toWireInventory(await readInventory(part().engine, ident, known, cluster.passedMs()));
+      return toWireInventory({
+        ...(await readInventory(part().engine, ident, known, cluster.passedMs())),
+        access: access.table.entries,
+      });
     });
     services.unary(processMethods.getLoad, () =>
       storeLoad(metrics, { storeId: ident.storeId, startUnixMs, monotonicMs: clock.monoMs() }),
@@ -385,6 +416,9 @@ async function open(options: StoreOptions, { closers, pd, guard, startSeconds }:
   pd.onConnected = () => void heartbeats.send();
   pd.start(ident.storeId);
   heartbeats.start();
+  if (hasTls) {
+    void access.run();
+  }
   stores.start(clock, config.raftstore.storeHeartbeatMs);
   const { origins } = options;
   const source = { clock, config, origins, identity, self, part, fault, tikv, health, heartbeats, metrics, pd };

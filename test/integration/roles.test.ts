@@ -1,5 +1,5 @@
 /** Roles of certificates on a cluster of `braid dev --tls`: every method of every protocol file, with every role. */
-import { readdirSync, readFileSync, writeFileSync } from 'node:fs';
+import { writeFileSync } from 'node:fs';
 import { request } from 'node:https';
 import { afterAll, beforeAll, expect, test } from 'vitest';
 import { fromUtf8, utf8 } from '../../src/base/bytes.ts';
@@ -17,21 +17,11 @@ import { changesMethods } from '../../src/rpc/services/changes.ts';
 import { pdMethods } from '../../src/rpc/services/pd.ts';
 import { tikvMethods } from '../../src/rpc/services/tikv.ts';
 import { braid, freePortBase, Program, TemporaryDirectory, waitFor } from './cluster.ts';
+import { METHODS, statusOf } from './protocol-methods.ts';
 import { CALLS, METHOD_ROLES } from '../../src/server/service/calls.ts';
 
 const CALL_MS = 60_000;
 const NOTHING = new Uint8Array();
-const PROTO = new URL('../../proto/', import.meta.url);
-const METHODS = readdirSync(PROTO, { recursive: true, encoding: 'utf8' })
-  .filter((path) => path.endsWith('.proto'))
-  .map((path) => readFileSync(new URL(path, PROTO), 'utf8'))
-  .flatMap((text) =>
-    [...text.matchAll(/^service (\w+) \{([\s\S]*?)^\}/gm)].flatMap(([, service, body = '']) =>
-      [...body.matchAll(/^\s*rpc (\w+)/gm)].map(
-        ([, name]) => `/${/^package (.+);/m.exec(text)?.[1]}.${service}/${name}`,
-      ),
-    ),
-  );
 
 const directory = new TemporaryDirectory();
 const certs = directory.join('data', 'certs');
@@ -128,17 +118,6 @@ test('below admin only these methods have a name that does not say that they loo
   );
   expect(roleNeededFor('/braid.admin.v1.Admin/GetSomethingNew')).toBe('admin');
 });
-
-/** With a message that cannot be decoded: a call that is let in changes nothing. On the wire every call is a stream. */
-function statusOf(channel: Channel, path: string, isDirect = false): Promise<number> {
-  return new Promise((resolve) => {
-    const stream = channel.stream(path, { isDirect });
-    stream.onMessage = () => stream.cancel(RpcStatus.CANCELLED, 'it answers');
-    stream.onEnd = ({ status }) => resolve(status);
-    stream.send(Uint8Array.of(0xff));
-    stream.end();
-  });
-}
 
 test.each<[string, readonly Role[]]>([
   ['misspelt', []],

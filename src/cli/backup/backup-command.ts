@@ -40,6 +40,7 @@ import { Moments } from './moment.ts';
 import { type ClusterReader, Taking } from './take.ts';
 import { UnsupportedError } from '../../client/core/errors.ts';
 import { UPGRADE_HINT } from '../../client/txn/calls.ts';
+import { clusterLevel } from './cluster-level.ts';
 
 interface BackupFlags {
   readonly prefix?: readonly string[];
@@ -112,9 +113,7 @@ async function backup(session: Session, dir: string, flags: BackupFlags): Promis
   }
   const ranges = rangesOf((flags.prefix ?? []).map((text) => parseKey(text, session.options.keyFormat)));
   const admin = await session.admin();
-  const { clusterId, processes } = await admin.status(session.limits());
-  // The first release reports none.
-  const featureLevel = processes?.featureLevel ?? 1;
+  const { featureLevel, isUser } = await clusterLevel(admin, session.limits());
   const hasTransactions = featureLevel >= TRANSACTION_LEVEL;
   if (flags.consistent === true && !hasTransactions) {
     throw new UnsupportedError(
@@ -125,7 +124,7 @@ async function backup(session: Session, dir: string, flags: BackupFlags): Promis
   // While it is held, a region that a transaction uses stays versioned, so that is noticed at the end.
   const hold = hasTransactions ? await admin.regionData(session.limits()).holdHistory() : undefined;
   const origin: BackupOrigin = {
-    clusterId: String(clusterId),
+    clusterId: String(admin.clusterId),
     braidVersion: packageVersion(),
     featureLevel,
     startedAtMs: Date.now(),
@@ -137,7 +136,14 @@ async function backup(session: Session, dir: string, flags: BackupFlags): Promis
       ? new StreamOutput(origin, (bytes) => session.io.stdout.write(bytes))
       : await DirectoryOutput.open(dir, origin);
   try {
-    const manifest = await writeBackup({ session, admin, output, dir, flags, fresh: origin });
+    const manifest = await writeBackup({
+      session,
+      admin,
+      output,
+      dir,
+      flags: { ...flags, documents: flags.documents && !isUser },
+      fresh: origin,
+    });
     const single = contentSingle(manifest, session.options.keyFormat);
     if (dir === '-') {
       await session.printer.note(

@@ -25,6 +25,7 @@ import { Patience } from './patience.ts';
 import { CONFLICT_POLICIES, type ConflictPolicy, PuttingBack, type RestoreCounts } from './put-back.ts';
 import { GROUP_OUTCOME_COLUMNS, type GroupOutcome, isClusterEmpty, restoreGroups } from './restore-groups.ts';
 import { splitAhead } from './split-ahead.ts';
+import { clusterLevel } from './cluster-level.ts';
 
 interface RestoreFlags {
   readonly dryRun?: true;
@@ -184,7 +185,12 @@ class RestoreRun {
   }
 
   async #write(): Promise<PuttingBack> {
-    await splitAhead(this.#admin, this.#files, this.#keys, this.#limits);
+    await splitAhead(this.#admin, this.#files, this.#keys, this.#limits).catch((error: unknown) => {
+      // A user may not list the regions. They then split as they grow.
+      if (!(error instanceof PermissionDeniedError)) {
+        throw error;
+      }
+    });
     return this.#put(false);
   }
 
@@ -192,14 +198,14 @@ class RestoreRun {
     const { signal, options } = this.#session;
     const total = this.#files.reduce((sum, file) => sum + file.entries, 0);
     const progress = new ProgressLine(this.#session.io.stderr, options.quiet);
-    const { processes } = await this.#admin.status(this.#limits);
+    const { featureLevel } = await clusterLevel(this.#admin, this.#limits);
     const putting: PuttingBack = new PuttingBack({
       input: this.#input,
       files: this.#files,
       cluster: this.#admin.regionData(this.#limits),
       keys: this.#keys,
       onConflict: this.#flags.onConflict,
-      isGuarded: (processes?.featureLevel ?? 1) >= STAMPED_LEVEL,
+      isGuarded: featureLevel >= STAMPED_LEVEL,
       isDryRun,
       concurrency: this.#flags.concurrency,
       patience: new Patience(Math.max(PATIENCE_MS, options.timeout), signal),

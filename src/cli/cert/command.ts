@@ -8,7 +8,7 @@ import { choice, span, words } from '../common-options.ts';
 import { EXIT_DONE } from '../exit-code.ts';
 import { UsageError } from '../failure.ts';
 import { COMMON_MODES } from '../output/mode.ts';
-import { AUTHORITY, filesOf, flagsOf } from './files.ts';
+import { AUTHORITY, filesOf, flagsOf, checkName } from './files.ts';
 import type { Holder } from './issue.ts';
 
 interface CreateFlags {
@@ -39,12 +39,7 @@ function hostList(text: string, before: readonly string[] = []): readonly string
 }
 
 function holderOf(name: string, { host: hosts = [], role }: CreateFlags): Holder {
-  if (!/^[a-z0-9][\w.@-]{0,63}$/i.test(name) || name.toLowerCase() === AUTHORITY || /-key$/i.test(name)) {
-    throw new UsageError(
-      `${JSON.stringify(name)} is not a valid certificate name`,
-      `use up to 64 letters, digits and . _ @ -, not ending in -key; "${AUTHORITY}" is reserved for the CA, which is created with the first certificate`,
-    );
-  }
+  checkName(name);
   if (hosts.length === 0 && role === undefined) {
     throw new UsageError(
       'neither --host nor --role was given',

@@ -5,6 +5,7 @@ import { makeDirectories } from '../../env/real/directories.ts';
 import { InputFileError } from '../failure.ts';
 import { AUTHORITY, filesOf } from './files.ts';
 import { type Holder, issue, type KeyedCertificate, newAuthority } from './issue.ts';
+import { identityOf } from '../../rpc/grpc/certificate-role.ts';
 
 const AUTHORITY_VALID_MS: number = 10 * 365 * 86_400_000;
 const OTHER_DIRECTORY = 'use --dir with an empty directory to create a new CA';
@@ -36,7 +37,7 @@ function save(directory: string, name: string, { certificate, key }: KeyedCertif
   }
 }
 
-function readAuthority(directory: string): KeyedCertificate {
+function readAuthority(directory: string, hint = `put its two files there, or ${OTHER_DIRECTORY}`): KeyedCertificate {
   const files = filesOf(directory, AUTHORITY);
   try {
     const key = createPrivateKey(readFileSync(files.key));
@@ -59,11 +60,7 @@ function readAuthority(directory: string): KeyedCertificate {
     }
     return { certificate, key };
   } catch (cause) {
-    throw new InputFileError(
-      `the CA in ${directory} cannot sign: ${messageOf(cause)}`,
-      `put its two files there, or ${OTHER_DIRECTORY}`,
-      { cause },
-    );
+    throw new InputFileError(`the CA in ${directory} cannot sign: ${messageOf(cause)}`, hint, { cause });
   }
 }
 
@@ -105,4 +102,53 @@ export function createCertificate(
   const issued = issue(authority, holder, untilMs);
   save(directory, holder.name, issued, replaces);
   return { isAuthorityNew, until: new Date(issued.certificate.validTo), isShortened: untilMs < nowMs + validMs };
+}
+
+/** @throws InputFileError */
+export function readIdentity(path: string): ReturnType<typeof identityOf> {
+  try {
+    const certificate = new X509Certificate(readFileSync(path));
+    if (certificate.ca) {
+      throw new Error('it belongs to a CA');
+    }
+    return identityOf(certificate);
+  } catch (cause) {
+    throw new InputFileError(
+      `the certificate ${path} cannot be used: ${messageOf(cause)}`,
+      'name the PEM file of a client or server certificate',
+      { cause },
+    );
+  }
+}
+
+/**
+ * Issues a user's certificate without writing it, because running clients would use its files before the stores accept it.
+ * @param trusted the file with the CAs of the cluster
+ * @throws InputFileError
+ */
+export function prepareUserCertificate(
+  directory: string,
+  name: string,
+  validMs: number,
+  trusted: string,
+): { readonly fingerprint: string; readonly save: () => void } {
+  const hint = "use --dir with the directory of the cluster's CA, or --certificate with one that it has issued";
+  const authority = readAuthority(directory, hint);
+  const bare = (pem: string): string => pem.replaceAll(/\s/g, '');
+  if (!bare(readFileSync(trusted, 'latin1')).includes(bare(authority.certificate.toString()))) {
+    throw new InputFileError(`the CA in ${directory} is not listed in ${trusted}`, hint);
+  }
+  const present = presentFile(directory, name);
+  if (present !== undefined && readIdentity(present).role !== 'user') {
+    throw new InputFileError(
+      `${present} already exists, and is not the certificate of a user`,
+      'move it and its key away, or choose another name',
+    );
+  }
+  const issued = issue(
+    authority,
+    { name, role: 'user', hosts: [] },
+    Math.min(Date.now() + validMs, Date.parse(authority.certificate.validTo)),
+  );
+  return { fingerprint: identityOf(issued.certificate).fingerprint, save: () => save(directory, name, issued, true) };
 }

@@ -19,7 +19,7 @@ export interface KeyedCertificate {
 
 export interface Holder {
   readonly name: string;
-  readonly role: Role;
+  readonly role: Role | 'user';
   /** Names and addresses under which a server is dialed. None for a client, whose certificate cannot serve. */
   readonly hosts: readonly string[];
 }

@@ -55,6 +55,7 @@ import {
   timeText,
 } from './shapes.ts';
 import { resolveStore } from './store-name.ts';
+import { userCommands } from './user-commands.ts';
 
 export function registerCtlCommands(program: Command, app: App): void {
   const ctl = program
@@ -82,6 +83,7 @@ export function registerCtlCommands(program: Command, app: App): void {
       .description('Manage operators, which execute changes to regions step by step.'),
     app,
   );
+  userCommands(ctl, app);
   registerDocumentCommands(ctl, app);
   ruleCommands(
     ctl

@@ -15,6 +15,8 @@ export function isWorthKeeping({ kind, settled, metadata, spec, observed, writte
     case 'Scheduler':
       return observed?.['changed'] === true;
     case 'Stream':
+    case 'User':
+    case 'Revocation':
       return true;
     case 'Config':
       return Object.keys(spec).length > 0;

@@ -54,6 +54,9 @@ function whatText({ kind, spec }: DocumentInfo): string {
       return [spec['enabled'] === true ? 'on' : 'off', settingsText(spec['parameters'])].join(' ').trimEnd();
     case 'Stream':
       return `${spec['prefix'] === undefined ? rangeText(spec['range']) : textOf(spec['prefix'])} ${textOf(spec['values'])} for ${textOf(spec['retention'])}`;
+    case 'User':
+      return settingsText({ read: spec['read'], write: spec['write'] });
+    case 'Revocation':
     case 'Config':
       return settingsText(spec);
     default:

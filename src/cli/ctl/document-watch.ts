@@ -12,7 +12,7 @@ import { rest } from '../watch.ts';
 import { DOCUMENT_SHAPE, documentName, plainDocument } from './document-shapes.ts';
 
 /** Kinds that change only when somebody asks for it: they are looked at, the others tell their changes themselves. */
-const SETTING_KINDS: readonly DocumentKind[] = ['PlacementRule', 'Scheduler', 'Config', 'Stream'];
+const SETTING_KINDS: readonly DocumentKind[] = ['PlacementRule', 'Scheduler', 'Config', 'Stream', 'User', 'Revocation'];
 const LOOK_MS = 1_000;
 
 export interface WhichDocuments {

@@ -58,10 +58,14 @@ const KINDS: Readonly<Record<string, DocumentKind | undefined>> = {
   configs: 'Config',
   stream: 'Stream',
   streams: 'Stream',
+  user: 'User',
+  users: 'User',
+  revocation: 'Revocation',
+  revocations: 'Revocation',
   all: undefined,
 };
-const ONE_KIND_WORDS = 'partition, assignment, placement-rule, scheduler, stream or config';
-const KIND_WORDS = 'partition, assignment, placement-rule, scheduler, stream, config or all';
+const ONE_KIND_WORDS = 'partition, assignment, placement-rule, scheduler, stream, user, revocation or config';
+const KIND_WORDS = 'partition, assignment, placement-rule, scheduler, stream, user, revocation, config or all';
 
 /** Waiting without --timeout ends after this. */
 const WAIT_MS_DEFAULT = 600_000;
@@ -523,6 +527,8 @@ const EFFECT_OF_DELETE: Readonly<Record<DocumentKind, string>> = {
   PlacementRule: 'replicas that only this rule requires are removed',
   Scheduler: 'its switch and its parameters return to their defaults',
   Config: 'every setting returns to its value in the configuration file',
+  User: 'its certificates are revoked, and its data is kept',
+  Revocation: 'this is refused, because a revocation is permanent',
   Stream: 'its retained changes are deleted',
 };
 

@@ -1,7 +1,7 @@
 /** Gives the dashboard of a placement member what it needs: a connection, certificates, its token, and the command line. */
 import { readFileSync } from 'node:fs';
 import { Readable } from 'node:stream';
-import type { SecureContextOptions } from 'node:tls';
+import type { SecureContextOptions, TLSSocket } from 'node:tls';
 import type { Command } from 'commander';
 import { fromUtf8 } from '../../base/bytes.ts';
 import { decodeTextFile } from '../../base/text-file.ts';
@@ -15,7 +15,7 @@ import type { RunCommand } from '../../dashboard/serve/command-calls.ts';
 import { startDashboard } from '../../dashboard/serve/server.ts';
 import type { Env } from '../../env/env.ts';
 import { SILENT_LOGGER } from '../../env/log.ts';
-import { roleOf } from '../../rpc/grpc/certificate-role.ts';
+import { roleOf, admitTo } from '../../rpc/grpc/certificate-role.ts';
 import type { TlsCredentials } from '../../rpc/grpc/tls-credentials.ts';
 import { ConfigError, type PdProcessConfig } from '../../server/settings.ts';
 import { registerCtlCommands } from '../ctl/commands.ts';
@@ -27,11 +27,14 @@ import type { Connector } from '../session.ts';
 import { registerStreamCommands } from '../stream/commands.ts';
 import { watchCertificates } from './certificate-watch.ts';
 import { credentialsOf } from './real-process.ts';
+import type { Gate } from '../../env/net.ts';
+import type { AccessRules } from '../../dashboard/serve/access.ts';
 
 const TOKEN_PATTERN = /^[!-~]{16,512}$/;
 /** Commands that wait for something to be in force have no deadline of their own. */
 const COMMAND_LIMIT = '20s';
-const RIGHTS = { none: 'none', read: 'look', write: 'look', admin: 'act' } as const;
+/** The dashboard reads with the certificate of PD, so it is closed to users. */
+const RIGHTS = { none: 'none', user: 'none', read: 'look', write: 'look', admin: 'act' } as const;
 
 /** @throws ConfigError */
 function readToken(file: string): string {
@@ -116,6 +119,7 @@ export async function serveDashboard(
   env: Env,
   { dashboard: { addr, tokenFile }, pd: { allowedHosts }, tls }: PdProcessConfig,
   pd: string,
+  gate: Gate,
 ): Promise<Disposable & { readonly url: string }> {
   const token = tokenFile === '' ? undefined : readToken(tokenFile);
   const credentials = credentialsOf(tls);
@@ -125,11 +129,17 @@ export async function serveDashboard(
     { pd: [pd], name: 'dashboard', lazy: true, onPaused: 'fail' },
   );
   const admin = new AdminClient(core, { owns: false });
+  const verdicts = new WeakMap<TLSSocket, ReturnType<Gate['admit']>>();
+  const rightsOf: AccessRules['rightsOf'] = (socket) => {
+    const verdict = verdicts.get(socket) ?? (roleOf(socket) === 'none' ? 'unknown-user' : admitTo(gate, socket));
+    verdicts.set(socket, verdict);
+    return typeof verdict === 'string' ? 'none' : RIGHTS[verdict.role];
+  };
   const dashboard = await startDashboard({
     address: addr,
     directory: packageFile('dist/dashboard/page/'),
     tls: credentials && secureOptions(credentials),
-    access: { token, allowedHosts: [pd, addr, ...allowedHosts], rightsOf: (socket) => RIGHTS[roleOf(socket)] },
+    access: { token, allowedHosts: [pd, addr, ...allowedHosts], rightsOf },
     admin,
     data: rootView(core),
     clock: env.clock,

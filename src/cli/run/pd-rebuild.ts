@@ -12,6 +12,7 @@ import { openStoreDirectory } from '../../offline/data-directory.ts';
 import type { Single } from '../output/printer.ts';
 import type { Session } from '../session.ts';
 import { formatCount } from '../text-form.ts';
+import { readSavedAccess } from '../../server/access/store-access.ts';
 
 const ANSWER_LIMIT_MS = 10_000;
 const DIRECTORY_MODE = 0o700;
@@ -34,7 +35,8 @@ async function readDirectory(path: string): Promise<Inventory> {
   if (copy.state.type !== 'sound') {
     throw copy.state.error;
   }
-  return await readInventory(copy.state.engine, opened.ident, await readSavedStores(path, opened.ident));
+  const inventory = await readInventory(copy.state.engine, opened.ident, await readSavedStores(path, opened.ident));
+  return { ...inventory, access: (await readSavedAccess(path, opened.ident.clusterId))?.entries };
 }
 
 function askStore(env: Env, address: string): Promise<Inventory> {
@@ -88,7 +90,7 @@ export async function rebuildFromStores(session: Session, env: Env, request: Reb
   await rebuildPd(env, dataDir, plan);
   await session.printer.single(planSingle(plan, dataDir));
   await session.printer.note(
-    `Start PD at its old address with "braid pd --data-dir ${dataDir}". Only PD held documents, streams, task groups and run-time settings; create them again, for example with "braid ctl apply".`,
+    `Start PD at its old address with "braid pd --data-dir ${dataDir}". Users and revocations were kept. Only PD held the other documents, streams, task groups and run-time settings; create them again, for example with "braid ctl apply".`,
   );
 }
 

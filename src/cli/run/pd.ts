@@ -143,7 +143,7 @@ async function runPd(app: App, flags: PdFlags): Promise<ExitCode> {
     using dashboard =
       config.dashboard.addr === ''
         ? undefined
-        : await (await import('./dashboard.ts')).serveDashboard(real.env, config, service.address);
+        : await (await import('./dashboard.ts')).serveDashboard(real.env, config, service.address, service.gate);
     if (dashboard !== undefined) {
       await announce(app, `dashboard: ${dashboard.url}\n`);
     }

@@ -17,7 +17,15 @@ type WireApplied = ReplyOf<(typeof adminMethods)['applyDocuments']>;
 type WireResult = WireApplied['results'][number];
 type WireDocument = NonNullable<WireResult['before']>;
 
-export type DocumentKind = 'Partition' | 'Assignment' | 'PlacementRule' | 'Scheduler' | 'Config' | 'Stream';
+export type DocumentKind =
+  | 'Partition'
+  | 'Assignment'
+  | 'PlacementRule'
+  | 'Scheduler'
+  | 'Config'
+  | 'Stream'
+  | 'User'
+  | 'Revocation';
 
 export interface DocumentCondition {
   readonly type: string;
@@ -28,7 +36,7 @@ export interface DocumentInfo {
   readonly kind: DocumentKind;
   readonly metadata: {
     readonly name: string;
-    /** Empty for kinds that have none: PlacementRule, Scheduler, Config and Stream. */
+    /** Empty except for a Partition or an Assignment. */
     readonly uid: string;
     /** 0 for kinds without a uid. */
     readonly generation: number;
@@ -52,7 +60,7 @@ export interface DocumentInfo {
   readonly changeReason: string;
   /**
    * Additional observed state: the regions of a PlacementRule, the parameters of a Scheduler, every setting of a Config with its value and
-   * origin, or the pins of a Stream. It is undefined for other kinds.
+   * origin, the pins of a Stream, or the `unconfirmedStores` of a User or Revocation. It is undefined for other kinds.
    */
   readonly observed: Readonly<Record<string, unknown>> | undefined;
   /**

@@ -14,7 +14,7 @@ import type { ClientCore } from '../core/client-core.ts';
 import { BATCH_KEYS_MAX } from '../core/defaults.ts';
 import { InvalidArgumentError, LeaseLostError, UnavailableError } from '../core/errors.ts';
 import { stillHolds } from '../kv/compare.ts';
-import { DATA_GET, DATA_WRITE, type Records } from '../kv/data-calls.ts';
+import { DATA_GET, DATA_WRITE, type Records, GET_TIME } from '../kv/data-calls.ts';
 import type { DataWrite, StoredEntry } from '../kv/records.ts';
 import { TxnCalls } from '../txn/calls.ts';
 import { withOutcome } from '../txn/failures.ts';
@@ -66,7 +66,7 @@ export class LeasedKeys {
   /** The first key that another call has taken from the lease. */
   #takenKey: Uint8Array | undefined;
 
-  /** @param anyKey is read for the cluster time when no key of the lease can be */
+  /** @param anyKey selects the region that is asked for the cluster time when no key of the lease can be read */
   constructor(core: ClientCore, tenure: Tenure, anyKey: Uint8Array) {
     this.#core = core;
     this.#tenure = tenure;
@@ -96,7 +96,12 @@ export class LeasedKeys {
   async renew(limits: () => CallLimits): Promise<void> {
     const { ttlMs } = this.#tenure;
     const sentMs = this.#core.env.clock.monoMs();
-    const { nowMs } = await this.#read([this.#where(isConfirmed)[0]?.key ?? this.#anyKey], limits());
+    const { nowMs } = await this.#read(
+      this.#where(isConfirmed)
+        .slice(0, 1)
+        .map(({ key }) => key),
+      limits(),
+    );
     if (nowMs === undefined) {
       throw new UnavailableError('a lease needs the cluster time, which the store has not received from PD');
     }
@@ -126,7 +131,7 @@ export class LeasedKeys {
     );
     await this.#requireOwned([...locked], limits);
     return async (later) => {
-      if (locked.size > 0 && ((await this.#read([this.#anyKey], later)).nowMs ?? 0) >= this.#renewedUntilMs) {
+      if (locked.size > 0 && ((await this.#read([], later)).nowMs ?? 0) >= this.#renewedUntilMs) {
         this.#tenure.end('has expired');
       }
       await this.#requireOwned(
@@ -287,7 +292,9 @@ export class LeasedKeys {
   }
 
   #read(keys: readonly Uint8Array[], limits: CallLimits): Promise<Records> {
-    return this.#core.run(DATA_GET, { keys }, asKeepAlive(limits), (records) => records);
+    return keys.length === 0
+      ? this.#core.run(GET_TIME, { keys: [this.#anyKey] }, asKeepAlive(limits), (records) => records)
+      : this.#core.run(DATA_GET, { keys }, asKeepAlive(limits), (records) => records);
   }
 
   #inGroups(

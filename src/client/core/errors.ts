@@ -193,6 +193,15 @@ export class TlsError extends BraidError {
   }
 }
 
+/**
+ * Returns an error that waiting does not fix: all servers of a group failed with one, or a majority refused the client's certificate.
+ * The second rule ends the calls of a revoked client while a server is down.
+ */
+export function lastingTlsError(errors: readonly (TlsError | undefined)[]): TlsError | undefined {
+  const refusals = errors.filter((error) => error?.reason === 'certificate-refused');
+  return 2 * refusals.length > errors.length ? refusals[0] : errors.includes(undefined) ? undefined : errors[0];
+}
+
 /** Returns the `TlsError` for a transport error that a TLS failure caused, or undefined for any other error. */
 export function tlsErrorOf(error: unknown): TlsError | undefined {
   const failure = error instanceof TlsFailure ? error : error instanceof Error ? error.cause : undefined;
@@ -213,13 +222,15 @@ export class ServerRefusedError extends BraidError {
   }
 }
 
-/** The role of the client's certificate does not allow the call; nothing was changed. */
+/** The role of the client's certificate, or the rights of its user, do not allow the request. That request changed nothing. */
 export class PermissionDeniedError extends BraidError {
   declare readonly code: 'PermissionDenied';
 
   constructor(message: string, options: AppErrorOptions = {}) {
     super('PermissionDenied', message, {
-      hint: 'use a certificate with that role; "braid cert create NAME --role ROLE" creates one',
+      hint: message.includes(' has no right to ')
+        ? 'stay within the prefixes of the user, or extend them with "braid ctl user grant"'
+        : 'use a certificate with that role; "braid cert create NAME --role ROLE" creates one',
       ...options,
     });
   }

@@ -28,6 +28,7 @@ import {
   briefOf,
   serverRefusal,
   tlsErrorOf,
+  lastingTlsError,
 } from './errors.ts';
 import { parseEndpoint } from './options.ts';
 import type { ClientEnv } from './store-conn.ts';
@@ -520,11 +521,10 @@ export class PdClient {
     return found.leader;
   }
 
-  /** Throws if every endpoint failed because of TLS, which waiting does not fix. If any endpoint did not, retries continue. */
   #throwIfTls(): void {
-    const [first] = this.#tlsFailures.values();
-    if (first !== undefined && this.#endpoints.every((endpoint) => this.#tlsFailures.has(endpoint))) {
-      throw first;
+    const error = lastingTlsError(this.#endpoints.map((endpoint) => this.#tlsFailures.get(endpoint)));
+    if (error !== undefined) {
+      throw error;
     }
   }
 

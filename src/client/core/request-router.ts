@@ -43,6 +43,7 @@ import {
   serverRefusal,
   tlsErrorOf,
   withoutStack,
+  lastingTlsError,
 } from './errors.ts';
 import { Locator } from './locator.ts';
 import type { PdClient } from './pd-client.ts';
@@ -219,7 +220,7 @@ export class RequestRouter implements StoreConnOwner {
     call.peer = peer;
     if (peer === undefined) {
       entry.needsReload = true;
-      const finalError = this.#tlsErrorOfAll(entry, call) ?? this.#pd.mismatch;
+      const finalError = this.#tlsErrorOfVoters(entry, call) ?? this.#pd.mismatch;
       if (finalError !== undefined) {
         this.#fail(call, finalError);
         return;
@@ -271,12 +272,11 @@ export class RequestRouter implements StoreConnOwner {
     return shared ?? (followers.length === 0 ? undefined : this.#env.rng.pick(followers));
   }
 
-  /** Returns a TLS error if the stores of all voters failed with one, because waiting does not fix that. */
-  #tlsErrorOfAll(entry: CachedRegion, call: Call): TlsError | undefined {
+  #tlsErrorOfVoters(entry: CachedRegion, call: Call): TlsError | undefined {
     const errors = entry.region.peers
       .filter(({ role }) => isVoterRole(role))
       .map(({ storeId }) => tlsErrorOf(this.#poolOf(call).conn(storeId).downCause));
-    return errors.includes(undefined) ? undefined : errors[0];
+    return lastingTlsError(errors);
   }
 
   #noStoreError(entry: CachedRegion, call: Call): UnavailableError {

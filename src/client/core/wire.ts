@@ -23,6 +23,7 @@ import {
   type WireContext,
 } from './call-kind.ts';
 import type { Call } from './call.ts';
+import { isDenial } from '../../rpc/roles.ts';
 
 export const BATCH_METHOD: string = tikvMethods.batchCommands.path;
 
@@ -107,7 +108,10 @@ function unsupportedIfMissing(error: unknown): Failure {
 
 export function refusal(regionError: WireError | undefined, error: string): Failure | undefined {
   if (regionError !== undefined) {
-    return { type: 'refused', error: fromWireRegionError(regionError) };
+    // A reply that has no field for a text carries a denial as a region error.
+    return isDenial(regionError.message)
+      ? { type: 'failed', message: regionError.message }
+      : { type: 'refused', error: fromWireRegionError(regionError) };
   }
   if (error === '') {
     return undefined;

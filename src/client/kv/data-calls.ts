@@ -50,6 +50,14 @@ export const DATA_GET: CallKind<Keys, Records> = {
   ...batched('BraidGet', dataMethods.get, ({ keys }: Keys, context) => ({ context, keys: [...keys] }), recordsOf),
 };
 
+/** Asks the region of a key for the cluster time. It reads no key, so a user needs no right to it. */
+export const GET_TIME: CallKind<Keys, Records> = {
+  ...byKeys(() => 'read of the cluster time'),
+  method: dataMethods.get.path,
+  isWrite: false,
+  ...batched('BraidGet', dataMethods.get, (_: Keys, context) => ({ context, keys: [] }), recordsOf),
+};
+
 const withoutValue = ({ key }: OneKey, context: WireContext) => ({ context, keys: [key], keysOnly: true });
 
 export const GET_EXPIRY: CallKind<OneKey, Records> = {
@@ -146,7 +154,7 @@ export const DATA_DELETE_RANGE: CallKind<Range, DeletionStep> = {
   isWrite: true,
   transport: ownRpc(async ({ range }, { channel, context, regionRange, timeoutMs }) => {
     const { start, end } = partInRegion(range, regionRange);
-    const request = { context, startKey: start, endKey: end, keysMax: DELETION_STEP_KEYS };
+    const request = { context, startKey: start, endKey: end, keysMax: DELETION_STEP_KEYS, wholeEndKey: range.end };
     const reply = await unaryCall(channel, dataMethods.deleteRange, request, { timeoutMs });
     const { resumeKey = EMPTY_BYTES, keys } = reply.deleted ?? {};
     return (

@@ -183,7 +183,7 @@ export class ReadsAt {
       throw new DeadlineExceededError(
         `${keyText(key)} was still locked by another transaction after ${Math.round(timeoutMs)} ms`,
         {
-          hint: `that transaction is still committing, or the region of its primary key ${keyText(primary)} is unavailable`,
+          hint: `that transaction is still committing, or the region of its primary key ${primary.length === 0 ? '' : `${keyText(primary)} `}is unavailable`,
         },
       );
     }

@@ -17,6 +17,7 @@ import type { CallLimits } from '../core/call.ts';
 import type { ClientCore } from '../core/client-core.ts';
 import { limitsOf, TxnCalls } from './calls.ts';
 import { CLEANUP_TIMEOUT_MS, LOCK_TTL_MS, READ_LOCK_WAIT_MS } from './limits.ts';
+import { PermissionDeniedError } from '../core/errors.ts';
 
 export class Reservation {
   readonly #core: ClientCore;
@@ -39,12 +40,14 @@ export class Reservation {
    * Locks sorted keys in their order, in which waiting cannot form a cycle. Returns undefined after any failure, which the attempt
    * without locks then overcomes or reports.
    * @param holdMs the locks are released if the function takes longer, because it may be waiting for a write that they block
+   * @param written these keys are locked instead if the user may only read some of `keys`
    */
   static async take(
     core: ClientCore,
     keys: readonly Uint8Array[],
     holdMs: number,
     limits: CallLimits,
+    written?: readonly Uint8Array[],
   ): Promise<Reservation | undefined> {
     const { clock } = core.env;
     const startedMs = clock.monoMs();
@@ -56,9 +59,11 @@ export class Reservation {
       await new TxnCalls(core).inGroups(keys, { keyOf: (key) => key, send, isInOrder: true }, limits);
       reservation.#timer = clock.setTimer(holdMs, () => reservation.release(), 'client-txn-reservation');
       return reservation;
-    } catch {
+    } catch (error) {
       taken?.release();
-      return undefined;
+      return error instanceof PermissionDeniedError && written !== undefined
+        ? Reservation.take(core, written, holdMs, limits)
+        : undefined;
     }
   }
 

@@ -249,6 +249,7 @@ export class TransactionRun<R> {
         keys.map((item) => item.key),
         holdMs,
         this.#limits,
+        mutations.slice(0, RESERVED_KEYS_MAX).map((write) => write.key),
       );
     }
   }

@@ -35,7 +35,10 @@ export function admit(request: IncomingMessage, rules: AccessRules): string | un
   if (socket instanceof TLSSocket) {
     const rights = socket.authorized ? rules.rightsOf(socket) : 'none';
     if (rights === 'none') {
-      throw new Refusal(401, 'Viewing this cluster requires the token or a client certificate signed by its CA.');
+      throw new Refusal(
+        401,
+        'Viewing this cluster requires the token or a client certificate signed by its CA, with the role read, write or admin.',
+      );
     }
     return rights === 'act' ? `dashboard:${String(socket.getPeerCertificate().subject?.CN ?? '')}` : undefined;
   }

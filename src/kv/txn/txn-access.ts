@@ -57,7 +57,7 @@ const KEYS_PER_COMMAND = 256;
 
 type Read = GetAt | ScanAt | Validate;
 
-function locksIn(response: TxnResponse): readonly LockInfo[] {
+export function locksIn(response: TxnResponse): readonly LockInfo[] {
   if (response.type === 'entries') {
     return response.entries.flatMap(({ error }) => (error?.type === 'locked' ? [error.lock] : []));
   }
@@ -136,14 +136,14 @@ export class TxnAccess implements TxnBackend {
         return this.#refusalOf(request) ?? resolvedTs(this.#options, asked, request);
       case 'resolve-region': {
         const outcomes = new Map(request.transactions.map(({ startTs, commitTs }) => [startTs, commitTs]));
-        return this.#forLockedKeys(asked, (startTs, keys) => {
+        return this.#forLockedKeys(asked, options, (startTs, keys) => {
           const commitTs = outcomes.get(startTs);
           return commitTs === undefined ? undefined : { type: 'resolve', startTs, commitTs, keys };
         });
       }
       case 'pessimistic-rollback':
         if (request.keys.length === 0) {
-          return this.#forLockedKeys(asked, (startTs, keys) =>
+          return this.#forLockedKeys(asked, options, (startTs, keys) =>
             startTs === request.startTs ? { ...request, keys } : undefined,
           );
         }
@@ -300,10 +300,11 @@ export class TxnAccess implements TxnBackend {
   /** Sends a command for the keys that each transaction has locked in the region, unless `commandFor` returns none. */
   async #forLockedKeys(
     header: RequestHeader,
+    { mayWrite = () => true }: TxnCallOptions,
     commandFor: (startTs: bigint, keys: readonly Uint8Array[]) => TxnRequest | undefined,
   ): Promise<TxnResponse> {
     const locks = await findLocks(this.#options, header, { range: FULL_RANGE, maxTs: LATEST_TS, limit: 0 });
-    for (const group of byTransaction(locks)) {
+    for (const group of byTransaction(locks.filter(({ key }) => mayWrite(key)))) {
       for (let at = 0; at < group.length; at += KEYS_PER_COMMAND) {
         const keys = group.slice(at, at + KEYS_PER_COMMAND).map(({ key }) => key);
         const command = commandFor((group[0] as LockInfo).startTs, keys);

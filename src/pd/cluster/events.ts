@@ -37,6 +37,8 @@ export type EventType =
   | 'config-changed'
   | 'feature-level'
   | 'safe-point'
+  | 'access-changed'
+  | 'access-denied'
   | 'document';
 
 export interface ClusterEvent {

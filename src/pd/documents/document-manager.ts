@@ -24,6 +24,7 @@ import { isSwitchName } from '../schedule/switches.ts';
 import type { Refusal, Result } from '../schedule/verdict.ts';
 import type { DocumentChanges, PlainCommand } from '../state/pd-state.ts';
 import type { RegionLog } from '../state/state-log.ts';
+import { accessSpecShown } from './access-document.ts';
 
 /** The maximum number of changes that one call of `reconcile` writes; the next call continues. */
 const RECONCILE_ROUNDS_MAX = 32;
@@ -136,6 +137,7 @@ export class DocumentManager {
       resources,
       rules: this.#placement.ruleView(this.#log.state.ruleVersion),
       settings: this.#log.state.settings,
+      access: this.#log.state.access,
       streams: this.#log.state.streams,
       featureLevel: this.#log.state.featureLevel,
       switches: this.#log.state.switches,
@@ -283,17 +285,16 @@ const EVENT_OF: Readonly<Record<string, EventType>> = {
   PlacementRule: 'rule-changed',
   Scheduler: 'scheduler-changed',
   Config: 'config-changed',
+  User: 'access-changed',
+  Revocation: 'access-changed',
 };
 
 /** Returns the events that tell administrators about a change of documents. */
-const eventsOf = (
-  results: readonly { readonly kind: string; readonly name: string; readonly outcome: string }[],
-  author: Author,
-): EventInput[] =>
+const eventsOf = (results: DocumentsPlan['results'], author: Author): EventInput[] =>
   results
     .filter(({ outcome }) => outcome !== 'unchanged')
-    .map(({ kind, name, outcome }) => ({
+    .map(({ kind, name, outcome, after }) => ({
       type: EVENT_OF[kind] ?? 'document',
-      message: `${kind} ${name} was ${outcome === 'ending' ? 'marked for deletion' : outcome}`,
+      message: `${kind} ${name} was ${outcome === 'ending' ? 'marked for deletion' : outcome}${after?.kind === 'User' ? `: ${JSON.stringify(accessSpecShown(after.entry))}` : ''}`,
       ...author,
     }));

@@ -48,6 +48,8 @@ import {
   isUnchanged,
   parseSchedulerDocument,
 } from './scheduler-document.ts';
+import type { AccessDocument } from './access-document.ts';
+import { type AccessView, listAccess, planAccess, planAccessDelete } from './access-plan.ts';
 
 export interface RuleDocument {
   readonly kind: 'PlacementRule';
@@ -59,7 +61,13 @@ export interface ConfigDocument {
   readonly settings: RunTimeSettings;
 }
 
-export type AnyDocument = Resource | RuleDocument | SchedulerDocument | ConfigDocument | StreamDocument;
+export type AnyDocument =
+  | Resource
+  | RuleDocument
+  | SchedulerDocument
+  | ConfigDocument
+  | StreamDocument
+  | AccessDocument;
 export type AnyResult = DocumentResult<AnyDocument>;
 
 /** The planned effect of a request. If `refusal` is set, nothing may be changed. */
@@ -72,7 +80,7 @@ export interface DocumentsPlan {
 }
 
 /** The state on which a request is planned. */
-export interface DocumentsView extends StreamsView {
+export interface DocumentsView extends StreamsView, AccessView {
   readonly cluster: Cluster;
   readonly resources: Resources;
   readonly rules: RulePlanView;
@@ -87,12 +95,14 @@ export interface DocumentsView extends StreamsView {
 const kindLike = (document: unknown): unknown => (isFields(document) ? document['kind'] : undefined);
 
 export function planDocuments(view: DocumentsView, documents: readonly unknown[]): DocumentsPlan {
-  const tooMany = refusalOfCount(documents.length);
+  const of = (wanted: DocumentKind): number[] =>
+    documents.flatMap((document, i) => (kindLike(document) === wanted ? [i] : []));
+  // Users have limits of their own, and an export of all of them must fit into one request.
+  const ofAccess = [...of('User'), ...of('Revocation')];
+  const tooMany = refusalOfCount(documents.length - ofAccess.length);
   if (tooMany !== undefined) {
     return { refusal: tooMany, results: [], changes: {} };
   }
-  const of = (wanted: DocumentKind): number[] =>
-    documents.flatMap((document, i) => (kindLike(document) === wanted ? [i] : []));
   const [configs, rules, schedulers] = [of('Config'), of('PlacementRule'), of('Scheduler')];
   const results = new Map<number, AnyResult>();
   const take = (indexes: readonly number[], made: readonly AnyResult[]): void =>
@@ -120,6 +130,11 @@ export function planDocuments(view: DocumentsView, documents: readonly unknown[]
     of('Stream').map((i) => documents[i]),
   );
   take(of('Stream'), streamed.results);
+  const access = planAccess(
+    view,
+    ofAccess.map((i) => documents[i]),
+  );
+  take(ofAccess, access.results);
   const last = rules.at(-1) ?? configs.at(-1);
   const isSound = [...results.values()].every((result) => result.refusal === undefined);
   if (ruled.problem !== undefined && last !== undefined && isSound) {
@@ -147,6 +162,7 @@ export function planDocuments(view: DocumentsView, documents: readonly unknown[]
       ...(settings.change === undefined ? {} : { settings: settings.change }),
       ...scheduled.changes,
       ...streamed.changes,
+      ...access.changes,
     },
   };
 }
@@ -415,6 +431,12 @@ export function planDeleteDocument(
         ? refusedDelete('Stream', name, planned.refusal)
         : { refusal: undefined, ...planned.value };
     }
+    case 'user':
+    case 'revocation': {
+      const known = kind.toLowerCase() === 'user' ? 'User' : 'Revocation';
+      const planned = planAccessDelete(view, known, name, expectVersion);
+      return 'code' in planned ? refusedDelete(known, name, planned) : { refusal: undefined, ...planned };
+    }
     case 'config':
       return planConfigDelete(view, name, expectVersion);
     default: {
@@ -492,6 +514,10 @@ export function listDocuments(view: DocumentsView, kind: string, name: string): 
   if (known === 'PlacementRule') {
     return listRules(view, name);
   }
+  if (known === 'User' || known === 'Revocation') {
+    const found = listAccess(view, known, name);
+    return name !== '' && found.length === 0 ? resourceNotFound(known, name) : found;
+  }
   const streams = view.streams.all.filter((stream) => name === '' || stream.name === name).map(streamDocument);
   if (known === 'Stream') {
     return name !== '' && streams.length === 0 ? streamNotFound(name) : streams;
@@ -513,6 +539,7 @@ export function listDocuments(view: DocumentsView, kind: string, name: string): 
     ...schedulers.filter((document) => !isUnchanged(document)),
     ...(isUnset(view.settings) ? [] : [config]),
     ...streams,
+    ...listAccess(view, undefined, name),
   ];
   const found = settled.filter((document) => name === '' || nameOf(document) === name);
   const resources = view.resources.list('', name);
@@ -540,6 +567,9 @@ export function nameOf(document: AnyDocument): string {
       return document.name;
     case 'Config':
       return CONFIG_NAME;
+    case 'User':
+    case 'Revocation':
+      return document.entry.name;
     case 'Stream':
       return document.stream.name;
     default:

@@ -11,7 +11,16 @@ export const RESOURCE_KINDS = ['Partition', 'Assignment'] as const;
 export type ResourceKind = (typeof RESOURCE_KINDS)[number];
 
 /** All kinds of documents, including those that configure PD itself. */
-export const DOCUMENT_KINDS = ['Partition', 'Assignment', 'PlacementRule', 'Scheduler', 'Config', 'Stream'] as const;
+export const DOCUMENT_KINDS = [
+  'Partition',
+  'Assignment',
+  'PlacementRule',
+  'Scheduler',
+  'Config',
+  'Stream',
+  'User',
+  'Revocation',
+] as const;
 export type DocumentKind = (typeof DOCUMENT_KINDS)[number];
 
 export interface ResourceMeta {

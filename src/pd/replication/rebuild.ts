@@ -3,7 +3,7 @@
  *
  * The stores know the cluster id, each other, their regions and the newest revision. Ids and timestamps that PD gave out
  * may not have reached any store, so both jump ahead. Everything is written in one batch, as the state of a member that has
- * not founded its group yet. Documents, streams, task groups, run-time settings and the audit log exist only in PD and are
+ * not founded its group yet. Documents other than users and revocations, streams, task groups, run-time settings and the audit log exist only in PD and are
  * not rebuilt.
  */
 import { compareBytes, EMPTY_BYTES, equalBytes } from '../../base/bytes.ts';
@@ -19,6 +19,7 @@ import { type PdCommand, PdState } from '../state/pd-state.ts';
 import { regionKey } from '../state/record.ts';
 import { inspectDisk } from './group-disk.ts';
 import { carryOut, RECOVERY_VERSIONS_AHEAD, type RecoveryOptions, RecoveryRefusedError } from './recover.ts';
+import type { AccessEntry } from '../../meta/access.ts';
 
 export interface Inventory {
   readonly clusterId: bigint;
@@ -30,6 +31,7 @@ export interface Inventory {
   readonly largestId: number;
   /** A Unix time, in milliseconds, that cluster time is known to have reached. */
   readonly timeMs: number;
+  readonly access?: readonly AccessEntry[] | undefined;
   readonly featureLevel: number;
 }
 
@@ -39,6 +41,8 @@ export interface RebuildPlan {
   /** Stores that hold replicas, but whose inventory was not read. */
   readonly unreadStoreIds: readonly number[];
   readonly regions: readonly Region[];
+  /** The users and revocations of all stores, not yet merged. */
+  readonly access: readonly AccessEntry[];
   readonly maxReplicas: number;
   readonly featureLevel: number;
   /** All ids given out from now on are larger. */
@@ -83,6 +87,7 @@ export function planRebuild(
     stores,
     unreadStoreIds: [...holders].filter((id) => !read.has(id)).toSorted((a, b) => a - b),
     regions,
+    access: inventories.flatMap(({ access = [] }) => access),
     maxReplicas: usualVoterCount(regions),
     featureLevel: largest(({ featureLevel }) => featureLevel),
     idsAbove:
@@ -178,6 +183,7 @@ export async function writeRebuilt(engine: Engine, plan: RebuildPlan, wallMs: nu
     { type: 'extend-ids', expected: 0, limit: plan.idsAbove },
     { type: 'extend-tso', savedMs: plan.timestampsFromMs },
     { type: 'raise-level', level: plan.featureLevel },
+    { type: 'change-documents', access: plan.access },
     { type: 'reserve-time', untilMs: plan.clusterTimeMs },
     { type: 'change-resources', change: { baseVersion: 0, version: RECOVERY_VERSIONS_AHEAD, puts: [], deletes: [] } },
   ];

@@ -17,6 +17,7 @@ import { settingsFields, settingsOfFields } from './settings-record.ts';
 import { streamChangeFields, streamChangeOf } from './stream-record.ts';
 import { decodePause, decodeResource, decodeStore, encodePause, encodeResource, encodeStore } from './record.ts';
 import { decodeJumps, encodeJumps } from './timeline-record.ts';
+import { decodeAccess, encodeAccess } from './access-record.ts';
 
 const VERSION = 1;
 
@@ -98,14 +99,15 @@ function fieldsOf(command: PdCommand): unknown[] {
     case 'change-rules':
       return ruleChangeFields(command.change);
     case 'change-documents': {
-      const { resources, rules, settings, schedulers = [], switches = [] } = command;
+      const { resources, rules, settings, streams, access, schedulers = [], switches = [] } = command;
       return [
         resources === undefined ? null : resourceChangeFields(resources),
         rules === undefined ? null : ruleChangeFields(rules),
         settings === undefined ? null : [settings.baseVersion, settingsFields(settings.settings)],
         schedulers.map(({ record, baseVersion }) => [baseVersion, schedulerFields(record)]),
         switches.map(({ name, enabled }) => [name, enabled]),
-        ...(command.streams === undefined ? [] : [streamChangeFields(command.streams)]),
+        ...((streams ?? access) === undefined ? [] : [streams === undefined ? null : streamChangeFields(streams)]),
+        ...(access === undefined ? [] : [access.map(encodeAccess)]),
       ];
     }
     case 'change-scheduler':
@@ -281,7 +283,10 @@ function decodePlain(f: readonly unknown[]): PlainCommand {
         ...(f[2] === null ? {} : { rules: ruleChangeOf(fieldArray(f[2], 'placement rules')) }),
         ...(f[3] === null ? {} : { settings: settingsChangeOf(fieldArray(f[3], 'settings')) }),
         ...schedulersOf(f[4] ?? [], f[5] ?? []),
-        ...(f[6] === undefined ? {} : { streams: streamChangeOf(f[6]) }),
+        ...(f[6] === null || f[6] === undefined ? {} : { streams: streamChangeOf(f[6]) }),
+        ...(f[7] === undefined
+          ? {}
+          : { access: fieldArray(f[7], 'users').map((entry) => decodeAccess(bytesOf(entry))) }),
       };
     case KIND['reserve-time']:
       return { type: 'reserve-time', untilMs: int(f[1]) };

@@ -22,6 +22,7 @@ import type { SwitchSetting } from '../schedule/switches.ts';
 import { type GroupCommand, type GroupRecordKey, TaskGroupState } from '../taskgroup/state.ts';
 import { type AuditEntry, type AuditInput, AuditLog } from './audit-log.ts';
 import type { Jump } from '../../meta/timeline.ts';
+import { type AccessEntry, AccessTable } from '../../meta/access.ts';
 
 export interface ClusterMeta {
   readonly clusterId: bigint;
@@ -98,6 +99,7 @@ export interface DocumentChanges {
   readonly resources?: ResourceChange;
   readonly rules?: RuleChange;
   readonly streams?: StreamChange;
+  readonly access?: readonly AccessEntry[];
   readonly settings?: SettingsChange;
   readonly schedulers?: readonly SchedulerWrite[];
   readonly switches?: readonly { readonly name: string; readonly enabled: boolean }[];
@@ -134,6 +136,7 @@ export type PdRecordKey =
   | { readonly type: 'reload' }
   | { readonly type: 'rules' }
   | { readonly type: 'streams' }
+  | { readonly type: 'access'; readonly entry: AccessEntry }
   | { readonly type: 'schedulers' }
   | { readonly type: 'settings' }
   | { readonly type: 'time' }
@@ -153,6 +156,7 @@ const isNext = (change: { readonly baseVersion: number; readonly version: number
 
 export class PdState {
   readonly taskGroups: TaskGroupState = new TaskGroupState();
+  readonly access: AccessTable = new AccessTable();
   #meta: ClusterMeta | undefined;
   readonly #stores = new Map<StoreId, StoreRecord>();
   #idLimit = 0;
@@ -536,6 +540,9 @@ export class PdState {
     if (streams !== undefined) {
       this.#streams = changeStreams(this.#streams, streams);
       touched.push({ type: 'streams' });
+    }
+    for (const entry of this.access.merge(changes.access ?? [])) {
+      touched.push({ type: 'access', entry });
     }
     if (settings !== undefined) {
       this.#settings = settings.settings;

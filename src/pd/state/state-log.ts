@@ -56,6 +56,7 @@ import { SCHEDULERS_KEY, decodeSchedulers, encodeSchedulers } from './scheduler-
 import { STREAMS_KEY, decodeStreams, encodeStreams } from './stream-record.ts';
 import { SETTINGS_KEY, decodeSettings, encodeSettings } from './settings-record.ts';
 import { TIMELINE_KEY, decodeJumps, encodeJumps } from './timeline-record.ts';
+import { ACCESS_KEYS, accessKey, decodeAccess, encodeAccess } from './access-record.ts';
 
 export interface StateLog {
   /**
@@ -139,6 +140,9 @@ export function writeRecord(state: PdState, key: PdRecordKey, batch: WriteBatch)
       return;
     case 'rules':
       batch.put(RULES_KEY, encodeRules({ version: state.ruleVersion, rules: [...state.rules.values()] }));
+      return;
+    case 'access':
+      batch.put(accessKey(key.entry), encodeAccess(key.entry));
       return;
     case 'streams':
       batch.put(STREAMS_KEY, encodeStreams(state.streams));
@@ -236,6 +240,7 @@ export async function loadState(engine: Engine): Promise<LoadedState> {
     featureLevel: level === undefined ? undefined : decodeLimit(level, 'feature level'),
     audit: (await readAll(engine, AUDIT_KEYS)).map(decodeAudit),
   });
+  state.access.merge((await readAll(engine, ACCESS_KEYS)).map(decodeAccess));
   for (const group of decodeGroups(await readAll(engine, TASK_GROUP_KEYS))) {
     state.taskGroups.restore(group);
   }

@@ -1,22 +1,37 @@
 /** Where a certificate has its role: in its subject, as `OU=braid-role:read`, which every authority can issue. */
-import type { X509Certificate } from 'node:crypto';
+import { createHash, type X509Certificate } from 'node:crypto';
 import type { TLSSocket } from 'node:tls';
-import type { CallerRole } from '../../env/net.ts';
+import type { CallerRole, Gate, Identity } from '../../env/net.ts';
 import { ROLES } from '../roles.ts';
 
 export const ROLE_MARK = 'braid-role:';
 
-/** All rights without a role. Of several the least counts, and a misspelt one gives none. */
+/** Line ends and plus signs inside of values come escaped. */
+const valuesOf = (subject: string, start: string): string[] =>
+  subject.split(/\n| \+ /).flatMap((part) => (part.startsWith(start) ? [part.substring(start.length)] : []));
+
+/** All rights without a role. Of several the least counts, and a misspelt one gives none. So does `user` together with another. */
 export function roleIn({ subject = '' }: Partial<Pick<X509Certificate, 'subject'>>): CallerRole {
-  const start = `ou=${ROLE_MARK}`;
-  // Line ends and plus signs inside of values come escaped.
-  const ranks = subject
-    .toLowerCase()
-    .split(/\n| \+ /)
-    .filter((part) => part.startsWith(start))
-    .map((part) => ROLES.findIndex((role) => part === start + role));
+  const words = valuesOf(subject.toLowerCase(), `ou=${ROLE_MARK}`);
+  if (words.length === 1 && words[0] === 'user') {
+    return 'user';
+  }
+  const ranks = words.map((word) => ROLES.findIndex((role) => role === word));
   return ranks.length === 0 ? 'admin' : (ROLES[Math.min(...ranks)] ?? 'none');
 }
+
+const sha256 = (bytes: Uint8Array): string => createHash('sha256').update(bytes).digest('hex');
+
+export const identityOf = (certificate: X509Certificate): Identity => ({
+  role: roleIn(certificate),
+  name: valuesOf(certificate.subject ?? '', 'CN=').join(),
+  fingerprint: sha256(certificate.raw),
+  keyFingerprint: sha256(certificate.publicKey.export({ type: 'spki', format: 'der' })),
+});
+
+/** Asks the gate about a client whose certificate was accepted. */
+export const admitTo = (gate: Gate, socket: TLSSocket): ReturnType<Gate['admit']> =>
+  gate.admit(identityOf(socket.getPeerX509Certificate() as X509Certificate), socket);
 
 /** Of the client at the other end; none unless its certificate was accepted. */
 export function roleOf(socket: TLSSocket): CallerRole {

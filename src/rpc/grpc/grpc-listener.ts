@@ -1,8 +1,8 @@
 /**
  * The serving side: one port with a table of byte handlers. The port does TLS, so gRPC always sees plain bytes. Each
- * role has a gRPC server of its own, in which the methods it may not call only refuse: no call pays for a check.
+ * role has a gRPC server of its own, in which the methods it may not call only refuse.
  */
-import { constants, type Http2Server } from 'node:http2';
+import { constants, type Http2Server, type Http2Stream } from 'node:http2';
 import {
   type ConnectionInjector,
   Server,
@@ -23,12 +23,13 @@ import {
   type StreamEnd,
   type StreamHandler,
   type UnaryHandler,
+  type Caller,
 } from '../../env/net.ts';
 import { serveDirect } from './direct/serve.ts';
 import { GrpcStream } from './grpc-stream.ts';
 import { type ResolvedGrpcNetOptions, serverSettings } from './options.ts';
 import { servePages } from './pages.ts';
-import { Port } from './port.ts';
+import { Port, type CallerSocket } from './port.ts';
 import type { TlsCredentials } from './tls-credentials.ts';
 import { fromBuffer, toBuffer } from './raw-message.ts';
 import { fromMetadata, toMetadata } from './status.ts';
@@ -40,15 +41,13 @@ type DuplexCall = ServerDuplexStream<Uint8Array, Uint8Array>;
 /** Reads metadata and deadline only when asked: most calls never look at them. */
 class GrpcServerCall implements ServerCall {
   readonly role: CallerRole;
+  readonly caller: Caller | undefined;
   readonly #call: UnaryCall | DuplexCall;
 
   constructor(call: UnaryCall | DuplexCall, role: CallerRole) {
-    this.role = role;
+    this.caller = callerOf(call);
+    this.role = role === 'user' && this.caller === undefined ? 'none' : role;
     this.#call = call;
-  }
-
-  get fingerprint(): string | undefined {
-    return this.#call.getAuthContext().sslPeerCertificate?.fingerprint256;
   }
 
   get peer(): string {
@@ -82,10 +81,16 @@ const isInvariantError = (error: unknown): boolean =>
   error instanceof InvariantError || (error instanceof Error && error.cause instanceof InvariantError);
 
 /** The HTTP/2 stream below a grpc-js server call, which its public interface does not show. */
-function resetHttp2Stream(call: DuplexCall, code: number): void {
-  const inner = (call as unknown as { readonly call?: { readonly stream?: { close(code: number): void } } }).call;
-  inner?.stream?.close(code);
+const http2StreamOf = (call: UnaryCall | DuplexCall): Http2Stream | undefined =>
+  (call as unknown as { readonly call?: { readonly stream?: Http2Stream } }).call?.stream;
+
+/** Returns undefined without TLS, and if the connection has just closed. */
+function callerOf(call: UnaryCall | DuplexCall): Caller | undefined {
+  const session = http2StreamOf(call)?.session;
+  return session?.destroyed === false ? (session.socket as CallerSocket).caller : undefined;
 }
+
+const resetHttp2Stream = (call: DuplexCall, code: number): void => http2StreamOf(call)?.close(code);
 
 /**
  * grpc-js applies its setting for receive windows to channels only, and shows no HTTP/2 server to set them on. With the
@@ -152,6 +157,7 @@ export async function listenGrpc(
       serveDirect(socket, role, handlerOf, options, isOverLimit);
     },
     onHttp1: servePages(services.pages),
+    gate: services.gate,
     tls: options.tls,
     onTlsRefused: options.onTlsRefused,
     connectionsMax: options.connectionsMax,
@@ -176,18 +182,21 @@ interface RoleServer {
   readonly connections: ConnectionInjector;
 }
 
-function guarded<Handler>(
+function guarded<Input, Output>(
   { roles }: ServiceTable,
   role: CallerRole,
   path: string,
-  handler: Handler,
-): Handler | (() => never) {
-  const denial = denialOfMethod(role, path, roles);
-  return denial === undefined
-    ? handler
-    : () => {
-        throw new RpcError(RpcStatus.PERMISSION_DENIED, denial);
-      };
+  handler: (input: Input, call: ServerCall) => Output,
+): typeof handler {
+  const isAllowed = denialOfMethod(role, path, roles) === undefined;
+  return (input, call) => {
+    if (isAllowed && call.role === role) {
+      return handler(input, call);
+    }
+    const denial = denialOfMethod(call.role ?? role, path, roles, call.caller?.name) as string;
+    call.caller?.noteDenial(denial);
+    throw new RpcError(RpcStatus.PERMISSION_DENIED, denial);
+  };
 }
 
 function serverFor(role: CallerRole, services: ServiceTable, options: ResolvedGrpcNetOptions): RoleServer {

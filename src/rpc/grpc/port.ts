@@ -13,13 +13,13 @@ import { type Server as TcpServer, type Socket, createServer as createTcpServer 
 import { constants } from 'node:crypto';
 import { type Server as TlsServer, type TLSSocket, createServer as createTlsServer } from 'node:tls';
 import { InvariantError } from '../../base/assert.ts';
-import { type CallerRole, RpcError, RpcStatus } from '../../env/net.ts';
+import { type CallerRole, RpcError, RpcStatus, type Caller, type Gate } from '../../env/net.ts';
 import type { TlsCredentials } from './tls-credentials.ts';
 import { lastWords } from './pages.ts';
 import { refusalFrames, refusalOf, refusalPage } from './tls-refusal.ts';
 import { denialOf } from '../roles.ts';
 import { Kind } from './direct/frames.ts';
-import { roleOf } from './certificate-role.ts';
+import { roleOf, admitTo } from './certificate-role.ts';
 import { refuseCalls, tooManyConnections } from './connection-limit.ts';
 
 /** How long a client that is turned away may take to read why. */
@@ -39,7 +39,11 @@ const HTTP1_SILENCE_MS = 30_000;
 /** First byte of a TLS handshake. */
 const TLS_HANDSHAKE = 0x16;
 
+/** gRPC shows its calls only a proxy of their socket, so the caller is a property and not the key of a map. */
+export type CallerSocket = Socket & { caller?: Caller | undefined };
+
 export interface PortHandlers {
+  readonly gate?: Gate | undefined;
   readonly onHttp2: (socket: Socket, role: CallerRole) => void;
   /** @param isOverLimit the port has too many connections, and serves this one only if it comes from another server */
   readonly onDirect: (socket: Socket, role: CallerRole, isOverLimit: boolean) => void;
@@ -160,7 +164,7 @@ export class Port {
   }
 
   #createTls(tls: TlsCredentials): TlsServer {
-    const { onTlsRefused } = this.#handlers;
+    const { onTlsRefused, gate } = this.#handlers;
     const server = createTlsServer({
       ...secureSettings(tls),
       // Clients of gRPC offer HTTP/2 alone. Browsers offer both, and pages are served over HTTP/1.1.
@@ -170,15 +174,19 @@ export class Port {
       requestCert: true,
       rejectUnauthorized: false,
     });
-    server.on('secureConnection', (socket: TLSSocket) => {
+    server.on('secureConnection', (socket: TLSSocket & CallerSocket) => {
       socket.on('error', () => undefined);
-      const refusal = refusalOf(socket);
-      if (refusal === undefined) {
-        this.#serve(socket, roleOf(socket));
-        return;
+      const verdict = refusalOf(socket) ?? (gate && admitTo(gate, socket));
+      if (verdict === 'starting') {
+        socket.destroy();
+      } else if (typeof verdict === 'string') {
+        onTlsRefused(peerOf(socket), verdict);
+        end(socket, socket.alpnProtocol === 'h2' ? refusalFrames(verdict) : refusalPage(verdict));
+      } else {
+        const role = verdict?.role ?? roleOf(socket);
+        socket.caller = verdict;
+        this.#serve(socket, role === 'user' && verdict === undefined ? 'none' : role);
       }
-      onTlsRefused(peerOf(socket), refusal);
-      end(socket, socket.alpnProtocol === 'h2' ? refusalFrames(refusal) : refusalPage(refusal));
     });
     server.on('tlsClientError', (error: Error & { readonly code?: string }, socket: TLSSocket) => {
       onTlsRefused(peerOf(socket), error.code ?? error.message);
@@ -187,8 +195,8 @@ export class Port {
     return server;
   }
 
-  #serve(socket: Socket, role: CallerRole): void {
-    const pagesDenied = denialOf(role, 'read', 'a page');
+  #serve(socket: CallerSocket, role: CallerRole): void {
+    const pagesDenied = denialOf(role, 'read', 'a page', socket.caller?.name);
     this.#peek(socket, (first) => {
       const { connectionsMax, onTooManyConnections } = this.#handlers;
       const isOverLimit = this.#sockets.size > connectionsMax;
@@ -205,6 +213,7 @@ export class Port {
       } else if (isHttp2(first)) {
         this.#handlers.onHttp2(socket, role);
       } else if (pagesDenied !== undefined) {
+        socket.caller?.noteDenial(pagesDenied);
         end(socket, lastWords('403 Forbidden', pagesDenied));
       } else {
         this.#http1Requests.set(socket, 0);

@@ -83,6 +83,8 @@ const REFUSED_BECAUSE: Readonly<Record<Exclude<RefusalWord, 'certificate-require
   'not-yet-valid': "it is not valid yet according to the server's clock",
   'unknown-authority': 'it is signed by a CA that the server does not trust',
   untrusted: 'it cannot be verified',
+  revoked: 'it was revoked',
+  'unknown-user': 'no user of this cluster lists it',
 };
 
 /** What the server says about the certificate of this side. */
@@ -96,7 +98,9 @@ function aboutOwn(address: string, word: RefusalWord): TlsFailure {
     : new TlsFailure(
         'certificate-refused',
         `${address} rejected the client certificate: ${REFUSED_BECAUSE[word]}`,
-        'pass a certificate signed by the CA of this cluster to --tls-cert and --tls-key (tls.cert, tls.key)',
+        word === 'revoked' || word === 'unknown-user'
+          ? 'ask the administrator for a new certificate; "braid ctl user list" shows the users'
+          : 'pass a certificate signed by the CA of this cluster to --tls-cert and --tls-key (tls.cert, tls.key)',
       );
 }
 

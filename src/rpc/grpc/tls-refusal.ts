@@ -6,7 +6,14 @@
 import type { TLSSocket } from 'node:tls';
 import { lastWords } from './pages.ts';
 
-export type RefusalWord = 'certificate-required' | 'expired' | 'not-yet-valid' | 'unknown-authority' | 'untrusted';
+export type RefusalWord =
+  | 'certificate-required'
+  | 'expired'
+  | 'not-yet-valid'
+  | 'unknown-authority'
+  | 'untrusted'
+  | 'revoked'
+  | 'unknown-user';
 
 /** Stands before the word. */
 export const REFUSAL_MARK = 'braid-tls-refused: ';

@@ -45,6 +45,9 @@ import { refusalToWire, regionToWire } from './admin-wire.ts';
 import type { ServiceContext } from './context.ts';
 import { toWirePart } from '../../codec/listed-part-wire.ts';
 import { catalogueOf } from '../../pd/stream/catalogue.ts';
+import { type AccessDocument, accessSpecShown } from '../../pd/documents/access-document.ts';
+import type { AccessReports } from './access-reports.ts';
+import { placementMethods } from '../../rpc/services/placement.ts';
 
 /** Characters of all documents in one request. */
 const REQUEST_CHARS_MAX = 4 * 1024 * 1024;
@@ -52,6 +55,8 @@ const REQUEST_CHARS_MAX = 4 * 1024 * 1024;
 const WATCH_WAIT_MAX_MS = 30_000;
 /** Regions shown with one document. */
 const REGIONS_MAX = 64;
+
+const NO_TLS = 'this has no effect, because the cluster does not use TLS';
 
 const authorOf = (header: RequestHeader | undefined): Author => ({
   actor: header === undefined || header.actor === '' ? 'an administrator' : header.actor,
@@ -70,14 +75,26 @@ function fromText(text: string): unknown {
   }
 }
 
-export function addDocumentCalls(builder: ServiceBuilder, context: ServiceContext): void {
+export function addDocumentCalls(builder: ServiceBuilder, context: ServiceContext, access: AccessReports): void {
   const { node, clock } = context;
   const { placement } = node;
   const toWire = (document: AnyDocument, isAlone = false): Document =>
-    anyToWire(document, node, clock.monoMs(), isAlone);
+    'entry' in document
+      ? {
+          ...plainToWire(document, document.entry.version, accessSpecShown(document.entry)),
+          observedJson: JSON.stringify(access.observed(document.entry)),
+        }
+      : anyToWire(document, node, clock.monoMs(), isAlone);
   const answer = (plan: Answered): ApplyDocumentsResponse => ({
     refusal: plan.refusal === undefined ? undefined : refusalToWire(plan.refusal),
-    results: plan.results.map((result) => resultToWire(result, toWire)),
+    results: plan.results.map((result) =>
+      resultToWire(
+        context.scheme === 'http' && result.after !== undefined && 'entry' in result.after
+          ? { ...result, warnings: [...result.warnings, NO_TLS] }
+          : result,
+        toWire,
+      ),
+    ),
   });
   const change = async (run: () => Promise<Answered>): Promise<ApplyDocumentsResponse> => {
     if (!node.isBootstrapped) {
@@ -87,6 +104,10 @@ export function addDocumentCalls(builder: ServiceBuilder, context: ServiceContex
     return answer(await run());
   };
   builder
+    .unary(placementMethods.reportAccess, async (report, call) => {
+      context.check(report.header, call);
+      return { header: context.header(), table: await access.answer(report) };
+    })
     .unary(adminMethods.applyDocuments, (request, call) => {
       context.check(request.header, call);
       if (request.documents.reduce((sum, text) => sum + text.length, 0) > REQUEST_CHARS_MAX) {
@@ -226,7 +247,12 @@ function resultToWire(result: AnyResult, toWire: (document: AnyDocument) => Docu
 }
 
 /** @param isAlone it was asked for by its name: all regions of a rule are looked at only then */
-function anyToWire(document: AnyDocument, node: PdNode, nowMs: number, isAlone: boolean): Document {
+function anyToWire(
+  document: Exclude<AnyDocument, AccessDocument>,
+  node: PdNode,
+  nowMs: number,
+  isAlone: boolean,
+): Document {
   switch (document.kind) {
     case 'PlacementRule':
       return ruleToWire(document, node.placement, isAlone);

@@ -5,7 +5,7 @@ import { unlessDiskHangs } from '../../engine/disk-watch.ts';
 import type { Engine } from '../../env/engine.ts';
 import type { Env } from '../../env/env.ts';
 import type { Logger } from '../../env/log.ts';
-import type { Listener } from '../../env/net.ts';
+import type { Listener, Gate } from '../../env/net.ts';
 import type { DiskContent } from '../../pd/replication/group-disk.ts';
 import { foundGroup, joinGroup, renameMember } from '../../pd/replication/group-disk.ts';
 import type { GroupIdent } from '../../pd/replication/group-record.ts';
@@ -51,6 +51,8 @@ import { addSafePointCalls } from './safe-point-calls.ts';
 import { addTaskGroupService } from './task-group-service.ts';
 import { addTimestampCalls } from './tso-stream.ts';
 import { TxnPort } from './txn-port/txn-port.ts';
+import { AccessGate } from '../access/access-gate.ts';
+import { AccessReports } from './access-reports.ts';
 
 export { MemberRemovedError };
 
@@ -63,6 +65,8 @@ export interface PdProcess {
   readonly clientUrl: string;
   readonly clusterId: bigint;
   readonly member: PdMember;
+  /** Decides who may connect, for further ports of this process. */
+  readonly gate: Gate;
   /** Resolves when this member was removed from its cluster: the process has nothing left to do. */
   readonly removed: Promise<MemberRemovedError>;
   /** What serves at this moment. @throws NotLeaderError on a member that does not */
@@ -118,6 +122,9 @@ const HAND_OVER_LIMIT_MS = 1_000;
 const ANNOUNCE_TIMEOUT_MS = 3_000;
 const ANNOUNCE_PAUSE_MS = 1_000;
 
+/** How often open connections are compared with the users and revocations. */
+const ENFORCE_MS = 250;
+
 const NO_FACTS: ProcessFacts = { version: '', role: 'pd', settings: [] };
 
 const WILDCARD_HOSTS = ['0.0.0.0', '[::]', '::'] as const;
@@ -135,6 +142,9 @@ class StartingPd {
   readonly #pages: Pages;
   readonly #metrics: Metrics;
   readonly #monitoring: StatusRoutes;
+  readonly #gate: AccessGate;
+  #access: AccessReports | undefined;
+  #enforcing: TimerId | undefined;
   #status: StatusServer | undefined;
   #listener: Listener | undefined;
   #address = '';
@@ -155,6 +165,11 @@ class StartingPd {
     this.#log = env.log.child({ component: 'pd', member: config.name });
     const refusal = (): Error => this.#member?.notLeader() ?? new NotReadyError();
     this.#front = new Front(refusal);
+    this.#gate = new AccessGate(
+      { clock: env.clock, log: this.#log },
+      () => this.#member?.group.state.meta && this.#member.group.state.access,
+      (denial) => this.#access?.audit(denial),
+    );
     this.#metrics = metrics;
     this.#monitoring = monitorMember(metrics, {
       engine,
@@ -177,6 +192,7 @@ class StartingPd {
       member: () => this.#member,
       view: () => this.#view(),
       refusal,
+      gate: this.#gate,
       pages: this.#pages.answer,
     });
   }
@@ -199,7 +215,11 @@ class StartingPd {
     this.#health.announce(table);
     this.#health.isServing = true;
     try {
-      this.#listener = await this.#env.net.listen(listenAddress, { ...table, pages: this.#pages.answer });
+      this.#listener = await this.#env.net.listen(listenAddress, {
+        ...table,
+        gate: this.#gate,
+        pages: this.#pages.answer,
+      });
     } catch (cause) {
       throw new PdListenError(listenAddress, cause);
     }
@@ -296,6 +316,9 @@ class StartingPd {
       },
     });
     this.#member = member;
+    if (config.scheme === 'https') {
+      this.#enforceAccess();
+    }
     const stores = [...member.group.state.stores.values()].flatMap(({ store }) => [store.address, store.statusAddress]);
     await this.#txnPort.open([...this.#elsewhere(config.name), ...stores]);
     if (member.isAlone) {
@@ -313,6 +336,7 @@ class StartingPd {
       clientUrl: `${config.scheme}://${this.#address}`,
       clusterId,
       member,
+      gate: this.#gate,
       removed: this.#removed,
       get node(): PdNode {
         const { node } = member;
@@ -398,6 +422,11 @@ class StartingPd {
     });
   }
 
+  #enforceAccess(): void {
+    this.#gate.enforce();
+    this.#enforcing = this.#env.clock.setTimer(ENFORCE_MS, () => this.#enforceAccess(), 'pd-access');
+  }
+
   #onRemoved(): void {
     this.#front.stop();
     this.#txnPort.stop();
@@ -425,7 +454,8 @@ class StartingPd {
     addTaskGroupService(builder, context);
     addHeartbeatStreams(builder, context);
     addAdminService(builder, context);
-    addDocumentCalls(builder, context);
+    this.#access = new AccessReports(node);
+    addDocumentCalls(builder, context, this.#access);
     addRuleCalls(builder, context);
     addTransactionCalls(builder, context);
     addSchedulerCalls(builder, context);
@@ -441,6 +471,9 @@ class StartingPd {
 
   close(): Promise<void> {
     this.#closing ??= (async () => {
+      if (this.#enforcing !== undefined) {
+        this.#env.clock.clearTimer(this.#enforcing);
+      }
       if (this.#announcing !== undefined) {
         this.#env.clock.clearTimer(this.#announcing);
       }

@@ -5,7 +5,7 @@ import type { ServiceBuilder } from '../../rpc/service-builder.ts';
 import { pdMethods } from '../../rpc/services/pd.ts';
 import { placementMethods } from '../../rpc/services/placement.ts';
 import type { ServiceContext } from './context.ts';
-import { updateService } from './service-safe-points.ts';
+import { updateService, isVisible } from './service-safe-points.ts';
 
 export function addSafePointCalls(builder: ServiceBuilder, context: ServiceContext): void {
   const { safePoints } = context.node;
@@ -29,7 +29,7 @@ export function addSafePointCalls(builder: ServiceBuilder, context: ServiceConte
       // A caller learns that it came too late from a minimum that is above its own value.
       return {
         header: context.header(),
-        serviceId: utf8(lowest?.serviceId ?? ''),
+        serviceId: utf8(lowest !== undefined && isVisible(lowest.serviceId, call) ? lowest.serviceId : ''),
         TTL: String(lowest === undefined ? 0 : Math.max(0, lowest.expiresAtSeconds - safePoints.nowSeconds)),
         minSafePoint: String(laterTs(lowest?.safePoint ?? 0n, safePoints.gcSafePoint)),
       };

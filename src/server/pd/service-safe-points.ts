@@ -7,13 +7,22 @@ import type { ServiceContext } from './context.ts';
 const NAME_BYTES_MAX = 256;
 const READ_SECONDS_MAX = 600;
 const WRITE_SECONDS_MAX: number = 7 * 86_400;
-/** Callers with the role `read` get only half of both limits, so that they cannot lock out a backup. */
+/** Users and callers with the role `read` get only half of both limits, so that they cannot lock out a backup. */
 const SERVICES_MAX = 8_192;
 const WAITING_MAX = 8_192;
+const SERVICES_PER_USER_MAX = 512;
 
-/** The role `read` has names of its own for each certificate, so it cannot move or drop the safe point of another caller. */
-export const storedName = (name: string, call: ServerCall): string =>
-  call.role === 'read' ? `${name}@${call.fingerprint?.replaceAll(':', '').substring(0, 32) ?? 'read'}` : name;
+/** Each user, and each certificate with the role `read`, has names of its own, so it cannot move or drop the safe point of another caller. */
+export function storedName(name: string, { role, caller }: ServerCall): string {
+  if (role === 'user') {
+    return `${name}@user:${caller?.name}`;
+  }
+  return role === 'read' ? `${name}@${caller?.fingerprint.substring(0, 32).toUpperCase() ?? 'read'}` : name;
+}
+
+/** A user sees only its own safe points. */
+export const isVisible = (id: string, call: ServerCall): boolean =>
+  call.role !== 'user' || id.endsWith(storedName('', call));
 
 /** Registers a service safe point, or drops it if `ttlSeconds` is not positive. Returns the lowest one. */
 export function updateService(
@@ -32,11 +41,14 @@ export function updateService(
   const [needed, secondsMax] =
     ttlSeconds > WRITE_SECONDS_MAX ? (['admin', WRITE_SECONDS_MAX] as const) : (['write', READ_SECONDS_MAX] as const);
   const denial =
-    ttlSeconds > secondsMax ? denialOf(role, needed, `a service safe point for more than ${secondsMax} s`) : undefined;
+    ttlSeconds > secondsMax
+      ? denialOf(role, needed, `a service safe point for more than ${secondsMax} s`, call.caller?.name)
+      : undefined;
   if (denial !== undefined) {
+    call.caller?.noteDenial(denial);
     throw new RpcError(RpcStatus.PERMISSION_DENIED, denial);
   }
-  const share = role === 'read' ? 1 / 2 : 1;
+  const share = role === 'user' || role === 'read' ? 1 / 2 : 1;
   if (safePoints.waiting >= share * WAITING_MAX) {
     throw new RpcError(
       RpcStatus.RESOURCE_EXHAUSTED,
@@ -50,6 +62,17 @@ export function updateService(
       throw new RpcError(
         RpcStatus.DEADLINE_EXCEEDED,
         'the deadline passed while other service safe points were written',
+      );
+    }
+    if (
+      role === 'user' &&
+      count >= SERVICES_PER_USER_MAX &&
+      !safePoints.has(id) &&
+      safePoints.services.filter(({ serviceId }) => isVisible(serviceId, call)).length >= SERVICES_PER_USER_MAX
+    ) {
+      throw new RpcError(
+        RpcStatus.RESOURCE_EXHAUSTED,
+        `the user ${call.caller?.name} has ${SERVICES_PER_USER_MAX} service safe points, which is its limit: close snapshots`,
       );
     }
     if (count >= share * SERVICES_MAX && !safePoints.has(id)) {

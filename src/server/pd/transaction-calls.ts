@@ -6,6 +6,9 @@ import { adminMethods } from '../../rpc/services/admin.ts';
 import { placementMethods } from '../../rpc/services/placement.ts';
 import { actorOf } from './actor.ts';
 import type { ServiceContext } from './context.ts';
+import { isVisible } from './service-safe-points.ts';
+import { hasKey } from '../access/rights.ts';
+import { EMPTY_BYTES } from '../../base/bytes.ts';
 
 export function addTransactionCalls(builder: ServiceBuilder, context: ServiceContext): void {
   const { waitGraph, walks, safePoints, auditor, timestamps } = context.node;
@@ -36,6 +39,7 @@ export function addTransactionCalls(builder: ServiceBuilder, context: ServiceCon
     .unary(adminMethods.getTransactions, ({ header }, call) => {
       context.check(header, call);
       const status = walks.status();
+      const rights = call.caller?.rights;
       return {
         nowTs: String(status.nowTs),
         jumps: [...status.jumps],
@@ -43,13 +47,19 @@ export function addTransactionCalls(builder: ServiceBuilder, context: ServiceCon
         safePoint: String(status.safePoint),
         outcomeSafePoint: String(status.outcomeSafePoint),
         versionedRegions: status.versionedRegions,
-        services: status.services.map(({ serviceId, safePoint, expiresAtSeconds }) => ({
-          id: serviceId,
-          safePoint: String(safePoint),
-          ttlSeconds: expiresAtSeconds - safePoints.nowSeconds,
-        })),
-        blockers: blockersOf(status),
-        waits: waitGraph.waits.map(waitToWire),
+        services: status.services
+          .filter(({ serviceId }) => isVisible(serviceId, call))
+          .map(({ serviceId, safePoint, expiresAtSeconds }) => ({
+            id: serviceId,
+            safePoint: String(safePoint),
+            ttlSeconds: expiresAtSeconds - safePoints.nowSeconds,
+          })),
+        blockers: rights !== undefined ? [] : blockersOf(status),
+        waits: waitGraph.waits
+          .flatMap((wait) =>
+            rights === undefined ? wait : hasKey(rights.read, wait.key) ? { ...wait, tag: EMPTY_BYTES } : [],
+          )
+          .map(waitToWire),
       };
     });
 }

@@ -6,7 +6,7 @@ import { EMPTY_BYTES } from '../../base/bytes.ts';
 import { KIB, MIB } from '../../base/units.ts';
 import { decodeBatchRequest, encodeBatchResponse, replyBytes } from '../../codec/batch-commands.ts';
 import type { Clock, TimerId } from '../../env/clock.ts';
-import { type ByteStream, type CallerRole, RpcStatus } from '../../env/net.ts';
+import { type ByteStream, type CallerRole, RpcStatus, type Caller } from '../../env/net.ts';
 import type { Context, HealthFeedback } from '../../gen/kvrpcpb.ts';
 import type {
   BatchCommandsRequest,
@@ -40,6 +40,7 @@ export interface BatchStreamOptions {
   readonly calls: () => CallRunner;
   readonly clock: Clock;
   readonly role: CallerRole | undefined;
+  readonly caller?: Caller | undefined;
 }
 
 export class BatchCommandsStream {
@@ -122,8 +123,8 @@ export class BatchCommandsStream {
       this.#stream.cancel(RpcStatus.RESOURCE_EXHAUSTED, `${this.#unanswered} commands of this stream are in flight`);
       return;
     }
-    const { clock, role } = this.#options;
-    const call: CallInfo = { nowMs: clock.monoMs(), timeoutMs: undefined, role };
+    const { clock, role, caller } = this.#options;
+    const call: CallInfo = { nowMs: clock.monoMs(), timeoutMs: undefined, role, caller };
     for (let i = 0; i < requests.length; i++) {
       const { cmd } = requests[i] as BatchCommandsRequest_Request;
       if (cmd === undefined) {

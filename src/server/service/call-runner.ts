@@ -3,7 +3,7 @@
  *
  * ```text
  * unary call ───┐
- * batch stream ─┼─► role ─► cluster, store and mode ─► handler ─► redirect, if the region is out of date ─► metric ─► reply
+ * batch stream ─┼─► role and keys ─► cluster, store and mode ─► handler ─► redirect, if the region is out of date ─► metric ─► reply
  * ReadMany ─────┘
  * ```
  */
@@ -16,6 +16,8 @@ import { ScanViews } from './raw/scan-views.ts';
 import type { Redirector } from './redirector.ts';
 import type { RequestMetrics } from './request-metrics.ts';
 import { type CallInfo, type Fail, type KvOptions, type Respond, WireAccess } from './wire-access.ts';
+import { keyDenialOf } from '../access/rights.ts';
+import { addressedRange } from './txn/user-txn.ts';
 
 export interface CallRunnerOptions extends KvOptions, Pick<CallStore, 'txn' | 'history'> {
   readonly redirector: Pick<Redirector, 'serves' | 'run'>;
@@ -66,16 +68,27 @@ export class CallRunner {
       respond(reply);
     };
     const fail: Fail = (regionError, error) => answer(failed(regionError, error, request));
-    // The role comes first, because a redirect forwards the request with the certificate of this store.
-    const { role = 'admin' } = call;
-    const denial =
-      role === 'admin'
-        ? undefined
-        : denialOf(role, variant?.role ?? row.role, variant?.title ?? nameOfMethod(method?.path ?? name));
-    if (denial !== undefined) {
-      return deny === undefined ? fail(undefined, denial) : deny(denial);
-    }
+    // The rights come first, because redirects, the lock resolver and UnsafeDestroyRange act with the certificate of this store.
+    const { role = 'admin', caller } = call;
     const { context } = request;
+    const needed = variant?.role ?? row.role;
+    let denial: string | undefined;
+    if (caller?.rights !== undefined && needed !== 'admin') {
+      const targets = (variant?.keys ?? row.keys)(request);
+      denial = keyDenialOf(
+        caller,
+        needed,
+        targets,
+        targets[0] === 'region' ? addressedRange(store, context) : undefined,
+      );
+    } else if (role !== 'admin') {
+      denial = denialOf(role, needed, variant?.title ?? nameOfMethod(method?.path ?? name), caller?.name);
+    }
+    if (denial !== undefined) {
+      caller?.noteDenial(denial);
+      // TiKV's clients retry a call that ends with a status.
+      return deny === undefined || role === 'user' ? fail(undefined, denial) : deny(denial);
+    }
     if (row.isUnaddressed !== true && store.access.refuse(context, request.cf ?? '', fail)) {
       return;
     }

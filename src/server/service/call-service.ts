@@ -31,7 +31,7 @@ export class CallService {
   addTo(builder: ServiceBuilder): void {
     builder.rawStream(tikvMethods.batchCommands.path, (stream, call) => {
       this.#refuseForwarding(call);
-      const options = { ...this.#options, role: call.role };
+      const options = { ...this.#options, role: call.role, caller: call.caller };
       this.#streams.add(new BatchCommandsStream(stream, options, (ended) => this.#streams.delete(ended)));
     });
     (Object.keys(CALLS) as CallName[]).forEach((name) => this.#addUnary(builder, name));
@@ -45,8 +45,8 @@ export class CallService {
     const { calls, clock } = this.#options;
     const handler = unaryHandler(method, async (request, call) => {
       this.#refuseForwarding(call);
-      const { timeoutMs, role, metadata } = call;
-      const info = { nowMs: clock.monoMs(), timeoutMs, role, isForwarded: metadata[FORWARDED] !== undefined };
+      const { timeoutMs, role, caller, metadata } = call;
+      const info = { nowMs: clock.monoMs(), timeoutMs, role, caller, isForwarded: metadata[FORWARDED] !== undefined };
       const reply = await new Promise<Replies[Name]>((resolve, reject) =>
         calls().run(name, request, info, resolve, (denial) =>
           reject(new RpcError(RpcStatus.PERMISSION_DENIED, denial)),

@@ -14,6 +14,7 @@ import type { ScanViews } from './raw/scan-views.ts';
 import type { Route } from './redirector.ts';
 import type { RequestType } from './request-metrics.ts';
 import type { CallInfo, Fail, KvOptions, Respond, WireAccess } from './wire-access.ts';
+import type { Target } from '../access/rights.ts';
 
 type Batched = {
   [Name in Command['$case']]: [
@@ -69,6 +70,8 @@ export interface Call<Name extends CallName> {
   /** The unary form. Without one, the call travels only in the batch stream. */
   readonly method?: UnaryMethod<Requests[Name], Replies[Name]>;
   readonly role: Role;
+  /** Everything that the request touches, or makes a server touch later. A user needs the right named by `role` to all of it. */
+  readonly keys: (request: Requests[Name]) => readonly Target[];
   readonly metric: RequestType;
   /** Where the request belongs if its client's region is out of date. A call without a route is never redirected. */
   readonly route?: Route<Requests[Name]>;
@@ -83,6 +86,6 @@ export interface Call<Name extends CallName> {
   readonly variant?: (request: Requests[Name]) => Variant<Name> | undefined;
 }
 
-export type Variant<Name extends CallName> = Partial<Pick<Call<Name>, 'role' | 'metric' | 'run'>> & {
+export type Variant<Name extends CallName> = Partial<Pick<Call<Name>, 'role' | 'keys' | 'metric' | 'run'>> & {
   readonly title?: string;
 };

@@ -9,10 +9,10 @@ import { dataMethods } from '../../rpc/services/data.ts';
 import { tikvMethods as m } from '../../rpc/services/tikv.ts';
 import type { Call, CallName } from './call.ts';
 import { capture, checkUnchanged, isLasting, partsOf } from './changes-calls.ts';
-import { NO_PAGE } from './changes-wire.ts';
+import { NO_PAGE, rangeOf } from './changes-wire.ts';
 import { count } from './count-call.ts';
 import * as data from './data-calls.ts';
-import { abortOnly, NO_LOCK, textOnly, withErrorPair, withKeyError, withText } from './failures.ts';
+import { abortOnly, NO_LOCK, textOnly, withErrorPair, withKeyError, withText, failedChecksum } from './failures.ts';
 import { serveLock } from './lock-call.ts';
 import { destroyRange } from './raw/destroy-range.ts';
 import { getTimeToLive, getValue, getValues } from './raw/point-reads.ts';
@@ -20,7 +20,16 @@ import { echo, tellHealth } from './raw/probes.ts';
 import { checksum, scan, scanRanges } from './raw/range-reads.ts';
 import { splitRegion } from './raw/split-region.ts';
 import { compareAndSwap, deleteKey, deleteKeys, deleteRange, put, putPairs } from './raw/writes.ts';
-import { readsKeys, scansRange, scansRanges, sumsRanges, writesKeys, writesRange } from './routes.ts';
+import {
+  readsKeys,
+  scansRange,
+  scansRanges,
+  sumsRanges,
+  writesKeys,
+  writesRange,
+  endedRanges,
+  scanRange,
+} from './routes.ts';
 import * as commands from './txn/commands.ts';
 import { abortsOf } from './txn/key-errors.ts';
 import { failedLock, pessimisticLock, pessimisticRollback } from './txn/pessimistic.ts';
@@ -28,9 +37,24 @@ import * as reads from './txn/reads.ts';
 import { type SdkTxnTable, sdkTxnVariant } from './txn/sdk-calls.ts';
 import { txnCall } from './txn/txn-call.ts';
 import type { Fail } from './wire-access.ts';
+import { FULL_RANGE, type KeyRange } from '../../base/key-range.ts';
+import type { KeyRange as WireRange } from '../../gen/kvrpcpb.ts';
 
 const key = (request: { readonly key: Uint8Array }) => [request.key];
-const keys = (request: { readonly keys: Uint8Array[] }) => request.keys;
+const keys = (request: { readonly keys: readonly Uint8Array[] }) => request.keys;
+const primary = (request: { readonly primary: Uint8Array }) => [request.primary];
+const range = ({ startKey, endKey }: WireRange) => [{ start: startKey, end: endKey }];
+const inRange = (request: { readonly range: KeyRange }) => [request.range];
+const scanned = ({ startKey, endKey, reverse }: WireRange & { readonly reverse: boolean }) => [
+  scanRange(startKey, endKey, reverse),
+];
+const watched = (request: { readonly range?: WireRange | undefined }) => [rangeOf(request.range)];
+const allKeys = () => [FULL_RANGE];
+const noKeys = () => [];
+/** `txn/user-txn.ts` limits such a request to the keys of its user. */
+const region = () => ['region'] as const;
+const keysOrRegion = (request: { readonly keys: readonly Uint8Array[] }) =>
+  request.keys.length > 0 ? request.keys : region();
 
 const notWritten = withText({ written: false, revision: '0', previous: [] });
 
@@ -41,10 +65,11 @@ const refuses =
 const OTHER = { metric: 'other', isUnaddressed: true } as const;
 
 /** A client hands the reason to its caller. Silence or a gRPC status would make it retry for a minute. */
-const unsupported = (reason: string) => ({ ...OTHER, role: 'admin', failed: textOnly, run: refuses(reason) }) as const;
+const unsupported = (reason: string) =>
+  ({ ...OTHER, role: 'admin', keys: noKeys, failed: textOnly, run: refuses(reason) }) as const;
 
 /** The call succeeds with an empty reply. */
-const IGNORED = { ...OTHER, failed: abortOnly, run: refuses('') };
+const IGNORED = { ...OTHER, keys: noKeys, failed: abortOnly, run: refuses('') };
 const PIPELINED = {
   ...unsupported('braid does not support pipelined transactions: use an ordinary transaction'),
   role: 'write',
@@ -55,25 +80,38 @@ const DEBUGGING = unsupported("braid does not support TiKV's MVCC debugging call
 
 /** The requests inside `BraidTxn`. */
 const SDK_TXN: SdkTxnTable = {
-  get: { role: 'read', metric: 'txn_get' },
-  scan: { role: 'read', metric: 'txn_scan' },
-  validate: { role: 'read', metric: 'txn_validate' },
-  'scan-locks': { role: 'read', metric: 'txn_other' },
-  'resolved-ts': { role: 'read', metric: 'txn_other' },
-  // A snapshot only reads, but it needs its regions to be versioned.
-  versioning: { role: 'read', metric: 'txn_other' },
-  prewrite: { role: 'write', metric: 'txn_prewrite' },
-  'pessimistic-lock': { role: 'write', metric: 'txn_lock' },
-  'pessimistic-rollback': { role: 'write', metric: 'txn_rollback' },
-  commit: { role: 'write', metric: 'txn_commit' },
-  rollback: { role: 'write', metric: 'txn_rollback' },
-  resolve: { role: 'write', metric: 'txn_resolve' },
-  'resolve-region': { role: 'write', metric: 'txn_resolve' },
-  'check-status': { role: 'write', metric: 'txn_resolve' },
-  'check-secondaries': { role: 'write', metric: 'txn_resolve' },
-  cleanup: { role: 'write', metric: 'txn_resolve' },
-  heartbeat: { role: 'write', metric: 'txn_other' },
-  collect: { role: 'admin', metric: 'txn_other' },
+  get: { role: 'read', keys: keys, metric: 'txn_get' },
+  scan: { role: 'read', keys: inRange, metric: 'txn_scan' },
+  validate: { role: 'read', keys: (request) => [...request.keys, ...request.ranges], metric: 'txn_validate' },
+  'scan-locks': { role: 'read', keys: inRange, metric: 'txn_other' },
+  'resolved-ts': { role: 'read', keys: inRange, metric: 'txn_other' },
+  // A snapshot only reads, but it needs its regions to be versioned. `txn/user-txn.ts` skips those in which a user has no keys.
+  versioning: { role: 'read', keys: noKeys, metric: 'txn_other' },
+  prewrite: {
+    role: 'write',
+    keys: (request) => [
+      ...request.mutations.flatMap(key),
+      request.primary,
+      ...request.secondaries,
+      ...request.reads.map((read) => ({ read })),
+    ],
+    metric: 'txn_prewrite',
+  },
+  'pessimistic-lock': {
+    role: 'write',
+    keys: (request) => [...request.keys, ...request.absentKeys, request.primary],
+    metric: 'txn_lock',
+  },
+  'pessimistic-rollback': { role: 'write', keys: keysOrRegion, metric: 'txn_rollback' },
+  commit: { role: 'write', keys: keys, metric: 'txn_commit' },
+  rollback: { role: 'write', keys: keys, metric: 'txn_rollback' },
+  resolve: { role: 'write', keys: keys, metric: 'txn_resolve' },
+  'resolve-region': { role: 'write', keys: region, metric: 'txn_resolve' },
+  'check-status': { role: 'write', keys: primary, metric: 'txn_resolve' },
+  'check-secondaries': { role: 'write', keys: keys, metric: 'txn_resolve' },
+  cleanup: { role: 'write', keys: primary, metric: 'txn_resolve' },
+  heartbeat: { role: 'write', keys: primary, metric: 'txn_other' },
+  collect: { role: 'admin', keys: allKeys, metric: 'txn_other' },
 };
 
 export const CALLS: { readonly [Name in CallName]: Call<Name> } = {
@@ -81,6 +119,7 @@ export const CALLS: { readonly [Name in CallName]: Call<Name> } = {
   RawGet: {
     method: m.rawGet,
     role: 'read',
+    keys: key,
     metric: 'raw_get',
     route: readsKeys(key),
     failed: withText({ value: EMPTY_BYTES, notFound: false }),
@@ -89,6 +128,7 @@ export const CALLS: { readonly [Name in CallName]: Call<Name> } = {
   RawGetKeyTTL: {
     method: m.rawGetKeyTTL,
     role: 'read',
+    keys: key,
     metric: 'raw_get_key_ttl',
     route: readsKeys(key),
     failed: withText({ ttl: 0, notFound: false }),
@@ -97,6 +137,7 @@ export const CALLS: { readonly [Name in CallName]: Call<Name> } = {
   RawBatchGet: {
     method: m.rawBatchGet,
     role: 'read',
+    keys: keys,
     metric: 'raw_batch_get',
     route: readsKeys(keys),
     failed: withErrorPair,
@@ -105,6 +146,7 @@ export const CALLS: { readonly [Name in CallName]: Call<Name> } = {
   RawScan: {
     method: m.rawScan,
     role: 'read',
+    keys: scanned,
     metric: 'raw_scan',
     route: scansRange(),
     failed: withErrorPair,
@@ -113,6 +155,7 @@ export const CALLS: { readonly [Name in CallName]: Call<Name> } = {
   RawBatchScan: {
     method: m.rawBatchScan,
     role: 'read',
+    keys: ({ ranges, reverse }) => endedRanges(ranges).flatMap((one) => scanned({ ...one, reverse })),
     metric: 'raw_batch_scan',
     route: scansRanges,
     failed: withErrorPair,
@@ -121,15 +164,25 @@ export const CALLS: { readonly [Name in CallName]: Call<Name> } = {
   RawChecksum: {
     method: m.rawChecksum,
     role: 'read',
+    keys: ({ ranges }) => ranges.flatMap(range),
     metric: 'raw_checksum',
     route: sumsRanges,
-    failed: withText({ checksum: '0', totalKvs: 0, totalBytes: 0 }),
+    failed: failedChecksum,
     run: checksum,
   },
-  RawPut: { method: m.rawPut, role: 'write', metric: 'raw_put', route: writesKeys(key), failed: textOnly, run: put },
+  RawPut: {
+    method: m.rawPut,
+    role: 'write',
+    keys: key,
+    metric: 'raw_put',
+    route: writesKeys(key),
+    failed: textOnly,
+    run: put,
+  },
   RawBatchPut: {
     method: m.rawBatchPut,
     role: 'write',
+    keys: ({ pairs }) => pairs.flatMap(key),
     metric: 'raw_batch_put',
     route: writesKeys(({ pairs }) => pairs.flatMap(key)),
     failed: textOnly,
@@ -138,6 +191,7 @@ export const CALLS: { readonly [Name in CallName]: Call<Name> } = {
   RawDelete: {
     method: m.rawDelete,
     role: 'write',
+    keys: key,
     metric: 'raw_delete',
     route: writesKeys(key),
     failed: textOnly,
@@ -146,6 +200,7 @@ export const CALLS: { readonly [Name in CallName]: Call<Name> } = {
   RawBatchDelete: {
     method: m.rawBatchDelete,
     role: 'write',
+    keys: keys,
     metric: 'raw_batch_delete',
     route: writesKeys(keys),
     failed: textOnly,
@@ -154,6 +209,7 @@ export const CALLS: { readonly [Name in CallName]: Call<Name> } = {
   RawDeleteRange: {
     method: m.rawDeleteRange,
     role: 'write',
+    keys: range,
     metric: 'raw_delete_range',
     route: writesRange(),
     failed: textOnly,
@@ -162,6 +218,7 @@ export const CALLS: { readonly [Name in CallName]: Call<Name> } = {
   RawCompareAndSwap: {
     method: m.rawCompareAndSwap,
     role: 'write',
+    keys: key,
     metric: 'raw_compare_and_swap',
     route: writesKeys(key),
     failed: withText({ succeed: false, previousNotExist: false, previousValue: EMPTY_BYTES }),
@@ -170,18 +227,34 @@ export const CALLS: { readonly [Name in CallName]: Call<Name> } = {
   SplitRegion: {
     method: m.splitRegion,
     role: 'admin',
+    keys: allKeys,
     metric: 'split_region',
     failed: (regionError, error) => ({ regionError, regions: [], errors: abortsOf(error) }),
     run: splitRegion,
   },
-  UnsafeDestroyRange: { method: m.unsafeDestroyRange, role: 'write', ...OTHER, failed: textOnly, run: destroyRange },
-  GetHealthFeedback: { method: m.getHealthFeedback, role: 'read', ...OTHER, failed: () => ({}), run: tellHealth },
-  Empty: { role: 'read', ...OTHER, failed: () => ({ testId: 0 }), run: echo },
+  UnsafeDestroyRange: {
+    method: m.unsafeDestroyRange,
+    role: 'write',
+    keys: range,
+    ...OTHER,
+    failed: textOnly,
+    run: destroyRange,
+  },
+  GetHealthFeedback: {
+    method: m.getHealthFeedback,
+    role: 'read',
+    keys: noKeys,
+    ...OTHER,
+    failed: () => ({}),
+    run: tellHealth,
+  },
+  Empty: { role: 'read', keys: noKeys, ...OTHER, failed: () => ({ testId: 0 }), run: echo },
 
   // TiKV's transactions.
   Get: {
     method: m.kvGet,
     role: 'read',
+    keys: key,
     metric: 'txn_get',
     route: readsKeys(key),
     ...txnCall(reads.get, withKeyError({ value: EMPTY_BYTES, notFound: false, commitTs: '0' })),
@@ -189,6 +262,7 @@ export const CALLS: { readonly [Name in CallName]: Call<Name> } = {
   BatchGet: {
     method: m.kvBatchGet,
     role: 'read',
+    keys: keys,
     metric: 'txn_get',
     route: readsKeys(keys),
     ...txnCall(reads.batchGet, reads.failedPairs),
@@ -196,6 +270,7 @@ export const CALLS: { readonly [Name in CallName]: Call<Name> } = {
   Scan: {
     method: m.kvScan,
     role: 'read',
+    keys: scanned,
     metric: 'txn_scan',
     route: scansRange(),
     ...txnCall(reads.scan, reads.failedPairs),
@@ -203,12 +278,14 @@ export const CALLS: { readonly [Name in CallName]: Call<Name> } = {
   ScanLock: {
     method: m.kvScanLock,
     role: 'read',
+    keys: range,
     metric: 'txn_other',
     ...txnCall(reads.scanLock, withKeyError({ locks: [] })),
   },
   Prewrite: {
     method: m.kvPrewrite,
     role: 'write',
+    keys: ({ mutations, primaryLock, secondaries }) => [...mutations.flatMap(key), primaryLock, ...secondaries],
     metric: 'txn_prewrite',
     route: writesKeys(({ mutations }) => mutations.flatMap(key)),
     ...txnCall(commands.prewrite, (regionError, errors) => ({
@@ -221,6 +298,7 @@ export const CALLS: { readonly [Name in CallName]: Call<Name> } = {
   Commit: {
     method: m.kvCommit,
     role: 'write',
+    keys: keys,
     metric: 'txn_commit',
     route: writesKeys(keys),
     ...txnCall(commands.commit, withKeyError({ commitVersion: '0' })),
@@ -228,6 +306,7 @@ export const CALLS: { readonly [Name in CallName]: Call<Name> } = {
   BatchRollback: {
     method: m.kvBatchRollback,
     role: 'write',
+    keys: keys,
     metric: 'txn_rollback',
     route: writesKeys(keys),
     ...txnCall(commands.rollback, withKeyError({})),
@@ -235,6 +314,7 @@ export const CALLS: { readonly [Name in CallName]: Call<Name> } = {
   Cleanup: {
     method: m.kvCleanup,
     role: 'write',
+    keys: key,
     metric: 'txn_resolve',
     route: writesKeys(key),
     ...txnCall(commands.cleanup, withKeyError({ commitVersion: '0' })),
@@ -242,6 +322,7 @@ export const CALLS: { readonly [Name in CallName]: Call<Name> } = {
   CheckTxnStatus: {
     method: m.kvCheckTxnStatus,
     role: 'write',
+    keys: ({ primaryKey }) => [primaryKey],
     metric: 'txn_resolve',
     route: writesKeys(({ primaryKey }) => [primaryKey]),
     ...txnCall(commands.checkStatus, withKeyError({ lockTtl: '0', commitVersion: '0', action: 0 as const })),
@@ -249,6 +330,7 @@ export const CALLS: { readonly [Name in CallName]: Call<Name> } = {
   CheckSecondaryLocks: {
     method: m.kvCheckSecondaryLocks,
     role: 'write',
+    keys: keys,
     metric: 'txn_resolve',
     route: writesKeys(keys),
     ...txnCall(commands.checkSecondaries, withKeyError({ locks: [], commitTs: '0' })),
@@ -256,6 +338,7 @@ export const CALLS: { readonly [Name in CallName]: Call<Name> } = {
   TxnHeartBeat: {
     method: m.kvTxnHeartBeat,
     role: 'write',
+    keys: ({ primaryLock }) => [primaryLock],
     metric: 'txn_other',
     route: writesKeys(({ primaryLock }) => [primaryLock]),
     ...txnCall(commands.heartbeat, withKeyError({ lockTtl: '0' })),
@@ -263,6 +346,7 @@ export const CALLS: { readonly [Name in CallName]: Call<Name> } = {
   DeleteRange: {
     method: m.kvDeleteRange,
     role: 'write',
+    keys: range,
     metric: 'txn_other',
     route: writesRange(),
     ...txnCall(commands.deleteRange, (regionError, [error]) => textOnly(regionError, error?.abort ?? '')),
@@ -270,6 +354,7 @@ export const CALLS: { readonly [Name in CallName]: Call<Name> } = {
   PessimisticLock: {
     method: m.kvPessimisticLock,
     role: 'write',
+    keys: ({ mutations, primaryLock }) => [...mutations.flatMap(key), primaryLock],
     metric: 'txn_lock',
     route: writesKeys(({ mutations }) => mutations.flatMap(key)),
     ...txnCall(pessimisticLock, failedLock),
@@ -278,12 +363,14 @@ export const CALLS: { readonly [Name in CallName]: Call<Name> } = {
   ResolveLock: {
     method: m.kvResolveLock,
     role: 'write',
+    keys: keysOrRegion,
     metric: 'txn_resolve',
     ...txnCall(commands.resolveLock, withKeyError({})),
   },
   PessimisticRollback: {
     method: m.kVPessimisticRollback,
     role: 'write',
+    keys: keysOrRegion,
     metric: 'txn_rollback',
     ...txnCall(pessimisticRollback, withKeyError({})),
   },
@@ -314,6 +401,7 @@ export const CALLS: { readonly [Name in CallName]: Call<Name> } = {
   BraidGet: {
     method: dataMethods.get,
     role: 'read',
+    keys: keys,
     metric: 'data_get',
     route: readsKeys(keys),
     failed: withText({ entries: [], nowMs: 0 }),
@@ -322,6 +410,7 @@ export const CALLS: { readonly [Name in CallName]: Call<Name> } = {
   BraidWrite: {
     method: dataMethods.write,
     role: 'write',
+    keys: ({ ops }) => ops.map((op) => op.key),
     metric: 'data_write',
     route: writesKeys(({ ops }) => ops.flatMap(key)),
     failed: notWritten,
@@ -330,6 +419,7 @@ export const CALLS: { readonly [Name in CallName]: Call<Name> } = {
   BraidAdjust: {
     method: dataMethods.adjust,
     role: 'write',
+    keys: key,
     metric: 'data_write',
     route: writesKeys(key),
     failed: withText({ unchanged: '', count: 0, revision: '0' }),
@@ -338,21 +428,27 @@ export const CALLS: { readonly [Name in CallName]: Call<Name> } = {
   BraidDeleteRange: {
     method: dataMethods.deleteRange,
     role: 'write',
+    keys: ({ startKey: start, endKey: end, wholeEndKey = end }) => [
+      { start, end: wholeEndKey },
+      { start, end },
+    ],
     metric: 'data_write',
     route: writesRange(),
     failed: notWritten,
     run: data.deleteRange,
   },
-  BraidCount: { role: 'read', metric: 'data_scan', failed: textOnly, run: count },
+  BraidCount: { role: 'read', keys: range, metric: 'data_scan', failed: textOnly, run: count },
   BraidVersions: {
     method: dataMethods.versions,
     role: 'read',
+    keys: noKeys,
     ...OTHER,
     failed: () => ({ versions: [] }),
     run: data.versions,
   },
   BraidLock: {
     role: 'write',
+    keys: key,
     metric: 'data_write',
     failed: withText(NO_LOCK),
     run: serveLock,
@@ -360,6 +456,7 @@ export const CALLS: { readonly [Name in CallName]: Call<Name> } = {
   },
   BraidTxn: {
     role: 'read',
+    keys: noKeys,
     metric: 'txn_other',
     failed: withText({ response: EMPTY_BYTES }),
     run: refuses('the request has no known type'),
@@ -369,6 +466,7 @@ export const CALLS: { readonly [Name in CallName]: Call<Name> } = {
   ChangesCapture: {
     method: changesMethods.capture,
     role: 'read',
+    keys: watched,
     metric: 'changes_capture',
     failed: withText({ ts: '0' }),
     run: capture,
@@ -378,6 +476,7 @@ export const CALLS: { readonly [Name in CallName]: Call<Name> } = {
   ChangesRead: {
     method: changesMethods.read,
     role: 'read',
+    keys: watched,
     metric: 'changes_read',
     failed: withText(NO_PAGE),
     run: ({ changes }, request, call, respond) => changes.read(request, call, respond),
@@ -385,6 +484,7 @@ export const CALLS: { readonly [Name in CallName]: Call<Name> } = {
   ChangesListParts: {
     method: changesMethods.listParts,
     role: 'read',
+    keys: watched,
     metric: 'changes_parts',
     failed: withText({ parts: [], endKey: EMPTY_BYTES, lagMs: 0 }),
     run: partsOf,
@@ -392,6 +492,7 @@ export const CALLS: { readonly [Name in CallName]: Call<Name> } = {
   ChangesCheckUnchanged: {
     method: changesMethods.checkUnchanged,
     role: 'read',
+    keys: watched,
     metric: 'changes_check',
     failed: withText({ isUnchanged: false, endKey: EMPTY_BYTES }),
     run: checkUnchanged,

@@ -25,7 +25,7 @@ import {
 import { coverageOf } from '../../region/changes/recorded-ranges.ts';
 import type { Summaries } from '../../region/changes/summaries.ts';
 import { newBulkLimiter } from './bulk-reads.ts';
-import { busyReply, NO_PAGE, rangeOf, replyOf } from './changes-wire.ts';
+import { busyReply, NO_PAGE, rangeOf, replyOf, withinRange } from './changes-wire.ts';
 import type { CallInfo, Fail, KvOptions, Respond, WireAccess } from './wire-access.ts';
 
 /** The longest time that an answer waits for a change. */
@@ -89,7 +89,7 @@ export class ChangeReads {
     const answer = (reply: ReadReply): void => {
       stopWaiting();
       clock.clearTimer(timer);
-      respond(reply);
+      respond(call.role === 'user' ? withinRange(reply, range) : reply);
     };
     const fail: Fail = (regionError, error) => answer({ ...NO_PAGE, regionError, error });
     const look = (): void =>

@@ -1,6 +1,6 @@
 /** Pages of the history as they travel. */
 import { EMPTY_BYTES } from '../../base/bytes.ts';
-import { FULL_RANGE, type KeyRange } from '../../base/key-range.ts';
+import { FULL_RANGE, type KeyRange, intersectRanges } from '../../base/key-range.ts';
 import type { Change, FoundChange } from '../../codec/change-record.ts';
 import { toWireRegionError } from '../../codec/error-wire.ts';
 import {
@@ -53,6 +53,18 @@ export function replyOf(page: HistoryPage, quietTs: bigint): ReadReply {
     watermarkTs: String(throughTs === undefined ? 0n : (closing?.endTs ?? laterTs(throughTs, quietTs))),
   };
 }
+
+/** The bounds of a deleted range may be keys that the reader has no right to see. */
+export const withinRange = (reply: ReadReply, range: KeyRange): ReadReply => ({
+  ...reply,
+  changes: reply.changes.flatMap((change) => {
+    if (change.type !== Change_Type.DELETE_RANGE) {
+      return change;
+    }
+    const part = intersectRanges({ start: change.key, end: change.endKey }, range);
+    return part === undefined ? [] : { ...change, key: part.start, endKey: part.end };
+  }),
+});
 
 const TYPES: Readonly<Record<Change['type'], Change_Type>> = {
   put: Change_Type.PUT,

@@ -5,9 +5,10 @@ import { MIB } from '../../base/units.ts';
 import type { ScanAt } from '../../codec/txn-request.ts';
 import type { CountedPage } from '../../gen/braid/data/v1/data.ts';
 import type { Handler } from './call.ts';
-import { headerOf, NO_CONTEXT } from './request-context.ts';
+import { NO_CONTEXT } from './request-context.ts';
 import type { ScanView } from './raw/scan-views.ts';
 import { failWith } from './wire-access.ts';
+import { runTxn } from './txn/user-txn.ts';
 
 const PAGE_KEYS = 4096;
 const PAGE_BYTES: number = 2 * MIB;
@@ -37,7 +38,8 @@ async function countNewest(view: ScanView, range: KeyRange | undefined): Promise
   return { ...page, resumeKey: rest?.start ?? EMPTY_BYTES };
 }
 
-export const count: Handler<'BraidCount'> = ({ access, views, txn }, request, call, respond, fail) => {
+export const count: Handler<'BraidCount'> = (store, request, call, respond, fail) => {
+  const { access, views } = store;
   const { context = NO_CONTEXT, ts } = request;
   const range = { start: request.startKey, end: request.endKey };
   const answer = (page: CountedPage | undefined): void => respond({ error: '', page });
@@ -58,7 +60,7 @@ export const count: Handler<'BraidCount'> = ({ access, views, txn }, request, ca
     maxBytes: PAGE_BYTES,
     keysOnly: false,
   };
-  void txn.run(headerOf(context, call.nowMs, call.timeoutMs), scan, { isStrict: true }).then((response) => {
+  void runTxn(store, context, call, scan, { isStrict: true }).then((response) => {
     if (response.type !== 'entries') {
       return response.type === 'refused' ? failWith(response.error, fail) : answer(undefined);
     }

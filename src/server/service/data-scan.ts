@@ -25,6 +25,7 @@ import { newBulkLimiter } from './bulk-reads.ts';
 import { entryOf } from './data-calls.ts';
 import { type Fail, type KvOptions, WireAccess } from './wire-access.ts';
 import type { Region } from '../../meta/region.ts';
+import { keyDenialOf } from '../access/rights.ts';
 
 /** Scans that run at a time; each pins what the engine would otherwise free. */
 export const DATA_SCANS_MAX = 256;
@@ -163,7 +164,12 @@ class DataScan {
   #start(request: ScanRequest): void {
     const { access, kv, call, isBusy } = this.#call;
     const { context, startKey, endKey, openedAtVersion: openedAt } = request;
-    if (access.refuse(context, '', this.#fail)) {
+    const asked: KeyRange = { start: startKey, end: endKey };
+    const denial = keyDenialOf(call.caller, 'read', [asked]);
+    if (denial !== undefined) {
+      call.caller?.noteDenial(denial);
+    }
+    if (access.refuseText(denial, this.#fail) || access.refuse(context, '', this.#fail)) {
       return;
     }
     if (isBusy) {
@@ -171,7 +177,6 @@ class DataScan {
       this.#fail(toWireRegionError({ type: 'server-is-busy', reason, backoffMs: 0 }), '');
       return;
     }
-    const asked: KeyRange = { start: startKey, end: endKey };
     const info = { nowMs: kv.clock.monoMs(), timeoutMs: call.timeoutMs };
     access.read(context, info, { keys: [], openedAt }, this.#fail, (region) => {
       if (this.#isOver) {

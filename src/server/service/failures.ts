@@ -2,9 +2,10 @@
 import { EMPTY_BYTES } from '../../base/bytes.ts';
 import type { LockReply } from '../../gen/braid/data/v1/data.ts';
 import type { Error as WireRegionError } from '../../gen/errorpb.ts';
-import type { Context, KeyError, KvPair } from '../../gen/kvrpcpb.ts';
+import type { Context, KeyError, KvPair, RawChecksumRequest, RawChecksumResponse } from '../../gen/kvrpcpb.ts';
 import { SCAN_REPLY_BYTES_MAX } from './raw/range-reads.ts';
 import { abortsOf } from './txn/key-errors.ts';
+import { isDenial } from '../../rpc/roles.ts';
 
 type RegionFailure = WireRegionError | undefined;
 type Failed<Rest> = Rest & { regionError: RegionFailure };
@@ -48,3 +49,16 @@ export function withErrorPair(
   const raftEntryTooLarge = { regionId: context?.regionId ?? 0, entrySize: SCAN_REPLY_BYTES_MAX };
   return { regionError: regionError ?? { message: error, raftEntryTooLarge }, pairs, kvs: pairs };
 }
+
+/** client-go ignores the text of this reply, and would take a denial for an empty range. */
+export const failedChecksum = (
+  regionError: RegionFailure,
+  error: string,
+  request: RawChecksumRequest,
+): RawChecksumResponse => ({
+  regionError: isDenial(error) ? withErrorPair(regionError, error, request).regionError : regionError,
+  error,
+  checksum: '0',
+  totalKvs: 0,
+  totalBytes: 0,
+});

@@ -3,12 +3,19 @@ import type { ReadManyReply, ReadManyRequest, ReadReply, ReadRequest } from '../
 import { RpcStatus } from '../../env/net.ts';
 import type { TypedStream } from '../../rpc/call.ts';
 import { busyReply } from './changes-wire.ts';
-import type { Respond } from './wire-access.ts';
+import type { Respond, CallInfo } from './wire-access.ts';
 
 /** Reads of one stream that wait. More break it: its client keeps to no limit. */
 const WAITING_MAX = 131_072;
 
-export type ReadPage = (request: ReadRequest, timeoutMs: number | undefined, respond: Respond<ReadReply>) => void;
+type Reader = Pick<CallInfo, 'role' | 'caller'>;
+
+export type ReadPage = (
+  request: ReadRequest,
+  timeoutMs: number | undefined,
+  respond: Respond<ReadReply>,
+  reader: Reader,
+) => void;
 
 export class ReadStreams {
   readonly #read: ReadPage;
@@ -23,7 +30,7 @@ export class ReadStreams {
     this.#read = read;
   }
 
-  serve(stream: TypedStream<ReadManyReply, ReadManyRequest>): void {
+  serve(stream: TypedStream<ReadManyReply, ReadManyRequest>, reader: Reader): void {
     let waiting = 0;
     let isHalfClosed = false;
     const endIfDone = (): void => {
@@ -38,16 +45,21 @@ export class ReadStreams {
       } else if (++waiting > WAITING_MAX) {
         stream.cancel(RpcStatus.RESOURCE_EXHAUSTED, `more than ${WAITING_MAX} reads of this stream are waiting`);
       } else {
-        this.#read(read, timeoutMs === 0 ? undefined : timeoutMs, (page) => {
-          waiting--;
-          const isClogged = stream.bufferedBytes > this.#unreadBytesMax;
-          if (
-            !stream.send({ id, page: isClogged ? busyReply('the client has not read the earlier pages yet') : page })
-          ) {
-            stream.pause();
-          }
-          endIfDone();
-        });
+        this.#read(
+          read,
+          timeoutMs === 0 ? undefined : timeoutMs,
+          (page) => {
+            waiting--;
+            const isClogged = stream.bufferedBytes > this.#unreadBytesMax;
+            if (
+              !stream.send({ id, page: isClogged ? busyReply('the client has not read the earlier pages yet') : page })
+            ) {
+              stream.pause();
+            }
+            endIfDone();
+          },
+          reader,
+        );
       }
     };
     stream.onDrain = () => stream.resume();

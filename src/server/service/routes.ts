@@ -78,7 +78,7 @@ const largerStart = (start: Uint8Array, limit: Uint8Array): Uint8Array =>
   compareBytes(start, limit) >= 0 ? start : limit;
 
 /** A reverse scan names its upper bound first. */
-const scanRange = (startKey: Uint8Array, endKey: Uint8Array, reverse: boolean): KeyRange =>
+export const scanRange = (startKey: Uint8Array, endKey: Uint8Array, reverse: boolean): KeyRange =>
   reverse ? { start: endKey, end: startKey } : { start: startKey, end: endKey };
 
 const cutScan = (endKey: Uint8Array, reverse: boolean, within: KeyRange): Uint8Array =>

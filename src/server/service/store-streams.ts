@@ -16,8 +16,8 @@ export class StoreStreams {
     this.#options = options;
     this.#scans = new DataScans(options);
     this.#reads = new ReadStreams(
-      (request, timeoutMs, respond) =>
-        calls.run('ChangesRead', request, { nowMs: options.clock.monoMs(), timeoutMs }, respond),
+      (request, timeoutMs, respond, { role, caller }) =>
+        calls.run('ChangesRead', request, { nowMs: options.clock.monoMs(), timeoutMs, role, caller }, respond),
       unreadBytesMax,
     );
   }
@@ -28,7 +28,7 @@ export class StoreStreams {
 
   addTo(builder: ServiceBuilder): void {
     const { clock, metrics } = this.#options;
-    builder.stream(changesMethods.readMany, (stream) => this.#reads.serve(stream));
+    builder.stream(changesMethods.readMany, (stream, call) => this.#reads.serve(stream, call));
     builder.stream(dataMethods.scan, (stream, call) => {
       const startMs = clock.monoMs();
       this.#scans.serve(stream, call, (isFailed) => metrics.done('data_scan', clock.monoMs() - startMs, isFailed));

@@ -25,7 +25,7 @@ import type { ClusterView } from '../../region/cluster-view.ts';
 import { keepsOldValues, refusedCopy } from '../../region/maintenance/room.ts';
 import type { RequestHeader, WriteOutcome } from '../../region/messages.ts';
 import { headerOf, NO_CONTEXT, refuseContext, refuseMode, type StoreIdentity } from './request-context.ts';
-import type { CallerRole } from '../../env/net.ts';
+import type { CallerRole, Caller } from '../../env/net.ts';
 import { STAMPED_LEVEL } from '../../meta/feature-level.ts';
 import { keyProblem, ttlProblem } from '../../region/log/limits.ts';
 
@@ -48,6 +48,7 @@ export interface CallInfo {
   readonly isForwarded?: boolean;
   /** The role of the caller's certificate. Without one, every call is allowed. */
   readonly role?: CallerRole | undefined;
+  readonly caller?: Caller | undefined;
 }
 
 export type Respond<T> = (response: T) => void;

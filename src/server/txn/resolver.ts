@@ -3,7 +3,7 @@
  * same one, and if its lock has expired, the transaction is rolled back there first. An async commit has no deciding key. It is
  * committed if all of its keys are locked.
  */
-import { compareBytes, equalBytes } from '../../base/bytes.ts';
+import { compareBytes, toLatin1 } from '../../base/bytes.ts';
 import type { CallLimits } from '../../client/core/call.ts';
 import { ClientCore } from '../../client/core/client-core.ts';
 import { briefOf } from '../../client/core/errors.ts';
@@ -48,15 +48,15 @@ export class Resolver implements LockResolver {
   async resolve(locks: readonly LockInfo[], isForced: boolean): Promise<boolean> {
     const limits = limitsOf(this.#core, ATTEMPT_TIMEOUT_MS);
     const prewritten = locks.filter(({ type }) => type !== 'pessimistic');
-    let pessimistic = locks.filter(({ type }) => type === 'pessimistic');
+    const pessimistic = locks.filter(({ type }) => type === 'pessimistic');
     try {
       const currentTs = isForced ? LATEST_TS : await this.#presentFor(locks[0] as LockInfo, limits);
-      let areGone = prewritten.length === 0 || (await this.#finish(prewritten, currentTs, limits));
-      while (pessimistic.length > 0) {
-        const { primary } = pessimistic[0] as LockInfo;
-        const namesIt = (lock: LockInfo): boolean => equalBytes(lock.primary, primary);
-        areGone = (await this.#unlock(pessimistic.filter(namesIt), currentTs, limits)) && areGone;
-        pessimistic = pessimistic.filter((lock) => !namesIt(lock));
+      let areGone = true;
+      for (const group of byPrimary(prewritten)) {
+        areGone = (await this.#finish(group, currentTs, limits)) && areGone;
+      }
+      for (const group of byPrimary(pessimistic)) {
+        areGone = (await this.#unlock(group, currentTs, limits)) && areGone;
       }
       return areGone;
     } catch (cause) {
@@ -151,6 +151,17 @@ export class Resolver implements LockResolver {
     }
     return { commitTs: locks.map(({ minCommitTs }) => minCommitTs).reduce(laterTs, primary.minCommitTs), keys };
   }
+}
+
+/** A client can choose the start timestamp of another user's transaction, so a primary decides only the locks that name it. */
+function byPrimary(locks: readonly LockInfo[]): Iterable<readonly LockInfo[]> {
+  const groups = new Map<string, LockInfo[]>();
+  for (const lock of locks) {
+    const group = groups.get(toLatin1(lock.primary)) ?? [];
+    group.push(lock);
+    groups.set(toLatin1(lock.primary), group);
+  }
+  return groups.values();
 }
 
 const sortedOnce = (keys: readonly Uint8Array[]): Uint8Array[] =>

@@ -15,6 +15,7 @@ import { buildTeller, Teller } from '../../../jepsen-lite/tikv-clients/teller.ts
 import { fromUtf8 } from '../../../src/base/bytes.ts';
 import { all, type Braid, prefix } from '../../../src/index.ts';
 import { TemporaryDirectory, TestCluster } from '../cluster.ts';
+import { startUserCluster } from '../user-cluster.ts';
 
 /** client-go fails all reads after 100 s unless it can read the safe point, so the run is much longer than that. */
 const TRANSFER_MS = 190_000;
@@ -187,3 +188,26 @@ describe.skipIf(!hasGo()).concurrent("TiKV's transactional clients", () => {
     expect(await db.scan(prefix('usertable:')).toArray()).toHaveLength(YCSB_ROWS);
   });
 });
+
+// The program needs Go.
+test.skipIf(!hasGo())(
+  'client-go works within the prefix of its user, and is refused outside it',
+  { timeout: LIMIT_MS },
+  async ({ expect }) => {
+    await using users = await startUserCluster({ stores: 1 });
+    const { ca, cert, key } = users.filesOf('shop');
+    for (const name of NAMES) {
+      const program = await buildWithClientGo(users.cluster.directory.join(name), name, [
+        new URL('rights.go', import.meta.url),
+      ]);
+      const { stdout } = await run(program, [users.cluster.pdAddress, users.txnPd, ca, cert, key, 'till/', 'shop/'], {
+        timeout: 60_000,
+      });
+      expect(stdout.match(/^result shop.*/gm)).toEqual(Array(11).fill(expect.stringMatching(/ <nil>$/)));
+      expect(stdout.match(/^result till.*/gm)).toEqual(
+        Array(11).fill(expect.stringContaining('the user shop has no right to')),
+      );
+    }
+    expect(fromUtf8((await users.root.get('shop/z')) ?? new Uint8Array())).toBe('shop/z');
+  },
+);

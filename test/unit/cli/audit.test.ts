@@ -235,7 +235,7 @@ describe('every command of ctl that changes something', () => {
   const READS =
     /^(status|check|completion|diff|get|describe|export|heat|events|maintenance log|maintenance status|txn (locks|waiters|safe-points)|context .*|explain .*|.* (list|show|get|locate|siblings|top|holes|history))$/;
   /** What they change has no version, or the document says which one it was made for. */
-  const UNVERSIONED = ['apply', 'move', 'operator cancel', 'txn release'];
+  const UNVERSIONED = ['apply', 'move', 'operator cancel', 'txn release', 'user add'];
   const changing = leaves(ctl, '').filter(([path]) => !READS.test(path));
 
   test('is found', () => {

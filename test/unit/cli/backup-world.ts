@@ -50,6 +50,7 @@ export class World {
   run(args: readonly string[], options?: RunOptions): Promise<RunOutcome> {
     const { clusterId, featureLevel } = this;
     const admin = {
+      clusterId,
       withActor: () => admin,
       status: () =>
         Promise.resolve({ clusterId, processes: featureLevel === undefined ? undefined : { featureLevel } }),

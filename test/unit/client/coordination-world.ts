@@ -5,7 +5,7 @@ import type { LimitsOf } from '../../../src/client/coordination/election.ts';
 import { AWAIT_TURN, CHANGE_CLAIMS, type LockArgs } from '../../../src/client/coordination/lock-calls.ts';
 import type { CallLimits } from '../../../src/client/core/call.ts';
 import type { ClientCore } from '../../../src/client/core/client-core.ts';
-import { DATA_GET, DATA_WRITE } from '../../../src/client/kv/data-calls.ts';
+import { DATA_GET, DATA_WRITE, GET_TIME } from '../../../src/client/kv/data-calls.ts';
 import type { DataWrite } from '../../../src/client/kv/records.ts';
 import { limitsOf } from '../../../src/client/txn/calls.ts';
 import { sleep } from '../../../src/env/clock.ts';
@@ -18,6 +18,7 @@ const STEPS = new Map<unknown, Step>([
   [CHANGE_CLAIMS, 'change'],
   [AWAIT_TURN, 'wait'],
   [DATA_GET, 'get'],
+  [GET_TIME, 'get'],
   [DATA_WRITE, 'write'],
 ]);
 

@@ -69,7 +69,7 @@ export function fakeDataService(options: FakeDataOptions): ServiceTable {
   return (
     new ServiceBuilder()
       .unary(dataMethods.get, async ({ context, keys }) => {
-        const what = judge('DataGet', context, keys[0] as Uint8Array);
+        const what = judge('DataGet', context, keys[0] ?? rangeOf(context?.regionId ?? 0).start);
         if (what !== 'serve') {
           return { entries: [], nowMs: 0, error: '', ...(await refusal(what)) };
         }

@@ -19,7 +19,7 @@ function asked(...ids: number[]) {
     16 * 2 ** 20,
   );
   const stream = new FakeStream((bytes) => reply.decode(bytes));
-  streams.serve(new TypedStream(stream, { in: request, out: reply, path }));
+  streams.serve(new TypedStream(stream, { in: request, out: reply, path }), {});
   for (const id of ids) {
     stream.onMessage(request.encode({ id, read: READ, timeoutMs: 0 }));
   }

@@ -78,8 +78,8 @@ export const COMMAND_CODES: readonly CodeEntry[] = entriesOf('command', 'not mad
   ],
   [
     'PermissionDenied',
-    'The role of the certificate does not allow this request. The message names the required role.',
-    'Use another certificate: braid cert create NAME --role ROLE.',
+    'The role of the certificate, or the rights of its user, do not allow this request. The message names what is missing.',
+    'Use another certificate: braid cert create NAME --role ROLE. Or extend the rights: braid ctl user grant.',
   ],
   [
     'Tls',

@@ -2,7 +2,7 @@
 import type { Socket } from 'node:net';
 import { type CallerRole, RpcStatus, type StreamHandler } from '../../../env/net.ts';
 import type { ResolvedGrpcNetOptions } from '../options.ts';
-import { FIRST_BYTES_TIMEOUT_MS, peerOf } from '../port.ts';
+import { FIRST_BYTES_TIMEOUT_MS, peerOf, type CallerSocket } from '../port.ts';
 import { DirectStream } from './direct-stream.ts';
 import { Kind } from './frames.ts';
 
@@ -42,7 +42,7 @@ function acknowledgeUploads(socket: Socket, stream: DirectStream, intervalMs: nu
  * @param isOverLimit the port has too many connections; a refused client then uses the gRPC connection that it has
  */
 export function serveDirect(
-  socket: Socket,
+  socket: CallerSocket,
   role: CallerRole,
   handlerOf: (method: string) => StreamHandler | undefined,
   options: ResolvedGrpcNetOptions,
@@ -63,7 +63,13 @@ export function serveDirect(
     if (opening === undefined || handler === undefined) {
       stream.cancel(RpcStatus.UNIMPLEMENTED, 'this port serves no such stream');
     } else {
-      handler(stream, { role, peer: peerOf(socket), metadata: opening.metadata, timeoutMs: undefined });
+      handler(stream, {
+        role,
+        caller: socket.caller,
+        peer: peerOf(socket),
+        metadata: opening.metadata,
+        timeoutMs: undefined,
+      });
     }
   };
 }

@@ -12,7 +12,7 @@ import type {
 import type { ServiceBuilder } from '../../../rpc/service-builder.ts';
 import { pdMethods } from '../../../rpc/services/pd.ts';
 import type { ServiceContext } from '../context.ts';
-import { storedName, updateService } from '../service-safe-points.ts';
+import { storedName, updateService, isVisible } from '../service-safe-points.ts';
 
 const NO_KEYSPACE = 0xffff_ffff;
 
@@ -52,7 +52,12 @@ export function addGcStateCalls(builder: ServiceBuilder, context: ServiceContext
       const keyspaceScope = { keyspaceId: NO_KEYSPACE };
       return {
         header: context.header(),
-        gcState: { keyspaceScope, txnSafePoint: point, gcSafePoint: point, gcBarriers: barriers() },
+        gcState: {
+          keyspaceScope,
+          txnSafePoint: point,
+          gcSafePoint: point,
+          gcBarriers: barriers().filter(({ barrierId }) => isVisible(barrierId, call)),
+        },
       };
     })
     .unary(pdMethods.advanceTxnSafePoint, advance)

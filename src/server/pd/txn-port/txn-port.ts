@@ -8,7 +8,7 @@
  */
 import { AppError } from '../../../base/app-error.ts';
 import type { Env } from '../../../env/env.ts';
-import { type Listener, RpcError, RpcStatus, type ServiceTable } from '../../../env/net.ts';
+import { type Listener, RpcError, RpcStatus, type ServiceTable, type Gate } from '../../../env/net.ts';
 import type { PdMember } from '../../../pd/pd-member.ts';
 import type { PdNode } from '../../../pd/pd-node.ts';
 import type { Member } from '../../../pd/replication/membership.ts';
@@ -47,6 +47,7 @@ export interface TxnPortOptions {
   readonly view: () => MembersView;
   /** Why this member does not serve. */
   readonly refusal: () => Error;
+  readonly gate?: Gate;
   readonly pages: NonNullable<ServiceTable['pages']>;
 }
 
@@ -114,7 +115,7 @@ export class TxnPort {
   }
 
   async #listen(address: string, { advertiseAddress }: TxnPortConfig): Promise<void> {
-    const { env, config, pages, mainAddress, view, member } = this.#options;
+    const { env, config, pages, gate, mainAddress, view, member } = this.#options;
     const table = withTsoProxy(this.#front.table(this.#alwaysServed()), env.net, () => {
       const { leader } = view();
       return leader?.id === member()?.id ? undefined : leader?.address;
@@ -122,7 +123,7 @@ export class TxnPort {
     this.#health.announce(table);
     this.#health.isServing = true;
     try {
-      this.#listener = await env.net.listen(address, { ...table, pages });
+      this.#listener = await env.net.listen(address, { ...table, pages, gate });
     } catch (cause) {
       throw new AppError(
         'Listen',

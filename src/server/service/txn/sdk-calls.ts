@@ -13,14 +13,22 @@ import { encodeTxnResponse, entryBytesOf } from '../../../codec/txn-wire/respons
 import type { Reply } from '../../../gen/braid/txn/v1/txn.ts';
 import type { RegionRefusal } from '../../../kv/txn/txn-backend.ts';
 import type { Role } from '../../../rpc/roles.ts';
-import { headerOf, NO_CONTEXT } from '../request-context.ts';
+import { NO_CONTEXT } from '../request-context.ts';
 import type { RequestType } from '../request-metrics.ts';
 import type { Handler, Variant } from '../call.ts';
+import { runTxn } from './user-txn.ts';
+import type { Target } from '../../access/rights.ts';
 
 /** A get whose values exceed this is refused as too large, and the client asks for fewer keys. */
 const REPLY_BYTES_MAX: number = 64 * MIB;
 
-export type SdkTxnTable = Readonly<Record<TxnRequest['type'], { readonly role: Role; readonly metric: RequestType }>>;
+interface Row<Request> {
+  readonly role: Role;
+  readonly keys: (request: Request) => readonly Target[];
+  readonly metric: RequestType;
+}
+
+export type SdkTxnTable = { readonly [Request in TxnRequest as Request['type']]: Row<Request> };
 
 /** Decodes a request, and returns the columns for its type. */
 export function sdkTxnVariant(table: SdkTxnTable, bytes: Uint8Array): Variant<'BraidTxn'> {
@@ -34,14 +42,15 @@ export function sdkTxnVariant(table: SdkTxnTable, bytes: Uint8Array): Variant<'B
     return { run: (_store, _request, _call, _respond, fail) => fail(undefined, cause.message) };
   }
   const { request, options } = decoded;
-  const { role, metric } = table[request.type];
-  const run: Handler<'BraidTxn'> = ({ access, txn }, { context = NO_CONTEXT }, call, respond, fail) => {
-    if (!access.refuseText(problemOf(request), fail)) {
-      const header = headerOf(context, call.nowMs, call.timeoutMs);
-      void txn.run(header, request, options).then((response) => respond(replyOf(response, context.regionId)));
+  const { role, keys, metric } = table[request.type] as Row<TxnRequest>;
+  const run: Handler<'BraidTxn'> = (store, { context = NO_CONTEXT }, call, respond, fail) => {
+    if (!store.access.refuseText(problemOf(request), fail)) {
+      void runTxn(store, context, call, request, options).then((response) =>
+        respond(replyOf(response, context.regionId)),
+      );
     }
   };
-  return { role, metric, run, title: `a transaction's ${request.type}` };
+  return { role, keys: () => keys(request), metric, run, title: `a transaction's ${request.type}` };
 }
 
 const refused = (error: RegionError): Reply => ({

@@ -8,6 +8,7 @@ import type { RegionRefusal } from '../../../kv/txn/txn-backend.ts';
 import type { Call, CallName, Replies, Requests } from '../call.ts';
 import { headerOf, NO_CONTEXT } from '../request-context.ts';
 import { abortsOf, toWireKeyError } from './key-errors.ts';
+import { runTxn } from './user-txn.ts';
 
 /**
  * client-go reads the safe point every ten seconds, and compares a scan with it before it looks at the reply. A refusal that arrives
@@ -48,34 +49,37 @@ export const txnCall = <Name extends CallName>(
   failed: (regionError, error, wire) =>
     failed(regionError && encodeErrorBoundaries(regionError), abortsOf(error), wire),
   isWithheld: isUndetermined,
-  run: ({ access, txn, clock }, wire, call, respond, fail) =>
+  run: (store, wire, call, respond, fail) =>
     handler(wire, {
-      access,
+      access: store.access,
       call,
       respond,
       fail,
       refuse: (reason) => fail(undefined, reason),
       ask: (request, replyOf, options) => {
-        const header = headerOf(wire.context ?? NO_CONTEXT, call.nowMs, call.timeoutMs);
-        void txn.run(header, request, options).then((response: TxnResponse | RegionRefusal) => {
-          if (response.type === 'failed') {
-            const errors = response.errors.map((error) => toWireKeyError(error, request));
-            const answer = (): void => respond(failed(undefined, errors, wire));
-            if (
-              request.type === 'scan' &&
-              response.errors.some((error) => error.type === 'abort' && error.code === 'too-old')
-            ) {
-              const leftMs = header.deadlineMonoMs - clock.monoMs();
-              clock.setTimer(Math.max(0, Math.min(TOO_OLD_SCAN_DELAY_MS, 0.75 * leftMs)), answer, 'too-old-scan');
+        const { clock } = store;
+        const { context = NO_CONTEXT } = wire;
+        void runTxn(store, context, call, request, { ...options, resolvesLocks: true }).then(
+          (response: TxnResponse | RegionRefusal) => {
+            if (response.type === 'failed') {
+              const errors = response.errors.map((error) => toWireKeyError(error, request));
+              const answer = (): void => respond(failed(undefined, errors, wire));
+              if (
+                request.type === 'scan' &&
+                response.errors.some((error) => error.type === 'abort' && error.code === 'too-old')
+              ) {
+                const leftMs = headerOf(context, call.nowMs, call.timeoutMs).deadlineMonoMs - clock.monoMs();
+                clock.setTimer(Math.max(0, Math.min(TOO_OLD_SCAN_DELAY_MS, 0.75 * leftMs)), answer, 'too-old-scan');
+              } else {
+                answer();
+              }
+            } else if (response.type === 'refused') {
+              failWith(response.error, fail);
             } else {
-              answer();
+              respond(replyOf(response as Parameters<typeof replyOf>[0]));
             }
-          } else if (response.type === 'refused') {
-            failWith(response.error, fail);
-          } else {
-            respond(replyOf(response as Parameters<typeof replyOf>[0]));
-          }
-        });
+          },
+        );
       },
     }),
 });

@@ -83,6 +83,8 @@ export interface DeleteRangeRequest {
   endKey: Uint8Array;
   /** If not 0, the store may delete only the first part of the range, which has about this many keys. Stores before 0.7.0 ignore it. */
   keysMax: number;
+  /** The end of the range of which this is one region's part. A user needs the right to all of it, so that a refusal deletes nothing. */
+  wholeEndKey?: Uint8Array | undefined;
 }
 
 export interface Condition {
@@ -771,7 +773,13 @@ export const WriteOp: MessageFns<WriteOp> = {
 };
 
 function createBaseDeleteRangeRequest(): DeleteRangeRequest {
-  return { context: undefined, startKey: new Uint8Array(0), endKey: new Uint8Array(0), keysMax: 0 };
+  return {
+    context: undefined,
+    startKey: new Uint8Array(0),
+    endKey: new Uint8Array(0),
+    keysMax: 0,
+    wholeEndKey: undefined,
+  };
 }
 
 export const DeleteRangeRequest: MessageFns<DeleteRangeRequest> = {
@@ -787,6 +795,9 @@ export const DeleteRangeRequest: MessageFns<DeleteRangeRequest> = {
     }
     if (message.keysMax !== 0) {
       writer.uint32(32).uint32(message.keysMax);
+    }
+    if (message.wholeEndKey !== undefined) {
+      writer.uint32(42).bytes(message.wholeEndKey);
     }
     return writer;
   },
@@ -834,6 +845,14 @@ export const DeleteRangeRequest: MessageFns<DeleteRangeRequest> = {
             }
 
             message.keysMax = reader.uint32();
+            continue;
+          }
+          case 5: {
+            if (tag !== 42) {
+              break;
+            }
+
+            message.wholeEndKey = reader.bytes();
             continue;
           }
         }

@@ -15,6 +15,7 @@ import {
   StoreHeartbeatResponse,
   TransferLeader,
 } from "../../../pdpb.ts";
+import { AccessEntries, AccessEntry, Denial } from "../../access/v1/access.ts";
 import { Timeline } from "../../txn/v1/timeline.ts";
 
 export const protobufPackage = "braid.placement.v1";
@@ -375,6 +376,26 @@ export interface StepRefusal {
   lasting: boolean;
   /** The region's epoch when the store refused. */
   epoch?: RegionEpoch | undefined;
+}
+
+export interface AccessReport {
+  header?: RequestHeader | undefined;
+  storeId: number;
+  /** Identifies the table that the store enforces. */
+  digest: string;
+  /** That table is also on its disk. */
+  isSaved: boolean;
+  /** Entries that PD has lost in a recovery. */
+  lost: AccessEntry[];
+  denials: Denial[];
+}
+
+export interface AccessReportReply {
+  header?:
+    | ResponseHeader
+    | undefined;
+  /** Absent if the store has the same table. */
+  table?: AccessEntries | undefined;
 }
 
 function createBaseRegionReport(): RegionReport {
@@ -2958,6 +2979,164 @@ export const StepRefusal: MessageFns<StepRefusal> = {
   },
 };
 
+function createBaseAccessReport(): AccessReport {
+  return { header: undefined, storeId: 0, digest: "", isSaved: false, lost: [], denials: [] };
+}
+
+export const AccessReport: MessageFns<AccessReport> = {
+  encode(message: AccessReport, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.header !== undefined) {
+      RequestHeader.encode(message.header, writer.uint32(10).fork()).join();
+    }
+    if (message.storeId !== 0) {
+      writer.uint32(16).uint64(message.storeId);
+    }
+    if (message.digest !== "") {
+      writer.uint32(26).string(message.digest);
+    }
+    if (message.isSaved !== false) {
+      writer.uint32(32).bool(message.isSaved);
+    }
+    for (const v of message.lost) {
+      AccessEntry.encode(v!, writer.uint32(42).fork()).join();
+    }
+    for (const v of message.denials) {
+      Denial.encode(v!, writer.uint32(50).fork()).join();
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): AccessReport {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseAccessReport();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.header = RequestHeader.decode(reader, reader.uint32());
+            continue;
+          }
+          case 2: {
+            if (tag !== 16) {
+              break;
+            }
+
+            message.storeId = longToNumber(reader.uint64());
+            continue;
+          }
+          case 3: {
+            if (tag !== 26) {
+              break;
+            }
+
+            message.digest = reader.string();
+            continue;
+          }
+          case 4: {
+            if (tag !== 32) {
+              break;
+            }
+
+            message.isSaved = reader.bool();
+            continue;
+          }
+          case 5: {
+            if (tag !== 42) {
+              break;
+            }
+
+            message.lost.push(AccessEntry.decode(reader, reader.uint32()));
+            continue;
+          }
+          case 6: {
+            if (tag !== 50) {
+              break;
+            }
+
+            message.denials.push(Denial.decode(reader, reader.uint32()));
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+};
+
+function createBaseAccessReportReply(): AccessReportReply {
+  return { header: undefined, table: undefined };
+}
+
+export const AccessReportReply: MessageFns<AccessReportReply> = {
+  encode(message: AccessReportReply, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.header !== undefined) {
+      ResponseHeader.encode(message.header, writer.uint32(10).fork()).join();
+    }
+    if (message.table !== undefined) {
+      AccessEntries.encode(message.table, writer.uint32(18).fork()).join();
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): AccessReportReply {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseAccessReportReply();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.header = ResponseHeader.decode(reader, reader.uint32());
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.table = AccessEntries.decode(reader, reader.uint32());
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+};
+
 export type PlacementDefinition = typeof PlacementDefinition;
 export const PlacementDefinition = {
   name: "Placement",
@@ -3014,6 +3193,15 @@ export const PlacementDefinition = {
       requestType: GetTimelineRequest as typeof GetTimelineRequest,
       requestStream: false,
       responseType: GetTimelineReply as typeof GetTimelineReply,
+      responseStream: false,
+      options: {},
+    },
+    /** A heartbeat of stores with TLS, which exchanges users and revocations. */
+    reportAccess: {
+      name: "ReportAccess",
+      requestType: AccessReport as typeof AccessReport,
+      requestStream: false,
+      responseType: AccessReportReply as typeof AccessReportReply,
       responseStream: false,
       options: {},
     },

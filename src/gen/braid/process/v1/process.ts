@@ -3,6 +3,7 @@
 
 import { BinaryReader, BinaryWriter } from "@bufbuild/protobuf/wire";
 import { Region, Store } from "../../../metapb.ts";
+import { AccessEntry } from "../../access/v1/access.ts";
 
 export const protobufPackage = "braid.process.v1";
 
@@ -50,6 +51,7 @@ export interface GetInventoryResponse {
   /** Cluster time has reached this Unix time, in milliseconds. */
   timeMs: number;
   featureLevel: number;
+  access: AccessEntry[];
 }
 
 export interface GetLoadRequest {
@@ -330,7 +332,7 @@ export const GetInventoryRequest: MessageFns<GetInventoryRequest> = {
 };
 
 function createBaseGetInventoryResponse(): GetInventoryResponse {
-  return { clusterId: "0", storeId: 0, stores: [], regions: [], largestId: 0, timeMs: 0, featureLevel: 0 };
+  return { clusterId: "0", storeId: 0, stores: [], regions: [], largestId: 0, timeMs: 0, featureLevel: 0, access: [] };
 }
 
 export const GetInventoryResponse: MessageFns<GetInventoryResponse> = {
@@ -355,6 +357,9 @@ export const GetInventoryResponse: MessageFns<GetInventoryResponse> = {
     }
     if (message.featureLevel !== 0) {
       writer.uint32(56).uint32(message.featureLevel);
+    }
+    for (const v of message.access) {
+      AccessEntry.encode(v!, writer.uint32(66).fork()).join();
     }
     return writer;
   },
@@ -426,6 +431,14 @@ export const GetInventoryResponse: MessageFns<GetInventoryResponse> = {
             }
 
             message.featureLevel = reader.uint32();
+            continue;
+          }
+          case 8: {
+            if (tag !== 66) {
+              break;
+            }
+
+            message.access.push(AccessEntry.decode(reader, reader.uint32()));
             continue;
           }
         }

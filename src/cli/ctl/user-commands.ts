@@ -1,0 +1,322 @@
+/** `braid ctl user`. */
+import { type Command, Option } from 'commander';
+import { AppError } from '../../base/app-error.ts';
+import { toHex } from '../../base/bytes.ts';
+import { shellWord } from '../../base/shell-word.ts';
+import type { DocumentInfo } from '../../client/admin/documents.ts';
+import { parseFingerprint } from '../../meta/access.ts';
+import { checkName, filesOf, flagsOf } from '../cert/files.ts';
+import { type App, addCommand } from '../command.ts';
+import { flag, reasonFlag, span, type ExpectVersionFlag, expectVersionFlag } from '../common-options.ts';
+import { confirmByName } from '../confirm.ts';
+import type { TlsFiles } from '../contexts.ts';
+import { EXIT_DONE, type ExitCode } from '../exit-code.ts';
+import { UsageError } from '../failure.ts';
+import { COMMON_MODES } from '../output/mode.ts';
+import type { Session } from '../session.ts';
+import { parseKey } from '../text-form.ts';
+import {
+  applyConfirmed,
+  exitCodeFor,
+  readUser,
+  revocation,
+  shownUser,
+  unconfirmedOf,
+  type User,
+  USER_SHAPE,
+  userDocument,
+  userOf,
+} from './user-changes.ts';
+
+interface RightFlags {
+  readonly read?: readonly string[];
+  readonly write?: readonly string[];
+}
+
+interface IssueFlags {
+  readonly dir: string;
+  readonly validFor: number;
+  readonly certificate?: string;
+}
+
+const OUTPUT = { modes: COMMON_MODES, mode: 'table' } as const;
+const NAMED = { ...OUTPUT, arguments: { name: 'name of the user' } } as const;
+const WAITS =
+  'The command waits up to five seconds for the stores. If some have not confirmed the change, it names them and exits with 2.';
+
+const collect = (text: string, before: readonly string[] | undefined): string[] => [...(before ?? []), text];
+
+const rightFlags = (): Option[] => [
+  new Option('--write <prefix>', 'a prefix that the user may read and write; may be repeated').argParser(collect),
+  new Option('--read <prefix>', 'a prefix that the user may only read; may be repeated').argParser(collect),
+];
+
+const issueFlags = (): Option[] => [
+  new Option('--dir <directory>', 'directory that holds the CA and receives NAME.pem and NAME-key.pem').default(
+    'certs',
+  ),
+  new Option('--valid-for <duration>', 'validity period of the certificate').default(span('1y'), '1y').argParser(span),
+  new Option('--certificate <file>', 'register this certificate instead of issuing one').conflicts(['dir', 'validFor']),
+];
+
+const hexOf = ({ options }: Session, text: string): string => toHex(parseKey(text, options.keyFormat));
+
+const without = (user: User, prefixes: readonly string[]): User => ({
+  ...user,
+  read: user.read.filter((one) => !prefixes.includes(one)),
+  write: user.write.filter((one) => !prefixes.includes(one)),
+});
+
+function withRights(session: Session, user: User, flags: RightFlags): User {
+  const [read = [], write = []] = [flags.read, flags.write].map((texts) => texts?.map((text) => hexOf(session, text)));
+  if (read.length + write.length === 0) {
+    throw new UsageError('no prefix was given', 'give --write PREFIX or --read PREFIX');
+  }
+  const rest = without(user, [...read, ...write]);
+  return { ...user, read: [...rest.read, ...read], write: [...rest.write, ...write] };
+}
+
+async function tlsOf(session: Session): Promise<TlsFiles> {
+  const { tls } = await session.target();
+  if (tls === undefined) {
+    throw new UsageError(
+      'users and revocations need a cluster with TLS',
+      'give --tls-ca, --tls-cert and --tls-key; "braid dev --tls" starts such a cluster',
+    );
+  }
+  return tls;
+}
+
+function printUser(session: Session, document: DocumentInfo, files?: Required<TlsFiles>): Promise<void> {
+  const user = shownUser(session, document);
+  const list = (name: string, items: readonly (string | number)[]) => ({ name, value: items.join(' ') || 'none' });
+  return session.printer.single({
+    document: { kind: 'User', ...user, ...files },
+    name: user.name,
+    fields: [
+      { name: 'name', value: user.name },
+      { name: 'state', value: user.state },
+      { name: 'version', value: String(user.resourceVersion) },
+      list('write', user.write),
+      list('read', user.read),
+      list('certificates', user.fingerprints),
+      list('unconfirmed stores', user.unconfirmedStores),
+      ...(files === undefined ? [] : [list('use with', flagsOf(files).map(shellWord))]),
+    ],
+  });
+}
+
+async function userToChange(session: Session, name: string, { expectVersion }: ExpectVersionFlag): Promise<User> {
+  const user = userOf(await readUser(session, name));
+  return { ...user, resourceVersion: expectVersion ?? user.resourceVersion };
+}
+
+async function change(session: Session, user: User, revoked: readonly string[] = []): Promise<ExitCode> {
+  const document = await applyConfirmed(session, [userDocument(user), ...revoked.map((one) => revocation(one))]);
+  await printUser(session, document);
+  return exitCodeFor(session, document);
+}
+
+async function addCertificate(
+  session: Session,
+  user: User,
+  { dir, validFor, certificate }: IssueFlags,
+): Promise<ExitCode> {
+  const { prepareUserCertificate, readIdentity } = await import('../cert/directory.ts');
+  const { ca } = await tlsOf(session);
+  const { name, fingerprints } = user;
+  if (certificate !== undefined) {
+    const given = readIdentity(certificate);
+    if (given.role !== 'user' || given.name !== name) {
+      throw new UsageError(
+        `${certificate} has the name ${given.name} and the role ${given.role}`,
+        `issue one with the subject OU=braid-role:user, CN=${name}`,
+      );
+    }
+    return change(session, { ...user, fingerprints: [...fingerprints, given.fingerprint] });
+  }
+  checkName(name);
+  const issued = prepareUserCertificate(dir, name, validFor, ca);
+  const document = await applyConfirmed(session, [
+    userDocument({ ...user, fingerprints: [...fingerprints, issued.fingerprint] }),
+  ]);
+  issued.save();
+  await printUser(session, document, filesOf(dir, name));
+  return exitCodeFor(session, document);
+}
+
+async function revokeCertificate(session: Session, text: string, yes: true | undefined): Promise<ExitCode> {
+  const { readIdentity } = await import('../cert/directory.ts');
+  const { cert = '' } = await tlsOf(session);
+  const given = parseFingerprint(text);
+  const file = given === undefined ? readIdentity(text) : undefined;
+  const fingerprint = file?.fingerprint ?? given ?? '';
+  const own = readIdentity(cert);
+  if (fingerprint === own.fingerprint || (file?.keyFingerprint ?? fingerprint) === own.keyFingerprint) {
+    throw new UsageError(
+      'this command connects with that certificate',
+      'connect with another one that has the role admin',
+    );
+  }
+  if (file === undefined || file.role === 'admin') {
+    await confirmByName(
+      session,
+      'A store or PD member that still uses this certificate will be cut off.',
+      'revoke',
+      yes,
+    );
+    session.restartTimeout();
+  }
+  const document = await applyConfirmed(session, [revocation(fingerprint, file?.keyFingerprint)]);
+  await session.printer.single({
+    document: { kind: 'Revocation', fingerprint, unconfirmedStores: unconfirmedOf(document) },
+    name: fingerprint,
+    fields: [{ name: 'revoked', value: fingerprint }],
+  });
+  if (file === undefined) {
+    await session.printer.note(
+      'unless the certificate belongs to a user, also revoke its file, so that every copy with its key is refused',
+    );
+  }
+  return exitCodeFor(session, document);
+}
+
+export function userCommands(ctl: Command, app: App): void {
+  const parent = ctl
+    .command('user')
+    .summary('users, their rights to key prefixes, and revocation')
+    .description('Give applications rights to key prefixes, and revoke certificates.');
+  addCommand<RightFlags & IssueFlags>(parent, app, {
+    ...NAMED,
+    usage: 'add <name>',
+    summary: 'Create a user and issue its certificate',
+    details: WAITS,
+    examples: [
+      'braid ctl user add shop --write shop/ --read catalog/',
+      'braid ctl user add report --read shop/ --valid-for 30d',
+    ],
+    options: [...rightFlags(), ...issueFlags(), reasonFlag()],
+    task: ([name]) => `add the user ${name}`,
+    run: (session, [name = ''], flags) =>
+      addCertificate(
+        session,
+        withRights(session, { name, resourceVersion: 0, read: [], write: [], fingerprints: [] }, flags),
+        flags,
+      ).catch((error: unknown) => {
+        throw error instanceof AppError && error.details['reason'] === 'Conflict'
+          ? new AppError('Refused', 'the user already exists', {
+              hint: 'change its rights with "braid ctl user grant", or issue a certificate with "braid ctl user rotate"',
+            })
+          : error;
+      }),
+  });
+  addCommand<object>(parent, app, {
+    ...OUTPUT,
+    isList: true,
+    isWatchable: true,
+    usage: 'list',
+    summary: 'List the users',
+    examples: ['braid ctl user list', 'braid ctl user list --where state=revoked'],
+    task: () => 'list the users',
+    run: async (session) => {
+      const { documents } = await (await session.admin()).documents.list({ ...session.limits(), kind: 'User' });
+      await session.printer.list(
+        USER_SHAPE,
+        documents.map((document) => shownUser(session, document)),
+      );
+      return EXIT_DONE;
+    },
+  });
+  addCommand<object>(parent, app, {
+    ...NAMED,
+    isQuestion: true,
+    usage: 'show <name>',
+    summary: 'Show the rights and certificates of a user',
+    examples: ['braid ctl user show shop', 'braid ctl user show shop -o json'],
+    task: ([name]) => `show the user ${name}`,
+    run: async (session, [name = '']) => {
+      await printUser(session, await readUser(session, name));
+      return EXIT_DONE;
+    },
+  });
+  addCommand<RightFlags & ExpectVersionFlag>(parent, app, {
+    ...NAMED,
+    usage: 'grant <name>',
+    summary: 'Set the right of a user to prefixes, and keep its other rights',
+    examples: ['braid ctl user grant shop --write cart/', 'braid ctl user grant shop --read prices/ --read stock/'],
+    options: [...rightFlags(), expectVersionFlag('user'), reasonFlag()],
+    task: ([name]) => `change the user ${name}`,
+    run: async (session, [name = ''], flags) =>
+      change(session, withRights(session, await userToChange(session, name, flags), flags)),
+  });
+  addCommand<ExpectVersionFlag>(parent, app, {
+    ...OUTPUT,
+    usage: 'withdraw <name> <prefix>',
+    summary: 'Remove a prefix from the rights of a user',
+    arguments: { ...NAMED.arguments, prefix: 'the prefix, exactly as it was granted' },
+    examples: ['braid ctl user withdraw shop cart/', "braid ctl user withdraw shop stock/ --reason 'no longer used'"],
+    options: [expectVersionFlag('user'), reasonFlag()],
+    task: ([name]) => `change the user ${name}`,
+    run: async (session, [name = '', prefix = ''], flags) => {
+      const user = await userToChange(session, name, flags);
+      const hex = hexOf(session, prefix);
+      if (![...user.read, ...user.write].includes(hex)) {
+        throw new UsageError(
+          `${JSON.stringify(prefix)} is not one of its prefixes`,
+          `see "braid ctl user show ${name}"`,
+        );
+      }
+      return change(session, without(user, [hex]));
+    },
+  });
+  addCommand<IssueFlags & ExpectVersionFlag>(parent, app, {
+    ...NAMED,
+    usage: 'rotate <name>',
+    summary: 'Issue another certificate for a user, and replace its files',
+    details: 'The earlier certificates stay valid until "braid ctl user revoke NAME --old".',
+    examples: ['braid ctl user rotate shop', 'braid ctl user rotate shop --certificate new.pem'],
+    options: [...issueFlags(), expectVersionFlag('user'), reasonFlag()],
+    task: ([name]) => `issue a certificate for ${name}`,
+    run: async (session, [name = ''], flags) =>
+      addCertificate(session, await userToChange(session, name, flags), flags),
+  });
+  addCommand<
+    ExpectVersionFlag & { readonly old?: true; readonly certificate?: readonly string[]; readonly yes?: true }
+  >(parent, app, {
+    ...NAMED,
+    usage: 'revoke [name]',
+    summary: 'Permanently revoke the certificates of a user, or one certificate of any role',
+    details: WAITS,
+    examples: [
+      'braid ctl user revoke shop',
+      'braid ctl user revoke shop --old',
+      'braid ctl user revoke --certificate certs/ada.pem',
+    ],
+    options: [
+      new Option('--old', 'keep the newest certificate of the user').conflicts('certificate'),
+      new Option('--certificate <file>', 'instead of a name: a certificate, or its SHA-256 fingerprint').argParser(
+        collect,
+      ),
+      flag('--yes', 'do not ask before revoking a certificate that may belong to a server'),
+      expectVersionFlag('user').conflicts('certificate'),
+      reasonFlag(),
+    ],
+    task: ([name]) => `revoke ${name ?? 'the certificate'}`,
+    run: async (session, [name], flags) => {
+      const { old, certificate = [], yes } = flags;
+      if (certificate.length + Number(name !== undefined) !== 1) {
+        throw new UsageError('the command takes one user or one certificate', 'give either a name or --certificate');
+      }
+      if (name === undefined) {
+        return revokeCertificate(session, certificate[0] as string, yes);
+      }
+      const user = await userToChange(session, name, flags);
+      const fingerprints = old === true ? user.fingerprints.slice(-1) : [];
+      return change(
+        session,
+        { ...user, fingerprints },
+        user.fingerprints.filter((one) => !fingerprints.includes(one)),
+      );
+    },
+  });
+}

@@ -1,0 +1,88 @@
+/**
+ * The users and the revoked certificates of a cluster. PD and every store have a copy. Copies are merged entry by entry, and no entry is
+ * ever removed, so a PD that was recovered from an older state cannot undo a revocation.
+ */
+import { utf8 } from '../base/bytes.ts';
+import { fingerprint64 } from '../base/farmhash.ts';
+
+export interface AccessEntry {
+  /** `User` or `Revocation`. */
+  readonly kind: string;
+  /** The name of a revocation is the fingerprint of its certificate. */
+  readonly name: string;
+  /** It is at least the Unix time of the change in milliseconds, so that it also grows across a recovery. */
+  readonly version: number;
+  /** The certificates of a user, oldest first. In a revocation, the public key of the certificate, if that is known. */
+  readonly fingerprints: string[];
+  /** Prefixes in hexadecimal. */
+  readonly read: string[];
+  readonly write: string[];
+  readonly isDeleted: boolean;
+}
+
+export type AccessKind = 'User' | 'Revocation';
+
+/** Returns a SHA-256 fingerprint in lower case and without colons, or undefined if the text is none. */
+export const parseFingerprint = (text: string): string | undefined =>
+  /^[0-9a-f]{64}$/.exec(text.replaceAll(':', '').toLowerCase())?.[0];
+
+export const contentOf = ({ kind, name, fingerprints, read, write, isDeleted }: AccessEntry): string =>
+  JSON.stringify([kind, name, fingerprints, read, write, isDeleted]);
+
+const hashOf = (entry: AccessEntry | undefined): bigint =>
+  entry === undefined ? 0n : fingerprint64(utf8(entry.version + contentOf(entry)));
+
+export class AccessTable {
+  readonly #entries = new Map<string, AccessEntry>();
+  readonly #revoked = new Set<string>();
+  #digest = 0n;
+  #version = 0;
+
+  get entries(): AccessEntry[] {
+    return [...this.#entries.values()];
+  }
+
+  /** Tables with the same entries have the same digest. */
+  get digest(): string {
+    return this.#digest.toString(16);
+  }
+
+  /** The largest version of an entry. */
+  get version(): number {
+    return this.#version;
+  }
+
+  get(kind: AccessKind, name: string): AccessEntry | undefined {
+    const entry = this.#entries.get(`${kind}/${name}`);
+    return entry?.isDeleted === true ? undefined : entry;
+  }
+
+  /** @param fingerprint of a certificate or of its public key */
+  isRevoked(fingerprint: string): boolean {
+    return this.#revoked.has(fingerprint);
+  }
+
+  isNews(entry: AccessEntry): boolean {
+    const known = this.#entries.get(`${entry.kind}/${entry.name}`);
+    return entry.version === known?.version
+      ? contentOf(entry) > contentOf(known)
+      : entry.version > (known?.version ?? 0);
+  }
+
+  /** Takes the entries that are newer than its own, and returns them. */
+  merge(entries: readonly AccessEntry[]): AccessEntry[] {
+    return entries.filter((entry) => {
+      if (!this.isNews(entry)) {
+        return false;
+      }
+      const id = `${entry.kind}/${entry.name}`;
+      this.#digest ^= hashOf(this.#entries.get(id)) ^ hashOf(entry);
+      this.#version = Math.max(this.#version, entry.version);
+      this.#entries.set(id, entry);
+      if (entry.kind === 'Revocation') {
+        [entry.name, ...entry.fingerprints].forEach((fingerprint) => this.#revoked.add(fingerprint));
+      }
+      return true;
+    });
+  }
+}

@@ -1,0 +1,93 @@
+/** Reads and renders the documents `User` and `Revocation`. */
+import { fromHex, fromUtf8, toHex } from '../../base/bytes.ts';
+import { type AccessEntry, type AccessKind, parseFingerprint } from '../../meta/access.ts';
+import {
+  encodingOf,
+  envelopeOf,
+  fail,
+  type Fields,
+  fieldsOf,
+  headOf,
+  isAbsent,
+  keyOf,
+  listOf,
+  nameOf,
+  textOf,
+} from './fields.ts';
+import { isPlainText } from './range-field.ts';
+
+const CERTIFICATES_MAX = 8;
+
+export interface AccessDocument {
+  readonly kind: AccessKind;
+  readonly entry: AccessEntry;
+}
+
+export const accessDocument = (entry: AccessEntry): AccessDocument => ({ kind: entry.kind as AccessKind, entry });
+
+export const emptyEntry = (kind: AccessKind, name: string, version: number): AccessEntry => ({
+  kind,
+  name,
+  version,
+  fingerprints: [],
+  read: [],
+  write: [],
+  isDeleted: false,
+});
+
+const fingerprintOf = (value: unknown, path: string): string =>
+  parseFingerprint(textOf(value, path)) ??
+  fail(
+    path,
+    'is not a SHA-256 fingerprint',
+    'write its 64 hexadecimal digits: openssl x509 -in FILE -noout -fingerprint -sha256',
+  );
+
+function userFields(written: unknown): Pick<AccessEntry, 'fingerprints' | 'read' | 'write'> {
+  const spec = fieldsOf(written, 'spec', ['fingerprints', 'read', 'write', 'encoding']);
+  const encoding = encodingOf(spec['encoding'], 'spec.encoding');
+  const list = (field: string, itemOf: (value: unknown, path: string) => string): string[] => [
+    ...new Set(listOf(spec[field] ?? [], `spec.${field}`).map((value, i) => itemOf(value, `spec.${field}[${i}]`))),
+  ];
+  // An empty prefix is most likely an unset variable.
+  const prefixOf = (value: unknown, path: string): string =>
+    toHex(keyOf(value, path, encoding)) ||
+    fail(path, 'is empty', 'write a prefix; for all keys, use a certificate with the role read or write');
+  const fingerprints = list('fingerprints', fingerprintOf);
+  if (fingerprints.length > CERTIFICATES_MAX) {
+    fail(
+      'spec.fingerprints',
+      `has more than ${CERTIFICATES_MAX} certificates`,
+      'revoke the old ones: braid ctl user revoke NAME --old',
+    );
+  }
+  return { fingerprints, read: list('read', prefixOf), write: list('write', prefixOf) };
+}
+
+/** @throws DocumentError */
+export function parseAccess(
+  document: unknown,
+  version: number,
+  warnings: string[],
+): AccessDocument & { readonly resourceVersion: number | undefined } {
+  const fields = envelopeOf(document);
+  const { name, resourceVersion } = headOf(fields, warnings);
+  if (fields['kind'] === 'User') {
+    const entry = { ...emptyEntry('User', nameOf(name, 'metadata.name'), version), ...userFields(fields['spec']) };
+    return { kind: 'User', entry, resourceVersion };
+  }
+  const { publicKey } = fieldsOf(fields['spec'] ?? {}, 'spec', ['publicKey']);
+  const fingerprints = isAbsent(publicKey) ? [] : [fingerprintOf(publicKey, 'spec.publicKey')];
+  const entry = { ...emptyEntry('Revocation', fingerprintOf(name, 'metadata.name'), version), fingerprints };
+  return { kind: 'Revocation', entry, resourceVersion };
+}
+
+export function accessSpecShown({ kind, fingerprints, read, write }: AccessEntry): Fields {
+  if (kind === 'Revocation') {
+    return { publicKey: fingerprints[0] };
+  }
+  const text = (hex: string): string => fromUtf8(fromHex(hex) as Uint8Array);
+  return [...read, ...write].every((hex) => isPlainText(fromHex(hex) as Uint8Array))
+    ? { read: read.map(text), write: write.map(text), fingerprints }
+    : { read, write, encoding: 'hex', fingerprints };
+}

@@ -11,7 +11,7 @@ export function keysRead({ region, recording }: Executor, { ops, stamp }: WriteC
       case 'put':
         return keepsOldValues || (coverage !== undefined && (op.expireAtMs !== 0 || coverage.includes(op.key)));
       case 'delete':
-        return keepsOldValues || coverage !== undefined;
+        return region.versioning !== undefined || coverage !== undefined;
       default:
         return op.type !== 'delete-range';
     }

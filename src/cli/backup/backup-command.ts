@@ -204,7 +204,7 @@ async function writeBackup(run: BackupRun): Promise<Manifest> {
   } catch (error) {
     if (dir !== '-' && !(error instanceof AppError && error.code === 'Output')) {
       const next = output.origin.consistentAt === undefined ? 'resume' : 'start it again';
-      if (next === 'resume') {
+      if (next === 'resume' && run.fresh.startedTs !== undefined) {
         // The next run must be able to tell that no transaction has used the keys meanwhile.
         admin.regionData(limits).leaveHistory();
       }

@@ -28,6 +28,7 @@ function open(onRead: (reads: number) => void = () => {}) {
     isVersioned: async () => state.isVersioned,
     safePoint: async () => state.safePoint,
     holdHistory: async () => hold(),
+    leaveHistory: () => {},
     snapshot: async () => {
       const entries = [...regions.entries.values()];
       return {

@@ -311,8 +311,8 @@ describe('a cluster of processes', () => {
     // Random, so that compression leaves it as it is, and larger than a block, so that no copy refers to another one.
     const marker = randomBytes(8 * KIB);
     await client.put('k', marker);
-    // The value is acknowledged with the Raft log; a read waits until it is in its own place as well.
-    await client.get('k');
+    // The value is acknowledged with the Raft log; a scan waits until it is in its own place as well.
+    await client.scan(all()).toArray();
     // A restart moves the write-ahead log into table files.
     await store.restart();
     await store.kill();

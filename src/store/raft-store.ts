@@ -191,6 +191,7 @@ export class RaftStore {
     });
     const log = env.log.child({ store: storeId });
     this.#workers = createWorkers({
+      cluster: this.cluster,
       engine,
       config,
       clock: env.clock,

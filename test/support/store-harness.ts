@@ -218,11 +218,11 @@ export class StoreHarness implements Router {
       failpoints: this.points,
       router: this,
       abort,
+      cluster: new ClusterView(clock),
     };
     this.workers = createWorkers(env);
     this.ctx = {
       leaseClock: new LeaseClock(clock),
-      cluster: new ClusterView(clock),
       ...env,
       storeId: STORE,
       rng: createRng(1),

@@ -28,7 +28,7 @@ const REST_MS_MAX = 1_000;
 const PROGRESS_MS = 1_000;
 
 export interface HashJobOptions {
-  readonly ctx: Pick<StoreContext, 'engine' | 'abort' | 'clock' | 'meta'>;
+  readonly ctx: Pick<StoreContext, 'engine' | 'abort' | 'clock' | 'meta' | 'cluster'>;
   /** Log index of the command; everything before it is durable and visible in the engine. */
   readonly index: number;
   readonly range: KeyRange;

@@ -9,16 +9,17 @@ const PAUSE_MS_MAX = 200;
 /** Ticks and heartbeats alone cause fewer rounds. */
 const BUSY_ROUNDS_PER_MS = 0.03;
 
-type Context = Pick<StoreContext, 'clock' | 'meta'>;
+type Context = Pick<StoreContext, 'clock' | 'meta' | 'cluster'>;
 
 /** Returns a function that tells whether the store has been busy since its previous call. */
-export function watchLoad({ clock, meta }: Context): () => boolean {
+export function watchLoad({ clock, meta, cluster }: Context): () => boolean {
   const read = (): readonly [number, number] => [clock.monoMs(), meta.counters.stages.round.count];
   let last = read();
   return () => {
     const [sinceMs, rounds] = last;
     last = read();
-    return last[1] - rounds > (last[0] - sinceMs) * BUSY_ROUNDS_PER_MS;
+    // Scans find garbage, and their snapshots keep it, so a full disk cannot wait for them.
+    return cluster.fullStores.length === 0 && last[1] - rounds > (last[0] - sinceMs) * BUSY_ROUNDS_PER_MS;
   };
 }
 

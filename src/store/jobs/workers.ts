@@ -43,7 +43,7 @@ export class SnapshotRefusedError extends AppError {
 
 export type WorkersEnv = Pick<
   StoreContext,
-  'engine' | 'config' | 'clock' | 'log' | 'meta' | 'failpoints' | 'router' | 'abort'
+  'engine' | 'config' | 'clock' | 'log' | 'meta' | 'failpoints' | 'router' | 'abort' | 'cluster'
 >;
 
 export class StoreWorkers implements Workers {

@@ -6,17 +6,22 @@ import { ManualClock } from '../../support/manual-clock.ts';
 import { stub } from '../../support/stubs.ts';
 
 test.each([
-  [4, 2, true, 60],
-  [100, 50, true, 200],
-  [100, 1, true, 0],
-  [4, 2, false, 0],
+  [4, 2, true, 60, []],
+  [4, 2, true, 0, [1]],
+  [100, 50, true, 200, []],
+  [100, 1, true, 0, []],
+  [4, 2, false, 0, []],
 ])(
-  'after a step of %i ms beside %i rounds, a job (can wait: %s) pauses for %i ms',
-  async (stepMs, rounds, canWait, pauseMs) => {
+  'after a step of %i ms beside %i rounds, a job (can wait: %s) pauses for %i ms (full stores: %j)',
+  async (stepMs, rounds, canWait, pauseMs, fullStores) => {
     const clock = new ManualClock();
     const round = { count: 0 };
     const pause = yielding(
-      { clock, meta: stub<StoreContext['meta']>({ counters: { stages: { round } } }) },
+      {
+        clock,
+        cluster: stub<StoreContext['cluster']>({ fullStores }),
+        meta: stub<StoreContext['meta']>({ counters: { stages: { round } } }),
+      },
       () => canWait,
     );
     await clock.settle(sleep(clock, stepMs, 'step'));

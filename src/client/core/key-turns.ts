@@ -1,6 +1,7 @@
 /**
  * Orders the updates that one client makes to the same key. If they ran at the same time, all but one would fail their
- * compare-and-swap and have to start again.
+ * compare-and-swap and have to start again. This is not an `async-mutex`, because each waiter has a deadline on the clock of
+ * `src/env`, and a mutex cannot remove a single waiter.
  */
 import { onAbort } from '../../base/abort.ts';
 import type { Clock } from '../../env/clock.ts';

@@ -58,7 +58,7 @@ export const COMMAND_CODES: readonly CodeEntry[] = entriesOf('command', 'not mad
   ],
   [
     'TransactionRestart',
-    "A read was the first to use a region in a transaction. Only the transaction's function sees this error.",
+    "A read was the first to use a region in a transaction, or a plain write replaced the value before it was read. Only the transaction's function sees this error.",
     'Let the error pass. The SDK runs the function again, even if you catch it.',
   ],
   [

@@ -13,7 +13,7 @@ test('the administration tour is among the tested pages', () => {
   expect(PAGES).toContain('docs/getting-started/administration.md');
 });
 
-test.each(PAGES)(
+test.each([...PAGES, 'test/integration/further-examples.md'])(
   'the examples of %s work and print what is shown',
   (path) => runGuide(splitAtKafka(readText(path)).before),
   600_000,

@@ -16,6 +16,7 @@ export interface Side {
   readonly data: DataSet;
   /** It replaces the operation of the workload. */
   readonly operation?: Operation;
+  readonly recache?: (() => Promise<void>) | undefined;
 }
 
 export interface Workload {
@@ -53,6 +54,9 @@ function operationFor({ workload, isZipfian }: Workload, { target, data }: Side)
 export async function measure(context: Context, load: Workload, sides: readonly Side[]): Promise<Series[]> {
   const rounds: RunResult[][] = [];
   for (let round = 1; round <= context.rounds; round++) {
+    for (const recache of new Set(sides.map((side) => side.recache))) {
+      await recache?.();
+    }
     // The round seeds the choice of keys. A later measurement must not read just the keys that an earlier one has cached.
     const subjects = sides.map((side) => ({
       ...side,

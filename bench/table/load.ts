@@ -15,7 +15,8 @@ export async function* loadPart(context: Context): AsyncIterable<Row> {
   rmSync(directoryOf(context, mainSet(context)), { recursive: true, force: true });
   await using braid = await openStored(context, mainSet(context));
   const { target, data } = braid;
-  const fresh = await measure({ ...context, warmup: 0 }, GETS, [{ ...braid, label: 'just after the load' }]);
+  // Reading the files into the page cache would give the stores a rest.
+  const fresh = await measure({ ...context, warmup: 0 }, GETS, [{ ...braid, label: 'just after the load', recache: undefined }]);
   yield {
     text: 'puts during the load',
     values: [braid.loadPerSecond],

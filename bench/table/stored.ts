@@ -23,6 +23,8 @@ export interface Opened<T extends Target> extends AsyncDisposable {
   readonly data: DataSet;
   /** The rate at which the data was loaded, possibly by an earlier invocation. */
   readonly loadPerSecond: number;
+  /** Reads the data into the page cache again. Some machines drop pages that were unused for a minute. */
+  readonly recache: () => Promise<void>;
 }
 
 export const directoryOf = ({ dir }: Context, { name, data }: Pick<StoredSet<Target>, 'name' | 'data'>): string =>
@@ -47,7 +49,8 @@ export async function openStored<T extends Target>(context: Context, set: Stored
     rmSync(directory, { recursive: true, force: true });
     mkdirSync(directory, { recursive: true });
   }
-  await readIntoPageCache(directory);
+  const recache = (): Promise<void> => readIntoPageCache(directory);
+  await recache();
   const target = await set.open(directory);
   try {
     if (keys < data.settings.keys) {
@@ -56,15 +59,15 @@ export async function openStored<T extends Target>(context: Context, set: Stored
         secondsOf(async () => {
           keys = await fill(target, data, context.signal, { ...set, from: keys, upTo });
         });
-      // Some machines drop unused files from the page cache. Reading them in at the very end would give the system a rest.
+      // Reading the files in at the very end would give the system a rest.
       seconds += await load(0.9 * data.settings.keys);
-      await readIntoPageCache(directory);
+      await recache();
       seconds += await load(Infinity);
       writeFileSync(join(directory, PROGRESS_FILE), JSON.stringify({ keys, seconds }));
       note(`${name}: ${keys} keys loaded in ${seconds.toFixed(0)} s`);
       context.signal.throwIfAborted();
     }
-    return { label: name, target, data, loadPerSecond: keys / seconds, [Symbol.asyncDispose]: () => target.close() };
+    return { label: name, target, data, loadPerSecond: keys / seconds, recache, [Symbol.asyncDispose]: () => target.close() };
   } catch (error) {
     await target.close();
     throw error;

@@ -133,7 +133,9 @@ export async function* ycsbPart(context: Context): AsyncIterable<Row> {
     await untilQuiet(context);
     const [ours, theirs]: [Calls[], Calls[]] = [[], []];
     for (let round = 0; round < context.rounds; round++) {
+      await braid.recache();
       ours.push(await run(context, 'tikv', { ...workload, ...tikv }));
+      await etcd.recache();
       theirs.push(await run(context, 'etcd', { ...workload, 'etcd.endpoints': etcd.target.address ?? '' }));
     }
     const rate = (runs: readonly Calls[]): string => formatCount(Math.round(median(runs.map((one) => one.perSecond))));

@@ -16,7 +16,6 @@ import type { StoreContext } from '../../region/context.ts';
 import { stopOnReadFailure } from '../../region/jobs/engine-failure.ts';
 import { refusedRead } from '../../region/maintenance/gate.ts';
 import { readValuePage } from '../../storage/values.ts';
-import { watchLoad } from '../../region/jobs/yielding.ts';
 
 /** What the jobs that remove expired values need from their store. */
 export interface ExpiryHost {
@@ -42,8 +41,6 @@ export const TTL_SWEEP_DEFAULTS: SweepPace = Object.freeze({
 
 const PAGE_BYTES: number = 256 * KIB;
 const PAGE_SHARE_MIN = 0.1;
-/** Each large value costs a file read, so a busy store pauses this many times as long after a page without any TTL. */
-const YIELD_FACTOR = 10;
 /** A region is swept at full speed when about this share of it has expired. */
 export const BACKLOG_SHARE: number = 1 / 4;
 
@@ -81,7 +78,6 @@ interface SweepOptions extends SweepPace, ExpiryHost {
 export class TtlSweeper {
   readonly #ctx: SweepContext;
   readonly #options: SweepOptions;
-  readonly #wasBusy: () => boolean;
   #timer: TimerId | undefined;
   #isStopped = false;
   /** User key where the pass continues. */
@@ -90,7 +86,6 @@ export class TtlSweeper {
 
   constructor(ctx: SweepContext, options: SweepOptions) {
     this.#ctx = ctx;
-    this.#wasBusy = watchLoad(ctx);
     this.#options = options;
   }
 
@@ -158,7 +153,7 @@ export class TtlSweeper {
     return undefined;
   }
 
-  /** @returns the pause, in page intervals: many small regions take no longer than a large one */
+  /** @returns how much of a full page it was: many small regions take no longer than a large one */
   async #readPage(region: Region): Promise<number> {
     const { engine, cluster } = this.#ctx;
     const { pageKeys } = this.#options;
@@ -174,7 +169,6 @@ export class TtlSweeper {
       }
       this.#options.onExpired(region, expired);
     }
-    const afterFullPage = this.#wasBusy() && page.expiries.length === 0 ? YIELD_FACTOR : 1;
-    return page.next === undefined ? Math.max(PAGE_SHARE_MIN, page.keys / pageKeys) : afterFullPage;
+    return page.next === undefined ? Math.max(PAGE_SHARE_MIN, page.keys / pageKeys) : 1;
   }
 }

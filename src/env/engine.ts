@@ -123,6 +123,8 @@ export interface Engine {
   write(batch: WriteBatch, order?: WriteOrder): Promise<void>;
   /** Changes to the newest format, which earlier programs refuse. Undefined if the engine has only one. */
   raiseFormat?(): Promise<void>;
+  /** Does work now that the next start would have to do. Reads and writes continue, and `close` waits for it. */
+  prepareRestart?(): Promise<void>;
   /** Blocking read of one small record; about 6 µs when cached. Not for user-facing bulk reads. */
   getSync(key: Uint8Array): Uint8Array | undefined;
   /** Whether `getSync` has recently waited for the disk. It does not wait for a key that `get` has just read. */

@@ -434,6 +434,8 @@ async function open(options: StoreOptions, { closers, pd, guard, startSeconds }:
     health.isServing = false;
     heartbeats.isStopping = true;
     if (graceful && server.gracefulStopMs > 0) {
+      const { engine: current } = part();
+      current.prepareRestart?.().catch((cause: unknown) => log.debug({ cause }, 'the memtable was not flushed'));
       await heartbeats.send();
       await handOver(storeEnv, part().store, requestMetrics, server.gracefulStopMs, stopping.signal);
     }

@@ -7,7 +7,7 @@ import { Level } from 'level';
 import { afterEach, beforeEach, expect, test, vi } from 'vitest';
 import { fromUtf8, utf8 } from '../../src/base/bytes.ts';
 import { seal, unseal } from '../../src/engine/checksum.ts';
-import { createLevelEngineFactory, isDamage } from '../../src/engine/index.ts';
+import { createLevelEngineFactory, dataKey, isDamage } from '../../src/engine/index.ts';
 import { syncDirectory } from '../../src/env/real/directories.ts';
 
 vi.mock('../../src/env/real/directories.ts', { spy: true });
@@ -57,6 +57,21 @@ test('a new database has the first format until it is raised, and its directory 
   await engine.raiseFormat?.();
   await engine.close();
   expect(await format()).toBe('braid-engine 2');
+});
+
+test('an engine that has prepared its restart leaves only later writes in its log', async () => {
+  const engine = await createLevelEngineFactory({ memtableBytes: 32 << 20 }).open({ path, createIfMissing: true });
+  const put = (key: string, bytes: number) => {
+    const batch = engine.createBatch();
+    batch.put(dataKey(utf8(key)), new Uint8Array(bytes));
+    return engine.write(batch);
+  };
+  await put('early', 9 << 20);
+  await Promise.all([engine.prepareRestart?.(), put('late', 10), engine.close()]);
+  expect(readFileSync(fileEndingIn('.log')).length).toBeLessThan(2000);
+  const reopened = await open();
+  expect(['early', 'late'].map((key) => reopened.getSync(dataKey(utf8(key)))?.length)).toEqual([9 << 20, 10]);
+  await reopened.close();
 });
 
 test.each(['braid-engine 0', 'braid-engine 3', 'braid-engine 10', 'braid-engine 2 ', 'other-engine 1'])(

@@ -54,6 +54,8 @@ const DATA_ROOM: KeyRange = dataRange(FULL_RANGE);
 const ONE_KEY = { limit: 1, maxBytes: 1, keysOnly: true, lengthsOnly: false };
 const BLOCKING_KEYS_MAX = 8;
 const PAGE_BYTES_MAX = 1024 * 1024;
+/** A start replays the log of a memtable of this size in a fraction of a second. */
+const QUICK_REPLAY_BYTES = 8 * 1024 * 1024;
 /** Above every key: keys of users are compared with it only for size estimates. */
 const LAST_KEY: Uint8Array = new Uint8Array(64).fill(0xff);
 
@@ -116,6 +118,13 @@ export class LevelEngine implements Engine {
 
   raiseFormat(): Promise<void> {
     return this.#writer.raiseFormat();
+  }
+
+  async prepareRestart(): Promise<void> {
+    if (Math.min(this.#limits.memtableBytes, this.bytesWritten) > QUICK_REPLAY_BYTES) {
+      // A compaction first writes the memtable to a table, and this range gives it nothing else to do.
+      await this.#read(() => this.#database.compactRange(LAST_KEY, LAST_KEY));
+    }
   }
 
   isCold(): boolean {

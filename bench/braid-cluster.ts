@@ -16,8 +16,8 @@ export interface BraidCluster extends AsyncDisposable {
   readonly pd: string;
   /** The placement service, then the stores. */
   readonly children: readonly BenchChild[];
-  /** Kills a store; resolves when its successor, the last of the children, is ready. */
-  restart(store: BenchChild): Promise<void>;
+  /** Ends a store, and returns the seconds from its exit until its successor, the last of the children, is ready. */
+  restart(store: BenchChild, signal?: NodeJS.Signals): Promise<number>;
   /** Starts another store with an empty directory. */
   addStore(): Promise<void>;
   stop(): Promise<void>;
@@ -93,11 +93,13 @@ export async function startBraid(options: BraidClusterOptions): Promise<BraidClu
       ]);
     const names = Array.from({ length: stores }, (_, i) => `store-${i + 1}`);
     const addresses = await Promise.all(names.map((name) => startStore(name, '127.0.0.1:0')));
-    const restart = async (store: BenchChild): Promise<void> => {
-      store.process.kill('SIGKILL');
+    const restart = async (store: BenchChild, signal: NodeJS.Signals = 'SIGKILL'): Promise<number> => {
+      store.process.kill(signal);
       await store.exited;
+      const exitMs = performance.now();
       children.splice(children.indexOf(store), 1);
       await startStore(store.name, addresses[names.indexOf(store.name)] as string);
+      return (performance.now() - exitMs) / 1000;
     };
     const addStore = async (): Promise<void> => {
       const name = `store-${names.length + 1}`;

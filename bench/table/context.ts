@@ -19,6 +19,8 @@ export interface TableFlags {
   readonly rate: number;
   readonly set: readonly string[];
   readonly program?: string;
+  readonly baseline?: string;
+  readonly storeCpu: number;
   readonly workloads: string;
   readonly puts: number;
   readonly profiles?: string;

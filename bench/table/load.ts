@@ -16,7 +16,9 @@ export async function* loadPart(context: Context): AsyncIterable<Row> {
   await using braid = await openStored(context, mainSet(context));
   const { target, data } = braid;
   // Reading the files into the page cache would give the stores a rest.
-  const fresh = await measure({ ...context, warmup: 0 }, GETS, [{ ...braid, label: 'just after the load', recache: undefined }]);
+  const fresh = await measure({ ...context, warmup: 0 }, GETS, [
+    { ...braid, label: 'just after the load', recache: undefined },
+  ]);
   yield {
     text: 'puts during the load',
     values: [braid.loadPerSecond],

@@ -17,6 +17,7 @@ import { note, print } from '../report.ts';
 import { interruption } from '../scratch.ts';
 import { watchSteal } from '../steal.ts';
 import type { Target } from '../target.ts';
+import { baselinePart } from './baseline.ts';
 import { mainSet } from './braid.ts';
 import { bulkPart } from './bulk.ts';
 import { changesPart } from './changes.ts';
@@ -46,6 +47,7 @@ const PARTS: Readonly<Record<string, Part>> = {
   fresh: freshPart,
   written: writtenPart,
   'scale-out': scaleOutPart,
+  baseline: baselinePart,
   dev: devPart,
   changes: changesPart,
   bulk: bulkPart,
@@ -122,6 +124,10 @@ export function define(command: Command): void {
       .argParser((setting: string, earlier: readonly string[]) => [...earlier, setting]),
     new Option('--profiles <directory>', 'save a CPU profile of each braid process, which slows it down a little'),
     new Option('--program <file>', 'the dist/cli/main.js of another build, except in "braid dev"'),
+    new Option('--baseline <file>', 'the dist/cli/main.js that the part "baseline" compares with'),
+    new Option('--store-cpu <percent>', 'of a core for each store in the part "scale-out"')
+      .default(20)
+      .argParser(count(1, 1_000)),
     new Option('--workloads <letters>', 'workloads in the part "ycsb"').default('ABCDEF'),
     new Option('--puts <count>', 'puts of one round in the part "written"')
       .default(1_000_000)

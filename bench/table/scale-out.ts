@@ -10,7 +10,6 @@ import { type Context, dataSet } from './context.ts';
 import type { Row } from './rows.ts';
 import { openStored } from './stored.ts';
 
-const CORES_PER_STORE = 0.2;
 const REGIONS = 24;
 const REPLICAS = 3;
 const KEYS_MAX = 100_000;
@@ -93,7 +92,7 @@ async function measureCluster(
 }
 
 export async function* scaleOutPart(context: Context): AsyncIterable<Row> {
-  using limits = createCpuLimits(6, CORES_PER_STORE);
+  using limits = createCpuLimits(6, context.storeCpu / 100);
   if (limits === undefined) {
     note('scale-out is skipped, because this process cannot create a cgroup with a CPU limit');
     return;

@@ -67,7 +67,14 @@ export async function openStored<T extends Target>(context: Context, set: Stored
       note(`${name}: ${keys} keys loaded in ${seconds.toFixed(0)} s`);
       context.signal.throwIfAborted();
     }
-    return { label: name, target, data, loadPerSecond: keys / seconds, recache, [Symbol.asyncDispose]: () => target.close() };
+    return {
+      label: name,
+      target,
+      data,
+      loadPerSecond: keys / seconds,
+      recache,
+      [Symbol.asyncDispose]: () => target.close(),
+    };
   } catch (error) {
     await target.close();
     throw error;

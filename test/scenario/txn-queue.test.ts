@@ -3,6 +3,7 @@ import { describe, expect } from 'vitest';
 import { utf8 } from '../../src/base/bytes.ts';
 import { FULL_RANGE } from '../../src/base/key-range.ts';
 import { LATEST_TS } from '../../src/meta/txn.ts';
+import { WALL_START_MS } from '../sim/sim-clock.ts';
 import { put } from '../support/store-harness.ts';
 import { commit, mutation, prewrite } from '../support/txn-requests.ts';
 import { type Scenario, scenario } from './support/scenario.ts';
@@ -265,4 +266,48 @@ describe('plain calls that meet a lock', () => {
       ['a', 'z'].forEach((key) => s.expectRow(key, 'second'));
     },
   );
+});
+
+describe('a conditional write whose timestamp has no known time', () => {
+  const cases = [
+    ['takes a new one if the stored value has expired meanwhile', 'stored', 400, '5', '1'],
+    ['takes a new one if a queued value has expired meanwhile', 'queued', 400, '5', '1'],
+    ['takes a new one if the value of a queued transaction may have expired', 'transaction', 60_000, '5', '6'],
+    ['keeps it if the stored value is still live', 'stored', 60_000, '6', '6'],
+    ['keeps it if the queued value is still live', 'queued', 60_000, '6', '6'],
+    ['keeps it if the value had expired before', 'stored', -1_000, '1', '1'],
+  ] as const;
+  for (const [title, origin, ttlMs, inSnapshot, atEnd] of cases) {
+    scenario(title, EXACT, async (s) => {
+      const t = await versioned(s);
+      const nowMs = Math.floor(WALL_START_MS + s.cluster.scheduler.nowMs);
+      // Some seeds tell a store a time that is seconds old.
+      s.cluster.pdDeaf.add(1);
+      s.cluster.store(1).cluster.observe({ timeMs: nowMs, featureLevel: 1 });
+      const command = prewrite(
+        t.ts(),
+        {},
+        { primary: utf8('a'), mutations: [mutation('a', '5', { ttlMs })], isOnePhase: true },
+      );
+      const first = t.plainWrite(
+        'a',
+        origin === 'transaction' ? { type: 'txn', command } : put('a', '5', nowMs + ttlMs),
+      );
+      if (origin === 'stored') {
+        await s.cluster.run(first);
+      }
+      t.hasTimeline = false;
+      const held = t.holdTimestamps();
+      const second = t.plainWrite('a', { type: 'increment', key: utf8('a'), by: 1, expireAtMs: 0, nowMs });
+      await s.cluster.until('the store asks for a timestamp', () => held.given.length > 0);
+      const snapshotTs = t.ts();
+      await s.cluster.advance(800);
+      held.release();
+      expect(await s.cluster.run(Promise.all([first, second]))).toEqual(['ok', 'ok']);
+      t.hasTimeline = true;
+      expect([await t.get('a', snapshotTs), await t.get('a', t.ts())]).toEqual([inSnapshot, atEnd]);
+      s.cluster.pdDeaf.delete(1);
+      await s.put('a', 'last');
+    });
+  }
 });

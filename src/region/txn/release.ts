@@ -12,6 +12,7 @@ import { answerQueued, dropSettled, refuseItem, settle } from './queue.ts';
 import { askPd } from './services.ts';
 import type { Fetch, Queued, TxnState } from './state.ts';
 import { proposeStart } from './switching.ts';
+import { type ExpiryCheck, uncertainExpiry } from './uncertain-expiry.ts';
 import { CLOCK_MARGIN_MS, dependsOnTime, earlyByMs, opsAt } from './write-time.ts';
 
 /** Reads wait for queued writes, so a write must not wait long for a placement service that does not answer. */
@@ -28,10 +29,11 @@ export function advanceQueue(replica: Replica): void {
   if (txn === undefined || txn.waiting.length === 0) {
     return;
   }
+  const isUncertain = uncertainExpiry(replica);
   const blocked = txn.waiting.findIndex((item) => item.ts === undefined && !item.isSettled);
   for (const item of txn.waiting.splice(0, blocked < 0 ? txn.waiting.length : blocked)) {
     if (!item.isSettled) {
-      release(replica, item);
+      release(replica, item, isUncertain);
     }
   }
   if (txn.fetch === undefined && txn.waiting.length > 0) {
@@ -39,7 +41,7 @@ export function advanceQueue(replica: Replica): void {
   }
 }
 
-function release(replica: Replica, item: Queued): void {
+function release(replica: Replica, item: Queued, isUncertain: ExpiryCheck): void {
   const { work } = item;
   if (item.term !== replica.node.term) {
     // Another leader may have served reads above the timestamp. A change of the epoch is caught by admission.
@@ -47,11 +49,11 @@ function release(replica: Replica, item: Queued): void {
   } else if (work.type === 'start') {
     proposeStart(replica, item, work);
   } else {
-    releaseWrite(replica, item, work.request);
+    releaseWrite(replica, item, work.request, isUncertain);
   }
 }
 
-function releaseWrite(replica: Replica, item: Queued, request: WriteRequest): void {
+function releaseWrite(replica: Replica, item: Queued, request: WriteRequest, isUncertain: ExpiryCheck): void {
   const { header, ops } = request;
   const obstacle = headerObstacle(replica, header, true, replica.ctx.clock.monoMs()) ?? writeObstacle(replica, ops);
   if (obstacle !== undefined) {
@@ -70,10 +72,10 @@ function releaseWrite(replica: Replica, item: Queued, request: WriteRequest): vo
       item,
       serverIsBusy(`the cluster time of this store is ${Math.round(earlyMs)} ms ahead of PD's`),
     );
-  } else if (earlyMs > 0) {
+  } else if (earlyMs > 0 || (isTimed && isUncertain(item, ops))) {
     settle(replica, item);
     const again = (): void => void ctx.router.toReplica(regionId, { type: 'write', request });
-    ctx.clock.setTimer(Math.min(Math.ceil(earlyMs), ctx.config.tickMs), again, 'early-expiry');
+    ctx.clock.setTimer(Math.min(Math.max(1, Math.ceil(earlyMs)), ctx.config.tickMs), again, 'early-expiry');
   } else {
     const respond: WriteRequest['respond'] = (outcome) => answerQueued(replica, item, request, outcome);
     collectWrite(replica, { header, ops: isTimed ? opsAt(ctx, request, ts) : ops, ts, respond });
@@ -82,7 +84,8 @@ function releaseWrite(replica: Replica, item: Queued, request: WriteRequest): vo
 
 function startFetch({ ctx, regionId }: Replica, txn: TxnState): void {
   const items = txn.waiting.filter((item) => item.ts === undefined && !item.isSettled);
-  const fetch: Fetch = { items, startedAtMs: ctx.clock.monoMs() };
+  const fetch: Fetch = { items };
+  txn.askedAtMs = ctx.clock.monoMs();
   txn.fetch = fetch;
   const hasStart = items.some(({ work }) => work.type === 'start');
   const needsTime = items.some(({ work }) => work.type === 'write' && dependsOnTime(work.request));
@@ -131,11 +134,11 @@ export function expireFetch(replica: Replica): void {
     return;
   }
   const nowMs = ctx.clock.monoMs();
-  const { startedAtMs } = txn.fetch;
+  const { askedAtMs } = txn;
   const reason = 'PD has not answered in time';
-  if (nowMs - startedAtMs >= FETCH_MS_MAX) {
+  if (nowMs - askedAtMs >= FETCH_MS_MAX) {
     onFetchFailed(replica, txn.fetch, reason);
-  } else if (nowMs - startedAtMs >= ctx.config.tickMs) {
+  } else if (nowMs - askedAtMs >= ctx.config.tickMs) {
     const isDue = ({ work }: Queued): boolean =>
       work.type === 'write' && holdUntilMs(work.request.header, nowMs) <= nowMs + ctx.config.tickMs;
     refuseWithoutTimestamp(replica, txn.waiting.filter(isDue), reason);

@@ -26,7 +26,6 @@ export interface Queued {
 /** One call to PD. A region has at most one, so its timestamps grow in the order of the queue. */
 export interface Fetch {
   readonly items: readonly Queued[];
-  readonly startedAtMs: number;
 }
 
 export class TxnState {
@@ -38,6 +37,8 @@ export class TxnState {
   readonly newestByKey: Map<string, Queued> = new Map();
   newestOfAnyKey: Queued | undefined;
   fetch: Fetch | undefined;
+  /** The monotonic time at which the last fetch began. */
+  askedAtMs = 0;
   count = 0;
   /** The monotonic time of the last transactional request, or of the last event after which this leader cannot know it. */
   usedAtMs: number;

@@ -6,7 +6,7 @@ import type { TxnCallOptions, TxnRequest, TxnResponse } from '../../../src/codec
 import { RegionAccess } from '../../../src/kv/region-access.ts';
 import { TxnAccess } from '../../../src/kv/txn/txn-access.ts';
 import type { RegionRefusal, TxnAccessOptions } from '../../../src/kv/txn/txn-backend.ts';
-import { laterTs, tsAt } from '../../../src/meta/timestamp.ts';
+import { laterTs, tsAt, tsMs } from '../../../src/meta/timestamp.ts';
 import { LATEST_TS, type LockInfo } from '../../../src/meta/txn.ts';
 import type { RequestHeader } from '../../../src/region/messages.ts';
 import { NO_TXN_SERVICES } from '../../../src/region/txn/services.ts';
@@ -27,6 +27,8 @@ export class Transactions {
   safePoints = { safePoint: 0n, outcomeSafePoint: 0n };
   /** How far the timestamps are ahead of the cluster time, as they are after PD's leader has changed. */
   aheadMs = 0;
+  /** While it is false, stores cannot convert timestamps to cluster time. */
+  hasTimeline = true;
   readonly #s: Scenario;
   #lastTs = 0n;
   #held: { readonly given: bigint[]; readonly answers: (() => void)[] } | undefined;
@@ -35,6 +37,7 @@ export class Transactions {
     this.#s = s;
     s.cluster.txnOf = (store) => ({
       ...NO_TXN_SERVICES,
+      times: { ...NO_TXN_SERVICES.times, known: (ts) => (this.hasTimeline ? tsMs(ts) : undefined) },
       timestamps: (count) => this.#answer(store, count),
       safePoints: () => Promise.resolve(this.safePoints),
       resolver: { resolve: (locks, isForced) => this.#resolve(locks, isForced) },

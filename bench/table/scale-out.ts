@@ -1,12 +1,13 @@
 /** Compares six stores with three. Each store is limited to a part of a core, so that one machine can stand in for several. */
 import type { RunResult } from '../../src/cli/bench/driver.ts';
+import { median } from '../../src/cli/bench/report.ts';
 import { waitFor } from '../child-process.ts';
 import { type CpuLimits, createCpuLimits } from '../cpu-limits.ts';
 import { cutIntoRegions } from '../regions.ts';
 import { note } from '../report.ts';
 import { type Cluster, openBraid, storesOf } from './braid.ts';
 import { type Series, type Side, measure, ratioRow } from './compare.ts';
-import { type Context, dataSet } from './context.ts';
+import { type Context, dataSet, untilQuiet } from './context.ts';
 import type { Row } from './rows.ts';
 import { openStored } from './stored.ts';
 
@@ -45,25 +46,38 @@ async function balance({ admin }: Cluster, limitMs: number): Promise<void> {
   });
 }
 
-/** Measures with the number of clients that gave the highest rate within the latency limit in a short trial. */
+/** Measures with the number of clients that gave the highest rate within the latency limit in a short trial, or with fewer if they exceed it. */
 async function atBest(context: Context, workload: 'put' | 'get', side: Side): Promise<Series> {
-  const trial = { ...context, rounds: 1, warmup: TRIAL_MS / 4, duration: TRIAL_MS };
-  let best = { clients: CLIENTS[0] as number, perSecond: 0 };
-  for (const clients of CLIENTS.slice(1)) {
-    const run = (await measure(trial, { workload, clients }, [side]))[0]?.runs[0] as RunResult;
+  const once = async (clients: number, duration: number): Promise<RunResult> => {
+    const [series] = await measure({ ...context, rounds: 1, warmup: TRIAL_MS / 4, duration }, { workload, clients }, [
+      side,
+    ]);
+    const run = series?.runs[0] as RunResult;
     note(
       `${side.label}, ${clients} clients: ${run.perSecond} ${workload}s/s, p99 ${Math.round(run.latency.p99Us / 1000)} ms`,
     );
+    return run;
+  };
+  let best = { clients: CLIENTS[0] as number, perSecond: 0 };
+  for (const clients of CLIENTS.slice(1)) {
+    const run = await once(clients, TRIAL_MS);
     if (run.latency.p99Us > 1.5 * P99_US_MAX) {
       break;
     }
     best = run.latency.p99Us <= P99_US_MAX && run.perSecond > best.perSecond ? run : best;
   }
-  const [{ runs }] = (await measure({ ...context, warmup: trial.warmup }, { workload, clients: best.clients }, [
-    side,
-  ])) as [Series];
+  let { clients } = best;
+  const runs: RunResult[] = [];
+  while (runs.length < context.rounds) {
+    runs.push(await once(clients, context.duration));
+    // A trial is too short to meet the compactions that a full round meets.
+    if (median(runs.map(({ latency }) => latency.p99Us)) > P99_US_MAX && clients > 1) {
+      clients /= 2;
+      runs.length = 0;
+    }
+  }
   const p99 = runs.map(({ latency }) => Math.round(latency.p99Us / 1000)).join('/');
-  return { label: `${side.label} (${best.clients} clients, p99 ${p99} ms)`, runs };
+  return { label: `${side.label} (${clients} clients, p99 ${p99} ms)`, runs };
 }
 
 async function measureCluster(
@@ -87,6 +101,7 @@ async function measureCluster(
       [braid],
     );
   }
+  await untilQuiet(context);
   limits.apply(storesOf(braid.target).map(({ process }) => process.pid));
   return { gets: await atBest(context, 'get', braid), puts: await atBest(context, 'put', braid) };
 }

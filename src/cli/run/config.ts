@@ -6,6 +6,7 @@ import type { App } from '../command.ts';
 import { choice } from '../common-options.ts';
 import { EXIT_DONE } from '../exit-code.ts';
 import { addExamples, runReported } from './frame.ts';
+import { credentialsOf } from './credentials.ts';
 
 const ROLES = ['store', 'pd'] as const;
 type RoleName = (typeof ROLES)[number];
@@ -42,7 +43,7 @@ export function registerConfig(program: Command, app: App): void {
         file,
         env: app.io.env,
       });
-      (await import('./real-process.ts')).credentialsOf(checked.tls);
+      credentialsOf(checked.tls);
       const changed = [...origins].filter(([, origin]) => origin !== 'default').map(([name]) => name);
       await app.io.stdout.write(`${file} is valid; it sets ${changed.length === 0 ? 'nothing' : changed.join(', ')}\n`);
       return EXIT_DONE;

@@ -26,7 +26,7 @@ import { runCli } from '../program.ts';
 import type { Connector } from '../session.ts';
 import { registerStreamCommands } from '../stream/commands.ts';
 import { watchCertificates } from './certificate-watch.ts';
-import { credentialsOf } from './real-process.ts';
+import { credentialsOf } from './credentials.ts';
 import type { Gate } from '../../env/net.ts';
 import type { AccessRules } from '../../dashboard/serve/access.ts';
 

@@ -5,13 +5,13 @@ import { abortOnUncaught, createPinoLogger, parseFailpoints, type RealLogger, re
 import { connectionLimit } from '../../rpc/grpc/connection-limit.ts';
 import { createGrpcNet, type GrpcNet } from '../../rpc/grpc/grpc-net.ts';
 import { GRPC_NET_DEFAULTS } from '../../rpc/grpc/options.ts';
-import { loadServerTls, type TlsCredentials } from '../../rpc/grpc/tls-credentials.ts';
 import { addProcessMetrics } from '../../server/figures/process-metrics.ts';
 import { by, Metrics } from '../../server/metrics.ts';
 import { packageVersion } from '../package-version.ts';
 import type { LogSettings, TlsSettings } from '../../server/settings.ts';
 import { watchCertificates } from './certificate-watch.ts';
 import { detourLogger, refusalLogger } from './connection-log.ts';
+import { credentialsOf } from './credentials.ts';
 
 /** Failpoints of a process under test, as `name=action;…`. */
 const FAILPOINTS_VARIABLE = 'BRAID_FAILPOINTS';
@@ -23,10 +23,6 @@ export interface RealProcess {
   /** Closes connections, removes handlers, writes the log out. */
   close(): Promise<void>;
 }
-
-/** Certificates of a process; undefined for one that speaks plain text. @throws TlsFailure */
-export const credentialsOf = (tls: TlsSettings): TlsCredentials | undefined =>
-  tls.ca === '' ? undefined : loadServerTls(tls);
 
 /** @throws TlsFailure */
 export function createRealProcess(options: {

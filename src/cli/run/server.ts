@@ -12,6 +12,7 @@ import { type ExitCode, EXIT_DONE, EXIT_FAILURE } from '../exit-code.ts';
 import { announceReady, announceRemoved, StopRequests } from './control.ts';
 import { addExamples, announce, assignments, LOG_FLAGS, logFlags, runReported, TLS_FLAGS, tlsFlags } from './frame.ts';
 import { runWithThreadPool } from './thread-pool.ts';
+import { credentialsOf } from './credentials.ts';
 
 interface ServerFlags {
   readonly config?: string;
@@ -94,13 +95,13 @@ async function runServer(app: App, flags: ServerFlags): Promise<ExitCode> {
     limitBytes: process.constrainedMemory(),
     processes: flags.memoryShares,
   });
-  const { createRealProcess, credentialsOf } = await import('./real-process.ts');
   credentialsOf(config.tls);
   // Only now: a mistake in the configuration is reported by the process the user started.
   const code = await runWithThreadPool();
   if (code !== undefined) {
     return code as ExitCode;
   }
+  const { createRealProcess } = await import('./real-process.ts');
   const { startStore } = await import('../../server/store-process.ts');
   const { StoreRemovedError } = await import('../../server/pd-client.ts');
   const shares = memoryShares(config.server.memoryBudgetBytes);

@@ -80,8 +80,8 @@ async function ignoreInternalDeclarations() {
   const { reach } = await import('./reach.js');
   const { files } = reach(EXPORTS.map(([, { types }]) => join(fresh, withinDist(types))));
   const kept = [...files].map((file) => `!/${relative(fresh, file).replaceAll('\\', '/')}\n`);
-  // The bytecode is large, and fits only the Node version and platform that built it.
-  writeFileSync(join(fresh, '.npmignore'), `*.bytecode\n*.d.ts\n${kept.join('')}`);
+  // The bytecode is large, and fits only the Node version and platform that built it. The server's script gains little without it.
+  writeFileSync(join(fresh, '.npmignore'), `*.bytecode\n/cli/server.cjs*\n*.d.ts\n${kept.join('')}`);
 }
 
 /** Node, Jest and TypeScript take the module format of a file from the nearest package.json. */
@@ -163,7 +163,7 @@ function makeExecutable(file) {
   chmodSync(file, EXECUTABLE);
 }
 
-/** Everything that the output depends on. The bytecode of the short commands also depends on the runtime. */
+/** Everything that the output depends on. The bytecode also depends on the runtime. */
 const INPUTS = [
   'src',
   'package.json',

@@ -1,33 +1,49 @@
-/** Writes the script of the short commands and its bytecode, as `src/cli/precompiled.ts` loads them. */
+/** Writes the scripts and the bytecode that `src/cli/precompiled.ts` loads. */
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { setFlagsFromString } from 'node:v8';
 import { Script } from 'node:vm';
 import { crc32 } from 'node:zlib';
 import { build } from 'esbuild';
+import { COMPACT } from './bundle-library.js';
+import { lineMap } from './line-map.js';
 
-const GROUPS = ['./kv/commands.ts', './ctl/commands.ts', './completion.ts'];
-
-const withoutOtherGroups = {
-  name: 'without-other-groups',
-  setup(context) {
-    context.onResolve({ filter: /^\.\// }, ({ kind, importer, path }) =>
-      kind === 'dynamic-import' && importer.endsWith('command-groups.ts') && !GROUPS.includes(path)
-        ? { path, external: true }
-        : undefined,
-    );
+const SCRIPTS = [
+  {
+    name: 'short-commands',
+    groups: ['./kv/commands.ts', './ctl/commands.ts', './completion.ts'],
+    // Names are not needed, because `--debug` does not use this script.
+    options: { minify: true },
   },
-};
+  { name: 'server', groups: ['./run/index.ts'], options: { sourcemap: 'external', sourcesContent: false } },
+];
 
-/** @param external packages that stay where npm installs them */
-export async function precompile(root, directory, external) {
+/** These commands are in the group of `server`, but never run from a script. */
+const OTHER_RUN_COMMANDS = /cli[\\/]run[\\/](pd|dev)[\w-]*\.ts$/;
+
+const withoutOtherCommands = (groups) => ({
+  name: 'without-other-commands',
+  setup(context) {
+    context.onResolve({ filter: /^\./ }, ({ kind, importer, path }) => {
+      const isOther = importer.endsWith('command-groups.ts')
+        ? !groups.includes(path)
+        : OTHER_RUN_COMMANDS.test(importer);
+      return kind === 'dynamic-import' && isOther ? { path, external: true } : undefined;
+    });
+  },
+});
+
+async function writeScript(root, directory, external, { name, groups, options }) {
+  const filename = `${name}.cjs`;
   const { outputFiles } = await build({
     entryPoints: ['src/cli/in-process.ts'],
     absWorkingDir: root,
+    // The paths in the map are relative to the final place of the script.
+    outfile: join(root, 'dist', 'cli', filename),
     write: false,
     bundle: true,
     external,
-    plugins: [withoutOtherGroups],
+    plugins: [withoutOtherCommands(groups)],
     platform: 'node',
     format: 'cjs',
     target: 'node20',
@@ -36,22 +52,32 @@ export async function precompile(root, directory, external) {
     define: { 'import.meta.url': 'scriptUrl' },
     banner: { js: "(function (require, scriptUrl) { 'use strict'; const module = {};" },
     footer: { js: 'return module.exports; })' },
-    // Names are not needed, because `--debug` does not use this script.
-    minify: true,
-    lineLimit: 500,
+    ...COMPACT,
+    ...options,
     logLevel: 'warning',
   });
-  const [{ text }] = outputFiles;
+  const { text } = outputFiles.find(({ path }) => path.endsWith(filename));
+  const map = outputFiles.find(({ path }) => path.endsWith('.map'));
+  if (map !== undefined) {
+    writeFileSync(join(directory, `${filename}.map`), lineMap(map.text));
+  }
   // V8 would compile each function at its first call. It takes bytecode only if that was saved under the usual flags.
   setFlagsFromString('--no-lazy');
-  const script = new Script(text, { filename: 'short-commands.cjs' });
+  const script = new Script(text, { filename });
   setFlagsFromString('--lazy');
   const bytecode = script.createCachedData();
   const checksum = Buffer.alloc(4);
   checksum.writeUInt32LE(crc32(bytecode, crc32(text)));
-  writeFileSync(join(directory, 'short-commands.cjs'), text);
+  writeFileSync(join(directory, filename), text);
   writeFileSync(
-    join(directory, `short-commands.${process.version}-${process.platform}-${process.arch}.bytecode`),
+    join(directory, `${name}.${process.version}-${process.platform}-${process.arch}.bytecode`),
     Buffer.concat([bytecode, checksum]),
   );
+}
+
+/** @param external packages that stay where npm installs them */
+export async function precompile(root, directory, external) {
+  for (const script of SCRIPTS) {
+    await writeScript(root, directory, external, script);
+  }
 }

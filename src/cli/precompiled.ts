@@ -1,6 +1,6 @@
 /**
- * Short commands spend half of their time on being compiled. The build puts them into one script and keeps V8's bytecode
- * beside it. A Node other than the one that built compiles the script as usual.
+ * Short commands and the start of a store spend up to half of their time on being compiled. The build makes one script for each, and
+ * keeps V8's bytecode beside it. A Node other than the one that built compiles the script as usual.
  */
 import { createRequire } from 'node:module';
 import type * as InProcess from './in-process.ts';
@@ -10,8 +10,8 @@ const { existsSync, readFileSync } = process.getBuiltinModule('node:fs');
 const { Script } = process.getBuiltinModule('node:vm');
 const { crc32 } = process.getBuiltinModule('node:zlib');
 
-/** The script has the code of no others. */
-const COMMANDS: ReadonlySet<string | undefined> = new Set([
+/** Their script has the code of no other commands. */
+const SHORT_COMMANDS: ReadonlySet<string | undefined> = new Set([
   'get',
   'put',
   'del',
@@ -41,14 +41,21 @@ function verifiedBytecode(file: URL, script: Buffer): Buffer | undefined {
   }
 }
 
+function scriptFor(args: readonly string[]): string | undefined {
+  if (args[0] === 'server') {
+    return 'server';
+  }
+  return SHORT_COMMANDS.has(args[0] === '__complete' ? args[2] : args[0]) ? 'short-commands' : undefined;
+}
+
 /** The program for a command line; undefined for other commands, for traces of the sources, and where nothing is built. */
 export function precompiledFor(args: readonly string[]): Program | undefined {
-  const source = new URL('short-commands.cjs', import.meta.url);
-  const command = args[0] === '__complete' ? args[2] : args[0];
-  if (!COMMANDS.has(command) || args.includes('--debug') || !existsSync(source)) {
+  const name = scriptFor(args);
+  const source = new URL(`${name}.cjs`, import.meta.url);
+  if (name === undefined || args.includes('--debug') || !existsSync(source)) {
     return undefined;
   }
-  const bytecode = new URL(`short-commands.${process.version}-${process.platform}-${process.arch}.bytecode`, source);
+  const bytecode = new URL(`${name}.${process.version}-${process.platform}-${process.arch}.bytecode`, source);
   const text = readFileSync(source);
   const script = new Script(text.toString(), {
     filename: source.href,

@@ -3,7 +3,7 @@ import { execFileSync } from 'node:child_process';
 import { cpSync, mkdirSync, readdirSync, readFileSync, statSync, symlinkSync, writeFileSync } from 'node:fs';
 import { resolve } from 'node:path';
 import { expect, test } from 'vitest';
-import { braid, ensureBuilt, TemporaryDirectory } from './cluster.ts';
+import { braid, ensureBuilt, freePort, TemporaryDirectory } from './cluster.ts';
 
 test('a current build is left as it is', () => {
   ensureBuilt();
@@ -12,20 +12,55 @@ test('a current build is left as it is', () => {
   expect(statSync('dist/cli/main.js')).toMatchObject({ ino: before.ino, mtimeMs: before.mtimeMs });
 });
 
-test('short commands work when their bytecode is corrupt, truncated or empty', async () => {
+test.each([
+  ['get', 'short-commands'],
+  ['server', 'server'],
+])('%s works when its bytecode is corrupt, truncated or empty', async (command, script) => {
   ensureBuilt();
   using copy = new TemporaryDirectory();
   mkdirSync(copy.join('dist'));
   cpSync('dist/cli', copy.join('dist', 'cli'), { recursive: true });
   cpSync('package.json', copy.join('package.json'));
   symlinkSync(resolve('node_modules'), copy.join('node_modules'), 'junction');
-  const path = copy.join('dist', 'cli', readdirSync('dist/cli').find((name) => name.endsWith('.bytecode')) as string);
+  const path = copy.join(
+    'dist',
+    'cli',
+    readdirSync('dist/cli').find((name) => name.startsWith(script) && name.endsWith('.bytecode')) as string,
+  );
   const sound = readFileSync(path);
   for (const bytes of [Buffer.from(sound).fill(0xff, 4096, sound.length >> 1), sound.subarray(0, 100_000), '']) {
     writeFileSync(path, bytes);
-    expect(await braid(['get', '--help'], { main: copy.join('dist', 'cli', 'main.js') })).toMatchObject({
+    expect(await braid([command, '--help'], { main: copy.join('dist', 'cli', 'main.js') })).toMatchObject({
       code: 0,
       stderr: '',
     });
   }
+});
+
+test('a precompiled store names the source line of an uncaught error', async () => {
+  ensureBuilt();
+  using directory = new TemporaryDirectory();
+  const preload = directory.join('fail.cjs');
+  // The error gets its stack while the store installs its handlers.
+  writeFileSync(
+    preload,
+    `process.on('newListener', (event) => {
+      if (event === 'unhandledRejection') {
+        const error = new Error(new Error().stack.includes('server.cjs') ? 'in the script' : 'in the modules');
+        setImmediate(() => { throw error; });
+      }
+    });`,
+  );
+  const { stdout, stderr } = await braid(
+    ['server', '--pd', `127.0.0.1:${await freePort()}`, '--data-dir', directory.join('store')],
+    { env: { NODE_OPTIONS: `--require ${JSON.stringify(preload)}` } },
+  );
+  const source = resolve('src/env/real/real-env.ts');
+  const line =
+    1 +
+    readFileSync(source, 'utf8')
+      .split('\n')
+      .findIndex((text) => text.includes("on('unhandledRejection'"));
+  expect(stdout + stderr).toContain('in the script');
+  expect(stdout + stderr).toContain(`${source}:${line}:`);
 });

@@ -16,8 +16,8 @@ export interface BraidCluster extends AsyncDisposable {
   readonly pd: string;
   /** The placement service, then the stores. */
   readonly children: readonly BenchChild[];
-  /** Ends a store, and returns the seconds from its exit until its successor, the last of the children, is ready. */
-  restart(store: BenchChild, signal?: NodeJS.Signals): Promise<number>;
+  /** Ends a store, and returns the seconds that its successor, the last of the children, takes to become ready. */
+  restart(store: BenchChild, signal?: NodeJS.Signals, whileDown?: () => Promise<void>): Promise<number>;
   /** Starts another store with an empty directory. */
   addStore(): Promise<void>;
   stop(): Promise<void>;
@@ -93,13 +93,14 @@ export async function startBraid(options: BraidClusterOptions): Promise<BraidClu
       ]);
     const names = Array.from({ length: stores }, (_, i) => `store-${i + 1}`);
     const addresses = await Promise.all(names.map((name) => startStore(name, '127.0.0.1:0')));
-    const restart = async (store: BenchChild, signal: NodeJS.Signals = 'SIGKILL'): Promise<number> => {
+    const restart: BraidCluster['restart'] = async (store, signal = 'SIGKILL', whileDown?) => {
       store.process.kill(signal);
       await store.exited;
-      const exitMs = performance.now();
+      await whileDown?.();
+      const startMs = performance.now();
       children.splice(children.indexOf(store), 1);
       await startStore(store.name, addresses[names.indexOf(store.name)] as string);
-      return (performance.now() - exitMs) / 1000;
+      return (performance.now() - startMs) / 1000;
     };
     const addStore = async (): Promise<void> => {
       const name = `store-${names.length + 1}`;

@@ -10,7 +10,8 @@ import { type Opened, openStored } from './stored.ts';
 
 async function restartSeconds(context: Context, side: Opened<Cluster>, signal: NodeJS.Signals): Promise<number> {
   await measure({ ...context, rounds: 1, warmup: 0 }, { workload: 'put', clients: 256 }, [side]);
-  return side.target.cluster.restart(storesOf(side.target)[0] as BenchChild, signal);
+  // The other stores share the machine, so their compactions would otherwise decide the result.
+  return side.target.cluster.restart(storesOf(side.target)[0] as BenchChild, signal, () => untilQuiet(context));
 }
 
 export async function* baselinePart(context: Context): AsyncIterable<Row> {

@@ -5,7 +5,7 @@ import { note } from '../report.ts';
 import { anonymousBytes } from '../usage.ts';
 import { type Cluster, mainSet, regionCount, storesOf } from './braid.ts';
 import { measure, ratioRow, textOf } from './compare.ts';
-import { type Context, dataSet, secondsOf, untilQuiet } from './context.ts';
+import { type Context, dataSet, untilQuiet } from './context.ts';
 import type { Row } from './rows.ts';
 import { openStored, peerSet, prepare, type StoredSet } from './stored.ts';
 
@@ -34,7 +34,7 @@ export async function* largePart(context: Context): AsyncIterable<Row> {
 
   const seconds: number[] = [];
   for (const store of storesOf(large.target)) {
-    seconds.push(await secondsOf(() => large.target.cluster.restart(store)));
+    seconds.push(await large.target.cluster.restart(store));
   }
   yield {
     text: 'restart of each store with the large data set',

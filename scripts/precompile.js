@@ -1,6 +1,7 @@
 /** Writes the scripts and the bytecode that `src/cli/precompiled.ts` loads. */
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
+import { pathToFileURL } from 'node:url';
 import { setFlagsFromString } from 'node:v8';
 import { Script } from 'node:vm';
 import { crc32 } from 'node:zlib';
@@ -35,11 +36,12 @@ const withoutOtherCommands = (groups) => ({
 
 async function writeScript(root, directory, external, { name, groups, options }) {
   const filename = `${name}.cjs`;
+  // The map and the bytecode both refer to the final place of the script, so that a stack trace leads to the sources.
+  const outfile = join(root, 'dist', 'cli', filename);
   const { outputFiles } = await build({
     entryPoints: ['src/cli/in-process.ts'],
     absWorkingDir: root,
-    // The paths in the map are relative to the final place of the script.
-    outfile: join(root, 'dist', 'cli', filename),
+    outfile,
     write: false,
     bundle: true,
     external,
@@ -63,7 +65,7 @@ async function writeScript(root, directory, external, { name, groups, options })
   }
   // V8 would compile each function at its first call. It takes bytecode only if that was saved under the usual flags.
   setFlagsFromString('--no-lazy');
-  const script = new Script(text, { filename });
+  const script = new Script(text, { filename: pathToFileURL(outfile).href });
   setFlagsFromString('--lazy');
   const bytecode = script.createCachedData();
   const checksum = Buffer.alloc(4);

@@ -7,8 +7,7 @@ import { SourceMap, type SourceMapPayload } from 'node:module';
 import { dirname, resolve } from 'node:path';
 import { fileURLToPath } from 'node:url';
 
-/** Bytecode keeps the name that its script had in the build, which has no directory. This file is then part of that script. */
-const PLACE = /(file:\/\/)?(\/[^\s():]+\.c?js|(?<=[ (])\w+\.cjs):(\d+):(\d+)/g;
+const PLACE = /(file:\/\/)?(\/[^\s():]+\.c?js):(\d+):(\d+)/g;
 
 /** Rewrites the stacks of the error and of its causes. What has no map stays as it is. */
 export function nameSourceLines(error: unknown): void {
@@ -17,8 +16,7 @@ export function nameSourceLines(error: unknown): void {
   for (let current = error; current instanceof Error && !seen.has(current); current = current.cause) {
     seen.add(current);
     const stack = current.stack?.replace(PLACE, (place, scheme: string | undefined, path: string, line, column) => {
-      const isPath = scheme === undefined && path.startsWith('/');
-      const file = isPath ? path : fileURLToPath(new URL(path, scheme ?? import.meta.url));
+      const file = scheme === undefined ? path : fileURLToPath(scheme + path);
       if (!maps.has(file)) {
         maps.set(file, readMap(file));
       }

@@ -163,7 +163,7 @@ function makeExecutable(file) {
   chmodSync(file, EXECUTABLE);
 }
 
-/** Everything that the output depends on. The bytecode also depends on the runtime. */
+/** Everything that the output depends on. The bytecode also depends on the runtime and on the path of the checkout. */
 const INPUTS = [
   'src',
   'package.json',
@@ -189,7 +189,7 @@ function filesUnder(path) {
 
 /** Hashes contents, because a checkout or a copy changes the times of files that are otherwise the same. */
 function hashInputs() {
-  const hash = createHash('sha256').update(`${process.version} ${process.platform} ${process.arch}`);
+  const hash = createHash('sha256').update(`${process.version} ${process.platform} ${process.arch} ${ROOT}`);
   for (const path of INPUTS.flatMap((input) => filesUnder(join(ROOT, input)))) {
     hash.update(`\0${relative(ROOT, path)}\0`).update(readFileSync(path));
   }

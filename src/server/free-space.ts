@@ -21,8 +21,11 @@ const REPORT_BYTES: number = MIB;
 const marginOf = (capacityBytes: number): number =>
   Math.max(Math.min(capacityBytes / 50, 256 * MIB), Math.min(capacityBytes / 8, 64 * MIB));
 
-/** Reusable space may be fragmented or pinned by a reader, so it counts only while this share of the reserve is really free. */
-const REALLY_FREE_SHARE_MIN = 1 / 4;
+/**
+ * Reusable space may be fragmented, so it counts only while a quarter of the reserve is really free. The engine's file never
+ * shrinks, so that share falls once half of the disk is reusable. Otherwise no deletion could end the refusals.
+ */
+const reallyFreeShare = (reusableShare: number): number => Math.min(1 / 4, (1 - reusableShare) / 2);
 
 export interface DiskSpace {
   readonly capacityBytes: number;
@@ -85,8 +88,8 @@ export class FreeSpaceWatch {
     const [disk, space] = await Promise.all([measureDisk(), engine.space?.()]);
     const { workingBytes = 0, reusableBytes = 0 } = space ?? {};
     const reserveBytes = this.#options.reserveBytes() || workingBytes + marginOf(disk.capacityBytes);
-    const spareBytes =
-      disk.availableBytes - Math.max(reserveBytes - reusableBytes, REALLY_FREE_SHARE_MIN * reserveBytes);
+    const reallyFreeBytes = reserveBytes * reallyFreeShare(reusableBytes / Math.max(1, disk.capacityBytes));
+    const spareBytes = disk.availableBytes - Math.max(reserveBytes - reusableBytes, reallyFreeBytes);
     const isFull = spareBytes < 0;
     this.#options.cluster.copyBudgetBytes = spareBytes + Math.min(reserveBytes, marginOf(disk.capacityBytes)) / 2;
     engine.noteFreeSpace?.(disk.availableBytes, reserveBytes);

@@ -88,17 +88,40 @@ test('LevelDB needs room for one compaction, one value file and a restart', asyn
   });
 });
 
-test('LMDB counts the pages of deleted values as reusable', async () => {
+async function openLmdb() {
   const path = mkdtempSync(join(tmpdir(), 'braid-lmdb-'));
   const engine = await createLmdbEngineFactory().open({ path, createIfMissing: true });
   onTestFinished(() => engine.close().then(() => rmSync(path, { recursive: true })));
-  const mibAfter = async (value: Uint8Array | undefined): Promise<number[]> => {
+  /** Puts or deletes values of 1 MiB. @returns the working and the reusable space in MiB */
+  const mibAfter = async (change: 'put' | 'delete', numbers: readonly number[]): Promise<number[]> => {
     const batch = engine.createBatch();
-    span(0, 4).forEach((i) => (value === undefined ? batch.del(keyOf(i)) : batch.put(keyOf(i), value)));
+    numbers.forEach((i) => (change === 'delete' ? batch.del(keyOf(i)) : batch.put(keyOf(i), new Uint8Array(MIB))));
     await engine.write(batch);
     const space = await engine.space?.();
     return [space?.workingBytes ?? NaN, space?.reusableBytes ?? NaN].map((bytes) => Math.round(bytes / MIB));
   };
-  expect(await mibAfter(new Uint8Array(MIB))).toEqual([1, 0]);
-  expect(await mibAfter(undefined)).toEqual([0, 4]);
+  return { engine, mibAfter };
+}
+
+test('LMDB counts the pages of deleted values as reusable', async () => {
+  const { mibAfter } = await openLmdb();
+  expect(await mibAfter('put', span(0, 4))).toEqual([1, 0]);
+  expect(await mibAfter('delete', span(0, 4))).toEqual([0, 4]);
+});
+
+test('LMDB does not count the pages that a snapshot pins as reusable', async () => {
+  const { engine, mibAfter } = await openLmdb();
+  const reusableAfter = async (...change: Parameters<typeof mibAfter>) => (await mibAfter(...change))[1];
+  await reusableAfter('put', span(0, 12));
+  await reusableAfter('delete', span(0, 4));
+  // Freed pages become usable two transactions later.
+  await reusableAfter('delete', [4]);
+  await reusableAfter('delete', [5]);
+  const snapshot = engine.snapshot();
+  expect(await reusableAfter('delete', [])).toBe(6);
+  expect(await reusableAfter('delete', span(6, 12))).toBe(6);
+  expect(await reusableAfter('put', [0])).toBe(5);
+  expect(await reusableAfter('put', span(1, 8))).toBe(0);
+  snapshot.close();
+  expect(await reusableAfter('delete', [])).toBeGreaterThanOrEqual(6);
 });

@@ -9,6 +9,7 @@ import { TemporaryDirectory, TestCluster, waitFor } from './cluster.ts';
 
 const DISK_BYTES = 128 * MIB;
 const WRITERS = 16;
+const MISSED_DEADLINES_MAX = 6;
 
 /** Undefined where this user may not mount file systems. */
 function mountSmallDisk(path: string): Disposable | undefined {
@@ -28,6 +29,7 @@ async function fill(client: Braid, valueBytes: number) {
   const keys: string[] = [];
   const perCall = Math.ceil((64 * KIB) / valueBytes);
   const writer = async (): Promise<string> => {
+    let missed = 0;
     while (keys.length * valueBytes < 2 * DISK_BYTES) {
       const some = Array.from({ length: perCall }, () => randomBytes(8).toString('hex'));
       const puts = some.map((key) =>
@@ -36,7 +38,7 @@ async function fill(client: Braid, valueBytes: number) {
       const refused = (await Promise.allSettled(puts)).find((outcome) => outcome.status === 'rejected');
       const error = refused?.reason as BraidError | undefined;
       // A put may also miss its deadline because the machine is busy.
-      if (error !== undefined && error.code !== 'DeadlineExceeded') {
+      if (error !== undefined && (error.code !== 'DeadlineExceeded' || ++missed > MISSED_DEADLINES_MAX)) {
         return error.code;
       }
     }

@@ -52,7 +52,21 @@ const WORKING_BYTES_MAX: number = 64 * 1024 * 1024;
 
 const pagesOf = (tree: TreeStats): number => tree.treeBranchPageCount + tree.treeLeafPageCount + tree.overflowPages;
 
+interface FileUse {
+  readonly fileBytes: number;
+  readonly freeBytes: number;
+  readonly bytesWritten: number;
+}
+
+/** Pages that are freed while a snapshot is open stay pinned, so only older ones can be reused. A file that grows has none left. */
+function reusableSince(start: FileUse, now: FileUse): number {
+  const leftBytes = start.freeBytes - (now.bytesWritten - start.bytesWritten);
+  return now.fileBytes > start.fileBytes ? 0 : Math.max(0, Math.min(now.freeBytes, leftBytes));
+}
+
 class LmdbSnapshot implements EngineSnapshot {
+  /** The first measurement after the snapshot was taken. Most snapshots are closed before there is one. */
+  firstUse: FileUse | undefined;
   readonly #onClose: (snapshot: LmdbSnapshot) => void;
   #view: NativeView | undefined;
 
@@ -301,9 +315,15 @@ class LmdbEngine implements Engine {
     this.#gate.check();
     const stats = this.#database.getStats();
     const usedBytes = (pagesOf(stats) + pagesOf(stats.free)) * stats.pageSize;
+    const fileBytes = (stats.lastPageNumber + 1) * stats.pageSize;
+    const use: FileUse = { fileBytes, freeBytes: fileBytes - usedBytes, bytesWritten: this.bytesWritten };
+    for (const snapshot of this.#snapshots) {
+      snapshot.firstUse ??= use;
+    }
+    const [oldest] = this.#snapshots;
     return {
       workingBytes: Math.min(WORKING_BYTES_MAX, WORKING_SHARE * usedBytes),
-      reusableBytes: (stats.lastPageNumber + 1) * stats.pageSize - usedBytes,
+      reusableBytes: reusableSince(oldest?.firstUse ?? use, use),
     };
   }
 

@@ -56,7 +56,8 @@ test.each([
   [500 * GIB, 0, 0, 266 * MIB],
   [128 * MIB, 5 * MIB, 0, 5 * MIB],
   [128 * MIB, 0, 6 * MIB, 20 * MIB],
-  [128 * MIB, 0, 90 * MIB, 6.5 * MIB],
+  [128 * MIB, 0, 64 * MIB, 6.5 * MIB],
+  [128 * MIB, 0, 96 * MIB, 3.25 * MIB],
 ])(
   'a disk of %i bytes with the setting %i and %i reusable bytes is full below %i',
   async (capacity, setting, reusableBytes, least) => {

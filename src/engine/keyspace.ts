@@ -7,6 +7,7 @@
  * 'c' start key, opening time     one part of the history of a range (`storage/history.ts` says what follows)
  * 'd' region version             where the keys of a region of this version went; version 0: it was removed
  * 'i'                            store identity
+ * 'i' 0x01, 'i' 0x02             the count of starts, and the saved sizes of the regions
  * 'k' user key                   key state: the timestamps of its newest change, and its lock
  * 'o' user key, start timestamp  the outcome of a transaction on this key
  * 'p' n                          range cleaning still to be done
@@ -119,6 +120,9 @@ export const storeIdentKey = (): Uint8Array => Uint8Array.of(IDENT_PREFIX);
 
 /** How often the store has started. */
 export const storeStartsKey = (): Uint8Array => Uint8Array.of(IDENT_PREFIX, 0x01);
+
+/** The sizes of the regions at the last orderly stop. */
+export const savedSizesKey = (): Uint8Array => Uint8Array.of(IDENT_PREFIX, 0x02);
 
 /** Descriptor and life-cycle state of a region on this store. */
 export const regionStateKey = (region: RegionId): Uint8Array => numberedKey(REGION_STATE_PREFIX, region);

@@ -89,6 +89,8 @@ export interface GarbageReports {
   /** An earlier process may have left garbage. */
   storeStarted(): void;
   measured(range: KeyRange, liveBytes: number): void;
+  /** Whether a measured range that overlaps this one still waits for its compaction. */
+  isPending(range: KeyRange): boolean;
   /** The entries from `first` to `last` were deleted, which took so many bytes. */
   logTruncated(region: RegionId, first: number, last: number, bytes: number): void;
 }

@@ -11,7 +11,7 @@
  * | 5 | hibernating leaders hold a lease; the change history is written in blocks and only for watched ranges, and its summaries are stored |
  * | 6 | transactions; increments and touches |
  * | 7 | pessimistic locks; the change history has commit timestamps |
- * | 8 | PD stores the timeline of its timestamps; transactional commands carry the cluster time of theirs; the receiver of a snapshot grants its window; users and revocations |
+ * | 8 | PD stores the timeline of its timestamps; transactional commands carry the cluster time of theirs; the receiver of a snapshot grants its window; users and revocations; saved region sizes |
  */
 export const FIRST_FEATURE_LEVEL = 1;
 /** What this program understands. */
@@ -50,6 +50,8 @@ export const SNAPSHOT_WINDOW_LEVEL = 8;
 export const USER_LEVEL = 8;
 /** Old values are kept only for the readers that PD knows of, and a descriptor says which reader made its region versioned. */
 export const READER_CLAIM_LEVEL = 8;
+/** A store saves the sizes of its regions when it stops. */
+export const SAVED_SIZES_LEVEL = 8;
 
 /** The first version of the program with each level, beginning with level 1. */
 const SINCE: readonly string[] = ['0.1.0', '0.2.0', '0.3.0', '0.4.0', '0.7.0', '0.8.0', '0.9.0', '0.10.0'];

@@ -3,6 +3,7 @@
  * stays atomic.
  */
 import type { RegionId } from '../base/ids.ts';
+import { decodeSavedSizes, encodeSavedSizes, type SavedSize } from '../codec/size-record.ts';
 import {
   decodeInstallRecord,
   decodeStagingRecord,
@@ -31,6 +32,12 @@ export const storeStarts: RecordKind<void, number> = recordKind(
   keys.storeStartsKey,
   codec.encodeStarts,
   codec.decodeStarts,
+);
+
+export const savedSizes: RecordKind<void, readonly SavedSize[]> = recordKind(
+  keys.savedSizesKey,
+  encodeSavedSizes,
+  decodeSavedSizes,
 );
 
 export const regionStates: RecordKind<RegionId, RegionLocalState> = recordKind(

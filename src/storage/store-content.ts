@@ -38,7 +38,7 @@ import { firstKeys } from './pages.ts';
 import { raftStates } from './raft-log.ts';
 import { recordKind, type RecordKind } from './record-kind.ts';
 import { reasonOf, walkRecords } from './record-walk.ts';
-import { applyStates, fences, installs, regionStates, storeStarts } from './region-records.ts';
+import { applyStates, fences, installs, regionStates, savedSizes, storeStarts } from './region-records.ts';
 
 /** A record that is corrupt, or that this binary cannot decode. */
 export interface BadRecord {
@@ -346,6 +346,7 @@ export async function readStore(
     }
   }
   const starts = await attempt(bad, 'the count of starts', () => storeStarts.load(engine));
+  await attempt(bad, 'the saved sizes of the regions', () => savedSizes.load(engine));
   return {
     starts: starts ?? 0,
     regions,

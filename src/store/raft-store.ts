@@ -60,6 +60,7 @@ import { Mailboxes } from './mailboxes.ts';
 import { answerLost } from './answer-lost.ts';
 import { accept, bodyOfStep, removalOf } from './requests.ts';
 import { restoreReplica } from './restore.ts';
+import { restoreSizes, saveSizes } from './saved-sizes.ts';
 import { regionStatus, type RegionStatus } from './region-status.ts';
 import { onMessageForUnknown } from './unknown-region.ts';
 import { JOURNAL_LEVEL } from '../meta/feature-level.ts';
@@ -274,6 +275,7 @@ export class RaftStore {
     for (const peer of loaded.peers) {
       restoreReplica(store.#ctx, peer);
     }
+    await restoreSizes(store.#ctx, store.mailboxes);
     await store.#workers.start();
     failpoints.hit('boot::after-workers');
     return store;
@@ -292,6 +294,7 @@ export class RaftStore {
     }
     this.#isStopped = true;
     this.#loop.stop();
+    saveSizes(this.#ctx, this.mailboxes);
     this.#recallAll();
     this.#answerAll(regionNotFound);
     this.#writer.flush();

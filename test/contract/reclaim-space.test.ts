@@ -77,7 +77,10 @@ describe('space of deleted records', () => {
     await each(userKey, RECORDS - 256, undefined);
     expect(await bytesOnDisk()).toBeGreaterThan(20 * MIB);
     space.measured(REGION, 256 * 4 * KIB);
+    const neighbor = dataRange({ start: utf8('b'), end: utf8('c') });
+    expect([space.isPending(REGION), space.isPending(neighbor)]).toEqual([true, false]);
     await space.idle();
+    expect(space.isPending(REGION)).toBe(false);
     expect(await bytesOnDisk()).toBeLessThan(4 * MIB);
     expect((await engine.scan({ range: REGION, limit: 1000, maxBytes: 8 * MIB })).entries).toHaveLength(256);
   });

@@ -70,3 +70,56 @@ describe('the size of an emptied region', () => {
     }
   });
 });
+
+describe('the size of a region after a restart', () => {
+  const SMALL = { splitCheckMs: 500, regionSplitSizeBytes: 640_000, regionMaxSizeBytes: 960_000 };
+  const SAVING: ScenarioOptions = { ...ALONE, config: SMALL };
+
+  /** Returns the keys that the store knows of before it has measured anything. */
+  async function keysAfterRestart(cluster: StoreCluster, how: 'stop' | 'crash'): Promise<number | undefined> {
+    if (how === 'stop') {
+      await cluster.run(cluster.store(1).stop());
+      await cluster.advance(1_000);
+    }
+    cluster.crash(1);
+    await cluster.restart(1);
+    return cluster.store(1).status()[0]?.approximateKeys;
+  }
+
+  async function deleteKeys(cluster: StoreCluster, from: number, to: number): Promise<void> {
+    for (let i = from; i < to; i++) {
+      await cluster.mustDelete(`k${i}`);
+    }
+  }
+
+  scenario('is known after an orderly stop, and is not measured again', SAVING, async (s) => {
+    const { cluster } = s;
+    await fill(s);
+    await cluster.mustPut('another', 'x');
+    expect(await keysAfterRestart(cluster, 'stop')).toBe(KEYS);
+    await cluster.advance(15_000);
+    expect(reported(cluster)?.approximateKeys).toBe(KEYS);
+    // Nothing was written since the stop, so the saved size also survives a crash.
+    expect(await keysAfterRestart(cluster, 'crash')).toBe(KEYS);
+  });
+
+  scenario('is measured again if a crash follows later writes', SAVING, async (s) => {
+    const { cluster } = s;
+    await fill(s);
+    await keysAfterRestart(cluster, 'stop');
+    await cluster.mustPut('another', 'x');
+    await cluster.advance(1_000);
+    expect(await keysAfterRestart(cluster, 'crash')).toBe(0);
+    await cluster.until('the region is measured', () => reported(cluster)?.approximateKeys === KEYS + 1);
+  });
+
+  scenario('counts the deletes from before the stop', SAVING, async (s) => {
+    const { cluster } = s;
+    await fill(s);
+    await deleteKeys(cluster, 0, 20);
+    expect(await keysAfterRestart(cluster, 'stop')).toBe(KEYS);
+    // Neither half alone is an eighth of the keys.
+    await deleteKeys(cluster, 20, 40);
+    await cluster.until('the region is measured', () => (reported(cluster)?.approximateKeys ?? KEYS) < KEYS);
+  });
+});

@@ -1,11 +1,11 @@
 /**
  * Frees the space of deleted and replaced records. LevelDB compacts only where much is written later, so what was deleted last
  * stays. The store reports how much of a range is live, and a range that takes much more is compacted: one at a time, in small
- * steps, and while the store has little to write. Nothing is stored about this, because regions are measured again after a restart.
+ * steps, and while the store has little to write. Nothing is stored about this: a region with pending work is measured again after a restart.
  */
 import { equalBytes } from '../../base/bytes.ts';
 import { logIndex, type RegionId } from '../../base/ids.ts';
-import type { KeyRange } from '../../base/key-range.ts';
+import { type KeyRange, rangesOverlap } from '../../base/key-range.ts';
 import { MIB } from '../../base/units.ts';
 import type { Emptied, Engine, GarbageReports } from '../../env/engine.ts';
 import { raftLogMark, regionLocalRoom } from '../keyspace.ts';
@@ -64,6 +64,8 @@ export class Compactor implements GarbageReports {
   /** The newest job of each priority. */
   readonly #last: Record<Priority, Promise<void>> = { urgent: Promise.resolve(), 'when-quiet': Promise.resolve() };
   #jobs = 0;
+  /** The measured ranges whose jobs have not finished. */
+  readonly #pending = new Set<KeyRange>();
   readonly #stopping: AbortController = new AbortController();
   #logGarbageBytes = 0;
   #cuts: Map<RegionId, Cut[]> = new Map();
@@ -91,12 +93,19 @@ export class Compactor implements GarbageReports {
     if (this.#jobs >= WAITING_MAX) {
       return;
     }
+    const pending = { ...range };
+    this.#pending.add(pending);
     this.#enqueue('when-quiet', async () => {
       const garbage = (await this.#engine.approximateSize(range)) - liveBytes;
       if (garbage >= Math.max(GARBAGE_BYTES_MIN, liveBytes * GARBAGE_SHARE_MIN)) {
         await this.#compact(range);
       }
+      this.#pending.delete(pending);
     });
+  }
+
+  isPending(range: KeyRange): boolean {
+    return [...this.#pending].some((pending) => rangesOverlap(pending, range));
   }
 
   /**

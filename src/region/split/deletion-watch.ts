@@ -14,6 +14,10 @@ export class DeletionWatch {
   /** {@link #sinceMeasured} at the last look. */
   #seen = 0;
 
+  get sinceMeasured(): number {
+    return this.#sinceMeasured;
+  }
+
   /** Keys were deleted, whether they existed or not. */
   note(keys: number): void {
     this.#sinceMeasured += keys;

@@ -1,5 +1,6 @@
 /** What a region holds, as far as that is known without reading it, and when it is worth reading it again. */
 import { MIB } from '../../base/units.ts';
+import type { KnownSize } from '../../codec/size-record.ts';
 import { DeletionWatch } from './deletion-watch.ts';
 import { HEAVY_SHARE } from './heavy-keys.ts';
 
@@ -62,6 +63,23 @@ export class RegionSize {
 
   get isMuchCollected(): boolean {
     return this.#bytes > 0 && this.#collected >= SHRUNK_SHARE * this.#bytes;
+  }
+
+  get known(): KnownSize {
+    return {
+      bytes: this.#bytes,
+      keys: this.#keys,
+      heavyKeys: this.#heavyKeys,
+      bytesWritten: this.#written,
+      keysWritten: this.#keysWritten,
+      keysDeleted: this.#deletions?.sinceMeasured ?? 0,
+    };
+  }
+
+  /** Continues with what an earlier process knew. */
+  restore(known: KnownSize): void {
+    this.setMeasured(known.bytes, known.keys, known.heavyKeys);
+    this.noteWritten(known.bytesWritten, known.keysDeleted, known.keysWritten);
   }
 
   setMeasured(bytes: number, keys: number, heavyKeys = 1): void {

@@ -182,7 +182,12 @@ export class Mailboxes implements Router {
       return false;
     }
     slot.mailbox.forcePush(msg);
-    this.schedule(slot);
+    // Each write of the peer FSM ends in this message. If it called the peer FSM, a busy region would rarely return to the fast path.
+    if (msg.type === 'persisted') {
+      this.#enlist(slot);
+    } else {
+      this.schedule(slot);
+    }
     return true;
   }
 

@@ -61,6 +61,17 @@ describe('deputies', () => {
     },
   );
 
+  scenario('are not ended by a late notice that a write of the peer FSM is durable', AWAKE, async (s) => {
+    await deputized(s);
+    const paths = [1, 2, 3].map((store) => fastPathOn(s, store));
+    for (const [i, path] of paths.entries()) {
+      const notice = { type: 'persisted', peerId: path?.peer.id ?? 0, readyNumber: 1 } as const;
+      s.cluster.store(i + 1).mailboxes.toReplica(regionId(1), notice);
+    }
+    await writeFor(s, 60);
+    expect(paths.map((path) => path?.isOver)).toEqual([false, false, false]);
+  });
+
   scenario('show a write that was answered, although it is not on the disk', AWAKE, async (s) => {
     await deputized(s);
     const path = fastPathOn(s, 1);

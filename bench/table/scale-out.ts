@@ -1,15 +1,14 @@
 /** Compares six stores with three. Each store is limited to a part of a core, so that one machine can stand in for several. */
 import type { RunResult } from '../../src/cli/bench/driver.ts';
-import { median } from '../../src/cli/bench/report.ts';
 import { waitFor } from '../child-process.ts';
-import { type CpuLimits, createCpuLimits } from '../cpu-limits.ts';
+import { createCpuLimits } from '../cpu-limits.ts';
 import { cutIntoRegions } from '../regions.ts';
 import { note } from '../report.ts';
 import { type Cluster, openBraid, storesOf } from './braid.ts';
 import { type Series, type Side, measure, ratioRow } from './compare.ts';
 import { type Context, dataSet, untilQuiet } from './context.ts';
 import type { Row } from './rows.ts';
-import { openStored } from './stored.ts';
+import { type Opened, openStored } from './stored.ts';
 
 const REGIONS = 24;
 const REPLICAS = 3;
@@ -17,6 +16,8 @@ const KEYS_MAX = 100_000;
 const VALUE_BYTES = 700;
 const CLIENTS: readonly number[] = [64, 128, 256, 512, 1024, 2048, 4096];
 const P99_US_MAX = 500_000;
+/** A repeated round aims at this share of the latency limit. */
+const LIMIT_MARGIN = 0.85;
 const TRIAL_MS = 2_000;
 /** The regions stay as the benchmark has placed them. */
 const SETTINGS: readonly string[] = [
@@ -46,75 +47,88 @@ async function balance({ admin }: Cluster, limitMs: number): Promise<void> {
   });
 }
 
-/** Measures with the number of clients that gave the highest rate within the latency limit in a short trial, or with fewer if they exceed it. */
-async function atBest(context: Context, workload: 'put' | 'get', side: Side): Promise<Series> {
-  const once = async (clients: number, duration: number): Promise<RunResult> => {
-    const [series] = await measure({ ...context, rounds: 1, warmup: TRIAL_MS / 4, duration }, { workload, clients }, [
-      side,
-    ]);
-    const run = series?.runs[0] as RunResult;
-    note(
-      `${side.label}, ${clients} clients: ${run.perSecond} ${workload}s/s, p99 ${Math.round(run.latency.p99Us / 1000)} ms`,
-    );
-    return run;
-  };
+type Calls = 'put' | 'get';
+
+async function runOnce(context: Context, workload: Calls, side: Side, clients: number): Promise<RunResult> {
+  const [series] = await measure({ ...context, rounds: 1, warmup: TRIAL_MS / 4 }, { workload, clients }, [side]);
+  const run = series?.runs[0] as RunResult;
+  const p99Ms = Math.round(run.latency.p99Us / 1000);
+  note(`${side.label}, ${clients} clients: ${Math.round(run.perSecond)} ${workload}s/s, p99 ${p99Ms} ms`);
+  return run;
+}
+
+/** Returns the number of clients that gives the highest rate within the latency limit in a short trial. */
+async function bestClients(context: Context, workload: Calls, side: Side): Promise<number> {
   let best = { clients: CLIENTS[0] as number, perSecond: 0 };
   for (const clients of CLIENTS.slice(1)) {
-    const run = await once(clients, TRIAL_MS);
+    const run = await runOnce({ ...context, duration: TRIAL_MS }, workload, side, clients);
     if (run.latency.p99Us > 1.5 * P99_US_MAX) {
       break;
     }
     best = run.latency.p99Us <= P99_US_MAX && run.perSecond > best.perSecond ? run : best;
   }
-  let { clients } = best;
-  const runs: RunResult[] = [];
-  while (runs.length < context.rounds) {
-    runs.push(await once(clients, context.duration));
-    // A trial is too short to meet the compactions that a full round meets.
-    if (median(runs.map(({ latency }) => latency.p99Us)) > P99_US_MAX && clients > 1) {
-      clients /= 2;
-      runs.length = 0;
-    }
-  }
-  const p99 = runs.map(({ latency }) => Math.round(latency.p99Us / 1000)).join('/');
-  return { label: `${side.label} (${clients} clients, p99 ${p99} ms)`, runs };
+  return best.clients;
 }
 
-async function measureCluster(
-  context: Context,
-  stores: number,
-  limits: CpuLimits,
-): Promise<Record<'gets' | 'puts', Series>> {
-  const data = dataSet(Math.min(KEYS_MAX, context.keys), VALUE_BYTES);
-  await using braid = await openStored(context, {
+/** A trial is too short to meet the compactions that a full round meets. So a round above the latency limit is repeated with fewer clients. */
+async function roundWithinLimit(context: Context, workload: Calls, side: Side, clients: number): Promise<RunResult> {
+  const run = await runOnce(context, workload, side, clients);
+  if (run.latency.p99Us <= P99_US_MAX || clients === 1) {
+    return run;
+  }
+  const share = Math.max(1 / 2, (LIMIT_MARGIN * P99_US_MAX) / run.latency.p99Us);
+  return roundWithinLimit(context, workload, side, Math.floor(clients * share));
+}
+
+/** The clusters take turns, so that a change in the speed of the machine affects both. */
+async function measureAtBest(context: Context, workload: Calls, sides: readonly Side[]): Promise<Series[]> {
+  const clusters: { readonly side: Side; readonly firstClients: number; readonly runs: RunResult[] }[] = [];
+  for (const side of sides) {
+    clusters.push({ side, firstClients: await bestClients(context, workload, side), runs: [] });
+  }
+  for (let round = 0; round < context.rounds; round++) {
+    for (const { side, firstClients, runs } of clusters) {
+      runs.push(await roundWithinLimit(context, workload, side, runs.at(-1)?.clients ?? firstClients));
+    }
+  }
+  return clusters.map(({ side, runs }) => ({
+    label: `${side.label} (${runs.map(({ clients }) => clients).join('/')} clients)`,
+    runs,
+  }));
+}
+
+function openCluster(context: Context, stores: number): Promise<Opened<Cluster>> {
+  return openStored(context, {
     name: `${stores}-stores`,
-    data,
+    data: dataSet(Math.min(KEYS_MAX, context.keys), VALUE_BYTES),
     open: (directory) => openBraid({ ...context, set: [...SETTINGS, ...context.set] }, directory, undefined, stores),
   });
-  await cutIntoRegions(braid.target.address, data, REGIONS);
+}
+
+async function prepareCluster(context: Context, braid: Opened<Cluster>): Promise<void> {
+  await cutIntoRegions(braid.target.address, braid.data, REGIONS);
   await balance(braid.target, context.wait);
   // A limited process would take minutes to optimize its code.
+  const duration = (context.warmup * storesOf(braid.target).length) / REPLICAS;
   for (const workload of ['put', 'get'] as const) {
-    await measure(
-      { ...context, rounds: 1, duration: (context.warmup * stores) / REPLICAS, warmup: 0 },
-      { workload, clients: 256 },
-      [braid],
-    );
+    await measure({ ...context, rounds: 1, duration, warmup: 0 }, { workload, clients: 256 }, [braid]);
   }
-  await untilQuiet(context);
-  limits.apply(storesOf(braid.target).map(({ process }) => process.pid));
-  return { gets: await atBest(context, 'get', braid), puts: await atBest(context, 'put', braid) };
 }
 
 export async function* scaleOutPart(context: Context): AsyncIterable<Row> {
-  using limits = createCpuLimits(6, context.storeCpu / 100);
+  using limits = createCpuLimits(6 + 3, context.storeCpu / 100);
   if (limits === undefined) {
     note('scale-out is skipped, because this process cannot create a cgroup with a CPU limit');
     return;
   }
-  const three = await measureCluster(context, 3, limits);
-  const six = await measureCluster(context, 6, limits);
-  for (const calls of ['gets', 'puts'] as const) {
-    yield ratioRow(`${calls}, six limited stores against three`, [six[calls], three[calls]], { atLeast: 1.7 });
+  await using six = await openCluster(context, 6);
+  await using three = await openCluster(context, 3);
+  await prepareCluster(context, six);
+  await prepareCluster(context, three);
+  await untilQuiet(context);
+  limits.apply([six, three].flatMap(({ target }) => storesOf(target).map(({ process }) => process.pid)));
+  for (const workload of ['get', 'put'] as const) {
+    const series = await measureAtBest(context, workload, [six, three]);
+    yield ratioRow(`${workload}s, six limited stores against three`, series, { atLeast: 1.7 });
   }
 }

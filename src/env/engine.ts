@@ -152,8 +152,11 @@ export interface Engine {
   readonly garbage?: GarbageReports;
   /** Undefined without a real disk. */
   space?(): Promise<EngineSpace>;
-  /** Tells it how full its disk is. Near the reserve it works harder to free the space of deleted values. */
-  noteFreeSpace?(freeBytes: number, reserveBytes: number): void;
+  /**
+   * Tells it how full its disk is. Near the reserve it works harder to free the space of deleted values.
+   * @param capacityBytes the part of the file system that is meant for this store
+   */
+  noteFreeSpace?(freeBytes: number, reserveBytes: number, capacityBytes?: number): void;
   /** Key and value bytes of all batches accepted so far. */
   readonly bytesWritten: number;
   /** Undefined without a real disk. */

@@ -50,6 +50,8 @@ export interface FreeSpaceOptions {
   readonly cluster: Pick<ClusterView, 'fullStores' | 'copyBudgetBytes'>;
   /** The setting; 0 for the default. */
   readonly reserveBytes: () => number;
+  /** The setting; 0 for the whole file system. */
+  readonly capacityBytes: number;
   readonly measureDisk: () => Promise<DiskSpace>;
   /** Undefined while the store does not serve. */
   readonly part: () => ServingPart | undefined;
@@ -92,7 +94,7 @@ export class FreeSpaceWatch {
     const spareBytes = disk.availableBytes - Math.max(reserveBytes - reusableBytes, reallyFreeBytes);
     const isFull = spareBytes < 0;
     this.#options.cluster.copyBudgetBytes = spareBytes + Math.min(reserveBytes, marginOf(disk.capacityBytes)) / 2;
-    engine.noteFreeSpace?.(disk.availableBytes, reserveBytes);
+    engine.noteFreeSpace?.(disk.availableBytes, reserveBytes, this.#options.capacityBytes || disk.capacityBytes);
     if (isFull !== this.#isFull) {
       this.#isFull = isFull;
       this.#publish();

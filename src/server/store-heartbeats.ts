@@ -74,6 +74,7 @@ export class StoreHeartbeats {
       env: options.env,
       cluster: options.cluster,
       reserveBytes: () => options.config.storage.reserveBytes,
+      capacityBytes: options.config.storage.capacityBytes,
       measureDisk: () => fileSystemSpace(options.config.server.dataDir),
       part: () => (options.life()?.isServing === false ? undefined : options.part()),
       report: () => this.send(),

@@ -2,7 +2,7 @@
 import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { expect, onTestFinished, test } from 'vitest';
+import { expect, onTestFinished, test, vi } from 'vitest';
 import { logIndex, regionId } from '../../src/base/ids.ts';
 import { GIB, KIB, MIB } from '../../src/base/units.ts';
 import { dataKey, raftLogKey } from '../../src/engine/index.ts';
@@ -45,6 +45,33 @@ test.each([
       await bench.idle();
     }
     expect(bench.numbers('.values')).toEqual([isRewritten ? 2 : 1]);
+  },
+);
+
+test.each([
+  // Deleted values, free bytes, capacity, whether the file is rewritten while the writes continue.
+  [40, GIB, GIB, false],
+  [50, GIB, GIB, true],
+  [40, 2 * MIB, GIB, true],
+  [40, GIB, 3 * MIB, true],
+])(
+  'while large values arrive, a file with %i of 64 values deleted, beside %i of %i bytes free, is rewritten: %s',
+  async (deleted, free, capacity, isRewritten) => {
+    const bench = await withDeleted(deleted);
+    const monoMs = vi.spyOn(bench.clock, 'monoMs');
+    const hasFirstFile = (): boolean => bench.numbers('.values').includes(1);
+    bench.engine.noteFreeSpace?.(free, RESERVE, capacity);
+    await bench.write([[keyOf(255), new Uint8Array(2 * MIB)]]);
+    monoMs.mockReturnValue(DEFAULT_LIMITS.patrolRestMs);
+    for (let pauses = 0; pauses < 9; pauses++) {
+      bench.clock.fire('value-gc');
+      await bench.idle();
+    }
+    expect(hasFirstFile()).toBe(!isRewritten);
+    // Nothing is written in the next period.
+    monoMs.mockReturnValue(2 * DEFAULT_LIMITS.patrolRestMs);
+    await bench.collect();
+    expect(hasFirstFile()).toBe(false);
   },
 );
 

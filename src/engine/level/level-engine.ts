@@ -309,8 +309,8 @@ export class LevelEngine implements Engine {
     });
   }
 
-  noteFreeSpace(freeBytes: number, reserveBytes: number): void {
-    this.#writer.noteFreeSpace(freeBytes, reserveBytes);
+  noteFreeSpace(freeBytes: number, reserveBytes: number, capacityBytes?: number): void {
+    this.#writer.noteFreeSpace(freeBytes, reserveBytes, capacityBytes);
   }
 
   bytesInValueFiles(range: KeyRange): Promise<number> {

@@ -99,8 +99,8 @@ export class LevelWriter {
     return this.#lanes.write(batch, order);
   }
 
-  noteFreeSpace(freeBytes: number, reserveBytes: number): void {
-    this.#patrol?.noteFreeSpace(freeBytes, reserveBytes);
+  noteFreeSpace(freeBytes: number, reserveBytes: number, capacityBytes?: number): void {
+    this.#patrol?.noteFreeSpace(freeBytes, reserveBytes, capacityBytes);
   }
 
   async raiseFormat(): Promise<void> {
@@ -162,6 +162,7 @@ export class LevelWriter {
     const journal = this.#journal;
     const largeBytes = journal === undefined ? Infinity : this.#limits.largeValueBytes;
     let hasData = false;
+    let addedBytes = 0;
     for (const { emptied } of batches) {
       emptied.forEach((range) => this.#cached.noteEmptied(range));
     }
@@ -176,6 +177,7 @@ export class LevelWriter {
         }
         if (value !== undefined && value.length >= largeBytes && family?.usesValueFiles === true) {
           this.values.add(this.#batch, key, value);
+          addedBytes += value.length;
         } else {
           addSealed(this.#batch, key, value);
         }
@@ -190,7 +192,7 @@ export class LevelWriter {
       batches.flatMap(({ keys, raftKeys }) => (raftKeys > 0 ? keys.filter(isRaftKey) : [])),
     );
     if (hasData) {
-      this.#patrol?.noteWrite();
+      this.#patrol?.noteWrite(addedBytes);
     }
   }
 }

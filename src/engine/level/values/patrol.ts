@@ -2,6 +2,7 @@
  * Gives back the space of large values that were deleted or replaced. Writes do not read what they replace, so nobody knows
  * where that is: the patrol goes from file to file, and stays at home behind a round during which nothing was written.
  */
+import { KIB } from '../../../base/units.ts';
 import type { Clock } from '../../../env/clock.ts';
 import { evacuate, liveShare, type ValueContext } from './evacuate.ts';
 import { readLists } from './lists.ts';
@@ -11,6 +12,10 @@ const LIVE_SHARE_MIN = 0.45;
 /** Space is worth more copying once free space is below twice the reserve, and almost any once it is below the reserve. */
 const LIVE_SHARE_MIN_NEAR_RESERVE = 0.7;
 const LIVE_SHARE_MIN_WHEN_FULL = 0.97;
+/** While large values keep arriving, more of a file soon dies. Waiting for that halves the work, and is allowed on a disk with much free space. */
+const LIVE_SHARE_MIN_WHEN_BUSY = 0.25;
+const BUSY_BYTES_PER_MS: number = KIB / 4;
+const DISK_SHARE_MAX_WHEN_BUSY = 1 / 3;
 /** The pause after a file, as a part of the pause between rounds. It grows with the time that the lists take to read. */
 const REST_PER_FILE = 1 / 20;
 const REST_PER_LIST = 1 / 8000;
@@ -26,6 +31,9 @@ export class Patrol {
   #wake: (() => void) | undefined;
   #liveShareMin = LIVE_SHARE_MIN;
   #freeBytes = Infinity;
+  #capacityBytes = Infinity;
+  /** The bytes of large values that were written since a time, and whether the period before that was busy. */
+  #period = { startMs: 0, bytes: 0, wasBusy: false };
   #hasNews = false;
   #isStopped = false;
 
@@ -33,22 +41,25 @@ export class Patrol {
     this.#ctx = ctx;
     this.#clock = clock;
     this.#restMs = restMs;
+    this.#period.startMs = clock.monoMs();
     // An earlier process may have ended before its round.
     this.noteWrite();
   }
 
-  noteWrite(): void {
+  noteWrite(largeBytes: number = 0): void {
+    this.#period.bytes += largeBytes;
     if (this.#ctx.files.lengths.size > 0 && !this.#isStopped) {
       this.#hasNews = true;
       this.#rounds ??= this.#goRounds();
     }
   }
 
-  noteFreeSpace(freeBytes: number, reserveBytes: number): void {
+  noteFreeSpace(freeBytes: number, reserveBytes: number, capacityBytes: number = Infinity): void {
     const before = this.#liveShareMin;
     const unlessFull = freeBytes < 2 * reserveBytes ? LIVE_SHARE_MIN_NEAR_RESERVE : LIVE_SHARE_MIN;
     this.#liveShareMin = freeBytes < reserveBytes ? LIVE_SHARE_MIN_WHEN_FULL : unlessFull;
     this.#freeBytes = freeBytes;
+    this.#capacityBytes = capacityBytes;
     if (this.#liveShareMin > before) {
       this.noteWrite();
     }
@@ -89,12 +100,24 @@ export class Patrol {
     const lists = await readLists(this.#ctx.database, file);
     const share = await liveShare(this.#ctx, lists);
     const isWorthIt = share < this.#liveShareMin;
-    if (isWorthIt && this.#mayCopy(share * (this.#ctx.files.lengths.get(file) ?? 0))) {
+    const waits = this.#canWait() && share >= LIVE_SHARE_MIN_WHEN_BUSY;
+    if (isWorthIt && !waits && this.#mayCopy(share * (this.#ctx.files.lengths.get(file) ?? 0))) {
       await evacuate(this.#ctx, file);
       return 0;
     }
     this.#hasNews ||= isWorthIt;
     return lists.reduce((rest, { value }) => rest + REST_PER_LIST + value.length * REST_PER_LIST_BYTE, REST_PER_FILE);
+  }
+
+  #canWait(): boolean {
+    const nowMs = this.#clock.monoMs();
+    const periodMs = nowMs - this.#period.startMs;
+    if (periodMs >= this.#restMs) {
+      this.#period = { startMs: nowMs, bytes: 0, wasBusy: this.#period.bytes > periodMs * BUSY_BYTES_PER_MS };
+    }
+    const { bytes } = this.#ctx.files;
+    const hasSpace = bytes <= DISK_SHARE_MAX_WHEN_BUSY * Math.min(this.#capacityBytes, bytes + this.#freeBytes);
+    return this.#period.wasBusy && hasSpace && this.#liveShareMin === LIVE_SHARE_MIN;
   }
 
   /** A copy takes space before it frees any, and frees none while a reader pins the old file. It must not fill the disk. */

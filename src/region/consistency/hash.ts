@@ -112,7 +112,9 @@ export class HashJob {
         }
         if (more) {
           const factor = wasBusy() ? BUSY_REST_FACTOR : REST_FACTOR;
-          const restMs = isUrgent ? 0 : Math.min((nowMs - startedMs) * factor, REST_MS_MAX);
+          // The snapshot keeps the engine from freeing space, which a full disk cannot wait for.
+          const hurries = isUrgent || ctx.cluster.fullStores.length > 0;
+          const restMs = hurries ? 0 : Math.min((nowMs - startedMs) * factor, REST_MS_MAX);
           await sleep(ctx.clock, restMs, 'consistency-rest');
         }
       }

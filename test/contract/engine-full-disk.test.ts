@@ -75,6 +75,17 @@ test.each([
   },
 );
 
+test.each([
+  [2 * RESERVE, DEFAULT_LIMITS.patrolRestMs],
+  [RESERVE - 1, DEFAULT_LIMITS.patrolRestMs / 20],
+])('beside %i free bytes, the collection starts %i ms after a delete', async (free, delayMs) => {
+  const bench = await withDeleted(0);
+  bench.engine.noteFreeSpace?.(free, RESERVE);
+  await bench.collect();
+  await bench.write([[keyOf(0)]]);
+  expect((await bench.collect())[0]).toBe(delayMs);
+});
+
 test('on a full disk nothing more is copied while a reader pins a file, and copying resumes without a write', async () => {
   const bench = await withDeleted(26, 26, 64);
   const snapshot = bench.engine.snapshot();

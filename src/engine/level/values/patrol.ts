@@ -73,7 +73,8 @@ export class Patrol {
 
   async #goRounds(): Promise<void> {
     while (this.#hasNews && !this.#isStopped) {
-      await this.#rest(1);
+      // Near the reserve, a store that frees space later than the other replicas can run out of it when they accept puts again.
+      await this.#rest(this.#liveShareMin > LIVE_SHARE_MIN ? REST_PER_FILE : 1);
       this.#hasNews = false;
       await this.#round();
     }

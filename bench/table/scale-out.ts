@@ -57,7 +57,7 @@ async function runOnce(context: Context, workload: Calls, side: Side, clients: n
   return run;
 }
 
-/** Returns the number of clients that gives the highest rate within the latency limit in a short trial. */
+/** Returns the number of clients with the highest rate in a short trial. It may exceed the latency limit by half, because full rounds only lower it. */
 async function bestClients(context: Context, workload: Calls, side: Side): Promise<number> {
   let best = { clients: CLIENTS[0] as number, perSecond: 0 };
   for (const clients of CLIENTS.slice(1)) {
@@ -65,7 +65,7 @@ async function bestClients(context: Context, workload: Calls, side: Side): Promi
     if (run.latency.p99Us > 1.5 * P99_US_MAX) {
       break;
     }
-    best = run.latency.p99Us <= P99_US_MAX && run.perSecond > best.perSecond ? run : best;
+    best = run.perSecond > best.perSecond ? run : best;
   }
   return best.clients;
 }

@@ -45,7 +45,8 @@ export async function* baselinePart(context: Context): AsyncIterable<Row> {
   for (const workload of ['get', 'put'] as const) {
     for (const clients of [256, 1]) {
       const load = { workload, clients };
-      const series = await measureWholeRounds(context, load, [ours, theirs]);
+      // Gets leave no work for later, and short turns even out the changing speed of the machine.
+      const series = await (workload === 'put' ? measureWholeRounds : measure)(context, load, [ours, theirs]);
       yield ratioRow(`${textOf(load)}, against the baseline`, series, undefined);
     }
   }

@@ -2,7 +2,10 @@
 import { describe, expect, vi } from 'vitest';
 import { utf8 } from '../../src/base/bytes.ts';
 import { regionId } from '../../src/base/ids.ts';
+import type { Engine } from '../../src/env/engine.ts';
 import { MsgType } from '../../src/raft/types.ts';
+import { startConsistencyCheck } from '../../src/region/consistency/compare.ts';
+import type { Replica } from '../../src/region/replica.ts';
 import { type Scenario, scenario } from './support/scenario.ts';
 
 /** No periodic work calls the replicas within a script. */
@@ -70,6 +73,29 @@ describe('deputies', () => {
     }
     await writeFor(s, 60);
     expect(paths.map((path) => path?.isOver)).toEqual([false, false, false]);
+  });
+
+  scenario('take the writes while a consistency check hashes the region', AWAKE, async (s) => {
+    await deputized(s);
+    let release = () => {};
+    const released = new Promise<void>((resolve) => {
+      release = resolve;
+    });
+    const scans = [1, 2, 3].map((store) => {
+      const engine = s.cluster.machine(store).engine as Engine;
+      const scan = engine.scan.bind(engine);
+      return vi.spyOn(engine, 'scan').mockImplementation((options) => released.then(() => scan(options)));
+    });
+    const leader = s.cluster.store(1).mailboxes;
+    leader.recall(leader.replicas.get(regionId(1)));
+    expect(startConsistencyCheck(leader.replicaOf(regionId(1)) as Replica)).toBe(true);
+    await writeFor(s, 600);
+    expect(scans.map(({ mock }) => mock.calls.length > 0)).toEqual([true, true, true]);
+    expect(allUseFastPath(s)).toBe(true);
+    expect(s.status(1, 1)?.check).toBeUndefined();
+    release();
+    await writeFor(s, 300);
+    expect(s.status(1, 1)?.check).toMatchObject({ result: 'consistent', silent: [] });
   });
 
   scenario('show a write that was answered, although it is not on the disk', AWAKE, async (s) => {

@@ -203,7 +203,7 @@ export class ApplyFsm {
       this.#tasks.length === 0 &&
       this.#proposals.length === 0 &&
       this.#batches.isFlushed;
-    const knowsMore = this.#isRemoved || this.#releasedBy !== 0 || this.#hash.isBusy;
+    const knowsMore = this.#isRemoved || this.#releasedBy !== 0 || this.#hash.hasEarlyResults;
     return isIdle && !knowsMore;
   }
 

@@ -29,9 +29,9 @@ export class OwnHash {
     return this.#job !== undefined;
   }
 
-  /** Something is still to be computed or reported. */
-  get isBusy(): boolean {
-    return this.#job?.isFinished === false || this.#early.length > 0;
+  /** Only the applier can report these. A running job needs no applier, because its result arrives as a task. */
+  get hasEarlyResults(): boolean {
+    return this.#early.length > 0;
   }
 
   /** Hashes the region as of exactly `index`, from an engine snapshot, while later entries go on. Everything before is durable. */

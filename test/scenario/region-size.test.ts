@@ -113,6 +113,26 @@ describe('the size of a region after a restart', () => {
     await cluster.until('the region is measured', () => reported(cluster)?.approximateKeys === KEYS + 1);
   });
 
+  scenario('is not used for a region that has taken in another since', { ...OPTIONS, config: SMALL }, async (s) => {
+    const { cluster } = s;
+    const keysOn = (id: number) => s.status(1, id)?.approximateKeys;
+    const [left, right] = await cluster.mustSplit('m');
+    for (let i = 0; i < KEYS; i++) {
+      await cluster.mustPut(`k${i}`, 'x'.repeat(100));
+      await cluster.mustPut(`n${i}`, 'x'.repeat(100));
+    }
+    const replica = cluster.store(1).mailboxes.replicaOf(right.id);
+    replica?.size.setMeasured(KEYS * 100, KEYS);
+    await keysAfterRestart(cluster, 'stop');
+    expect(keysOn(right.id)).toBe(KEYS);
+    await cluster.advance(3_000);
+    await cluster.mustMerge(left.id, right.id);
+    await cluster.advance(1_000);
+    await keysAfterRestart(cluster, 'crash');
+    expect(keysOn(right.id)).toBe(0);
+    await cluster.until('the merged size', () => cluster.heartbeats.get(right.id)?.approximateKeys === 2 * KEYS);
+  });
+
   scenario('counts the deletes from before the stop', SAVING, async (s) => {
     const { cluster } = s;
     await fill(s);

@@ -6,7 +6,7 @@ import { dataKey, keyStateKey } from '../engine/keyspace.ts';
 import type { Engine } from '../env/engine.ts';
 
 /** One key in so many is read as a sample, because a single large entry can block for long while the engine still seems warm. */
-const SAMPLE_STEP = 64;
+const SAMPLE_STEP = 8;
 /** The writes of the Raft log share the thread pool with these reads. */
 const READS_IN_FLIGHT = 4;
 

@@ -3,6 +3,8 @@ import { MIB } from '../../base/units.ts';
 
 /** A read from memory takes much less than this, and a read from most disks takes more. */
 const ALLOWED_MS = 0.1;
+/** Reads without other work between them are allowed less. Thousands of them block for long, even on a disk that is faster than that. */
+const ALLOWED_MS_MIN = 0.04;
 const ALLOWED_MS_PER_BYTE: number = 4 / MIB;
 /** A longer read counts as this long, because the process may only have been descheduled. */
 const COUNTED_MS_MAX = 2;
@@ -13,6 +15,7 @@ const COLD_MS = 1_000;
 export class ColdReads {
   #excessMs = 0;
   #untilMs = -Infinity;
+  #lastEndMs = -Infinity;
 
   isCold(nowMs: number): boolean {
     return nowMs < this.#untilMs;
@@ -20,7 +23,9 @@ export class ColdReads {
 
   note(startMs: number, endMs: number, bytes: number): void {
     const ms = Math.min(COUNTED_MS_MAX, Math.max(0, endMs - startMs - bytes * ALLOWED_MS_PER_BYTE));
-    this.#excessMs = Math.max(0, this.#excessMs + ms - ALLOWED_MS);
+    const allowedMs = Math.min(ALLOWED_MS, Math.max(ALLOWED_MS_MIN, startMs - this.#lastEndMs));
+    this.#lastEndMs = endMs;
+    this.#excessMs = Math.max(0, this.#excessMs + ms - allowedMs);
     if (this.#excessMs > EXCESS_MS_MAX) {
       this.#excessMs = 0;
       this.#untilMs = endMs + COLD_MS;

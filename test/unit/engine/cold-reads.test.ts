@@ -15,3 +15,16 @@ test.each([
   }
   expect([reads.isCold(count * ms), reads.isCold(count * ms + 1000)]).toEqual([isCold, false]);
 });
+
+test.each([
+  ['between other work', 0.2, false],
+  ['one after the other', 0.01, true],
+])('reads from a very fast disk are judged %s', (_, gapMs, isCold) => {
+  const reads = new ColdReads();
+  let nowMs = 0;
+  for (let i = 0; i < 300; i++) {
+    reads.note(nowMs, nowMs + 0.08, 100);
+    nowMs += 0.08 + gapMs;
+  }
+  expect(reads.isCold(nowMs)).toBe(isCold);
+});

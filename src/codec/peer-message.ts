@@ -3,6 +3,7 @@ import type { KeyRange } from '../base/key-range.ts';
 import type { RegionId } from '../base/ids.ts';
 import type { Peer, Region, RegionEpoch } from '../meta/region.ts';
 import type { Message } from '../raft/types.ts';
+import type { KnownSize } from './size-record.ts';
 
 export type PeerMessageBody =
   | { readonly type: 'raft'; readonly message: Message }
@@ -20,6 +21,7 @@ export type PeerMessageBody =
   /** It belongs to no region. A store that cannot reach PD says so, and each store that can answers. */
   | { readonly type: 'pd-reach'; readonly reachesPd: boolean }
   | StoreLivenessBody
+  | SizeReport
   /** Start ticking and campaign if there is no leader. */
   | { readonly type: 'wake-up' };
 
@@ -47,6 +49,12 @@ export interface PromiseChange {
   readonly regionId: number;
   /** 0 withdraws the promise. */
   readonly term: number;
+}
+
+/** To a new leader: the size of the region as of the sender's applied index. */
+export interface SizeReport extends KnownSize {
+  readonly type: 'size-report';
+  readonly appliedIndex: number;
 }
 
 /** How much data a hash covers. */

@@ -7,7 +7,7 @@
 import { EMPTY_BYTES } from '../base/bytes.ts';
 import { peerId, regionId, storeId } from '../base/ids.ts';
 import type { KeyRange } from '../base/key-range.ts';
-import { PdReach, Pulse, Sleep, Support } from '../gen/braid/peer/v1/peer.ts';
+import { PdReach, Pulse, SizeReport, Sleep, Support } from '../gen/braid/peer/v1/peer.ts';
 import type { ProcessReport } from '../meta/heartbeat.ts';
 import type { Peer, PeerRole, Region, RegionEpoch } from '../meta/region.ts';
 import { type ConfState, type Entry, type EntryType, type Message, MsgType, type Snapshot } from '../raft/types.ts';
@@ -62,6 +62,7 @@ const ENVELOPE_HASH_REPORT = section(16);
 const ENVELOPE_SLEEP = section(17);
 const ENVELOPE_PULSE = section(18);
 const ENVELOPE_PD_REACH = section(19);
+const ENVELOPE_SIZE_REPORT = section(20);
 
 const FIELD_1_VARINT = varint(1);
 const FIELD_2_VARINT = varint(2);
@@ -258,6 +259,10 @@ function writeBody(w: WireWriter, body: PeerMessageBody): void {
     case 'pd-reach':
       w.optionalBool(FIELD_1_VARINT, body.reachesPd);
       w.section(ENVELOPE_PD_REACH, before);
+      return;
+    case 'size-report':
+      w.raw(SizeReport.encode(body).finish());
+      w.section(ENVELOPE_SIZE_REPORT, before);
       return;
     case 'pulse':
       if (body.support !== undefined) {
@@ -681,6 +686,9 @@ function readEnvelope(r: WireReader): PeerMessage | undefined {
         break;
       case ENVELOPE_PD_REACH:
         body = { type: 'pd-reach', ...PdReach.decode(r.bytes()) };
+        break;
+      case ENVELOPE_SIZE_REPORT:
+        body = { type: 'size-report', ...SizeReport.decode(r.bytes()) };
         break;
       case ENVELOPE_PULSE:
         body = { type: 'pulse', ...Pulse.decode(r.bytes()) };

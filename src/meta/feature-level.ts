@@ -50,7 +50,7 @@ export const SNAPSHOT_WINDOW_LEVEL = 8;
 export const USER_LEVEL = 8;
 /** Old values are kept only for the readers that PD knows of, and a descriptor says which reader made its region versioned. */
 export const READER_CLAIM_LEVEL = 8;
-/** A store saves the sizes of its regions when it stops. */
+/** A store saves the sizes of its regions when it stops, and a replica reports the size to a new leader. */
 export const SAVED_SIZES_LEVEL = 8;
 
 /** The first version of the program with each level, beginning with level 1. */

@@ -9,6 +9,7 @@ import { onCheckStalePeer, onCheckStalePeerResponse, onGc, onGcWithTarget } from
 import { onSleep } from './hibernation/hibernation.ts';
 import type { Replica } from './replica.ts';
 import { attendReload } from './maintenance/duties.ts';
+import { onSizeReport } from './split/known-size.ts';
 import { holdsReadIndex } from './txn/queue.ts';
 
 export function onPeerMessage(replica: Replica, message: PeerMessage): void {
@@ -51,6 +52,9 @@ export function onPeerMessage(replica: Replica, message: PeerMessage): void {
     case 'hash-report':
       onHashReport(replica, from.id, body.index, body.hash, body.read);
       attendReload(replica);
+      return;
+    case 'size-report':
+      onSizeReport(replica, message, body);
       return;
     case 'raft':
       break;

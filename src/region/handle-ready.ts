@@ -20,6 +20,7 @@ import { onSplitCommitted } from './split/propose.ts';
 import { onReadState, serveReads } from './read/read.ts';
 import type { Replica } from './replica.ts';
 import { sendHashReport } from './consistency/compare.ts';
+import { sendSizeReport } from './split/known-size.ts';
 
 /** Whether taking a ready must wait: the replica is on its way out, or a snapshot is in the middle of something. */
 export const mustWait = (replica: Replica): boolean => !replica.isActive || isSnapshotInTheWay(replica);
@@ -44,6 +45,7 @@ export function collectReady(replica: Replica, batch: WriteBatch): number | unde
       onStepDown(replica);
     }
     sendHashReport(replica);
+    sendSizeReport(replica);
     if (replica.lead === 0) {
       // It may be cut off: those who wait for changes here look for the next leader.
       replica.ctx.meta.feeds.wake(replica.regionId);

@@ -4,33 +4,22 @@
  */
 import type { SavedSize } from '../codec/size-record.ts';
 import { familiesOf } from '../engine/families.ts';
-import { SAVED_SIZES_LEVEL } from '../meta/feature-level.ts';
-import type { Region } from '../meta/region.ts';
 import type { StoreContext } from '../region/context.ts';
-import { splitLimits } from '../region/split/limits.ts';
+import { adoptSize, sizeToPass } from '../region/split/known-size.ts';
 import { savedSizes } from '../storage/region-records.ts';
 import type { Mailboxes, ReplicaSlot } from './mailboxes.ts';
 
-/** A region below this share of the split size is measured quickly. */
-const SAVED_SHARE_MIN = 1 / 64;
-
-/** The collection of old versions and an offline import change a region's size, but not its revision. */
-const followsRevision = ({ versioning, maintenance }: Region): boolean =>
-  versioning === undefined && maintenance === undefined;
-
-function sizeToSave({ config, engine }: StoreContext, { fsm, fastPath }: ReplicaSlot): SavedSize | undefined {
-  const { regionId, region, size, splits, storage } = fsm.replica;
+function sizeToSave({ engine }: StoreContext, { fsm, fastPath }: ReplicaSlot): SavedSize | undefined {
+  const { regionId, region, storage } = fsm.replica;
+  const known = sizeToPass(fsm.replica);
   if (
-    size.bytes < SAVED_SHARE_MIN * config.regionSplitSizeBytes ||
-    size.written >= config.regionSplitSizeBytes ||
-    splits.isMeasuring ||
-    !followsRevision(region) ||
+    known === undefined ||
     // Only another scan would tell the engine about this garbage.
     familiesOf(region).some((family) => engine.garbage?.isPending(family.storedRange(region.range)) === true)
   ) {
     return undefined;
   }
-  const saved = { ...size.known, regionId, version: region.epoch.version };
+  const saved = { ...known, regionId, version: region.epoch.version };
   for (const writes of fastPath?.unwritten ?? []) {
     saved.bytesWritten += writes.bytes;
     saved.keysWritten += writes.count;
@@ -43,7 +32,7 @@ function sizeToSave({ config, engine }: StoreContext, { fsm, fastPath }: Replica
 export function saveSizes(ctx: StoreContext, mailboxes: Mailboxes): void {
   mailboxes.informAll();
   const sizes = [...mailboxes.replicas.values()].flatMap((slot) => sizeToSave(ctx, slot) ?? []);
-  if (sizes.length > 0 && ctx.cluster.featureLevel >= SAVED_SIZES_LEVEL) {
+  if (sizes.length > 0) {
     const batch = ctx.engine.createBatch();
     savedSizes.put(batch, undefined, sizes);
     ctx.write(batch, () => {});
@@ -52,16 +41,10 @@ export function saveSizes(ctx: StoreContext, mailboxes: Mailboxes): void {
 
 /** Call this after all replicas have been loaded. */
 export async function restoreSizes(ctx: StoreContext, mailboxes: Mailboxes): Promise<void> {
-  const { maxBytes } = splitLimits(ctx);
   for (const saved of (await savedSizes.load(ctx.engine, undefined)) ?? []) {
     const replica = mailboxes.replicaOf(saved.regionId);
-    const isCurrent =
-      replica?.region.epoch.version === saved.version &&
-      followsRevision(replica.region) &&
-      replica.storage.applyState.maxRevision <= saved.revision;
-    // A region above the limits, which may have been lowered, needs a scan for its split keys.
-    if (isCurrent && saved.bytes <= maxBytes && saved.keys <= ctx.config.regionMaxKeys) {
-      replica.size.restore(saved);
+    if (replica !== undefined && replica.storage.applyState.maxRevision <= saved.revision) {
+      adoptSize(replica, saved, saved.version);
     }
   }
 }

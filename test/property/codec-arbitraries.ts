@@ -135,6 +135,16 @@ const body: fc.Arbitrary<PeerMessageBody> = fc.oneof(
   fc.record({ type: fc.constant('want-rollback-merge' as const), commit: safeInt }),
   fc.record({ type: fc.constant('wake-up' as const) }),
   fc.record({ type: fc.constant('pd-reach' as const), reachesPd: fc.boolean() }),
+  fc.record({
+    type: fc.constant('size-report' as const),
+    appliedIndex: safeInt,
+    bytes: safeInt,
+    keys: safeInt,
+    heavyKeys: safeInt,
+    bytesWritten: safeInt,
+    keysWritten: safeInt,
+    keysDeleted: safeInt,
+  }),
   fc.record({ type: fc.constant('sleep' as const), term: safeInt, index: safeInt, life: safeInt }),
   fc.record({
     type: fc.constant('pulse' as const),

@@ -3,6 +3,8 @@ import { describe, expect } from 'vitest';
 import { EMPTY_BYTES, utf8 } from '../../src/base/bytes.ts';
 import { regionId } from '../../src/base/ids.ts';
 import type { WriteOp } from '../../src/codec/command.ts';
+import type { Replica } from '../../src/region/replica.ts';
+import { onSizeReport } from '../../src/region/split/known-size.ts';
 import type { StoreCluster } from '../sim/store-cluster.ts';
 import { scenario, type Scenario, type ScenarioOptions } from './support/scenario.ts';
 
@@ -71,9 +73,10 @@ describe('the size of an emptied region', () => {
   });
 });
 
-describe('the size of a region after a restart', () => {
+describe('the size of a region after a restart or a change of its leader', () => {
   const SMALL = { splitCheckMs: 500, regionSplitSizeBytes: 640_000, regionMaxSizeBytes: 960_000 };
   const SAVING: ScenarioOptions = { ...ALONE, config: SMALL };
+  const SHARING: ScenarioOptions = { ...OPTIONS, isExact: true, levelAtMs: 0, config: SMALL };
 
   /** Returns the keys that the store knows of before it has measured anything. */
   async function keysAfterRestart(cluster: StoreCluster, how: 'stop' | 'crash'): Promise<number | undefined> {
@@ -131,6 +134,35 @@ describe('the size of a region after a restart', () => {
     await keysAfterRestart(cluster, 'crash');
     expect(keysOn(right.id)).toBe(0);
     await cluster.until('the merged size', () => cluster.heartbeats.get(right.id)?.approximateKeys === 2 * KEYS);
+  });
+
+  scenario('reaches another store that becomes the leader', SHARING, async (s) => {
+    const sizeOn = (store: number) => s.cluster.store(store).mailboxes.replicaOf(regionId(1))?.size;
+    await s.cluster.advance(2_000);
+    // The region is empty, so no scan would find this size.
+    sizeOn(1)?.setMeasured(KEYS * 100, KEYS);
+    sizeOn(2)?.set(0, 0);
+    await s.cluster.mustTransferLeader(1, 2);
+    await s.cluster.advance(15_000);
+    expect(s.status(2, 1)?.approximateKeys).toBe(KEYS);
+    expect(reported(s.cluster)?.approximateKeys).toBe(KEYS);
+  });
+
+  scenario('is not taken from a replica that lags', SHARING, async (s) => {
+    await s.fill('k', 300);
+    await s.cluster.mustTransferLeader(1, 2);
+    const leader = s.cluster.store(2).mailboxes.replicaOf(regionId(1)) as Replica;
+    const offer = (appliedIndex: number, version: number) => {
+      leader.size.set(0, 0);
+      const body = { type: 'size-report', appliedIndex, ...leader.size.known, bytes: 1, keys: 7 } as const;
+      onSizeReport(leader, { ...leader.envelope(leader.peer, body, false), epoch: { confVer: 1, version } }, body);
+      return leader.size.keys;
+    };
+    await s.cluster.until('no measurement', () => !leader.splits.isMeasuring);
+    const { version } = leader.region.epoch;
+    expect(offer(leader.appliedIndex - 257, version)).toBe(0);
+    expect(offer(leader.appliedIndex, version + 1)).toBe(0);
+    expect(offer(leader.appliedIndex - 1, version)).toBe(7);
   });
 
   scenario('counts the deletes from before the stop', SAVING, async (s) => {

@@ -76,7 +76,7 @@ export class RegionSize {
     };
   }
 
-  /** Continues with what an earlier process knew. */
+  /** Continues with what an earlier process or another replica knew. */
   restore(known: KnownSize): void {
     this.setMeasured(known.bytes, known.keys, known.heavyKeys);
     this.noteWritten(known.bytesWritten, known.keysDeleted, known.keysWritten);

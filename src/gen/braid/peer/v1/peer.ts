@@ -56,6 +56,7 @@ export interface RaftEnvelope {
     | { $case: "sleep"; value: Sleep }
     | { $case: "pulse"; value: Pulse }
     | { $case: "pdReach"; value: PdReach }
+    | { $case: "sizeReport"; value: SizeReport }
     | undefined;
 }
 
@@ -95,6 +96,18 @@ export interface HashReport {
   /** How many keys and stored bytes were hashed. Earlier releases send neither. */
   keys?: number | undefined;
   sizeBytes?: number | undefined;
+}
+
+/** To a new leader: the sender's last measurement of the region, and the writes between that and its applied index. */
+export interface SizeReport {
+  appliedIndex: number;
+  bytes: number;
+  keys: number;
+  /** How few records hold a quarter of the bytes. */
+  heavyKeys: number;
+  bytesWritten: number;
+  keysWritten: number;
+  keysDeleted: number;
 }
 
 /** From the leader: no heartbeats come while its log ends at this index and its store sends pulses of this life. */
@@ -368,6 +381,9 @@ export const RaftEnvelope: MessageFns<RaftEnvelope> = {
       case "pdReach":
         PdReach.encode(message.body.value, writer.uint32(154).fork()).join();
         break;
+      case "sizeReport":
+        SizeReport.encode(message.body.value, writer.uint32(162).fork()).join();
+        break;
     }
     return writer;
   },
@@ -506,6 +522,14 @@ export const RaftEnvelope: MessageFns<RaftEnvelope> = {
             }
 
             message.body = { $case: "pdReach", value: PdReach.decode(reader, reader.uint32()) };
+            continue;
+          }
+          case 20: {
+            if (tag !== 162) {
+              break;
+            }
+
+            message.body = { $case: "sizeReport", value: SizeReport.decode(reader, reader.uint32()) };
             continue;
           }
         }
@@ -850,6 +874,118 @@ export const HashReport: MessageFns<HashReport> = {
             }
 
             message.sizeBytes = longToNumber(reader.uint64());
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+};
+
+function createBaseSizeReport(): SizeReport {
+  return { appliedIndex: 0, bytes: 0, keys: 0, heavyKeys: 0, bytesWritten: 0, keysWritten: 0, keysDeleted: 0 };
+}
+
+export const SizeReport: MessageFns<SizeReport> = {
+  encode(message: SizeReport, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.appliedIndex !== 0) {
+      writer.uint32(8).uint64(message.appliedIndex);
+    }
+    if (message.bytes !== 0) {
+      writer.uint32(16).uint64(message.bytes);
+    }
+    if (message.keys !== 0) {
+      writer.uint32(24).uint64(message.keys);
+    }
+    if (message.heavyKeys !== 0) {
+      writer.uint32(32).uint64(message.heavyKeys);
+    }
+    if (message.bytesWritten !== 0) {
+      writer.uint32(40).uint64(message.bytesWritten);
+    }
+    if (message.keysWritten !== 0) {
+      writer.uint32(48).uint64(message.keysWritten);
+    }
+    if (message.keysDeleted !== 0) {
+      writer.uint32(56).uint64(message.keysDeleted);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): SizeReport {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseSizeReport();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 8) {
+              break;
+            }
+
+            message.appliedIndex = longToNumber(reader.uint64());
+            continue;
+          }
+          case 2: {
+            if (tag !== 16) {
+              break;
+            }
+
+            message.bytes = longToNumber(reader.uint64());
+            continue;
+          }
+          case 3: {
+            if (tag !== 24) {
+              break;
+            }
+
+            message.keys = longToNumber(reader.uint64());
+            continue;
+          }
+          case 4: {
+            if (tag !== 32) {
+              break;
+            }
+
+            message.heavyKeys = longToNumber(reader.uint64());
+            continue;
+          }
+          case 5: {
+            if (tag !== 40) {
+              break;
+            }
+
+            message.bytesWritten = longToNumber(reader.uint64());
+            continue;
+          }
+          case 6: {
+            if (tag !== 48) {
+              break;
+            }
+
+            message.keysWritten = longToNumber(reader.uint64());
+            continue;
+          }
+          case 7: {
+            if (tag !== 56) {
+              break;
+            }
+
+            message.keysDeleted = longToNumber(reader.uint64());
             continue;
           }
         }

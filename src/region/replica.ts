@@ -96,6 +96,8 @@ export class Replica {
   // --- liveness
   /** Monotonic time of the last end of a leadership; undefined if this replica never led in this process. */
   lostLeadAtMs: number | undefined;
+  /** The monotonic time at which it last became the leader, in whole milliseconds. */
+  electedAtMs = 0;
   /** From the first one on. */
   transfers: LeadTransfers | undefined;
   readonly contacts: Contacts = new Contacts();

@@ -41,7 +41,9 @@ export function lookAtSize(replica: Replica): void {
     return;
   }
   const isDue = size.isDue(bytesBetweenLooks(replica));
-  if (isDue || size.bytes === 0 || size.isDueOnSuspicion()) {
+  // A new leader waits a moment, because another replica may report the size (`known-size.ts`).
+  const isUnknown = size.bytes === 0 && ctx.clock.monoMs() - replica.electedAtMs >= ctx.config.splitCheckMs / 4;
+  if (isDue || isUnknown || size.isDueOnSuspicion()) {
     measure(replica, () => !isDue && size.written < splitLimits(ctx).partBytes / 2);
   }
 }

@@ -277,6 +277,6 @@ test('a failed write ends the process if that is wished', async () => {
   const [store] = machines as [Machine];
   store.disk.failNextWrite('write-error');
   await db.put('k', 'v', { timeoutMs: 500 }).catch(() => undefined);
-  expect(store.ends[0]).toMatch(/^storage: a write to the database failed/);
+  await vi.waitFor(() => expect(store.ends[0]).toMatch(/^storage: a write to the database failed/), WAIT);
   expect(store.engines).toHaveLength(1);
 });

@@ -2,6 +2,7 @@
 import { SILENT_LOGGER } from '../env/log.ts';
 import { realAsyncContext } from '../env/real/real-async-context.ts';
 import { realClock } from '../env/real/real-clock.ts';
+import { realOrigin } from '../env/real/real-origin.ts';
 import { realRng } from '../env/real/real-rng.ts';
 import { CertificateFiles } from '../rpc/grpc/certificate-files.ts';
 import { createGrpcNet, type GrpcNet } from '../rpc/grpc/grpc-net.ts';
@@ -39,6 +40,7 @@ export const realClientEnv = ({ tls, tracer }: ConnectOptions): ClientEnv => ({
   rng: realRng(),
   net: netFor(tls),
   log: SILENT_LOGGER,
+  origin: realOrigin(),
   asyncContext: realAsyncContext,
   telemetry: new NodeTelemetry(tracer),
 });

@@ -1,16 +1,8 @@
 /** Keeps one connection per store and creates it on first use. */
 import type { StoreId } from '../../base/ids.ts';
-import type { Tracer } from './trace.ts';
-import { StoreConn, type ClientEnv, type StoreConnOwner } from './store-conn.ts';
+import { StoreConn, type StoreConnOptions } from './store-conn.ts';
 
-export interface ChannelPoolOptions {
-  readonly env: ClientEnv;
-  readonly maxInFlightPerStore: number;
-  readonly queueMax: number;
-  readonly tracer?: Tracer | undefined;
-  readonly clusterId: () => string;
-  readonly owner: StoreConnOwner;
-}
+export type ChannelPoolOptions = Omit<StoreConnOptions, 'storeId'>;
 
 export class ChannelPool {
   readonly #options: ChannelPoolOptions;
@@ -25,8 +17,7 @@ export class ChannelPool {
     if (known !== undefined) {
       return known;
     }
-    const { env, maxInFlightPerStore, queueMax, tracer, clusterId, owner } = this.#options;
-    const conn = new StoreConn({ env, storeId, maxInFlight: maxInFlightPerStore, queueMax, tracer, clusterId, owner });
+    const conn = new StoreConn({ ...this.#options, storeId });
     this.#conns.set(storeId, conn);
     return conn;
   }

@@ -1,7 +1,9 @@
 /** The state that all views of one connection share: the environment, the router and the PD client. It also closes them. */
 import { onAbort } from '../../base/abort.ts';
+import { formatClientId } from '../../rpc/client-id.ts';
 import type { CallKind } from './call-kind.ts';
 import { Call, type CallLimits, keyText } from './call.ts';
+import { NAME_DEFAULT } from './defaults.ts';
 import { AbortError, ClientClosedError } from './errors.ts';
 import { KeySetTurns } from './key-set-turns.ts';
 import { KeyTurns } from './key-turns.ts';
@@ -75,9 +77,11 @@ export class ClientCore {
     this.turns = new KeySetTurns(this.env.clock);
     this.updates = new KeyTurns(this.env.clock);
     this.outsideWrites = new OutsideWrites(env.asyncContext?.());
+    const name = options.name === NAME_DEFAULT ? (env.origin?.program ?? NAME_DEFAULT) : String(options.name);
     this.router = new RequestRouter({
       env: this.env,
       pd: this.pd,
+      clientId: formatClientId(name, env.origin, env.rng.fork('client-id').u32()),
       tracer,
       onMaintenance: options.onMaintenance,
       queueMax: options.queueMax,

@@ -2,6 +2,8 @@
 import { assert } from '../../base/assert.ts';
 import { KIB, MIB } from '../../base/units.ts';
 
+export const NAME_DEFAULT = 'braid-client';
+
 /** The maximum size of a key that is written. This is the server's limit. */
 export const KEY_BYTES_MAX: number = 8 * KIB;
 /** The maximum size of a key and its value together, because one write must fit into one Raft entry. */

@@ -5,6 +5,7 @@ import { argumentText } from './argument-text.ts';
 import {
   CONNECT_TIMEOUT_MS_DEFAULT,
   IN_FLIGHT_PER_STORE_DEFAULT,
+  NAME_DEFAULT,
   QUEUE_MAX_DEFAULT,
   REGION_CACHE_MAX_DEFAULT,
   TIMEOUT_MS_DEFAULT,
@@ -117,7 +118,7 @@ export function resolveOptions(options: ConnectOptions): ResolvedOptions {
   }
   return {
     pd: endpoints(options.pd, requireTlsOptions(options.tls) !== undefined),
-    name: options.name ?? 'braid-client',
+    name: options.name ?? NAME_DEFAULT,
     timeoutMs: requireTimeoutMs(options.timeoutMs, 'timeoutMs') ?? TIMEOUT_MS_DEFAULT,
     connectTimeoutMs: requireTimeoutMs(options.connectTimeoutMs, 'connectTimeoutMs') ?? CONNECT_TIMEOUT_MS_DEFAULT,
     lazy: options.lazy ?? false,

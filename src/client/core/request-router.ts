@@ -56,6 +56,7 @@ import { givesUp, type MaintenanceHook, MaintenanceNotices } from './maintenance
 export interface RequestRouterOptions {
   readonly env: ClientEnv;
   readonly pd: PdClient;
+  readonly clientId: string;
   readonly queueMax: number;
   readonly maxInFlightPerStore: number;
   readonly regionCacheMax: number;
@@ -114,11 +115,12 @@ export class RequestRouter implements StoreConnOwner {
     });
     this.cache = this.locator.cache;
     this.#deadlines = new TimerWheel(options.env.clock, 'client-deadline', (call) => this.#onDeadline(call));
-    const { env, tracer, pd } = options;
-    const createPool = (maxInFlightPerStore: number, queueMax: number): ChannelPool =>
+    const { env, tracer, pd, clientId } = options;
+    const createPool = (maxInFlight: number, queueMax: number): ChannelPool =>
       new ChannelPool({
         env,
-        maxInFlightPerStore,
+        clientId,
+        maxInFlight,
         queueMax,
         tracer,
         clusterId: () => String(pd.clusterId),

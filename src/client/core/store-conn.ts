@@ -18,6 +18,7 @@ import { NO_ITEMS } from '../../base/short-list.ts';
 import type { TimerId } from '../../env/clock.ts';
 import type { Env } from '../../env/env.ts';
 import { type ByteStream, type Channel, RpcError, RpcStatus, type StreamEnd } from '../../env/net.ts';
+import { type ClientProcess, withClientId } from '../../rpc/client-id.ts';
 import { backoffCeilingMs } from './backoff.ts';
 import type { CallKind, Reply, Target } from './call-kind.ts';
 import type { Call } from './call.ts';
@@ -58,6 +59,7 @@ const READS_AHEAD = 32;
 const UNARY_MARGIN_MS = 100;
 
 export type ClientEnv = Pick<Env, 'clock' | 'rng' | 'net' | 'log'> & {
+  readonly origin?: ClientProcess;
   readonly telemetry?: Telemetry;
   readonly asyncContext?: <T>() => AsyncContext<T>;
 };
@@ -82,6 +84,7 @@ export interface StoreConnOptions {
   /** The maximum number of calls that the owner has in total. */
   readonly queueMax: number;
   readonly tracer?: Tracer | undefined;
+  readonly clientId: string;
   readonly clusterId: () => string;
   readonly owner: StoreConnOwner;
 }
@@ -101,6 +104,7 @@ export class StoreConn {
   readonly #env: ClientEnv;
   readonly #owner: StoreConnOwner;
   readonly #window: SendWindow;
+  readonly #clientId: string;
   readonly #clusterId: () => string;
   readonly #tracer: Tracer | undefined;
   #state: State = { type: 'idle' };
@@ -136,6 +140,7 @@ export class StoreConn {
     this.#env = options.env;
     this.#owner = options.owner;
     this.#window = new SendWindow(options.maxInFlight);
+    this.#clientId = options.clientId;
     this.#clusterId = options.clusterId;
     this.#tracer = options.tracer;
     this.#queue = new BoundedQueue(options.queueMax);
@@ -248,7 +253,7 @@ export class StoreConn {
       }
       this.#address = address;
       // Every attempt uses a new channel, so that the transport's own reconnect delays do not add to ours.
-      channel = this.#env.net.dial(address);
+      channel = withClientId(this.#env.net.dial(address), this.#clientId);
       await this.#probe(channel, Math.min(PROBE_TIMEOUT_MS * Math.max(1, attempt), PROBE_TIMEOUT_MS_MAX));
     } catch (cause) {
       channel?.close();

@@ -27,6 +27,10 @@ import { isDenial } from '../../rpc/roles.ts';
 
 export const BATCH_METHOD: string = tikvMethods.batchCommands.path;
 
+/** Values of kvrpcpb.CommandPri. */
+const PRIORITY_NORMAL = 0;
+const PRIORITY_HIGH = 2;
+
 type WireError = NonNullable<ReplyOf<typeof tikvMethods.rawGet>['regionError']>;
 
 /** Where a call goes and how long it may take, as every request says it. */
@@ -39,7 +43,7 @@ export function contextOf(call: Call, clusterId: string, nowMs: number): WireCon
     regionEpoch: { confVer: epoch.confVer, version: epoch.version },
     peer: toWirePeer(peer),
     term: 0,
-    priority: 0,
+    priority: call.isKeepAlive ? PRIORITY_HIGH : PRIORITY_NORMAL,
     replicaRead: call.read === 'follower',
     // What has not begun by then must never begin: the caller has given up.
     maxExecutionDurationMs: Math.max(1, Math.floor(call.dueMs - nowMs)),

@@ -81,6 +81,8 @@ export class FakeCluster {
   stopsAt: string | undefined;
   readonly stores: Map<number, Store> = new Map<number, Store>();
   readonly received: Received[] = [];
+  /** The `priority` of each received command. */
+  readonly priorities: number[] = [];
   /** How often each value was written, for tests with distinct values. */
   readonly writes: Map<string, number> = new Map<string, number>();
   /** Numbers of commands in each batch message received. */
@@ -488,6 +490,7 @@ export class FakeCluster {
   #judge(store: number, kind: string, context: WireContext | undefined, key: Uint8Array): Interference {
     const id = context?.regionId ?? 0;
     this.received.push({ store, regionId: id, kind, key: text(key) });
+    this.priorities.push(context?.priority ?? 0);
     const wish = this.interfere({ kind, store, regionId: id });
     if (wish !== 'serve' && wish !== 'serve-and-break' && wish !== 'serve-silently') {
       return wish;

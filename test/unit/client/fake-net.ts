@@ -84,6 +84,8 @@ export class FakeNet implements Net {
   readonly #hosts = new Map<string, Host>();
   /** Calls of each method, for assertions. */
   readonly calls: Map<string, number> = new Map<string, number>();
+  /** The metadata of each call and stream that has reached a host. */
+  readonly arrivals: { address: string; method: string; metadata: CallOptions['metadata'] }[] = [];
   dials = 0;
   delayMs = 0;
 
@@ -185,7 +187,7 @@ export class FakeNet implements Net {
             });
           });
         }),
-      stream: (method) => {
+      stream: (method, options) => {
         this.calls.set(method, (this.calls.get(method) ?? 0) + 1);
         const near = new StreamHalf(this);
         const far = new StreamHalf(this);
@@ -201,6 +203,7 @@ export class FakeNet implements Net {
             near.finish({ status: RpcStatus.UNIMPLEMENTED, message: 'unknown method' });
           } else {
             host.streams.add(near);
+            this.arrivals.push({ address, method, metadata: options?.metadata });
             handler(far, { peer: 'client', metadata: {}, timeoutMs: undefined });
           }
         } else {
@@ -246,6 +249,7 @@ export class FakeNet implements Net {
       fail(new RpcError(RpcStatus.UNIMPLEMENTED, 'unknown method'));
       return;
     }
+    this.arrivals.push({ address, method, metadata: call.metadata });
     handler(new Uint8Array(request), { peer: 'client', metadata: {}, timeoutMs: call.timeoutMs }).then(
       (reply) =>
         this.later(() => {

@@ -73,6 +73,12 @@ export const changesValue = ({ type }: Lock): boolean => type === 'put' || type 
 export const isLockExpired = (lock: Lock, currentTs: bigint): boolean =>
   currentTs === LATEST_TS || tsMs(lock.startTs) + lock.ttlMs < tsMs(currentTs);
 
+/** A client that takes its timestamps from its own clock may be this far ahead of PD. */
+const AHEAD_MS_MAX = 60_000;
+
+/** A lock with such a start timestamp counts as expired, because neither its TTL nor the safe point would end it in time. */
+export const isFromFuture = (startTs: bigint, nowMs: number): boolean => tsMs(startTs) > nowMs + AHEAD_MS_MAX;
+
 export type Assertion = 'none' | 'exists' | 'not-exists';
 
 /** `read-changed` and `read-committed` concern a key that was read. The others concern a key that is written. */

@@ -10,7 +10,7 @@ const STORED_TS_END: bigint = 1n << 63n;
 /** A time to live is added to the present, and the sum must still be a valid expiry time. */
 const TTL_MS_MAX: number = EXPIRY_MS_MAX / 2;
 
-const isStoredTs = (ts: bigint): boolean => ts >= 0n && ts < STORED_TS_END;
+export const isStoredTs = (ts: bigint): boolean => ts >= 0n && ts < STORED_TS_END;
 const isReadTs = (ts: bigint): boolean => ts === LATEST_TS || isStoredTs(ts);
 const isCount = (count: number): boolean => Number.isSafeInteger(count) && count >= 0;
 

@@ -2,8 +2,11 @@
  * Resolves locks whose owner may be gone, as TiKV's clients do. The primary key decides: if it has an outcome, the locks get the
  * same one, and if its lock has expired, the transaction is rolled back there first. An async commit has no deciding key. It is
  * committed if all of its keys are locked.
+ *
+ * Stores cannot check that the locks of a transaction agree with each other, so this must also end those of a faulty client. A
+ * decision applies only to the locks that name the deciding primary, which keeps it away from the transactions of correct clients.
  */
-import { compareBytes, toLatin1 } from '../../base/bytes.ts';
+import { compareBytes, equalBytes, toLatin1 } from '../../base/bytes.ts';
 import type { CallLimits } from '../../client/core/call.ts';
 import { ClientCore } from '../../client/core/client-core.ts';
 import { briefOf } from '../../client/core/errors.ts';
@@ -12,8 +15,9 @@ import type { ClientEnv } from '../../client/core/store-conn.ts';
 import { checkOf, limitsOf, TxnCalls } from '../../client/txn/calls.ts';
 import type { SecondariesStatus } from '../../codec/txn-command.ts';
 import type { LockResolver } from '../../kv/txn/txn-backend.ts';
-import { laterTs, tsAt } from '../../meta/timestamp.ts';
-import { isLockExpired, LATEST_TS, type LockInfo } from '../../meta/txn.ts';
+import { laterTs, tsAt, tsMs } from '../../meta/timestamp.ts';
+import { isFromFuture, isLockExpired, LATEST_TS, type LockInfo } from '../../meta/txn.ts';
+import { isStoredTs } from '../../region/txn/gate.ts';
 import type { TxnServices } from '../../region/txn/services.ts';
 
 /** The deadline of one attempt, with all of its calls. */
@@ -21,10 +25,10 @@ const ATTEMPT_TIMEOUT_MS = 5000;
 
 const ROLLED_BACK = 0n;
 
-/** `commitTs` is 0 for a rollback. `keys` are further keys of the transaction that should get this outcome. */
+/** `commitTs` is 0 for a rollback. `locks` are further locks of the transaction that should get this outcome. */
 interface Decision {
   readonly commitTs: bigint;
-  readonly keys: readonly Uint8Array[];
+  readonly locks: readonly LockInfo[];
 }
 
 /** Returns a connection with which a store calls other stores. It contacts nobody before its first call. End it with `destroy`. */
@@ -71,6 +75,9 @@ export class Resolver implements LockResolver {
   /** Stores compute the age of a lock from two timestamps. This returns the second one that gives the true age, even across a jump. */
   async #presentFor({ startTs }: LockInfo, limits: CallLimits): Promise<bigint> {
     const nowTs = await this.#core.timestamps.take(limits);
+    if (isFromFuture(startTs, tsMs(nowTs))) {
+      return LATEST_TS;
+    }
     const ageMs = ((await this.#times.learn(nowTs)) ?? Number.NaN) - (this.#times.known(startTs) ?? Number.NaN);
     return Number.isFinite(ageMs) ? startTs + tsAt(ageMs) : nowTs;
   }
@@ -78,15 +85,19 @@ export class Resolver implements LockResolver {
   async #finish(locks: readonly LockInfo[], currentTs: bigint, limits: CallLimits): Promise<boolean> {
     const lock = locks[0] as LockInfo;
     const decision = await this.#decide(lock, currentTs, limits);
-    if (decision === undefined || decision === 'collected') {
-      return decision === 'collected';
+    if (decision === undefined) {
+      return false;
     }
-    const responses = await this.#calls.sendForKeys(
-      sortedOnce([...locks.map(({ key }) => key), ...decision.keys]),
-      (keys) => ({ type: 'resolve', startTs: lock.startTs, commitTs: decision.commitTs, keys }),
-      limits,
-    );
-    return responses.every(({ type }) => type === 'done');
+    let areGone = true;
+    for (const [commitTs, group] of groupBy([...decision.locks, ...locks], (one) => outcomeOf(one, decision))) {
+      const responses = await this.#calls.sendForKeys(
+        sortedOnce(group.map(({ key }) => key)),
+        (keys) => ({ type: 'resolve', startTs: lock.startTs, commitTs, keys }),
+        limits,
+      );
+      areGone &&= responses.every(({ type }) => type === 'done');
+    }
+    return areGone;
   }
 
   /** A pessimistic lock may name a primary that its transaction has given up, so what that key says removes only these locks. */
@@ -100,7 +111,8 @@ export class Resolver implements LockResolver {
     if (isAlive) {
       return false;
     }
-    const forUpdateTs = locks.map((one) => one.forUpdateTs ?? 0n).reduce(laterTs);
+    const latestTs = locks.map((one) => one.forUpdateTs ?? 0n).reduce(laterTs);
+    const forUpdateTs = isStoredTs(latestTs) ? latestTs : LATEST_TS;
     const responses = await this.#calls.sendForKeys(
       sortedOnce(locks.map(({ key }) => key)),
       (keys) => ({ type: 'pessimistic-rollback', startTs: lock.startTs, forUpdateTs, keys }),
@@ -110,7 +122,7 @@ export class Resolver implements LockResolver {
   }
 
   /** Returns undefined while the transaction may still be running. */
-  async #decide(lock: LockInfo, currentTs: bigint, limits: CallLimits): Promise<Decision | 'collected' | undefined> {
+  async #decide(lock: LockInfo, currentTs: bigint, limits: CallLimits): Promise<Decision | undefined> {
     const check = checkOf(lock, currentTs);
     let status = await this.#calls.send(check, limits);
     if (status.type === 'status' && status.lock?.isAsync === true && isLockExpired(status.lock, currentTs)) {
@@ -120,11 +132,15 @@ export class Resolver implements LockResolver {
       }
       status = await this.#calls.send({ ...check, forcesSyncCommit: true }, limits);
     }
-    if (status.type === 'failed' && status.errors.some((error) => error.type === 'abort' && error.code === 'too-old')) {
-      // An outcome is collected only after all locks of its transaction are gone, so the caller remembers an old one.
-      return 'collected';
+    if (status.type === 'status') {
+      return status.lock === undefined ? { commitTs: status.commitTs, locks: [] } : undefined;
     }
-    return status.type === 'status' && status.lock === undefined ? { commitTs: status.commitTs, keys: [] } : undefined;
+    const [error] = status.errors;
+    // An outcome is collected only after its locks are gone. The rollback then does nothing, unless a recovery has restored one.
+    const isCollected = error?.type === 'abort' && error.code === 'too-old';
+    // All prewrites of a correct client name the same primary, so no key will ever decide this lock.
+    const hasNoPrimary = error?.type === 'primary-mismatch' && isLockExpired(lock, currentTs);
+    return isCollected || hasNoPrimary ? { commitTs: ROLLED_BACK, locks: [] } : undefined;
   }
 
   /** A secondary that is not locked is rolled back by the check, so that its prewrite cannot complete the transaction later. */
@@ -140,28 +156,41 @@ export class Resolver implements LockResolver {
     if (statuses.length < responses.length) {
       return undefined;
     }
-    const keys = [primary.key, ...secondaries];
-    const decided = statuses.filter(({ locks }) => locks.length === 0);
+    const found = [primary, ...statuses.flatMap((status) => status.locks)];
+    const locks = found.filter((lock) => equalBytes(lock.primary, primary.key));
+    const decided = statuses.filter((status) => status.locks.length === 0);
     if (decided.length > 0) {
-      return { commitTs: decided.map(({ commitTs }) => commitTs).reduce(laterTs, ROLLED_BACK), keys };
+      return { commitTs: decided.map(({ commitTs }) => commitTs).reduce(laterTs, ROLLED_BACK), locks };
     }
-    const locks = statuses.flatMap((status) => status.locks);
-    if (locks.some(({ isAsync }) => !isAsync)) {
+    if (locks.length < found.length || locks.some(({ isAsync }) => !isAsync)) {
       return 'fell-back';
     }
-    return { commitTs: locks.map(({ minCommitTs }) => minCommitTs).reduce(laterTs, primary.minCommitTs), keys };
+    return { commitTs: locks.map(({ minCommitTs }) => minCommitTs).reduce(laterTs), locks };
   }
 }
 
+/**
+ * Returns the timestamp at which a lock commits, or 0. It differs from the decision only for a faulty client. Readers may have
+ * passed a lock below its `minCommitTs`, so it cannot commit earlier, and nothing can commit at a timestamp that stores refuse.
+ */
+function outcomeOf({ minCommitTs }: LockInfo, decision: Decision): bigint {
+  const commitTs = laterTs(decision.commitTs, minCommitTs);
+  return decision.commitTs !== ROLLED_BACK && isStoredTs(commitTs) ? commitTs : ROLLED_BACK;
+}
+
 /** A client can choose the start timestamp of another user's transaction, so a primary decides only the locks that name it. */
-function byPrimary(locks: readonly LockInfo[]): Iterable<readonly LockInfo[]> {
-  const groups = new Map<string, LockInfo[]>();
+const byPrimary = (locks: readonly LockInfo[]): Iterable<readonly LockInfo[]> =>
+  groupBy(locks, ({ primary }) => toLatin1(primary)).values();
+
+function groupBy<Key>(locks: readonly LockInfo[], keyOf: (lock: LockInfo) => Key): Map<Key, LockInfo[]> {
+  const groups = new Map<Key, LockInfo[]>();
   for (const lock of locks) {
-    const group = groups.get(toLatin1(lock.primary)) ?? [];
+    const key = keyOf(lock);
+    const group = groups.get(key) ?? [];
     group.push(lock);
-    groups.set(toLatin1(lock.primary), group);
+    groups.set(key, group);
   }
-  return groups.values();
+  return groups;
 }
 
 const sortedOnce = (keys: readonly Uint8Array[]): Uint8Array[] =>

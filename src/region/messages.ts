@@ -96,6 +96,8 @@ export interface ReadRequest {
   readonly acceptsUnwritten?: boolean;
   /** Only the history is read, which a paused region still shows. */
   readonly isHistory?: boolean;
+  /** The garbage collection reads the descriptor of a region in any state, and the locks of a paused one. */
+  readonly ignoresMaintenance?: boolean;
   /** The reader waits for what follows, and so is content with what a sleeper has: that need not wake for it. */
   readonly isPatient?: boolean;
   /** Of a scan that goes on: the version of the epoch in which the region gave it its first page. */

@@ -29,7 +29,7 @@ async function halfCommitted(s: Scenario, t: Transactions): Promise<{ startTs: b
   return { startTs, commitTs };
 }
 
-const setMode = (s: Scenario, key: string, to: 'draining' | 'unavailable' | 'available') =>
+const setMode = (s: Scenario, key: string, to: 'draining' | 'paused' | 'unavailable' | 'available') =>
   s.cluster.mustAdmin(s.regionAt(key).id, () => ({
     type: 'set-maintenance',
     change: {
@@ -254,21 +254,37 @@ describe('the garbage collection', () => {
     expect(await t.get('a', ts, { isStrict: true })).toBe('1');
   });
 
+  for (const mode of ['paused', 'unavailable'] as const) {
+    scenario(
+      `T-21 keeps an outcome while a region with a lock of its transaction is ${mode}`,
+      { isExact: true },
+      async (s) => {
+        await s.twoRegions();
+        const t = new Transactions(s);
+        const { commitTs } = await halfCommitted(s, t);
+        await setMode(s, 'z', mode);
+        for (let walks = 0; walks < 4; walks++) {
+          expect(await t.collect()).toBe(false);
+        }
+        expect(await t.get('a', commitTs)).toBe('too-old');
+        await setMode(s, 'z', 'available');
+        expect(await t.collect()).toBe(true);
+        expect(await s.cluster.mustGet('z')).toBe('new');
+      },
+    );
+  }
+
   scenario(
-    'T-21 keeps an outcome while a region with a lock of its transaction is unavailable',
+    'a region that was paused during a walk refuses a lock below its safe point',
     { isExact: true },
     async (s) => {
-      await s.twoRegions();
       const t = new Transactions(s);
-      const { commitTs } = await halfCommitted(s, t);
-      await setMode(s, 'z', 'unavailable');
-      for (let walks = 0; walks < 4; walks++) {
-        expect(await t.collect()).toBe(false);
-      }
-      expect(await t.get('a', commitTs)).toBe('too-old');
-      await setMode(s, 'z', 'available');
+      await t.enable('a');
+      const startTs = t.ts();
+      await setMode(s, 'a', 'paused');
       expect(await t.collect()).toBe(true);
-      expect(await s.cluster.mustGet('z')).toBe('new');
+      await setMode(s, 'a', 'available');
+      expect(shown(await t.must('a', prewrite(startTs, { a: 'late' })))).toBe('too-old');
     },
   );
 

@@ -100,3 +100,23 @@ test('a backup ends the versioning that nobody else has used', () =>
     expect([await reasons(calm), await data.isVersioned(FULL_RANGE)]).toEqual(['transaction,snapshot,plain', true]);
     expect(await snapshot.get('h')).toBeUndefined();
   }));
+
+test.each([
+  ['paused', 'plain', 'plain,plain,plain'],
+  ['unavailable', 'plain', 'plain,plain,plain'],
+  ['draining', 'versioned', 'plain,plain,plain'],
+  ['lock', 'versioned', 'plain,plain,plain'],
+  ['paused', 'versioned', 'plain,plain,transaction'],
+  // The last region may have a lock that needs an outcome in the first one.
+  ['unavailable', 'versioned', 'transaction,plain,transaction'],
+] as const)('after "%s" on a %s region, the regions become %s', (mode, state, expected) =>
+  CalmCluster.run(['g', 'm'], async (calm) => {
+    const db = viewOf(calm);
+    await (state === 'plain' ? db.put('x', '1') : db.transaction((tx) => tx.put('x', '1')));
+    await calm.set('x', mode);
+    await db.transaction((tx) => tx.put('a', '1'));
+    await db.transaction((tx) => tx.get('h'));
+    await calm.sleep(20_000);
+    expect(await reasons(calm)).toBe(expected);
+  }),
+);

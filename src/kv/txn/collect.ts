@@ -1,12 +1,17 @@
 /**
  * The leader's part in one step of the garbage collection. Success promises that no lock below the safe point exists or can
  * come in the region's range. Everything else that the step does may be left to the next one.
+ *
+ * A plain region gives that promise in any maintenance state. A paused one takes the safe points and reports its locks, but changes
+ * no key. A versioned region that is unavailable refuses the step, because its locks may not be read.
  */
 import type { TxnFailure } from '../../codec/txn-command.ts';
 import type { Collect, VersioningState } from '../../codec/txn-request.ts';
 import type { Region } from '../../meta/region.ts';
-import { type LockInfo, olderLock } from '../../meta/txn.ts';
+import { laterTs } from '../../meta/timestamp.ts';
+import { isFromFuture, type LockInfo, olderLock } from '../../meta/txn.ts';
 import { isForgettable, isWoundDown, reasonOf, type Versioning, type VersionReader } from '../../meta/versioning.ts';
+import { isPaused } from '../../region/maintenance/gate.ts';
 import type { RequestHeader } from '../../region/messages.ts';
 import { staleCommand } from '../../region/refusal.ts';
 import { failed } from '../../region/txn/commands/command.ts';
@@ -72,13 +77,15 @@ export class Collection {
       await stepVersioning(backend, before, { type: 'advance', safePoints: { safePoint, outcomeSafePoint }, isQuick });
     }
     await backend.txn.times.learn(safePoint);
+    // An incomplete walk holds back the outcome safe point, but a region without outcomes need not wait for that.
+    const previousSafePoint = laterTs(before.versioning.safePoint, outcomeSafePoint);
     const startedMs = clock.monoMs();
     const { region, pass, unusedSinceMs } = await this.#read(before, async (view, found, versioning) => {
       if (versioning.safePoint < safePoint) {
         throw new NotNowError(staleCommand());
       }
       const done = await this.#passOverStates(view, found, versioning, isQuick);
-      const sinceMs = isMoving && !done.hasLocks ? this.#monoMsOf(versioning.outcomeSafePoint) : undefined;
+      const sinceMs = isMoving && !done.hasLocks && !isPaused(found) ? this.#monoMsOf(previousSafePoint) : undefined;
       const mayEnd =
         sinceMs !== undefined &&
         backend.isUnusedSince(found.id, sinceMs) &&
@@ -102,8 +109,10 @@ export class Collection {
   }
 
   #region(): Promise<Region> {
-    return whenPermitted(this.#options.backend, { header: this.#header, keys: [] }, (region) =>
-      Promise.resolve(region),
+    return whenPermitted(
+      this.#options.backend,
+      { header: this.#header, keys: [], ignoresMaintenance: true },
+      (region) => Promise.resolve(region),
     );
   }
 
@@ -117,13 +126,14 @@ export class Collection {
     return { ...this.#header, epoch, deadlineMonoMs: this.#options.clock.monoMs() + COMMAND_MS_MAX };
   }
 
-  /** The epoch makes sure that the region is still versioned. */
+  /** The epoch makes sure that the region is still versioned, and in the same maintenance state. */
   #read<T>(
     known: Region,
     read: (view: Required<View>, region: Region, versioning: Versioning) => Promise<T>,
   ): Promise<T> {
     const { backend, engine } = this.#options;
-    return whenPermitted(backend, { header: this.#headerOf(known), keys: [] }, (region) =>
+    const permit = { header: this.#headerOf(known), keys: [], ignoresMaintenance: isPaused(known) };
+    return whenPermitted(backend, permit, (region) =>
       withSnapshot(engine, (view) => read(view, region, region.versioning as Versioning)),
     );
   }
@@ -134,19 +144,23 @@ export class Collection {
     versioning: Versioning,
     onlyLocks: boolean = false,
   ): Promise<Pass> {
-    const { backend } = this.#options;
+    const { backend, cluster } = this.#options;
+    const mayWrite = !isPaused(region);
     const pass: Pass = { oldestLock: undefined, hasLocks: false, hasStates: false };
     const isAbandoned = ({ startTs, ttlMs }: LockInfo): boolean =>
-      (ageMsOf(this.#options, startTs) ?? 0) > ttlMs + EXPIRED_MS_MIN;
-    for await (const page of (onlyLocks ? unsettledStates : scanStates)(view, region.range)) {
+      (ageMsOf(this.#options, startTs) ?? 0) > ttlMs + EXPIRED_MS_MIN ||
+      isFromFuture(startTs, cluster.nowMs() ?? Infinity);
+    for await (const page of (onlyLocks || !mayWrite ? unsettledStates : scanStates)(view, region.range)) {
       const locks = page.flatMap(({ key, state }) => (state.lock === undefined ? [] : [lockInfoOf(key, state.lock)]));
       for (const group of byTransaction(locks)) {
         const lock = group[0] as LockInfo;
         const isOld = lock.startTs < versioning.safePoint;
-        const isGone = (isOld || isAbandoned(lock)) && (await backend.locks.resolver.resolve(group, isOld));
+        const isGone = mayWrite && (isOld || isAbandoned(lock)) && (await backend.locks.resolver.resolve(group, isOld));
         pass.oldestLock = isGone ? pass.oldestLock : olderLock(pass.oldestLock, lock);
       }
-      const keys = page.filter(({ key, state }) => isForgettable(versioning, key, state)).map(({ key }) => key);
+      const keys = page
+        .filter(({ key, state }) => mayWrite && isForgettable(versioning, key, state))
+        .map(({ key }) => key);
       pass.hasLocks ||= locks.length > 0;
       pass.hasStates ||= keys.length < page.length;
       const count = keys.every(({ length }) => length <= SHORT_KEY_BYTES) ? 4 * KEYS_PER_COMMAND : KEYS_PER_COMMAND;

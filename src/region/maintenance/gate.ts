@@ -67,6 +67,8 @@ export function refusedWrite(region: Region, ops: readonly WriteOp[]): RegionErr
 /** Whether the region may be split without anybody asking for it, and read for statistics. */
 export const isOwnMaster = (region: Region): boolean => maintenanceOf(region).mode === 'available';
 
+export const isPaused = (region: Region): boolean => maintenanceOf(region).mode === 'paused';
+
 /** Nobody but a reload may touch the data. */
 export const isTakenAway = (region: Region): boolean => maintenanceOf(region).mode === 'unavailable';
 

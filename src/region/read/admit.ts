@@ -9,7 +9,7 @@ import type { Replica } from '../replica.ts';
 
 /** Returns the error for a read in a paused or unavailable region. A scan that began before a pause may continue for a while. */
 export function maintenanceError({ region, ctx }: Replica, request: ReadRequest): RegionError | undefined {
-  const error = refusedRead(region, request.isHistory);
+  const error = request.ignoresMaintenance === true ? undefined : refusedRead(region, request.isHistory);
   return error === undefined || hasGrace(region, request.openedAt, ctx.cluster.nowMs()) ? undefined : error;
 }
 

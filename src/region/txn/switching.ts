@@ -17,7 +17,7 @@ import {
   type VersionReader,
 } from '../../meta/versioning.ts';
 import { answerAdmin, checkAdmin, proposeAdmin } from '../admin-proposal.ts';
-import { refusedRead } from '../maintenance/gate.ts';
+import { isPaused, refusedRead } from '../maintenance/gate.ts';
 import type { AdminOutcome, AdminRequest, VersioningStep } from '../messages.ts';
 import { adminRefused, epochNotMatchOf, notLeader, serverIsBusy } from '../refusal.ts';
 import type { Replica } from '../replica.ts';
@@ -40,7 +40,9 @@ function propose(replica: Replica, request: AdminRequest, command: Command): voi
 
 export function changeVersioning(replica: Replica, request: AdminRequest, step: VersioningStep): void {
   const { region } = replica;
-  const error = replica.mayPropose ? refusedRead(region) : notLeader(region.id, replica.leaderPeer());
+  // Safe points change no data, and a paused region that refused them would hold back those of the whole cluster.
+  const refusal = step.type === 'advance' && isPaused(region) ? undefined : refusedRead(region);
+  const error = replica.mayPropose ? refusal : notLeader(region.id, replica.leaderPeer());
   if (error !== undefined) {
     request.respond({ type: 'refused', error });
   } else if (step.type === 'start') {

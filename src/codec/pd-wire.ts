@@ -236,6 +236,7 @@ export const toWireStoreReport = (header: RequestHeader, heartbeat: StoreHeartbe
   engine: heartbeat.engine ?? '',
   historyCutUnixMs: heartbeat.historyCutMs ?? 0,
   storesWithoutPd: [...(heartbeat.storesWithoutPd ?? [])],
+  ...(heartbeat.allowanceBytes === undefined ? {} : { allowance: heartbeat.allowanceBytes }),
   ...(heartbeat.isFull === true ? { isFull: true } : {}),
   isClosed: heartbeat.isClosed ?? false,
 });
@@ -264,6 +265,7 @@ export const fromWireStoreReport = (report: StoreReport): StoreHeartbeat => ({
   ...(report.engine === '' ? {} : { engine: report.engine }),
   ...(report.historyCutUnixMs === 0 ? {} : { historyCutMs: report.historyCutUnixMs }),
   ...(report.storesWithoutPd.length > 0 && { storesWithoutPd: report.storesWithoutPd }),
+  ...(report.allowance === undefined ? {} : { allowanceBytes: report.allowance }),
   ...(report.isFull === true ? { isFull: true } : {}),
   ...(report.isClosed ? { isClosed: true } : {}),
 });

@@ -50,6 +50,10 @@ export interface WriteFigures {
 export interface EngineSpace {
   /** The most that compaction, garbage collection and a restart take before they give anything back. */
   readonly workingBytes: number;
+  /** The part of `workingBytes` that a restart takes. */
+  readonly restartBytes: number;
+  /** The size of all records on the disk. */
+  readonly storedBytes: number;
   /** Space inside its files that later writes use, although the file system counts it as taken. */
   readonly reusableBytes: number;
 }
@@ -129,6 +133,10 @@ export interface Engine {
   prepareRestart?(): Promise<void>;
   /** Blocking read of one small record; about 6 µs when cached. Not for user-facing bulk reads. */
   getSync(key: Uint8Array): Uint8Array | undefined;
+  /** Returns the length of a record, or 0 if there is none. It blocks like `getSync`, but does not read a large value. */
+  lengthSync(key: Uint8Array): number;
+  /** Returns the space that a record of this length takes. Undefined if that is about its length. */
+  diskBytesOf?(bytes: number): number;
   /** Whether `getSync` has recently waited for the disk. It does not wait for a key that `get` has just read. */
   isCold?(): boolean;
   get(key: Uint8Array, snapshot?: EngineSnapshot): Promise<Uint8Array | undefined>;

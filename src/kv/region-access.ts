@@ -26,7 +26,6 @@ import { type ExpiredValue, fixedTime, liveValue, NotNowError, type ReadTime } f
 import type { Clock } from '../env/clock.ts';
 import { whenPermitted } from './txn/permit.ts';
 import { hasLock, PlainReads } from './txn/plain-reads.ts';
-import { runCommand } from './txn/region-calls.ts';
 import type { TxnStore } from './txn/txn-backend.ts';
 import { regionId } from '../base/ids.ts';
 import type { ReadBudget } from '../storage/read-budget.ts';
@@ -244,7 +243,7 @@ export class RegionAccess {
             reject(new NotNowError({ type: 'stale-command' }));
           } else if (outcome.type === 'ok') {
             resolve();
-          } else if (isRefusedWithoutPd(outcome.error)) {
+          } else if (isRefusedWithoutPd(outcome.error) || outcome.error.type === 'disk-full') {
             this.#confirmExpiry(header, values, outcome.error).then(resolve, reject);
           } else {
             // An unknown outcome does not matter to a read, which can simply be repeated.
@@ -258,9 +257,9 @@ export class RegionAccess {
   }
 
   /**
-   * Without PD, a versioned region cannot remove values. They may still be reported as absent once they have been expired for longer
-   * than the clocks of stores differ. A command that needs no timestamp passes the queue after any renewal, and leaves the time in
-   * the log for a store that restarts.
+   * Without PD, or without space for their copies, a region cannot remove values. They may still be reported as absent once they have
+   * been expired for longer than the clocks of stores differ. A write that changes nothing passes the queue after any renewal, and
+   * leaves the time in the log for a store that restarts.
    */
   async #confirmExpiry(header: RequestHeader, values: readonly ExpiredValue[], refusal: RegionError): Promise<void> {
     const { backend, cluster } = this.#options;
@@ -269,9 +268,17 @@ export class RegionAccess {
     }
     const keys = values.map(({ key }) => key);
     // An unknown outcome does not matter to a read.
-    await runCommand(backend, header, { type: 'forget-keys', keys: [] }).catch(() =>
-      Promise.reject(new NotNowError(refusal)),
-    );
+    const barrier: WriteOp =
+      refusal.type === 'disk-full'
+        ? { type: 'expire', key: keys[0] as Uint8Array, expireAtMs: 0 }
+        : { type: 'txn', command: { type: 'forget-keys', keys: [] } };
+    await new Promise<void>((resolve, reject) => {
+      backend.write({
+        header,
+        ops: [barrier],
+        respond: ({ type }) => (type === 'ok' ? resolve() : reject(new NotNowError(refusal))),
+      });
+    });
     const rows = await whenPermitted(backend, { header, keys, isPointRead: true, hasWaited: true }, () =>
       readRows(this.#batcher, keys),
     );

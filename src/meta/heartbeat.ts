@@ -82,6 +82,8 @@ export interface StoreHeartbeat {
   readonly isClosed?: boolean;
   /** Less than its reserve is free on its file system. */
   readonly isFull?: boolean;
+  /** What the store may still write for puts and old values. Undefined while it has ample space. */
+  readonly allowanceBytes?: number;
   /** The stores that have just told this one that PD does not answer them. */
   readonly storesWithoutPd?: readonly number[];
   /** What keeps its data, such as `level` or `lmdb`; undefined from older stores. */

@@ -8,6 +8,7 @@ import { FIRST_FEATURE_LEVEL } from '../meta/feature-level.ts';
 import type { ClusterReport } from '../meta/heartbeat.ts';
 import type { ToldOrders } from './changes/outdated.ts';
 import type { StoreId } from '../base/ids.ts';
+import { SpaceBudget } from './write/space-budget.ts';
 
 /**
  * A process that was not told the time for so long after its start does not wait for it any more. Whoever looks after the
@@ -22,8 +23,7 @@ const INTERRUPTION_MS = 60_000;
 export class ClusterView {
   /** Stores whose disks are nearly full, as the placement service said last. */
   fullStores: readonly StoreId[] = [];
-  /** How many bytes of old values deletions may still write on this store. */
-  copyBudgetBytes: number = Infinity;
+  readonly space: SpaceBudget = new SpaceBudget();
   readonly #clock: Pick<Clock, 'monoMs'>;
   readonly #startedMs: number;
   #isNeverTold = false;

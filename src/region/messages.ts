@@ -70,6 +70,9 @@ export interface WriteRequest {
   readonly blockedSinceMs?: number;
   /** A one-phase prewrite commits only before this cluster time. */
   readonly commitBeforeMs?: number | undefined;
+  /** The store sets these refusals if the write does not fit on the disks, or fits only while no reader needs old values. */
+  readonly noSpace?: RegionError | undefined;
+  readonly noSpaceForOldValues?: RegionError | undefined;
   /** Called exactly once. */
   readonly respond: (outcome: WriteOutcome) => void;
 }

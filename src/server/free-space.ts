@@ -9,6 +9,7 @@ import type { Engine } from '../env/engine.ts';
 import type { Env } from '../env/env.ts';
 import type { ClusterView } from '../region/cluster-view.ts';
 import type { RaftStore } from '../store/raft-store.ts';
+import { type Allowances, AMPLE_BYTES } from '../region/write/space-budget.ts';
 
 const CHECK_MS_MIN = 25;
 const CHECK_MS_MAX = 1_000;
@@ -16,6 +17,8 @@ const CHECK_MS_MAX = 1_000;
 const FILL_BYTES_PER_MS: number = 500 * KIB;
 /** While a disk is full, a store asks which ones are after this many bytes, and at least once in {@link CHECK_MS_MAX}. */
 const REPORT_BYTES: number = MIB;
+/** A store also reports, and learns of the others, when it has written this share of the smallest allowance. */
+const REPORT_SHARE = 1 / 8;
 
 /** For deletes, and for writes that are in flight when the disk becomes full: 2 % of a large disk, more of a small one. */
 const marginOf = (capacityBytes: number): number =>
@@ -26,6 +29,25 @@ const marginOf = (capacityBytes: number): number =>
  * shrinks, so that share falls once half of the disk is reusable. Otherwise no deletion could end the refusals.
  */
 const reallyFreeShare = (reusableShare: number): number => Math.min(1 / 4, (1 - reusableShare) / 2);
+
+/**
+ * Divides the margin among the kinds of writes.
+ * @param peakBytes the most free space since the engine was opened; a store that started inside its reserve divides that instead
+ */
+function allowancesOf(
+  space: Readonly<Record<'freeBytes' | 'spareBytes' | 'reserveBytes' | 'marginBytes', number>>,
+  peakBytes: number,
+): Allowances {
+  const { freeBytes, spareBytes, reserveBytes, marginBytes } = space;
+  const copy = spareBytes + marginBytes / 2;
+  return {
+    put: spareBytes + marginBytes / 4,
+    copy:
+      peakBytes < reserveBytes - marginBytes / 4 ? freeBytes - peakBytes + Math.min(peakBytes, marginBytes) / 4 : copy,
+    minority: freeBytes - Math.min(reserveBytes, peakBytes) / 2,
+    free: freeBytes - Math.min(reserveBytes, peakBytes) / 4,
+  };
+}
 
 export interface DiskSpace {
   readonly capacityBytes: number;
@@ -42,12 +64,12 @@ export interface MeasuredSpace extends DiskSpace {
 
 interface ServingPart {
   readonly engine: Engine;
-  readonly store: Pick<RaftStore, 'storeId' | 'regionsByKey'>;
+  readonly store: Pick<RaftStore, 'storeId' | 'regionsByKey' | 'lockedBytes'>;
 }
 
 export interface FreeSpaceOptions {
   readonly env: Pick<Env, 'clock' | 'log'>;
-  readonly cluster: Pick<ClusterView, 'fullStores' | 'copyBudgetBytes'>;
+  readonly cluster: Pick<ClusterView, 'fullStores' | 'space'>;
   /** The setting; 0 for the default. */
   readonly reserveBytes: () => number;
   /** The setting; 0 for the whole file system. */
@@ -62,6 +84,7 @@ export interface FreeSpaceOptions {
 export class FreeSpaceWatch {
   readonly #options: FreeSpaceOptions;
   #isFull = false;
+  #peak: { readonly engine: Engine; readonly freeBytes: number } | undefined;
   /** As PD said last. */
   #toldFull: readonly StoreId[] = [];
   #isPdDown = false;
@@ -86,14 +109,26 @@ export class FreeSpaceWatch {
   }
 
   async measure(engine: Engine): Promise<MeasuredSpace> {
-    const { env, measureDisk } = this.#options;
+    const { env, cluster, measureDisk, part } = this.#options;
+    // In this order, a write that moves from its charge to a lock or to the disk is counted at least once.
+    const { writtenBytes, measured, others } = cluster.space;
+    const lockedBytes = measured.isAmple && others.size === 0 ? 0 : (part()?.store.lockedBytes() ?? 0);
     const [disk, space] = await Promise.all([measureDisk(), engine.space?.()]);
-    const { workingBytes = 0, reusableBytes = 0 } = space ?? {};
+    const { workingBytes = 0, reusableBytes = 0, storedBytes = 0 } = space ?? {};
     const reserveBytes = this.#options.reserveBytes() || workingBytes + marginOf(disk.capacityBytes);
     const reallyFreeBytes = reserveBytes * reallyFreeShare(reusableBytes / Math.max(1, disk.capacityBytes));
     const spareBytes = disk.availableBytes - Math.max(reserveBytes - reusableBytes, reallyFreeBytes);
     const isFull = spareBytes < 0;
-    this.#options.cluster.copyBudgetBytes = spareBytes + Math.min(reserveBytes, marginOf(disk.capacityBytes)) / 2;
+    const freeBytes = disk.availableBytes + reusableBytes;
+    this.#peak = { engine, freeBytes: Math.max(freeBytes, this.#peak?.engine === engine ? this.#peak.freeBytes : 0) };
+    const marginBytes = Math.min(reserveBytes, marginOf(disk.capacityBytes));
+    cluster.space.measured = {
+      allowances: allowancesOf({ freeBytes, spareBytes, reserveBytes, marginBytes }, this.#peak.freeBytes),
+      lockedBytes,
+      // A value can be copied twice: as an old value, and into the change history.
+      isAmple: spareBytes > AMPLE_BYTES + 2 * storedBytes,
+      writtenBytes,
+    };
     engine.noteFreeSpace?.(disk.availableBytes, reserveBytes, this.#options.capacityBytes || disk.capacityBytes);
     if (isFull !== this.#isFull) {
       this.#isFull = isFull;
@@ -108,8 +143,13 @@ export class FreeSpaceWatch {
     return { ...disk, isFull, spareBytes, reusableBytes };
   }
 
-  /** @param stores undefined if PD did not answer */
-  noteFullStores(stores: readonly StoreId[] | undefined): void {
+  /**
+   * @param stores undefined if PD did not answer
+   * @param allowances what each store without ample space may still write
+   */
+  noteFullStores(stores: readonly StoreId[] | undefined, allowances: ReadonlyMap<StoreId, number> = new Map()): void {
+    const own = this.#options.part()?.store.storeId;
+    this.#options.cluster.space.noteOthers(new Map([...allowances].filter(([store]) => store !== own)));
     this.#isPdDown = stores === undefined;
     this.#toldFull = stores ?? this.#toldFull;
     this.#publish();
@@ -135,13 +175,14 @@ export class FreeSpaceWatch {
 
   /** Never rejects. */
   async #check(): Promise<void> {
-    const { env, part } = this.#options;
+    const { env, cluster, part } = this.#options;
     const engine = part()?.engine;
     let pauseMs = CHECK_MS_MAX;
     try {
       if (engine !== undefined) {
         const { spareBytes } = await this.measure(engine);
-        pauseMs = Math.min(CHECK_MS_MAX, Math.max(CHECK_MS_MIN, Math.abs(spareBytes) / FILL_BYTES_PER_MS));
+        const leastBytes = Math.min(spareBytes, ...cluster.space.others.values());
+        pauseMs = Math.min(CHECK_MS_MAX, Math.max(CHECK_MS_MIN, leastBytes / FILL_BYTES_PER_MS));
         void this.#reportIfDue(engine.bytesWritten);
       }
     } catch (cause) {
@@ -156,7 +197,9 @@ export class FreeSpaceWatch {
     const { env, cluster, report } = this.#options;
     const [last, atMs] = [this.#reported, env.clock.monoMs()];
     const isOutdated = bytesWritten - last.bytesWritten >= REPORT_BYTES || atMs - last.atMs >= CHECK_MS_MAX;
-    const isDue = this.#isFull !== last.isFull || (cluster.fullStores.length > 0 && isOutdated);
+    const leastBytes = Math.min(cluster.space.measured.allowances.copy, ...cluster.space.others.values());
+    const hasSpentMuch = bytesWritten - last.bytesWritten >= Math.max(REPORT_BYTES, leastBytes * REPORT_SHARE);
+    const isDue = this.#isFull !== last.isFull || hasSpentMuch || (cluster.fullStores.length > 0 && isOutdated);
     if (this.#isReporting) {
       // A heartbeat to a PD that is down may take seconds to fail.
       if (atMs - last.atMs >= CHECK_MS_MAX / 4) {

@@ -361,6 +361,7 @@ export class StorePd implements PdClient {
       readonly closeStorage: boolean;
       readonly awaitedReplicas: number;
       readonly fullStores: readonly StoreId[];
+      readonly allowances?: ReadonlyMap<StoreId, number>;
     }
   > {
     const { clock } = this.#options.env;
@@ -391,6 +392,7 @@ export class StorePd implements PdClient {
         awaitedReplicas: reply.awaitedReplicas ?? 0,
         closeStorage: reply.closeStorage ?? false,
         fullStores: reply.fullStores.map(toStoreId),
+        allowances: new Map(reply.allowances.map((one) => [toStoreId(one.storeId), one.bytes])),
         retire: reply.retireRedirects.map(toRegionId),
         keep: reply.keepRedirects?.regionIds.map(toRegionId),
       };

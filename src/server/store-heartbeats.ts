@@ -144,7 +144,7 @@ export class StoreHeartbeats {
     const { pd, part, life } = this.#options;
     try {
       const orders = await pd.storeHeartbeat(await this.#collect());
-      this.#freeSpace.noteFullStores(orders.fullStores);
+      this.#freeSpace.noteFullStores(orders.fullStores, orders.allowances);
       this.awaitedReplicas = orders.awaitedReplicas;
       life()?.setAway(orders.closeStorage);
       if (life()?.isServing === false) {
@@ -198,6 +198,7 @@ export class StoreHeartbeats {
     ]);
     const limit = config.storage.capacityBytes;
     const capacityBytes = limit === 0 ? space.capacityBytes : Math.min(limit, space.capacityBytes);
+    const { isAmple, allowances } = this.#options.cluster.space.measured;
     const { receiving, installing } = store.load();
     // It never changes while the process runs.
     this.#engine ??= await engineOf(join(config.server.dataDir, DATABASE));
@@ -207,6 +208,7 @@ export class StoreHeartbeats {
       availableBytes: Math.min(space.availableBytes + space.reusableBytes, Math.max(0, capacityBytes - usedBytes)),
       usedBytes,
       isFull: space.isFull,
+      ...(isAmple ? {} : { allowanceBytes: Math.max(0, Math.floor(allowances.copy)) }),
       ...(this.#engine === undefined ? {} : { engine: this.#engine }),
       historyCutMs: this.#room.cutMs,
       regionCount: store.regionCount(),

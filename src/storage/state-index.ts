@@ -53,7 +53,7 @@ export class StateIndex implements WriteObserver {
   /** How many changes the engine shows for certain, and how many each snapshot does. */
   #visible = 0;
   readonly #visibleIn = new WeakMap<EngineSnapshot, number>();
-  readonly #locked = new Map<string, object>();
+  readonly #locked = new Map<string, { readonly bytes: number }>();
   #lockBytes = 0;
   /** The highest `touchedTs` of the keys of each slot. */
   #commits: BigUint64Array | undefined;
@@ -70,7 +70,7 @@ export class StateIndex implements WriteObserver {
   }
 
   /** The keys that are known to be locked, in Latin-1. The value is a new object after each write of the lock. */
-  get locked(): ReadonlyMap<string, object> {
+  get locked(): ReadonlyMap<string, { readonly bytes: number }> {
     return this.#locked;
   }
 
@@ -154,7 +154,7 @@ export class StateIndex implements WriteObserver {
         if (ts !== undefined) {
           this.#floorTs = laterTs(this.#floorTs, ts);
         } else if (!unlocked.has(toLatin1(keyOfKeyState(stored)))) {
-          this.#addLock(toLatin1(keyOfKeyState(stored)));
+          this.#addLock(toLatin1(keyOfKeyState(stored)), value.length);
         }
       }
     }
@@ -172,7 +172,7 @@ export class StateIndex implements WriteObserver {
   #note(key: string, value: Uint8Array | undefined): void {
     const ts = value === undefined ? 0n : changedTsIfUnlocked(value);
     if (ts === undefined) {
-      this.#addLock(key);
+      this.#addLock(key, value?.length ?? 0);
       return;
     }
     this.#removeLock(key);
@@ -187,10 +187,10 @@ export class StateIndex implements WriteObserver {
     }
   }
 
-  #addLock(key: string): void {
+  #addLock(key: string, bytes: number): void {
     this.#removeLock(key);
     if (this.#lockBytes < LOCKS_KIB_MAX * KIB) {
-      this.#locked.set(key, {});
+      this.#locked.set(key, { bytes });
       this.#lockBytes += ENTRY_BYTES + key.length;
     } else {
       this.#status = 'incomplete';

@@ -5,6 +5,7 @@
  * | dependency | the store |
  * |---|---|
  * | a write or a read of the disk hangs | transfers all leaders, and does not campaign |
+ * | the disk is full | transfers the leaders of regions that continue without it |
  * | PD does not answer | asks the other stores, and transfers leaders only to those that PD answers |
  *
  * So no leadership moves while PD is down for all stores.
@@ -14,6 +15,7 @@ import { type DiskStall, DiskWatch } from '../engine/disk-watch.ts';
 import type { StoreContext } from '../region/context.ts';
 import { storeMessage } from '../region/hibernation/liveness.ts';
 import type { Replica } from '../region/replica.ts';
+import { isFullMinority } from '../region/maintenance/room.ts';
 
 /** The other stores are asked when PD has not answered for this long, and then again at this interval. */
 const ASK_MS = 500;
@@ -58,7 +60,7 @@ export class LeaderFitness {
   }
 
   tick(nowMs: number): void {
-    const { engine, pd } = this.#ctx;
+    const { engine, pd, cluster, storeId } = this.#ctx;
     const hasChanged = this.#disk.tick(nowMs, engine.writes, engine.oldestRead);
     const isStalled = this.#disk.stall !== undefined;
     if (hasChanged || isStalled) {
@@ -72,6 +74,11 @@ export class LeaderFitness {
       this.#withoutPd(nowMs);
     } else if (this.#answers.size > 0) {
       this.#answers.clear();
+    }
+    if (cluster.space.measured.allowances.put < 0) {
+      this.#leaders.transfer(
+        ({ region }, store) => !cluster.fullStores.includes(store) && isFullMinority(region, cluster, storeId),
+      );
     }
   }
 

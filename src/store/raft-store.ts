@@ -5,7 +5,7 @@
 import type { Coverages } from '../region/changes/coverage.ts';
 import type { EndWait, Interest, Wake } from '../region/changes/feeds.ts';
 import type { Summaries } from '../region/changes/summaries.ts';
-import { refusedCopy } from '../region/maintenance/room.ts';
+import { isOutOfSpace } from '../region/maintenance/room.ts';
 import { countBytesRead, countKeysRead } from '../region/report/heartbeat.ts';
 import { LeaseClock } from '../raft/lease.ts';
 import type { RegionId, StoreId } from '../base/ids.ts';
@@ -74,6 +74,9 @@ import { rangeObstacle } from '../region/snapshot/precheck.ts';
 import { LeaderFitness } from './leader-fitness.ts';
 import type { LoadWatch, ScannedRow } from '../region/split/load-watch.ts';
 import type { FirstTurns } from './periodic-work.ts';
+import { MsgType } from '../raft/types.ts';
+import { stopOnReadFailure } from '../region/jobs/engine-failure.ts';
+import { WriteCharger } from '../region/write/charge.ts';
 
 export type { RegionStatus } from './region-status.ts';
 
@@ -113,6 +116,7 @@ export class RaftStore {
   readonly #loop: StoreLoop;
   readonly #writer: StoreWriter;
   readonly #workers: StoreWorkers;
+  readonly #charger: WriteCharger;
   readonly #fitness: LeaderFitness;
   readonly #backlog: ExpiryBacklog;
   readonly #abandoned: AbandonedLocks;
@@ -230,6 +234,11 @@ export class RaftStore {
       flushWrites: () => this.#writer.flush(),
       abort: (reason, cause) => this.#loop.abort(reason, cause),
     };
+    this.#charger = new WriteCharger(this.#ctx, {
+      forward: (request) => this.#accept({ type: 'write', request }),
+      leaderStoreOf: (region) => this.mailboxes.replicaOf(region)?.leaderPeer()?.storeId,
+      onReadFailure: (cause) => this.#isStopped || stopOnReadFailure(this.#ctx, 'old values', cause),
+    });
     this.#fitness = new LeaderFitness(this.#ctx, {
       replicas: () => Array.from(this.mailboxes.replicas.values(), ({ fsm }) => fsm.replica),
       transfer: (mayLead) => this.transferAllLeaders(mayLead),
@@ -238,7 +247,7 @@ export class RaftStore {
       isLeader: (region) => this.mailboxes.replicaOf(region)?.isLeader === true,
       onExpired: (region, keys, done) => {
         const request = removalOf(keys, region, storeId, env.clock.monoMs(), ({ type }) => done?.(type === 'ok'));
-        if (request === undefined || refusedCopy(region, 0, this.cluster, storeId) !== undefined) {
+        if (request === undefined) {
           done?.(false);
         } else {
           this.write(request);
@@ -355,7 +364,16 @@ export class RaftStore {
   // -------------------------------------------------------------------------------------------- requests from outside
 
   write(request: WriteRequest): void {
-    this.#accept({ type: 'write', request });
+    if (this.#isStopped) {
+      this.#accept({ type: 'write', request });
+    } else {
+      this.#charger.submit(request);
+    }
+  }
+
+  /** See {@link WriteCharger.lockedBytes}. */
+  lockedBytes(): number {
+    return this.#charger.lockedBytes();
   }
 
   read(request: ReadRequest): void {
@@ -445,7 +463,7 @@ export class RaftStore {
     }
   }
 
-  /** A message from another store. Dropped when the region's mailbox is full. */
+  /** A message from another store. Dropped when the region's mailbox is full, or the disk has no space for its entries. */
   receive(message: PeerMessage): void {
     if (this.#isStopped) {
       return;
@@ -461,7 +479,7 @@ export class RaftStore {
     const slot = this.mailboxes.replicas.get(message.regionId);
     if (slot === undefined || slot.fsm.isDead) {
       this.mailboxes.toStore({ type: 'peer-message', message });
-    } else {
+    } else if (!(isOutOfSpace(slot.fsm.replica.region, this.cluster, this.storeId) && hasEntries(message))) {
       this.mailboxes.offer(slot, { type: 'peer-message', message });
     }
   }
@@ -478,7 +496,9 @@ export class RaftStore {
 
   /** Returns why a snapshot of this region is not worth transferring now. */
   snapshotObstacle(region: Region, peerId: number): string | undefined {
-    return rangeObstacle(this.#ctx, region, peerId);
+    return isOutOfSpace(region, this.cluster, this.storeId)
+      ? 'the disk is full'
+      : rangeObstacle(this.#ctx, region, peerId);
   }
 
   /** All chunks are staged. */
@@ -714,6 +734,9 @@ export class RaftStore {
     }
   }
 }
+
+const hasEntries = ({ body }: PeerMessage): boolean =>
+  body.type === 'raft' && body.message.type === MsgType.App && body.message.entries.length > 0;
 
 /** A transport that sends a message twice when a test wants it. */
 function biasedTransport(transport: PeerTransport, failpoints: Failpoints): PeerTransport {

@@ -6,7 +6,7 @@ import { expect, onTestFinished, test, vi } from 'vitest';
 import { logIndex, regionId } from '../../src/base/ids.ts';
 import { GIB, KIB, MIB } from '../../src/base/units.ts';
 import { dataKey, raftLogKey } from '../../src/engine/index.ts';
-import { DEFAULT_LIMITS, limitsForDisk, workingBytes } from '../../src/engine/level/limits.ts';
+import { DEFAULT_LIMITS, limitsForDisk, spaceOf } from '../../src/engine/level/limits.ts';
 import { createLmdbEngineFactory } from '../../src/engine/lmdb/lmdb-engine.ts';
 import { EngineBench } from '../support/engine-bench.ts';
 
@@ -114,14 +114,16 @@ test('files shrink with a disk below 2 GiB', () => {
 });
 
 test('LevelDB needs room for one compaction, one value file and a restart', async () => {
-  expect(workingBytes(DEFAULT_LIMITS, { tables: GIB, values: GIB, journal: MIB })).toBe((200 + 32 + 16 + 1) * MIB);
+  const workingMib = (topLevels: number) =>
+    spaceOf(DEFAULT_LIMITS, { tables: GIB, topLevels, values: GIB, journal: MIB }).workingBytes / MIB;
+  expect([workingMib(0), workingMib(743 * MIB)]).toEqual([200, 743].map((input) => input + 16 + 32 + 16 + 1));
   const bench = await withDeleted(0, 0);
   await bench.write([[raftLogKey(regionId(1), logIndex(1)), new Uint8Array(1)]]);
   await bench.database.compactRange(Uint8Array.of(0), Uint8Array.of(0xff));
   const tables = await bench.database.approximateSize(Uint8Array.of(0), Uint8Array.of(0xff));
   expect(tables).toBeGreaterThan(1000);
-  expect(await bench.engine.space?.()).toEqual({
-    workingBytes: tables + 6400 + 16 * MIB + 256 * KIB,
+  expect(await bench.engine.space?.()).toMatchObject({
+    workingBytes: 2 * tables + 6400 + 16 * MIB + 256 * KIB,
     reusableBytes: 0,
   });
 });

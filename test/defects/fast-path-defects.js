@@ -24,7 +24,7 @@ const LIST = [
     name: 'deputy-ignores-the-epoch',
     test: SCRIPTS,
     file: 'src/region/fast-path/leader.ts',
-    find: '(headerObstacle(replica, header, true, now.monoMs) ?? writeObstacle(replica, ops)) === undefined',
+    find: '(headerObstacle(replica, request.header, true, now.monoMs) ?? writeObstacle(replica, request)) === undefined',
     replace: 'true',
   },
   { name: 'deputy-reads-past-its-writes', file: READS, find: 'if (index === 0) {', replace: 'if (true) {' },

@@ -38,8 +38,8 @@ const FAST_PATH = foundBy('test/scenario/timing.test.ts', 'deputies', [
   [
     'deputy-takes-late-writes',
     LEAD,
-    'headerObstacle(replica, header, true, now.monoMs)',
-    'headerObstacle(replica, header, true, now.monoMs - 0.001)',
+    'headerObstacle(replica, request.header, true, now.monoMs)',
+    'headerObstacle(replica, request.header, true, now.monoMs - 0.001)',
   ],
   [
     'deputy-awaits-the-older-batch',

@@ -147,7 +147,7 @@ const ROWS_OF_DEFECTS = [
 
   // Resolved timestamps.
   ['resolved-timestamp-passes-locks', HISTORIES, LOCKS, '.filter(changesValue)', '.filter(() => false)'],
-  ['lock-index-misses-new-locks', LOCKS_TEST, INDEX, 'this.#addLock(key);', ''],
+  ['lock-index-misses-new-locks', LOCKS_TEST, INDEX, 'this.#addLock(key, value?.length ?? 0);', ''],
   ['lock-index-misses-stored-locks', INDEX_TEST, INDEX, "this.#status !== 'complete' || ", ''],
   ['lock-index-is-ahead-of-a-snapshot', INDEX_TEST, INDEX, 'at >= firstUnseen || ', ''],
   ['resolved-before-delivery', RESOLVING_TEST, 'src/changestream/resolving.ts', '!watch.hasPassed(mark)', 'false'],

@@ -71,7 +71,11 @@ test('a versioned region refuses deletions whose old values do not fit on the di
   run(async (calm) => {
     const { db } = calm;
     const setBudget = (bytes: number) =>
-      calm.cluster.machines.forEach(({ store }) => (store!.cluster.copyBudgetBytes = bytes));
+      calm.cluster.machines.forEach(({ store }) => {
+        const { space } = store!.cluster;
+        const allowances = { ...space.measured.allowances, copy: bytes };
+        space.measured = { allowances, isAmple: false, lockedBytes: 0, writtenBytes: space.writtenBytes };
+      });
     const refusal = { code: 'DiskFull', message: expect.stringContaining('transactions.history') };
     await fill(calm, 10, 1_000);
     await db.transaction((tx) => tx.get('a'));

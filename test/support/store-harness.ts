@@ -305,6 +305,7 @@ export class StoreHarness implements Router {
       observers: engine.observers,
       createBatch: () => engine.createBatch(),
       write,
+      lengthSync: (key) => engine.lengthSync(key),
       getSync: (key) => engine.getSync(key),
       get: (key, snapshot) => engine.get(key, snapshot),
       getMany: (keys, snapshot) => engine.getMany(keys, snapshot),

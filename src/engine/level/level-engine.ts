@@ -29,7 +29,7 @@ import {
   type AdmitRead,
   ReadRefusedError,
 } from '../../env/engine.ts';
-import { corruption, keyForNativeCall, unseal } from '../checksum.ts';
+import { corruption, keyForNativeCall, SEAL_BYTES, unseal } from '../checksum.ts';
 import { EngineGate } from '../engine-gate.ts';
 import { SCAN_BYTES_DEFAULT, userScanRange } from '../scan-range.ts';
 import { EngineWriteBatch } from '../write-batch.ts';
@@ -37,8 +37,14 @@ import { dataRange, regionLocalRoom } from '../keyspace.ts';
 import { CachedReads } from './cache/cached-reads.ts';
 import { Compactor } from './compaction.ts';
 import { LevelWriter } from './level-writer.ts';
-import { type Limits, limitsForDisk, workingBytes } from './limits.ts';
-import { nativeErrorCode, nativeErrorMessage, type NativeDatabase, type NativeReadOptions } from './native.ts';
+import { type Limits, limitsForDisk, spaceOf } from './limits.ts';
+import {
+  nativeErrorCode,
+  nativeErrorMessage,
+  type NativeDatabase,
+  type NativeReadOptions,
+  topLevelBytes,
+} from './native.ts';
 import { openChecked } from './open.ts';
 import { journalPage, mergePages, type PageShape, readPage } from './page.ts';
 import type { OpenedDatabase } from './recovery.ts';
@@ -136,6 +142,18 @@ export class LevelEngine implements Engine {
     const value = this.#readSync(key);
     this.#coldReads.note(startMs, this.#platform.clock.monoMs(), value?.length ?? 0);
     return value;
+  }
+
+  lengthSync(key: Uint8Array): number {
+    this.#gate.check();
+    const startMs = this.#platform.clock.monoMs();
+    try {
+      const stored = this.#writer.journal?.read(key) ?? this.#database.getSync(keyForNativeCall(key));
+      this.#coldReads.note(startMs, this.#platform.clock.monoMs(), stored?.length ?? 0);
+      return stored === undefined ? 0 : (decodePointer(key, stored) ?? stored).length - SEAL_BYTES;
+    } catch (error) {
+      throw readError(key, error);
+    }
   }
 
   #readSync(key: Uint8Array): Uint8Array | undefined {
@@ -304,8 +322,13 @@ export class LevelEngine implements Engine {
     return this.#read(async () => {
       const tables = await this.#database.approximateSize(Uint8Array.of(0), LAST_KEY);
       const { journal, values } = this.#writer;
-      const stored = { tables, journal: journal?.fileBytes ?? 0, values: values.bytes };
-      return { workingBytes: workingBytes(this.#limits, stored), reusableBytes: 0 };
+      const stored = {
+        tables,
+        topLevels: topLevelBytes(this.#database),
+        journal: journal?.fileBytes ?? 0,
+        values: values.bytes,
+      };
+      return spaceOf(this.#limits, stored);
     });
   }
 

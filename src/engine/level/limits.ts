@@ -2,6 +2,7 @@
 import { GIB, KIB, MIB } from '../../base/units.ts';
 import { WRITE_BUFFER_BYTES } from './ring.ts';
 import { OPEN_TABLES_DEFAULT } from '../settings.ts';
+import type { EngineSpace } from '../../env/engine.ts';
 
 export interface Limits {
   /** The size of LevelDB's memtable. Reads make LevelDB merge each one into all levels, so a larger one saves compactions. */
@@ -82,17 +83,24 @@ export function limitsForDisk(capacityBytes: number, memtableBytesMax: number = 
   };
 }
 
-/** LevelDB's own bound for the input of a compaction. It deletes the input only when all of the output is written. */
+/** LevelDB's bound for the input of a compaction below level 0. It deletes the input only when all of the output is written. */
 const COMPACTION_TABLES_MAX = 25;
 
-/** The most that the engine writes, without any new data, before it deletes something. */
-export function workingBytes(
-  limits: Limits,
-  stored: Readonly<Record<'tables' | 'journal' | 'values', number>>,
-): number {
-  const compaction = Math.min(stored.tables, COMPACTION_TABLES_MAX * limits.tableFileBytes);
-  const collection = Math.min(stored.values, limits.valueFileBytes);
+/** @param stored `topLevels` is the part of the tables in levels 0 and 1 */
+export function spaceOf(
+  { memtableBytes, tableFileBytes, valueFileBytes }: Limits,
+  stored: Readonly<Record<'tables' | 'topLevels' | 'journal' | 'values', number>>,
+): EngineSpace {
+  // A compaction of level 0 has no bound: it takes every overlapping table of two levels, and both memtables may join them first.
+  const inputBytes = Math.max(stored.topLevels, COMPACTION_TABLES_MAX * tableFileBytes);
+  const compaction = Math.min(stored.tables, inputBytes) + Math.min(stored.tables, 2 * memtableBytes);
+  const collection = Math.min(stored.values, valueFileBytes);
   // A start turns the logs of two memtables into tables, and copies the Raft log into the database.
-  const restart = 2 * limits.memtableBytes + stored.journal;
-  return compaction + collection + restart;
+  const restartBytes = 2 * memtableBytes + stored.journal;
+  return {
+    workingBytes: compaction + collection + restartBytes,
+    restartBytes,
+    storedBytes: stored.tables + stored.values + stored.journal,
+    reusableBytes: 0,
+  };
 }

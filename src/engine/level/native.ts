@@ -63,6 +63,13 @@ export interface NativeDatabase {
   /** Reports no error: a failed compaction makes later writes fail. */
   compactRange(start: Uint8Array, end: Uint8Array): Promise<void>;
   batch(): NativeChainedBatch;
+  getProperty?(name: string): string;
+}
+
+/** Returns at least the size of the tables in levels 0 and 1. Each row of the statistics has a level, its files and its rounded MiB. */
+export function topLevelBytes(database: NativeDatabase): number {
+  const rows = (database.getProperty?.('leveldb.stats') ?? '').matchAll(/^ +[01] +\d+ +(\d+) /gm);
+  return [...rows].reduce((sum, [, mib]) => sum + (Number(mib) + 0.5) * MIB, 0);
 }
 
 /** Stays open when it is written. */

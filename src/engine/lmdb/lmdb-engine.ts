@@ -23,7 +23,7 @@ import {
   type WriteObserver,
   type AdmitRead,
 } from '../../env/engine.ts';
-import { corruption, seal, unseal } from '../checksum.ts';
+import { corruption, seal, SEAL_BYTES, unseal } from '../checksum.ts';
 import { EngineGate } from '../engine-gate.ts';
 import { SCAN_BYTES_DEFAULT, userScanRange } from '../scan-range.ts';
 import { EngineWriteBatch } from '../write-batch.ts';
@@ -38,7 +38,14 @@ import {
   recordKey,
   tailOf,
 } from './long-keys.ts';
-import { type NativeDatabase, type NativeRange, type NativeView, reasonOf, type TreeStats } from './native.ts';
+import {
+  type NativeDatabase,
+  type NativeRange,
+  type NativeView,
+  PAGE_BYTES,
+  reasonOf,
+  type TreeStats,
+} from './native.ts';
 import { DATA_FILE, openChecked, type OpenedDatabase, openForReading } from './open.ts';
 
 export const LMDB_FILE: string = DATA_FILE;
@@ -193,6 +200,18 @@ class LmdbEngine implements Engine {
     return this.#find(key, {});
   }
 
+  lengthSync(key: Uint8Array): number {
+    this.#gate.check();
+    return isLong(key)
+      ? (this.#find(key, {})?.length ?? 0)
+      : this.#reading(() => (this.#database.getBinaryFast(key)?.length ?? SEAL_BYTES) - SEAL_BYTES);
+  }
+
+  /** A page of small records may be half empty, and a large record takes whole pages. */
+  diskBytesOf(bytes: number): number {
+    return bytes + Math.min(bytes, PAGE_BYTES);
+  }
+
   async get(key: Uint8Array, snapshot?: EngineSnapshot): Promise<Uint8Array | undefined> {
     this.#gate.check();
     return this.#find(key, readOptions(snapshot));
@@ -323,6 +342,8 @@ class LmdbEngine implements Engine {
     const [oldest] = this.#snapshots;
     return {
       workingBytes: Math.min(WORKING_BYTES_MAX, WORKING_SHARE * usedBytes),
+      restartBytes: 0,
+      storedBytes: usedBytes,
       reusableBytes: reusableSince(oldest?.firstUse ?? use, use),
     };
   }

@@ -34,6 +34,8 @@ export interface NativeStats extends TreeStats {
 /** All keys and values are byte strings. Reads are synchronous and see the newest commit or a view. */
 export interface NativeDatabase {
   getBinary(key: Uint8Array, options?: ReadOptions): Uint8Array | undefined;
+  /** The result is valid only until the next read. */
+  getBinaryFast(key: Uint8Array): { readonly length: number } | undefined;
   getRange(options: NativeRange): Iterable<{ readonly key: Uint8Array; readonly value: Uint8Array }>;
   getKeys(options: NativeRange): Iterable<Uint8Array>;
   put(key: Uint8Array, value: Uint8Array): unknown;
@@ -48,7 +50,7 @@ export interface NativeDatabase {
 }
 
 /** The largest page that keeps long keys short of overflow; it also sets the longest key, 4,026 bytes. */
-const PAGE_BYTES = 8192;
+export const PAGE_BYTES = 8192;
 /** Views that may be open at once: transfers, scans, checks and backups of all regions of a store. */
 const READERS_MAX = 2048;
 

@@ -21,10 +21,10 @@ export interface RoundTime {
   readonly stamp: Stamp | undefined;
 }
 
-const acceptsWrite = ({ replica }: FastPath, { header, ops }: WriteRequest, now: RoundTime): boolean =>
-  ops.length > 0 &&
-  ops.every(isSimple) &&
-  (headerObstacle(replica, header, true, now.monoMs) ?? writeObstacle(replica, ops)) === undefined;
+const acceptsWrite = ({ replica }: FastPath, request: WriteRequest, now: RoundTime): boolean =>
+  request.ops.length > 0 &&
+  request.ops.every(isSimple) &&
+  (headerObstacle(replica, request.header, true, now.monoMs) ?? writeObstacle(replica, request)) === undefined;
 
 const acceptsRead = (path: FastPath, request: ReadRequest, now: RoundTime): boolean =>
   canServeRead(path, now.leaseMs) &&

@@ -1,14 +1,29 @@
 /**
- * Disks that are nearly full. A single one runs full and its store steps aside, while the others serve. If they are so many
- * that a region would lose its majority, it stores no more values, and the rest of the room is left for deletes.
+ * The rules for disks that are nearly full. A single full store stops taking entries, while the others serve. If so many are full
+ * that a region would lose its majority, it stores no more values, and the remaining space is left for deletes.
  */
 import { type StoreId, storeId } from '../../base/ids.ts';
+import { KIB, MIB } from '../../base/units.ts';
 import type { WriteOp } from '../../codec/command.ts';
 import type { RegionError } from '../../codec/region-error.ts';
 import { isVoterRole, type Region } from '../../meta/region.ts';
 import { isWoundDown } from '../../meta/versioning.ts';
 import type { ClusterView } from '../cluster-view.ts';
 import { storesValue } from './gate.ts';
+
+type Disks = Pick<ClusterView, 'fullStores' | 'space'>;
+
+/** One plain deletion of up to this size is always tried. If the disk has no space for it, the store reopens with its ballast. */
+const LAST_RESORT_BYTES: number = MIB;
+
+const votersOf = ({ peers }: Region): StoreId[] =>
+  peers.filter(({ role }) => isVoterRole(role)).map((peer) => peer.storeId);
+
+/** Returns the selected stores if the other voters are no majority. */
+function blockingStores(voters: readonly StoreId[], isSelected: (store: StoreId) => boolean): StoreId[] | undefined {
+  const stores = voters.filter(isSelected);
+  return stores.length * 2 < voters.length ? undefined : stores;
+}
 
 export function refusedForRoom(
   region: Region,
@@ -18,27 +33,64 @@ export function refusedForRoom(
   if (full.length === 0 || !ops.some(storesValue)) {
     return undefined;
   }
-  const voters = region.peers.filter(({ role }) => isVoterRole(role)).map(({ storeId }) => storeId);
-  const storeIds = voters.filter((id) => full.includes(id));
-  return storeIds.length * 2 < voters.length
-    ? undefined
-    : { type: 'disk-full', storeIds, reason: 'less than storage.reserve is free; reads and deletes continue' };
+  const storeIds = blockingStores(votersOf(region), (id) => full.includes(id));
+  return (
+    storeIds && { type: 'disk-full', storeIds, reason: 'less than storage.reserve is free; reads and deletes continue' }
+  );
 }
 
 export const keepsOldValues = ({ versioning }: Region): boolean => versioning !== undefined && !isWoundDown(versioning);
 
-/** A deletion in a versioned region copies its values before the engine frees the originals, so it may use only a part of the reserve. */
-export function refusedCopy(
-  region: Region,
-  bytes: number,
-  { copyBudgetBytes }: Pick<ClusterView, 'copyBudgetBytes'>,
-  store: number,
-): RegionError | undefined {
-  return bytes > copyBudgetBytes && keepsOldValues(region)
-    ? {
-        type: 'disk-full',
-        storeIds: [storeId(store)],
-        reason: `region ${region.id} keeps deleted values for transactions and backups, and there is no space for them; delete less in one call, or repeat the deletion after transactions.history (10 minutes by default) without transactions or backups`,
-      }
-    : undefined;
+/** Whether this store is full, and the region has a majority of stores that are not. */
+export const isFullMinority = (region: Region, { fullStores }: Disks, store: number): boolean =>
+  fullStores.includes(storeId(store)) &&
+  blockingStores(votersOf(region), (id) => fullStores.includes(id)) === undefined;
+
+/** Whether this store must write nothing more for a region that continues without it. */
+export const isOutOfSpace = (region: Region, disks: Disks, store: number): boolean =>
+  disks.space.measured.allowances.minority < 0 && isFullMinority(region, disks, store);
+
+export interface Charge {
+  readonly kind: 'put' | 'copy' | 'free';
+  readonly bytes: number;
+  /** The part of `bytes` that is copies of replaced values. */
+  readonly copyBytes: number;
+  /** The number of stores that may admit such copies at the same time, without knowing of each other. */
+  readonly leaders: number;
+  readonly isPlain: boolean;
+}
+
+/** Refuses a write that does not fit on the leader's disk, or on those of a majority. */
+export function refusedCharge(region: Region, disks: Disks, store: number, charge: Charge): RegionError | undefined {
+  const { space } = disks;
+  const { allowances, lockedBytes } = space.measured;
+  const { kind, bytes, copyBytes } = charge;
+  const voters = votersOf(region);
+  // The other voters lead regions too, and may have admitted as much for this disk as this store has.
+  const sharers = Math.min(charge.leaders, voters.length);
+  const neededBytes = bytes + (sharers - 1) * copyBytes + voters.length * space.pendingBytes;
+  const own = [storeId(store)];
+  let storeIds: StoreId[] | undefined;
+  if (kind === 'free') {
+    const isLastResort = charge.isPlain && space.pendingBytes === 0 && bytes <= LAST_RESORT_BYTES;
+    storeIds = neededBytes <= allowances.free || isLastResort ? undefined : own;
+  } else {
+    const lacks = (allowance: number): boolean => neededBytes + lockedBytes > allowance;
+    storeIds =
+      lacks(allowances[kind]) &&
+      (kind === 'copy' || lacks(allowances.minority) || !isFullMinority(region, disks, store))
+        ? own
+        : blockingStores(voters, (id) => lacks(id === store ? allowances.copy : space.allowanceOf(id)));
+  }
+  return storeIds && { type: 'disk-full', storeIds, reason: reasonOf(region, charge) };
+}
+
+function reasonOf({ id }: Region, { kind, bytes, copyBytes }: Charge): string {
+  const need = `there is no space for the ${Math.ceil(bytes / KIB)} KiB that this call writes in region ${id}`;
+  if (kind === 'put') {
+    return `${need}; reads and deletes continue`;
+  }
+  return copyBytes === 0
+    ? `${need}; change fewer keys in one call`
+    : `${need}, which keeps deleted values for transactions, backups or watches; delete less at a time, or use deleteRange outside a transaction, which copies nothing once all snapshots, transactions and backups have ended (with TiKV's clients: after transactions.history, 10 minutes by default)`;
 }

@@ -5,7 +5,7 @@ import type { ReplicaMsg, WriteRequest } from '../messages.ts';
 import { waitOrRefuse } from '../obstacles.ts';
 import { serverIsBusy, staleCommand } from '../refusal.ts';
 import type { Replica } from '../replica.ts';
-import { writeObstacle } from '../write/admit.ts';
+import { oldValuesObstacle, writeObstacle } from '../write/admit.ts';
 import { collectWrite } from '../write/propose.ts';
 import { holdUntilMs } from './lock-waits.ts';
 import { answerQueued, dropSettled, refuseItem, settle } from './queue.ts';
@@ -55,7 +55,10 @@ function release(replica: Replica, item: Queued, isUncertain: ExpiryCheck): void
 
 function releaseWrite(replica: Replica, item: Queued, request: WriteRequest, isUncertain: ExpiryCheck): void {
   const { header, ops } = request;
-  const obstacle = headerObstacle(replica, header, true, replica.ctx.clock.monoMs()) ?? writeObstacle(replica, ops);
+  const obstacle =
+    headerObstacle(replica, header, true, replica.ctx.clock.monoMs()) ??
+    writeObstacle(replica, request) ??
+    oldValuesObstacle(replica, request);
   if (obstacle !== undefined) {
     settle(replica, item);
     waitOrRefuse(replica, { type: 'write', request }, obstacle, false);

@@ -7,16 +7,28 @@ import type { Obstacle } from '../admission.ts';
 import { DATA_CHECKS } from '../epoch.ts';
 import { opProblem } from '../log/gate.ts';
 import { refusedWrite } from '../maintenance/gate.ts';
-import { refusedCopy, refusedForRoom } from '../maintenance/room.ts';
+import { refusedForRoom } from '../maintenance/room.ts';
 import { entryTooLarge, mergingMode, messageOnly, serverIsBusy, staleCommand } from '../refusal.ts';
 import type { Replica } from '../replica.ts';
 import { checkOpsInRegion, opsBytes, singleValueBytes } from './operations.ts';
 import { isVersionedFor } from '../../meta/versioning.ts';
 import { holdsWrites } from '../merge/close-gap.ts';
+import { READER_CLAIM_LEVEL } from '../../meta/feature-level.ts';
+import type { StoreContext } from '../context.ts';
+import type { WriteRequest } from '../messages.ts';
 
 /** Call this after `headerObstacle` has found nothing. */
-export const writeObstacle = (replica: Replica, ops: readonly WriteOp[]): Obstacle | undefined =>
-  contentObstacle(replica, ops) ?? stateObstacle(replica, ops);
+export const writeObstacle = (replica: Replica, request: WriteRequest): Obstacle | undefined =>
+  contentObstacle(replica, request.ops) ?? stateObstacle(replica, request);
+
+export const mayDropOldValues = ({ cluster, txn }: StoreContext): boolean =>
+  cluster.featureLevel >= READER_CLAIM_LEVEL && txn.dropsOldValues();
+
+/** Call this when the write has its timestamp, with which PD says whether a reader needs old values. */
+export const oldValuesObstacle = (
+  { ctx }: Replica,
+  { noSpaceForOldValues: error }: WriteRequest,
+): Obstacle | undefined => (error === undefined || mayDropOldValues(ctx) ? undefined : { error });
 
 /** Checks the operations themselves. Waiting never helps against these obstacles. */
 function contentObstacle({ ctx, region }: Replica, ops: readonly WriteOp[]): Obstacle | undefined {
@@ -54,22 +66,14 @@ function contentObstacle({ ctx, region }: Replica, ops: readonly WriteOp[]): Obs
     : undefined;
 }
 
-const deletes = (op: WriteOp): boolean =>
-  op.type === 'delete' || op.type === 'delete-range' || (op.type === 'txn' && op.command.type === 'prewrite');
-
 /** Checks whether the region accepts these operations at the moment. */
-function stateObstacle(replica: Replica, ops: readonly WriteOp[]): Obstacle | undefined {
+function stateObstacle(replica: Replica, { ops, noSpace }: WriteRequest): Obstacle | undefined {
   const { ctx, region } = replica;
   if (region.capture !== undefined && ctx.cluster.awaitsTime()) {
     // An entry without a timestamp would be below watermarks that readers have already received.
     return { error: serverIsBusy('this store does not know the cluster time yet') };
   }
-  const error =
-    refusedWrite(region, ops) ??
-    refusedForRoom(region, ops, ctx.cluster.fullStores) ??
-    (region.versioning !== undefined && ops.some(deletes)
-      ? refusedCopy(region, 0, ctx.cluster, ctx.storeId)
-      : undefined);
+  const error = refusedWrite(region, ops) ?? refusedForRoom(region, ops, ctx.cluster.fullStores) ?? noSpace;
   if (error !== undefined) {
     const isTemporary = error.type === 'maintenance' && error.code !== 'MaintenanceDraining';
     return isTemporary ? { error, waitsFor: 'resting' } : { error };

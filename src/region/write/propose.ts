@@ -2,7 +2,7 @@
  * Client writes; the file to read first. The drawing follows a put from the call to the answer, on the store that leads its region.
  *
  * ```text
- * RaftStore.write ─► 'write' in the region's mailbox ─► admitted? (../admission.ts, admit.ts)
+ * RaftStore.write ─► charge.ts ─► 'write' in the region's mailbox ─► admitted? (../admission.ts, admit.ts)
  *   │
  *   ├─ by default: the fast path (../fast-path/leader.ts), for puts and deletes in a region that has no other work
  *   │    the writes of the round become ONE entry (raft/steady.ts) ─► the log on this disk, and App to the followers
@@ -34,11 +34,10 @@ import { injectedObstacle, waitOrRefuse } from '../obstacles.ts';
 import { droppedError, propose, stampOf } from '../proposals.ts';
 import type { Replica } from '../replica.ts';
 import type { LoadWatch } from '../split/load-watch.ts';
-import { writeObstacle } from './admit.ts';
+import { mayDropOldValues, writeObstacle } from './admit.ts';
 import { keysOfOp, opBytes, opsBytes } from './operations.ts';
 import { takeCollected, writesOf } from './state.ts';
 import { enqueueWrite, usesQueue } from '../txn/queue.ts';
-import { READER_CLAIM_LEVEL } from '../../meta/feature-level.ts';
 
 /** Reports admitted operations to the statistics that decide about load-based splits. */
 export function noteLoad(load: LoadWatch | undefined, ops: readonly WriteOp[]): void {
@@ -62,12 +61,12 @@ export function noteLoad(load: LoadWatch | undefined, ops: readonly WriteOp[]): 
  * @param wasHeld the request has waited and is tried a second time
  */
 export function addWrite(replica: Replica, request: WriteRequest, wasHeld: boolean): void {
-  const { header, ops } = request;
+  const { header } = request;
   const { clock } = replica.ctx;
   const obstacle =
     headerObstacle(replica, header, true, clock.monoMs()) ??
     injectedObstacle(replica, 'bias::refuse-write') ??
-    writeObstacle(replica, ops);
+    writeObstacle(replica, request);
   if (obstacle !== undefined) {
     waitOrRefuse(replica, { type: 'write', request }, obstacle, wasHeld);
     return;
@@ -203,9 +202,9 @@ export function proposeBatch(replica: Replica): void {
     answerAll(requests, { type: 'refused', error: epochNotMatchOf(replica) });
     return;
   }
-  const { txn, cluster } = replica.ctx;
-  const dropsOldValues = cluster.featureLevel >= READER_CLAIM_LEVEL && txn.dropsOldValues();
-  const data = encodeRaftCommand(commandOf(requests, replica.region.epoch, stampOf(replica), dropsOldValues));
+  const data = encodeRaftCommand(
+    commandOf(requests, replica.region.epoch, stampOf(replica), mayDropOldValues(replica.ctx)),
+  );
   const result = propose(replica, data, (outcome) => answerWrites(replica, requests, outcome), true);
   if (result.type !== 'proposed') {
     answerAll(requests, { type: 'refused', error: droppedError(replica, result) });

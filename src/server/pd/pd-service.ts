@@ -146,6 +146,13 @@ function addStoreCalls(builder: ServiceBuilder, context: ServiceContext): void {
         fullStores: node.placement.cluster
           .stores()
           .flatMap((one) => (one.stats?.isFull === true ? [one.record.store.id] : [])),
+        allowances: node.placement.cluster
+          .stores()
+          .flatMap(({ record: { store }, stats: reported }) =>
+            reported?.allowanceBytes === undefined || store.state === 'tombstone'
+              ? []
+              : [{ storeId: store.id, bytes: reported.allowanceBytes }],
+          ),
         awaitedReplicas: awaitedReplicas(node.placement.cluster, stats.storeId) || undefined,
         closeStorage: isToBeClosed(node.placement.cluster, stats.storeId),
       };

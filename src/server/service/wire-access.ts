@@ -3,7 +3,6 @@
  * and converts region errors. The reads themselves are in `src/kv`.
  */
 import { isEmptyRange, type KeyRange } from '../../base/key-range.ts';
-import { GIB } from '../../base/units.ts';
 import type { WriteOp } from '../../codec/command.ts';
 import { type DataValue, EXPIRY_MS_MAX } from '../../codec/data-value.ts';
 import { toWireRegionError } from '../../codec/error-wire.ts';
@@ -11,7 +10,6 @@ import { formatRegionError, type RegionError } from '../../codec/region-error.ts
 import type { Clock } from '../../env/clock.ts';
 import type { Error as WireRegionError } from '../../gen/errorpb.ts';
 import type { Context } from '../../gen/kvrpcpb.ts';
-import { copiedBytes } from '../../kv/first-part.ts';
 import {
   type Page,
   type PageRequest,
@@ -22,7 +20,6 @@ import {
 import { TIME_UNKNOWN } from '../../kv/stored-value.ts';
 import type { Region } from '../../meta/region.ts';
 import type { ClusterView } from '../../region/cluster-view.ts';
-import { keepsOldValues, refusedCopy } from '../../region/maintenance/room.ts';
 import type { RequestHeader, WriteOutcome } from '../../region/messages.ts';
 import { headerOf, NO_CONTEXT, refuseContext, refuseMode, type StoreIdentity } from './request-context.ts';
 import type { CallerRole, Caller } from '../../env/net.ts';
@@ -33,7 +30,7 @@ export interface KvOptions extends RegionAccessOptions {
   readonly identity: StoreIdentity;
   readonly clock: Clock;
   /** The cluster time, which decides what has expired and when a time to live begins. */
-  readonly cluster: Pick<ClusterView, 'nowMs' | 'passedMs' | 'awaitsTime' | 'featureLevel' | 'copyBudgetBytes'>;
+  readonly cluster: Pick<ClusterView, 'nowMs' | 'passedMs' | 'awaitsTime' | 'featureLevel'>;
   readonly enableTtl: boolean;
   readonly keySizeMaxBytes: number;
 }
@@ -77,9 +74,6 @@ export interface TimeNeeds {
 export type Written = Extract<WriteOutcome, { type: 'ok' }>;
 
 type WriteAnswer = (regionError: WireRegionError | undefined, error: string, written?: Written) => void;
-
-/** With this much space for old values, a range is deleted without being measured first. */
-const AMPLE_BYTES: number = 16 * GIB;
 
 const NO_REVISIONS = 'this store has not yet learned that the cluster supports revisions';
 
@@ -158,31 +152,7 @@ export class WireAccess {
       answer(undefined, 'the start of the range is not before its end');
       return;
     }
-    const { backend, cluster, engine } = this.#options;
-    const remove = (): void => this.write(context, call, [{ type: 'delete-range', range }], answer);
-    const known =
-      cluster.copyBudgetBytes < AMPLE_BYTES
-        ? backend.regionById(headerOf(context ?? NO_CONTEXT, call.nowMs, call.timeoutMs).regionId)
-        : undefined;
-    if (known === undefined || !keepsOldValues(known)) {
-      remove();
-      return;
-    }
-    this.read(context, call, { keys: [] }, answer, (region) => {
-      copiedBytes(engine, range, cluster.copyBudgetBytes).then(
-        (bytes) => {
-          const refusal = refusedCopy(region, bytes, cluster, this.storeId);
-          if (refusal === undefined) {
-            // Simultaneous deletions share the budget until the disk is measured again.
-            cluster.copyBudgetBytes -= bytes;
-            remove();
-          } else {
-            failWith(refusal, answer);
-          }
-        },
-        (failure: unknown) => answer(this.readFailure(failure), ''),
-      );
-    });
+    this.write(context, call, [{ type: 'delete-range', range }], answer);
   }
 
   /** See {@link RegionAccess.get}. */

@@ -105,6 +105,10 @@ class MemoryEngine implements Engine {
     return isSilent ? never() : batch.announce(this.observers, this.#queue.write(batch));
   }
 
+  lengthSync(key: Uint8Array): number {
+    return this.getSync(key)?.length ?? 0;
+  }
+
   getSync(key: Uint8Array): Uint8Array | undefined {
     this.#gate.check();
     if (!this.#isAlive) {

@@ -11,8 +11,8 @@ const NEW_REFUSAL = vi.hoisted(() => ({ error: { type: 'server-is-busy', reason:
 vi.mock('../../../src/region/write/admit.ts', async (original) => {
   const { writeObstacle } = await original<typeof WriteAdmission>();
   return {
-    writeObstacle: (...[replica, ops]: Parameters<typeof writeObstacle>) =>
-      ops.some((op) => 'key' in op && isForbidden(op.key)) ? NEW_REFUSAL : writeObstacle(replica, ops),
+    writeObstacle: (...[replica, request]: Parameters<typeof writeObstacle>) =>
+      request.ops.some((op) => 'key' in op && isForbidden(op.key)) ? NEW_REFUSAL : writeObstacle(replica, request),
   };
 });
 

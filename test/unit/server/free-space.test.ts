@@ -6,6 +6,7 @@ import { GIB, MIB } from '../../../src/base/units.ts';
 import { fileSystemSpace } from '../../../src/server/data-dir.ts';
 import { type FreeSpaceOptions, FreeSpaceWatch } from '../../../src/server/free-space.ts';
 import { drainMicrotasks, ManualClock } from '../../support/manual-clock.ts';
+import { SpaceBudget } from '../../../src/region/write/space-budget.ts';
 
 function setUp(capacityBytes = 128 * MIB) {
   const clock = new ManualClock();
@@ -18,13 +19,17 @@ function setUp(capacityBytes = 128 * MIB) {
     reports: 0,
     noted: [] as number[],
   };
-  const cluster = { fullStores: [] as readonly StoreId[], copyBudgetBytes: 0 };
+  const cluster = { fullStores: [] as readonly StoreId[], space: new SpaceBudget() };
   const engine = {
     bytesWritten: 0,
     space: async () => state,
     noteFreeSpace: (...figures: number[]) => (state.noted = figures),
   };
-  const store = { storeId: 1, regionsByKey: () => [{ peers: [1, 2, 3].map((id) => ({ storeId: id })) }] };
+  const store = {
+    storeId: 1,
+    lockedBytes: () => 0,
+    regionsByKey: () => [{ peers: [1, 2, 3].map((id) => ({ storeId: id })) }],
+  };
   const watch = new FreeSpaceWatch({
     env: { clock, log: { warn() {}, info() {}, debug() {} } },
     cluster,

@@ -179,6 +179,8 @@ export interface StoreReport {
     | undefined;
   /** The stores that have just told this one that PD does not answer them. */
   storesWithoutPd: number[];
+  /** The bytes that it may still write for puts and old values. Absent while it has ample space. */
+  allowance?: number | undefined;
 }
 
 export interface StorageError {
@@ -229,7 +231,16 @@ export interface StoreReportReply {
     | CollectionOrder
     | undefined;
   /** The replicas that are still assigned to a lost store whose address this store has taken over. */
-  awaitedReplicas?: number | undefined;
+  awaitedReplicas?:
+    | number
+    | undefined;
+  /** Stores that report an `allowance`. */
+  allowances: StoreAllowance[];
+}
+
+export interface StoreAllowance {
+  storeId: number;
+  bytes: number;
 }
 
 export interface CollectionOrder {
@@ -1260,6 +1271,7 @@ function createBaseStoreReport(): StoreReport {
     isClosed: false,
     isFull: undefined,
     storesWithoutPd: [],
+    allowance: undefined,
   };
 }
 
@@ -1298,6 +1310,9 @@ export const StoreReport: MessageFns<StoreReport> = {
         writer.uint64(v);
       }
       writer.join();
+    }
+    if (message.allowance !== undefined) {
+      writer.uint32(240).uint64(message.allowance);
     }
     return writer;
   },
@@ -1404,6 +1419,14 @@ export const StoreReport: MessageFns<StoreReport> = {
             }
 
             break;
+          }
+          case 30: {
+            if (tag !== 240) {
+              break;
+            }
+
+            message.allowance = longToNumber(reader.uint64());
+            continue;
           }
         }
         if ((tag & 7) === 4 || tag === 0) {
@@ -1575,6 +1598,7 @@ function createBaseStoreReportReply(): StoreReportReply {
     fullStores: [],
     collection: undefined,
     awaitedReplicas: undefined,
+    allowances: [],
   };
 }
 
@@ -1611,6 +1635,9 @@ export const StoreReportReply: MessageFns<StoreReportReply> = {
     }
     if (message.awaitedReplicas !== undefined) {
       writer.uint32(192).uint64(message.awaitedReplicas);
+    }
+    for (const v of message.allowances) {
+      StoreAllowance.encode(v!, writer.uint32(242).fork()).join();
     }
     return writer;
   },
@@ -1710,6 +1737,71 @@ export const StoreReportReply: MessageFns<StoreReportReply> = {
             }
 
             message.awaitedReplicas = longToNumber(reader.uint64());
+            continue;
+          }
+          case 30: {
+            if (tag !== 242) {
+              break;
+            }
+
+            message.allowances.push(StoreAllowance.decode(reader, reader.uint32()));
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+};
+
+function createBaseStoreAllowance(): StoreAllowance {
+  return { storeId: 0, bytes: 0 };
+}
+
+export const StoreAllowance: MessageFns<StoreAllowance> = {
+  encode(message: StoreAllowance, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.storeId !== 0) {
+      writer.uint32(8).uint64(message.storeId);
+    }
+    if (message.bytes !== 0) {
+      writer.uint32(16).uint64(message.bytes);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): StoreAllowance {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseStoreAllowance();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 8) {
+              break;
+            }
+
+            message.storeId = longToNumber(reader.uint64());
+            continue;
+          }
+          case 2: {
+            if (tag !== 16) {
+              break;
+            }
+
+            message.bytes = longToNumber(reader.uint64());
             continue;
           }
         }

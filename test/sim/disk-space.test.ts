@@ -1,0 +1,148 @@
+/** Each kind of write is charged what it writes, and stores with little space protect themselves. The regions meet at `m`. */
+import { describe, expect, test } from 'vitest';
+import { regionId, storeId } from '../../src/base/ids.ts';
+import { KIB } from '../../src/base/units.ts';
+import { type Braid, prefix } from '../../src/index.ts';
+import type { Allowances } from '../../src/region/write/space-budget.ts';
+import type { RaftStore } from '../../src/store/raft-store.ts';
+import { CalmCluster } from './calm-cluster.ts';
+import type { TxnConfig } from './transactions/case.ts';
+
+const VALUE_BYTES = 50 * KIB;
+const KEYS = ['a0', 'a1', 'a2', 'a3'];
+const ALL_BYTES = KEYS.length * VALUE_BYTES;
+const REFUSED = { code: 'DiskFull', outcome: 'not-applied' };
+
+const run = (script: (calm: CalmCluster) => Promise<void>) =>
+  CalmCluster.run(['m'], script, { transactions: { tsoWindowMs: 5_000, historyMs: 600_000 } as TxnConfig });
+
+const fill = (db: Braid, ttl: { ttlMs?: number } = {}) =>
+  Promise.all(KEYS.map((key) => db.put(key, 'v'.repeat(VALUE_BYTES), ttl)));
+
+const storesOf = ({ cluster }: CalmCluster) => [...cluster.machines.values()].map(({ store }) => store!);
+const leaderOf = async (calm: CalmCluster) => calm.machineOf((await calm.region('a')).leader).store!;
+
+function measure(store: RaftStore, bytes: number, others: Partial<Allowances> = {}): void {
+  const { space } = store.cluster;
+  const allowances = { put: bytes, copy: bytes, minority: Infinity, free: Infinity, ...others };
+  space.measured = { allowances, isAmple: false, lockedBytes: store.lockedBytes(), writtenBytes: space.writtenBytes };
+}
+
+const KEEPERS = {
+  snapshot: async (db: Braid) => void (await (await db.snapshot()).get('a')),
+  watch: (db: Braid) => db.watch(prefix('a'), { previous: true }).ready,
+};
+
+const WRITES: Record<string, (db: Braid) => Promise<unknown>> = {
+  put: (db) => db.put('a0', 'small'),
+  delete: (db) => db.delete('a0'),
+  touch: (db) => db.touch('a0', 600_000),
+  'batch delete': async (db) => {
+    const [first] = await db.writeMany(KEYS.map((key) => ({ type: 'delete', key })));
+    return first?.type === 'failed' ? Promise.reject(first.error) : first;
+  },
+  'one-phase commit': (db) => db.transaction((tx) => KEYS.forEach((key) => tx.delete(key))),
+  'two-phase commit': (db) => db.transaction((tx) => tx.deleteRange(prefix('a'))),
+};
+
+describe.each(['snapshot', 'watch'] as const)('with an open %s', (keeper) => {
+  test('a write is refused if its old values do not fit, and is otherwise charged at least what it writes', () =>
+    run(async (calm) => {
+      const db = calm.db.with({ timeoutMs: 1_000 });
+      await KEEPERS[keeper](calm.db);
+      const leader = await leaderOf(calm);
+      const { engine } = leader.mailboxes.replicaOf(regionId((await calm.region('a')).id))!.ctx;
+      const range: typeof WRITES = keeper === 'snapshot' ? { 'range deletion': () => db.deleteRange(prefix('a')) } : {};
+      for (const [name, write] of Object.entries({ ...WRITES, ...range })) {
+        measure(leader, Infinity);
+        await fill(db);
+        await calm.sleep(300);
+        measure(leader, VALUE_BYTES - 1);
+        await expect(write(db), name).rejects.toThrow('no space');
+        await calm.sleep(300);
+        measure(leader, 2.1 * ALL_BYTES);
+        const before = engine.bytesWritten;
+        await write(db);
+        await calm.sleep(300);
+        expect(engine.bytesWritten - before, name).toBeGreaterThan(VALUE_BYTES);
+        // Raft and apply states are not charged.
+        expect(leader.cluster.space.pendingBytes + KIB, name).toBeGreaterThan(engine.bytesWritten - before);
+      }
+      measure(leader, 0);
+      expect(leader.cluster.space.pendingBytes).toBe(0);
+    }));
+
+  test('simultaneous deletions share the space', () =>
+    run(async (calm) => {
+      await fill(calm.db);
+      await KEEPERS[keeper](calm.db);
+      await calm.sleep(300);
+      measure(await leaderOf(calm), 1.5 * VALUE_BYTES);
+      const outcomes = await Promise.allSettled(KEYS.map((key) => calm.db.delete(key, { timeoutMs: 1_000 })));
+      expect(outcomes.filter(({ status }) => status === 'fulfilled')).toHaveLength(1);
+    }));
+
+  test('expired values that cannot be copied stay on the disk, and are read as absent', () =>
+    run(async (calm) => {
+      await KEEPERS[keeper](calm.db);
+      await fill(calm.db, { ttlMs: 1_000 });
+      await calm.sleep(300);
+      const leader = await leaderOf(calm);
+      measure(leader, 0);
+      await calm.sleep(3_000);
+      expect(await calm.db.get('a0')).toBeUndefined();
+      expect(await calm.db.scan(prefix('a')).toArray()).toEqual([]);
+      expect(leader.cluster.space.pendingBytes).toBeLessThan(VALUE_BYTES);
+    }));
+});
+
+test('locks hold the space of their commit on every replica, and the commit is never refused', () =>
+  run(async (calm) => {
+    await fill(calm.db);
+    await KEEPERS.snapshot(calm.db);
+    const leader = await leaderOf(calm);
+    const write = leader.write.bind(leader);
+    let held: number[] = [];
+    leader.write = (request) => {
+      const [op] = request.ops;
+      if (op?.type !== 'txn' || op.command.type !== 'commit') {
+        return write(request);
+      }
+      void calm.sleep(1_000).then(() => {
+        held = storesOf(calm).map((store) => Math.round(store.lockedBytes() / VALUE_BYTES));
+        measure(leader, 0, { free: 0 });
+        write(request);
+      });
+    };
+    await calm.db.transaction((tx) => tx.deleteRange(prefix('a')));
+    expect(held.filter((values) => values > 0)).toEqual([4, 4, 4]);
+    await calm.until(async () => storesOf(calm).every((store) => store.lockedBytes() === 0));
+  }));
+
+test('a leader with ample space refuses what does not fit on a majority', () =>
+  run(async (calm) => {
+    await fill(calm.db);
+    await KEEPERS.snapshot(calm.db);
+    await calm.sleep(300);
+    const leader = await leaderOf(calm);
+    const followers = (await calm.region('a')).peers.filter((peer) => peer.storeId !== leader.storeId);
+    const tight = followers.map((peer) => [storeId(peer.storeId), KIB] as const);
+    leader.cluster.space.noteOthers(new Map(tight));
+    await expect(calm.db.delete('a0', { timeoutMs: 1_000 })).rejects.toMatchObject(REFUSED);
+    leader.cluster.space.noteOthers(new Map(tight.slice(1)));
+    await calm.db.delete('a0');
+  }));
+
+test('a single full store gives up its leadership, takes no entries, and catches up when it has space', () =>
+  run(async (calm) => {
+    const full = await leaderOf(calm);
+    const { engine } = full.mailboxes.replicaOf(regionId((await calm.region('a')).id))!.ctx;
+    full.cluster.fullStores = [storeId(full.storeId)];
+    measure(full, -1, { minority: -1 });
+    const before = engine.bytesWritten;
+    await fill(calm.db);
+    await calm.sleep(2_000);
+    expect(engine.bytesWritten - before).toBeLessThan(VALUE_BYTES);
+    measure(full, Infinity);
+    await calm.until(async () => engine.bytesWritten - before > ALL_BYTES);
+  }));

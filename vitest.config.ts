@@ -8,7 +8,7 @@ import { bundledTests } from './scripts/bundled-tests.ts';
 import { plantedSource } from './scripts/planting.js';
 import type { Choice } from './scripts/replay-choice.js';
 import { findDefect } from './test/defects/sim-defects.js';
-import { isInLongSuite, isInQuickSuite, needsOwnWorker } from './test/support/suites.ts';
+import { isInSuite, projectOf } from './test/support/suites.ts';
 
 type Project = NonNullable<ViteUserConfig['test']>;
 
@@ -24,63 +24,21 @@ function pluginsOf(name: string, { include = [] }: Project): Plugin[] {
   return process.env['CI'] !== undefined ? [bundledTests(name, include)] : [];
 }
 
-/** These files run one short program after another, which keeps one core busy, and none of them races a clock. */
-const PAIRED = new Set(
-  [
-    'backup',
-    'bad-input',
-    'build',
-    'cli',
-    'coordination',
-    'dashboard-access',
-    'dev',
-    'documents',
-    'documents-refused',
-    'documents-settings',
-    'engines',
-    'guides',
-    'migration',
-    'packages/packages',
-    'pessimistic',
-    'readme',
-    'real-data',
-    'reload',
-    'roles',
-    'streams',
-    'tls',
-    'txn-port',
-  ].map(integration),
-);
+/** Without `TEST_DEPTH`, every file can be run by name. */
+const depth = process.env['TEST_DEPTH'] ?? 'soak';
 
-/** This file mostly waits for minutes, so it has a project of its own that runs beside the paired files. */
-const TIKV_CLIENTS = integration('tikv-clients/tikv-clients');
-
-function integration(name: string): string {
-  return `test/integration/${name}.test.ts`;
-}
-
-/** Without `TEST_DEPTH`, and in a replay, every file can be run by name. */
-function isInSuite(path: string): boolean {
-  const depth = process.env['TEST_DEPTH'];
-  if (depth === undefined || process.env['TEST_REPLAY'] !== undefined) {
-    return true;
-  }
-  return depth === 'quick' ? isInQuickSuite(path) : isInLongSuite(path);
-}
-
-const filesIn = (...folders: string[]): string[] =>
-  folders
-    .flatMap((folder) =>
-      readdirSync(new URL(folder, import.meta.url), { recursive: true, encoding: 'utf8' }).map(
-        (name) => `${folder}/${name.replaceAll('\\', '/')}`,
-      ),
-    )
-    .filter((path) => path.endsWith('.test.ts') && isInSuite(path));
+const files = ['test', 'bench/test']
+  .flatMap((folder) =>
+    readdirSync(new URL(folder, import.meta.url), { recursive: true, encoding: 'utf8' }).map(
+      (name) => `${folder}/${name.replaceAll('\\', '/')}`,
+    ),
+  )
+  .filter((path) => path.endsWith('.test.ts') && isInSuite(path, depth));
 
 function project(name: string, limitMs: number, more: Project = {}): ViteUserConfig {
   const test = {
     name,
-    include: more.include ?? filesIn(`test/${name}`),
+    include: files.filter((path) => projectOf(path) === name),
     testTimeout: limitMs,
     ...more,
     setupFiles: ['test/support/replay-line.ts', ...(more.setupFiles ?? [])],
@@ -88,8 +46,6 @@ function project(name: string, limitMs: number, more: Project = {}): ViteUserCon
   return { plugins: pluginsOf(name, test), test };
 }
 const properties = ['test/support/property-seed.ts'];
-const unitFiles = filesIn('test/unit', 'test/tidy', 'bench/test');
-const integrationFiles = filesIn('test/integration');
 
 const config: ViteUserConfig = defineConfig({
   test: {
@@ -99,32 +55,18 @@ const config: ViteUserConfig = defineConfig({
     onUnhandledError: (error) => error.name !== 'FailStop',
     projects: [
       // Loading the modules takes longer than running the tests, so these files share their workers.
-      project('unit', 20 * SECOND_MS, {
-        include: unitFiles.filter((path) => !needsOwnWorker(path)),
-        isolate: false,
-        setupFiles: properties,
-      }),
-      project('unit-isolated', 20 * SECOND_MS, { include: unitFiles.filter(needsOwnWorker), setupFiles: properties }),
+      project('unit', 20 * SECOND_MS, { isolate: false, setupFiles: properties }),
+      project('unit-isolated', 20 * SECOND_MS, { setupFiles: properties }),
       project('contract', 60 * SECOND_MS, { hookTimeout: 60 * SECOND_MS }),
       // The limits of tests on virtual time only catch hangs. The long suite runs these tests at low priority.
       project('property', 600 * SECOND_MS, { isolate: false, setupFiles: properties }),
       project('conformance', 60 * SECOND_MS),
       project('scenario', 600 * SECOND_MS, { isolate: false }),
       project('sim', 900 * SECOND_MS, { isolate: false, hookTimeout: 300 * SECOND_MS, maxConcurrency: 2 }),
-      project('integration-paired', 180 * SECOND_MS, {
-        hookTimeout: 120 * SECOND_MS,
-        include: integrationFiles.filter((path) => PAIRED.has(path)),
-      }),
-      // Real processes under load and faults: one file at a time.
-      project('integration', 180 * SECOND_MS, {
-        hookTimeout: 120 * SECOND_MS,
-        fileParallelism: false,
-        include: integrationFiles.filter((path) => !PAIRED.has(path) && path !== TIKV_CLIENTS),
-      }),
-      project('tikv-clients', 180 * SECOND_MS, {
-        hookTimeout: 120 * SECOND_MS,
-        include: integrationFiles.filter((path) => path === TIKV_CLIENTS),
-      }),
+      project('integration-paired', 180 * SECOND_MS, { hookTimeout: 120 * SECOND_MS }),
+      // Real processes under load and faults. They wait for timers much of the time, so the long suite runs two files at a time.
+      project('integration', 180 * SECOND_MS, { hookTimeout: 120 * SECOND_MS, fileParallelism: depth === 'long' }),
+      project('tikv-clients', 180 * SECOND_MS, { hookTimeout: 120 * SECOND_MS }),
     ],
   },
 });

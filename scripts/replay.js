@@ -105,7 +105,7 @@ function runTest(args) {
       values.test === undefined ? [] : ['-t', `^${values.test.replaceAll(/[.*+?^${}()|[\]\\]/g, '\\$&')}$`];
     const code = runNode(
       [vitest, 'run', file, ...pattern, '--reporter=default', '--reporter=json', `--outputFile.json=${report}`],
-      { TEST_REPLAY: JSON.stringify(choice), TEST_DEPTH: 'long' },
+      { TEST_REPLAY: JSON.stringify(choice), TEST_DEPTH: 'soak' },
     );
     const { numPassedTests, numFailedTests } = existsSync(report)
       ? JSON.parse(readFileSync(report, 'utf8'))

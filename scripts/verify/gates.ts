@@ -1,4 +1,4 @@
-/** The gates of each depth, grouped into stages. Stages run in order, and the gates of a stage run two at a time. */
+/** The gates of each depth, grouped into stages. Stages run in order, and the gates of a stage run side by side. */
 import { readFileSync } from 'node:fs';
 import { createRequire } from 'node:module';
 import { dirname, join } from 'node:path';
@@ -7,13 +7,18 @@ import { fileURLToPath } from 'node:url';
 export const ROOT: string = fileURLToPath(new URL('../..', import.meta.url));
 const MINUTE_MS = 60_000;
 
-export type Depth = 'quick' | 'long';
+export type Depth = 'quick' | 'long' | 'soak';
+
+/** Each stage runs at most this many gates at the same time. */
+export const LANES: Readonly<Record<Depth, number>> = { quick: 2, long: 3, soak: 2 };
 
 export interface Gate {
   readonly name: string;
   /** A check only passes or fails. Vitest reports its tests. An optional script is skipped if it does not exist. */
   readonly type: 'check' | 'vitest' | 'optional-script';
   readonly command: readonly [program: string, ...args: string[]];
+  /** The Vitest projects that the gate runs. */
+  readonly projects?: readonly string[];
   /** A gate that hangs is stopped after this time. It is several times what the gate needs on an idle machine. */
   readonly limitMs: number;
   /** The gate runs at low priority, so that it uses the processor time that the gate beside it leaves. */
@@ -36,7 +41,7 @@ function check(name: string, ...args: string[]): Gate {
 function vitest(name: string, projects: readonly string[], limitMinutes: number): Gate {
   const selection = projects.flatMap((project) => ['--project', project]);
   const command = [process.execPath, binary('vitest'), 'run', ...selection] as const;
-  return { name, type: 'vitest', command, limitMs: limitMinutes * MINUTE_MS };
+  return { name, type: 'vitest', command, projects, limitMs: limitMinutes * MINUTE_MS };
 }
 
 const build = check('build', 'scripts/build.js');
@@ -46,7 +51,7 @@ const releases: Gate = {
   name: 'releases',
   type: 'optional-script',
   command: ['bash', join(ROOT, '..', 'shared', 'compat', 'check')],
-  limitMs: 12 * MINUTE_MS,
+  limitMs: 30 * MINUTE_MS,
 };
 
 export function stagesOf(depth: Depth): readonly (readonly Gate[])[] {
@@ -68,19 +73,24 @@ export function stagesOf(depth: Depth): readonly (readonly Gate[])[] {
       ],
     ];
   }
+  const scale = depth === 'soak' ? 3 : 1;
   return [
     [build],
     // Tests with real processes wait for timers much of the time. Tests on virtual time use that time, and their
     // results do not depend on how much of it they get.
     [
-      vitest('integration', ['integration'], 45),
-      { ...vitest('simulation', ['scenario', 'sim', 'property'], 70), isBackground: true },
-      releases,
+      vitest('integration', ['integration'], 40 * scale),
+      { ...vitest('simulation', ['scenario', 'sim', 'property'], 45 * scale), isBackground: true },
     ],
-    // Compiling the Go clients would disturb tests that race a clock, and this stage has none.
+    // Compiling the Go clients and checking the releases would disturb tests that race a clock, and this stage has none.
     [
-      vitest('integration-paired', ['integration-paired', 'contract', 'unit', 'unit-isolated'], 30),
+      vitest(
+        'integration-paired',
+        ['integration-paired', 'contract', 'unit', 'unit-isolated', 'conformance'],
+        30 * scale,
+      ),
       { ...vitest('tikv-clients', ['tikv-clients'], 30), maySkipAll: true },
+      releases,
     ],
   ];
 }

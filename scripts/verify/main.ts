@@ -2,22 +2,21 @@
  * Runs the checks and tests, and prints what ran, how long it took and which files were slowest.
  *
  *   npm test                            every kind of test once
- *   npm run test:long                   the remaining seeds, the sweeps and the slow tests with real processes
+ *   npm run test:long                   the slow tests, most of them with real processes
+ *   npm run test:soak                   every test with all of its seeds and sweeps; CI does not run it
  *   npm test -- --only types,lint       only the named gates
  *   npm test -- --list                  the names of the gates
  *
+ * The duration of every gate, file and slow test is saved in `.tmp/durations-DEPTH.tsv`.
  * The last line is `N passed, N failed`. The exit code is 0 only if nothing failed.
  */
-import { mkdtempSync, rmSync } from 'node:fs';
+import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { parseArgs } from 'node:util';
-import { type Depth, type Gate, stagesOf } from './gates.ts';
+import { type Depth, type Gate, LANES, ROOT, stagesOf } from './gates.ts';
 import { type GateResult, runGate } from './run-gate.ts';
-import { summary } from './summary.ts';
-
-/** Each stage runs at most this many gates at the same time. */
-const LANES = 2;
+import { durations, summary } from './summary.ts';
 
 async function runStage(gates: readonly Gate[], depth: Depth, scratch: string): Promise<GateResult[]> {
   const waiting = [...gates];
@@ -30,7 +29,7 @@ async function runStage(gates: readonly Gate[], depth: Depth, scratch: string): 
       results.push(result);
     }
   };
-  await Promise.all(Array.from({ length: LANES }, lane));
+  await Promise.all(Array.from({ length: LANES[depth] }, lane));
   return results;
 }
 
@@ -38,11 +37,12 @@ async function main(): Promise<number> {
   const { values } = parseArgs({
     options: {
       long: { type: 'boolean', default: false },
+      soak: { type: 'boolean', default: false },
       only: { type: 'string' },
       list: { type: 'boolean', default: false },
     },
   });
-  const depth = values.long ? 'long' : 'quick';
+  const depth = values.soak ? 'soak' : values.long ? 'long' : 'quick';
   const stages = stagesOf(depth);
   const known = stages.flat().map(({ name }) => name);
   if (values.list) {
@@ -62,6 +62,8 @@ async function main(): Promise<number> {
   for (const stage of stages) {
     const gates = stage.filter(({ name }) => chosen.includes(name));
     results.push(...(await runStage(gates, depth, scratch)));
+    mkdirSync(join(ROOT, '.tmp'), { recursive: true });
+    writeFileSync(join(ROOT, '.tmp', `durations-${depth}.tsv`), durations(results));
   }
   console.log(summary(results, (performance.now() - startMs) / 1000));
   return results.some(({ failed }) => failed > 0) ? 1 : 0;

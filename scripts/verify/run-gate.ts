@@ -21,6 +21,7 @@ export interface GateResult {
     readonly seconds: number;
     readonly hasFailed: boolean;
     readonly skipped: number;
+    readonly tests: readonly { readonly title: string; readonly seconds: number }[];
   }[];
 }
 
@@ -33,7 +34,7 @@ interface VitestReport {
     status: string;
     startTime: number;
     endTime: number;
-    assertionResults: readonly { status: string }[];
+    assertionResults: readonly { status: string; title: string; duration?: number }[];
   }[];
 }
 
@@ -116,6 +117,7 @@ async function runVitest(gate: Gate, depth: Depth, scratch: string): Promise<Out
       seconds: (endTime - startTime) / 1000,
       hasFailed: status === 'failed',
       skipped: assertionResults.filter((one) => one.status === 'skipped' || one.status === 'pending').length,
+      tests: assertionResults.map(({ title, duration }) => ({ title, seconds: (duration ?? 0) / 1000 })),
     })),
   };
   if (counts.failed > 0) {

@@ -2,8 +2,26 @@
 import type { GateResult } from './run-gate.ts';
 
 const SLOWEST_FILES = 10;
+const SLOW_TEST_SECONDS = 2;
 
 const time = (seconds: number): string => `${seconds.toFixed(1).padStart(7)} s`;
+
+/** Returns tab-separated rows for all gates, files and slow tests, slowest first. A file counts from its first test to its last. */
+export function durations(results: readonly GateResult[]): string {
+  const rows = results.flatMap(({ name, seconds, files }) => [
+    { seconds, cells: [name, '', ''] },
+    ...files.flatMap((file) => [
+      { seconds: file.seconds, cells: [name, file.path, ''] },
+      ...file.tests
+        .filter((test) => test.seconds >= SLOW_TEST_SECONDS)
+        .map((test) => ({ seconds: test.seconds, cells: [name, file.path, test.title.replaceAll(/\s/g, ' ')] })),
+    ]),
+  ]);
+  const lines = rows
+    .toSorted((a, b) => b.seconds - a.seconds)
+    .map(({ seconds, cells }) => [seconds.toFixed(1), ...cells].join('\t'));
+  return ['seconds\tgate\tfile\ttest', ...lines, ''].join('\n');
+}
 
 export function summary(results: readonly GateResult[], wallSeconds: number): string {
   const files = results.flatMap((result) => result.files);

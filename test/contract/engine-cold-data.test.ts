@@ -10,7 +10,7 @@ import { familyOf } from '../../src/engine/families.ts';
 import { dataKey, dataRange, raftLogKey, raftStateKey } from '../../src/engine/index.ts';
 import type { Engine, EngineSnapshot, ScanOptions } from '../../src/env/engine.ts';
 import { createRng } from '../../src/env/rng.ts';
-import { byDepth } from '../support/depth.ts';
+import { bySoak } from '../support/depth.ts';
 import { type Change, EngineBench } from '../support/engine-bench.ts';
 
 const ROUNDS = 24;
@@ -55,7 +55,7 @@ async function compare(engine: Engine, model: Model, snapshot?: EngineSnapshot):
   }
 }
 
-test.each(byDepth([1, 2], [1, 2, 3, 4, 5, 6, 7, 8]))(
+test.each(bySoak([1, 2], [1, 2, 3, 4, 5, 6, 7, 8]))(
   'cold data survives restarts and collections (seed %i)',
   async (seed) => {
     const rng = createRng(seed);

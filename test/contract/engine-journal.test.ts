@@ -20,9 +20,10 @@ import { CorruptionError, type Engine } from '../../src/env/engine.ts';
 import { createRng } from '../../src/env/rng.ts';
 import { buildLedger, cutPower, parseLedger } from '../support/sync-ledger.ts';
 import { applyStep, LAST_APPEND, LAST_OTHER, openBusyEngine, stepOf, writeStep } from '../support/journal-script.ts';
+import { bySoak } from '../support/depth.ts';
 
 const PATIENCE = { timeout: 30_000, interval: 10 };
-const KILLS = Number(process.env['JOURNAL_KILLS'] ?? 8);
+const KILLS = Number(process.env['JOURNAL_KILLS'] ?? bySoak(3, 8));
 const KILLS_LIMIT_MS = KILLS * 75_000;
 let root: string;
 let path: string;

@@ -5,6 +5,7 @@
 import { writeFileSync } from 'node:fs';
 import { afterEach, describe, expect, test } from 'vitest';
 import { connectAdmin } from '../../src/index.ts';
+import { firstInCi } from '../support/depth.ts';
 import { TestCluster, waitFor } from './cluster.ts';
 
 const HOUR = 3_600_000;
@@ -30,10 +31,12 @@ afterEach(async (context) => {
 });
 
 describe('a leader whose clock is four hours off', () => {
-  test.each([
-    ['ahead', 4 * HOUR],
-    ['behind', -4 * HOUR],
-  ])('%s deletes nothing that lives and keeps nothing for ever', async (direction, offsetMs) => {
+  test.each(
+    firstInCi<[string, number]>(1, [
+      ['ahead', 4 * HOUR],
+      ['behind', -4 * HOUR],
+    ]),
+  )('%s deletes nothing that lives and keeps nothing for ever', async (direction, offsetMs) => {
     cluster = await TestCluster.start({
       storeSettings: ['raftstore.store-heartbeat=500ms', 'raftstore.expiry-check=1s'],
     });

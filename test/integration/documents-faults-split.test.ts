@@ -4,6 +4,7 @@
  */
 import { afterEach, expect, test } from 'vitest';
 import type { AdminClient } from '../../src/index.ts';
+import { soakTest } from '../support/depth.ts';
 import { TestCluster, waitFor } from './cluster.ts';
 import { DocumentLoad } from './document-load.ts';
 import { LIMIT_MS, expectInOrder, partition, restartPdLeader, restartStore, throughPhase } from './document-phases.ts';
@@ -126,7 +127,7 @@ const finish = async (load: DocumentLoad): Promise<void> => {
   expect(load.operations).toBeGreaterThan(100);
 };
 
-test('a split ends the same when the leading member of three is killed in any phase', async () => {
+soakTest('a split ends the same when the leading member of three is killed in any phase', async () => {
   const { running, admin, load } = await start(3);
   for (const [round, phase] of SPLIT_PHASES.entries()) {
     await oneSplit(admin, round, phase, () => restartPdLeader(admin, running));
@@ -156,7 +157,7 @@ test('a new Partition comes to its pod when the leading member of three is kille
   await finish(load);
 });
 
-test('a new Partition comes to its pod when the old, the new or another store is killed meanwhile', async () => {
+soakTest('a new Partition comes to its pod when the old, the new or another store is killed meanwhile', async () => {
   const { running, admin, load } = await start(1);
   for (const [round, pods] of (
     [

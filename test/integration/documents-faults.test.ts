@@ -4,11 +4,13 @@
  */
 import { afterEach, expect, test } from 'vitest';
 import type { AdminClient, Braid } from '../../src/index.ts';
+import { bySoak, soakTest } from '../support/depth.ts';
 import { TestCluster, waitFor } from './cluster.ts';
 import { DocumentLoad } from './document-load.ts';
 import { LIMIT_MS, expectInOrder, partition, restartPdLeader, throughPhase } from './document-phases.ts';
 
 const KEYS = ['c/1', 'f/1', 'k/1'];
+const PHASES = bySoak(['following'], ['loading', 'following', 'proxying']);
 
 let cluster: TestCluster | undefined;
 
@@ -74,10 +76,10 @@ async function oneMerge(admin: AdminClient, round: number, phase: string, kill: 
   await admin.documents.delete('Partition', `${name}-merged`);
 }
 
-test('a merge ends the same when the placement service is killed in any phase', async () => {
+soakTest('a merge ends the same when the placement service is killed in any phase', async () => {
   const { client, admin, cluster: running } = await startMerge();
   const load = new DocumentLoad(client, KEYS);
-  for (const [round, phase] of ['loading', 'following', 'proxying'].entries()) {
+  for (const [round, phase] of PHASES.entries()) {
     await oneMerge(admin, round, phase, async () => {
       await running.pd.kill('SIGKILL');
       await running.startPd();
@@ -90,7 +92,7 @@ test('a merge ends the same when the placement service is killed in any phase', 
 test('a merge ends the same when the leading member of three is killed in any phase', async () => {
   const { client, admin, cluster: running } = await startMerge(3);
   const load = new DocumentLoad(client, KEYS);
-  for (const [round, phase] of ['loading', 'following', 'proxying'].entries()) {
+  for (const [round, phase] of PHASES.entries()) {
     await oneMerge(admin, round, phase, () => restartPdLeader(admin, running));
   }
   expect(await load.stop()).toEqual([]);
@@ -100,7 +102,7 @@ test('a merge ends the same when the leading member of three is killed in any ph
 test('a merge ends the same when a store is killed in any phase', async () => {
   const { client, admin, cluster: running } = await startMerge();
   const load = new DocumentLoad(client, KEYS);
-  for (const [round, phase] of ['loading', 'following', 'proxying'].entries()) {
+  for (const [round, phase] of PHASES.entries()) {
     await oneMerge(admin, round, phase, async () => {
       // The pod that serves, a follower, another one.
       const store = running.store(round + 1);
@@ -147,7 +149,7 @@ test('a move ends the same when the placement service, the source or the target 
     ['following', restart(4)],
     ['proxying', restart(1)],
   ];
-  for (const [round, [phase, kill]] of kills.entries()) {
+  for (const [round, [phase, kill]] of bySoak(kills.slice(2, 4), kills).entries()) {
     const name = `move-${round}`;
     const seen = await throughPhase(
       admin,

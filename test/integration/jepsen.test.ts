@@ -6,6 +6,7 @@ import { join } from 'node:path';
 import { afterEach, beforeEach, expect, test } from 'vitest';
 import { hasLedger } from '../../jepsen-lite/cluster/disk.ts';
 import { readRecord } from '../../jepsen-lite/run/record.ts';
+import { firstInCi } from '../support/depth.ts';
 import { ensureBuilt, TemporaryDirectory, waitFor } from './cluster.ts';
 
 /** A run goes on until each fault has had its effect, which takes long on a busy machine. */
@@ -108,12 +109,14 @@ test('every workload gets right answers under faults of processes, links, disks,
 });
 
 // Only Linux shows the processes in /proc.
-test.runIf(hasProc).each([
-  ['SIGINT', 'main.ts', 130],
-  ['SIGKILL', 'main.ts', null],
-  ['SIGKILL', 'conductor.ts', 5],
-  ['SIGKILL', 'main.ts and conductor.ts', null],
-])('%s of %s leaves nothing behind, not even a store that stands still', async (signal, victim, code) => {
+test.runIf(hasProc).each(
+  firstInCi<[string, string, number | null]>(2, [
+    ['SIGINT', 'main.ts', 130],
+    ['SIGKILL', 'main.ts', null],
+    ['SIGKILL', 'conductor.ts', 5],
+    ['SIGKILL', 'main.ts and conductor.ts', null],
+  ]),
+)('%s of %s leaves nothing behind, not even a store that stands still', async (signal, victim, code) => {
   const run = jepsen(...LIGHT, '--stores', '3', '--kill-every', '0s');
   const store = await waitFor('the last store', () => processes('store-3')[0], 120_000);
   process.kill(store, 'SIGSTOP');

@@ -1,10 +1,10 @@
 /** Random histories of a placement service; `PD_HISTORIES` and `PD_FIRST_SEED` choose how many and which. */
 import { describe, expect, test } from 'vitest';
-import { byDepth } from '../support/depth.ts';
+import { bySoak } from '../support/depth.ts';
 import { PdHistory } from '../support/pd-history.ts';
 import { forSeeds, seedsOf } from '../support/replay.ts';
 
-const SEEDS = seedsOf(byDepth(8, 40), { firstVariable: 'PD_FIRST_SEED', countVariable: 'PD_HISTORIES' });
+const SEEDS = seedsOf(bySoak(8, 40), { firstVariable: 'PD_FIRST_SEED', countVariable: 'PD_HISTORIES' });
 
 describe('a replicated placement service', () => {
   test('keeps ids and timestamps unique and growing over random histories', async () => {

@@ -4,7 +4,7 @@
  */
 import { describe, expect, test } from 'vitest';
 import { RAFT_DEFECTS } from '../defects/raft-defects.js';
-import { byDepth, longTest } from '../support/depth.ts';
+import { bySoak, firstInCi, soakTest } from '../support/depth.ts';
 import { importPlanted } from '../support/planted.ts';
 import { forSeeds, seedsOf } from '../support/replay.ts';
 import { runSeed } from './raft-adversary.ts';
@@ -12,7 +12,7 @@ import { runSeed } from './raft-adversary.ts';
 const ADVERSARY = 'test/property/raft-adversary.ts';
 
 /** Seeds of one ordinary run of the tests, in portions so that a failure names a small range. */
-const PORTIONS = byDepth(2, 10);
+const PORTIONS = bySoak(2, 10);
 const SEEDS_PER_PORTION = 700;
 
 /** The search for a planted defect gives up after this many seeds behind the one where it starts. */
@@ -75,7 +75,7 @@ describe('the adversary', () => {
   });
 
   test('finds nothing when members enter and leave the steady state', async () => {
-    const count = byDepth(150, 2_000);
+    const count = bySoak(150, 2_000);
     const seeds = seedsOf(count, { first: 1 });
     const entries = { leader: 0, follower: 0 };
     await forSeeds(seeds, (seed) => {
@@ -87,7 +87,7 @@ describe('the adversary', () => {
     expect(Math.min(entries.leader, entries.follower)).toBeGreaterThan(seeds.isChosen ? -1 : 5 * count);
   });
 
-  longTest(
+  soakTest(
     'shows why commit positions travel with votes: without them some group never leaves a joint configuration',
     () => {
       const isStuck = (seed: number): boolean =>
@@ -104,7 +104,7 @@ describe('the adversary', () => {
 
 describe('a planted defect is noticed', () => {
   const noticed = RAFT_DEFECTS.map(({ name }) => name).filter((name) => NOT_NOTICED[name] === undefined);
-  test.each(byDepth(noticed.slice(0, 3), noticed))('%s', async (defect) => {
+  test.each(firstInCi(3, noticed))('%s', async (defect) => {
     const planted = await importPlanted<{ runSeed: typeof runSeed }>(ADVERSARY, defect);
     const from = SEARCH_FROM[defect] ?? 1;
     let rule: string | undefined;
@@ -125,7 +125,7 @@ describe('a planted defect of the steady state is noticed', () => {
     'deputy-counts-its-unsynced-log',
     'deputy-calls-unstored-entries-stable',
   ];
-  test.each(byDepth(defects.slice(0, 1), defects))('%s', async (defect) => {
+  test.each(firstInCi(1, defects))('%s', async (defect) => {
     const planted = await importPlanted<{ runSeed: typeof runSeed }>(ADVERSARY, defect);
     let rule: string | undefined;
     for (let seed = 1; seed <= SEARCH_SEEDS && rule === undefined; seed++) {

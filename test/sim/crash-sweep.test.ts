@@ -3,14 +3,14 @@
  * runs all and says how many there are, `SIM_PART=2/5` a fifth of them, `SIM_SWEEP_SEED=12` (or `--seed`) another schedule.
  */
 import { beforeEach, describe, expect } from 'vitest';
-import { longTest } from '../support/depth.ts';
+import { bySoak, longTest } from '../support/depth.ts';
 import { forFaults, lookAt, seedsOf } from '../support/replay.ts';
 import { bootstrapFaults, measureBootstrap, runBootstrap } from './bootstrap-sweep.ts';
 import { measurePd, pdFaults, runPdFault } from './pd-sweep.ts';
 import { faultsOf, measure, runWithFault } from './sweep-run.ts';
 import { SWEEP_SCENARIOS } from './sweep-scenarios.ts';
 
-const STRIDE = 23;
+const STRIDE = bySoak(199, 23);
 const { first: SEED } = seedsOf(1, { first: 11, firstVariable: 'SIM_SWEEP_SEED' });
 
 /** Runs every so many faults. */

@@ -4,7 +4,7 @@ import { misfit } from '../../scripts/planting.js';
 import { RAFT_DEFECTS } from '../defects/raft-defects.js';
 import { DEFECTS } from '../defects/sim-defects.js';
 import { withVariableLimits } from '../../scripts/sim-limits.js';
-import { longTest } from '../support/depth.ts';
+import { firstInCi, longTest } from '../support/depth.ts';
 import { runFrontEnd } from './front-end.ts';
 
 describe('planted defects', () => {
@@ -64,7 +64,7 @@ describe('planted defects', () => {
   });
 
   // The search stops at the first finding. It begins at a seed that is likely to have one, but any change of timing may move that.
-  for (const [name, firstSeed, checker, profile = 'swarm'] of [
+  for (const [name, firstSeed, checker, profile = 'swarm'] of firstInCi(2, [
     ['guard-trusts-the-clock', 5, 'TX5', 'locks'],
     ['timestamp-is-taken-for-a-time', 2, 'TX3|W3'],
     ['each-region-starts-its-own-ttl', 3, 'W2'],
@@ -75,7 +75,7 @@ describe('planted defects', () => {
     ['log-is-truncated-under-a-snapshot', 7, 'V2|V4'],
     ['leader-without-pd-stays', 2, 'V1|V3'],
     ['one-log-entry-for-each-expired-value', 5, 'Q2'],
-  ] as const) {
+  ] as const)) {
     longTest(`the profile ${profile} finds ${name}`, { concurrent: true }, async () => {
       const search = ['--profile', profile, '--first-seed', String(firstSeed), '--seeds', '100', '--jobs', '1'];
       const { output } = await runFrontEnd([...search, '--defect', name]);

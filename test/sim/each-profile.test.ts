@@ -1,4 +1,4 @@
-/** One history of every profile, all from one bundle. `profiles.test.ts` runs many seeds of each in the long suite. */
+/** One history of every profile, all from one bundle. `profiles.test.ts` runs many seeds of each in the soak suite. */
 import { expect, test } from 'vitest';
 import { forSeeds, seedsOf } from '../support/replay.ts';
 import { runSweep } from './sweep.ts';

@@ -1,12 +1,12 @@
 /** Task groups: some random histories, the complete exploration, and the proof that the checkers are alive. */
 import { expect, test } from 'vitest';
-import { byDepth, longTest } from '../support/depth.ts';
+import { byDepth, firstInCi, longTest, soakTest } from '../support/depth.ts';
 import { runFrontEnd } from './front-end.ts';
 import { drawGroupCase } from './group/case.ts';
 import { explore } from './group/exploration.ts';
 import { runGroup } from './group/history.ts';
 
-longTest.each([
+soakTest.each([
   ['group', 200],
   ['group-large', 1],
 ])('%s: %i seeds keep G1 to G10', async (profile, seeds) => {
@@ -22,10 +22,12 @@ test('a seed gives the same history again', async () => {
   expect(await hash(7)).toBe(first);
 });
 
-longTest.each([
-  ['uneven', 55_137],
-  ['offered', 189_059],
-] as const)('every order of events from the opening %s', (opening, states) => {
+longTest.each(
+  firstInCi(1, [
+    ['uneven', 55_137],
+    ['offered', 189_059],
+  ] as const),
+)('every order of events from the opening %s', (opening, states) => {
   expect(explore(opening, 500_000)).toBe(states);
 });
 

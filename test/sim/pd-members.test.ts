@@ -7,10 +7,10 @@ import { PdSimMembers } from '../support/pd-sim-members.ts';
 import { Scheduler, SimClock } from './scheduler.ts';
 import { SimHost, SimNetwork } from './sim-net.ts';
 import { FailStop } from './store-cluster.ts';
-import { byDepth } from '../support/depth.ts';
+import { bySoak } from '../support/depth.ts';
 import { forSeeds, seedsOf } from '../support/replay.ts';
 
-const SEEDS = seedsOf(byDepth(1, 12));
+const SEEDS = seedsOf(bySoak(1, 12));
 const ROUNDS = 8;
 /** Longer than any election, lease and pause of a link together. */
 const CALL_LIMIT_MS = 25_000;

@@ -5,15 +5,15 @@ import { join } from 'node:path';
 import { afterAll, describe, expect, test } from 'vitest';
 import { checkHistory } from '../../jepsen-lite/checkers.ts';
 import { HistoryFormatError, parseJsonl } from '../../jepsen-lite/history.ts';
-import { longTest } from '../support/depth.ts';
+import { firstInCi, longTest, soakTest } from '../support/depth.ts';
 import { runFrontEnd } from './front-end.ts';
 
 const folder = mkdtempSync(join(tmpdir(), 'sim-'));
 afterAll(() => rmSync(folder, { recursive: true }));
 
 const RUNS: readonly (readonly [profile: string, seeds: number])[] = [
-  ['lite', 60],
   ['merge-storm', 15],
+  ['lite', 60],
   ['move-storm', 12],
   ['membership', 12],
   ['clock', 15],
@@ -54,7 +54,7 @@ describe('random histories', () => {
   let missed: ReadonlySet<string> | undefined;
 
   // Two profiles run at a time with one worker each, because every worker first spends seconds on compiling the simulator.
-  for (const [profile, seeds] of RUNS) {
+  for (const [profile, seeds] of firstInCi(1, RUNS)) {
     longTest(`${profile}: ${seeds} seeds keep every promise`, { concurrent: true }, async () => {
       const { code, output } = await runFrontEnd(['--profile', profile, '--seeds', String(seeds), '--jobs', '1']);
       expect(code, output).toBe(0);
@@ -108,7 +108,7 @@ describe('random histories', () => {
     expect(code, output).toBe(0);
   });
 
-  longTest('together they pass every failpoint of the program', () => {
+  soakTest('together they pass every failpoint of the program', () => {
     expect(
       [...(missed ?? ['no profile has run'])].filter((name) => !UNREACHABLE_POINTS.has(name) && name !== 'none'),
     ).toEqual([]);
@@ -116,7 +116,7 @@ describe('random histories', () => {
 });
 
 describe('the placement service alone', () => {
-  longTest('pd: 300 seeds keep PD1 and end in order', async () => {
+  soakTest('pd: 300 seeds keep PD1 and end in order', async () => {
     const { code, output } = await runFrontEnd(['--profile', 'pd', '--seeds', '300', '--jobs', '2']);
     expect(code, output).toBe(0);
     expect(output).toContain('pd: 300 histories, 0 failed');
@@ -128,7 +128,7 @@ describe('the placement service alone', () => {
 });
 
 describe('several members of the placement service', () => {
-  longTest('pd-members: 60 seeds keep PD1 and PD2 and end in order', async () => {
+  soakTest('pd-members: 60 seeds keep PD1 and PD2 and end in order', async () => {
     const { code, output } = await runFrontEnd(['--profile', 'pd-members', '--seeds', '60', '--jobs', '2']);
     expect(code, output).toBe(0);
     const count = (name: string): number => Number(new RegExp(`\\b${name} (\\d+)`).exec(output)?.[1] ?? 0);
@@ -142,7 +142,7 @@ describe('several members of the placement service', () => {
 });
 
 describe('placement rules', () => {
-  longTest('pd-rules: 40 seeds end as the rules ask for', async () => {
+  soakTest('pd-rules: 40 seeds end as the rules ask for', async () => {
     const { code, output } = await runFrontEnd(['--profile', 'pd-rules', '--seeds', '40', '--jobs', '2']);
     expect(code, output).toBe(0);
     const count = (name: string): number => Number(new RegExp(`\\b${name} (\\d+)`).exec(output)?.[1] ?? 0);
@@ -153,14 +153,16 @@ describe('placement rules', () => {
 });
 
 describe('determinism', () => {
-  longTest.each([
-    ['full', 2],
-    ['transactions', 4],
-    ['swarm', 2],
-    ['pd', 60],
-    ['pd-members', 12],
-    ['pd-rules', 20],
-  ])('%s: %i seeds give the same trace whatever ran before them', async (profile, seeds) => {
+  longTest.each(
+    firstInCi<[string, number]>(1, [
+      ['full', 2],
+      ['transactions', 4],
+      ['swarm', 2],
+      ['pd', 60],
+      ['pd-members', 12],
+      ['pd-rules', 20],
+    ]),
+  )('%s: %i seeds give the same trace whatever ran before them', async (profile, seeds) => {
     const hashes = async (jobs: number): Promise<string[]> => {
       const args = ['--profile', profile, '--seeds', String(seeds), '--first-seed', '31', '--jobs', String(jobs)];
       const { code, output } = await runFrontEnd([...args, '--hashes']);
@@ -175,7 +177,7 @@ describe('determinism', () => {
     expect(await hashes(2)).toEqual(alone);
   });
 
-  longTest('200 seeds give the same trace in a fresh process and after other seeds', async () => {
+  soakTest('200 seeds give the same trace in a fresh process and after other seeds', async () => {
     const sorted = (byRun: Map<string, string>): string[] =>
       [...byRun].map(([run, hash]) => `${run} ${hash}`).sort((a, b) => (a < b ? -1 : 1));
     const hashes = async (args: readonly string[]): Promise<Map<string, string>> => {

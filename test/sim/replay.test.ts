@@ -6,7 +6,7 @@ import { execFile } from 'node:child_process';
 import { fileURLToPath } from 'node:url';
 import { stripVTControlCharacters } from 'node:util';
 import { describe, expect, test } from 'vitest';
-import { longTest } from '../support/depth.ts';
+import { firstInCi, longTest } from '../support/depth.ts';
 
 const ROOT = fileURLToPath(new URL('../..', import.meta.url));
 const ENV = Object.fromEntries(
@@ -35,27 +35,34 @@ const lineOf = ({ output }: Run): string =>
   /replay: (npm run replay -- .*)/.exec(output)?.[1] ?? `no line in ${output}`;
 
 describe('the line that a failure prints', () => {
-  longTest.each([
-    [
-      'a scenario',
-      "test/scenario/split.test.ts --test 'split S-02 five keys at once; senseless keys and ids are refused and change nothing' --runs 2 --defect several-children-one-version",
-      / --seed 1 /,
-      /expected Set.*/,
-    ],
-    [
-      'a property',
-      "test/property/raft-log.test.ts --test 'the raft log hands every committed entry out once and in order' --seed 77 --defect stale-append-truncates",
-      / --seed 77 /,
-      /\{ seed: 77, path: .*/,
-    ],
-    [
-      'a sweep',
-      "test/sim/crash-sweep.test.ts --test 'sweeps split: death at any effect and after any event, any message lost, doubled or late' --defect restart-forgets-vote",
-      / --seed 11 --fault \d+ /,
-      /split with \{.*/,
-    ],
-    ['a simulated history', '--profile lite --seeds 3 --defect leader-commits-alone', /--seed \d+ /, /R4 at .*(?= \|)/],
-  ])('repeats %s', async (_kind, planted, names, symptom) => {
+  longTest.each(
+    firstInCi<[string, string, RegExp, RegExp]>(1, [
+      [
+        'a scenario',
+        "test/scenario/split.test.ts --test 'split S-02 five keys at once; senseless keys and ids are refused and change nothing' --runs 2 --defect several-children-one-version",
+        / --seed 1 /,
+        /expected Set.*/,
+      ],
+      [
+        'a property',
+        "test/property/raft-log.test.ts --test 'the raft log hands every committed entry out once and in order' --seed 77 --defect stale-append-truncates",
+        / --seed 77 /,
+        /\{ seed: 77, path: .*/,
+      ],
+      [
+        'a sweep',
+        "test/sim/crash-sweep.test.ts --test 'sweeps split: death at any effect and after any event, any message lost, doubled or late' --defect restart-forgets-vote",
+        / --seed 11 --fault \d+ /,
+        /split with \{.*/,
+      ],
+      [
+        'a simulated history',
+        '--profile lite --seeds 3 --defect leader-commits-alone',
+        /--seed \d+ /,
+        /R4 at .*(?= \|)/,
+      ],
+    ]),
+  )('repeats %s', async (_kind, planted, names, symptom) => {
     const first = await shell(`npm run --silent replay -- ${planted}`);
     expect(first.code, first.output).toBe(1);
     const line = lineOf(first);

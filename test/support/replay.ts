@@ -7,7 +7,7 @@
  * names.
  */
 import type { Choice } from '../../scripts/replay-choice.js';
-import { byDepth } from './depth.ts';
+import { bySoak } from './depth.ts';
 
 const { env } = process;
 const choice = JSON.parse(env['TEST_REPLAY'] ?? '{}') as Choice;
@@ -75,10 +75,10 @@ export async function forSeeds({ first, count }: Seeds, body: (seed: number) => 
   lookAt({ seed: first, runs: count });
 }
 
-/** How many cases a property checks: `count` in the long suite and a fifth of it in the quick one. */
+/** How many cases a property checks: `count` in the soak suite and a fifth of it in CI. */
 export function runsOf(count: number, variable?: string): number {
   askedRuns = choice.runs ?? (variable === undefined ? undefined : whole(variable));
-  return askedRuns ?? byDepth(Math.ceil(count / 5), count);
+  return askedRuns ?? bySoak(Math.ceil(count / 5), count);
 }
 
 /** The seed of properties: `standard`, unless another one was asked for; undefined for a new one each time. */

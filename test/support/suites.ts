@@ -12,64 +12,93 @@ const QUICK_INTEGRATION = files(
   'integration/watch',
 );
 
-/** Slow files of other kinds, which only the long suite runs. */
+/** Slow files of other kinds, which `npm test` leaves to the long suite. */
 const LONG_ONLY = files(
   'contract/engine-cold-data',
   'contract/engine-journal',
   'contract/reclaim-space',
   'sim/coordination',
+  'sim/crash-sweep',
   'sim/distance',
   'sim/maintenance-matrix',
   'sim/maintenance-operations',
+  'sim/old-values',
   'sim/profiles',
   'sim/reload-job',
 );
 
-/** The long suite runs the files in these folders again, with more seeds. */
-const SEEDED_FOLDERS = ['test/property/', 'test/scenario/', 'test/sim/'];
-
-/** The files in those folders that the long suite leaves out. */
-const QUICK_ONLY = files(
-  'property/backup',
-  'property/base',
-  'property/bounds',
-  'property/codec-change-block',
-  'property/codec-put-records',
-  'property/coordination-formats',
-  'property/coverage',
-  'property/engine-places',
-  'property/engine-point-cache',
-  'property/resolved-marks',
-  'property/tick-wheel',
-  'property/txn-records',
-  'scenario/consistency',
-  'scenario/reload',
-  'scenario/task-failures',
-  'scenario/task-group',
-  'scenario/task-lease',
-  'sim/backlogs',
-  'sim/call-costs',
-  'sim/clock',
-  'sim/each-profile',
-  'sim/expiry',
-  'sim/nemesis',
-  'sim/network',
-  'sim/records',
-  'sim/smoke',
-  'sim/stream-catalogue',
-  'sim/swarm',
+/** The files of `npm test` that have further tests for the long suite. */
+const ALSO_LONG = files(
+  'integration/readme',
+  'scenario/fast-path',
+  'scenario/forgotten',
+  'scenario/hibernation',
+  'scenario/history',
+  'scenario/merge-hygiene',
+  'scenario/merge-isolated',
+  'scenario/merge-normal',
+  'scenario/merge-races',
+  'scenario/recorded-ranges',
+  'scenario/region-size',
+  'scenario/snapshot-and-hash',
+  'scenario/split-cost',
+  'scenario/split-phases',
+  'scenario/txn-regions',
+  'sim/defects',
+  'sim/group',
+  'sim/queues',
+  'sim/replay',
+  'unit/region/admission.isolated',
 );
 
-/** The files in other folders that do more in the long suite than in `npm test`. */
-const ALSO_LONG = files('integration/readme', 'unit/cli/txn', 'unit/region/admission.isolated');
+/** These files run one short program after another, which keeps one core busy, and none of them races a clock. */
+const PAIRED = files(
+  'integration/backup',
+  'integration/bad-input',
+  'integration/build',
+  'integration/cli',
+  'integration/coordination',
+  'integration/dashboard-access',
+  'integration/dev',
+  'integration/documents',
+  'integration/documents-refused',
+  'integration/documents-settings',
+  'integration/engines',
+  'integration/faulty-locks',
+  'integration/guides',
+  'integration/migration',
+  'integration/packages/packages',
+  'integration/pessimistic',
+  'integration/readme',
+  'integration/real-data',
+  'integration/reload',
+  'integration/roles',
+  'integration/streams',
+  'integration/tls',
+  'integration/txn-port',
+);
 
 export const isInQuickSuite = (path: string): boolean =>
   path.startsWith('test/integration/') ? QUICK_INTEGRATION.has(path) : !LONG_ONLY.has(path);
 
-export const isInLongSuite = (path: string): boolean =>
-  SEEDED_FOLDERS.some((folder) => path.startsWith(folder))
-    ? !QUICK_ONLY.has(path)
-    : !isInQuickSuite(path) || ALSO_LONG.has(path);
+export const isInLongSuite = (path: string): boolean => !isInQuickSuite(path) || ALSO_LONG.has(path);
+
+/** The soak suite runs every file. */
+export const isInSuite = (path: string, depth: string): boolean =>
+  depth === 'soak' || (depth === 'quick' ? isInQuickSuite(path) : isInLongSuite(path));
+
+export const LISTED_FILES: readonly string[] = [...QUICK_INTEGRATION, ...LONG_ONLY, ...ALSO_LONG, ...PAIRED];
 
 /** A unit test that replaces globals or modules cannot share a worker with others, and says so in its name. */
 export const needsOwnWorker = (path: string): boolean => path.endsWith('.isolated.test.ts');
+
+/** Returns the name of the Vitest project that a file belongs to. */
+export function projectOf(path: string): string {
+  if (/^(test\/unit|test\/tidy|bench\/test)\//.test(path)) {
+    return needsOwnWorker(path) ? 'unit-isolated' : 'unit';
+  }
+  if (path.startsWith('test/integration/tikv-clients/')) {
+    return 'tikv-clients';
+  }
+  return PAIRED.has(path) ? 'integration-paired' : (/^test\/([^/]+)\//.exec(path)?.[1] ?? '');
+}

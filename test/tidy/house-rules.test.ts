@@ -2,8 +2,9 @@
 import { spawnSync } from 'node:child_process';
 import { join } from 'node:path';
 import { describe, expect, test } from 'vitest';
+import { stagesOf } from '../../scripts/verify/gates.ts';
 import { FAILPOINT_NAMES } from '../../src/env/failpoint-names.ts';
-import { isInLongSuite, needsOwnWorker } from '../support/suites.ts';
+import { isInSuite, LISTED_FILES, needsOwnWorker, projectOf } from '../support/suites.ts';
 import { findAll, isIn, listFiles, readSources, readText, ROOT } from './source-tree.ts';
 
 const sources = readSources('src');
@@ -11,17 +12,6 @@ const tests = readSources('test');
 const tools = ['bench', 'jepsen-lite', 'scripts'].flatMap((folder) => readSources(folder, /\.(ts|js)$/));
 const all = [...sources, ...tests, ...tools];
 
-const TEST_FOLDERS = [
-  'unit',
-  'tidy',
-  'contract',
-  'property',
-  'conformance',
-  'scenario',
-  'sim',
-  'integration',
-  'dashboard',
-];
 /** Written by the test runner, the package manager or a foreign project. */
 const FOREIGN_FILES = /^(package-lock\.json|src\/gen\/|test\/conformance\/.*testdata\/)/;
 const TEXT_FILES = /\.(ts|js|mjs|json|md|toml|ya?ml|sh|txt|proto|html|css|tla|cfg)$|^\.ci\/run$/;
@@ -102,16 +92,25 @@ describe('sources', () => {
 });
 
 describe('tests', () => {
-  test('run in one of the projects', () => {
-    const strays = tests
-      .map(({ path }) => path)
-      .filter((path) => path.endsWith('.test.ts') && !TEST_FOLDERS.some((folder) => isIn(path, `test/${folder}`)));
+  const testFiles = all.map(({ path }) => path).filter((path) => path.endsWith('.test.ts'));
+
+  test('are each in a suite of CI and in the soak suite, where exactly one gate runs them', () => {
+    const strays = testFiles.filter((path) => {
+      const depths = (['quick', 'long', 'soak'] as const).filter((depth) => isInSuite(path, depth));
+      const gates = depths.map((depth) =>
+        stagesOf(depth)
+          .flat()
+          .filter(({ projects }) => projects?.includes(projectOf(path))),
+      );
+      return depths.length < 2 || gates.some(({ length }) => length !== 1);
+    });
     expect(strays).toEqual([]);
+    expect(LISTED_FILES.filter((path) => !testFiles.includes(path))).toEqual([]);
   });
 
   test('that depend on the depth are in the long suite, which test/support/suites.ts decides', () => {
-    const quickOnly = tests.filter(({ path }) => path.endsWith('.test.ts') && !isInLongSuite(path));
-    expect(places(/\b(longTest|byDepth|IS_LONG|runsOf)\b/, quickOnly)).toEqual([]);
+    const quickOnly = tests.filter(({ path }) => path.endsWith('.test.ts') && !isInSuite(path, 'long'));
+    expect(places(/\b(longTest|byDepth|IS_LONG|seedsMax: \d)\b/, quickOnly)).toEqual([]);
   });
 
   test('that replace globals or modules are named *.isolated.test.ts', () => {

@@ -9,6 +9,7 @@ import { skippedLines } from '../../support/manual-page.ts';
 import { listFiles, ROOT, readText } from '../../tidy/source-tree.ts';
 import { CheckedLoad } from '../checked-load.ts';
 import { waitFor } from '../cluster.ts';
+import { soakTest } from '../../support/depth.ts';
 import { type Container, startContainers } from './containers.ts';
 import { byCompose, byKubernetes, bySystemd, type Described, manifestsOf, ROLES } from './described.ts';
 import { runRestartScript } from './restart-script.ts';
@@ -122,11 +123,15 @@ test('the processes of systemd form a cluster and stop in order', async () => {
   expectNoOtherFiles(deployed);
 });
 
-test('the containers of Compose restart without a failed request', async () => {
-  const deployed = await deploy(byCompose().map(withShortHeartbeats));
-  await restartUnderLoad('compose', deployed);
-  expectNoOtherFiles(deployed);
-}, 300_000);
+soakTest(
+  'the containers of Compose restart without a failed request',
+  async () => {
+    const deployed = await deploy(byCompose().map(withShortHeartbeats));
+    await restartUnderLoad('compose', deployed);
+    expectNoOtherFiles(deployed);
+  },
+  300_000,
+);
 
 test('pods restart without a failed request, but not while one is down or replaces a lost store', async () => {
   const deployed = await deploy(byKubernetes().map(withShortHeartbeats));

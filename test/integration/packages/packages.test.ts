@@ -8,6 +8,7 @@ import { skippedLines, stepsOf } from '../../support/manual-page.ts';
 import { ROOT, readText } from '../../tidy/source-tree.ts';
 import { ensureBuilt, freePortBase, Program, TemporaryDirectory } from '../cluster.ts';
 import { PageRunner } from '../page-runner.ts';
+import { bySoak, soakTest } from '../../support/depth.ts';
 import { copySources, installNode, outputOf, userEnvironment } from './installation.ts';
 
 vi.setConfig({ testTimeout: 600_000, hookTimeout: 600_000 });
@@ -119,20 +120,23 @@ test('from a tarball', async () => {
   await firstSteps(fromTarball, localCommand(fromTarball));
 });
 
-test.for([22, 24])('on Node %i, the package installs and runs the tour of the README', async (major, { skip }) => {
-  const bin = installNode(major, directory.join(`node-${major}`));
-  if (bin === undefined) {
-    process.stderr.write(`Node ${major} is not tested, because micromamba could not install it from conda-forge\n`);
-    skip();
-  }
-  // Another npm may warn about the user's configuration, in the middle of the tour's output.
-  const withNode = { ...env, npm_config_loglevel: 'error', PATH: `${bin}:${process.env['PATH']}` };
-  const cwd = project(`on-${major}`, 'true');
-  expect(outputOf('node --version', cwd, withNode)).toMatch(`v${major}.`);
-  outputOf(`npm install --engine-strict ${TARBALL}`, cwd, withNode);
-  await using runner = await PageRunner.open(cwd, withNode);
-  await runner.run(stepsOf(readText('README.md').replace('npm ci && npm start', 'npx braid dev'), false));
-});
+test.for(bySoak([24], [22, 24]))(
+  'on Node %i, the package installs and runs the tour of the README',
+  async (major, { skip }) => {
+    const bin = installNode(major, directory.join(`node-${major}`));
+    if (bin === undefined) {
+      process.stderr.write(`Node ${major} is not tested, because micromamba could not install it from conda-forge\n`);
+      skip();
+    }
+    // Another npm may warn about the user's configuration, in the middle of the tour's output.
+    const withNode = { ...env, npm_config_loglevel: 'error', PATH: `${bin}:${process.env['PATH']}` };
+    const cwd = project(`on-${major}`, 'true');
+    expect(outputOf('node --version', cwd, withNode)).toMatch(`v${major}.`);
+    outputOf(`npm install --engine-strict ${TARBALL}`, cwd, withNode);
+    await using runner = await PageRunner.open(cwd, withNode);
+    await runner.run(stepsOf(readText('README.md').replace('npm ci && npm start', 'npx braid dev'), false));
+  },
+);
 
 test('the lock file is complete, and no package in it refuses this Node', () => {
   run('node scripts/complete-lock.js --check', ROOT);
@@ -205,7 +209,7 @@ test('the command of the manual installs a Kafka client that the package accepts
   expect(run(load, join(cwd, 'node_modules/braidkv'))).toBe('function\n');
 });
 
-test('from a git URL', async () => {
+soakTest('from a git URL', async () => {
   const clone = directory.join('clone');
   copySources(clone);
   run('git init -q && git add -A && git -c user.name=t -c user.email=t@localhost commit -qm t', clone);
@@ -217,7 +221,7 @@ test('from a git URL', async () => {
   expect(unbuilt.stderr).toContain('npm ci --include=dev');
 });
 
-test('globally', async () => {
+soakTest('globally', async () => {
   const cwd = project('linked', `npm install --global ${TARBALL} && npm link braidkv`);
   await firstSteps(cwd, directory.join('global/bin/braid'));
 });

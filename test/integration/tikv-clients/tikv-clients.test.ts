@@ -16,9 +16,10 @@ import { fromUtf8 } from '../../../src/base/bytes.ts';
 import { all, type Braid, prefix } from '../../../src/index.ts';
 import { TemporaryDirectory, TestCluster } from '../cluster.ts';
 import { startUserCluster } from '../user-cluster.ts';
+import { bySoak } from '../../support/depth.ts';
 
-/** client-go fails all reads after 100 s unless it can read the safe point, so the run is much longer than that. */
-const TRANSFER_MS = 190_000;
+/** client-go fails all reads after 100 s unless it can read the safe point, so the run is longer than that. */
+const TRANSFER_MS = bySoak(120_000, 190_000);
 const RESHAPE_PAUSE_MS = 1_500;
 const REGIONS_MAX = 6;
 /** A busy machine may need longer than `TRANSFER_MS` for this many splits and as many merges. */

@@ -12,8 +12,8 @@
 import { crc32 } from 'node:zlib';
 import { expect, test } from 'vitest';
 import type { RaftstoreConfig } from '../../../src/region/config.ts';
-import { byDepth, IS_LONG, longTest } from '../../support/depth.ts';
-import { forSeeds, IS_REPLAY, seedsOf } from '../../support/replay.ts';
+import { bySoak, IS_LONG, IS_SOAK } from '../../support/depth.ts';
+import { forSeeds, seedsOf } from '../../support/replay.ts';
 import { Requests } from './requests.ts';
 import type { StageOptions } from './stage.ts';
 
@@ -31,7 +31,7 @@ const CLEANING_MS = 7_000;
 export const EARLY_GC: Partial<RaftstoreConfig> = { logGcThreshold: 2, logGcCountLimit: 5, mergeMaxLogGap: 4 };
 
 export interface ScenarioOptions extends StageOptions {
-  /** Limits the seeds of a slow script. With fewer than ten, the script runs only in the long suite. */
+  /** Limits the seeds of a slow script. With fewer than ten, CI runs the script in the long suite. */
   readonly seedsMax?: number;
 }
 
@@ -46,19 +46,18 @@ export function scenario(name: string, options: ScenarioOptions, script: Script)
 export function scenario(name: string, ...rest: [Script] | [ScenarioOptions, Script]): void {
   const [options, script] = rest.length === 1 ? [undefined, rest[0]] : rest;
   const { seedsMax = SEEDS, ...stage } = options ?? {};
-  // The title chooses the quick seed, so that calm and rough seeds occur, with and without the fast path.
-  const quickSeed = 1 + (crc32(name) % SEEDS);
-  const seeds = seedsOf(byDepth(1, Math.min(SEEDS, seedsMax)), {
-    first: byDepth(quickSeed, 1),
+  const count = Math.min(SEEDS, seedsMax);
+  const seeds = seedsOf(bySoak(1, count), {
+    // The title chooses the seed for CI, so that calm and rough seeds occur, with and without the fast path.
+    first: bySoak(1 + (crc32(name) % count), 1),
     firstVariable: 'SCENARIO_FIRST_SEED',
     countVariable: 'SCENARIO_SEEDS',
   });
-  const register = seedsMax < SEEDS ? longTest : test;
+  const isSlow = seedsMax < SEEDS;
+  // CI runs each script in one of its two suites.
+  const register = test.runIf(IS_SOAK || isSlow === IS_LONG);
   register(name, { timeout: 30_000 + seeds.count * MS_PER_SEED }, async () => {
     await forSeeds(seeds, async (seed) => {
-      if (seed === quickSeed && IS_LONG && !IS_REPLAY && !seeds.isChosen && seedsMax >= SEEDS) {
-        return;
-      }
       const s = new Scenario(seed);
       try {
         if (options !== undefined) {

@@ -226,3 +226,4 @@ export type {
   StoreTarget,
   SwitchInfo,
 } from './client/admin/admin-wire.ts';
+export type { CallerUsage } from './client/admin/callers.ts';

@@ -59,6 +59,17 @@ function readIds(r: WireReader, into: number[]): void {
   }
 }
 
+/** Reads a field of a request message that is not a command. */
+function readIdField(r: WireReader, tag: number, ids: number[]): void {
+  if (tag === S2) {
+    readIds(r, ids);
+  } else if (tag === V2) {
+    ids.push(r.uint64());
+  } else {
+    r.skip(tag);
+  }
+}
+
 function readRequest(r: WireReader): BatchCommandsRequest_Request {
   const request: BatchCommandsRequest_Request = { cmd: undefined };
   for (const end = r.sectionEnd(); r.isBefore(end); ) {
@@ -103,18 +114,56 @@ export function decodeBatchRequest(bytes: Uint8Array): BatchCommandsRequest {
         if (message.requests.push(readRequest(r)) > BATCH_MESSAGE_COMMANDS_MAX) {
           throw tooMany('commands', BATCH_MESSAGE_COMMANDS_MAX);
         }
-      } else if (tag === S2) {
-        readIds(r, message.requestIds);
-      } else if (tag === V2) {
-        message.requestIds.push(r.uint64());
       } else {
-        r.skip(tag);
+        readIdField(r, tag, message.requestIds);
       }
     }
   } catch (cause) {
     throw new BadMessageError('tikvpb.BatchCommandsRequest', cause);
   }
   return message;
+}
+
+/** Consecutive commands of a message, for {@link decodeBatchRequest}, with their ids. */
+export interface RequestPiece {
+  readonly bytes: Uint8Array;
+  readonly ids: readonly number[];
+}
+
+/**
+ * Divides a message between its commands without decoding them. A piece ends after the command that reaches `pieceBytes`.
+ * @throws BadMessageError
+ */
+export function splitBatchRequest(bytes: Uint8Array, pieceBytes: number): RequestPiece[] {
+  const ids: number[] = [];
+  const ends: { readonly offset: number; readonly commands: number }[] = [];
+  let last = { offset: 0, commands: 0 };
+  try {
+    for (const r = new WireReader(bytes, BATCH_MESSAGE_FIELDS_MAX); r.isBefore(r.length); ) {
+      const tag = r.tag();
+      if (tag === S1) {
+        if (last.offset - (ends.at(-1)?.offset ?? 0) >= pieceBytes) {
+          ends.push(last);
+        }
+        last = { offset: r.sectionEnd(), commands: last.commands + 1 };
+        r.bytesBefore(last.offset);
+      } else {
+        readIdField(r, tag, ids);
+      }
+      if (last.commands > BATCH_MESSAGE_COMMANDS_MAX) {
+        throw tooMany('commands', BATCH_MESSAGE_COMMANDS_MAX);
+      }
+    }
+    if (last.commands !== ids.length) {
+      throw new Error(`${last.commands} requests came with ${ids.length} ids`);
+    }
+  } catch (cause) {
+    throw new BadMessageError('tikvpb.BatchCommandsRequest', cause);
+  }
+  return [...ends, last].map(({ offset, commands }, i) => ({
+    bytes: bytes.subarray(ends[i - 1]?.offset ?? 0, offset),
+    ids: ids.slice(ends[i - 1]?.commands ?? 0, commands),
+  }));
 }
 
 /** @throws BadMessageError */
@@ -205,4 +254,23 @@ export function encodeBatchResponse(message: BatchCommandsResponse): Uint8Array 
     w.section(S1, before);
   }
   return w.finish();
+}
+
+/** Encodes the reply of one command without its envelope. */
+export function encodeReply({ $case, value }: Reply): Uint8Array {
+  const { reply } = rowOf($case, undefined);
+  const w = new WireWriter(REPLY_BYTES_GUESS + reply.sizeOf(value));
+  reply.write(w, value);
+  return w.finish();
+}
+
+/** Returns the parts of a message with one reply, which is encoded already. */
+export function wrapReplyParts(id: number, $case: Reply['$case'], parts: readonly Uint8Array[]): Uint8Array[] {
+  // The writer does not hold the body, so its sections begin that far before its end.
+  const before = -parts.reduce((sum, { length }) => sum + length, 0);
+  const w = new WireWriter(0);
+  w.section(rowOf($case, undefined).tag, before);
+  w.section(S1, before);
+  writePacked(w, S2, [id]);
+  return [w.finish(), ...parts];
 }

@@ -23,6 +23,7 @@ export type Values = Readonly<Record<string, string | number>>;
 export const LOOKS = {
   region: { words: 'ctl region show <region>' },
   store: { words: 'ctl store show <store>' },
+  callers: { words: 'ctl store callers <store>' },
   operator: { words: 'ctl operator show <operator>' },
   regionsWith: { words: 'ctl region list --filter=<filter> --limit 1000' },
   explainRegion: { words: 'ctl explain region <region>' },

@@ -78,6 +78,8 @@ export interface ScanOptions {
   /** User data for a client: the page may come from memory, and stay there. Its bytes must not be changed. Default false. */
   readonly isCacheable?: boolean;
   readonly snapshot?: EngineSnapshot;
+  /** An engine that knows the size of a page before it has read the large values asks this first. */
+  readonly admit?: AdmitRead;
 }
 
 export interface ScanPage {
@@ -114,7 +116,7 @@ export class ReadRefusedError extends Error {
   readonly excessiveBytes: number | undefined;
 
   constructor(excessiveBytes?: number) {
-    super('other reads are using the memory for replies (server.memory-budget)');
+    super('the read has waited too long for its turn or for memory (server.memory-budget)');
     this.excessiveBytes = excessiveBytes;
   }
 }
@@ -181,6 +183,12 @@ export interface Engine {
   onPoisoned(listener: (reason: string, cause: unknown) => void): void;
   /** Waits for accepted writes, then closes. Idempotent. */
   close(): Promise<void>;
+}
+
+/** The part of an engine that readers use. */
+export interface ReadEngine extends Pick<Engine, 'observers' | 'getSync' | 'get' | 'getMany' | 'scan' | 'snapshot'> {
+  /** Tells an engine that charges its reader that so much of what it has returned is no longer in use. */
+  release?(bytes: number): void;
 }
 
 export interface EngineOptions {

@@ -59,8 +59,12 @@ export interface StreamEnd {
 export interface ByteStream {
   /** Queues a message. False means the buffer is over its high-water mark: stop until `onDrain`. Ignored after the end. */
   send(message: Uint8Array): boolean;
+  /** Like `send`, for one message that is the concatenation of the parts. They are not copied. */
+  sendParts?(parts: readonly Uint8Array[]): boolean;
   /** Bytes queued locally and not yet handed to the transport; 0 if unknown. */
   readonly bufferedBytes: number;
+  /** Calls `done` when nothing is queued locally any more, unless the stream ends first. It replaces an earlier callback. */
+  whenSent?(done: () => void): void;
   /** No more messages from this end; on a server also finishes the call with OK. */
   end(): void;
   /** Breaks the stream at once with a status. */
@@ -142,6 +146,12 @@ export interface ServerCall {
   readonly metadata: Readonly<Record<string, string>>;
   /** Milliseconds left until the caller's deadline; undefined if it set none. */
   readonly timeoutMs: number | undefined;
+  /** For a unary call: calls the listener once, when the reply has left this process or the call was canceled. */
+  onClose?(listener: () => void): void;
+  /** Returns what a unary handler answers to send the concatenation of the parts without copying them. */
+  replyOf?(parts: readonly Uint8Array[]): Uint8Array;
+  /** Breaks a unary call, even if its reply is being sent. */
+  abort?(): void;
 }
 
 /** Rejecting with an {@link RpcError} sends its status; anything else becomes UNKNOWN with the error's message. */
@@ -183,6 +193,8 @@ export interface ServiceTable {
   readonly stream: ReadonlyMap<string, StreamHandler>;
   /** The roles that methods need, in addition to those in `rpc/roles.ts`. */
   readonly roles?: ReadonlyMap<string, Exclude<CallerRole, 'none' | 'user'>>;
+  /** The memory for unary requests that are still arriving. Default: no limit. */
+  readonly uploadBytesMax?: number;
   /** Without a gate, users may call nothing. */
   readonly gate?: Gate | undefined;
   /** Default: a sentence that says what the port is for. */

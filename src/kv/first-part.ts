@@ -4,7 +4,7 @@
  */
 import type { KeyRange } from '../base/key-range.ts';
 import { MIB } from '../base/units.ts';
-import type { Engine } from '../env/engine.ts';
+import type { ReadEngine } from '../env/engine.ts';
 import { readValuePage } from '../storage/values.ts';
 import { rangeAfter } from '../storage/versions.ts';
 
@@ -18,7 +18,7 @@ export interface FirstPart {
 }
 
 export async function firstPart(
-  engine: Engine,
+  engine: ReadEngine,
   range: KeyRange,
   keysMax: number,
   keepsValues: boolean = false,

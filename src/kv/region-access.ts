@@ -13,13 +13,13 @@ import type { KeyRange } from '../base/key-range.ts';
 import type { WriteOp } from '../codec/command.ts';
 import { type DataValue, decodeDataValue, isExpired } from '../codec/data-value.ts';
 import type { RegionError } from '../codec/region-error.ts';
-import { CorruptionError, type Engine, type EngineSnapshot, ReadRefusedError } from '../env/engine.ts';
+import { CorruptionError, type EngineSnapshot, ReadRefusedError } from '../env/engine.ts';
 import type { Region } from '../meta/region.ts';
 import { revisionMs } from '../meta/revision.ts';
 import type { OpResult, RequestHeader } from '../region/messages.ts';
 import { isRefusedWithoutPd } from '../region/txn/release.ts';
 import { CLOCK_MARGIN_MS } from '../region/txn/write-time.ts';
-import { ReadBatcher } from '../storage/read-batcher.ts';
+import { type MeteredEngine, RepeatReadError } from '../storage/metered-engine.ts';
 import { readValuePage } from '../storage/values.ts';
 import { rangeAfter, rangeThrough, readRows } from '../storage/versions.ts';
 import { type ExpiredValue, fixedTime, liveValue, NotNowError, type ReadTime } from './stored-value.ts';
@@ -28,7 +28,6 @@ import { whenPermitted } from './txn/permit.ts';
 import { hasLock, PlainReads } from './txn/plain-reads.ts';
 import type { TxnStore } from './txn/txn-backend.ts';
 import { regionId } from '../base/ids.ts';
-import type { ReadBudget } from '../storage/read-budget.ts';
 
 /** The part of the store that reads and writes need. */
 export interface KvBackend extends TxnStore {
@@ -38,11 +37,8 @@ export interface KvBackend extends TxnStore {
 
 export interface RegionAccessOptions {
   readonly identity: { readonly storeId: number };
-  readonly engine: Engine;
   readonly clock: Clock;
   readonly backend: KvBackend;
-  /** Without it, reads may take any amount of memory. */
-  readonly readBudget?: ReadBudget | undefined;
   readonly cluster: ReadTime;
   /** Called when the disk has returned corrupt data. The store must stop serving it. */
   readonly onDamage: (error: CorruptionError) => void;
@@ -89,15 +85,18 @@ const EXPIRED_PAGE_KEYS = 1024;
 type Stored = readonly (Uint8Array | undefined)[];
 export type Values = readonly (DataValue | undefined)[];
 
+/** The reads of one call. */
 export class RegionAccess {
   readonly #options: RegionAccessOptions;
-  readonly #batcher: ReadBatcher;
-  readonly #versioned: PlainReads;
+  readonly #engine: MeteredEngine;
 
-  constructor(options: RegionAccessOptions) {
+  constructor(options: RegionAccessOptions, engine: MeteredEngine) {
     this.#options = options;
-    this.#batcher = new ReadBatcher(options.engine, options.readBudget);
-    this.#versioned = new PlainReads(options, this.#batcher);
+    this.#engine = engine;
+  }
+
+  get #versioned(): PlainReads {
+    return new PlainReads(this.#options, this.#engine);
   }
 
   /** Reads keys of one region. `found` gets one item for each key, which is undefined if the key is absent or has expired. */
@@ -109,7 +108,10 @@ export class RegionAccess {
     found: (values: Values) => void,
   ): void {
     const { backend, cluster } = this.#options;
-    const failed = (failure: unknown): void => refused(this.errorOf(failure));
+    const failed = (failure: unknown): void =>
+      failure instanceof RepeatReadError
+        ? this.get(header, replicaRead, keys, refused, found)
+        : refused(readErrorOf(this.#options, failure));
     const onStored = (stored: Stored, time = cluster): void =>
       this.#answerGet(header, keys, stored, time, failed, found);
     backend.read({
@@ -124,14 +126,12 @@ export class RegionAccess {
         } else if (outcome.region.versioning !== undefined) {
           const time = fixedTime(cluster);
           this.#versioned.get(header, keys).then((stored) => onStored(stored, time), failed);
-        } else if (outcome.unwritten !== undefined) {
-          this.#batcher.readThrough(outcome.unwritten, keys).then(onStored, failed);
-        } else if (keys.length === 1) {
-          this.#batcher.readValue(keys[0] as Uint8Array, (stored, failure) =>
+        } else if (keys.length === 1 && outcome.unwritten === undefined) {
+          this.#engine.readValue(keys[0] as Uint8Array, (stored, failure) =>
             failure === undefined ? onStored([stored]) : failed(failure),
           );
         } else {
-          this.#batcher.readValues(keys).then(onStored, failed);
+          this.#engine.readValues(keys, outcome.unwritten).then(onStored, failed);
         }
       },
     });
@@ -171,14 +171,14 @@ export class RegionAccess {
   /**
    * Reads one page of a range from a snapshot that was taken when the region allowed the read.
    * @param headerOf addresses the removal of expired values. It is called after the engine has answered.
-   * @throws a failure that {@link errorOf} converts
+   * @throws a failure that {@link readErrorOf} converts
    */
   async readPage<Entry>(
     request: PageRequest,
     headerOf: () => RequestHeader,
     entryOf: (key: Uint8Array, value: DataValue) => Entry,
   ): Promise<Page<Entry>> {
-    const { engine } = this.#options;
+    const engine = this.#engine;
     const { range, reverse, maxBytes, isCacheable, snapshot, time } = request;
     const limit = Math.max(request.limit, Math.min(EXPIRED_PAGE_KEYS, (range.expired ?? 0) * EXPIRED_PAGE_GROWTH));
     const page =
@@ -280,7 +280,7 @@ export class RegionAccess {
       });
     });
     const rows = await whenPermitted(backend, { header, keys, isPointRead: true, hasWaited: true }, () =>
-      readRows(this.#batcher, keys),
+      readRows(this.#engine, keys),
     );
     if (
       rows.some(
@@ -290,10 +290,6 @@ export class RegionAccess {
     ) {
       throw new NotNowError(refusal);
     }
-  }
-
-  errorOf(failure: unknown): RegionError {
-    return readErrorOf(this.#options, failure);
   }
 }
 

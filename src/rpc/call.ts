@@ -72,6 +72,11 @@ export class TypedStream<Out, In> {
     return this.#bytes.send(this.#out.encode(message));
   }
 
+  /** See {@link ByteStream.whenSent}. A transport that cannot tell calls `done` immediately. */
+  whenSent(done: () => void): void {
+    return this.#bytes.whenSent === undefined ? done() : this.#bytes.whenSent(done);
+  }
+
   end(): void {
     this.#bytes.end();
   }

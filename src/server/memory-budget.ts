@@ -31,10 +31,8 @@ export interface MemoryShares {
   /** Entries that are not committed, and those that wait for one other store. They are mostly the same entries. */
   readonly replicationBytes: number;
   readonly expiryQueueBytes: number;
-  /** Pages of changes that one client has not read yet. */
-  readonly unreadChangesBytes: number;
-  /** Values that were read for clients and are not sent yet. */
-  readonly readBytes: number;
+  /** Values that were read for one busy caller and are not sent yet. */
+  readonly replyBytes: number;
 }
 
 /** The queues gain nothing beyond their upper limits, so a larger budget goes to the caches and to the page cache. */
@@ -48,8 +46,28 @@ export function memoryShares(budgetBytes: number): MemoryShares {
     entryCacheBytes: share(16, 64 * MIB),
     replicationBytes: share(16, 64 * MIB),
     expiryQueueBytes: share(16, 32 * MIB),
-    readBytes: share(32, Infinity),
-    unreadChangesBytes: share(32, 16 * MIB),
+    replyBytes: share(16, Infinity),
+  };
+}
+
+/** What all callers share. A lone caller can use half of each pool. */
+export interface CallerLimits {
+  readonly budgetBytes: number;
+  /** Requests that are not answered yet. */
+  readonly requestBytes: number;
+  readonly replyBytes: number;
+  /** The values of one request to read several keys. */
+  readonly readBytesMax: number;
+}
+
+/** Only a flood fills the pools. Large requests are mostly the writes that are being replicated. */
+export function callerLimits(budgetBytes: number): CallerLimits {
+  const { replicationBytes, replyBytes } = memoryShares(budgetBytes);
+  return {
+    budgetBytes: budgetBytes || UNLIMITED_BUDGET_BYTES,
+    requestBytes: 2 * replicationBytes,
+    replyBytes: 2 * replyBytes,
+    readBytesMax: 4 * replyBytes,
   };
 }
 

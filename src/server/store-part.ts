@@ -29,7 +29,7 @@ import { TxnAccess } from '../kv/txn/txn-access.ts';
 import type { TxnServices } from '../region/txn/services.ts';
 import { CallRunner } from './service/call-runner.ts';
 import { StoreStreams } from './service/store-streams.ts';
-import { ReadBudget } from '../storage/read-budget.ts';
+import type { Callers } from './callers/callers.ts';
 
 /** The results of consistency checks do not survive a restart, so the first check runs as soon as leaders are elected. */
 const FIRST_CHECK_MS = 7_000;
@@ -45,6 +45,7 @@ export interface StorePartOptions {
   readonly stores: KnownStores;
   readonly announcer: Announcer;
   readonly cluster: ClusterView;
+  readonly callers: Callers;
   readonly metrics: RequestMetrics;
   readonly txnMetrics: TransactionMetrics;
   /** Whether the process goes on without this part after a fault that may pass. Otherwise it ends with it. */
@@ -68,7 +69,7 @@ export class StorePart implements LivingStore {
   readonly #open = new AbortController();
 
   private constructor(
-    { env, config, engine, identity, stores, metrics, txnMetrics }: StorePartOptions,
+    { env, config, engine, identity, stores, callers, metrics, txnMetrics }: StorePartOptions,
     made: MadeFirst,
   ) {
     const { store, transport, disk } = made;
@@ -89,22 +90,16 @@ export class StorePart implements LivingStore {
     const options: KvOptions = {
       identity,
       clock,
-      engine,
       backend: store,
       cluster: store.cluster,
-      readBudget: new ReadBudget(memoryShares(config.server.memoryBudgetBytes).readBytes),
       enableTtl: config.storage.enableTtl,
       keySizeMaxBytes: config.raftstore.keySizeMaxBytes,
       onDamage: (error) => disk.failed(error.message, error),
     };
     const txn = new TxnAccess({ ...options, onAnswer: (request, response) => txnMetrics.count(request, response) });
-    const served = { ...options, txn, history: store, redirector: this.#redirector, metrics };
+    const served = { ...options, engine, callers, txn, history: store, redirector: this.#redirector, metrics };
     this.calls = new CallRunner(served);
-    this.streams = new StoreStreams(
-      served,
-      this.calls,
-      memoryShares(config.server.memoryBudgetBytes).unreadChangesBytes,
-    );
+    this.streams = new StoreStreams(served, this.calls);
   }
 
   /** Loads every region; nothing moves before the store is started. Closes the engine if it fails. */

@@ -31,6 +31,9 @@ import { processMethods } from '../rpc/services/process.ts';
 import { tikvMethods } from '../rpc/services/tikv.ts';
 import { addProcessService, processFacts } from './process-service.ts';
 import { type LoadedConfig, stripScheme } from './config.ts';
+import { Callers } from './callers/callers.ts';
+import { reportCallers } from './callers/report.ts';
+import { callerLimits } from './memory-budget.ts';
 import { DamageGuard } from './damage/damage-guard.ts';
 import { DataDirError, DirectoryClusterMismatchError, openDataDir, readIdentFile, reopenDataDir } from './data-dir.ts';
 import { storeLoad } from './figures/store-load.ts';
@@ -238,6 +241,7 @@ async function open(options: StoreOptions, { closers, pd, guard, startSeconds }:
     listener = await env.net.listen(server.addr, {
       ...table,
       roles: METHOD_ROLES,
+      uploadBytesMax: callerLimits(server.memoryBudgetBytes).requestBytes,
       gate: access.gate,
       pages: () => storePage(server.statusAddr),
     });
@@ -298,6 +302,7 @@ async function open(options: StoreOptions, { closers, pd, guard, startSeconds }:
   const metrics = options.metrics ?? new Metrics();
   const requestMetrics = new RequestMetrics(metrics);
   const txnMetrics = new TransactionMetrics(metrics);
+  const callers = new Callers(clock, callerLimits(server.memoryBudgetBytes));
   const startUnixMs = clock.wallMs();
   const txn = connectTransactions(env, pd, config.server.pd.map(stripScheme), ident.clusterId);
   closers.add(() => txn.close());
@@ -313,6 +318,7 @@ async function open(options: StoreOptions, { closers, pd, guard, startSeconds }:
       stores,
       announcer,
       cluster,
+      callers,
       metrics: requestMetrics,
       txnMetrics,
       outlives: () => living.life !== undefined && config.storage.onFailure === 'reopen',
@@ -352,6 +358,7 @@ async function open(options: StoreOptions, { closers, pd, guard, startSeconds }:
     services.unary(processMethods.getLoad, () =>
       storeLoad(metrics, { storeId: ident.storeId, startUnixMs, monotonicMs: clock.monoMs() }),
     );
+    services.unary(processMethods.getCallers, () => reportCallers(callers));
     addPeerService(services, {
       admit: (id, introduction) => stores.admit(id, introduction),
       env: storeEnv,

@@ -27,7 +27,7 @@ import {
 import type { PartName } from '../codec/command.ts';
 import { decodeSummary, encodeSummary, type SummaryRecord } from '../codec/summary-record.ts';
 import { historyKey, historyRange, partsOfHistoryKey, summaryKey } from '../engine/keyspace.ts';
-import type { Engine, ScanPage } from '../env/engine.ts';
+import type { ReadEngine, ScanPage } from '../env/engine.ts';
 import type { HistoryPart } from '../meta/capture.ts';
 import { type KeyRange, rangeContains } from '../base/key-range.ts';
 import { laterTs } from '../meta/timestamp.ts';
@@ -89,7 +89,7 @@ export const summaryRecords: RecordKind<Uint8Array, SummaryRecord> = recordKind(
 );
 
 /** Bytes of all changes ever recorded in the part. */
-export function recordedBytes(engine: Engine, part: PartName): number {
+export function recordedBytes(engine: ReadEngine, part: PartName): number {
   const bytes = engine.getSync(keyAt(part, SIZE_TS));
   return bytes === undefined ? 0 : Number(readRest(bytes).ts);
 }
@@ -100,7 +100,7 @@ export class PartWriter {
   readonly #sizeKey: Uint8Array;
   #bytes: number;
 
-  constructor(engine: Engine, part: PartName) {
+  constructor(engine: ReadEngine, part: PartName) {
     this.part = part;
     this.#sizeKey = keyAt(part, SIZE_TS);
     this.#bytes = recordedBytes(engine, part);
@@ -140,7 +140,7 @@ export const recordsAfter = (records: readonly StoredChange[], part: PartName, a
 
 /** Reads one page of the records after a position. The last page continues with the buffered records that the engine lacks. */
 export async function readRecordsAfter(
-  engine: Engine,
+  engine: ReadEngine,
   buffered: readonly StoredChange[],
   part: PartName,
   after: ChangePosition,
@@ -182,13 +182,13 @@ const keptRange = (part: KeptPart, fromTs: bigint, beforeTs: bigint): KeyRange =
 });
 
 /** Bytes of the changes that are kept from a timestamp on. */
-export async function keptBytes(engine: Engine, part: KeptPart, fromTs: bigint = 0n): Promise<number> {
+export async function keptBytes(engine: ReadEngine, part: KeptPart, fromTs: bigint = 0n): Promise<number> {
   const [first] = (await engine.scan({ range: keptRange(part, fromTs, LAST_TS), limit: 1 })).entries;
   return first === undefined ? 0 : Math.max(0, recordedBytes(engine, part) - offsetOfBlock(first[1]));
 }
 
 /** The newest commit before a timestamp that is not forgotten yet. */
-export async function lastKeptTs(engine: Engine, part: KeptPart, beforeTs: bigint): Promise<bigint | undefined> {
+export async function lastKeptTs(engine: ReadEngine, part: KeptPart, beforeTs: bigint): Promise<bigint | undefined> {
   if (beforeTs <= (part.forgottenTs ?? part.openTs) + 1n) {
     return undefined;
   }
@@ -201,7 +201,7 @@ const firstKeysOfParts = (view: View, range: KeyRange): AsyncGenerator<Uint8Arra
   firstKeys(view, historyRange(range), (key) => endOfPart(partsOfHistoryKey(key)));
 
 /** Returns all parts that begin in a range, as of this turn. */
-export const listParts = (engine: Engine, range: KeyRange): Promise<KeptPart[]> =>
+export const listParts = (engine: ReadEngine, range: KeyRange): Promise<KeptPart[]> =>
   withSnapshot(engine, async (view) => {
     const parts: KeptPart[] = [];
     for await (const key of firstKeysOfParts(view, range)) {
@@ -235,7 +235,7 @@ export function discardHistory(part: ForgottenHistory, discard: Discard): void {
  * @param isWhole whether a replica holds all of its data at this key; wiping and cleaning delete openings, too
  */
 export async function* leftovers(
-  engine: Engine,
+  engine: ReadEngine,
   range: KeyRange,
   isWhole: (key: Uint8Array) => boolean,
 ): AsyncGenerator<ForgottenHistory | undefined, void> {
@@ -245,7 +245,7 @@ export async function* leftovers(
   }
 }
 
-function unreadable(engine: Engine, part: PartName): ForgottenHistory | undefined {
+function unreadable(engine: ReadEngine, part: PartName): ForgottenHistory | undefined {
   if (openings.read(engine, part) === undefined) {
     return part;
   }

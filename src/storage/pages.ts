@@ -2,16 +2,30 @@
 import { assert } from '../base/assert.ts';
 import { keyAfter } from '../base/bytes.ts';
 import type { KeyRange } from '../base/key-range.ts';
+import { MIB } from '../base/units.ts';
 import type { StoredPair } from '../codec/snapshot-record.ts';
 import { type Family, storedRanges } from '../engine/families.ts';
-import type { Engine, EngineSnapshot, ScanOptions, ScanPage, WriteBatch } from '../env/engine.ts';
+import {
+  type AdmitRead,
+  type Engine,
+  type EngineSnapshot,
+  type ReadEngine,
+  ReadRefusedError,
+  type ScanOptions,
+  type ScanPage,
+  type WriteBatch,
+} from '../env/engine.ts';
 
 const DELETE_BATCH_MAX = 1024;
+const PAGE_KEYS_MAX = 256;
+const PREFIX_BYTES: number = MIB;
+/** About the memory of the objects that hold one record. */
+const RECORD_BYTES = 512;
 
 export type PageOptions = Omit<ScanOptions, 'range' | 'reverse'>;
 
 export interface View {
-  readonly engine: Engine;
+  readonly engine: ReadEngine;
   readonly snapshot?: EngineSnapshot;
 }
 
@@ -20,7 +34,7 @@ export interface StoredPage extends ScanPage {
   readonly covered: KeyRange;
 }
 
-export async function withSnapshot<T>(engine: Engine, read: (view: Required<View>) => Promise<T>): Promise<T> {
+export async function withSnapshot<T>(engine: ReadEngine, read: (view: Required<View>) => Promise<T>): Promise<T> {
   const snapshot = engine.snapshot();
   try {
     return await read({ engine, snapshot });
@@ -29,12 +43,57 @@ export async function withSnapshot<T>(engine: Engine, read: (view: Required<View
   }
 }
 
+export const bytesOfPage = ({ entries }: ScanPage): number =>
+  entries.reduce((sum, entry) => sum + entry[0].length + entry[1].length, 0);
+
+export const bytesOfValues = (values: readonly (Uint8Array | undefined)[]): number =>
+  values.reduce((sum, value) => sum + (value?.length ?? 0), 0);
+
+export const memoryOf = (records: number, bytes: number): number => records * RECORD_BYTES + bytes;
+
+/** Reads as many of the keys as fit into a page, from the first one on, and at least one. */
+export async function readPrefix(
+  { engine, snapshot }: Required<View>,
+  keys: readonly Uint8Array[],
+  admit?: AdmitRead,
+): Promise<(Uint8Array | undefined)[]> {
+  let fitting = keys.length;
+  try {
+    return await engine.getMany(keys, snapshot, (bytes) => {
+      admit?.(bytes);
+      if (bytes > 2 * PREFIX_BYTES && keys.length > 1) {
+        fitting = Math.ceil((keys.length * PREFIX_BYTES) / bytes);
+        throw new ReadRefusedError();
+      }
+    });
+  } catch (failure) {
+    if (fitting === keys.length) {
+      throw failure;
+    }
+    return readPrefix({ engine, snapshot }, keys.slice(0, fitting), admit);
+  }
+}
+
+/** Yields the values of the keys in their order, page by page. */
+export async function* keyPages(
+  view: Required<View>,
+  keys: readonly Uint8Array[],
+  admit?: AdmitRead,
+): AsyncGenerator<(Uint8Array | undefined)[]> {
+  for (let at = 0, count = PAGE_KEYS_MAX; at < keys.length; ) {
+    const page = await readPrefix(view, keys.slice(at, at + count), admit);
+    yield page;
+    at += page.length;
+    count = Math.min(PAGE_KEYS_MAX, 2 * page.length);
+  }
+}
+
 /** Walks ranges one after the other. A page never spans two of them, and a failed read does not move the cursor. */
 export class Cursor {
-  readonly #engine: Engine;
+  readonly #engine: ReadEngine;
   #rest: readonly KeyRange[];
 
-  constructor(engine: Engine, ranges: readonly KeyRange[]) {
+  constructor(engine: ReadEngine, ranges: readonly KeyRange[]) {
     this.#engine = engine;
     this.#rest = ranges;
   }
@@ -53,16 +112,18 @@ export class Cursor {
     return { ...page, covered: { start: range.start, end } };
   }
 
-  /** Yields the remaining pages, decoded. */
+  /** Yields the remaining pages, decoded. Each is released when the next one is requested. */
   async *pages<T>(options: PageOptions, decode: (record: StoredPair) => T): AsyncGenerator<T[]> {
     while (!this.isDone) {
-      yield (await this.next(options)).entries.map(decode);
+      const page = await this.next(options);
+      yield page.entries.map(decode);
+      this.#engine.release?.(memoryOf(page.entries.length, bytesOfPage(page)));
     }
   }
 }
 
 /** Returns a cursor over the records that a range of user keys has in these families. */
-export const familyCursor = (engine: Engine, families: readonly Family[], range: KeyRange): Cursor =>
+export const familyCursor = (engine: ReadEngine, families: readonly Family[], range: KeyRange): Cursor =>
   new Cursor(
     engine,
     storedRanges(range, (family) => families.includes(family)),

@@ -1,10 +1,10 @@
 /** A kind of single record: it joins a stored key with a codec, so that callers see only ids and decoded values. */
-import type { Engine, EngineSnapshot, WriteBatch } from '../env/engine.ts';
+import type { ReadEngine, EngineSnapshot, WriteBatch } from '../env/engine.ts';
 
 export interface RecordKind<Id, T> {
   /** Blocks the process while it reads. */
-  read(engine: Engine, id: Id): T | undefined;
-  load(engine: Engine, id: Id, snapshot?: EngineSnapshot): Promise<T | undefined>;
+  read(engine: ReadEngine, id: Id): T | undefined;
+  load(engine: ReadEngine, id: Id, snapshot?: EngineSnapshot): Promise<T | undefined>;
   put(batch: WriteBatch, id: Id, record: T): void;
   delete(batch: WriteBatch, id: Id): void;
 }

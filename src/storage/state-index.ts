@@ -11,7 +11,7 @@ import { FULL_RANGE, type KeyRange } from '../base/key-range.ts';
 import { KIB } from '../base/units.ts';
 import { changedTsIfUnlocked, touchedTsOf } from '../codec/txn-records.ts';
 import { keyOfKeyState, keyStateRange } from '../engine/keyspace.ts';
-import type { Engine, EngineSnapshot, WriteObserver } from '../env/engine.ts';
+import type { Engine, EngineSnapshot, ReadEngine, WriteObserver } from '../env/engine.ts';
 import { laterTs } from '../meta/timestamp.ts';
 import { Cursor } from './pages.ts';
 
@@ -65,7 +65,7 @@ export class StateIndex implements WriteObserver {
     engine.observers.push(this);
   }
 
-  static of(engine: Engine): StateIndex | undefined {
+  static of(engine: ReadEngine): StateIndex | undefined {
     return engine.observers.find((observer) => observer instanceof StateIndex);
   }
 

@@ -10,7 +10,7 @@ import { NO_ITEMS } from '../base/short-list.ts';
 import { decodeDataValue, hasExpiry } from '../codec/data-value.ts';
 import type { StoredPair } from '../codec/snapshot-record.ts';
 import { dataKey, dataRange, keyStateKey, userKeyOf } from '../engine/keyspace.ts';
-import type { Engine, ScanOptions, ScanPage, WriteBatch } from '../env/engine.ts';
+import type { Engine, ReadEngine, ScanOptions, ScanPage, WriteBatch } from '../env/engine.ts';
 import type { Revision } from '../meta/revision.ts';
 import { Cursor, deleteRanges } from './pages.ts';
 
@@ -251,13 +251,13 @@ export const valuesIn = ({ entries }: ScanPage): StoredPair[] =>
   entries.map((entry) => [userKeyOf(entry[0]), entry[1]]);
 
 /** Reads the first page of a range of user keys. */
-export async function readValuePage(engine: Engine, options: ScanOptions): Promise<ValuePage> {
+export async function readValuePage(engine: ReadEngine, options: ScanOptions): Promise<ValuePage> {
   const page = await engine.scan({ ...options, range: dataRange(options.range) });
   const entries = valuesIn(page);
   return { entries, last: page.more ? entries.at(-1)?.[0] : undefined };
 }
 
-export const valueCursor = (engine: Engine, ranges: readonly KeyRange[]): Cursor =>
+export const valueCursor = (engine: ReadEngine, ranges: readonly KeyRange[]): Cursor =>
   new Cursor(engine, ranges.map(dataRange));
 
 /** Deletes values outside the Raft log, in a store that is not running. */

@@ -1,7 +1,7 @@
 /** The records of transactions: key states with their locks, outcomes and old values. The writer comes first, and then the readers. */
-import { compareBytes, keyAfter, toLatin1 } from '../base/bytes.ts';
+import { compareBytes, copyBytes, EMPTY_BYTES, keyAfter, toLatin1 } from '../base/bytes.ts';
 import { isEmptyRange, type KeyRange } from '../base/key-range.ts';
-import { MIB } from '../base/units.ts';
+import { KIB, MIB } from '../base/units.ts';
 import { type DataValue, decodeDataValue, isExpired } from '../codec/data-value.ts';
 import type { StoredPair } from '../codec/snapshot-record.ts';
 import {
@@ -26,12 +26,12 @@ import {
   outcomeRange,
   tsOfTimedKey,
 } from '../engine/keyspace.ts';
-import type { Engine, EngineSnapshot, ScanPage } from '../env/engine.ts';
+import type { ReadEngine, ScanPage } from '../env/engine.ts';
 import { laterTs } from '../meta/timestamp.ts';
 import { LATEST_TS, type LockInfo } from '../meta/txn.ts';
 import { sinceTsAt, type Versioning } from '../meta/versioning.ts';
-import { Cursor, type View } from './pages.ts';
-import type { ReadBatcher } from './read-batcher.ts';
+import { bytesOfValues, Cursor, memoryOf, readPrefix, type View } from './pages.ts';
+import type { MeteredEngine } from './metered-engine.ts';
 import { StateIndex } from './state-index.ts';
 import { readValuePage, type ValuePage, type WriteBuffer, type WriteTarget } from './values.ts';
 
@@ -45,7 +45,7 @@ export const ROLLED_BACK = 0n;
 
 /** Returns what clients are told about a lock. */
 export function lockInfoOf(key: Uint8Array, lock: StoredLock): LockInfo {
-  const { type, startTs, primary, ttlMs, minCommitTs, txnSize, isAsync, secondaries, forUpdateTs } = lock;
+  const { type, startTs, primary, ttlMs, minCommitTs, txnSize, isAsync, secondaries, forUpdateTs } = withoutValue(lock);
   return {
     key,
     type,
@@ -189,8 +189,8 @@ export interface PageShape {
 }
 
 /** Call this in the turn in which the region has allowed the read. */
-export async function readRows(batcher: ReadBatcher, keys: readonly Uint8Array[]): Promise<Row[]> {
-  const found = await batcher.getMany(keys.flatMap((key) => [keyStateKey(key), dataKey(key)]));
+export async function readRows(engine: ReadEngine, keys: readonly Uint8Array[]): Promise<Row[]> {
+  const found = await engine.getMany(keys.flatMap((key) => [keyStateKey(key), dataKey(key)]));
   return keys.map((key, i) => ({ key, state: decodeKeyState(found[2 * i]), stored: found[2 * i + 1] }));
 }
 
@@ -207,9 +207,8 @@ export function rangeAfter(range: KeyRange, key: Uint8Array, reverse: boolean): 
 
 const bytesOf = (key: string): Uint8Array => Buffer.from(key, 'latin1');
 
-async function keyedStates({ engine, snapshot }: View, keys: readonly Uint8Array[]): Promise<KeyedState[]> {
-  return (await readStates(engine, keys, snapshot)).map((state, i) => ({ key: keys[i] as Uint8Array, state }));
-}
+const keyedStates = (keys: readonly Uint8Array[], stored: readonly (Uint8Array | undefined)[]): KeyedState[] =>
+  stored.map((bytes, i) => ({ key: keys[i] as Uint8Array, state: decodeKeyState(bytes) }));
 
 /** Reads one page of the states that a reader at a timestamp needs with the values of a range. */
 async function statesFor(
@@ -226,8 +225,10 @@ async function statesFor(
     const isFew = needed.size + values.length <= POINT_READS_MAX;
     values.forEach(([key], i) => (isFew || i === 0 || i === values.length - 1) && needed.add(toLatin1(key)));
     if (isFew) {
-      const keys = [...needed].sort().map(bytesOf);
-      return { states: await keyedStates(view, reverse ? keys.toReversed() : keys), more: false };
+      const ascending = [...needed].sort().map(bytesOf);
+      const keys = reverse ? ascending.toReversed() : ascending;
+      const states = keyedStates(keys, await readPrefix(view, keys.map(keyStateKey)));
+      return { states, more: states.length < keys.length };
     }
     const keys = [...needed];
     scanned = {
@@ -294,7 +295,7 @@ const keyedStateOf = ([key, bytes]: StoredPair): KeyedState => ({
   state: decodeKeyState(bytes),
 });
 
-export const stateCursor = (engine: Engine, range: KeyRange): Cursor => new Cursor(engine, [keyStateRange(range)]);
+export const stateCursor = (engine: ReadEngine, range: KeyRange): Cursor => new Cursor(engine, [keyStateRange(range)]);
 
 /** Returns the locks in a page of a {@link stateCursor}. */
 export const locksIn = ({ entries }: ScanPage): LockInfo[] =>
@@ -316,16 +317,30 @@ export async function* unsettledStates(
     return;
   }
   const keys = [...found].sort();
-  for (let at = 0; at < keys.length; at += KEYS_PER_READ) {
-    yield await keyedStates(view, keys.slice(at, at + KEYS_PER_READ).map(bytesOf));
+  for (let at = 0; at < keys.length; ) {
+    const next = keys.slice(at, at + KEYS_PER_READ).map(bytesOf);
+    const stored = await readPrefix(view, next.map(keyStateKey));
+    yield keyedStates(next, stored);
+    view.engine.release?.(memoryOf(stored.length, bytesOfValues(stored)));
+    at += stored.length;
   }
 }
 
-export const readStates = async (
-  source: Engine | ReadBatcher,
-  keys: readonly Uint8Array[],
-  snapshot?: EngineSnapshot,
-): Promise<KeyState[]> => (await source.getMany(keys.map(keyStateKey), snapshot)).map(decodeKeyState);
+export const readStates = async (engine: ReadEngine, keys: readonly Uint8Array[]): Promise<KeyState[]> =>
+  (await engine.getMany(keys.map(keyStateKey))).map(decodeKeyState);
+
+/** Drops a large value from a lock. Views of the record would keep it in memory, so the keys are copied. */
+const withoutValue = (lock: StoredLock): StoredLock =>
+  lock.value.length <= KIB
+    ? lock
+    : { ...lock, primary: copyBytes(lock.primary), secondaries: lock.secondaries.map(copyBytes), value: EMPTY_BYTES };
+
+/** Like {@link readStates}, for a call that does not need the values in the locks. */
+export const readLockStates = (engine: MeteredEngine, keys: readonly Uint8Array[]): Promise<KeyState[]> =>
+  engine.summarize(keys.map(keyStateKey), (stored) => {
+    const state = decodeKeyState(stored);
+    return state.lock === undefined ? state : { ...state, lock: withoutValue(state.lock) };
+  });
 
 /** Returns the value that was replaced by the first commit after a timestamp, or undefined if it is not stored. */
 export async function readOldValue(

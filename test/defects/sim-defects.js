@@ -596,8 +596,8 @@ const LIST = [
     room: 'rest',
     profile: 'full',
     file: 'src/server/service/raw/scan-views.ts',
-    find: '      this.#scansRunning--;\n      snapshot.close();',
-    replace: '      this.#scansRunning--;',
+    find: 'const release = (): void => snapshot.close();',
+    replace: 'const release = (): void => {};',
   },
   {
     name: 'snapshot-keeps-its-view',

@@ -2,6 +2,7 @@
  * Cases of the full world: what a history of the whole stack consists of, as plain data. Like `case.ts`, but with the
  * kinds of faults that exist where processes, connections and clients do, and with a workload drawn for each client.
  */
+import type { CallerLimits } from '../../src/server/memory-budget.ts';
 import { createRng, type Rng } from '../../src/env/rng.ts';
 import { drawMessageLimits, type SimConfig } from './case.ts';
 import type { SwarmConfig } from './swarm/case.ts';
@@ -87,6 +88,7 @@ export type ClientRole = (typeof CLIENT_ROLES)[number];
 export type ReadMode = 'leader' | 'follower' | 'mixed';
 
 export interface FullConfig extends SimConfig {
+  readonly callerLimits?: CallerLimits;
   /** One entry per client. */
   readonly roles: readonly ClientRole[];
   readonly readModes: readonly ReadMode[];

@@ -55,6 +55,8 @@ import { type TxnInterceptor, watchedBackend } from './transactions/front.ts';
 import { LevelMachine, type StorageHost } from './storage/level-machine.ts';
 import { CallRunner } from '../../src/server/service/call-runner.ts';
 import { StoreStreams } from '../../src/server/service/store-streams.ts';
+import type { CallerLimits } from '../../src/server/memory-budget.ts';
+import { Callers } from '../../src/server/callers/callers.ts';
 
 export const PD_ADDRESS = 'pd:2379';
 /** Number of the placement service among the machines of the trace. */
@@ -71,6 +73,7 @@ const OLD_MAIL_SHARE = 0.2;
 
 /** One machine with a store process, which may be down. */
 export interface Machine {
+  callers?: Callers;
   readonly id: number;
   disk: MemoryDisk;
   incarnation: number;
@@ -148,6 +151,7 @@ export class FullCluster {
   onEffect: ((number: number, host: SimHost) => boolean) | undefined;
   observer: ClusterObserver | undefined;
   interceptTxn: TxnInterceptor | undefined;
+  readonly #callerLimits: CallerLimits | undefined;
   readonly pdMembers: readonly PdMember[];
   /** The member that was the last to become leader. Faults of PD strike this one. */
   pdLeader: PdMember;
@@ -200,6 +204,7 @@ export class FullCluster {
     }));
     this.pdLeader = this.pdMembers[0] as PdMember;
     this.#pdAddresses = this.pdMembers.map(({ name }) => `${name}:2379`);
+    this.#callerLimits = config.callerLimits;
     this.#raftstore = raftstoreConfig(config);
     const observed = (m: Machine): ObservedMachine => ({
       id: m.storeId,
@@ -649,7 +654,6 @@ export class FullCluster {
     const kvOptions: KvOptions = {
       identity,
       clock,
-      engine,
       backend: store,
       cluster: store.cluster,
       enableTtl: true,
@@ -658,12 +662,14 @@ export class FullCluster {
     };
     const metrics = new RequestMetrics(new Metrics());
     const backend = watchedBackend(new TxnAccess(kvOptions), this.invariants, () => this.interceptTxn);
-    const served = { ...kvOptions, txn: backend, history: store, redirector, metrics };
+    const callers = new Callers(clock, this.#callerLimits);
+    machine.callers = callers;
+    const served = { ...kvOptions, engine, callers, txn: backend, history: store, redirector, metrics };
     const calls = new CallRunner(served);
     const tikv = new CallService({ calls: () => calls, clock, ownAddresses: [address] });
     const services = new ServiceBuilder();
     tikv.addTo(services);
-    new StoreStreams(served, calls, 16 * 2 ** 20).addTo(services);
+    new StoreStreams(served, calls).addTo(services);
     const health = new HealthService();
     health.addTo(services);
     addPeerService(services, {

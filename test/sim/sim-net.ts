@@ -550,8 +550,25 @@ class SimChannel implements Channel {
       call.signal?.addEventListener('abort', onAbort, { once: true });
       connection.clientEnds.add(end);
       const bytes = new Uint8Array(request);
-      const serverCall: ServerCall = { peer: host.name, metadata: call.metadata ?? {}, timeoutMs: call.timeoutMs };
       connection.up((services) => {
+        let onClose: (() => void) | undefined;
+        const close = (): void => {
+          connection.serverEnds.delete(serverEnd);
+          if (onClose !== undefined) {
+            connection.port?.host.run(onClose, 'net-sent');
+          }
+        };
+        const serverEnd: End = { broken: close };
+        const serverCall: ServerCall = {
+          peer: host.name,
+          metadata: call.metadata ?? {},
+          timeoutMs: call.timeoutMs,
+          onClose: (listener) => {
+            onClose = listener;
+            connection.serverEnds.add(serverEnd);
+          },
+          abort: () => connection.breakBoth('connection reset'),
+        };
         const handler = services.unary.get(method);
         const answer =
           handler === undefined
@@ -560,11 +577,15 @@ class SimChannel implements Channel {
         answer.then(
           (reply) => {
             const copy = new Uint8Array(reply);
-            connection.down(() => finish(() => resolve(copy)), copy.length);
+            connection.down(() => {
+              close();
+              finish(() => resolve(copy));
+            }, copy.length);
           },
           (error: unknown) => {
             const status = error instanceof RpcError ? error.status : RpcStatus.UNKNOWN;
             const message = error instanceof Error ? error.message : String(error);
+            close();
             connection.down(() => finish(() => reject(new RpcError(status, message))));
           },
         );

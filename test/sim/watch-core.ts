@@ -182,7 +182,7 @@ export class WatchCore {
     });
     const calls = new CallRunner(options);
     new CallService({ calls: () => calls, clock, ownAddresses: [] }).addTo(builder);
-    new StoreStreams(options, calls, 16 * 2 ** 20).addTo(builder);
+    new StoreStreams(options, calls).addTo(builder);
     const table = builder.build();
     this.#services.set(store, table);
     return table;

@@ -17,11 +17,11 @@ export function watchReads(engine: Engine, sees: (start: Uint8Array, end: Uint8A
     }
     return get.call(engine, key, view);
   };
-  engine.getMany = (keys, view) => {
+  engine.getMany = (keys, view, admit) => {
     for (const key of view === undefined ? keys : []) {
       sees(key, undefined);
     }
-    return getMany.call(engine, keys, view);
+    return getMany.call(engine, keys, view, admit);
   };
   engine.scan = (options) => {
     if (options.snapshot === undefined) {

@@ -5,10 +5,10 @@ import { type Claim, decodeLock } from '../../src/codec/lock-record.ts';
 import type { Clock } from '../../src/env/clock.ts';
 import type { Entry, LockReply, LockRequest } from '../../src/gen/braid/data/v1/data.ts';
 import { LockService } from '../../src/kv/lock/lock-service.ts';
-import type { LockHost } from '../../src/kv/lock/served-lock.ts';
+import type { LockRequest as ServedRequest } from '../../src/kv/lock/served-lock.ts';
 import { asRevision } from '../../src/meta/revision.ts';
 import { NO_CONTEXT } from '../../src/server/service/request-context.ts';
-import { type KvOptions, WireAccess } from '../../src/server/service/wire-access.ts';
+import { type CallInfo, type KvOptions, WireAccess } from '../../src/server/service/wire-access.ts';
 import { stub } from './stubs.ts';
 import { CALLS } from '../../src/server/service/calls.ts';
 import type { CallStore } from '../../src/server/service/call.ts';
@@ -32,7 +32,7 @@ export class LockStore {
       this.log.push(kind);
       clock.setTimer(1, () => (this.failure === undefined ? run() : refused(this.failure)), 'test');
     };
-    const regions: LockHost['regions'] = {
+    const regions: ServedRequest['regions'] = {
       get: (_header, _replicaRead, keys, refused, found) =>
         later('get', refused, () => found(keys.map((key) => this.#valueOf(key)))),
     };
@@ -47,8 +47,8 @@ export class LockStore {
     this.#clock = clock;
     this.#store = stub<CallStore>({
       clock,
-      access: new WireAccess(options),
-      locks: new LockService({ ...options, regions }),
+      access: Object.assign(new WireAccess(options), { regionsFor: () => regions }),
+      locks: new LockService(options),
     });
   }
 
@@ -89,7 +89,7 @@ export class LockStore {
       waitMs: 0,
       revision: '0',
     };
-    const call = { nowMs: this.#clock.monoMs(), timeoutMs: undefined };
+    const call = stub<CallInfo>({ nowMs: this.#clock.monoMs() });
     const { run, failed } = CALLS.BraidLock;
     return new Promise((resolve) =>
       run(this.#store, { ...request, ...given }, call, resolve, (...errors) => resolve(failed(...errors, request))),

@@ -29,6 +29,7 @@ import { eventsCommand } from './events.ts';
 import { maintenanceCommands } from './maintenance/commands.ts';
 import { explainCodeCommand } from './explain-code.ts';
 import { explainObjectCommands } from './explain-commands.ts';
+import { callersCommand } from './callers-command.ts';
 import { heatCommand } from './heat-command.ts';
 import { memberCommands } from './member-commands.ts';
 import { txnCommands } from './txn-commands.ts';
@@ -253,6 +254,7 @@ function storeCommands(store: Command, app: App): void {
       return EXIT_DONE;
     },
   });
+  callersCommand(store, app);
 }
 
 // --------------------------------------------------------------------------------------------------------- regions

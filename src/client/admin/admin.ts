@@ -48,6 +48,7 @@ import {
   switchFromWire,
   targetToWire,
 } from './admin-wire.ts';
+import type { CallerUsage } from './callers.ts';
 import type { ClientCore } from '../core/client-core.ts';
 import { type DocumentCalls, Documents } from './documents.ts';
 import { Maintenance } from './maintenance.ts';
@@ -328,6 +329,15 @@ export class AdminClient implements AsyncDisposable {
     return processSettingsFromWire(
       await this.#askDirectly(address, processMethods.getSettings, {}, 'settings', options),
     );
+  }
+
+  /**
+   * Returns the callers that use a store, busiest first. The request goes directly to the store.
+   * @throws UnavailableError, TlsError, or ServerRefusedError if the store runs version 0.10.0 or older
+   */
+  async callers(storeId: number, options: CallOptions = {}): Promise<readonly CallerUsage[]> {
+    const { address } = await this.store(storeId, options);
+    return (await this.#askDirectly(address, processMethods.getCallers, {}, 'callers', options)).callers;
   }
 
   /**

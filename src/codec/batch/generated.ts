@@ -45,7 +45,7 @@ function elementsOf<Request>(request: Request): number {
 }
 
 /** Returns the length of all byte fields in a message. */
-function bytesIn(part: unknown): number {
+export function bytesIn(part: unknown): number {
   if (part instanceof Uint8Array) {
     return part.length;
   }

@@ -193,7 +193,7 @@ export class LevelEngine implements Engine {
       try {
         return await (isCacheable ? this.#cached.values(keys, admit) : this.#values(keys, options, admit));
       } catch (error) {
-        throw error instanceof ReadRefusedError ? error : readError(keys[0] as Uint8Array, error);
+        throw readError(keys[0] as Uint8Array, error);
       }
     }, snapshot);
   }
@@ -251,7 +251,7 @@ export class LevelEngine implements Engine {
       if (range === undefined || isEmptyRange(range)) {
         return { entries: [], more: false };
       }
-      const shape = { limit, maxBytes, keysOnly, lengthsOnly, reverse };
+      const shape = { limit, maxBytes, keysOnly, lengthsOnly, reverse, admit: options.admit };
       const view = readOptions(snapshot);
       const read = (): Promise<ScanPage> => this.#page(range, shape, view);
       if (!rangeCovers(DATA_ROOM, range)) {
@@ -444,7 +444,9 @@ function readError(key: Uint8Array, error: unknown): unknown {
     const what = `the database cannot read its files: ${nativeErrorMessage(error)}`;
     return corruption(key, what, isRefused ? 'backoff' : 'never');
   }
-  return error instanceof AppError ? error : new EngineReadError(nativeErrorMessage(error), error);
+  return error instanceof AppError || error instanceof ReadRefusedError
+    ? error
+    : new EngineReadError(nativeErrorMessage(error), error);
 }
 
 /** The size of the file system that has the directory, or will have it. Infinity if that is not known. */

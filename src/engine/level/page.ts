@@ -1,6 +1,6 @@
 /** One page of a scan, from the database, the files of large values and the journal. */
 import { compareBytes, EMPTY_BYTES, equalBytes } from '../../base/bytes.ts';
-import type { ScanPage } from '../../env/engine.ts';
+import type { AdmitRead, ScanPage } from '../../env/engine.ts';
 import { SEAL_BYTES, unseal } from '../checksum.ts';
 import type { Journal } from './journal/journal.ts';
 import type { NativeIterator } from './native.ts';
@@ -20,6 +20,7 @@ export interface PageShape {
   readonly keysOnly: boolean;
   readonly lengthsOnly: boolean;
   readonly reverse: boolean;
+  readonly admit?: AdmitRead | undefined;
 }
 
 export async function readPage(iterator: NativeIterator, shape: PageShape, files: ValueFiles): Promise<ScanPage> {
@@ -51,6 +52,7 @@ export async function readPage(iterator: NativeIterator, shape: PageShape, files
     }
   }
   if (large.length > 0) {
+    shape.admit?.(bytes);
     await fillIn(large, shape, files);
   }
   const footprint = large.reduce((sum, [, { length }]) => sum - length + POINTER_BYTES, bytes);

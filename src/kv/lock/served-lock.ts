@@ -19,12 +19,12 @@ const WAIT_MS_MAX = 30_000;
 
 export interface LockHost extends Pick<RegionAccessOptions, 'clock' | 'backend'> {
   readonly cluster: { nowMs(): number | undefined };
-  readonly regions: Pick<RegionAccess, 'get'>;
 }
 
 export interface LockRequest extends ClaimChange {
   /** Addresses a read or write that begins now. */
   readonly header: () => RequestHeader;
+  readonly regions: Pick<RegionAccess, 'get'>;
   readonly key: Uint8Array;
   readonly owner: string;
   /** How long the answer waits while the lock has another holder. */
@@ -98,7 +98,8 @@ export class ServedLock {
 
   /** @param isConfirmed whether the record was read after the requests had arrived */
   #attempt(isConfirmed: boolean): void {
-    const { regions, cluster } = this.#host;
+    const { cluster } = this.#host;
+    const { regions } = this.#newest as LockRequest;
     const header = (this.#newest as LockRequest).header();
     const nowMs = Math.floor(cluster.nowMs() ?? 0);
     const changes = (this.#serving ?? []).map(({ request }) => request);

@@ -7,7 +7,7 @@ import type { RequestHeader } from '../../region/messages.ts';
 import { serverIsBusy } from '../../region/refusal.ts';
 import { failed } from '../../region/txn/commands/command.ts';
 import { CLOCK_MARGIN_MS, readTsOf } from '../../region/txn/write-time.ts';
-import { readStates } from '../../storage/versions.ts';
+import { readLockStates } from '../../storage/versions.ts';
 import { NotNowError, TIME_UNKNOWN } from '../stored-value.ts';
 import { whenPermitted } from './permit.ts';
 import { runCommand } from './region-calls.ts';
@@ -62,7 +62,7 @@ const commitsTtl = (
   { keys }: Commit | Resolve,
 ): Promise<boolean> =>
   whenPermitted(backend, { header, keys, isPointRead: true }, async () =>
-    (await readStates(engine, keys)).some(({ lock }) => (lock?.valueTtlMs ?? 0) !== 0),
+    (await readLockStates(engine, keys)).some(({ lock }) => (lock?.valueTtlMs ?? 0) !== 0),
   );
 
 /**

@@ -5,7 +5,8 @@ import { earlierTs } from '../../meta/timestamp.ts';
 import { changesValue, type LockInfo } from '../../meta/txn.ts';
 import type { RequestHeader } from '../../region/messages.ts';
 import { staleCommand } from '../../region/refusal.ts';
-import { type View, withSnapshot } from '../../storage/pages.ts';
+import type { MeteredEngine } from '../../storage/metered-engine.ts';
+import { memoryOf, type View, withSnapshot } from '../../storage/pages.ts';
 import { lockInfoOf, unsettledStates } from '../../storage/versions.ts';
 import { NotNowError } from '../stored-value.ts';
 import { whenPermitted } from './permit.ts';
@@ -14,14 +15,24 @@ import type { TxnAccessOptions } from './txn-backend.ts';
 
 type Selection = Omit<ScanLocks, 'type'>;
 
-async function selectLocks(view: Required<View>, range: KeyRange, { maxTs, limit }: Selection): Promise<LockInfo[]> {
+const keyBytesOf = ({ key, primary, secondaries }: LockInfo): number =>
+  secondaries.reduce((sum, { length }) => sum + length, key.length + primary.length);
+
+async function selectLocks(
+  engine: MeteredEngine,
+  view: Required<View>,
+  range: KeyRange,
+  { maxTs, limit }: Selection,
+): Promise<LockInfo[]> {
   const locks: LockInfo[] = [];
   for await (const page of unsettledStates(view, range)) {
+    const before = locks.length;
     for (const { key, state } of page) {
       if (state.lock !== undefined && state.lock.startTs <= maxTs) {
         locks.push(lockInfoOf(key, state.lock));
       }
     }
+    await engine.take(locks.slice(before).reduce((sum, lock) => sum + memoryOf(1, keyBytesOf(lock)), 0));
     if (limit > 0 && locks.length >= limit) {
       break;
     }
@@ -38,7 +49,7 @@ export function findLocks(
   return whenPermitted(backend, { header, keys: [] }, (region) =>
     withSnapshot(engine, async (view) => {
       const part = partInRegion(wanted.range, region);
-      return part === undefined || region.versioning === undefined ? [] : selectLocks(view, part, wanted);
+      return part === undefined || region.versioning === undefined ? [] : selectLocks(engine, view, part, wanted);
     }),
   );
 }

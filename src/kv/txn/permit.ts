@@ -1,6 +1,7 @@
 /** Asks a region for permission to read, and runs the read in the turn in which it is given. */
 import type { Region } from '../../meta/region.ts';
 import type { ReadRequest } from '../../region/messages.ts';
+import { RepeatReadError } from '../../storage/metered-engine.ts';
 import { NotNowError } from '../stored-value.ts';
 
 interface Reader {
@@ -17,7 +18,11 @@ export const whenPermitted = <T>(backend: Reader, permit: Permit, read: (region:
       replicaRead: false,
       respond: (outcome) => {
         if (outcome.type === 'ok') {
-          read(outcome.region).then(resolve, reject);
+          read(outcome.region).then(resolve, (failure: unknown) =>
+            failure instanceof RepeatReadError
+              ? resolve(whenPermitted(backend, permit, read))
+              : reject(failure as Error),
+          );
         } else {
           reject(new NotNowError(outcome.error));
         }

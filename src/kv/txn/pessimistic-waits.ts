@@ -8,7 +8,7 @@ import type { KeyState } from '../../codec/txn-records.ts';
 import { type LockInfo, type LockWait, WAIT_REPORT_MS } from '../../meta/txn.ts';
 import type { RequestHeader } from '../../region/messages.ts';
 import { conflict, failed } from '../../region/txn/commands/command.ts';
-import { readStates } from '../../storage/versions.ts';
+import { readLockStates } from '../../storage/versions.ts';
 import { whenPermitted } from './permit.ts';
 import { ageMsOf, runTimed } from './expiry.ts';
 import type { TxnAccessOptions } from './txn-backend.ts';
@@ -25,13 +25,16 @@ interface Waiter {
   wake?: (mayContinue: true) => void;
 }
 
+/** The waiters of each key, oldest transaction first. A release wakes only the first, so the others cost no read and no log entry. */
+export type WaitingLines = Map<string, Waiter[]>;
+
 export class PessimisticWaits {
   readonly #options: TxnAccessOptions;
-  /** The waiters of each key, oldest transaction first. A release wakes only the first, so the others cost no read and no log entry. */
-  readonly #lines = new Map<string, Waiter[]>();
+  readonly #lines: WaitingLines;
 
-  constructor(options: TxnAccessOptions) {
+  constructor(options: TxnAccessOptions, lines: WaitingLines) {
     this.#options = options;
+    this.#lines = lines;
   }
 
   async acquire(
@@ -118,7 +121,7 @@ export class PessimisticWaits {
     return whenPermitted(
       backend,
       { header, keys: [key], isPointRead: true, hasWaited: true },
-      async () => (await readStates(engine, [key]))[0] as KeyState,
+      async () => (await readLockStates(engine, [key]))[0] as KeyState,
     );
   }
 }

@@ -6,7 +6,6 @@
 import type { KeyRange } from '../../base/key-range.ts';
 import type { KeyState, OldValue } from '../../codec/txn-records.ts';
 import type { Clock } from '../../env/clock.ts';
-import type { Engine } from '../../env/engine.ts';
 import type { Region } from '../../meta/region.ts';
 import { laterTs } from '../../meta/timestamp.ts';
 import { changesValue, LATEST_TS, type LockInfo } from '../../meta/txn.ts';
@@ -14,7 +13,7 @@ import { sinceTsAt, type Versioning } from '../../meta/versioning.ts';
 import type { RequestHeader } from '../../region/messages.ts';
 import { serverIsBusy, staleCommand } from '../../region/refusal.ts';
 import { describeLock, holdUntilMs } from '../../region/txn/lock-waits.ts';
-import { type View, withSnapshot } from '../../storage/pages.ts';
+import { bytesOfValues, type View, withSnapshot } from '../../storage/pages.ts';
 import type { ValuePage } from '../../storage/values.ts';
 import {
   lockInfoOf,
@@ -25,13 +24,13 @@ import {
   scanRows,
   unsettledStates,
 } from '../../storage/versions.ts';
-import type { ReadBatcher } from '../../storage/read-batcher.ts';
+import type { MeteredEngine } from '../../storage/metered-engine.ts';
 import { NotNowError } from '../stored-value.ts';
 import { type Permit, whenPermitted } from './permit.ts';
+import { RowGroups } from './row-groups.ts';
 import type { TxnStore } from './txn-backend.ts';
 
 export interface PlainReadOptions {
-  readonly engine: Engine;
   readonly clock: Clock;
   readonly backend: TxnStore;
 }
@@ -85,39 +84,40 @@ export async function hasLock(view: Required<View>, range: KeyRange): Promise<bo
 
 export class PlainReads {
   readonly #options: PlainReadOptions;
-  readonly #batcher: ReadBatcher;
+  readonly #engine: MeteredEngine;
 
-  constructor(options: PlainReadOptions, batcher: ReadBatcher) {
+  constructor(options: PlainReadOptions, engine: MeteredEngine) {
     this.#options = options;
-    this.#batcher = batcher;
+    this.#engine = engine;
   }
 
   /** Returns the data records of the keys. Call this in the turn in which the region has allowed the read. */
   async get(header: RequestHeader, keys: readonly Uint8Array[]): Promise<readonly Stored[]> {
-    const rows = await readRows(this.#batcher, keys);
+    const rows = await readRows(this.#engine, keys);
     if (!rows.some(({ state }) => mayCommitBy(state, LATEST_TS))) {
       return rows.map(({ stored }) => stored);
     }
     const ts = await this.timestamp();
     return this.#readAt({ header, keys, isPointRead: true }, async (region) =>
-      this.#versionsOf({ engine: this.#options.engine }, region, await readRows(this.#batcher, keys), ts),
+      this.#versionsOf({ engine: this.#engine }, region, await readRows(this.#engine, keys), ts),
     );
   }
 
   /** Returns one page of keys and data records at a timestamp. */
   page(header: RequestHeader, range: KeyRange, shape: PageShape, ts: bigint): Promise<ValuePage> {
     return this.#readAt({ header, keys: [] }, (region) =>
-      withSnapshot(this.#options.engine, async (view) => {
+      withSnapshot(this.#engine, async (view) => {
         const page = await scanRows(view, range, shape, ts);
-        const rows = page.rows.slice(0, shape.limit);
-        const versions = await this.#versionsOf(view, region, rows, ts);
+        const versions = await this.#versionsOf(view, region, page.rows.slice(0, shape.limit), ts, shape.maxBytes);
+        if ('locks' in versions) {
+          return versions;
+        }
+        const rows = page.rows.slice(0, versions.length);
         const isCut = page.rest !== undefined || rows.length < page.rows.length;
-        return 'locks' in versions
-          ? versions
-          : {
-              entries: rows.flatMap(({ key }, i) => (versions[i] === undefined ? [] : [[key, versions[i]] as const])),
-              last: isCut ? rows.at(-1)?.key : undefined,
-            };
+        return {
+          entries: rows.flatMap(({ key }, i) => (versions[i] === undefined ? [] : [[key, versions[i]] as const])),
+          last: isCut ? rows.at(-1)?.key : undefined,
+        };
       }),
     );
   }
@@ -131,21 +131,38 @@ export class PlainReads {
     }
   }
 
-  async #versionsOf(view: View, { versioning }: Region, rows: readonly Row[], ts: bigint): Promise<Stored[] | Blocked> {
+  /** It stops after the rows whose values reach `maxBytes`. */
+  async #versionsOf(
+    view: View,
+    { versioning }: Region,
+    rows: readonly Row[],
+    ts: bigint,
+    maxBytes: number = Infinity,
+  ): Promise<Stored[] | Blocked> {
     if (versioning !== undefined && ts < versioning.safePoint) {
       throw new MissingValueError(versioning.safePoint);
     }
     const locks = rows.flatMap(({ key, state }) =>
       state.lock !== undefined && mayCommitBy(state, ts) ? [lockInfoOf(key, state.lock)] : [],
     );
-    return locks.length > 0
-      ? { locks }
-      : Promise.all(rows.map(async (row) => (await versionAt(view, versioning, row, ts)).stored));
+    if (locks.length > 0) {
+      return { locks };
+    }
+    const versions: Stored[] = [];
+    for (let bytes = 0, groups = new RowGroups(rows, ts); !groups.isDone && bytes < maxBytes; ) {
+      const group = await Promise.all(
+        groups.next(Infinity, bytes).map(async (row) => (await versionAt(view, versioning, row, ts)).stored),
+      );
+      group.forEach((stored) => versions.push(stored));
+      bytes += bytesOfValues(group);
+    }
+    return versions;
   }
 
   async #readAt<T extends object>(permit: Permit, read: (region: Region) => Promise<T | Blocked>): Promise<T> {
     const { backend, clock } = this.#options;
     const sinceMs = clock.monoMs();
+    const { heldBytes } = this.#engine;
     for (;;) {
       const result = await whenPermitted(backend, permit, read).catch((error: unknown) => {
         if (error instanceof MissingValueError) {
@@ -157,6 +174,7 @@ export class PlainReads {
       if (!('locks' in result)) {
         return result;
       }
+      this.#engine.release(this.#engine.heldBytes - heldBytes);
       if (!(await backend.locks.wait(result.locks, sinceMs, holdUntilMs(permit.header, sinceMs)))) {
         throw new NotNowError(serverIsBusy(describeLock(result.locks[0] as LockInfo)));
       }

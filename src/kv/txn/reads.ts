@@ -6,7 +6,7 @@ import { decodeDataValue } from '../../codec/data-value.ts';
 import type { Done, TxnFailure } from '../../codec/txn-command.ts';
 import type { OldValue } from '../../codec/txn-records.ts';
 import type { EntriesAt, EntryAt, GetAt, ScanAt, Validate } from '../../codec/txn-request.ts';
-import { CorruptionError, type Engine } from '../../env/engine.ts';
+import { CorruptionError } from '../../env/engine.ts';
 import type { Region } from '../../meta/region.ts';
 import { NO_REVISION } from '../../meta/revision.ts';
 import { laterTs } from '../../meta/timestamp.ts';
@@ -20,24 +20,22 @@ import {
   lockInfoOf,
   rangeAfter,
   readRows,
-  readStates,
+  readLockStates,
   type Row,
   scanRows,
   unsettledStates,
 } from '../../storage/versions.ts';
-import type { ReadBatcher } from '../../storage/read-batcher.ts';
+import type { MeteredEngine } from '../../storage/metered-engine.ts';
 import { NotNowError } from '../stored-value.ts';
 import { mayCommitBy, versionAt } from './plain-reads.ts';
 import { type Clocks, liveAt, mayHaveExpired } from './expiry.ts';
-import type { ReadBudget, Share } from '../../storage/read-budget.ts';
+import { RowGroups } from './row-groups.ts';
 
 /** TiKV's protocol cannot say that a scan was cut short, so a larger reply is refused as a whole. */
 const SCAN_REPLY_BYTES_MAX: number = 256 * MIB;
 
 export interface ReadInput {
-  readonly engine: Engine;
-  readonly batcher: ReadBatcher;
-  readonly budget?: ReadBudget | undefined;
+  readonly engine: MeteredEngine;
   readonly clocks: Clocks;
   readonly region: Region;
 }
@@ -106,8 +104,17 @@ async function entriesOf(input: ReadInput, view: View, rows: readonly Row[], rea
 }
 
 export async function getAt(input: ReadInput, read: GetAt): Promise<EntriesAt> {
-  const rows = await readRows(input.batcher, read.keys);
-  return { type: 'entries', entries: await entriesOf(input, { engine: input.engine }, rows, read), rest: undefined };
+  const { engine } = input;
+  const entries: EntryAt[] = [];
+  let bytes = 0;
+  for (const groups = new RowGroups(await readRows(engine, read.keys), read.ts); !groups.isDone; ) {
+    for (const entry of await entriesOf(input, { engine }, groups.next(Infinity, bytes), read)) {
+      entries.push(entry);
+      bytes += entry.found?.value.length ?? 0;
+    }
+    engine.checkSize(read.keys, bytes);
+  }
+  return { type: 'entries', entries, rest: undefined };
 }
 
 /** Returns the part of a range that lies in the region, or undefined for an empty range. */
@@ -119,37 +126,40 @@ export function partInRegion(range: KeyRange, region: Region): KeyRange | undefi
   return part;
 }
 
-export function scanAt(input: ReadInput, read: ScanAt): Promise<EntriesAt | TxnFailure> {
-  const share = { bytes: 0 };
-  return scanPages(input, read, share).finally(() => input.budget?.resize(share, 0));
-}
-
-const scanPages = (input: ReadInput, read: ScanAt, share: Share): Promise<EntriesAt | TxnFailure> =>
+export const scanAt = (input: ReadInput, read: ScanAt): Promise<EntriesAt | TxnFailure> =>
   withSnapshot(input.engine, async (view) => {
+    const { engine } = input;
     const { reverse, limit, maxBytes } = read;
     const entries: EntryAt[] = [];
     let bytes = 0;
     let rest = partInRegion(read.range, input.region);
     while (rest !== undefined && entries.length < limit) {
       const page = await scanRows(view, rest, { reverse, limit: limit - entries.length, maxBytes }, read.ts);
-      for (const entry of await entriesOf(input, view, page.rows, read)) {
-        entries.push(entry);
-        bytes += entry.key.length + (entry.found?.value.length ?? 0);
-        if (entries.length >= limit || bytes >= maxBytes) {
-          return { type: 'entries', entries, rest: rangeAfter(rest, entry.key, reverse) };
+      const heldBytes = engine.heldBytes;
+      for (const groups = new RowGroups(page.rows, read.ts); !groups.isDone; ) {
+        for (const entry of await entriesOf(input, view, groups.next(limit - entries.length, bytes), read)) {
+          entries.push(entry);
+          bytes += entry.key.length + (entry.found?.value.length ?? 0);
+          if (entries.length >= limit || bytes >= maxBytes) {
+            return { type: 'entries', entries, rest: rangeAfter(rest, entry.key, reverse) };
+          }
         }
+        if (bytes > SCAN_REPLY_BYTES_MAX) {
+          return aborted(
+            'invalid',
+            `the scan has more than ${SCAN_REPLY_BYTES_MAX} bytes of pairs; use a smaller limit`,
+          );
+        }
+        engine.release(read.keysOnly ? engine.heldBytes - heldBytes : 0);
       }
-      if (bytes > SCAN_REPLY_BYTES_MAX) {
-        return aborted('invalid', `the scan has more than ${SCAN_REPLY_BYTES_MAX} bytes of pairs; use a smaller limit`);
-      }
-      input.budget?.claimForScan(share, bytes);
+      engine.keepOnly(entries.length, bytes);
       ({ rest } = page);
     }
     return { type: 'entries', entries, rest };
   });
 
 /** A validation leaves nothing behind, because every later writer gets a timestamp above its commit timestamp. */
-export async function validate({ engine, batcher, region }: ReadInput, request: Validate): Promise<Done | TxnFailure> {
+export async function validate({ engine, region }: ReadInput, request: Validate): Promise<Done | TxnFailure> {
   const { keys, startTs, commitTs } = request;
   const ranges = request.ranges.filter((range) => !isEmptyRange(range));
   const outside = ranges.find((range) => !rangeCovers(region.range, range));
@@ -177,7 +187,7 @@ export async function validate({ engine, batcher, region }: ReadInput, request: 
     }
   };
   const [states] = await Promise.all([
-    readStates(batcher, keys),
+    readLockStates(engine, keys),
     ranges.length === 0 ? undefined : withSnapshot(engine, checkRanges),
   ]);
   states.forEach((state, i) => check({ key: keys[i] as Uint8Array, state }));

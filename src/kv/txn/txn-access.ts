@@ -39,13 +39,13 @@ import { serverIsBusy, staleCommand } from '../../region/refusal.ts';
 import { aborted, DONE, failed, tooOld } from '../../region/txn/commands/command.ts';
 import { commandProblem } from '../../region/txn/gate.ts';
 import { byTransaction, DEADLINE_MARGIN_MS } from '../../region/txn/lock-waits.ts';
-import { ReadBatcher } from '../../storage/read-batcher.ts';
+import type { MeteredEngine } from '../../storage/metered-engine.ts';
 import { readErrorOf } from '../region-access.ts';
 import { NotNowError, TIME_UNKNOWN } from '../stored-value.ts';
 import { Collection, stateOf } from './collect.ts';
 import { findLocks, resolvedTs, scanLocks } from './locks.ts';
 import { whenPermitted } from './permit.ts';
-import { PessimisticWaits } from './pessimistic-waits.ts';
+import { PessimisticWaits, type WaitingLines } from './pessimistic-waits.ts';
 import { getAt, type ReadInput, scanAt, validate } from './reads.ts';
 import { stepVersioning } from './region-calls.ts';
 import type { RegionRefusal, TxnAccessOptions, TxnBackend } from './txn-backend.ts';
@@ -101,31 +101,40 @@ function featureOf(request: TxnRequest): readonly [name: string, level: number] 
 }
 
 export class TxnAccess implements TxnBackend {
-  readonly #options: TxnAccessOptions;
-  readonly #batcher: ReadBatcher;
-  readonly #pessimistic: PessimisticWaits;
+  readonly #options: Omit<TxnAccessOptions, 'engine'>;
+  readonly #lines: WaitingLines = new Map();
 
-  constructor(options: TxnAccessOptions) {
+  constructor(options: Omit<TxnAccessOptions, 'engine'>) {
     this.#options = options;
-    this.#batcher = new ReadBatcher(options.engine, options.readBudget);
-    this.#pessimistic = new PessimisticWaits(options);
   }
 
   async run<Request extends TxnRequest>(
+    engine: MeteredEngine,
     header: RequestHeader,
     request: Request,
     options: TxnCallOptions = {},
   ): Promise<TxnResponse<Request> | RegionRefusal> {
     try {
-      const response = await this.#serve(header, request, options);
+      const response = await new TxnCall({ ...this.#options, engine }, this.#lines).serve(header, request, options);
       this.#options.onAnswer?.(request, response);
       return response as TxnResponse<Request>;
     } catch (failure) {
       return { type: 'refused', error: readErrorOf(this.#options, failure) };
     }
   }
+}
 
-  async #serve(asked: RequestHeader, request: TxnRequest, options: TxnCallOptions): Promise<TxnResponse> {
+/** Serves one request. */
+class TxnCall {
+  readonly #options: TxnAccessOptions;
+  readonly #lines: WaitingLines;
+
+  constructor(options: TxnAccessOptions, lines: WaitingLines) {
+    this.#options = options;
+    this.#lines = lines;
+  }
+
+  async serve(asked: RequestHeader, request: TxnRequest, options: TxnCallOptions): Promise<TxnResponse> {
     const { backend, clock } = this.#options;
     switch (request.type) {
       case 'collect':
@@ -171,7 +180,7 @@ export class TxnAccess implements TxnBackend {
     const sinceMs = clock.monoMs();
     const untilMs = Math.min(sinceMs + (options.lockWaitMs ?? 0), header.deadlineMonoMs - DEADLINE_MARGIN_MS);
     if (request.type === 'pessimistic-lock') {
-      return this.#pessimistic.acquire(header, request, untilMs, options.tag);
+      return new PessimisticWaits(this.#options, this.#lines).acquire(header, request, untilMs, options.tag);
     }
     for (let hasWaited = false; ; hasWaited = true) {
       const response = await this.#attempt(header, request, options, hasWaited);
@@ -179,6 +188,7 @@ export class TxnAccess implements TxnBackend {
       if (locks.length === 0 || !(await backend.locks.wait(locks, sinceMs, untilMs))) {
         return response;
       }
+      this.#options.engine.keepOnly(0, 0);
     }
   }
 
@@ -205,8 +215,7 @@ export class TxnAccess implements TxnBackend {
   }
 
   #input(region: Region): ReadInput {
-    const { engine, readBudget: budget } = this.#options;
-    return { engine, budget, clocks: this.#options, batcher: this.#batcher, region };
+    return { engine: this.#options.engine, clocks: this.#options, region };
   }
 
   #attempt(
@@ -308,7 +317,7 @@ export class TxnAccess implements TxnBackend {
       for (let at = 0; at < group.length; at += KEYS_PER_COMMAND) {
         const keys = group.slice(at, at + KEYS_PER_COMMAND).map(({ key }) => key);
         const command = commandFor((group[0] as LockInfo).startTs, keys);
-        const result = command === undefined ? DONE : await this.#serve(header, command, {});
+        const result = command === undefined ? DONE : await this.serve(header, command, {});
         if (result.type === 'failed') {
           return result;
         }

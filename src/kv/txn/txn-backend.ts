@@ -3,14 +3,14 @@ import type { RegionError } from '../../codec/region-error.ts';
 import type { TxnCallOptions, TxnRequest, TxnResponse } from '../../codec/txn-request.ts';
 import type { RegionId } from '../../base/ids.ts';
 import type { Clock } from '../../env/clock.ts';
-import type { CorruptionError, Engine } from '../../env/engine.ts';
+import type { CorruptionError } from '../../env/engine.ts';
 import type { Region } from '../../meta/region.ts';
 import type { ClusterView } from '../../region/cluster-view.ts';
 import type { AdminRequest, ReadRequest, RequestHeader, WriteRequest } from '../../region/messages.ts';
 import type { LockWaits } from '../../region/txn/lock-waits.ts';
 import type { TxnServices } from '../../region/txn/services.ts';
 import type { ScannedRow } from '../../region/split/load-watch.ts';
-import type { ReadBudget } from '../../storage/read-budget.ts';
+import type { MeteredEngine } from '../../storage/metered-engine.ts';
 
 export type { LockResolver } from '../../region/txn/services.ts';
 
@@ -24,6 +24,7 @@ export interface RegionRefusal {
 export interface TxnBackend {
   /** The promise never rejects. */
   run<Request extends TxnRequest>(
+    engine: MeteredEngine,
     header: RequestHeader,
     request: Request,
     options?: TxnCallOptions,
@@ -48,12 +49,11 @@ export interface TxnStore {
 
 export interface TxnAccessOptions {
   readonly identity: { readonly storeId: number };
-  readonly engine: Engine;
+  /** The engine of the call that is being served. */
+  readonly engine: MeteredEngine;
   readonly clock: Clock;
   readonly backend: TxnStore;
   readonly cluster: Pick<ClusterView, 'nowMs' | 'passedMs' | 'awaitsTime' | 'featureLevel'>;
-  /** Without it, reads may take any amount of memory. */
-  readonly readBudget?: ReadBudget | undefined;
   readonly enableTtl: boolean;
   readonly keySizeMaxBytes: number;
   /** Called for every request that is not refused with a region error, so that its outcome can be counted. */

@@ -6,7 +6,7 @@ import { EMPTY_BYTES, equalBytes, prefixEnd, toLatin1 } from '../../base/bytes.t
 import { intersectRanges, isBeforeEnd, type KeyRange } from '../../base/key-range.ts';
 import type { AddedRanges } from '../../codec/change-record.ts';
 import type { PartName } from '../../codec/command.ts';
-import type { Engine } from '../../env/engine.ts';
+import type { ReadEngine } from '../../env/engine.ts';
 import { laterTs } from '../../meta/timestamp.ts';
 import { addedRanges, closings } from '../../storage/history.ts';
 import { Bounds } from './bounds.ts';
@@ -114,7 +114,7 @@ export class Coverages {
   readonly #cached: Map<string, Coverage> = new Map();
 
   /** @param records how many the part has, if the caller knows it, which saves a read */
-  of(engine: Engine, { start, openTs }: PartName, records: number = Infinity): Coverage {
+  of(engine: ReadEngine, { start, openTs }: PartName, records: number = Infinity): Coverage {
     const name = `${openTs} ${toLatin1(start)}`;
     const coverage = this.#cached.get(name) ?? new Coverage();
     const next = (): AddedRanges | undefined =>
@@ -138,7 +138,7 @@ export class Coverages {
  * keys that it never recorded, this is its end. It is undefined if the part is still open and does not record them.
  */
 export function recordedSince(
-  engine: Engine,
+  engine: ReadEngine,
   coverages: Coverages,
   part: PartName & KeyRange,
   range: KeyRange,

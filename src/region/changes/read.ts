@@ -11,7 +11,7 @@ import {
   type FoundChange,
 } from '../../codec/change-record.ts';
 import type { PartName } from '../../codec/command.ts';
-import type { Engine } from '../../env/engine.ts';
+import type { ReadEngine } from '../../env/engine.ts';
 import {
   changesIn,
   closingIn,
@@ -128,7 +128,7 @@ function pageOf(
 
 /** The page of somebody who keeps up, or has lost his place; undefined if it takes a scan of the disk. */
 export function readRecent(
-  engine: Engine,
+  engine: ReadEngine,
   tail: HistoryTail,
   part: PartName,
   after: ChangePosition,
@@ -152,7 +152,7 @@ export function readRecent(
 
 /** The caller has made sure, in this very turn, that this store holds the region of the part's start key. */
 export async function readHistory(
-  engine: Engine,
+  engine: ReadEngine,
   tail: HistoryTail,
   part: PartName,
   after: ChangePosition,

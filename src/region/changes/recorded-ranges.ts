@@ -1,7 +1,7 @@
 /** Reads and writes the ranges that the open part of a region records. `coverage.ts` explains them. */
 import { intersectRanges, type KeyRange } from '../../base/key-range.ts';
 import type { AddedRanges } from '../../codec/change-record.ts';
-import type { Engine, WriteBatch } from '../../env/engine.ts';
+import type { ReadEngine, WriteBatch } from '../../env/engine.ts';
 import { isPartial } from '../../meta/capture.ts';
 import type { Region } from '../../meta/region.ts';
 import { addedRanges } from '../../storage/history.ts';
@@ -11,7 +11,7 @@ import type { Coverage, Coverages } from './coverage.ts';
 const RANGES_PER_RECORD = 128;
 
 export interface CoverageSource {
-  readonly engine: Engine;
+  readonly engine: ReadEngine;
   readonly meta: { readonly coverages: Coverages };
 }
 

@@ -28,6 +28,8 @@ import {
 import { serveDirect } from './direct/serve.ts';
 import { GrpcStream } from './grpc-stream.ts';
 import { type ResolvedGrpcNetOptions, serverSettings } from './options.ts';
+import { placeholderFor } from './message-parts.ts';
+import { UploadLimit } from './upload-limit.ts';
 import { servePages } from './pages.ts';
 import { Port, type CallerSocket } from './port.ts';
 import type { TlsCredentials } from './tls-credentials.ts';
@@ -43,6 +45,7 @@ class GrpcServerCall implements ServerCall {
   readonly role: CallerRole;
   readonly caller: Caller | undefined;
   readonly #call: UnaryCall | DuplexCall;
+  #metadata: Readonly<Record<string, string>> | undefined;
 
   constructor(call: UnaryCall | DuplexCall, role: CallerRole) {
     this.caller = callerOf(call);
@@ -55,13 +58,31 @@ class GrpcServerCall implements ServerCall {
   }
 
   get metadata(): Readonly<Record<string, string>> {
-    return fromMetadata(this.#call.metadata);
+    return (this.#metadata ??= fromMetadata(this.#call.metadata));
   }
 
   get timeoutMs(): number | undefined {
     const deadline = this.#call.getDeadline();
     const atMs = typeof deadline === 'number' ? deadline : deadline.getTime();
     return Number.isFinite(atMs) ? Math.max(0, atMs - Date.now()) : undefined;
+  }
+
+  onClose(listener: () => void): void {
+    const stream = http2StreamOf(this.#call);
+    if (stream?.destroyed === false) {
+      stream.once('close', listener);
+    } else {
+      listener();
+    }
+  }
+
+  replyOf(parts: readonly Uint8Array[]): Uint8Array {
+    return placeholderFor(this.#call, parts);
+  }
+
+  abort(): void {
+    // A reset of the stream would wait for the bytes that the client does not read.
+    http2StreamOf(this.#call)?.session?.destroy();
   }
 }
 
@@ -92,13 +113,15 @@ function callerOf(call: UnaryCall | DuplexCall): Caller | undefined {
 
 const resetHttp2Stream = (call: DuplexCall, code: number): void => http2StreamOf(call)?.close(code);
 
+const http2ServersOf = (server: Server): Iterable<Http2Server> =>
+  (server as unknown as { readonly http2Servers: ReadonlyMap<Http2Server, unknown> }).http2Servers.keys();
+
 /**
  * grpc-js applies its setting for receive windows to channels only, and shows no HTTP/2 server to set them on. With the
  * protocol's 64 KiB a sender waits for a round trip after every few large values.
  */
 function widenWindows(server: Server, bytes: number): void {
-  const { http2Servers } = server as unknown as { readonly http2Servers: ReadonlyMap<Http2Server, unknown> };
-  for (const inner of http2Servers.keys()) {
+  for (const inner of http2ServersOf(server)) {
     inner.updateSettings({ initialWindowSize: bytes });
     inner.on('session', (session) => session.setLocalWindowSize(bytes));
   }
@@ -143,9 +166,10 @@ export async function listenGrpc(
   options: ResolvedGrpcNetOptions,
 ): Promise<GrpcListener> {
   const servers = new Map<CallerRole, RoleServer>();
+  const uploads = new UploadLimit(services.uploadBytesMax ?? Infinity);
   const port = new Port({
     onHttp2: (socket, role) => {
-      const served = servers.get(role) ?? serverFor(role, services, options);
+      const served = servers.get(role) ?? serverFor(role, services, options, uploads);
       servers.set(role, served);
       served.connections.injectConnection(socket);
     },
@@ -199,7 +223,12 @@ function guarded<Input, Output>(
   };
 }
 
-function serverFor(role: CallerRole, services: ServiceTable, options: ResolvedGrpcNetOptions): RoleServer {
+function serverFor(
+  role: CallerRole,
+  services: ServiceTable,
+  options: ResolvedGrpcNetOptions,
+  uploads: UploadLimit,
+): RoleServer {
   const server = new Server(serverSettings(options));
   for (const [path, handler] of services.unary) {
     server.register(
@@ -221,6 +250,9 @@ function serverFor(role: CallerRole, services: ServiceTable, options: ResolvedGr
   }
   const connections = server.createConnectionInjector(ServerCredentials.createInsecure());
   widenWindows(server, options.receiveWindowBytes);
+  for (const inner of http2ServersOf(server)) {
+    inner.on('stream', (stream, headers) => services.unary.has(headers[':path'] ?? '') && uploads.watch(stream));
+  }
   return { server, connections };
 }
 
@@ -266,6 +298,7 @@ function serveStream(handler: StreamHandler, role: CallerRole, options: Resolved
         resume: () => call.resume(),
       },
       sendBufferHighBytes: options.sendBufferHighBytes,
+      join: (parts) => placeholderFor(call, parts),
       abort: breakCall,
     });
     call.on('end', () => stream.halfClosed());

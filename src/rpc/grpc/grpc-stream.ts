@@ -3,6 +3,7 @@
  * the seam, and makes sure that nothing is delivered after the end, which is reported once.
  */
 import type { ByteStream, RpcStatusCode, StreamEnd } from '../../env/net.ts';
+import { lengthOfParts } from './message-parts.ts';
 
 /** What is used of grpc-js duplex streams. */
 interface GrpcDuplex {
@@ -16,6 +17,8 @@ interface GrpcDuplex {
 export interface GrpcStreamOwner {
   readonly call: GrpcDuplex;
   readonly sendBufferHighBytes: number;
+  /** Returns the message that stands for the parts. By default, they are copied into one. */
+  readonly join?: (parts: readonly Uint8Array[]) => Uint8Array;
   /** Breaks the call; must lead to `finish` later. */
   readonly abort: (status: RpcStatusCode, message: string) => void;
 }
@@ -29,6 +32,7 @@ export class GrpcStream implements ByteStream {
   onEnd: (end: StreamEnd) => void = ignore;
   readonly #owner: GrpcStreamOwner;
   #bufferedBytes = 0;
+  #onSent: (() => void) | undefined;
   #isOverHigh = false;
   #isFinished = false;
   #isSendClosed = false;
@@ -46,11 +50,18 @@ export class GrpcStream implements ByteStream {
     return this.#bufferedBytes;
   }
 
+  sendParts(parts: readonly Uint8Array[]): boolean {
+    return this.#write(this.#owner.join?.(parts) ?? Buffer.concat(parts), lengthOfParts(parts));
+  }
+
   send(message: Uint8Array): boolean {
+    return this.#write(message, message.length);
+  }
+
+  #write(message: Uint8Array, size: number): boolean {
     if (this.#isFinished || this.#isSendClosed) {
       return true;
     }
-    const size = message.length;
     this.#bufferedBytes += size;
     this.#owner.call.write(message, () => this.#written(size));
     if (this.#bufferedBytes > this.#owner.sendBufferHighBytes) {
@@ -58,6 +69,11 @@ export class GrpcStream implements ByteStream {
       return false;
     }
     return true;
+  }
+
+  whenSent(done: () => void): void {
+    this.#onSent = done;
+    this.#written(0);
   }
 
   end(): void {
@@ -106,6 +122,11 @@ export class GrpcStream implements ByteStream {
     if (this.#isOverHigh && this.#bufferedBytes * 2 <= this.#owner.sendBufferHighBytes) {
       this.#isOverHigh = false;
       this.onDrain();
+    }
+    const onSent = this.#onSent;
+    if (onSent !== undefined && this.#bufferedBytes === 0) {
+      this.#onSent = undefined;
+      onSent();
     }
   }
 }

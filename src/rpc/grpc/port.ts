@@ -20,6 +20,7 @@ import { refusalFrames, refusalOf, refusalPage } from './tls-refusal.ts';
 import { denialOf } from '../roles.ts';
 import { Kind } from './direct/frames.ts';
 import { roleOf, admitTo } from './certificate-role.ts';
+import { ConnectionShares } from './connection-shares.ts';
 import { refuseCalls, tooManyConnections } from './connection-limit.ts';
 
 /** How long a client that is turned away may take to read why. */
@@ -62,6 +63,7 @@ export class Port {
   readonly #tls: TlsServer | undefined;
   readonly #http1: HttpServer;
   readonly #sockets = new Set<Socket>();
+  readonly #shares = new ConnectionShares();
   /** HTTP/1.1 connections and their running requests; an idle one must not delay closing. */
   readonly #http1Requests = new Map<Socket, number>();
   #closing: Promise<void> | undefined;
@@ -199,7 +201,11 @@ export class Port {
     const pagesDenied = denialOf(role, 'read', 'a page', socket.caller?.name);
     this.#peek(socket, (first) => {
       const { connectionsMax, onTooManyConnections } = this.#handlers;
-      const isOverLimit = this.#sockets.size > connectionsMax;
+      const caller = socket.caller?.name ?? socket.remoteAddress ?? '';
+      const isOverLimit = this.#sockets.size > connectionsMax && !this.#shares.makeRoomFor(caller);
+      if (!isOverLimit) {
+        this.#shares.add(caller, socket);
+      }
       if (first[0] === Kind.OPEN) {
         this.#handlers.onDirect(socket, role, isOverLimit);
       } else if (isOverLimit) {

@@ -3,22 +3,26 @@
  * one turn of the event loop leaves together.
  */
 import { EMPTY_BYTES } from '../../base/bytes.ts';
-import { KIB, MIB } from '../../base/units.ts';
-import { decodeBatchRequest, encodeBatchResponse, replyBytes } from '../../codec/batch-commands.ts';
-import type { Clock, TimerId } from '../../env/clock.ts';
-import { type ByteStream, type CallerRole, RpcStatus, type Caller } from '../../env/net.ts';
+import { KIB } from '../../base/units.ts';
+import {
+  decodeBatchRequest,
+  encodeBatchResponse,
+  encodeReply,
+  replyBytes,
+  splitBatchRequest,
+  wrapReplyParts,
+} from '../../codec/batch-commands.ts';
+import type { Clock } from '../../env/clock.ts';
+import { type ByteStream, RpcStatus, type ServerCall } from '../../env/net.ts';
 import type { Context, HealthFeedback } from '../../gen/kvrpcpb.ts';
-import type {
-  BatchCommandsRequest,
-  BatchCommandsRequest_Request,
-  BatchCommandsResponse_Response,
-} from '../../gen/tikvpb.ts';
-import type { CallInfo } from './wire-access.ts';
+import type { BatchCommandsRequest_Request, BatchCommandsResponse_Response } from '../../gen/tikvpb.ts';
+import type { Arrival, Ticket } from '../callers/ticket.ts';
 import type { Reply } from '../../codec/batch/commands.ts';
-import type { Requests } from './call.ts';
+import type { Call, Requests } from './call.ts';
 import type { CallRunner } from './call-runner.ts';
 import { CALLS } from './calls.ts';
-import type { ReadBudget, Share } from '../../storage/read-budget.ts';
+import { encodeInParts, isLargeReply } from './large-reply.ts';
+import { StreamClient } from './stream-client.ts';
 
 /** Commands per reply message, as TiKV does. */
 export const REPLIES_PER_MESSAGE_MAX = 128;
@@ -26,10 +30,8 @@ export const REPLIES_PER_MESSAGE_MAX = 128;
 const MESSAGE_BYTES_TARGET: number = 96 * KIB;
 /** Commands of one stream that are not answered yet; more break the stream, whose client does not keep to any limit. */
 const UNANSWERED_MAX = 131_072;
-/** A client that does not read its replies is cut off at this many waiting bytes. */
-const UNREAD_BYTES_MAX: number = 256 * MIB;
-/** The replies of a client that reads nothing for this long stop counting, so that it cannot block the large reads of others. */
-const STUCK_MS = 3_000;
+/** A larger message is decoded in several turns. */
+const PIECE_BYTES: number = 128 * KIB;
 /** About the memory that a reply takes, apart from its keys and values. */
 const SMALL_BYTES = 64;
 
@@ -39,14 +41,15 @@ export interface BatchStreamOptions {
   /** Returns the runner of the database that is open now. */
   readonly calls: () => CallRunner;
   readonly clock: Clock;
-  readonly role: CallerRole | undefined;
-  readonly caller?: Caller | undefined;
+  readonly call: ServerCall;
 }
 
 export class BatchCommandsStream {
   readonly #stream: ByteStream;
   readonly #options: BatchStreamOptions;
   readonly #onEnd: (stream: BatchCommandsStream) => void;
+  readonly #client: StreamClient;
+  #tickets: (Ticket | undefined)[] = [];
   #ids: number[] = [];
   #replies: BatchCommandsResponse_Response[] = [];
   #unanswered = 0;
@@ -54,12 +57,6 @@ export class BatchCommandsStream {
   #isBlocked = false;
   #isEnding = false;
   #isStopping = false;
-  /** Replies counted in `#waitingBytes`, which grows only while the client does not read. */
-  #counted = 0;
-  #waitingBytes = 0;
-  readonly #unsent: Share = { bytes: 0 };
-  /** The budget towards which the unsent replies count, and the timer that ends this. */
-  #blocked: { readonly timer: TimerId; readonly budget: ReadBudget } | undefined;
   #isOver = false;
   /** The cluster that the commands of this stream are for, or `0` while none has named one. */
   #clusterId = '0';
@@ -70,16 +67,18 @@ export class BatchCommandsStream {
     this.#stream = stream;
     this.#options = options;
     this.#onEnd = onEnd;
+    this.#client = new StreamClient(options.calls().callers, stream, options.call);
     stream.onMessage = (message) => this.#onMessage(message);
     stream.onDrain = () => {
       this.#isBlocked = false;
-      this.#releaseBudget();
+      this.#client.noteDrained();
       this.#flush();
     };
     stream.onHalfClose = () => this.#end();
     stream.onEnd = () => {
       this.#isOver = true;
-      this.#releaseBudget();
+      this.#client.close();
+      this.#tickets.splice(0).forEach((ticket) => ticket?.close());
       this.#ids = [];
       this.#replies = [];
       this.#onEnd(this);
@@ -105,15 +104,43 @@ export class BatchCommandsStream {
     if (this.#isOver) {
       return;
     }
-    let request: BatchCommandsRequest;
+    const { requests } = this.#options.calls().callers;
+    const { client } = this.#client;
+    const nowMs = this.#options.clock.monoMs();
+    if (requests.mayDecodeNow(client, message.length)) {
+      return this.#runAll(message, undefined, nowMs);
+    }
+    const pieces =
+      message.length > PIECE_BYTES
+        ? this.#decoded(() => splitBatchRequest(message, PIECE_BYTES))
+        : [{ bytes: message, ids: undefined }];
+    for (const { bytes, ids } of pieces ?? []) {
+      requests.decodeInTurn(client, bytes.length, nowMs, () => {
+        this.#runAll(bytes, ids, nowMs);
+        this.#endIfDone();
+      });
+    }
+  }
+
+  /** Returns undefined for a malformed message, which breaks the stream. */
+  #decoded<T>(decode: () => T): T | undefined {
     try {
-      request = decodeBatchRequest(message);
+      return decode();
     } catch (cause) {
       const reason = cause instanceof Error ? cause.message : String(cause);
       this.#stream.cancel(RpcStatus.INVALID_ARGUMENT, `malformed BatchCommandsRequest: ${reason}`);
+      return undefined;
+    }
+  }
+
+  /** @param ids those of the commands, if the message is a piece of a larger one */
+  #runAll(message: Uint8Array, ids: readonly number[] | undefined, nowMs: number): void {
+    const request = this.#isOver ? undefined : this.#decoded(() => decodeBatchRequest(message));
+    if (request === undefined) {
       return;
     }
-    const { requests, requestIds } = request;
+    const { requests } = request;
+    const requestIds = ids ?? request.requestIds;
     if (requests.length !== requestIds.length) {
       this.#stream.cancel(RpcStatus.INVALID_ARGUMENT, `${requests.length} requests came with ${requestIds.length} ids`);
       return;
@@ -123,13 +150,17 @@ export class BatchCommandsStream {
       this.#stream.cancel(RpcStatus.RESOURCE_EXHAUSTED, `${this.#unanswered} commands of this stream are in flight`);
       return;
     }
-    const { clock, role, caller } = this.#options;
-    const call: CallInfo = { nowMs: clock.monoMs(), timeoutMs: undefined, role, caller };
+    const call: Arrival = {
+      client: this.#client.client,
+      nowMs,
+      timeoutMs: undefined,
+      bytes: Math.ceil(message.length / requests.length),
+    };
     for (let i = 0; i < requests.length; i++) {
       const { cmd } = requests[i] as BatchCommandsRequest_Request;
       if (cmd === undefined) {
         // Like TiKV, a store answers a command that it does not know with an empty reply.
-        this.#reply(requestIds[i] as number, undefined);
+        this.#reply(requestIds[i] as number, undefined, undefined);
       } else {
         this.#run(requestIds[i] as number, cmd.$case, cmd.value, call);
       }
@@ -145,21 +176,43 @@ export class BatchCommandsStream {
     }
   }
 
-  #run<Name extends Reply['$case']>(id: number, $case: Name, request: Requests[Name], call: CallInfo): void {
+  #run<Name extends Reply['$case']>(id: number, $case: Name, request: Requests[Name], call: Arrival): void {
     this.#inheritCluster(request.context);
-    this.#options.calls().run($case, request, call, (value) =>
-      // client-go treats an empty reply as a failed call, while the rest of the stream continues.
-      this.#reply(id, CALLS[$case].isWithheld?.(value) === true ? undefined : ({ $case, value } as Reply)),
-    );
+    this.#options.calls().run($case, request, call, (value, ticket) => {
+      const { method, isWithheld }: Call<Name> = CALLS[$case];
+      if (isWithheld?.(value) === true) {
+        // client-go treats an empty reply as a failed call, while the rest of the stream continues.
+        this.#reply(id, undefined, ticket);
+      } else if (method !== undefined && isLargeReply(ticket)) {
+        const encode = (part: typeof value): Uint8Array => encodeReply({ $case, value: part } as Reply);
+        encodeInParts({ ...method.reply, encode }, value, ticket).then(
+          (parts) => this.#replyInParts(wrapReplyParts(id, $case, parts), ticket),
+          () => this.#reply(id, undefined, ticket),
+        );
+      } else {
+        this.#reply(id, { $case, value } as Reply, ticket);
+      }
+    });
   }
 
-  #reply(id: number, cmd: Reply | undefined): void {
+  /** The parts take the same memory wherever they wait, so a blocked stream gets them too. */
+  #replyInParts(parts: readonly Uint8Array[], ticket: Ticket): void {
+    const hasSpace = this.#stream.sendParts?.(parts) ?? this.#stream.send(Buffer.concat(parts));
+    this.#isBlocked ||= !hasSpace;
+    this.#client.noteSent(ticket, this.#isBlocked);
+    this.#unanswered--;
+    this.#endIfDone();
+  }
+
+  #reply(id: number, cmd: Reply | undefined, ticket: Ticket | undefined): void {
     if (this.#isOver) {
+      ticket?.close();
       return;
     }
     if (cmd !== undefined && 'healthFeedback' in cmd.value) {
       this.#feedback = cmd.value.healthFeedback;
     }
+    this.#tickets.push(ticket);
     this.#ids.push(id);
     this.#replies.push({ cmd });
     if (!this.#flushScheduled) {
@@ -173,17 +226,9 @@ export class BatchCommandsStream {
   }
 
   #flush(): void {
-    if (this.#isOver) {
+    if (this.#isOver || this.#isBlocked) {
       return;
     }
-    if (this.#isBlocked) {
-      if (this.#countUnsent() > UNREAD_BYTES_MAX) {
-        this.#stream.cancel(RpcStatus.RESOURCE_EXHAUSTED, 'the client does not read its replies');
-      }
-      return;
-    }
-    this.#counted = 0;
-    this.#waitingBytes = 0;
     let at = 0;
     const { length } = this.#ids;
     while (at < length && !this.#isBlocked) {
@@ -197,38 +242,15 @@ export class BatchCommandsStream {
       });
       this.#feedback = undefined;
       this.#isBlocked = !this.#stream.send(message);
-      at = to;
+      for (; at < to; at++) {
+        this.#client.noteSent(this.#tickets[at], this.#isBlocked);
+      }
     }
     this.#unanswered -= at;
     this.#ids = at === length ? [] : this.#ids.slice(at);
     this.#replies = at === length ? [] : this.#replies.slice(at);
-    const budget = this.#isBlocked && !this.#isOver ? this.#options.calls().readBudget : undefined;
-    if (budget !== undefined) {
-      this.#blocked = {
-        budget,
-        timer: this.#options.clock.setTimer(STUCK_MS, () => this.#releaseBudget(), 'stream-stuck'),
-      };
-      this.#countUnsent();
-    }
+    this.#tickets = at === length ? [] : this.#tickets.slice(at);
     this.#endIfDone();
-  }
-
-  /** The replies that wait here count too, because the stream below takes nothing more while it is blocked. */
-  #countUnsent(): number {
-    for (; this.#counted < this.#replies.length; this.#counted++) {
-      this.#waitingBytes += sizeOf((this.#replies[this.#counted] as BatchCommandsResponse_Response).cmd);
-    }
-    const bytes = this.#waitingBytes + this.#stream.bufferedBytes;
-    this.#blocked?.budget.resize(this.#unsent, bytes);
-    return bytes;
-  }
-
-  #releaseBudget(): void {
-    if (this.#blocked !== undefined) {
-      this.#options.clock.clearTimer(this.#blocked.timer);
-      this.#blocked.budget.resize(this.#unsent, 0);
-      this.#blocked = undefined;
-    }
   }
 
   #endOfMessage(from: number): number {
@@ -241,7 +263,7 @@ export class BatchCommandsStream {
   }
 
   #endIfDone(): void {
-    if (this.#isEnding && !this.#isOver && this.#unanswered === 0) {
+    if (this.#isEnding && !this.#isOver && this.#unanswered + this.#client.client.undecoded === 0) {
       this.#isOver = true;
       if (this.#isStopping) {
         this.#stream.send(EMPTY_BYTES);

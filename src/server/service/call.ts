@@ -45,7 +45,7 @@ export type Replies = {
   [Name in CallName]: Messages[Name][1] & { readonly regionError?: WireRegionError | undefined };
 };
 
-/** The parts of a store that handlers use. */
+/** The parts of a store that handlers use. The engine is not among them: a handler reads through its call, which is charged for that. */
 export interface CallStore extends KvOptions {
   readonly txn: TxnBackend;
   readonly history: ChangesBackend;
@@ -75,6 +75,13 @@ export interface Call<Name extends CallName> {
   readonly metric: RequestType;
   /** Where the request belongs if its client's region is out of date. A call without a route is never redirected. */
   readonly route?: Route<Requests[Name]>;
+  /** The call keeps a lock, a transaction or a connection alive, so it does not wait for the other calls of its caller. */
+  readonly isKeepAlive?: true | undefined;
+  /**
+   * What a write does with the present records of its keys. By default it is charged for reading them. If its reply contains their
+   * values, it also needs the memory for them before it starts.
+   */
+  readonly storedValues?: 'ignored' | 'returned' | undefined;
   /** The request names no store, so its context is not checked. */
   readonly isUnaddressed?: true;
   /** Builds the reply for a region error, or for a permanent refusal. */
@@ -86,6 +93,8 @@ export interface Call<Name extends CallName> {
   readonly variant?: (request: Requests[Name]) => Variant<Name> | undefined;
 }
 
-export type Variant<Name extends CallName> = Partial<Pick<Call<Name>, 'role' | 'keys' | 'metric' | 'run'>> & {
+export type Variant<Name extends CallName> = Partial<
+  Pick<Call<Name>, 'role' | 'keys' | 'metric' | 'run' | 'isKeepAlive' | 'storedValues'>
+> & {
   readonly title?: string;
 };

@@ -110,7 +110,7 @@ const SDK_TXN: SdkTxnTable = {
   'check-status': { role: 'write', keys: primary, metric: 'txn_resolve' },
   'check-secondaries': { role: 'write', keys: keys, metric: 'txn_resolve' },
   cleanup: { role: 'write', keys: primary, metric: 'txn_resolve' },
-  heartbeat: { role: 'write', keys: primary, metric: 'txn_other' },
+  heartbeat: { role: 'write', keys: primary, metric: 'txn_other', isKeepAlive: true },
   collect: { role: 'admin', keys: allKeys, metric: 'txn_other' },
 };
 
@@ -177,6 +177,7 @@ export const CALLS: { readonly [Name in CallName]: Call<Name> } = {
     metric: 'raw_put',
     route: writesKeys(key),
     failed: textOnly,
+    storedValues: 'ignored',
     run: put,
   },
   RawBatchPut: {
@@ -186,6 +187,7 @@ export const CALLS: { readonly [Name in CallName]: Call<Name> } = {
     metric: 'raw_batch_put',
     route: writesKeys(({ pairs }) => pairs.flatMap(key)),
     failed: textOnly,
+    storedValues: 'ignored',
     run: putPairs,
   },
   RawDelete: {
@@ -195,6 +197,7 @@ export const CALLS: { readonly [Name in CallName]: Call<Name> } = {
     metric: 'raw_delete',
     route: writesKeys(key),
     failed: textOnly,
+    storedValues: 'ignored',
     run: deleteKey,
   },
   RawBatchDelete: {
@@ -204,6 +207,7 @@ export const CALLS: { readonly [Name in CallName]: Call<Name> } = {
     metric: 'raw_batch_delete',
     route: writesKeys(keys),
     failed: textOnly,
+    storedValues: 'ignored',
     run: deleteKeys,
   },
   RawDeleteRange: {
@@ -222,6 +226,7 @@ export const CALLS: { readonly [Name in CallName]: Call<Name> } = {
     metric: 'raw_compare_and_swap',
     route: writesKeys(key),
     failed: withText({ succeed: false, previousNotExist: false, previousValue: EMPTY_BYTES }),
+    storedValues: 'returned',
     run: compareAndSwap,
   },
   SplitRegion: {
@@ -246,9 +251,10 @@ export const CALLS: { readonly [Name in CallName]: Call<Name> } = {
     keys: noKeys,
     ...OTHER,
     failed: () => ({}),
+    isKeepAlive: true,
     run: tellHealth,
   },
-  Empty: { role: 'read', keys: noKeys, ...OTHER, failed: () => ({ testId: 0 }), run: echo },
+  Empty: { role: 'read', keys: noKeys, ...OTHER, failed: () => ({ testId: 0 }), isKeepAlive: true, run: echo },
 
   // TiKV's transactions.
   Get: {
@@ -341,6 +347,7 @@ export const CALLS: { readonly [Name in CallName]: Call<Name> } = {
     keys: ({ primaryLock }) => [primaryLock],
     metric: 'txn_other',
     route: writesKeys(({ primaryLock }) => [primaryLock]),
+    isKeepAlive: true,
     ...txnCall(commands.heartbeat, withKeyError({ lockTtl: '0' })),
   },
   DeleteRange: {
@@ -358,6 +365,7 @@ export const CALLS: { readonly [Name in CallName]: Call<Name> } = {
     metric: 'txn_lock',
     route: writesKeys(({ mutations }) => mutations.flatMap(key)),
     ...txnCall(pessimisticLock, failedLock),
+    variant: ({ returnValues }) => (returnValues ? { storedValues: 'returned' } : undefined),
   },
   // Without keys, these two mean the region that their client knows, so they cannot be redirected.
   ResolveLock: {
@@ -415,6 +423,9 @@ export const CALLS: { readonly [Name in CallName]: Call<Name> } = {
     route: writesKeys(({ ops }) => ops.flatMap(key)),
     failed: notWritten,
     run: data.write,
+    variant: ({ ops }) => ({
+      storedValues: ops.some(({ condition }) => condition !== undefined) ? 'returned' : 'ignored',
+    }),
   },
   BraidAdjust: {
     method: dataMethods.adjust,
@@ -451,6 +462,7 @@ export const CALLS: { readonly [Name in CallName]: Call<Name> } = {
     keys: key,
     metric: 'data_write',
     failed: withText(NO_LOCK),
+    isKeepAlive: true,
     run: serveLock,
     variant: ({ waitMs }) => (waitMs > 0 ? { metric: 'lock_wait' } : undefined),
   },

@@ -11,7 +11,7 @@ import type { AdminOutcome } from '../../region/messages.ts';
 import { recordedSince } from '../../region/changes/coverage.ts';
 import { keptBytes, listParts } from '../../storage/history.ts';
 import { partToWire, rangeOf } from './changes-wire.ts';
-import type { Fail } from './wire-access.ts';
+import type { CallInfo, Fail } from './wire-access.ts';
 import { headerOf, NO_CONTEXT } from './request-context.ts';
 import type { CallStore, Handler } from './call.ts';
 
@@ -23,7 +23,8 @@ export const isLasting = ({ forMs, retentionMs }: CaptureRequest): boolean =>
 
 export const capture: Handler<'ChangesCapture'> = (store, request, call, respond, fail) => {
   const { context, keepPrevious, retentionMs, forMs } = request;
-  const { access, cluster, backend, engine, history } = store;
+  const { access, cluster, backend, history } = store;
+  const { engine } = call;
   const nowMs = cluster.nowMs();
   if (access.refuseForNow(nowMs === undefined ? 'this store does not know the cluster time yet' : undefined, fail)) {
     return;
@@ -74,14 +75,19 @@ export const checkUnchanged: Handler<'ChangesCheckUnchanged'> = ({ access, histo
 export const partsOf: Handler<'ChangesListParts'> = (store, { context, range }, call, respond, fail) => {
   const { access } = store;
   access.read(context, call, { keys: [], isHistory: true }, fail, (region: Region) => {
-    describeParts(store, region, rangeOf(range)).then(respond, (failure: unknown) =>
+    describeParts(store, call, region, rangeOf(range)).then(respond, (failure: unknown) =>
       fail(access.readFailure(failure), ''),
     );
   });
 };
 
-async function describeParts(store: CallStore, { id, range }: Region, wanted: KeyRange): Promise<ListPartsReply> {
-  const { engine, history, cluster } = store;
+async function describeParts(
+  store: CallStore,
+  { engine }: CallInfo,
+  { id, range }: Region,
+  wanted: KeyRange,
+): Promise<ListPartsReply> {
+  const { history, cluster } = store;
   const watermarkTs = laterTs(history.historyTail(id)?.newestTs ?? 0n, history.quietThroughTs(id));
   const lagMs = Math.max(0, (cluster.nowMs() ?? 0) - tsMs(watermarkTs));
   const parts: ListPartsReply['parts'][number][] = [];
@@ -97,6 +103,7 @@ async function describeParts(store: CallStore, { id, range }: Region, wanted: Ke
       forgottenTs: String(laterTs(part.forgottenTs ?? 0n, sinceTs)),
       bytes: await keptBytes(engine, part),
     });
+    engine.keepOnly(parts.length, 0);
   }
   return { error: '', parts, endKey: range.end, lagMs };
 }

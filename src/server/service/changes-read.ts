@@ -3,9 +3,8 @@ import type { RegionId } from '../../base/ids.ts';
 import { intersectRanges, type KeyRange } from '../../base/key-range.ts';
 import type { ChangePosition } from '../../codec/change-record.ts';
 import type { PartName } from '../../codec/command.ts';
-import { sleep } from '../../env/clock.ts';
+import type { ReadEngine } from '../../env/engine.ts';
 import type { ReadReply, ReadRequest } from '../../gen/braid/changes/v1/changes.ts';
-import { NotNowError } from '../../kv/stored-value.ts';
 import { CHANGE_PAGE_BYTES, CHANGE_PAGE_BYTES_MAX } from '../../meta/capture.ts';
 import type { Region } from '../../meta/region.ts';
 import { earlierTs } from '../../meta/timestamp.ts';
@@ -24,14 +23,11 @@ import {
 } from '../../region/changes/read.ts';
 import { coverageOf } from '../../region/changes/recorded-ranges.ts';
 import type { Summaries } from '../../region/changes/summaries.ts';
-import { newBulkLimiter } from './bulk-reads.ts';
 import { busyReply, NO_PAGE, rangeOf, replyOf, withinRange } from './changes-wire.ts';
 import type { CallInfo, Fail, KvOptions, Respond, WireAccess } from './wire-access.ts';
 
 /** The longest time that an answer waits for a change. */
 const WAIT_MS_MAX = 300_000;
-/** The pages that are read from the disk at a time. Further readers that lag are told to ask again. */
-const CATCHING_UP_MAX = 64;
 
 /** The readers that get a change before its writer gets the answer. More would delay that answer noticeably. */
 const BEFORE_WRITER_MAX = 4;
@@ -59,7 +55,6 @@ function openKeys(region: Region, part: PartName, range: KeyRange): KeyRange | u
 export class ChangeReads {
   readonly #options: KvOptions & { readonly history: ChangesBackend };
   readonly #access: WireAccess;
-  readonly #bulkLimiter = newBulkLimiter();
   #catchingUp = 0;
   #wokenInEvent = 0;
 
@@ -70,6 +65,7 @@ export class ChangeReads {
 
   read(request: ReadRequest, call: CallInfo, respond: Respond<ReadReply>): void {
     const { clock, history } = this.#options;
+    const { engine } = call;
     const { context, startKey: start } = request;
     const part = { start, openTs: BigInt(request.openTs) };
     const range = rangeOf(request.range);
@@ -78,20 +74,25 @@ export class ChangeReads {
     let isDue = waitMs === 0;
     /** Ends the current wait, if there is one. */
     let stopWaiting: () => void = () => {};
-    const timer = clock.setTimer(
-      waitMs,
-      () => {
-        isDue = true;
-        stopWaiting();
-      },
-      'changes-wait',
-    );
+    const endEarly = (): void => {
+      isDue = true;
+      stopWaiting();
+    };
+    const timer = clock.setTimer(waitMs, endEarly, 'changes-wait');
+    const forgetClient = call.client.onGone(endEarly);
     const answer = (reply: ReadReply): void => {
+      forgetClient();
       stopWaiting();
       clock.clearTimer(timer);
       respond(call.role === 'user' ? withinRange(reply, range) : reply);
     };
     const fail: Fail = (regionError, error) => answer({ ...NO_PAGE, regionError, error });
+    // Recent changes come from memory, so the engine has not charged them.
+    const answerPage = (page: HistoryPage, quietTs: bigint): void => {
+      const bytes = page.type === 'page' && page.changes.length > 0 ? page.bytesRead : 0;
+      const hasMemory = engine.tryTake(bytes - engine.heldBytes);
+      answer(hasMemory ? replyOf(page, quietTs) : busyReply('the client has not read the earlier pages yet'));
+    };
     const look = (): void =>
       this.#access.read(context, call, { keys: [start], isHistory: true, isPatient: !isDue }, fail, lookAt);
     const lookAt = (region: Region): void => {
@@ -110,11 +111,14 @@ export class ChangeReads {
       };
       const endWait = history.awaitChange(id, (wakeup) => onWakeup(wakeup), { range, sinceTs: tail.newestTs });
       stopWaiting = () => onWakeup({ quietTs: endWait(), changes: [], throughTs: 0n });
-      this.#page(region, tail, part, after, range, request.pageBytes)
+      this.#page(engine, region, tail, part, after, range, request.pageBytes)
         .then((page) => {
           if (!isCaughtUp(page) || isDue) {
-            answer(replyOf(page, quietTs));
-          } else if (early === undefined) {
+            answerPage(page, quietTs);
+            return;
+          }
+          engine.keepOnly(0, 0);
+          if (early === undefined) {
             onWakeup = (wakeup) => {
               onWakeup = () => {};
               this.#soon(() => onWoken(id, wakeup));
@@ -130,7 +134,7 @@ export class ChangeReads {
       after = passedTo(after, quietTs);
       const page = pageAfter(after, changes, throughTs);
       if (page.changes.length > 0 && history.historyTail(region) !== undefined) {
-        answer(replyOf(page, 0n));
+        answerPage(page, 0n);
       } else {
         // The store is in the middle of the event that woke this reader.
         queueMicrotask(look);
@@ -162,8 +166,8 @@ export class ChangeReads {
   }
 
   /** Returns the timestamp after which the part has recorded the range. A part that is not here is left to the read itself. */
-  #recordedSince(region: Region, part: PartName, range: KeyRange): bigint | undefined {
-    const { engine, history } = this.#options;
+  #recordedSince(engine: ReadEngine, region: Region, part: PartName, range: KeyRange): bigint | undefined {
+    const { history } = this.#options;
     const keys = openKeys(region, part, range);
     if (keys !== undefined) {
       return coverageOf({ engine, meta: history }, region)?.sinceTs(keys);
@@ -173,6 +177,7 @@ export class ChangeReads {
   }
 
   async #page(
+    engine: ReadEngine,
     region: Region,
     tail: HistoryTail,
     part: PartName,
@@ -180,18 +185,13 @@ export class ChangeReads {
     range: KeyRange,
     askedBytes = 0,
   ): Promise<HistoryPage> {
-    const { clock, engine } = this.#options;
-    const sinceTs = this.#recordedSince(region, part, range);
+    const sinceTs = this.#recordedSince(engine, region, part, range);
     if (sinceTs === undefined || after.ts < sinceTs) {
       return { type: 'forgotten', upToTs: sinceTs };
     }
     const recent = readRecent(engine, tail, part, after, range);
     if (recent !== undefined) {
       return recent;
-    }
-    if (this.#catchingUp >= CATCHING_UP_MAX) {
-      const reason = `${CATCHING_UP_MAX} other readers of changes are catching up`;
-      throw new NotNowError({ type: 'server-is-busy', reason, backoffMs: 0 });
     }
     this.#catchingUp++;
     try {
@@ -200,12 +200,7 @@ export class ChangeReads {
         CHANGE_PAGE_BYTES,
         Math.min(askedBytes, Math.floor(CHANGE_PAGE_BYTES_MAX / this.#catchingUp)),
       );
-      const page = await readHistory(engine, tail, part, after, range, pageBytes);
-      const delayMs = this.#bulkLimiter.delayMs(page.type === 'page' ? page.bytesRead : 0, clock.monoMs());
-      if (delayMs > 0) {
-        await sleep(clock, delayMs, 'changes-pace');
-      }
-      return page;
+      return await readHistory(engine, tail, part, after, range, pageBytes);
     } finally {
       this.#catchingUp--;
     }

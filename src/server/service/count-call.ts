@@ -33,6 +33,7 @@ async function countNewest(view: ScanView, range: KeyRange | undefined): Promise
     const read = await view.page(rest, false, PAGE_KEYS - page.keys, false);
     read.entries.forEach(({ key, value }) => add(page, key, value));
     readBytes += read.bytes;
+    view.keepOnly(0, 0);
     ({ rest } = read);
   }
   return { ...page, resumeKey: rest?.start ?? EMPTY_BYTES };

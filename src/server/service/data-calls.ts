@@ -97,7 +97,7 @@ export const adjust: Handler<'BraidAdjust'> = (
   });
 };
 
-export const deleteRange: Handler<'BraidDeleteRange'> = ({ access, engine }, request, call, respond, fail) => {
+export const deleteRange: Handler<'BraidDeleteRange'> = ({ access }, request, call, respond, fail) => {
   const { context, startKey, endKey, keysMax } = request;
   const remove = (end: Uint8Array, deleted: DeletedPart | undefined): void =>
     access.deleteRange(context, call, { start: startKey, end }, (regionError, error, done) =>
@@ -110,7 +110,7 @@ export const deleteRange: Handler<'BraidDeleteRange'> = ({ access, engine }, req
     return;
   }
   access.read(context, call, { keys: [] }, fail, (region) => {
-    firstPart(engine, { start: startKey, end: endKey }, keysMax, keepsOldValues(region)).then(
+    firstPart(call.engine, { start: startKey, end: endKey }, keysMax, keepsOldValues(region)).then(
       ({ resumeKey, keys }) => remove(resumeKey ?? endKey, { resumeKey: resumeKey ?? EMPTY_BYTES, keys }),
       (failure: unknown) => fail(access.readFailure(failure), ''),
     );

@@ -7,11 +7,10 @@
 import type { RegionId } from '../../base/ids.ts';
 import { EMPTY_BYTES } from '../../base/bytes.ts';
 import { intersectRanges, isEmptyRange, type KeyRange } from '../../base/key-range.ts';
-import type { RateLimiter } from '../../base/rate-limiter.ts';
 import { KIB } from '../../base/units.ts';
 import { toWireRegionError } from '../../codec/error-wire.ts';
 import type { RegionError } from '../../codec/region-error.ts';
-import { sleep, type TimerId } from '../../env/clock.ts';
+import type { TimerId } from '../../env/clock.ts';
 import type { EngineSnapshot } from '../../env/engine.ts';
 import { RpcStatus, type RpcStatusCode, type ServerCall } from '../../env/net.ts';
 import type { Entry, ScanPage, ScanRequest } from '../../gen/braid/data/v1/data.ts';
@@ -21,16 +20,16 @@ import { NO_REVISION, revisionBits } from '../../meta/revision.ts';
 import { hasGrace, refusedRead } from '../../region/maintenance/gate.ts';
 import type { TypedStream } from '../../rpc/call.ts';
 import { applyStates } from '../../storage/region-records.ts';
-import { newBulkLimiter } from './bulk-reads.ts';
+import type { Ticket } from '../callers/ticket.ts';
+import type { CallRunner } from './call-runner.ts';
 import { entryOf } from './data-calls.ts';
 import { type Fail, type KvOptions, WireAccess } from './wire-access.ts';
 import type { Region } from '../../meta/region.ts';
 import { keyDenialOf } from '../access/rights.ts';
 
-/** Scans that run at a time; each pins what the engine would otherwise free. */
-export const DATA_SCANS_MAX = 256;
-const PAGE_BYTES: number = 512 * KIB;
-const PAGE_KEYS = 8192;
+const PAGE = { keys: 1024, bytes: 512 * KIB } as const;
+/** A caller that has many scans open, or reads them slowly, gets pages that count as small replies. */
+const SMALL_PAGE = { keys: 128, bytes: 32 * KIB } as const;
 /** A client that takes no page for so long has forgotten the scan. */
 export const SCAN_STALL_MS_MAX = 300_000;
 
@@ -49,10 +48,11 @@ const NO_PAGE: ScanPage = Object.freeze({
 export class DataScans {
   readonly #options: KvOptions;
   readonly #access: WireAccess;
-  readonly #bulkLimiter = newBulkLimiter();
+  readonly #calls: CallRunner;
   readonly #scans = new Set<DataScan>();
 
-  constructor(options: KvOptions) {
+  constructor(options: KvOptions, calls: CallRunner) {
+    this.#calls = calls;
     this.#options = options;
     this.#access = new WireAccess(options);
   }
@@ -63,9 +63,8 @@ export class DataScans {
 
   /** @param done called once, when the stream is over */
   serve(stream: Stream, call: ServerCall, done: (isFailed: boolean) => void): void {
-    const isBusy = this.#scans.size >= DATA_SCANS_MAX;
     const scan = new DataScan(
-      { kv: this.#options, access: this.#access, bulkLimiter: this.#bulkLimiter, stream, call, isBusy },
+      { kv: this.#options, access: this.#access, calls: this.#calls, stream, call },
       (isFailed) => {
         this.#scans.delete(scan);
         done(isFailed);
@@ -85,18 +84,16 @@ export class DataScans {
 interface ScanCall {
   readonly kv: KvOptions;
   readonly access: WireAccess;
-  /** For scans without a limit: backfills and backups. */
-  readonly bulkLimiter: RateLimiter;
+  readonly calls: CallRunner;
   readonly stream: Stream;
   readonly call: ServerCall;
-  /** Too many others run: it will be refused. */
-  readonly isBusy: boolean;
 }
 
 class DataScan {
   readonly #call: ScanCall;
   readonly #done: (isFailed: boolean) => void;
   readonly #deadline: TimerId | undefined;
+  readonly #ticket: Ticket;
   #isAsked = false;
   #isOver = false;
   #isFailed = false;
@@ -106,7 +103,9 @@ class DataScan {
   constructor(scanCall: ScanCall, done: (isFailed: boolean) => void) {
     this.#call = scanCall;
     this.#done = done;
-    const { stream, call, kv } = scanCall;
+    const { stream, call, kv, calls } = scanCall;
+    const client = calls.callers.connect(call, { abort: (reason) => this.cancel(RpcStatus.UNAVAILABLE, reason) });
+    this.#ticket = calls.ticketFor({ client, nowMs: kv.clock.monoMs(), timeoutMs: call.timeoutMs, bytes: 0 });
     this.#deadline =
       call.timeoutMs === undefined
         ? undefined
@@ -128,8 +127,11 @@ class DataScan {
         this.cancel(RpcStatus.INVALID_ARGUMENT, 'the scan came without a request');
       }
     };
-    stream.onDrain = () => this.#resume();
-    stream.onEnd = () => this.#finish();
+    stream.onDrain = () => stream.whenSent(() => this.#resume());
+    stream.onEnd = () => {
+      this.#finish();
+      this.#ticket.close();
+    };
   }
 
   cancel(status: RpcStatusCode, message: string): void {
@@ -148,6 +150,7 @@ class DataScan {
     if (this.#deadline !== undefined) {
       this.#call.kv.clock.clearTimer(this.#deadline);
     }
+    this.#ticket.client.close();
     this.#resume();
     this.#done(this.#isFailed);
   }
@@ -162,7 +165,7 @@ class DataScan {
   };
 
   #start(request: ScanRequest): void {
-    const { access, kv, call, isBusy } = this.#call;
+    const { access, call, calls } = this.#call;
     const { context, startKey, endKey, openedAtVersion: openedAt } = request;
     const asked: KeyRange = { start: startKey, end: endKey };
     const denial = keyDenialOf(call.caller, 'read', [asked]);
@@ -172,13 +175,12 @@ class DataScan {
     if (access.refuseText(denial, this.#fail) || access.refuse(context, '', this.#fail)) {
       return;
     }
-    if (isBusy) {
-      const reason = `${DATA_SCANS_MAX} scans are running`;
+    if (!calls.callers.takeScanStream(this.#ticket.client)) {
+      const reason = `this caller has ${this.#ticket.client.account.scanStreams} scans open, which is all of its share`;
       this.#fail(toWireRegionError({ type: 'server-is-busy', reason, backoffMs: 0 }), '');
       return;
     }
-    const info = { nowMs: kv.clock.monoMs(), timeoutMs: call.timeoutMs };
-    access.read(context, info, { keys: [], openedAt }, this.#fail, (region) => {
+    access.read(context, this.#ticket, { keys: [], openedAt }, this.#fail, (region) => {
       if (this.#isOver) {
         return;
       }
@@ -192,7 +194,7 @@ class DataScan {
       }
       let snapshot: EngineSnapshot;
       try {
-        snapshot = kv.engine.snapshot();
+        snapshot = this.#ticket.engine.snapshot();
       } catch (failure) {
         this.#fail(access.readFailure(failure), '');
         return;
@@ -213,7 +215,7 @@ class DataScan {
     range: KeyRange,
     snapshot: EngineSnapshot,
   ): Promise<void> {
-    const { kv, access, bulkLimiter, stream } = this.#call;
+    const { kv, access, stream } = this.#call;
     const time = fixedTime(kv.cluster);
     const empty: ScanPage = { ...NO_PAGE, nowMs: kv.cluster.nowMs() ?? 0 };
     let page: ScanPage;
@@ -246,24 +248,22 @@ class DataScan {
         return;
       }
       kv.backend.noteScanned?.(region, read.entries, read.bytes);
-      const delayMs = request.limit === 0 ? bulkLimiter.delayMs(read.bytes, kv.clock.monoMs()) : 0;
-      if (delayMs > 0) {
-        await sleep(kv.clock, delayMs, 'data-scan-pace');
-      }
       left -= read.entries.length;
       ({ rest } = read);
       page = { ...page, entries: read.entries };
       // Pages of nothing but expired values are not sent.
       if (rest !== undefined && left > 0 && read.entries.length > 0) {
-        if (!stream.send(page)) {
-          await this.#drained();
-        }
+        await this.#send(page);
         page = empty;
+      }
+      if (rest !== undefined && left > 0) {
+        this.#ticket.engine.keepOnly(0, 0);
       }
       if (this.#isOver) {
         return;
       }
     }
+    this.#ticket.sendingSinceMs = kv.clock.monoMs();
     stream.send({ ...page, done: true });
     stream.end();
     this.#finish();
@@ -280,15 +280,17 @@ class DataScan {
 
   /** As of the snapshot: data and apply state of a region are always written together. */
   async #newestRevision(region: RegionId, snapshot: EngineSnapshot): Promise<bigint> {
-    return revisionBits((await applyStates.load(this.#call.kv.engine, region, snapshot))?.maxRevision ?? NO_REVISION);
+    return revisionBits((await applyStates.load(this.#ticket.engine, region, snapshot))?.maxRevision ?? NO_REVISION);
   }
 
-  /** Until the client has taken what was sent, or the scan is over. */
-  #drained(): Promise<void> {
+  /** Resolves when the page has left this process, or the scan is over. */
+  #send(page: ScanPage): Promise<void> {
     if (this.#isOver) {
       return Promise.resolve();
     }
-    const { clock } = this.#call.kv;
+    const { stream, kv } = this.#call;
+    const { clock } = kv;
+    this.#ticket.sendingSinceMs = clock.monoMs();
     return new Promise((resolve) => {
       const stall = clock.setTimer(
         SCAN_STALL_MS_MAX,
@@ -298,8 +300,12 @@ class DataScan {
       this.#resume = () => {
         clock.clearTimer(stall);
         this.#resume = () => undefined;
+        this.#ticket.sendingSinceMs = undefined;
         resolve();
       };
+      if (stream.send(page)) {
+        stream.whenSent(() => this.#resume());
+      }
     });
   }
 
@@ -307,14 +313,15 @@ class DataScan {
     { context, reverse, keysOnly, limit }: ScanRequest,
     part: Pick<PageRequest, 'range' | 'wanted' | 'time' | 'snapshot' | 'isVersioned'>,
   ): Promise<Page<Entry>> {
-    const { access, call } = this.#call;
+    const { access, calls } = this.#call;
+    const { keys, bytes } = calls.callers.replies.isScarce(this.#ticket.client.account) ? SMALL_PAGE : PAGE;
     const request = {
       ...part,
       reverse,
-      limit: Math.min(PAGE_KEYS, part.wanted),
-      maxBytes: PAGE_BYTES,
+      limit: Math.min(keys, part.wanted),
+      maxBytes: bytes,
       isCacheable: limit !== 0,
     };
-    return access.readPage(context, call, request, (key, value) => entryOf(key, value, keysOnly));
+    return access.readPage(context, this.#ticket, request, (key, value) => entryOf(key, value, keysOnly));
   }
 }

@@ -5,10 +5,20 @@ import { NO_LOCK } from './failures.ts';
 import { headerOf, NO_CONTEXT } from './request-context.ts';
 import { failWith } from './wire-access.ts';
 
-export const serveLock: Handler<'BraidLock'> = ({ access, locks, clock }, wire, _call, respond, fail) => {
+export const serveLock: Handler<'BraidLock'> = ({ access, locks, clock }, wire, call, respond, fail) => {
   const { context = NO_CONTEXT, key, owner, added, renewed, removed, waitMs } = wire;
   const header = () => headerOf(context, clock.monoMs(), undefined);
-  const request = { header, key, owner, added, renewed, removed, waitMs, revision: BigInt(wire.revision) };
+  const request = {
+    header,
+    regions: access.regionsFor(call),
+    key,
+    owner,
+    added,
+    renewed,
+    removed,
+    waitMs,
+    revision: BigInt(wire.revision),
+  };
   const problem =
     access.keyProblem(key) ?? requestProblem(request) ?? access.expiryProblem(access.expiryOf(added[0]?.ttlMs ?? 0));
   if (

@@ -1,36 +1,27 @@
 /** Changes/ReadMany: all reads of one client on one stream, each the credit for one page, answered in any order. */
-import type { ReadManyReply, ReadManyRequest, ReadReply, ReadRequest } from '../../gen/braid/changes/v1/changes.ts';
-import { RpcStatus } from '../../env/net.ts';
+import { bytesIn } from '../../codec/batch/generated.ts';
+import type { ReadManyReply, ReadManyRequest } from '../../gen/braid/changes/v1/changes.ts';
+import { RpcStatus, type ServerCall } from '../../env/net.ts';
 import type { TypedStream } from '../../rpc/call.ts';
-import { busyReply } from './changes-wire.ts';
-import type { Respond, CallInfo } from './wire-access.ts';
+import type { CallRunner } from './call-runner.ts';
+import { StreamClient } from './stream-client.ts';
 
 /** Reads of one stream that wait. More break it: its client keeps to no limit. */
 const WAITING_MAX = 131_072;
 
-type Reader = Pick<CallInfo, 'role' | 'caller'>;
-
-export type ReadPage = (
-  request: ReadRequest,
-  timeoutMs: number | undefined,
-  respond: Respond<ReadReply>,
-  reader: Reader,
-) => void;
-
 export class ReadStreams {
-  readonly #read: ReadPage;
-  readonly #unreadBytesMax: number;
+  readonly #calls: Pick<CallRunner, 'callers' | 'run'>;
   /** For each open stream, what ends it if it is done. */
   readonly #open: Set<() => void> = new Set();
   #isEnding = false;
 
-  /** @param unreadBytesMax a client that has not taken so much gets no further pages, but is told to ask again */
-  constructor(read: ReadPage, unreadBytesMax: number) {
-    this.#unreadBytesMax = unreadBytesMax;
-    this.#read = read;
+  constructor(calls: Pick<CallRunner, 'callers' | 'run'>) {
+    this.#calls = calls;
   }
 
-  serve(stream: TypedStream<ReadManyReply, ReadManyRequest>, reader: Reader): void {
+  serve(stream: TypedStream<ReadManyReply, ReadManyRequest>, call: ServerCall): void {
+    const { callers } = this.#calls;
+    const reader = new StreamClient(callers, stream, call);
     let waiting = 0;
     let isHalfClosed = false;
     const endIfDone = (): void => {
@@ -45,29 +36,31 @@ export class ReadStreams {
       } else if (++waiting > WAITING_MAX) {
         stream.cancel(RpcStatus.RESOURCE_EXHAUSTED, `more than ${WAITING_MAX} reads of this stream are waiting`);
       } else {
-        this.#read(
-          read,
-          timeoutMs === 0 ? undefined : timeoutMs,
-          (page) => {
-            waiting--;
-            const isClogged = stream.bufferedBytes > this.#unreadBytesMax;
-            if (
-              !stream.send({ id, page: isClogged ? busyReply('the client has not read the earlier pages yet') : page })
-            ) {
-              stream.pause();
-            }
-            endIfDone();
-          },
-          reader,
-        );
+        const nowMs = callers.clock.monoMs();
+        const arrival = { client: reader.client, nowMs, timeoutMs: timeoutMs || undefined, bytes: bytesIn(read) };
+        this.#calls.run('ChangesRead', read, arrival, (page, ticket) => {
+          const isBlocked = !stream.send({ id, page });
+          waiting--;
+          reader.noteSent(ticket, isBlocked);
+          if (isBlocked) {
+            stream.pause();
+          }
+          endIfDone();
+        });
       }
     };
-    stream.onDrain = () => stream.resume();
+    stream.onDrain = () => {
+      reader.noteDrained();
+      stream.resume();
+    };
     stream.onHalfClose = () => {
       isHalfClosed = true;
       endIfDone();
     };
-    stream.onEnd = () => this.#open.delete(endIfDone);
+    stream.onEnd = () => {
+      this.#open.delete(endIfDone);
+      reader.close();
+    };
   }
 
   /** Every stream ends behind its last answer, later ones too: a store that is opened anew has a service of its own. */

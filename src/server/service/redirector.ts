@@ -8,6 +8,7 @@
  * write whose answer is lost is reported as undetermined and not repeated.
  */
 import type { KeyRange } from '../../base/key-range.ts';
+import { bytesIn } from '../../codec/batch/generated.ts';
 import { toWireRegionError } from '../../codec/error-wire.ts';
 import { toWireEpoch, toWirePeer } from '../../codec/meta-wire.ts';
 import type { Clock } from '../../env/clock.ts';
@@ -171,13 +172,17 @@ export class Redirector {
         return;
       }
       case 'forward':
-        if (call.isForwarded === true) {
+        if (call.isForwarded) {
           respond(refusal);
           return;
         }
         counts.forwarded++;
         this.#forward(plan, work, decision, header.deadlineMonoMs - nowMs).then(
-          (reply) => this.#onReply(plan, work, reply),
+          // Without memory for the values, the client is sent to the other store itself.
+          (reply) =>
+            plan.route.isWrite || call.engine.tryTake(bytesIn(reply))
+              ? this.#onReply(plan, work, reply)
+              : respond(refusal),
           (cause: unknown) => this.#onLost(plan, work, refusal, cause),
         );
     }

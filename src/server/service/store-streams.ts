@@ -11,15 +11,10 @@ export class StoreStreams {
   readonly #scans: DataScans;
   readonly #reads: ReadStreams;
 
-  /** @param unreadBytesMax the bytes of the pages of changes that one client may leave unread */
-  constructor(options: CallRunnerOptions, calls: CallRunner, unreadBytesMax: number) {
+  constructor(options: CallRunnerOptions, calls: CallRunner) {
     this.#options = options;
-    this.#scans = new DataScans(options);
-    this.#reads = new ReadStreams(
-      (request, timeoutMs, respond, { role, caller }) =>
-        calls.run('ChangesRead', request, { nowMs: options.clock.monoMs(), timeoutMs, role, caller }, respond),
-      unreadBytesMax,
-    );
+    this.#scans = new DataScans(options, calls);
+    this.#reads = new ReadStreams(calls);
   }
 
   get scanCount(): number {

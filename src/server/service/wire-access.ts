@@ -13,6 +13,7 @@ import type { Context } from '../../gen/kvrpcpb.ts';
 import {
   type Page,
   type PageRequest,
+  readErrorOf,
   RegionAccess,
   type RegionAccessOptions,
   type Values,
@@ -22,7 +23,7 @@ import type { Region } from '../../meta/region.ts';
 import type { ClusterView } from '../../region/cluster-view.ts';
 import type { RequestHeader, WriteOutcome } from '../../region/messages.ts';
 import { headerOf, NO_CONTEXT, refuseContext, refuseMode, type StoreIdentity } from './request-context.ts';
-import type { CallerRole, Caller } from '../../env/net.ts';
+import type { Ticket } from '../callers/ticket.ts';
 import { STAMPED_LEVEL } from '../../meta/feature-level.ts';
 import { keyProblem, ttlProblem } from '../../region/log/limits.ts';
 
@@ -35,18 +36,11 @@ export interface KvOptions extends RegionAccessOptions {
   readonly keySizeMaxBytes: number;
 }
 
-/** What the transport knows about a request. */
-export interface CallInfo {
-  /** The arrival time of the request on the monotonic clock. */
-  readonly nowMs: number;
-  /** How long the caller waits, or undefined if it did not say. */
-  readonly timeoutMs: number | undefined;
-  /** Whether another store forwarded the request. Such a request is not forwarded again. */
-  readonly isForwarded?: boolean;
-  /** The role of the caller's certificate. Without one, every call is allowed. */
-  readonly role?: CallerRole | undefined;
-  readonly caller?: Caller | undefined;
-}
+/** What a handler gets of its call. Without a role, every call is allowed. */
+export type CallInfo = Pick<
+  Ticket,
+  'nowMs' | 'timeoutMs' | 'isForwarded' | 'role' | 'caller' | 'client' | 'engine' | 'readBytesMax' | 'step'
+>;
 
 export type Respond<T> = (response: T) => void;
 
@@ -85,11 +79,13 @@ export const failWith = (error: RegionError, fail: Fail): void =>
 
 export class WireAccess {
   readonly #options: KvOptions;
-  readonly regions: RegionAccess;
 
   constructor(options: KvOptions) {
     this.#options = options;
-    this.regions = new RegionAccess(options);
+  }
+
+  regionsFor({ engine }: CallInfo): Pick<RegionAccess, 'get' | 'readPage'> {
+    return new RegionAccess(this.#options, engine);
   }
 
   get storeId(): number {
@@ -164,22 +160,28 @@ export class WireAccess {
     found: (values: Values) => void,
   ): void {
     const header = headerOf(context ?? NO_CONTEXT, call.nowMs, call.timeoutMs);
-    this.regions.get(header, context?.replicaRead ?? false, keys, (error) => fail(toWireRegionError(error), ''), found);
+    this.regionsFor(call).get(
+      header,
+      context?.replicaRead ?? false,
+      keys,
+      (error) => fail(toWireRegionError(error), ''),
+      found,
+    );
   }
 
   /** See {@link RegionAccess.readPage}. A scan may run for a long time, so each page has a deadline of its own. */
   readPage<Entry>(
     context: Context | undefined,
-    { timeoutMs }: Pick<CallInfo, 'timeoutMs'>,
+    call: CallInfo,
     request: PageRequest,
     entryOf: (key: Uint8Array, value: DataValue) => Entry,
   ): Promise<Page<Entry>> {
-    const header = (): RequestHeader => headerOf(context ?? NO_CONTEXT, this.#options.clock.monoMs(), timeoutMs);
-    return this.regions.readPage(request, header, entryOf);
+    const header = (): RequestHeader => headerOf(context ?? NO_CONTEXT, this.#options.clock.monoMs(), call.timeoutMs);
+    return this.regionsFor(call).readPage(request, header, entryOf);
   }
 
   readFailure(failure: unknown): WireRegionError {
-    return toWireRegionError(this.regions.errorOf(failure));
+    return toWireRegionError(readErrorOf(this.#options, failure));
   }
 
   /**

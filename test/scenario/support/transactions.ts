@@ -14,6 +14,7 @@ import { WALL_START_MS } from '../../sim/sim-clock.ts';
 import { checkStatus, prewrite } from '../../support/txn-requests.ts';
 import type { Scenario } from './scenario.ts';
 import { watchedBackend } from '../../sim/transactions/front.ts';
+import { metered } from '../../support/call-options.ts';
 
 const ATTEMPTS_MAX = 400;
 
@@ -92,7 +93,7 @@ export class Transactions {
       header: { regionId: region.id, epoch: region.epoch, peerId, term: 0, deadlineMonoMs: clock.monoMs() + 5_000 },
       options: {
         identity: { storeId: id },
-        engine: engine!,
+        engine: metered(engine!, clock),
         clock,
         backend,
         cluster: backend.cluster,
@@ -115,6 +116,7 @@ export class Transactions {
     return route === undefined
       ? Promise.resolve({ type: 'refused', error: { type: 'stale-command' } })
       : watchedBackend(new TxnAccess(route.options), this.#s.invariants, () => undefined).run(
+          route.options.engine,
           route.header,
           request,
           more,
@@ -189,7 +191,7 @@ export class Transactions {
   plainGet(...keys: [string, ...string[]]): Promise<string> {
     const { options, header } = this.#route(keys[0])!;
     return new Promise((resolve) =>
-      new RegionAccess(options).get(
+      new RegionAccess(options, options.engine).get(
         header,
         false,
         keys.map(utf8),

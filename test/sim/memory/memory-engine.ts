@@ -9,6 +9,7 @@ import type { KeyMap } from '../../../src/base/key-map.ts';
 import { isBeforeEnd, isEmptyRange, type KeyRange } from '../../../src/base/key-range.ts';
 import type { Clock } from '../../../src/env/clock.ts';
 import {
+  type AdmitRead,
   type Engine,
   EngineClosedError,
   type EngineFactory,
@@ -121,10 +122,16 @@ class MemoryEngine implements Engine {
     return this.#read(() => this.#valueOf(key, this.#mapOf(snapshot)));
   }
 
-  getMany(keys: readonly Uint8Array[], snapshot?: EngineSnapshot): Promise<(Uint8Array | undefined)[]> {
+  getMany(
+    keys: readonly Uint8Array[],
+    snapshot?: EngineSnapshot,
+    admit?: AdmitRead,
+  ): Promise<(Uint8Array | undefined)[]> {
     return this.#read(() => {
       const map = this.#mapOf(snapshot);
-      return keys.map((key) => this.#valueOf(key, map));
+      const values = keys.map((key) => this.#valueOf(key, map));
+      admit?.(values.reduce((sum, value) => sum + (value?.length ?? 0), 0));
+      return values;
     });
   }
 

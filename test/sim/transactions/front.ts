@@ -6,6 +6,7 @@ import type { TxnCallOptions, TxnRequest, TxnResponse } from '../../../src/codec
 import type { RegionRefusal, TxnBackend } from '../../../src/kv/txn/txn-backend.ts';
 import type { RequestHeader } from '../../../src/region/messages.ts';
 import type { Invariants } from '../invariants.ts';
+import type { MeteredEngine } from '../../../src/storage/metered-engine.ts';
 
 /** Lets a history or a script disturb the requests that reach stores. */
 export interface TxnInterceptor {
@@ -44,6 +45,7 @@ export function watchedBackend(
 ): TxnBackend {
   const { model, txnAnswers } = invariants;
   const serve = async (
+    engine: MeteredEngine,
     header: RequestHeader,
     request: TxnRequest,
     options: TxnCallOptions,
@@ -51,15 +53,20 @@ export function watchedBackend(
     rangesOf(request, model.regions.get(header.regionId)?.descriptor.range).forEach((range) =>
       model.txn.onRequest(range),
     );
-    const response = await backend.run(header, request, options);
+    const response = await backend.run(engine, header, request, options);
     if (response.type !== 'refused') {
       txnAnswers.onAnswer(request, response, options.isStrict === true);
     }
     return response;
   };
   return {
-    run: <Request extends TxnRequest>(header: RequestHeader, request: Request, options: TxnCallOptions = {}) => {
-      const passOn = (): Promise<TxnResponse | RegionRefusal> => serve(header, request, options);
+    run: <Request extends TxnRequest>(
+      engine: MeteredEngine,
+      header: RequestHeader,
+      request: Request,
+      options: TxnCallOptions = {},
+    ) => {
+      const passOn = (): Promise<TxnResponse | RegionRefusal> => serve(engine, header, request, options);
       return (interceptor()?.(request, options, passOn) ?? passOn()) as Promise<TxnResponse<Request> | RegionRefusal>;
     },
   };

@@ -128,6 +128,7 @@ const TABLE: Readonly<Record<string, Row>> = {
   'ctl completion': row('nothing', ['bash']),
   'ctl status': row('admin'),
   'ctl check': row('admin'),
+  'ctl store callers': row('admin', ['1']),
   'ctl store list': row('admin'),
   'ctl store show': row('admin', ['1'], question),
   'ctl store drain': row('admin', ['2', '--yes', '--detach']),

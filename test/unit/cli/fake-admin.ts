@@ -541,6 +541,22 @@ export class FakeAdmin {
           'group.tick': 100,
         }
       : { 'raftstore.region-max-size': 1_048_576, 'raftstore.tick': 100, 'raftstore.snapshot-sends-max': 4 };
+    builder.unary(processMethods.getCallers, () => ({
+      callers: [
+        {
+          name: 'shop',
+          workShare: 1,
+          callsPerSecond: 12.5,
+          refusalsPerSecond: 0,
+          receivedBytesPerSecond: 900,
+          readBytesPerSecond: 4096,
+          openCalls: 3,
+          waitingCalls: 1,
+          scanStreams: 0,
+          memoryBytes: 2048,
+        },
+      ],
+    }));
     builder.unary(processMethods.getSettings, () => ({
       version: this.versions[address] ?? '0.1.0',
       certificateExpirySeconds: 0,

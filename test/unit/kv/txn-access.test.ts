@@ -35,6 +35,7 @@ import { inBatch, instantEngine } from '../../support/instant-engine.ts';
 import { numbered, observed, patch, someRegion, span, stub } from '../../support/stubs.ts';
 import { commit, mutation, pessimisticLock, prewrite, rollback } from '../../support/txn-requests.ts';
 import { VirtualClock } from '../client/virtual-clock.ts';
+import { metered } from '../../support/call-options.ts';
 
 const since = (sinceTs: bigint, safePoint = 0n): Versioning => ({
   segments: [{ start: EMPTY_BYTES, sinceTs }],
@@ -138,7 +139,8 @@ beforeEach(async () => {
   w = await open();
 });
 
-const start = (request: TxnRequest, options?: TxnCallOptions) => w.access.run(header, request, options);
+const start = (request: TxnRequest, options?: TxnCallOptions) =>
+  w.access.run(metered(w.engine, w.clock), header, request, options);
 const run = (request: TxnRequest, options?: TxnCallOptions) => w.clock.drive(start(request, options));
 const put = (ts: bigint, keys: Iterable<string>, value = '1', expireAtMs = 0) =>
   w.apply(
@@ -424,9 +426,9 @@ describe('admission', () => {
     expect([await run(withTtl), await run(rollback(0n, 'a'))]).toMatchObject(
       numbered(2, () => failure({ code: 'invalid' })),
     );
-    expect(await w.access.run({ ...header, epoch: { confVer: 3, version: 4 } }, get(9n, 'a'))).toMatchObject(
-      refused('stale-command'),
-    );
+    expect(
+      await w.access.run(metered(w.engine, w.clock), { ...header, epoch: { confVer: 3, version: 4 } }, get(9n, 'a')),
+    ).toMatchObject(refused('stale-command'));
     expect(await run({ type: 'versioning', enables: false })).toMatchObject({ isVersioned: false });
     expect(await run({ type: 'versioning', enables: true })).toMatchObject({ isVersioned: true });
     expect([await run(prewrite(9n, { a: '' })), w.steps, w.reads.at(-1)?.isTransactional]).toMatchObject([
@@ -605,13 +607,13 @@ describe('a step of the garbage collection', () => {
 describe('a plain read', () => {
   const plainGet = () =>
     new Promise((resolve) =>
-      new RegionAccess(w).get(header, false, ['a', 'b'].map(utf8), resolve, (values) =>
+      new RegionAccess(w, metered(w.engine, w.clock)).get(header, false, ['a', 'b'].map(utf8), resolve, (values) =>
         resolve(values.map((one) => one && fromUtf8(one.value))),
       ),
     );
   const page = (more: Partial<PageRequest> = {}) =>
     w.clock.drive(
-      new RegionAccess(w).readPage(
+      new RegionAccess(w, metered(w.engine, w.clock)).readPage(
         {
           range: ALL,
           isVersioned: true,

@@ -13,7 +13,7 @@ import { checkStatus, commit, pessimisticLock, prewrite, rollback } from '../../
 import { CLUSTER, context, STORE } from '../server/kv-fixture.ts';
 import { METHOD_ROLES } from '../../../src/server/service/calls.ts';
 import { CallRunner } from '../../../src/server/service/call-runner.ts';
-import { callOptions } from '../../support/call-options.ts';
+import { arrival, callOptions } from '../../support/call-options.ts';
 import { ManualClock } from '../../support/manual-clock.ts';
 
 const OPEN: readonly (readonly [service: string, role: Role, methods: string])[] = [
@@ -48,7 +48,7 @@ const OPEN: readonly (readonly [service: string, role: Role, methods: string])[]
   ['braid.changes.v1.Changes', 'read', 'Capture Read ReadMany ListParts CheckUnchanged'],
   ['braid.groups.v1.TaskGroups', 'read', 'List Read ReadCheckpoints'],
   ['braid.groups.v1.TaskGroups', 'write', 'Open Join Heartbeat Leave Report Append Truncate WriteCheckpoints'],
-  ['braid.process.v1.Process', 'read', 'GetSettings GetLoad'],
+  ['braid.process.v1.Process', 'read', 'GetSettings GetLoad GetCallers'],
   [
     'braid.admin.v1.Admin',
     'read',
@@ -144,13 +144,14 @@ test.each(Object.entries(TRANSACTIONAL))(
       const backend = stub<TxnBackend>({ run: () => new Promise(() => void admitted.push(role)) });
       const options = callOptions({
         txn: backend,
+        engine: stub({ lengthSync: () => 0 }),
         identity: { clusterId: CLUSTER, storeId: STORE },
         clock: new ManualClock(),
       });
       new CallRunner(options).run(
         'BraidTxn',
         { context: context(), request },
-        { nowMs: 0, timeoutMs: undefined, role },
+        arrival(options, {}, { role }),
         () => {},
       );
     }

@@ -168,7 +168,7 @@ describe('the batch stream', () => {
     expect(metrics.text()).toContain(`braid_grpc_msg_fail_total{type="raw_put"} ${count}`);
   });
 
-  test('answers wait while the client does not read, and a client that never reads is cut off', async () => {
+  test('answers wait while the client does not read, and little is read for a client that never does', async () => {
     stream.isFull = true;
     stream.onMessage(message([get('k1')], [1]));
     await store.clock.runAll();
@@ -187,10 +187,13 @@ describe('the batch stream', () => {
       stream.onMessage(message(Array.from({ length: count }, () => get('large'))));
       await store.clock.runAll();
     };
-    await ask(60);
-    expect(stream.canceled).toBeUndefined();
-    await ask(10);
-    expect(stream.canceled?.status).toBe(RpcStatus.RESOURCE_EXHAUSTED);
+    await ask(70);
+    stream.isFull = false;
+    stream.onDrain();
+    const replies = stream.sent.slice(3).flatMap(({ responses }) => responses.map(({ cmd }) => cmd?.value));
+    const refused = replies.filter((reply) => 'regionError' in reply! && reply.regionError?.serverIsBusy !== undefined);
+    // The caller's share holds eight values, and one more reply may be oversized. The others wait until their deadline.
+    expect([replies.length, refused.length]).toEqual([70, 61]);
   });
 
   test('Empty waits as long as it is told', async () => {

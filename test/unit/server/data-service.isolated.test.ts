@@ -13,7 +13,7 @@ import type { RedirectDecision } from '../../../src/region/redirect/records.ts';
 import { openStream, unaryCall } from '../../../src/rpc/call.ts';
 import { ServiceBuilder } from '../../../src/rpc/service-builder.ts';
 import { dataMethods } from '../../../src/rpc/services/data.ts';
-import { DATA_SCANS_MAX, SCAN_STALL_MS_MAX } from '../../../src/server/service/data-scan.ts';
+import { SCAN_STALL_MS_MAX } from '../../../src/server/service/data-scan.ts';
 import { Redirector } from '../../../src/server/service/redirector.ts';
 import type { KvOptions } from '../../../src/server/service/wire-access.ts';
 import { FakeNet } from '../client/fake-net.ts';
@@ -23,9 +23,11 @@ import { CallRunner } from '../../../src/server/service/call-runner.ts';
 import { callOptions } from '../../support/call-options.ts';
 import { StoreStreams } from '../../../src/server/service/store-streams.ts';
 import { CallService } from '../../../src/server/service/call-service.ts';
+import { SCAN_STREAMS_MAX } from '../../../src/server/callers/callers.ts';
 
 const ADDRESS = 'store-4:1';
 const KIB = 1024;
+const DATA_SCANS_MAX = SCAN_STREAMS_MAX / 2;
 
 let store: KvFixture;
 let net: FakeNet;
@@ -55,7 +57,6 @@ beforeEach(async () => {
   const options: KvOptions = {
     identity: { clusterId: CLUSTER, storeId: STORE },
     clock,
-    engine,
     backend: store,
     cluster: store.cluster,
     enableTtl: true,
@@ -65,9 +66,9 @@ beforeEach(async () => {
   const redirects = { redirect: () => decision, counters: new StoreCounters() };
   const resolve = (): Promise<string> => Promise.reject(new Error('unknown'));
   const redirector = new Redirector({ clock, redirects, net, log: SILENT_LOGGER, resolve, holdMs: 100 });
-  const served = callOptions({ ...options, redirector });
+  const served = callOptions({ ...options, engine, redirector });
   const calls = new CallRunner(served);
-  service = new StoreStreams(served, calls, 0);
+  service = new StoreStreams(served, calls);
   const builder = new ServiceBuilder();
   new CallService({ calls: () => calls, clock, ownAddresses: [] }).addTo(builder);
   service.addTo(builder);
@@ -390,7 +391,7 @@ describe('Scan', () => {
     await store.clock.settle(new Promise<void>((resolve) => store.clock.setTimer(1, resolve, 't')));
     const late = scan();
     await store.clock.settle(new Promise<void>((resolve) => store.clock.setTimer(1, resolve, 't')));
-    expect(late.pages[0]?.regionError?.serverIsBusy?.reason).toBe(`${DATA_SCANS_MAX} scans are running`);
+    expect(late.pages[0]?.regionError?.serverIsBusy?.reason).toContain(`has ${DATA_SCANS_MAX} scans open`);
     store.refusal = { type: 'region-not-found', regionId: REGION.id };
     store.release();
     await store.clock.runAll();

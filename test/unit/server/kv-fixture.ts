@@ -27,7 +27,7 @@ import { LockWaits } from '../../../src/region/txn/lock-waits.ts';
 import { NO_TXN_SERVICES, type TxnServices } from '../../../src/region/txn/services.ts';
 import type { KvOptions } from '../../../src/server/service/wire-access.ts';
 import { CallRunner } from '../../../src/server/service/call-runner.ts';
-import { callOptions } from '../../support/call-options.ts';
+import { arrival, callOptions } from '../../support/call-options.ts';
 
 export const CLUSTER = '77';
 export const STORE = 4;
@@ -62,7 +62,7 @@ export class KvFixture implements KvBackend {
   readonly engine: Engine;
   /** Its time is that of the clock. */
   readonly cluster: ClusterView;
-  readonly options: KvOptions;
+  readonly options: KvOptions & { readonly engine: Engine };
   readonly kv: CallRunner;
   readonly writes: WriteRequest[] = [];
   readonly reads: ReadRequest[] = [];
@@ -126,7 +126,10 @@ export class KvFixture implements KvBackend {
   /** Sends one request and lets everything happen. */
   async ask<Name extends CallName>(name: Name, request: Requests[Name]): Promise<Replies[Name]> {
     const reply = new Promise<Replies[Name]>((resolve) => {
-      this.kv.run(name, request, { nowMs: this.clock.monoMs(), timeoutMs: undefined }, resolve);
+      this.kv.run(name, request, arrival(this.kv), (value, ticket) => {
+        ticket.close();
+        resolve(value);
+      });
     });
     return this.clock.settle(reply);
   }

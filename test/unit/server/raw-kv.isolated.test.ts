@@ -6,9 +6,9 @@ import { dataKey } from '../../../src/engine/keyspace.ts';
 import type { KvPair, RawBatchScanResponse } from '../../../src/gen/kvrpcpb.ts';
 import type { WriteRequest } from '../../../src/region/messages.ts';
 import { Crc64 } from '../../../src/server/service/raw/crc64.ts';
-import { SCANS_RUNNING_MAX } from '../../../src/server/service/raw/scan-views.ts';
 import { READ_BATCH_KEYS_MAX } from '../../../src/storage/read-batcher.ts';
 import { CLUSTER, context, KvFixture, REGION, STORE } from './kv-fixture.ts';
+import { arrival } from '../../support/call-options.ts';
 
 let store: KvFixture;
 
@@ -83,7 +83,7 @@ describe('checks before the region is asked', () => {
     store.kv.run(
       'RawGet',
       { context: context({ maxExecutionDurationMs: 9_000 }), key: utf8('k'), cf: '' },
-      { nowMs: 0, timeoutMs: 100 },
+      arrival(store.kv, { nowMs: 0, timeoutMs: 100 }),
       () => {},
     );
     expect(store.reads[2]?.header.deadlineMonoMs).toBe(100);
@@ -131,7 +131,7 @@ describe('point reads and writes', () => {
       store.kv.run(
         'RawGet',
         { context: context(), key: utf8(key), cf: '' },
-        { nowMs: 0, timeoutMs: undefined },
+        arrival(store.kv),
         ({ notFound, value }) => {
           replies[i] = notFound ? undefined : fromUtf8(value);
         },
@@ -200,14 +200,16 @@ describe('point reads and writes', () => {
   });
 });
 
-test('scans that fail give their place back: as many failures as there are places, then one is served', async () => {
+test('scans that fail give their memory and their place in the window back', async () => {
   await put('k1', 'v');
-  for (let i = 0; i < SCANS_RUNNING_MAX; i++) {
+  for (let i = 0; i < 512; i++) {
     await store.putRaw('k2', Uint8Array.of(0xff));
     expect((await scan('b', '')).regionError?.message).toContain('cannot read');
   }
   await store.ask('RawDelete', { context: context(), key: utf8('k2'), cf: '', forCas: false });
   expect(pairs((await scan('b', '')).kvs)).toEqual(['k1=v']);
+  const { callers } = store.kv;
+  expect([callers.replies.usedBytes, callers.accounts()[0]?.flow.queues.page.inFlightUs]).toEqual([0, 0]);
 });
 
 describe('time to live', () => {
@@ -370,7 +372,7 @@ describe('scans', () => {
           keyOnly: false,
           cf: '',
         },
-        { nowMs: 0, timeoutMs: undefined },
+        arrival(store.kv),
         ({ kvs }) => resolve(kvs),
       );
     });

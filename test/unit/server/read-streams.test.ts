@@ -1,29 +1,35 @@
 /** Many reads of changes on one stream. */
-import { expect, test } from 'vitest';
+import { expect, test, vi } from 'vitest';
 import { EMPTY_BYTES } from '../../../src/base/bytes.ts';
-import { MIB } from '../../../src/base/units.ts';
 import { RpcStatus } from '../../../src/env/net.ts';
 import { TypedStream } from '../../../src/rpc/call.ts';
 import { changesMethods } from '../../../src/rpc/services/changes.ts';
 import { NO_PAGE } from '../../../src/server/service/changes-wire.ts';
 import { ReadStreams } from '../../../src/server/service/read-streams.ts';
 import { FakeStream } from './fake-stream.ts';
+import { Callers } from '../../../src/server/callers/callers.ts';
+import { ManualClock } from '../../support/manual-clock.ts';
+import { stub } from '../../support/stubs.ts';
 
 const { request, reply, path } = changesMethods.readMany;
 const READ = { startKey: EMPTY_BYTES, openTs: '1', afterTs: '1', afterNumber: 0, waitMs: 0 };
 
 function asked(...ids: number[]) {
   const answers: (() => void)[] = [];
-  const streams = new ReadStreams(
-    (_, __, respond) => answers.push(() => respond({ ...NO_PAGE, throughTs: '7' })),
-    16 * 2 ** 20,
-  );
+  const close = vi.fn();
+  const run = (_name: string, _read: unknown, _arrival: unknown, respond: (page: unknown, ticket: unknown) => void) =>
+    answers.push(() => respond({ ...NO_PAGE, throughTs: '7' }, { close }));
+  const streams = new ReadStreams(stub({ callers: new Callers(new ManualClock()), run }));
   const stream = new FakeStream((bytes) => reply.decode(bytes));
-  streams.serve(new TypedStream(stream, { in: request, out: reply, path }), {});
+  streams.serve(new TypedStream(stream, { in: request, out: reply, path }), {
+    peer: 'test',
+    metadata: {},
+    timeoutMs: undefined,
+  });
   for (const id of ids) {
     stream.onMessage(request.encode({ id, read: READ, timeoutMs: 0 }));
   }
-  return { streams, stream, answers };
+  return { streams, stream, answers, close };
 }
 
 test('a read that waits holds up no other, and a stop waits for both', () => {
@@ -35,11 +41,13 @@ test('a read that waits holds up no other, and a stop waits for both', () => {
   expect([stream.sent.map(({ id }) => id), stream.ended]).toEqual([[2, 1], true]);
 });
 
-test('pages do not pile up for a client that takes none', () => {
-  const { stream, answers } = asked(1);
-  stream.bufferedBytes = 17 * MIB;
+test('a page stays charged until its client has taken it', () => {
+  const { stream, answers, close } = asked(1);
+  stream.isFull = true;
   answers[0]?.();
-  expect(stream.sent).toMatchObject([{ page: { throughTs: '0', regionError: { serverIsBusy: {} } } }]);
+  expect(close).not.toHaveBeenCalled();
+  stream.onDrain();
+  expect(close).toHaveBeenCalledOnce();
 });
 
 test('a request without a read breaks the stream', () => {

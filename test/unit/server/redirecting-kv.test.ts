@@ -13,11 +13,11 @@ import { ServiceBuilder } from '../../../src/rpc/service-builder.ts';
 import { tikvMethods } from '../../../src/rpc/services/tikv.ts';
 import type { CallName, Replies, Requests } from '../../../src/server/service/call.ts';
 import { Redirector, SELF_ROUTING_SOURCE } from '../../../src/server/service/redirector.ts';
-import type { CallInfo } from '../../../src/server/service/wire-access.ts';
+import type { Arrival } from '../../../src/server/callers/ticket.ts';
 import { FakeNet } from '../client/fake-net.ts';
 import { CLUSTER, KvFixture, REGION, STORE, context } from './kv-fixture.ts';
 import { CallRunner } from '../../../src/server/service/call-runner.ts';
-import { callOptions } from '../../support/call-options.ts';
+import { arrival, callOptions } from '../../support/call-options.ts';
 
 const OLD = 1;
 const HOLD_MS = 500;
@@ -129,16 +129,16 @@ class Bench {
   async ask<Name extends CallName>(
     name: Name,
     request: Requests[Name],
-    call: Partial<CallInfo> = {},
+    call: Partial<Arrival> = {},
   ): Promise<Replies[Name]> {
     const { clock } = this.fixture;
     const reply = new Promise<Replies[Name]>((resolve) => {
-      this.kv.run(name, request, { nowMs: clock.monoMs(), timeoutMs: undefined, ...call }, resolve);
+      this.kv.run(name, request, arrival(this.kv, call), resolve);
     });
     return clock.settle(reply);
   }
 
-  get(key = 'k', change: Partial<Context> = {}, call: Partial<CallInfo> = {}) {
+  get(key = 'k', change: Partial<Context> = {}, call: Partial<Arrival> = {}) {
     const request: RawGetRequest = { context: context({ regionId: OLD, ...change }), key: utf8(key), cf: '' };
     return this.ask('RawGet', request, call);
   }

@@ -43,7 +43,7 @@ beforeEach(async () => {
   store = await KvFixture.open();
   asked = [];
   answer = { type: 'entries', entries: [], rest: undefined };
-  const run = async (_: unknown, request: TxnRequest) => {
+  const run = async (_engine: unknown, _header: unknown, request: TxnRequest) => {
     asked.push(request);
     return answer;
   };

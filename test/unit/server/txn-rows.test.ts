@@ -4,7 +4,8 @@ import { utf8 } from '../../../src/base/bytes.ts';
 import { encodeKeyState, NO_STATE } from '../../../src/codec/txn-records.ts';
 import { keyStateKey } from '../../../src/engine/keyspace.ts';
 import type { Engine } from '../../../src/env/engine.ts';
-import { ReadBatcher } from '../../../src/storage/read-batcher.ts';
+import { metered } from '../../support/call-options.ts';
+import { ManualClock } from '../../support/manual-clock.ts';
 import { readRows } from '../../../src/storage/versions.ts';
 
 test('both records of a key come from one moment, although a commit follows every read of the engine', async () => {
@@ -13,6 +14,6 @@ test('both records of a key come from one moment, although a commit follows ever
     const state = encodeKeyState({ ...NO_STATE, changedTs: BigInt(++commits) });
     return Promise.resolve(keys.map((key) => (key[0] === keyStateKey(key)[0] ? state : Uint8Array.of(commits))));
   };
-  const rows = await readRows(new ReadBatcher({ getMany } as Engine), [utf8('a'), utf8('b')]);
+  const rows = await readRows(metered({ getMany } as Engine, new ManualClock()), [utf8('a'), utf8('b')]);
   expect(rows.map(({ state, stored }) => `${state.changedTs} ${stored?.[0]}`)).toEqual(['1 1', '1 1']);
 });

@@ -6,6 +6,7 @@ import type { WriteReply } from '../../../src/gen/braid/data/v1/data.ts';
 import type { Error as RegionError } from '../../../src/gen/errorpb.ts';
 import type { KvPair } from '../../../src/gen/kvrpcpb.ts';
 import { context, KvFixture } from './kv-fixture.ts';
+import { arrival } from '../../support/call-options.ts';
 
 interface Answer {
   readonly regionError?: RegionError | undefined;
@@ -21,7 +22,6 @@ beforeEach(async () => {
   await store.put('stays', 'v');
 });
 
-const call = { nowMs: 0, timeoutMs: undefined };
 const head = { context: context(), cf: '' };
 const keyOf = { ended: utf8('ended'), lives: utf8('lives'), stays: utf8('stays') };
 const keysOf = (found: readonly Pick<KvPair, 'key'>[]): string[] => found.map(({ key }) => fromUtf8(key));
@@ -29,14 +29,16 @@ const getRaw = (key: Uint8Array) => store.ask('RawGet', { ...head, key });
 const getData = (...keys: Uint8Array[]) =>
   store.clock.settle(
     new Promise<{ readonly entries: readonly Pick<KvPair, 'key'>[] } & Answer>((resolve) =>
-      store.kv.run('BraidGet', { context: context(), keys }, call, resolve),
+      store.kv.run('BraidGet', { context: context(), keys }, arrival(store.kv), resolve),
     ),
   );
 const putIfAbsent = (key: Uint8Array) => {
   const condition = { is: { $case: 'absent' as const, value: true } };
   const op = { key, value: utf8('new'), delete: false, ttlMs: 0, expireAtMs: 0, condition };
   return store.clock.settle(
-    new Promise<WriteReply>((resolve) => store.kv.run('BraidWrite', { context: context(), ops: [op] }, call, resolve)),
+    new Promise<WriteReply>((resolve) =>
+      store.kv.run('BraidWrite', { context: context(), ops: [op] }, arrival(store.kv), resolve),
+    ),
   );
 };
 const swap = (key: Uint8Array) =>

@@ -120,6 +120,7 @@ export function Store(): VNode {
           <LoadCharts rows={[TRAFFIC_CHARTS, RESOURCE_CHARTS, DISK_CHARTS]} storeId={id} />
         </Card>
       )}
+      <Look title="Callers" look="callers" values={{ store: id }} empty="No client has called this store recently." />
       <Look title="Scheduling checks" look="explainStore" values={{ store: id }} />
       <Look title="Details" look="store" values={{ store: id }} />
       <EventsOf what="store" id={id} />

@@ -4,6 +4,7 @@ import { EMPTY_BYTES, utf8 } from '../../../base/bytes.ts';
 import { GIB, KIB } from '../../../base/units.ts';
 import { type ByteStream, RpcStatus, type RpcStatusCode, type StreamEnd } from '../../../env/net.ts';
 import type { ResolvedGrpcNetOptions } from '../options.ts';
+import { lengthOfParts } from '../message-parts.ts';
 import { FrameReader, HEADER_BYTES, Kind, writeHeader } from './frames.ts';
 
 /** Up to here a copy behind the header is cheaper than a second buffer for the socket. */
@@ -61,6 +62,20 @@ export class DirectStream implements ByteStream {
       return true;
     }
     this.write(Kind.MESSAGE, message);
+    return this.#hasSpace;
+  }
+
+  sendParts(parts: readonly Uint8Array[]): boolean {
+    if (this.#state !== 'open') {
+      return true;
+    }
+    const header = Buffer.allocUnsafe(HEADER_BYTES);
+    writeHeader(header, Kind.MESSAGE, lengthOfParts(parts));
+    [header, ...parts].forEach((part) => this.#socket.write(part));
+    return this.#hasSpace;
+  }
+
+  get #hasSpace(): boolean {
     return !this.#socket.writableNeedDrain || this.bufferedBytes <= this.#options.sendBufferHighBytes;
   }
 

@@ -1,6 +1,7 @@
 /** Raw reads of the keys that a request names. */
 import { EMPTY_BYTES } from '../../../base/bytes.ts';
 import type { KvPair } from '../../../gen/kvrpcpb.ts';
+import { SPLIT_READ_BYTES } from '../../callers/client.ts';
 import type { Handler } from '../call.ts';
 
 export const getValue: Handler<'RawGet'> = ({ access }, { context, key }, call, respond, fail) => {
@@ -26,6 +27,9 @@ export const getTimeToLive: Handler<'RawGetKeyTTL'> = ({ access }, { context, ke
 };
 
 export const getValues: Handler<'RawBatchGet'> = ({ access }, { context, keys }, call, respond, fail) => {
+  if (call.client.splitsReads) {
+    call.readBytesMax = SPLIT_READ_BYTES;
+  }
   access.get(context, call, keys, fail, (values) => {
     const pairs = values.flatMap((found, i): KvPair[] =>
       found === undefined ? [] : [{ key: keys[i] as Uint8Array, value: found.value }],

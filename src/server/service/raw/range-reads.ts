@@ -5,7 +5,9 @@ import { MIB } from '../../../base/units.ts';
 import { toWireRegionError } from '../../../codec/error-wire.ts';
 import { ChecksumAlgorithm, type KvPair } from '../../../gen/kvrpcpb.ts';
 import type { Region } from '../../../meta/region.ts';
-import type { Fail } from '../wire-access.ts';
+import type { CallInfo, Fail } from '../wire-access.ts';
+import { ReadRefusedError } from '../../../env/engine.ts';
+import { SPLIT_READ_BYTES } from '../../callers/client.ts';
 import { Crc64 } from './crc64.ts';
 import type { Handler } from '../call.ts';
 import { endedRanges } from '../routes.ts';
@@ -13,6 +15,9 @@ import { RequestRefused, type ScanView } from './scan-views.ts';
 
 /** A scan may not be cut short, so a larger result is refused as a whole. */
 export const SCAN_REPLY_BYTES_MAX: number = 256 * MIB;
+
+/** The checksum of a byte takes about this many times as long as reading it. */
+const CRC_COST_FACTOR = 5;
 
 interface ScanWork {
   readonly range: KeyRange;
@@ -38,7 +43,7 @@ export const scan: Handler<'RawScan'> = ({ access, backend, views }, request, ca
       call,
       region,
       fail,
-      (view) => pairsOf([{ range, reverse, limit, keyOnly }], view),
+      (view) => pairsOf([{ range, reverse, limit, keyOnly }], view, call.client.splitsReads),
       (kvs) => {
         backend.noteScanned?.(region.id, kvs, bytesOf(kvs));
         respond({ kvs });
@@ -93,14 +98,14 @@ export const checksum: Handler<'RawChecksum'> = ({ access, views }, request, cal
       call,
       region,
       fail,
-      (view) => checksumOf(parts, view),
+      (view) => checksumOf(parts, view, call),
       (sum) => respond({ error: '', ...sum }),
     );
   });
 };
 
 /** The pairs of all ranges one after the other, each up to its limit or its end and never fewer. */
-async function pairsOf(works: readonly ScanWork[], view: ScanView): Promise<KvPair[]> {
+async function pairsOf(works: readonly ScanWork[], view: ScanView, isDivisible: boolean = false): Promise<KvPair[]> {
   const pairs: KvPair[] = [];
   let bytes = 0;
   for (const { range, reverse, limit, keyOnly } of works) {
@@ -112,7 +117,13 @@ async function pairsOf(works: readonly ScanWork[], view: ScanView): Promise<KvPa
         pairs.push(keyOnly ? { key: pair.key, value: EMPTY_BYTES } : pair);
         bytes += pair.key.length + (keyOnly ? 0 : pair.value.length);
       }
-      view.claim(bytes);
+      view.keepOnly(pairs.length, bytes);
+      // The first pages predict the size, so that little is read in vain.
+      const expectedBytes =
+        page.rest === undefined || pairs.length >= until ? 0 : Math.ceil((bytes / pairs.length) * limit);
+      if (isDivisible && bytes > SPLIT_READ_BYTES / 8 && expectedBytes > SPLIT_READ_BYTES) {
+        throw new ReadRefusedError(expectedBytes);
+      }
       if (bytes > SCAN_REPLY_BYTES_MAX) {
         throw new RequestRefused(`the scan has more than ${SCAN_REPLY_BYTES_MAX} bytes of pairs; use a smaller limit`);
       }
@@ -122,9 +133,13 @@ async function pairsOf(works: readonly ScanWork[], view: ScanView): Promise<KvPa
   return pairs;
 }
 
+const crcOf = (pairs: readonly KvPair[]): bigint =>
+  pairs.reduce((sum, { key, value }) => sum ^ new Crc64().update(key).update(value).digest(), 0n);
+
 async function checksumOf(
   ranges: readonly KeyRange[],
   view: ScanView,
+  call: CallInfo,
 ): Promise<{ checksum: string; totalKvs: number; totalBytes: number }> {
   let sum = 0n;
   let totalKvs = 0;
@@ -133,11 +148,14 @@ async function checksumOf(
     let rest: KeyRange | undefined = isEmptyRange(range) ? undefined : range;
     while (rest !== undefined) {
       const page = await view.page(rest, false, Number.POSITIVE_INFINITY);
-      for (const { key, value } of page.entries) {
-        sum ^= new Crc64().update(key).update(value).digest();
-        totalKvs++;
-        totalBytes += key.length + value.length;
-      }
+      const size = { records: page.entries.length, bytes: CRC_COST_FACTOR * page.bytes };
+      sum ^= await call.step(
+        () => Promise.resolve(crcOf(page.entries)),
+        () => size,
+      );
+      totalKvs += page.entries.length;
+      totalBytes += bytesOf(page.entries);
+      view.keepOnly(0, 0);
       ({ rest } = page);
     }
   }

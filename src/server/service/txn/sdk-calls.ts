@@ -1,31 +1,30 @@
 /** Serves braid.txn.v1, the transactional calls of the SDK and of other stores. They arrive in the batch stream. */
 import { compareBytes, EMPTY_BYTES } from '../../../base/bytes.ts';
-import { regionId } from '../../../base/ids.ts';
 import { isEmptyRange } from '../../../base/key-range.ts';
 import { MIB } from '../../../base/units.ts';
 import { BadMessageError } from '../../../codec/bad-message-error.ts';
 import { toWireRegionError } from '../../../codec/error-wire.ts';
-import type { RegionError } from '../../../codec/region-error.ts';
 import type { Mutation } from '../../../codec/txn-command.ts';
 import type { TxnRequest, TxnResponse } from '../../../codec/txn-request.ts';
 import { decodeTxnRequest } from '../../../codec/txn-wire/request.ts';
-import { encodeTxnResponse, entryBytesOf } from '../../../codec/txn-wire/response.ts';
+import { encodeTxnResponse } from '../../../codec/txn-wire/response.ts';
 import type { Reply } from '../../../gen/braid/txn/v1/txn.ts';
 import type { RegionRefusal } from '../../../kv/txn/txn-backend.ts';
 import type { Role } from '../../../rpc/roles.ts';
 import { NO_CONTEXT } from '../request-context.ts';
 import type { RequestType } from '../request-metrics.ts';
 import type { Handler, Variant } from '../call.ts';
+import { SPLIT_READ_BYTES } from '../../callers/client.ts';
 import { runTxn } from './user-txn.ts';
 import type { Target } from '../../access/rights.ts';
 
-/** A get whose values exceed this is refused as too large, and the client asks for fewer keys. */
-const REPLY_BYTES_MAX: number = 64 * MIB;
+const PAGE_BYTES_MAX: number = 8 * MIB;
 
 interface Row<Request> {
   readonly role: Role;
   readonly keys: (request: Request) => readonly Target[];
   readonly metric: RequestType;
+  readonly isKeepAlive?: true;
 }
 
 export type SdkTxnTable = { readonly [Request in TxnRequest as Request['type']]: Row<Request> };
@@ -42,32 +41,34 @@ export function sdkTxnVariant(table: SdkTxnTable, bytes: Uint8Array): Variant<'B
     return { run: (_store, _request, _call, _respond, fail) => fail(undefined, cause.message) };
   }
   const { request, options } = decoded;
-  const { role, keys, metric } = table[request.type] as Row<TxnRequest>;
+  const { role, keys, metric, isKeepAlive } = table[request.type] as Row<TxnRequest>;
   const run: Handler<'BraidTxn'> = (store, { context = NO_CONTEXT }, call, respond, fail) => {
     if (!store.access.refuseText(problemOf(request), fail)) {
-      void runTxn(store, context, call, request, options).then((response) =>
-        respond(replyOf(response, context.regionId)),
-      );
+      // A reply is encoded in one piece. Every version of the SDK continues a short page, and divides a get that is too large.
+      const bounded =
+        request.type === 'scan' ? { ...request, maxBytes: Math.min(request.maxBytes, PAGE_BYTES_MAX) } : request;
+      if (request.type === 'get') {
+        call.readBytesMax = SPLIT_READ_BYTES;
+      }
+      void runTxn(store, context, call, bounded, options).then((response) => respond(replyOf(response)));
     }
   };
-  return { role, keys: () => keys(request), metric, run, title: `a transaction's ${request.type}` };
+  const storedValues = request.type === 'pessimistic-lock' && request.returnsValues ? 'returned' : undefined;
+  return {
+    role,
+    keys: () => keys(request),
+    metric,
+    isKeepAlive,
+    storedValues,
+    run,
+    title: `a transaction's ${request.type}`,
+  };
 }
 
-const refused = (error: RegionError): Reply => ({
-  regionError: toWireRegionError(error),
-  error: '',
-  response: EMPTY_BYTES,
-});
-
-function replyOf(response: TxnResponse | RegionRefusal, region: number): Reply {
-  if (response.type === 'refused') {
-    return refused(response.error);
-  }
-  const entrySizeBytes = entryBytesOf(response);
-  return entrySizeBytes > REPLY_BYTES_MAX
-    ? refused({ type: 'raft-entry-too-large', regionId: regionId(region), entrySizeBytes })
+const replyOf = (response: TxnResponse | RegionRefusal): Reply =>
+  response.type === 'refused'
+    ? { regionError: toWireRegionError(response.error), error: '', response: EMPTY_BYTES }
     : { regionError: undefined, error: '', response: encodeTxnResponse(response) };
-}
 
 /** Checks what the backend assumes about a request. */
 function problemOf(request: TxnRequest): string | undefined {

@@ -38,7 +38,7 @@ export function runTxn(
 ): Promise<TxnResponse | RegionRefusal> {
   const rights = call.caller?.rights;
   return rights === undefined
-    ? store.txn.run(headerOf(context, call.nowMs, call.timeoutMs), request, options)
+    ? store.txn.run(call.engine, headerOf(context, call.nowMs, call.timeoutMs), request, options)
     : runForUser(store, context, call, request, options, rights);
 }
 
@@ -56,7 +56,7 @@ async function runForUser(
   if (request.type === 'versioning') {
     // The id of a backup has no owner, and it ends the versioning. So the backup of a user counts as a snapshot.
     const enables = request.enables && !isForeign;
-    return store.txn.run(header, {
+    return store.txn.run(call.engine, header, {
       ...request,
       enables,
       reader: enables ? request.reader && { type: 'snapshot', id: 0n } : undefined,
@@ -71,7 +71,7 @@ async function runForUser(
   }
   const mayWrite = (key: Uint8Array): boolean => hasKey(write, key);
   for (;;) {
-    const response = await store.txn.run(header, request, { ...options, mayWrite });
+    const response = await store.txn.run(call.engine, header, request, { ...options, mayWrite });
     if (response.type === 'refused') {
       return response;
     }

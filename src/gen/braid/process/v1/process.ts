@@ -54,6 +54,30 @@ export interface GetInventoryResponse {
   access: AccessEntry[];
 }
 
+export interface GetCallersRequest {
+}
+
+export interface GetCallersResponse {
+  /** The busiest caller comes first. There are at most 1,000. */
+  callers: CallerUsage[];
+}
+
+/** The rates cover about the last ten seconds. */
+export interface CallerUsage {
+  name: string;
+  /** The caller's part of the estimated work for all callers, from 0 to 1. */
+  workShare: number;
+  callsPerSecond: number;
+  refusalsPerSecond: number;
+  receivedBytesPerSecond: number;
+  readBytesPerSecond: number;
+  openCalls: number;
+  /** The open calls that wait for their turn or for memory. */
+  waitingCalls: number;
+  scanStreams: number;
+  memoryBytes: number;
+}
+
 export interface GetLoadRequest {
 }
 
@@ -454,6 +478,243 @@ export const GetInventoryResponse: MessageFns<GetInventoryResponse> = {
   },
 };
 
+function createBaseGetCallersRequest(): GetCallersRequest {
+  return {};
+}
+
+export const GetCallersRequest: MessageFns<GetCallersRequest> = {
+  encode(_: GetCallersRequest, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): GetCallersRequest {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseGetCallersRequest();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+};
+
+function createBaseGetCallersResponse(): GetCallersResponse {
+  return { callers: [] };
+}
+
+export const GetCallersResponse: MessageFns<GetCallersResponse> = {
+  encode(message: GetCallersResponse, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    for (const v of message.callers) {
+      CallerUsage.encode(v!, writer.uint32(10).fork()).join();
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): GetCallersResponse {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseGetCallersResponse();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.callers.push(CallerUsage.decode(reader, reader.uint32()));
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+};
+
+function createBaseCallerUsage(): CallerUsage {
+  return {
+    name: "",
+    workShare: 0,
+    callsPerSecond: 0,
+    refusalsPerSecond: 0,
+    receivedBytesPerSecond: 0,
+    readBytesPerSecond: 0,
+    openCalls: 0,
+    waitingCalls: 0,
+    scanStreams: 0,
+    memoryBytes: 0,
+  };
+}
+
+export const CallerUsage: MessageFns<CallerUsage> = {
+  encode(message: CallerUsage, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.name !== "") {
+      writer.uint32(10).string(message.name);
+    }
+    if (message.workShare !== 0) {
+      writer.uint32(17).double(message.workShare);
+    }
+    if (message.callsPerSecond !== 0) {
+      writer.uint32(25).double(message.callsPerSecond);
+    }
+    if (message.refusalsPerSecond !== 0) {
+      writer.uint32(33).double(message.refusalsPerSecond);
+    }
+    if (message.receivedBytesPerSecond !== 0) {
+      writer.uint32(41).double(message.receivedBytesPerSecond);
+    }
+    if (message.readBytesPerSecond !== 0) {
+      writer.uint32(49).double(message.readBytesPerSecond);
+    }
+    if (message.openCalls !== 0) {
+      writer.uint32(56).uint32(message.openCalls);
+    }
+    if (message.waitingCalls !== 0) {
+      writer.uint32(64).uint32(message.waitingCalls);
+    }
+    if (message.scanStreams !== 0) {
+      writer.uint32(72).uint32(message.scanStreams);
+    }
+    if (message.memoryBytes !== 0) {
+      writer.uint32(81).double(message.memoryBytes);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): CallerUsage {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseCallerUsage();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.name = reader.string();
+            continue;
+          }
+          case 2: {
+            if (tag !== 17) {
+              break;
+            }
+
+            message.workShare = reader.double();
+            continue;
+          }
+          case 3: {
+            if (tag !== 25) {
+              break;
+            }
+
+            message.callsPerSecond = reader.double();
+            continue;
+          }
+          case 4: {
+            if (tag !== 33) {
+              break;
+            }
+
+            message.refusalsPerSecond = reader.double();
+            continue;
+          }
+          case 5: {
+            if (tag !== 41) {
+              break;
+            }
+
+            message.receivedBytesPerSecond = reader.double();
+            continue;
+          }
+          case 6: {
+            if (tag !== 49) {
+              break;
+            }
+
+            message.readBytesPerSecond = reader.double();
+            continue;
+          }
+          case 7: {
+            if (tag !== 56) {
+              break;
+            }
+
+            message.openCalls = reader.uint32();
+            continue;
+          }
+          case 8: {
+            if (tag !== 64) {
+              break;
+            }
+
+            message.waitingCalls = reader.uint32();
+            continue;
+          }
+          case 9: {
+            if (tag !== 72) {
+              break;
+            }
+
+            message.scanStreams = reader.uint32();
+            continue;
+          }
+          case 10: {
+            if (tag !== 81) {
+              break;
+            }
+
+            message.memoryBytes = reader.double();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+};
+
 function createBaseGetLoadRequest(): GetLoadRequest {
   return {};
 }
@@ -795,6 +1056,15 @@ export const ProcessDefinition = {
       requestType: GetLoadRequest as typeof GetLoadRequest,
       requestStream: false,
       responseType: GetLoadResponse as typeof GetLoadResponse,
+      responseStream: false,
+      options: {},
+    },
+    /** Only stores newer than 0.10.0 serve it. */
+    getCallers: {
+      name: "GetCallers",
+      requestType: GetCallersRequest as typeof GetCallersRequest,
+      requestStream: false,
+      responseType: GetCallersResponse as typeof GetCallersResponse,
       responseStream: false,
       options: {},
     },

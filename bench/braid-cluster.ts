@@ -89,6 +89,8 @@ export async function startBraid(options: BraidClusterOptions): Promise<BraidClu
         ...['--addr', address],
         ...['--status-addr', ''],
         ...['--data-dir', join(options.directory, name)],
+        // Another build may not know this setting.
+        ...set(program === PROGRAM ? ['storage.ballast-max=1MiB'] : []),
         ...set(options.storeSettings),
       ]);
     const names = Array.from({ length: stores }, (_, i) => `store-${i + 1}`);

@@ -108,6 +108,8 @@ export class Cluster {
       '--status-addr',
       '',
       ...flagsOf([...STORE_SETTINGS, ...plan.settings]),
+      // Another version may not know this setting.
+      ...flagsOf(plan.program === undefined && program === cluster.program ? ['storage.ballast-max=1MiB'] : []),
     ];
     cluster.stores.push(...stores.map((name) => member(name, storeArgs)));
     return cluster;

@@ -133,12 +133,14 @@ export interface Engine {
   raiseFormat?(): Promise<void>;
   /** Does work now that the next start would have to do. Reads and writes continue, and `close` waits for it. */
   prepareRestart?(): Promise<void>;
+  /** Waits for the compactions that are due. Call it only while nothing is written. */
+  finishCompactions?(): Promise<void>;
   /** Blocking read of one small record; about 6 µs when cached. Not for user-facing bulk reads. */
   getSync(key: Uint8Array): Uint8Array | undefined;
   /** Returns the length of a record, or 0 if there is none. It blocks like `getSync`, but does not read a large value. */
   lengthSync(key: Uint8Array): number;
-  /** Returns the space that a record of this length takes. Undefined if that is about its length. */
-  diskBytesOf?(bytes: number): number;
+  /** Returns the space that a record of this length needs, including its compaction. Undefined if that is its length. */
+  diskBytesOf?(bytes: number, usesValueFiles: boolean): number;
   /** Whether `getSync` has recently waited for the disk. It does not wait for a key that `get` has just read. */
   isCold?(): boolean;
   get(key: Uint8Array, snapshot?: EngineSnapshot): Promise<Uint8Array | undefined>;

@@ -4,6 +4,7 @@
  * ```text
  * <data-dir>/IDENT   cluster id and store id as JSON; written last, so it proves that the database below is complete
  * <data-dir>/STORES  the other stores of the cluster; see `known-stores.ts`
+ * <data-dir>/BALLAST space for a start on a full disk; see `ballast.ts`
  * <data-dir>/db/     the database; locked by the process that uses it
  * ```
  */

@@ -10,6 +10,7 @@ import type { Env } from '../env/env.ts';
 import type { ClusterView } from '../region/cluster-view.ts';
 import type { RaftStore } from '../store/raft-store.ts';
 import { type Allowances, AMPLE_BYTES } from '../region/write/space-budget.ts';
+import type { Ballast } from './ballast.ts';
 
 const CHECK_MS_MIN = 25;
 const CHECK_MS_MAX = 1_000;
@@ -44,7 +45,12 @@ function allowancesOf(
     put: spareBytes + marginBytes / 4,
     copy:
       peakBytes < reserveBytes - marginBytes / 4 ? freeBytes - peakBytes + Math.min(peakBytes, marginBytes) / 4 : copy,
-    minority: freeBytes - Math.min(reserveBytes, peakBytes) / 2,
+    minority:
+      freeBytes -
+      Math.min(
+        Math.max(reserveBytes - marginBytes, reserveBytes / 2),
+        peakBytes - Math.min(peakBytes, marginBytes) / 2,
+      ),
     free: freeBytes - Math.min(reserveBytes, peakBytes) / 4,
   };
 }
@@ -74,6 +80,7 @@ export interface FreeSpaceOptions {
   readonly reserveBytes: () => number;
   /** The setting; 0 for the whole file system. */
   readonly capacityBytes: number;
+  readonly ballast?: Pick<Ballast, 'bytes' | 'growthBytes' | 'adjust'> | undefined;
   readonly measureDisk: () => Promise<DiskSpace>;
   /** Undefined while the store does not serve. */
   readonly part: () => ServingPart | undefined;
@@ -109,13 +116,14 @@ export class FreeSpaceWatch {
   }
 
   async measure(engine: Engine): Promise<MeasuredSpace> {
-    const { env, cluster, measureDisk, part } = this.#options;
+    const { env, cluster, measureDisk, part, ballast } = this.#options;
     // In this order, a write that moves from its charge to a lock or to the disk is counted at least once.
     const { writtenBytes, measured, others } = cluster.space;
     const lockedBytes = measured.isAmple && others.size === 0 ? 0 : (part()?.store.lockedBytes() ?? 0);
     const [disk, space] = await Promise.all([measureDisk(), engine.space?.()]);
-    const { workingBytes = 0, reusableBytes = 0, storedBytes = 0 } = space ?? {};
-    const reserveBytes = this.#options.reserveBytes() || workingBytes + marginOf(disk.capacityBytes);
+    const { workingBytes = 0, reusableBytes = 0, storedBytes = 0, restartBytes = 0 } = space ?? {};
+    const heldBytes = Math.min(ballast?.bytes ?? 0, restartBytes);
+    const reserveBytes = this.#options.reserveBytes() || workingBytes - heldBytes + marginOf(disk.capacityBytes);
     const reallyFreeBytes = reserveBytes * reallyFreeShare(reusableBytes / Math.max(1, disk.capacityBytes));
     const spareBytes = disk.availableBytes - Math.max(reserveBytes - reusableBytes, reallyFreeBytes);
     const isFull = spareBytes < 0;
@@ -124,11 +132,17 @@ export class FreeSpaceWatch {
     const marginBytes = Math.min(reserveBytes, marginOf(disk.capacityBytes));
     cluster.space.measured = {
       allowances: allowancesOf({ freeBytes, spareBytes, reserveBytes, marginBytes }, this.#peak.freeBytes),
-      lockedBytes,
+      lockedBytes: lockedBytes + (ballast?.growthBytes ?? 0),
       // A value can be copied twice: as an old value, and into the change history.
       isAmple: spareBytes > AMPLE_BYTES + 2 * storedBytes,
       writtenBytes,
     };
+    if (space !== undefined) {
+      // What the ballast holds for a restart leaves the reserve, so that part costs no spare space.
+      const usableBytes = Math.min(spareBytes + restartBytes - heldBytes, disk.availableBytes / 2);
+      const unclaimedBytes = usableBytes - lockedBytes - cluster.space.pendingBytes;
+      ballast?.adjust({ ...space, unclaimedBytes, bytesWritten: engine.bytesWritten });
+    }
     engine.noteFreeSpace?.(disk.availableBytes, reserveBytes, this.#options.capacityBytes || disk.capacityBytes);
     if (isFull !== this.#isFull) {
       this.#isFull = isFull;

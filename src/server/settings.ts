@@ -61,6 +61,8 @@ export interface StorageSettings {
   readonly capacityBytes: number;
   /** Free space below which the disk counts as full; 0 chooses by its size. */
   readonly reserveBytes: number;
+  /** The largest size of the ballast file; 0 for what the engine needs. */
+  readonly ballastMaxBytes: number;
   readonly onFailure: OnFailure;
   readonly verifyAtStartBytes: number;
   /** 0 means never. */
@@ -150,6 +152,7 @@ export const DEFAULT_STORE_CONFIG: StoreProcessConfig = Object.freeze({
     blockCacheBytes: BLOCK_CACHE_BYTES_DEFAULT,
     capacityBytes: 0,
     reserveBytes: 0,
+    ballastMaxBytes: 0,
     onFailure: 'reopen',
     verifyAtStartBytes: 256 * MIB,
     scrubIntervalMs: 6 * 3_600_000,
@@ -230,6 +233,7 @@ const ZERO_ALLOWED: ReadonlySet<string> = new Set([
   'memoryBudgetBytes',
   'capacityBytes',
   'reserveBytes',
+  'ballastMaxBytes',
   'verifyAtStartBytes',
   'scrubIntervalMs',
   'gracefulStopMs',
@@ -353,6 +357,8 @@ const STORAGE: readonly Setting[] = sectionOf(
     capacityBytes: 'Capacity reported to PD. 0 means the size of the file system.',
     reserveBytes:
       'Free space reserved for deletes. A region refuses puts while half of its stores have less. 0 means what the engine needs for compaction and a restart, plus a margin of at most 256MiB.',
+    ballastMaxBytes:
+      'Maximum size of the ballast file, which the store deletes to start on a full disk. 0 means what the engine needs, which grows with the data.',
     onFailure:
       'What to do when the disk fails. reopen closes the database and retries opening it with backoff; exit stops the process.',
     verifyAtStartBytes:

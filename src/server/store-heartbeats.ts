@@ -13,6 +13,7 @@ import type { ClusterAnswer, StorePd } from './pd-client.ts';
 import { RoomWatch } from './room-watch.ts';
 import type { StoreProcessConfig } from './settings.ts';
 import type { StorePart } from './store-part.ts';
+import type { Ballast } from './ballast.ts';
 
 /** Interval of reports while cluster time is not known: nothing expires here before it is. */
 const TIME_UNKNOWN_MS = 250;
@@ -40,6 +41,7 @@ export interface HeartbeatSource {
   /** Undefined until the first part serves. */
   readonly life: () => StoreLife<StorePart> | undefined;
   readonly cluster: ClusterView;
+  readonly ballast?: Ballast;
   readonly pd: StorePd;
   readonly startSeconds: number;
 }
@@ -75,6 +77,7 @@ export class StoreHeartbeats {
       cluster: options.cluster,
       reserveBytes: () => options.config.storage.reserveBytes,
       capacityBytes: options.config.storage.capacityBytes,
+      ballast: options.ballast,
       measureDisk: () => fileSystemSpace(options.config.server.dataDir),
       part: () => (options.life()?.isServing === false ? undefined : options.part()),
       report: () => this.send(),

@@ -63,6 +63,7 @@ import { METHOD_ROLES } from './service/calls.ts';
 import { readSavedAccess, StoreAccess } from './access/store-access.ts';
 import type { AccessTable } from '../meta/access.ts';
 import { USER_LEVEL } from '../meta/feature-level.ts';
+import { Ballast } from './ballast.ts';
 
 /** Version told to clients; they only compare it with old releases of TiKV. */
 const PROTOCOL_VERSION = '8.5.0';
@@ -200,7 +201,14 @@ async function open(options: StoreOptions, { closers, pd, guard, startSeconds }:
   const { clock } = env;
   const { saved, access: savedAccess, isPdDown } = await connectIfPossible(pd, options);
 
-  const directory = { path: server.dataDir, engines: guard, pd, log: env.log };
+  const ballast = new Ballast({
+    dataDir: server.dataDir,
+    bytesMax: config.storage.ballastMaxBytes,
+    engines: guard,
+    log: env.log,
+  });
+  closers.add(() => ballast.close());
+  const directory = { path: server.dataDir, engines: ballast, pd, log: env.log };
   const { engine, ident } = await openDataDir({ ...directory, reservedId: options.reservedId });
   // Undefined until the first part serves: a disk that fails before ends the process.
   const living: { life?: StoreLife<StorePart> } = {};
@@ -381,6 +389,7 @@ async function open(options: StoreOptions, { closers, pd, guard, startSeconds }:
     config,
     part,
     life: () => living.life,
+    ballast,
     cluster,
     pd,
     startSeconds,

@@ -34,6 +34,8 @@ import { laterTs } from '../meta/timestamp.ts';
 import { type Discard, firstKeys, type PageOptions, type View, withSnapshot } from './pages.ts';
 import { recordKind, type RecordKind } from './record-kind.ts';
 import type { StoredChange, WriteBuffer } from './values.ts';
+import { decodeDataValue } from '../codec/data-value.ts';
+import type { ReplacedValues } from './replaced-values.ts';
 
 /** A block ends with the change that reaches this size, because a reader decodes a whole block for any change in it. */
 const BLOCK_BYTES: number = 64 * KIB;
@@ -107,23 +109,59 @@ export class PartWriter {
   }
 
   append(writes: WriteBuffer, changes: readonly FoundChange[], usesBlocks: boolean): void {
-    let first = 0;
+    const { replaced } = writes;
+    const records = this.#records(writes, changes, usesBlocks, replaced);
+    if (replaced?.hasStubs === true) {
+      replaced.deferred.push(() => records);
+    } else {
+      for (const record of records) {
+        writes.addHistory(record);
+      }
+    }
+  }
+
+  /** The size of the part is always written with the data, so that an entry that is executed again begins at the same offset. */
+  *#records(
+    writes: WriteBuffer,
+    changes: readonly FoundChange[],
+    usesBlocks: boolean,
+    replaced: ReplacedValues | undefined,
+  ): Generator<StoredChange> {
+    let group: FoundChange[] = [];
     let bytes = 0;
-    for (const [i, found] of changes.entries()) {
+    for (let i = 0; i < changes.length; i++) {
+      const found = withWholeValue(changes[i] as FoundChange, replaced);
+      group.push(found);
       bytes += changeBytes(found.change);
       if (!usesBlocks || bytes >= BLOCK_BYTES || i === changes.length - 1) {
         const key = changeKey(this.part, found.ts, found.number);
-        const block = usesBlocks
-          ? encodeBlock(changes.slice(first, i + 1), this.#bytes)
-          : encodeChange(found.change, this.#bytes);
-        writes.addHistory([key, block]);
+        const block = usesBlocks ? encodeBlock(group, this.#bytes) : encodeChange(found.change, this.#bytes);
         this.#bytes += key.length + block.length;
-        first = i + 1;
+        group = [];
         bytes = 0;
+        yield [key, block];
       }
     }
     writes.addHistory([this.#sizeKey, tsRest(BigInt(this.#bytes))]);
   }
+}
+
+function withWholeValue(found: FoundChange, replaced: ReplacedValues | undefined): FoundChange {
+  const { change } = found;
+  if (change.type === 'delete-range' || replaced?.isStub(change.previous) !== true) {
+    return found;
+  }
+  const stored = replaced.readWhole(change.key);
+  return { ...found, change: { ...change, previous: stored && decodeDataValue(stored)?.value } };
+}
+
+/** Ends a page before the changes after a revision. A large entry writes them ahead of its data, so they may be incomplete. */
+export function appliedThrough(page: ScanPage, newestTs: bigint): ScanPage {
+  const last = page.entries.at(-1);
+  const isAhead = ([key]: StoredChange): boolean => positionOf(key).ts > newestTs;
+  return last !== undefined && isAhead(last)
+    ? { entries: page.entries.filter((record) => !isAhead(record)), more: false }
+    : page;
 }
 
 const keysAfter = (part: PartName, after: ChangePosition): KeyRange => ({

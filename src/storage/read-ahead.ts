@@ -4,9 +4,11 @@
  */
 import { dataKey, keyStateKey } from '../engine/keyspace.ts';
 import type { Engine } from '../env/engine.ts';
+import { MIB } from '../base/units.ts';
 
 /** One key in so many is read as a sample, because a single large entry can block for long while the engine still seems warm. */
 const SAMPLE_STEP = 8;
+const SAMPLE_BYTES_MAX: number = MIB;
 /** The writes of the Raft log share the thread pool with these reads. */
 const READS_IN_FLIGHT = 4;
 
@@ -14,8 +16,12 @@ export function areCold(engine: Engine, keys: readonly Uint8Array[]): boolean {
   if (keys.length === 0 || engine.isCold === undefined) {
     return false;
   }
-  for (let i = SAMPLE_STEP; i < keys.length && !engine.isCold(); i += SAMPLE_STEP) {
-    engine.getSync(dataKey(keys[i] as Uint8Array));
+  for (
+    let i = SAMPLE_STEP, bytes = 0;
+    i < keys.length && bytes < SAMPLE_BYTES_MAX && !engine.isCold();
+    i += SAMPLE_STEP
+  ) {
+    bytes += engine.getSync(dataKey(keys[i] as Uint8Array))?.length ?? 0;
   }
   return engine.isCold();
 }

@@ -1,8 +1,9 @@
 /** The sizes of the records that a write replaces. Large values are not read for this. */
 import { toLatin1 } from '../base/bytes.ts';
-import { dataKey } from '../engine/keyspace.ts';
+import { dataKey, keyStateKey } from '../engine/keyspace.ts';
 import type { Engine } from '../env/engine.ts';
 import { StateIndex } from './state-index.ts';
+import { decodeKeyState, type StoredLock } from '../codec/txn-records.ts';
 
 /** Returns the length of the stored value of a user key, or 0 if the engine has none. It blocks like `Engine.getSync`. */
 export const valueBytesOf = (engine: Engine, key: Uint8Array): number => engine.lengthSync(dataKey(key));
@@ -12,3 +13,7 @@ export function lockBytesOf(engine: Engine, key: Uint8Array): number {
   const locked = StateIndex.of(engine)?.locked;
   return locked === undefined || locked.size === 0 ? 0 : (locked.get(toLatin1(key))?.bytes ?? 0);
 }
+
+/** Reads a whole lock, and blocks like `Engine.getSync`. */
+export const lockOf = (engine: Engine, key: Uint8Array): StoredLock | undefined =>
+  decodeKeyState(engine.getSync(keyStateKey(key))).lock;

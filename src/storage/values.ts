@@ -13,6 +13,7 @@ import { dataKey, dataRange, keyStateKey, userKeyOf } from '../engine/keyspace.t
 import type { Engine, ReadEngine, ScanOptions, ScanPage, WriteBatch } from '../env/engine.ts';
 import type { Revision } from '../meta/revision.ts';
 import { Cursor, deleteRanges } from './pages.ts';
+import type { ReplacedValues } from './replaced-values.ts';
 
 /** Up to this number of comparisons, a search of all keys is faster than building the index. */
 const COMPARISONS_MAX = 16;
@@ -58,6 +59,9 @@ export class WriteBuffer implements WriteTarget {
   #records: Map<string, StoredRecord> | undefined;
   /** Old values, which apply never reads. */
   #unreadRecords: StoredRecord[] | undefined;
+  #readBytes = 0;
+  /** Answers reads instead of the engine while one entry is executed. */
+  replaced: ReplacedValues | undefined;
 
   constructor(engine: Engine, below: () => readonly WriteBuffer[] = () => []) {
     this.#engine = engine;
@@ -77,6 +81,11 @@ export class WriteBuffer implements WriteTarget {
     return this.#bytes;
   }
 
+  /** The size of the values and locks that were read for these writes. Their copies take a few times as much memory. */
+  get readBytes(): number {
+    return this.#readBytes;
+  }
+
   /** Deletions among the operations buffered. */
   get deletes(): number {
     return this.#deletes;
@@ -94,7 +103,7 @@ export class WriteBuffer implements WriteTarget {
   /** Reads a key state or an outcome as the next operation must see it. */
   readRecord(storedKey: Uint8Array): Uint8Array | undefined {
     const found = this.bufferedRecord(storedKey);
-    return found === undefined ? this.#engine.getSync(storedKey) : found[1];
+    return this.#counted(found === undefined ? this.#engine.getSync(storedKey) : found[1]);
   }
 
   /** Returns the newest write of a record that may not be in the engine yet. */
@@ -146,6 +155,15 @@ export class WriteBuffer implements WriteTarget {
 
   /** The stored form of a key as the next operation must see it. */
   read(key: Uint8Array): Uint8Array | undefined {
+    return this.#counted(this.#find(key));
+  }
+
+  #counted(stored: Uint8Array | undefined): Uint8Array | undefined {
+    this.#readBytes += stored?.length ?? 0;
+    return stored;
+  }
+
+  #find(key: Uint8Array): Uint8Array | undefined {
     const text = toLatin1(key);
     const at = this.#index().get(text);
     if (at !== undefined) {
@@ -161,7 +179,9 @@ export class WriteBuffer implements WriteTarget {
         return older.value;
       }
     }
-    return this.#engine.getSync(dataKey(key));
+    return this.replaced?.values.has(text) === true
+      ? this.replaced.values.get(text)
+      : this.#engine.getSync(dataKey(key));
   }
 
   /** Returns the newest write of a key in buffers that are ordered from old to new. Its value is undefined for a deletion. */
@@ -211,6 +231,7 @@ export class WriteBuffer implements WriteTarget {
     later.#records?.forEach((record, text) => (this.#records ??= new Map()).set(text, record));
     later.#unreadRecords?.forEach((record) => (this.#unreadRecords ??= []).push(record));
     this.#bytes += later.#bytes;
+    this.#readBytes += later.#readBytes;
     this.#deletes += later.#deletes;
   }
 

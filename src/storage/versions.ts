@@ -148,7 +148,16 @@ export class TxnRecords {
     const { changedTs } = this.state(key);
     // A plain request may write one key twice. Only the value from before the request was ever visible.
     if (changedTs !== commitTs) {
-      this.#buffer.addRecord(oldValueKey(key, commitTs), encodeOldValue({ changedTs, stored }));
+      const { replaced } = this.#buffer;
+      const recordOf = (whole: Uint8Array | undefined): StoredPair => [
+        oldValueKey(key, commitTs),
+        encodeOldValue({ changedTs, stored: whole }),
+      ];
+      if (replaced?.isStub(stored) === true) {
+        replaced.deferred.push(() => [recordOf(replaced.readWhole(key))]);
+      } else {
+        this.#buffer.addRecord(...recordOf(stored));
+      }
     }
     this.setState(key, { changedTs: commitTs, touchedTs: commitTs, touchedBy: startTs, lock: undefined });
   }

@@ -74,7 +74,6 @@ import { rangeObstacle } from '../region/snapshot/precheck.ts';
 import { LeaderFitness } from './leader-fitness.ts';
 import type { LoadWatch, ScannedRow } from '../region/split/load-watch.ts';
 import type { FirstTurns } from './periodic-work.ts';
-import { MsgType } from '../raft/types.ts';
 import { stopOnReadFailure } from '../region/jobs/engine-failure.ts';
 import { WriteCharger } from '../region/write/charge.ts';
 
@@ -479,7 +478,7 @@ export class RaftStore {
     const slot = this.mailboxes.replicas.get(message.regionId);
     if (slot === undefined || slot.fsm.isDead) {
       this.mailboxes.toStore({ type: 'peer-message', message });
-    } else if (!(isOutOfSpace(slot.fsm.replica.region, this.cluster, this.storeId) && hasEntries(message))) {
+    } else if (this.#charger.admitsEntries(slot.fsm.replica.region, message)) {
       this.mailboxes.offer(slot, { type: 'peer-message', message });
     }
   }
@@ -734,9 +733,6 @@ export class RaftStore {
     }
   }
 }
-
-const hasEntries = ({ body }: PeerMessage): boolean =>
-  body.type === 'raft' && body.message.type === MsgType.App && body.message.entries.length > 0;
 
 /** A transport that sends a message twice when a test wants it. */
 function biasedTransport(transport: PeerTransport, failpoints: Failpoints): PeerTransport {

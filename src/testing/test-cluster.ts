@@ -28,6 +28,7 @@ import { type GrpcNet, createGrpcNet } from '../rpc/grpc/grpc-net.ts';
 import { type PdProcess, startPd } from '../server/pd/pd-process.ts';
 import { DEFAULT_STORE_CONFIG, type StoreProcessConfig } from '../server/settings.ts';
 import { type StoreProcess, startStore } from '../server/store-process.ts';
+import { MIB } from '../base/units.ts';
 
 export interface StartClusterOptions {
   /** Number of stores, 1 to 9. Default 3. */
@@ -316,7 +317,7 @@ export class TestCluster implements AsyncDisposable {
         env: this.#env(net),
         config: {
           server: { ...server, addr: slot.address, statusAddr: '', dataDir: slot.dataDir, pd: this.pd },
-          storage,
+          storage: { ...storage, ballastMaxBytes: MIB },
           raftstore: {
             ...raftstore,
             tickMs: TICK_MS,

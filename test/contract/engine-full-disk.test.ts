@@ -9,6 +9,8 @@ import { dataKey, raftLogKey } from '../../src/engine/index.ts';
 import { DEFAULT_LIMITS, limitsForDisk, spaceOf } from '../../src/engine/level/limits.ts';
 import { createLmdbEngineFactory } from '../../src/engine/lmdb/lmdb-engine.ts';
 import { EngineBench } from '../support/engine-bench.ts';
+import { randomBytes } from 'node:crypto';
+import { topLevelBytes } from '../../src/engine/level/native.ts';
 
 const RESERVE = 100_000;
 const keyOf = (i: number): Uint8Array => dataKey(Uint8Array.of(i));
@@ -126,6 +128,18 @@ test('LevelDB needs room for one compaction, one value file and a restart', asyn
     workingBytes: 2 * tables + 6400 + 16 * MIB + 256 * KIB,
     reusableBytes: 0,
   });
+});
+
+test("the size of levels 0 and 1 is read from LevelDB's statistics", async () => {
+  const { database } = await withDeleted(0, 0);
+  // Overlapping memtables become tables in level 0. The result includes half a MiB for rounding.
+  for (let i = 0; i < 3; i++) {
+    const batch = database.batch();
+    batch.put(keyOf(0), randomBytes(2 * MIB));
+    await batch.write({ sync: false });
+    await database.compactRange(Uint8Array.of(0xff), Uint8Array.of(0xff));
+  }
+  expect(topLevelBytes(database)).toBe(6.5 * MIB);
 });
 
 async function openLmdb() {

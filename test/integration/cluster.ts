@@ -291,7 +291,15 @@ export class TestStore {
         ...this.#labels(),
         ...[...this.#cluster.options.storeSettings, ...this.#settings].flatMap((setting) => ['--set', setting]),
       ],
-      { main: this.#cluster.main, ...options },
+      {
+        main: this.#cluster.main,
+        ...options,
+        // Earlier releases do not know this setting.
+        env: {
+          ...((options.main ?? this.#cluster.main) === undefined && { BRAID_STORAGE__BALLAST_MAX: '1MiB' }),
+          ...options.env,
+        },
+      },
     );
     const [, id, address] = await this.#program.line(/^ready: store (\d+) at (\S+),/m).catch((error: unknown) => {
       throw new Error(`store ${this.number} did not start: ${String(error)}\n${tail(this.logFile)}`);

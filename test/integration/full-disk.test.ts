@@ -1,10 +1,10 @@
 /** Three stores on real file systems of 128 MiB, which clients fill. */
 import { spawnSync } from 'node:child_process';
 import { randomBytes } from 'node:crypto';
-import { mkdirSync, readFileSync } from 'node:fs';
+import { appendFileSync, mkdirSync, readFileSync, statfsSync, statSync } from 'node:fs';
 import { expect, test } from 'vitest';
 import { KIB, MIB } from '../../src/base/units.ts';
-import type { Braid, BraidError } from '../../src/index.ts';
+import { type Braid, type BraidError, prefix } from '../../src/index.ts';
 import { TemporaryDirectory, TestCluster, waitFor } from './cluster.ts';
 
 const DISK_BYTES = 128 * MIB;
@@ -83,6 +83,53 @@ test.for([
     expect(await client.get(keys[2] as string)).toHaveLength(valueBytes);
     for (const store of cluster.stores) {
       expect(readFileSync(store.logFile, 'utf8')).not.toMatch(/storage failed|ENOSPC|No space left/);
+    }
+  },
+);
+
+/** Takes every free byte, as another program would. */
+function fillCompletely(directory: string): void {
+  expect(() => appendFileSync(`${directory}/other`, new Uint8Array(DISK_BYTES))).toThrow('ENOSPC');
+  expect(statfsSync(directory).bavail).toBe(0);
+}
+
+test.for(['level', 'lmdb'])(
+  'on %s, a deletion that cannot fit is refused, and a store starts without a free byte',
+  async (engine, { skip }) => {
+    skip(!mayMount(), 'this user may not mount a small file system');
+    const storeSettings = [`storage.engine=${engine}`, 'storage.ballast-max=0', 'raftstore.log-gc-size-limit=2MiB'];
+    await using cluster = await TestCluster.start({ stores: 0, storeSettings });
+    const directory = cluster.directory.join('store-1');
+    using _disk = mountSmallDisk(directory);
+    const store = await cluster.addStore();
+    const client = await cluster.client({ timeoutMs: 120_000 });
+    const value = randomBytes(256 * KIB);
+    for (let i = 0; i < 240; i++) {
+      await client.put(`k${i}`, value);
+    }
+
+    // On a busy machine, a short attempt may end before the store has answered. None may succeed.
+    let outcome = '';
+    await waitFor('an answer to the deletion', async () => {
+      const deletion = client.transaction((tx) => tx.deleteRange(prefix('k')), { timeoutMs: 2_000 });
+      outcome = await deletion.then(
+        () => 'committed',
+        ({ code }: BraidError) => code,
+      );
+      return outcome !== 'DeadlineExceeded';
+    });
+    expect(outcome).toBe('DiskFull');
+    await client.transaction((tx) => tx.deleteRange(prefix('k20')));
+    expect(readFileSync(store.logFile, 'utf8')).not.toMatch(/ENOSPC|No space left/);
+
+    await waitFor('the ballast', () => statSync(`${directory}/BALLAST`).size >= 8 * MIB);
+    for (const key of ['k1', 'k2']) {
+      await store.kill();
+      fillCompletely(directory);
+      await store.start();
+      expect(await client.get(key)).toHaveLength(value.length);
+      await client.delete(key);
+      expect(await client.get(key)).toBeUndefined();
     }
   },
 );

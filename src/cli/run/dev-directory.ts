@@ -95,6 +95,7 @@ export function writeSettings(dataDir: string, regionSize: number | undefined, s
     remark +
       configFile('store', {
         'server.graceful-stop': 2_000,
+        'storage.ballast-max': 4096 * KIB,
         'raftstore.pd-heartbeat': 2_000,
         'raftstore.store-heartbeat': 2_000,
         'raftstore.split-check': 1_000,

@@ -59,6 +59,7 @@ import { ColdReads } from './cold-reads.ts';
 const DATA_ROOM: KeyRange = dataRange(FULL_RANGE);
 const ONE_KEY = { limit: 1, maxBytes: 1, keysOnly: true, lengthsOnly: false };
 const BLOCKING_KEYS_MAX = 8;
+const COMPACTIONS_AWAITED_MAX = 100;
 const PAGE_BYTES_MAX = 1024 * 1024;
 /** A start replays the log of a memtable of this size in a fraction of a second. */
 const QUICK_REPLAY_BYTES = 8 * 1024 * 1024;
@@ -133,6 +134,17 @@ export class LevelEngine implements Engine {
     }
   }
 
+  finishCompactions(): Promise<void> {
+    return this.#read(async () => {
+      const tables = (): string | undefined => this.#database.getProperty?.('leveldb.sstables');
+      for (let round = 0, before: string | undefined; round < COMPACTIONS_AWAITED_MAX && before !== tables(); round++) {
+        before = tables();
+        // This request has nothing to do, but waits for the running compaction.
+        await this.#database.compactRange(LAST_KEY, LAST_KEY);
+      }
+    });
+  }
+
   isCold(): boolean {
     return this.#coldReads.isCold(this.#platform.clock.monoMs());
   }
@@ -154,6 +166,11 @@ export class LevelEngine implements Engine {
     } catch (error) {
       throw readError(key, error);
     }
+  }
+
+  /** A record in a table is copied by a compaction before it is deleted, and the ballast holds that space again. */
+  diskBytesOf(bytes: number, usesValueFiles: boolean): number {
+    return usesValueFiles && bytes >= this.#limits.largeValueBytes ? bytes : 3 * bytes;
   }
 
   #readSync(key: Uint8Array): Uint8Array | undefined {

@@ -30,6 +30,8 @@ export interface Pending {
   adminBytes: number;
   /** The number of keys that a delete-range removed. */
   keysDeleted: number;
+  /** Its changes were too large for memory, so waiting readers must read them from the disk. */
+  wakesReaders?: boolean;
 }
 
 /** A batch that is being written to disk. */
@@ -105,6 +107,11 @@ export class ApplyBatches {
   /** Whether the maximum number of batches is in flight. */
   get isFull(): boolean {
     return this.#flights.length >= FLIGHTS_MAX;
+  }
+
+  /** See {@link WriteBuffer.readBytes}; for all batches that are not durable. */
+  get readBytes(): number {
+    return this.#flights.reduce((sum, { pending }) => sum + pending.writes.readBytes, this.pending.writes.readBytes);
   }
 
   /** See {@link ApplyFsm.conflictIndex}. */

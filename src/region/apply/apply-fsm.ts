@@ -12,7 +12,7 @@
  * buffers. A plain write is answered when its entry has been executed, because the entry is committed and its result cannot
  * change. A reader must therefore check `conflictIndex`. Admin commands, range deletions, snapshots and the end of the FSM wait
  * until all batches are durable, and so does the result for the peer FSM. After a crash the entries after the durable applied
- * index are executed again. None of their effects is on disk, except for pages of a range deletion, which are deleted again.
+ * index are executed again. None of their effects is on disk, except for pages of a range deletion or a large write.
  *
  * The apply FSM never reads a clock, draws a random number or awaits a promise. Its counterpart in TiKV is
  * `components/raftstore/src/store/fsm/apply.rs` (`ApplyFsm`, `ApplyDelegate`).
@@ -53,6 +53,11 @@ import type { KeyRange } from '../../base/key-range.ts';
 import type { Versioning } from '../../meta/versioning.ts';
 import { areCold, readAhead } from '../../storage/read-ahead.ts';
 import { keysRead } from './keys-read.ts';
+import type { ReplacedValues } from '../../storage/replaced-values.ts';
+import { stopOnReadFailure } from '../jobs/engine-failure.ts';
+import { isOutOfSpace } from '../maintenance/room.ts';
+import { readReplaced, REPLACED_BYTES_MAX, untilSpace, writeInSteps } from '../write/large-write.ts';
+import { copiesValues } from '../write/cost.ts';
 
 /** A batch this large is written although more entries are waiting. */
 const BATCH_BYTES_MAX: number = 4 * MIB;
@@ -68,7 +73,7 @@ type RunState =
   | { readonly type: 'running' }
   /** The next step needs every pipelined batch to be durable, or there are too many of them. */
   | { readonly type: 'draining' }
-  /** A failpoint holds the next step back, or its keys are being read ahead. */
+  /** A failpoint holds the next step back, its keys are being read ahead, or a large write is in progress. */
   | { readonly type: 'paused' }
   /** A batch is in flight. `deletion` is the range deletion to continue when the batch is durable, if there is one. */
   | { readonly type: 'writing'; readonly flight: Flight; readonly deletion: RangeDeletion | undefined }
@@ -129,6 +134,8 @@ export class ApplyFsm {
   #lockSearch: LockSearch | undefined;
   /** The last entry whose keys were read ahead. */
   #readAheadIndex = 0;
+  /** The result of the large write that only lacks its last batch. */
+  #largeWrite: WriteResult | undefined;
 
   constructor(ctx: StoreContext, registration: ApplyRest) {
     const { region, peerId, applyState, isMerging, hash, recording } = registration;
@@ -227,6 +234,7 @@ export class ApplyFsm {
       case 'retry':
         if (this.#state.type === 'paused') {
           this.#state = RUNNING;
+          this.#finishLargeWrite();
         }
         break;
       case 'released':
@@ -380,7 +388,7 @@ export class ApplyFsm {
       proposal.complete(outcome);
     }
     this.#report([...pending.results, ...this.#hash.takeEarly()], pending);
-    if (pending.results.some(concernsReaders)) {
+    if (pending.results.some(concernsReaders) || pending.wakesReaders === true) {
       this.#ctx.meta.feeds.wake(this.regionId);
     } else {
       this.#ctx.meta.feeds.publish(this.regionId, {
@@ -667,12 +675,21 @@ export class ApplyFsm {
     if (isPartial(this.#region.capture) && this.#batches.pending.results.length > 0 && !this.#flushed()) {
       return false;
     }
-    if (this.#waitsForKeys(entry, command)) {
+    if (this.#batches.readBytes > REPLACED_BYTES_MAX && !this.#flushed()) {
+      return false;
+    }
+    const keys = keysRead({ ctx: this.#ctx, region: this.#region, recording: this.#recording }, command);
+    if ((keys.length > 0 && this.#waitsForSpace()) || this.#waitsForKeys(entry, keys)) {
       return false;
     }
     const ranges = deletedRanges(command.ops);
     if (ranges.length === 0) {
-      this.#finishWrite(entry, this.#executeOps(command));
+      const replaced = readReplaced(this.#ctx, this.#region, command, keys);
+      if (replaced === 'too-large') {
+        this.#startLargeWrite(command, keys);
+        return false;
+      }
+      this.#finishWrite(entry, this.#executeOps(command, replaced));
       return true;
     }
     // The keys of the ranges are deleted in separate batches, before the batch that advances the applied index. No other effect of
@@ -689,13 +706,56 @@ export class ApplyFsm {
     return false;
   }
 
+  #waitsForSpace(): boolean {
+    const ctx = this.#ctx;
+    if (!isOutOfSpace(this.#region, ctx.cluster, ctx.storeId) || !copiesValues(this.#region)) {
+      return false;
+    }
+    if (this.#flushed()) {
+      this.#state = { type: 'paused' };
+      void untilSpace(ctx, this.#region, () => this.isStopped).then(() =>
+        ctx.router.toApply(this.regionId, { type: 'retry' }),
+      );
+    }
+    return true;
+  }
+
+  #startLargeWrite(command: WriteCommand, keys: readonly Uint8Array[]): void {
+    if (!this.#flushed()) {
+      return;
+    }
+    this.#state = { type: 'paused' };
+    writeInSteps(this.#ctx, {
+      region: this.#region,
+      command,
+      keys,
+      applyState: this.#applyState,
+      execute: (replaced) => this.#executeOps(command, replaced),
+      isStopped: () => this.isStopped,
+    }).then(
+      (result) => {
+        this.#largeWrite = result;
+        this.#ctx.router.toApply(this.regionId, { type: 'retry' });
+      },
+      (cause: unknown) => stopOnReadFailure(this.#ctx, `old values of region ${this.regionId}`, cause),
+    );
+  }
+
+  #finishLargeWrite(): void {
+    if (this.#largeWrite !== undefined) {
+      this.#finishWrite(this.#currentEntry(), this.#largeWrite);
+      this.#largeWrite = undefined;
+      this.#batches.pending.wakesReaders = true;
+      this.#submit(undefined);
+    }
+  }
+
   /** Reads cold keys in the thread pool first, because many reads from the disk could block the store beyond an election timeout. */
-  #waitsForKeys({ index }: Entry, command: WriteCommand): boolean {
+  #waitsForKeys({ index }: Entry, keys: readonly Uint8Array[]): boolean {
     if (index === this.#readAheadIndex) {
       return false;
     }
     const { engine, router } = this.#ctx;
-    const keys = keysRead({ ctx: this.#ctx, region: this.#region, recording: this.#recording }, command);
     if (!areCold(engine, keys)) {
       return false;
     }
@@ -734,9 +794,13 @@ export class ApplyFsm {
     return false;
   }
 
-  #executeOps(command: WriteCommand): WriteResult {
+  #executeOps(command: WriteCommand, replaced?: ReplacedValues): WriteResult {
     const executor = { ctx: this.#ctx, region: this.#region, recording: this.#recording };
-    return executeObserved(executor, command, this.#batches.pending.writes, this.#applyState.maxRevision);
+    const { writes } = this.#batches.pending;
+    writes.replaced = replaced;
+    const result = executeObserved(executor, command, writes, this.#applyState.maxRevision);
+    writes.replaced = undefined;
+    return result;
   }
 
   #finishWrite(entry: Entry, { results, firstRevision, maxRevision }: WriteResult): void {
@@ -745,7 +809,12 @@ export class ApplyFsm {
 
   #askForPage(deletion: RangeDeletion): void {
     this.#state = { type: 'wait-range-page', deletion };
-    deletion.askForPage(this.#ctx, this.regionId);
+    const ctx = this.#ctx;
+    if (deletion.copiesValues && isOutOfSpace(this.#region, ctx.cluster, ctx.storeId)) {
+      void untilSpace(ctx, this.#region, () => this.isStopped).then(() => this.isStopped || this.#askForPage(deletion));
+    } else {
+      deletion.askForPage(ctx, this.regionId);
+    }
   }
 
   #onRangePage(task: Task<'range-page'>): void {

@@ -13,6 +13,7 @@ import {
 import type { PartName } from '../../codec/command.ts';
 import type { ReadEngine } from '../../env/engine.ts';
 import {
+  appliedThrough,
   changesIn,
   closingIn,
   closings,
@@ -95,7 +96,7 @@ function filledPage(
   if (throughTs === undefined) {
     return { type: 'page', changes, closing: undefined, throughTs, next: last, bytesRead };
   }
-  // The engine may show a batch before the applier has learned that it is durable. A batch holds whole commits.
+  // The engine may show a batch before the applier has learned that it is durable. A closed part has whole commits.
   return {
     type: 'page',
     changes,
@@ -163,10 +164,12 @@ export async function readHistory(
   if (recent !== undefined) {
     return recent;
   }
+  const isClosed = closings.read(engine, part) !== undefined;
   const limit = Math.ceil((PAGE_CHANGES * pageBytes) / CHANGE_PAGE_BYTES);
   // Taken in one turn with `tail`: what left the tail is in the snapshot.
-  const { entries, more } = await withSnapshot(engine, ({ snapshot }) =>
+  const read = await withSnapshot(engine, ({ snapshot }) =>
     readRecordsAfter(engine, tail.changes, part, after, { limit, maxBytes: pageBytes, snapshot }),
   );
+  const { entries, more } = isClosed ? read : appliedThrough(read, tail.newestTs);
   return pageOf(entries, after, more ? undefined : tail.newestTs, range, pageBytes);
 }

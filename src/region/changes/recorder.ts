@@ -110,7 +110,9 @@ export class Recording {
       this.#writer = new PartWriter(this.#ctx.engine, { start, openTs });
     }
     this.#writer.append(writes, changes, usesBlocks === true);
-    changes.forEach((found) => (this.#unpublished ??= []).push(found));
+    if (writes.replaced?.hasStubs !== true) {
+      changes.forEach((found) => (this.#unpublished ??= []).push(found));
+    }
   }
 
   /** Returns the changes that were added since the last call, for the readers that wait. */

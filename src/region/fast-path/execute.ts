@@ -16,6 +16,8 @@ import type { FastPath, PendingEntry } from './fast-path.ts';
 import { serveReads } from './reads.ts';
 import { areCold } from '../../storage/read-ahead.ts';
 import { keysRead } from '../apply/keys-read.ts';
+import type { ReplacedValues } from '../../storage/replaced-values.ts';
+import { readReplaced, REPLACED_BYTES_MAX } from '../write/large-write.ts';
 
 /** Puts, deletes and their conditions. The buffer lets a condition see the writes that are not durable yet. */
 export const isSimple = (op: WriteOp): boolean => op.type === 'put' || op.type === 'delete' || op.type === 'check';
@@ -47,26 +49,38 @@ export function executeCommitted(path: FastPath): void {
       return;
     }
     const command = next.command ?? simpleWriteOf(next.entry, path.region);
-    if (
-      command === undefined ||
-      ctx.failpoints.hit('apply::before-write', regionId)?.type === 'pause' ||
-      areCold(ctx.engine, keysRead(path, command))
-    ) {
+    const isHeld = command === undefined || ctx.failpoints.hit('apply::before-write', regionId)?.type === 'pause';
+    const replaced = isHeld ? undefined : readIfCheap(path, command);
+    if (isHeld || replaced === 'too-large') {
       path.isStuck = true;
       ctx.router.wake(regionId);
       return;
     }
     path.pending = withoutFirst(path.pending);
-    execute(path, next, command);
+    execute(path, next, command, replaced);
   }
 }
 
-function execute(path: FastPath, { entry, proposal }: PendingEntry, command: WriteCommand): void {
+function readIfCheap(path: FastPath, command: WriteCommand): ReturnType<typeof readReplaced> {
+  const keys = keysRead(path, command);
+  return (path.waiting?.writes.readBytes ?? 0) > REPLACED_BYTES_MAX || areCold(path.ctx.engine, keys)
+    ? 'too-large'
+    : readReplaced(path.ctx, path.region, command, keys);
+}
+
+function execute(
+  path: FastPath,
+  { entry, proposal }: PendingEntry,
+  command: WriteCommand,
+  replaced: ReplacedValues | undefined,
+): void {
   const { ctx, applyState: before, waiting } = path;
   const { index, term } = entry;
   ctx.cluster.notePassed(command.stamp?.nowMs ?? 0);
   const writes = waiting?.writes ?? path.newBuffer();
+  writes.replaced = replaced;
   const { results, firstRevision, maxRevision } = executeObserved(path, command, writes, before.maxRevision);
+  writes.replaced = undefined;
   const changes = path.recording?.takeUnpublished();
   const applyState = advance(withCommit(before, index, term), index, term, maxRevision);
   if (waiting === undefined) {

@@ -46,9 +46,15 @@ export const isFullMinority = (region: Region, { fullStores }: Disks, store: num
   fullStores.includes(storeId(store)) &&
   blockingStores(votersOf(region), (id) => fullStores.includes(id)) === undefined;
 
-/** Whether this store must write nothing more for a region that continues without it. */
-export const isOutOfSpace = (region: Region, disks: Disks, store: number): boolean =>
-  disks.space.measured.allowances.minority < 0 && isFullMinority(region, disks, store);
+/** Whether this store must not write so many more bytes for a region, whose other stores can at least delete without it. */
+export function isOutOfSpace(region: Region, { space, fullStores }: Disks, store: number, bytes: number = 0): boolean {
+  if (space.measured.allowances.minority >= bytes) {
+    return false;
+  }
+  const hasNoSpace = (id: StoreId): boolean =>
+    id === store || (fullStores.includes(id) && (space.others.get(id) ?? 0) === 0);
+  return blockingStores(votersOf(region), hasNoSpace) === undefined;
+}
 
 export interface Charge {
   readonly kind: 'put' | 'copy' | 'free';

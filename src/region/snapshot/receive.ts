@@ -26,6 +26,7 @@ import { isBiased } from '../bias.ts';
 import type { StoreContext } from '../context.ts';
 import { writeBatch } from '../jobs/engine-steps.ts';
 import type { StagedSnapshot } from '../messages.ts';
+import { isOutOfSpace } from '../maintenance/room.ts';
 
 /** Encoding overhead a chunk may have over its pairs. */
 const CHUNK_OVERHEAD_BYTES: number = 64 * KIB;
@@ -44,7 +45,7 @@ export type BeginVerdict =
   | { readonly type: 'accepted'; readonly receiver: SnapshotReceiver }
   | { readonly type: 'refused'; readonly reason: string };
 
-type InboxContext = Pick<StoreContext, 'config' | 'engine' | 'write' | 'failpoints' | 'clock'>;
+type InboxContext = Pick<StoreContext, 'config' | 'engine' | 'write' | 'failpoints' | 'clock' | 'cluster'>;
 
 /** What a receiver needs from the inbox it belongs to. */
 interface ReceiverOwner {
@@ -58,6 +59,7 @@ export class SnapshotReceiver {
   readonly stagingId: number;
   readonly region: Region;
   readonly #owner: ReceiverOwner;
+  readonly #storeId: number;
   readonly #ranges: readonly KeyRange[];
   readonly #hash: TransferHash = new TransferHash();
   #state: 'open' | 'writing' | 'closed' = 'open';
@@ -66,8 +68,9 @@ export class SnapshotReceiver {
   #sizeBytes = 0;
   #lastKey: Uint8Array | undefined;
 
-  constructor(owner: ReceiverOwner, stagingId: number, region: Region) {
+  constructor(owner: ReceiverOwner, stagingId: number, region: Region, storeId: number) {
     this.#owner = owner;
+    this.#storeId = storeId;
     this.stagingId = stagingId;
     this.region = region;
     this.#ranges = storedRanges(region.range);
@@ -141,7 +144,11 @@ export class SnapshotReceiver {
         equalBytes(chunk.digest, this.#hash.digest());
       return isWhole ? undefined : 'the received data does not match what was sent';
     }
-    const { config } = this.#owner.ctx;
+    const { config, cluster } = this.#owner.ctx;
+    // The installation writes all staged data once more.
+    if (isOutOfSpace(this.region, cluster, this.#storeId, this.#sizeBytes)) {
+      return 'the disk has no space for the snapshot';
+    }
     // A recorded change may hold a value and the one before it.
     const pairBytesMax = 2 * config.entrySizeMaxBytes;
     if (chunk.payload.length > Math.max(config.snapshotChunkBytes, pairBytesMax) + CHUNK_OVERHEAD_BYTES) {
@@ -244,7 +251,7 @@ export class SnapshotInbox implements ReceiverOwner {
     if (isBiased(this.ctx.failpoints, 'bias::refuse-snapshot-transfer', regionId)) {
       return refuse('refused by a failpoint');
     }
-    const receiver = new SnapshotReceiver(this, this.#nextStagingId++, region);
+    const receiver = new SnapshotReceiver(this, this.#nextStagingId++, region, message.to.storeId);
     this.#receivers.add(receiver);
     return { type: 'accepted', receiver };
   }

@@ -18,17 +18,22 @@ import { valueBytesOf } from '../../storage/sizes.ts';
 import { StateIndex } from '../../storage/state-index.ts';
 import { valueCursor } from '../../storage/values.ts';
 import type { StoreContext } from '../context.ts';
-import { keepsOldValues, refusedCharge } from '../maintenance/room.ts';
+import { isOutOfSpace, keepsOldValues, refusedCharge } from '../maintenance/room.ts';
 import type { WriteRequest } from '../messages.ts';
 import { serverIsBusy } from '../refusal.ts';
 import { copiesValues, WriteCost } from './cost.ts';
 import { deletedRanges } from './operations.ts';
 import { AMPLE_BYTES } from './space-budget.ts';
+import { commitInParts } from './large-commit.ts';
+import type { PeerMessage } from '../../codec/peer-message.ts';
+import { MsgType } from '../../raft/types.ts';
 
 /** So many sizes are looked up in one turn of the event loop. */
 const SLICE_KEYS = 256;
 const PAGE_KEYS = 2048;
 const COLD_LOOKUP_WEIGHT = 64;
+/** An entry is written to the log and as data, and the engine needs as much again to compact both. */
+const ENTRY_COPIES = 4;
 const LEADERS_VALID_MS = 100;
 
 export interface ChargeHost {
@@ -51,6 +56,7 @@ export class WriteCharger {
   /** The regions with writes that wait for a measurement. Later writes wait too, so that they keep their order. */
   readonly #queues = new Map<RegionId, Unmeasured[]>();
   readonly #commitBytes = new WeakMap<object, number>();
+  #received = { measured: {}, bytes: 0, earlierBytes: 0 };
   #leaders = { count: 1, atMs: -Infinity };
   /** The charges of answered writes whose data may not have been handed to the engine yet. */
   #appliedBytes = 0;
@@ -62,6 +68,18 @@ export class WriteCharger {
   }
 
   submit(request: WriteRequest): void {
+    try {
+      if (request.ops[0]?.type === 'txn' && commitInParts(this.#ctx.engine, request, (part) => this.#submit(part))) {
+        return;
+      }
+    } catch (cause) {
+      this.#fail(request, cause);
+      return;
+    }
+    this.#submit(request);
+  }
+
+  #submit(request: WriteRequest): void {
     const { cluster, meta, engine } = this.#ctx;
     const { regionId } = request.header;
     const isAmple = cluster.space.measured.isAmple && cluster.space.others.size === 0 && this.#queues.size === 0;
@@ -114,6 +132,26 @@ export class WriteCharger {
       known += Number(bytes !== undefined);
     }
     return (sum * (locked?.size ?? 0)) / Math.max(1, known);
+  }
+
+  /** Whether a follower has space for the entries of a message. Their leader has checked only a majority of the disks. */
+  admitsEntries(region: Region, { body }: PeerMessage): boolean {
+    const { cluster, storeId } = this.#ctx;
+    const { space } = cluster;
+    if (space.measured.allowances.minority > AMPLE_BYTES || body.type !== 'raft' || body.message.type !== MsgType.App) {
+      return true;
+    }
+    const bytes = ENTRY_COPIES * body.message.entries.reduce((sum, { data }) => sum + data.length, 0);
+    if (this.#received.measured !== space.measured) {
+      // The entries of the last period may not have been written when the disk was measured.
+      this.#received = { measured: space.measured, bytes: 0, earlierBytes: this.#received.bytes };
+    }
+    const received = this.#received;
+    if (bytes > 0 && isOutOfSpace(region, cluster, storeId, received.bytes + received.earlierBytes)) {
+      return false;
+    }
+    received.bytes += bytes;
+    return true;
   }
 
   #mayRunOut(region: Region, { ops }: WriteRequest): boolean {

@@ -40,7 +40,7 @@ export class WriteCost {
 
   /** The caller passes the keys of a range deletion to {@link addDeletedInRange}. */
   add(op: WriteOp): void {
-    this.baseBytes += opBytes(op);
+    this.baseBytes += this.#onDisk(opBytes(op), false);
     switch (op.type) {
       case 'put':
       case 'compare-and-swap':
@@ -81,7 +81,7 @@ export class WriteCost {
       this.readerBytes += bytes;
     }
     if (this.#region.capture?.keepsPrevious === true) {
-      this.copyBytes += bytes;
+      this.copyBytes += this.#onDisk(valueBytes, false);
     }
     if (this.#rewritesValues) {
       this.#addValue(valueBytes);
@@ -104,8 +104,8 @@ export class WriteCost {
     this.#addChange(key, valueBytes);
   }
 
-  #onDisk(bytes: number): number {
-    return this.#engine.diskBytesOf?.(bytes) ?? bytes;
+  #onDisk(bytes: number, usesValueFiles: boolean = true): number {
+    return this.#engine.diskBytesOf?.(bytes, usesValueFiles) ?? bytes;
   }
 
   #addRecord(key: Uint8Array, valueBytes: number): void {
@@ -113,7 +113,7 @@ export class WriteCost {
   }
 
   #addValue(bytes: number): void {
-    this.baseBytes += this.#onDisk(bytes) * (this.#region.capture === undefined ? 1 : 2);
+    this.baseBytes += this.#onDisk(bytes) + (this.#region.capture === undefined ? 0 : this.#onDisk(bytes, false));
   }
 
   #addChange(key: Uint8Array, valueBytes: number): void {

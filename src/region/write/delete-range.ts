@@ -72,15 +72,13 @@ export class RangeDeletion {
     this.#versioned = versioned;
   }
 
+  get copiesValues(): boolean {
+    return this.#versioned !== undefined && this.#versioned.dropsOldValues !== true;
+  }
+
   askForPage(ctx: StoreContext, region: RegionId): void {
     const limit = isBiased(ctx.failpoints, 'bias::small-range-page', region) ? 1 : ctx.config.cleanBatchKeys;
-    askForPage(
-      ctx,
-      region,
-      this.#cursor,
-      limit,
-      this.#versioned === undefined || this.#versioned.dropsOldValues === true,
-    );
+    askForPage(ctx, region, this.#cursor, limit, !this.copiesValues);
   }
 
   /** Deletes the keys of a page. Returns whether another page must be read once the batch is durable. */

@@ -38,6 +38,7 @@ import { mayDropOldValues, writeObstacle } from './admit.ts';
 import { keysOfOp, opBytes, opsBytes } from './operations.ts';
 import { takeCollected, writesOf } from './state.ts';
 import { enqueueWrite, usesQueue } from '../txn/queue.ts';
+import { movedBytes } from './large-commit.ts';
 
 /** Reports admitted operations to the statistics that decide about load-based splits. */
 export function noteLoad(load: LoadWatch | undefined, ops: readonly WriteOp[]): void {
@@ -83,7 +84,7 @@ export function collectWrite(replica: Replica, request: WriteRequest): void {
   const { ops } = request;
   const { config } = replica.ctx;
   noteLoad(replica.load, ops);
-  const bytes = opsBytes(ops);
+  const bytes = opsBytes(ops) + movedBytes(replica.ctx.engine, ops);
   const writes = writesOf(replica);
   // A crash in the middle of deleting a range repeats the entry. Another request in it would see keys gone that were there.
   const deletesRange = ops.some((op) => op.type === 'delete-range');

@@ -22,7 +22,7 @@ export interface Allowances {
 
 export interface SpaceMeasurement {
   readonly allowances: Allowances;
-  /** What the commits of all present locks will write. They cannot be refused. */
+  /** Space that is promised: to the commits of all present locks, which cannot be refused, and to the growing ballast. */
   readonly lockedBytes: number;
   /** Whether every stored value could be copied without reaching the reserve. */
   readonly isAmple: boolean;

@@ -286,11 +286,11 @@ test('a range is recorded from the entry that adds it, also within one batch, an
   expect([since('c', 'd'), since('g', 'gg'), since('c', 'h')]).toEqual([0n, tsAt(70), undefined]);
 });
 
-test('a page is complete up to its last change, even if the applier does not know yet that the disk has it', async () => {
+test('a page ends at the applied revision, because the disk may have only a part of the next commit', async () => {
   const s = await recorded(stampedEntry(7, EPOCH, 60, [put('c', '1')]), stampedEntry(8, EPOCH, 70, [put('c', '2')]));
   const tail = { changes: [], newestTs: tsAt(60) };
   const page = await s.wait(readHistory(s.engine, tail, partAt(50), { ts: tsAt(50), number: 0 }));
-  expect(page).toMatchObject({ changes: [{ ts: tsAt(60) }, { ts: tsAt(70) }], throughTs: tsAt(70) });
+  expect(page).toMatchObject({ changes: [{ ts: tsAt(60) }], throughTs: tsAt(60) });
 });
 
 test('a deleted value leaves the expiry queue, although its key is not recorded', async () => {

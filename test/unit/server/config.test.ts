@@ -93,6 +93,7 @@ describe('values', () => {
     expect(config.storage).toEqual({
       enableTtl: false,
       engine: 'level',
+      ballastMaxBytes: 0,
       blockCacheBytes: 32 * 2 ** 20,
       capacityBytes: 0,
       reserveBytes: 0,

@@ -29,6 +29,7 @@ import { QUEUE_MESSAGES_MAX } from '../../../src/server/transport/link.ts';
 import { addPeerService, type PeerTarget, StoreTransport } from '../../../src/server/transport/store-transport.ts';
 import { MemoryDisk } from '../../sim/memory/crash-model.ts';
 import { createMemoryEngineFactory } from '../../sim/memory/memory-engine.ts';
+import { ClusterView } from '../../../src/region/cluster-view.ts';
 
 const CLUSTER = '77';
 const clock = realClock();
@@ -67,6 +68,7 @@ class Receiver implements PeerTarget {
   constructor(engine: Engine) {
     this.inbox = new SnapshotInbox(
       {
+        cluster: new ClusterView(clock),
         config: DEFAULT_RAFTSTORE_CONFIG,
         engine,
         clock,

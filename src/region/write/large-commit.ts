@@ -1,0 +1,77 @@
+/**
+ * A commit names only keys, but moves the values of their locks through memory in one batch. The leader therefore divides a
+ * large one. The keys of a transaction need not commit together, because their locks make readers wait.
+ */
+import { equalBytes } from '../../base/bytes.ts';
+import { MIB } from '../../base/units.ts';
+import type { WriteOp } from '../../codec/command.ts';
+import type { Commit, Resolve } from '../../codec/txn-command.ts';
+import type { Engine } from '../../env/engine.ts';
+import { lockBytesOf, lockOf, valueBytesOf } from '../../storage/sizes.ts';
+import type { WriteOutcome, WriteRequest } from '../messages.ts';
+
+const PART_BYTES: number = 4 * MIB;
+/** The guess for a value whose lookup would wait for the disk. */
+const COLD_VALUE_BYTES: number = MIB / 16;
+
+const commitOf = (op: WriteOp | undefined): Commit | Resolve | undefined =>
+  op?.type === 'txn' && (op.command.type === 'commit' || op.command.type === 'resolve') ? op.command : undefined;
+
+/** Returns the size of the stored values that a request writes again. They count towards the size of its entry. */
+export function movedBytes(engine: Engine, [op]: readonly WriteOp[]): number {
+  if (op?.type === 'touch') {
+    return engine.isCold?.() === true ? COLD_VALUE_BYTES : valueBytesOf(engine, op.key);
+  }
+  return commitOf(op)?.keys.reduce((sum, key) => sum + lockBytesOf(engine, key), 0) ?? 0;
+}
+
+function partsOf(engine: Engine, keys: readonly Uint8Array[]): Uint8Array[][] {
+  const parts: Uint8Array[][] = [];
+  let bytes = Infinity;
+  for (const key of keys) {
+    if (bytes >= PART_BYTES) {
+      parts.push([]);
+      bytes = 0;
+    }
+    parts.at(-1)?.push(key);
+    bytes += lockBytesOf(engine, key);
+  }
+  return parts;
+}
+
+const isDone = (outcome: WriteOutcome): boolean =>
+  outcome.type === 'ok' && outcome.results.every((each) => each.type === 'txn' && each.result.type === 'done');
+
+/** Submits a large commit part by part. Returns false, and does nothing, for any other request. */
+export function commitInParts(engine: Engine, request: WriteRequest, submit: (part: WriteRequest) => void): boolean {
+  const [op] = request.ops;
+  const command = commitOf(op);
+  if (op?.type !== 'txn' || command === undefined || movedBytes(engine, request.ops) <= 2 * PART_BYTES) {
+    return false;
+  }
+  const lock = lockOf(engine, command.keys.find((key) => lockBytesOf(engine, key) > 0) as Uint8Array);
+  if (lock?.startTs !== command.startTs) {
+    return false;
+  }
+  // The primary decides the transaction, so no other key may commit before it.
+  const others = command.keys.filter((key) => !equalBytes(key, lock.primary));
+  const hasPrimary = others.length < command.keys.length;
+  const parts = partsOf(engine, hasPrimary ? [lock.primary, ...others] : others);
+  let committed: WriteOutcome | undefined;
+  const submitPart = (at: number): void =>
+    submit({
+      ...request,
+      ops: [{ ...op, command: { ...command, keys: parts[at] as Uint8Array[] } }],
+      respond(outcome) {
+        if (isDone(outcome) && at + 1 < parts.length) {
+          committed = hasPrimary && command.type === 'commit' ? outcome : undefined;
+          submitPart(at + 1);
+        } else {
+          // A refusal would tell the client that a committed transaction has failed. The leader resolves the remaining locks.
+          request.respond(committed ?? outcome);
+        }
+      },
+    });
+  submitPart(0);
+  return true;
+}

@@ -93,6 +93,8 @@ export interface StreamOptions {
   readonly metadata?: Readonly<Record<string, string>>;
   /** It lives long and is busy: worth a connection of its own, where the network has a leaner way. Its caller cannot pause it. */
   readonly isDirect?: boolean;
+  /** A direct stream keeps few bytes queued in the network, so that it does not delay other connections on a slow link. */
+  readonly isPaced?: boolean;
 }
 
 export interface Channel {

@@ -16,7 +16,7 @@ export function readsOnStream(channel: Channel): ReadPage {
   let stream: Stream | undefined;
   let lastId = 0;
   const open = (): Stream => {
-    const opened = openStream(channel, changesMethods.readMany, { isDirect: true });
+    const opened = openStream(channel, changesMethods.readMany, { isDirect: true, isPaced: true });
     opened.onMessage = ({ id, page }) => {
       if (page === undefined) {
         opened.cancel(RpcStatus.INTERNAL, `reply ${id} has no page`);

@@ -58,6 +58,11 @@ const nameSettings = (address: string, tls: TlsCredentials | undefined): Record<
 
 /** Served on every port; whatever comes back is a sign of life. */
 const PROBE_METHOD = '/grpc.health.v1.Health/Check';
+/**
+ * A probe fails only after this many turns of the event loop. Connecting takes several turns, and a process whose turns are long
+ * must not blame the other end for that.
+ */
+const PROBE_TURNS = 10;
 /** `setTimeout` fires at once when asked for more. */
 const TIMEOUT_MS_MAX = 2 ** 31 - 1;
 const EMPTY_MESSAGE = new Uint8Array(0);
@@ -268,7 +273,11 @@ export class GrpcChannel implements Channel {
         }
       };
       // A process that stood still sees its timers first, and then the answers that arrived meanwhile.
-      const timer = setTimeout(() => setImmediate(expire), Math.min(call.timeoutMs, TIMEOUT_MS_MAX));
+      let turns = method === PROBE_METHOD ? PROBE_TURNS : 1;
+      const timer: NodeJS.Timeout = setTimeout(
+        () => (--turns > 0 ? timer.refresh() : setImmediate(expire)),
+        Math.min(call.timeoutMs / turns, TIMEOUT_MS_MAX),
+      );
       this.#begin(breakCall);
       if (signal !== undefined) {
         forgetSignal = onAbort(signal, () => {
@@ -285,7 +294,7 @@ export class GrpcChannel implements Channel {
       return endedStream({ status: RpcStatus.CANCELLED, message: `the channel to ${this.address} is closed` });
     }
     if (options.isDirect === true && isDialable(this.address)) {
-      return this.#directStream(method, options.metadata ?? {});
+      return this.#directStream(method, options);
     }
     this.#renewIfDisconnected();
     const call: ClientDuplexStream<Uint8Array, Uint8Array> = this.#client.makeBidiStreamRequest(
@@ -335,10 +344,10 @@ export class GrpcChannel implements Channel {
     return stream;
   }
 
-  #directStream(method: string, metadata: Readonly<Record<string, string>>): ByteStream {
+  #directStream(method: string, { metadata = {}, isPaced = false }: StreamOptions): ByteStream {
     const call: DirectCall = new DirectCall({
       address: this.address,
-      opening: { method, metadata },
+      opening: { method, metadata, isPaced },
       options: this.#options,
       overGrpc: () => {
         this.#options.onNotDirect(this.address);

@@ -79,7 +79,12 @@ export class DirectCall implements ByteStream {
       clearTimeout(patience);
     });
     socket.once('connect', () => (this.#mayFallBack = true));
-    direct.onOpen = () => this.#use(direct);
+    direct.onOpen = (body) => {
+      if (body.length > 0) {
+        direct.startPacing();
+      }
+      this.#use(direct);
+    };
     direct.onEnd = (end) => (this.#mayFallBack ? this.#use(overGrpc()) : this.#finish(end));
     // The empty line makes an HTTP/1.1 proxy reject the frame immediately instead of waiting for the rest of a request.
     direct.write(Kind.OPEN, utf8(`${JSON.stringify(opening)}\r\n\r\n`));

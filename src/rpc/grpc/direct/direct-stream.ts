@@ -5,13 +5,19 @@ import { GIB, KIB } from '../../../base/units.ts';
 import { type ByteStream, RpcStatus, type RpcStatusCode, type StreamEnd } from '../../../env/net.ts';
 import type { ResolvedGrpcNetOptions } from '../options.ts';
 import { lengthOfParts } from '../message-parts.ts';
+import { ACK_BYTES } from './flow-window.ts';
 import { FrameReader, HEADER_BYTES, Kind, writeHeader } from './frames.ts';
+import { PacedWriter } from './paced-writer.ts';
 
 /** Up to here a copy behind the header is cheaper than a second buffer for the socket. */
 const JOINED_BYTES_MAX: number = 2 * KIB;
 
 /** The first frame holds only a method name and its metadata. */
 const OPENING_BYTES_MAX: number = 64 * KIB;
+
+/** A paused stream must still read its ACK frames, so it reads on until the other frames take this much memory. */
+const UNDELIVERED_BYTES_MAX: number = 512 * KIB;
+const FRAME_OVERHEAD_BYTES = 256;
 
 const ignore = (): void => undefined;
 
@@ -26,6 +32,13 @@ export class DirectStream implements ByteStream {
   readonly #side: 'caller' | 'server';
   readonly #options: ResolvedGrpcNetOptions;
   #state: 'opening' | 'open' | 'half-closed' | 'ended' = 'opening';
+  #paced: PacedWriter | undefined;
+  /** The received bytes after the first frame for which no ACK frame was sent. */
+  #unacknowledgedBytes = 0;
+  #owesDrain = false;
+  #isPaused = false;
+  readonly #undelivered: { readonly kind: number; readonly body: Buffer }[] = [];
+  #undeliveredBytes = 0;
 
   constructor(socket: Socket, side: 'caller' | 'server', options: ResolvedGrpcNetOptions) {
     this.#socket = socket;
@@ -39,6 +52,7 @@ export class DirectStream implements ByteStream {
     const lost = side === 'caller' ? RpcStatus.UNAVAILABLE : RpcStatus.CANCELLED;
     socket.on('data', (chunk: Buffer) => {
       if (this.#state === 'ended' || reader.take(chunk)) {
+        this.#acknowledge(chunk.length);
         return;
       }
       if (reader.refusedBytes === undefined) {
@@ -48,13 +62,47 @@ export class DirectStream implements ByteStream {
         this.cancel(RpcStatus.RESOURCE_EXHAUSTED, `a message of ${sizes}`);
       }
     });
-    socket.on('drain', () => this.#state === 'ended' || this.onDrain());
+    socket.on('drain', () => this.#drainIfEmpty());
     socket.on('error', (error: NodeJS.ErrnoException) => this.#finish(lost, error.message || String(error.code)));
     socket.on('close', () => this.#finish(lost, 'the connection was closed'));
   }
 
   get bufferedBytes(): number {
-    return this.#socket.writableLength;
+    return this.#socket.writableLength + (this.#paced?.heldBytes ?? 0);
+  }
+
+  /**
+   * Starts flow control, which must happen right after the first frames. Only the server stops in the middle of a frame. If both
+   * ends did, neither could send the ACK for which the other waits.
+   */
+  startPacing(): void {
+    this.#paced = new PacedWriter(this.#socket, this.#side === 'server');
+  }
+
+  get #isBacklogged(): boolean {
+    return this.#socket.writableNeedDrain || (this.#paced?.heldBytes ?? 0) > 0;
+  }
+
+  get #awaitsWindow(): boolean {
+    return this.#side === 'caller' && this.#paced?.isFull === true;
+  }
+
+  #drainIfEmpty(): void {
+    if (this.#state !== 'ended' && !this.#isBacklogged && !this.#awaitsWindow) {
+      this.#owesDrain = false;
+      this.onDrain();
+    }
+  }
+
+  #acknowledge(bytes: number): void {
+    if (this.#paced === undefined && this.#state !== 'opening') {
+      return;
+    }
+    this.#unacknowledgedBytes += bytes;
+    while (this.#unacknowledgedBytes >= ACK_BYTES && this.#socket.writable) {
+      this.#unacknowledgedBytes -= ACK_BYTES;
+      this.write(Kind.ACK);
+    }
   }
 
   send(message: Uint8Array): boolean {
@@ -62,7 +110,7 @@ export class DirectStream implements ByteStream {
       return true;
     }
     this.write(Kind.MESSAGE, message);
-    return this.#hasSpace;
+    return this.#checkSpace();
   }
 
   sendParts(parts: readonly Uint8Array[]): boolean {
@@ -71,12 +119,14 @@ export class DirectStream implements ByteStream {
     }
     const header = Buffer.allocUnsafe(HEADER_BYTES);
     writeHeader(header, Kind.MESSAGE, lengthOfParts(parts));
-    [header, ...parts].forEach((part) => this.#socket.write(part));
-    return this.#hasSpace;
+    [header, ...parts].forEach((part) => (this.#paced ?? this.#socket).write(part));
+    return this.#checkSpace();
   }
 
-  get #hasSpace(): boolean {
-    return !this.#socket.writableNeedDrain || this.bufferedBytes <= this.#options.sendBufferHighBytes;
+  #checkSpace(): boolean {
+    const isFull = this.#awaitsWindow || (this.#isBacklogged && this.bufferedBytes > this.#options.sendBufferHighBytes);
+    this.#owesDrain ||= isFull;
+    return !isFull;
   }
 
   end(): void {
@@ -90,6 +140,7 @@ export class DirectStream implements ByteStream {
 
   cancel(status: RpcStatusCode, message: string): void {
     if (this.#side === 'server' && this.#state === 'open') {
+      this.#paced?.setEnforced(false);
       this.write(Kind.END, Buffer.concat([Uint8Array.of(status), utf8(message)]));
       // The caller closes when it has read that; a reset could overtake it.
       this.#socket.end().setTimeout(this.#options.cancelFlushMs, () => this.#socket.destroy());
@@ -98,25 +149,61 @@ export class DirectStream implements ByteStream {
   }
 
   pause(): void {
-    this.#socket.pause();
+    if (this.#paced === undefined) {
+      this.#socket.pause();
+    } else {
+      this.#isPaused = true;
+    }
   }
 
   resume(): void {
-    this.#socket.resume();
+    this.#isPaused = false;
+    if (this.#undelivered.length === 0) {
+      this.#socket.resume();
+    } else {
+      setImmediate(() => this.#deliverKept());
+    }
+  }
+
+  #keep(kind: number, body: Buffer): void {
+    // A small view would keep its whole chunk in memory.
+    this.#undelivered.push({ kind, body: body.length < UNDELIVERED_BYTES_MAX ? Buffer.from(body) : body });
+    this.#undeliveredBytes += body.length + FRAME_OVERHEAD_BYTES;
+    if (this.#undeliveredBytes >= UNDELIVERED_BYTES_MAX) {
+      // The owner may resume only when its replies have left, so they must not wait for ACK frames that nobody reads.
+      this.#socket.pause();
+      this.#paced?.setEnforced(false);
+      this.#drainIfEmpty();
+    }
+  }
+
+  #deliverKept(): void {
+    while (!this.#isPaused && this.#state !== 'ended') {
+      const frame = this.#undelivered.shift();
+      if (frame === undefined) {
+        this.#paced?.setEnforced(this.#side === 'server');
+        this.#socket.resume();
+        this.#drainIfEmpty();
+        return;
+      }
+      this.#undeliveredBytes -= frame.body.length + FRAME_OVERHEAD_BYTES;
+      this.#deliver(frame.kind, frame.body);
+    }
   }
 
   write(kind: number, body: Uint8Array = EMPTY_BYTES): void {
     const socket = this.#socket;
+    const writer = this.#paced ?? socket;
     const isJoined = body.length <= JOINED_BYTES_MAX;
     const out = Buffer.allocUnsafe(HEADER_BYTES + (isJoined ? body.length : 0));
     writeHeader(out, kind, body.length);
     if (isJoined) {
       out.set(body, HEADER_BYTES);
-      socket.write(out);
+      writer.write(out);
     } else {
       socket.cork();
-      socket.write(out);
-      socket.write(body);
+      writer.write(out);
+      writer.write(body);
       socket.uncork();
     }
   }
@@ -127,8 +214,22 @@ export class DirectStream implements ByteStream {
     }
     if (this.#state === 'opening') {
       this.#state = 'open';
+      this.#unacknowledgedBytes -= HEADER_BYTES + body.length;
       this.onOpen(body);
-    } else if (kind === Kind.MESSAGE) {
+    } else if (kind === Kind.ACK) {
+      this.#paced?.noteAcknowledged();
+      if (this.#owesDrain) {
+        this.#drainIfEmpty();
+      }
+    } else if (kind !== Kind.PING && (this.#isPaused || this.#undelivered.length > 0)) {
+      this.#keep(kind, body);
+    } else {
+      this.#deliver(kind, body);
+    }
+  }
+
+  #deliver(kind: number, body: Buffer): void {
+    if (kind === Kind.MESSAGE) {
       this.onMessage(body);
     } else if (kind === Kind.HALF_CLOSE) {
       this.onHalfClose();

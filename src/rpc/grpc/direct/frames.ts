@@ -7,12 +7,14 @@
  * caller  OPEN {method, metadata} ─►          MESSAGE … PING … HALF_CLOSE ─►
  * server                    ◄─ ACCEPTED    ◄─ MESSAGE … PONG … END status u8, text
  * ```
+ *
+ * If OPEN has `isPaced` and ACCEPTED has a body, both ends also send ACK frames for flow control (`flow-window.ts`).
  */
 import { crc32 } from 'node:zlib';
 import { GIB } from '../../../base/units.ts';
 
 /** Neither HTTP nor TLS begins with the first one. */
-export const Kind = { OPEN: 0xb1, ACCEPTED: 1, MESSAGE: 2, HALF_CLOSE: 3, END: 4, PING: 5, PONG: 6 } as const;
+export const Kind = { OPEN: 0xb1, ACCEPTED: 1, MESSAGE: 2, HALF_CLOSE: 3, END: 4, PING: 5, PONG: 6, ACK: 7 } as const;
 export const HEADER_BYTES = 9;
 const CHECK_AT = 5;
 

@@ -9,13 +9,14 @@ import { Kind } from './frames.ts';
 export interface Opening {
   readonly method: string;
   readonly metadata: Readonly<Record<string, string>>;
+  readonly isPaced?: boolean;
 }
 
 function openingOf(body: Buffer): Opening | undefined {
   try {
-    const { method, metadata } = JSON.parse(body.toString()) as Opening;
+    const { method, metadata, isPaced } = JSON.parse(body.toString()) as Opening;
     return [method, ...Object.values(metadata)].every((text) => typeof text === 'string')
-      ? { method, metadata }
+      ? { method, metadata, isPaced: isPaced === true }
       : undefined;
   } catch {
     return undefined;
@@ -57,7 +58,12 @@ export function serveDirect(
       socket.destroy();
       return;
     }
-    stream.write(Kind.ACCEPTED);
+    if (opening?.isPaced === true) {
+      stream.write(Kind.ACCEPTED, Uint8Array.of(1));
+      stream.startPacing();
+    } else {
+      stream.write(Kind.ACCEPTED);
+    }
     acknowledgeUploads(socket, stream, options.keepaliveTimeoutMs);
     const handler = opening && handlerOf(opening.method);
     if (opening === undefined || handler === undefined) {

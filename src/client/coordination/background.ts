@@ -6,12 +6,38 @@ import type { ClientCore } from '../core/client-core.ts';
 import { REGION_BACKOFF_CAP_MS, TIMEOUT_MS_DEFAULT } from '../core/defaults.ts';
 import { BraidError } from '../core/errors.ts';
 import { limitsOf } from '../txn/calls.ts';
+import type { Tenure } from './tenure.ts';
 
 /** A short timeout that the application has chosen for its own calls must not make every renewal fail. */
 export const backgroundLimits = (core: ClientCore, timeoutMsMax: number): CallLimits => ({
   ...limitsOf(core, Math.min(Math.max(core.options.timeoutMs, TIMEOUT_MS_DEFAULT), timeoutMsMax)),
   isKeepAlive: true,
 });
+
+/** Renewals with similar TTLs share a queue, because they arrive in about the order of their deadlines. */
+export function queueOf(
+  core: ClientCore,
+  { ttlMs }: Tenure,
+  keys: readonly Uint8Array[],
+): { queue: string; timeoutMs: number } {
+  const regions = new Set(keys.map((key) => core.router.cache.locate(key)?.region.id));
+  return { queue: `${[...regions].join()} ${Math.round(2 * Math.log2(ttlMs))}`, timeoutMs: ttlMs };
+}
+
+/** Runs a renewal when its turn comes. It rejects if the tenure ends first. */
+export function queueRenewal(
+  core: ClientCore,
+  tenure: Tenure,
+  keys: readonly Uint8Array[],
+  renew: () => Promise<void>,
+): Promise<void> {
+  return core.tenureRenewals.run({
+    ...queueOf(core, tenure, keys),
+    dueMs: core.env.clock.monoMs() + tenure.leftMs,
+    signal: tenure.signal,
+    run: () => (tenure.signal.aborted ? Promise.reject(tenure.signal.reason as Error) : renew()),
+  });
+}
 
 /** The loops read before they write again, so they may also retry after an unknown outcome. */
 export const isTemporary = (error: unknown): boolean =>

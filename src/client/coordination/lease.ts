@@ -12,7 +12,7 @@ import { refuseStrayFunctions } from '../core/stray-functions.ts';
 import type { EntryCodecs } from '../kv/entry-codec.ts';
 import type { Input } from '../kv/kv-types.ts';
 import { entryKey, rawValue } from '../kv/view.ts';
-import { backgroundLimits, pauseAfterFailure } from './background.ts';
+import { backgroundLimits, pauseAfterFailure, queueRenewal } from './background.ts';
 import type { LimitsOf } from './election.ts';
 import type { Guard } from './guard.ts';
 import { LeasedKeys } from './leased-keys.ts';
@@ -112,7 +112,7 @@ export class Lease<K, V> implements AsyncDisposable {
     for (let failures = 0; !this.signal.aborted; ) {
       try {
         await sleep(clock, Math.max(0, Math.ceil(tenure.renewAtMs - clock.monoMs())), 'client-renewal', this.signal);
-        await this.#keys.renew(() => this.#limits());
+        await queueRenewal(core, tenure, this.#keys.routingKeys, () => this.#keys.renew(() => this.#limits()));
         failures = 0;
       } catch (error) {
         tenure.failure = error;

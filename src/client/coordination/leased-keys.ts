@@ -73,6 +73,12 @@ export class LeasedKeys {
     this.#anyKey = anyKey;
   }
 
+  /** A renewal needs the regions of these keys. */
+  get routingKeys(): readonly Uint8Array[] {
+    const keys = this.#where(isConfirmed).map(({ key }) => key);
+    return keys.length > 0 ? keys : [this.#anyKey];
+  }
+
   put(key: Uint8Array, value: Uint8Array, limits: CallLimits): Promise<void> {
     this.#tenure.signal.throwIfAborted();
     const member = this.#admit(key, value.length);

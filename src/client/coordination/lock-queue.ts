@@ -17,7 +17,7 @@ import type { LockReply } from '../../rpc/services/data.ts';
 import { type CallLimits, keyText } from '../core/call.ts';
 import { ClientClosedError, QueueFullError } from '../core/errors.ts';
 import { Alarm } from './alarm.ts';
-import { backgroundLimits, isTemporary, pauseAfterFailure } from './background.ts';
+import { backgroundLimits, isTemporary, pauseAfterFailure, queueOf, queueRenewal } from './background.ts';
 import { AWAIT_TURN, CHANGE_CLAIMS, type LockArgs, notALock } from './lock-calls.ts';
 import type { LockKey } from './lock-feed.ts';
 import type { Tenure } from './tenure.ts';
@@ -79,6 +79,10 @@ export class LockQueue {
   /** The answer to that wait. It is not applied on arrival, because the loop may be in the middle of a change. */
   #awaited: Claims | undefined;
   #isClosing = false;
+  /** The last holder's tenure, if it was not renewed in time. */
+  #overdue: Tenure | undefined;
+  /** Ends the wait of a cleanup that has let the renewals of other locks go first. */
+  #cleanup: AbortController | undefined;
 
   static of(lock: LockKey): LockQueue {
     return (lock.core.lockQueues.get(toLatin1(lock.key)) as LockQueue | undefined) ?? new LockQueue(lock);
@@ -94,12 +98,14 @@ export class LockQueue {
 
   join(contender: Contender): void {
     this.#contenders.add(contender);
+    this.#cleanup?.abort();
     this.#alarm.wake();
   }
 
   /** Stops renewing a claim without removing it. */
   abandon(contender: Contender): void {
     this.#contenders.delete(contender);
+    this.#overdue = contender.tenure.leftMs <= 0 ? contender.tenure : undefined;
     this.#lost.set(contender, this.#lock.core.env.clock.monoMs() + contender.tenure.ttlMs);
     this.#alarm.wake();
   }
@@ -125,6 +131,7 @@ export class LockQueue {
 
   close(): Promise<void> {
     this.#isClosing = true;
+    this.#cleanup?.abort();
     for (const contender of this.#contenders) {
       if (contender.state === 'holding') {
         contender.tenure.end('has ended, because the client was closed');
@@ -192,16 +199,20 @@ export class LockQueue {
     }
     const { ids, holder } = this.#claims;
     const contenders = [...this.#contenders];
-    const checkAtMs = this.#lost.size > 0 ? this.#changedMs + LOST_CHECK_MS : Infinity;
+    const checkAtMs = this.#lost.size > 0 && contenders.length > 0 ? this.#changedMs + LOST_CHECK_MS : Infinity;
     const renewAtMs = contenders.reduce((first, { tenure }) => Math.min(first, tenure.renewAtMs), checkAtMs);
     const isAsWanted = contenders.length + this.#lost.size === ids.size && contenders.every(({ id }) => ids.has(id));
     if (this.#isStale || !isAsWanted || this.#lock.core.env.clock.monoMs() >= renewAtMs) {
-      return this.#change(contenders);
+      if (contenders.length === 0 && this.#overdue !== undefined && !this.#isClosing) {
+        return this.#cleanUp(this.#overdue);
+      }
+      const holding = isAsWanted ? contenders.find(({ state }) => state === 'holding') : undefined;
+      return holding === undefined ? this.#change(contenders) : this.#renew(holding);
     }
     if (holder === undefined && this.#turn === undefined) {
       void this.#awaitTurn();
     }
-    return this.#alarm.wait(renewAtMs);
+    return this.#alarm.wait(Math.min(renewAtMs, ...this.#lost.values()));
   }
 
   /** Tells the callers what the claims mean for them. Returns whether one of them has been answered. */
@@ -230,6 +241,26 @@ export class LockQueue {
       }
     }
     return hasAnswered;
+  }
+
+  /** If the client has lost locks because it has too many, removing their claims must not cost it the others. */
+  #cleanUp(tenure: Tenure): Promise<void> {
+    const { core, key } = this.#lock;
+    const { signal } = (this.#cleanup = new AbortController());
+    const run = (): Promise<void> => this.#change([...this.#contenders]);
+    return core.tenureRenewals.run({ ...queueOf(core, tenure, [key]), dueMs: -Infinity, signal, run });
+  }
+
+  async #renew({ tenure }: Contender): Promise<void> {
+    const { core, key } = this.#lock;
+    try {
+      await queueRenewal(core, tenure, [key], () => this.#change([...this.#contenders]));
+    } catch (error) {
+      // The end of the holder's tenure is no failure for the other contenders.
+      if (error !== tenure.signal.reason) {
+        throw error;
+      }
+    }
   }
 
   /** Every call renews all of our claims, except the lost ones. */

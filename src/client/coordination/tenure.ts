@@ -5,7 +5,7 @@
 import { CLAIM_TTL_MS_MAX, CLAIM_TTL_MS_MIN } from '../../codec/lock-record.ts';
 import type { Clock, TimerId } from '../../env/clock.ts';
 import { argumentText } from '../core/argument-text.ts';
-import { briefOf, InvalidArgumentError, LeaseLostError } from '../core/errors.ts';
+import { briefOf, InvalidArgumentError, LeaseLostError, withoutStack } from '../core/errors.ts';
 
 const TTL_MS_DEFAULT = 10_000;
 /** The rest of the TTL allows for clocks that drift, for stores whose cluster times differ, and for the holder to stop. */
@@ -81,7 +81,7 @@ export class Tenure {
       this.#timer = undefined;
     }
     if (!this.#ended.signal.aborted) {
-      this.#ended.abort(new LeaseLostError(`${this.#what} ${how}`, { cause: this.failure }));
+      this.#ended.abort(withoutStack(() => new LeaseLostError(`${this.#what} ${how}`, { cause: this.failure })));
     }
   }
 

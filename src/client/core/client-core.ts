@@ -3,7 +3,7 @@ import { onAbort } from '../../base/abort.ts';
 import { formatClientId } from '../../rpc/client-id.ts';
 import type { CallKind } from './call-kind.ts';
 import { Call, type CallLimits, keyText } from './call.ts';
-import { NAME_DEFAULT } from './defaults.ts';
+import { NAME_DEFAULT, RUNNING_RENEWALS, RUNNING_WATCH_STARTS } from './defaults.ts';
 import { AbortError, ClientClosedError } from './errors.ts';
 import { KeySetTurns } from './key-set-turns.ts';
 import { KeyTurns } from './key-turns.ts';
@@ -11,6 +11,7 @@ import type { ResolvedOptions } from './options.ts';
 import { OutsideWrites } from './outside-writes.ts';
 import { PdClient } from './pd-client.ts';
 import type { CachedRegion } from './region-cache.ts';
+import { RegionQueues } from './region-queues.ts';
 import { RequestRouter } from './request-router.ts';
 import type { ClientEnv } from './store-conn.ts';
 import { Timestamps } from './timestamps.ts';
@@ -44,6 +45,10 @@ export class ClientCore {
   /** Transactions that have conflicted wait for each other here. */
   readonly turns: KeySetTurns;
   readonly outsideWrites: OutsideWrites;
+  /** The renewals of leases and locks wait here. */
+  readonly tenureRenewals: RegionQueues;
+  /** The calls with which watches start wait here. */
+  readonly watchStarts: RegionQueues;
   readonly pages: SharedPages;
   readonly renewals: SharedRenewals = new SharedRenewals();
   /** Undefined if there is neither an `onTrace` hook nor telemetry. */
@@ -74,6 +79,8 @@ export class ClientCore {
     this.pd = new PdClient({ env: this.env, endpoints: options.pd, name: options.name, tracer });
     this.timestamps = new Timestamps(this.env, this.pd);
     this.pages = new SharedPages(this.env.clock);
+    this.tenureRenewals = new RegionQueues(this.env.clock, RUNNING_RENEWALS);
+    this.watchStarts = new RegionQueues(this.env.clock, RUNNING_WATCH_STARTS);
     this.turns = new KeySetTurns(this.env.clock);
     this.updates = new KeyTurns(this.env.clock);
     this.outsideWrites = new OutsideWrites(env.asyncContext?.());

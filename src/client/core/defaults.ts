@@ -22,6 +22,9 @@ export const QUEUE_MAX_DEFAULT = 65_536;
 export const KEEP_ALIVES_MAX = 65_536;
 /** The maximum number of unanswered commands sent to one store. Further commands wait in the client. */
 export const IN_FLIGHT_PER_STORE_DEFAULT = 4096;
+/** This many renewals of leases and locks, and calls that start watches, may run at a time. More run only while they stay fast. */
+export const RUNNING_RENEWALS = 256;
+export const RUNNING_WATCH_STARTS = 64;
 /** The maximum number of cached regions. The least recently used ones are evicted. */
 export const REGION_CACHE_MAX_DEFAULT = 100_000;
 

@@ -13,9 +13,9 @@ import { assert, unreachable } from '../../base/assert.ts';
 import type { StoreId } from '../../base/ids.ts';
 import { type Peer, isVoterRole } from '../../meta/region.ts';
 import { type RegionError, formatRegionError, isOtherClusterError } from '../../codec/region-error.ts';
-import { backoffMs } from './backoff.ts';
+import { backoffMs, crowdDelayMs } from './backoff.ts';
 import type { Reply } from './call-kind.ts';
-import type { Call } from './call.ts';
+import { Call } from './call.ts';
 import { ChannelPool } from './channel-pool.ts';
 import {
   IMMEDIATE_RETRIES_MAX,
@@ -45,6 +45,8 @@ import {
   withoutStack,
   lastingTlsError,
 } from './errors.ts';
+import { FailureQueue } from './failure-queue.ts';
+import { FIND_LEADER } from './find-leader.ts';
 import { Locator } from './locator.ts';
 import type { PdClient } from './pd-client.ts';
 import type { CachedRegion, RegionCache } from './region-cache.ts';
@@ -77,6 +79,8 @@ export class RegroupSignal extends Error {
 
 /** The maximum delay that a busy server may ask for, in ms. */
 const BUSY_HINT_MS_MAX = 1000;
+const SHARED_ERROR_MS = 100;
+
 export class RequestRouter implements StoreConnOwner {
   readonly locator: Locator;
   readonly cache: RegionCache;
@@ -88,11 +92,16 @@ export class RequestRouter implements StoreConnOwner {
   readonly #keepAlivePool: ChannelPool;
   readonly #queueMax: number;
   readonly #deadlines: TimerWheel<Call>;
+  readonly #failures: FailureQueue;
   #active = 0;
   /** How many of the active calls are keep-alives. */
   #keepAlives = 0;
   /** How many of the other active calls are writes. */
   #writes = 0;
+  /** How many of the active calls have had to wait for a retry. */
+  #retrying = 0;
+  /** The calls that find no store for a region at about the same time share one error. */
+  readonly #noStoreErrors = new WeakMap<CachedRegion, { readonly error: UnavailableError; readonly atMs: number }>();
   readonly #onWritesEnded: (() => void)[] = [];
   #closed: ClientClosedError | undefined;
   #isDestroyed = false;
@@ -114,6 +123,7 @@ export class RequestRouter implements StoreConnOwner {
       isFinished: () => this.#closed !== undefined && this.#active === 0,
     });
     this.cache = this.locator.cache;
+    this.#failures = new FailureQueue(options.env.clock);
     this.#deadlines = new TimerWheel(options.env.clock, 'client-deadline', (call) => this.#onDeadline(call));
     const { env, tracer, pd, clientId } = options;
     const createPool = (maxInFlight: number, queueMax: number): ChannelPool =>
@@ -149,7 +159,8 @@ export class RequestRouter implements StoreConnOwner {
     const accepted = call.isKeepAlive ? this.#keepAlives : this.#active - this.#keepAlives;
     if (accepted >= (call.isKeepAlive ? KEEP_ALIVES_MAX : this.#queueMax)) {
       call.phase = 'done';
-      call.onError(new QueueFullError(`${call.describe()} was not accepted: ${accepted} calls are already in flight`));
+      const error = new QueueFullError(`${call.describe()} was not accepted: ${accepted} calls are already in flight`);
+      this.#failures.add(() => call.onError(error));
       return;
     }
     this.#active++;
@@ -184,6 +195,7 @@ export class RequestRouter implements StoreConnOwner {
   destroy(): void {
     this.stopAccepting();
     this.#isDestroyed = true;
+    this.#failures.flush();
     this.locator.stop();
     this.#pool.close(this.#closed);
     this.#keepAlivePool.close(this.#closed);
@@ -282,6 +294,16 @@ export class RequestRouter implements StoreConnOwner {
   }
 
   #noStoreError(entry: CachedRegion, call: Call): UnavailableError {
+    const atMs = this.#env.clock.monoMs();
+    let shared = this.#noStoreErrors.get(entry);
+    if (shared === undefined || atMs - shared.atMs > SHARED_ERROR_MS) {
+      shared = { error: withoutStack(() => this.#describeStores(entry, call)), atMs };
+      this.#noStoreErrors.set(entry, shared);
+    }
+    return shared.error;
+  }
+
+  #describeStores(entry: CachedRegion, call: Call): UnavailableError {
     const tried = entry.region.peers.map(({ storeId }) => {
       const conn = this.#poolOf(call).conn(storeId);
       return { store: storeId, address: conn.address, failure: briefOf(conn.downCause ?? 'not tried') };
@@ -352,13 +374,12 @@ export class RequestRouter implements StoreConnOwner {
   /** Fails the call now instead of at its deadline, so that the caller can do something else and the call's memory is freed. */
   onTooLate(call: Call): void {
     const { phase, attempts, timeoutMs, cause } = call;
-    const text = `${call.describe()} would take longer than ${Math.round(timeoutMs)} ms and was not sent: ${call.where()} is overloaded`;
-    const details = { phase, attempts, timeoutMs, regionId: call.entry?.region.id };
-    const hint = 'wait before you retry, or keep fewer calls in flight';
-    this.#fail(
-      call,
-      withoutStack(() => new DeadlineExceededError(text, { cause, details, hint })),
-    );
+    this.#failLate(call, () => {
+      const text = `${call.describe()} would take longer than ${Math.round(timeoutMs)} ms and was not sent: ${call.where()} is overloaded`;
+      const details = { phase, attempts, timeoutMs, regionId: call.entry?.region.id };
+      const hint = 'wait before you retry, or keep fewer calls in flight';
+      return new DeadlineExceededError(text, { cause, details, hint });
+    });
   }
 
   onLost(call: Call, cause: unknown): void {
@@ -434,8 +455,26 @@ export class RequestRouter implements StoreConnOwner {
     if (call.entry !== undefined) {
       call.entry.needsReload = true;
     }
-    const where = call.where();
-    this.#retryLater(call, new UnavailableError(`${where} cannot be reached: ${briefOf(cause)}`, { cause }), 0);
+    const text = `${call.where()} cannot be reached: ${briefOf(cause)}`;
+    this.#retryLater(
+      call,
+      withoutStack(() => new UnavailableError(text, { cause })),
+      0,
+    );
+  }
+
+  findLeader(call: Call, signal: AbortSignal): Promise<unknown> {
+    const { dueMs, timeoutMs, isKeepAlive, policy } = call;
+    const limits = {
+      dueMs,
+      timeoutMs,
+      isKeepAlive,
+      signal,
+      read: 'leader',
+      isStep: true,
+      ...(policy && { policy }),
+    } as const;
+    return new Promise((resolve) => this.start(new Call(FIND_LEADER, call, limits, resolve, resolve)));
   }
 
   addressOf(store: StoreId, refresh: boolean): Promise<string> {
@@ -444,7 +483,7 @@ export class RequestRouter implements StoreConnOwner {
 
   #onRefused(call: Call, entry: CachedRegion, error: RegionError): void {
     const peer = call.peer as Peer;
-    const cause = new RegionRefusalError(error, call.where());
+    const cause = withoutStack(() => new RegionRefusalError(error, call.where()));
     if (error.type === 'raft-entry-too-large') {
       this.#fail(
         call,
@@ -617,7 +656,9 @@ export class RequestRouter implements StoreConnOwner {
     call.immediate = 0;
     call.phase = 'backoff';
     call.kind.onRetry?.(call.args, cause);
-    const delayMs = Math.max(atLeastMs, backoffMs(this.#env.rng, call.backoffs, REGION_BACKOFF_CAP_MS));
+    this.#retrying += call.backoffs === 0 ? 1 : 0;
+    const crowdMs = call.isKeepAlive ? 0 : crowdDelayMs(this.#env.rng, this.#retrying, call.timeoutMs);
+    const delayMs = Math.max(atLeastMs, crowdMs, backoffMs(this.#env.rng, call.backoffs, REGION_BACKOFF_CAP_MS));
     call.backoffs++;
     if (this.#env.clock.monoMs() + delayMs >= call.dueMs) {
       // The deadline comes first and ends the call.
@@ -638,31 +679,41 @@ export class RequestRouter implements StoreConnOwner {
 
   #onDeadline(call: Call): void {
     const { phase } = call;
-    const wasSent = phase === 'in-flight';
-    if (wasSent) {
+    if (phase === 'in-flight') {
       this.#traceRpc(call, 'DEADLINE_EXCEEDED', `no response within ${Math.round(call.timeoutMs)} ms`);
     }
+    const isStalled = phase === 'in-flight' && call.isRepeatable && call.conn?.isAvailable === false;
+    if (isStalled) {
+      call.cause = this.#noStoreError(call.entry as CachedRegion, call);
+      call.kind.onLost?.(call.args);
+    }
+    this.#failLate(call, () => this.#deadlineError(call, phase, isStalled));
+  }
+
+  /** Ends a call that has run out of time, which may happen to very many calls together. */
+  #failLate(call: Call, createError: () => Error): void {
+    this.#end(call);
+    const report = (): void => call.onError(withoutStack(createError));
+    if (call.isKeepAlive) {
+      report();
+    } else {
+      this.#failures.add(report);
+    }
+  }
+
+  #deadlineError(call: Call, phase: Call['phase'], isStalled: boolean): Error {
+    const wasSent = phase === 'in-flight';
     const tries = `${call.attempts + (wasSent ? 1 : 0)} ${call.attempts + (wasSent ? 1 : 0) === 1 ? 'try' : 'tries'}`;
     const last = call.cause === undefined ? '' : `; last failure: ${briefOf(call.cause)}`;
     const text = `${call.describe()} took longer than ${Math.round(call.timeoutMs)} ms (${phase}, ${tries}, ${call.where()})${last}`;
     const details = { phase, attempts: call.attempts, timeoutMs: call.timeoutMs, regionId: call.entry?.region.id };
     const options = { cause: call.cause, details };
-    if (wasSent) {
-      this.#fail(
-        call,
-        new DeadlineExceededError(text, {
-          ...options,
-          outcome: call.isWrite ? 'unknown' : 'not-applied',
-          ...(call.isWrite
-            ? { hint: 'the write may or may not have been applied: read the key before you write again' }
-            : {}),
-        }),
-      );
-      return;
+    if (wasSent && !isStalled) {
+      const hint = 'the write may or may not have been applied: read the key before you write again';
+      return new DeadlineExceededError(text, call.isWrite ? { ...options, outcome: 'unknown', hint } : options);
     }
     if (call.cause instanceof RegionRefusalError && call.cause.code === 'DiskFull') {
-      this.#fail(call, new DiskFullError(text, options));
-      return;
+      return new DiskFullError(text, options);
     }
     const unavailable =
       call.cause instanceof UnavailableError
@@ -670,7 +721,7 @@ export class RequestRouter implements StoreConnOwner {
         : phase === 'routing'
           ? this.#pd.unavailableError(call.describe())
           : undefined;
-    this.#fail(call, unavailable ?? new DeadlineExceededError(text, options));
+    return unavailable ?? new DeadlineExceededError(text, options);
   }
 
   #onAbort(call: Call): void {
@@ -711,6 +762,7 @@ export class RequestRouter implements StoreConnOwner {
     call.forgetSignal?.();
     call.forgetSignal = undefined;
     this.#active--;
+    this.#retrying -= call.backoffs > 0 ? 1 : 0;
     this.#keepAlives -= call.isKeepAlive ? 1 : 0;
     if (call.isWrite && !call.isKeepAlive && --this.#writes === 0 && this.#onWritesEnded.length > 0) {
       this.#onWritesEnded.splice(0).forEach((resolve) => resolve());

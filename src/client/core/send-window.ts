@@ -15,6 +15,7 @@ const SIZE_SAMPLES = 64;
 const MEMORY_MS = 2_000;
 /** A response that takes longer than this fraction of its timeout shows that too much is queued in the store. */
 const SLOW_SHARE = 1 / 4;
+const NARROWING_PAUSE_MS = 100;
 const OPENING_MIN = 1 / 16;
 const OPENING_GROWTH = 1.25;
 
@@ -62,9 +63,23 @@ export class SendWindow {
    */
   noteAnsweredInCrowd({ sentMs, timeoutMs }: Call, nowMs: number): void {
     if (nowMs - sentMs > SLOW_SHARE * timeoutMs && sentMs >= this.#narrowedMs) {
-      this.#opening = Math.max(OPENING_MIN, this.#opening / 2);
-      this.#narrowedMs = nowMs;
+      this.#narrow(nowMs);
     }
+  }
+
+  /**
+   * Records a response that came after its call had ended, while other calls were waiting. Each call that expires makes room for
+   * another, so a store that lags by more than the timeout would otherwise never catch up.
+   */
+  noteWastedInCrowd(nowMs: number): void {
+    if (nowMs >= this.#narrowedMs + NARROWING_PAUSE_MS) {
+      this.#narrow(nowMs);
+    }
+  }
+
+  #narrow(nowMs: number): void {
+    this.#opening = Math.max(OPENING_MIN, this.#opening / 2);
+    this.#narrowedMs = nowMs;
   }
 
   /**

@@ -12,10 +12,11 @@
  * Calls are accepted in the states idle, connecting and open. A message is written to a stream only after a probe has shown that
  * the connection works, so that a write that never left this process is rarely reported as sent.
  */
+import { onAbort } from '../../base/abort.ts';
 import { BoundedQueue } from '../../base/bounded-queue.ts';
 import type { StoreId } from '../../base/ids.ts';
 import { NO_ITEMS } from '../../base/short-list.ts';
-import type { TimerId } from '../../env/clock.ts';
+import { sleep, type TimerId } from '../../env/clock.ts';
 import type { Env } from '../../env/env.ts';
 import { type ByteStream, type Channel, RpcError, RpcStatus, type StreamEnd } from '../../env/net.ts';
 import { type ClientProcess, withClientId } from '../../rpc/client-id.ts';
@@ -31,6 +32,7 @@ import {
   STORE_BACKOFF_CAP_MS,
 } from './defaults.ts';
 import { ServerRefusedError, briefOf } from './errors.ts';
+import { FIND_LEADER } from './find-leader.ts';
 import type { CachedRegion } from './region-cache.ts';
 import { SendWindow } from './send-window.ts';
 import type { Telemetry, Tracer } from './trace.ts';
@@ -58,6 +60,9 @@ const READS_AHEAD = 32;
 /** The transport's deadline of a unary call is this much later than the call's own deadline. */
 const UNARY_MARGIN_MS = 100;
 
+/** The least time that a stalled connection gets to answer after a new one has, and the pause between two such checks. */
+const RECHECK_MS = 250;
+
 export type ClientEnv = Pick<Env, 'clock' | 'rng' | 'net' | 'log'> & {
   readonly origin?: ClientProcess;
   readonly telemetry?: Telemetry;
@@ -73,6 +78,8 @@ export interface StoreConnOwner {
   onLost(call: Call, cause: unknown): void;
   /** The store is overloaded, and the call is not sent because the answer would come too late. */
   onTooLate(call: Call): void;
+  /** Resolves when an available store has answered as the leader of the call's region, or when the search has failed. */
+  findLeader(call: Call, signal: AbortSignal): Promise<unknown>;
   /** Returns the `host:port` of the store. `refresh` means that the address returned last time did not work. */
   addressOf(store: StoreId, refresh: boolean): Promise<string>;
 }
@@ -93,7 +100,7 @@ type State =
   | { readonly type: 'idle' }
   | { readonly type: 'connecting' }
   | { readonly type: 'open'; readonly channel: Channel }
-  /** The store is unresponsive, but the connection is intact. Sent writes keep waiting for their answers; other calls are rerouted. */
+  /** The store is unresponsive, but the connection is intact. Sent calls keep waiting for their answers; new calls are rerouted. */
   | { readonly type: 'stalled'; readonly channel: Channel; readonly cause: unknown }
   | { readonly type: 'down'; readonly untilMs: number; readonly attempt: number; readonly cause: unknown }
   | { readonly type: 'probing'; readonly attempt: number; readonly cause: unknown }
@@ -130,8 +137,12 @@ export class StoreConn {
   /** The number of reads queued since the last write or flush. */
   #readsInRow = 0;
   #lastHeardMs = 0;
+  /** Unlike `#lastHeardMs`, this does not move when a call is sent. */
+  #lastReplyMs = 0;
   #stallTimer: TimerId | undefined;
   #stallProbeRuns = false;
+  /** Aborts when the store is no longer stalled. */
+  #stallEnded: AbortController | undefined;
   /** The request ids of long polls, which the store holds until something changes. They do not count against the send window. */
   readonly #longPolls = new Set<number>();
 
@@ -253,7 +264,7 @@ export class StoreConn {
       }
       this.#address = address;
       // Every attempt uses a new channel, so that the transport's own reconnect delays do not add to ours.
-      channel = withClientId(this.#env.net.dial(address), this.#clientId);
+      channel = this.#dial(address);
       await this.#probe(channel, Math.min(PROBE_TIMEOUT_MS * Math.max(1, attempt), PROBE_TIMEOUT_MS_MAX));
     } catch (cause) {
       channel?.close();
@@ -275,6 +286,10 @@ export class StoreConn {
     this.#flush();
   }
 
+  #dial(address: string): Channel {
+    return withClientId(this.#env.net.dial(address), this.#clientId);
+  }
+
   #probe(channel: Channel, timeoutMs: number): Promise<void> {
     const probe = (): Promise<void> => probeHealth(channel, timeoutMs);
     return this.#tracer === undefined
@@ -287,8 +302,9 @@ export class StoreConn {
   }
 
   /**
-   * Handles a store that does not respond, not even to a probe. Reads are retried elsewhere. A write that was sent can only be
-   * answered on this connection, and closing it would make the write's outcome unknown before its deadline.
+   * Handles a store that does not respond, not even to a probe. It may only be slow, and sending its calls again would make it
+   * slower. A repeatable call is therefore handed back only when it has a better route. Any other write can only be answered on
+   * this connection, and closing it would make the write's outcome unknown before its deadline.
    */
   #stall(channel: Channel, cause: unknown): void {
     this.#env.log.warn(
@@ -296,15 +312,55 @@ export class StoreConn {
       'store is not responding',
     );
     this.#state = { type: 'stalled', channel, cause };
-    const repeatable = [...this.#inFlight.values()].filter((call) => call.isRepeatable);
-    for (const call of repeatable) {
-      this.#forget(call.requestId);
+    const { signal } = (this.#stallEnded = new AbortController());
+    // A watch must learn that it is disconnected, and a follower read can go to any replica.
+    this.#handBack(({ kind, read }) => kind.isLongPoll === true || kind === FIND_LEADER || read === 'follower');
+    if (signal.aborted) {
+      return;
     }
-    this.#returnCalls(repeatable, cause);
+    this.#armStallTimer(STALL_MS);
+    const waiting = [...this.#inFlight.values()].filter((call) => call.isRepeatable).sort((a, b) => a.dueMs - b.dueMs);
+    // The search for each region lasts as long as the call with the latest deadline.
+    for (const [entry, last] of new Map(waiting.map((call) => [call.entry, call]))) {
+      void this.#owner
+        .findLeader(last, signal)
+        .then(() => signal.aborted || this.#handBack((call) => call.entry === entry));
+    }
+    if (waiting.length > 0) {
+      void this.#checkConnection(channel, signal);
+    }
+  }
+
+  /** A store that answers on a new connection, and then still not on this one, is not slow: the network has dropped this one. */
+  async #checkConnection(channel: Channel, stallEnded: AbortSignal): Promise<void> {
+    const answers = (on: Channel, timeoutMs: number): Promise<boolean> =>
+      this.#probe(on, timeoutMs).then(
+        () => true,
+        () => false,
+      );
+    const { clock } = this.#env;
+    while (!stallEnded.aborted) {
+      const startedMs = clock.monoMs();
+      const fresh = this.#dial(channel.address);
+      const forget = onAbort(stallEnded, () => fresh.close());
+      const isUp = await answers(fresh, PROBE_TIMEOUT_MS_MAX);
+      forget();
+      fresh.close();
+      const timeoutMs = Math.ceil(2 * (clock.monoMs() - startedMs)) + RECHECK_MS;
+      if (isUp && !stallEnded.aborted && !(await answers(channel, timeoutMs)) && !stallEnded.aborted) {
+        this.#handBack(() => true);
+        return;
+      }
+      await sleep(clock, RECHECK_MS, 'client-stall', stallEnded).catch(() => {});
+    }
+  }
+
+  /** Stops waiting for some of the repeatable calls that a stalled store has received. */
+  #handBack(matches: (call: Call) => boolean): void {
+    const calls = [...this.#inFlight.values()].filter((call) => call.isRepeatable && matches(call));
+    calls.forEach(({ requestId }) => this.#forget(requestId));
+    this.#returnCalls(calls, this.downCause);
     this.#leaveIfUseless();
-    if (this.#state.type === 'stalled') {
-      this.#armStallTimer(STALL_MS);
-    }
   }
 
   #leaveIfUseless(): void {
@@ -319,6 +375,7 @@ export class StoreConn {
   /** Records that the store has responded, either on the stream or to a unary call. */
   #onHeard(): void {
     this.#lastHeardMs = this.#env.clock.monoMs();
+    this.#lastReplyMs = this.#lastHeardMs;
     if (this.#state.type === 'stalled') {
       this.#resume(this.#state.channel);
     }
@@ -326,6 +383,7 @@ export class StoreConn {
 
   #resume(channel: Channel): void {
     this.#env.log.info({ storeId: this.storeId, address: this.#address }, 'store is responding again');
+    this.#stallEnded?.abort();
     this.#state = { type: 'open', channel };
     this.#lastHeardMs = this.#env.clock.monoMs();
     this.#flush();
@@ -347,6 +405,7 @@ export class StoreConn {
   }
 
   #disconnect(): void {
+    this.#stallEnded?.abort();
     const stream = this.#stream;
     this.#stream = undefined;
     this.#streamIsFull = false;
@@ -497,7 +556,7 @@ export class StoreConn {
     if (this.#stream !== undefined) {
       return this.#stream;
     }
-    const stream = channel.stream(BATCH_METHOD, { isDirect: true });
+    const stream = channel.stream(BATCH_METHOD, { isDirect: true, isPaced: true });
     this.#stream = stream;
     // A store that stops sends an empty message after its last reply.
     let isComplete = false;
@@ -540,7 +599,7 @@ export class StoreConn {
   #onMessage(message: Uint8Array): void {
     this.#onHeard();
     try {
-      decodeReplies(message, this.#callOf, this.#onReply);
+      decodeReplies(message, this.#callOf, this.#onReply, this.#onWasted);
     } catch (cause) {
       // The rest of the stream cannot be trusted, so the calls in flight are reported as lost.
       this.#goDown(cause, 0);
@@ -554,9 +613,15 @@ export class StoreConn {
 
   readonly #callOf = (id: number): Call | undefined => this.#inFlight.get(id);
 
+  readonly #onWasted = (): void => {
+    if (this.#queue.length > 0 && (!this.#hasRoom || this.#streamIsFull)) {
+      this.#window.noteWastedInCrowd(this.#lastHeardMs);
+    }
+  };
+
   readonly #onReply = (call: Call, reply: Reply): void => {
     this.#noteEnded(call, this.#lastHeardMs);
-    if (this.#queue.length > 0 && call.isWrite && !this.#hasRoom) {
+    if (this.#queue.length > 0 && call.isWrite && (!this.#hasRoom || this.#streamIsFull)) {
       this.#window.noteAnsweredInCrowd(call, this.#lastHeardMs);
     }
     this.#isClusterConfirmed ||= reply.type === 'answer';
@@ -635,9 +700,13 @@ export class StoreConn {
     }
   }
 
-  /** Arms the stall timer while calls are in flight. If the store sends nothing it is probed, and a failed probe marks it as stalled. */
+  get #awaitsStore(): boolean {
+    return this.#inFlight.size > 0 || this.#streamIsFull;
+  }
+
+  /** Arms the stall timer while the store owes an answer. If the store sends nothing it is probed, and a failed probe marks it as stalled. */
   #watchForStall(): void {
-    if (this.#stallTimer === undefined && this.#inFlight.size > 0) {
+    if (this.#stallTimer === undefined && this.#awaitsStore) {
       this.#lastHeardMs = Math.max(this.#lastHeardMs, this.#env.clock.monoMs());
       this.#armStallTimer(this.#lastHeardMs + STALL_MS - this.#env.clock.monoMs());
     }
@@ -650,7 +719,7 @@ export class StoreConn {
 
   readonly #onStallTimer = (): void => {
     this.#stallTimer = undefined;
-    if ((this.#state.type !== 'open' && this.#state.type !== 'stalled') || this.#inFlight.size === 0) {
+    if ((this.#state.type !== 'open' && this.#state.type !== 'stalled') || !this.#awaitsStore) {
       return;
     }
     const quietMs = this.#env.clock.monoMs() - this.#lastHeardMs;
@@ -663,6 +732,7 @@ export class StoreConn {
 
   async #probeStalled(channel: Channel): Promise<void> {
     this.#stallProbeRuns = true;
+    const heardMs = this.#lastReplyMs;
     let failure: unknown;
     try {
       await this.#probe(channel, PROBE_TIMEOUT_MS);
@@ -674,7 +744,8 @@ export class StoreConn {
     if ((state.type !== 'open' && state.type !== 'stalled') || state.channel !== channel) {
       return;
     }
-    if (failure === undefined) {
+    // A probe may wait behind the load, so a reply that has arrived in the meantime counts for more than its failure.
+    if (failure === undefined || this.#lastReplyMs > heardMs) {
       this.#lastHeardMs = this.#env.clock.monoMs();
       if (state.type === 'stalled') {
         this.#resume(channel);

@@ -81,11 +81,15 @@ export function partInRegion(range: KeyRange, regionRange: KeyRange): KeyRange {
   return part;
 }
 
-/** Passes the replies of a message to `onReply`, if their calls are still in flight. A malformed message throws, possibly after some replies. */
+/**
+ * Passes the replies of a message to `onReply`, if their calls are still in flight. A malformed message throws, possibly after some replies.
+ * @param onWasted is called for each command that the store has executed for a call that has already ended
+ */
 export function decodeReplies(
   message: Uint8Array,
   inFlight: (id: number) => Call | undefined,
   onReply: (call: Call, reply: Reply) => void,
+  onWasted: () => void,
 ): void {
   const { responses, requestIds } = decodeBatchResponse(message);
   if (responses.length !== requestIds.length) {
@@ -96,6 +100,8 @@ export function decodeReplies(
     const cmd = responses[i]?.cmd;
     if (call?.transport.type === 'batch') {
       onReply(call, cmd === undefined ? NOT_SUPPORTED : call.transport.decode(cmd, message.length));
+    } else if (cmd !== undefined && (cmd.value as { regionError?: unknown }).regionError === undefined) {
+      onWasted();
     }
   }
 }

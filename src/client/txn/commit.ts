@@ -18,6 +18,7 @@ import type { CallLimits } from '../core/call.ts';
 import type { ClientCore } from '../core/client-core.ts';
 import { BATCH_GROUPS_MAX, BATCH_KEYS_MAX } from '../core/defaults.ts';
 import { briefOf, DeadlineExceededError } from '../core/errors.ts';
+import type { CachedRegion } from '../core/region-cache.ts';
 import { RegroupSignal } from '../core/request-router.ts';
 import { type Delivery, type SendOptions, TxnCalls } from './calls.ts';
 import { errorOf, isUnknown, withOutcome } from './failures.ts';
@@ -195,12 +196,16 @@ export class Commit {
     const delivery: Delivery = { wasLost: false };
     const options: SendOptions = { isStrict: true, lockWaitMs: this.#lockWaitMs(), delivery };
     const isInOrder = isContended && mutations.length <= IN_ORDER_KEYS_MAX;
+    const answered = new Set<CachedRegion | undefined>();
     const accepted: (readonly Mutation[])[] = [];
     let failure: TxnFailure | undefined;
     const send = async (group: readonly Mutation[]): Promise<void> => {
       // After `too-early` the other regions are still asked, so that they are all switched on before the next attempt.
-      if (failure === undefined || failure.errors[0]?.type === 'too-early') {
+      const region = this.#core.router.cache.locate(keyOf(group[0] as Mutation));
+      const isFirstOfRegion = region === undefined || !answered.has(region);
+      if (failure === undefined || (failure.errors[0]?.type === 'too-early' && isFirstOfRegion)) {
         const response = await this.#calls.send(this.#prewrite(group, false, NO_KEYS), this.#limits, options);
+        answered.add(region);
         if (response.type === 'failed') {
           failure ??= response;
         } else {

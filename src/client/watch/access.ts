@@ -35,7 +35,21 @@ export function historyAccess(core: ClientCore, timeoutMs: number, read: ReadMod
     core.run(kind, args, { dueMs: clock.monoMs() + forMs, timeoutMs: forMs, signal, read: from }, (answer) => answer);
   const regionEnd: HistoryAccess['regionEnd'] = async (key, signal) =>
     (await core.locate(key, { dueMs: clock.monoMs() + timeoutMs, timeoutMs, signal, read: 'leader' })).region.range.end;
-  const capture: HistoryAccess['capture'] = (key, terms, signal) => run(CAPTURE, { key, ...terms }, timeoutMs, signal);
+  /** The timeout does not count the time in which the region answers the calls of other watches. */
+  const runQueued = <Args, Answer>(
+    kind: CallKind<Args, Answer>,
+    args: Args,
+    signal: AbortSignal | undefined,
+  ): Promise<Answer> =>
+    core.watchStarts.run({
+      queue: `${core.router.cache.locate(kind.routingKey(args))?.region.id} ${timeoutMs}`,
+      timeoutMs,
+      dueMs: Infinity,
+      signal,
+      run: (progressMs) =>
+        core.run(kind, args, { dueMs: progressMs + timeoutMs, timeoutMs, signal, read: 'leader' }, (answer) => answer),
+    });
+  const capture: HistoryAccess['capture'] = (key, terms, signal) => runQueued(CAPTURE, { key, ...terms }, signal);
   // A watch asks for every page with the same range.
   let named: { readonly range: KeyRange; readonly name: string } | undefined;
   const sizes = new PageSizes();
@@ -57,14 +71,14 @@ export function historyAccess(core: ClientCore, timeoutMs: number, read: ReadMod
       });
     },
     checkUnchanged: ({ start: key, end }, afterTs, throughTs, signal) =>
-      run(CHECK_UNCHANGED, { key, end, afterTs, throughTs }, timeoutMs, signal).catch((cause: unknown) => {
+      runQueued(CHECK_UNCHANGED, { key, end, afterTs, throughTs }, signal).catch((cause: unknown) => {
         if (cause instanceof UnsupportedError) {
           // Stores before 0.6.0 keep no summary of changes.
           return { type: 'checked', isUnchanged: false, end };
         }
         throw cause;
       }),
-    parts: (key, range, signal) => run(LIST_PARTS, { key, range }, timeoutMs, signal),
+    parts: (key, range, signal) => runQueued(LIST_PARTS, { key, range }, signal),
     page: (part, after, askedMs, options) => {
       const { range, mayWaitLonger = false, needsLeader = false } = options;
       const from = needsLeader ? 'leader' : read;

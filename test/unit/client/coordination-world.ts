@@ -30,6 +30,9 @@ export class CoordinationWorld {
   readonly calls: { readonly step: Step; readonly atMs: number; readonly limits: CallLimits }[] = [];
   /** Every request fails with this. */
   outage: Error | undefined;
+  /** If set, the calls are served one after another, and each takes this long. */
+  serviceMs = 0;
+  #freeAtMs = 0;
   readonly #hooks = new Map<string, () => unknown>();
 
   private constructor(cluster: FakeCluster, core: ClientCore) {
@@ -82,7 +85,9 @@ export class CoordinationWorld {
 
   async #call(step: Step, args: unknown, limits: CallLimits): Promise<unknown> {
     this.calls.push({ step, atMs: this.clock.monoMs(), limits });
-    await this.sleep(1);
+    const nowMs = this.clock.monoMs();
+    this.#freeAtMs = Math.max(this.#freeAtMs, nowMs) + this.serviceMs;
+    await this.sleep(1 + this.#freeAtMs - nowMs);
     await this.#pass(`before ${step}`);
     if (this.outage !== undefined) {
       throw this.outage;

@@ -29,3 +29,9 @@ test('a limit below the floor stays as it was set', () => {
   window.noteAnsweredInCrowd(sentAt(0), 1900);
   expect(roomOf(window)).toBe(4);
 });
+
+test('answers that come after their deadlines halve the window, but a burst of them only once', () => {
+  const window = new SendWindow(4096);
+  [1000, 1001, 1099, 1100].forEach((nowMs) => window.noteWastedInCrowd(nowMs));
+  expect(roomOf(window)).toBe(1024);
+});

@@ -13,7 +13,9 @@ const STEPS_MAX = 200_000;
 export class VirtualClock implements Clock {
   #nowMs = 1000;
   #nextId = 1;
-  #timers: Timer[] = [];
+  /** The next timer to fire is the last one. */
+  readonly #timers: Timer[] = [];
+  readonly #byId = new Map<number, Timer>();
   #deferred: (() => void)[] = [];
 
   monoMs(): number {
@@ -26,12 +28,28 @@ export class VirtualClock implements Clock {
 
   setTimer(delayMs: number, fn: () => void, _tag: string): TimerId {
     const id = this.#nextId++;
-    this.#timers.push({ id, dueMs: this.#nowMs + delayMs, fn });
+    const timer = { id, dueMs: this.#nowMs + delayMs, fn };
+    this.#timers.splice(this.#indexOf(timer), 0, timer);
+    this.#byId.set(id, timer);
     return id as TimerId;
   }
 
-  clearTimer(timer: TimerId): void {
-    this.#timers = this.#timers.filter((t) => t.id !== timer);
+  clearTimer(id: TimerId): void {
+    const timer = this.#byId.get(id);
+    if (timer !== undefined) {
+      this.#byId.delete(id);
+      this.#timers.splice(this.#indexOf(timer), 1);
+    }
+  }
+
+  #indexOf({ dueMs, id }: Timer): number {
+    let [low, high] = [0, this.#timers.length];
+    while (low < high) {
+      const middle = (low + high) >> 1;
+      const other = this.#timers[middle] as Timer;
+      [low, high] = (other.dueMs - dueMs || other.id - id) > 0 ? [middle + 1, high] : [low, middle];
+    }
+    return low;
   }
 
   defer(fn: () => void, _tag: string): void {
@@ -87,13 +105,8 @@ export class VirtualClock implements Clock {
   }
 
   #fireNext(untilMs: number): boolean {
-    let next: Timer | undefined;
-    for (const timer of this.#timers) {
-      if (timer.dueMs <= untilMs && (next === undefined || timer.dueMs < next.dueMs)) {
-        next = timer;
-      }
-    }
-    if (next === undefined) {
+    const next = this.#timers.at(-1);
+    if (next === undefined || next.dueMs > untilMs) {
       return false;
     }
     this.clearTimer(next.id as TimerId);

@@ -13,6 +13,7 @@ import {
   UnavailableError,
   UnsupportedError,
 } from '../../../src/client/core/errors.ts';
+import { RegionQueues } from '../../../src/client/core/region-queues.ts';
 import { historyAccess } from '../../../src/client/watch/access.ts';
 import { CAPTURE, CHECK_UNCHANGED } from '../../../src/client/watch/history-calls.ts';
 import { SharedPages } from '../../../src/client/watch/shared-pages.ts';
@@ -37,6 +38,8 @@ function client() {
     env: { clock, rng: { float: () => 0.5, below: () => 1 } },
     pages: new SharedPages(clock),
     renewals: new SharedRenewals(),
+    watchStarts: new RegionQueues(clock, 64),
+    router: { cache: { locate: () => undefined } },
     locate: async () => ({ region: { range: FULL_RANGE } }),
     run,
   };

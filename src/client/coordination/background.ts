@@ -31,8 +31,10 @@ export function queueRenewal(
   keys: readonly Uint8Array[],
   renew: () => Promise<void>,
 ): Promise<void> {
+  const { queue, timeoutMs } = queueOf(core, tenure, keys);
   return core.tenureRenewals.run({
-    ...queueOf(core, tenure, keys),
+    queue,
+    timeoutMs,
     dueMs: core.env.clock.monoMs() + tenure.leftMs,
     signal: tenure.signal,
     run: () => (tenure.signal.aborted ? Promise.reject(tenure.signal.reason as Error) : renew()),

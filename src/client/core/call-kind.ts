@@ -55,6 +55,8 @@ export interface CallKind<Args = unknown, Answer = unknown> {
   readonly isWrite: boolean;
   /** The store holds the answer back until something changes, so the call does not count as load. */
   readonly isLongPoll?: boolean;
+  /** The call only looks for the leader, so it never waits for a store that has stopped answering. */
+  readonly isLeaderSearch?: boolean;
   readonly transport: Transport<Args, Answer>;
   /** The transport for an older store that does not know the call's command in the batch stream. */
   readonly fallback?: Transport<Args, Answer>;

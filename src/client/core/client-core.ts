@@ -16,6 +16,7 @@ import { RequestRouter } from './request-router.ts';
 import type { ClientEnv } from './store-conn.ts';
 import { Timestamps } from './timestamps.ts';
 import { Tracer } from './trace.ts';
+import { FIND_LEADER } from '../kv/find-leader.ts';
 import { SharedPages } from '../watch/shared-pages.ts';
 import { SharedRenewals } from '../watch/shared-renewals.ts';
 
@@ -88,6 +89,7 @@ export class ClientCore {
     this.router = new RequestRouter({
       env: this.env,
       pd: this.pd,
+      leaderSearch: FIND_LEADER,
       clientId: formatClientId(name, env.origin, env.rng.fork('client-id').u32()),
       tracer,
       onMaintenance: options.onMaintenance,

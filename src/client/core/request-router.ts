@@ -14,7 +14,7 @@ import type { StoreId } from '../../base/ids.ts';
 import { type Peer, isVoterRole } from '../../meta/region.ts';
 import { type RegionError, formatRegionError, isOtherClusterError } from '../../codec/region-error.ts';
 import { backoffMs, crowdDelayMs } from './backoff.ts';
-import type { Reply } from './call-kind.ts';
+import type { CallKind, Reply } from './call-kind.ts';
 import { Call } from './call.ts';
 import { ChannelPool } from './channel-pool.ts';
 import {
@@ -46,7 +46,6 @@ import {
   lastingTlsError,
 } from './errors.ts';
 import { FailureQueue } from './failure-queue.ts';
-import { FIND_LEADER } from './find-leader.ts';
 import { Locator } from './locator.ts';
 import type { PdClient } from './pd-client.ts';
 import type { CachedRegion, RegionCache } from './region-cache.ts';
@@ -58,6 +57,8 @@ import { givesUp, type MaintenanceHook, MaintenanceNotices } from './maintenance
 export interface RequestRouterOptions {
   readonly env: ClientEnv;
   readonly pd: PdClient;
+  /** A small call that is routed like its argument, and that only a leader answers. */
+  readonly leaderSearch: CallKind<Call, undefined>;
   readonly clientId: string;
   readonly queueMax: number;
   readonly maxInFlightPerStore: number;
@@ -92,6 +93,7 @@ export class RequestRouter implements StoreConnOwner {
   readonly #keepAlivePool: ChannelPool;
   readonly #queueMax: number;
   readonly #deadlines: TimerWheel<Call>;
+  readonly #leaderSearch: CallKind<Call, undefined>;
   readonly #failures: FailureQueue;
   #active = 0;
   /** How many of the active calls are keep-alives. */
@@ -123,6 +125,7 @@ export class RequestRouter implements StoreConnOwner {
       isFinished: () => this.#closed !== undefined && this.#active === 0,
     });
     this.cache = this.locator.cache;
+    this.#leaderSearch = options.leaderSearch;
     this.#failures = new FailureQueue(options.env.clock);
     this.#deadlines = new TimerWheel(options.env.clock, 'client-deadline', (call) => this.#onDeadline(call));
     const { env, tracer, pd, clientId } = options;
@@ -306,7 +309,11 @@ export class RequestRouter implements StoreConnOwner {
   #describeStores(entry: CachedRegion, call: Call): UnavailableError {
     const tried = entry.region.peers.map(({ storeId }) => {
       const conn = this.#poolOf(call).conn(storeId);
-      return { store: storeId, address: conn.address, failure: briefOf(conn.downCause ?? 'not tried') };
+      return {
+        store: storeId,
+        address: conn.address,
+        failure: briefOf(conn.downCause ?? (conn.isOpen ? 'not the leader' : 'not tried')),
+      };
     });
     const list = tried.map(
       ({ store, address, failure }) => `store ${store} at ${address ?? 'unknown address'} (${failure})`,
@@ -474,7 +481,7 @@ export class RequestRouter implements StoreConnOwner {
       isStep: true,
       ...(policy && { policy }),
     } as const;
-    return new Promise((resolve) => this.start(new Call(FIND_LEADER, call, limits, resolve, resolve)));
+    return new Promise((resolve) => this.start(new Call(this.#leaderSearch, call, limits, resolve, resolve)));
   }
 
   addressOf(store: StoreId, refresh: boolean): Promise<string> {

@@ -32,7 +32,6 @@ import {
   STORE_BACKOFF_CAP_MS,
 } from './defaults.ts';
 import { ServerRefusedError, briefOf } from './errors.ts';
-import { FIND_LEADER } from './find-leader.ts';
 import type { CachedRegion } from './region-cache.ts';
 import { SendWindow } from './send-window.ts';
 import type { Telemetry, Tracer } from './trace.ts';
@@ -314,7 +313,7 @@ export class StoreConn {
     this.#state = { type: 'stalled', channel, cause };
     const { signal } = (this.#stallEnded = new AbortController());
     // A watch must learn that it is disconnected, and a follower read can go to any replica.
-    this.#handBack(({ kind, read }) => kind.isLongPoll === true || kind === FIND_LEADER || read === 'follower');
+    this.#handBack(({ kind, read }) => kind.isLongPoll === true || kind.isLeaderSearch === true || read === 'follower');
     if (signal.aborted) {
       return;
     }

@@ -35,6 +35,8 @@ export class DirectStream implements ByteStream {
   #paced: PacedWriter | undefined;
   /** The received bytes after the first frame for which no ACK frame was sent. */
   #unacknowledgedBytes = 0;
+  /** When this end began to wait for the first answer of the other, until that has arrived. */
+  #handshakeMs: number | undefined = performance.now();
   #owesDrain = false;
   #isPaused = false;
   readonly #undelivered: { readonly kind: number; readonly body: Buffer }[] = [];
@@ -77,6 +79,17 @@ export class DirectStream implements ByteStream {
    */
   startPacing(): void {
     this.#paced = new PacedWriter(this.#socket, this.#side === 'server');
+    if (this.#side === 'caller') {
+      this.#timeHandshake();
+    }
+  }
+
+  /** ACK frames come only under load, so they alone would overestimate the round trip. */
+  #timeHandshake(): void {
+    if (this.#handshakeMs !== undefined) {
+      this.#paced?.noteRoundTrip(performance.now() - this.#handshakeMs);
+      this.#handshakeMs = undefined;
+    }
   }
 
   get #isBacklogged(): boolean {
@@ -230,6 +243,7 @@ export class DirectStream implements ByteStream {
 
   #deliver(kind: number, body: Buffer): void {
     if (kind === Kind.MESSAGE) {
+      this.#timeHandshake();
       this.onMessage(body);
     } else if (kind === Kind.HALF_CLOSE) {
       this.onHalfClose();

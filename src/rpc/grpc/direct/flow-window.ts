@@ -41,11 +41,15 @@ export class FlowWindow {
     }
   }
 
+  noteRoundTrip(tookMs: number): void {
+    this.#roundTripMs = Math.min(this.#roundTripMs ?? Infinity, tookMs);
+  }
+
   noteAcknowledged(): void {
     const sentMs = this.#sentMs.shift();
     if (sentMs !== undefined) {
       const nowMs = this.#nowMs();
-      this.#roundTripMs = Math.min(this.#roundTripMs ?? Infinity, nowMs - sentMs);
+      this.noteRoundTrip(nowMs - sentMs);
       this.#acknowledgedMs.push(nowMs);
       this.#forgetOld();
     }

@@ -28,6 +28,10 @@ export class PacedWriter {
     }
   }
 
+  noteRoundTrip(tookMs: number): void {
+    this.#window.noteRoundTrip(tookMs);
+  }
+
   noteAcknowledged(): void {
     this.#window.noteAcknowledged();
     this.#writeHeld();

@@ -1,13 +1,14 @@
 /** The smallest call that only the leader of a region answers. It reads no key, so a user needs no right for it. */
 import { dataMethods } from '../../rpc/services/data.ts';
-import type { CallKind } from './call-kind.ts';
-import type { Call } from './call.ts';
-import { batched } from './wire.ts';
+import type { CallKind } from '../core/call-kind.ts';
+import type { Call } from '../core/call.ts';
+import { batched } from '../core/wire.ts';
 
 /** It is routed like the call that is its argument. */
 export const FIND_LEADER: CallKind<Call, undefined> = {
   method: dataMethods.get.path,
   isWrite: false,
+  isLeaderSearch: true,
   routingKey: ({ kind, args }) => kind.routingKey(args),
   isDescending: ({ kind, args }) => kind.isDescending?.(args) === true,
   payloadBytes: () => 0,

@@ -1,5 +1,6 @@
 /** Opens a connection on a given Env, so that the simulator runs the SDK as it is. */
 import { ClientCore } from './core/client-core.ts';
+import { FIND_LEADER } from './kv/find-leader.ts';
 import { type Braid, rootView } from './kv/kv.ts';
 import { type ConnectOptions, resolveOptions } from './core/options.ts';
 import type { ClientEnv } from './core/store-conn.ts';
@@ -12,7 +13,7 @@ export async function connectWith(env: ClientEnv, options: ConnectOptions): Prom
 /** The connection without the data interface, for `admin.ts`. */
 export async function connectCore(env: ClientEnv, options: ConnectOptions): Promise<ClientCore> {
   const resolved = resolveOptions(options);
-  const core = new ClientCore(env, resolved);
+  const core = new ClientCore(env, resolved, FIND_LEADER);
   if (!resolved.lazy) {
     try {
       await core.request('connect', () => core.pd.connect(resolved.connectTimeoutMs, resolved.failFast));

@@ -16,7 +16,6 @@ import { RequestRouter } from './request-router.ts';
 import type { ClientEnv } from './store-conn.ts';
 import { Timestamps } from './timestamps.ts';
 import { Tracer } from './trace.ts';
-import { FIND_LEADER } from '../kv/find-leader.ts';
 import { SharedPages } from '../watch/shared-pages.ts';
 import { SharedRenewals } from '../watch/shared-renewals.ts';
 
@@ -72,7 +71,7 @@ export class ClientCore {
   #turnEnd: Promise<void> | undefined;
   #onOperationsDone: (() => void) | undefined;
 
-  constructor(env: ClientEnv, options: ResolvedOptions) {
+  constructor(env: ClientEnv, options: ResolvedOptions, leaderSearch: CallKind<Call, undefined>) {
     this.env = options.log === undefined ? env : { ...env, log: options.log };
     this.options = options;
     const tracer = (options.onTrace ?? env.telemetry) === undefined ? undefined : new Tracer(this.env, options.onTrace);
@@ -89,7 +88,7 @@ export class ClientCore {
     this.router = new RequestRouter({
       env: this.env,
       pd: this.pd,
-      leaderSearch: FIND_LEADER,
+      leaderSearch,
       clientId: formatClientId(name, env.origin, env.rng.fork('client-id').u32()),
       tracer,
       onMaintenance: options.onMaintenance,

@@ -129,12 +129,20 @@ export class RegionData {
     });
     const { signal, timeoutMs } = this.#limits;
     this.#core.requireOpen('reading a region', signal);
-    const { stream, first, regionId } = await this.#core.run(
-      DATA_READ,
-      { range, keysOnly: options.keysOnly ?? false },
-      this.#callLimits(),
-      (answer, { region }) => ({ ...answer, regionId: region.id }),
-    );
+    // Thousands of watches may begin their initial scans together.
+    const { stream, first, regionId } = await this.#core.watchStarts.run({
+      queue: `scan ${this.#core.router.cache.locate(range.start)?.region.id} ${timeoutMs}`,
+      timeoutMs,
+      dueMs: Infinity,
+      signal,
+      run: (progressMs) =>
+        this.#core.run(
+          DATA_READ,
+          { range, keysOnly: options.keysOnly ?? false },
+          { ...this.#callLimits(), dueMs: progressMs + timeoutMs },
+          (answer, { region }) => ({ ...answer, regionId: region.id }),
+        ),
+    });
     return {
       regionId,
       range: { start: first.startKey, end: first.endKey },

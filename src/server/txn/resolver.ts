@@ -12,6 +12,7 @@ import { ClientCore } from '../../client/core/client-core.ts';
 import { briefOf } from '../../client/core/errors.ts';
 import { resolveOptions } from '../../client/core/options.ts';
 import type { ClientEnv } from '../../client/core/store-conn.ts';
+import { FIND_LEADER } from '../../client/kv/find-leader.ts';
 import { checkOf, limitsOf, TxnCalls } from '../../client/txn/calls.ts';
 import type { SecondariesStatus } from '../../codec/txn-command.ts';
 import type { LockResolver } from '../../kv/txn/txn-backend.ts';
@@ -33,7 +34,11 @@ interface Decision {
 
 /** Returns a connection with which a store calls other stores. It contacts nobody before its first call. End it with `destroy`. */
 export function storeClient(env: ClientEnv, pdEndpoints: readonly string[], clusterId: bigint): ClientCore {
-  const core = new ClientCore(env, resolveOptions({ pd: pdEndpoints, name: 'braid-store', onPaused: 'fail' }));
+  const core = new ClientCore(
+    env,
+    resolveOptions({ pd: pdEndpoints, name: 'braid-store', onPaused: 'fail' }),
+    FIND_LEADER,
+  );
   core.pd.assumeCluster(clusterId);
   return core;
 }

@@ -1,6 +1,7 @@
 /** A client stays useful when its own calls are more than it or a store can handle. */
 import { describe, expect, test } from 'vitest';
 import { EMPTY_BYTES, keyAfter, utf8 } from '../../../src/base/bytes.ts';
+import { FULL_RANGE } from '../../../src/base/key-range.ts';
 import { connectCore } from '../../../src/client/connect.ts';
 import { Lease } from '../../../src/client/coordination/lease.ts';
 import type { LockKey } from '../../../src/client/coordination/lock-feed.ts';
@@ -9,6 +10,7 @@ import type { ConnectOptions } from '../../../src/client/core/options.ts';
 import { RegionQueues } from '../../../src/client/core/region-queues.ts';
 import { utf8Codec } from '../../../src/client/kv/codecs.ts';
 import { rootView } from '../../../src/client/kv/kv.ts';
+import { RegionData } from '../../../src/client/kv/region-data.ts';
 import { historyAccess } from '../../../src/client/watch/access.ts';
 import { sleep } from '../../../src/env/clock.ts';
 import { changesMethods } from '../../../src/rpc/services/changes.ts';
@@ -200,6 +202,15 @@ describe('3,000 watches that start together', () => {
 
   test('fail after one timeout if the region answers none', async () => {
     expect(await start(60_000)).toEqual({ codes: ['DeadlineExceeded'], seconds: 5 });
+  });
+
+  test('open their initial scans in turns', async () => {
+    const { cluster, clock, core } = await open();
+    cluster.net.delayMs = 10;
+    const reads = times(300, async () => (await new RegionData(core, { timeoutMs: 5_000 }).read(FULL_RANGE)).close());
+    await clock.advance(15);
+    expect(cluster.receivedKinds('DataScan')).toHaveLength(64);
+    await clock.drive(Promise.all(reads));
   });
 
   test('stop waiting when they are aborted', async () => {

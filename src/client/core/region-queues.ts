@@ -6,6 +6,7 @@
 import { onAbort } from '../../base/abort.ts';
 import { BoundedQueue } from '../../base/bounded-queue.ts';
 import type { Clock } from '../../env/clock.ts';
+import { BraidError } from './errors.ts';
 
 const RUNNING_MIN = 2;
 /** A task that is slower than the fastest one by this share of its timeout shows that the client or the store is saturated. */
@@ -22,7 +23,10 @@ export interface QueuedTask<R> {
   readonly dueMs: number;
   /** When it aborts, the task runs immediately. */
   readonly signal: AbortSignal | undefined;
-  /** @param progressMs when the task was queued or, if that is later, when a task of its queue last succeeded */
+  /**
+   * @param progressMs from when the timeout counts: when the task was queued or, if that is later, when a task of its queue last
+   *   succeeded. At least half of the timeout is left.
+   */
   run(progressMs: number): Promise<R>;
 }
 
@@ -36,6 +40,8 @@ class Queue {
   /** How many tasks may run in addition to the queue's share. */
   extra = 0;
   succeededMs = 0;
+  /** The error of the last task that ran out of time. */
+  timeout: Error | undefined;
   /** Each waiter belongs to a lease, a lock or a watch that the application holds. */
   readonly waiting = new BoundedQueue<Waiter>(Number.MAX_SAFE_INTEGER);
   /** The waiters that were passed over. The last one has the most time left. */
@@ -103,14 +109,23 @@ export class RegionQueues {
 
   async #execute<R>(queue: Queue, task: QueuedTask<R>, queuedMs: number): Promise<R> {
     const startedMs = this.#clock.monoMs();
+    const sinceMs = Math.max(queuedMs, queue.succeededMs);
+    const isOverdue = (): boolean => this.#clock.monoMs() >= sinceMs + task.timeoutMs && task.signal?.aborted !== true;
+    if (queue.timeout !== undefined && isOverdue()) {
+      // Running all waiters now would flood a store that is already too slow.
+      throw queue.timeout;
+    }
     queue.running++;
     try {
-      const result = await task.run(Math.max(queuedMs, queue.succeededMs));
+      const result = await task.run(Math.max(sinceMs, startedMs - task.timeoutMs / 2));
       const nowMs = this.#clock.monoMs();
       queue.noteSuccess(nowMs - startedMs, task.timeoutMs, nowMs);
       return result;
     } catch (error) {
       queue.extra = Math.max(0, queue.extra - 0.5);
+      if (isOverdue() && error instanceof BraidError && error.retryable) {
+        queue.timeout = error;
+      }
       throw error;
     } finally {
       queue.running--;

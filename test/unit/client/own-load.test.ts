@@ -182,7 +182,10 @@ describe('a store that misses its probes', () => {
 
 describe('3,000 watches that start together', () => {
   async function start(captureMs: number, abortAfterMs = 60_000) {
-    const { clock, core, costs } = await open();
+    let sent = 0;
+    const { clock, core, costs } = await open({
+      onTrace: (event) => void (sent += Number(event.type === 'rpc' && event.method === changesMethods.capture.path)),
+    });
     costs.captureMs = captureMs;
     const abort = new AbortController();
     clock.setTimer(abortAfterMs, () => abort.abort(), 'test');
@@ -193,15 +196,15 @@ describe('3,000 watches that start together', () => {
       return codeOf(historyAccess(core, 5_000).capture(key, terms, abort.signal));
     });
     const codes = [...new Set(await clock.drive(Promise.all(starts)))];
-    return { codes, seconds: Math.round((clock.monoMs() - startedMs) / 1000) };
+    return { codes, sent, seconds: Math.round((clock.monoMs() - startedMs) / 1000) };
   }
 
   test('all succeed, as fast as the store can serve them', async () => {
-    expect(await start(5)).toEqual({ codes: ['ok'], seconds: 15 });
+    expect(await start(5)).toEqual({ codes: ['ok'], sent: 3_000, seconds: 15 });
   });
 
   test('fail after one timeout if the region answers none', async () => {
-    expect(await start(60_000)).toEqual({ codes: ['DeadlineExceeded'], seconds: 5 });
+    expect(await start(60_000)).toEqual({ codes: ['DeadlineExceeded'], sent: 64, seconds: 5 });
   });
 
   test('open their initial scans in turns', async () => {
@@ -214,7 +217,7 @@ describe('3,000 watches that start together', () => {
   });
 
   test('stop waiting when they are aborted', async () => {
-    expect(await start(60_000, 1_000)).toEqual({ codes: ['Aborted'], seconds: 1 });
+    expect(await start(60_000, 1_000)).toEqual({ codes: ['Aborted'], sent: 64, seconds: 1 });
   });
 });
 

@@ -20,8 +20,10 @@ function pluginsOf(name: string, { include = [] }: Project): Plugin[] {
   if (defect !== undefined) {
     return [{ name: 'planted-defect', enforce: 'pre', transform: (_code, id) => plantedSource(defect, id) }];
   }
-  // Only for whole runs: watch mode does not see into a bundle.
-  return process.env['CI'] !== undefined ? [bundledTests(name, include)] : [];
+  // Only for whole runs: watch mode does not see into a bundle, and a replay would overwrite that of the run which started it.
+  return process.env['CI'] !== undefined && process.env['TEST_REPLAY'] === undefined
+    ? [bundledTests(name, include)]
+    : [];
 }
 
 /** Without `TEST_DEPTH`, every file can be run by name. */

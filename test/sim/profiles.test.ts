@@ -155,8 +155,8 @@ describe('placement rules', () => {
 describe('determinism', () => {
   longTest.each(
     firstInCi<[string, number]>(1, [
-      ['full', 2],
       ['transactions', 4],
+      ['full', 2],
       ['swarm', 2],
       ['pd', 60],
       ['pd-members', 12],

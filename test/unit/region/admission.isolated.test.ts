@@ -9,10 +9,13 @@ const isForbidden = vi.hoisted(() => (key: Uint8Array) => Buffer.from(key).toStr
 const NEW_REFUSAL = vi.hoisted(() => ({ error: { type: 'server-is-busy', reason: 'a new rule', backoffMs: 0 } }));
 
 vi.mock('../../../src/region/write/admit.ts', async (original) => {
-  const { writeObstacle } = await original<typeof WriteAdmission>();
+  const actual = await original<typeof WriteAdmission>();
   return {
-    writeObstacle: (...[replica, request]: Parameters<typeof writeObstacle>) =>
-      request.ops.some((op) => 'key' in op && isForbidden(op.key)) ? NEW_REFUSAL : writeObstacle(replica, request),
+    ...actual,
+    writeObstacle: (...[replica, request]: Parameters<typeof actual.writeObstacle>) =>
+      request.ops.some((op) => 'key' in op && isForbidden(op.key))
+        ? NEW_REFUSAL
+        : actual.writeObstacle(replica, request),
   };
 });
 

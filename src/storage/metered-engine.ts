@@ -117,9 +117,13 @@ export class MeteredEngine implements ReadEngine {
   /** Reads the value of a user key as of the current turn. */
   readValue(key: Uint8Array, done: ReadDone): void {
     if (this.#mayBatch(1)) {
-      this.#batcher.get(dataKey(key), (stored, failure) =>
-        done(stored, failure === undefined ? this.#chargeBatched(1, stored?.length ?? 0) : this.#failureOf(failure)),
-      );
+      this.#batcher.get(dataKey(key), (stored, failure) => {
+        if (failure === undefined && this.#chargeBatched(1, stored?.length ?? 0)) {
+          done(stored, undefined);
+        } else {
+          this.#failBatched(failure ?? NO_MEMORY).catch((cause: unknown) => done(undefined, cause as Error));
+        }
+      });
     } else {
       this.get(dataKey(key)).then(
         (stored) => done(stored, undefined),
@@ -187,26 +191,26 @@ export class MeteredEngine implements ReadEngine {
 
   #readBatched(keys: readonly Uint8Array[]): Promise<Values> {
     return this.#batcher.getMany(keys).then(
-      (values) => {
-        const refusal = keys.length === 0 ? undefined : this.#chargeBatched(keys.length, bytesOfValues(values));
-        return refusal === undefined ? values : Promise.reject(refusal);
-      },
-      (failure: unknown) => Promise.reject(this.#failureOf(failure as Error)),
+      (values) =>
+        keys.length === 0 || this.#chargeBatched(keys.length, bytesOfValues(values)) ? values : this.#failBatched(NO_MEMORY),
+      (failure: unknown) => this.#failBatched(failure),
     );
   }
 
-  #chargeBatched(keys: number, bytes: number): Error | undefined {
+  #chargeBatched(keys: number, bytes: number): boolean {
     this.#meter.notePointRead(keys, bytes);
     this.#meter.noteBytesRead(bytes);
-    return this.#meter.tryTake(memoryOf(keys, bytes)) ? undefined : this.#failureOf(NO_MEMORY);
+    return this.#meter.tryTake(memoryOf(keys, bytes));
   }
 
-  #failureOf(failure: Error): Error {
+  async #failBatched(failure: unknown): Promise<never> {
     if (!(failure instanceof ReadRefusedError)) {
-      return failure;
+      throw failure;
     }
     this.#wasBatchRefused = true;
-    return REPEAT;
+    // Hundreds of reads fail together, so each waits for its turn before it is repeated.
+    await this.#meter.step(() => Promise.resolve([]), sizeOfValues);
+    throw REPEAT;
   }
 
   /** Refuses a read whose values are too large. One user key has two records in a versioned region, and its reader cannot ask for less. */

@@ -27,7 +27,8 @@ import { type Fail, type KvOptions, WireAccess } from './wire-access.ts';
 import type { Region } from '../../meta/region.ts';
 import { keyDenialOf } from '../access/rights.ts';
 
-const PAGE = { keys: 1024, bytes: 512 * KIB } as const;
+const PAGE_BYTES: number = 512 * KIB;
+const PAGE_KEYS = 1024;
 /** A caller that has many scans open, or reads them slowly, gets pages that count as small replies. */
 const SMALL_PAGE = { keys: 128, bytes: 32 * KIB } as const;
 /** A client that takes no page for so long has forgotten the scan. */
@@ -314,7 +315,9 @@ class DataScan {
     part: Pick<PageRequest, 'range' | 'wanted' | 'time' | 'snapshot' | 'isVersioned'>,
   ): Promise<Page<Entry>> {
     const { access, calls } = this.#call;
-    const { keys, bytes } = calls.callers.replies.isScarce(this.#ticket.client.account) ? SMALL_PAGE : PAGE;
+    const { keys, bytes } = calls.callers.replies.isScarce(this.#ticket.client.account)
+      ? SMALL_PAGE
+      : { keys: PAGE_KEYS, bytes: PAGE_BYTES };
     const request = {
       ...part,
       reverse,

@@ -146,3 +146,14 @@ test('a single full store gives up its leadership, takes no entries, and catches
     measure(full, Infinity);
     await calm.until(async () => engine.bytesWritten - before > ALL_BYTES);
   }));
+
+test('new TTLs are charged for a value that is not on the disk yet', () =>
+  run(async (calm) => {
+    const db = calm.db.with({ timeoutMs: 1_000 });
+    await db.get('a');
+    measure(await leaderOf(calm), 10 * VALUE_BYTES);
+    const writes = [db.put('a', 'v'.repeat(VALUE_BYTES)), ...Array.from({ length: 20 }, () => db.touch('a', 600_000))];
+    const { length } = (await Promise.allSettled(writes)).filter(({ status }) => status === 'fulfilled');
+    expect(length).toBeGreaterThan(1);
+    expect(length).toBeLessThan(10);
+  }));

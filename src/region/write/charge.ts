@@ -24,6 +24,7 @@ import { serverIsBusy } from '../refusal.ts';
 import { copiesValues, WriteCost } from './cost.ts';
 import { deletedRanges } from './operations.ts';
 import { AMPLE_BYTES } from './space-budget.ts';
+import { UnwrittenSizes } from './unwritten-sizes.ts';
 import { commitInParts } from './large-commit.ts';
 import type { PeerMessage } from '../../codec/peer-message.ts';
 import { MsgType } from '../../raft/types.ts';
@@ -56,6 +57,7 @@ export class WriteCharger {
   /** The regions with writes that wait for a measurement. Later writes wait too, so that they keep their order. */
   readonly #queues = new Map<RegionId, Unmeasured[]>();
   readonly #commitBytes = new WeakMap<object, number>();
+  readonly #unwritten = new UnwrittenSizes();
   #received = { measured: {}, bytes: 0, earlierBytes: 0 };
   #leaders = { count: 1, atMs: -Infinity };
   /** The charges of answered writes whose data may not have been handed to the engine yet. */
@@ -98,7 +100,7 @@ export class WriteCharger {
       return;
     }
     try {
-      cost.replaced.forEach((key) => cost.addReplaced(valueBytesOf(engine, key)));
+      cost.replaced.forEach((key) => cost.addReplaced(this.#unwritten.largestOf(key, valueBytesOf(engine, key))));
     } catch (cause) {
       this.#fail(request, cause);
       return;
@@ -211,7 +213,7 @@ export class WriteCharger {
       } else if (at > 0) {
         await sleep(clock, 0, 'measure-write');
       }
-      keys.forEach((key) => cost.addReplaced(valueBytesOf(engine, key)));
+      keys.forEach((key) => cost.addReplaced(this.#unwritten.largestOf(key, valueBytesOf(engine, key))));
     }
     const shape = { limit: PAGE_KEYS, ...(keepsOldValues(region) ? { lengthsOnly: true } : { keysOnly: true }) };
     // Admission refuses a range that reaches beyond the region.
@@ -248,6 +250,7 @@ export class WriteCharger {
     const bytes = cost.bytes - (noSpaceForOldValues === undefined ? 0 : cost.readerBytes);
     const { space } = cluster;
     space.charge(bytes);
+    const forgetSizes = this.#unwritten.add(request.ops);
     return {
       ...request,
       noSpaceForOldValues,
@@ -256,6 +259,9 @@ export class WriteCharger {
           this.#noteApplied(bytes);
         } else {
           space.refund(bytes);
+        }
+        if (forgetSizes !== undefined) {
+          this.#ctx.writeLazily(() => {}, forgetSizes);
         }
         request.respond(outcome);
       },

@@ -29,6 +29,10 @@ export const BENCHMARKS: ReadonlyMap<string, Benchmark> = new Map(
       load: () => import('./many/main.ts'),
     },
     overload: { summary: 'throughput, refusals and memory under overload', load: () => import('./overload.ts') },
+    neighbors: {
+      summary: 'what a flood of each call does to a store and its other callers',
+      load: () => import('./neighbors/main.ts'),
+    },
     history: {
       summary: 'the cost of recording changes',
       load: () => import('./history.ts'),

@@ -10,6 +10,8 @@ import type { ClientCore } from '../../src/client/core/client-core.ts';
 import { AbortError, UnavailableError } from '../../src/client/core/errors.ts';
 import { CAPTURE, READ_CHANGES } from '../../src/client/watch/history-calls.ts';
 import type { ReadPage } from '../../src/client/watch/read-stream.ts';
+import { RUNNING_WATCH_STARTS } from '../../src/client/core/defaults.ts';
+import { RegionQueues } from '../../src/client/core/region-queues.ts';
 import { SharedPages } from '../../src/client/watch/shared-pages.ts';
 import { SharedRenewals } from '../../src/client/watch/shared-renewals.ts';
 import { toWirePeer } from '../../src/codec/meta-wire.ts';
@@ -58,6 +60,8 @@ export class WatchCore {
   readonly #rng: Rng;
   readonly #services: WeakMap<RaftStore, ServiceTable> = new WeakMap();
   readonly pages: SharedPages;
+  readonly watchStarts: RegionQueues;
+  readonly router = { cache: { locate: (): undefined => undefined } };
   readonly renewals: SharedRenewals = new SharedRenewals();
   readonly env: { readonly clock: SimClock; readonly rng: Rng };
 
@@ -65,6 +69,7 @@ export class WatchCore {
     this.#host = host;
     this.#rng = rng;
     this.env = { clock: new SimClock(host.cluster.scheduler, 0, rng.fork('clock')), rng };
+    this.watchStarts = new RegionQueues(this.env.clock, RUNNING_WATCH_STARTS);
     this.pages = new SharedPages(this.env.clock);
   }
 
@@ -150,7 +155,11 @@ export class WatchCore {
       // A store that dies never answers.
       const answer = await new Promise<Uint8Array>((resolve, reject) => {
         clock.deliver(() => {
-          handle(request, { peer: 'watcher', metadata: {}, timeoutMs: ANSWER_MS }).then(resolve, reject);
+          let close = (): void => {};
+          const onClose = (listener: () => void): void => void (close = listener);
+          handle(request, { peer: 'watcher', metadata: {}, timeoutMs: ANSWER_MS, onClose })
+            .finally(() => close())
+            .then(resolve, reject);
         }, 'client');
       });
       return this.#host.isMute(id) ? new Promise<never>(() => {}) : answer;

@@ -8,9 +8,11 @@ const PER_TURN_MIN = 256;
 /** However many failures wait, each is reported within this many turns. */
 const TURNS_MAX = 64;
 
+type Report = (isOneOfMany: boolean) => void;
+
 export class FailureQueue {
   readonly #clock: Clock;
-  readonly #waiting: (() => void)[] = [];
+  readonly #waiting: Report[] = [];
   #allowance = PER_TURN_MIN;
   #perTurn = PER_TURN_MIN;
 
@@ -18,17 +20,17 @@ export class FailureQueue {
     this.#clock = clock;
   }
 
-  add(report: () => void): void {
+  add(report: Report): void {
     if (this.#allowance > 0) {
       this.#allowance--;
-      report();
+      report(false);
     } else if (this.#waiting.push(report) === 1) {
       this.#clock.defer(this.#reportSome, 'client-failures');
     }
   }
 
   flush(): void {
-    this.#waiting.splice(0).forEach((report) => report());
+    this.#waiting.splice(0).forEach((report) => report(true));
   }
 
   readonly #reportSome = (): void => {
@@ -40,6 +42,6 @@ export class FailureQueue {
       this.#allowance = PER_TURN_MIN;
       this.#perTurn = PER_TURN_MIN;
     }
-    reports.forEach((report) => report());
+    reports.forEach((report) => report(reports.length > 1));
   };
 }

@@ -700,9 +700,10 @@ export class RequestRouter implements StoreConnOwner {
   /** Ends a call that has run out of time, which may happen to very many calls together. */
   #failLate(call: Call, createError: () => Error): void {
     this.#end(call);
-    const report = (): void => call.onError(withoutStack(createError));
+    const report = (isOneOfMany: boolean): void =>
+      call.onError(isOneOfMany ? withoutStack(createError) : createError());
     if (call.isKeepAlive) {
-      report();
+      report(false);
     } else {
       this.#failures.add(report);
     }

@@ -62,6 +62,7 @@ export class MeteredEngine implements ReadEngine {
   readonly #batcher: ReadBatcher;
   readonly #meter: Meter;
   #wasBatchRefused = false;
+  #pinnedBytes = 0;
 
   constructor(batcher: ReadBatcher, meter: Meter) {
     this.#batcher = batcher;
@@ -182,7 +183,12 @@ export class MeteredEngine implements ReadEngine {
 
   /** Releases what the call has read so far, except for the records that it still refers to. */
   keepOnly(records: number, bytes: number): void {
-    this.#meter.release(this.#meter.heldBytes - memoryOf(records, bytes));
+    this.#meter.release(this.#meter.heldBytes - this.#pinnedBytes - memoryOf(records, bytes));
+  }
+
+  /** Exempts so many of the charged bytes from {@link keepOnly}. */
+  pin(bytes: number): void {
+    this.#pinnedBytes += bytes;
   }
 
   #mayBatch(keys: number): boolean {
@@ -192,7 +198,9 @@ export class MeteredEngine implements ReadEngine {
   #readBatched(keys: readonly Uint8Array[]): Promise<Values> {
     return this.#batcher.getMany(keys).then(
       (values) =>
-        keys.length === 0 || this.#chargeBatched(keys.length, bytesOfValues(values)) ? values : this.#failBatched(NO_MEMORY),
+        keys.length === 0 || this.#chargeBatched(keys.length, bytesOfValues(values))
+          ? values
+          : this.#failBatched(NO_MEMORY),
       (failure: unknown) => this.#failBatched(failure),
     );
   }

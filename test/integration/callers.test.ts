@@ -2,9 +2,9 @@
 import { randomBytes } from 'node:crypto';
 import { connect as connectHttp2 } from 'node:http2';
 import { afterAll, beforeAll, expect, onTestFinished, test } from 'vitest';
-import { EMPTY_BYTES, equalBytes, utf8 } from '../../src/base/bytes.ts';
+import { EMPTY_BYTES, equalBytes, fromUtf8, utf8 } from '../../src/base/bytes.ts';
 import { MIB } from '../../src/base/units.ts';
-import type { Context, RawBatchGetResponse } from '../../src/gen/kvrpcpb.ts';
+import type { Context, KvPair, RawBatchGetResponse } from '../../src/gen/kvrpcpb.ts';
 import { type Braid, connect, prefix } from '../../src/index.ts';
 import { createGrpcNet } from '../../src/rpc/grpc/grpc-net.ts';
 import { dataMethods } from '../../src/rpc/services/data.ts';
@@ -93,6 +93,26 @@ test('idle scan streams of one caller leave the scans and watches of others alon
   await using watch = db.watch(prefix('small/1999'), { initial: true });
   expect(await watch[Symbol.asyncIterator]().next()).toMatchObject({ value: { type: 'put' } });
   expect(await ctl(cluster, 'store', 'callers', String(storeId))).toMatch(/^idle .* 256 /m);
+});
+
+test('a scan that encodes its rows on the way returns them in order, up to its limit', async () => {
+  const keys = numbered(17_500, (i) => `many/${10_000 + i}`);
+  await db.writeMany(keys.map((key) => ({ type: 'put', key, value: 'v' })));
+  const net = createGrpcNet();
+  onTestFinished(() => net.close(0));
+  const client = new RawClient(net.dial(cluster.store(1).address));
+  const [range, limit] = [{ startKey: utf8('many/'), endKey: utf8('many0') }, 17_400];
+  const scanned = async (call: 'RawScan' | 'RawBatchScan' | 'Scan', fields: object, isUnary: boolean) => {
+    const withLocks = { ...context, isolationLevel: 0, resolvedLocks: [], committedLocks: [] };
+    const reply = await client.send(call, { context: withLocks, ...fields }, isUnary);
+    const { kvs, pairs = kvs } = reply as { kvs: KvPair[]; pairs?: KvPair[] };
+    return pairs.map(({ key }) => fromUtf8(key)).join();
+  };
+  const expected = keys.slice(0, limit).join();
+  expect(await scanned('RawScan', { ...range, limit }, false)).toBe(expected);
+  expect(await scanned('RawBatchScan', { ranges: [range], eachLimit: limit }, true)).toBe(expected);
+  await using snapshot = await db.snapshot();
+  expect(await scanned('Scan', { ...range, limit, version: String(snapshot.ts) }, true)).toBe(expected);
 });
 
 test('a scan of a snapshot for one row reads one of many deleted values', async () => {

@@ -32,7 +32,8 @@ import { type Clocks, liveAt, mayHaveExpired } from './expiry.ts';
 import { RowGroups } from './row-groups.ts';
 
 /** TiKV's protocol cannot say that a scan was cut short, so a larger reply is refused as a whole. */
-const SCAN_REPLY_BYTES_MAX: number = 256 * MIB;
+export const SCAN_REPLY_BYTES_MAX: number = 256 * MIB;
+export const SCAN_TOO_LARGE: string = `the scan has more than ${SCAN_REPLY_BYTES_MAX} bytes of pairs; use a smaller limit`;
 
 export interface ReadInput {
   readonly engine: MeteredEngine;
@@ -145,10 +146,7 @@ export const scanAt = (input: ReadInput, read: ScanAt): Promise<EntriesAt | TxnF
           }
         }
         if (bytes > SCAN_REPLY_BYTES_MAX) {
-          return aborted(
-            'invalid',
-            `the scan has more than ${SCAN_REPLY_BYTES_MAX} bytes of pairs; use a smaller limit`,
-          );
+          return aborted('invalid', SCAN_TOO_LARGE);
         }
         engine.release(read.keysOnly ? engine.heldBytes - heldBytes : 0);
       }

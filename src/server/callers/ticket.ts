@@ -38,6 +38,8 @@ export class Ticket implements Meter, Share, Task {
   isOversized = false;
   sendingSinceMs: number | undefined;
   readBytesMax: number;
+  /** The beginning of the reply, if its handler has encoded that already. */
+  replyPrefix: readonly Uint8Array[] | undefined;
   readonly #callers: Callers;
   readonly #batcher: ReadBatcher;
   readonly #deadlineMs: number;

@@ -3,7 +3,7 @@ import { EMPTY_BYTES } from '../../base/bytes.ts';
 import type { LockReply } from '../../gen/braid/data/v1/data.ts';
 import type { Error as WireRegionError } from '../../gen/errorpb.ts';
 import type { Context, KeyError, KvPair, RawChecksumRequest, RawChecksumResponse } from '../../gen/kvrpcpb.ts';
-import { SCAN_REPLY_BYTES_MAX } from './raw/range-reads.ts';
+import { SCAN_REPLY_BYTES_MAX } from '../../kv/txn/reads.ts';
 import { abortsOf } from './txn/key-errors.ts';
 import { isDenial } from '../../rpc/roles.ts';
 

@@ -39,7 +39,16 @@ export interface KvOptions extends RegionAccessOptions {
 /** What a handler gets of its call. Without a role, every call is allowed. */
 export type CallInfo = Pick<
   Ticket,
-  'nowMs' | 'timeoutMs' | 'isForwarded' | 'role' | 'caller' | 'client' | 'engine' | 'readBytesMax' | 'step'
+  | 'nowMs'
+  | 'timeoutMs'
+  | 'isForwarded'
+  | 'role'
+  | 'caller'
+  | 'client'
+  | 'engine'
+  | 'readBytesMax'
+  | 'step'
+  | 'replyPrefix'
 >;
 
 export type Respond<T> = (response: T) => void;

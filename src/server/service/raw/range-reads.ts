@@ -1,23 +1,25 @@
 /** Raw reads of ranges: scans and checksums. Each is a view of its region as of one moment. */
 import { EMPTY_BYTES, compareBytes } from '../../../base/bytes.ts';
 import { compareEnds, isBeforeEnd, isEmptyRange, type KeyRange } from '../../../base/key-range.ts';
-import { MIB } from '../../../base/units.ts';
+import { SCAN_REPLY_BYTES_MAX, SCAN_TOO_LARGE } from '../../../kv/txn/reads.ts';
 import { toWireRegionError } from '../../../codec/error-wire.ts';
-import { ChecksumAlgorithm, type KvPair } from '../../../gen/kvrpcpb.ts';
+import { ChecksumAlgorithm, type KvPair, RawScanResponse } from '../../../gen/kvrpcpb.ts';
 import type { Region } from '../../../meta/region.ts';
 import type { CallInfo, Fail } from '../wire-access.ts';
 import { ReadRefusedError } from '../../../env/engine.ts';
 import { SPLIT_READ_BYTES } from '../../callers/client.ts';
+import { generatedCodec } from '../../../rpc/method.ts';
+import { ReplyPrefix, UNENCODED_ROWS_MAX } from '../large-reply.ts';
 import { Crc64 } from './crc64.ts';
 import type { Handler } from '../call.ts';
 import { endedRanges } from '../routes.ts';
 import { RequestRefused, type ScanView } from './scan-views.ts';
 
-/** A scan may not be cut short, so a larger result is refused as a whole. */
-export const SCAN_REPLY_BYTES_MAX: number = 256 * MIB;
-
 /** The checksum of a byte takes about this many times as long as reading it. */
 const CRC_COST_FACTOR = 5;
+
+/** The reply of a batch scan has the same fields. */
+const PAIRS_CODEC = generatedCodec(RawScanResponse);
 
 interface ScanWork {
   readonly range: KeyRange;
@@ -43,7 +45,7 @@ export const scan: Handler<'RawScan'> = ({ access, backend, views }, request, ca
       call,
       region,
       fail,
-      (view) => pairsOf([{ range, reverse, limit, keyOnly }], view, call.client.splitsReads),
+      (view) => pairsOf([{ range, reverse, limit, keyOnly }], view, call, call.client.splitsReads),
       (kvs) => {
         backend.noteScanned?.(region.id, kvs, bytesOf(kvs));
         respond({ kvs });
@@ -74,7 +76,7 @@ export const scanRanges: Handler<'RawBatchScan'> = ({ access, backend, views }, 
       call,
       region,
       fail,
-      (view) => pairsOf(works, view),
+      (view) => pairsOf(works, view, call, false),
       (kvs) => {
         backend.noteScanned?.(region.id, kvs, bytesOf(kvs));
         respond({ kvs });
@@ -105,11 +107,17 @@ export const checksum: Handler<'RawChecksum'> = ({ access, views }, request, cal
 };
 
 /** The pairs of all ranges one after the other, each up to its limit or its end and never fewer. */
-async function pairsOf(works: readonly ScanWork[], view: ScanView, isDivisible: boolean = false): Promise<KvPair[]> {
+async function pairsOf(
+  works: readonly ScanWork[],
+  view: ScanView,
+  call: CallInfo,
+  isDivisible: boolean,
+): Promise<KvPair[]> {
   const pairs: KvPair[] = [];
-  let bytes = 0;
+  const prefix = new ReplyPrefix(PAIRS_CODEC, call);
+  let [bytes, encodedBytes] = [0, 0];
   for (const { range, reverse, limit, keyOnly } of works) {
-    const until = pairs.length + limit;
+    let until = pairs.length + limit;
     let rest: KeyRange | undefined = isEmptyRange(range) ? undefined : range;
     while (rest !== undefined && pairs.length < until) {
       const page = await view.page(rest, reverse, until - pairs.length);
@@ -124,12 +132,17 @@ async function pairsOf(works: readonly ScanWork[], view: ScanView, isDivisible: 
       if (isDivisible && bytes > SPLIT_READ_BYTES / 8 && expectedBytes > SPLIT_READ_BYTES) {
         throw new ReadRefusedError(expectedBytes);
       }
-      if (bytes > SCAN_REPLY_BYTES_MAX) {
-        throw new RequestRefused(`the scan has more than ${SCAN_REPLY_BYTES_MAX} bytes of pairs; use a smaller limit`);
+      if (encodedBytes + bytes > SCAN_REPLY_BYTES_MAX) {
+        throw new RequestRefused(SCAN_TOO_LARGE);
+      }
+      if (pairs.length > UNENCODED_ROWS_MAX) {
+        [until, encodedBytes, bytes] = [until - pairs.length, encodedBytes + bytes, 0];
+        await prefix.add({ kvs: pairs });
       }
       ({ rest } = page);
     }
   }
+  prefix.attach();
   return pairs;
 }
 

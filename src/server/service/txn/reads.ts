@@ -6,11 +6,17 @@ import {
   IsolationLevel,
   type KeyError,
   type ReadContext,
-  type ScanResponse,
+  ScanResponse,
   type VersionedPair,
 } from '../../../gen/kvrpcpb.ts';
 import { toWireKeyError, toWireLock } from './key-errors.ts';
-import type { Handler } from './txn-call.ts';
+import { SCAN_REPLY_BYTES_MAX, SCAN_TOO_LARGE } from '../../../kv/txn/reads.ts';
+import { LATEST_TS } from '../../../meta/txn.ts';
+import { generatedCodec } from '../../../rpc/method.ts';
+import { ReplyPrefix, UNENCODED_ROWS_MAX } from '../large-reply.ts';
+import type { Exchange, Handler } from './txn-call.ts';
+
+const SCAN_CODEC = generatedCodec(ScanResponse);
 
 interface Read {
   readonly context?: ReadContext | undefined;
@@ -83,9 +89,30 @@ export const scan: Handler<'Scan'> = (wire, exchange) => {
       keysOnly: wire.keyOnly,
       ...optionsOf(wire),
     };
-    exchange.ask(request, ({ entries }) => ({ pairs: entries.map((entry) => pairOf(entry, request, false)) }));
+    scanRest(request, exchange, new ReplyPrefix(SCAN_CODEC, exchange.call));
   }
 };
+
+/** All pages of a long scan read at the same timestamp, so together they are one snapshot. */
+function scanRest(request: ScanAt, exchange: Exchange<ScanResponse>, prefix: ReplyPrefix<ScanResponse>): void {
+  if (prefix.bytes > SCAN_REPLY_BYTES_MAX) {
+    return exchange.refuse(SCAN_TOO_LARGE);
+  }
+  const isPaged = request.limit > UNENCODED_ROWS_MAX && request.ts !== LATEST_TS;
+  exchange.ask(isPaged ? { ...request, limit: UNENCODED_ROWS_MAX } : request, ({ entries, rest }) => {
+    const pairs = entries.map((entry) => pairOf(entry, request, false));
+    if (!isPaged || rest === undefined) {
+      prefix.attach();
+      return { pairs };
+    }
+    const next = { ...request, range: rest, limit: request.limit - entries.length };
+    prefix.add({ pairs }).then(
+      () => scanRest(next, exchange, prefix),
+      (failure: unknown) => exchange.fail(exchange.access.readFailure(failure), ''),
+    );
+    return undefined;
+  });
+}
 
 export const scanLock: Handler<'ScanLock'> = ({ startKey, endKey, maxVersion, limit }, exchange) =>
   exchange.ask(

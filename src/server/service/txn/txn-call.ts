@@ -20,10 +20,10 @@ const TOO_OLD_SCAN_DELAY_MS = 11_000;
 export interface Exchange<Reply> {
   readonly access: WireAccess;
   readonly call: CallInfo;
-  /** Runs the request in the region, and answers with the converted result or with the failure. */
+  /** Runs the request in the region, and answers with the converted result or with the failure. If `replyOf` returns nothing, the handler answers later. */
   ask<Request extends TxnRequest>(
     request: Request,
-    replyOf: (result: TxnResults[Request['type']]) => Reply,
+    replyOf: (result: TxnResults[Request['type']]) => Reply | undefined,
     options?: TxnCallOptions,
   ): void;
   respond(reply: Reply): void;
@@ -76,7 +76,10 @@ export const txnCall = <Name extends CallName>(
             } else if (response.type === 'refused') {
               failWith(response.error, fail);
             } else {
-              respond(replyOf(response as Parameters<typeof replyOf>[0]));
+              const reply = replyOf(response as Parameters<typeof replyOf>[0]);
+              if (reply !== undefined) {
+                respond(reply);
+              }
             }
           },
         );

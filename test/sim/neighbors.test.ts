@@ -15,7 +15,7 @@ import { keysOfOp } from '../../src/region/write/operations.ts';
 import { FreeSpaceWatch } from '../../src/server/free-space.ts';
 import { CallRunner } from '../../src/server/service/call-runner.ts';
 import { CALLS } from '../../src/server/service/calls.ts';
-import { byDepth } from '../support/depth.ts';
+import { bySoak, longTest } from '../support/depth.ts';
 import { CalmCluster } from './calm-cluster.ts';
 import type { Machine } from './full-cluster.ts';
 import type { TxnConfig } from './transactions/case.ts';
@@ -137,63 +137,67 @@ const CASES = (['large', 'small'] as const).flatMap((size) =>
   ['plain', 'versioned'].flatMap((kind) => ['an empty', 'a nearly full'].map((disk) => [size, kind, disk] as const)),
 );
 
-test.each(byDepth(CASES.slice(0, 1), CASES))(
-  'floods of %s values in a %s region, on %s disk',
-  async (size, kind, disk) => {
-    const form = { ...FORMS[size], isVersioned: kind === 'versioned' };
-    const isFull = disk === 'a nearly full';
-    const floods = floodsFor(form.isVersioned);
-    const script = async (calm: CalmCluster) => {
-      const { cluster, admin } = calm;
-      const store = (await admin.stores())[0]!;
-      const machine = cluster.machineOfStore(store.id)!;
-      const flooder = new Flooder((await cluster.connect('client-flood', { timeoutMs: 20_000 })).core, store, form);
-      const quiet = await cluster.connect('client-quiet');
-      const peaks = countPeaks(calm, machine);
-      const terms = () => machine.store!.status().map(({ term }) => term);
-      cluster.network.line(machine.host!.name, 'client-flood').shape = { delayMs: 0, bytesPerSecond: 50 * MIB };
-      await flooder.setUp();
-      for (const flood of floods.splice(0, 8)) {
-        await flooder.prepare(flood);
-        // The rows must be on the disks before these become full.
-        await calm.sleep(isFull ? 300 : 0);
-        const stopQuiet = await startQuiet(quiet.braid, quiet.host.clock);
-        const disks = isFull ? [...cluster.machines.values()].map((one) => fillDisk(calm, one)) : [];
-        const termsBefore = terms();
-        Object.assign(peaks, { unsentBytes: 0, keys: 0, records: 0 });
-        const endMs = cluster.scheduler.nowMs + 5_000;
-        const { served, diskFull, problem } = await flooder.flood(
-          flood,
-          (result) => result.served + result.diskFull >= (isFull ? 16 : 4) || cluster.scheduler.nowMs > endMs,
-        );
-        // The work of a caller that has gone must end, and leave nothing charged.
-        const { callers } = machine;
-        const account = callers!.accounts().find(({ name }) => name === 'client-flood')!;
-        await calm.until(
-          async () =>
-            account.openCalls + account.encodedBytes + account.requestBytes + callers!.replies.bytesOf(account) === 0,
-        );
-        const freeBytes = Math.min(...disks.map((end) => end()));
-        const { failures, latenciesMs } = await stopQuiet();
-        const check = (value: unknown, what: string) => expect.soft(value, `${flood.title}: ${what}`);
-        check(served > 0 || (isFull && diskFull > 0), `served (${problem})`).toBe(true);
-        check(failures, 'quiet client').toEqual([]);
-        check(terms(), 'terms').toEqual(termsBefore);
-        check(peaks.unsentBytes, 'unsent bytes').toBeLessThan(UNSENT_BYTES_MAX);
-        check(peaks.records, 'records in one turn').toBeLessThanOrEqual(RECORDS_PER_TURN_MAX);
-        check(peaks.keys, 'keys in one turn').toBeLessThanOrEqual(RECORDS_PER_TURN_MAX);
-        check(freeBytes, 'free bytes').toBeGreaterThan(0);
-        // On a full disk, the quiet client's puts wait for space.
-        check(isFull ? 0 : latenciesMs.at(-1), 'quiet latency').toBeLessThan(50);
-      }
-    };
-    // The invariants get slower with every region, so a cluster serves only a few floods.
-    while (floods.length > 0) {
-      await CalmCluster.run(['a'], script, {
-        callerLimits: LIMITS,
-        transactions: { tsoWindowMs: 5_000, historyMs: 600_000 } as TxnConfig,
-      });
-      vi.restoreAllMocks();
+longTest.each(
+  bySoak(
+    CASES.filter(([size, kind, disk]) =>
+      size === 'large' ? kind === 'versioned' : kind === 'plain' && disk === 'an empty',
+    ),
+    CASES,
+  ),
+)('floods of %s values in a %s region, on %s disk', async (size, kind, disk) => {
+  const form = { ...FORMS[size], isVersioned: kind === 'versioned' };
+  const isFull = disk === 'a nearly full';
+  const floods = floodsFor(form.isVersioned);
+  const script = async (calm: CalmCluster) => {
+    const { cluster, admin } = calm;
+    const store = (await admin.stores())[0]!;
+    const machine = cluster.machineOfStore(store.id)!;
+    const flooder = new Flooder((await cluster.connect('client-flood', { timeoutMs: 20_000 })).core, store, form);
+    const quiet = await cluster.connect('client-quiet');
+    const peaks = countPeaks(calm, machine);
+    const terms = () => machine.store!.status().map(({ term }) => term);
+    cluster.network.line(machine.host!.name, 'client-flood').shape = { delayMs: 0, bytesPerSecond: 50 * MIB };
+    await flooder.setUp();
+    for (const flood of floods.splice(0, 8)) {
+      await flooder.prepare(flood);
+      // The rows must be on the disks before these become full.
+      await calm.sleep(isFull ? 300 : 0);
+      const stopQuiet = await startQuiet(quiet.braid, quiet.host.clock);
+      const disks = isFull ? [...cluster.machines.values()].map((one) => fillDisk(calm, one)) : [];
+      const termsBefore = terms();
+      Object.assign(peaks, { unsentBytes: 0, keys: 0, records: 0 });
+      const endMs = cluster.scheduler.nowMs + 5_000;
+      const { served, diskFull, problem } = await flooder.flood(
+        flood,
+        (result) => result.served + result.diskFull >= (isFull ? 16 : 4) || cluster.scheduler.nowMs > endMs,
+      );
+      // The work of a caller that has gone must end, and leave nothing charged.
+      const { callers } = machine;
+      const account = callers!.accounts().find(({ name }) => name === 'client-flood')!;
+      await calm.until(
+        async () =>
+          account.openCalls + account.encodedBytes + account.requestBytes + callers!.replies.bytesOf(account) === 0,
+      );
+      const freeBytes = Math.min(...disks.map((end) => end()));
+      const { failures, latenciesMs } = await stopQuiet();
+      const check = (value: unknown, what: string) => expect.soft(value, `${flood.title}: ${what}`);
+      check(served > 0 || (isFull && diskFull > 0), `served (${problem})`).toBe(true);
+      check(failures, 'quiet client').toEqual([]);
+      check(terms(), 'terms').toEqual(termsBefore);
+      check(peaks.unsentBytes, 'unsent bytes').toBeLessThan(UNSENT_BYTES_MAX);
+      check(peaks.records, 'records in one turn').toBeLessThanOrEqual(RECORDS_PER_TURN_MAX);
+      check(peaks.keys, 'keys in one turn').toBeLessThanOrEqual(RECORDS_PER_TURN_MAX);
+      check(freeBytes, 'free bytes').toBeGreaterThan(0);
+      // On a full disk, the quiet client's puts wait for space.
+      check(isFull ? 0 : latenciesMs.at(-1), 'quiet latency').toBeLessThan(50);
     }
-  },
-);
+  };
+  // The invariants get slower with every region, so a cluster serves only a few floods.
+  while (floods.length > 0) {
+    await CalmCluster.run(['a'], script, {
+      callerLimits: LIMITS,
+      transactions: { tsoWindowMs: 5_000, historyMs: 600_000 } as TxnConfig,
+    });
+    vi.restoreAllMocks();
+  }
+});

@@ -16,6 +16,8 @@ interface Prices {
 const READ: Prices = { call: 2, key: 3, range: 40, kib: 1 };
 /** A written byte is copied into the log, to the followers and into the database. */
 const WRITE: Prices = { call: 3, key: 5, range: 2_000, kib: 4 };
+/** A call in a versioned region also passes the region's queue and the key states, and never takes the fast path. */
+export const VERSIONED_CALL_US = 30;
 const PAGE_US = 50;
 const RECORD_US = 5;
 

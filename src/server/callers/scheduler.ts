@@ -150,6 +150,11 @@ export class Scheduler {
     this.#spend(grant.queue, costUs);
   }
 
+  /** Charges time that a task takes of this store's event loop, but not of its window. */
+  addLocalCost({ queue }: Grant, costUs: number): void {
+    this.#spend(queue, costUs);
+  }
+
   finish({ queue, period, costUs }: Grant): void {
     queue.window.leave(period as Period, costUs);
     if (this.#backlogged.size > 0) {

@@ -114,6 +114,13 @@ export class Ticket implements Meter, Share, Task {
     }
   }
 
+  /** Like {@link addCost}, but it does not reduce the calls in flight, which a distant replica needs. */
+  addLocalCost(costUs: number): void {
+    if (this.#grant !== undefined) {
+      this.#callers.scheduler.addLocalCost(this.#grant, costUs);
+    }
+  }
+
   /** Call this when the handler has answered. The values of the reply stay charged. */
   noteAnswered(nowMs: number): void {
     this.sendingSinceMs = nowMs;

@@ -10,6 +10,19 @@ const COUNTED_MS_MIN = 50;
 const COUNTED_COST_FACTOR = 8;
 /** A caller with less in flight may always start more, whatever the others hold. */
 const GUARANTEED_US = 400;
+/**
+ * Only a single huge task makes a period cost more than this. It can take seconds on a busy store, and two of them in one round could
+ * outlast an election timeout. So the excess counts for much longer.
+ */
+const HUGE_US = 50_000;
+const HUGE_COST_FACTOR = 200;
+const COUNTED_MS_MAX = 15_000;
+
+const countedMs = (costUs: number): number =>
+  Math.min(
+    COUNTED_MS_MAX,
+    COUNTED_MS_MIN + (COUNTED_COST_FACTOR * costUs + HUGE_COST_FACTOR * Math.max(0, costUs - HUGE_US)) / 1_000,
+  );
 
 export interface WindowUser {
   inFlightUs: number;
@@ -61,7 +74,7 @@ export class Window {
   expire(nowMs: number): void {
     for (const period of this.#periods) {
       const { startMs, costUs } = period;
-      if (costUs === 0 || nowMs >= startMs + COUNTED_MS_MIN + (COUNTED_COST_FACTOR * costUs) / 1_000) {
+      if (costUs === 0 || nowMs >= startMs + countedMs(costUs)) {
         this.#add(period, -costUs);
         period.isCounted = false;
         this.#periods.delete(period);

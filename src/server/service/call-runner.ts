@@ -7,6 +7,7 @@
  * ReadMany ─────┘
  * ```
  */
+import { regionId } from '../../base/ids.ts';
 import { LockService } from '../../kv/lock/lock-service.ts';
 import { denialOf, nameOfMethod } from '../../rpc/roles.ts';
 import type { Call, CallName, CallStore, Replies, Requests } from './call.ts';
@@ -21,7 +22,7 @@ import type { Engine } from '../../env/engine.ts';
 import { ReadBatcher } from '../../storage/read-batcher.ts';
 import { RecordSizes } from '../../storage/record-sizes.ts';
 import type { Callers } from '../callers/callers.ts';
-import { requestCostUs, valuesCostUs } from '../callers/costs.ts';
+import { requestCostUs, valuesCostUs, VERSIONED_CALL_US } from '../callers/costs.ts';
 import { NO_REQUEST_MEMORY } from '../callers/request-memory.ts';
 import { SLICE_US } from '../callers/scheduler.ts';
 import { type Arrival, Ticket } from '../callers/ticket.ts';
@@ -127,6 +128,9 @@ export class CallRunner {
     };
     const isWrite = needed !== 'read';
     const start = (): void => {
+      if (context !== undefined && store.backend.regionById(regionId(context.regionId))?.versioning !== undefined) {
+        call.addLocalCost(VERSIONED_CALL_US);
+      }
       if (call.client.isGone) {
         store.access.refuseForNow('the client has disconnected', fail);
       } else if (isWrite) {

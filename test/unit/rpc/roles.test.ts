@@ -144,6 +144,7 @@ test.each(Object.entries(TRANSACTIONAL))(
       const backend = stub<TxnBackend>({ run: () => new Promise(() => void admitted.push(role)) });
       const options = callOptions({
         txn: backend,
+        backend: stub({ regionById: () => undefined }),
         engine: stub({ lengthSync: () => 0 }),
         identity: { clusterId: CLUSTER, storeId: STORE },
         clock: new ManualClock(),

@@ -79,6 +79,12 @@ describe('the scheduler', () => {
     expect(started).toHaveLength(20);
   });
 
+  test('starts one huge write at a time, even if each takes seconds', async () => {
+    submit('a', 2, 100_000, 'write', false);
+    await pass(5_000);
+    expect(started).toHaveLength(1);
+  });
+
   test('does not read a stream while its caller has much queued', async () => {
     const setPaused = vi.fn();
     const client = connect('a', {}, { setPaused });

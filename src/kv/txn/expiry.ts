@@ -9,6 +9,7 @@ import { failed } from '../../region/txn/commands/command.ts';
 import { CLOCK_MARGIN_MS, readTsOf } from '../../region/txn/write-time.ts';
 import { readLockStates } from '../../storage/versions.ts';
 import { NotNowError, TIME_UNKNOWN } from '../stored-value.ts';
+import { runInParts } from './large-command.ts';
 import { whenPermitted } from './permit.ts';
 import { runCommand } from './region-calls.ts';
 import type { TxnAccessOptions } from './txn-backend.ts';
@@ -95,5 +96,7 @@ export async function runTimed(
       return failed({ type: 'commit-ts-expired', key: keys[0] as Uint8Array, minCommitTs: 0n });
     }
   }
-  return runCommand(backend, header, command, { timeMs: times.isSupported ? timeMs : undefined, commitBeforeMs });
+  return runInParts(command, (part) =>
+    runCommand(backend, header, part, { timeMs: times.isSupported ? timeMs : undefined, commitBeforeMs }),
+  );
 }

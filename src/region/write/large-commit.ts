@@ -11,6 +11,9 @@ import { lockBytesOf, lockOf, valueBytesOf } from '../../storage/sizes.ts';
 import type { WriteOutcome, WriteRequest } from '../messages.ts';
 
 const PART_BYTES: number = 4 * MIB;
+/** The SDK and TiKV's clients send fewer keys in one command. */
+export const UNDIVIDED_KEYS_MAX = 2048;
+export const PART_KEYS = 512;
 /** The guess for a value whose lookup would wait for the disk. */
 const COLD_VALUE_BYTES: number = MIB / 16;
 
@@ -29,7 +32,7 @@ function partsOf(engine: Engine, keys: readonly Uint8Array[]): Uint8Array[][] {
   const parts: Uint8Array[][] = [];
   let bytes = Infinity;
   for (const key of keys) {
-    if (bytes >= PART_BYTES) {
+    if (bytes >= PART_BYTES || parts.at(-1)?.length === PART_KEYS) {
       parts.push([]);
       bytes = 0;
     }
@@ -42,18 +45,20 @@ function partsOf(engine: Engine, keys: readonly Uint8Array[]): Uint8Array[][] {
 const isDone = (outcome: WriteOutcome): boolean =>
   outcome.type === 'ok' && outcome.results.every((each) => each.type === 'txn' && each.result.type === 'done');
 
-/** Submits a large commit part by part. Returns false, and does nothing, for any other request. */
+/** Submits a large commit or rollback part by part. Returns false, and does nothing, for any other request. */
 export function commitInParts(engine: Engine, request: WriteRequest, submit: (part: WriteRequest) => void): boolean {
   const [op] = request.ops;
-  const command = commitOf(op);
-  if (op?.type !== 'txn' || command === undefined || movedBytes(engine, request.ops) <= 2 * PART_BYTES) {
+  const command = op?.type === 'txn' && op.command.type === 'rollback' ? op.command : commitOf(op);
+  if (op?.type !== 'txn' || command === undefined) {
     return false;
   }
-  const lock = lockOf(engine, command.keys.find((key) => lockBytesOf(engine, key) > 0) as Uint8Array);
+  const isLarge = command.keys.length > UNDIVIDED_KEYS_MAX || movedBytes(engine, request.ops) > 2 * PART_BYTES;
+  const locked = isLarge ? command.keys.find((key) => lockBytesOf(engine, key) > 0) : undefined;
+  const lock = locked && lockOf(engine, locked);
   if (lock?.startTs !== command.startTs) {
     return false;
   }
-  // The primary decides the transaction, so no other key may commit before it.
+  // The primary decides the transaction, so no other key may end before it.
   const others = command.keys.filter((key) => !equalBytes(key, lock.primary));
   const hasPrimary = others.length < command.keys.length;
   const parts = partsOf(engine, hasPrimary ? [lock.primary, ...others] : others);

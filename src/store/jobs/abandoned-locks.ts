@@ -2,6 +2,8 @@
 import { copyBytes } from '../../base/bytes.ts';
 import type { RegionId } from '../../base/ids.ts';
 import { rangeContains } from '../../base/key-range.ts';
+import { MIB } from '../../base/units.ts';
+import { sleep } from '../../env/clock.ts';
 import type { Region } from '../../meta/region.ts';
 import type { LockInfo } from '../../meta/txn.ts';
 import type { StoreContext } from '../../region/context.ts';
@@ -15,6 +17,8 @@ import { lockInfoOf, readStates } from '../../storage/versions.ts';
 const AGE_MS_MIN = 2_000;
 const AGE_MS_MAX = 120_000;
 const KEYS_PER_READ = 64;
+const BYTES_PER_READ: number = MIB;
+const LOCKS_PER_TURN = 2048;
 const KEYS_PER_RESOLUTION = 2048;
 const TRANSACTIONS_MAX = 64;
 
@@ -59,9 +63,19 @@ export class AbandonedLocks {
   async #find(): Promise<LockInfo[]> {
     const { engine, clock, meta } = this.#ctx;
     const nowMs = clock.monoMs();
-    const due: { readonly key: Uint8Array; readonly seen: Seen }[] = [];
+    const due: { readonly key: Uint8Array; readonly seen: Seen; readonly bytes: number }[] = [];
     let region: Region | undefined;
-    for (const [text, entry] of StateIndex.of(engine)?.locked ?? []) {
+    const locked = StateIndex.of(engine)?.locked;
+    // New locks may arrive as fast as this loop visits them.
+    let left = locked?.size ?? 0;
+    for (const [text, entry] of locked ?? []) {
+      if (left === 0) {
+        break;
+      }
+      if (left-- % LOCKS_PER_TURN === 0) {
+        await sleep(clock, 0, 'abandoned-locks');
+        this.#jobs.checkpoint();
+      }
       const seen = this.#seen.get(entry);
       if (seen === undefined) {
         this.#seen.set(entry, { atMs: nowMs });
@@ -69,14 +83,18 @@ export class AbandonedLocks {
         const key = seen.lock?.key ?? Buffer.from(text, 'latin1');
         region = region !== undefined && rangeContains(region.range, key) ? region : meta.regionOfKey(key);
         if (region !== undefined && this.#isLeader(region.id) && refusedRead(region) === undefined) {
-          due.push({ key, seen });
+          due.push({ key, seen, bytes: entry.bytes });
         }
       }
     }
     const unread = due.filter(({ seen }) => seen.lock === undefined);
-    for (let at = 0; at < unread.length; at += KEYS_PER_READ) {
+    for (let at = 0; at < unread.length; ) {
       this.#jobs.checkpoint();
-      const some = unread.slice(at, at + KEYS_PER_READ);
+      let bytesBefore = 0;
+      const some = unread
+        .slice(at, at + KEYS_PER_READ)
+        .filter(({ bytes }) => (bytesBefore += bytes) - bytes < BYTES_PER_READ);
+      at += some.length;
       const states = await readStates(
         engine,
         some.map(({ key }) => key),

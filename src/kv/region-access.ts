@@ -137,6 +137,11 @@ export class RegionAccess {
     });
   }
 
+  /** Releases the memory of what the call has read. */
+  release(): void {
+    this.#engine.keepOnly(0, 0);
+  }
+
   #answerGet(
     header: RequestHeader,
     keys: readonly Uint8Array[],

@@ -33,6 +33,7 @@ export class LockStore {
       clock.setTimer(1, () => (this.failure === undefined ? run() : refused(this.failure)), 'test');
     };
     const regions: ServedRequest['regions'] = {
+      release: () => {},
       get: (_header, _replicaRead, keys, refused, found) =>
         later('get', refused, () => found(keys.map((key) => this.#valueOf(key)))),
     };

@@ -24,7 +24,7 @@ export interface LockHost extends Pick<RegionAccessOptions, 'clock' | 'backend'>
 export interface LockRequest extends ClaimChange {
   /** Addresses a read or write that begins now. */
   readonly header: () => RequestHeader;
-  readonly regions: Pick<RegionAccess, 'get'>;
+  readonly regions: Pick<RegionAccess, 'get' | 'release'>;
   readonly key: Uint8Array;
   readonly owner: string;
   /** How long the answer waits while the lock has another holder. */
@@ -110,7 +110,11 @@ export class ServedLock {
       this.#finish(this.#record);
     } else {
       const refused = (error: RegionError): void => this.#fail({ type: 'refused', error });
-      regions.get(header, false, [this.#key], refused, ([found]) => this.#adopt(found));
+      regions.get(header, false, [this.#key], refused, ([found]) => {
+        // A waiter reads the record many times, and its reply has none of it.
+        regions.release();
+        this.#adopt(found);
+      });
     }
   }
 

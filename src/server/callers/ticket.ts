@@ -125,6 +125,11 @@ export class Ticket implements Meter, Share, Task {
   noteAnswered(nowMs: number): void {
     this.sendingSinceMs = nowMs;
     this.#hasBegun = true;
+    this.leaveWindow();
+  }
+
+  /** Call this before a long wait, so that it does not delay the caller's other calls. */
+  leaveWindow(): void {
     if (this.#grant !== undefined) {
       this.#callers.scheduler.finish(this.#grant);
       this.#grant = undefined;

@@ -118,6 +118,7 @@ export class ChangeReads {
             return;
           }
           engine.keepOnly(0, 0);
+          call.leaveWindow();
           if (early === undefined) {
             onWakeup = (wakeup) => {
               onWakeup = () => {};

@@ -48,6 +48,7 @@ export type CallInfo = Pick<
   | 'engine'
   | 'readBytesMax'
   | 'step'
+  | 'leaveWindow'
   | 'replyPrefix'
 >;
 
@@ -93,7 +94,7 @@ export class WireAccess {
     this.#options = options;
   }
 
-  regionsFor({ engine }: CallInfo): Pick<RegionAccess, 'get' | 'readPage'> {
+  regionsFor({ engine }: CallInfo): Pick<RegionAccess, 'get' | 'readPage' | 'release'> {
     return new RegionAccess(this.#options, engine);
   }
 

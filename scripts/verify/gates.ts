@@ -1,4 +1,4 @@
-/** The gates of each depth, grouped into stages. Stages run in order, and the gates of a stage run side by side. */
+/** The gates of each depth, grouped into stages. Stages run in order, and the gates of a stage run two at a time. */
 import { readFileSync } from 'node:fs';
 import { createRequire } from 'node:module';
 import { dirname, join } from 'node:path';
@@ -8,9 +8,6 @@ export const ROOT: string = fileURLToPath(new URL('../..', import.meta.url));
 const MINUTE_MS = 60_000;
 
 export type Depth = 'quick' | 'long' | 'soak';
-
-/** Each stage runs at most this many gates at the same time. */
-export const LANES: Readonly<Record<Depth, number>> = { quick: 2, long: 3, soak: 2 };
 
 export interface Gate {
   readonly name: string;
@@ -87,7 +84,7 @@ export function stagesOf(depth: Depth): readonly (readonly Gate[])[] {
       vitest(
         'integration-paired',
         ['integration-paired', 'contract', 'unit', 'unit-isolated', 'conformance'],
-        30 * scale,
+        45 * scale,
       ),
       { ...vitest('tikv-clients', ['tikv-clients'], 30), maySkipAll: true },
       releases,

@@ -14,7 +14,7 @@ import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { parseArgs } from 'node:util';
-import { type Depth, type Gate, LANES, ROOT, stagesOf } from './gates.ts';
+import { type Depth, type Gate, ROOT, stagesOf } from './gates.ts';
 import { type GateResult, runGate } from './run-gate.ts';
 import { durations, summary } from './summary.ts';
 
@@ -29,7 +29,7 @@ async function runStage(gates: readonly Gate[], depth: Depth, scratch: string): 
       results.push(result);
     }
   };
-  await Promise.all(Array.from({ length: LANES[depth] }, lane));
+  await Promise.all(Array.from({ length: 2 }, lane));
   return results;
 }
 

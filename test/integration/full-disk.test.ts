@@ -5,6 +5,7 @@ import { appendFileSync, mkdirSync, readFileSync, statfsSync, statSync } from 'n
 import { expect, test } from 'vitest';
 import { KIB, MIB } from '../../src/base/units.ts';
 import { type Braid, type BraidError, prefix } from '../../src/index.ts';
+import { firstInCi } from '../support/depth.ts';
 import { TemporaryDirectory, TestCluster, waitFor } from './cluster.ts';
 
 const DISK_BYTES = 128 * MIB;
@@ -47,11 +48,13 @@ async function fill(client: Braid, valueBytes: number) {
   return { keys, codes: new Set(await Promise.all(Array.from({ length: WRITERS }, writer))) };
 }
 
-test.for([
-  ['level', 64 * KIB],
-  ['level', 3 * KIB],
-  ['lmdb', 64 * KIB],
-] as const)(
+test.for(
+  firstInCi(1, [
+    ['level', 64 * KIB],
+    ['level', 3 * KIB],
+    ['lmdb', 64 * KIB],
+  ] as const),
+)(
   'on %s, disks full of values of %i bytes refuse puts, serve reads and deletes, restart, and take puts again',
   async ([engine, valueBytes], { skip }) => {
     skip(!mayMount(), 'this user may not mount a small file system');

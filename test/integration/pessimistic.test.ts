@@ -41,6 +41,14 @@ async function ctl(...args: string[]) {
   return { code, ...(JSON.parse(stdout) as object) };
 }
 
+/** One test backdates a lock, which the safe point would pass as soon as no reader needs it. */
+const holdSafePoint = async (seconds: number) =>
+  ask(cluster.pdAddress, pdMethods.updateServiceGCSafePoint, {
+    serviceId: utf8('old-lock'),
+    TTL: String(seconds),
+    safePoint: String((await now()) - tsAt(130_000)),
+  });
+
 beforeAll(async () => {
   cluster = await TestCluster.start({ pdSettings: ['pd.txn-addr=127.0.0.1:0'] });
   await cluster.waitReplicated(3);
@@ -55,6 +63,7 @@ beforeAll(async () => {
     [cluster.pdAddress],
     BigInt(header!.clusterId),
   );
+  await holdSafePoint(3_600);
 });
 
 afterAll(async () => {
@@ -99,12 +108,13 @@ test('waits over three regions are listed, and the one that closes their cycle f
 
 test('an old lock is a finding until its transaction ends', async () => {
   const startTs = (await now()) - tsAt(120_000);
-  await send(pessimisticLock(startTs, 'old', LASTING));
+  expect(await send(pessimisticLock(startTs, 'old', LASTING))).toMatchObject({ type: 'acquired' });
   expect(await ctl('check', 'transactions')).toMatchObject({
     code: 5,
     items: [{ code: 'OldLock', message: expect.stringContaining(`key old is locked by transaction ${startTs}`) }],
   });
   await send(rollback(startTs, 'old'));
+  await holdSafePoint(0);
   expect(await ctl('check', 'transactions')).toMatchObject({ code: 0, items: [] });
 });
 

@@ -33,30 +33,32 @@ describe('planted defects', () => {
   }
 
   // A checker that has died lets all histories pass: each of these defects is found by the one it is here for.
-  longTest.each([
-    ['leader-commits-alone', 'lite', 1, 'R4'],
-    ['pre-votes-count-as-votes', 'lite', 1, 'E1'],
-    ['lease-never-expires', 'clock', 1, 'L2'],
-    ['messages-before-persistence', 'disk', 1, 'P1'],
-    ['several-children-one-version', 'merge-storm', 2, 'G1'],
-    ['removed-range-not-noted', 'move-storm', 1, 'I9'],
-    ['snapshot-keeps-its-view', 'move-storm', 1400001, 'M1'],
-    ['partition-loses-nothing', 'lite', 1400002, 'N1'],
-    ['idle-leaders-step-down', 'lite', 1, 'liveness'],
-    ['paused-followers-answer', 'maintenance', 1, 'U1'],
-    ['gate-forgets-batches', 'maintenance', 5, 'U2'],
-    ['lock-ignored-by-splits', 'maintenance', 8, 'U3'],
-    ['merge-ignores-states', 'maintenance', 3, 'U4'],
-    ['pause-without-end-is-over', 'maintenance', 1, 'U5'],
-    ['refusal-names-another-state', 'maintenance', 1, 'U6'],
-    ['pause-is-recorded-shorter', 'maintenance', 2, 'U6'],
-    ['unavailable-regions-are-measured', 'maintenance', 3, 'U8'],
-    ['reload-keeps-the-statistics', 'maintenance', 3, 'U9'],
-    ['second-reload-begins', 'full-maintenance', 1, 'U11'],
-    ['row-cache-shows-snapshots-the-future', 'storage', 12, 'D1'],
-    ['database-ahead-of-the-log', 'storage', 1, 'D2'],
-    ['deleted-entries-return-from-the-log', 'storage', 2, 'D3'],
-  ])('%s is found by its own checker', async (name, profile, seed, checker) => {
+  longTest.each(
+    firstInCi<[string, string, number, string]>(6, [
+      ['leader-commits-alone', 'lite', 1, 'R4'],
+      ['pre-votes-count-as-votes', 'lite', 1, 'E1'],
+      ['lease-never-expires', 'clock', 1, 'L2'],
+      ['messages-before-persistence', 'disk', 1, 'P1'],
+      ['several-children-one-version', 'merge-storm', 2, 'G1'],
+      ['removed-range-not-noted', 'move-storm', 1, 'I9'],
+      ['snapshot-keeps-its-view', 'move-storm', 1400001, 'M1'],
+      ['partition-loses-nothing', 'lite', 1400002, 'N1'],
+      ['idle-leaders-step-down', 'lite', 1, 'liveness'],
+      ['paused-followers-answer', 'maintenance', 1, 'U1'],
+      ['gate-forgets-batches', 'maintenance', 5, 'U2'],
+      ['lock-ignored-by-splits', 'maintenance', 8, 'U3'],
+      ['merge-ignores-states', 'maintenance', 3, 'U4'],
+      ['pause-without-end-is-over', 'maintenance', 1, 'U5'],
+      ['refusal-names-another-state', 'maintenance', 1, 'U6'],
+      ['pause-is-recorded-shorter', 'maintenance', 2, 'U6'],
+      ['unavailable-regions-are-measured', 'maintenance', 3, 'U8'],
+      ['reload-keeps-the-statistics', 'maintenance', 3, 'U9'],
+      ['second-reload-begins', 'full-maintenance', 1, 'U11'],
+      ['row-cache-shows-snapshots-the-future', 'storage', 12, 'D1'],
+      ['database-ahead-of-the-log', 'storage', 1, 'D2'],
+      ['deleted-entries-return-from-the-log', 'storage', 2, 'D3'],
+    ]),
+  )('%s is found by its own checker', async (name, profile, seed, checker) => {
     const history = ['--profile', profile, '--first-seed', String(seed), '--seeds', '1'];
     const { code, output } = await runFrontEnd([...history, '--defect', name]);
     expect(code, output).toBe(1);

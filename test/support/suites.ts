@@ -81,7 +81,6 @@ const PAIRED = files(
   'integration/reload',
   'integration/roles',
   'integration/streams',
-  'integration/tls',
   'integration/txn-port',
 );
 

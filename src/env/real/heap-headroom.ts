@@ -4,14 +4,14 @@
  */
 import { getHeapStatistics, setFlagsFromString } from 'node:v8';
 
-/** With a heap of twice the headroom V8's own judgement is as good, and that heeds the memory of the machine. */
-const GROWTH_PERCENT_MIN = 50;
-const LOOK_MS = 2_000;
+/** Below this, a large heap would be collected too often. V8's own choice is up to 300, which ignores the store's budget. */
+const GROWTH_PERCENT_MIN = 30;
+/** A flood can multiply the heap within a second. */
+const LOOK_MS = 250;
 
-/** By how much a heap may grow until its next full collection; 0 leaves it to V8. */
+/** Returns by how much a heap may grow until its next full collection. */
 export function growthPercent(heapBytes: number, headroomBytes: number): number {
-  const percent = Math.round((100 * headroomBytes) / heapBytes);
-  return percent < GROWTH_PERCENT_MIN ? 0 : percent;
+  return Math.max(GROWTH_PERCENT_MIN, Math.round((100 * headroomBytes) / heapBytes));
 }
 
 /** V8 takes a factor, not a size, so the factor follows the heap. @returns what ends that */

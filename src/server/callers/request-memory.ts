@@ -52,8 +52,7 @@ export class RequestMemory {
     };
     const start = (grant: Grant): void => {
       count(-1);
-      decode();
-      this.#scheduler.finish(grant);
+      this.#scheduler.runUndivided(grant, decode);
       client.setPaused(client.undecoded > 0);
     };
     count(1);

@@ -16,6 +16,12 @@ const QUANTUM_US = 250;
 const DEBT_US_MAX: number = 4 * SLICE_US;
 /** Work that waits for something else leaves its window after a while, so full windows are checked at this interval. */
 const RECHECK_MS = 20;
+/** While callers share a store, its slices shrink until a whole turn of the event loop takes about this long. */
+const TURN_US = 5_000;
+const SLICE_US_MIN: number = SLICE_US / 8;
+const SHARED_MS = 1_000;
+const LONG_TASK_MS = 20;
+const PAUSE_MS_MAX = 500;
 
 type Windows = Readonly<Record<'keepAlive' | 'read' | 'write' | 'page', Window>>;
 
@@ -44,6 +50,8 @@ class Queue implements WindowUser {
   readonly allowanceUs: number;
   /** Nothing starts while this is set. Only other work of the same caller may clear it. */
   isHeld = false;
+  /** Nothing starts for a while after a task that has blocked the event loop. */
+  isPaused = false;
   inFlightUs = 0;
   period: Period | undefined;
   /** The last turn in which work started, and the cost of that work. */
@@ -61,7 +69,7 @@ class Queue implements WindowUser {
   }
 
   get isOpen(): boolean {
-    return !this.isHeld && this.window.admits(this);
+    return !this.isHeld && !this.isPaused && this.window.admits(this);
   }
 }
 
@@ -114,6 +122,11 @@ export class Scheduler {
   #virtualUs = 0;
   #turn = 0;
   #spentUs = 0;
+  #sliceUs: number = SLICE_US;
+  /** The start of the last turn, if that used up its slice. */
+  #fullTurnMs: number | undefined;
+  #lastFlow: Flow | undefined;
+  #sharedUntilMs = -Infinity;
   #isTurnScheduled = false;
   #isRecheckScheduled = false;
 
@@ -130,7 +143,7 @@ export class Scheduler {
     const queue = flow.queues[kind];
     const grant: Grant = { task, queue, costUs, period: undefined };
     const hasTime =
-      this.#spentUs < SLICE_US || (queue.turn === this.#turn ? queue.turnUs : 0) + costUs <= queue.allowanceUs;
+      this.#spentUs < this.#sliceUs || (queue.turn === this.#turn ? queue.turnUs : 0) + costUs <= queue.allowanceUs;
     if (hasTime && queue.waiting.length === 0 && queue.isOpen) {
       this.#start(grant, nowMs);
       return;
@@ -162,8 +175,31 @@ export class Scheduler {
     }
   }
 
+  /**
+   * Runs work that cannot be divided, and finishes its grant. A Raft message needs several turns to leave the process, so a long
+   * task is followed by an equally long pause of its queue.
+   */
+  runUndivided(grant: Grant, work: () => void): void {
+    const startMs = this.#clock.monoMs();
+    work();
+    const tookMs = this.#clock.monoMs() - startMs;
+    if (tookMs >= LONG_TASK_MS) {
+      const resume = (): void => {
+        grant.queue.isPaused = false;
+        this.#scheduleTurn();
+      };
+      grant.queue.isPaused = true;
+      this.#clock.setTimer(Math.min(tookMs, PAUSE_MS_MAX), resume, 'caller-pause');
+    }
+    this.finish(grant);
+  }
+
   #start(grant: Grant, nowMs: number): void {
     const { queue, costUs } = grant;
+    if (queue.flow !== this.#lastFlow) {
+      this.#lastFlow = queue.flow;
+      this.#sharedUntilMs = nowMs + SHARED_MS;
+    }
     grant.period = queue.window.enter(queue, costUs, nowMs);
     this.#spend(queue, costUs);
     grant.task.start(grant);
@@ -176,7 +212,7 @@ export class Scheduler {
     queue.flow.usedUs += costUs;
     this.#spentUs += costUs;
     // Under a light load, many turns share a slice. That saves each of them a callback.
-    if (this.#spentUs > SLICE_US / 4) {
+    if (this.#spentUs > this.#sliceUs / 4) {
       this.#scheduleTurn();
     }
   }
@@ -190,6 +226,7 @@ export class Scheduler {
 
   #runTurn(): void {
     const startMs = this.#clock.monoMs();
+    this.#resizeSlice(startMs);
     this.#turn++;
     this.#spentUs = 0;
     Object.values(this.#windows).forEach((window) => window.expire(startMs));
@@ -198,9 +235,10 @@ export class Scheduler {
       // The estimates can be too low, for example on a slow machine.
       this.#spentUs = Math.max(this.#spentUs, 1_000 * (this.#clock.monoMs() - startMs));
     }
+    this.#fullTurnMs = this.#spentUs >= this.#sliceUs ? startMs : undefined;
     // The next turn is scheduled last, so that it follows the store's round for the work that has just started.
     this.#isTurnScheduled = false;
-    if (this.#spentUs > SLICE_US / 4) {
+    if (this.#spentUs > this.#sliceUs / 4) {
       this.#scheduleTurn();
     } else if (this.#backlogged.size > 0 && !this.#isRecheckScheduled) {
       this.#isRecheckScheduled = true;
@@ -212,9 +250,19 @@ export class Scheduler {
     }
   }
 
+  /** The estimates miss what work causes later, and how fast the machine is. A lone caller gains more from large batches. */
+  #resizeSlice(nowMs: number): void {
+    if (nowMs >= this.#sharedUntilMs) {
+      this.#sliceUs = SLICE_US;
+    } else if (this.#fullTurnMs !== undefined) {
+      const factor = 1_000 * (nowMs - this.#fullTurnMs) > TURN_US ? 0.8 : 1.1;
+      this.#sliceUs = Math.min(SLICE_US, Math.max(SLICE_US_MIN, factor * this.#sliceUs));
+    }
+  }
+
   #nextFlow(): Flow | undefined {
     let next: Flow | undefined;
-    for (const flow of this.#spentUs < SLICE_US ? this.#backlogged : []) {
+    for (const flow of this.#spentUs < this.#sliceUs ? this.#backlogged : []) {
       if ((next === undefined || flow.virtualUs < next.virtualUs) && flow.isReady) {
         next = flow;
       }
